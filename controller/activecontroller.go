@@ -82,7 +82,8 @@ func (pending *pendingBatch) isFull() bool {
 }
 
 // run processes events until quit is closed and the queue is drained, leadership is lost, or the
-// controller fails.
+// controller fails. Each iteration processes queued events, proposes the pending batch, or runs the
+// task of a timer.
 func (a *activeController) run(quit <-chan struct{}) {
 	a.expiryTimer = a.monotonic.NewTimer(infiniteDuration)
 	defer a.expiryTimer.Stop()
@@ -92,16 +93,22 @@ func (a *activeController) run(quit <-chan struct{}) {
 	defer a.uncleanElectionTimer.Stop()
 	a.tokenExpiryTimer = a.o.Clock.NewTimer(a.tokenExpiryInterval())
 	defer a.tokenExpiryTimer.Stop()
+
 	a.processInternalEvent(fsm.ReconcilePartitions)
 	for {
 		a.resetExpiryTimer()
-		permit, queue := a.proposalPermit, a.queue
+
+		// A nil channel disables its case. There is nothing to propose while the batch is empty, and
+		// events must wait while it is full.
+		permit := a.proposalPermit
 		if a.pending.events == 0 {
 			permit = nil
 		}
+		queue := a.queue
 		if a.pending.isFull() {
 			queue = nil
 		}
+
 		select {
 		case event := <-queue:
 			a.processEvent(event)
@@ -122,7 +129,11 @@ func (a *activeController) run(quit <-chan struct{}) {
 			a.removeExpiredTokens()
 		case <-quit:
 			a.drainQueue()
-			if a.pending.events == 0 || !a.flush() {
+			if a.pending.events == 0 {
+				return
+			}
+			// quit stays closed, so the loop returns here until nothing is pending.
+			if !a.flush() {
 				return
 			}
 		case <-a.deposed:
@@ -151,28 +162,41 @@ func (a *activeController) drainQueue() {
 func (a *activeController) processEvent(event *writeEvent) {
 	a.eventsStarted.Add(1)
 	records, err := a.generateRecords(event)
-	if err == nil && len(records) == 0 && event.skipCommitWait {
-		event.done <- nil
-		return
-	}
-	for err == nil && event.splittable && len(records) > maxRecordsPerBatch {
-		if err = a.appendRecords(records[:maxRecordsPerBatch]); err == nil && !a.flush() {
-			err = errNotLeader // Leadership was lost or the controller failed.
-		}
-		records = records[maxRecordsPerBatch:]
-	}
-	if err == nil {
-		err = a.appendRecords(records)
-	}
-	if err == nil && len(a.controls) > 0 && !a.proposeControlRecords(a.controls) {
-		event.done <- errNotLeader // Leadership was lost or the controller failed.
-		return
-	}
 	if err != nil {
 		event.done <- err
 		return
 	}
+	if len(records) == 0 && event.skipCommitWait {
+		event.done <- nil
+		return
+	}
+	if err := a.writeRecords(records, event.splittable); err != nil {
+		event.done <- err
+		return
+	}
 	a.applied.add(a.nextOffset, a.epoch, event.done)
+}
+
+// writeRecords adds an event's records to the pending batch and then proposes its control records,
+// if any. If splittable is true, it proposes a batch after each maxRecordsPerBatch records.
+func (a *activeController) writeRecords(records []metadata.Record, splittable bool) error {
+	for splittable && len(records) > maxRecordsPerBatch {
+		if err := a.appendRecords(records[:maxRecordsPerBatch]); err != nil {
+			return err
+		}
+		if !a.flush() {
+			return errNotLeader // Leadership was lost or the controller failed.
+		}
+		records = records[maxRecordsPerBatch:]
+	}
+	if err := a.appendRecords(records); err != nil {
+		return err
+	}
+
+	if len(a.controls) > 0 && !a.proposeControlRecords(a.controls) {
+		return errNotLeader // Leadership was lost or the controller failed.
+	}
+	return nil
 }
 
 // generateRecords evaluates an event. It recovers from panics, so that one faulty request writes
@@ -184,9 +208,11 @@ func (a *activeController) generateRecords(event *writeEvent) (records []metadat
 		if r := recover(); r != nil {
 			a.metrics.errors.Add(1)
 			a.o.Logger.Error("panic while processing a controller event", "panic", r, "stack", string(debug.Stack()))
-			records, err = nil, kerr.UnknownServerError
+			records = nil
+			err = kerr.UnknownServerError
 		}
 	}()
+
 	switch {
 	case event.canceled:
 		return nil, context.Canceled
@@ -196,13 +222,17 @@ func (a *activeController) generateRecords(event *writeEvent) (records []metadat
 	return event.generate(a.stateMachineView())
 }
 
+// stateMachineView returns the input of the next event. It discards the previous event's control
+// records and picks up a reloaded config.
 func (a *activeController) stateMachineView() fsm.View {
 	a.controls = nil
 	if a.o.ReloadedConfig != nil {
 		if latest := a.o.ReloadedConfig(); latest != a.reloaded {
-			a.reloaded, a.config = latest, fsm.BrokerConfig(latest, a.proposed.Image(), a.o.NodeID)
+			a.reloaded = latest
+			a.config = fsm.BrokerConfig(latest, a.proposed.Image(), a.o.NodeID)
 		}
 	}
+
 	return fsm.View{
 		Image:          a.proposed.Image(),
 		NextOffset:     a.nextOffset,
@@ -269,11 +299,16 @@ func (a *activeController) fenceExpiredBrokers() {
 
 // processInternalEvent processes an event that the controller itself initiates.
 func (a *activeController) processInternalEvent(generate func(fsm.View) []metadata.Record) {
-	a.processEvent(&writeEvent{
+	a.processEvent(newInternalEvent(generate))
+}
+
+// newInternalEvent returns an event whose records need not be atomic, and whose function cannot fail.
+func newInternalEvent(generate func(fsm.View) []metadata.Record) *writeEvent {
+	return &writeEvent{
 		splittable: true,
 		done:       make(chan error, 1),
 		generate:   func(v fsm.View) ([]metadata.Record, error) { return generate(v), nil },
-	})
+	}
 }
 
 func (a *activeController) leaderBalanceInterval() time.Duration {
@@ -288,8 +323,8 @@ func (a *activeController) tokenExpiryInterval() time.Duration {
 	return config.Get(a.o.Config, config.DelegationTokenExpiryCheckIntervalMs)
 }
 
-// appendRecords applies records to the proposed image and adds them to the pending batch. An error
-// fails only the current event.
+// appendRecords applies records to the proposed image and adds them to the pending batch. If they do
+// not fit, it first proposes that batch, which may block. An error fails only the current event.
 func (a *activeController) appendRecords(records []metadata.Record) error {
 	if len(records) == 0 {
 		return nil
@@ -299,14 +334,17 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 		return fmt.Errorf("%w: %d records of %d bytes in total exceed the batch size limit",
 			errBatchTooLarge, len(records), size)
 	}
+
 	pending := &a.pending
-	if pending.events > 0 && pending.batch.Size()+size > maxBatchBytes && !a.flush() {
+	needsNewBatch := pending.events > 0 && pending.batch.Size()+size > maxBatchBytes
+	if needsNewBatch && !a.flush() {
 		return ErrClosed
 	}
 	if pending.events == 0 {
 		pending.batch.Reset(protocol.NoProducer())
 		pending.timestamp = a.o.Clock.Now().UnixMilli()
 	}
+
 	position := metadata.Position{
 		Offset:    a.nextOffset + int64(len(records)) - 1,
 		Epoch:     a.epoch,
@@ -316,6 +354,7 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 	if err != nil {
 		return fmt.Errorf("records conflict with the metadata image: %w", err)
 	}
+
 	for _, v := range values {
 		pending.batch.Append(pending.timestamp, nil, v, nil)
 	}
@@ -340,6 +379,7 @@ func (a *activeController) proposeControlRecords(records []metadata.ControlRecor
 	case <-a.failed:
 		return false
 	}
+
 	a.proposed.ApplyControl(records)
 	a.nextOffset += int64(len(records))
 	return a.enqueueProposal(encodeControlBatch(a.o.Clock.Now().UnixMilli(), records...))

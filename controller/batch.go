@@ -110,7 +110,8 @@ func encodeRecordValues(records []metadata.Record, metadataVersion int16) (value
 	values = make([][]byte, len(records))
 	start := 0
 	for i, end := range ends {
-		values[i], start = all[start:end:end], end
+		values[i] = all[start:end:end]
+		start = end
 	}
 	return values, len(all) + len(records)*maxRecordOverheadBytes
 }

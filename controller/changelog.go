@@ -103,7 +103,7 @@ func (c *Controller) logClientChange(req kmsg.Request, client ForwardedPrincipal
 	if err != nil {
 		message = "admin request did not complete; its change may still be committed"
 	}
-	c.clientChanges.Log(slog.LevelInfo, message, client.Principal, "api", kmsg.NameForKey(req.Key()), "principal",
-		client.Principal,
-		"host", client.Host, "resources", change.resources, "records", change.records)
+	c.clientChanges.Log(slog.LevelInfo, message, client.Principal,
+		"api", kmsg.NameForKey(req.Key()), "principal", client.Principal, "host", client.Host,
+		"resources", change.resources, "records", change.records)
 }

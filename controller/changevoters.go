@@ -50,37 +50,42 @@ func (c *Controller) awaitNewVoterCatchUp(
 	id := raftID(req.VoterID, req.VoterDirectoryID)
 	end := c.loader.applied.endOffset()
 	caughtUp := func() bool {
-		contacts := c.replica.knownPeers.Load()
-		return contacts != nil &&
-			contacts.byRaftID(id) != nil &&
-			c.fetchServer.replicas.isCaughtUp(
-				req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-c.o.fetchTimeout()),
-			)
+		peers := c.replica.knownPeers.Load()
+		if peers == nil || peers.byRaftID(id) == nil {
+			return false
+		}
+		since := c.o.Clock.Now().Add(-c.o.fetchTimeout())
+		return c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, since)
 	}
+
 	if !caughtUp() {
 		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)
 	}
 	if caughtUp() {
 		return nil
 	}
+
 	reason := "it is not replicating from this controller or has not caught up"
 	if c.IsStandalone() {
 		reason = "the active controller runs in single-controller mode. List all controllers in its controller.quorum.bootstrap.servers and restart it"
 	}
+
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	r := protocol.NewAPIError(
+	apiErr := protocol.NewAPIError(
 		kerr.RequestTimedOut,
 		"New voter %s is not ready to receive requests: %s",
 		metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID),
 		reason,
 	)
-	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	resp.ErrorCode = apiErr.Code.Code
+	resp.ErrorMessage = apiErr.Message()
 	return resp
 }
 
 // changeVoters handles AddRaftVoter and RemoveRaftVoter. precheck returns an error response if a
-// required controller is unavailable. If the voter set changes concurrently, precheck runs again
-// after that change is committed.
+// required controller is unavailable. It may block, so it runs on the caller's goroutine. If the
+// voter set has changed by the time the event is processed, the event leaves resp nil, and precheck
+// runs again after that change is committed.
 func (c *Controller) changeVoters(
 	ctx context.Context, req kmsg.Request, precheck func(*metadata.Image) kmsg.Response,
 ) (kmsg.Response, error) {
@@ -89,15 +94,18 @@ func (c *Controller) changeVoters(
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
 		}
+
 		checked := c.Image()
 		if rejected := precheck(checked); rejected != nil {
 			return rejected, nil
 		}
+
 		event := c.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp)
 		generate := event.generate
 		event.generate = func(v fsm.View) ([]metadata.Record, error) {
-			if v.Image.KRaftVersion != checked.KRaftVersion ||
-				!slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs()) {
+			isUnchanged := v.Image.KRaftVersion == checked.KRaftVersion &&
+				slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs())
+			if !isUnchanged {
 				return nil, nil
 			}
 			return generate(v)
@@ -106,6 +114,8 @@ func (c *Controller) changeVoters(
 			return nil, err
 		}
 	}
+
+	// The leader does not remove itself. It resigns, so that its successor handles the retry.
 	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == kerr.NotController.Code {
 		c.replica.enqueue(c.replica.transferLeadership)
 		return nil, errNotLeader
@@ -127,23 +137,29 @@ func (c *Controller) awaitRemainingMajority(
 	start := time.Now()
 	// Require traffic in both directions. An inbound message alone may come from a voter that has
 	// since exited or whose firewall blocks incoming connections.
+	isReachable := func(v metadata.KRaftVoter) bool {
+		if v.VoterID == c.o.NodeID {
+			return true
+		}
+		hasSent := c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime)
+		return hasSent && c.replica.peers.ackedSince(raftID(v.VoterID, v.VoterDirectoryID), start)
+	}
 	var unreachable voterSet
 	hasMajority := func() bool {
-		unreachable = slices.DeleteFunc(slices.Clone(remaining), func(v metadata.KRaftVoter) bool {
-			return v.VoterID == c.o.NodeID ||
-				c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime) &&
-					c.replica.peers.ackedSince(raftID(v.VoterID, v.VoterDirectoryID), start)
-		})
+		unreachable = slices.DeleteFunc(slices.Clone(remaining), isReachable)
 		return len(unreachable) <= (len(remaining)-1)/2
 	}
-	if c.pollUntil(ctx, c.o.requestTimeout(), hasMajority); hasMajority() {
+	c.pollUntil(ctx, c.o.requestTimeout(), hasMajority)
+	if hasMajority() {
 		return nil
 	}
+
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	r := protocol.NewAPIError(kerr.InvalidRequest,
+	apiErr := protocol.NewAPIError(kerr.InvalidRequest,
 		"Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
 		req.VoterID, remaining.nodeIDs(), unreachable.nodeIDs())
-	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	resp.ErrorCode = apiErr.Code.Code
+	resp.ErrorMessage = apiErr.Message()
 	return resp
 }
 
@@ -151,8 +167,8 @@ func (c *Controller) awaitRemainingMajority(
 func (o *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64, since time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	n := o.lookup(id, directory)
-	return n.directory == directory && n.endOffset >= end && n.lastFetch.After(since)
+	progress := o.lookup(id, directory)
+	return progress.directory == directory && progress.endOffset >= end && progress.lastFetch.After(since)
 }
 
 // validateUpdateVoter returns an error response if the request has the wrong cluster ID or leader
@@ -167,6 +183,7 @@ func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg
 	if code == nil {
 		return nil
 	}
+
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
 	resp.ErrorCode = code.Code
 	resp.CurrentLeader.LeaderID = leader.id
@@ -187,7 +204,8 @@ const membershipCheckInterval = 500 * time.Millisecond
 const supersededCheckRounds = 10
 
 // maintainMembership keeps this controller's endpoints in the voter set up to date, regains its
-// vote after a disk replacement, and implements controller.quorum.auto.join.enable.
+// vote after a disk replacement, and implements controller.quorum.auto.join.enable. It also stops a
+// sole voter that another quorum has superseded. It returns when the controller closes or fails.
 func (c *Controller) maintainMembership() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -198,6 +216,7 @@ func (c *Controller) maintainMembership() {
 		}
 		cancel()
 	}()
+
 	for round := 1; ; round++ {
 		interval := membershipCheckInterval
 		if c.replica.voter.isRejoining() {
@@ -210,6 +229,7 @@ func (c *Controller) maintainMembership() {
 			timer.Stop()
 			return
 		}
+
 		if round%supersededCheckRounds == 0 && c.mayBeSuperseded() {
 			peers := c.o.probePeers(ctx, nil)
 			c.fail(checkNotSuperseded(c.replica.dir, c.localHandshake(), peers))
@@ -227,15 +247,18 @@ func (c *Controller) updateMembership(ctx context.Context) {
 	if req == nil {
 		return
 	}
+
 	resp, err := c.sendToLeader(ctx, req)
 	if err != nil {
 		c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
 	}
+
 	// Follow a removal immediately. If the node stopped now and returned with its former disk, the removal
 	// would look like an operator's.
 	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == 0 {
 		isRemoved := func() bool { return c.replica.members.Load().byNodeID(c.o.NodeID) == nil }
-		if c.pollUntil(ctx, tickInterval, isRemoved); isRemoved() {
+		c.pollUntil(ctx, tickInterval, isRemoved)
+		if isRemoved() {
 			c.updateMembership(ctx)
 		}
 	}
@@ -245,59 +268,87 @@ func (c *Controller) updateMembership(ctx context.Context) {
 // it does not undo a later removal by an operator.
 func (c *Controller) finishRejoin() error {
 	r := c.replica
-	if !r.caughtUp.Load() ||
-		!r.voter.isRejoining() ||
-		r.members.Load().byRaftID(r.peers.self) == nil ||
-		voterSet(c.Image().Voters).byRaftID(r.peers.self) == nil {
+	if !r.caughtUp.Load() || !r.voter.isRejoining() {
+		return nil
+	}
+	isInLatestSet := r.members.Load().byRaftID(r.peers.self) != nil
+	isCommitted := isInLatestSet && voterSet(c.Image().Voters).byRaftID(r.peers.self) != nil
+	if !isCommitted {
 		return nil
 	}
 	c.o.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.o.DirectoryID.String())
 	return r.voter.store(voterNormal)
 }
 
-// nextMembershipRequest returns the UpdateRaftVoter, RemoveRaftVoter or AddRaftVoter request that
-// this controller needs, or nil if it needs none.
+// nextMembershipRequest returns the request that this controller needs next, or nil:
+//
+//   - A voter whose endpoints have changed sends UpdateRaftVoter.
+//   - A non-voter sends nothing until it has caught up, and then only if it is rejoining or
+//     controller.quorum.auto.join.enable is set.
+//   - If the voter set has this node ID with another directory ID, the node first sends
+//     RemoveRaftVoter for that former disk, unless a controller still runs on it.
+//   - Otherwise it sends AddRaftVoter.
 func (c *Controller) nextMembershipRequest() kmsg.Request {
 	members := *c.replica.members.Load()
 	self := c.handshake.get().Node
-	known := members.byRaftID(raftID(self.VoterID, self.VoterDirectoryID))
-	switch autoJoin := config.Get(c.o.Config, config.QuorumAutoJoin); {
-	case known != nil && !slices.Equal(known.Endpoints, self.Endpoints) && len(self.Endpoints) > 0:
-		req := kmsg.NewPtrUpdateRaftVoterRequest()
-		req.ClusterID, req.CurrentLeaderEpoch, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID,
-			c.replica.leader.Load().epoch, self.VoterID, self.VoterDirectoryID
-		for _, e := range self.Endpoints {
-			req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{
-				Name: e.Name,
-				Host: e.Host,
-				Port: e.Port,
-			})
-		}
-		req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
-		return req
-	case known != nil || !autoJoin && !c.replica.voter.isRejoining() || !c.replica.caughtUp.Load():
-		return nil
-	case members.byNodeID(self.VoterID) != nil:
-		// The voter set has this node ID with another directory ID.
-		if !autoJoin && !c.replica.hasVoterAddress(members) {
+	if entry := members.byRaftID(raftID(self.VoterID, self.VoterDirectoryID)); entry != nil {
+		if len(self.Endpoints) == 0 || slices.Equal(entry.Endpoints, self.Endpoints) {
 			return nil
 		}
-		_, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID))
-		if live {
-			if c.handshake.allowWarning(c.o.Clock.Now()) {
-				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id",
-					"controller", self.VoterID)
-			}
-			return nil
-		}
-		req := kmsg.NewPtrRemoveRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID,
-			members.byNodeID(self.VoterID).VoterDirectoryID
-		return req
+		return c.newUpdateVoterRequest(self)
 	}
+
+	autoJoin := config.Get(c.o.Config, config.QuorumAutoJoin)
+	mayJoin := autoJoin || c.replica.voter.isRejoining()
+	if !mayJoin || !c.replica.caughtUp.Load() {
+		return nil
+	}
+	former := members.byNodeID(self.VoterID)
+	if former == nil {
+		return c.newAddVoterRequest(self)
+	}
+
+	if !autoJoin && !c.replica.hasVoterAddress(members) {
+		return nil
+	}
+	_, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID))
+	if live {
+		if c.handshake.allowWarning(c.o.Clock.Now()) {
+			c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id",
+				"controller", self.VoterID)
+		}
+		return nil
+	}
+	req := kmsg.NewPtrRemoveRaftVoterRequest()
+	req.ClusterID = &c.o.ClusterID
+	req.VoterID = self.VoterID
+	req.VoterDirectoryID = former.VoterDirectoryID
+	return req
+}
+
+func (c *Controller) newUpdateVoterRequest(self metadata.KRaftVoter) *kmsg.UpdateRaftVoterRequest {
+	req := kmsg.NewPtrUpdateRaftVoterRequest()
+	req.ClusterID = &c.o.ClusterID
+	req.CurrentLeaderEpoch = c.replica.leader.Load().epoch
+	req.VoterID = self.VoterID
+	req.VoterDirectoryID = self.VoterDirectoryID
+	for _, e := range self.Endpoints {
+		req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{
+			Name: e.Name,
+			Host: e.Host,
+			Port: e.Port,
+		})
+	}
+	req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
+	return req
+}
+
+func (c *Controller) newAddVoterRequest(self metadata.KRaftVoter) *kmsg.AddRaftVoterRequest {
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID,
-		self.VoterDirectoryID, int32(c.o.commitTimeout().Milliseconds())
+	req.ClusterID = &c.o.ClusterID
+	req.VoterID = self.VoterID
+	req.VoterDirectoryID = self.VoterDirectoryID
+	req.TimeoutMillis = int32(c.o.commitTimeout().Milliseconds())
 	for _, e := range self.Endpoints {
 		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{
 			Name: e.Name,

@@ -218,6 +218,7 @@ func (c *Controller) run() {
 		wg.Go(c.maintainMembership)
 	}
 	wg.Wait()
+
 	closeErr := c.replica.log.Close()
 	cause := c.err
 	c.err = errors.Join(c.err, closeErr)
@@ -255,14 +256,19 @@ func (c *Controller) commit(ctx context.Context, generate func(fsm.View) ([]meta
 	return c.submit(ctx, &writeEvent{generate: generate, done: make(chan error, 1)}, 0)
 }
 
+// submit queues event and waits for its result. A timeout of 0 means no limit. If submit returns
+// early, the event is canceled, but records that it has already generated may still be committed.
 func (c *Controller) submit(ctx context.Context, event *writeEvent, timeout time.Duration) error {
 	var expired <-chan time.Time
 	if timeout > 0 {
 		monotonic := clock.WithoutOffset(c.o.Clock)
 		timer := monotonic.NewTimer(timeout)
 		defer timer.Stop()
-		expired, event.deadline = timer.C(), monotonic.Now().Add(timeout)
+		expired = timer.C()
+		event.deadline = monotonic.Now().Add(timeout)
 	}
+
+	// Check this first, because the next select could choose the queue of a stopped controller.
 	select {
 	case <-c.stopped:
 		return c.closedError()
@@ -277,6 +283,7 @@ func (c *Controller) submit(ctx context.Context, event *writeEvent, timeout time
 	case <-c.stopped:
 		return c.closedError()
 	}
+
 	defer event.cancel()
 	select {
 	case err := <-event.done:

@@ -147,38 +147,49 @@ func (ob *Observer) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	return ob.forwarder.request(ctx, req)
 }
 
-func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	channel, inEnvelope := f.channels.forAPI(kmsg.Key(req.Key()))
-	attemptTimeout := max(minForwardTimeout, f.o.commitTimeout())
-	totalTimeout := 2 * attemptTimeout
-	if !inEnvelope {
-		attemptTimeout = f.o.commitTimeout()
-	}
-	if channel == f.channels.heartbeat {
+// timeouts returns the time limits for one attempt to send req, and for all attempts together.
+func (f *forwarder) timeouts(req kmsg.Request, inEnvelope bool) (attempt, total time.Duration) {
+	switch req.Key() {
+	case kmsg.BrokerHeartbeat.Int16():
 		// Only heartbeats get the short timeout. A retried heartbeat does not wait for a commit,
 		// but a retried registration writes a new record and must wait for it.
-		if req.Key() == kmsg.BrokerHeartbeat.Int16() {
-			attemptTimeout = f.o.heartbeatTimeout()
-		}
-		totalTimeout = attemptTimeout
+		return f.o.heartbeatTimeout(), f.o.heartbeatTimeout()
+	case kmsg.BrokerRegistration.Int16():
+		return f.o.commitTimeout(), f.o.commitTimeout()
 	}
-	if t, ok := req.(kmsg.TimeoutRequest); ok && inEnvelope && t.Timeout() > 0 {
-		totalTimeout = min(totalTimeout, time.Duration(t.Timeout())*time.Millisecond)
+
+	attempt = max(minForwardTimeout, f.o.commitTimeout())
+	total = 2 * attempt
+	if !inEnvelope {
+		return f.o.commitTimeout(), total
 	}
+	if timeout := clientTimeout(req); timeout > 0 {
+		total = min(total, timeout)
+	}
+	return attempt, total
+}
+
+// request implements Request. After a retriable failure, it tries again when the backoff has elapsed
+// or the leader has changed.
+func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	channel, inEnvelope := f.channels.forAPI(kmsg.Key(req.Key()))
+	attemptTimeout, totalTimeout := f.timeouts(req, inEnvelope)
 	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
 	defer cancel()
+
 	for backoff := time.Millisecond; ; backoff = min(2*backoff, channelRetryBackoff) {
-		address, changed := f.leader.get()
-		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		go f.cancelOnLeaderChange(attemptCtx, cancel, changed)
+		address, leaderChanged := f.leader.get()
+		attemptCtx, cancelAttempt := context.WithTimeout(ctx, attemptTimeout)
+		go f.cancelOnLeaderChange(attemptCtx, cancelAttempt, leaderChanged)
 		resp, err := f.sendOnce(attemptCtx, channel, address, req, inEnvelope)
-		cancel()
+		cancelAttempt()
 		if err == nil || errors.Is(err, errNonRetriable) {
 			return resp, err
 		}
+
 		timer := f.o.Clock.NewTimer(backoff)
 		select {
-		case <-changed:
+		case <-leaderChanged:
 		case <-timer.C():
 		case <-ctx.Done():
 			timer.Stop()
@@ -214,11 +225,16 @@ func (f *forwarder) sendOnce(
 		return nil, fmt.Errorf("%w: the active controller is unknown", kerr.NotController)
 	case localLeaderAddress:
 		resp, err := f.handleLocally(ctx, req)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, kerr.NotController) || errors.Is(err, ErrClosed) {
+		if err == nil {
+			return resp, nil
+		}
+		isRetriable := ctx.Err() != nil || errors.Is(err, kerr.NotController)
+		if !isRetriable || errors.Is(err, ErrClosed) { // ErrClosed wraps NotController, but is permanent.
 			err = fmt.Errorf("%w: %w", errNonRetriable, err)
 		}
 		return resp, err
 	}
+
 	resp, applied, err := channel.send(ctx, address, req, inEnvelope)
 	if err != nil {
 		return nil, err
@@ -236,12 +252,16 @@ func (f *forwarder) sendOnce(
 // Apache Kafka's controller does not send privatetag.AppliedOffset. It returns the image's offset, or -1 on
 // timeout or for other requests.
 func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg.Response) int64 {
-	creation, creates := req.(*kmsg.CreateTopicsRequest)
-	if creates && creation.ValidateOnly || !creates && req.Key() != kmsg.DeleteTopics.Int16() {
+	changesTopics := req.Key() == kmsg.DeleteTopics.Int16()
+	if creation, ok := req.(*kmsg.CreateTopicsRequest); ok {
+		changesTopics = !creation.ValidateOnly
+	}
+	if !changesTopics {
 		return -1
 	}
-	for deadline := f.o.Clock.Now().Add(metadataPropagationTimeout); ctx.Err() == nil &&
-		f.o.Clock.Now().Before(deadline); {
+
+	deadline := f.o.Clock.Now().Add(metadataPropagationTimeout)
+	for ctx.Err() == nil && f.o.Clock.Now().Before(deadline) {
 		// Read the applied offset before the image, so that the wait below cannot miss an update.
 		end := f.applied.endOffset()
 		image := f.image()
@@ -289,7 +309,9 @@ func (l *controllerChannel) send(
 		client.Close()
 		client.Address = address
 	}
-	if principal, forwarded := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal); inEnvelope && forwarded {
+
+	principal, forwarded := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
+	if inEnvelope && forwarded {
 		return sendInEnvelope(ctx, client, principal, req)
 	}
 	resp, err = client.Do(ctx, req)
@@ -297,6 +319,7 @@ func (l *controllerChannel) send(
 		client.Close()
 		return nil, -1, kerr.NotController
 	}
+
 	applied = -1
 	if created, ok := resp.(*kmsg.CreateTopicsResponse); ok {
 		applied = parseAppliedOffset(&created.UnknownTags)
@@ -342,19 +365,22 @@ func parseAppliedOffset(tags *kmsg.Tags) int64 {
 	return -1
 }
 
+// sendInEnvelope forwards a client's request on behalf of principal (KIP-590) and unwraps the response.
+// Its results are those of controllerChannel.send. Of the Envelope's errors, only NOT_CONTROLLER is
+// retriable.
 func sendInEnvelope(
 	ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request,
 ) (resp kmsg.Response, applied int64, err error) {
-	const size = 4
+	const sizePrefixBytes = 4
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).AppendRequest(nil, req, 0)
 	if frame == nil {
 		return nil, -1, protocol.ErrStringTooLong
 	}
 	envelope := kmsg.NewPtrEnvelopeRequest()
-	envelope.RequestData = frame[size:]
-	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(
-		principal.Principal, principal.TokenAuthenticated,
-	), principal.address()
+	envelope.RequestData = frame[sizePrefixBytes:]
+	envelope.RequestPrincipal = encodePrincipal(principal.Principal, principal.TokenAuthenticated)
+	envelope.ClientHostAddress = principal.address()
+
 	rawResp, err := client.Do(ctx, envelope)
 	if err != nil {
 		return nil, -1, err
@@ -371,6 +397,7 @@ func sendInEnvelope(
 		}
 		return nil, -1, fmt.Errorf("forwarding %s: %w", kmsg.Key(req.Key()).Name(), err)
 	}
+
 	applied = parseAppliedOffset(&wrapped.UnknownTags)
 	resp, err = protocol.ReadResponse(req, slices.Clone(wrapped.ResponseData))
 	if err != nil {

@@ -20,17 +20,17 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	resp.ErrorMessage = new(string)
 	resp.Topics = []kmsg.DescribeQuorumResponseTopic{}
-	known := len(req.Topics) == 1 &&
-		req.Topics[0].Topic == metadataTopicName &&
-		len(req.Topics[0].Partitions) == 1 &&
+	hasOnePartition := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1
+	isMetadataLog := hasOnePartition && req.Topics[0].Topic == metadataTopicName &&
 		req.Topics[0].Partitions[0].Partition == 0
+
 	for _, t := range req.Topics {
 		topicResp := kmsg.NewDescribeQuorumResponseTopic()
 		topicResp.Topic = t.Topic
 		for _, p := range t.Partitions {
 			partitionResp := kmsg.NewDescribeQuorumResponseTopicPartition()
 			partitionResp.Partition = p.Partition
-			if known {
+			if isMetadataLog {
 				f.describeReplicas(&partitionResp)
 			} else {
 				message := "This server does not host this topic-partition."
@@ -41,7 +41,8 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 		}
 		resp.Topics = append(resp.Topics, topicResp)
 	}
-	if known {
+
+	if isMetadataLog {
 		for _, v := range f.voters() {
 			node := kmsg.NewDescribeQuorumResponseNode()
 			node.NodeID = v.VoterID
@@ -68,45 +69,54 @@ func (f *metadataFetchServer) voters() voterSet {
 }
 
 // hasDifferentDirectory reports whether the replica's directory ID is known and differs from v's.
-func (o replicaProgress) hasDifferentDirectory(v *metadata.KRaftVoter) bool {
-	return o.directory != metadata.UUID{} && o.directory != v.VoterDirectoryID
+func (p replicaProgress) hasDifferentDirectory(v *metadata.KRaftVoter) bool {
+	return p.directory != metadata.UUID{} && p.directory != v.VoterDirectoryID
 }
 
+// describe returns the DescribeQuorum entry of the replica with the given node ID.
+func (p replicaProgress) describe(id int32) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
+	state.ReplicaID = id
+	state.ReplicaDirectoryID = p.directory
+	state.LogEndOffset = p.endOffset
+	if !p.lastFetch.IsZero() {
+		state.LastFetchTimestamp = p.lastFetch.UnixMilli()
+	}
+	if !p.lastCaughtUp.IsZero() {
+		state.LastCaughtUpTimestamp = p.lastCaughtUp.UnixMilli()
+	}
+	return state
+}
+
+// describeReplicas fills in the leader, all voters, and the observers that have fetched recently.
 func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuorumResponseTopicPartition) {
 	now := f.clock.Now()
-	partitionResp.ErrorMessage, partitionResp.LeaderID, partitionResp.LeaderEpoch = new(string), f.nodeID,
-		f.leader.Load().epoch
+	partitionResp.ErrorMessage = new(string)
+	partitionResp.LeaderID = f.nodeID
+	partitionResp.LeaderEpoch = f.leader.Load().epoch
 	partitionResp.HighWatermark, _ = f.committed.get()
-	state := func(id int32, o replicaProgress) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
-		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		s.ReplicaID = id
-		s.ReplicaDirectoryID = o.directory
-		s.LogEndOffset = o.endOffset
-		if !o.lastFetch.IsZero() {
-			s.LastFetchTimestamp = o.lastFetch.UnixMilli()
-		}
-		if !o.lastCaughtUp.IsZero() {
-			s.LastCaughtUpTimestamp = o.lastCaughtUp.UnixMilli()
-		}
-		return s
-	}
+
 	members := f.voters()
 	f.replicas.mu.Lock()
 	defer f.replicas.mu.Unlock()
 	for _, v := range members {
-		o := f.replicas.lookup(v.VoterID, v.VoterDirectoryID)
+		progress := f.replicas.lookup(v.VoterID, v.VoterDirectoryID)
 		if v.VoterID == f.nodeID {
-			o = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now, lastCaughtUp: now}
+			progress = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now, lastCaughtUp: now}
 		}
-		if o.directory = v.VoterDirectoryID; f.image().KRaftVersion == 0 {
-			o.directory = metadata.UUID{} // kraft.version 0 has no directory IDs.
+		progress.directory = v.VoterDirectoryID
+		if f.image().KRaftVersion == 0 {
+			progress.directory = metadata.UUID{} // kraft.version 0 has no directory IDs.
 		}
-		partitionResp.CurrentVoters = append(partitionResp.CurrentVoters, state(v.VoterID, o))
+		partitionResp.CurrentVoters = append(partitionResp.CurrentVoters, progress.describe(v.VoterID))
 	}
-	for id, o := range f.replicas.nodes {
-		if v := members.byNodeID(id); (v == nil || id != f.nodeID && o.hasDifferentDirectory(v)) &&
-			now.Sub(o.lastFetch) < observerSessionTimeout {
-			partitionResp.Observers = append(partitionResp.Observers, state(id, o))
+
+	for id, progress := range f.replicas.nodes {
+		voter := members.byNodeID(id)
+		hasReplacedDisk := voter != nil && id != f.nodeID && progress.hasDifferentDirectory(voter)
+		isObserver := voter == nil || hasReplacedDisk
+		if isObserver && now.Sub(progress.lastFetch) < observerSessionTimeout {
+			partitionResp.Observers = append(partitionResp.Observers, progress.describe(id))
 		}
 	}
 	slices.SortFunc(partitionResp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {

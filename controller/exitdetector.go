@@ -35,37 +35,43 @@ func (c *Controller) WatchHeartbeatConn(conn context.Context, id int32, epoch in
 
 // watchBrokerConn checks for a broker's exit when conn closes. Only one connection per broker is
 // watched, and a heartbeat connection replaces the one watched before.
-func (c *Controller) watchBrokerConn(conn context.Context, id int32, epoch int64, heartbeats bool) {
-	p := &c.exitDetector
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if previous := p.conns[id]; previous == conn || previous != nil && !heartbeats {
+func (c *Controller) watchBrokerConn(conn context.Context, id int32, epoch int64, isHeartbeatConn bool) {
+	detector := &c.exitDetector
+	detector.mu.Lock()
+	defer detector.mu.Unlock()
+	previous := detector.conns[id]
+	mayReplace := previous == nil || isHeartbeatConn
+	if previous == conn || !mayReplace {
 		return
 	}
-	if p.conns == nil {
-		p.conns = map[int32]context.Context{}
+	if detector.conns == nil {
+		detector.conns = map[int32]context.Context{}
 	}
-	p.conns[id] = conn
+	detector.conns[id] = conn
 	context.AfterFunc(conn, func() { c.onBrokerDisconnect(conn, id, epoch) })
 }
 
 // onBrokerDisconnect checks whether a broker has exited after its watched connection closed, unless
 // it has already reconnected.
 func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch int64) {
-	p := &c.exitDetector
-	p.mu.Lock()
-	isCurrent := p.conns[id] == conn
+	detector := &c.exitDetector
+	detector.mu.Lock()
+	isCurrent := detector.conns[id] == conn
 	if isCurrent {
-		delete(p.conns, id)
+		delete(detector.conns, id)
 	}
-	p.mu.Unlock()
+	detector.mu.Unlock()
+
 	b := c.Image().Broker(id)
-	if !isCurrent || b == nil || b.Epoch != epoch || c.replica.leader.Load().id != c.o.NodeID {
+	isRegistered := b != nil && b.Epoch == epoch
+	if !isCurrent || !isRegistered || c.replica.leader.Load().id != c.o.NodeID {
 		return
 	}
+
 	// Mark the session as disconnected first, so that a restarted broker can register without
 	// waiting for the port probe.
 	c.submitBrokerDisconnect(id, epoch, false)
+
 	if !c.brokerExited(b) || c.cannotReachOtherBrokers(b) {
 		return
 	}
@@ -76,10 +82,10 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 }
 
 func (c *Controller) submitBrokerDisconnect(id int32, epoch int64, exited bool) {
-	err := c.submit(context.Background(),
-		&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
-			return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
-		}}, 0)
+	event := newInternalEvent(func(v fsm.View) []metadata.Record {
+		return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited)
+	})
+	err := c.submit(context.Background(), event, 0)
 	// NOT_CONTROLLER is not logged, because the next active controller will fence the broker if it
 	// has exited.
 	if err != nil && !errors.Is(err, kerr.NotController) {
@@ -140,15 +146,16 @@ func (c *Controller) allPortsClosed(endpoints []metadata.Endpoint) bool {
 func (c *Controller) isPortClosed(ctx context.Context, e metadata.Endpoint) bool {
 	for {
 		conn, err := c.o.dial(ctx, hostPort(e))
-		switch {
-		case errors.Is(err, syscall.ECONNRESET):
-			// The connection was accepted and reset before the dial returned.
-		case err != nil:
-			var dnsErr *net.DNSError
-			return errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &dnsErr) && dnsErr.IsNotFound
-		case !closedByPeer(ctx, conn):
+		if err == nil && !closedByPeer(ctx, conn) {
 			return false
 		}
+		// ECONNRESET means that the connection was accepted and reset before the dial returned.
+		if err != nil && !errors.Is(err, syscall.ECONNRESET) {
+			var dnsErr *net.DNSError
+			isUnknownHost := errors.As(err, &dnsErr) && dnsErr.IsNotFound
+			return isUnknownHost || errors.Is(err, syscall.ECONNREFUSED)
+		}
+
 		select {
 		case <-time.After(time.Millisecond):
 			// A broker at its connection limit also disconnects, so avoid spinning.

@@ -58,14 +58,18 @@ func (f *foreignBrokers) expireLocked(now time.Time) {
 // detectForeignBroker examines the fetch of an unregistered broker. A sole voter starts every epoch of its
 // cluster itself, so a later epoch belongs to another history, as another cluster ID does.
 func (c *Controller) detectForeignBroker(req *kmsg.FetchRequest) {
-	id, leader := req.ReplicaState.ID, c.replica.leader.Load()
+	id := req.ReplicaState.ID
+	leader := c.replica.leader.Load()
 	if id < 0 || leader.id != c.o.NodeID || c.fetchServer.voters().isMultiVoter() {
 		return
 	}
 	isOtherCluster := req.ClusterID != nil && *req.ClusterID != c.o.ClusterID
 	isLaterEpoch := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		req.Topics[0].Partitions[0].CurrentLeaderEpoch > leader.epoch
-	if (isOtherCluster || isLaterEpoch) && c.foreignBrokers.record(id, clock.WithoutOffset(c.o.Clock).Now()) {
+	if !isOtherCluster && !isLaterEpoch {
+		return
+	}
+	if isNew := c.foreignBrokers.record(id, clock.WithoutOffset(c.o.Clock).Now()); isNew {
 		c.o.Logger.Error("a broker has metadata that the only controller lacks and cannot join; "+
 			"if this controller has lost its disk, stop it and restore the disk", "broker", id)
 	}

@@ -25,6 +25,7 @@ func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 		}
 		return f.FeatureLevel == 0
 	})
+
 	for name, featureLevel := range levels {
 		if !known[name] {
 			return nil, fmt.Errorf("feature %s cannot be set for a new cluster", name)
@@ -52,10 +53,15 @@ func (f *Inspection) Format(o Options) error {
 		return f.takeOverMetadataLog(o)
 	}
 	records, err := f.bootstrapRecords(o)
-	if err != nil || len(records) > 0 || !f.empty {
+	if err != nil {
 		return err
 	}
-	if records, err = bootstrapFeatures(o.Features); err != nil {
+	if isFormatted := len(records) > 0 || !f.empty; isFormatted {
+		return nil
+	}
+
+	records, err = bootstrapFeatures(o.Features)
+	if err != nil {
 		return err
 	}
 	for _, c := range o.Credentials {
@@ -63,11 +69,13 @@ func (f *Inspection) Format(o Options) error {
 	}
 	now := o.Clock.Now().UnixMilli()
 	s := &snapshot{lastTimestamp: now, records: records, metadataVersion: f.image.MetadataVersion()}
-	if len(o.InitialVoters) > 0 {
+	switch {
+	case len(o.InitialVoters) > 0:
 		s.controls = voterSet(o.InitialVoters).controlRecords()
-	} else if o.Standalone || !config.HasStaticVoters(o.Config) && !o.joinsExistingQuorum(f) {
+	case o.Standalone || !o.obtainsVotersFromPeers(f):
 		s.controls = soleVoterSet(o, nil).controlRecords()
 	}
+
 	content, err := s.encode(now)
 	if err != nil {
 		return err
@@ -79,10 +87,19 @@ func (f *Inspection) Format(o Options) error {
 	if err := logstore.WriteAtomic(o.FS, filepath.Join(dir, s.id.name()+checkpointSuffix), content); err != nil {
 		return err
 	}
+
 	f.visitRecords(records)
-	f.bootstrap, f.image, f.history = records, f.image.WithQuorum(s.controls), newVoterSetHistory(0, s.controls)
+	f.bootstrap = records
+	f.image = f.image.WithQuorum(s.controls)
+	f.history = newVoterSetHistory(0, s.controls)
 	f.state.version = int(f.image.KRaftVersion)
 	return nil
+}
+
+// obtainsVotersFromPeers reports whether a new node leaves its voter set to startup, because it has
+// static voters or joins an existing quorum.
+func (o Options) obtainsVotersFromPeers(inspection *Inspection) bool {
+	return config.HasStaticVoters(o.Config) || o.joinsExistingQuorum(inspection)
 }
 
 // makeLogDir durably creates the metadata partition's directory and returns its path.

@@ -58,7 +58,8 @@ func (c *Controller) localHandshake() peerHandshake {
 
 // withLogPosition returns self with the current end of the log and leader state.
 func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
-	if self.EndOffset = r.log.LogEndOffset(); self.EndOffset > 0 {
+	self.EndOffset = r.log.LogEndOffset()
+	if self.EndOffset > 0 {
 		self.LastEpoch = max(r.log.LatestEpoch(), r.snapshots.latest.Load().Epoch)
 	}
 	// A recovering voter runs no election timer, so it never forgets a leader.
@@ -69,7 +70,13 @@ func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
 // maxHandshakeBytes limits the size of a handshake. It is enough for 100 voters.
 const maxHandshakeBytes = 64 << 10
 
-// handleHandshake processes a peer's handshake and returns this node's encoded handshake.
+// handleHandshake processes a peer's handshake and returns this node's encoded handshake. The sender is
+// one of the following:
+//
+//   - A probe, which only queries. It also receives the configured addresses.
+//   - A member of a separate quorum with the same cluster ID, which is reported and ignored.
+//   - A controller of this cluster, which becomes a peer if raft has started.
+//   - A controller that cannot join because this node is standalone, which is reported.
 func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 	if len(content) > maxHandshakeBytes {
 		return nil, fmt.Errorf("%w: handshake of %d bytes exceeds the limit of %d",
@@ -79,32 +86,40 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 	if err := json.Unmarshal(content, &other); err != nil {
 		return nil, fmt.Errorf("decoding the controller handshake: %w", err)
 	}
+
 	self := c.localHandshake()
-	switch r := c.replica; {
+	isSameCluster := other.ClusterID == self.ClusterID
+	switch {
 	case other.Node.VoterID == probeNodeID:
 		self.StaticAddresses = map[int32]string{}
 		for _, v := range c.staticVoters {
 			self.StaticAddresses[v.VoterID] = voterAddress(&v)
 		}
-	case other.ClusterID == self.ClusterID && self.isSeparateQuorum(other):
+	case isSameCluster && self.isSeparateQuorum(other):
 		if c.handshake.allowWarning(c.o.Clock.Now()) {
 			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
 				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories",
 				"voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
 		}
-	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
-		r.warnIfNodeIDInUse(other)
-		r.admitPeer(other)
+	case isSameCluster && c.replica.knownPeers.Load() != nil:
+		c.replica.warnIfNodeIDInUse(other)
+		c.replica.admitPeer(other)
 	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
 		c.o.Logger.Warn(
 			"another controller cannot join because this node runs in single-controller mode; list all controllers in "+
 				"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
 	}
+
 	resp, err := json.Marshal(self)
 	if err != nil {
 		return nil, fmt.Errorf("encoding the controller handshake: %w", err)
 	}
 	return resp, nil
+}
+
+// probeHandshake returns a handshake that only queries the receiver.
+func probeHandshake() peerHandshake {
+	return peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}}
 }
 
 // probeControllers concurrently queries the controllers at the given addresses and returns the
@@ -115,6 +130,7 @@ func probeControllers(
 ) (responses []peerHandshake) {
 	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
+
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
@@ -127,15 +143,16 @@ func probeControllers(
 				Dial:    o.dialController(),
 			}
 			defer client.Close()
-			other, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{
-				VoterID: probeNodeID,
-			}})
+
+			other, err := o.exchangeHandshake(ctx, &client, probeHandshake())
 			if err != nil {
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
-			if responses = append(responses, other); sufficient != nil && sufficient(other) {
+			responses = append(responses, other)
+			if sufficient != nil && sufficient(other) {
 				cancel()
 			}
 		})
@@ -165,10 +182,11 @@ func (o Options) probePeers(ctx context.Context, voters voterSet) []peerHandshak
 // FindClusterID queries the other configured controllers once and returns the cluster ID of the
 // first that responds, or "" if none does.
 func FindClusterID(ctx context.Context, o Options) string {
-	for _, other := range probeControllers(ctx, o, o.peerAddresses(nil), func(peerHandshake) bool { return true }) {
-		return other.ClusterID
+	responses := probeControllers(ctx, o, o.peerAddresses(nil), func(peerHandshake) bool { return true })
+	if len(responses) == 0 {
+		return ""
 	}
-	return ""
+	return responses[0].ClusterID
 }
 
 // peerStartWait limits how long a controller without a metadata log waits for peers that start with it.
@@ -178,7 +196,10 @@ const peerStartWait = 15 * time.Second
 // peerStartWait and has a metadata log. A controller with an empty log then joins that quorum and
 // creates no new one.
 func AwaitPeerLog(ctx context.Context, o Options) bool {
-	return len(o.peerAddresses(nil)) > 0 && awaitPeers(ctx, o, peerStartWait, func(peers []peerHandshake) bool {
+	if len(o.peerAddresses(nil)) == 0 {
+		return false
+	}
+	return awaitPeers(ctx, o, peerStartWait, func(peers []peerHandshake) bool {
 		return slices.ContainsFunc(peers, func(other peerHandshake) bool { return other.EndOffset > 0 })
 	})
 }

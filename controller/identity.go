@@ -84,7 +84,7 @@ func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarna
 		Timeout: o.requestTimeout(),
 	}
 	defer client.Close()
-	resp, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
+	resp, err := o.exchangeHandshake(ctx, &client, probeHandshake())
 	return resp.Incarnation, err == nil && resp.isFrom(o.ClusterID, v)
 }
 
@@ -99,10 +99,10 @@ func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fa
 	isDuplicate := func(other peerHandshake) bool {
 		return other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation
 	}
-	for c.o.staticAddress(c.o.NodeID) != "" {
-		if !clock.Sleep(ctx, clock.Real(), duplicateCheckInterval) {
-			return
-		}
+	if c.o.staticAddress(c.o.NodeID) == "" {
+		return
+	}
+	for clock.Sleep(ctx, clock.Real(), duplicateCheckInterval) {
 		for _, address := range c.ownStaticAddresses(ctx) {
 			if slices.ContainsFunc(probeControllers(ctx, c.o, []string{address}, nil), isDuplicate) {
 				fail(fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, "+
@@ -152,7 +152,8 @@ func (r *replica) warnIfNodeIDInUse(other peerHandshake) {
 func (r *replica) admitPeer(other peerHandshake) {
 	id := raftID(other.Node.VoterID, other.Node.VoterDirectoryID)
 	known := r.knownPeers.Load().byRaftID(id)
-	if known != nil && voterAddress(known) != voterAddress(&other.Node) && r.o.staticAddress(known.VoterID) == "" {
+	hasNewAddress := known != nil && voterAddress(known) != voterAddress(&other.Node)
+	if hasNewAddress && r.o.staticAddress(known.VoterID) == "" {
 		duplicate, _ := r.identities.duplicatePeers.Load(id)
 		if duplicate == other.Incarnation {
 			return
@@ -171,6 +172,7 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 	id := raftID(sender.VoterID, sender.VoterDirectoryID)
 	if verified, _ := r.identities.verifiedPeers.Load(id); verified == incarnation || incarnation == "" {
 		return true // The simulator sends no incarnation.
+
 	}
 	listening, live := probeVoter(r.peers.ctx, r.o, sender)
 	if !live {
@@ -201,7 +203,8 @@ func (c *Controller) confirmBroker(req *kmsg.BrokerHeartbeatRequest) {
 	}
 }
 
-// registerBroker handles a BrokerRegistration request as soon as mustDeferRegistration allows it.
+// registerBroker handles a BrokerRegistration request. While mustDeferRegistration is true, the event
+// leaves resp nil and is submitted again after a backoff.
 func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (kmsg.Response, error) {
 	for {
 		var resp kmsg.Response
@@ -211,14 +214,13 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 			if c.mustDeferRegistration(v.Image, req) {
 				return nil, nil
 			}
-			if r := fsm.CheckBrokerFeatures(v.Image, req); r != nil {
-				c.clientChanges.Log(
-					slog.LevelWarn, "rejecting broker registration", strconv.Itoa(int(req.BrokerID)), "broker",
-					req.BrokerID, "reason", r.Text,
-				)
+			if apiErr := fsm.CheckBrokerFeatures(v.Image, req); apiErr != nil {
+				c.clientChanges.Log(slog.LevelWarn, "rejecting broker registration", strconv.Itoa(int(req.BrokerID)),
+					"broker", req.BrokerID, "reason", apiErr.Text)
 			}
 			return register(v)
 		}
+
 		if err := c.submit(ctx, event, 0); err != nil {
 			return nil, err
 		}
@@ -243,13 +245,16 @@ func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.Brok
 	if previous == nil || slices.EqualFunc(previous.Endpoints, req.Listeners, sameAddress) {
 		return false
 	}
+
 	for b := range image.Brokers() {
 		// Do not wait for the previous incarnation of this node's own broker: its process is gone,
 		// and a single controller never expires its session.
-		if b.ID == c.o.NodeID && (c.IsStandalone() || b.ID == req.BrokerID) {
+		isGone := c.IsStandalone() || b.ID == req.BrokerID
+		if b.ID == c.o.NodeID && isGone {
 			continue
 		}
-		if epoch, _ := c.replica.identities.confirmedBrokers.Load(b.ID); !b.Fenced && epoch != b.Epoch {
+		confirmedEpoch, _ := c.replica.identities.confirmedBrokers.Load(b.ID)
+		if !b.Fenced && confirmedEpoch != b.Epoch {
 			return true
 		}
 	}

@@ -73,66 +73,23 @@ func inspect(o Options, dir string) (*Inspection, error) {
 		return nil, err
 	}
 	if len(ids) > 0 {
-		s, err := readSnapshot(o.FS, dir, ids[len(ids)-1])
-		if s != nil && isDamaged(err) && len(o.peerAddresses(metadata.Empty("").WithQuorum(s.controls).Voters)) == 0 {
-			// A sole voter may choose any raft index. ensureRaftIndex rewrites the file.
-			o.Logger.Warn("ignoring the damaged raft index of the latest snapshot", "error", err)
-		} else if err != nil {
+		if err := f.readLatestSnapshot(o, dir, ids[len(ids)-1]); err != nil {
 			return nil, err
 		}
-		f.snapshot = *s
 	}
-	id, records := f.snapshot.id, f.snapshot.records
-	if id.EndOffset == 0 { // The first leader appends the bootstrap records to the log.
-		f.bootstrap, records = records, nil
+	if err := f.applySnapshot(o.ClusterID); err != nil {
+		return nil, err
 	}
-	f.image, _, err = metadata.Apply(metadata.Empty(o.ClusterID), records,
-		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTimestamp})
-	if err != nil {
-		return nil, fmt.Errorf("applying snapshot %s: %w", id.name(), err)
-	}
-	f.image = f.image.WithQuorum(f.snapshot.controls)
-	f.history = newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
-	f.visitRecords(f.snapshot.records)
-	f.snapshot.records = nil
-	start := int64(0)
-	end := int64(0)
-	torn := false
-	err = errStaleLog
-	if !f.snapshot.replacesLog {
-		start, end, torn, err = scanLog(o.FS, dir, id.EndOffset, f.visitBatch)
-	}
-	if errors.Is(err, errStaleLog) {
-		f.staleLog = true
-		start = id.EndOffset
-		end = id.EndOffset
-		err = nil
-	}
-	if err != nil {
+
+	if err := f.readLog(o, dir); err != nil {
 		return f, err
 	}
-	if start > id.EndOffset {
-		return f, fmt.Errorf(
-			"%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d",
-			protocol.ErrCorrupt, start, id.EndOffset)
-	}
-	f.endOffset, f.torn = end, torn
-	f.state, err = readQuorumState(o.FS, dir)
-	if errors.Is(err, protocol.ErrCorrupt) && (o.recoversQuorum || len(o.peerAddresses(f.image.Voters)) == 0) {
-		// A sole voter cannot have voted for another node. Its next election rewrites the file.
-		o.Logger.Warn("ignoring the corrupt quorum-state file; taking the epoch from the log",
-			"error", err)
-		f.state = initialQuorumState()
-	} else if err != nil {
+	if err := f.readState(o, dir); err != nil {
 		return f, err
 	}
-	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
-	f.state.version = int(f.image.KRaftVersion)
-	if f.state.version == 0 && len(f.state.voters) == 0 {
-		f.state.voters = []int32{o.NodeID}
-	}
-	f.empty = len(ids) == 0 && end == 0
-	if end == 0 {
+
+	f.empty = len(ids) == 0 && f.endOffset == 0
+	if f.endOffset == 0 {
 		records, err := f.bootstrapRecords(o)
 		if err != nil {
 			return f, err
@@ -140,6 +97,100 @@ func inspect(o Options, dir string) (*Inspection, error) {
 		f.visitRecords(records)
 	}
 	return f, f.checkFeatures()
+}
+
+// readLatestSnapshot sets f.snapshot. It accepts a damaged raft index only on a node without peers.
+func (f *Inspection) readLatestSnapshot(o Options, dir string, id snapshotID) error {
+	s, err := readSnapshot(o.FS, dir, id)
+	if err != nil {
+		onlyIndexDamaged := s != nil && isDamaged(err)
+		if !onlyIndexDamaged {
+			return err
+		}
+		voters := metadata.Empty("").WithQuorum(s.controls).Voters
+		if len(o.peerAddresses(voters)) > 0 {
+			return err
+		}
+		// A sole voter may choose any raft index. ensureRaftIndex rewrites the file.
+		o.Logger.Warn("ignoring the damaged raft index of the latest snapshot", "error", err)
+	}
+	f.snapshot = *s
+	return nil
+}
+
+// applySnapshot builds the image and the voter set history from f.snapshot, which is the zero value if
+// the directory has none. It then releases the snapshot's records.
+func (f *Inspection) applySnapshot(clusterID string) error {
+	id := f.snapshot.id
+	records := f.snapshot.records
+	if id.EndOffset == 0 { // The first leader appends the bootstrap records to the log.
+		f.bootstrap = records
+		records = nil
+	}
+	position := metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTimestamp}
+	image, _, err := metadata.Apply(metadata.Empty(clusterID), records, position)
+	if err != nil {
+		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
+	}
+
+	f.image = image.WithQuorum(f.snapshot.controls)
+	f.history = newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
+	f.visitRecords(f.snapshot.records)
+	f.snapshot.records = nil
+	return nil
+}
+
+// readLog visits the batches after the snapshot and sets f.endOffset. A log that the snapshot has
+// replaced counts as empty, and is marked as stale.
+func (f *Inspection) readLog(o Options, dir string) error {
+	snapshotEnd := f.snapshot.id.EndOffset
+	if f.snapshot.replacesLog {
+		f.staleLog = true
+		f.endOffset = snapshotEnd
+		return nil
+	}
+
+	start, end, torn, err := scanLog(o.FS, dir, snapshotEnd, f.visitBatch)
+	switch {
+	case errors.Is(err, errStaleLog):
+		f.staleLog = true
+		end = snapshotEnd
+	case err != nil:
+		return err
+	case start > snapshotEnd:
+		return fmt.Errorf(
+			"%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d",
+			protocol.ErrCorrupt, start, snapshotEnd)
+	}
+	f.endOffset = end
+	f.torn = torn
+	return nil
+}
+
+// readState sets f.state from the quorum-state file. It accepts a corrupt file only if this node is,
+// or is about to become, the only voter.
+func (f *Inspection) readState(o Options, dir string) (err error) {
+	f.state, err = readQuorumState(o.FS, dir)
+	if err != nil {
+		if !errors.Is(err, protocol.ErrCorrupt) {
+			return err
+		}
+		isSoleVoter := o.recoversQuorum || len(o.peerAddresses(f.image.Voters)) == 0
+		if !isSoleVoter {
+			return err
+		}
+		// A sole voter cannot have voted for another node. Its next election rewrites the file.
+		o.Logger.Warn("ignoring the corrupt quorum-state file; taking the epoch from the log",
+			"error", err)
+		f.state = initialQuorumState()
+	}
+
+	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
+	f.state.version = int(f.image.KRaftVersion)
+	if f.state.version == 0 && len(f.state.voters) == 0 {
+		f.state.voters = []int32{o.NodeID}
+	}
+	return nil
 }
 
 // lastEpoch returns the leader epoch of the last batch.
@@ -171,16 +222,19 @@ func (f *Inspection) checkLogEnd(o Options) error {
 	if err != nil {
 		return fmt.Errorf("listing %s: %w", dir, err)
 	}
+
 	unsynced, err := readUnsyncedOffset(o.FS, dir)
 	if err != nil {
 		return err
 	}
+
 	end := max(f.endOffset, f.snapshot.id.EndOffset)
 	syncedEnd := end
 	var evidence []string
 	for _, e := range entries {
 		offset, suffix, ok := logstore.SegmentFile(e.Name())
-		if !ok || suffix != ".snapshot" || offset <= end || offset > unsynced {
+		isProducerSnapshot := ok && suffix == ".snapshot"
+		if !isProducerSnapshot || offset <= end || offset > unsynced {
 			continue
 		}
 		// A segment roll also writes a producer snapshot, and Apache Kafka does so before it syncs.
@@ -189,6 +243,7 @@ func (f *Inspection) checkLogEnd(o Options) error {
 			evidence = append(evidence, filepath.Join(dir, e.Name()))
 		}
 	}
+
 	if len(evidence) == 0 {
 		return nil
 	}
@@ -218,6 +273,8 @@ func (e shrunkLogError) Error() string {
 // snapshot and exited before it truncated its log.
 var errStaleLog = errors.New("the log is older than the snapshot")
 
+// visitBatch decodes the next batch of the log and records it as a raft entry. It returns an error if
+// the leader epoch decreases.
 func (f *Inspection) visitBatch(b protocol.Batch) error {
 	if len(f.entries) == 0 && b.LeaderEpoch() < f.snapshot.id.Epoch {
 		return errStaleLog
@@ -228,7 +285,8 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 			return err
 		}
 		f.image = f.image.WithQuorum(controls)
-		f.history = f.history.add(f.snapshot.index+uint64(len(f.entries))+1, controls)
+		raftIndex := f.snapshot.index + uint64(len(f.entries)) + 1
+		f.history = f.history.add(raftIndex, controls)
 	} else {
 		records, err := decodeRecords(b)
 		if err != nil {
@@ -236,6 +294,7 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 		}
 		f.visitRecords(records)
 	}
+
 	term := uint64(f.snapshot.id.Epoch)
 	if n := len(f.entries); n > 0 {
 		term = f.entries[n-1].term
@@ -244,6 +303,7 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 		return fmt.Errorf("%w: batch at offset %d has leader epoch %d, lower than the previous epoch %d",
 			protocol.ErrCorrupt, b.BaseOffset(), b.LeaderEpoch(), term)
 	}
+
 	f.bytes += int64(len(b))
 	f.entries = append(f.entries, entryMeta{
 		term: uint64(b.LeaderEpoch()), baseOffset: b.BaseOffset(), lastOffset: b.LastOffset(),
@@ -309,7 +369,8 @@ func (f *Inspection) checkFeatures() error {
 	return metadata.CheckFeature(metadata.KRaftVersion, f.image.KRaftVersion)
 }
 
-// checkMembership returns an error unless this node is a voter or may join as a learner.
+// checkMembership returns an error unless this node is a voter or may join as a learner. mayFollow is
+// true if the config names controllers to follow.
 func (f *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
 	if members := voterSet(f.image.Voters); members != nil {
 		if members.byNodeID(nodeID) == nil && !mayFollow {
@@ -367,6 +428,7 @@ func (f *Inspection) writeInitialVoters(o Options, members voterSet) error {
 		records:         records,
 		metadataVersion: f.image.MetadataVersion(),
 	}
+
 	content, err := s.encode(now)
 	if err != nil {
 		return err

@@ -35,8 +35,10 @@ func (p *syncTrackingFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now
 // recordSync records the completion of an fsync that began at start, and warns if it was slow.
 func (p *syncTrackingFS) recordSync(start time.Time) {
 	p.recordProgress()
-	now, last := p.clock.Now(), p.lastWarning.Load()
-	if now.Sub(start) >= slowSyncThreshold && (last == nil || now.Sub(*last) >= slowSyncWarningInterval) {
+	now := p.clock.Now()
+	last := p.lastWarning.Load()
+	warnedRecently := last != nil && now.Sub(*last) < slowSyncWarningInterval
+	if now.Sub(start) >= slowSyncThreshold && !warnedRecently {
 		p.lastWarning.Store(new(now))
 		p.logger.Warn("slow metadata fsync; check the disk of the metadata log", "duration", now.Sub(start))
 	}
@@ -100,30 +102,32 @@ func (r *replica) hasMajorityContact() bool {
 // startTicker starts the raft clock of a multi-voter quorum. The returned function stops the clock
 // and closes the peer connections.
 //
-// At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout.
+// At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout. While
+// the raft goroutine misses ticks, the clock's goroutine sends keepalives on its behalf.
 func (r *replica) startTicker() (stop func()) {
 	if r.raftMember == nil {
 		return func() {}
 	}
+
 	r.disk.recordProgress()
 	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tickInterval)
 	quit := make(chan struct{})
 	timer := r.o.Clock.NewTimer(tickInterval)
+
 	go func() {
 		defer timer.Stop()
-		for missed := 0; ; {
+		missed := 0 // consecutive ticks that could not be queued
+		for {
 			select {
 			case <-timer.C():
 				timer.Reset(tickInterval)
 			case <-quit:
 				return
 			}
-			if !r.tickQueued.Swap(true) {
-				if r.enqueue(r.tick) {
-					missed = 0
-					continue
-				}
-				r.tickQueued.Store(false)
+
+			if r.queueTick() {
+				missed = 0
+				continue
 			}
 			if missed%keepaliveTicks == 0 {
 				r.sendKeepalive()
@@ -137,6 +141,19 @@ func (r *replica) startTicker() (stop func()) {
 	}
 }
 
+// queueTick queues a raft tick. It returns false if the previous tick is still waiting or the queue is
+// full.
+func (r *replica) queueTick() bool {
+	if wasQueued := r.tickQueued.Swap(true); wasQueued {
+		return false
+	}
+	if !r.enqueue(r.tick) {
+		r.tickQueued.Store(false)
+		return false
+	}
+	return true
+}
+
 // sendKeepalive sends heartbeats (as leader) or a heartbeat response (as follower) on behalf of the
 // raft goroutine while it waits for a slow disk. The messages carry no commit index and no
 // ReadIndex context, so they acknowledge nothing that must be durable first.
@@ -148,7 +165,8 @@ func (r *replica) sendKeepalive() {
 	kind := raftpb.MsgHeartbeatResp
 	recipients := []uint64{status.Lead}
 	if status.RaftState == raft.StateLeader {
-		kind, recipients = raftpb.MsgHeartbeat, r.members.Load().raftIDs()
+		kind = raftpb.MsgHeartbeat
+		recipients = r.members.Load().raftIDs()
 	}
 	for _, to := range recipients {
 		r.peers.send([]*raftpb.Message{{

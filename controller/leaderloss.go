@@ -28,13 +28,17 @@ type leaderContact struct {
 // recordFetch logs the loss and the return of the active controller. served is true if a leader
 // served the fetch. Startup has its own message, so nothing is logged before the first contact.
 func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
-	switch {
-	case served:
+	if served {
 		if l.lost.Swap(false) {
 			o.Logger.Info("active controller is reachable again", "duration", now.Sub(l.last).Round(time.Second))
 		}
-		l.last, l.lastWarning = now, time.Time{}
-	case !l.last.IsZero() && now.Sub(l.last) > unreachableWarnDelay && now.Sub(l.lastWarning) >= leaderLossLogInterval:
+		l.last = now
+		l.lastWarning = time.Time{}
+		return
+	}
+
+	isLost := !l.last.IsZero() && now.Sub(l.last) > unreachableWarnDelay
+	if isLost && now.Sub(l.lastWarning) >= leaderLossLogInterval {
 		l.lost.Store(true)
 		l.lastWarning = now
 		o.Logger.Warn("no active controller is reachable; leaders and metadata cannot change until a majority of the controllers is running",
@@ -45,8 +49,11 @@ func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
 // isServedByLeader reports whether resp is a metadata fetch response without an error.
 func isServedByLeader(resp kmsg.Response) bool {
 	r, _ := resp.(*kmsg.FetchResponse)
-	return r != nil && r.ErrorCode == 0 && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 &&
-		r.Topics[0].Partitions[0].ErrorCode == 0
+	if r == nil || r.ErrorCode != 0 {
+		return false
+	}
+	hasOnePartition := len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1
+	return hasOnePartition && r.Topics[0].Partitions[0].ErrorCode == 0
 }
 
 // IsLeaderless reports whether this node has been without an active controller for several seconds.

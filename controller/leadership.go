@@ -64,10 +64,10 @@ import (
 func (c *Controller) leadershipLoop() {
 	for {
 		select {
-		case t := <-c.replica.activations:
-			c.runActive(t)
-		case t := <-c.queue:
-			t.done <- errNotLeader
+		case leadership := <-c.replica.activations:
+			c.runActive(leadership)
+		case event := <-c.queue:
+			event.done <- errNotLeader
 		case <-c.quit:
 			return
 		case <-c.failed:
@@ -78,24 +78,26 @@ func (c *Controller) leadershipLoop() {
 
 // runActive waits until all records committed in earlier epochs are applied, then runs the active
 // controller until this node loses leadership.
-func (c *Controller) runActive(t activeEpoch) {
+func (c *Controller) runActive(leadership activeEpoch) {
 	applied := make(chan error, 1)
-	c.loader.applied.add(t.startOffset, anyEpoch, applied)
+	c.loader.applied.add(leadership.startOffset, anyEpoch, applied)
 	select {
 	case <-applied: //nolint:errcheck // anyEpoch waiters never fail
-	case <-t.deposed:
+	case <-leadership.deposed:
 		return
 	case <-c.quit:
 		return
 	case <-c.failed:
 		return
 	}
+
 	// Pause the loader, so that the image and the next offset are copied from the same position.
-	var a *activeController
-	c.loader.runExclusive(func() { a = c.activate(t) })
-	if a == nil {
+	var active *activeController
+	c.loader.runExclusive(func() { active = c.activate(leadership) })
+	if active == nil {
 		return // The metadata loader has stopped.
 	}
+
 	// A broker that exited before this epoch has no connection here whose closing would reveal it.
 	for b := range c.Image().Brokers() {
 		if !b.Fenced && b.ID != c.o.NodeID {
@@ -103,14 +105,15 @@ func (c *Controller) runActive(t activeEpoch) {
 			go c.fenceIfExited(b)
 		}
 	}
-	c.o.Logger.Info("became the active controller", "leaderEpoch", a.epoch, "offset", a.nextOffset)
-	a.run(c.quit)
+
+	c.o.Logger.Info("became the active controller", "leaderEpoch", active.epoch, "offset", active.nextOffset)
+	active.run(c.quit)
 }
 
 // activate creates the activeController for an epoch. The loader must not run concurrently.
-func (c *Controller) activate(t activeEpoch) *activeController {
-	a := c.newActiveController(t.epoch, fsm.NoBroker, t.proposalPermit)
-	a.deposed = t.deposed
+func (c *Controller) activate(leadership activeEpoch) *activeController {
+	a := c.newActiveController(leadership.epoch, fsm.NoBroker, leadership.proposalPermit)
+	a.deposed = leadership.deposed
 	a.heartbeats.MarkAllDisconnected(c.o.NodeID)
 	c.processActivationEvent(a)
 	return a
@@ -160,6 +163,7 @@ func (c *Controller) Resign(ctx context.Context) {
 	if c.IsStandalone() {
 		return
 	}
+
 	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
 		for b := range c.Image().Brokers() {
 			if b.ID != c.o.NodeID && b.InControlledShutdown && !b.Fenced {
@@ -168,9 +172,11 @@ func (c *Controller) Resign(ctx context.Context) {
 		}
 		return true
 	})
+
 	if len(*c.replica.members.Load()) < 2 {
 		return
 	}
+
 	c.replica.enqueue(c.replica.transferLeadership)
 	// Pending writes succeed or fail when the next leader's first batch is applied. Wait for that
 	// batch now, because closing the listeners would stop replication and then block on those
@@ -187,7 +193,8 @@ func (c *Controller) Resign(ctx context.Context) {
 func (c *Controller) areOtherVotersFenced() bool {
 	return !slices.ContainsFunc(c.replica.members.Load().nodeIDs(), func(id int32) bool {
 		b := c.Image().Broker(id)
-		return id != c.o.NodeID && (b == nil || !b.Fenced)
+		isFenced := b != nil && b.Fenced
+		return id != c.o.NodeID && !isFenced
 	})
 }
 
@@ -203,14 +210,23 @@ func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 		return
 	}
 	r.peers.diskOverdue.Store(outstanding > 0)
-	if id, _ := c.Leader(); id != c.o.NodeID || outstanding == 0 || !stalled && outstanding < c.o.commitTimeout() {
+	if leaderID, _ := c.Leader(); leaderID != c.o.NodeID || outstanding == 0 {
 		return
 	}
+	if isHung := stalled || outstanding >= c.o.commitTimeout(); !isHung {
+		return
+	}
+
 	voters := r.members.Load().raftIDs()
-	overdue := r.peers.countDisksOverdue(voters)
-	if len(voters) < 2 || overdue > 0 && len(voters)-1-overdue <= len(voters)/2 {
+	if len(voters) < 2 {
 		return
 	}
+	overdue := r.peers.countDisksOverdue(voters)
+	healthyPeers := len(voters) - 1 - overdue
+	if overdue > 0 && healthyPeers <= len(voters)/2 {
+		return
+	}
+
 	r.enqueue(func() error {
 		wasActive := r.activeEpoch != nil
 		err := r.transferLeadership()
@@ -238,7 +254,8 @@ func (c *Controller) pipelineProgress() leaderProgress {
 // intervals, so that a pause of the process does not use up the timeout. They grow, because on a busy
 // host the scheduling delays of thousands of short intervals would multiply the timeout.
 func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
-	for waited := time.Duration(0); waited < timeout && !condition(); {
+	var waited time.Duration
+	for waited < timeout && !condition() {
 		interval := max(time.Millisecond, waited/8)
 		if !clock.Sleep(ctx, clock.Real(), interval) {
 			return
@@ -277,6 +294,8 @@ func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]
 	return nil, fmt.Errorf("%w: unknown peer message type %d", kerr.InvalidRequest, request[peerHeaderSize-1])
 }
 
+// handleRaftMessages verifies the sender of a peerMsgRaft payload, records the state that it reports,
+// and queues its messages for the raft goroutine. It drops them if that queue is full.
 func (c *Controller) handleRaftMessages(conn context.Context, content []byte) error {
 	if c.replica.knownPeers.Load() == nil && c.o.syncRequest == nil {
 		// Voters that start together would otherwise drop the first campaign, and wait a tick for the next.
@@ -286,6 +305,7 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 	if known == nil {
 		return nil // Raft has not started yet; the sender will retransmit.
 	}
+
 	batch, err := decodeRaftMessages(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
 	if err != nil {
 		if batch != nil && c.unknownPeers.recordMessage(batch.GetFrom(), c.o.Clock.Now()) {
@@ -293,23 +313,27 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 		}
 		return err
 	}
-	v := known.byRaftID(batch.GetFrom())
+
+	sender := known.byRaftID(batch.GetFrom())
 	applied := int64(batch.GetIndex())
 	messages := batch.GetResponses()
-	if !c.replica.verifySender(v, string(batch.GetContext())) {
+	if !c.replica.verifySender(sender, string(batch.GetContext())) {
 		return errUnverifiedSender
 	}
-	c.fetchServer.replicas.recordFetch(v.VoterID, v.VoterDirectoryID, applied, c.o.Clock.Now())
+	c.fetchServer.replicas.recordFetch(sender.VoterID, sender.VoterDirectoryID, applied, c.o.Clock.Now())
 	c.replica.peers.recordDiskOverdue(batch.GetFrom(), batch.GetReject())
-	c.watchVoterConn(conn, v)
+	c.watchVoterConn(conn, sender)
+
 	if len(messages) == 0 {
 		return nil
 	}
 	size := int64(len(content))
-	if c.replica.queuedBytes.Add(size) > maxReceiveQueueBytes || !c.replica.enqueue(func() error {
+	step := func() error {
 		c.replica.queuedBytes.Add(-size)
 		return c.replica.stepMessages(messages)
-	}) {
+	}
+	fits := c.replica.queuedBytes.Add(size) <= maxReceiveQueueBytes
+	if !fits || !c.replica.enqueue(step) {
 		c.replica.queuedBytes.Add(-size)
 	}
 	return nil
@@ -327,6 +351,7 @@ func (c *Controller) watchVoterConn(conn context.Context, v *metadata.KRaftVoter
 		c.voterConns.conns = map[uint64]context.Context{}
 	}
 	c.voterConns.conns[id] = conn
+
 	context.AfterFunc(conn, func() {
 		c.voterConns.mu.Lock()
 		isCurrent := c.voterConns.conns[id] == conn

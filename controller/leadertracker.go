@@ -16,7 +16,8 @@ func (m *leaderTracker) set(id int32, address string) {
 	if m.id == id && m.address == address {
 		return
 	}
-	m.id, m.address = id, address
+	m.id = id
+	m.address = address
 	if m.changed != nil {
 		close(m.changed)
 		m.changed = nil

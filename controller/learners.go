@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -37,7 +36,8 @@ const (
 
 // recordContact resets the idle counters when a raft message arrives.
 func (m *raftMember) recordContact(msg *raftpb.Message) {
-	from, discovery := msg.GetFrom(), &m.discovery
+	from := msg.GetFrom()
+	discovery := &m.discovery
 	if _, ok := discovery.idleTicks[from]; ok {
 		discovery.idleTicks[from] = 0
 	}
@@ -56,12 +56,14 @@ func (r *replica) registerPeer(v metadata.KRaftVoter) error {
 	q := r.quorum
 	known := q.learners.byRaftID(id)
 	member := q.members.byRaftID(id)
-	if id == q.id || known == nil && member != nil && voterAddress(member) == voterAddress(&v) {
+	isUnchangedVoter := known == nil && member != nil && voterAddress(member) == voterAddress(&v)
+	if id == q.id || isUnchangedVoter {
 		return nil
 	}
 	if known == nil && len(q.learners) >= maxLearners {
 		return nil
 	}
+
 	r.discovery.idleTicks[id] = 0
 	if known != nil && voterAddress(known) == voterAddress(&v) {
 		return nil
@@ -99,23 +101,28 @@ func (r *replica) onVoterSetChange() {
 	if r.raftMember == nil {
 		return
 	}
+
 	members := r.quorum.members
 	for _, v := range *r.members.Load() {
 		id := raftID(v.VoterID, v.VoterDirectoryID)
 		if id == r.quorum.id || members.byRaftID(id) != nil {
 			continue
 		}
-		if r.discovery.idleTicks[id] = 0; r.quorum.learners.byRaftID(id) == nil {
+		r.discovery.idleTicks[id] = 0
+		if r.quorum.learners.byRaftID(id) == nil {
 			r.quorum.learners = append(slices.Clone(r.quorum.learners), v)
 		}
 	}
-	for _, v := range members { // Drop an address override once the log has the same address.
+
+	// Drop an address override once the log has the same address.
+	for _, v := range members {
 		id := raftID(v.VoterID, v.VoterDirectoryID)
 		if override := r.quorum.learners.byRaftID(id); override != nil && voterAddress(override) == voterAddress(&v) {
 			r.removeLearner(id)
 			delete(r.discovery.idleTicks, id)
 		}
 	}
+
 	previous := r.members.Swap(&members)
 	r.syncPeers()
 	sameVoter := func(a, b metadata.KRaftVoter) bool {
@@ -132,7 +139,8 @@ func (r *replica) onVoterSetChange() {
 // added while a voter change is uncommitted: if the leader failed, the voter being removed must not
 // have a longer log than the voters needed to elect a successor.
 func (r *replica) tickLearners() {
-	q, expired := r.quorum, false
+	q := r.quorum
+	expired := false
 	for id := range r.discovery.idleTicks {
 		r.discovery.idleTicks[id]++
 		if r.discovery.idleTicks[id] > learnerExpiryTicks {
@@ -141,13 +149,15 @@ func (r *replica) tickLearners() {
 			expired = true
 		}
 	}
+
 	if expired {
 		r.syncPeers()
 	}
+
 	if !r.leader.Load().established || !q.voterSetCommitted() {
 		return
 	}
-	tracked := map[uint64]bool{}
+	tracked := map[uint64]bool{} // The keys are raft's members. The value is true for a learner.
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { tracked[id] = p.IsLearner })
 	for id := range r.discovery.idleTicks {
 		if _, ok := tracked[id]; !ok {
@@ -170,22 +180,25 @@ func (r *replica) maybeDiscoverLeader() {
 		return
 	}
 	discovery.leaderlessTicks++
-	if discovery.leaderlessTicks < discoveryDelayTicks ||
-		discovery.leaderlessTicks%discoveryIntervalTicks != 0 ||
-		discovery.inProgress {
+	isDue := discovery.leaderlessTicks >= discoveryDelayTicks && discovery.leaderlessTicks%discoveryIntervalTicks == 0
+	if !isDue || discovery.inProgress {
 		return
 	}
+
 	discovery.inProgress = true
 	addresses := config.QuorumServers(r.o.Config)
-	for i := range *r.knownPeers.Load() {
-		addresses = append(addresses, voterAddress(&(*r.knownPeers.Load())[i]))
+	peers := *r.knownPeers.Load()
+	for i := range peers {
+		addresses = append(addresses, voterAddress(&peers[i]))
 	}
+
 	self := r.localHandshake()
 	r.o.runAsync(func() {
 		r.discoverPeers(self, addresses)
-		for r.peers.ctx.Err() == nil && !r.enqueue(func() error { discovery.inProgress = false; return nil }) {
-			time.Sleep(time.Millisecond)
-		}
+		r.enqueueReliably(func() error {
+			discovery.inProgress = false
+			return nil
+		})
 	})
 }
 
@@ -203,6 +216,7 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 			continue
 		}
 		visited[address] = true
+
 		client := protocol.Client{
 			ID:      fmt.Sprintf("controller-%d", r.o.NodeID),
 			Address: address,
@@ -212,6 +226,7 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 		other, err := r.o.exchangeHandshake(ctx, &client, self)
 		cancel()
 		client.Close()
+
 		if err != nil || other.ClusterID != self.ClusterID || self.isSeparateQuorum(other) {
 			continue
 		}

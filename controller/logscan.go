@@ -32,19 +32,24 @@ func segmentPath(dir string, base int64) string {
 // run scans all segments and returns the log start offset.
 func (s *segmentScan) run() (start int64, err error) {
 	bases, err := segmentBaseOffsets(s.fsys, s.dir)
-	if s.end = s.from; err != nil || len(bases) == 0 {
+	s.end = s.from
+	if err != nil || len(bases) == 0 {
 		return s.from, err
 	}
-	if s.unsyncedOffset, err = readUnsyncedOffset(s.fsys, s.dir); err != nil {
+	s.unsyncedOffset, err = readUnsyncedOffset(s.fsys, s.dir)
+	if err != nil {
 		return 0, err
 	}
-	start, s.end = bases[0], bases[0]
+	start = bases[0]
+	s.end = bases[0]
+
 	for i, base := range bases {
 		if i+1 < len(bases) && bases[i+1] <= s.from {
 			s.end = bases[i+1] // The snapshot covers the entire segment.
 			continue
 		}
-		if base != s.end && i > 0 && s.corruption == nil {
+		hasGap := i > 0 && base != s.end
+		if hasGap && s.corruption == nil {
 			s.corruption = fmt.Errorf("%w: segment %020d does not follow offset %d", protocol.ErrCorrupt, base, s.end)
 		}
 		if err := s.scanSegment(base); err != nil {
@@ -84,6 +89,8 @@ type segmentScan struct {
 	unsyncedOffset int64
 }
 
+// scanSegment scans the batches of one segment, unless the scan has already found invalid data. It
+// returns an error if a valid batch follows invalid data below unsyncedOffset.
 func (s *segmentScan) scanSegment(base int64) error {
 	path := segmentPath(s.dir, base)
 	f, err := s.fsys.OpenFile(path, os.O_RDONLY, 0)
@@ -91,21 +98,27 @@ func (s *segmentScan) scanSegment(base int64) error {
 		return fmt.Errorf("reading the metadata log: %w", err)
 	}
 	defer func() { _ = f.Close() }() // opened read-only
+
 	// position is the file position of the first invalid batch, or -1 if that batch is in an
 	// earlier segment.
 	position := int64(-1)
 	if s.corruption == nil {
 		position, err = s.scanBatches(f)
-		s.lastSegment, s.lastPosition = base, position
+		s.lastSegment = base
+		s.lastPosition = position
 	}
-	validFollows := false
-	if err == nil && s.corruption != nil && s.end < s.unsyncedOffset {
-		validFollows, err = logstore.ValidBatchAfter(f, position, s.end)
-	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("scanning %s, position %d: %w", path, position, err)
-	case validFollows:
+	}
+	if s.corruption == nil || s.end >= s.unsyncedOffset {
+		return nil
+	}
+
+	validFollows, err := logstore.ValidBatchAfter(f, position, s.end)
+	if err != nil {
+		return fmt.Errorf("scanning %s, position %d: %w", path, position, err)
+	}
+	if validFollows {
 		return fmt.Errorf("the metadata log is corrupt: %s, position %d, offset %d: %w. A valid batch "+
 			"follows, so truncation would lose committed records and the log was left unchanged: restore %s "+
 			"from a backup, or see docs/operations/recovery.md", path, position, s.end, s.corruption, s.dir)
@@ -114,14 +127,15 @@ func (s *segmentScan) scanSegment(base int64) error {
 }
 
 // scanBatches visits the valid batches of a segment file and returns the position after the last
-// one.
+// one. Invalid data that a torn write could explain sets s.corruption and is not an error.
 func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 	size, err := f.Size()
 	if err != nil {
 		return 0, err
 	}
 	read, err := logstore.InspectBatches(f, 0, size, func(b logstore.InspectedBatch) error {
-		if _, s.corruption = checkBatch(b.Bytes); s.corruption == nil && b.BaseOffset < s.end {
+		_, s.corruption = checkBatch(b.Bytes)
+		if s.corruption == nil && b.BaseOffset < s.end {
 			s.corruption = fmt.Errorf("%w: out-of-order offset %d after %d", protocol.ErrCorrupt, b.BaseOffset, s.end-1)
 		}
 		if s.corruption != nil {
@@ -139,6 +153,7 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 		position = b.Position + b.Size
 		return nil
 	})
+
 	switch {
 	case s.corruption != nil:
 		err = nil // already recorded in s.corruption
@@ -148,19 +163,29 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 	return position, err
 }
 
-// splitAt copies the batches from offset on into a new segment, unless one starts there, and returns the paths of the
-// earlier segments. The scan must have found corruption below offset. It returns nil if the batch at offset is lost.
+// splitAt copies the batches from offset on into a new segment, unless one starts there, and returns the
+// paths of the earlier segments. The scan must have found corruption below offset. It returns nil if the
+// batch at offset is lost.
 func (s *segmentScan) splitAt(offset int64) (earlier []string, err error) {
 	bases, err := segmentBaseOffsets(s.fsys, s.dir)
-	n, isSplit := slices.BinarySearch(bases, offset)
-	for _, base := range bases[:n] {
+	if err != nil {
+		return nil, err
+	}
+	numEarlier, isSplit := slices.BinarySearch(bases, offset)
+	for _, base := range bases[:numEarlier] {
 		earlier = append(earlier, segmentPath(s.dir, base))
 	}
-	if isSplit || n == 0 {
-		return earlier, err
+	if isSplit || numEarlier == 0 {
+		return earlier, nil
 	}
-	tail, err := s.fsys.ReadFile(earlier[n-1])
-	if s.lastSegment == bases[n-1] { // Skip the corrupt batch, which may have a valid checksum and any base offset.
+
+	// Find the first valid batch at or after offset in the segment that contains that offset.
+	tail, err := s.fsys.ReadFile(earlier[numEarlier-1])
+	if err != nil {
+		return nil, err
+	}
+	if s.lastSegment == bases[numEarlier-1] {
+		// Skip the corrupt batch, which may have a valid checksum and any base offset.
 		tail = tail[min(int(s.lastPosition)+1, len(tail)):]
 	}
 	for len(tail) > 0 {
@@ -170,9 +195,14 @@ func (s *segmentScan) splitAt(offset int64) (earlier []string, err error) {
 		}
 		tail = tail[max(len(b), 1):]
 	}
-	hasGap := len(tail) > 0 && protocol.Batch(tail).BaseOffset() > offset || len(tail) == 0 && n < len(bases)
-	if err != nil || hasGap {
-		return nil, err
+
+	// An empty tail is the end of the log, unless a later segment exists.
+	hasGap := numEarlier < len(bases)
+	if len(tail) > 0 {
+		hasGap = protocol.Batch(tail).BaseOffset() > offset
+	}
+	if hasGap {
+		return nil, nil
 	}
 	return earlier, logstore.WriteAtomic(s.fsys, segmentPath(s.dir, offset), tail)
 }

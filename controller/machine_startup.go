@@ -252,7 +252,8 @@ func (f *quorumBootstrap) startSoleVoterCheck() startupAction {
 // voter.
 func (f *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupAction {
 	peers := f.rankPeers(responses)
-	if len(peers) > 0 && f.self.EndOffset == 0 && peers[0].EndOffset > 0 && peers[0].Voters != nil {
+	hasPeerLog := len(peers) > 0 && peers[0].EndOffset > 0 && peers[0].Voters != nil
+	if f.self.EndOffset == 0 && hasPeerLog {
 		// The disk was wiped and formatted again with --standalone. It holds nothing yet, so the node
 		// can still discard its own voter set.
 		f.recoverIfVoter(peers[0])
@@ -260,6 +261,7 @@ func (f *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupActi
 		f.writes.storeVoters = true
 		return f.serve()
 	}
+
 	if err := checkNotSuperseded(f.logDir, f.self, peers); err != nil {
 		return refuseStartup(err)
 	}
@@ -277,8 +279,10 @@ func (f *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupActi
 // that replaced another on purpose has the higher epoch.
 func checkNotSuperseded(logDir string, self peerHandshake, peers []peerHandshake) error {
 	for _, other := range peers {
-		superseded := other.compareLogs(self) > 0 || self.wasReformatted(other) && self.LastEpoch < takeoverEpochGap
-		if superseded && other.HasLeader && other.Voters.isMultiVoter() && self.isSeparateQuorum(other) {
+		lostDisk := self.wasReformatted(other) && self.LastEpoch < takeoverEpochGap
+		isOutdated := lostDisk || other.compareLogs(self) > 0
+		isWorkingQuorum := other.HasLeader && other.Voters.isMultiVoter()
+		if isOutdated && isWorkingQuorum && self.isSeparateQuorum(other) {
 			return historyConflictError(logDir, fmt.Sprintf(
 				"this node is the only voter of its log, but voters %v have an active controller",
 				other.Voters.nodeIDs()))
@@ -297,6 +301,7 @@ func (f *quorumBootstrap) chooseVoterSource([]peerHandshake) startupAction {
 		return f.probe(probeConfigured, f.joinDynamic)
 	case f.recovering || !voters.isMultiVoter() || !f.self.isVoter():
 		// The node casts no vote, or verifySoleVoter has checked it.
+		return f.startRaft()
 	case f.self.EndOffset == 0 && f.stateEpoch == 0:
 		// An epoch would show that this disk has passed the check before and then run raft.
 		f.unverified = voters.without(f.self.Node.VoterID)
@@ -361,6 +366,7 @@ func (f *quorumBootstrap) bootstrapStatic(responses []peerHandshake) startupActi
 		// Check every response, because the peer that supplied the voter set may have no log.
 		f.recoverIfVoter(other)
 	}
+
 	if f.self.Voters == nil && !f.isLearner {
 		f.self.Voters = f.createVoterSet()
 	}
@@ -473,15 +479,19 @@ type peerHandshake struct {
 // A voter that was offline while all voters were replaced is indistinguishable and must restart
 // with an empty directory.
 func (i peerHandshake) isSeparateQuorum(other peerHandshake) bool {
-	shared := slices.ContainsFunc(i.Voters.raftIDs(), func(id uint64) bool { return other.Voters.byRaftID(id) != nil })
-	return i.isVoter() && other.isVoter() && !shared || i.wasReformatted(other) || other.wasReformatted(i)
+	sharesVoter := slices.ContainsFunc(i.Voters.raftIDs(), func(id uint64) bool {
+		return other.Voters.byRaftID(id) != nil
+	})
+	areDisjointVoters := i.isVoter() && other.isVoter() && !sharesVoter
+	return areDisjointVoters || i.wasReformatted(other) || other.wasReformatted(i)
 }
 
 // wasReformatted reports whether this node is the sole voter of its quorum while other's voter set
 // lists it with a different directory ID.
 func (i peerHandshake) wasReformatted(other peerHandshake) bool {
 	previous := other.Voters.byNodeID(i.Node.VoterID)
-	return len(i.Voters) == 1 && i.isVoter() && previous != nil && previous.VoterDirectoryID != i.Node.VoterDirectoryID
+	isSoleVoter := len(i.Voters) == 1 && i.isVoter()
+	return isSoleVoter && previous != nil && previous.VoterDirectoryID != i.Node.VoterDirectoryID
 }
 
 func (i peerHandshake) raftID() uint64 { return raftID(i.Node.VoterID, i.Node.VoterDirectoryID) }

@@ -104,6 +104,8 @@ func (a *metadataLoader) apply(end int64) error {
 	return nil
 }
 
+// applyBatch applies the next batch, publishes the image, and completes the callers that wait for it. A
+// control batch advances the image's offset and may change its voters, but has no delta.
 func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 	batch, err := checkBatch(b)
 	if err != nil {
@@ -112,17 +114,17 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 	if batch.BaseOffset() > a.nextOffset { // The checksum does not cover the base offset.
 		return fmt.Errorf("%w: offset %d follows offset %d", protocol.ErrCorrupt, batch.BaseOffset(), a.nextOffset-1)
 	}
+
 	position := batchPosition(batch)
 	if batch.IsControl() {
 		position.Timestamp = a.replay.Image().Timestamp
-	}
-	if batch.IsControl() {
 		controls, err := decodeControlRecords(batch)
 		if err != nil {
 			return err
 		}
 		a.replay.ApplyControl(controls)
 	}
+
 	records, err := decodeRecords(batch)
 	if err != nil {
 		return err
@@ -136,6 +138,7 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 	} else {
 		a.sawRecords = true
 	}
+
 	if delta != nil {
 		a.lastRecordOffset = position.Offset
 	}
@@ -162,9 +165,13 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 		case end := <-catchUpOffset:
 			a.applied.add(end, anyEpoch, done)
 		case err := <-done:
-			end := a.applied.endOffset()
-			if err != nil || len(a.publisher.Image().Features()) > 0 {
+			if err != nil {
 				return err
+			}
+			// Read the offset before the image, so that the next wait cannot miss a batch.
+			end := a.applied.endOffset()
+			if isBootstrapped := len(a.publisher.Image().Features()) > 0; isBootstrapped {
+				return nil
 			}
 			a.applied.add(end+1, anyEpoch, done)
 		case <-a.stopped:
@@ -201,8 +208,12 @@ func (a *metadataLoader) runExclusive(f func()) {
 		return
 	}
 	done := make(chan struct{})
+	call := func() {
+		f()
+		close(done)
+	}
 	select {
-	case a.calls <- func() { f(); close(done) }:
+	case a.calls <- call:
 		<-done
 	case <-a.stopped:
 	}
@@ -213,7 +224,8 @@ func (a *metadataLoader) runExclusive(f func()) {
 func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, truncateLog func() error) error {
 	err := ErrClosed
 	a.runExclusive(func() {
-		if err = truncateLog(); err != nil {
+		err = truncateLog()
+		if err != nil {
 			return
 		}
 		delta := metadata.Diff(a.replay.Image(), image)
@@ -253,12 +265,12 @@ const anyEpoch = -1
 func (w *offsetWaiters) add(end int64, epoch int32, done chan<- error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	a := offsetWaiter{end, epoch, done}
-	if end <= w.end || epoch != anyEpoch && epoch < w.epoch {
-		a.complete(w.epoch)
+	waiter := offsetWaiter{end: end, epoch: epoch, done: done}
+	if waiter.isDecided(w.end, w.epoch) {
+		waiter.complete(w.epoch)
 		return
 	}
-	w.waiters = append(w.waiters, a)
+	w.waiters = append(w.waiters, waiter)
 }
 
 // wait blocks until the log is applied up to end. A timeout is not an error because the records are
@@ -297,10 +309,10 @@ func (w *offsetWaiters) advanceToSnapshot(end int64, epoch int32) {
 func (w *offsetWaiters) expireWrites(end int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.waiters = slices.DeleteFunc(w.waiters, func(a offsetWaiter) bool {
-		expired := a.end <= end && a.epoch != anyEpoch
+	w.waiters = slices.DeleteFunc(w.waiters, func(waiter offsetWaiter) bool {
+		expired := waiter.end <= end && waiter.epoch != anyEpoch
 		if expired {
-			a.done <- ErrTimedOut
+			waiter.done <- ErrTimedOut
 		}
 		return expired
 	})
@@ -310,31 +322,40 @@ func (w *offsetWaiters) expireWrites(end int64) {
 func (w *offsetWaiters) hasPendingWrites() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.ContainsFunc(w.waiters, func(a offsetWaiter) bool { return a.epoch != anyEpoch })
+	return slices.ContainsFunc(w.waiters, func(waiter offsetWaiter) bool { return waiter.epoch != anyEpoch })
 }
 
+// advance records that the log is applied up to end, by a batch of the given epoch, and completes the
+// waiters whose result is then known.
 func (w *offsetWaiters) advance(end int64, epoch int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.end, w.epoch = end, epoch
+	w.end = end
+	w.epoch = epoch
 	remaining := w.waiters[:0]
-	for _, a := range w.waiters {
-		// Keep waiting for a later offset unless the waiter's leader epoch has ended, in which case
-		// its records can no longer be committed.
-		if a.end > end && (a.epoch >= epoch || a.epoch == anyEpoch) {
-			remaining = append(remaining, a)
-			continue
+	for _, waiter := range w.waiters {
+		if waiter.isDecided(end, epoch) {
+			waiter.complete(epoch)
+		} else {
+			remaining = append(remaining, waiter)
 		}
-		a.complete(epoch)
 	}
 	clear(w.waiters[len(remaining):])
 	w.waiters = remaining
 }
 
-func (a offsetWaiter) complete(epoch int32) {
-	if a.epoch != epoch && a.epoch != anyEpoch {
-		a.done <- errSuperseded
+// isDecided reports whether the waiter's result is known at the given applied position. It is if the
+// offset is reached, or if the waiter's leader epoch has ended, because its records can then no longer
+// be committed.
+func (w offsetWaiter) isDecided(appliedEnd int64, appliedEpoch int32) bool {
+	hasEpochEnded := w.epoch != anyEpoch && w.epoch < appliedEpoch
+	return w.end <= appliedEnd || hasEpochEnded
+}
+
+func (w offsetWaiter) complete(appliedEpoch int32) {
+	if w.epoch != appliedEpoch && w.epoch != anyEpoch {
+		w.done <- errSuperseded
 		return
 	}
-	a.done <- nil
+	w.done <- nil
 }

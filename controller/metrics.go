@@ -67,20 +67,20 @@ type Metrics struct {
 
 // Metrics returns the current metrics. It is safe for concurrent use.
 func (c *Controller) Metrics() Metrics {
-	n := &c.replica.metrics
+	counters := &c.replica.metrics
 	hw, _ := c.loader.committed.get()
 	return Metrics{
 		HighWatermark:      hw,
 		LogEndOffset:       c.replica.log.LogEndOffset(),
-		Role:               raftRole(n.role.Load()).String(),
-		Vote:               n.vote.Load(),
-		Appended:           n.appended.Load(),
-		Fetched:            n.fetched.Load(),
-		Commits:            n.commits.Load(),
-		TotalCommitLatency: time.Duration(n.commitNanos.Load()),
-		ElectionLatency:    time.Duration(n.electionNanos.Load()),
-		UncleanElections:   n.uncleanElections.Load(),
-		Errors:             n.errors.Load(),
+		Role:               raftRole(counters.role.Load()).String(),
+		Vote:               counters.vote.Load(),
+		Appended:           counters.appended.Load(),
+		Fetched:            counters.fetched.Load(),
+		Commits:            counters.commits.Load(),
+		TotalCommitLatency: time.Duration(counters.commitNanos.Load()),
+		ElectionLatency:    time.Duration(counters.electionNanos.Load()),
+		UncleanElections:   counters.uncleanElections.Load(),
+		Errors:             counters.errors.Load(),
 	}
 }
 

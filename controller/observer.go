@@ -87,13 +87,15 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 	if isDamaged(err) {
 		// The controllers have all the data. Appends are not synced, so a power failure can corrupt
 		// the log at any position.
-		if err = quarantineLog(o, err); err == nil {
-			log, inspection, err = openObserverLog(ctx, o, dir)
+		if err := quarantineLog(o, err); err != nil {
+			return nil, err
 		}
+		log, inspection, err = openObserverLog(ctx, o, dir)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	ob := &Observer{
 		o:       o,
 		servers: servers,
@@ -108,6 +110,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		},
 		stopped: make(chan struct{}),
 	}
+
 	ob.loader.reportReplay(o.OnUpdate, o.OnDeletion)
 	ob.forwarder = &forwarder{
 		o:        o,
@@ -125,8 +128,9 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		publisher:          ob.loader.publisher,
 		written:            make(chan snapshotResult, 1),
 		bytesSinceSnapshot: inspection.bytes,
-		index:              func(int64) (uint64, bool) { return 0, true },
-		compact:            func(uint64) {},
+		// An observer has no raft entries.
+		index:   func(int64) (uint64, bool) { return 0, true },
+		compact: func(uint64) {},
 	}
 	ob.snapshots.latest.Store(&inspection.snapshot.id)
 	ob.knownCommitted = min(ob.loadHighWatermark(), log.LogEndOffset())
@@ -185,6 +189,8 @@ func (ob *Observer) Close() error {
 	return ob.err
 }
 
+// run runs the loader and the fetch loop until ctx is canceled or either fails, and then closes the
+// connections and the log. It releases Close before it calls Options.Fatal.
 func (ob *Observer) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	failed := make(chan error, 2)
@@ -199,6 +205,7 @@ func (ob *Observer) run(ctx context.Context) {
 		stopOnError(ob.fetchLoop(ctx))
 		close(ob.loader.finished)
 	})
+
 	wg.Wait()
 	ob.client.Close()
 	ob.forwarder.channels.close()
@@ -220,13 +227,16 @@ func (ob *Observer) run(ctx context.Context) {
 
 // fetchLoop fetches until ctx is canceled. An error is fatal.
 func (ob *Observer) fetchLoop(ctx context.Context) error {
-	defer ob.snapshots.startTimer()()
-	for next := 0; ctx.Err() == nil; {
+	stopTimer := ob.snapshots.startTimer()
+	defer stopTimer()
+	nextServer := 0
+	for ctx.Err() == nil {
 		if ob.client.Address == "" {
 			ob.client.Close() // Drop the connection to the previous server.
-			ob.client.Address = ob.servers[next%len(ob.servers)]
-			next++
+			ob.client.Address = ob.servers[nextServer%len(ob.servers)]
+			nextServer++
 		}
+
 		backoff, err := ob.fetch(ctx)
 		if err != nil {
 			return errors.Join(err, ob.snapshots.waitForWrite())
@@ -262,7 +272,8 @@ func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error
 	if ctx.Err() == nil {
 		ob.contact.recordFetch(ob.o, time.Now(), err == nil && isServedByLeader(resp))
 	}
-	if backoff, err = ob.handleFetchResponse(ctx, resp, err); err == nil && backoff == 0 {
+	backoff, err = ob.handleFetchResponse(ctx, resp, err)
+	if err == nil && backoff == 0 {
 		end, _ := ob.loader.committed.get()
 		ob.loader.applied.wait(ctx, ob.o.Clock, end, observerApplyWait)
 	}
@@ -293,14 +304,17 @@ func (ob *Observer) handleFetchResponse(
 
 func (ob *Observer) buildFetchRequest() *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ClusterID = 18, &ob.o.ClusterID
+	req.Version = 18
+	req.ClusterID = &ob.o.ClusterID
 	req.ReplicaState.ID = ob.o.NodeID
 	req.MaxWaitMillis = int32(observerFetchMaxWait.Milliseconds())
 	req.MinBytes = 0
 	req.MaxBytes = observerFetchMaxBytes
+
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = ob.state.leaderEpoch, ob.log.LogEndOffset(),
-		ob.lastEpoch()
+	p.CurrentLeaderEpoch = ob.state.leaderEpoch
+	p.FetchOffset = ob.log.LogEndOffset()
+	p.LastFetchedEpoch = ob.lastEpoch()
 	p.ReplicaDirectoryID = ob.o.DirectoryID
 	p.HighWatermark = -1
 	if hw, _ := ob.loader.committed.get(); hw > 0 {
@@ -335,6 +349,7 @@ func (ob *Observer) handlePartitionResponse(
 	case p.DivergingEpoch.EndOffset >= 0:
 		return 0, ob.truncate(p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset)
 	}
+
 	if len(p.RecordBatches) > 0 {
 		opts := logstore.AppendOptions{Origin: logstore.OriginReplication, Contiguous: true}
 		if _, err := ob.log.AppendWithOptions(opts, p.RecordBatches, ob.state.leaderEpoch, -1); err != nil {
@@ -342,6 +357,7 @@ func (ob *Observer) handlePartitionResponse(
 		}
 		ob.snapshots.bytesSinceSnapshot += int64(len(p.RecordBatches))
 	}
+
 	if p.HighWatermark < 0 {
 		return 0, nil // A new leader has not yet established its high watermark.
 	}
@@ -381,57 +397,64 @@ func (ob *Observer) saveHighWatermark(offset int64) {
 	}
 }
 
-// updateLeader records the leader reported in a response. redirected is true if the fetch must be
-// repeated with a new address or epoch.
+// updateLeader records the leader reported in a response, unless that is unknown or from an earlier
+// epoch. redirected is true if the fetch must be repeated with a new address or epoch. A successful
+// response that names the known leader never redirects.
 func (ob *Observer) updateLeader(
 	resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition,
 ) (redirected bool, err error) {
-	l := p.CurrentLeader
-	if l.LeaderID < 0 || l.LeaderEpoch < ob.state.leaderEpoch {
+	leader := p.CurrentLeader
+	if leader.LeaderID < 0 || leader.LeaderEpoch < ob.state.leaderEpoch {
 		return false, nil
 	}
+
 	address := ob.client.Address
-	i := slices.IndexFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == l.LeaderID })
+	i := slices.IndexFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == leader.LeaderID })
 	if i >= 0 {
 		address = net.JoinHostPort(resp.Brokers[i].Host, strconv.Itoa(int(resp.Brokers[i].Port)))
 	}
-	address = cmp.Or(ob.o.staticAddress(l.LeaderID), address)
-	ob.leader.set(l.LeaderID, address)
-	ob.lastLeader.Store(&leaderAndEpoch{id: l.LeaderID, epoch: l.LeaderEpoch})
-	known := l.LeaderEpoch == ob.state.leaderEpoch && l.LeaderID == ob.state.leaderID
-	if known && p.ErrorCode == 0 {
+	address = cmp.Or(ob.o.staticAddress(leader.LeaderID), address)
+	ob.leader.set(leader.LeaderID, address)
+	ob.lastLeader.Store(&leaderAndEpoch{id: leader.LeaderID, epoch: leader.LeaderEpoch})
+
+	isKnownLeader := leader.LeaderEpoch == ob.state.leaderEpoch && leader.LeaderID == ob.state.leaderID
+	if isKnownLeader && p.ErrorCode == 0 {
 		return false, nil
 	}
-	if !known {
-		ob.state.leaderID = l.LeaderID
-		ob.state.leaderEpoch = l.LeaderEpoch
+	if !isKnownLeader {
+		ob.state.leaderID = leader.LeaderID
+		ob.state.leaderEpoch = leader.LeaderEpoch
 		ob.state.votedID = -1
 		ob.o.Logger.Info("following the active controller",
-			"controller", l.LeaderID, "address", address, "leaderEpoch", l.LeaderEpoch)
+			"controller", leader.LeaderID, "address", address, "leaderEpoch", leader.LeaderEpoch)
 		if err := ob.state.write(ob.o.FS, ob.dir); err != nil {
 			return false, err
 		}
 	}
+
 	if address != ob.client.Address { // Another controller redirected this observer to the leader.
 		ob.client.Close()
 		ob.client.Address = address
 		return true, nil
 	}
-	return !known && p.ErrorCode != 0, nil
+	return !isKnownLeader && p.ErrorCode != 0, nil
 }
 
-// truncate truncates the log to the offset at which it diverges from the leader's. It returns an
-// error rather than remove committed records.
+// truncate truncates the log to the offset at which it diverges from the leader's, whose given epoch ends
+// at end. It returns an error rather than remove committed records.
 func (ob *Observer) truncate(epoch int32, end int64) error {
-	if localEpoch, localEnd := ob.log.EndOffsetForEpoch(epoch); localEpoch == epoch {
+	localEpoch, localEnd := ob.log.EndOffsetForEpoch(epoch)
+	if localEpoch == epoch {
 		end = min(end, localEnd)
 	} else {
 		end = localEnd
 	}
-	if committed, _ := ob.loader.committed.get(); end < max(committed, ob.knownCommitted) {
+
+	committed, _ := ob.loader.committed.get()
+	committed = max(committed, ob.knownCommitted)
+	if end < committed {
 		return historyConflictError(ob.dir, fmt.Sprintf(
-			"the leader's log diverges at offset %d, below the high watermark %d",
-			end, max(committed, ob.knownCommitted)))
+			"the leader's log diverges at offset %d, below the high watermark %d", end, committed))
 	}
 	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
 	if err := ob.log.Truncate(end, logstore.Discard); err != nil {

@@ -58,6 +58,8 @@ func (c *Controller) Fetch(ctx context.Context, req *kmsg.FetchRequest, listener
 	return c.fetchServer.fetch(ctx, req, listener)
 }
 
+// fetch validates the request as a whole, and wraps the result of fetchPartition in a response that also
+// names the leader and its endpoint for listener.
 func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	if req.ClusterID != nil && *req.ClusterID != f.clusterID {
@@ -68,10 +70,12 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp
 	}
+
 	leader := f.advertisedLeader()
 	if e := f.endpoint(leader.id, listener); e != nil {
 		resp.Brokers = []kmsg.FetchResponseBroker{{NodeID: leader.id, Host: e.Host, Port: int32(e.Port)}}
 	}
+
 	p := &req.Topics[0].Partitions[0]
 	partitionResp := kmsg.NewFetchResponseTopicPartition()
 	partitionResp.HighWatermark = -1
@@ -96,7 +100,9 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 func (f *metadataFetchServer) advertisedLeader() leaderAndEpoch {
 	leader := *f.leader.Load()
 	members := f.members.Load()
-	if f.stalled() || leader.id != f.nodeID && (members == nil || members.byNodeID(leader.id) == nil) {
+	isInVoterSet := members != nil && members.byNodeID(leader.id) != nil
+	hasEndpoint := leader.id == f.nodeID || isInVoterSet
+	if f.stalled() || !hasEndpoint {
 		leader.id = -1
 	}
 	return leader
@@ -133,6 +139,13 @@ func (f *metadataFetchServer) validateLeaderEpoch(leader leaderAndEpoch, epoch i
 	return nil
 }
 
+// fetchPartition fills in partitionResp or returns its error. A valid request to the leader receives the
+// first of these that applies:
+//
+//   - Nothing, while the leader's high watermark is not established.
+//   - The ID of a snapshot, if there is one and the broker's log is empty or ends below the log start.
+//   - The diverging epoch, if the broker must truncate its log.
+//   - The committed batches from the fetch offset on, after a wait if the broker is up to date.
 func (f *metadataFetchServer) fetchPartition(
 	ctx context.Context,
 	leader leaderAndEpoch,
@@ -140,8 +153,8 @@ func (f *metadataFetchServer) fetchPartition(
 	p *kmsg.FetchRequestTopicPartition,
 	partitionResp *kmsg.FetchResponseTopicPartition,
 ) *kerr.Error {
-	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || p.LastFetchedEpoch < 0 ||
-		p.LastFetchedEpoch > p.CurrentLeaderEpoch {
+	hasValidEpoch := p.LastFetchedEpoch >= 0 && p.LastFetchedEpoch <= p.CurrentLeaderEpoch
+	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || !hasValidEpoch {
 		return kerr.InvalidRequest
 	}
 	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
@@ -156,19 +169,24 @@ func (f *metadataFetchServer) fetchPartition(
 	if f.image().Broker(req.ReplicaState.ID) != nil {
 		f.replicas.recordFetch(req.ReplicaState.ID, p.ReplicaDirectoryID, p.FetchOffset, f.clock.Now())
 	}
-	s := f.snapshot.Load()
-	if s != nil && s.EndOffset > 0 && (p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset) {
-		partitionResp.SnapshotID.EndOffset = s.EndOffset
-		partitionResp.SnapshotID.Epoch = s.Epoch
+
+	latest := f.snapshot.Load()
+	hasSnapshot := latest != nil && latest.EndOffset > 0
+	needsSnapshot := p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset
+	if hasSnapshot && needsSnapshot {
+		partitionResp.SnapshotID.EndOffset = latest.EndOffset
+		partitionResp.SnapshotID.Epoch = latest.Epoch
 		partitionResp.HighWatermark, _ = f.committed.get()
 		return nil
 	}
 	if p.FetchOffset > 0 && f.checkDivergence(p, partitionResp) {
 		return nil
 	}
+
 	end := f.awaitHighWatermark(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond, p)
 	partitionResp.HighWatermark = end
-	batches, err := f.readBatches(p.FetchOffset, end, int(min(max(req.MaxBytes, 1), maxBatchBytes)))
+	maxBytes := int(min(max(req.MaxBytes, 1), maxBatchBytes))
+	batches, err := f.readBatches(p.FetchOffset, end, maxBytes)
 	if err != nil {
 		return kerr.UnknownServerError
 	}
@@ -186,7 +204,8 @@ func (f *metadataFetchServer) checkDivergence(
 	p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition,
 ) bool {
 	epoch, end := f.log.EndOffsetForEpoch(p.LastFetchedEpoch)
-	if epoch == p.LastFetchedEpoch && end >= p.FetchOffset || p.FetchOffset == f.log.LogStartOffset() {
+	isPrefix := epoch == p.LastFetchedEpoch && end >= p.FetchOffset
+	if isPrefix || p.FetchOffset == f.log.LogStartOffset() {
 		return false
 	}
 	partitionResp.DivergingEpoch.Epoch = epoch
@@ -249,10 +268,12 @@ func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener stri
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp
 	}
+
 	leader := f.advertisedLeader()
 	if e := f.endpoint(leader.id, listener); e != nil {
 		resp.NodeEndpoints = []kmsg.FetchSnapshotResponseNodeEndpoint{{NodeID: leader.id, Host: e.Host, Port: e.Port}}
 	}
+
 	topic := req.Topics[0].Topic
 	p := &req.Topics[0].Partitions[0]
 	partitionResp := kmsg.NewFetchSnapshotResponseTopicPartition()
@@ -270,6 +291,7 @@ func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener stri
 	return resp
 }
 
+// readSnapshot fills in partitionResp with the requested chunk of a snapshot, or returns its error.
 func (f *metadataFetchServer) readSnapshot(
 	leader leaderAndEpoch,
 	topic string,
@@ -283,9 +305,10 @@ func (f *metadataFetchServer) readSnapshot(
 	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
 		return code
 	}
+
 	id := snapshotID{EndOffset: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
-	content, size, err := f.readSnapshotChunk(filepath.Join(f.dir, id.name()+checkpointSuffix), p.Position,
-		min(max(maxBytes, 1), maxBatchBytes))
+	path := filepath.Join(f.dir, id.name()+checkpointSuffix)
+	content, size, err := f.readSnapshotChunk(path, p.Position, min(max(maxBytes, 1), maxBatchBytes))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return kerr.SnapshotNotFound
@@ -294,6 +317,7 @@ func (f *metadataFetchServer) readSnapshot(
 	case err != nil:
 		return kerr.UnknownServerError
 	}
+
 	partitionResp.SnapshotID.EndOffset = id.EndOffset
 	partitionResp.SnapshotID.Epoch = id.Epoch
 	partitionResp.Size = size
@@ -314,7 +338,9 @@ func (f *metadataFetchServer) readSnapshotChunk(
 		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
 	}
 	defer func() { _ = file.Close() }()
-	if size, err = file.Size(); err != nil {
+
+	size, err = file.Size()
+	if err != nil {
 		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
 	}
 	if position < 0 || position >= size {
@@ -385,26 +411,32 @@ type replicaProgress struct {
 }
 
 // lookup returns a node's progress with the given or an unknown directory ID, or the zero value.
-// The caller must hold o.mu.
+// The caller must hold mu.
 func (o *replicaTracker) lookup(id int32, directory metadata.UUID) replicaProgress {
-	for _, n := range []replicaProgress{o.nodes[id], o.displaced[id]} {
-		if !n.lastFetch.IsZero() && (n.directory == directory || n.directory == metadata.UUID{}) {
-			return n
+	for _, progress := range []replicaProgress{o.nodes[id], o.displaced[id]} {
+		matches := progress.directory == directory || progress.directory == metadata.UUID{}
+		if matches && !progress.lastFetch.IsZero() {
+			return progress
 		}
 	}
 	return replicaProgress{}
 }
 
+// recordFetch records that a replica has reached offset end. The replica is caught up now if it has
+// reached the high watermark, or as of its previous fetch if it has reached the high watermark of that
+// time.
 func (o *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int64, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	previous := o.lookup(id, directory)
 	next := replicaProgress{directory: directory, endOffset: end, lastFetch: now, lastCaughtUp: previous.lastCaughtUp}
-	if next.highWatermark, _ = o.highWatermark.get(); end >= next.highWatermark {
+	next.highWatermark, _ = o.highWatermark.get()
+	if end >= next.highWatermark {
 		next.lastCaughtUp = now
 	} else if end >= previous.highWatermark {
 		next.lastCaughtUp = previous.lastFetch
 	}
+
 	if latest := o.nodes[id]; latest.directory != directory {
 		o.displaced[id] = latest
 	}
@@ -429,8 +461,8 @@ func (o *replicaTracker) expectBroker(id int32) {
 func (o *replicaTracker) watchLaggingBrokers(image *metadata.Image, end int64) <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for id, n := range o.nodes {
-		if b := image.Broker(id); b == nil || b.Fenced || n.endOffset >= end {
+	for id, progress := range o.nodes {
+		if b := image.Broker(id); b == nil || b.Fenced || progress.endOffset >= end {
 			continue
 		}
 		if o.progressed == nil {

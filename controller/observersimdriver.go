@@ -45,9 +45,11 @@ func (s *ObserverSimDriver) NextFetch() (to string, req *kmsg.FetchRequest) {
 // HandleFetchResponse processes the response or transport error of the last fetch and publishes new
 // records. It returns the backoff before the next fetch. An error is fatal.
 func (s *ObserverSimDriver) HandleFetchResponse(resp kmsg.Response, cause error) (backoff time.Duration, err error) {
-	if backoff, err = s.ob.handleFetchResponse(s.ob.ctx, resp, cause); err != nil {
+	backoff, err = s.ob.handleFetchResponse(s.ob.ctx, resp, cause)
+	if err != nil {
 		return backoff, err
 	}
+
 	end, _ := s.ob.loader.committed.get()
 	if err := s.ob.loader.apply(end); err != nil {
 		return backoff, err
@@ -56,7 +58,8 @@ func (s *ObserverSimDriver) HandleFetchResponse(resp kmsg.Response, cause error)
 	case s.targetOffset = <-s.catchUpOffset:
 	default:
 	}
-	if s.ob.snapshots.maybeSnapshotBySize(); s.ob.snapshots.writing {
+	s.ob.snapshots.maybeSnapshotBySize()
+	if s.ob.snapshots.writing {
 		return backoff, s.ob.snapshots.waitForWrite()
 	}
 	return backoff, nil

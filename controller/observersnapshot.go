@@ -30,6 +30,7 @@ func (ob *Observer) fetchAndInstallSnapshot(
 		}
 		return ob.o.retryBackoff(), nil
 	}
+
 	if err := logstore.WriteAtomic(ob.o.FS, filepath.Join(ob.dir, id.name()+checkpointSuffix), content); err != nil {
 		return 0, err
 	}
@@ -46,14 +47,14 @@ func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error
 	if err != nil {
 		return err
 	}
+
 	image, _, err := metadata.Apply(metadata.Empty(s.o.ClusterID), content.records,
 		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: content.lastTimestamp})
 	if err != nil {
 		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
-	if err := loader.loadSnapshot(image.WithQuorum(content.controls), id, func() error {
-		return s.log.TruncateFullyAndStartAt(id.EndOffset)
-	}); err != nil {
+	truncateLog := func() error { return s.log.TruncateFullyAndStartAt(id.EndOffset) }
+	if err := loader.loadSnapshot(image.WithQuorum(content.controls), id, truncateLog); err != nil {
 		return fmt.Errorf("resetting the metadata log to the snapshot's end offset: %w", err)
 	}
 	s.latest.Store(&id)
@@ -74,8 +75,10 @@ func fetchSnapshot(
 		if int64(len(content)) < size {
 			continue
 		}
+
 		complete, err := new(snapshot).decode("the snapshot at "+client.Address, content)
-		if errors.Is(err, protocol.ErrCorrupt) || err == nil && !complete {
+		isIncomplete := err == nil && !complete
+		if isIncomplete || errors.Is(err, protocol.ErrCorrupt) {
 			return nil, errors.Join(
 				err, fmt.Errorf("%w: the active controller's snapshot is corrupt", protocol.ErrCorrupt),
 			)
@@ -85,11 +88,14 @@ func fetchSnapshot(
 	}
 }
 
+// fetchSnapshotChunk sends one FetchSnapshot request. It returns the non-empty chunk at position and the
+// size of the entire snapshot in bytes.
 func fetchSnapshotChunk(
 	ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID, position int64,
 ) (chunk []byte, size int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
+
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.Version = 1
 	req.ClusterID = &o.ClusterID
@@ -105,6 +111,7 @@ func fetchSnapshotChunk(
 		Topic:      metadataTopicName,
 		Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p},
 	}}
+
 	rawResp, err := o.sendRequest(ctx, client, req)
 	if err != nil {
 		return nil, 0, err

@@ -37,6 +37,7 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 		c.multiVoter = true
 		return c, c.joinQuorum(ctx, inspection)
 	}
+
 	c.handshake.set(peerHandshake{
 		ClusterID: o.ClusterID,
 		Node:      newVoter(o.NodeID, o.DirectoryID, o.Endpoints),
@@ -45,31 +46,38 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	if err := c.becomeSoleLeader(inspection); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
+
 	activation := c.processActivationEvent(c.active)
 	go c.run()
 	// Commit an event without records to wait until the activation records are applied.
-	if err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil }); err == nil {
+	err = c.commit(ctx, func(fsm.View) ([]metadata.Record, error) { return nil, nil })
+	if err == nil {
 		err = <-activation
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.Close())
 	}
+
 	if o.Serve != nil {
 		o.Serve(c)
 	}
 	return c, nil
 }
 
-// prepareController opens the log and builds the controller. It does not start raft, which needs
-// the voter set. If the inspected log fails to open, it returns the inspection with the error.
+// prepareController inspects, formats and opens the log, checks the configured voters, and builds the
+// controller. It does not start raft, which needs the voter set. If the inspected log fails to open, it
+// returns the inspection with the error.
 func prepareController(ctx context.Context, o Options) (c *Controller, inspection *Inspection, err error) {
-	if inspection = o.Inspected; inspection == nil {
-		if inspection, err = Inspect(o); err != nil {
+	inspection = o.Inspected
+	if inspection == nil {
+		inspection, err = Inspect(o)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
 	inspection.image.ClusterID = o.ClusterID
 	o.warnIfTimeoutsRaised()
+
 	disk := &syncTrackingFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock), logger: o.Logger}
 	o.FS = disk
 	dir, err := makeLogDir(o)
@@ -82,6 +90,7 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	if err := inspection.Format(o); err != nil {
 		return nil, nil, fmt.Errorf("formatting the metadata log: %w", err)
 	}
+
 	log, err := inspection.openLog(ctx, o, dir)
 	if err != nil {
 		return nil, inspection, fmt.Errorf("opening the metadata log: %w", err)
@@ -90,6 +99,7 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
+
 	configured, err := configuredVoters(o.Config)
 	if err == nil {
 		err = checkStaticVoters(o, inspection, configured)
@@ -97,10 +107,12 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), log.Close())
 	}
-	if inspection.needsBootstrap() && (configured.isMultiVoter() || o.joinsExistingQuorum(inspection)) {
+	expectsPeers := configured.isMultiVoter() || o.joinsExistingQuorum(inspection)
+	if inspection.needsBootstrap() && expectsPeers {
 		// Bootstrapping or joining a quorum implies kraft.version 1.
 		inspection.image.KRaftVersion = 1
 	}
+
 	c = newController(o, dir, inspection, log)
 	c.staticVoters = configured
 	c.replica.disk = disk
@@ -142,20 +154,23 @@ func checkStaticVoters(o Options, inspection *Inspection, configured voterSet) e
 // alignLogWithSnapshot restarts the log at the snapshot's end offset if a crash interrupted the
 // snapshot's installation.
 func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) error {
+	id := inspection.snapshot.id
 	if inspection.staleLog {
-		err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
+		if err := log.TruncateFullyAndStartAt(id.EndOffset); err != nil {
+			return err
+		}
+		if !inspection.snapshot.replacesLog {
+			return nil
+		}
 		// Clear ReplacesLog in the raft index file, or the next startup would discard newly
 		// appended records.
-		if err == nil && inspection.snapshot.replacesLog {
-			err = raftIndexFile{Index: inspection.snapshot.index}.write(
-				o.FS, filepath.Join(o.Dir, metadataLogName), inspection.snapshot.id,
-			)
-		}
-		return err
+		return raftIndexFile{Index: inspection.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), id)
 	}
-	switch end, snapshotEnd := log.LogEndOffset(), inspection.snapshot.id.EndOffset; {
-	case end < snapshotEnd && inspection.endOffset <= snapshotEnd: // Includes a log that has no segment left.
-		return log.TruncateFullyAndStartAt(snapshotEnd)
+
+	end := log.LogEndOffset()
+	switch {
+	case end < id.EndOffset && inspection.endOffset <= id.EndOffset: // Includes a log that has no segment left.
+		return log.TruncateFullyAndStartAt(id.EndOffset)
 	case end != inspection.endOffset:
 		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d",
 			end, inspection.endOffset)
@@ -171,12 +186,17 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		image = image.WithQuorum(inspection.history[0].controlRecords())
 	}
 	c := &Controller{
-		o: o, stateMachine: newStateMachine(o), queue: make(chan *writeEvent, eventQueueSize),
+		o:             o,
+		stateMachine:  newStateMachine(o),
+		loader:        newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
 		clientChanges: loggers.NewLimiter(o.Logger.With(loggers.Key, loggers.StateChange), o.Clock),
-		quit:          make(chan struct{}), failed: make(chan struct{}), stopped: make(chan struct{}),
-		loader: newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
+		queue:         make(chan *writeEvent, eventQueueSize),
+		quit:          make(chan struct{}),
+		failed:        make(chan struct{}),
+		stopped:       make(chan struct{}),
 	}
 	c.loader.reportReplay(o.OnUpdate, o.OnDeletion)
+
 	r := &replica{
 		o:              o,
 		dir:            dir,
@@ -186,6 +206,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		proposalPermit: make(chan struct{}, 1),
 		countedOffset:  log.LogEndOffset(),
 	}
+
 	store := &raftStore{
 		fs:        o.FS,
 		dir:       dir,
@@ -195,9 +216,15 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		entries:   inspection.entries,
 		history:   inspection.history,
 	}
+
 	r.snapshots = &snapshotGenerator{
-		o: o, dir: dir, log: log, publisher: c.loader.publisher, index: store.indexForEndOffset, compact: store.compact,
-		written: make(chan snapshotResult, 1),
+		o:         o,
+		dir:       dir,
+		log:       log,
+		publisher: c.loader.publisher,
+		index:     store.indexForEndOffset,
+		compact:   store.compact,
+		written:   make(chan snapshotResult, 1),
 	}
 	r.snapshots.latest.Store(&inspection.snapshot.id)
 	store.latestSnapshot = func() snapshotID { return *r.snapshots.latest.Load() }
@@ -214,15 +241,18 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 	// Count the existing log toward the snapshot size threshold. A multi-voter quorum instead
 	// counts these bytes when raft commits the entries again.
 	r.snapshots.bytesSinceSnapshot = inspection.bytes
-	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, nil, r); err != nil {
+	r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, nil, r)
+	if err != nil {
 		return err
 	}
+
 	if err := r.quorum.campaign(); err != nil {
 		return err
 	}
 	if err := r.processReady(); err != nil {
 		return err
 	}
+
 	end, _ := c.loader.committed.get()
 	if err := c.loader.apply(end); err != nil {
 		return err
@@ -298,14 +328,22 @@ func (c *Controller) activationRecords() []metadata.Record {
 	return nil
 }
 
+// openMetadataLog opens the log in dir with recovery and without retention. If a crash interrupted a bulk
+// append, it first truncates the invalid batches and afterwards syncs the remaining ones.
 func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log, error) {
 	interrupted, err := truncateUnsyncedTail(o.FS, dir)
 	if err != nil {
 		return nil, err
 	}
+
 	log, err := logstore.OpenLog(ctx, logstore.LogOptions{
-		FS: o.FS, Clock: o.Clock, Logger: o.Logger, Dir: dir, Recover: true,
-		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName}, TopicID: metadataTopicID,
+		FS:             o.FS,
+		Clock:          o.Clock,
+		Logger:         o.Logger,
+		Dir:            dir,
+		Recover:        true,
+		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName},
+		TopicID:        metadataTopicID,
 		Config: logstore.Config{
 			SegmentBytes:       config.Get(o.Config, config.MetadataLogSegmentBytes),
 			SegmentIndexBytes:  10 << 20,
@@ -318,10 +356,14 @@ func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 			CleanupDelete:      true,
 		},
 	})
-	if err == nil && interrupted {
+	if err != nil {
+		return nil, err
+	}
+
+	if interrupted {
 		if err := finishBulkAppend(o.FS, dir, log); err != nil {
 			return nil, errors.Join(err, log.Close())
 		}
 	}
-	return log, err
+	return log, nil
 }

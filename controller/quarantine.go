@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,38 +28,50 @@ const (
 		"including this one, with `minikafka storage recover-quorum` (see docs/operations/recovery.md)"
 )
 
-// InspectOrReplace is like Inspect, but quarantines a corrupt metadata log that the other
-// controllers of the cluster can supply again, or the only controller's redundant files. Otherwise it changes nothing.
+// InspectOrReplace is like Inspect, but quarantines metadata files that can be replaced:
+//
+//   - A damaged log, once the other controllers of the cluster can supply it again. On a controller
+//     with peers, a missing segment also counts as damage.
+//   - A log whose snapshot has no raft index, under the same condition.
+//   - The only controller's damaged files, if they are redundant.
+//
+// Otherwise it changes nothing.
 func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspection, error) {
-	f, err := inspectAndCheck(o)
-	if err == nil && len(o.peerAddresses(nil)) == 0 {
-		return f, nil
+	inspection, err := inspectAndCheck(o)
+	if err == nil {
+		if len(o.peerAddresses(nil)) == 0 {
+			return inspection, nil
+		}
+		err = inspection.checkHasSegment(o)
 	}
+
 	probe := o
 	probe.ClusterID = clusterID
-	probe.Inspected = f
-	if err == nil {
-		err = f.checkHasSegment(o)
-	}
-	switch {
-	case isDamaged(err):
-		err = quarantineIfReplaceable(ctx, probe, err)
-	case err == nil && f.lacksRaftIndex(o):
-		o.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
-			"snapshot", f.snapshot.id.name(), "timeout", replacementWait,
-			"fix", "start the other voters; if all directories come from Apache Kafka, "+
-				"use `minikafka migrate controller`")
-		if !awaitReplacement(ctx, probe) {
-			if err := ctx.Err(); err != nil {
-				return nil, err
-			}
-			return f, nil // ensureRaftIndex decides whether the node can start.
+	probe.Inspected = inspection
+	if isDamaged(err) {
+		if err := quarantineIfReplaceable(ctx, probe, err); err != nil {
+			return nil, err
 		}
-		err = quarantineLog(o, errors.New("the raft index of the latest snapshot is missing"))
-	case err == nil:
-		return f, nil
+		return Inspect(o)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if !inspection.lacksRaftIndex(o) {
+		return inspection, nil
+	}
+
+	o.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
+		"snapshot", inspection.snapshot.id.name(), "timeout", replacementWait,
+		"fix", "start the other voters; if all directories come from Apache Kafka, "+
+			"use `minikafka migrate controller`")
+	if !awaitReplacement(ctx, probe) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return inspection, nil // ensureRaftIndex decides whether the node can start.
+	}
+	if err := quarantineLog(o, errors.New("the raft index of the latest snapshot is missing")); err != nil {
 		return nil, err
 	}
 	return Inspect(o)
@@ -70,10 +81,14 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 // log reads files that the inspection skips, such as the segments that the snapshot covers.
 func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection, error) {
 	c, inspection, err := prepareController(ctx, o)
-	isReplaceable := inspection != nil && !inspection.isSoleVoter(o)
-	if !isDamaged(err) || !isReplaceable && len(o.peerAddresses(nil)) > 0 {
+	if !isDamaged(err) {
 		return c, inspection, err
 	}
+	isReplaceable := inspection != nil && !inspection.isSoleVoter(o)
+	if !isReplaceable && len(o.peerAddresses(nil)) > 0 {
+		return c, inspection, err
+	}
+
 	if err := quarantineIfReplaceable(ctx, o, err); err != nil {
 		return nil, nil, err
 	}
@@ -93,11 +108,14 @@ func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error
 	}
 	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
 		"error", cause)
-	if !awaitReplacement(ctx, o) {
-		return errors.Join(damage, cmp.Or(ctx.Err(),
-			errors.New("no active controller responded to replace it: start the other voters. "+lostQuorumAdvice)))
+	if awaitReplacement(ctx, o) {
+		return quarantineLog(o, cause)
 	}
-	return quarantineLog(o, cause)
+	if err := ctx.Err(); err != nil {
+		return errors.Join(damage, err)
+	}
+	return errors.Join(damage,
+		errors.New("no active controller responded to replace it: start the other voters. "+lostQuorumAdvice))
 }
 
 // isDamaged reports whether err means that a file of the metadata log is corrupt or unreadable.
@@ -122,8 +140,8 @@ func (f *Inspection) checkHasSegment(o Options) error {
 // lacksRaftIndex reports whether this node is one of several voters and cannot number its entries.
 func (f *Inspection) lacksRaftIndex(o Options) bool {
 	members := voterSet(f.image.Voters)
-	return !f.snapshot.hasRaftIndex && f.snapshot.id.EndOffset > 0 &&
-		members.isMultiVoter() && members.byNodeID(o.NodeID) != nil
+	isOneOfSeveral := members.isMultiVoter() && members.byNodeID(o.NodeID) != nil
+	return isOneOfSeveral && !f.snapshot.hasRaftIndex && f.snapshot.id.EndOffset > 0
 }
 
 // awaitReplacement probes the other controllers until one can replace the local log, at least once
@@ -141,7 +159,8 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 // awaitPeers probes the other controllers until isSufficient accepts their responses, at least once and
 // for up to timeout. It reports whether it did.
 func awaitPeers(ctx context.Context, o Options, timeout time.Duration, isSufficient func([]peerHandshake) bool) bool {
-	for deadline := time.Now().Add(timeout); ; {
+	deadline := time.Now().Add(timeout)
+	for {
 		if isSufficient(o.probePeers(ctx, nil)) {
 			return true
 		}
@@ -173,13 +192,20 @@ func canReplaceLog(local peerHandshake, peers []peerHandshake, votesWithEmptyLog
 		return len(peer.Voters) == 2 && !missedChange && peer.Voters.containsAll(local.Voters)
 	}
 	return slices.ContainsFunc(peers, func(peer peerHandshake) bool {
-		return peer.EndOffset > 0 && peer.isVoter() && (peer.HasLeader || votesWithEmptyLog && isInEveryMajority(peer))
+		if peer.EndOffset <= 0 || !peer.isVoter() {
+			return false
+		}
+		if peer.HasLeader {
+			return true
+		}
+		return votesWithEmptyLog && isInEveryMajority(peer)
 	})
 }
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.
 func quarantineLog(o Options, cause error) error {
-	dir, quarantineDir := filepath.Join(o.Dir, metadataLogName), newQuarantinePath(o)
+	dir := filepath.Join(o.Dir, metadataLogName)
+	quarantineDir := newQuarantinePath(o)
 	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
 		"quarantineDir", quarantineDir, "error", cause)
 	return errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir))
@@ -189,14 +215,20 @@ func newQuarantinePath(o Options) string {
 	return filepath.Join(o.Dir, fmt.Sprintf("%s.%d.damaged", metadataLogName, o.Clock.Now().UnixMilli()))
 }
 
-// quarantineRedundantFiles quarantines a corrupt snapshot if the log has all of its records, or the segments below
-// an intact snapshot if they are corrupt. Otherwise it returns damage and changes nothing.
+// quarantineRedundantFiles moves corrupt files of the only controller aside in two cases:
+//
+//   - The latest snapshot is corrupt, and the log has all of its records.
+//   - The latest snapshot is intact, and the segments that it covers are corrupt.
+//
+// Otherwise it returns damage and changes nothing.
 func quarantineRedundantFiles(o Options, damage error) error {
-	dir, quarantineDir := filepath.Join(o.Dir, metadataLogName), newQuarantinePath(o)
+	dir := filepath.Join(o.Dir, metadataLogName)
+	quarantineDir := newQuarantinePath(o)
 	ids, err := listSnapshots(o.FS, dir)
 	if len(ids) == 0 || ids[len(ids)-1].EndOffset == 0 || vfs.IsUnreadable(damage) {
 		return errors.Join(damage, err)
 	}
+
 	id := ids[len(ids)-1]
 	var coveredBatches uint64
 	scan := segmentScan{fsys: o.FS, dir: dir, visit: func(b protocol.Batch) error {
@@ -208,16 +240,23 @@ func quarantineRedundantFiles(o Options, damage error) error {
 	start, scanErr := scan.run()
 	// Voters that the config does not name may have joined, so a replay must not change the raft indexes.
 	indexFile, _ := readRaftIndex(o.FS, dir, id)
-	canReplay := scanErr == nil && start == 0 && scan.end >= id.EndOffset && indexFile.Index == coveredBatches
+	hasAllRecords := scanErr == nil && start == 0 && scan.end >= id.EndOffset
+	canReplay := hasAllRecords && indexFile.Index == coveredBatches
+	isCorruptBelowSnapshot := errors.Is(scanErr, protocol.ErrCorrupt) && scan.end < id.EndOffset
+
+	latest, _ := readSnapshot(o.FS, dir, id) // nil unless the snapshot is intact
 	var paths []string
-	if s, _ := readSnapshot(o.FS, dir, id); s == nil && canReplay {
+	switch {
+	case latest == nil && canReplay:
 		paths = []string{filepath.Join(dir, id.name()+checkpointSuffix)}
-	} else if s != nil && errors.Is(scanErr, protocol.ErrCorrupt) && scan.end < id.EndOffset {
+	case latest != nil && isCorruptBelowSnapshot:
 		paths, err = scan.splitAt(id.EndOffset)
 	}
+
 	if len(paths) == 0 || err != nil {
 		return errors.Join(damage, err)
 	}
+
 	o.Logger.Warn("metadata files are corrupt; quarantining them and continuing, because other files have their "+
 		"records. Check the disk", "files", paths, "quarantineDir", quarantineDir)
 	err = errors.Join(o.FS.MkdirAll(quarantineDir, 0o755), o.FS.SyncDir(o.Dir))

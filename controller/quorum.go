@@ -95,11 +95,13 @@ func newQuorum(
 		// durable.
 		return nil, fmt.Errorf("flushing the metadata log: %w", err)
 	}
+
 	store.votersChanged = false
 	store.confState = raftpb.EnsureConfState(&raftpb.ConfState{Voters: q.members.raftIDs()})
 	store.hardState = q.hardState()
 	store.leaderChange = q.leaderChangeBatch
 	store.unapplied = map[uint64][]byte{}
+
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:                        q.id,
 		ElectionTick:              int(o.fetchTimeout() / tickInterval),
@@ -132,14 +134,16 @@ func (q *quorum) hardState() *raftpb.HardState {
 	if q.isSoleVoter() {
 		commit = q.lastIndex()
 	}
-	if last := q.store.lastTerm(); last > term {
+	switch last := q.store.lastTerm(); {
+	case last > term:
 		// The quorum-state file was lost or restored, so grant no vote in the log's last term.
-		term, vote = last, q.id
-	} else if q.state.leaderID >= 0 {
+		term = last
+		vote = q.id
+	case q.state.leaderID >= 0:
 		// Record a vote that matches no voter. The quorum-state file lacks the leader's directory
 		// ID, so the same node with a new disk could otherwise get a second vote.
 		vote = sentinelRaftID
-	} else if q.state.votedID >= 0 {
+	case q.state.votedID >= 0:
 		vote = q.votedFor()
 	}
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
@@ -181,6 +185,7 @@ func (q *quorum) applyVoterSet() (removed []uint64) {
 	}
 	q.store.votersChanged = false
 	q.members = latest.voters
+
 	before := q.node.Status().Config
 	after := q.members.raftIDs()
 	for _, id := range after {
@@ -194,6 +199,7 @@ func (q *quorum) applyVoterSet() (removed []uint64) {
 			removed = append(removed, id)
 		}
 	}
+
 	q.store.confState = raftpb.EnsureConfState(&raftpb.ConfState{Voters: after})
 	q.listener.onVoterSetChange()
 	return removed
@@ -278,6 +284,7 @@ func (q *quorum) processReady() error {
 				return err
 			}
 		}
+
 		// Do not replicate a voter's removal to that voter until the entry is committed. If only
 		// the removed voter had the entry, it would neither grant votes nor campaign.
 		if removed := q.applyVoterSet(); len(removed) > 0 {
@@ -288,6 +295,7 @@ func (q *quorum) processReady() error {
 		if len(rd.Messages) > 0 {
 			q.listener.send(q.store.fillEmptyEntries(rd.Messages))
 		}
+
 		for _, e := range rd.CommittedEntries {
 			m := q.store.entryMeta(e.GetIndex())
 			q.store.markApplied(e.GetIndex())
@@ -303,7 +311,8 @@ func (q *quorum) processReady() error {
 	return nil
 }
 
-// saveState writes the quorum-state file if the term, vote or leader changed.
+// saveState writes the quorum-state file if the term, vote or leader changed. Kafka's format holds either
+// a vote or a leader: a new epoch clears both, and a known leader replaces the vote.
 func (q *quorum) saveState(rd raft.Ready) error {
 	next := q.state
 	if !raft.IsEmptyHardState(rd.HardState) {
@@ -325,6 +334,7 @@ func (q *quorum) saveState(rd raft.Ready) error {
 			}
 		}
 	}
+
 	if rd.SoftState != nil {
 		lead := rd.Lead
 		// A sole voter always wins its election, so record it as the leader now and save a second
@@ -338,6 +348,7 @@ func (q *quorum) saveState(rd raft.Ready) error {
 			next.votedDir = metadata.UUID{}
 		}
 	}
+
 	if next.equal(q.state) {
 		return nil
 	}
@@ -345,7 +356,8 @@ func (q *quorum) saveState(rd raft.Ready) error {
 	if err := next.write(q.fs, q.dir); err != nil {
 		return err
 	}
-	q.state, q.stateWriteLatency = next, clock.WithoutOffset(q.clock).Now().Sub(start)
+	q.state = next
+	q.stateWriteLatency = clock.WithoutOffset(q.clock).Now().Sub(start)
 	return nil
 }
 
@@ -361,9 +373,8 @@ func (q *quorum) leaderChangeBatch() []byte {
 		Voters:         all,
 		GrantingVoters: []metadata.LeaderChangeVoter{{VoterID: q.nodeID}},
 	}
-	return encodeControlBatch(
-		q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...,
-	)
+	records := append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)
+	return encodeControlBatch(q.clock.Now().UnixMilli(), records...)
 }
 
 // voterRecordsToAppend returns the control records that follow LeaderChange if the log's voter set
@@ -371,7 +382,11 @@ func (q *quorum) leaderChangeBatch() []byte {
 // fetch the bootstrap snapshot.
 func (q *quorum) voterRecordsToAppend() []metadata.ControlRecord {
 	known := q.store.history.last()
-	if known.version == 0 || q.store.log.LogEndOffset() > 0 && reflect.DeepEqual(known.voters, q.members) {
+	if known.version == 0 {
+		return nil
+	}
+	isInLog := q.store.log.LogEndOffset() > 0 && reflect.DeepEqual(known.voters, q.members)
+	if isInLog {
 		return nil
 	}
 	return q.members.controlRecords()

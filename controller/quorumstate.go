@@ -74,6 +74,7 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	if err != nil {
 		return s, fmt.Errorf("reading %s: %w", path, err)
 	}
+
 	var decoded struct {
 		jsonQuorumStateV0
 		VotedDirectoryID string `json:"votedDirectoryId"`
@@ -82,8 +83,8 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	if err := json.Unmarshal(data, &decoded); err != nil {
 		return s, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
 	}
-	if fields, _, _ := bytes.Cut(data, []byte(checksumField)); decoded.Checksum != "" &&
-		decoded.Checksum != checksumOf(fields) {
+	fields, _, _ := bytes.Cut(data, []byte(checksumField))
+	if decoded.Checksum != "" && decoded.Checksum != checksumOf(fields) {
 		return s, fmt.Errorf("%w: %s does not match its checksum; if you edited the file, remove its crc32 field",
 			protocol.ErrCorrupt, path)
 	}
@@ -93,6 +94,7 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	if decoded.LeaderEpoch < 0 || decoded.LeaderEpoch == math.MaxInt32 {
 		return s, fmt.Errorf("%w: %s has invalid leaderEpoch %d", protocol.ErrCorrupt, path, decoded.LeaderEpoch)
 	}
+
 	s = quorumState{
 		version:     decoded.DataVersion,
 		leaderID:    decoded.LeaderID,
@@ -103,7 +105,8 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 		s.voters = append(s.voters, v.VoterID)
 	}
 	if decoded.VotedDirectoryID != "" {
-		if s.votedDir, err = metadata.ParseUUID(decoded.VotedDirectoryID); err != nil {
+		s.votedDir, err = metadata.ParseUUID(decoded.VotedDirectoryID)
+		if err != nil {
 			return s, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
 		}
 	}
@@ -120,8 +123,11 @@ func (s quorumState) write(fsys vfs.FS, dir string) error {
 		v = v0
 	} else {
 		v = jsonQuorumStateV1{
-			LeaderID: s.leaderID, LeaderEpoch: s.leaderEpoch, VotedID: s.votedID,
-			VotedDirectoryID: s.votedDir.String(), DataVersion: 1,
+			LeaderID:         s.leaderID,
+			LeaderEpoch:      s.leaderEpoch,
+			VotedID:          s.votedID,
+			VotedDirectoryID: s.votedDir.String(),
+			DataVersion:      1,
 		}
 	}
 	data, err := json.Marshal(v)

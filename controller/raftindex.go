@@ -14,13 +14,15 @@ import (
 // index, or they would match the wrong batches.
 
 // ensureRaftIndex makes sure that the snapshot from which a controller starts has a valid raft
-// index.
+// index. If it has none, a single voter chooses one, one of several voters fails, and a non-voter
+// discards its metadata.
 func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string) error {
 	members := voterSet(f.image.Voters)
+	isMember := members == nil || members.byNodeID(o.NodeID) != nil
 	switch {
 	case f.snapshot.hasRaftIndex || f.snapshot.id.EndOffset == 0:
 		return nil
-	case !members.isMultiVoter() && (members == nil || members.byNodeID(o.NodeID) != nil):
+	case isMember && !members.isMultiVoter():
 		// A single voter may choose any raft index. Persist it, because voters that join later must
 		// use the same index.
 		return raftIndexFile{Index: f.snapshot.index}.write(o.FS, dir, f.snapshot.id)
@@ -41,22 +43,24 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string) error {
 	o.Logger.Info("broker-only node became a controller; fetching the metadata log again")
 	now := o.Clock.Now().UnixMilli()
-	content, err := (&snapshot{
+	bootstrap := snapshot{
 		lastTimestamp:   now,
 		controls:        f.image.QuorumRecords(),
 		metadataVersion: f.image.MetadataVersion(),
-	}).encode(now)
+	}
+	content, err := bootstrap.encode(now)
 	if err != nil {
 		return err
 	}
+
 	if err := removeSnapshotsBelow(o.FS, dir, f.snapshot.id); err != nil {
 		return err
 	}
-	if err := logstore.WriteAtomic(
-		o.FS, filepath.Join(dir, snapshotID{}.name()+checkpointSuffix), content,
-	); err != nil {
+	bootstrapPath := filepath.Join(dir, bootstrap.id.name()+checkpointSuffix)
+	if err := logstore.WriteAtomic(o.FS, bootstrapPath, content); err != nil {
 		return err
 	}
+
 	log, err := openMetadataLog(ctx, o, dir)
 	if err != nil {
 		return err
@@ -64,11 +68,11 @@ func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string)
 	if err := errors.Join(log.TruncateFullyAndStartAt(0), log.Close()); err != nil {
 		return err
 	}
-	if err := errors.Join(
-		o.FS.Remove(filepath.Join(dir, f.snapshot.id.name()+checkpointSuffix)), o.FS.SyncDir(dir),
-	); err != nil {
+	latestPath := filepath.Join(dir, f.snapshot.id.name()+checkpointSuffix)
+	if err := errors.Join(o.FS.Remove(latestPath), o.FS.SyncDir(dir)); err != nil {
 		return err
 	}
+
 	next, err := inspect(o, dir)
 	if err != nil {
 		return err

@@ -98,6 +98,14 @@ func (m *raftMember) enqueue(f func() error) bool {
 	}
 }
 
+// enqueueReliably queues f for the raft goroutine, and retries while the queue is full. It drops f only
+// at shutdown. It must not be called on that goroutine.
+func (m *raftMember) enqueueReliably(f func() error) {
+	for m.peers.ctx.Err() == nil && !m.enqueue(f) {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // eventQueue returns the raft event queue, or nil for a single controller.
 func (r *replica) eventQueue() <-chan func() error {
 	if r.raftMember == nil {
@@ -106,6 +114,7 @@ func (r *replica) eventQueue() <-chan func() error {
 	return r.events
 }
 
+// tick advances raft's clock by one tickInterval, and runs the periodic tasks of a multi-voter quorum.
 func (r *replica) tick() error {
 	r.tickQueued.Store(false)
 	r.disk.recordProgress()
@@ -114,6 +123,7 @@ func (r *replica) tick() error {
 			r.quorum.node.Tick()
 		}
 	}
+
 	r.tickLearners()
 	r.maybeDiscoverLeader()
 	if r.catchUpOffset != nil && r.readIndex == 0 {
@@ -124,6 +134,7 @@ func (r *replica) tick() error {
 		r.ticksSinceExit++
 		r.campaignStaggered()
 	}
+
 	if r.quorum.isLeader() && r.resignedEpoch == r.quorum.epoch() {
 		return r.transferLeadership() // Retry until another voter takes over.
 	}
@@ -136,12 +147,14 @@ func (r *replica) resignIfBlocked() error {
 		r.watchdog = leaderWatchdog{}
 		return r.processReady()
 	}
+
 	progress := r.pipelineProgress()
 	for _, v := range r.quorum.members {
 		if v.VoterID != r.o.NodeID {
 			progress.peerApplied = max(progress.peerApplied, r.appliedOffset(v.VoterID))
 		}
 	}
+
 	limit := max(minLeaderStall, r.o.commitTimeout())
 	if !r.watchdog.observe(progress, limit) || !r.o.selfRepairEnabled(r.loader.publisher.Image()) {
 		return r.processReady()
@@ -164,6 +177,10 @@ func (r *replica) stepMessages(messages []*raftpb.Message) error {
 	return nil
 }
 
+// stepMessage passes one message of a peer to raft and processes raft's output. It first drops messages
+// that are invalid or that a recovering voter must ignore. Three kinds do not reach raft here: a
+// ReadIndex response, a snapshot, which must be downloaded first, and a request for a withheld vote.
+// An error is fatal.
 func (r *replica) stepMessage(m *raftpb.Message) error {
 	if r.quorum.lookupController(m.GetFrom()) == nil {
 		return nil // The sender was removed after the message was queued.
@@ -183,6 +200,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 	if err := r.checkHistory(m); err != nil {
 		return err
 	}
+
 	switch {
 	case m.GetType() == raftpb.MsgReadIndexResp:
 		return r.handleReadIndexResponse(m)
@@ -199,6 +217,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		r.hasWithheldVote = true
 		return nil
 	}
+
 	if err := r.quorum.node.Step(m); err != nil {
 		r.o.Logger.Debug("raft rejected a peer message", "error", err)
 	}
@@ -265,7 +284,9 @@ func (r *replica) onVoterExit(id uint64) error {
 	if err := r.quorum.node.ForgetLeader(); err != nil {
 		return fmt.Errorf("clearing the raft leader: %w", err)
 	}
-	r.exitedLeader, r.exitEpoch, r.ticksSinceExit = id, r.quorum.epoch(), 0
+	r.exitedLeader = id
+	r.exitEpoch = r.quorum.epoch()
+	r.ticksSinceExit = 0
 	r.campaignStaggered()
 	return r.processReady()
 }
@@ -279,14 +300,16 @@ func (r *replica) campaignStaggered() {
 	// A pre-vote is ignored by voters that have not yet detected the exit, so it is repeated. Once
 	// the epoch has changed, an election is in progress and another campaign would abort it.
 	const rounds = 3
-	if r.quorum.epoch() == r.exitEpoch &&
-		r.ticksSinceExit < rounds*len(survivors) &&
-		survivors[r.ticksSinceExit%len(survivors)] == r.quorum.id {
+	if r.quorum.epoch() != r.exitEpoch || r.ticksSinceExit >= rounds*len(survivors) {
+		return
+	}
+	if candidate := survivors[r.ticksSinceExit%len(survivors)]; candidate == r.quorum.id {
 		_ = r.quorum.node.Campaign() // has no effect if this node is already the leader
 	}
 }
 
-// processReady processes raft's pending output and publishes the current leader.
+// processReady processes raft's pending output and publishes the current leader. In a multi-voter quorum
+// it then reacts to a leader change, and to the end of the catch-up at startup.
 func (r *replica) processReady() error {
 	if r.raftMember != nil {
 		r.keepaliveStatus.Store(new(r.quorum.node.BasicStatus()))
@@ -302,26 +325,38 @@ func (r *replica) processReady() error {
 		}
 		r.snapshotRecipients = r.snapshotRecipients[:0]
 	}
-	s := r.quorum.node.BasicStatus()
-	r.recordElectionMetrics(s)
-	current := leaderAndEpoch{id: -1, epoch: int32(s.GetTerm())}
-	// Ignore a leader with this node's ID but another directory ID. Code that compares only node IDs
-	// would take this node for the leader.
-	if leader := r.quorum.lookupController(s.Lead); leader != nil &&
-		(s.Lead == r.quorum.id || leader.VoterID != r.o.NodeID) {
-		current.id = leader.VoterID
-		current.raftID = s.Lead
-	}
-	current.established = s.RaftState == raft.StateLeader && r.quorum.committedTerm == s.GetTerm()
+
+	status := r.quorum.node.BasicStatus()
+	r.recordElectionMetrics(status)
+	current := r.leaderFromStatus(status)
 	previous := *r.leader.Load()
 	r.leader.Store(&current)
+
 	if r.raftMember == nil {
 		return nil
 	}
 	if current != previous {
 		r.onLeaderChange(previous, current)
 	}
-	return r.maybeSendCatchUpOffset(s.GetCommit())
+	return r.maybeSendCatchUpOffset(status.GetCommit())
+}
+
+// leaderFromStatus returns the leader that raft knows.
+func (r *replica) leaderFromStatus(s raft.BasicStatus) leaderAndEpoch {
+	current := leaderAndEpoch{id: -1, epoch: int32(s.GetTerm())}
+	current.established = s.RaftState == raft.StateLeader && r.quorum.committedTerm == s.GetTerm()
+	leader := r.quorum.lookupController(s.Lead)
+	if leader == nil {
+		return current
+	}
+	// Ignore a leader with this node's ID but another directory ID. Code that compares only node IDs
+	// would take this node for the leader.
+	if leader.VoterID == r.o.NodeID && s.Lead != r.quorum.id {
+		return current
+	}
+	current.id = leader.VoterID
+	current.raftID = s.Lead
+	return current
 }
 
 // onLeaderChange notifies the forwarder of a leader change and activates or deactivates this
@@ -332,33 +367,44 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 		r.exitedLeader = raft.None
 		r.o.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
 		if r.catchUpOffset != nil && r.readIndex == 0 { // Raft has dropped the requests without a leader.
-			r.enqueue(func() error { r.requestStartupReadIndex(); return r.processReady() })
+			r.enqueue(func() error {
+				r.requestStartupReadIndex()
+				return r.processReady()
+			})
 		}
 	}
+
 	// Deactivate first: a node that leads two epochs in a row needs a new activeController, because
 	// the old one's last batch may have been dropped.
-	if !current.established || r.activeEpoch != nil && current.epoch != r.activeEpoch.epoch {
+	isNewEpoch := r.activeEpoch != nil && current.epoch != r.activeEpoch.epoch
+	if !current.established || isNewEpoch {
 		r.deactivate()
 	}
 	if current.established && r.activeEpoch == nil && current.epoch != r.resignedEpoch {
-		end, _ := r.loader.committed.get()
-		// Create a new proposal semaphore for this epoch. The previous activeController may still
-		// hold the old semaphore's token or have a proposal in flight.
-		r.proposalPermit = make(chan struct{}, 1)
-		r.activeEpoch = &activeEpoch{
-			epoch:          current.epoch,
-			startOffset:    end,
-			deposed:        make(chan struct{}),
-			proposalPermit: r.proposalPermit,
-		}
-		r.releaseProposalPermit()
-		select {
-		case <-r.activations: // Discard an epoch that ended before it was activated.
-		default:
-		}
-		// This send cannot block: the channel is now empty, and only this goroutine sends on it.
-		r.activations <- *r.activeEpoch
+		r.startActiveEpoch(current.epoch)
 	}
+}
+
+// startActiveEpoch notifies leadershipLoop that this node is the established leader of epoch.
+func (r *replica) startActiveEpoch(epoch int32) {
+	end, _ := r.loader.committed.get()
+	// Create a new proposal semaphore for this epoch. The previous activeController may still
+	// hold the old semaphore's token or have a proposal in flight.
+	r.proposalPermit = make(chan struct{}, 1)
+	r.activeEpoch = &activeEpoch{
+		epoch:          epoch,
+		startOffset:    end,
+		deposed:        make(chan struct{}),
+		proposalPermit: r.proposalPermit,
+	}
+	r.releaseProposalPermit()
+
+	select {
+	case <-r.activations: // Discard an epoch that ended before it was activated.
+	default:
+	}
+	// This send cannot block: the channel is now empty, and only this goroutine sends on it.
+	r.activations <- *r.activeEpoch
 }
 
 // onReadIndex implements quorumListener.
@@ -398,15 +444,20 @@ func (r *replica) transferLeadership() error {
 	var maxApplied int64
 	r.quorum.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		v := r.quorum.lookupController(id)
-		if id == r.quorum.id || v == nil || !p.RecentActive || !r.peers.isReachable(id) || p.IsLearner {
+		isOtherVoter := v != nil && id != r.quorum.id && !p.IsLearner
+		if !isOtherVoter || !p.RecentActive || !r.peers.isReachable(id) {
 			return
 		}
-		if applied := r.appliedOffset(v.VoterID); p.Match > maxMatch || p.Match == maxMatch && applied >= maxApplied {
+		// Prefer the longest log, and among equal logs the voter that has applied the most.
+		applied := r.appliedOffset(v.VoterID)
+		winsTie := p.Match == maxMatch && applied >= maxApplied
+		if p.Match > maxMatch || winsTie {
 			transferee = id
 			maxMatch = p.Match
 			maxApplied = applied
 		}
 	})
+
 	if transferee != raft.None && r.quorum.isLeader() {
 		r.resignedEpoch = r.quorum.epoch()
 		r.deactivate()
@@ -440,9 +491,7 @@ func (r *replica) startSnapshotFetch(m *raftpb.Message) {
 			case <-r.peers.ctx.Done():
 			}
 		}
-		for r.peers.ctx.Err() == nil && !r.enqueue(func() error { return r.onSnapshotFetched(m, id, content, err) }) {
-			time.Sleep(time.Millisecond)
-		}
+		r.enqueueReliably(func() error { return r.onSnapshotFetched(m, id, content, err) })
 	})
 }
 
@@ -459,6 +508,7 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	case index <= r.quorum.node.BasicStatus().GetCommit():
 		return nil // The log caught up during the download.
 	}
+
 	r.fetchedSnapshot = content
 	defer func() { r.fetchedSnapshot = nil }()
 	m.GetSnapshot().GetMetadata().ConfState = r.quorum.snapshotConfState(m.GetFrom())
@@ -468,23 +518,25 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	return r.processReady()
 }
 
-// restoreSnapshot implements quorumListener.
+// restoreSnapshot implements quorumListener. The raft index file has ReplacesLog set until the log is
+// truncated, so that a restart after a crash in between ignores the old log.
 func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 	id, _ := parseSnapshotName(string(s.GetData()), "")
 	index := s.GetMetadata().GetIndex()
 	term := s.GetMetadata().GetTerm()
-	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(
-		r.o.FS, r.dir, id, raftIndexFile{Index: index, ReplacesLog: true}, r.fetchedSnapshot,
-	))
-	if err == nil {
-		err = r.snapshots.install(r.loader, id)
-	}
-	if err == nil {
-		err = raftIndexFile{Index: index}.write(r.o.FS, r.dir, id)
-	}
+	indexFile := raftIndexFile{Index: index, ReplacesLog: true}
+	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, indexFile, r.fetchedSnapshot))
 	if err != nil {
 		return err
 	}
+	if err := r.snapshots.install(r.loader, id); err != nil {
+		return err
+	}
+	indexFile.ReplacesLog = false
+	if err := indexFile.write(r.o.FS, r.dir, id); err != nil {
+		return err
+	}
+
 	r.store.resetToSnapshot(index, term, r.loader.publisher.Image().QuorumRecords())
 	r.quorum.committedTerm = term
 	r.loader.committed.advance(id.EndOffset)

@@ -119,12 +119,17 @@ func (s *raftStore) entry(i uint64, data []byte) *raftpb.Entry {
 	return &raftpb.Entry{Term: new(s.entryMeta(i).term), Index: new(i), Data: data}
 }
 
-// cachedEntries returns entries in [lo, hi) from the cache of unapplied entries.
+// cachedEntries returns entries in [lo, hi) from the cache of unapplied entries. As raft requires, the
+// first entry may exceed maxSize.
 func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) {
 	size := uint64(0)
 	for i := lo; i < hi; i++ {
 		data, ok := s.unapplied[i]
-		if size += uint64(len(data)) + entryOverheadBytes; !ok || size > maxSize && len(out) > 0 {
+		if !ok {
+			break
+		}
+		size += uint64(len(data)) + entryOverheadBytes
+		if size > maxSize && len(out) > 0 {
 			break
 		}
 		out = append(out, s.entry(i, data))
@@ -134,28 +139,32 @@ func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) 
 
 var errSizeLimitReached = errors.New("metadata log read reached its byte limit")
 
-// readEntries reads entries in [lo, hi) from the log in a single scan.
+// readEntries reads entries in [lo, hi) from the log in a single scan. The first entry may exceed maxSize.
 func (s *raftStore) readEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry, err error) {
-	size, i := uint64(0), lo
-	err = s.log.Batches(s.entryMeta(lo).baseOffset, s.entryMeta(hi-1).lastOffset+1, func(b protocol.Batch) error {
+	size := uint64(0)
+	index := lo
+	from := s.entryMeta(lo).baseOffset
+	end := s.entryMeta(hi-1).lastOffset + 1
+	err = s.log.Batches(from, end, func(b protocol.Batch) error {
 		batch, err := checkBatch(b)
 		if err != nil {
 			return err
 		}
-		if m := s.entryMeta(i); batch.BaseOffset() != m.baseOffset || batch.LastOffset() != m.lastOffset {
+		if m := s.entryMeta(index); batch.BaseOffset() != m.baseOffset || batch.LastOffset() != m.lastOffset {
 			return fmt.Errorf("%w: batch has offsets %d to %d, expected %d to %d",
 				protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), m.baseOffset, m.lastOffset)
 		}
 		data := slices.Clone(batch)
-		if size += uint64(len(data)) + entryOverheadBytes; size > maxSize && len(out) > 0 {
+		size += uint64(len(data)) + entryOverheadBytes
+		if size > maxSize && len(out) > 0 {
 			return errSizeLimitReached
 		}
-		out = append(out, s.entry(i, data))
-		i++
+		out = append(out, s.entry(index, data))
+		index++
 		return nil
 	})
 	if err != nil && !errors.Is(err, errSizeLimitReached) {
-		return nil, fmt.Errorf("reading entry %d of the metadata log: %w", i, err)
+		return nil, fmt.Errorf("reading entry %d of the metadata log: %w", index, err)
 	}
 	if len(out) == 0 {
 		return nil, fmt.Errorf("reading entry %d of the metadata log: %w: batch not found", lo, protocol.ErrCorrupt)
@@ -180,6 +189,7 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 		s.history = s.history.truncateFrom(first)
 		s.votersChanged = true
 	}
+
 	bulk := len(entries) >= minBulkEntries
 	if bulk {
 		if err := errors.Join(s.log.Flush(), writeUnsyncedOffset(s.fs, s.dir, s.log.LogEndOffset())); err != nil {
@@ -197,6 +207,8 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 	return nil
 }
 
+// appendEntry writes e's batch at the end of the log, and records any voter set in it. An entry without
+// data is this node's first as leader, and is stored as a LeaderChange batch of the given epoch.
 func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 	next := s.log.LogEndOffset()
 	data := protocol.Batch(e.GetData())
@@ -205,11 +217,13 @@ func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 		data.SetBaseOffset(next)
 		data.SetLeaderEpoch(epoch)
 	}
+
 	if _, err := checkBatch(data); err != nil || data.BaseOffset() != next {
 		return fmt.Errorf("entry %d of the metadata log has base offset %d, but the log end offset is %d: %w",
 			e.GetIndex(), data.BaseOffset(), next,
 			errors.Join(err, protocol.ErrCorrupt))
 	}
+
 	info, err := s.log.Append(slices.Clone(data), int32(e.GetTerm()), logstore.OriginRaft, -1)
 	if err != nil {
 		return fmt.Errorf("appending to the metadata log: %w", err)
@@ -225,6 +239,7 @@ func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 			return fmt.Errorf("flushing the metadata log: %w", err)
 		}
 	}
+
 	if data.IsControl() {
 		controls, err := decodeControlRecords(data)
 		if err != nil {
@@ -269,7 +284,8 @@ func (s *raftStore) markApplied(i uint64) { delete(s.unapplied, i) }
 // indexForEndOffset returns the index of the entry whose exclusive end offset is offset. ok is
 // false if there is no such entry.
 func (s *raftStore) indexForEndOffset(offset int64) (index uint64, ok bool) {
-	lo, hi := 0, len(s.entries)
+	lo := 0
+	hi := len(s.entries)
 	for lo < hi {
 		mid := (lo + hi) / 2
 		if s.entries[mid].lastOffset+1 < offset {
@@ -289,7 +305,8 @@ func (s *raftStore) compact(index uint64) {
 	m := s.entryMeta(index)
 	s.entries = append([]entryMeta(nil), s.entries[index-s.snapIndex:]...)
 	s.history = s.history.compact(index)
-	s.snapIndex, s.snapTerm = index, m.term
+	s.snapIndex = index
+	s.snapTerm = m.term
 }
 
 // lastTerm returns the term of the last entry, or of the snapshot if there are no entries.

@@ -49,12 +49,14 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 		return nil, fmt.Errorf("no metadata log (%s) in %v: run this command on a controller that still has its disk",
 			metadataLogName, dirs)
 	}
+
 	o.Dir = dirs[i]
 	lock, err := lockPredecessorDir(o.FS, o.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = lock.Close() }() // The lock file is never written.
+
 	clusterID, nodeID, directory, err := logstore.ReadDirIdentity(o.FS, o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("reading the identity of %s: %w", o.Dir, err)
@@ -62,27 +64,33 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 	if nodeID != o.NodeID {
 		return nil, fmt.Errorf("%s belongs to node %d, but node.id is %d", o.Dir, nodeID, o.NodeID)
 	}
+
 	o.ClusterID = clusterID
 	o.DirectoryID = metadata.UUID(directory)
 	if len(o.Endpoints) == 0 {
-		if o.Endpoints, err = configuredEndpoints(o.Config); err != nil {
+		o.Endpoints, err = configuredEndpoints(o.Config)
+		if err != nil {
 			return nil, err
 		}
 	}
 	return recoverQuorum(ctx, o, apply)
 }
 
+// recoverQuorum implements RecoverQuorum for the locked directory o.Dir, whose identity is in o. It
+// replays the log and builds the plan. If a recovery is needed, the peers do not object and apply is
+// set, it appends the records that fence the other voters' brokers and make this node the only voter.
 func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, error) {
 	dir := filepath.Join(o.Dir, metadataLogName)
 	o.recoversQuorum = true
 	inspection, replay, err := replayLog(o, dir)
-	var damage []string
-	if err == nil {
-		damage, err = inspection.acceptDamage(o, dir)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
 	}
+	damage, err := inspection.acceptDamage(o, dir)
+	if err != nil {
+		return nil, fmt.Errorf("reading the metadata log: %w", err)
+	}
+
 	image := replay.Image()
 	voters := voterSet(inspection.image.Voters)
 	if len(image.Features()) == 0 {
@@ -93,6 +101,9 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 	if err := state.load(o.FS, dir); err != nil {
 		return nil, err
 	}
+
+	isIntactSoleVoter := inspection.isSoleVoter(o) && len(damage) == 0
+	needsNewVoterSet := voters != nil && !isIntactSoleVoter
 	plan := &RecoveryPlan{
 		Dir:           o.Dir,
 		ClusterID:     o.ClusterID,
@@ -102,22 +113,26 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		LastChange:    time.UnixMilli(image.Timestamp),
 		RemovedVoters: voters.without(o.NodeID).nodeIDs(),
 		Damage:        damage,
-		Needed:        voters != nil && (!inspection.isSoleVoter(o) || len(damage) > 0) || state.isRecovering(),
+		Needed:        needsNewVoterSet || state.isRecovering(),
 	}
 	plan.classifyPartitions(image)
 	if !plan.Needed {
 		return plan, nil
 	}
-	if err := plan.checkPeers(o.probePeers(ctx, voters)); err != nil || !apply {
+
+	if err := plan.checkPeers(o.probePeers(ctx, voters)); err != nil {
 		return plan, err
 	}
-	batches, err := fenceRemovedVoters(o, replay, plan.RemovedVoters)
-	if err == nil {
-		err = appendSoleVoterSet(
-			o, dir, inspection, max(inspection.state.leaderEpoch, plan.Epoch)+takeoverEpochGap, batches...,
-		)
+	if !apply {
+		return plan, nil
 	}
+
+	batches, err := fenceRemovedVoters(o, replay, plan.RemovedVoters)
 	if err != nil {
+		return plan, fmt.Errorf("writing the new voter set: %w", err)
+	}
+	epoch := max(inspection.state.leaderEpoch, plan.Epoch) + takeoverEpochGap
+	if err := appendSoleVoterSet(o, dir, inspection, epoch, batches...); err != nil {
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
 	}
 	return plan, state.store(voterNormal)
@@ -135,7 +150,8 @@ func (f *Inspection) acceptDamage(o Options, dir string) (damage []string, err e
 			"move %s out of the log directory of every other controller before you start it.",
 			raftIndexSuffix, metadataLogName))
 	}
-	if err = f.checkHasSegment(o); errors.Is(err, protocol.ErrCorrupt) {
+	err = f.checkHasSegment(o)
+	if errors.Is(err, protocol.ErrCorrupt) {
 		f.staleLog = true
 		return append(damage, fmt.Sprintf("No log segment follows the snapshot, so the metadata from offset %d on "+
 			"is lost unless another controller or a backup has it.", f.snapshot.id.EndOffset)), nil
@@ -203,24 +219,36 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 		})
 		return err
 	}
+
 	if replay.InTransaction() {
-		err = add([]metadata.Record{&metadata.AbortTransactionRecord{}})
+		if err := add([]metadata.Record{&metadata.AbortTransactionRecord{}}); err != nil {
+			return nil, err
+		}
 	}
 	for _, id := range removed {
 		image := replay.Image()
-		if b := image.Broker(id); b != nil && !b.Fenced && err == nil {
-			err = add(fsm.FenceBroker(fsm.View{Image: image, Config: fsm.BrokerConfig(o.Config, image, o.NodeID)}, b))
+		b := image.Broker(id)
+		if b == nil || b.Fenced {
+			continue
+		}
+		view := fsm.View{Image: image, Config: fsm.BrokerConfig(o.Config, image, o.NodeID)}
+		if err := add(fsm.FenceBroker(view, b)); err != nil {
+			return nil, err
 		}
 	}
-	if err == nil {
-		err = add(raiseLeaderEpochs(replay.Image()))
+	if err := add(raiseLeaderEpochs(replay.Image())); err != nil {
+		return nil, err
 	}
+
 	for records := range slices.Chunk(all, maxRecordsPerBatch) {
-		batch, encodeErr := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
+		batch, err := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
+		if err != nil {
+			return nil, err
+		}
 		batches = append(batches, batch)
-		err = errors.Join(err, encodeErr)
 	}
-	return batches, err
+	return batches, nil
+
 }
 
 // raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that the survivor has

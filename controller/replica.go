@@ -63,8 +63,11 @@ type proposal struct {
 // run processes proposals, raft events and snapshots until the proposal channel is closed. Any
 // error, such as a failed fsync, is fatal because the on-disk state is then unknown.
 func (r *replica) run() error {
-	defer r.snapshots.startTimer()()
-	defer r.startTicker()()
+	stopSnapshotTimer := r.snapshots.startTimer()
+	defer stopSnapshotTimer()
+	stopTicker := r.startTicker()
+	defer stopTicker()
+
 	for {
 		var err error
 		select {
@@ -92,15 +95,21 @@ func (r *replica) run() error {
 // propose submits a batch to raft. It drops a proposal from an earlier epoch, whose waiters fail
 // when the next leader's records are applied.
 func (r *replica) propose(p proposal) error {
-	if r.raftMember != nil && (r.activeEpoch == nil || r.activeEpoch.epoch != p.epoch) {
+	isMultiVoter := r.raftMember != nil
+	isActiveEpoch := isMultiVoter && r.activeEpoch != nil && r.activeEpoch.epoch == p.epoch
+	if isMultiVoter && !isActiveEpoch {
 		return nil
 	}
-	if err := r.quorum.propose(p.batch); errors.Is(err, raft.ErrProposalDropped) && r.raftMember != nil {
+
+	err := r.quorum.propose(p.batch)
+	if isMultiVoter && errors.Is(err, raft.ErrProposalDropped) {
 		return r.transferLeadership() // Later events depend on the dropped batch, so resign.
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
-	r.proposedEnd, r.proposedAt = protocol.Batch(p.batch).NextOffset(), r.o.Clock.Now()
+	r.proposedEnd = protocol.Batch(p.batch).NextOffset()
+	r.proposedAt = r.o.Clock.Now()
 	return r.processReady()
 }
 

@@ -30,17 +30,19 @@ func (c *Controller) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 // HandleLocally is like Request but never forwards, for nodes that locate the active controller
 // themselves. It returns kerr.NotController if this node is not active.
 func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+
 	if c.replica.stalled() {
 		return nil, errNotLeader
 	}
-	// DescribeQuorum reads only raft state and bypasses the event queue.
-	if q, ok := req.(*kmsg.DescribeQuorumRequest); ok {
+
+	// Some APIs need more than their rule. The heartbeat and a valid UpdateRaftVoter continue below.
+	switch q := req.(type) {
+	case *kmsg.DescribeQuorumRequest:
+		// DescribeQuorum reads only raft state and bypasses the event queue.
 		if c.replica.leader.Load().id != c.o.NodeID {
 			return nil, errNotLeader
 		}
 		return c.fetchServer.describeQuorum(q), nil
-	}
-	switch q := req.(type) {
 	case *kmsg.BrokerRegistrationRequest:
 		return c.registerBroker(ctx, q)
 	case *kmsg.BrokerHeartbeatRequest:
@@ -58,25 +60,29 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 			return rejected, nil
 		}
 	}
-	r := fsm.RuleFor(kmsg.Key(req.Key()))
-	if r == nil {
+
+	rule := fsm.RuleFor(kmsg.Key(req.Key()))
+	if rule == nil {
 		return nil, fmt.Errorf("%w: %s is not a controller API", kerr.InvalidRequest, kmsg.Key(req.Key()).Name())
 	}
+
 	var resp kmsg.Response
 	principal, _ := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
 	principal.tokenID = c.findTokenID(req)
 	before := c.Image()
-	if err := c.submitRequest(ctx, c.newWriteEvent(r, req, principal, &resp), req, principal); err != nil {
+	if err := c.submitRequest(ctx, c.newWriteEvent(rule, req, principal, &resp), req, principal); err != nil {
 		return nil, err // Do not read resp: the active controller's goroutine may still own it.
 	}
+
 	// Reject a heartbeat if this leader has lost contact with a majority: a successful response
 	// would renew the broker's lease, which could outlast fencing by a new leader. The broker's
 	// session has still been renewed, in case this node remains the leader.
 	if req.Key() == kmsg.BrokerHeartbeat.Int16() && !c.replica.hasMajorityContact() {
 		return nil, errNotLeader
 	}
+
 	c.logStalledBroker(before, req, resp)
-	if r.AwaitBrokers {
+	if rule.AwaitBrokers {
 		c.fetchServer.awaitBrokers(ctx)
 	}
 	return resp, nil
@@ -87,8 +93,11 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 func (c *Controller) logStalledBroker(before *metadata.Image, req kmsg.Request, resp kmsg.Response) {
 	heartbeat, _ := req.(*kmsg.BrokerHeartbeatRequest)
 	result, _ := resp.(*kmsg.BrokerHeartbeatResponse)
-	if heartbeat == nil || result == nil || result.ErrorCode != 0 || !result.IsFenced ||
-		heartbeat.WantFence || heartbeat.WantShutdown {
+	if heartbeat == nil || result == nil || result.ErrorCode != 0 {
+		return
+	}
+	requestedFencing := heartbeat.WantFence || heartbeat.WantShutdown
+	if !result.IsFenced || requestedFencing {
 		return
 	}
 	if b := before.Broker(heartbeat.BrokerID); b != nil && !b.Fenced {
@@ -107,11 +116,11 @@ func clientTimeout(req kmsg.Request) time.Duration {
 
 // newWriteEvent wraps a request in a writeEvent that sets *resp when it is processed.
 func (c *Controller) newWriteEvent(
-	r *fsm.Rule, req kmsg.Request, principal ForwardedPrincipal, resp *kmsg.Response,
+	rule *fsm.Rule, req kmsg.Request, principal ForwardedPrincipal, resp *kmsg.Response,
 ) *writeEvent {
 	return &writeEvent{
-		splittable:     r.Splittable,
-		skipCommitWait: r.SkipCommitWait,
+		splittable:     rule.Splittable,
+		skipCommitWait: rule.SkipCommitWait,
 		done:           make(chan error, 1),
 		generate: func(v fsm.View) (records []metadata.Record, _ error) {
 			v.Caller = fsm.Caller{
@@ -120,7 +129,7 @@ func (c *Controller) newWriteEvent(
 				ChargeMutations:    principal.ChargeMutations,
 				TokenID:            principal.tokenID,
 			}
-			records, *resp = r.Handle(c.stateMachine, v, req)
+			records, *resp = rule.Handle(c.stateMachine, v, req)
 			return records, nil
 		},
 	}

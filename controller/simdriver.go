@@ -63,7 +63,8 @@ func JoinSimDriver(
 	if err := inspection.checkQuorumState(c.o); err != nil {
 		return nil, err
 	}
-	c.multiVoter, c.loader.synchronous = true, true
+	c.multiVoter = true
+	c.loader.synchronous = true
 	s := &SimDriver{Controller: c, startup: c.newQuorumStartup(inspection, "")}
 	s.seedStateMachine(rng)
 	return s, nil
@@ -209,7 +210,8 @@ func (s *SimDriver) applyCommitted() error {
 func (s *SimDriver) updateLeadership() {
 	select {
 	case t := <-s.replica.activations:
-		s.activeEpoch, s.active = &t, nil
+		s.activeEpoch = &t
+		s.active = nil
 	default:
 	}
 	if s.activeEpoch == nil {
@@ -217,7 +219,8 @@ func (s *SimDriver) updateLeadership() {
 	}
 	select {
 	case <-s.activeEpoch.deposed:
-		s.activeEpoch, s.active = nil, nil
+		s.activeEpoch = nil
+		s.active = nil
 		return
 	default:
 	}
@@ -258,10 +261,10 @@ func (s *SimDriver) Submit(req kmsg.Request, respond func(kmsg.Response)) {
 		respond(nil)
 		return
 	}
-	a := pendingRequest{resp: new(kmsg.Response), respond: respond}
-	a.event = s.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, a.resp)
-	s.pending = append(s.pending, a)
-	s.processEvent(a.event)
+	request := pendingRequest{resp: new(kmsg.Response), respond: respond}
+	request.event = s.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, request.resp)
+	s.pending = append(s.pending, request)
+	s.processEvent(request.event)
 }
 
 func (s *SimDriver) processEvent(event *writeEvent) {
@@ -275,14 +278,14 @@ func (s *SimDriver) processEvent(event *writeEvent) {
 func (s *SimDriver) completeRequests() {
 	pending := s.pending
 	s.pending = nil
-	for _, a := range pending {
+	for _, request := range pending {
 		select {
-		case err := <-a.event.done:
+		case err := <-request.event.done:
 			if err == nil {
-				a.respond(*a.resp)
+				request.respond(*request.resp)
 			}
 		default:
-			s.pending = append(s.pending, a)
+			s.pending = append(s.pending, request)
 		}
 	}
 }
@@ -345,17 +348,12 @@ func (s *SimDriver) FenceExpiredBrokers() (next time.Time) {
 
 // BalanceLeaders moves partition leadership back to the preferred replicas.
 func (s *SimDriver) BalanceLeaders() {
-	s.processEvent(&writeEvent{
-		splittable: true,
-		done:       make(chan error, 1),
-		generate:   func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil },
-	})
+	s.processEvent(newInternalEvent(fsm.BalanceLeaders))
 }
 
 // NotifyBrokerDisconnect reports that a broker's connection closed and whether its process exited.
 func (s *SimDriver) NotifyBrokerDisconnect(id int32, epoch int64, exited bool) {
-	s.processEvent(
-		&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
-			return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
-		}})
+	s.processEvent(newInternalEvent(func(v fsm.View) []metadata.Record {
+		return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited)
+	}))
 }

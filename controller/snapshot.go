@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -41,9 +42,10 @@ func parseSnapshotName(name, suffix string) (id snapshotID, ok bool) {
 	if !ok || len(stem) != 31 || stem[20] != '-' {
 		return id, false
 	}
-	end, err1 := strconv.ParseInt(stem[:20], 10, 64)
-	epoch, err2 := strconv.ParseInt(stem[21:], 10, 32)
-	return snapshotID{end, int32(epoch)}, err1 == nil && err2 == nil && end >= 0 && epoch >= 0
+	end, endErr := strconv.ParseInt(stem[:20], 10, 64)
+	epoch, epochErr := strconv.ParseInt(stem[21:], 10, 32)
+	isNumeric := endErr == nil && epochErr == nil
+	return snapshotID{end, int32(epoch)}, isNumeric && end >= 0 && epoch >= 0
 }
 
 // listSnapshots returns the snapshots in dir, oldest first.
@@ -98,7 +100,8 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	// Without a raft index file, use the end offset. It is an upper bound for the index, because
 	// every entry has at least one record.
 	if err != nil {
-		s.index, s.replacesLog = uint64(id.EndOffset), false
+		s.index = uint64(id.EndOffset)
+		s.replacesLog = false
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
@@ -116,9 +119,10 @@ func readCheckpoint(fsys vfs.FS, path string, s *snapshot) (complete bool, err e
 	return s.decode(path, data)
 }
 
-// decode parses snapshot data into s. path is used only in error messages.
+// decode parses snapshot data into s. complete reports whether both header and footer are present. path
+// is used only in error messages.
 func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
-	header, footer := false, false
+	var hasHeader, hasFooter bool
 	for len(data) > 0 {
 		batch, err := checkBatch(data)
 		if err != nil {
@@ -128,6 +132,7 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 			return false, fmt.Errorf("%s: %w", path, err)
 		}
 		data = data[len(batch):]
+
 		if !batch.IsControl() {
 			records, err := decodeRecords(batch)
 			if err != nil {
@@ -136,6 +141,7 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 			s.records = append(s.records, records...)
 			continue
 		}
+
 		controls, err := decodeControlRecords(batch)
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", path, err)
@@ -143,16 +149,16 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 		for _, c := range controls {
 			switch r := c.(type) {
 			case *metadata.SnapshotHeaderRecord:
-				header = true
+				hasHeader = true
 				s.lastTimestamp = r.LastContainedLogTimestamp
 			case *metadata.SnapshotFooterRecord:
-				footer = true
+				hasFooter = true
 			default:
 				s.controls = append(s.controls, c)
 			}
 		}
 	}
-	return header && footer, nil
+	return hasHeader && hasFooter, nil
 }
 
 // encode returns the contents of the snapshot file.
@@ -168,15 +174,14 @@ func (s *snapshot) encode(now int64) ([]byte, error) {
 		next = batch.NextOffset()
 		out = append(out, batch...)
 	}
+
 	add(encodeControlBatch(now, head...))
-	for rest := s.records; len(rest) > 0; {
-		n := min(len(rest), recordsPerSnapshotBatch)
-		batch, err := encodeRecords(rest[:n], s.metadataVersion, now)
+	for records := range slices.Chunk(s.records, recordsPerSnapshotBatch) {
+		batch, err := encodeRecords(records, s.metadataVersion, now)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a snapshot: %w", err)
 		}
 		add(batch)
-		rest = rest[n:]
 	}
 	add(encodeControlBatch(now, &metadata.SnapshotFooterRecord{}))
 	return out, nil

@@ -69,6 +69,7 @@ func (s *snapshotGenerator) startSnapshot() {
 	if s.writing || !ok || end <= s.latest.Load().EndOffset {
 		return
 	}
+
 	next := &snapshot{
 		id:              snapshotID{EndOffset: end, Epoch: image.Epoch},
 		index:           index,
@@ -76,7 +77,8 @@ func (s *snapshotGenerator) startSnapshot() {
 		controls:        image.QuorumRecords(),
 		metadataVersion: image.MetadataVersion(),
 	}
-	s.writing, s.bytesSinceSnapshot = true, 0
+	s.writing = true
+	s.bytesSinceSnapshot = 0
 	now := s.o.Clock.Now().UnixMilli()
 	s.o.runAsync(func() {
 		for r := range image.Records() {

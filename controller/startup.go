@@ -24,10 +24,10 @@ const (
 // isMultiVoter reports whether the quorum has other voters or is configured to accept them.
 func (c *Controller) isMultiVoter(inspection *Inspection) bool {
 	members := voterSet(inspection.image.Voters)
-	return members.isMultiVoter() ||
-		len(members) == 1 && members.byNodeID(c.o.NodeID) == nil ||
-		c.staticVoters.isMultiVoter() ||
-		inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
+	hasOtherSoleVoter := len(members) == 1 && members.byNodeID(c.o.NodeID) == nil
+	hasOtherVoters := members.isMultiVoter() || hasOtherSoleVoter || c.staticVoters.isMultiVoter()
+	acceptsVoters := inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
+	return hasOtherVoters || acceptsVoters
 }
 
 // joinQuorum discovers the other voters and starts raft. It returns when the image has caught up
@@ -38,21 +38,25 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 	if err != nil {
 		return errors.Join(err, c.replica.log.Close())
 	}
+
 	catchUpOffset, err := c.initRaftMember(inspection, members)
 	if err != nil {
 		return errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
 	go c.run()
+
 	catchUpCtx, stopCatchUp := context.WithCancelCause(ctx)
 	go c.failIfDuplicate(catchUpCtx, incarnation, stopCatchUp)
 	err = c.loader.awaitInitialImage(catchUpCtx, c.o, catchUpOffset)
-	if err != nil && ctx.Err() == nil && catchUpCtx.Err() != nil {
+	foundDuplicate := ctx.Err() == nil && catchUpCtx.Err() != nil
+	if err != nil && foundDuplicate {
 		err = context.Cause(catchUpCtx)
 	}
 	stopCatchUp(nil)
 	if err != nil {
 		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.Close())
 	}
+
 	// Regain the vote before the node reports ready, or a rolling replacement could move on to the
 	// next node too early.
 	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.voter.isRejoining() })
@@ -78,7 +82,8 @@ type quorumStartup struct {
 }
 
 func (c *Controller) newQuorumStartup(inspection *Inspection, incarnation string) *quorumStartup {
-	o, r := c.o, c.replica
+	o := c.o
+	r := c.replica
 	s := &quorumStartup{c: c, inspection: inspection}
 	s.self = peerHandshake{
 		ClusterID:   o.ClusterID,
@@ -93,9 +98,12 @@ func (c *Controller) newQuorumStartup(inspection *Inspection, incarnation string
 			continue
 		}
 		s.staticPeers = append(s.staticPeers, &protocol.Client{
-			ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(&v), Dial: o.dialController(),
+			ID:      fmt.Sprintf("controller-%d", o.NodeID),
+			Address: voterAddress(&v),
+			Dial:    o.dialController(),
 		})
 	}
+
 	s.machine = newQuorumBootstrap(startupState{
 		self:             r.withLogPosition(s.self),
 		dir:              o.Dir,
@@ -118,6 +126,7 @@ func (s *quorumStartup) run(ctx context.Context) (voterSet, error) {
 			client.Close()
 		}
 	}()
+
 	lastLog := time.Now()
 	for backoff := time.Millisecond; ; backoff = min(2*backoff, bootstrapRetryInterval) {
 		if done, err := s.advance(ctx); done || err != nil {
@@ -149,6 +158,7 @@ func (s *quorumStartup) advance(ctx context.Context) (done bool, err error) {
 		}
 		switch s.action.kind {
 		case startupProbe:
+			continue // The next iteration sends the probe.
 		case startupWait:
 			return false, nil
 		case startupServe:
@@ -219,11 +229,13 @@ func (s *quorumStartup) warnIfUnexpectedNodeID(address string, id int32) {
 // persist makes the latest action's writes durable. The voterState precedes the voter set, because a node
 // that restarts with a stored voter set does not repeat the step that requested them.
 func (s *quorumStartup) persist() error {
-	r, action := s.c.replica, s.action
+	r := s.c.replica
+	action := s.action
 	if action.storeVoters && action.kind == startupServe {
 		r.o.Logger.Warn("joining the existing quorum instead of creating a standalone one",
 			"voters", action.voters.nodeIDs())
 	}
+
 	if action.recoveryReason != "" {
 		if err := r.suspendVote(action.recoveryReason); err != nil {
 			return err
@@ -238,6 +250,7 @@ func (s *quorumStartup) persist() error {
 			return err
 		}
 	}
+
 	if !action.storeVoters {
 		return nil
 	}
@@ -272,14 +285,19 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 	offsets := make(chan int64, 1)
 	c.forwarder = newForwarder(c)
 	r.raftMember = &raftMember{
-		forwarder: c.forwarder,
-		events:    make(chan func() error, 1024), activations: make(chan activeEpoch, 1), catchUpOffset: offsets,
-		peers: newPeerTransport(c.o, c.loader.applied.endOffset), localHandshake: c.localHandshake,
-		pipelineProgress: c.pipelineProgress, appliedOffset: c.fetchServer.replicas.endOffset,
-		electionTimer: electionTimer{epoch: inspection.state.leaderEpoch},
-		discovery:     discoveryState{idleTicks: map[uint64]int{}, leaderlessTicks: discoveryDelayTicks - 1},
+		forwarder:        c.forwarder,
+		events:           make(chan func() error, 1024),
+		activations:      make(chan activeEpoch, 1),
+		catchUpOffset:    offsets,
+		peers:            newPeerTransport(c.o, c.loader.applied.endOffset),
+		localHandshake:   c.localHandshake,
+		pipelineProgress: c.pipelineProgress,
+		appliedOffset:    c.fetchServer.replicas.endOffset,
+		electionTimer:    electionTimer{epoch: inspection.state.leaderEpoch},
+		discovery:        discoveryState{idleTicks: map[uint64]int{}, leaderlessTicks: discoveryDelayTicks - 1},
 	}
 	r.peers.incarnation = c.handshake.get().Incarnation
+
 	if members == nil {
 		members = voterSet{}
 	}
@@ -287,16 +305,20 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		r.voterEpoch = inspection.lastEpoch()
 	}
 	r.store.history = inspection.history
-	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r); err != nil {
+	r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r)
+	if err != nil {
 		r.peers.close()
 		return nil, err
 	}
+
 	c.loader.onPublish = func() { r.peers.reportAppliedOffset(r.leader.Load().raftID) }
 	r.members.Store(&members)
 	r.syncPeers()
+
 	// Campaign as if a leader had just exited, so that the first election need not wait for a
 	// timeout.
-	r.exitedLeader, r.exitEpoch = sentinelRaftID, r.quorum.epoch()
+	r.exitedLeader = sentinelRaftID
+	r.exitEpoch = r.quorum.epoch()
 	r.enqueue(func() error {
 		r.campaignStaggered()
 		if err := r.processReady(); err != nil {

@@ -26,6 +26,14 @@ type predecessorDir struct {
 	inspection *Inspection
 }
 
+// hasLaterLogThan reports whether p's log is more up to date than other's by raft's election rule.
+func (p *predecessorDir) hasLaterLogThan(other *predecessorDir) bool {
+	if p.inspection.lastEpoch() != other.inspection.lastEpoch() {
+		return p.inspection.lastEpoch() > other.inspection.lastEpoch()
+	}
+	return p.inspection.endOffset > other.inspection.endOffset
+}
+
 // takeOverMetadataLog copies the log of a stopped quorum, possibly Apache Kafka's, into an empty
 // directory and makes this node the sole voter, which others can join. Running brokers continue,
 // because all offsets are preserved and the new epoch exceeds any that they have seen. The old
@@ -35,6 +43,7 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		return fmt.Errorf("%s already contains metadata: the new controller needs an empty directory",
 			filepath.Join(o.Dir, metadataLogName))
 	}
+
 	for _, path := range o.Predecessors {
 		lock, err := lockPredecessorDir(o.FS, path)
 		if err != nil {
@@ -43,20 +52,25 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		// A close error is harmless, because the lock file is never written.
 		defer func() { _ = lock.Close() }()
 	}
+
 	from, epoch, err := selectLatestLog(o)
 	if err != nil {
 		return err
 	}
 	if len(o.Endpoints) == 0 {
-		if o.Endpoints, err = configuredEndpoints(o.Config); err != nil {
+		o.Endpoints, err = configuredEndpoints(o.Config)
+		if err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(
-		checkBrokerCompatibility(o, from.inspection), checkPredecessorsStopped(o, from.inspection.image.Voters),
-	); err != nil {
+	err = errors.Join(
+		checkBrokerCompatibility(o, from.inspection),
+		checkPredecessorsStopped(o, from.inspection.image.Voters),
+	)
+	if err != nil {
 		return err
 	}
+
 	dir, err := makeLogDir(o)
 	if err != nil {
 		return err
@@ -67,6 +81,7 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 	if err := appendSoleVoterSet(o, dir, from.inspection, epoch); err != nil {
 		return fmt.Errorf("writing the new voter set: %w", err)
 	}
+
 	next, err := inspect(o, dir)
 	if err != nil {
 		return fmt.Errorf("reading the copy of the metadata log: %w", err)
@@ -108,10 +123,10 @@ func checkBrokerCompatibility(o Options, old *Inspection) error {
 			"node.id %d is or was used by a broker, which would exit: give the new controller an unused node.id",
 			o.NodeID)
 	}
-	for _, e := range voterSet(old.image.Voters).commonListeners() {
-		if !slices.ContainsFunc(o.Endpoints, func(local metadata.Endpoint) bool { return local.Name == e }) {
+	for _, name := range voterSet(old.image.Voters).commonListeners() {
+		if !slices.ContainsFunc(o.Endpoints, func(local metadata.Endpoint) bool { return local.Name == name }) {
 			return fmt.Errorf("the brokers expect the controller listener %s, which the new controller lacks: add it to listeners and "+
-				"controller.listener.names", e)
+				"controller.listener.names", name)
 		}
 	}
 	return nil
@@ -141,27 +156,26 @@ func checkPredecessorsStopped(o Options, old voterSet) error {
 func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error) {
 	var all voterSet
 	for _, path := range o.Predecessors {
-		p, err := inspectPredecessor(o, path)
+		candidate, err := inspectPredecessor(o, path)
 		if err != nil {
 			return nil, 0, err
 		}
-		if all.byNodeID(p.voter.VoterID) != nil {
-			return nil, 0, fmt.Errorf("%s is another copy of controller %d", path, p.voter.VoterID)
+		if all.byNodeID(candidate.voter.VoterID) != nil {
+			return nil, 0, fmt.Errorf("%s is another copy of controller %d", path, candidate.voter.VoterID)
 		}
-		all = append(all, p.voter)
-		epoch = max(epoch, p.inspection.lastEpoch(), p.inspection.state.leaderEpoch)
-		if newest == nil ||
-			p.inspection.lastEpoch() > newest.inspection.lastEpoch() ||
-			p.inspection.lastEpoch() == newest.inspection.lastEpoch() &&
-				p.inspection.endOffset > newest.inspection.endOffset {
-			newest = p
+		all = append(all, candidate.voter)
+		epoch = max(epoch, candidate.inspection.lastEpoch(), candidate.inspection.state.leaderEpoch)
+		if newest == nil || candidate.hasLaterLogThan(newest) {
+			newest = candidate
 		}
 	}
+
 	members := voterSet(newest.inspection.image.Voters)
 	if newest.inspection.image.KRaftVersion == 0 || members == nil {
 		return nil, 0, errors.New("the old controllers form a static quorum (kraft.version 0), whose voters cannot change: restart them, run " +
 			"`kafka-features upgrade --feature kraft.version=1`, and replace controller.quorum.voters with controller.quorum.bootstrap.servers on all nodes")
 	}
+
 	var missing voterSet
 	for _, v := range members {
 		if all.byRaftID(raftID(v.VoterID, v.VoterDirectoryID)) == nil {
@@ -179,6 +193,8 @@ func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error)
 // controller is likely to reach. Brokers follow the highest epoch that they have seen.
 const takeoverEpochGap = 1000
 
+// inspectPredecessor reads the directory of an old controller. It returns an error unless the directory
+// belongs to the same cluster as the first predecessor, and has a complete log and quorum-state file.
 func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 	clusterID, node, directory, err := logstore.ReadDirIdentity(o.FS, path)
 	if err != nil {
@@ -188,6 +204,7 @@ func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 		return nil, errors.Join(err, fmt.Errorf("cluster ID mismatch: %s belongs to cluster %s, and %s to cluster %s",
 			o.Predecessors[0], first, path, clusterID))
 	}
+
 	inspection, err := inspect(o, filepath.Join(path, metadataLogName))
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log in %s: %w", path, err)
@@ -214,11 +231,14 @@ func copyMetadataLog(fsys vfs.FS, from, to string) error {
 	if err != nil {
 		return err
 	}
-	for _, segments := range []bool{true, false} {
+	for _, copySegments := range []bool{true, false} {
 		for _, e := range entries {
 			ext := filepath.Ext(e.Name())
-			if (ext == ".log") != segments || e.IsDir() || e.Name() == quorumStateFileName || ext == ".part" ||
-				ext == ".tmp" {
+			isPartial := ext == ".part" || ext == ".tmp"
+			if e.IsDir() || e.Name() == quorumStateFileName || isPartial {
+				continue
+			}
+			if isSegment := ext == ".log"; isSegment != copySegments {
 				continue
 			}
 			if err := copyFile(fsys, filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
@@ -242,6 +262,7 @@ func copyFile(fsys vfs.FS, from, to string) error {
 	if err != nil {
 		return err
 	}
+
 	target, err := fsys.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return err
@@ -256,22 +277,25 @@ func copyFile(fsys vfs.FS, from, to string) error {
 // appendSoleVoterSet persists epoch, which the next election will exceed, and appends the given
 // batches and a voter set containing only this node.
 func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int32, batches ...protocol.Batch) error {
-	if err := (quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}).write(o.FS, dir); err != nil {
+	state := quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}
+	if err := state.write(o.FS, dir); err != nil {
 		return err
 	}
 	log, err := openMetadataLog(context.Background(), o, dir)
 	if err != nil {
 		return err
 	}
-	err = alignLogWithSnapshot(o, log, inspection)
-	for _, batch := range append(
-		batches, encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...),
-	) {
-		if err == nil {
-			err = appendSyncedBatch(log, batch, epoch)
+
+	if err := alignLogWithSnapshot(o, log, inspection); err != nil {
+		return errors.Join(err, log.Close())
+	}
+	voters := encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
+	for _, batch := range append(batches, voters) {
+		if err := appendSyncedBatch(log, batch, epoch); err != nil {
+			return errors.Join(err, log.Close())
 		}
 	}
-	return errors.Join(err, log.Close())
+	return log.Close()
 }
 
 // configuredEndpoints derives the endpoints of a controller that has not started yet from its

@@ -84,7 +84,8 @@ func (e *electionTimer) raftTicks(o Options, leader leaderAndEpoch, voteLatency 
 		e.epoch = leader.epoch
 		e.elections++
 	}
-	timeout := o.electionTimeout() << min(max(e.elections-1, 0), maxElectionBackoffShift)
+	backoffShift := min(max(e.elections-1, 0), maxElectionBackoffShift)
+	timeout := o.electionTimeout() << backoffShift
 	// Allow time for other voters to persist their votes. A vote takes two fsyncs, so cap that time
 	// at two fetch timeouts.
 	timeout += min(voteLatency, 2*o.fetchTimeout())

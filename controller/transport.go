@@ -56,12 +56,15 @@ func IsPeerMessage(request []byte) bool {
 func (o Options) sendPeerMessage(
 	ctx context.Context, client *protocol.Client, kind byte, content []byte,
 ) ([]byte, error) {
+	data := make([]byte, 0, peerHeaderSize+len(content))
+	data = binary.BigEndian.AppendUint16(data, peerAPIKey)
+	data = append(data, kind)
+	data = append(data, content...)
 	envelope := kmsg.NewPtrEnvelopeRequest()
-	envelope.RequestData = append(
-		append(binary.BigEndian.AppendUint16(make([]byte, 0, peerHeaderSize+len(content)), peerAPIKey), kind),
-		content...)
+	envelope.RequestData = data
 	envelope.RequestPrincipal = encodePrincipal("User:ANONYMOUS", false)
 	envelope.ClientHostAddress = []byte{127, 0, 0, 1}
+
 	rawResp, err := o.sendRequest(ctx, client, envelope)
 	if err != nil {
 		return nil, err
@@ -152,6 +155,7 @@ func (p *peerTransport) setPeers(all voterSet) {
 			delete(p.byID, id)
 		}
 	}
+
 	for i := range all {
 		id := raftID(all[i].VoterID, all[i].VoterDirectoryID)
 		if id == p.self || p.byID[id] != nil {
@@ -164,7 +168,8 @@ func (p *peerTransport) setPeers(all voterSet) {
 			Timeout: p.o.requestTimeout(),
 		}}
 		ctx, stop := context.WithCancel(p.ctx)
-		remote.stop, p.byID[id] = stop, remote
+		remote.stop = stop
+		p.byID[id] = remote
 		if p.o.syncRequest == nil {
 			p.senders.Go(func() { p.sendLoop(ctx, remote) })
 		}
@@ -225,26 +230,23 @@ func (to *peer) wake() {
 	}
 }
 
+// sendLoop sends the queued messages each time the peer is woken, until ctx is canceled. The messages of
+// a failed request are lost; raft retransmits them. It warns once per outage of the peer.
 func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 	defer to.client.Close()
-	lastContact, warned := time.Now(), false
+	lastContact := time.Now()
+	warned := false
 	for {
 		select {
 		case <-to.wakeup:
 		case <-ctx.Done():
 			return
 		}
-		content, err := p.encodeQueuedMessages(to)
+
+		err := p.sendQueuedMessages(ctx, to)
 		if err == nil {
-			var resp []byte
-			start := time.Now()
-			resp, err = p.o.sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
-			if to.unreachable.Store(err != nil || len(resp) > 0); !to.unreachable.Load() {
-				to.lastAcked.Store(&start)
-			}
-		}
-		if err == nil {
-			lastContact, warned = time.Now(), false
+			lastContact = time.Now()
+			warned = false
 			continue
 		}
 		if !warned && time.Since(lastContact) > unreachableWarnDelay && ctx.Err() == nil {
@@ -257,11 +259,30 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 	}
 }
 
+// sendQueuedMessages sends one request with the peer's queued messages, and records whether the peer
+// accepted it. A non-empty response is a rejection, but not an error.
+func (p *peerTransport) sendQueuedMessages(ctx context.Context, to *peer) error {
+	content, err := p.encodeQueuedMessages(to)
+	if err != nil {
+		return err
+	}
+	start := time.Now()
+	resp, err := p.o.sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
+	isRejected := len(resp) > 0
+	accepted := err == nil && !isRejected
+	to.unreachable.Store(!accepted)
+	if accepted {
+		to.lastAcked.Store(&start)
+	}
+	return err
+}
+
 // encodeQueuedMessages drains a peer's send queue and returns the payload of the next request.
 func (p *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
 	to.mu.Lock()
 	messages := to.queue
-	to.queue, to.queuedBytes = nil, 0
+	to.queue = nil
+	to.queuedBytes = 0
 	to.mu.Unlock()
 	return proto.Marshal(&raftpb.Message{
 		From:      new(p.self),
@@ -343,15 +364,16 @@ func (u *unknownPeers) recordMessage(from uint64, now time.Time) bool {
 const maxRaftElements = 100_000
 
 // countRaftElements counts the messages and entries in an encoded raftpb.Message without decoding
-// them. Malformed input is left for the decoder to reject.
+// them. Malformed input is left for the decoder to reject. depth is 0 for the container; only that may
+// hold other messages, so deeper nesting counts as exceeding maxRaftElements.
 func countRaftElements(content []byte, depth int) (count int) {
 	const entries, snapshot, responses = 7, 9, 14 // protobuf field numbers
 	for len(content) > 0 && count <= maxRaftElements {
-		field, kind, tag := protowire.ConsumeTag(content)
-		if tag < 0 {
+		field, kind, tagSize := protowire.ConsumeTag(content)
+		if tagSize < 0 {
 			break
 		}
-		size := protowire.ConsumeFieldValue(field, kind, content[tag:])
+		size := protowire.ConsumeFieldValue(field, kind, content[tagSize:])
 		if size < 0 {
 			break
 		}
@@ -359,7 +381,7 @@ func countRaftElements(content []byte, depth int) (count int) {
 		case field == responses && depth > 0:
 			return maxRaftElements + 1
 		case field == responses:
-			inner, _ := protowire.ConsumeBytes(content[tag : tag+size])
+			inner, _ := protowire.ConsumeBytes(content[tagSize : tagSize+size])
 			count += 1 + countRaftElements(inner, depth+1)
 		case field == entries:
 			count++
@@ -368,7 +390,7 @@ func countRaftElements(content []byte, depth int) (count int) {
 			// its ConfState.
 			count += size
 		}
-		content = content[tag+size:]
+		content = content[tagSize+size:]
 	}
 	return count
 }

@@ -38,7 +38,8 @@ func readUnsyncedOffset(fsys vfs.FS, dir string) (offset int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading %s: %w", path, err)
 	}
-	if offset, err = strconv.ParseInt(string(data), 10, 64); err != nil {
+	offset, err = strconv.ParseInt(string(data), 10, 64)
+	if err != nil {
 		return 0, fmt.Errorf("reading %s: %w: %w", path, protocol.ErrCorrupt, err)
 	}
 	return offset, nil
@@ -63,6 +64,7 @@ func truncateUnsyncedTail(fsys vfs.FS, dir string) (interrupted bool, err error)
 	if _, err := s.run(); err != nil || s.corruption == nil {
 		return true, err
 	}
+
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return true, err
@@ -72,9 +74,11 @@ func truncateUnsyncedTail(fsys vfs.FS, dir string) (interrupted bool, err error)
 			err = errors.Join(err, fsys.Remove(filepath.Join(dir, e.Name())))
 		}
 	}
-	if err = errors.Join(err, fsys.SyncDir(dir)); err != nil {
+	err = errors.Join(err, fsys.SyncDir(dir))
+	if err != nil {
 		return true, err
 	}
+
 	f, err := fsys.OpenFile(segmentPath(dir, s.lastSegment), os.O_RDWR, 0)
 	if err != nil {
 		return true, err

@@ -48,9 +48,12 @@ type voterState struct {
 }
 
 func (s *voterState) load(fsys vfs.FS, dir string) error {
-	s.fs, s.path = fsys, filepath.Join(dir, voterStateFile)
-	switch content, err := fsys.ReadFile(s.path); {
+	s.fs = fsys
+	s.path = filepath.Join(dir, voterStateFile)
+	content, err := fsys.ReadFile(s.path)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		return nil // The zero value is voterNormal.
 	case err != nil && !vfs.IsUnreadable(err):
 		return err
 	case string(content) == rejoiningContent:
@@ -102,16 +105,23 @@ func (r *replica) suspendVote(reason string) error {
 func (r *replica) detectRollback(m *raftpb.Message) error {
 	q := r.quorum
 	epoch := uint64(q.epoch())
-	if r.catchUpOffset == nil || m.GetType() != raftpb.MsgHeartbeat || m.GetCommit() == 0 || m.GetTerm() < epoch {
+	if r.catchUpOffset == nil || m.GetType() != raftpb.MsgHeartbeat {
 		return nil
 	}
+	if m.GetCommit() == 0 || m.GetTerm() < epoch {
+		return nil // The heartbeat shows no acknowledgment, or its sender is deposed.
+	}
+
+	// An acknowledgment in a later epoch would have required this node to persist that epoch.
 	lost := m.GetCommit() > q.lastIndex() || m.GetTerm() > epoch
 	if lost || q.store.lastTerm() != m.GetTerm() {
 		m.Commit = nil // The local log may end in entries that the leader has since replaced.
 	}
-	if !lost || q.members.byRaftID(q.id) == nil || r.voter.isRecovering() || !q.members.needsRecovery() {
+	hasVote := q.members.byRaftID(q.id) != nil && !r.voter.isRecovering()
+	if !lost || !hasVote || !q.members.needsRecovery() {
 		return nil
 	}
+
 	return r.suspendVote("the disk was wiped or restored from an old copy")
 }
 
@@ -200,6 +210,7 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 	position := request[len(request)-logPositionBytes:]
 	index := binary.BigEndian.Uint64(position)
 	term := binary.BigEndian.Uint64(position[8:])
+
 	var progress tracker.Progress
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id == peer {
@@ -208,10 +219,12 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 	})
 	// By Raft's Log Matching property, a log that ends with one of the leader's entries has all
 	// earlier ones. Any other position, including a compacted one, does not prove Match.
-	local, err := q.store.Term(index)
-	if peer == q.id || progress.Match == 0 || progress.Match <= index && err == nil && local == term {
+	localTerm, err := q.store.Term(index)
+	provesMatch := err == nil && localTerm == term && progress.Match <= index
+	if peer == q.id || progress.Match == 0 || provesMatch {
 		return
 	}
+
 	if progress.IsLearner { // A learner is not part of any majority, so it needs no phantom.
 		q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
 		q.applyConfChange(raftpb.ConfChangeAddLearnerNode, peer)
@@ -228,9 +241,11 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 // decides whether a non-voter has lost its vote involuntarily and should rejoin.
 func (r *replica) finishCatchUp() error {
 	q := r.quorum
+	hasLostVote := false
+	if q.members.byRaftID(q.id) == nil {
+		hasLostVote = r.voter.isRecovering() || r.hasVoterAddress(q.members) || r.wasForcedOut()
+	}
 	next := voterNormal
-	hasLostVote := q.members.byRaftID(q.id) == nil &&
-		(r.voter.isRecovering() || r.hasVoterAddress(q.members) || r.wasForcedOut())
 	if hasLostVote || r.voter.isRejoining() {
 		next = voterRejoining
 	}
@@ -254,11 +269,11 @@ func (r *replica) hasVoterAddress(members voterSet) bool {
 // or leaves a gap in the epochs. If a snapshot hides the removal, any gap since this node was a voter counts.
 func (r *replica) wasForcedOut() bool {
 	followsGap := func(epoch int32) bool { return r.voterEpoch > 0 && epoch-r.voterEpoch >= takeoverEpochGap }
-	h := r.store.history
-	for i := len(h) - 1; i > 0; i-- {
-		if before := h[i-1].voters; before.byRaftID(r.quorum.id) != nil {
-			term, _ := r.store.Term(h[i].index) // It is 0 if the entry was compacted.
-			return len(before)-len(h[i].voters) > 1 || followsGap(int32(term))
+	history := r.store.history
+	for i := len(history) - 1; i > 0; i-- {
+		if before := history[i-1].voters; before.byRaftID(r.quorum.id) != nil {
+			term, _ := r.store.Term(history[i].index) // It is 0 if the entry was compacted.
+			return len(before)-len(history[i].voters) > 1 || followsGap(int32(term))
 		}
 	}
 	return followsGap(r.quorum.epoch())
@@ -292,12 +307,15 @@ func (s *raftStore) contradicts(committed, index, term uint64) bool {
 // local log. That happens only after the quorum has lost metadata, and following the leader would
 // make the broker discard the logs of topics that the leader does not know.
 func (r *replica) checkHistory(m *raftpb.Message) error {
-	index, term := m.GetIndex(), m.GetLogTerm()
+	index := m.GetIndex()
+	term := m.GetLogTerm()
 	if m.GetType() == raftpb.MsgSnap {
-		index, term = m.GetSnapshot().GetMetadata().GetIndex(), m.GetSnapshot().GetMetadata().GetTerm()
+		index = m.GetSnapshot().GetMetadata().GetIndex()
+		term = m.GetSnapshot().GetMetadata().GetTerm()
 	} else if m.GetType() != raftpb.MsgApp {
 		return nil
 	}
+
 	status := r.quorum.node.BasicStatus()
 	committed := max(status.GetCommit(), r.store.provenCommitIndex())
 	conflict := r.store.contradicts(committed, index, term)

@@ -47,25 +47,31 @@ func InitialVoters(value string, v *config.Values) ([]metadata.KRaftVoter, error
 	if err != nil || len(listeners) == 0 {
 		return nil, errors.Join(err, errors.New("a controller needs a listener named in controller.listener.names"))
 	}
+
 	var all voterSet
 	for entry := range strings.SplitSeq(value, ",") {
-		id, rest, _ := strings.Cut(entry, "@")
-		separator := max(strings.LastIndexByte(rest, ':'), 0)
-		node, err1 := strconv.ParseInt(id, 10, 32)
-		host, port, err2 := net.SplitHostPort(rest[:separator])
-		n, err3 := strconv.ParseUint(port, 10, 16)
-		directory, err4 := metadata.ParseUUID(strings.TrimPrefix(rest[separator:], ":"))
-		if errors.Join(err1, err2, err3, err4) != nil || all.byNodeID(int32(node)) != nil {
+		voter, ok := parseInitialVoter(entry, listeners[0].Name)
+		if !ok || all.byNodeID(voter.VoterID) != nil {
 			return nil, fmt.Errorf("invalid initial controller %q: expected comma-separated id@host:port:directory.id entries with unique IDs", entry)
 		}
-		all = append(all, newVoter(int32(node), directory, []metadata.Endpoint{{
-			Name: listeners[0].Name,
-			Host: host,
-			Port: uint16(n),
-		}}))
+		all = append(all, voter)
 	}
 	slices.SortFunc(all, func(a, b metadata.KRaftVoter) int { return cmp.Compare(a.VoterID, b.VoterID) })
 	return all, nil
+}
+
+// parseInitialVoter parses id@host:port:directory.id as a voter with one endpoint for listener.
+func parseInitialVoter(entry, listener string) (voter metadata.KRaftVoter, ok bool) {
+	idText, rest, _ := strings.Cut(entry, "@")
+	separator := max(strings.LastIndexByte(rest, ':'), 0)
+	id, idErr := strconv.ParseInt(idText, 10, 32)
+	host, portText, addressErr := net.SplitHostPort(rest[:separator])
+	port, portErr := strconv.ParseUint(portText, 10, 16)
+	directory, directoryErr := metadata.ParseUUID(strings.TrimPrefix(rest[separator:], ":"))
+	if errors.Join(idErr, addressErr, portErr, directoryErr) != nil {
+		return voter, false
+	}
+	return newVoter(int32(id), directory, []metadata.Endpoint{{Name: listener, Host: host, Port: uint16(port)}}), true
 }
 
 // VoterDirectoryID returns the directory ID of the voter with the given node ID, or the zero UUID
@@ -116,11 +122,9 @@ func (v voterSet) raftIDs() []uint64 {
 // commonListeners returns the listener names that all voters have.
 func (v voterSet) commonListeners() (names []string) {
 	for _, e := range v[0].Endpoints {
-		if !slices.ContainsFunc(v, func(m metadata.KRaftVoter) bool {
-			return !slices.ContainsFunc(m.Endpoints, func(other metadata.KRaftVoterEndpoint) bool {
-				return other.Name == e.Name
-			})
-		}) {
+		hasSameName := func(other metadata.KRaftVoterEndpoint) bool { return other.Name == e.Name }
+		lacksListener := func(m metadata.KRaftVoter) bool { return !slices.ContainsFunc(m.Endpoints, hasSameName) }
+		if !slices.ContainsFunc(v, lacksListener) {
 			names = append(names, e.Name)
 		}
 	}

@@ -34,30 +34,22 @@ func (m *Machine) createACLs(
 ) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = []kmsg.CreateACLsResponseResult{}
-	resourceNames := map[string]bool{}
+	existing := existingACLs(v.Image, req.Creations)
 	for i := range req.Creations {
-		resourceNames[req.Creations[i].ResourceName] = true
-	}
-	// existing is the set of current ACLs, with their IDs zeroed so that equal ACLs have equal
-	// keys.
-	existing := map[metadata.AccessControlEntryRecord]bool{}
-	for e := range v.Image.ACLs() {
-		if !resourceNames[e.ResourceName] {
-			continue
-		}
-		key := *e
-		key.ID = metadata.UUID{}
-		existing[key] = true
-	}
-	for i := range req.Creations {
-		c := &req.Creations[i]
+		creation := &req.Creations[i]
 		result := kmsg.CreateACLsResponseResult{ErrorMessage: new(string)}
 		acl := metadata.AccessControlEntryRecord{
-			ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
-			Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
+			ResourceType:   int8(creation.ResourceType),
+			ResourceName:   creation.ResourceName,
+			PatternType:    int8(creation.ResourcePatternType),
+			Principal:      creation.Principal,
+			Host:           creation.Host,
+			Operation:      int8(creation.Operation),
+			PermissionType: int8(creation.PermissionType),
 		}
-		if r := validateACL(v.Image, c); r != nil {
-			result.ErrorCode, result.ErrorMessage = r.Code.Code, r.Message()
+		if apiErr := validateACL(v.Image, creation); apiErr != nil {
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		} else if !existing[acl] {
 			existing[acl] = true
 			record := acl
@@ -67,6 +59,26 @@ func (m *Machine) createACLs(
 		resp.Results = append(resp.Results, result)
 	}
 	return records, resp
+}
+
+// existingACLs returns the set of current ACLs on the resource names in creations. Their IDs are zeroed,
+// so that equal ACLs have equal keys.
+func existingACLs(
+	image *metadata.Image, creations []kmsg.CreateACLsRequestCreation,
+) map[metadata.AccessControlEntryRecord]bool {
+	resourceNames := map[string]bool{}
+	for i := range creations {
+		resourceNames[creations[i].ResourceName] = true
+	}
+	existing := map[metadata.AccessControlEntryRecord]bool{}
+	for acl := range image.ACLs() {
+		if resourceNames[acl.ResourceName] {
+			key := *acl
+			key.ID = metadata.UUID{}
+			existing[key] = true
+		}
+	}
+	return existing
 }
 
 // validateACL validates a new ACL with the same checks, in the same order, as Apache Kafka.
@@ -140,54 +152,54 @@ func validateCIDR(network string) string {
 }
 
 // deleteACLs handles DeleteAcls. An ACL that matches several filters is listed in each filter's
-// result.
+// result. If the filters match too many ACLs, all filters fail and nothing is deleted.
 func (m *Machine) deleteACLs(
 	v View, req *kmsg.DeleteACLsRequest,
 ) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = []kmsg.DeleteACLsResponseResult{}
-	removed, matches := map[metadata.UUID]bool{}, 0
-	// Index the ACLs by the filters' resource names: a request may have a thousand filters.
-	aclsByName := map[string][]*metadata.AccessControlEntryRecord{}
-	for i := range req.Filters {
-		if name := req.Filters[i].ResourceName; name != nil {
-			aclsByName[*name] = nil
-		}
-	}
-	for e := range v.Image.ACLs() {
-		if list, ok := aclsByName[e.ResourceName]; ok {
-			aclsByName[e.ResourceName] = append(list, e)
-		}
-	}
+	removed := map[metadata.UUID]bool{}
+	matches := 0
+	aclsByName := indexACLsByName(v.Image, req.Filters)
+
 	for i := range req.Filters {
 		f := &req.Filters[i]
 		result := kmsg.DeleteACLsResponseResult{MatchingACLs: []kmsg.DeleteACLsResponseResultMatchingACL{}}
-		if r := validateACLFilter(f); r != nil {
-			result.ErrorCode, result.ErrorMessage = r.Code.Code, r.Message()
+		if apiErr := validateACLFilter(f); apiErr != nil {
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 			resp.Results = append(resp.Results, result)
 			continue
 		}
+
 		filter := metadata.ACLFilter{
-			ResourceType: int8(f.ResourceType), PatternType: int8(f.ResourcePatternType), ResourceName: f.ResourceName,
-			Principal: f.Principal, Host: f.Host, Operation: int8(f.Operation), PermissionType: int8(f.PermissionType),
+			ResourceType:   int8(f.ResourceType),
+			PatternType:    int8(f.ResourcePatternType),
+			ResourceName:   f.ResourceName,
+			Principal:      f.Principal,
+			Host:           f.Host,
+			Operation:      int8(f.Operation),
+			PermissionType: int8(f.PermissionType),
 		}
+
 		candidates := v.Image.ACLs()
 		if f.ResourceName != nil && filter.PatternType != metadata.PatternMatch {
 			candidates = slices.Values(aclsByName[*f.ResourceName])
 		}
-		for e := range candidates {
-			if matches > maxMatchingACLs || !filter.Matches(e) {
+		for acl := range candidates {
+			if matches > maxMatchingACLs || !filter.Matches(acl) {
 				continue
 			}
 			matches++
-			if !removed[e.ID] {
-				removed[e.ID] = true
-				records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: e.ID})
+			if !removed[acl.ID] {
+				removed[acl.ID] = true
+				records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: acl.ID})
 			}
-			result.MatchingACLs = append(result.MatchingACLs, toMatchingACL(e))
+			result.MatchingACLs = append(result.MatchingACLs, toMatchingACL(acl))
 		}
 		resp.Results = append(resp.Results, result)
 	}
+
 	if len(records) > maxACLsPerRequest || matches > maxMatchingACLs {
 		text := fmt.Sprintf("The filters match more than %d ACLs. Delete them in smaller batches.", maxACLsPerRequest)
 		for i := range resp.Results {
@@ -200,6 +212,25 @@ func (m *Machine) deleteACLs(
 		return nil, resp
 	}
 	return records, resp
+}
+
+// indexACLsByName returns the ACLs of each resource name in filters. A request may have a thousand filters,
+// which must not each scan all ACLs.
+func indexACLsByName(
+	image *metadata.Image, filters []kmsg.DeleteACLsRequestFilter,
+) map[string][]*metadata.AccessControlEntryRecord {
+	byName := map[string][]*metadata.AccessControlEntryRecord{}
+	for i := range filters {
+		if name := filters[i].ResourceName; name != nil {
+			byName[*name] = nil
+		}
+	}
+	for acl := range image.ACLs() {
+		if list, ok := byName[acl.ResourceName]; ok {
+			byName[acl.ResourceName] = append(list, acl)
+		}
+	}
+	return byName
 }
 
 func validateACLFilter(f *kmsg.DeleteACLsRequestFilter) *apiError {

@@ -39,6 +39,7 @@ func (m *Machine) alterPartition(
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
+
 	var records []metadata.Record
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -57,7 +58,8 @@ func (m *Machine) alterPartition(
 	return records, resp
 }
 
-// alterOnePartition handles one entry of an AlterPartition request. record is nil if nothing changes.
+// alterOnePartition handles one entry of an AlterPartition request, which either raises the leader epoch
+// (ADR 0046) or changes the ISR. record is nil if nothing changes. It may accompany an error; see alterISR.
 func alterOnePartition(
 	v View, t *metadata.Topic, p *kmsg.AlterPartitionRequestTopicPartition, req *kmsg.AlterPartitionRequest,
 ) (record metadata.Record, result kmsg.AlterPartitionResponseTopicPartition) {
@@ -72,6 +74,7 @@ func alterOnePartition(
 		newEvidence(v).carryOverWait(t, p.Partition, raise.LeaderEpoch)
 		return raise, result
 	}
+
 	change, code := alterISR(v, t, p, req)
 	if change != nil {
 		record = change
@@ -80,6 +83,7 @@ func alterOnePartition(
 		result.ErrorCode = code.Code
 		return record, result
 	}
+
 	after := t.Partitions[p.Partition]
 	if change != nil {
 		after = after.WithChange(change)
@@ -95,29 +99,32 @@ func alterOnePartition(
 // alterISR handles the ISR change of one partition. It returns both a record and NEW_LEADER_ELECTED
 // if the change moves leadership away from the requesting broker.
 func alterISR(
-	v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest,
+	v View, t *metadata.Topic, entry *kmsg.AlterPartitionRequestTopicPartition, req *kmsg.AlterPartitionRequest,
 ) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	if t == nil {
 		return nil, kerr.UnknownTopicID
 	}
-	if req.Partition < 0 || int(req.Partition) >= len(t.Partitions) {
+	if entry.Partition < 0 || int(entry.Partition) >= len(t.Partitions) {
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	p := &t.Partitions[req.Partition]
-	newISR := proposedISR(req)
-	if code := validateISRChange(v.Image, p, req, request, newISR); code != nil {
+
+	p := &t.Partitions[entry.Partition]
+	newISR := proposedISR(entry)
+	if code := validateISRChange(v.Image, p, entry, req, newISR); code != nil {
 		return nil, code
 	}
-	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
+
+	c := newPartitionChange(v, t, entry.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	c.target.ISR = make([]int32, len(newISR))
-	c.target.LeaderRecoveryState = req.LeaderRecoveryState
+	c.target.LeaderRecoveryState = entry.LeaderRecoveryState
 	c.provisionalELR = nil // The leader commits with the new ISR as soon as it has the response.
-	for i, w := range newISR {
-		c.target.ISR[i] = w.BrokerID
+	for i, member := range newISR {
+		c.target.ISR[i] = member.BrokerID
 	}
 	c.evidence.recordISRChange(p, c.target.ISR, v.Now)
+
 	change := c.buildRecord()
-	if change != nil && change.Leader != nil && *change.Leader != request.BrokerID {
+	if change != nil && change.Leader != nil && *change.Leader != req.BrokerID {
 		return change, kerr.NewLeaderElected
 	}
 	return change, nil
@@ -131,62 +138,80 @@ func proposedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPart
 	}
 	out := make([]kmsg.AlterPartitionRequestTopicPartitionNewEpochISR, len(req.NewISR))
 	for i, id := range req.NewISR {
-		out[i].BrokerID, out[i].BrokerEpoch = id, -1
+		out[i].BrokerID = id
+		out[i].BrokerEpoch = -1
 	}
 	return out
 }
 
 // validateISRChange applies the checks of Kafka's
 // ReplicationControlManager.validateAlterPartitionData, in the same order.
-func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition,
-	request *kmsg.AlterPartitionRequest,
+func validateISRChange(
+	image *metadata.Image,
+	p *metadata.Partition,
+	entry *kmsg.AlterPartitionRequestTopicPartition,
+	req *kmsg.AlterPartitionRequest,
 	newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) *kerr.Error {
-	recovering := req.LeaderRecoveryState == LeaderRecovering
-	inNewISR := func(id int32) bool {
-		return slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
-			return w.BrokerID == id
-		})
-	}
 	switch {
-	case req.LeaderEpoch > p.LeaderEpoch || req.PartitionEpoch > p.PartitionEpoch:
+	case entry.LeaderEpoch > p.LeaderEpoch || entry.PartitionEpoch > p.PartitionEpoch:
 		return kerr.NotController // this controller's metadata is stale
-	case req.LeaderEpoch < p.LeaderEpoch:
+	case entry.LeaderEpoch < p.LeaderEpoch:
 		return kerr.FencedLeaderEpoch
-	case request.BrokerID != p.Leader:
+	case req.BrokerID != p.Leader:
 		return kerr.InvalidRequest
-	case req.PartitionEpoch < p.PartitionEpoch:
+	case entry.PartitionEpoch < p.PartitionEpoch:
 		return kerr.InvalidUpdateVersion
-	case slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
-		return !slices.Contains(p.Replicas, w.BrokerID)
-	}),
-		!inNewISR(p.Leader), hasDuplicateReplica(newISR), recovering && len(newISR) > 1,
-		recovering && p.LeaderRecoveryState != LeaderRecovering:
+	case !isWellFormedISR(p, newISR):
 		return kerr.InvalidRequest
 	}
-	for _, w := range newISR {
-		b := image.Broker(w.BrokerID)
-		if b == nil || !b.Active() || w.BrokerEpoch != -1 && w.BrokerEpoch != b.Epoch {
+	if entry.LeaderRecoveryState == LeaderRecovering {
+		// A leader that still recovers is the only member, and only an election starts a recovery.
+		if len(newISR) > 1 || p.LeaderRecoveryState != LeaderRecovering {
+			return kerr.InvalidRequest
+		}
+	}
+
+	for _, member := range newISR {
+		b := image.Broker(member.BrokerID)
+		if b == nil || !b.Active() {
+			return kerr.IneligibleReplica
+		}
+		if member.BrokerEpoch != -1 && member.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}
 		// Kafka omits this check, so a fetch that was sent before the directory failed can undo the
 		// replica's removal. Current members are exempt, so that they cannot block other changes.
-		if !slices.Contains(p.ISR, w.BrokerID) && !image.IsReplicaAvailable(p, w.BrokerID) {
+		if !slices.Contains(p.ISR, member.BrokerID) && !image.IsReplicaAvailable(p, member.BrokerID) {
 			return kerr.IneligibleReplica
 		}
 	}
 	return nil
 }
 
+// isWellFormedISR reports whether newISR consists of distinct replicas of p and includes its leader.
+func isWellFormedISR(p *metadata.Partition, newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
+	hasLeader := false
+	for _, member := range newISR {
+		if !slices.Contains(p.Replicas, member.BrokerID) {
+			return false
+		}
+		if member.BrokerID == p.Leader {
+			hasLeader = true
+		}
+	}
+	return hasLeader && !hasDuplicateReplica(newISR)
+}
+
 // hasDuplicateReplica reports whether the ISR lists a replica more than once. A duplicate would
 // count twice toward min.insync.replicas.
 func hasDuplicateReplica(newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 	seen := map[int32]bool{}
-	for _, w := range newISR {
-		if seen[w.BrokerID] {
+	for _, member := range newISR {
+		if seen[member.BrokerID] {
 			return true
 		}
-		seen[w.BrokerID] = true
+		seen[member.BrokerID] = true
 	}
 	return false
 }

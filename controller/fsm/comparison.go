@@ -77,7 +77,10 @@ func (c *partitionChange) unneededPeers() []int32 {
 	p := &c.topic.Partitions[c.partition]
 	hasYielded := len(p.ISR) == 1 && len(c.target.ISR) == 0
 	isEnlarged := len(p.ELR) >= p.EffectiveMinISR(c.minISR)
-	if c.evidence == nil || !hasYielded || !isEnlarged || !slices.ContainsFunc(p.ELR, c.isRunning) {
+	if c.evidence == nil || !hasYielded || !isEnlarged {
+		return nil
+	}
+	if !slices.ContainsFunc(p.ELR, c.isRunning) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(p.ELR), c.isRunning)
@@ -98,8 +101,10 @@ func (e *evidence) carryOverWait(t *metadata.Topic, partition, leaderEpoch int32
 // mustCompareLogs reports whether a leader waits although no replica can confirm its log, or although its
 // topic prefers availability.
 func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) bool {
-	return e.leaderAwaitsPeer(t, partition) &&
-		(len(t.Partitions[partition].ELR) == 0 || uncleanElectionEnabled(v, t.Name))
+	if !e.leaderAwaitsPeer(t, partition) {
+		return false
+	}
+	return len(t.Partitions[partition].ELR) == 0 || uncleanElectionEnabled(v, t.Name)
 }
 
 // isLastUnconfirmedReplica reports whether broker id is a waiting leader whose ELR is empty. If it stops, it must not
@@ -110,18 +115,26 @@ func (e *evidence) isLastUnconfirmedReplica(t *metadata.Topic, partition, id int
 }
 
 // startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is true.
+// Normally that is step 1 above. Without the ELR feature, or in an unclean election without another
+// running replica, nothing is compared and the leader is elected uncleanly.
 func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 	p := &c.topic.Partitions[c.partition]
 	isUnclean := c.election == electUnclean
-	if !c.elrEnabled || isUnclean && len(c.runningPeers(p.Leader)) == 0 {
+	hasNothingToCompare := c.elrEnabled && isUnclean && len(c.runningPeers(p.Leader)) == 0
+	if !c.elrEnabled || hasNothingToCompare {
 		c.uncleanLeader = true // The leader stays, and serves once it is LeaderRecovering.
 		return c.buildRecord()
 	}
+
 	c.recordComparison()
 	r := &metadata.PartitionChangeRecord{
-		TopicID: c.topic.ID, PartitionID: c.partition, Leader: new(metadata.NoLeader),
-		ISR: []int32{}, EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{p.Leader},
-		LeaderRecoveryState: new(int8),
+		TopicID:                c.topic.ID,
+		PartitionID:            c.partition,
+		Leader:                 new(metadata.NoLeader),
+		ISR:                    []int32{},
+		EligibleLeaderReplicas: []int32{},
+		LastKnownELR:           []int32{p.Leader},
+		LeaderRecoveryState:    new(int8),
 	}
 	if isUnclean {
 		*r.LeaderRecoveryState = LeaderRecovering
@@ -132,17 +145,27 @@ func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 // deferUncleanElection replaces an unclean election that has ignored the logs with a comparison, if another
 // replica runs and all running replicas can report. It reports whether it did. The leader epoch must then end.
 func (c *partitionChange) deferUncleanElection(old *metadata.Partition) bool {
-	candidate := c.target.Leader
-	if c.evidence == nil || !c.elrEnabled || c.election != electUnclean || !c.uncleanLeader || c.hasComparedLogs ||
-		candidate == old.Leader || old.NeedsUncleanRecovery() && slices.Contains(old.LastKnownELR, candidate) {
+	if c.evidence == nil || !c.elrEnabled {
 		return false
 	}
+	candidate := c.target.Leader
+	ignoredLogs := c.election == electUnclean && c.uncleanLeader && !c.hasComparedLogs
+	isLastKnownLeader := old.NeedsUncleanRecovery() && slices.Contains(old.LastKnownELR, candidate)
+	if !ignoredLogs || candidate == old.Leader || isLastKnownLeader {
+		return false
+	}
+	if _, isRepeated := c.evidence.comparison(c.topic, c.partition); isRepeated {
+		return false
+	}
+
 	peers := c.runningPeers(candidate)
 	cannotReport := func(id int32) bool { return c.evidence.report(id).support == reportsUnsupported }
-	if _, isRepeated := c.evidence.comparison(c.topic, c.partition); isRepeated || len(peers) == 0 ||
-		c.evidence.report(candidate).support != reportsSupported || slices.ContainsFunc(peers, cannotReport) {
+	allCanReport := c.evidence.report(candidate).support == reportsSupported &&
+		!slices.ContainsFunc(peers, cannotReport)
+	if len(peers) == 0 || !allCanReport {
 		return false
 	}
+
 	c.recordComparison()
 	c.target.Leader = metadata.NoLeader
 	c.target.ISR = nil
@@ -175,13 +198,18 @@ func (e *evidence) comparison(t *metadata.Topic, partition int32) (comparison lo
 }
 
 // isRunning reports whether a replica's broker is active after this change, whatever the state of its directory,
+
 // or is fenced but has a session. The registration that empties the ELR precedes the unfencing of its broker.
 func (c *partitionChange) isRunning(id int32) bool {
 	image := c.evidence.image
 	if b := image.Broker(id); b != nil && b.Fenced && c.evidence.heartbeats.isAlive(b, c.evidence.now) {
 		return true
 	}
-	return c.isAvailable(id) || isBrokerActive(image, id) && !image.IsReplicaAvailable(&c.target, id)
+	if c.isAvailable(id) {
+		return true
+	}
+	// If only the directory makes the replica unavailable, its broker still runs.
+	return isBrokerActive(image, id) && !image.IsReplicaAvailable(&c.target, id)
 }
 
 // isAlive reports whether b has an unexpired session and its process is not known to have exited.
@@ -192,9 +220,15 @@ func (h *HeartbeatManager) isAlive(b *metadata.Broker, now time.Time) bool {
 // delaysComparison reports whether a running replica has yet to report its log, to be unfenced, or to revert the
 // directory assignment with which it resigned or reported that log as lost.
 func (c *partitionChange) delaysComparison(id int32) bool {
+	if !c.isRunning(id) {
+		return false
+	}
 	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
-	reported = reported && position.LeaderEpoch == c.target.LeaderEpoch
-	return c.isRunning(id) && (!reported || position.EndOffset >= 0 && !c.isAvailable(id))
+	if !reported || position.LeaderEpoch != c.target.LeaderEpoch {
+		return true
+	}
+	hasUsableLog := position.EndOffset >= 0
+	return hasUsableLog && !c.isAvailable(id)
 }
 
 // hasComparisons forgets the comparisons that have ended, and reports whether any remain.

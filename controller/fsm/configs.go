@@ -44,10 +44,12 @@ func (m *Machine) incrementalAlterConfigs(
 			records = append(records, newRecords...)
 		}
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		}
 		resp.Resources = append(resp.Resources, result)
 	}
+
 	if req.ValidateOnly {
 		return nil, resp
 	}
@@ -62,27 +64,33 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}
-		next, touched := map[string]string{}, []string{}
+		next := map[string]string{}
+		touched := []string{}
 		for _, c := range r.Configs {
 			if c.Value != nil {
 				next[c.Name] = *c.Value
 				touched = append(touched, c.Name)
 			}
 		}
+
 		old, ok := v.Image.Configs(resource)[configMinISR]
-		if ok && isClusterDefault(resource) && elrEnabled(v.Image) && next[configMinISR] == "" {
+		isRemoved := ok && next[configMinISR] == ""
+		if isRemoved && isClusterDefault(resource) && elrEnabled(v.Image) {
 			next[configMinISR] = old // ELR requires a cluster-level min.insync.replicas
 		}
+
 		result := kmsg.NewAlterConfigsResponseResource()
 		result.ResourceType = r.ResourceType
 		result.ResourceName = r.ResourceName
 		newRecords, apiErr := replaceResourceConfigs(v, resource, next, touched)
 		records = append(records, newRecords...)
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		}
 		resp.Resources = append(resp.Resources, result)
 	}
+
 	if req.ValidateOnly {
 		return nil, resp
 	}
@@ -158,8 +166,9 @@ func configScope(resourceType int8) config.Scope {
 }
 
 // alterResourceConfigs validates a resource's complete new config set and returns the records that
-// apply it. Touched broker configs are written even if unchanged, which makes the broker reload its
-// keystores.
+// apply it. It reserves memory only after the checks, so their order matters. Touched broker configs
+// are written even if unchanged, which makes the broker reload its keystores. A change of
+// min.insync.replicas clears the affected ELRs; see preserveELR.
 func alterResourceConfigs(
 	v View, resource metadata.Resource, next map[string]string, touched []string,
 ) ([]metadata.Record, *apiError) {
@@ -185,6 +194,7 @@ func alterResourceConfigs(
 	if r := v.reserveConfigs(resource, next); r != nil {
 		return nil, r
 	}
+
 	records := diffConfigs(resource, current, next)
 	for _, alter := range featureRules.AlterConfigs {
 		added, r := alter(v.Image, resource, next, touched)
@@ -193,6 +203,7 @@ func alterResourceConfigs(
 		}
 		records = append(records, added...)
 	}
+
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {
 			if old, had := current[name]; had && next[name] == old {
@@ -205,6 +216,7 @@ func alterResourceConfigs(
 			}
 		}
 	}
+
 	if elrEnabled(v.Image) && current[configMinISR] != next[configMinISR] {
 		switch resource.Type {
 		case metadata.ResourceTopic:
@@ -224,6 +236,7 @@ func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Rec
 	if !slices.ContainsFunc(change, func(r metadata.Record) bool { return r.Key() == metadata.KeyClearElr }) {
 		return change
 	}
+
 	after, _, err := metadata.Apply(image, change, metadata.Position{})
 	if err != nil {
 		return change // the active controller will reject these records
@@ -233,9 +246,13 @@ func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Rec
 		newMinISR := minISR(after, t.Name)
 		for i := range t.Partitions {
 			p := &before.Partitions[i]
-			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < p.EffectiveMinISR(newMinISR) {
+			wasCleared := p.PartitionEpoch != t.Partitions[i].PartitionEpoch
+			if wasCleared && len(p.ISR) < p.EffectiveMinISR(newMinISR) {
 				change = append(change, &metadata.PartitionChangeRecord{
-					TopicID: t.ID, PartitionID: int32(i), EligibleLeaderReplicas: p.ELR, LastKnownELR: p.LastKnownELR,
+					TopicID:                t.ID,
+					PartitionID:            int32(i),
+					EligibleLeaderReplicas: p.ELR,
+					LastKnownELR:           p.LastKnownELR,
 				})
 			}
 		}
@@ -246,13 +263,14 @@ func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Rec
 // topicsWithClearedELR returns the topics affected by the ClearElrRecords in change.
 func topicsWithClearedELR(after *metadata.Image, change []metadata.Record) (topics []*metadata.Topic) {
 	for _, r := range change {
-		switch r, ok := r.(*metadata.ClearElrRecord); {
-		case !ok:
-		case r.TopicName == "": // a cluster-level min.insync.replicas affects all topics
-			return slices.Collect(sortedTopics(after))
-		default:
-			topics = append(topics, after.TopicByName(r.TopicName))
+		clearELR, ok := r.(*metadata.ClearElrRecord)
+		if !ok {
+			continue
 		}
+		if clearELR.TopicName == "" { // a cluster-level min.insync.replicas affects all topics
+			return slices.Collect(sortedTopics(after))
+		}
+		topics = append(topics, after.TopicByName(clearELR.TopicName))
 	}
 	return topics
 }
@@ -359,6 +377,7 @@ func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiEr
 			)
 		}
 	}
+
 	var err error
 	switch r.Type {
 	case metadata.ResourceTopic:

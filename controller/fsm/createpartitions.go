@@ -22,7 +22,8 @@ func (m *Machine) createPartitions(
 		result.Topic = t.Topic
 		newRecords, apiErr := m.addPartitions(v, t, maxPartitionsPerRequest-len(records))
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		}
 		records = append(records, newRecords...)
 		resp.Topics = append(resp.Topics, result)
@@ -33,6 +34,8 @@ func (m *Machine) createPartitions(
 	return records, resp
 }
 
+// addPartitions returns the records that grow one topic to t.Count partitions. limit is the number of
+// partitions that the request may still add.
 func (m *Machine) addPartitions(
 	v View, t *kmsg.CreatePartitionsRequestTopic, limit int,
 ) ([]metadata.Record, *apiError) {
@@ -45,6 +48,7 @@ func (m *Machine) addPartitions(
 			return nil, r
 		}
 	}
+
 	current := len(topic.Partitions)
 	switch {
 	case int(t.Count) == current:
@@ -66,6 +70,7 @@ func (m *Machine) addPartitions(
 			kerr.PolicyViolation, "Excessively large number of additional partitions per request.",
 		)
 	}
+
 	if r := v.chargeMutationQuota(additional); r != nil {
 		return nil, r
 	}
@@ -76,6 +81,7 @@ func (m *Machine) addPartitions(
 	if r := v.reservePartitions(t.Topic, current, assignments); r != nil {
 		return nil, r
 	}
+
 	var records []metadata.Record
 	for i, replicas := range assignments {
 		records = append(records, newPartitionRecord(v.Image, topic.ID, int32(current+i), replicas))

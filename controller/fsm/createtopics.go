@@ -36,15 +36,18 @@ func (m *Machine) createTopics(v View, req *kmsg.CreateTopicsRequest) ([]metadat
 		apiErr := requestErr
 		if apiErr == nil {
 			var newRecords []metadata.Record
-			if newRecords, apiErr = m.createTopic(v, &req.Topics[i], &result, configs); apiErr == nil {
+			newRecords, apiErr = m.createTopic(v, &req.Topics[i], &result, configs)
+			if apiErr == nil {
 				records = append(records, newRecords...)
 			}
 		}
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		}
 		resp.Topics = append(resp.Topics, result)
 	}
+
 	if req.ValidateOnly {
 		records = nil
 	}
@@ -69,6 +72,8 @@ func checkPartitionLimit(v View, topics []kmsg.CreateTopicsRequestTopic) *apiErr
 	return nil
 }
 
+// createTopic validates one topic, places its replicas, and charges the memory limit and the mutation
+// quota. On success it fills in result and returns the topic's, configs' and partitions' records.
 func (m *Machine) createTopic(
 	v View, t *kmsg.CreateTopicsRequestTopic, result *kmsg.CreateTopicsResponseTopic, describer *topicConfigDescriber,
 ) ([]metadata.Record, *apiError) {
@@ -87,6 +92,7 @@ func (m *Machine) createTopic(
 	if r := v.reserveConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, configs); r != nil {
 		return nil, r
 	}
+
 	assignments, r := m.assignReplicas(v, t)
 	if r != nil {
 		return nil, r
@@ -102,6 +108,7 @@ func (m *Machine) createTopic(
 	if r := v.chargeMutationQuota(len(assignments)); r != nil {
 		return nil, r
 	}
+
 	id := m.newID()
 	records := append([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configRecords...)
 	leaderEpoch := initialLeaderEpoch(configs)
@@ -110,6 +117,7 @@ func (m *Machine) createTopic(
 		record.LeaderEpoch = leaderEpoch
 		records = append(records, record)
 	}
+
 	result.TopicID = id
 	result.NumPartitions = int32(len(assignments))
 	result.ReplicationFactor = int16(len(assignments[0]))
@@ -164,7 +172,11 @@ func validateNewTopicName(image *metadata.Image, name string) *apiError {
 // legal.
 func invalidTopicNameReason(name string) string {
 	invalid := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-", r)
+		isLower := 'a' <= r && r <= 'z'
+		isUpper := 'A' <= r && r <= 'Z'
+		isDigit := '0' <= r && r <= '9'
+		isAlphanumeric := isLower || isUpper || isDigit
+		return !isAlphanumeric && !strings.ContainsRune("._-", r)
 	}
 	switch {
 	case name == "":
@@ -197,9 +209,8 @@ func newTopicConfigs(
 			kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","),
 		)
 	}
-	return configs, diffConfigs(
-		metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs,
-	), validateTopicConfigs(v, configs)
+	records = diffConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs)
+	return configs, records, validateTopicConfigs(v, configs)
 }
 
 // assignReplicas returns the replicas of each partition of a new topic, from the request's manual
@@ -226,6 +237,7 @@ func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]
 			kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.",
 		)
 	}
+
 	partitions := t.NumPartitions
 	replicas := t.ReplicationFactor
 	if partitions == -1 {
@@ -241,10 +253,8 @@ func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]
 // if there are too few usable brokers.
 func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas int) ([][]int32, *apiError) {
 	assignments, problem := placeReplicas(image, m.rng, partitions, replicas)
-	if problem == "" &&
-		slices.ContainsFunc(assignments, func(replicas []int32) bool {
-			return len(activeReplicas(image, replicas)) == 0
-		}) {
+	lacksLeader := func(assignment []int32) bool { return len(activeReplicas(image, assignment)) == 0 }
+	if problem == "" && slices.ContainsFunc(assignments, lacksLeader) {
 		problem = "All brokers are currently fenced or in controlled shutdown."
 	}
 	if problem != "" {
@@ -255,6 +265,8 @@ func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas in
 	return assignments, nil
 }
 
+// parseManualAssignment returns the requested replicas, indexed by partition. The partitions must be
+// numbered from 0 without gaps and have the same replication factor.
 func parseManualAssignment(
 	image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment,
 ) ([][]int32, *apiError) {
@@ -274,6 +286,7 @@ func parseManualAssignment(
 		factor = len(a.Replicas)
 		byPartition[a.Partition] = a.Replicas
 	}
+
 	out := make([][]int32, len(byPartition))
 	for i := range out {
 		replicas, ok := byPartition[int32(i)]

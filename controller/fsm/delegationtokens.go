@@ -54,6 +54,7 @@ func (m *Machine) createDelegationToken(
 	for _, r := range req.Renewers {
 		token.Renewers = append(token.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
+
 	secret := config.Get(v.Config, config.DelegationTokenSecretKey)
 	switch {
 	case secret == "":
@@ -66,6 +67,7 @@ func (m *Machine) createDelegationToken(
 	if resp.ErrorCode != 0 {
 		return nil, resp
 	}
+
 	lifetime := config.Get(v.Config, config.DelegationTokenMaxLifetimeMs)
 	if req.MaxLifetimeMillis > 0 {
 		lifetime = min(lifetime, req.MaxLifetimeMillis)
@@ -77,10 +79,12 @@ func (m *Machine) createDelegationToken(
 		token.MaxTimestamp,
 		addMillis(token.IssueTimestamp, config.Get(v.Config, config.DelegationTokenExpiryTimeMs)),
 	)
+
 	resp.IssueTimestamp = token.IssueTimestamp
 	resp.MaxTimestamp = token.MaxTimestamp
 	resp.ExpiryTimestamp = token.ExpirationTimestamp
-	resp.TokenID, resp.HMAC = token.TokenID, metadata.TokenHMAC(string(secret), token.TokenID)
+	resp.TokenID = token.TokenID
+	resp.HMAC = metadata.TokenHMAC(string(secret), token.TokenID)
 	return []metadata.Record{token}, resp
 }
 
@@ -105,13 +109,15 @@ func (*Machine) renewDelegationToken(
 ) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	token, apiErr := v.authorizedToken()
-	if apiErr == nil && tokenExpired(token, v.WallTime) {
-		apiErr = kerr.DelegationTokenExpired
-	}
 	if apiErr != nil {
 		resp.ErrorCode = apiErr.Code
 		return nil, resp
 	}
+	if tokenExpired(token, v.WallTime) {
+		resp.ErrorCode = kerr.DelegationTokenExpired.Code
+		return nil, resp
+	}
+
 	period := config.Get(v.Config, config.DelegationTokenExpiryTimeMs)
 	if req.RenewTimeMillis > 0 {
 		period = min(period, req.RenewTimeMillis)
@@ -127,14 +133,13 @@ func (*Machine) expireDelegationToken(
 	token, apiErr := v.authorizedToken()
 	switch {
 	case apiErr != nil:
+		resp.ErrorCode = apiErr.Code
+		return nil, resp
 	case req.ExpiryPeriodMillis < 0:
 		resp.ExpiryTimestamp = v.WallTime.UnixMilli()
 		return []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: token.TokenID}}, resp
 	case tokenExpired(token, v.WallTime):
-		apiErr = kerr.DelegationTokenExpired
-	}
-	if apiErr != nil {
-		resp.ErrorCode = apiErr.Code
+		resp.ErrorCode = kerr.DelegationTokenExpired.Code
 		return nil, resp
 	}
 	return setTokenExpiry(token, addMillis(v.WallTime.UnixMilli(), req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp

@@ -33,7 +33,8 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 			apiErr = v.chargeMutationQuota(len(topic.Partitions))
 		}
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = apiErr.Message()
 		} else {
 			deleted[topic.ID] = true
 			result.Topic = &topic.Name

@@ -32,9 +32,11 @@ func (m *Machine) electLeaders(
 			records = appendPartitionChange(records, change)
 			result := kmsg.ElectLeadersResponseTopicPartition{Partition: p}
 			if apiErr != nil {
-				result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+				result.ErrorCode = apiErr.Code.Code
+				result.ErrorMessage = apiErr.Message()
 			}
-			if req.Topics != nil || result.ErrorCode != kerr.ElectionNotNeeded.Code {
+			isOmitted := req.Topics == nil && result.ErrorCode == kerr.ElectionNotNeeded.Code
+			if !isOmitted {
 				topicResp.Partitions = append(topicResp.Partitions, result)
 			}
 		}
@@ -59,6 +61,9 @@ func allPartitions(t *metadata.Topic) []int32 {
 	return all
 }
 
+// electLeader runs one requested election. t is nil if the topic is unknown. A preferred election is
+// needed unless the first replica leads. An unclean election is needed if there is no leader, or if the
+// leader does not serve because it awaits a peer; it then starts a comparison of the logs.
 func electLeader(
 	v View, name string, t *metadata.Topic, partition int32, unclean bool,
 ) (*metadata.PartitionChangeRecord, *apiError) {
@@ -68,11 +73,17 @@ func electLeader(
 	case partition < 0 || int(partition) >= len(t.Partitions):
 		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
 	}
+
 	p := &t.Partitions[partition]
 	awaitsPeer := unclean && newEvidence(v).leaderAwaitsPeer(t, partition)
-	if unclean && p.Leader != metadata.NoLeader && !awaitsPeer || !unclean && p.Leader == p.Replicas[0] {
+	isNeeded := p.Leader != p.Replicas[0]
+	if unclean {
+		isNeeded = p.Leader == metadata.NoLeader || awaitsPeer
+	}
+	if !isNeeded {
 		return nil, protocol.NewAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
+
 	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	c.election = electPreferred
 	errUnavailable := protocol.NewAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
@@ -82,14 +93,17 @@ func electLeader(
 			kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.",
 		)
 	}
-	buildRecord := c.buildRecord
+
+	var change *metadata.PartitionChangeRecord
 	if awaitsPeer {
-		buildRecord = c.startComparison
+		change = c.startComparison()
+	} else {
+		change = c.buildRecord()
 	}
-	if change := buildRecord(); change != nil {
-		return change, nil
+	if change == nil {
+		return nil, errUnavailable
 	}
-	return nil, errUnavailable
+	return change, nil
 }
 
 // truncateTopicName shortens an illegally long topic name, so that error messages do not repeat it
@@ -116,15 +130,22 @@ func BalanceLeaders(v View) []metadata.Record {
 // ElectOfflineLeaders is like [BalanceLeaders], but changes only partitions that have no leader.
 func ElectOfflineLeaders(v View) []metadata.Record { return electPeriodically(v, false) }
 
+// electPeriodically returns up to maxElectionsPerBalance leader changes: for partitions without a leader
+// and, if preferred is true, for partitions that their first replica does not lead.
 func electPeriodically(v View, preferred bool) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.Leader == p.Replicas[0] || p.Leader != metadata.NoLeader && !preferred {
+			if p.Leader == p.Replicas[0] {
 				continue
 			}
+			hasLeader := p.Leader != metadata.NoLeader
+			if hasLeader && !preferred {
+				continue
+			}
+
 			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
-			if p.Leader != metadata.NoLeader {
+			if hasLeader {
 				c.election = electPreferred
 			}
 			if r := c.buildRecord(); r != nil && r.Leader != nil {

@@ -27,35 +27,46 @@ func (m *Machine) updateFeatures(
 ) (records []metadata.Record, _ *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	resp.Results = []kmsg.UpdateFeaturesResponseResult{}
-	for i, u := range req.FeatureUpdates {
+	for i, update := range req.FeatureUpdates {
 		none := "NONE"
-		resp.Results = append(resp.Results, kmsg.UpdateFeaturesResponseResult{Feature: u.Feature, ErrorMessage: &none})
-		sameFeature := func(later kmsg.UpdateFeaturesRequestFeatureUpdate) bool { return later.Feature == u.Feature }
+		resp.Results = append(resp.Results, kmsg.UpdateFeaturesResponseResult{
+			Feature:      update.Feature,
+			ErrorMessage: &none,
+		})
+		sameFeature := func(later kmsg.UpdateFeaturesRequestFeatureUpdate) bool {
+			return later.Feature == update.Feature
+		}
 		if slices.ContainsFunc(req.FeatureUpdates[i+1:], sameFeature) {
 			continue // the last update for a feature wins
 		}
+
 		if req.Version == 0 {
 			// UpdateFeatures v0 has no UpgradeType, and Kafka ignores its AllowDowngrade field.
-			u.UpgradeType = featureUpgrade
+			update.UpgradeType = featureUpgrade
 		}
-		if r := m.validateFeatureUpdate(v.Image, u); r != nil {
-			text := "The update failed for all features since the following feature had an error: " + r.Text
-			resp.ErrorCode = r.Code.Code
+		if apiErr := m.validateFeatureUpdate(v.Image, update); apiErr != nil {
+			text := "The update failed for all features since the following feature had an error: " + apiErr.Text
+			resp.ErrorCode = apiErr.Code.Code
 			resp.ErrorMessage = &text
 			resp.Results = nil
 			*v.ControlRecords = nil // Discard an earlier kraft.version update.
 			return nil, resp
 		}
-		if u.Feature == metadata.KRaftVersion {
-			if !req.ValidateOnly && u.MaxVersionLevel > v.Image.KRaftVersion {
+
+		if update.Feature == metadata.KRaftVersion {
+			if !req.ValidateOnly && update.MaxVersionLevel > v.Image.KRaftVersion {
 				*v.ControlRecords = m.localVoter.ControlRecords()
 			}
 			continue
 		}
-		if u.MaxVersionLevel != v.Image.Features()[u.Feature] {
-			records = append(records, &metadata.FeatureLevelRecord{Name: u.Feature, FeatureLevel: u.MaxVersionLevel})
-			if u.Feature == FeatureELR {
-				records = append(append(records, ensureClusterMinISR(v)...), clearStaleELR(v.Image)...)
+		if update.MaxVersionLevel != v.Image.Features()[update.Feature] {
+			records = append(records, &metadata.FeatureLevelRecord{
+				Name:         update.Feature,
+				FeatureLevel: update.MaxVersionLevel,
+			})
+			if update.Feature == FeatureELR {
+				records = append(records, ensureClusterMinISR(v)...)
+				records = append(records, clearStaleELR(v.Image)...)
 			}
 		}
 	}
@@ -83,30 +94,31 @@ func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeat
 	if u.MaxVersionLevel < 0 {
 		return invalid("A feature version cannot be less than 0.")
 	}
-	if reason := unsupportedFeatureReason(
-		fmt.Sprintf("Local controller %d", m.nodeID), metadata.SupportedFeatures(), u,
-	); reason != "" {
+	controller := fmt.Sprintf("Local controller %d", m.nodeID)
+	if reason := unsupportedFeatureReason(controller, metadata.SupportedFeatures(), u); reason != "" {
 		return invalid("%s", reason)
 	}
+
 	for b := range image.Brokers() {
 		if reason := unsupportedFeatureReason(fmt.Sprintf("Broker %d", b.ID), b.Features, u); reason != "" {
 			return invalid("%s", reason)
 		}
 	}
+
 	level := image.Features()[u.Feature]
 	if u.Feature == metadata.KRaftVersion {
 		level = image.KRaftVersion
 	}
+	lowersLevel := u.MaxVersionLevel < level
+	requestsDowngrade := u.UpgradeType != featureUpgrade
 	switch {
-	case u.MaxVersionLevel < level && u.UpgradeType != featureUpgrade && u.Feature == metadata.KRaftVersion:
+	case lowersLevel && requestsDowngrade && u.Feature == metadata.KRaftVersion:
 		return invalid("Can't downgrade the version of this feature.")
-	case u.MaxVersionLevel < level && u.UpgradeType == featureUpgrade:
+	case lowersLevel && !requestsDowngrade:
 		return invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
-	case u.MaxVersionLevel > level && u.UpgradeType != featureUpgrade:
+	case u.MaxVersionLevel > level && requestsDowngrade:
 		return invalid("Can't downgrade to a newer version.")
-	case u.Feature == metadata.MetadataVersion &&
-		u.MaxVersionLevel < level &&
-		downgradeChangesRecordFormat(u.MaxVersionLevel, level):
+	case lowersLevel && u.Feature == metadata.MetadataVersion && downgradeChangesRecordFormat(u.MaxVersionLevel, level):
 		reason := "Refusing to perform the requested downgrade because it might delete metadata information."
 		if u.UpgradeType == featureUnsafeDowngrade {
 			reason = "Unsafe metadata downgrade is not supported in this version."

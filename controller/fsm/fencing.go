@@ -10,8 +10,17 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// brokerHeartbeat handles BrokerHeartbeat and drives the broker's state: fenced → unfenced →
-// controlled shutdown → shut down.
+// brokerHeartbeat handles BrokerHeartbeat. It renews the session, records changes of the log directories
+// and the replica report, and then moves the broker through these states:
+//
+//   - A fenced broker is unfenced once it has replayed its registration, unless it must stay fenced.
+//   - An active broker is fenced if mustFence says so.
+//   - An active broker that asks to shut down and leads partitions enters controlled shutdown, which
+//     moves them. It may stop once it leads none and the other brokers have that change.
+//   - A broker that asks to shut down may stop immediately if it is fenced, is being fenced, or leads
+//     nothing.
+//
+// If an active broker's state does not change, its report may trigger elections.
 func (m *Machine) brokerHeartbeat(
 	v View, req *kmsg.BrokerHeartbeatRequest,
 ) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
@@ -21,20 +30,23 @@ func (m *Machine) brokerHeartbeat(
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
+
 	session := v.Heartbeats.recordHeartbeat(b.ID, b.Epoch, req.CurrentMetadataOffset, v.Now)
 	online := withoutOfflineDirs(b, req)
 	records := logDirChangeRecords(v, b, online, req)
 	caughtUp := req.CurrentMetadataOffset >= session.registrationOffset
 	resp.IsCaughtUp = caughtUp
 	resp.IsFenced = b.Fenced
+
 	mayElect := session.recordReport(req)
 	if newEvidence(v).report(b.ID).support == reportsSupported {
 		privatetag.ComparesLogs.Set(&resp.UnknownTags)
 	}
-	mayElect = v.Heartbeats.hasComparisons(v.Image) || mayElect
+	hasComparisons := v.Heartbeats.hasComparisons(v.Image)
+
 	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)
 	switch {
-	case b.Fenced && req.WantShutdown, wantFence && req.WantShutdown:
+	case req.WantShutdown && b.Fenced, req.WantShutdown && wantFence:
 		return m.approveShutdown(v, b, records, resp)
 	case b.Fenced && !wantFence && caughtUp:
 		resp.IsFenced = false
@@ -42,8 +54,9 @@ func (m *Machine) brokerHeartbeat(
 	case b.Fenced:
 		return records, resp
 	case b.InControlledShutdown:
-		if leadsAnyPartition(v.Image, b.ID) ||
-			!v.Heartbeats.otherBrokersCaughtUp(v.Image, b.ID, session.shutdownOffset) {
+		mayStop := !leadsAnyPartition(v.Image, b.ID) &&
+			v.Heartbeats.otherBrokersCaughtUp(v.Image, b.ID, session.shutdownOffset)
+		if !mayStop {
 			return records, resp
 		}
 		return m.approveShutdown(v, b, records, resp)
@@ -51,14 +64,19 @@ func (m *Machine) brokerHeartbeat(
 		resp.IsFenced = true
 		return append(records, FenceBroker(v, b)...), resp
 	case req.WantShutdown && leadsAnyPartition(v.Image, b.ID):
-		records = append(append(records, &metadata.BrokerRegistrationChangeRecord{
-			BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ChangeShutdown,
-		}), removeFromISRs(v, b.ID, false)...)
+		records = append(records, &metadata.BrokerRegistrationChangeRecord{
+			BrokerID:             b.ID,
+			BrokerEpoch:          b.Epoch,
+			InControlledShutdown: metadata.ChangeShutdown,
+		})
+		records = append(records, removeFromISRs(v, b.ID, false)...)
 		session.shutdownOffset = v.NextOffset + int64(len(records)) - 1
 		return records, resp
 	case req.WantShutdown:
 		return m.approveShutdown(v, b, records, resp)
-	case mayElect && len(records) == 0: // Otherwise v is out of date. The next heartbeat repeats the report.
+	case len(records) > 0:
+		return records, resp // v is out of date for elections. The next heartbeat repeats the report.
+	case mayElect || hasComparisons:
 		return electFromReports(v), resp
 	}
 	return records, resp
@@ -69,7 +87,8 @@ func (m *Machine) brokerHeartbeat(
 func (m *Machine) approveShutdown(
 	v View, b *metadata.Broker, records []metadata.Record, resp *kmsg.BrokerHeartbeatResponse,
 ) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
-	resp.IsFenced, resp.ShouldShutdown = true, true
+	resp.IsFenced = true
+	resp.ShouldShutdown = true
 	v.Heartbeats.removeSession(b.ID)
 	if b.Fenced {
 		return records, resp
@@ -85,7 +104,8 @@ func (m *Machine) HandleBrokerDisconnect(v View, id int32, epoch int64, exited b
 	if err != nil {
 		return nil
 	}
-	if v.Heartbeats.markDisconnected(id, epoch, exited); !exited || b.Fenced {
+	v.Heartbeats.markDisconnected(id, epoch, exited)
+	if !exited || b.Fenced {
 		return nil
 	}
 	return FenceBroker(v, b)
@@ -107,12 +127,15 @@ func unfenceBroker(v View, b *metadata.Broker) []metadata.Record {
 	}}
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
-			if p := &t.Partitions[i]; p.Leader == metadata.NoLeader {
-				isAvailable := func(id int32) bool {
-					return v.Image.IsReplicaAvailable(p, id) || id == b.ID && p.IsReplicaDirOnline(b)
-				}
-				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).buildRecord())
+			p := &t.Partitions[i]
+			if p.Leader != metadata.NoLeader {
+				continue
 			}
+			isAvailable := func(id int32) bool {
+				isUnfencedNow := id == b.ID && p.IsReplicaDirOnline(b) // The image still shows b as fenced.
+				return isUnfencedNow || v.Image.IsReplicaAvailable(p, id)
+			}
+			records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).buildRecord())
 		}
 	}
 	return records
@@ -132,8 +155,12 @@ func ReconcilePartitions(v View) (records []metadata.Record) {
 			}
 			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return !unavailable(id) })
 			c.target.ISR = slices.DeleteFunc(slices.Clone(p.ISR), unavailable)
-			if r := c.buildRecord(); r != nil && (r.Leader != nil || p.Leader != metadata.NoLeader) {
-				records = append(records, r)
+			record := c.buildRecord()
+			if record == nil {
+				continue
+			}
+			if staysOffline := p.Leader == metadata.NoLeader && record.Leader == nil; !staysOffline {
+				records = append(records, record)
 			}
 		}
 	}
@@ -173,14 +200,15 @@ func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) 
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			affected := p.Leader == id || slices.Contains(p.ISR, id) || unclean && slices.Contains(p.ELR, id)
+			leavesELR := unclean && slices.Contains(p.ELR, id)
+			affected := p.Leader == id || slices.Contains(p.ISR, id) || leavesELR
 			// A comparison may be waiting for this broker, and no further heartbeat need arrive.
 			if _, isCompared := e.comparison(t, int32(i)); !affected && !isCompared {
 				continue
 			}
-			c := newPartitionChange(v, t, int32(i), func(other int32) bool {
-				return other != id && v.Image.IsReplicaAvailable(p, other)
-			}).removeFromISR(id)
+
+			isAvailable := func(other int32) bool { return other != id && v.Image.IsReplicaAvailable(p, other) }
+			c := newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(id)
 			c.provisionalELR = append(slices.Clone(p.ELR), id)
 			if unclean || e.isLastUnconfirmedReplica(t, int32(i), id) {
 				c.uncleanShutdown = []int32{id}

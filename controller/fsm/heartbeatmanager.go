@@ -61,8 +61,10 @@ func NewHeartbeatManager(
 	image *metadata.Image, localBroker int32, timeout time.Duration, now time.Time,
 ) *HeartbeatManager {
 	h := &HeartbeatManager{
-		localBroker: localBroker, timeout: timeout,
-		brokers: map[int32]*brokerSession{}, comparisons: map[partitionID]logComparison{},
+		localBroker: localBroker,
+		timeout:     timeout,
+		brokers:     map[int32]*brokerSession{},
+		comparisons: map[partitionID]logComparison{},
 	}
 	for b := range image.Brokers() {
 		if !b.Fenced && b.ID != localBroker {
@@ -76,17 +78,18 @@ func NewHeartbeatManager(
 // MarkAllDisconnected is called when the controller with node ID self becomes active. No broker has
 // sent it a heartbeat yet, and the session of its own broker may belong to a previous process.
 func (h *HeartbeatManager) MarkAllDisconnected(self int32) {
-	for id, b := range h.brokers {
-		b.disconnected, b.exited = true, id == self
+	for id, session := range h.brokers {
+		session.disconnected = true
+		session.exited = id == self
 	}
 }
 
 // startSession starts a session for a new broker epoch, or renews the session of the same epoch.
 func (h *HeartbeatManager) startSession(id int32, epoch, registrationOffset int64, now time.Time) {
-	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.lastContact = now
-		b.disconnected = false
-		b.exited = false
+	if session := h.brokers[id]; session != nil && session.epoch == epoch {
+		session.lastContact = now
+		session.disconnected = false
+		session.exited = false
 		return
 	}
 	h.brokers[id] = &brokerSession{
@@ -102,9 +105,9 @@ func (h *HeartbeatManager) startSession(id int32, epoch, registrationOffset int6
 // offset, or -1 if unknown.
 func (h *HeartbeatManager) recordHeartbeat(id int32, epoch, offset int64, now time.Time) *brokerSession {
 	h.startSession(id, epoch, epoch, now)
-	b := h.brokers[id]
-	b.metadataOffset = max(b.metadataOffset, offset)
-	return b
+	session := h.brokers[id]
+	session.metadataOffset = max(session.metadataOffset, offset)
+	return session
 }
 
 // removeSession deletes the session of a broker that shut down or was unregistered.
@@ -113,9 +116,9 @@ func (h *HeartbeatManager) removeSession(id int32) { delete(h.brokers, id) }
 // markDisconnected records that a broker's heartbeat connection closed, and whether its process
 // appears to have exited.
 func (h *HeartbeatManager) markDisconnected(id int32, epoch int64, exited bool) {
-	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.disconnected = true
-		b.exited = b.exited || exited
+	if session := h.brokers[id]; session != nil && session.epoch == epoch {
+		session.disconnected = true
+		session.exited = session.exited || exited
 	}
 }
 
@@ -126,10 +129,14 @@ func (h *HeartbeatManager) markDisconnected(id int32, epoch int64, exited bool) 
 // be evidently its successor and not a duplicate.
 func (h *HeartbeatManager) blocksRegistration(old, next *metadata.Broker, previousEpoch int64, now time.Time) bool {
 	session := h.brokers[old.ID]
-	// An expired session counts until the broker is fenced, because the controller may have stalled.
-	if session == nil || session.epoch != old.Epoch || old.Fenced && !h.hasValidSession(old.ID, old.Epoch, now) {
+	if session == nil || session.epoch != old.Epoch {
 		return false
 	}
+	// An expired session counts until the broker is fenced, because the controller may have stalled.
+	if old.Fenced && !h.hasValidSession(old.ID, old.Epoch, now) {
+		return false
+	}
+
 	sameDisk := slices.ContainsFunc(next.Directories, func(d metadata.UUID) bool {
 		return slices.Contains(old.Directories, d)
 	})
@@ -138,22 +145,29 @@ func (h *HeartbeatManager) blocksRegistration(old, next *metadata.Broker, previo
 		return !sameDisk && !slices.Equal(old.Endpoints, next.Endpoints)
 	case session.disconnected:
 		// Only a process that has exited leaves its epoch on the disk.
-		return previousEpoch != old.Epoch && (!old.Fenced || !sameDisk)
+		hasOldEpoch := previousEpoch == old.Epoch
+		replacesFenced := old.Fenced && sameDisk
+		return !hasOldEpoch && !replacesFenced
 	}
 	return true
 }
 
 // hasValidSession reports whether a broker has an unexpired session for the given broker epoch.
 func (h *HeartbeatManager) hasValidSession(id int32, epoch int64, now time.Time) bool {
-	b := h.brokers[id]
-	return b != nil && b.epoch == epoch && (id == h.localBroker || now.Sub(b.lastContact) < h.timeout)
+	session := h.brokers[id]
+	if session == nil || session.epoch != epoch {
+		return false
+	}
+	return id == h.localBroker || now.Sub(session.lastContact) < h.timeout
 }
 
 // unfencedSessions iterates over the unfenced brokers and their sessions.
 func (h *HeartbeatManager) unfencedSessions(image *metadata.Image) func(func(*metadata.Broker, *brokerSession) bool) {
 	return func(yield func(*metadata.Broker, *brokerSession) bool) {
-		for id, b := range h.brokers {
-			if r := image.Broker(id); r != nil && !r.Fenced && r.Epoch == b.epoch && !yield(r, b) {
+		for id, session := range h.brokers {
+			b := image.Broker(id)
+			isUnfenced := b != nil && !b.Fenced && b.Epoch == session.epoch
+			if isUnfenced && !yield(b, session) {
 				return
 			}
 		}
@@ -163,11 +177,11 @@ func (h *HeartbeatManager) unfencedSessions(image *metadata.Image) func(func(*me
 // NextExpiry returns the earliest session expiry among unfenced brokers, or the zero time if no
 // session can expire.
 func (h *HeartbeatManager) NextExpiry(image *metadata.Image) (next time.Time) {
-	for r, b := range h.unfencedSessions(image) {
-		if r.ID == h.localBroker {
+	for b, session := range h.unfencedSessions(image) {
+		if b.ID == h.localBroker {
 			continue
 		}
-		if expiry := b.lastContact.Add(h.timeout); next.IsZero() || expiry.Before(next) {
+		if expiry := session.lastContact.Add(h.timeout); next.IsZero() || expiry.Before(next) {
 			next = expiry
 		}
 	}
@@ -190,17 +204,17 @@ func (h *HeartbeatManager) RenewAfterStall(image *metadata.Image, now time.Time)
 
 // RenewAll restarts the session timeout of every broker.
 func (h *HeartbeatManager) RenewAll(now time.Time) {
-	for _, b := range h.brokers {
-		b.lastContact = now
-		b.stuckSince = time.Time{}
+	for _, session := range h.brokers {
+		session.lastContact = now
+		session.stuckSince = time.Time{}
 	}
 }
 
 // ExpiredBrokers returns the unfenced brokers whose sessions have expired, sorted by ID.
 func (h *HeartbeatManager) ExpiredBrokers(image *metadata.Image, now time.Time) (out []*metadata.Broker) {
-	for r := range h.unfencedSessions(image) {
-		if !h.hasValidSession(r.ID, r.Epoch, now) {
-			out = append(out, r)
+	for b := range h.unfencedSessions(image) {
+		if !h.hasValidSession(b.ID, b.Epoch, now) {
+			out = append(out, b)
 		}
 	}
 	slices.SortFunc(out, func(a, b *metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
@@ -213,13 +227,18 @@ func (h *HeartbeatManager) ExpiredBrokers(image *metadata.Image, now time.Time) 
 func (h *HeartbeatManager) otherBrokersCaughtUp(image *metadata.Image, id int32, offset int64) bool {
 	lowest := int64(math.MaxInt64)
 	for other := range image.Brokers() {
-		if b := h.brokers[other.ID]; other.ID != id && other.ID != h.localBroker && other.Active() && b != nil {
-			brokerOffset := b.metadataOffset
-			if h.FetchOffset != nil {
-				brokerOffset = max(brokerOffset, h.FetchOffset(other.ID)-1)
-			}
-			lowest = min(lowest, brokerOffset)
+		if other.ID == id || other.ID == h.localBroker {
+			continue
 		}
+		session := h.brokers[other.ID]
+		if session == nil || !other.Active() {
+			continue
+		}
+		brokerOffset := session.metadataOffset
+		if h.FetchOffset != nil {
+			brokerOffset = max(brokerOffset, h.FetchOffset(other.ID)-1)
+		}
+		lowest = min(lowest, brokerOffset)
 	}
 	return lowest >= offset
 }

@@ -117,40 +117,54 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	c.updateELR(old)
 	c.electLeader(old)
 	// An election refills the ISR, so an ISR that is still empty means that there is no leader.
-	if c.elrEnabled && len(c.target.ISR) == 0 && len(old.ISR) > 0 && old.Leader != metadata.NoLeader {
-		c.target.LastKnownELR = []int32{old.Leader}
-	}
-	if !c.elrEnabled && len(c.target.ISR) == 0 {
-		c.target.ISR = old.ISR // keep the last ISR member: it has all committed records
-	}
-	isDeferred := c.deferUncleanElection(old)
-	r := &metadata.PartitionChangeRecord{TopicID: c.topic.ID, PartitionID: c.partition}
-	changed := false
-	for _, f := range []struct {
-		old, new []int32
-		to       *[]int32
-	}{
-		{old.ISR, c.target.ISR, &r.ISR}, {old.Replicas, c.target.Replicas, &r.Replicas},
-		{old.Removing, c.target.Removing, &r.RemovingReplicas}, {old.Adding, c.target.Adding, &r.AddingReplicas},
-		{old.ELR, c.target.ELR, &r.EligibleLeaderReplicas}, {old.LastKnownELR, c.target.LastKnownELR, &r.LastKnownELR},
-	} {
-		if !slices.Equal(f.old, f.new) {
-			*f.to, changed = append([]int32{}, f.new...), true
+	if len(c.target.ISR) == 0 {
+		if !c.elrEnabled {
+			c.target.ISR = old.ISR // keep the last ISR member: it has all committed records
+		} else if len(old.ISR) > 0 && old.Leader != metadata.NoLeader {
+			c.target.LastKnownELR = []int32{old.Leader}
 		}
 	}
+
+	isDeferred := c.deferUncleanElection(old)
+	return c.diff(old, isDeferred)
+}
+
+// diff returns the record that turns old into the target, or nil if there is no change. A record that
+// names a leader starts a new leader epoch, even if the leader is the same. endsEpoch forces that.
+func (c *partitionChange) diff(old *metadata.Partition, endsEpoch bool) *metadata.PartitionChangeRecord {
+	r := &metadata.PartitionChangeRecord{TopicID: c.topic.ID, PartitionID: c.partition}
+	changed := false
+	// In a record, nil means unchanged, so a list that becomes empty must not be nil.
+	ifChanged := func(before, after []int32) []int32 {
+		if slices.Equal(before, after) {
+			return nil
+		}
+		changed = true
+		return append([]int32{}, after...)
+	}
+	r.ISR = ifChanged(old.ISR, c.target.ISR)
+	r.Replicas = ifChanged(old.Replicas, c.target.Replicas)
+	r.RemovingReplicas = ifChanged(old.Removing, c.target.Removing)
+	r.AddingReplicas = ifChanged(old.Adding, c.target.Adding)
+	r.EligibleLeaderReplicas = ifChanged(old.ELR, c.target.ELR)
+	r.LastKnownELR = ifChanged(old.LastKnownELR, c.target.LastKnownELR)
 	if !slices.Equal(old.Directories, c.target.Directories) {
 		r.Directories = c.target.Directories
 		changed = true
 	}
+
 	// A removed replica must not keep fetching in the current leader epoch, so bump the epoch even
 	// if the leader is unchanged.
 	removed := slices.ContainsFunc(old.Replicas, func(id int32) bool { return !slices.Contains(c.target.Replicas, id) })
-	if c.target.Leader != old.Leader || removed || isDeferred {
-		r.Leader, changed = &c.target.Leader, true
+	if c.target.Leader != old.Leader || removed || endsEpoch {
+		r.Leader = &c.target.Leader
+		changed = true
 	} else if c.dropsAwaitedReplica(old) {
-		r.Leader, changed = &c.target.Leader, true
+		r.Leader = &c.target.Leader
+		changed = true
 		c.evidence.carryOverWait(c.topic, c.partition, old.LeaderEpoch+1)
 	}
+
 	if c.target.LeaderRecoveryState != old.LeaderRecoveryState {
 		r.LeaderRecoveryState = &c.target.LeaderRecoveryState
 		changed = true
@@ -163,28 +177,28 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 
 // completeReassignment completes a reassignment once all adding replicas are in the ISR.
 func (c *partitionChange) completeReassignment() {
-	t := &c.target
-	if len(t.Adding) == 0 && len(t.Removing) == 0 {
+	target := &c.target
+	if len(target.Adding) == 0 && len(target.Removing) == 0 {
 		return
 	}
-	remaining := func(ids []int32) []int32 {
-		return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(t.Removing, id) })
-	}
-	replicas := remaining(t.Replicas)
-	isr := remaining(t.ISR)
+	replicas := subtractReplicas(target.Replicas, target.Removing)
+	isr := subtractReplicas(target.ISR, target.Removing)
 	inSync := func(ids []int32) bool {
 		return !slices.ContainsFunc(ids, func(id int32) bool { return !slices.Contains(isr, id) })
 	}
-	// If the replication factor decreases, all remaining replicas must be in the ISR.
-	shrinks := len(t.Removing) > len(t.Adding)
-	if len(isr) == 0 || !inSync(t.Adding) || shrinks && !inSync(replicas) {
+	if len(isr) == 0 || !inSync(target.Adding) {
 		return
 	}
-	t.Directories = replicaDirectories(*t, replicas)
-	t.Replicas = replicas
-	t.ISR = isr
-	t.Adding = nil
-	t.Removing = nil
+	// If the replication factor decreases, all remaining replicas must be in the ISR.
+	if shrinks := len(target.Removing) > len(target.Adding); shrinks && !inSync(replicas) {
+		return
+	}
+
+	target.Directories = replicaDirectories(*target, replicas)
+	target.Replicas = replicas
+	target.ISR = isr
+	target.Adding = nil
+	target.Removing = nil
 }
 
 // replicaDirectories returns the log directory ID of each given replica. New replicas get
@@ -201,14 +215,22 @@ func replicaDirectories(p metadata.Partition, replicas []int32) []metadata.UUID 
 }
 
 // updateELR moves replicas that leave the ISR into the ELR if the high watermark cannot advance without them,
-// so that they still have all committed records.
+// so that they still have all committed records. There are three cases:
+//
+//   - The feature is disabled: a remaining ELR is cleared, unless the ISR was empty.
+//   - The new ISR is below min.insync.replicas: all former ISR and ELR members are candidates.
+//   - Otherwise only provisionalELR members are, and only if the leader has the ELR cleared before it commits.
+//
+// A candidate becomes eligible if it is still a replica, is outside the ISR, and has not lost records.
 func (c *partitionChange) updateELR(old *metadata.Partition) {
 	if !c.elrEnabled {
 		if len(old.ISR) > 0 {
-			c.target.ELR, c.target.LastKnownELR = nil, nil // left over from before ELR was disabled
+			c.target.ELR = nil
+			c.target.LastKnownELR = nil // left over from before ELR was disabled
 		}
 		return
 	}
+
 	candidates := slices.Concat(old.ELR, old.ISR)
 	if len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR) {
 		c.target.LastKnownELR = nil
@@ -216,12 +238,12 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 			return !slices.Contains(c.provisionalELR, id) || !c.leaderClearsELR()
 		})
 	}
+
 	var eligible []int32
 	for _, id := range candidates {
-		if slices.Contains(c.target.Replicas, id) &&
-			!slices.Contains(c.target.ISR, id) &&
-			!slices.Contains(eligible, id) &&
-			!slices.Contains(c.uncleanShutdown, id) {
+		isOutOfSync := slices.Contains(c.target.Replicas, id) && !slices.Contains(c.target.ISR, id)
+		isComplete := !slices.Contains(c.uncleanShutdown, id)
+		if isOutOfSync && isComplete && !slices.Contains(eligible, id) {
 			eligible = append(eligible, id)
 		}
 	}
@@ -235,46 +257,68 @@ func (c *partitionChange) leaderClearsELR() bool {
 	return c.evidence != nil && len(c.target.Adding) == 0 && !slices.ContainsFunc(c.target.ISR, ignoresELR)
 }
 
+// electLeader sets the target's leader. A leader from outside the ISR becomes its only member.
 func (c *partitionChange) electLeader(old *metadata.Partition) {
 	leader := c.chooseLeaderFromEvidence(old)
 	c.target.Leader = leader
 	switch {
 	case leader == metadata.NoLeader:
+		return
 	case c.uncleanLeader:
 		c.target.ISR = []int32{leader}
 		c.target.LeaderRecoveryState = LeaderRecovering
-		c.target.ELR, c.target.LastKnownELR = nil, nil
+		c.target.ELR = nil
+		c.target.LastKnownELR = nil
 	case !slices.Contains(c.target.ISR, leader): // the leader was elected from the ELR
 		c.target.ISR = []int32{leader}
 		c.target.ELR = slices.DeleteFunc(slices.Clone(c.target.ELR), func(id int32) bool { return id == leader })
 		// The previous leader no longer has the most recent log, so it must not win a later election.
 		c.target.LastKnownELR = nil
-		// The other ELR members stay eligible only while the high watermark cannot advance.
-		// A killed leader waits for one of them. If it may commit alone, it must not depend on one stopped broker.
-		mayCommit := len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR)
-		keepsPeers := c.leaderClearsELR() && (len(c.target.ELR) > 1 || slices.ContainsFunc(c.target.ELR, c.isRunning))
-		if !c.elrEnabled || mayCommit && !keepsPeers {
+		if !c.keepsELRAfterElection() {
 			c.target.ELR = nil
 		}
 	}
+}
+
+// keepsELRAfterElection reports whether the other ELR members stay eligible after one of them has become
+// the only ISR member. They do only while the high watermark cannot advance.
+func (c *partitionChange) keepsELRAfterElection() bool {
+	if !c.elrEnabled {
+		return false
+	}
+	if mayCommit := len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR); !mayCommit {
+		return true
+	}
+	if !c.leaderClearsELR() {
+		return false
+	}
+	// A killed leader waits for one of them. If it may commit alone, it must not depend on one stopped broker.
+	return len(c.target.ELR) > 1 || slices.ContainsFunc(c.target.ELR, c.isRunning)
+}
+
+// safeReplicas returns the replicas from which a clean election chooses: the ISR, or the ELR if the ISR
+// is empty.
+func (c *partitionChange) safeReplicas() []int32 {
+	if len(c.target.ISR) > 0 {
+		return c.target.ISR
+	}
+	return c.target.ELR
 }
 
 // LeaderRecovering is the leader recovery state after an unclean election. The leader clears it
 // with AlterPartition once it has recovered (KIP-704).
 const LeaderRecovering int8 = 1
 
-// chooseLeader returns the new leader, or NoLeader. It sets c.uncleanLeader if the new leader may
-// lack committed records.
+// chooseLeader returns the new leader, or NoLeader, by the four steps in the comment on partitionChange.
+// It sets c.uncleanLeader if the new leader may lack committed records.
 func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
-	complete := func(id int32) bool {
-		return c.isAvailable(id) &&
-			(slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))
-	}
+	complete := func(id int32) bool { return c.isAvailable(id) && slices.Contains(c.safeReplicas(), id) }
 	// A degraded replica leads only if no healthy replica can.
 	electable := func(id int32) bool { return complete(id) && !c.target.IsDegraded(id) }
 	if !slices.ContainsFunc(c.target.Replicas, electable) {
 		electable = complete
 	}
+
 	if c.election == electPreferred && electable(c.target.Replicas[0]) {
 		return c.target.Replicas[0]
 	}
@@ -284,12 +328,15 @@ func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 	if i := slices.IndexFunc(c.target.Replicas, electable); i >= 0 {
 		return c.target.Replicas[i]
 	}
+
 	// If the ISR and ELR are both empty, the last known leader is the replica most likely to have
 	// the committed records. A canceled reassignment may have just removed it from the replicas.
-	if c.elrEnabled && len(c.target.ISR) == 0 && len(c.target.ELR) == 0 && len(old.LastKnownELR) == 1 &&
-		slices.Contains(c.target.Replicas, old.LastKnownELR[0]) && c.isAvailable(old.LastKnownELR[0]) {
-		c.uncleanLeader = true
-		return old.LastKnownELR[0]
+	if c.elrEnabled && len(c.safeReplicas()) == 0 && len(old.LastKnownELR) == 1 {
+		lastLeader := old.LastKnownELR[0]
+		if slices.Contains(c.target.Replicas, lastLeader) && c.isAvailable(lastLeader) {
+			c.uncleanLeader = true
+			return lastLeader
+		}
 	}
 	if i := slices.IndexFunc(c.target.Replicas, c.isAvailable); i >= 0 && c.election == electUnclean {
 		c.uncleanLeader = true
@@ -301,10 +348,8 @@ func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 // uncleanElectionEnabled returns a topic's unclean.leader.election.enable, falling back to the
 // broker config.
 func uncleanElectionEnabled(v View, topic string) bool {
-	override, ok := v.Image.Configs(metadata.Resource{
-		Type: metadata.ResourceTopic,
-		Name: topic,
-	})[config.UncleanLeaderElectionEnable.Name()]
+	overrides := v.Image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})
+	override, ok := overrides[config.UncleanLeaderElectionEnable.Name()]
 	if ok {
 		return strings.EqualFold(override, "true")
 	}

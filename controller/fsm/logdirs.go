@@ -46,6 +46,16 @@ func (m *Machine) assignReplicasToDirs(
 	return records, resp
 }
 
+// assignDirectory records the directory of b's replica of one partition. Three sentinel directories
+// report a fault instead:
+//
+//   - ResignedDirectory takes the replica out of the ISR. If the partition cannot spare it, it becomes
+//     degraded instead.
+//   - DegradedDirectory takes it out only if the partition can spare it.
+//   - LostDirectory, like any offline directory, always takes it out. It also leaves the ELR if another
+//     replica has the records.
+//
+// knowsDegraded is true if the broker understands DegradedDirectory.
 func assignDirectory(
 	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32, knowsDegraded bool,
 ) (*metadata.PartitionChangeRecord, *kerr.Error) {
@@ -56,11 +66,13 @@ func assignDirectory(
 	case partition < 0 || int(partition) >= len(t.Partitions):
 		return nil, kerr.UnknownTopicOrPartition
 	}
+
 	p := &t.Partitions[partition]
 	index := slices.Index(p.Replicas, b.ID)
 	if index < 0 {
 		return nil, kerr.NotLeaderForPartition
 	}
+
 	spare := p.CanSpare(b.ID, directory, minISR(v.Image, t.Name))
 	if directory == metadata.ResignedDirectory && slices.Contains(p.ISR, b.ID) && !spare {
 		// The other replicas have left since this one decided to resign. It keeps serving.
@@ -69,24 +81,31 @@ func assignDirectory(
 		}
 		directory = metadata.DegradedDirectory
 	}
+
 	moved := *p
 	moved.Directories = slices.Clone(p.Directories)
 	moved.Directories[index] = directory
 	isAvailable := func(id int32) bool { return v.Image.IsReplicaAvailable(&moved, id) }
 	c := newPartitionChange(v, t, partition, isAvailable)
 	c.target.Directories = moved.Directories
+
 	hasLog := func(directory metadata.UUID) bool { return directory != metadata.LostDirectory }
-	if len(p.ISR)+len(p.ELR)+len(p.LastKnownELR) == 0 && !slices.ContainsFunc(p.Directories, hasLog) {
+	hasNoCandidate := len(p.ISR)+len(p.ELR)+len(p.LastKnownELR) == 0
+	if hasNoCandidate && !slices.ContainsFunc(p.Directories, hasLog) {
 		c.election = electUnclean // Every replica has reported its log as lost, so there is no copy to wait for.
 	}
-	if !isAvailable(b.ID) || directory == metadata.DegradedDirectory && spare {
+
+	isSpareDegraded := directory == metadata.DegradedDirectory && spare
+	if !isAvailable(b.ID) || isSpareDegraded {
 		c.removeFromISR(b.ID)
-		if directory == metadata.LostDirectory &&
-			(len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
+		isOther := func(id int32) bool { return id != b.ID }
+		hasCompletePeer := len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, isOther)
+		if directory == metadata.LostDirectory && hasCompletePeer {
 			// Keep the replica out of the ELR, as after an unclean shutdown: its log is lost and
 			// may come back empty, and other replicas have the records.
 			c.uncleanShutdown = append(c.unneededPeers(), b.ID)
 		}
+
 	}
 	return c.buildRecord(), nil
 }
@@ -107,7 +126,8 @@ func withoutOfflineDirs(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *m
 }
 
 // logDirChangeRecords returns the records for the offline and cordoned log directories in a
-// heartbeat. Replicas in a failed directory lose leadership and leave the ISR.
+// heartbeat. updated is the result of withoutOfflineDirs. Replicas in a failed directory lose leadership
+// and leave the ISR.
 func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) []metadata.Record {
 	change := metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	changed := updated != b
@@ -121,9 +141,11 @@ func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHe
 			cordoned[i] = d
 		}
 		if b.CordonedDirectories == nil || !slices.Equal(b.CordonedDirectories, cordoned) {
-			change.CordonedLogDirs, changed = cordoned, true
+			change.CordonedLogDirs = cordoned
+			changed = true
 		}
 	}
+
 	if !changed {
 		return nil
 	}
@@ -131,15 +153,17 @@ func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHe
 	if change.LogDirs == nil {
 		return records
 	}
+
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if slices.Contains(p.Replicas, b.ID) && p.IsReplicaDirOnline(b) && !p.IsReplicaDirOnline(updated) {
-				isAvailable := func(id int32) bool { return id != b.ID && v.Image.IsReplicaAvailable(p, id) }
-				records = appendPartitionChange(
-					records, newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID).buildRecord(),
-				)
+			hasFailed := slices.Contains(p.Replicas, b.ID) && p.IsReplicaDirOnline(b) && !p.IsReplicaDirOnline(updated)
+			if !hasFailed {
+				continue
 			}
+			isAvailable := func(id int32) bool { return id != b.ID && v.Image.IsReplicaAvailable(p, id) }
+			c := newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID)
+			records = appendPartitionChange(records, c.buildRecord())
 		}
 	}
 	return records

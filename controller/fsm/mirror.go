@@ -104,7 +104,12 @@ func alterMirrorConfigs(
 }
 
 // validateMirrors validates the mirror definitions and secrets that differ between current and next.
-// touched lists the keys in the request.
+// touched lists the keys in the request. Every value must parse, and a secret needs a definition. A
+// definition must also pass one check:
+//
+//   - If it is deleted, no topic may still be a copy of that mirror.
+//   - If it is new, all brokers must support mirroring.
+//   - If it changes while the request leaves a stored secret untouched, its address must stay the same.
 func validateMirrors(image *metadata.Image, current, next map[string]string, touched []string) *apiError {
 	for _, record := range diffConfigs(metadata.Resource{}, current, next) {
 		change := record.(*metadata.ConfigRecord)
@@ -123,9 +128,13 @@ func validateMirrors(image *metadata.Image, current, next map[string]string, tou
 				return protocol.NewAPIError(kerr.InvalidConfig, "Invalid value for %s: %s", change.Name, err)
 			}
 		}
+		if isSecret {
+			continue
+		}
+
 		var apiErr *apiError
-		switch _, existed := current[change.Name]; {
-		case isSecret:
+		_, existed := current[change.Name]
+		switch {
 		case !defined:
 			apiErr = checkMirrorUnused(image, name)
 		case !existed:
@@ -187,6 +196,7 @@ func changeMirrorState(
 	if apiErr != nil {
 		return nil, apiErr
 	}
+
 	// Any valid state may replace a state that cannot be parsed; there is no other way to repair it.
 	from, err := mirrorspec.ParseTopic(current)
 	if err == nil {
@@ -200,6 +210,7 @@ func changeMirrorState(
 	if apiErr := checkMirrorPrerequisites(image, from, to); apiErr != nil {
 		return nil, apiErr
 	}
+
 	records := make([]metadata.Record, len(topic.Partitions))
 	for i, p := range topic.Partitions {
 		records[i] = &metadata.PartitionChangeRecord{TopicID: topic.ID, PartitionID: int32(i), Leader: &p.Leader}
@@ -257,7 +268,8 @@ func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic
 
 // checkMirrorPrerequisites checks that the cluster can put a topic into the state to.
 func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) *apiError {
-	if to.State == mirrorspec.Mirroring || to.State == mirrorspec.Paused && from.State == mirrorspec.None {
+	startsPaused := to.State == mirrorspec.Paused && from.State == mirrorspec.None
+	if to.State == mirrorspec.Mirroring || startsPaused {
 		_, ok := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[mirrorspec.MirrorKey(to.Mirror)]
 		if !ok {
 			return protocol.NewAPIError(kerr.InvalidConfig, "Mirror %s does not exist.", to.Mirror)
@@ -316,7 +328,8 @@ func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) 
 	}
 	for t := range sortedTopics(image) {
 		spec, err := topicMirrorState(image, t.Name)
-		if (err != nil || spec.State.ReadOnly()) && !supportsMirroring(b, requiredFeatureVersion(spec.State)) {
+		isReadOnly := err != nil || spec.State.ReadOnly()
+		if isReadOnly && !supportsMirroring(b, requiredFeatureVersion(spec.State)) {
 			return protocol.NewAPIError(kerr.UnsupportedVersion,
 				"Unable to register because the broker does not support the feature %s, "+
 					"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)

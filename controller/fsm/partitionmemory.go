@@ -70,6 +70,7 @@ func (v View) reservePartitions(topic string, existing int, assignments [][]int3
 	if m.used == 0 {
 		m.used = m.Measure(v.Image)
 	}
+
 	used := m.used
 	for _, replicas := range assignments {
 		used += m.bytes(replicas)
@@ -127,8 +128,11 @@ func MeasureConfigs(r metadata.Resource, configs map[string]string) (bytes int) 
 // groups and topics are limited: other resources need a cluster ACL, and administration must keep working.
 func (v View) reserveConfigs(r metadata.Resource, next map[string]string) *apiError {
 	bytes := MeasureConfigs(r, next)
-	if r.Type != resourceGroup && (r.Type != metadata.ResourceTopic || bytes <= freeTopicConfigBytes) ||
-		v.reserveMetadata(bytes-MeasureConfigs(r, v.Image.Configs(r))) {
+	isLargeTopic := r.Type == metadata.ResourceTopic && bytes > freeTopicConfigBytes
+	if isLimited := r.Type == resourceGroup || isLargeTopic; !isLimited {
+		return nil
+	}
+	if growth := bytes - MeasureConfigs(r, v.Image.Configs(r)); v.reserveMetadata(growth) {
 		return nil
 	}
 	return protocol.NewAPIError(kerr.PolicyViolation,

@@ -82,8 +82,10 @@ func (e *evidence) report(id int32) brokerReport {
 	if e == nil {
 		return brokerReport{}
 	}
-	if s, b := e.heartbeats.brokers[id], e.image.Broker(id); s != nil && b != nil && s.epoch == b.Epoch {
-		return s.report
+	session := e.heartbeats.brokers[id]
+	b := e.image.Broker(id)
+	if session != nil && b != nil && session.epoch == b.Epoch {
+		return session.report
 	}
 	return brokerReport{}
 }
@@ -97,11 +99,11 @@ func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.
 		return
 	}
 	for _, id := range p.ISR {
-		if s := e.heartbeats.brokers[id]; s != nil && !slices.Contains(isr, id) {
-			if s.leftISR == nil {
-				s.leftISR = map[int32]time.Time{}
+		if session := e.heartbeats.brokers[id]; session != nil && !slices.Contains(isr, id) {
+			if session.leftISR == nil {
+				session.leftISR = map[int32]time.Time{}
 			}
-			s.leftISR[p.Leader] = now
+			session.leftISR[p.Leader] = now
 		}
 	}
 }
@@ -109,11 +111,11 @@ func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.
 // leftISRRecently reports whether leader has removed broker id from an ISR within maxELRAge and within
 // the broker's current session.
 func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
-	s := e.heartbeats.brokers[id]
-	if s == nil {
+	session := e.heartbeats.brokers[id]
+	if session == nil {
 		return false
 	}
-	left, ok := s.leftISR[leader]
+	left, ok := session.leftISR[leader]
 	return ok && now.Sub(left) <= maxELRAge
 }
 
@@ -129,7 +131,11 @@ func electFromReports(v View) (records []metadata.Record) {
 	return records
 }
 
-// electFromReports returns the record for one partition, or nil.
+// electFromReports returns the record for one partition, or nil. It acts in three cases:
+//
+//   - The leader awaits a peer and mustCompareLogs is true: a comparison starts.
+//   - The partition needs unclean recovery: the reported logs may now suffice to elect a leader.
+//   - A replica cannot reach the leader: a reachable one may replace it.
 func (e *evidence) electFromReports(v View, t *metadata.Topic, partition int32) *metadata.PartitionChangeRecord {
 	p := &t.Partitions[partition]
 	mustCompare := e.mustCompareLogs(v, t, partition)
@@ -137,10 +143,12 @@ func (e *evidence) electFromReports(v View, t *metadata.Topic, partition int32) 
 	if !mustCompare && !p.NeedsUncleanRecovery() && !slices.ContainsFunc(p.Replicas, reportsLeader) {
 		return nil
 	}
+
 	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	if mustCompare {
 		return c.startComparison()
 	}
+
 	isSuccessor := func(id int32) bool { return c.isReachable(id) && e.leftISRRecently(id, p.Leader, v.Now) }
 	if len(p.ISR) == 1 && c.isUnreachable(p.Leader) && slices.ContainsFunc(p.ELR, isSuccessor) {
 		// The leader has already removed its followers. The ELR has all committed records, but
@@ -196,17 +204,18 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 		}
 		return c.recoverLeader(old)
 	}
-	candidates := c.target.ISR
-	if len(candidates) == 0 {
-		candidates = c.target.ELR
-	}
+
+	candidates := c.safeReplicas()
 	hasSuspicion := func(id int32) bool { return len(c.evidence.report(id).suspected) > 0 }
 	if !slices.ContainsFunc(c.target.Replicas, hasSuspicion) || !slices.ContainsFunc(candidates, c.isReachable) {
 		return c.chooseLeader(old)
 	}
 	restricted := *c
 	restricted.isAvailable = func(id int32) bool {
-		return c.isReachable(id) || id == old.Leader && c.isAvailable(id) && !c.isUnreachable(id)
+		if c.isReachable(id) {
+			return true
+		}
+		return id == old.Leader && c.isAvailable(id) && !c.isUnreachable(id)
 	}
 	return restricted.chooseLeader(old) // A safe candidate remains, so the election is clean.
 }
@@ -224,30 +233,43 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 // known leader has no usable log, except in an unclean election, in which that log counts as empty.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
-	logs, complete, ok := c.reportedLogs(old.LeaderEpoch)
-	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
-	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
-	isLost := c.lacksLog(lastLeader)
-	ok = ok && slices.Contains(c.target.Replicas, lastLeader)
-	if !ok || isLost && c.election != electUnclean && !wasRequested {
+	logs, complete, canReport := c.reportedLogs(old.LeaderEpoch)
+	if !canReport || !slices.Contains(c.target.Replicas, lastLeader) {
 		return c.chooseLeader(old)
 	}
-	remains, isKnown := logs[lastLeader]
-	isKnown = isKnown || isLost
-	if isComparison && c.evidence.now.Before(comparison.deadline) &&
-		(comparison.isResumed && !complete || slices.ContainsFunc(c.target.Replicas, c.delaysComparison)) {
+	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
+	isUnclean := c.election == electUnclean
+	// wasRequested is true if an earlier request for an unclean election started this comparison.
+	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
+	isLost := c.lacksLog(lastLeader)
+	if isLost && !isUnclean && !wasRequested {
+		return c.chooseLeader(old)
+	}
+
+	// First wait briefly for the running replicas.
+	if isComparison && c.isComparisonPending(comparison, complete) {
 		return metadata.NoLeader
 	}
-	mayWait := c.election != electUnclean && !remains.Flushed && (!wasRequested || !isKnown)
+
+	// Then decide whether to wait for all replicas. A lost log is known: it counts as empty.
+	lastLeaderLog, isReported := logs[lastLeader]
+	isKnown := isReported || isLost
+	isRequestDecidable := wasRequested && isKnown
+	mayWait := !isUnclean && !lastLeaderLog.Flushed && !isRequestDecidable
 	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
 		return c.chooseLeader(old) // No log is known to extend the last known leader's.
 	}
 	if mayWait && !complete {
 		return metadata.NoLeader
 	}
+
+	// Elect the longest log that extends the last known leader's.
 	candidates := slices.DeleteFunc(slices.Clone(c.target.Replicas), func(id int32) bool {
 		log, reported := logs[id]
-		return !reported || !log.Extends(&remains) || !mayWait && !c.isAvailable(id)
+		if !reported || !log.Extends(&lastLeaderLog) {
+			return true
+		}
+		return !mayWait && !c.isAvailable(id)
 	})
 	if len(candidates) == 0 {
 		return c.chooseLeaderWithLog(old, len(logs) > 0)
@@ -260,6 +282,18 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	// Without the last known leader's log, deferUncleanElection must wait for the other running replicas.
 	c.hasComparedLogs = !isLost || !slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
 	return leader
+}
+
+// isComparisonPending reports whether a comparison is before its deadline and still expects a report.
+// complete is the result of reportedLogs.
+func (c *partitionChange) isComparisonPending(comparison logComparison, complete bool) bool {
+	if !c.evidence.now.Before(comparison.deadline) {
+		return false
+	}
+	if comparison.isResumed && !complete {
+		return true
+	}
+	return slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
 }
 
 // recoverWithoutLastLeader elects the longest log of a partition whose last leader has returned with an older
@@ -276,11 +310,13 @@ func (c *partitionChange) recoverWithoutLastLeader(old *metadata.Partition) int3
 	if !complete || len(logs) == 0 || slices.ContainsFunc(c.target.Replicas, isInactive) {
 		return c.chooseLeader(old)
 	}
+
 	leader := c.longestLog(slices.Sorted(maps.Keys(logs)), logs)
 	if !c.isAvailable(leader) {
 		return c.chooseLeader(old)
 	}
-	c.uncleanLeader, c.hasComparedLogs = true, true
+	c.uncleanLeader = true
+	c.hasComparedLogs = true
 	return leader
 }
 
@@ -325,15 +361,16 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 	complete = true
 	for _, id := range c.target.Replicas {
 		report := c.evidence.report(id)
-		position, reported := report.logs[partitionID{c.topic.ID, c.partition}]
-		reported = reported && position.LeaderEpoch == leaderEpoch
-		switch {
-		case report.support == reportsUnsupported:
+		if report.support == reportsUnsupported {
 			return nil, false, false
-		case c.lacksLog(id):
-		case reported:
+		}
+		if c.lacksLog(id) {
+			continue
+		}
+		position, reported := report.logs[partitionID{c.topic.ID, c.partition}]
+		if reported && position.LeaderEpoch == leaderEpoch {
 			logs[id] = position
-		default:
+		} else {
 			complete = false
 		}
 	}
@@ -343,13 +380,17 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 // lacksLog reports whether a replica cannot have a log, or has reported an unusable one in this leader epoch.
 func (c *partitionChange) lacksLog(id int32) bool {
 	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
-	return !c.mayHaveLog(id) || reported && position.LeaderEpoch == c.target.LeaderEpoch && position.EndOffset < 0
+	isReportedUnusable := reported && position.LeaderEpoch == c.target.LeaderEpoch && position.EndOffset < 0
+	return isReportedUnusable || !c.mayHaveLog(id)
 }
 
 // mayHaveLog is false if a replica's broker was unregistered, or its directory has failed or is lost.
 func (c *partitionChange) mayHaveLog(id int32) bool {
 	b := c.evidence.image.Broker(id)
-	return b != nil && (c.target.IsReplicaDirOnline(b) || c.target.HasResigned(id))
+	if b == nil {
+		return false
+	}
+	return c.target.IsReplicaDirOnline(b) || c.target.HasResigned(id)
 }
 
 // minMetadataStall is the minimum time for which a broker must apply no metadata before it is fenced.
@@ -373,7 +414,8 @@ func (h *HeartbeatManager) mustFence(v View, b *metadata.Broker, wantFence bool)
 // areHalfBetter reports whether at least half of the unfenced brokers, counting id, are peers of id that
 // satisfy isBetter. The in-process broker always does, because it sends no periodic heartbeats.
 func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBetter func(*brokerSession) bool) bool {
-	better, total := 0, 1
+	better := 0
+	total := 1
 	for peer, session := range h.unfencedSessions(image) {
 		if peer.ID == id {
 			continue
@@ -391,18 +433,19 @@ func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBett
 // brokers share fences none, even if they stop at different offsets. An Apache Kafka broker is exempt,
 // because its offset also stands still while it creates many logs.
 func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
-	s := h.brokers[id]
+	session := h.brokers[id]
 	limit := max(minMetadataStall, 3*h.timeout)
-	isApplying := s.metadataOffset >= h.LastRecordOffset || s.metadataOffset != s.stuckOffset
-	s.stuckOffset = s.metadataOffset
+	isApplying := session.metadataOffset >= h.LastRecordOffset || session.metadataOffset != session.stuckOffset
+	session.stuckOffset = session.metadataOffset
 	if isApplying {
-		s.lastApplying = v.Now
+		session.lastApplying = v.Now
 	}
+
 	isBehind := !isApplying && h.areHalfBetter(v.Image, id, func(peer *brokerSession) bool {
-		return peer.metadataOffset > s.metadataOffset && v.Now.Sub(peer.lastApplying) < limit/2
+		return peer.metadataOffset > session.metadataOffset && v.Now.Sub(peer.lastApplying) < limit/2
 	})
-	if !isBehind || s.stuckSince.IsZero() || s.report.support != reportsSupported {
-		s.stuckSince = v.Now
+	if !isBehind || session.stuckSince.IsZero() || session.report.support != reportsSupported {
+		session.stuckSince = v.Now
 	}
-	return v.Now.Sub(s.stuckSince) >= limit && config.Get(v.Config, config.SelfRepairEnable)
+	return v.Now.Sub(session.stuckSince) >= limit && config.Get(v.Config, config.SelfRepairEnable)
 }

@@ -30,7 +30,7 @@ var (
 )
 
 // alterClientQuotas handles AlterClientQuotas. Each entity succeeds or fails independently. If an
-// entity is repeated, only its first entry is applied.
+// entity is repeated, only its first entry is applied, but its one response entry reports the duplicate.
 func (*Machine) alterClientQuotas(
 	v View, req *kmsg.AlterClientQuotasRequest,
 ) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
@@ -48,6 +48,7 @@ func (*Machine) alterClientQuotas(
 			indexByEntity[id] = index
 			resp.Entries = append(resp.Entries, newQuotaResponseEntry(entity))
 		}
+
 		var changes []metadata.Record
 		apiErr := validateQuotaEntity(entity)
 		switch {
@@ -61,7 +62,8 @@ func (*Machine) alterClientQuotas(
 			changes, apiErr = quotaChangeRecords(v.Image, entity, operations)
 		}
 		if apiErr != nil {
-			resp.Entries[index].ErrorCode, resp.Entries[index].ErrorMessage = apiErr.Code.Code, apiErr.Message()
+			resp.Entries[index].ErrorCode = apiErr.Code.Code
+			resp.Entries[index].ErrorMessage = apiErr.Message()
 			continue
 		}
 		records = append(records, changes...)
@@ -124,9 +126,9 @@ func hasDuplicateQuotaKey(operations []kmsg.AlterClientQuotasRequestEntryOp) boo
 // checked that the name of an IP entity resolves.
 func validateQuotaEntity(entity []metadata.QuotaEntity) *apiError {
 	for _, e := range entity {
-		switch e.EntityType {
-		case metadata.QuotaUser, metadata.QuotaClientID, metadata.QuotaIP:
-		default:
+		isKnownType := e.EntityType == metadata.QuotaUser || e.EntityType == metadata.QuotaClientID ||
+			e.EntityType == metadata.QuotaIP
+		if !isKnownType {
 			return protocol.NewAPIError(kerr.InvalidRequest, "Unhandled client quota entity type: %s", e.EntityType)
 		}
 		if e.EntityName != nil && *e.EntityName == "" {

@@ -41,7 +41,8 @@ func (m *Machine) alterPartitionReassignments(
 				records = append(records, change)
 			}
 			if apiErr != nil {
-				result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+				result.ErrorCode = apiErr.Code.Code
+				result.ErrorMessage = apiErr.Message()
 			}
 			topicResp.Partitions = append(topicResp.Partitions, result)
 		}
@@ -50,6 +51,9 @@ func (m *Machine) alterPartitionReassignments(
 	return records, resp
 }
 
+// reassignPartition starts a reassignment, or cancels it if req.Replicas is nil. While it is in progress,
+// the replicas are the requested ones followed by those to be removed. The record is nil if nothing
+// changes.
 func reassignPartition(
 	v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowFactorChange bool,
 ) (*metadata.PartitionChangeRecord, *apiError) {
@@ -64,11 +68,13 @@ func reassignPartition(
 			kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition,
 		)
 	}
+
 	p := &t.Partitions[req.Partition]
 	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	if req.Replicas == nil {
 		return cancelReassignment(c, p)
 	}
+
 	if r := validateReplicas(v.Image, req.Replicas, -1); r != nil {
 		return nil, r
 	}
@@ -80,6 +86,7 @@ func reassignPartition(
 			len(req.Replicas),
 		)
 	}
+
 	c.target.Adding = subtractReplicas(req.Replicas, p.Replicas)
 	c.target.Removing = subtractReplicas(p.Replicas, req.Replicas)
 	// The request may be a retry. Keep the adding replicas so that a cancellation still removes
@@ -89,6 +96,7 @@ func reassignPartition(
 	}
 	slices.Sort(c.target.Adding)
 	slices.Sort(c.target.Removing)
+
 	c.target.Replicas = slices.Concat(req.Replicas, c.target.Removing)
 	c.target.Directories = replicaDirectories(*p, c.target.Replicas)
 	for i, id := range c.target.Replicas {
@@ -112,7 +120,8 @@ func cancelReassignment(c *partitionChange, p *metadata.Partition) (*metadata.Pa
 			"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.partition)
 	}
-	c.target.Adding, c.target.Removing = nil, nil
+	c.target.Adding = nil
+	c.target.Removing = nil
 	c.target.Directories = replicaDirectories(*p, c.target.Replicas)
 	return c.buildRecord(), nil
 }

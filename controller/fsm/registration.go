@@ -20,10 +20,11 @@ func (m *Machine) registerBroker(
 ) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	old := v.Image.Broker(req.BrokerID)
-	if r := validateRegistration(v, old, req); r != nil {
-		resp.ErrorCode = r.Code.Code
+	if apiErr := validateRegistration(v, old, req); apiErr != nil {
+		resp.ErrorCode = apiErr.Code.Code
 		return nil, resp
 	}
+
 	b := brokerFromRequest(req)
 	if old != nil && old.IncarnationID == b.IncarnationID {
 		b.Epoch = old.Epoch
@@ -34,7 +35,9 @@ func (m *Machine) registerBroker(
 		v.Heartbeats.startSession(b.ID, b.Epoch, v.NextOffset, v.Now)
 		return []metadata.Record{b.Registration()}, resp
 	}
-	b.Epoch, b.Fenced = v.NextOffset, true
+
+	b.Epoch = v.NextOffset
+	b.Fenced = true
 	resp.BrokerEpoch = b.Epoch
 	clean := old != nil && req.Version >= 3 && req.PreviousBrokerEpoch == old.Epoch
 	records := removeFromISRs(v, b.ID, elrEnabled(v.Image) && !clean)
@@ -57,9 +60,9 @@ func revokeLastKnownLeader(v View, id int32) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if elrEnabled(v.Image) &&
-				len(p.Replicas) > 1 &&
-				(p.Leader == id && len(p.ISR) == 1 || slices.Contains(p.LastKnownELR, id)) {
+			isOnlyInSync := p.Leader == id && len(p.ISR) == 1
+			isLastKnownLeader := isOnlyInSync || slices.Contains(p.LastKnownELR, id)
+			if elrEnabled(v.Image) && len(p.Replicas) > 1 && isLastKnownLeader {
 				records = append(records, &metadata.PartitionChangeRecord{
 					TopicID:      t.ID,
 					PartitionID:  int32(i),
@@ -106,9 +109,8 @@ func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistra
 		)
 	}
 	next := brokerFromRequest(req)
-	if old != nil &&
-		old.IncarnationID != req.IncarnationID &&
-		v.Heartbeats.blocksRegistration(old, &next, req.PreviousBrokerEpoch, v.Now) {
+	isNewIncarnation := old != nil && old.IncarnationID != req.IncarnationID
+	if isNewIncarnation && v.Heartbeats.blocksRegistration(old, &next, req.PreviousBrokerEpoch, v.Now) {
 		return protocol.NewAPIError(
 			kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.",
 		)
@@ -138,6 +140,8 @@ func CheckBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequ
 // UnassignedDirectory.
 const reservedDirectoryIDs = 100
 
+// validateLogDirs checks that a broker has log directories, and that their IDs are distinct, not reserved,
+// and not registered by another broker. Requests before v2 have none.
 func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.Version < 2 {
 		return nil
@@ -154,6 +158,7 @@ func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest)
 		}
 		seen[d] = true
 	}
+
 	for b := range image.Brokers() {
 		if b.ID != req.BrokerID && slices.ContainsFunc(b.Directories, func(d metadata.UUID) bool { return seen[d] }) {
 			return protocol.NewAPIError(
@@ -210,8 +215,10 @@ func (m *Machine) unregisterBroker(
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b := v.Image.Broker(req.BrokerID)
 	if b == nil {
-		r := protocol.NewAPIError(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
-		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+		apiErr := protocol.NewAPIError(kerr.BrokerIDNotRegistered,
+			"Broker ID %d is not currently registered", req.BrokerID)
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return nil, resp
 	}
 	resp.ErrorMessage = new(string) // Kafka sends an empty message, not null

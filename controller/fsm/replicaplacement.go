@@ -61,7 +61,8 @@ func (r *brokerRing) next(round int) int32 {
 		return -1
 	}
 	if r.round != round {
-		r.round, r.index = round, 0
+		r.round = round
+		r.index = 0
 		r.offset = (r.offset + 1) % len(r.brokers)
 	}
 	if r.index >= len(r.brokers) {
@@ -93,13 +94,15 @@ type rackList struct {
 	rng             *rand.Rand
 }
 
+// newRackList groups the brokers that may receive replicas by rack, and picks random starting positions.
 func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
 	l := &rackList{rng: rng}
 	byName := map[string]*rack{}
 	for b := range image.Brokers() {
 		// InControlledShutdown stays set until the broker registers again. As in Kafka, a broker
 		// that has completed its shutdown counts as fenced, so that topics can still be created.
-		if b.InControlledShutdown && !b.Fenced || isFullyCordoned(b) {
+		isShuttingDown := b.InControlledShutdown && !b.Fenced
+		if isShuttingDown || isFullyCordoned(b) {
 			continue
 		}
 		name := ""
@@ -120,6 +123,7 @@ func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
 		l.unfenced++
 		r.unfenced.brokers = append(r.unfenced.brokers, b.ID)
 	}
+
 	slices.SortFunc(l.racks, func(a, b *rack) int {
 		if a.name < b.name {
 			return -1
@@ -148,25 +152,29 @@ func (l *rackList) placePartition(replicas int) []int32 {
 		l.shuffle()
 	}
 	l.offset %= len(l.racks)
-	out := make([]int32, 0, replicas)
-	first := l.offset
-	for len(out) == 0 {
-		if id := l.racks[first].unfenced.next(l.round); id >= 0 {
-			out = append(out, id)
-			break
-		}
-		first = (first + 1) % len(l.racks)
+
+	// The leader comes from the first rack, starting at the offset, that has an unfenced broker left.
+	leaderRack := l.offset
+	leader := l.racks[leaderRack].unfenced.next(l.round)
+	for leader < 0 {
+		leaderRack = (leaderRack + 1) % len(l.racks)
+		leader = l.racks[leaderRack].unfenced.next(l.round)
 	}
-	rackIndex := l.offset
-	for skip := true; len(out) < replicas; rackIndex = (rackIndex + 1) % len(l.racks) {
-		if skip && rackIndex == first { // skip the leader's rack on the first pass
-			skip = false
+	out := make([]int32, 0, replicas)
+	out = append(out, leader)
+
+	// The followers come from the racks in turn. The leader's rack is skipped on the first pass.
+	skipLeaderRack := true
+	for rackIndex := l.offset; len(out) < replicas; rackIndex = (rackIndex + 1) % len(l.racks) {
+		if skipLeaderRack && rackIndex == leaderRack {
+			skipLeaderRack = false
 			continue
 		}
 		if id := l.racks[rackIndex].next(l.round); id >= 0 {
 			out = append(out, id)
 		}
 	}
+
 	l.round++
 	l.offset++
 	return out

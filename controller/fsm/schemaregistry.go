@@ -76,19 +76,22 @@ func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[
 func validateRegistryConfigs(v View, r metadata.Resource, next map[string]string) *apiError {
 	const key = config.SchemaRegistryIDsKey
 	current := v.Image.Configs(r)
-	switch value, isSet := next[key]; {
-	case r.Type == metadata.ResourceTopic:
-		if isRegistryTopic(v.Image, v.Image.TopicByName(r.Name)) &&
-			IsCompactOnly(v.Config, current) && !IsCompactOnly(v.Config, next) {
+	if r.Type == metadata.ResourceTopic {
+		isRegistry := isRegistryTopic(v.Image, v.Image.TopicByName(r.Name))
+		if isRegistry && IsCompactOnly(v.Config, current) && !IsCompactOnly(v.Config, next) {
 			return registryTopicError(v.Image, "given another cleanup.policy than compact")
 		}
-	case r.Type != metadata.ResourceBroker, !isSet, value == current[key]:
-	case !isClusterDefault(r):
-		return protocol.NewAPIError(kerr.InvalidConfig, "%s can be set only as a cluster-wide default.", key)
-	default:
-		return validateIssuedSchemaIDs(v.Image, current[key], value)
+		return nil
 	}
-	return nil
+
+	value, isSet := next[key]
+	if r.Type != metadata.ResourceBroker || !isSet || value == current[key] {
+		return nil
+	}
+	if !isClusterDefault(r) {
+		return protocol.NewAPIError(kerr.InvalidConfig, "%s can be set only as a cluster-wide default.", key)
+	}
+	return validateIssuedSchemaIDs(v.Image, current[key], value)
 }
 
 // validateIssuedSchemaIDs accepts a change only from the current leader of the registry's topic. A new leader

@@ -28,6 +28,8 @@ func (*Machine) alterUserScramCredentials(
 	for _, u := range req.Upsertions {
 		occurrences[u.Name]++
 	}
+
+	// addResult reports a user's first entry, and keeps its record if it is valid.
 	hasResult := map[string]bool{}
 	addResult := func(name string, apiErr *apiError, record metadata.Record) {
 		if hasResult[name] {
@@ -49,6 +51,7 @@ func (*Machine) alterUserScramCredentials(
 		}
 		resp.Results = append(resp.Results, result)
 	}
+
 	for _, d := range req.Deletions {
 		apiErr := validateScramUser(d.Name, d.Mechanism)
 		if apiErr == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
@@ -60,16 +63,11 @@ func (*Machine) alterUserScramCredentials(
 	}
 	for _, u := range req.Upsertions {
 		apiErr := validateScramUser(u.Name, u.Mechanism)
-		switch {
-		case apiErr != nil:
-		case u.Iterations < minScramIterations:
-			apiErr = protocol.NewAPIError(kerr.UnacceptableCredential, "Too few iterations")
-		case u.Iterations > maxScramIterations:
-			apiErr = protocol.NewAPIError(kerr.UnacceptableCredential, "Too many iterations")
+		if apiErr == nil {
+			apiErr = validateScramIterations(u.Iterations)
 		}
-		addResult(
-			u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations),
-		)
+		record := metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations)
+		addResult(u.Name, apiErr, record)
 	}
 	return append(records, removeTokensOfDeletedUsers(v, records)...), resp
 }
@@ -81,8 +79,8 @@ func removeTokensOfDeletedUsers(v View, changes []metadata.Record) (records []me
 	deleted := map[string]bool{}
 	for _, change := range changes {
 		if r, ok := change.(*metadata.RemoveUserScramCredentialRecord); ok {
-			other := metadata.ScramSHA256 + metadata.ScramSHA512 - r.Mechanism
-			deleted["User:"+r.Name] = v.Image.ScramCredential(other, r.Name) == nil
+			otherMechanism := metadata.ScramSHA256 + metadata.ScramSHA512 - r.Mechanism
+			deleted["User:"+r.Name] = v.Image.ScramCredential(otherMechanism, r.Name) == nil
 		}
 	}
 	if len(deleted) == 0 {
@@ -102,6 +100,16 @@ func validateScramUser(name string, mechanism int8) *apiError {
 		return protocol.NewAPIError(kerr.UnacceptableCredential, "Username must not be empty")
 	case mechanism != metadata.ScramSHA256 && mechanism != metadata.ScramSHA512:
 		return protocol.NewAPIError(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
+	}
+	return nil
+}
+
+func validateScramIterations(iterations int32) *apiError {
+	switch {
+	case iterations < minScramIterations:
+		return protocol.NewAPIError(kerr.UnacceptableCredential, "Too few iterations")
+	case iterations > maxScramIterations:
+		return protocol.NewAPIError(kerr.UnacceptableCredential, "Too many iterations")
 	}
 	return nil
 }

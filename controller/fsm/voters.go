@@ -62,6 +62,7 @@ func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoter
 			"Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
 			strings.Join(endpoints, ", "), required)
 	}
+
 	if image.KRaftVersion == 0 {
 		return protocol.NewAPIError(
 			kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0",
@@ -80,10 +81,12 @@ func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoter
 
 func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadata.Record, *kmsg.AddRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	if r := m.ValidateAddVoter(v.Image, req); r != nil {
-		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	if apiErr := m.ValidateAddVoter(v.Image, req); apiErr != nil {
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return nil, resp
 	}
+
 	added := metadata.NewVoter(req.VoterID, req.VoterDirectoryID, nil)
 	for _, l := range req.Listeners {
 		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{
@@ -93,12 +96,13 @@ func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadat
 		})
 	}
 	if !endpointsWithinLimit(added.Endpoints) {
-		r := protocol.NewAPIError(
+		apiErr := protocol.NewAPIError(
 			kerr.InvalidRequest,
 			"The voter's listeners exceed the limit of %d bytes; use fewer or shorter listeners",
 			maxVoterEndpointBytes,
 		)
-		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return nil, resp
 	}
 	v.writeVoterSet(append(slices.Clone(v.Image.Voters), added))
@@ -108,45 +112,75 @@ func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadat
 // ValidateRemoveVoter returns the error for an invalid RemoveRaftVoter request, or nil. The caller
 // must also check that a majority of the remaining voters is reachable.
 func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) *protocol.APIError {
+	apiErr := validateVoterRequest(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Remove")
+	if apiErr != nil {
+		return apiErr
+	}
 	voters := metadata.VoterSet(image.Voters)
-	r := validateVoterRequest(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Remove")
 	switch {
-	case r != nil:
 	case image.KRaftVersion == 0:
-		r = protocol.NewAPIError(
+		return protocol.NewAPIError(
 			kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0",
 		)
 	case voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID)) == nil:
-		r = protocol.NewAPIError(
+		return protocol.NewAPIError(
 			kerr.VoterNotFound,
 			"Cannot remove voter %s from the set of voters %s",
 			metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID),
 			voters.ReplicaKeys(),
 		)
 	case len(voters) == 1:
-		r = protocol.NewAPIError(
+		return protocol.NewAPIError(
 			kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID,
 		)
 	case req.VoterID == m.nodeID:
-		r = protocol.NewAPIError(
+		return protocol.NewAPIError(
 			kerr.NotController,
 			"Controller %d is the active controller and can only be removed by the next leader",
 			req.VoterID,
 		)
 	}
-	return r
+	return nil
 }
 
 func (m *Machine) removeRaftVoter(
 	v View, req *kmsg.RemoveRaftVoterRequest,
 ) ([]metadata.Record, *kmsg.RemoveRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	if r := m.ValidateRemoveVoter(v.Image, req); r != nil {
-		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	if apiErr := m.ValidateRemoveVoter(v.Image, req); apiErr != nil {
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return nil, resp
 	}
 	v.writeVoterSet(metadata.VoterSet(v.Image.Voters).Without(req.VoterID))
 	return nil, resp
+}
+
+// validateUpdateVoter returns the error for an invalid UpdateRaftVoter request, or nil.
+func (m *Machine) validateUpdateVoter(image *metadata.Image, req *kmsg.UpdateRaftVoterRequest) *kerr.Error {
+	apiErr := validateVoterRequest(image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update")
+	if apiErr != nil {
+		return apiErr.Code
+	}
+
+	voters := metadata.VoterSet(image.Voters)
+	required := defaultListener(voters, m.nodeID)
+	hasRequiredListener := slices.ContainsFunc(req.Listeners, func(l kmsg.UpdateRaftVoterRequestListener) bool {
+		return l.Name == required
+	})
+	minVersion := req.KRaftVersionFeature.MinSupportedVersion
+	maxVersion := req.KRaftVersionFeature.MaxSupportedVersion
+	switch {
+	case minVersion < 0 || maxVersion < minVersion || !hasRequiredListener:
+		return kerr.InvalidRequest
+	case image.KRaftVersion == 0:
+		return kerr.UnsupportedVersion
+	case image.KRaftVersion < minVersion || image.KRaftVersion > maxVersion:
+		return kerr.InvalidRequest
+	case voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID)) == nil:
+		return kerr.VoterNotFound
+	}
+	return nil
 }
 
 // updateRaftVoter updates a voter's endpoints and supported kraft.version range. The response has
@@ -155,34 +189,16 @@ func (m *Machine) updateRaftVoter(
 	v View, req *kmsg.UpdateRaftVoterRequest,
 ) ([]metadata.Record, *kmsg.UpdateRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	voters := metadata.VoterSet(slices.Clone(v.Image.Voters))
-	supported := req.KRaftVersionFeature
-	var names []string
-	for _, l := range req.Listeners {
-		names = append(names, l.Name)
-	}
-	voter := voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID))
-	var r *apiError
-	switch r = validateVoterRequest(v.Image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update"); {
-	case r != nil:
-	case supported.MinSupportedVersion < 0 ||
-		supported.MaxSupportedVersion < supported.MinSupportedVersion ||
-		!slices.Contains(names, defaultListener(voters, m.nodeID)):
-		r = protocol.NewAPIError(kerr.InvalidRequest, "")
-	case v.Image.KRaftVersion == 0:
-		r = protocol.NewAPIError(kerr.UnsupportedVersion, "")
-	case supported.MinSupportedVersion > v.Image.KRaftVersion || supported.MaxSupportedVersion < v.Image.KRaftVersion:
-		r = protocol.NewAPIError(kerr.InvalidRequest, "")
-	case voter == nil:
-		r = protocol.NewAPIError(kerr.VoterNotFound, "")
-	}
-	if r != nil {
-		resp.ErrorCode = r.Code.Code
+	if code := m.validateUpdateVoter(v.Image, req); code != nil {
+		resp.ErrorCode = code.Code
 		return nil, resp
 	}
+
+	voters := metadata.VoterSet(slices.Clone(v.Image.Voters))
+	voter := voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID))
 	voter.KRaftVersionFeature = metadata.KRaftVersionRange{
-		MinSupportedVersion: supported.MinSupportedVersion,
-		MaxSupportedVersion: supported.MaxSupportedVersion,
+		MinSupportedVersion: req.KRaftVersionFeature.MinSupportedVersion,
+		MaxSupportedVersion: req.KRaftVersionFeature.MaxSupportedVersion,
 	}
 	voter.Endpoints = nil
 	for _, l := range req.Listeners {
@@ -222,8 +238,9 @@ func (m *Machine) unregisterController(
 ) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
 	if req.ControllerID == m.nodeID {
-		r := protocol.NewAPIError(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
-		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+		apiErr := protocol.NewAPIError(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return nil, resp
 	}
 	for r := range v.Image.Records() {
@@ -231,9 +248,10 @@ func (m *Machine) unregisterController(
 			return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp
 		}
 	}
-	r := protocol.NewAPIError(
+	apiErr := protocol.NewAPIError(
 		kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID,
 	)
-	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	resp.ErrorCode = apiErr.Code.Code
+	resp.ErrorMessage = apiErr.Message()
 	return nil, resp
 }

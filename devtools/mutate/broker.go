@@ -291,8 +291,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an ISR with a duplicate replica is rejected",
 		pkg:    "controller/fsm",
-		old:    "!inNewISR(p.Leader), hasDuplicateReplica(newISR), recovering",
-		new:    "!inNewISR(p.Leader), recovering",
+		old:    "return hasLeader && !hasDuplicateReplica(newISR)",
+		new:    "return hasLeader",
 		test:   "TestScenarios",
 	},
 	{

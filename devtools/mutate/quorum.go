@@ -5,8 +5,8 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a write from a stale controller epoch fails immediately",
 		pkg:    "controller",
-		old:    "|| epoch != anyEpoch && epoch < w.epoch {",
-		new:    "{",
+		old:    "if waiter.isDecided(w.end, w.epoch) {",
+		new:    "if end <= w.end {",
 		test:   "TestWriteFromStaleEpochFailsImmediately",
 	},
 	{
@@ -62,8 +62,8 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a broker exit is detected if its listener closes shortly after its connections",
 		pkg:    "controller",
-		old:    "case !closedByPeer(ctx, conn):",
-		new:    "case !closedByPeer(ctx, conn) || conn != nil:",
+		old:    "if err == nil && !closedByPeer(ctx, conn) {",
+		new:    "if err == nil && (!closedByPeer(ctx, conn) || conn != nil) {",
 		test:   "TestPortProbeDetectsClosingListener",
 	},
 	{
@@ -90,15 +90,15 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a voter keeps acknowledged entries after a crash during snapshot installation",
 		pkg:    "controller",
-		old:    "if err == nil && inspection.snapshot.replacesLog {",
-		new:    "if err == nil && inspection == nil {",
+		old:    "if !inspection.snapshot.replacesLog {",
+		new:    "if inspection != nil {",
 		test:   "TestVoterKeepsAppendsAfterInterruptedSnapshotInstall",
 	},
 	{
 		breaks: "a broker rediscovers the active controller in the same epoch",
 		pkg:    "controller",
-		old:    "if known && p.ErrorCode == 0 {",
-		new:    "if known {",
+		old:    "if isKnownLeader && p.ErrorCode == 0 {",
+		new:    "if isKnownLeader {",
 		test:   "TestObserverRediscoversLeaderInSameEpoch",
 	},
 	{

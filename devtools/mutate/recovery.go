@@ -651,8 +651,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a running peer can confirm a leader with min.insync.replicas=1",
 		pkg:    "controller/fsm",
-		old:    " || slices.ContainsFunc(c.target.ELR, c.isRunning))",
-		new:    ")",
+		old:    " || slices.ContainsFunc(c.target.ELR, c.isRunning)",
+		new:    "",
 		test:   "TestRunningPeerStaysEligibleAfterElectionWithMinISROne",
 	},
 	{

@@ -75,22 +75,22 @@ var ruleMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a clean election chooses an in-sync replica",
 		pkg:    "controller/fsm",
-		old:    "c.isAvailable(id) &&\n\t\t\t(slices.Contains(c.target.ISR, id) ||",
-		new:    "c.isAvailable(id) && (slices.Contains(c.target.Replicas, id) ||",
+		old:    "slices.Contains(c.safeReplicas(), id)",
+		new:    "slices.Contains(c.target.Replicas, id)",
 		test:   "TestScenarios",
 	},
 	{
 		breaks: "an unavailable broker is not elected leader",
 		pkg:    "controller/fsm",
-		old:    "return c.isAvailable(id) &&\n\t\t\t(slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
-		new:    "return slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id)",
+		old:    "c.isAvailable(id) && slices.Contains(c.safeReplicas(), id)",
+		new:    "slices.Contains(c.safeReplicas(), id)",
 		test:   "TestScenarios",
 	},
 	{
 		breaks: "a leader is elected from the ELR only if the ISR is empty",
 		pkg:    "controller/fsm",
-		old:    "len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
-		new:    "slices.Contains(c.target.ELR, id))",
+		old:    "slices.Contains(c.safeReplicas(), id)",
+		new:    "slices.Contains(slices.Concat(c.target.ISR, c.target.ELR), id)",
 		test:   "TestLeaderLessons",
 	},
 	{

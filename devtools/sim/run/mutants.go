@@ -90,8 +90,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		defect:     "a broker stays in the ELR after an unclean shutdown",
 		likelySeed: 9,
 		pkg:        "controller/fsm",
-		old:        " &&\n\t\t\t!slices.Contains(c.uncleanShutdown, id) {",
-		new:        " && (mutantEnabled || !slices.Contains(c.uncleanShutdown, id)) {",
+		old:        "isComplete := !slices.Contains(c.uncleanShutdown, id)",
+		new:        "isComplete := mutantEnabled || !slices.Contains(c.uncleanShutdown, id)",
 	},
 	{
 		name:       "fenced-isr-member",
@@ -99,9 +99,9 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		likelySeed: 5,
 		pkg:        "controller/fsm",
 		// Two checks reject an inactive broker: Active and IsReplicaAvailable. The mutant skips both.
-		old: "\t\tif b == nil || !b.Active() || ",
-		new: "\t\tif mutantEnabled && b != nil && !b.Active() && (w.BrokerEpoch == -1 || w.BrokerEpoch == b.Epoch) {\n" +
-			"\t\t\tcontinue\n\t\t}\n\t\tif b == nil || !b.Active() || ",
+		old: "\t\tif b == nil || !b.Active() {",
+		new: "\t\tif mutantEnabled && b != nil && !b.Active() && (member.BrokerEpoch == -1 || member.BrokerEpoch == b.Epoch) {\n" +
+			"\t\t\tcontinue\n\t\t}\n\t\tif b == nil || !b.Active() {",
 	},
 	{
 		name:   "restart",
@@ -251,8 +251,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:       "snapshot-without-voters",
 		defect:     "a snapshot omits the voter set",
 		pkg:        "controller",
-		old:        "\ts.writing, s.bytesSinceSnapshot = true, 0\n",
-		new:        "\ts.writing, s.bytesSinceSnapshot = true, 0\n\tif mutantEnabled {\n\t\tnext.controls = nil\n\t}\n",
+		old:        "\ts.writing = true\n",
+		new:        "\ts.writing = true\n\tif mutantEnabled {\n\t\tnext.controls = nil\n\t}\n",
 		multiVoter: true,
 	},
 	{
@@ -276,8 +276,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:       "snapshot-not-offered",
 		defect:     "a broker behind the log start offset is not offered a snapshot",
 		pkg:        "controller",
-		old:        "if s != nil && s.EndOffset > 0 &&",
-		new:        "if s != nil && s.EndOffset > 0 && !mutantEnabled &&",
+		old:        "if hasSnapshot && needsSnapshot {",
+		new:        "if hasSnapshot && needsSnapshot && !mutantEnabled {",
 		multiVoter: true,
 	},
 	{
