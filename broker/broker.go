@@ -156,13 +156,14 @@ func New(o Options) (*Broker, error) {
 	})
 	b.reloader = dynamicconfig.NewReloader(b.currentConfig, o.Clock)
 	b.tasks = tasks.NewRunner(tasks.Options{Desired: b.desiredTasks, Config: b.currentConfig.Load, Logger: o.Logger})
-	b.health = nodehealth.NewMonitor(nodehealth.Options{
-		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Progress: &b.progress,
-		Lifecycle: b.lifecycle.Load, TasksStarting: b.tasks.Starting, Logger: o.Logger,
-	})
 	b.clockCheck = clockcheck.NewMonitor(clockcheck.Options{
 		NodeID: b.nodeID, Clock: o.Clock, Logger: o.Logger,
 		Enabled: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },
+	})
+	b.health = nodehealth.NewMonitor(nodehealth.Options{
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Progress: &b.progress,
+		Lifecycle: b.lifecycle.Load, TasksStarting: b.tasks.Starting, Logger: o.Logger,
+		WasRecentlyPaused: b.clockCheck.WasRecentlyPaused,
 	})
 	b.health.AddCheck(b.clockCheck.CheckHealth)
 	b.health.AddCheck(b.currentConfig.CheckHealth)

@@ -12,6 +12,10 @@ const (
 	// gracePeriod is how long deletion stays suspended after a jump, and how long a broker waits for its
 	// first comparison. It gives NTP or an operator time to undo a step that all brokers have made.
 	gracePeriod = 5 * time.Minute
+	// minPause is the time between two readings from which the process counts as having been paused.
+	minPause = checkInterval + tolerance
+	// catchUpPeriod is the time that the node's overdue timers get to run after a pause.
+	catchUpPeriod = time.Minute
 )
 
 // reading is one sample of the local clocks.
@@ -46,6 +50,8 @@ type state struct {
 	// compared is true if a comparison has succeeded since jumpedAt. offset is its result.
 	compared bool
 	offset   time.Duration
+	// resumedAt is the value of elapsed at the first reading after the last pause, or 0.
+	resumedAt time.Duration
 }
 
 func newState(r reading) state {
@@ -63,6 +69,9 @@ func (s state) next(r reading, c comparison) state {
 		s.jumpedAt = r.elapsed
 		s.compared = false
 		s.offset = 0
+	}
+	if r.elapsed-s.elapsed > minPause {
+		s.resumedAt = r.elapsed
 	}
 	s.reading = r
 	if s.jump() == 0 || s.isPastGracePeriod() {
@@ -107,4 +116,18 @@ func (s state) fault() string {
 	return ""
 }
 
+// reportedFault is like fault, but returns "" for a forward jump of a single node. That is how the sleep of a
+// laptop or a virtual machine appears, and no other clock could tell it from a wrong step.
+func (s state) reportedFault(isSingleNode bool) string {
+	if isSingleNode && s.jump() > 0 {
+		return ""
+	}
+	return s.fault()
+}
+
 func (s state) isTrusted() bool { return s.fault() == "" && (s.compared || s.isPastGracePeriod()) }
+
+// wasRecentlyPaused reports whether a pause has ended within catchUpPeriod.
+func (s state) wasRecentlyPaused() bool {
+	return s.resumedAt > 0 && s.elapsed-s.resumedAt < catchUpPeriod
+}

@@ -59,3 +59,32 @@ func TestAdvanceOfTestClockNeedsOnlyAgreement(t *testing.T) {
 	require.Equal(t, "is 1h0m0s ahead of the other nodes",
 		s.next(advanced, comparison{offsets: []time.Duration{time.Hour}}).fault())
 }
+
+func TestStateReportsEveryJumpExceptForwardOnSingleNode(t *testing.T) {
+	afterJump := func(jump time.Duration) state {
+		start := reading{origin: time.Unix(1_700_000_000, 0)}
+		return newState(start).next(reading{origin: start.origin.Add(jump)}, comparison{alone: true})
+	}
+	require.Empty(t, afterJump(time.Hour).reportedFault(true))
+	require.False(t, afterJump(time.Hour).isTrusted())
+	require.Equal(t, "has jumped by 1h0m0s", afterJump(time.Hour).reportedFault(false))
+	require.Equal(t, "has jumped by -1h0m0s", afterJump(-time.Hour).reportedFault(true))
+}
+
+func TestStateDetectsPauseInWhichBothClocksRun(t *testing.T) {
+	s := newState(reading{})
+	for _, step := range []struct {
+		elapsed   time.Duration
+		wasPaused bool
+	}{
+		{checkInterval, false},
+		{2*checkInterval + requestTimeout, false},
+		{time.Hour, true},
+		{time.Hour + time.Second, true},
+		{time.Hour + catchUpPeriod, false},
+	} {
+		s = s.next(reading{elapsed: step.elapsed}, comparison{alone: true})
+		require.Equal(t, step.wasPaused, s.wasRecentlyPaused(), "after %v", step.elapsed)
+		require.True(t, s.isTrusted())
+	}
+}

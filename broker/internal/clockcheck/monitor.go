@@ -44,6 +44,8 @@ type Monitor struct {
 	opts    Options
 	created time.Time
 	state   atomic.Pointer[state] // Nil before Start.
+	// isSingleNode reports whether the cluster has no other node. It is set before state.
+	isSingleNode func() bool
 
 	mu      sync.Mutex // Serializes checks.
 	compare func() comparison
@@ -56,6 +58,7 @@ func NewMonitor(opts Options) *Monitor { return &Monitor{opts: opts, created: ti
 func (m *Monitor) Start(peers Peers) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.compare = func() comparison { return m.askPeers(ctx, peers) }
+	m.isSingleNode = func() bool { return peers.isSingleNode(m.opts.NodeID) }
 	r := m.read()
 	_, alone := peers.addresses(m.opts.NodeID)
 	m.state.Store(new(newState(r).next(r, comparison{alone: alone})))
@@ -114,11 +117,19 @@ func (m *Monitor) Timestamp(now time.Time) int64 {
 	return now.UnixMilli() - min(m.Skew(now), 0).Milliseconds()
 }
 
-// CheckHealth reports a clock that has jumped or disagrees with the other brokers.
+// CheckHealth reports a clock that has jumped or disagrees with the other brokers. It does not report a
+// forward jump of a single node, although that suspends deletion too.
 func (m *Monitor) CheckHealth(n *health.Node) {
 	if s := m.state.Load(); s != nil {
-		n.ClockFault = s.next(m.read(), comparison{}).fault()
+		n.ClockFault = s.next(m.read(), comparison{}).reportedFault(m.isSingleNode())
 	}
+}
+
+// WasRecentlyPaused reports whether the process has resumed within the last minute from a pause of at
+// least 2 minutes in which the monotonic clock kept running, as under SIGSTOP or docker pause.
+func (m *Monitor) WasRecentlyPaused() bool {
+	s := m.state.Load()
+	return s != nil && s.next(m.read(), comparison{}).wasRecentlyPaused()
 }
 
 func (m *Monitor) read() reading {
@@ -141,10 +152,14 @@ func (m *Monitor) check(always bool) *state {
 	}
 	s := old.next(r, m.compare())
 	m.state.Store(&s)
+	isSingleNode := m.isSingleNode()
 	switch {
-	case s.fault() != "" && old.fault() == "":
+	case s.reportedFault(isSingleNode) != "" && old.reportedFault(isSingleNode) == "":
 		m.opts.Logger.Warn("system clock is not trusted; suspending time-based deletion",
 			"clock", s.fault(), "suspended", m.opts.Enabled())
+	case s.fault() != "" && old.fault() == "":
+		m.opts.Logger.Info("system clock jumped forward, as after sleep; suspending time-based deletion",
+			"jump", s.jump().Round(time.Second), "duration", gracePeriod, "suspended", m.opts.Enabled())
 	case s.fault() == "" && old.fault() != "":
 		m.opts.Logger.Info("system clock is trusted again; resuming time-based deletion")
 	}

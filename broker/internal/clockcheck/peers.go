@@ -45,6 +45,15 @@ func (p Peers) addresses(self int32) (addresses []string, alone bool) {
 	return addresses, len(brokers) == 0
 }
 
+// isSingleNode reports whether node self is both the only broker and the only controller.
+func (p Peers) isSingleNode(self int32) bool {
+	if !config.IsBroker(p.Config) || !config.IsController(p.Config) {
+		return false
+	}
+	_, isOnlyBroker := p.addresses(self)
+	return isOnlyBroker && len(p.voterAddresses(self)) == 0
+}
+
 // voterAddresses returns the addresses of the voters other than self. A configured address takes precedence, because
 // the metadata of a cloned cluster has those of the original (ADR 0010).
 func (p Peers) voterAddresses(self int32) (addresses []string) {

@@ -35,3 +35,21 @@ func TestDedicatedControllerComparesWithOtherVoters(t *testing.T) {
 	require.False(t, alone)
 	require.Equal(t, []string{"clone:2", "original:3"}, addresses)
 }
+
+func TestSingleNodeHasBothRolesAndNoOtherVoter(t *testing.T) {
+	for _, c := range []struct {
+		roles, voters string
+		want          bool
+	}{
+		{"broker,controller", "1@a:1", true},
+		{"broker,controller", "1@a:1,2@b:1", false},
+		{"broker", "2@b:1", false},
+		{"controller", "1@a:1", false},
+	} {
+		peers := Peers{
+			Image:  func() *metadata.Image { return metadata.Empty("c") },
+			Config: config.New(map[string]string{"process.roles": c.roles, "controller.quorum.voters": c.voters}),
+		}
+		require.Equal(t, c.want, peers.isSingleNode(1), "%+v", c)
+	}
+}

@@ -25,6 +25,9 @@ const (
 	// minProgressBytes is how much of a frame must be transferred within each read or write
 	// timeout, unless less than that remains.
 	minProgressBytes = 64 << 10
+	// maxDeadlineDelay is the maximum normal delay in noticing an expired read deadline. A longer delay
+	// means that the process was paused.
+	maxDeadlineDelay = time.Second
 )
 
 var (
@@ -250,6 +253,10 @@ func (f *frameReader) fill(need int) error {
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) && f.w == f.r && !f.idle() {
 		f.deadline = time.Time{} // A connection with pending responses is not idle.
+		return nil
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) && f.w > f.r && time.Since(f.deadline) > maxDeadlineDelay {
+		f.progressMark = 0 // Restart the frame timeout: a pause of this process is not the peer's fault.
 		return nil
 	}
 	f.started = f.started || n > 0

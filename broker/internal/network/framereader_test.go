@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -56,4 +57,39 @@ func FuzzFrames(f *testing.F) {
 				"a frame of %d bytes was lost", size)
 		}
 	})
+}
+
+func TestFrameTimeoutRestartsAfterPauseOfProcess(t *testing.T) {
+	for _, isPeerSilent := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			frame := []byte{0, 0, 0, 8, 0, 18, 0, 0, 0, 0, 0, 1}
+			client, server := net.Pipe()
+			defer func() { _ = client.Close() }()
+			go func() {
+				_, _ = client.Write(frame[:6])
+				_, _ = client.Write(frame[6:8])
+				if !isPeerSilent {
+					_, _ = client.Write(frame[8:])
+				}
+			}()
+			r := newFrameReader(t.Context(), server)
+			defer r.release()
+			r.limit = func(int16) int { return len(frame) }
+			r.firstByteTimeout = time.Minute
+			r.frameTimeout = time.Minute
+			reads := 0
+			_, err := r.next(func() error {
+				reads++
+				if reads == 3 { // The second read has set the frame's deadline.
+					time.Sleep(time.Hour)
+				}
+				return nil
+			})
+			if isPeerSilent {
+				require.ErrorIs(t, err, errFrameTimeout)
+			} else {
+				require.NoError(t, err)
+			}
+		})
+	}
 }

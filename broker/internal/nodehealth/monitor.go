@@ -32,7 +32,9 @@ type Options struct {
 	Lifecycle func() *lifecycle.Manager
 	// TasksStarting reports whether the node's startup waits for a background task.
 	TasksStarting func() bool
-	Logger        *slog.Logger
+	// WasRecentlyPaused reports whether the process has just resumed from a long pause.
+	WasRecentlyPaused func() bool
+	Logger            *slog.Logger
 }
 
 // Quorum provides the cluster metadata and access to the active controller.

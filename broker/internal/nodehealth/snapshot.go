@@ -386,6 +386,9 @@ func (m *Monitor) addProgress(n *health.Node) {
 	for _, tp := range m.node.Partitions.SlowCommits() {
 		n.SlowCommits.Add(tp.Topic, tp.Partition)
 	}
+	if m.opts.WasRecentlyPaused() {
+		return // The coordinator has had no time to abort the transactions that expired during the pause.
+	}
 	for _, tp := range m.node.Partitions.HangingTransactions() {
 		n.HangingTransactions.Add(tp.Topic, tp.Partition)
 	}
