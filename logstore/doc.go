@@ -23,7 +23,7 @@
 //
 // # Owners
 //
-// Log and Store delegate to types that hold neither of them, and devtools/archtest limits their methods.
+// Log and Store delegate to types that hold neither of them.
 // A log reaches its store only through logEnv, and reports its damage to replication as a [Condition].
 // dirIdentity verifies the directories at startup, logDir owns the files of one of them, and [RetainedLogs]
 // and [StrayLogs] own the logs that no partition uses.

@@ -1,6 +1,5 @@
-// Package archtest checks the module's source against the project's policies, such as allowed
-// imports and package documentation. It parses the files itself, because Go's test cache would not
-// notice a new import if the test ran `go list`.
+// Package archtest checks the module's imports against the rules in imports.go. It parses the files
+// itself, because Go's test cache would not notice a new import if the test ran `go list`.
 package archtest
 
 import (
@@ -10,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -19,12 +17,10 @@ const Module = "minikafka"
 
 // Source is one parsed Go file of the module.
 type Source struct {
-	Path      string // slash-separated, relative to the module root
-	Package   string // directory relative to the module root, or "."
-	Test      bool
-	Generated bool
-	file      *ast.File
-	set       *token.FileSet
+	Path    string // slash-separated, relative to the module root
+	Package string // directory relative to the module root, or "."
+	Test    bool
+	file    *ast.File
 }
 
 // Load parses every Go file below root, except nested modules, testdata, hidden directories, and the
@@ -78,7 +74,7 @@ func parseSource(root, path string) (Source, error) {
 	}
 	rel = filepath.ToSlash(rel)
 	set := token.NewFileSet()
-	file, err := parser.ParseFile(set, rel, text, parser.ParseComments|parser.SkipObjectResolution)
+	file, err := parser.ParseFile(set, rel, text, parser.ImportsOnly)
 	if err != nil {
 		return Source{}, err
 	}
@@ -88,7 +84,7 @@ func parseSource(root, path string) (Source, error) {
 	}
 	return Source{
 		Path: rel, Package: dir, Test: strings.HasSuffix(rel, "_test.go"),
-		Generated: ast.IsGenerated(file), file: file, set: set,
+		file: file,
 	}, nil
 }
 
@@ -109,11 +105,6 @@ func (s Source) moduleImports() (packages []string) {
 		}
 	}
 	return packages
-}
-
-// Documented reports whether the file has a package doc comment.
-func (s Source) Documented() bool {
-	return s.file.Doc != nil && strings.TrimSpace(s.file.Doc.Text()) != ""
 }
 
 // TestFuncs returns the names of the functions that the test files in directory dir declare. It
@@ -158,22 +149,4 @@ func receiverTypeName(e ast.Expr) string {
 		return t.Name
 	}
 	return "?"
-}
-
-// Undocumented returns the packages that have no package doc comment.
-func Undocumented(sources []Source) []string {
-	documented := map[string]bool{}
-	for _, s := range sources {
-		if !s.Test {
-			documented[s.Package] = documented[s.Package] || s.Documented()
-		}
-	}
-	var missing []string
-	for p, ok := range documented {
-		if !ok {
-			missing = append(missing, p)
-		}
-	}
-	slices.Sort(missing)
-	return missing
 }

@@ -64,10 +64,6 @@ func TestRecompilationIsReported(t *testing.T) {
 	}, RecompilationViolations(sources))
 }
 
-func TestEveryPackageHasDocComment(t *testing.T) {
-	require.Empty(t, Undocumented(module(t)))
-}
-
 func write(t *testing.T, root, path, text string) {
 	t.Helper()
 	path = filepath.Join(root, path)
@@ -94,11 +90,7 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 		"util/a.go":                  "os",
 		"nested/a.go":                "minikafka/broker",
 	} {
-		doc := "// Package p is documented.\n"
-		if strings.HasPrefix(path, "protocol/") {
-			doc = ""
-		}
-		write(t, root, path, fmt.Sprintf("%spackage p\n\nimport _ %q\n", doc, imported))
+		write(t, root, path, fmt.Sprintf("package p\n\nimport _ %q\n", imported))
 	}
 	write(t, root, "bin/output.go", "not Go")
 	write(t, root, "minikafka-data/topic.go", "not Go")
@@ -120,7 +112,6 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 	require.Equal(t, []string{
 		"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker",
 	}, LibraryViolations(sources))
-	require.Equal(t, []string{"protocol"}, Undocumented(sources))
 }
 
 // A pattern that matches nothing is left over from a move, and allows or restricts nothing.

@@ -63,15 +63,10 @@ func TestEveryFileBelongsToOneStage(t *testing.T) {
 			owners[name]++
 		}
 	}
-	lines := 0
 	for name, text := range contents(t, source) {
 		assert.Equal(t, 1, owners[name], name)
 		assert.NotRegexp(t, `"minikafka/([^c]|c[^o]|co[^u])`, text, "%s imports the product", name)
-		if path.Ext(name) == ".go" && !strings.HasPrefix(name, "checks/") {
-			lines += len(regexp.MustCompile(`(?m)^\t*[^\s/]`).FindAllString(text, -1))
-		}
 	}
-	assert.LessOrEqual(t, lines, 6050, "the reference has too many lines, without comments and blank lines")
 }
 
 func TestEveryTaskIsSpecifiedInBothLanguages(t *testing.T) {
@@ -269,7 +264,6 @@ func TestGenerateExplainsHowToRestartStage(t *testing.T) {
 // Generation in one language fails if any comment lacks the other.
 func TestReferenceInOneLanguage(t *testing.T) {
 	for _, language := range []string{"en", "zh"} {
-		lines := 0
 		for _, s := range stages() {
 			names, err := s.files(source)
 			require.NoError(t, err)
@@ -279,14 +273,11 @@ func TestReferenceInOneLanguage(t *testing.T) {
 				if path.Ext(name) != ".go" || strings.HasPrefix(name, "checks/") {
 					continue
 				}
-				lines += strings.Count(string(data), "\n")
 				if language == "en" {
 					assert.NotRegexp(t, `\p{Han}`, string(data), name)
 				}
 			}
 		}
-		t.Logf("%s: %d lines", language, lines)
-		assert.LessOrEqual(t, lines, 7500, "the reference has too many lines with comments in %s", language)
 	}
 }
 

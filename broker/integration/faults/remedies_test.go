@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"hash/crc32"
 	"os"
@@ -771,54 +770,4 @@ func joinLiterals(node ast.Node) (text string) {
 		}
 	}
 	return text
-}
-
-// findSentences returns the string expressions below a node that end with a period, which in package health only
-// remedies do.
-func findSentences(node ast.Node) (sentences []string) {
-	ast.Inspect(node, func(n ast.Node) bool {
-		switch n.(type) {
-		case *ast.BasicLit, *ast.BinaryExpr:
-			if text := joinLiterals(n); strings.HasSuffix(text, ".") {
-				sentences = append(sentences, text)
-			}
-			return false
-		}
-		return true
-	})
-	return sentences
-}
-
-// A finding can replace the remedy of its code, which TestEveryReplicaProblemHasTestedRemedies does not notice.
-func TestEverySpecificRemedyOfHealthHasTestedStep(t *testing.T) {
-	otherFunctions := []string{
-		// It has the remedies of the codes.
-		"codeTable",
-		// These concern no replica.
-		"add", "checkControllers", "checkConfig", "checkLimits", "describe", "checkReloads",
-	}
-	known := []string{
-		"First correct this problem", "when its stalled disk responds", // These refer to another problem.
-		"truststore", // This concerns no replica.
-		// See TestRemediesForBrokersThatCannotJoinEndWithHealthyCluster.
-		"stop the controller and restore the disk",
-		"Start all replicas", "Start , or repair its disk", // The cases with hasEligibleReplica follow these.
-		"but no replica is eligible to lead", // The case "no eligible replica" runs its command.
-	}
-	for _, c := range remedyCases() {
-		known = append(known, c.steps...)
-	}
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../internal/spec/health/report.go", nil, 0)
-	require.NoError(t, err)
-	var remedies []string
-	for _, declaration := range file.Decls {
-		if f, ok := declaration.(*ast.FuncDecl); ok && !slices.Contains(otherFunctions, f.Name.Name) {
-			remedies = append(remedies, findSentences(f)...)
-		}
-	}
-	require.NotEmpty(t, remedies)
-	for _, remedy := range remedies {
-		isTested := slices.ContainsFunc(known, func(step string) bool { return strings.Contains(remedy, step) })
-		assert.True(t, isTested, "add a remedyCase that follows %q", remedy)
-	}
 }

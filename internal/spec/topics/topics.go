@@ -1,6 +1,5 @@
 // Package topics is the table of internal topics: the topics in which a cluster keeps its own state.
-// No other package spells out their names or tests a topic name for a prefix; devtools/archtest
-// enforces this.
+// No other package spells out their names or tests a topic name for a prefix.
 //
 // A user may create a topic whose name starts with "__", as in Apache Kafka, and other systems keep
 // their state in such topics. The predicates differ only in how they treat a name of that form that is
