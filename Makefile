@@ -73,7 +73,7 @@ test: build-dev ## Run the quick unit tests, then a real client against the bina
 
 # The test targets leave go vet to the linter.
 test-full: build ## Run every test that needs only Go, against the release binary [PACKAGES= COMPAT_PACKAGES=]
-	$(TEST) -p 2 -vet=off $(PACKAGES)
+	MINIKAFKA_TEST_LEVEL=release $(TEST) -p 2 -vet=off $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(GO) test -vet=off -count=1 -timeout 20m $(COMPAT_PACKAGES)
 	cd bench && $(GO) test -vet=off ./...
 	cd examples && $(GO) test -vet=off ./...

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,11 +21,11 @@ import (
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
 var (
-	modelRuns = flag.Int("txnmodel.runs", 0, "number of transaction model runs; 0 means 8, or 2 with -short")
 	modelSeed = flag.Uint64("txnmodel.seed", 0, "first seed of the transaction model; 0 derives it from the clock")
 	modelLog  = flag.Bool("txnmodel.log", false, "show the brokers' logs")
 )
@@ -257,10 +256,7 @@ func TestTransactionsMatchModelUnderCrashes(t *testing.T) {
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}
-	runs := cmp.Or(*modelRuns, 8)
-	if *modelRuns == 0 && testing.Short() {
-		runs = 2
-	}
+	runs := testtier.Size{Quick: 2, CI: 8}.Get(t)
 	transactions, crashes, kinds := 0, 0, map[string]int{}
 	for i := range runs {
 		s := seed + uint64(i)

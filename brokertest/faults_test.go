@@ -14,7 +14,7 @@ import (
 )
 
 func TestReplicaLeavesISRDuringEachFault(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for name, inject := range map[string]func(*brokertest.Cluster) (remove func()){
 		"stalled disk": func(c *brokertest.Cluster) func() { return c.StallDisk(2) },

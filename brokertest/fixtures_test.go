@@ -17,7 +17,7 @@ import (
 )
 
 func TestDefaultClusterSurvivesLossOfAnyNode(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)

@@ -173,7 +173,7 @@ func TestSetupMethodsLeaveFaultsToApplication(t *testing.T) {
 }
 
 func TestAllowWaitsForLaggingBroker(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := brokertest.StartWithSingleController(t, 3,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")

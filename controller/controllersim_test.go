@@ -343,7 +343,7 @@ func (w *controllerSim) toleratesDiskLoss(n *controllerSimNode) bool {
 
 // Set LEARNER_SEEDS=from:to for longer runs over a range of seeds.
 func TestSnapshotsAndVoterChangesSurvivePowerFailures(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	from, to, steps := seedRange(t, "LEARNER_SEEDS", 4)
 	for seed := from; seed <= to; seed++ {

@@ -112,7 +112,7 @@ func collectCrashPoints(t *testing.T, options vfs.CrashOptions) (out []crashPoin
 
 // Acknowledged changes must survive regardless of which unsynced writes reach the disk.
 func TestAcknowledgedChangesSurviveCrashAtEveryDiskOperation(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for name, options := range map[string]vfs.CrashOptions{
 		"unsynced writes lost":        {Unsynced: vfs.KeepNone},

@@ -150,7 +150,7 @@ func TestDuplicateOfStaticVoterThatListsItsOwnAddressFailsToStart(t *testing.T) 
 }
 
 func TestStaticVoterWarnsOfUnexpectedNodeID(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNetwork(t, time.Millisecond)
 		var log strings.Builder

@@ -179,7 +179,7 @@ func TestActivationCompletesPartiallyWrittenUnfence(t *testing.T) {
 }
 
 func TestTopicCreationScalesToTenThousandTopics(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	dir := t.TempDir()
 	start := time.Now()
@@ -257,7 +257,7 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	fsys := newDataDir(t)
 	o := testOptions(t, fsys)
 	o.Config = config.New(map[string]string{
@@ -335,7 +335,7 @@ func TestPeriodicSnapshotRequiresNewRecords(t *testing.T) {
 }
 
 func TestLargeBrokerRegistrationIsSplitIntoBatches(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	fsys := newDataDir(t)
 	c := openController(t, testOptions(t, fsys))

@@ -143,7 +143,7 @@ func (w bootstrapModel) quorum() modelVoterSet {
 }
 
 func TestBootstrapFormsSingleQuorumInEveryInterleaving(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	// previous is the quorum formed on the path to a state. No different quorum may form later.
 	type searchState struct {

@@ -19,6 +19,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 // forEachReadError calls start with a copy of disk once for each read that it makes in the metadata log.
@@ -205,7 +206,7 @@ func TestVoterTrustsLeaderlessPeerOnlyIfNoLogContradictsItsVoterSet(t *testing.T
 			writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), []byte("x"))
 		},
 	}
-	if testing.Short() {
+	if !testtier.AtLeast(t, testtier.CI) {
 		damages = map[string]func(*testing.T, vfs.FS){"no segment": damages["no segment"]}
 	}
 	for _, tc := range cases {

@@ -353,7 +353,7 @@ func TestRaftSimulationIsDeterministic(t *testing.T) {
 
 // Set VOTER_SEEDS=from:to for longer runs over a range of seeds.
 func TestVoterChangesSurvivePowerFailures(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	from, to, steps := seedRange(t, "VOTER_SEEDS", 12)
 	changes, crashes := 0, 0

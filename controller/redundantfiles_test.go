@@ -100,7 +100,7 @@ func readQuarantined(t *testing.T, disk vfs.FS, path string) []byte {
 
 func TestSoleControllerSurvivesCorruptBatchThatSnapshotCovers(t *testing.T) {
 	// The bytes of a batch's base offset, length, magic, checksum and records.
-	fields := testtier.ShortOr([]int{7, 11, 65}, []int{0, 6, 7, 8, 10, 11, 16, 17, 65})
+	fields := testtier.Sized[[]int]{Quick: []int{7, 11, 65}, CI: []int{0, 6, 7, 8, 10, 11, 16, 17, 65}}.Get(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, laterTopics := range []int{0, 1, 3} {
 			d, path := newSnapshottedDir(t, laterTopics), segmentPath(logDir, 0)

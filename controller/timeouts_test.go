@@ -17,7 +17,11 @@ import (
 
 func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
 	const ms = time.Millisecond
-	for _, roundTrip := range testtier.ShortOr([]time.Duration{200 * ms}, []time.Duration{ms, 200 * ms}) {
+	roundTrips := testtier.Sized[[]time.Duration]{
+		Quick: []time.Duration{200 * ms},
+		CI:    []time.Duration{ms, 200 * ms},
+	}.Get(t)
+	for _, roundTrip := range roundTrips {
 		for _, fsync := range [][2]time.Duration{
 			{100 * ms, 100 * ms},
 			{1000 * ms, 1000 * ms},

@@ -84,7 +84,8 @@ func TestVoterRegainsVoteAfterDiskLoss(t *testing.T) {
 			edit:   func(o *Options) { newDirectory(o); o.Standalone = true },
 		},
 	} {
-		for _, wasLeader := range testtier.ShortOr([]bool{true}, []bool{false, true}) {
+		formerRoles := testtier.Sized[[]bool]{Quick: []bool{true}, CI: []bool{false, true}}.Get(t)
+		for _, wasLeader := range formerRoles {
 			t.Run(fmt.Sprintf("%s, leader %t", name, wasLeader), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					n := newTestNetwork(t, time.Millisecond)
@@ -206,7 +207,7 @@ func (h *testHost) recoverQuorum(
 }
 
 func TestWipedMajorityWaitsForRecoverQuorum(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	for _, quorumConfig := range []func(string) map[string]string{staticQuorumConfig, dynamicQuorumConfig} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTestNetwork(t, time.Millisecond)

@@ -312,7 +312,7 @@ func (m *classicModel) checkCommittedOffsets(group string) {
 //   - every request eventually gets exactly one response
 //   - the in-memory state equals a replay of the log
 func TestClassicGroupInvariantsUnderRandomOperations(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	const seeds = 20
 	counts := map[string]int{}
 	for seed := range uint64(seeds) {

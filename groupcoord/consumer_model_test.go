@@ -436,7 +436,7 @@ func (m *consumerModel) requireConvergence() {
 //   - the in-memory state equals a replay of the log
 //   - once faults stop, groups become stable with every partition assigned
 func TestConsumerGroupInvariantsUnderRandomOperations(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	// The heap is small, so the default setting would collect constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	const seeds = 20

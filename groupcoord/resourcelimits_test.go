@@ -32,7 +32,7 @@ func allocatedBytes(fn func()) uint64 {
 
 // Quadratic deduplication of the protocols would make this test take minutes.
 func TestJoinGroupDeduplicatesManyProtocols(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	const protocols = 400_000
 	req := &kmsg.JoinGroupRequest{
 		Group:                  "g",
@@ -130,7 +130,7 @@ func TestOffsetDeleteDeduplicatesPartitions(t *testing.T) {
 // Many sessions expire together when a process that runs many consumers is killed.
 func TestMassSessionExpiryBoundsTopicLookups(t *testing.T) {
 	const topics = 5000
-	members := testtier.ShortOr(20, 300)
+	members := testtier.Size{Quick: 20, CI: 300}.Get(t)
 	s := newMachineHarness()
 	partitions := map[string]int32{}
 	for i := range topics {
@@ -180,7 +180,7 @@ func TestReconciliationDoesNotInvalidateMetadataHash(t *testing.T) {
 
 // Each Tick must do bounded work, because it blocks the shard's other requests.
 func TestOffsetExpiryScanIsIncremental(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	const groups, topics = 100, 1000
 	s := newMachineHarness()
 	for i := range groups {

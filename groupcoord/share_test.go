@@ -180,7 +180,8 @@ func TestAlterShareOffsetsRaisesStateEpoch(t *testing.T) {
 }
 
 func TestShareAssignorIsCompleteBalancedAndSticky(t *testing.T) {
-	for seed := range testtier.ShortOr[uint64](30, 300) {
+	seeds := testtier.Sized[uint64]{Quick: 30, CI: 300}.Get(t)
+	for seed := range seeds {
 		rng, assignable, total := rand.New(rand.NewPCG(seed, 0)), Assignment{}, 0
 		for i := range 1 + rng.IntN(3) {
 			assignable[topicID(i)] = allPartitions(TopicInfo{Partitions: 1 + rng.Int32N(7)})

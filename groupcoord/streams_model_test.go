@@ -214,7 +214,8 @@ func (s *streamsModel) converge() {
 }
 
 func TestStreamsModelKeepsTasksExclusiveAndConverges(t *testing.T) {
-	for seed := range testtier.ShortOr[uint64](4, 40) {
+	seeds := testtier.Sized[uint64]{Quick: 4, CI: 40}.Get(t)
+	for seed := range seeds {
 		s := newStreamsModel(t, seed)
 		for range 600 {
 			s.step()

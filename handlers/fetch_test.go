@@ -280,7 +280,7 @@ func TestFetchSessionLimitsUnknownPartitions(t *testing.T) {
 // Without a budget, a 1 KB request could use five CPU-seconds. A retry must make progress even if
 // it lists all partitions again.
 func TestListOffsetsEnforcesDecompressionBudget(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	n := newTestBroker(t)
 	var b protocol.Builder

@@ -470,7 +470,7 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 }
 
 func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(
 		t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1",

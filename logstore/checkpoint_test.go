@@ -50,7 +50,7 @@ func TestParseRejectsMalformedCheckpoints(t *testing.T) {
 
 // The test simulates every crash mode before each file system operation.
 func TestWriteAtomicIsCrashSafe(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	m := vfs.NewMem()
 	require.NoError(t, m.MkdirAll("/d", 0o755))

@@ -332,7 +332,7 @@ func (w *compactionHarness) checkCleaned(l *Log) {
 }
 
 func TestCompactionKeepsLatestValuePerKey(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for seed := range uint64(12) {
 		w := newCompactionHarness(t, seed)
@@ -363,7 +363,7 @@ func TestCompactionKeepsLatestValuePerKey(t *testing.T) {
 
 // The test deletes the snapshots so that producer state is rebuilt from the compacted batches.
 func TestCompactionPreservesProducerState(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for seed := range uint64(10) {
 		w := newCompactionHarness(t, seed)
@@ -511,7 +511,7 @@ func keyedBatch(t testing.TB, key, value string) []byte {
 // The test simulates a crash at every write, sync, rename and removal during compaction, and checks
 // that recovery preserves each key's latest value.
 func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	crashes := 0
 	for seed := range uint64(2) {

@@ -14,7 +14,7 @@ import (
 
 // A few kilobytes in the log can decompress to 256 MiB.
 func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	// Pooled decoders are lost in a garbage collection or when the goroutine changes processors.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))

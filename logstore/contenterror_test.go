@@ -100,7 +100,7 @@ func TestCompactionRemovesSupersededRecordEvenIfBatchGrows(t *testing.T) {
 }
 
 func TestExcessiveBatchGrowthMakesPartitionUncleanable(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	requireCompactionFails(t, newDirtyLog(t, expandingBatch(t, 36<<20), "a"), 1)
 }
 

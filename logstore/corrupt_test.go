@@ -79,7 +79,8 @@ func recoveryOutcome(t testing.TB, fs vfs.FS, original, corrupted []byte) (resul
 // The test corrupts each byte of a log in turn. Recovery may truncate only the unflushed last
 // batch.
 func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
-	for _, flushed := range testtier.ShortOr([]int{2}, []int{0, 2, 4}) {
+	flushedCounts := testtier.Sized[[]int]{Quick: []int{2}, CI: []int{0, 2, 4}}.Get(t)
+	for _, flushed := range flushedCounts {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for pos := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
@@ -119,7 +120,8 @@ func batchStartPosition(ends []int, pos int) int {
 }
 
 func TestTruncatedFileLosesOnlyItsUnsyncedTail(t *testing.T) {
-	for _, flushed := range testtier.ShortOr([]int{2}, []int{0, 2, 4}) {
+	flushedCounts := testtier.Sized[[]int]{Quick: []int{2}, CI: []int{0, 2, 4}}.Get(t)
+	for _, flushed := range flushedCounts {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for size := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})

@@ -220,7 +220,8 @@ func newOpDriver(t *testing.T, fs vfs.FS, seed uint64) *opDriver {
 
 // After each run the test also verifies all files and reopens the log.
 func TestRandomLogOperationsMatchReferenceModel(t *testing.T) {
-	for seed := range testtier.ShortOr[uint64](8, 40) {
+	seeds := testtier.Sized[uint64]{Quick: 8, CI: 40}.Get(t)
+	for seed := range seeds {
 		mem := vfs.NewMem()
 		d := newOpDriver(t, mem, seed)
 		for range 200 {
@@ -250,7 +251,7 @@ func TestRandomLogOperationsMatchReferenceModel(t *testing.T) {
 // Before each write, sync, rename and removal, the test simulates crashes that keep all, none or
 // some of the unsynced data, and recovers from each.
 func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for seed := range uint64(8) {
 		var d *opDriver
@@ -265,7 +266,7 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 			defer func() { busy = false }()
 			crashes++
 			for i, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
-				if (crashes+i)%3 != 0 && testing.Short() {
+				if (crashes+i)%3 != 0 && !testtier.AtLeast(t, testtier.CI) {
 					continue
 				}
 				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: seed*1000 + uint64(crashes)})

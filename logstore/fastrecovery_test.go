@@ -38,7 +38,8 @@ func captureLogState(t *testing.T, l *Log) (s logState) {
 
 // The test opens the same random logs with fast recovery and with full recovery.
 func TestFastRecoveryMatchesFullRecovery(t *testing.T) {
-	for seed := range testtier.ShortOr[uint64](4, 15) {
+	seeds := testtier.Sized[uint64]{Quick: 4, CI: 15}.Get(t)
+	for seed := range seeds {
 		w := newCompactionHarness(t, seed)
 		w.s.scheduler.stop()
 		for range 60 {

@@ -164,7 +164,7 @@ func partitionDirs(t testing.TB, fs vfs.FS, name string) (found []string) {
 // The test simulates a kill and two kinds of power failure before each write, sync, rename and
 // removal of two moves.
 func TestCrashDuringLogDirMoveLosesNoRecords(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	mem := vfs.NewMem()
 	var m *moveHarness
@@ -177,7 +177,7 @@ func TestCrashDuringLogDirMoveLosesNoRecords(t *testing.T) {
 		defer func() { busy = false }()
 		crashes++
 		for i, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {
-			if (crashes+i)%3 != 0 && testing.Short() {
+			if (crashes+i)%3 != 0 && !testtier.AtLeast(t, testtier.CI) {
 				continue
 			}
 			minOffset := m.flushed
@@ -255,7 +255,8 @@ func TestReadsSucceedDuringLogDirMove(t *testing.T) {
 		})
 	}
 	m := &moveHarness{t: t, s: s, l: l}
-	for i := range testtier.ShortOr(2, 6) {
+	count := testtier.Size{Quick: 2, CI: 6}.Get(t)
+	for i := range count {
 		m.append(20)
 		m.move(dirs[(slices.Index(dirs, l.Dir())+1)%2])
 		if i%2 == 0 {

@@ -225,7 +225,7 @@ func TestDamagedIndexChangesNoAnswer(t *testing.T) {
 	kinds := map[string][]int{indexSuffix: {4, 4}, timeIndexSuffix: {8, 4}, txnIndexSuffix: {2, 8, 8, 8, 8}}
 	// Each stop takes every nth combination of a use and a damage, and the five stops take different ones.
 	// All combinations after every stop (a step of 1) need 50 CPU-seconds.
-	step := testtier.ShortOr(37, len(x.stops))
+	step := testtier.Size{Quick: 37, CI: len(x.stops)}.Get(t)
 	for i, stop := range slices.Sorted(maps.Keys(x.stops)) {
 		disk := x.stops[stop]
 		t.Run(stop, func(t *testing.T) {

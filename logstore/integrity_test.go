@@ -124,7 +124,8 @@ func TestEveryBitFlipIsWithheldAndRepaired(t *testing.T) {
 		w := newIntegrityLog(t, Config{CleanupCompact: compact})
 		for _, batch := range []int{4, 6, 7, 11} {
 			for position := range w.batchSize {
-				for _, mask := range testtier.ShortOr([]byte{1}, []byte{1, 4, 0x80}) {
+				masks := testtier.Sized[[]byte]{Quick: []byte{1}, CI: []byte{1, 4, 0x80}}.Get(t)
+				for _, mask := range masks {
 					where := fmt.Sprintf("batch %d, byte %d, mask %#x", batch, position, mask)
 					w.flip(batch, position, mask)
 					copied, err := w.replicate()

@@ -27,7 +27,8 @@ func TestLeaderEpochsRecoveredAfterCrashAtEveryOperation(t *testing.T) {
 		{Unsynced: vfs.KeepNone},
 		{Unsynced: vfs.KeepAll},
 	}
-	for _, options := range testtier.ShortOr(crashOptions[:1], crashOptions) {
+	crashes := testtier.Sized[[]vfs.CrashOptions]{Quick: crashOptions[:1], CI: crashOptions}.Get(t)
+	for _, options := range crashes {
 		mem := vfs.NewMem()
 		crashes := map[string]*vfs.Mem{}
 		s, err := open(vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {

@@ -84,7 +84,8 @@ func (w *restartHarness) restart() {
 
 // The records and all state derived from them must be identical after each restart.
 func TestLogStateSurvivesRandomRestarts(t *testing.T) {
-	for seed := range testtier.ShortOr[uint64](5, 40) {
+	seeds := testtier.Sized[uint64]{Quick: 5, CI: 40}.Get(t)
+	for seed := range seeds {
 		w := &restartHarness{newCompactionHarness(t, seed), fmt.Sprintf("seed %d:", seed)}
 		w.s.scheduler.stop()
 		for range 6 {

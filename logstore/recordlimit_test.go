@@ -56,7 +56,7 @@ func TestOversizedRecordFailsCompactionAndTimestampLookup(t *testing.T) {
 
 // A few kilobytes in the log can decompress to 256 MiB.
 func TestTimestampLookupDoesNotBufferLargeRecords(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	const size = 64 << 20
 	s, err := testStore(t, vfs.NewMem(), Options{})

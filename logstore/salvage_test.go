@@ -105,7 +105,7 @@ func TestSalvageKeepsEveryIntactRecordAndReusesNoOffset(t *testing.T) {
 	for name, d := range segmentDamages() {
 		for variant := range 12 {
 			segment, isKilled, compact := variant%3, variant/3%2 == 1, variant/6 == 1
-			if testing.Short() && compact && strings.HasPrefix(name, "flipped") {
+			if !testtier.AtLeast(t, testtier.CI) && compact && strings.HasPrefix(name, "flipped") {
 				continue
 			}
 			t.Run(fmt.Sprint(name, "/", segment, ",killed=", isKilled, ",compact=", compact), func(t *testing.T) {
@@ -366,7 +366,7 @@ func extendScripts(scripts []string, n int) (extended []string) {
 
 // Each script has a damaged second segment. Its open transactions are committed after the salvage.
 func TestSalvageKeepsTheOutcomeOfTransactions(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	var scripts []string
 	for n := 1; n <= 2; n++ {

@@ -44,7 +44,8 @@ func TestReadersSeeOnlyCompleteBatchesDuringAppends(t *testing.T) {
 			}
 		})
 	}
-	for i := range testtier.ShortOr(400, 1500) {
+	count := testtier.Size{Quick: 400, CI: 1500}.Get(t)
+	for i := range count {
 		info, err := l.Append(testBatch(t, 1+i%4, int64(i), "v"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		l.SetHighWatermark(info.LastOffset + 1)
@@ -355,7 +356,8 @@ func TestStandaloneLogAppendTruncateAndRecover(t *testing.T) {
 func TestManyPartitionsStayWithinOpenFileLimit(t *testing.T) {
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, NodeID: 1, OpenFiles: 16})
 	require.NoError(t, err)
-	for i := range testtier.ShortOr(40, 200) {
+	count := testtier.Size{Quick: 40, CI: 200}.Get(t)
+	for i := range count {
 		l, err := s.Create(TopicPartition{"t", int32(i)}, UUID{1}, Config{})
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)

@@ -46,7 +46,7 @@ func openStoreWithUnflushedLogs(t *testing.T, fs vfs.FS, threshold int) (*Store,
 // The test crashes before every operation of a shutdown, with per-file syncs and with syncfs.
 // Flushed records must survive, and all records must survive if the clean shutdown marker exists.
 func TestCrashDuringCleanShutdown(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for _, threshold := range []int{0, 100} {
 		mem := vfs.NewMem()

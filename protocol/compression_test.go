@@ -95,7 +95,7 @@ func TestRecordSizeLimitAppliesOnlyToCompressedBatches(t *testing.T) {
 
 // The compression bomb limit must grow with the topic's max.decompressed.message.bytes.
 func TestTopicRecordSizeLimitRaisesDecompressionLimit(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	large := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
 	o := defaultValidateOptions()
 	_, err := Validate(large, o)

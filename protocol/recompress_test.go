@@ -13,7 +13,7 @@ import (
 
 // The test measures total allocations, so that short-lived garbage counts too.
 func TestRecompressionUsesBoundedMemory(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	const size = 64 << 20
 	limit := uint64(size / 3)
 	if testtier.RaceEnabled {
@@ -54,7 +54,8 @@ func TestRecompressPreservesRecords(t *testing.T) {
 			ProducerEpoch: NoProducerEpoch,
 			BaseSequence:  NoSequence,
 		})
-		for i := 0; i < 300; i += testtier.ShortOr(23, 1) {
+		step := testtier.Size{Quick: 23, CI: 1}.Get(t)
+		for i := 0; i < 300; i += step {
 			builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{
 				{"h", nil},
 				{"i", []byte("v")},

@@ -155,7 +155,8 @@ func estimateDecodeMemory(api *requestLayouts, version int16, body []byte) (memo
 func TestCheckRequestAcceptsKmsgEncodings(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	apis, versions := forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range testtier.ShortOr(8, 40) {
+		rounds := testtier.Size{Quick: 8, CI: 40}.Get(t)
+		for range rounds {
 			body := randomRequestBody(rng, req, 1+rng.IntN(4))
 			_, rest, lerr := estimateDecodeMemory(api, req.GetVersion(), body)
 			require.Nil(t, lerr, "%s v%d\n%+v", api.name, req.GetVersion(), req)
@@ -172,7 +173,8 @@ func TestCheckRequestAcceptsKmsgEncodings(t *testing.T) {
 func TestCheckRequestRejectsTruncatedBodies(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range testtier.ShortOr(1, 4) {
+		rounds := testtier.Size{Quick: 1, CI: 4}.Get(t)
+		for range rounds {
 			body := randomRequestBody(rng, req, 2)
 			for n := range body {
 				err := checkRequestBody(req.Key(), req.GetVersion(), body[:n])
@@ -218,7 +220,8 @@ func TestDecodeMemoryEstimateIsUpperBound(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(3, 3))
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range testtier.ShortOr(1, 4) {
+		rounds := testtier.Size{Quick: 1, CI: 4}.Get(t)
+		for range rounds {
 			body := randomRequestBody(rng, req, 100)
 			memory, _, lerr := estimateDecodeMemory(api, req.GetVersion(), body)
 			require.Nil(t, lerr)
@@ -247,7 +250,8 @@ func TestMaliciousLengthsStayWithinDecodeMemoryLimit(t *testing.T) {
 	var hostile []byte
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
 		body := randomRequestBody(rng, req, 2)
-		for n := 0; n < len(body); n += 1 + rng.IntN(testtier.ShortOr(400, 48)) {
+		maxStep := testtier.Size{Quick: 400, CI: 48}.Get(t)
+		for n := 0; n < len(body); n += 1 + rng.IntN(maxStep) {
 			for _, declared := range [][]byte{
 				{0, 0, 0x7f, 0xff},
 				{0, 0, 0xff, 0xff},

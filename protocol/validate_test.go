@@ -130,7 +130,7 @@ func TestValidateCapsRecordErrors(t *testing.T) {
 	o.Codec = CodecZstd
 	var b Builder
 	b.Reset(o)
-	count := testtier.ShortOr(100*maxRecordErrors, 1_000_000)
+	count := testtier.Size{Quick: 100 * maxRecordErrors, CI: 1_000_000}.Get(t)
 	for range count {
 		b.Append(1000, nil, nil, nil)
 	}
@@ -272,7 +272,7 @@ func zstdBatch(t testing.TB, record []byte, options ...zstd.EOption) Batch {
 }
 
 func TestZstdBombUsesBoundedMemory(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	legal := zstdBomb(t, 100<<20, zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(false))
 	oversized := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
 	require.Less(t, len(oversized), 1<<20, "the compressed batch must be small")
@@ -289,7 +289,7 @@ func TestZstdBombUsesBoundedMemory(t *testing.T) {
 
 // Without a per-request budget, 100 batches of 7 KB take seconds to decompress.
 func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	b := zstdBomb(t, 200<<20, zstd.WithWindowSize(1<<20))
 	o := defaultValidateOptions()
 	o.Decompression = NewDecompressionBudget(len(b))
@@ -306,7 +306,7 @@ func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
 
 // Without a limit on the number of records and headers, a 23 KB batch takes seconds to validate.
 func TestValidateLimitsRecordAndHeaderCount(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	const bodyBytes = MaxDecompressedBytes / 10
 	// Each header takes two bytes: an empty key and a null value.
 	withHeaders := func(n int) []byte {
@@ -408,7 +408,7 @@ func TestLargeWindowZstdOutputIsLimited(t *testing.T) {
 }
 
 func TestSnappyLengthIsCheckedBeforeAllocation(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	plain := buildBatch(t, NoProducer(), "a")
 	b := append(Batch(nil), plain[:BatchHeaderSize]...)
 	b = append(b, 0xff, 0xff, 0xff, 0x7f, 1, 2, 3) // Declares a decompressed size of 256 MiB.

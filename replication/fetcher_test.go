@@ -185,7 +185,7 @@ func newOversizedFetcher(t *testing.T) *fetcher {
 
 // Nodes reject requests with too many partitions.
 func TestFetcherSplitsPartitionsAcrossRequests(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	f := newOversizedFetcher(t)
 	first, _ := f.buildRequest(func() {})

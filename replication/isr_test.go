@@ -122,7 +122,7 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 // records with min.insync.replicas 1 and 2: appends, follower fetches, lag timeouts, and a
 // controller that accepts, rejects or delays proposals.
 func TestISRInvariantsModelCheck(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for _, minInsync := range []int32{1, 2} {
 		w := isrModel{
@@ -143,7 +143,7 @@ func TestISRInvariantsModelCheck(t *testing.T) {
 // min.insync.replicas=2. It checks that no ELR member is stale, both under a controller that exempts
 // adding replicas and under one that does not.
 func TestISRInvariantsDuringReassignmentModelCheck(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	for _, controllerMinISR := range []int{1, 2} {
 		w := isrModel{

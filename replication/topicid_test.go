@@ -39,7 +39,7 @@ func strayDirs(t *testing.T, fs vfs.FS) (names []string) {
 // The test simulates a crash before each file operation, from creating two logs to appending the
 // first records. The topic is already in the metadata log.
 func TestCrashDuringTopicCreationLeavesNoStrayLog(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	mem := vfs.NewMem()
 	watching, busy, crashes, written := false, false, 0, int64(0)

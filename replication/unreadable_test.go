@@ -11,6 +11,7 @@ import (
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/logstore"
 )
 
@@ -44,10 +45,7 @@ func (n *testNode) startWithUnreadableFiles(disk vfs.FS, unreadable []string) *P
 }
 
 func TestNoSetOfUnreadableFilesLosesRecords(t *testing.T) {
-	step := 1
-	if testing.Short() {
-		step = 7 // An odd step varies every bit of the set.
-	}
+	step := testtier.Size{Quick: 7, CI: 1}.Get(t) // An odd step varies every bit of the set.
 	for stop, original := range stoppedReplicaDisks(t) {
 		entries, err := original.ReadDir("/d/t-0")
 		require.NoError(t, err)

@@ -97,7 +97,7 @@ func awaitExpiry(t *testing.T, client *kgo.Client, r *backup.Repository, previou
 
 func TestScheduleExpiresOnlyItsOwnBackups(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	dir, dataDir := t.TempDir(), t.TempDir()
 	r := backup.NewRepository(openDir(t, dir))
 	original := startWithTasks().StartIn(t, dataDir, scheduleConfigs(dir)...)
@@ -138,7 +138,7 @@ func TestScheduleExpiresOnlyItsOwnBackups(t *testing.T) {
 
 func TestFailureShowsInHealthAcrossRestartsAndExecutors(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	obstacle := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(obstacle, nil, 0o600))
 	c := startWithTasks().StartStaticQuorum(t, 3,
@@ -350,7 +350,7 @@ func TestDamageStaysReportedUntilItsBackupIsDeleted(t *testing.T) {
 
 func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	faults := map[string]error{"hung": nil, "full": objstore.ErrFull, "down": errors.New("connection refused")}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {

@@ -204,7 +204,7 @@ func helpExamples(cmd *cobra.Command) (examples []string) {
 }
 
 func TestHelpExamplesRun(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	binary, err := filepath.Abs(testBinary(t))
 	require.NoError(t, err)

@@ -20,7 +20,7 @@ import (
 
 // The test saves the files of the guide, runs its console blocks in order and compares their output.
 func TestSchemaRegistryGuideRuns(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	t.Parallel()
 	guide, err := os.ReadFile("../../docs/guides/schema-registry.md")

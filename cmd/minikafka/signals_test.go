@@ -19,7 +19,7 @@ import (
 )
 
 func TestServerFollowsProcessConventions(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	binary := testBinary(t)
 	// start runs a server whose output is closed once it is serving. prefix is a shell command.
 	start := func(t *testing.T, prefix string) (cmd *exec.Cmd, addr, dir string) {

@@ -95,7 +95,7 @@ func rssKiB(t *testing.T, pid int) (kib int) {
 }
 
 func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t) // The binary is built without the race detector, so that tier would only repeat the test.
 	// The linker leaves its output in large page cache folios, which Linux maps whole. That adds up to
 	// 12 MiB to the resident size of a binary that was just built, but not to that of an installed one.

@@ -68,7 +68,7 @@ func (r requestFuzzer) fill(v reflect.Value) {
 // Any client that reaches a listener can send arbitrary requests. They must not cause a panic or
 // violate the partition invariants.
 func TestRandomRequestsPreservePartitionInvariants(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	var keys []kmsg.Key
 	for key := range rules {

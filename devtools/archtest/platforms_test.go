@@ -21,7 +21,7 @@ import (
 
 // Type checking takes seconds, whereas cross-compiling for go vet takes minutes per platform.
 func TestModuleTypeChecksOnOtherPlatforms(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	checker := newPlatformChecker()
 	for _, goos := range []string{"darwin", "freebsd", "windows"} {
@@ -30,7 +30,7 @@ func TestModuleTypeChecksOnOtherPlatforms(t *testing.T) {
 }
 
 func TestPlatformCheckReportsLinuxOnlyCalls(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	dir := t.TempDir()
 	const call = "package p\nimport \"syscall\"\nfunc %s() { _ = syscall.Fdatasync(0) }\n"

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"time"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -50,6 +53,8 @@ func (m mutant) testIn(binary string) testFunc {
 		//nolint:gosec // built by this command
 		cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", timeout.String())
 		cmd.Dir = m.testDir()
+		// A lower level would skip some of the tests, or give them too few seeds.
+		cmd.Env = append(os.Environ(), testtier.Variable+"="+testtier.Release.String())
 		start := time.Now()
 		out, err := cmd.CombinedOutput()
 		result := testRun{outcome: classify(cmd.ProcessState.ExitCode(), out), duration: time.Since(start)}

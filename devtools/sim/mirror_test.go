@@ -10,7 +10,7 @@ import (
 )
 
 func TestMirroringInvariantsHoldAcrossTwoSites(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	r, err := Run(MinTwoSiteSeed, testFaultPhase)
 	require.NoError(t, err, strings.Join(r.Trace, "\n"))

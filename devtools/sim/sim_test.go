@@ -16,7 +16,7 @@ const testFaultPhase = 5 * time.Minute
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	seeds := []uint64{0}
-	if !testing.Short() {
+	if testtier.AtLeast(t, testtier.CI) {
 		seeds = append(seeds, 1, 2, 3, minFiveVoterSeed+3)
 	}
 	for _, seed := range seeds {
@@ -31,7 +31,7 @@ func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 }
 
 func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	r, err := Run(MinDurableSeed+1, testFaultPhase)
 	require.NoError(t, err, strings.Join(r.Trace, "\n"))
@@ -42,7 +42,7 @@ func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	first, _ := Run(7, testFaultPhase)
 	second, _ := Run(7, testFaultPhase)

@@ -113,7 +113,7 @@ func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 }
 
 func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.Node(1).Addr)
@@ -134,7 +134,7 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 }
 
 func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(
 		t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300",
@@ -152,7 +152,7 @@ func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 }
 
 func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.StartNode(4).Addr)
@@ -174,7 +174,7 @@ func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 }
 
 func TestHealthNamesFullDisk(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.replication.factor=2")
 	c := newHealthClient(t, nodes.Node(1).Addr)
@@ -202,7 +202,7 @@ func TestHealthNamesFaultOfDedicatedController(t *testing.T) {
 }
 
 func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1, "log.dir.failure.timeout.ms=3600000")
 	c := newHealthClient(t, nodes.Addrs()...)
@@ -212,7 +212,7 @@ func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 }
 
 func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
 	c := newHealthClient(t, nodes.Addrs()...)

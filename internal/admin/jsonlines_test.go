@@ -12,7 +12,7 @@ import (
 )
 
 func TestWriteJSONUsesBoundedMemoryForLargeRecord(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	control := []byte(strings.Repeat("\x01", 16<<20))
 	r := Record{Value: control, Headers: func(func(_, _ []byte) bool) {}}

@@ -349,7 +349,7 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 
 func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	// Without tasks, as on Apache Kafka, no broker takes over from the command.
 	s := newTestCLI(t, testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2").Addrs()[0])
@@ -419,7 +419,7 @@ func TestUnresponsiveBootstrapServerIsSkipped(t *testing.T) {
 
 func TestTimeoutNamesMissingController(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	nodes := starter().StartWithDedicatedController(t, 1)
 	s := newTestCLI(t, nodes.Node(1).Addr)
 	nodes.KillNode(brokertest.ControllerID)

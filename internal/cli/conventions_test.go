@@ -26,7 +26,7 @@ func TestProduceAcceptsRecordsUpToTopicLimit(t *testing.T) {
 
 func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	b := startBroker(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
 	require.Contains(t,
@@ -37,7 +37,7 @@ func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
 
 func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "log-a", "first")
 	var out, stderr bytes.Buffer

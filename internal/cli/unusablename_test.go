@@ -13,7 +13,7 @@ import (
 )
 
 func TestCommandsShowWhyTopicNameIsUnusable(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	values, _, err := config.Load(config.Sources{
 		Defaults:  config.DevDefaults("/d"),
 		Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0"},

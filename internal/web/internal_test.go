@@ -65,7 +65,7 @@ func encodeRecordOfSize(size int) (encoded, value []byte) {
 }
 
 func TestBatchDecompressionEnforcesSizeLimit(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	for codec, option := range map[int16]kgo.CompressionCodec{
 		1: kgo.GzipCompression(), 2: kgo.SnappyCompression(), 3: kgo.Lz4Compression(), 4: kgo.ZstdCompression(),

@@ -234,7 +234,7 @@ func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 }
 
 func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := web.Starter().StartWithSingleController(t, 2, "minikafka.balance.rate=1", "replica.fetch.max.bytes=2000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0")

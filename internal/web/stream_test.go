@@ -126,7 +126,7 @@ func TestLiveTailReportsSkippedOffsets(t *testing.T) {
 }
 
 func TestLiveTailFailsWhenTopicIsDeleted(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel() // The tail retries for several seconds before it fails.
 	b := web.StartBroker(t)
 	s := startConsoleForBroker(t, b.Addr)

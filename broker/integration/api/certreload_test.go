@@ -64,7 +64,7 @@ func TestReloadAcceptsCertificateOnceItIsValid(t *testing.T) {
 
 // Broker 1 binds the inter-broker listener, but only connects to the controller listener.
 func TestOutgoingConnectionsKeepLastAcceptedStores(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	a, other := newTestCA(t), newTestCA(t)
 	c := starter().StartWithDedicatedController(t, 3,

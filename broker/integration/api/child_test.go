@@ -79,7 +79,7 @@ type child struct {
 // startChild starts a child broker. It assigns the calling test to the full tier.
 func startChild(t *testing.T) *child {
 	t.Helper()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	if testtier.RaceEnabled {
 		t.Skip("the race detector multiplies CPU and memory usage: runs in `make test-full`")
 	}

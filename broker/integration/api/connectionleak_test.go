@@ -79,7 +79,7 @@ func resourceUsage(t *testing.T) (goroutines, descriptors int) {
 // A client that closes or resets its connection in any state must not leak goroutines or file
 // descriptors.
 func TestDisconnectsLeakNoGoroutinesOrFileDescriptors(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	b := starter().Start(t, "group.initial.rebalance.delay.ms=600000", "message.max.bytes=10000000")
 	c := testclient.New(t, b.Addr)
 	testclient.CreateTopic(t, c, "t", 1)

@@ -198,7 +198,7 @@ func TestIsLocalRequest(t *testing.T) {
 }
 
 func TestMissingHTTPRequestBodyTimesOut(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel() // The test mostly waits for a timeout.
 	responded := make(chan struct{})
 	b := startHTTPBroker(t, broker.Options{HTTP: func(*broker.Broker) http.Handler {

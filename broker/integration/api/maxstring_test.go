@@ -19,7 +19,7 @@ import (
 
 // A response that quotes a string of the maximum length has a longer one, which cannot be encoded.
 func TestEveryAPIRespondsToStringsOfMaximumLength(t *testing.T) {
-	testtier.Slow(t) // Some requests wait for their timeout.
+	testtier.Require(t, testtier.Release) // Some requests wait for their timeout.
 	t.Parallel()
 	addr := starter().Start(t).Addr
 	id := createLargeTopic(t, addr)

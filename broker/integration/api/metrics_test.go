@@ -213,7 +213,7 @@ func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 // The target for a scrape is 20 ms. The assertion uses CPU time, which does not depend on the
 // host's load.
 func TestScrapeCPUTimeWithManyPartitions(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	// Leaves 50 for __consumer_offsets within the limit.
 	const partitions = 4900

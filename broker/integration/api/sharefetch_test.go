@@ -308,7 +308,7 @@ func TestShareGroupBeyondLogEndDegradesHealthUntilReset(t *testing.T) {
 
 // Kafka 4.4.0 skips the new records at offsets 1 and 2.
 func TestShareGroupReceivesRecordsThatReplaceLostOnes(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	// Node 1 keeps the internal topics available, and is the share coordinator in the end.
 	c := starter().StartWithSingleController(t, 3, append(smallShareTopics,
@@ -520,7 +520,7 @@ func TestShareDeadLetterTopicMustOptIn(t *testing.T) {
 // The dead-letter topic is on another broker, which is down when the record is rejected. The
 // queue's leader then fails too, so its successor must finish the write.
 func TestShareStateAndDeadLettersSurviveLeaderChange(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartStaticQuorum(t, 3, append(smallShareTopics,
 		"share.coordinator.state.topic.replication.factor=3", "offsets.topic.replication.factor=3")...)

@@ -234,7 +234,7 @@ func TestRestorePreservesRecordAgeForRetention(t *testing.T) {
 }
 
 func TestSnapshotPreconditionFailuresReturnConflict(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	b := startWithTestAPI(t, "queued.max.request.bytes=100000", "socket.request.max.bytes=100000")
 	addr := b.Endpoints()[0].Address()

@@ -26,7 +26,7 @@ func startOnFS(t *testing.T, fsys vfs.FS, properties ...string) string {
 // A new topic's logs are created after the CreateTopics response. The topic must survive a crash at
 // any point, because the metadata log is the source of truth and missing logs are recreated.
 func TestNewTopicSurvivesCrashDuringLogCreation(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	const partitions = 3
 	for name, options := range map[string]vfs.CrashOptions{

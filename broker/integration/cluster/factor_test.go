@@ -38,7 +38,7 @@ func awaitTwoReplicas(t *testing.T, client *kgo.Client) (status *balance.Status)
 }
 
 func TestBrokersCompleteInterruptedFactorChange(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartCluster(t, 2, "default.replication.factor=1", "offsets.topic.num.partitions=1",
 		"minikafka.balance.moves=1")
@@ -63,7 +63,7 @@ func TestBrokersCompleteInterruptedFactorChange(t *testing.T) {
 }
 
 func TestStateFileChangesFactorThroughContinuousBalancer(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "state.yaml")
 	writeFactor := func(factor string) {

@@ -69,7 +69,7 @@ func TestControllerRefetchesLostMetadataLog(t *testing.T) {
 
 // Node 2 has found no peer by the time that the others start.
 func TestControllerWithoutMetadataLogWaitsForPeers(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartStaticQuorum(t, 3)
 	client := testclient.ManualPartitioning(t, c)
@@ -191,7 +191,7 @@ func TestNodeRejoinsAfterVolumeIsMountedLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if name != "only directory" {
-				testtier.Slow(t)
+				testtier.Require(t, testtier.Release)
 			}
 			c := starter().StartStaticQuorum(t, 3, strings.Fields(layout.properties)...)
 			client := testclient.ManualPartitioning(t, c)

@@ -14,7 +14,7 @@ import (
 
 // Sets the same configs as kafka-reassign-partitions --throttle.
 func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	const megabytes = 3 // Each record is 0.9 MB.
 	// Test the leader-side and follower-side throttles separately.

@@ -20,7 +20,7 @@ import (
 
 // Each record is a segment. The test stops all nodes, and deletes the listed records of each.
 func TestReplicasCollectTheSegmentsThatAnyOfThemHas(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	topics := map[string]struct {
 		deleted [3][]int
@@ -73,7 +73,7 @@ func TestReplicasCollectTheSegmentsThatAnyOfThemHas(t *testing.T) {
 }
 
 func TestAbortedRecordsStayHiddenAfterAllReplicasLoseTheMarker(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithDedicatedController(t, 3, "min.insync.replicas=2")
 	uncompressed := kgo.ProducerBatchCompression(kgo.NoCompression())

@@ -93,7 +93,7 @@ func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 }
 
 func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithSingleController(
 		t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1",

@@ -32,7 +32,7 @@ func corruptText(t *testing.T, path, text string) {
 }
 
 func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithDedicatedController(t, 3, "log.dir.failure.timeout.ms=5000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3")
@@ -84,7 +84,7 @@ func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
 
 // Neither replica is intact, so each must supply the records that are corrupt on the other.
 func TestReplicasCorruptInDifferentPlacesRepairEachOther(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithSingleController(t, 2, "log.dir.failure.timeout.ms=5000")
 	client := testclient.ManualPartitioning(t, c)
@@ -114,7 +114,7 @@ func TestReplicasCorruptInDifferentPlacesRepairEachOther(t *testing.T) {
 
 // The leader must not give up the record while a replica that may have it is down.
 func TestReplicasContinueWithoutRecordThatIsCorruptOnAllOfThem(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithDedicatedController(t, 3, "log.dir.failure.timeout.ms=5000")
 	client := testclient.ManualPartitioning(t, c)

@@ -120,7 +120,7 @@ func diskAfterShutdown(t *testing.T, killed bool, properties ...string) *vfs.Mem
 // that names the directories and leaves the disk unchanged. Reverting to the original config then
 // finds all records, including any produced in between.
 func TestChangingLogDirsLosesNoRecords(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	const ab, abm = "log.dirs=/a,/b", "log.dirs=/a,/b metadata.log.dir=/m"
 	for _, c := range []struct {
@@ -271,7 +271,7 @@ func crashPoints(t *testing.T, disk *vfs.Mem, use func(vfs.FS)) (clones []*vfs.M
 
 // Simulates a crash before every disk write of a start and stop with changed log.dirs.
 func TestCrashAfterChangingLogDirsLosesNoRecords(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	const first = "log.dirs=/a,/b"
 	for _, then := range []string{"log.dirs=/b,/a", "log.dirs=/c,/b,/a", "log.dirs=/a"} {
@@ -294,7 +294,7 @@ func TestCrashAfterChangingLogDirsLosesNoRecords(t *testing.T) {
 
 // Partially formatted directories are formatted again, regardless of their order in log.dirs.
 func TestCrashDuringInitialFormatIsRecoverable(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	for _, metadataDir := range []string{"", "/m"} {
 		metadataDir = "metadata.log.dir=" + metadataDir
@@ -316,7 +316,7 @@ func TestCrashDuringInitialFormatIsRecoverable(t *testing.T) {
 // After a crash while a node takes over another controller's metadata log, the copy is complete,
 // absent, or rejected at startup.
 func TestCrashDuringControllerTakeoverLosesNoMetadata(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	old := diskAfterShutdown(t, true, "log.dirs=/old")
 	properties := []string{"log.dirs=/new", "node.id=2"}
@@ -427,7 +427,7 @@ func TestReaddedLogDirDoesNotRestoreOldLogsOfRecreatedTopic(t *testing.T) {
 // Simulates a crash before every disk write of deleting and recreating a topic. No partition may
 // end up offline.
 func TestCrashDuringTopicRecreationLeavesNoOfflinePartitions(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	clones, before := crashPoints(t, diskAfterShutdown(t, false, "log.dirs=/a,/b"), func(fsys vfs.FS) {
 		b, err := testcluster.TryStartOnFS(t, fsys, "log.dirs=/a,/b", "log.segment.delete.delay.ms=0")

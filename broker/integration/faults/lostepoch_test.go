@@ -29,7 +29,7 @@ type lostEpochTest struct {
 }
 
 func startLostEpochTest(t *testing.T, nodes int) *lostEpochTest {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, nodes, "offsets.topic.replication.factor=1")
 	s := &lostEpochTest{storageTest: &storageTest{Cluster: c, t: t}, ids: []int{1, 2, 3}[:nodes]}

@@ -33,7 +33,7 @@ type lostReplicaTest struct {
 func runWithBothRoles(t *testing.T, test func(*lostReplicaTest), properties ...string) {
 	// Without retention, the logs of a missed deletion become stray logs.
 	properties = append(properties, "minikafka.deleted.topic.retention.ms=0")
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for _, role := range []string{"voters", "observers"} {
 		t.Run(role, func(t *testing.T) {

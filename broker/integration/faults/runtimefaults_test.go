@@ -284,7 +284,7 @@ func leftISRs(n int) func(partitionStates, int32) bool {
 }
 
 func TestRuntimeFaultMatrix(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	var results sync.Map // The text of each cell in the report, by name.
 	t.Cleanup(func() { writeRuntimeReport(t, &results) })
@@ -496,7 +496,7 @@ func (c *matrixCluster) observeService() (s service) {
 }
 
 func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController, longSessions)
 	c.createTopic([]int32{1, 2, 3})
@@ -525,7 +525,7 @@ func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 // Each leader yields to a replica whose fsyncs stall next. A former leader that had to truncate its log
 // would block in fsync, and the last leader would be left without followers.
 func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	c := startMatrixCluster(t, longSessions)
 	c.createTopic([]int32{1, 2, 3}, "segment.ms=2000") // The flush of a rolled segment blocks.
@@ -551,7 +551,7 @@ func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
 }
 
 func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := testcluster.WithoutTasksOrFsync().StartCluster(t, 1, "log.dirs={dir}/data1,{dir}/data2",
 		"metadata.log.dir={dir}/metadata", "log.dir.failure.timeout.ms=8000", "log.retention.check.interval.ms=200")
@@ -600,7 +600,7 @@ func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 // Each partition loses its unflushed tail on another node, so that no choice of one broker is right
 // for all of them.
 func TestPowerLossOnAllNodesElectsLongestLogs(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	c := startMatrixCluster(t)
 	c.createTopic([]int32{1, 2, 3})

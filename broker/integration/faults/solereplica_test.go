@@ -36,7 +36,7 @@ type soleTest struct {
 
 func startSoleTest(t *testing.T, brokers int, properties ...string) *soleTest {
 	t.Helper()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := starter().StartWithDedicatedController(t, brokers, append(properties,
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1", "min.insync.replicas=1",
@@ -228,7 +228,7 @@ func TestCoordinatorsContinueAfterLoss(t *testing.T) {
 func TestEarlierDiskIsServedAgain(t *testing.T) {
 	for _, keepsNewDir := range []bool{false, true} {
 		t.Run(fmt.Sprint("keepsNewDir=", keepsNewDir), func(t *testing.T) {
-			testtier.Slow(t)
+			testtier.Require(t, testtier.Release)
 			t.Parallel()
 			const first = "log.dirs=/a metadata.log.dir=/m"
 			disk := diskAfterShutdown(t, false, strings.Fields(first)...)

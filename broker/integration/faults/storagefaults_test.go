@@ -37,7 +37,7 @@ type storageTest struct {
 
 func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	t.Helper()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	starter := testcluster.WithoutTasksOrFsync()
 	starter.Metrics = brokermetrics.New
@@ -276,7 +276,7 @@ func TestDedicatedControllerRestoresMetaProperties(t *testing.T) {
 }
 
 func TestHealthReportsTopicThatMetadataLogHasLost(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3, longSessions)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),

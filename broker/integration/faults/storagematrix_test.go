@@ -17,7 +17,7 @@ import (
 var storageMatrixOptions = storagematrix.RegisterFlags()
 
 func TestStorageFaultMatrix(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	o := *storageMatrixOptions
 	o.StartCluster = startStorageCluster

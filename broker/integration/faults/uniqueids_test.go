@@ -79,7 +79,7 @@ func (s *issuerTest) eachLog(f func(dir string)) {
 }
 
 func TestLossOfOnlyReplicaRepeatsNoFencingTokenOrSchemaID(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for name, lose := range map[string]func(*issuerTest){
 		"deleted directories": func(s *issuerTest) {

@@ -326,7 +326,7 @@ func (n *node) awaitProblem(text string) {
 }
 
 func TestLossIsReportedUntilTheSchemasAreImportedOrItIsAccepted(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	n := startNode(t, enabled)
 	n.register("a", numbered(1))
 	n.register("b", numbered(2))
@@ -409,7 +409,7 @@ func TestTakeoverRecordsIDsWithoutAChange(t *testing.T) {
 }
 
 func TestStrictRegistryNeverSkipsCorruptRecord(t *testing.T) {
-	testtier.Slow(t) // The requests wait for their timeouts.
+	testtier.Require(t, testtier.CI) // The requests wait for their timeouts.
 	n := startNode(t, enabled)
 	require.Equal(t, 1, n.register("s", numbered(1)))
 	n.register("t", numbered(2))

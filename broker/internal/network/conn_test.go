@@ -425,7 +425,7 @@ func TestFragmentedFramesAreReassembled(t *testing.T) {
 }
 
 func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts = connTimeouts{

@@ -91,7 +91,7 @@ func memoryInUse() uint64 {
 }
 
 func TestIdleConnectionsUseLittleMemory(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	require.GreaterOrEqual(t, vfs.MaxOpenFiles(), 10_300,
 		"file descriptor limit is too low for both ends of 5,000 connections")
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {

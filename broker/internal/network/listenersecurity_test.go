@@ -143,7 +143,7 @@ func TestCertificateExpiryWarningIsLoggedDaily(t *testing.T) {
 
 // Stalled TLS handshakes use little memory and are closed after the authentication timeout.
 func TestStalledTLSHandshakesTimeOut(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	h := startSecureServer(t, config.SSL, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.auth = 2 * time.Second
 	})

@@ -30,7 +30,7 @@ func (a *unresponsiveController) Request(ctx context.Context, _ kmsg.Request) (k
 // A request for 50,000 topics takes most of the request pool, so it must leave that pool while it
 // waits for the controller.
 func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	unresponsive := &unresponsiveController{make(chan struct{}, 1)}
 	tracking := &memoryTrackingController{Controller: unresponsive, pool: &memoryPool{limit: requestPoolBytes}}
@@ -127,7 +127,7 @@ func TestSmallResponseReleasesOversizedBuffer(t *testing.T) {
 
 // With two CPUs, the limiter has a single permit.
 func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	started := make(chan time.Time, 2)
 	h := startServer(t, func(ctx context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {

@@ -44,7 +44,7 @@ func TestDiffReturnsAtDeadlineWhenBootstrapServerIsFrozen(t *testing.T) {
 }
 
 func TestApplyReadsFromAnotherBrokerWhenFirstIsFrozen(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	c := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 3)
 	var dialed atomic.Bool

@@ -93,7 +93,7 @@ func (h requestHook) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ 
 
 // TestRerunCompletesInterruptedRound stops a round after each of its steps, as a kill would.
 func TestRerunCompletesInterruptedRound(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	starter := testcluster.WithoutTasksOrFsync()
@@ -155,7 +155,7 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}
 // startFactorCluster returns a client of two brokers with topic t, which has one replica and more
 // data than a rate of 1000 bytes/s can copy during a test.
 func startFactorCluster(t *testing.T) *kgo.Client {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
@@ -573,7 +573,7 @@ func TestWatchReportsRevertedChange(t *testing.T) {
 }
 
 func TestApplyWorksWithBrokersDownAndUnwritableLock(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 3, "offsets.topic.num.partitions=1")

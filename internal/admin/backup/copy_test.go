@@ -338,7 +338,7 @@ func countTransfers(inner objstore.Store, total *atomic.Int64) objstore.Store {
 
 func TestSecondBackupOfUnchangedTopicsTransfersUnderOnePercent(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	f := newFixture(t, 1)
 	const partitions = 1000
 	f.CreateTopic("small", partitions)

@@ -80,7 +80,7 @@ func (f *fixture) restoreLatest(store objstore.Store, name string) error {
 
 func TestEachDamagedObjectIsNamedAndFailsRestore(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	f, _, d := startTwoBackups(t)
 	keys := f.store.keys(d.ID.key(""))
 	for name := range f.open(d.ID).index.Packs {
@@ -204,7 +204,7 @@ func requireConsistent(t *testing.T, store *memStore) {
 
 func TestFailureAtEachWriteOfBackupKeepsEarlierOnes(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	f, first, second := startTwoBackups(t)
 	f.produce("orders", 9)
 	var created *Details
@@ -226,7 +226,7 @@ func TestFailureAtEachWriteOfBackupKeepsEarlierOnes(t *testing.T) {
 
 func TestFailureAtEachWriteOfDeletionKeepsOtherBackups(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	f, first, second := startTwoBackups(t)
 	for deleted, kept := range map[ID]ID{first.ID: second.ID, second.ID: first.ID} {
 		f.forEachFailingWrite(func(store objstore.Store) error {
@@ -336,7 +336,7 @@ func runUntilCall(store objstore.Store, n int32, operation func(objstore.Store) 
 
 func TestDeletionOfBaseAtEachStepOfBackupIsSafe(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	f := newFixture(t, 1)
 	f.CreateTopic("orders", 1)
 	f.produce("orders", 3)

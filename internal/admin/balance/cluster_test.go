@@ -47,7 +47,7 @@ func testSettings() Settings { return Settings{MaxDiskPercent: 100} }
 func stalledSettings() Settings { return Settings{MaxDiskPercent: 100, Rate: 1} }
 
 func startCluster(t *testing.T, n int, properties ...string) *testCluster {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	starter := testcluster.WithoutTasks()

@@ -75,7 +75,7 @@ func TestFailbackRecopiesRecordsThatOldSourceHasDeleted(t *testing.T) {
 }
 
 func TestRecopyLowersLogStartOffsetOfFollowers(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := testcluster.WithoutTasksOrFsync().StartCluster(t, 3, "offsets.topic.num.partitions=1")
 	east, west := newSite(t, cluster.Node(1)), startSite(t)

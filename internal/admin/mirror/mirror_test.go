@@ -268,7 +268,7 @@ func TestCreateRejectsNameClashAndChangesNothing(t *testing.T) {
 }
 
 func TestDeleteLeavesTopicsStoppedWithoutMirror(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	_, west := startPair(t, "copied")
 	orders := func() []*topic {
 		local, err := west.snapshot(west.ctx, west.local, []string{"orders"})
@@ -373,7 +373,7 @@ func TestActiveActiveMirrorsDoNotLoop(t *testing.T) {
 }
 
 func TestCheckpointWaitsForOpenTransaction(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	east := startSite(t)
 	west := newSite(t, withSyncTasks().Start(t, "offsets.topic.num.partitions=1"))

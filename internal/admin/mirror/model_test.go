@@ -276,7 +276,7 @@ func TestModelGeneratedSequences(t *testing.T) {
 // TestModelSavedSeeds runs the generated sequences that detect the mutants of devtools/mutate/mirror.go.
 // After a change of the generator, search for new seeds with TestModelGeneratedSequences.
 func TestModelSavedSeeds(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	for name, seed := range map[string]uint64{
@@ -308,7 +308,7 @@ var remedySequences = map[string]string{
 
 // TestModelSavedSequences runs shrunk sequences that have found defects.
 func TestModelSavedSequences(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	t.Parallel()
 	sequences := map[string]string{

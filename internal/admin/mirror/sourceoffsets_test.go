@@ -118,7 +118,7 @@ func TestFailoverWithUnreadableStateStoreNeedsForceOnlyIfGroupsHaveOffsets(t *te
 }
 
 func TestFailoverWaitsForOfflineStateStore(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	east, west := startPair(t, "a", "b")
 	east.commit(1)
 	west.awaitCovered(west.newSyncer())
@@ -218,7 +218,7 @@ func TestFailoverKeepsOffsetsOfGroupThatIsNoLongerSelected(t *testing.T) {
 
 // The suite mirror-model runs this test in CI.
 func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	east, west := startPair(t, "a", "b", "c")
 	east.commit(1)
 	west.awaitCovered(west.newSyncer())

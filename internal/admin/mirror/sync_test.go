@@ -287,7 +287,7 @@ func TestBlockedCheckpointHoldsPartitionOnlyForMaxRPO(t *testing.T) {
 }
 
 func TestUnavailableTopicIsNamedAndExcludedWithOneCommand(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
 	east, west := newSite(t, cluster.Node(1)), startSite(t)

@@ -539,7 +539,7 @@ func TestOneRejectedGroupCanBeSkippedAlone(t *testing.T) {
 
 func TestHighlyCompressedBatchesAreRestoredInParts(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	s, _ := startBroker(t)
 	batch := protocol.Batch(newTestLog(0).batch(-1, false, protocol.CodecZstd, 1, 8<<20).data)
@@ -583,7 +583,7 @@ func TestLostResponsesOfEveryRequestAreHarmless(t *testing.T) {
 
 func TestConcurrentCommandsRestoreOnceUnderKills(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	s, c := startCluster(t)
 	logs := []*testLog{mixedLog(100, 150, 300), mixedLog(0, 150, 300), mixedLog(1<<33, 150, 300), newTestLog(900)}
 	source := newTestSource().add("plain", "min.insync.replicas=2", logs...).

@@ -70,7 +70,7 @@ func TestStoreReadsWritesOfOtherClients(t *testing.T) {
 }
 
 func TestIdleTimeoutAppliesToEachFetch(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	const fetches, fetchDelay, idleTimeout = 14, time.Second, 12 * time.Second
 	ctx, broker := t.Context(), testcluster.WithoutTasksOrFsync().Start(t)
@@ -109,7 +109,7 @@ func TestStoreSurvivesLeaderFailure(t *testing.T) {
 
 // A broker with stale metadata responds as if the topic had been deleted.
 func TestStoreDoesNotReportUnknownTopicAsEmptyImmediately(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
 	store := state.NewStore(client)

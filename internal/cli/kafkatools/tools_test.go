@@ -111,7 +111,7 @@ func TestUsageErrorsMatchKafka(t *testing.T) {
 
 // No group coordinator can exist: the offsets topic needs three replicas and there is one broker.
 func TestConsoleConsumerExitsWithoutGroupCoordinator(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	b := brokertest.Start(t, "offsets.topic.replication.factor=3")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -133,7 +133,7 @@ func TestConsoleConsumerExitsWithoutGroupCoordinator(t *testing.T) {
 }
 
 func TestConsoleConsumerWaitsWhileProxyClosesConnections(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

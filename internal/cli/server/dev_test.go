@@ -116,7 +116,7 @@ func devError(t *testing.T, args ...string) error {
 }
 
 func TestDevClusterSurvivesStoppingAnyNodeAndRestartingOnOtherPorts(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
 	r := startDev(t, dir, "--nodes=3", "--listen=0.0.0.0:0", "--topic=orders", "--schema-registry-port=0")

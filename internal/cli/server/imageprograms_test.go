@@ -117,7 +117,7 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 }
 
 func TestSingleReplicaDefaultEndsAfterRestartAndBalance(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	kafka, seed := testport.Addr(t), testport.Addr(t)
 	var nodes [][]string

@@ -175,7 +175,7 @@ func TestSyncFSPersistsClosedFiles(t *testing.T) {
 }
 
 func TestCrashCloneDropsUnsyncedData(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	m := NewMem()
 	require.NoError(t, m.MkdirAll("/d", 0o755))
@@ -209,7 +209,7 @@ func TestCrashCloneDropsUnsyncedData(t *testing.T) {
 }
 
 func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	m := NewMem()
 	require.NoError(t, createFile(t, m, "/a", "old").Sync())

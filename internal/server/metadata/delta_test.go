@@ -288,7 +288,7 @@ func TestPublisherStoresImageThenNotifiesSubscribersInOrder(t *testing.T) {
 
 // The test guards against copying the entire image for a single change.
 func TestApplyDoesNotCopyEntireImage(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.Release)
 	image := Empty("c")
 	before := heapAllocAfterGC()
 	start := time.Now()

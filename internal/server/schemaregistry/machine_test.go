@@ -87,10 +87,7 @@ func (l *memoryLog) add(t testing.TB, subject, text string) *version {
 // TestRandomHistoriesNeverReuseAnID mixes changes with compaction, the loss of any records, and copies.
 func TestRandomHistoriesNeverReuseAnID(t *testing.T) {
 	subjects := []string{"a", "b", ":.x:a", ":.y:a"}
-	seeds := uint64(150)
-	if testing.Short() {
-		seeds = 30
-	}
+	seeds := testtier.Sized[uint64]{Quick: 30, CI: 150}.Get(t)
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		origin := logOrigin{topicID: "0"}
@@ -181,10 +178,7 @@ func sampleRecord(i int) coordinator.Record {
 }
 
 func TestMemoryEstimateCoversTheHeap(t *testing.T) {
-	records := 4000
-	if testing.Short() {
-		records = 1000
-	}
+	records := testtier.Size{Quick: 1000, CI: 4000}.Get(t)
 	liveBytes := func() int {
 		var stats runtime.MemStats
 		runtime.GC()
@@ -260,7 +254,7 @@ func send(s *Service, method, uri, body string) *registryspec.Response {
 }
 
 func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	s := startService(t, new(memlog.Log[coordinator.ProducerRules]), 16<<20)
 	account := s.o.Memory.Account(membudget.Schemas)
 	register := func(i int) *registryspec.Response {

@@ -31,7 +31,7 @@ const (
 
 // TestStorageFaultMatrixAgainstKafka runs the cells with one node and with two replicas.
 func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	o := *options
 	// CI runs these cells, none of which waits for a timeout.

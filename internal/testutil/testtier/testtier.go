@@ -6,9 +6,14 @@
 package testtier
 
 import (
+	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
+	"reflect"
+	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -71,11 +76,21 @@ func Require(t testing.TB, lowest Level) {
 // test. Unlike [Require], it treats a run without a level as the smallest.
 func AtLeast(t testing.TB, level Level) bool {
 	t.Helper()
-	return max(current(t), Quick) >= level
+	return sizeLevel(t) >= level
+}
+
+// sizeLevel returns the level that selects sizes. The race detector is too slow for large ones.
+func sizeLevel(t testing.TB) Level {
+	t.Helper()
+	level := max(current(t), Quick)
+	if RaceEnabled {
+		return min(level, CI)
+	}
+	return level
 }
 
 // Sized holds a test's parameter for each level. A zero field means "as at the level below".
-type Sized[T comparable] struct{ Quick, CI, Release, Endurance T }
+type Sized[T any] struct{ Quick, CI, Release, Endurance T }
 
 // Size is a count for each level, such as a number of seeds or faults.
 type Size = Sized[int]
@@ -87,15 +102,69 @@ type Duration = Sized[time.Duration]
 // has no level, it returns the lowest field that is set.
 func (s Sized[T]) Get(t testing.TB) T {
 	t.Helper()
-	level := current(t)
-	var chosen, zero T
+	level := sizeLevel(t)
+	var chosen T
+	hasChosen := false
 	for i, value := range []T{s.Quick, s.CI, s.Release, s.Endurance} {
+		isSet := !reflect.ValueOf(&value).Elem().IsZero()
 		isReached := Quick+Level(i) <= level
-		if value != zero && (isReached || chosen == zero) {
+		if isSet && (isReached || !hasChosen) {
 			chosen = value
+			hasChosen = true
 		}
 	}
 	return chosen
+}
+
+// IncludesCell reports whether a matrix should start the subtest of a cell with the given lowest
+// level. If -run selects subtests, it chooses among all cells.
+func IncludesCell(t testing.TB, lowest Level) bool {
+	t.Helper()
+	return AtLeast(t, lowest) || strings.Contains(RunPattern(), "/")
+}
+
+// RunPattern returns the value of the flag -run.
+func RunPattern() string { return flag.Lookup("test.run").Value.String() }
+
+// OnlyByName skips the test unless -run selects it. Use it for benchmarks, for tests that rewrite
+// tracked files, and for tests of the main module that need more than Go.
+func OnlyByName(t testing.TB) {
+	t.Helper()
+	if RunPattern() == "" {
+		t.Skip("runs only if -run selects it")
+	}
+}
+
+// Run runs test functions as subtests, which are named after them and have the given lowest level.
+// The caller may thus repeat tests in another configuration, or give them a shared server.
+func Run(t *testing.T, lowest Level, tests ...func(*testing.T)) {
+	t.Helper()
+	for _, test := range tests {
+		qualified := runtime.FuncForPC(reflect.ValueOf(test).Pointer()).Name()
+		name := qualified[strings.LastIndexByte(qualified, '.')+1:]
+		t.Run(name, func(t *testing.T) {
+			Require(t, lowest)
+			test(t)
+		})
+	}
+}
+
+// OutputVariable is the environment variable with the directory that [OutputDir] uses.
+const OutputVariable = "MINIKAFKA_TEST_OUTPUT"
+
+// OutputDir returns a directory for the test's reports, and for a journal from which it can resume.
+// The directory is temporary unless [OutputVariable] holds an absolute path.
+func OutputDir(t testing.TB) string {
+	t.Helper()
+	parent := os.Getenv(OutputVariable)
+	if parent == "" {
+		return t.TempDir()
+	}
+	dir := filepath.Join(parent, t.Name())
+	if err := os.MkdirAll(dir, 0o750); err != nil { //nolint:gosec // The developer chooses the path.
+		t.Fatal(err)
+	}
+	return dir
 }
 
 // Slow is Require(t, CI).
@@ -106,17 +175,17 @@ func Slow(t testing.TB) {
 
 // ShortOr returns short below the ci level, and full otherwise.
 func ShortOr[T any](short, full T) T {
-	if testing.Short() {
+	if testing.Short() || os.Getenv(Variable) == Quick.String() {
 		return short
 	}
 	return full
 }
 
-// NoRace excludes a test from `make race` by skipping it under -race, unless the environment has
-// ALL=1. Use it for exhaustive tests that the race detector makes too slow.
+// NoRace leaves a test to the endurance level if the race detector is enabled. Use it for
+// exhaustive tests that the race detector makes too slow.
 func NoRace(t testing.TB) {
 	t.Helper()
-	if RaceEnabled && os.Getenv("ALL") != "1" {
-		t.Skip("too slow with the race detector: runs in `make test-full` and `make race ALL=1`")
+	if RaceEnabled {
+		Require(t, Endurance)
 	}
 }

@@ -7,6 +7,9 @@ import (
 )
 
 func TestSizeFallsBackToNearestLevel(t *testing.T) {
+	if RaceEnabled {
+		t.Skip("the race detector limits sizes")
+	}
 	size := Size{CI: 15, Endurance: 200}
 	for name, want := range map[string]int{"": 15, "quick": 15, "ci": 15, "release": 15, "endurance": 200} {
 		t.Setenv(Variable, name)
@@ -29,4 +32,19 @@ func TestRequireSkipsOnlyBelowLevel(t *testing.T) {
 func TestParseRejectsUnknownLevel(t *testing.T) {
 	_, err := Parse("full")
 	require.ErrorContains(t, err, "use quick, ci, release or endurance")
+}
+
+func TestSizedAcceptsSlices(t *testing.T) {
+	t.Setenv(Variable, "ci")
+	require.Equal(t, []int{1, 2}, Sized[[]int]{Quick: []int{1}, CI: []int{1, 2}}.Get(t))
+}
+
+func checkOwnName(t *testing.T) {
+	require.Equal(t, "TestRunNamesSubtestsAfterFunctions/checkOwnName", t.Name())
+}
+
+func TestRunNamesSubtestsAfterFunctions(t *testing.T) {
+	t.Setenv(Variable, "ci")
+	Run(t, CI, checkOwnName)
+	Run(t, Release, func(t *testing.T) { t.Error("the subtest ran below its level") })
 }

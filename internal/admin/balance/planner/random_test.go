@@ -171,10 +171,8 @@ func checkEvacuated(after Snapshot, plan Plan) error {
 
 func TestRandomClustersKeepConstraintsAndConverge(t *testing.T) {
 	t.Parallel()
-	clusters, partial, replanned := uint64(10_000), 0, 0
-	if testing.Short() || testtier.RaceEnabled {
-		clusters = 300
-	}
+	clusters := testtier.Sized[uint64]{Quick: 300, Release: 10_000}.Get(t)
+	partial, replanned := 0, 0
 	for seed := range clusters {
 		s, policy := randomCluster(seed)
 		for round := 0; ; round++ {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/testutil/testtier"
 )
 
 // model runs a machine against a simulated log, share coordinator and members, and tracks each
@@ -339,10 +340,7 @@ func (x *model) drain() {
 // TestModelLosesNothingAndNeverRedeliversConfirmedRecords runs random acknowledgements, lock
 // timeouts, failed writes, leader changes, compaction and record deletion.
 func TestModelLosesNothingAndNeverRedeliversConfirmedRecords(t *testing.T) {
-	seeds := uint64(1500)
-	if testing.Short() {
-		seeds = 300
-	}
+	seeds := testtier.Sized[uint64]{Quick: 300, CI: 1500}.Get(t)
 	var confirmed, redelivered, deadLettered int
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
