@@ -24,11 +24,13 @@ func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 			subscribers[topic]++
 		}
 	}
+
 	topics := make(map[metadata.UUID]*rangeTopic, len(subscribers))
 	for id, n := range subscribers {
 		info, _ := spec.Topics.ByID(id)
 		topics[id] = &rangeTopic{quota: info.Partitions / n, extra: info.Partitions % n}
 	}
+
 	assignments := make([]Assignment, len(spec.Members))
 	// subscribed is the previous member's topic list. Members with the same list reuse cursors.
 	var subscribed []metadata.UUID
@@ -36,7 +38,8 @@ func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 	for _, i := range order {
 		m := &spec.Members[i]
 		if cursors == nil || !sameTopics(subscribed, m.Subscribed) {
-			subscribed, cursors = m.Subscribed, make([]*rangeTopic, len(m.Subscribed))
+			subscribed = m.Subscribed
+			cursors = make([]*rangeTopic, len(m.Subscribed))
 			for j, id := range subscribed {
 				cursors[j] = topics[id]
 			}

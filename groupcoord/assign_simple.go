@@ -28,11 +28,13 @@ func assignShared(members []AssignMember, assignable Assignment) []Assignment {
 			subscribers[topic] = append(subscribers[topic], i)
 		}
 	}
+
 	topics := sortedTopics(subscribers)
 	size := 1
 	if homogeneous {
 		size = max(1, len(topics))
 	}
+
 	rotation := 0
 	for pool := range slices.Chunk(topics, size) {
 		indexes := subscribers[pool[0]]
@@ -87,13 +89,16 @@ func (b *shareBalancer) balance(previous func(member int) Assignment) [][]int {
 	for member := range b.owned {
 		unkept[member] = b.keep(member, b.previousIndexes(previous(member)), b.quota)
 	}
+
 	for member := range b.owned {
 		if b.surplus > 0 {
-			if b.keep(member, unkept[member], b.quota+1); len(b.owned[member]) > b.quota {
+			b.keep(member, unkept[member], b.quota+1)
+			if len(b.owned[member]) > b.quota {
 				b.surplus--
 			}
 		}
 	}
+
 	// If partitions are shared, the quota is 1, so a member below it cannot get a partition twice.
 	index := 0
 	for member := range b.owned {
@@ -104,6 +109,7 @@ func (b *shareBalancer) balance(previous func(member int) Assignment) [][]int {
 			b.assign(member, index)
 		}
 	}
+
 	// A slot stays free only if all members at their quota already share that partition.
 	for ; index < len(b.free); index++ {
 		for member := 0; b.free[index] > 0 && member < len(b.owned); member++ {

@@ -75,6 +75,7 @@ func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
 		}
 		slices.SortFunc(u.topicIDs, func(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) })
 	}
+
 	u.hasOwner = make([][]bool, len(u.topicIDs))
 	for t, id := range u.topicIDs {
 		info, _ := spec.Topics.ByID(id)
@@ -137,9 +138,11 @@ func (u *uniformBuilder) revokeAboveQuota() []int {
 	for _, partitions := range u.hasOwner {
 		total += len(partitions)
 	}
+
 	for i := range u.assigned {
 		previous[i] = len(u.assigned[i])
 	}
+
 	quotas := uniformQuotas(previous, total)
 	for i, quota := range quotas {
 		if previous[i] <= quota {
@@ -197,6 +200,7 @@ func interleaveTopics(packed []packedPartition) []packedPartition {
 		}
 		from = to
 	}
+
 	slices.SortStableFunc(ranked, func(a, b rankedPartition) int {
 		return cmp.Compare((2*a.rank+1)*b.total, (2*b.rank+1)*a.total)
 	})
@@ -215,6 +219,7 @@ func (u *uniformBuilder) assignRoundRobin(quotas []int) {
 			unfilled = append(unfilled, unfilledMember{i, capacity})
 		}
 	}
+
 	next := 0
 	for t, partitions := range u.hasOwner {
 		for p, taken := range partitions {
@@ -224,7 +229,8 @@ func (u *uniformBuilder) assignRoundRobin(quotas []int) {
 			h := &unfilled[next]
 			u.assigned[h.member] = append(u.assigned[h.member], packPartition(t, int32(p)).asNew())
 			u.unchanged[h.member] = false
-			if h.capacity--; h.capacity > 0 {
+			h.capacity--
+			if h.capacity > 0 {
 				next++
 			} else {
 				unfilled = slices.Delete(unfilled, next, next+1)

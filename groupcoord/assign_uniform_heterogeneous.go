@@ -31,7 +31,8 @@ type memberLoadHeap struct {
 
 func (h *memberLoadHeap) Len() int { return len(h.members) }
 func (h *memberLoadHeap) Less(i, j int) bool {
-	a, b := h.members[i], h.members[j]
+	a := h.members[i]
+	b := h.members[j]
 	if x, y := len(h.u.assigned[a]), len(h.u.assigned[b]); x != y {
 		return x < y
 	}
@@ -49,6 +50,7 @@ func (u *uniformBuilder) assignToLeastLoaded() {
 	for t := range order {
 		order[t] = t
 	}
+
 	slices.SortStableFunc(order, func(a, b int) int { return len(subscribers[a]) - len(subscribers[b]) })
 	for _, t := range order {
 		if !slices.Contains(u.hasOwner[t], false) {
@@ -81,13 +83,16 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 		load[i] = len(u.assigned[i])
 		search += load[i]
 	}
+
 	for t := range subscribers {
 		search += len(subscribers[t])
 	}
+
 	minGap := 2 + steps/(search*len(u.members))
 	if slices.Max(load)-slices.Min(load) < minGap {
 		return
 	}
+
 	for _, donor := range slices.SortedFunc(slices.Values(u.memberIndexes()), func(a, b int) int {
 		return load[b] - load[a]
 	}) {
@@ -109,6 +114,7 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 		}
 		u.assigned[donor] = retained
 	}
+
 	for i := range u.assigned {
 		slices.Sort(u.assigned[i])
 	}
@@ -145,6 +151,7 @@ func (u *uniformBuilder) balance() {
 				maxLoad = max(maxLoad, len(u.assigned[i]))
 			}
 		}
+
 		if maxLoad < 0 {
 			return
 		}
@@ -152,6 +159,7 @@ func (u *uniformBuilder) balance() {
 			c.applyChain(end)
 			continue
 		}
+
 		// No member that the search reached can take a partition from the most loaded members, so
 		// exclude them all from later searches.
 		for i := range c.cost {
@@ -190,14 +198,17 @@ func (c *moveChainSearch) reset() {
 func (c *moveChainSearch) search(maxLoad int) int {
 	clear(c.seen)
 	// current and next are the breadth-first search queues for nodes at cost and at cost+1.
-	current, next := []int{}, []int{}
+	current := []int{}
+	next := []int{}
 	for n := range c.cost {
-		c.cost[n], c.from[n] = -1, -1
+		c.cost[n] = -1
+		c.from[n] = -1
 		if n < len(c.u.members) && !c.done[n] && len(c.u.assigned[n]) == maxLoad {
 			c.cost[n] = 0
 			current = append(current, n)
 		}
 	}
+
 	best := -1
 	for cost := 0; len(current) > 0; cost++ {
 		for len(current) > 0 {
@@ -216,10 +227,13 @@ func (c *moveChainSearch) search(maxLoad int) int {
 				current = c.visitTopic(n, current)
 			}
 		}
+
 		if best >= 0 {
 			return best
 		}
-		current, next = next, nil
+
+		current = next
+		next = nil
 	}
 	return -1
 }
@@ -228,15 +242,18 @@ func (c *moveChainSearch) search(maxLoad int) int {
 func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []int) {
 	packed := c.u.assigned[member]
 	for from := 0; from < len(packed); {
-		to, edgeCost := from, 1
+		to := from
+		edgeCost := 1
 		for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {
 			if packed[to].isNew() {
 				edgeCost = 0
 			}
 		}
+
 		node := len(c.u.members) + packed[from].topic()
 		if cost := c.cost[member] + edgeCost; c.cost[node] < 0 || cost < c.cost[node] {
-			c.cost[node], c.from[node] = cost, member
+			c.cost[node] = cost
+			c.from[node] = member
 			if edgeCost == 0 {
 				current = append(current, node)
 			} else {
@@ -274,7 +291,8 @@ func (c *moveChainSearch) applyChain(end int) {
 // before, then one that is new to the donor.
 func (u *uniformBuilder) movePartition(donor, receiver, topic int) {
 	from, _ := slices.BinarySearch(u.assigned[donor], packPartition(topic, 0))
-	choice, rank := -1, -1
+	choice := -1
+	rank := -1
 	for i := from; i < len(u.assigned[donor]) && u.assigned[donor][i].topic() == topic; i++ {
 		r := 0
 		switch s := u.assigned[donor][i]; {
@@ -284,9 +302,11 @@ func (u *uniformBuilder) movePartition(donor, receiver, topic int) {
 			r = 1
 		}
 		if r >= rank {
-			choice, rank = i, r
+			choice = i
+			rank = r
 		}
 	}
+
 	s := u.markNewUnlessPreviouslyOwned(receiver, u.assigned[donor][choice])
 	u.assigned[donor] = slices.Delete(u.assigned[donor], choice, choice+1)
 	u.unchanged[donor] = false

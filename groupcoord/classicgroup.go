@@ -186,7 +186,8 @@ func (g *classicGroup) setAwaitingJoin(m *classicMember, join coordinator.Token)
 	if m.joinToken != 0 {
 		g.joined--
 	}
-	if m.joinToken = join; join != 0 {
+	m.joinToken = join
+	if join != 0 {
 		g.joined++
 	}
 }
@@ -278,17 +279,20 @@ func (g *classicGroup) supportedByAll(name string) bool { return g.supported[nam
 // selectProtocol elects the group's protocol. Each member votes for its most preferred protocol
 // that all members support. In a tie, the protocol that received a vote first wins.
 func (g *classicGroup) selectProtocol() string {
-	votes, order := map[string]int{}, []string{}
+	votes := map[string]int{}
+	order := []string{}
 	for _, m := range g.members {
 		i := slices.IndexFunc(m.protocols, func(p supportedProtocol) bool { return g.supportedByAll(p.name) })
 		if i < 0 {
 			continue
 		}
 		name := m.protocols[i].name
-		if votes[name]++; votes[name] == 1 {
+		votes[name]++
+		if votes[name] == 1 {
 			order = append(order, name)
 		}
 	}
+
 	best := ""
 	for _, name := range order {
 		if best == "" || votes[name] > votes[best] {
@@ -324,6 +328,7 @@ func (g *classicGroup) computeSubscribedTopics(maxBytes int) map[string]bool {
 	if g.protocolType != consumerProtocolType {
 		return nil
 	}
+
 	topics := map[string]bool{}
 	if len(g.members) == 0 {
 		return topics
@@ -331,9 +336,11 @@ func (g *classicGroup) computeSubscribedTopics(maxBytes int) map[string]bool {
 	if g.protocol == nil {
 		return nil
 	}
+
 	for _, m := range g.members {
 		subscription := m.metadata(*g.protocol)
-		if maxBytes -= len(subscription); maxBytes < 0 || !addSubscribedTopics(topics, subscription) {
+		maxBytes -= len(subscription)
+		if maxBytes < 0 || !addSubscribedTopics(topics, subscription) {
 			return nil
 		}
 	}
@@ -387,6 +394,7 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 		if v.Version < 1 || rebalance == -1 {
 			rebalance = r.SessionTimeoutMillis
 		}
+
 		m := &classicMember{
 			id:               r.MemberID,
 			instanceID:       r.InstanceID,
@@ -401,13 +409,16 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 		}
 		g.addMember(m)
 	}
+
 	g.leader = ""
 	if v.Leader != nil {
 		g.leader = *v.Leader
 	}
 	if len(g.members) > 0 {
-		g.state, g.synced = Stable, true
+		g.state = Stable
+		g.synced = true
 	}
+
 	g.subscribed = g.computeSubscribedTopics(math.MaxInt)
 	g.resetReservation()
 	return g

@@ -250,6 +250,7 @@ func (g *consumerGroup) updateSubscriptionCounts(c *consumerMember, n int) {
 			g.hashVersion = -1
 		}
 	}
+
 	if c.subscribedRegex() != "" {
 		adjustRefCount(g.byRegex, c.subscribedRegex(), n)
 	}
@@ -266,7 +267,8 @@ func (g *consumerGroup) updateSubscriptionCounts(c *consumerMember, n int) {
 
 // adjustRefCount adds n to m[key] and reports whether the key was added or removed.
 func adjustRefCount(m map[string]int, key string, n int) bool {
-	if m[key] += n; m[key] == 0 {
+	m[key] += n
+	if m[key] == 0 {
 		delete(m, key)
 		return true
 	}
@@ -301,7 +303,8 @@ func (g *consumerGroup) releasePartitions(c *consumerMember) {
 
 // setAssignmentEpoch sets the target assignment epoch and recounts the reconciled members.
 func (g *consumerGroup) setAssignmentEpoch(epoch int32, atMs int64) {
-	g.assignmentEpoch, g.assignedAt = epoch, atMs
+	g.assignmentEpoch = epoch
+	g.assignedAt = atMs
 	g.reconciled = 0
 	for _, c := range g.members {
 		if c.isReconciledTo(epoch) {

@@ -26,7 +26,8 @@ func NewConsumerSettings(
 		Migration:    migrationPolicies[strings.ToLower(config.Get(initial, config.GroupConsumerMigrationPolicy))],
 		RegexRefresh: config.Get(initial, config.GroupConsumerRegexRefreshIntervalMs),
 		Config: func(group string) (c ConsumerConfig) {
-			v, groupConfigs := values(), overrides(group)
+			v := values()
+			groupConfigs := overrides(group)
 			c.SessionTimeout, _ = v.GroupDuration(config.GroupConsumerSessionTimeoutMs, groupConfigs)
 			c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(
 				config.GroupConsumerHeartbeatIntervalMs, groupConfigs,

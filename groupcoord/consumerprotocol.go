@@ -54,7 +54,8 @@ func parseSubscription(b []byte) (s subscription, ok bool) {
 func sortedUnique(names []string) []string {
 	all := append([]string(nil), names...)
 	slices.Sort(all)
-	if all = slices.Compact(all); len(all) < len(names) {
+	all = slices.Compact(all)
+	if len(all) < len(names) {
 		// The group retains the result, so copy it to release the capacity that the duplicates
 		// used.
 		return slices.Clone(all)

@@ -105,7 +105,8 @@ func NewMachine(s Settings) *Machine {
 
 // runEvent runs handle at time now and returns the records, replies and actions that it generated.
 func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Result {
-	m.now, m.topics = now, m.settings.Topics()
+	m.now = now
+	m.topics = m.settings.Topics()
 	handle()
 	m.updateMemoryUsage()
 	if len(m.out.Records) > 0 {
@@ -201,6 +202,7 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case p.recordType == keyGroupMetadata:
 		return m.replayClassicGroup(p.group, r.Value)
@@ -237,6 +239,7 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, valu
 		m.offsets.remove(p.group, p.topic, p.partition)
 		return nil
 	}
+
 	o, err := parseOffsetCommitValue(value)
 	if err != nil {
 		return err
@@ -246,11 +249,13 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, valu
 		// it.
 		m.groups[p.group] = newClassicGroup(p.group, o.committedAt)
 	}
+
 	o.recordOffset = recordOffset
 	if producerID >= 0 {
 		m.offsets.putPending(producerID, p.group, p.topic, p.partition, o)
 		return nil
 	}
+
 	m.offsets.put(p.group, p.topic, p.partition, o)
 	return nil
 }

@@ -72,12 +72,14 @@ func (m *Machine) describeClassicGroup(id string, version int16) kmsg.DescribeGr
 		}
 		return resp
 	}
+
 	resp.State = g.state.String()
 	resp.ProtocolType = g.protocolType
 	stable := g.state == Stable && g.protocol != nil
 	if stable {
 		resp.Protocol = *g.protocol
 	}
+
 	for _, member := range g.members {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
 		r.MemberID = member.id
@@ -110,7 +112,8 @@ func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) co
 		list := make([]kmsg.DeleteGroupsResponseGroup, len(ids))
 		pending := len(ids) + 1
 		finish := func() {
-			if pending--; pending == 0 {
+			pending--
+			if pending == 0 {
 				m.reply(from, list)
 			}
 		}

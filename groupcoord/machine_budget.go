@@ -36,6 +36,7 @@ func (m *Machine) reserveJoin(j joinContext) bool {
 	if m.meter.Part == nil {
 		return true
 	}
+
 	joining := classicMember{
 		id:         j.req.MemberID,
 		instanceID: j.req.InstanceID,
@@ -62,6 +63,7 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 	if m.meter.Part == nil {
 		return true
 	}
+
 	bytes := 0
 	for _, t := range c.Topics {
 		committed := m.offsets.byGroup[c.Group][t.Topic]
@@ -72,11 +74,13 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 			old, exists := committed[p.Partition]
 			// Pending offsets are stored per producer, so only their first is assumed to replace.
 			if !exists || c.Transactional && m.offsets.isPending(c.Group, t.Topic, p.Partition) {
-				bytes, old.metadata = bytes+offsetBytes, ""
+				bytes = bytes + offsetBytes
+				old.metadata = ""
 			}
 			bytes += max(0, optionalLen(p.Metadata)-len(old.metadata))
 		}
 	}
+
 	growth := coordinator.ActiveGrowth
 	if g := m.groups[c.Group]; g != nil && g.isEmpty() {
 		growth = coordinator.IdleGrowth

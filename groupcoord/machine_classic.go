@@ -30,6 +30,7 @@ func (m *Machine) prepareRebalance(g *classicGroup, reason string) {
 	if g.state == CompletingRebalance {
 		m.failAllSyncs(g, kerr.RebalanceInProgress)
 	}
+
 	m.cancelSyncTimeout(g)
 	initial := g.state == Empty
 	g.transitionTo(PreparingRebalance, m.nowMs())
@@ -42,7 +43,9 @@ func (m *Machine) prepareRebalance(g *classicGroup, reason string) {
 		m.scheduleJoinTimeout(g, g.rebalanceTimeout())
 		return
 	}
-	g.initialDelay, g.newMemberAdded = true, false
+
+	g.initialDelay = true
+	g.newMemberAdded = false
 	g.joinDelay = m.settings.InitialRebalanceDelay
 	g.joinRemaining = max(g.rebalanceTimeout()-g.joinDelay, 0)
 	if g.joinDelay == 0 {
@@ -89,26 +92,31 @@ func (m *Machine) completeJoin(g *classicGroup) {
 			m.failSync(g, member, kerr.UnknownMemberID)
 		}
 	}
+
 	g.removeMembers(absent...)
 	if !g.electJoinedLeader() && len(g.members) > 0 {
 		m.scheduleJoinTimeout(g, g.rebalanceTimeout())
 		m.logEvent(g, "no member rejoined before the rebalance timeout; extending the join phase")
 		return
 	}
+
 	g.nextGeneration(m.nowMs(), m.settings.MaxBatchBytes())
 	if g.state == Empty {
 		m.appendRecord(g.metadataRecord())
 		m.logEvent(g, "group is empty")
 		return
 	}
+
 	for _, member := range g.members {
 		if member.joinToken != 0 {
 			m.reply(member.joinToken, g.joinResponse(member, g.leader == member.id))
 			g.setAwaitingJoin(member, 0)
 		}
 		m.scheduleSessionTimeout(g, member, member.sessionTimeout)
-		member.isNew, member.awaitingSync = false, true
+		member.isNew = false
+		member.awaitingSync = true
 	}
+
 	m.timers.Set(&g.syncDeadline, m.now.Add(g.rebalanceTimeout()), timerKey{syncTimer, g.id, ""})
 	m.logEvent(g, "join phase completed; starting new generation", "leader", g.leader, "protocol", *g.protocol)
 }
@@ -137,11 +145,13 @@ func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) 
 		m.syncConsumerGroup(c, from, req)
 		return
 	}
+
 	g := m.findClassicGroup(req.Group)
 	if g == nil || g.state == Empty {
 		m.reply(from, SyncError(kerr.UnknownMemberID))
 		return
 	}
+
 	e := g.validateMember(req.MemberID, req.InstanceID)
 	switch {
 	case e != nil:
@@ -152,16 +162,19 @@ func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) 
 	case g.state == PreparingRebalance:
 		e = kerr.RebalanceInProgress
 	}
+
 	if e != nil {
 		m.reply(from, SyncError(e))
 		return
 	}
+
 	member := g.byID[req.MemberID]
 	m.markSyncReceived(g, member)
 	if g.state == Stable {
 		m.reply(from, g.syncResponse(member))
 		return
 	}
+
 	m.failSync(g, member, kerr.RebalanceInProgress) // fail the member's earlier SyncGroup, if any
 	member.syncToken = from
 	if g.leader == member.id {
@@ -194,11 +207,13 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 	for _, a := range req.GroupAssignment {
 		assignments[a.MemberID] = a.MemberAssignment
 	}
+
 	before := make([][]byte, len(g.members))
 	for i, member := range g.members {
 		before[i] = member.assignment
 		member.assignment = assignments[member.id]
 	}
+
 	reject := func(e *kerr.Error, reason string) {
 		for i, member := range g.members {
 			member.assignment = before[i]
@@ -216,6 +231,7 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 		reject(kerr.CoordinatorNotAvailable, "assignment exceeds the memory budget for groups")
 		return
 	}
+
 	g.transitionTo(Stable, m.nowMs())
 	g.synced = true
 	m.appendRecord(g.metadataRecord()) // encode again to include the new state timestamp
@@ -342,6 +358,7 @@ func (m *Machine) handleClassicHeartbeat(req *kmsg.HeartbeatRequest) *kerr.Error
 	if c := m.findConsumerGroup(req.Group); c != nil {
 		return m.heartbeatConsumerGroup(c, req)
 	}
+
 	g := m.findClassicGroup(req.Group)
 	if g == nil {
 		return kerr.UnknownMemberID
@@ -352,6 +369,7 @@ func (m *Machine) handleClassicHeartbeat(req *kmsg.HeartbeatRequest) *kerr.Error
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration
 	}
+
 	member := g.byID[req.MemberID]
 	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	if g.state == PreparingRebalance {
@@ -370,6 +388,7 @@ func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.Le
 			m.reply(from, resp)
 			return
 		}
+
 		g := m.findClassicGroup(req.Group)
 		anyRemoved := false
 		for i := range req.Members {
@@ -385,6 +404,7 @@ func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.Le
 			anyRemoved = anyRemoved || e == nil
 			resp.Members = append(resp.Members, r)
 		}
+
 		if anyRemoved {
 			g.compactMembers()
 			m.rebalanceAfterLeave(g)
@@ -412,10 +432,12 @@ func (m *Machine) removeLeavingMember(g *classicGroup, requested *kmsg.LeaveGrou
 			return e
 		}
 	}
+
 	member := g.byID[id]
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
+
 	m.failSync(g, member, kerr.UnknownMemberID)
 	g.markRemoved(id)
 	m.logEvent(g, "member left the group", "member", id)

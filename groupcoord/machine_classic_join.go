@@ -82,6 +82,7 @@ func (m *Machine) joinGroup(j joinContext) {
 		m.reply(j.from, JoinError(id, kerr.UnknownServerError))
 		return
 	}
+
 	e := m.reserveMemberMemory(
 		j.req.Group, classicMemberBytes(j.req.ProtocolType, j.protocols), m.chargedMemberBytes(j.req.Group, id),
 	)
@@ -99,8 +100,10 @@ func (m *Machine) joinGroup(j joinContext) {
 	} else if id == "" && (c != nil || m.findStreamsGroup(j.req.Group) != nil) {
 		m.dropGroup(j.req.Group)
 	}
+
 	g := m.findClassicGroup(j.req.Group)
-	isNew, records := g == nil, len(m.out.Records)
+	isNew := g == nil
+	records := len(m.out.Records)
 	if isNew {
 		if id != "" {
 			m.reply(j.from, JoinError(id, kerr.UnknownMemberID))
@@ -109,6 +112,7 @@ func (m *Machine) joinGroup(j joinContext) {
 		g = newClassicGroup(j.req.Group, m.nowMs())
 		m.groups[g.id] = g
 	}
+
 	switch {
 	case !m.acceptsJoiningMember(g, id):
 		g.removeMembers(id)
@@ -121,6 +125,7 @@ func (m *Machine) joinGroup(j joinContext) {
 	default:
 		m.joinExistingMember(g, j)
 	}
+
 	if isNew && len(m.out.Records) == records {
 		m.appendRecord(newClassicGroupRecord(g))
 	}
@@ -156,11 +161,13 @@ func (m *Machine) joinNewMember(g *classicGroup, j joinContext) {
 		m.addMember(g, j, id)
 		return
 	}
+
 	id := m.generateMemberID(j.client.ID)
 	if j.req.Version < memberIDRequiredVersion {
 		m.addMember(g, j, id)
 		return
 	}
+
 	p := &pendingMember{}
 	g.pending[id] = p
 	m.trackConnection(j.client, g.id, id)
@@ -179,6 +186,7 @@ func (m *Machine) joinExistingMember(g *classicGroup, j joinContext) {
 		m.reply(j.from, JoinError(id, e))
 		return
 	}
+
 	member := g.byID[id]
 	switch {
 	case g.state == PreparingRebalance:
@@ -229,9 +237,12 @@ func (g *classicGroup) joinResponse(member *classicMember, withMembers bool) *km
 	if !withMembers {
 		return resp
 	}
+
 	for _, other := range g.members {
 		r := kmsg.NewJoinGroupResponseMember()
-		r.MemberID, r.InstanceID, r.ProtocolMetadata = other.id, other.instanceID, other.metadata(*g.protocol)
+		r.MemberID = other.id
+		r.InstanceID = other.instanceID
+		r.ProtocolMetadata = other.metadata(*g.protocol)
 		resp.Members = append(resp.Members, r)
 	}
 	return resp
@@ -253,6 +264,7 @@ func (m *Machine) addMember(g *classicGroup, j joinContext, id string) {
 	if p := g.pending[id]; p != nil {
 		member.session = p.session
 	}
+
 	g.addMember(member)
 	m.trackConnection(j.client, g.id, id)
 	m.scheduleSessionTimeout(g, member, newMemberJoinTimeout)
@@ -297,16 +309,21 @@ func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id 
 		m.reply(member.joinToken, JoinError(oldID, kerr.FencedInstanceID))
 		g.setAwaitingJoin(member, 0)
 	}
+
 	m.failSync(g, member, kerr.FencedInstanceID)
 	delete(g.byID, oldID)
-	member.id, member.isNew = id, false
+	member.id = id
+	member.isNew = false
 	// The existing timer entry has the old member ID and will be ignored.
-	member.session, member.connection = coordinator.Deadline{}, memberConnection{}
-	g.byID[id], g.staticMembers[*member.instanceID] = member, id
+	member.session = coordinator.Deadline{}
+	member.connection = memberConnection{}
+	g.byID[id] = member
+	g.staticMembers[*member.instanceID] = id
 	m.trackConnection(j.client, g.id, id)
 	if g.leader == oldID {
 		g.leader = id
 	}
+
 	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	m.updateClassicMember(g, member, j)
 	switch g.state {

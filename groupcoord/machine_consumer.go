@@ -69,9 +69,11 @@ func (m *Machine) ConsumerGroupHeartbeat(
 		} else {
 			resp, apiErr = m.handleConsumerHeartbeat(hb)
 		}
+
 		if apiErr != nil {
 			resp = ConsumerHeartbeatError(apiErr.Code, apiErr.Text)
 		}
+
 		m.trackConnection(c, hb.group, hb.member)
 		m.reply(from, resp)
 	})
@@ -127,6 +129,7 @@ func (s *Settings) checkConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 	case long(&req.Group) || long(&req.MemberID) || long(req.SubscribedTopicRegex):
 		message = "GroupId, MemberId and SubscribedTopicRegex can't be longer than 32767 bytes."
 	}
+
 	if message != "" {
 		return kerr.InvalidRequest, message
 	}
@@ -160,15 +163,18 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	if hb.member == "" {
 		hb.member = m.settings.NewMemberID()
 	}
+
 	g, apiErr := m.getOrCreateConsumerGroup(hb)
 	if apiErr != nil {
 		return nil, apiErr
 	}
+
 	update := m.updateSubscription(g, hb)
 	if !m.maybeUpdateTargetAssignment(g) && update.isNew {
 		m.removeConsumers(g, []*consumerMember{update.next})
 		return nil, recordTooLargeError("an assignment", g.id)
 	}
+
 	m.maybeRefreshRegexes(g, hb.client)
 	c := m.reconcile(g, update.next, update.subscriptionChanged, hb)
 	config := m.settings.Consumer.Config(g.id)
@@ -179,7 +185,8 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	c.timers.sync.Clear()
 
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = &c.id, c.epoch
+	resp.MemberID = &c.id
+	resp.MemberEpoch = c.epoch
 	resp.HeartbeatIntervalMillis = int32(m.heartbeatInterval(g, &config).Milliseconds())
 	full := hb.epoch == joinGroupEpoch ||
 		hb.rebalanceMs != -1 && (hb.topics != nil || hb.regex != nil) && hb.owned != nil
@@ -215,11 +222,13 @@ func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup
 		g = newConsumerGroup(hb.group)
 	default:
 		var apiErr *apiError
-		if upgrade, apiErr = m.planUpgrade(classic); apiErr != nil {
+		upgrade, apiErr = m.planUpgrade(classic)
+		if apiErr != nil {
 			return nil, apiErr
 		}
 		g = upgrade
 	}
+
 	if apiErr := m.validateHeartbeat(g, hb); apiErr != nil {
 		return nil, apiErr
 	}
@@ -228,6 +237,7 @@ func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup
 	} else if existing != nil && existing != group(g) {
 		m.dropGroup(g.id)
 	}
+
 	m.groups[g.id] = g
 	return g, nil
 }
@@ -237,17 +247,21 @@ func (m *Machine) validateHeartbeat(g *consumerGroup, hb *heartbeatRequest) *api
 	if apiErr := m.checkGroupMaxSize(g, hb.member, hb.instanceID); apiErr != nil {
 		return apiErr
 	}
+
 	var existing *consumerMember
 	if hb.instanceID == nil {
-		if existing = g.members[hb.member]; existing == nil && !hb.joining {
+		existing = g.members[hb.member]
+		if existing == nil && !hb.joining {
 			return unknownMemberError(g.id, hb.member)
 		}
 	} else {
 		var apiErr *apiError
-		if existing, apiErr = g.validateStaticMember(hb); apiErr != nil {
+		existing, apiErr = g.validateStaticMember(hb)
+		if apiErr != nil {
 			return apiErr
 		}
 	}
+
 	if existing != nil && !hb.joining {
 		if apiErr := existing.validateEpoch(hb.epoch, hb.owned); apiErr != nil {
 			return apiErr
@@ -344,17 +358,21 @@ func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroup
 	if apiErr != nil {
 		return nil, apiErr
 	}
+
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID = &hb.member
 	resp.MemberEpoch = hb.epoch
 	if hb.instanceID != nil && hb.epoch == staticLeaveEpoch {
 		next := *c
-		next.epoch, next.state, next.revoking, next.assigned = staticLeaveEpoch, memberStable, nil,
-			c.assigned.withEpoch(0)
+		next.epoch = staticLeaveEpoch
+		next.state = memberStable
+		next.revoking = nil
+		next.assigned = c.assigned.withEpoch(0)
 		m.saveCurrentAssignment(g, &next)
 		m.logEvent(g, "static member left the group temporarily", "member", c.id)
 		return resp, nil
 	}
+
 	m.logEvent(g, "member left the group", "member", c.id)
 	m.removeConsumers(g, []*consumerMember{c})
 	return resp, nil
@@ -398,9 +416,11 @@ func (m *Machine) removeConsumers(g *consumerGroup, removed []*consumerMember) {
 	if len(removed) == 0 || m.maybeDowngradeGroup(g, removed) {
 		return
 	}
+
 	for _, c := range removed {
 		m.dropMember(g, c.id)
 	}
+
 	for _, c := range removed {
 		if p := c.subscribedRegex(); p != "" && g.byRegex[p] == 0 {
 			if _, resolved := g.regexes[p]; resolved {
@@ -408,6 +428,7 @@ func (m *Machine) removeConsumers(g *consumerGroup, removed []*consumerMember) {
 			}
 		}
 	}
+
 	m.saveGroupEpoch(g, g.epoch+1, m.refreshMetadataHash(g))
 	if len(g.members) == 0 {
 		m.saveAssignmentEpoch(g, g.epoch, m.nowMs())

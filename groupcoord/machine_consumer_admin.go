@@ -38,6 +38,7 @@ func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeRes
 		resp.ErrorMessage = &text
 		return resp
 	}
+
 	resp.State = g.state().String()
 	resp.Epoch = g.epoch
 	resp.AssignmentEpoch = g.assignmentEpoch
@@ -60,6 +61,7 @@ func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeRes
 		if c.classic != nil {
 			r.MemberType = memberTypeClassic
 		}
+
 		r.Assignment = describeAssignment(c.ownedPartitions(), m.topics)
 		r.TargetAssignment = describeAssignment(g.target[memberID], m.topics)
 		resp.Members = append(resp.Members, r)

@@ -31,6 +31,7 @@ func (m *Machine) updateSubscription(g *consumerGroup, hb *heartbeatRequest) mem
 	if isNew || !next.sameMetadata(old) {
 		m.saveMember(g, &next)
 	}
+
 	namesChanged := !slices.Equal(old.topics, next.topics)
 	regexChanged := !equalStringPtr(old.regex, next.regex)
 	resolved := m.updateMemberRegex(g, old, &next, hb.match)
@@ -47,10 +48,12 @@ func (m *Machine) getOrCreateMember(g *consumerGroup, hb *heartbeatRequest) *con
 	if hb.instanceID == nil || !hb.joining {
 		return g.cloneMember(hb.member)
 	}
+
 	old := g.members[g.staticMembers[*hb.instanceID]]
 	if old == nil {
 		return g.cloneMember(hb.member)
 	}
+
 	next := *old
 	next.id = hb.member
 	next.epoch = joinGroupEpoch
@@ -85,6 +88,7 @@ func (c *consumerMember) applyHeartbeat(hb *heartbeatRequest) {
 	if hb.regex != nil {
 		c.regex = hb.regex
 	}
+
 	c.clientID = hb.client.ID
 	c.clientHost = hb.client.Host
 	c.classic = hb.classic
@@ -94,10 +98,12 @@ func (c *consumerMember) applyHeartbeat(hb *heartbeatRequest) {
 // order of group.consumer.assignors.
 func (m *Machine) preferredAssignor(g *consumerGroup) Assignor {
 	list := m.settings.Consumer.Assignors
-	best, votes := list[0], 0
+	best := list[0]
+	votes := 0
 	for _, a := range list {
 		if n := g.byAssignor[a.Name()]; n > votes {
-			best, votes = a, n
+			best = a
+			votes = n
 		}
 	}
 	return best
@@ -131,6 +137,7 @@ func metadataHash(names map[string]bool, topics Topics) int64 {
 		_, _ = h.Write([]byte(name))
 		_, _ = h.Write(t.ID[:])
 	}
+
 	if !found {
 		return 0
 	}
@@ -144,6 +151,7 @@ func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 	if !m.assignmentIsDue(g) {
 		return true
 	}
+
 	assignor := m.preferredAssignor(g)
 	spec := g.buildAssignSpec(m.topics)
 	assignments := assignor.Assign(spec)
@@ -157,12 +165,14 @@ func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 			return false
 		}
 	}
+
 	for i, a := range assignments {
 		id := spec.Members[i].ID
 		if old, known := g.target[id]; !known || !old.equal(a) {
 			m.saveTargetAssignment(g, id, a)
 		}
 	}
+
 	m.saveAssignmentEpoch(g, g.epoch, m.nowMs())
 	m.logEvent(g, "computed new target assignment", "assignor", assignor.Name())
 	return true
@@ -192,7 +202,8 @@ func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
 		// Fast path: usually the same subscription as the previous member.
 		if s.member == nil || !s.member.sameSubscription(c) {
 			key := c.subscriptionHash(seed)
-			if s = known[key]; s.member == nil || !s.member.sameSubscription(c) {
+			s = known[key]
+			if s.member == nil || !s.member.sameSubscription(c) {
 				s = subscription{c, g.subscribedTopicIDs(c, topics)}
 				known[key] = s
 			}
@@ -203,6 +214,7 @@ func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
 		}
 		spec.Members = append(spec.Members, member)
 	}
+
 	for i := range spec.Members {
 		spec.Homogeneous = spec.Homogeneous && sameTopics(spec.Members[i].Subscribed, spec.Members[0].Subscribed)
 	}
@@ -241,10 +253,12 @@ func (m *Machine) reconcile(
 	if !subscriptionChanged && c.isReconciledTo(g.assignmentEpoch) {
 		return c
 	}
+
 	next := g.nextMemberState(c, subscriptionChanged, g.subscribedTopicIDs(c, m.topics), hb.owned)
 	if next.sameCurrentAssignment(c) {
 		return c
 	}
+
 	m.saveCurrentAssignment(g, next)
 	if next.classic != nil {
 		// Classic members have JoinGroup and SyncGroup deadlines instead of a revocation deadline.
@@ -307,6 +321,7 @@ func (c *consumerMember) revokeUnsubscribed(
 	if next.revoking == nil {
 		next.revoking = assignedPartitions{}
 	}
+
 	for topic, list := range c.assigned {
 		if isSubscribed(subscribed, topic) {
 			next.assigned[topic] = list
@@ -314,9 +329,11 @@ func (c *consumerMember) revokeUnsubscribed(
 		}
 		next.revoking[topic] = mergePartitions(next.revoking[topic], list)
 	}
+
 	if len(next.assigned) == len(c.assigned) {
 		return c
 	}
+
 	next.previousEpoch = c.epoch
 	if ownsAnyPartition(owned, next.revoking) {
 		next.state = memberUnrevoked
@@ -350,6 +367,7 @@ func (g *consumerGroup) computeNextAssignment(
 			}
 		}
 	}
+
 	next := *c
 	next.previousEpoch = c.epoch
 	if len(revoke) > 0 && ownsAnyPartition(owned, revoke) {
@@ -358,6 +376,7 @@ func (g *consumerGroup) computeNextAssignment(
 		next.revoking = revoke
 		return &next
 	}
+
 	for topic, list := range target {
 		if !isSubscribed(subscribed, topic) {
 			continue
@@ -377,6 +396,7 @@ func (g *consumerGroup) computeNextAssignment(
 			keep[topic] = mergePartitions(keep[topic], free)
 		}
 	}
+
 	next.state = memberStable
 	next.epoch = g.assignmentEpoch
 	next.assigned = keep

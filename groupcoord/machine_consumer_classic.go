@@ -19,16 +19,19 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 		m.reply(j.from, JoinError("", e))
 		return
 	}
+
 	// As in Kafka, the subscription is parsed only once the member has an ID.
 	if j.req.MemberID == "" && j.req.InstanceID == nil && j.req.Version >= memberIDRequiredVersion {
 		m.reply(j.from, JoinError(m.settings.NewMemberID(), kerr.MemberIDRequired))
 		return
 	}
+
 	hb, e := m.joinToHeartbeat(g, &j)
 	if e != nil {
 		m.reply(j.from, JoinError("", e))
 		return
 	}
+
 	downgrades := m.replacesLastConsumerProtocolMember(g, hb)
 	s := m.updateSubscription(g, hb)
 	if !downgrades && !m.maybeUpdateTargetAssignment(g) && s.isNew {
@@ -36,10 +39,12 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 		m.reply(j.from, JoinError("", kerr.UnknownServerError))
 		return
 	}
+
 	c := s.next
 	if !downgrades || g.assignmentEpoch >= g.epoch {
 		c = m.reconcile(g, c, s.subscriptionChanged, hb)
 	}
+
 	m.trackConnection(j.client, g.id, c.id)
 	c.timers.join.Clear()
 	protocol := &c.classic.SupportedProtocols[0].Name
@@ -49,6 +54,7 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 		m.scheduleConsumerSessionTimeout(g, c, millisToDuration(j.req.SessionTimeoutMillis))
 		m.timers.Set(&c.timers.sync, m.now.Add(j.rebalanceTimeout()), timerKey{syncTimer, g.id, c.id})
 	}
+
 	resp := kmsg.NewPtrJoinGroupResponse()
 	protocolType := consumerProtocolType
 	resp.MemberID = c.id
@@ -89,10 +95,12 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 	known := g.members[hb.member]
 	if hb.instanceID != nil {
 		var apiErr *apiError
-		if known, apiErr = g.validateStaticMember(hb); apiErr != nil {
+		known, apiErr = g.validateStaticMember(hb)
+		if apiErr != nil {
 			return nil, apiErr.Code
 		}
 	}
+
 	// Metadata above the batch size limit could not be persisted, so reject it without parsing it.
 	if protocolMetadataBytes(j.protocols) > m.settings.MaxBatchBytes() {
 		return nil, kerr.UnknownServerError
@@ -101,6 +109,7 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
+
 	hb.topics = s.topics
 	hb.rack = s.rack
 	hb.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -112,12 +121,14 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 			})
 		}
 	}
+
 	for _, p := range j.protocols {
 		hb.classic.SupportedProtocols = append(hb.classic.SupportedProtocols, classicProtocolValue{
 			Name:     p.name,
 			Metadata: p.metadata,
 		})
 	}
+
 	if hb.member == "" {
 		hb.member = m.settings.NewMemberID()
 	}
@@ -166,10 +177,12 @@ func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, re
 		m.scheduleRejoinTimeout(g, c)
 		e = kerr.RebalanceInProgress
 	}
+
 	if e != nil {
 		m.reply(from, SyncError(e))
 		return
 	}
+
 	c.timers.sync.Clear()
 	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
 	resp := kmsg.NewPtrSyncGroupResponse()

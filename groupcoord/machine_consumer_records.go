@@ -56,7 +56,8 @@ func (m *Machine) saveAssignmentEpoch(g *consumerGroup, epoch int32, atMs int64)
 }
 
 func (m *Machine) saveRegex(g *consumerGroup, pattern string, r resolvedRegex) {
-	g.regexes[pattern], g.hashVersion = r, -1
+	g.regexes[pattern] = r
+	g.hashVersion = -1
 	m.appendRecord(regexRecord(g.id, pattern, r))
 }
 
@@ -123,10 +124,12 @@ func replayGroupRecord[G replayedGroup](m *Machine, p recordKey, value []byte, n
 	case exists:
 		return g.replay(p, value)
 	}
+
 	g = newGroup(p.group)
 	if err := g.replay(p, value); err != nil {
 		return err
 	}
+
 	// This may replace the empty classic group that was created when earlier offset commits were
 	// replayed.
 	m.groups[p.group] = g
@@ -149,7 +152,8 @@ func (g *consumerGroup) replayTombstone(m *Machine, p recordKey) {
 			next.epoch = leaveGroupEpoch
 			next.previousEpoch = leaveGroupEpoch
 			next.state = memberStable
-			next.assigned, next.revoking = nil, nil
+			next.assigned = nil
+			next.revoking = nil
 			g.putMember(&next)
 		}
 	case keyConsumerGroupRegularExpression:
@@ -161,7 +165,10 @@ func (g *consumerGroup) replayTombstone(m *Machine, p recordKey) {
 func (g *consumerGroup) replay(p recordKey, value []byte) error {
 	switch p.recordType {
 	case keyConsumerGroupMetadata:
-		return replayValue(value, func(v *consumerGroupValue) { g.epoch, g.hash = v.Epoch, v.MetadataHash })
+		return replayValue(value, func(v *consumerGroupValue) {
+			g.epoch = v.Epoch
+			g.hash = v.MetadataHash
+		})
 	case keyConsumerGroupMemberMetadata:
 		return g.replayMember(p.member, value)
 	case keyConsumerGroupTargetAssignmentMetadata:

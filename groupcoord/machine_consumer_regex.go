@@ -62,6 +62,7 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 	if _, resolved := g.regexes[oldRegex]; resolved && g.byRegex[oldRegex] == 0 {
 		m.dropRegex(g, oldRegex)
 	}
+
 	switch _, resolved := g.regexes[newRegex]; {
 	case newRegex == "" || resolved:
 	case len(next.topics) > 0 && !slices.Equal(old.topics, next.topics):
@@ -74,7 +75,8 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 		// Track the oldest Topics.Version that any regex was resolved against, so that a stale
 		// result triggers a refresh.
 		if len(g.byRegex) == 1 || match.Version < g.regexVersion {
-			g.regexVersion, g.regexRefreshedAt = match.Version, m.nowMs()
+			g.regexVersion = match.Version
+			g.regexRefreshedAt = m.nowMs()
 		}
 	}
 	return true
@@ -89,7 +91,8 @@ func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
 		g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
 		return
 	}
-	g.regexVersion, g.regexRefreshedAt = m.topics.Version(), m.nowMs()
+	g.regexVersion = m.topics.Version()
+	g.regexRefreshedAt = m.nowMs()
 	m.out.Actions = append(m.out.Actions, RefreshRegexAction{g.id, slices.Sorted(maps.Keys(g.byRegex)), c})
 }
 
@@ -101,10 +104,12 @@ func (m *Machine) UpdateResolvedRegexes(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
-		g, changed := m.findConsumerGroup(group), false
+		g := m.findConsumerGroup(group)
+		changed := false
 		if g == nil {
 			return
 		}
+
 		for _, pattern := range slices.Sorted(maps.Keys(matches)) {
 			match := matches[pattern]
 			existing, resolved := g.regexes[pattern]
@@ -124,6 +129,7 @@ func (m *Machine) UpdateResolvedRegexes(
 			m.saveRegex(g, pattern, next)
 			changed = true
 		}
+
 		if changed {
 			m.saveGroupEpoch(g, g.epoch+1, m.refreshMetadataHash(g))
 		}

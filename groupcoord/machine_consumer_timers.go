@@ -43,6 +43,7 @@ func (g *consumerGroup) lookupTimer(m *Machine, e timerKey) (*coordinator.Deadli
 	if c == nil {
 		return nil, nil
 	}
+
 	switch e.kind {
 	case sessionTimer:
 		return &c.timers.session, func() { m.fenceMember(g, c, "session expired") }

@@ -56,11 +56,13 @@ func (m *Machine) trackConnection(c Client, group, member string) {
 	if c.Connection == 0 || len(group)+len(member) > maxTrackedIDBytes {
 		return
 	}
+
 	key := timerKey{disconnectTimer, group, member}
 	connection := m.findConnection(key)
 	if connection == nil || connection.id == c.Connection {
 		return
 	}
+
 	keys := slices.DeleteFunc(m.connections[c.Connection], func(k timerKey) bool {
 		other := m.findConnection(k)
 		return other == nil || other.id != c.Connection // The member has left or moved.
@@ -69,6 +71,7 @@ func (m *Machine) trackConnection(c Client, group, member string) {
 		*connection = memberConnection{}
 		return
 	}
+
 	m.connections[c.Connection] = append(keys, key)
 	clientID := strings.Clone(c.ID[:min(len(c.ID), maxTrackedClientIDBytes)])
 	*connection = memberConnection{id: c.Connection, clientID: clientID, host: c.Host}
@@ -143,7 +146,8 @@ func (m *Machine) DisconnectedMembers(now time.Time, from coordinator.Token, gro
 }
 
 func (m *Machine) describeDisconnected(session memberSession, key timerKey) groupmember.Disconnected {
-	deadline, timeout := session.deadline, session.connection.timeout.At()
+	deadline := session.deadline
+	timeout := session.connection.timeout.At()
 	if !timeout.IsZero() && (deadline.IsZero() || timeout.Before(deadline)) {
 		deadline = timeout
 	}

@@ -34,6 +34,7 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 	case len(classic.members) > m.settings.Consumer.MaxSize:
 		reason = "the group size exceeds the consumer group maximum size."
 	}
+
 	g := newConsumerGroup(classic.id)
 	g.epoch = classic.generation
 	owned := make([][]namedPartitions, len(classic.members))
@@ -48,6 +49,7 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 			owned[i], reason = g.convertClassicMember(classic, member, m.topics)
 		}
 	}
+
 	for i, member := range classic.members {
 		if reason != "" {
 			break
@@ -59,11 +61,13 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 			reason = reasonMemberTooLarge
 		}
 	}
+
 	if reason != "" {
 		return nil, protocol.NewAPIError(
 			kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason,
 		)
 	}
+
 	g.setAssignmentEpoch(classic.generation, 0)
 	if g.allPartitionsAssigned(m.topics) {
 		g.hash = metadataHash(g.subscribedTopics(), m.topics)
@@ -96,6 +100,7 @@ func (g *consumerGroup) convertClassicMember(
 	if classic.protocol != nil && member.metadata(*classic.protocol) != nil {
 		protocol = supportedProtocol{*classic.protocol, member.metadata(*classic.protocol)}
 	}
+
 	assigned, custom, ok := parseAssignment(member.assignment)
 	switch {
 	case !ok:
@@ -105,10 +110,12 @@ func (g *consumerGroup) convertClassicMember(
 			"an unsupported custom assignor is in use. Please refer to the documentation or switch to a default " +
 				"assignor before re-attempting the upgrade."
 	}
+
 	s, ok := parseSubscription(protocol.metadata)
 	if !ok {
 		return nil, malformed
 	}
+
 	c := newConsumerMember(member.id)
 	c.instanceID = member.instanceID
 	c.rack = s.rack
@@ -126,6 +133,7 @@ func (g *consumerGroup) convertClassicMember(
 			Metadata: p.metadata,
 		})
 	}
+
 	c.assigned = assignedPartitions{}
 	g.claimUnownedPartitions(c, assigned, topics)
 	return s.owned, ""
@@ -158,16 +166,19 @@ func (m *Machine) upgradeGroup(classic *classicGroup, g *consumerGroup) {
 		}
 		m.failSync(classic, member, kerr.RebalanceInProgress)
 	}
+
 	m.dropGroup(g.id)
 	m.groups[g.id] = g
 	ids := g.memberIDs()
 	for _, id := range ids {
 		m.saveMember(g, g.members[id])
 	}
+
 	m.saveGroupEpoch(g, g.epoch, g.hash)
 	for _, id := range ids {
 		m.saveTargetAssignment(g, id, g.target[id])
 	}
+
 	m.saveAssignmentEpoch(g, g.assignmentEpoch, 0)
 	for _, id := range ids {
 		c := g.members[id]
@@ -226,7 +237,8 @@ func (m *Machine) replacesLastConsumerProtocolMember(g *consumerGroup, hb *heart
 // are still being consumed.
 func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, rebalance bool) *classicGroup {
 	classic := newClassicGroup(g.id, m.nowMs())
-	classic.state, classic.synced = Stable, true
+	classic.state = Stable
+	classic.synced = true
 	classic.generation = g.epoch
 	classic.protocolType = consumerProtocolType
 	for _, id := range g.memberIDs() {
@@ -248,6 +260,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 		}
 		classic.addMember(member)
 	}
+
 	name := classic.selectProtocol()
 	classic.protocol = &name
 	classic.subscribed = classic.computeSubscribedTopics(m.settings.MaxBatchBytes())
@@ -258,6 +271,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 		}
 		member.assignment = encodeClassicAssignment(member.metadata(name), assigned, m.topics)
 	}
+
 	classic.resetReservation()
 	m.dropGroup(g.id)
 	m.groups[g.id] = classic
@@ -265,6 +279,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 	for _, member := range classic.members {
 		m.scheduleSessionTimeout(classic, member, member.sessionTimeout)
 	}
+
 	m.logEvent(classic, "downgraded consumer group to classic group")
 	if rebalance {
 		m.prepareRebalance(classic, "last consumer protocol member left")

@@ -32,6 +32,7 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	} else {
 		heldBytes = existing.memoryBytes()
 	}
+
 	next := *existing
 	next.id = hb.member
 	if next.id != existing.id &&

@@ -18,7 +18,8 @@ import (
 // error message.
 func ShareHeartbeatError(e *kerr.Error, text string) *kmsg.ShareGroupHeartbeatResponse {
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = errorCode(e), (&apiError{Text: text}).Message()
+	resp.ErrorCode = errorCode(e)
+	resp.ErrorMessage = (&apiError{Text: text}).Message()
 	return resp
 }
 
@@ -101,6 +102,7 @@ func (m *Machine) handleShareHeartbeat(
 	default:
 		g = newShareGroup(req.GroupID)
 	}
+
 	if apiErr := g.validateMemberEpoch(req, cfg.MaxSize); apiErr != nil {
 		return nil, apiErr
 	}
@@ -108,6 +110,7 @@ func (m *Machine) handleShareHeartbeat(
 	if apiErr != nil {
 		return nil, apiErr
 	}
+
 	checking := g.checkedVersion != m.topics.Version()
 	if subscriptionChanged || checking && (g.hash != g.metadataHash(m.topics) || m.isShareTargetStale(g)) {
 		m.bumpShareGroupEpoch(g)
@@ -115,6 +118,7 @@ func (m *Machine) handleShareHeartbeat(
 	if m.shareAssignmentDelay(g, &cfg) == 0 {
 		m.updateShareTarget(g)
 	}
+
 	// A member that sends its previous epoch has missed a response, and possibly an assignment.
 	previous := member.assigned
 	missedResponse := req.MemberEpoch != member.epoch
@@ -124,6 +128,7 @@ func (m *Machine) handleShareHeartbeat(
 	if checking && m.initializeSubscribedPartitions(g, c) {
 		g.checkedVersion = m.topics.Version()
 	}
+
 	m.timers.Set(&member.session, m.now.Add(cfg.SessionTimeout), timerKey{sessionTimer, g.id, member.id})
 
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
@@ -176,9 +181,11 @@ func (m *Machine) updateShareMember(
 ) (member *shareMember, subscriptionChanged bool, apiErr *apiError) {
 	var old shareMember
 	heldBytes := 0
-	if member = g.members[req.MemberID]; member != nil {
+	member = g.members[req.MemberID]
+	if member != nil {
 		old = *member
 	}
+
 	next := shareMember{id: req.MemberID, rack: old.rack, clientID: c.ID, clientHost: c.Host, topics: old.topics}
 	if req.RackID != nil {
 		next.rack = req.RackID
@@ -194,6 +201,7 @@ func (m *Machine) updateShareMember(
 		}
 		heldBytes = member.memoryBytes()
 	}
+
 	record := shareMemberRecord(g.id, &next)
 	if !m.fitsInBatch(record) {
 		return nil, false, recordTooLargeError("the subscription", g.id)
@@ -212,6 +220,7 @@ func (m *Machine) updateShareMember(
 		g.assignNow = true
 		m.logEvent(g, "member joined the group", "member", member.id)
 	}
+
 	member.rack = next.rack
 	member.clientID = c.ID
 	member.clientHost = c.Host
@@ -280,6 +289,7 @@ func (m *Machine) updateShareTarget(g *shareGroup) {
 		}
 		members = append(members, AssignMember{ID: id, Subscribed: subscribed, Target: g.target[id]})
 	}
+
 	for i, a := range assignShared(members, m.assignablePartitions(g)) {
 		id := members[i].ID
 		// The record can be too large only if max.message.bytes was lowered; see
@@ -289,6 +299,7 @@ func (m *Machine) updateShareTarget(g *shareGroup) {
 			m.saveShareTarget(g, id, a)
 		}
 	}
+
 	g.assignNow = false
 	m.saveShareAssignmentEpoch(g, m.nowMs())
 	m.logEvent(g, "computed new target assignment", "assignor", simpleAssignorName)
@@ -317,11 +328,13 @@ func (m *Machine) reconcileShareMember(g *shareGroup, member *shareMember) {
 	if next.epoch != member.epoch {
 		next.previousEpoch = member.epoch
 	}
+
 	for _, topic := range topicIDs(member.topics, m.topics) {
 		if partitions := g.target[member.id][topic]; len(partitions) > 0 {
 			next.assigned[topic] = partitions
 		}
 	}
+
 	record := shareAssignmentRecord(g.id, &next)
 	if (next.epoch != member.epoch || !next.assigned.equal(member.assigned)) && m.fitsInBatch(record) {
 		member.epoch = next.epoch

@@ -30,8 +30,11 @@ func (m *Machine) describeShareGroup(id string) kmsg.ShareGroupDescribeResponseG
 		resp.ErrorMessage = m.shareGroupNotFoundError(id).Message()
 		return resp
 	}
+
 	resp := kmsg.NewShareGroupDescribeResponseGroup()
-	resp.GroupID, resp.GroupState, resp.Assignor = id, g.stateName(), simpleAssignorName
+	resp.GroupID = id
+	resp.GroupState = g.stateName()
+	resp.Assignor = simpleAssignorName
 	resp.GroupEpoch = g.epoch
 	resp.AssignmentEpoch = g.assignmentEpoch
 	for _, memberID := range g.memberIDs() {
@@ -117,9 +120,11 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 	} else if g == nil {
 		g = newShareGroup(id)
 	}
+
 	if apiErr := g.checkIdle(); apiErr != nil {
 		return apiErr
 	}
+
 	result := AlterShareOffsetsResult{Failed: map[sharecoord.Key]*apiError{}}
 	partitions := Assignment{}
 	for topic, starts := range offsets {
@@ -139,6 +144,7 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 		}
 		slices.Sort(partitions[topic])
 	}
+
 	if len(partitions) == 0 {
 		m.reply(from, result)
 		return nil
@@ -146,6 +152,7 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 	if apiErr := m.markInitializing(g, c, partitions); apiErr != nil {
 		return apiErr
 	}
+
 	m.groups[id] = g
 	m.bumpShareGroupEpoch(g)
 	var requests []sharecoord.Request
@@ -154,6 +161,7 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 			requests = append(requests, g.initializeRequest(topic, partition, offsets[topic][partition]))
 		}
 	}
+
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
 		succeeded := Assignment{}
 		for i := range requests {
@@ -193,6 +201,7 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 	if apiErr := g.checkIdle(); apiErr != nil {
 		return apiErr
 	}
+
 	var topics []UUID
 	resp := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 	for _, name := range names {
@@ -210,10 +219,12 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 		}
 		resp.Topics = append(resp.Topics, entry)
 	}
+
 	return m.deleteShareState(g, topics, func(failed map[UUID]*apiError) {
 		for i := range resp.Topics {
 			if t := &resp.Topics[i]; failed[t.TopicID] != nil {
-				t.ErrorCode, t.ErrorMessage = failed[t.TopicID].Code.Code, failed[t.TopicID].Message()
+				t.ErrorCode = failed[t.TopicID].Code.Code
+				t.ErrorMessage = failed[t.TopicID].Message()
 			}
 		}
 		m.reply(from, resp)

@@ -27,7 +27,8 @@ func shareAssignmentRecord(group string, s *shareMember) coordinator.Record {
 // bumpShareGroupEpoch starts a new group epoch. An empty group needs no new target assignment
 // (KAFKA-20442).
 func (m *Machine) bumpShareGroupEpoch(g *shareGroup) {
-	g.epoch, g.hash = g.epoch+1, g.metadataHash(m.topics)
+	g.epoch = g.epoch + 1
+	g.hash = g.metadataHash(m.topics)
 	m.appendRecord(consumerGroupRecord(
 		&shareGroupValue{Epoch: g.epoch, MetadataHash: g.hash}, keyShareGroupMetadata, g.id,
 	))
@@ -37,7 +38,8 @@ func (m *Machine) bumpShareGroupEpoch(g *shareGroup) {
 }
 
 func (m *Machine) saveShareAssignmentEpoch(g *shareGroup, atMs int64) {
-	g.assignmentEpoch, g.assignedAt = g.epoch, atMs
+	g.assignmentEpoch = g.epoch
+	g.assignedAt = atMs
 	m.appendRecord(consumerGroupRecord(&targetEpochValue{AssignmentEpoch: g.epoch, AssignmentTimestamp: atMs},
 		keyShareGroupTargetAssignmentMetadata, g.id))
 }
@@ -59,7 +61,8 @@ func (m *Machine) saveSharePartitions(g *shareGroup, p sharePartitions) bool {
 	if coordinator.RecordSize(r)+shareRecordSlackBytes > m.settings.MaxBatchBytes() {
 		return false
 	}
-	g.partitions, g.checkedVersion = p, unchecked
+	g.partitions = p
+	g.checkedVersion = unchecked
 	m.appendRecord(r)
 	return true
 }
@@ -90,7 +93,8 @@ func (g *shareGroup) replayTombstone(m *Machine, p recordKey) {
 	case keyShareGroupMemberMetadata:
 		g.removeMember(p.member)
 	case keyShareGroupTargetAssignmentMetadata:
-		g.assignmentEpoch, g.assignedAt = -1, 0
+		g.assignmentEpoch = -1
+		g.assignedAt = 0
 	case keyShareGroupTargetAssignmentMember:
 		delete(g.target, p.member)
 	case keyShareGroupCurrentMemberAssignment:
@@ -121,7 +125,10 @@ func replayValue[V any, P interface {
 func (g *shareGroup) replay(p recordKey, value []byte) error {
 	switch p.recordType {
 	case keyShareGroupMetadata:
-		return replayValue(value, func(v *shareGroupValue) { g.epoch, g.hash = v.Epoch, v.MetadataHash })
+		return replayValue(value, func(v *shareGroupValue) {
+			g.epoch = v.Epoch
+			g.hash = v.MetadataHash
+		})
 	case keyShareGroupMemberMetadata:
 		return replayValue(value, func(v *shareMemberValue) {
 			s := g.getOrCreateMember(p.member)

@@ -38,7 +38,8 @@ func (m *Machine) CompleteShareState(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		if g := m.findShareGroup(a.Group); g != nil && g.operation == a {
-			g.operation, g.checkedVersion = nil, unchecked
+			g.operation = nil
+			g.checkedVersion = unchecked
 			a.complete(responses)
 			for _, waiter := range a.waiters {
 				m.reply(waiter, nil)
@@ -82,6 +83,7 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 	if g.operation != nil || m.now.Before(g.retryAt) {
 		return false
 	}
+
 	missing := Assignment{}
 	for name := range g.subscribers {
 		if t, ok := m.topics.ByName(name); ok {
@@ -90,6 +92,7 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 			}
 		}
 	}
+
 	if len(missing) == 0 {
 		g.waitingSince = time.Time{}
 		return true
@@ -101,6 +104,7 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 		m.failInitialization(g, apiErr)
 		return false
 	}
+
 	var requests []sharecoord.Request
 	for _, topic := range sortedTopics(missing) {
 		start := int64(sharecoord.Unset)
@@ -111,13 +115,15 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 			requests = append(requests, g.initializeRequest(topic, partition, start))
 		}
 	}
+
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
 		var failure *apiError
 		for topic, apiErr := range topicErrors(requests, responses) {
 			delete(missing, topic)
 			failure = apiErr
 		}
-		if failure = cmp.Or(m.markInitialized(g, missing), failure); failure != nil {
+		failure = cmp.Or(m.markInitialized(g, missing), failure)
+		if failure != nil {
 			m.failInitialization(g, failure)
 		}
 	})
@@ -206,6 +212,7 @@ func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(faile
 			})
 		}
 	}
+
 	if len(requests) == 0 {
 		done(nil)
 		return nil
@@ -215,6 +222,7 @@ func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(faile
 	})) {
 		return recordTooLargeError("the share partitions", g.id)
 	}
+
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
 		failed := topicErrors(requests, responses)
 		var deleted []UUID

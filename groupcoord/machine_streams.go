@@ -27,7 +27,8 @@ type StreamsHeartbeatResult struct {
 // error message.
 func StreamsHeartbeatError(e *kerr.Error, text string) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = errorCode(e), (&apiError{Text: TruncateStreamsMessage(text)}).Message()
+	resp.ErrorCode = errorCode(e)
+	resp.ErrorMessage = (&apiError{Text: TruncateStreamsMessage(text)}).Message()
 	resp.Status = []streams.Status{} // The Java client fails on a null list (KAFKA-19945).
 	return resp
 }
@@ -78,6 +79,7 @@ func (m *Machine) handleStreamsLeave(req *kmsg.StreamsGroupHeartbeatRequest) *ap
 	if apiErr != nil {
 		return apiErr
 	}
+
 	m.maybeRequestShutdown(g, req)
 	if req.MemberEpoch == staticLeaveEpoch {
 		m.saveStreamsCurrent(g, member, streams.Current{
@@ -90,6 +92,7 @@ func (m *Machine) handleStreamsLeave(req *kmsg.StreamsGroupHeartbeatRequest) *ap
 		m.logEvent(g, "static member left the group temporarily", "member", member.id)
 		return nil
 	}
+
 	m.logEvent(g, "member left the group", "member", member.id)
 	m.removeStreamsMember(g, member)
 	return nil
@@ -110,16 +113,19 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 	if isNew && m.groups[g.id] != nil {
 		m.dropGroup(g.id)
 	}
+
 	m.groups[g.id] = g
 	if g.isEmpty() && hb.config.InitialRebalanceDelay > 0 {
 		m.timers.Set(&g.initialDelay, m.now.Add(hb.config.InitialRebalanceDelay), timerKey{joinTimer, g.id, ""})
 	}
+
 	member, affectsAssignment := m.applyStreamsMember(hb)
 	m.updateStreamsGroup(hb, affectsAssignment)
 	delayed := m.streamsAssignmentDelay(g, &hb.config)
 	if delayed == "" && g.assignmentEpoch < g.metadata.Epoch {
 		m.updateStreamsTarget(g, &hb.config)
 	}
+
 	previous := member.current
 	next := streams.Reconcile(previous, g.target[member.id], g.assignmentEpoch, hb.owned,
 		func(role streams.Role, task streams.Task) bool {
@@ -129,22 +135,27 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 		m.saveStreamsCurrent(g, member, next)
 		m.updateStreamsRebalanceTimer(g, member)
 	}
+
 	m.timers.Set(&member.session, m.now.Add(hb.config.SessionTimeout), timerKey{sessionTimer, g.id, member.id})
 	m.maybeRequestShutdown(g, hb.StreamsGroupHeartbeatRequest)
 
-	resp.MemberID, resp.MemberEpoch, resp.Status = member.id, next.Epoch, hb.statuses(delayed)
+	resp.MemberID = member.id
+	resp.MemberEpoch = next.Epoch
+	resp.Status = hb.statuses(delayed)
 	resp.HeartbeatIntervalMillis = int32(m.streamsHeartbeatInterval(g, &hb.config).Milliseconds())
 	resp.TaskOffsetIntervalMillis = int32(hb.config.TaskOffsetInterval.Milliseconds())
 	resp.AcceptableRecoveryLag = hb.config.AcceptableRecoveryLag
 	changed := hb.MemberEpoch == joinGroupEpoch || !next.Assigned.Equal(previous.Assigned)
 	// Unlike Kafka, repeat the tasks if the member reports others, since a response may have been lost.
 	if changed || hb.owned != nil && !hb.owned.Equal(next.Assigned) {
-		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = next.Assigned[streams.Active].IDs(),
-			next.Assigned[streams.Standby].IDs(), next.Assigned[streams.Warmup].IDs()
+		resp.ActiveTasks = next.Assigned[streams.Active].IDs()
+		resp.StandbyTasks = next.Assigned[streams.Standby].IDs()
+		resp.WarmupTasks = next.Assigned[streams.Warmup].IDs()
 	}
 	if changed && !isNew && member.metadata.UserEndpoint != nil {
 		g.endpointEpoch++
 	}
+
 	resp.EndpointInformationEpoch = g.endpointEpoch
 	if hb.EndpointInformationEpoch != g.endpointEpoch || member.needsEndpoints {
 		resp.PartitionsByUserEndpoint = g.partitionsByEndpoint(m.topics)
@@ -155,7 +166,8 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 // applyStreamsMember stores the sender's metadata, and reports whether the change requires a new
 // target assignment.
 func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMember, affectsAssignment bool) {
-	g, next := hb.group, &hb.next.metadata
+	g := hb.group
+	next := &hb.next.metadata
 	if old := hb.existing; old != nil && old.id != hb.MemberID {
 		metadata := old.metadata
 		target := g.target[old.id]
@@ -167,6 +179,7 @@ func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMembe
 		m.saveStreamsCurrent(g, member, streams.Current{State: streams.Stable, Assigned: current.Assigned})
 		m.logEvent(g, "static member rejoined the group", "member", member.id, "previousMember", old.id)
 	}
+
 	member = g.getOrCreateMember(hb.MemberID)
 	member.offsets = hb.next.offsets
 	member.endOffsets = hb.next.endOffsets
@@ -200,16 +213,20 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 		g.topology = hb.topology
 		m.appendRecord(g.topology.record(g.id))
 	}
+
 	status := hb.resolved.Status
 	if status != nil && (g.resolved == nil || g.resolved.Configured != hb.resolved.Configured) {
 		m.logEvent(g, "topology is not ready", "reason", TruncateStreamsMessage(status.StatusDetail))
 	}
+
 	g.resolved = hb.resolved
 	g.reservedTasks = hb.reservedTasks
-	next, validated := g.metadata, int32(-1)
+	next := g.metadata
+	validated := int32(-1)
 	if g.resolved.Ready() {
 		validated = g.topology.Epoch
 	}
+
 	next.MetadataHash = g.resolved.hash
 	next.ValidatedTopologyEpoch = &validated
 	next.LastAssignmentConfigs = []keyValue{{"num.standby.replicas", strconv.Itoa(hb.config.StandbyReplicas)}}
@@ -284,7 +301,8 @@ func (m *Machine) streamsHeartbeatInterval(g *streamsGroup, c *config.StreamsGro
 
 // statuses returns the response's status list in Kafka's order.
 func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
-	g, list := hb.group, []streams.Status{}
+	g := hb.group
+	list := []streams.Status{}
 	add := func(code int8, format string, args ...any) {
 		list = append(list, streams.Status{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)})
 	}
@@ -296,6 +314,7 @@ func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
 			g.topology.Epoch,
 		)
 	}
+
 	if delayed != "" {
 		add(streams.AssignmentDelayed, "Assignment delayed due to the configured %s.", delayed)
 	}
@@ -309,6 +328,7 @@ func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
 			g.shutdownRequester,
 		)
 	}
+
 	missing := slices.DeleteFunc(slices.Clone(hb.config.RackTags), func(key string) bool {
 		return slices.ContainsFunc(hb.next.metadata.ClientTags, func(tag keyValue) bool { return tag.Key == key })
 	})

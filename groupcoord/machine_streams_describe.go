@@ -30,6 +30,7 @@ func (g *streamsGroup) inputPartitions(topics Topics, tasks ...streams.Tasks) (l
 			}
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(byTopic)) {
 		slices.Sort(byTopic[name])
 		list = append(list, namedPartitions{name, slices.Compact(byTopic[name])})
@@ -48,6 +49,7 @@ func (g *streamsGroup) partitionsByEndpoint(
 		if endpoint == nil {
 			continue
 		}
+
 		entry := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{
 			Host: endpoint.Host,
 			Port: endpoint.Port,
@@ -59,6 +61,7 @@ func (g *streamsGroup) partitionsByEndpoint(
 					Partitions: t.partitions,
 				})
 		}
+
 		for _, t := range g.inputPartitions(topics, a[streams.Standby], a[streams.Warmup]) {
 			entry.StandbyPartitions = append(entry.StandbyPartitions,
 				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{
@@ -74,7 +77,8 @@ func (g *streamsGroup) partitionsByEndpoint(
 // StreamsDescribeError returns a StreamsGroupDescribe response entry with the given error.
 func StreamsDescribeError(group string, e *kerr.Error) kmsg.StreamsGroupDescribeResponseGroup {
 	g := kmsg.NewStreamsGroupDescribeResponseGroup()
-	g.Group, g.ErrorCode = group, errorCode(e)
+	g.Group = group
+	g.ErrorCode = errorCode(e)
 	return g
 }
 
@@ -91,6 +95,7 @@ func (m *Machine) describeStreamsGroup(id string) kmsg.StreamsGroupDescribeRespo
 		resp.ErrorMessage = new(m.groupNotFoundMessage(streamsGroupType, id))
 		return resp
 	}
+
 	resp := StreamsDescribeError(id, nil)
 	resp.State = g.stateName()
 	resp.Epoch = g.metadata.Epoch
@@ -159,6 +164,7 @@ func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeRespon
 	if e := v.UserEndpoint; e != nil {
 		r.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
+
 	for _, tag := range v.ClientTags {
 		r.ClientTags = append(r.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{
 			Key:   tag.Key,

@@ -55,12 +55,15 @@ func (m *Machine) saveStreamsTarget(g *streamsGroup, member string, a streams.As
 // bumpStreamsGroupEpoch starts a new group epoch with the other fields of metadata.
 func (m *Machine) bumpStreamsGroupEpoch(g *streamsGroup, metadata streamsGroupValue) {
 	metadata.Epoch = g.metadata.Epoch + 1
-	g.metadata, g.lastProgress = metadata, m.now
+	g.metadata = metadata
+	g.lastProgress = m.now
 	m.appendRecord(consumerGroupRecord(&metadata, keyStreamsGroupMetadata, g.id))
 }
 
 func (m *Machine) saveStreamsAssignmentEpoch(g *streamsGroup) {
-	g.assignmentEpoch, g.assignedAt, g.lastProgress = g.metadata.Epoch, m.nowMs(), m.now
+	g.assignmentEpoch = g.metadata.Epoch
+	g.assignedAt = m.nowMs()
+	g.lastProgress = m.now
 	m.appendRecord(
 		consumerGroupRecord(&targetEpochValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
 			keyStreamsGroupTargetAssignmentMetadata, g.id))
@@ -83,7 +86,8 @@ func (m *Machine) removeStreamsMember(g *streamsGroup, member *streamsMember) {
 	m.dropStreamsMember(g, member.id)
 	m.bumpStreamsGroupEpoch(g, g.metadata)
 	if g.isEmpty() {
-		g.shutdownRequester, g.reservedTasks = "", 0
+		g.shutdownRequester = ""
+		g.reservedTasks = 0
 		g.compact() // A small request can create a large task index, so free it even without a memory limit.
 		g.initialDelay.Clear()
 		m.saveStreamsAssignmentEpoch(g)
@@ -107,7 +111,8 @@ func (g *streamsGroup) replayTombstone(m *Machine, p recordKey) {
 	case keyStreamsGroupMemberMetadata:
 		g.removeMember(p.member)
 	case keyStreamsGroupTargetAssignmentMetadata:
-		g.assignmentEpoch, g.assignedAt = -1, 0
+		g.assignmentEpoch = -1
+		g.assignedAt = 0
 	case keyStreamsGroupTargetAssignmentMember:
 		delete(g.target, p.member)
 	case keyStreamsGroupCurrentMemberAssignment:

@@ -118,11 +118,13 @@ func (m *Machine) validateStreamsHeartbeat(
 		}
 		hb.group = newStreamsGroup(req.Group)
 	}
+
 	if req.ActiveTasks != nil {
 		hb.owned = &streams.Assignment{
 			streams.NewTasks(req.ActiveTasks), streams.NewTasks(req.StandbyTasks), streams.NewTasks(req.WarmupTasks),
 		}
 	}
+
 	apiErr := hb.findMember()
 	if apiErr == nil {
 		apiErr = m.validateStreamsTopology(hb)
@@ -162,11 +164,13 @@ func (g *streamsGroup) findMember(id string, instance *string) (*streamsMember, 
 func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 	g := hb.group
 	if hb.MemberEpoch != joinGroupEpoch {
-		if hb.existing, apiErr = g.findMember(hb.MemberID, hb.InstanceID); apiErr != nil {
+		hb.existing, apiErr = g.findMember(hb.MemberID, hb.InstanceID)
+		if apiErr != nil {
 			return apiErr
 		}
 		return hb.validateEpoch()
 	}
+
 	hb.existing = g.members[hb.MemberID]
 	if hb.InstanceID != nil {
 		// A member that rejoins under its own ID is always accepted (KAFKA-19233).
@@ -179,6 +183,7 @@ func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 			hb.existing = holder
 		}
 	}
+
 	if hb.existing == nil && len(g.members) >= hb.config.MaxSize {
 		return protocol.NewAPIError(
 			kerr.GroupMaxSizeReached,
@@ -237,17 +242,21 @@ func (m *Machine) validateStreamsTopology(hb *streamsHeartbeat) (apiErr *apiErro
 			return &apiError{Code: kerr.InvalidRequest, Text: "Topology updates are not supported yet."}
 		}
 	}
+
 	if hb.topology == nil { // The record was skipped as corrupt. A rejoin supplies the topology.
 		return unknownMemberError(g.id, hb.MemberID)
 	}
 	if hb.resolved == nil || hb.resolved.version != m.topics.Version() {
-		if hb.resolved, apiErr = m.resolveTopology(g, hb.topology); apiErr != nil {
+		hb.resolved, apiErr = m.resolveTopology(g, hb.topology)
+		if apiErr != nil {
 			return apiErr
 		}
 	}
+
 	if hb.owned == nil || !hb.resolved.Ready() {
 		return nil
 	}
+
 	for _, tasks := range slices.Concat(hb.ActiveTasks, hb.StandbyTasks, hb.WarmupTasks) {
 		if apiErr := hb.validateOwnedTasks(tasks); apiErr != nil {
 			return apiErr
@@ -282,12 +291,14 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 	for _, name := range streams.TopicNames(t.Topology) {
 		names[name] = true
 	}
+
 	r := &resolvedTopology{version: m.topics.Version(), hash: metadataHash(names, m.topics)}
 	if g.resolved != nil && g.resolved.hash == r.hash {
 		r.Configured = g.resolved.Configured
 		r.taskCount = g.resolved.taskCount
 		return r, nil
 	}
+
 	err := streams.Validate(t.Topology) // Apache Kafka stores topologies that Validate rejects.
 	if err == nil {
 		r.Configured, err = streams.Configure(t.Topology, func(name string) int32 {
@@ -295,9 +306,11 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 			return info.Partitions
 		})
 	}
+
 	if err != nil {
 		return nil, &apiError{Code: kerr.StreamsInvalidTopology, Text: err.Error()}
 	}
+
 	r.taskCount = r.TaskCount()
 	return r, nil
 }
@@ -308,9 +321,11 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 	if old == nil {
 		old = newStreamsMember("")
 	}
+
 	hb.next = streamsMember{id: hb.MemberID, metadata: old.metadata, offsets: old.offsets, endOffsets: old.endOffsets}
 	v := &hb.next.metadata
-	v.ClientID, v.ClientHost = c.ID, c.Host
+	v.ClientID = c.ID
+	v.ClientHost = c.Host
 	if hb.InstanceID != nil {
 		v.InstanceID = hb.InstanceID
 	}
@@ -337,6 +352,7 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 			},
 		))
 	}
+
 	withoutTags := func(o kmsg.TaskOffset) kmsg.TaskOffset { // Unknown tags alias the request buffer.
 		return kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}
 	}
@@ -364,11 +380,13 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 	held := 0
 	growth := memberBytes
 	if hb.existing != nil {
-		held, growth = hb.existing.metadataBytes(), 0
+		held = hb.existing.metadataBytes()
+		growth = 0
 	}
 	if !m.fitsInBatch(consumerGroupRecord(&hb.next.metadata, keyStreamsGroupMemberMetadata, g.id, hb.MemberID)) {
 		return recordTooLargeError("the member", g.id)
 	}
+
 	reconfigured := g.resolved == nil || g.resolved.Configured != hb.resolved.Configured
 	if reconfigured || hb.MemberEpoch == joinGroupEpoch {
 		// One member may get all tasks. A subtopology can appear in each of its six task lists, and
@@ -382,6 +400,7 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 			return recordTooLargeError("an assignment", g.id)
 		}
 	}
+
 	hb.reservedTasks = hb.maxTasks()
 	// reservedTasks is not persisted. The tasks of a loaded assignment were admitted before.
 	isLoaded := g.reservedTasks == 0 && hb.existing != nil && g.assignedTaskCount() >= hb.resolved.taskCount
@@ -391,6 +410,7 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 	if g.topology == nil {
 		growth += topologyBytesFactor * len(hb.topology.encoded)
 	}
+
 	apiErr := m.reserveStreamsMember(c, hb, held, growth)
 	if apiErr != nil && hb.existing != nil && len(hb.TaskOffsets)+len(hb.TaskEndOffsets) > 0 {
 		// Task offsets grow when a member takes over tasks. They are only hints for the assignor, so the

@@ -58,14 +58,17 @@ func (s *Summary) addGroup(id, state string, members int, committed partitionMap
 	if s.remaining < 0 {
 		return
 	}
+
 	s.remaining--
 	for _, partitions := range committed {
 		s.remaining -= len(partitions)
 	}
+
 	if s.remaining < 0 {
 		s.Groups = nil
 		return
 	}
+
 	g := GroupSummary{Group: id, Members: members}
 	for topic, partitions := range committed {
 		for partition, o := range partitions {
@@ -81,6 +84,7 @@ func (s *Summary) addUncommitted(assigned iter.Seq[namedPartitions], committed p
 	if s.remaining < 0 {
 		return
 	}
+
 	g := &s.Groups[len(s.Groups)-1]
 	seen := map[Position]bool{} // A classic group's leader can assign a partition twice.
 	for t := range assigned {
@@ -89,7 +93,8 @@ func (s *Summary) addUncommitted(assigned iter.Seq[namedPartitions], committed p
 			if _, ok := committed[t.topic][partition]; ok || seen[p] {
 				continue
 			}
-			if s.remaining--; s.remaining < 0 {
+			s.remaining--
+			if s.remaining < 0 {
 				s.Groups = nil
 				return
 			}
@@ -159,6 +164,7 @@ func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries in
 			s.addGroup(id, state, g.memberCount(), m.offsets.byGroup[id])
 			s.addUncommitted(m.memberAssignments(id), m.offsets.byGroup[id])
 		}
+
 		for id, committed := range m.offsets.byGroup {
 			if m.groups[id] == nil {
 				s.Types[classicGroupType]++

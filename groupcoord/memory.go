@@ -120,7 +120,8 @@ func protocolMetadataBytes(protocols []supportedProtocol) (n int) {
 // classicMemberBytes estimates a classic member's memory usage. With many short topic names, the
 // group's topic set is larger than the metadata itself.
 func classicMemberBytes(protocolType string, protocols []supportedProtocol) int {
-	n, topics := protocolMetadataBytes(protocols), 0
+	n := protocolMetadataBytes(protocols)
+	topics := 0
 	if n >= largeMemberThreshold && protocolType == consumerProtocolType {
 		for _, p := range protocols {
 			topics = max(topics, countSubscribedTopics(p.metadata))

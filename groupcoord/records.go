@@ -88,6 +88,7 @@ func parseKey(key []byte) (recordKey, error) {
 	if len(key) < 2 {
 		return recordKey{}, fmt.Errorf("%w: key too short (%d bytes)", protocol.ErrMalformedRecord, len(key))
 	}
+
 	p := recordKey{recordType: int16(binary.BigEndian.Uint16(key))}
 	switch p.recordType {
 	case keyLegacyOffsetCommit, keyOffsetCommit:
@@ -107,6 +108,7 @@ func parseKey(key []byte) (recordKey, error) {
 		p.group = k.Group
 		return p, nil
 	}
+
 	if isConsumerGroupRecordType(p.recordType) ||
 		isShareGroupRecordType(p.recordType) ||
 		isStreamsGroupRecordType(p.recordType) {
@@ -127,11 +129,13 @@ func parseOffsetCommitValue(value []byte) (offsetAndMetadata, error) {
 			return offsetAndMetadata{}, err
 		}
 	}
+
 	v := kmsg.NewOffsetCommitValue()
 	if err := v.ReadFrom(value); err != nil {
 		return offsetAndMetadata{}, fmt.Errorf("%w: failed to decode offset commit value v%d: %w",
 			protocol.ErrMalformedRecord, version, err)
 	}
+
 	o := offsetAndMetadata{
 		offset: v.Offset, leaderEpoch: -1, metadata: v.Metadata, committedAt: v.CommitTimestamp,
 		expiresAt: -1, topicID: v.TopicID,

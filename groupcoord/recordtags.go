@@ -8,9 +8,11 @@ import "minikafka/protocol"
 // validateOffsetTaggedFields validates the tagged fields of an OffsetCommitValue v4.
 func validateOffsetTaggedFields(value []byte) error {
 	r := protocol.NewFieldReader(value)
-	_, _, _ = r.Int16(), r.Int64(), r.Int32() // version, offset, leader epoch
-	r.SkipCompact()                           // metadata
-	r.Int64()                                 // commit timestamp
+	_ = r.Int16()
+	_ = r.Int64()
+	_ = r.Int32()   // version, offset, leader epoch
+	r.SkipCompact() // metadata
+	r.Int64()       // commit timestamp
 	r.SkipTags()
 	return r.Err()
 }
@@ -34,6 +36,7 @@ func validateGroupTaggedFields(value []byte) error {
 		r.SkipCompact() // assignment
 		r.SkipTags()
 	}
+
 	r.SkipTags()
 	return r.Err()
 }

@@ -16,7 +16,8 @@ import (
 // internal topics can match: exclude.internal.topics applies only to client-side regexes. The result
 // is not filtered by authorization.
 func (p *Pattern) matchingTopics(topics Topics) ([]string, error) {
-	names, start := []string{}, time.Now()
+	names := []string{}
+	start := time.Now()
 	for t := range topics.All() {
 		if p.Matches(t.Name) {
 			names = append(names, t.Name)
@@ -94,7 +95,8 @@ func checkRegexSize(pattern string) (size int, err error) {
 	if err != nil {
 		return 0, regexSyntaxError(err)
 	}
-	if size = estimateInstructions(tree); size > maxRegexInstructions {
+	size = estimateInstructions(tree)
+	if size > maxRegexInstructions {
 		return 0, config.ErrRegexTooCostly
 	}
 	return size, nil
@@ -150,6 +152,7 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 	if match, known := p.get(pattern, topics.Version()); known {
 		return match, nil
 	}
+
 	match := RegexMatch{Version: topics.Version()}
 	if regex, err := ParsePattern(pattern); err != nil {
 		match.Err = err
@@ -165,6 +168,7 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 		}
 		match.Topics, match.Err = regex.matchingTopics(topics)
 	}
+
 	p.put(pattern, match)
 	return match, nil
 }

@@ -132,6 +132,7 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 		deleted[t.Name] = t.ID
 		retention[t.ID] = s.deletedTopicRetention(t.Name, delta.Deletions[t.ID].Configs)
 	}
+
 	delta.NotifyLeadership(Topic, s.opts.NodeID, s.shards.UpdateLeadership)
 	if len(deleted) > 0 {
 		for _, sh := range s.shards.All() {
@@ -148,10 +149,12 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	if log == nil {
 		return nil, false
 	}
+
 	settings := s.settings
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	reservation := &shardMemory{total: &s.memory}
-	settings.memory, settings.budget = reservation, s.opts.Budget.NewPart()
+	settings.memory = reservation
+	settings.budget = s.opts.Budget.NewPart()
 	settings.savedMemory = &shardMemory{total: &s.savedMemory}
 	actions := &actionScope{}
 	return &shard{

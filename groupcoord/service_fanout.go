@@ -69,7 +69,8 @@ func (s *Service) Describe(groups []string, version int16) *GroupCalls[kmsg.Desc
 // HasClassicMembers reports whether a classic group has members. It fails unless this broker is its coordinator.
 func (s *Service) HasClassicMembers(ctx context.Context, group string) (hasMembers bool, err error) {
 	s.Describe([]string{group}, 0).ForEach(ctx, func(_ int, g kmsg.DescribeGroupsResponseGroup) {
-		hasMembers, err = len(g.Members) > 0, kerr.ErrorForCode(g.ErrorCode)
+		hasMembers = len(g.Members) > 0
+		err = kerr.ErrorForCode(g.ErrorCode)
 	})
 	return hasMembers, err
 }
@@ -103,7 +104,8 @@ func fanOutByGroup[A any](
 // DescribeError returns a DescribeGroups response entry with the given error.
 func DescribeError(group string, e *kerr.Error) kmsg.DescribeGroupsResponseGroup {
 	g := kmsg.NewDescribeGroupsResponseGroup()
-	g.Group, g.ErrorCode = group, e.Code
+	g.Group = group
+	g.ErrorCode = e.Code
 	return g
 }
 

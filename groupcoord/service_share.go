@@ -28,6 +28,7 @@ func (s *Service) AwaitFirstShareAssignment(
 	if joined.Assignment == nil || len(joined.Assignment.TopicPartitions) > 0 {
 		return joined
 	}
+
 	waitCtx, cancel := context.WithTimeout(ctx, maxShareJoinWait)
 	defer cancel()
 	if _, err := s.shards.Write(join.GroupID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
@@ -35,6 +36,7 @@ func (s *Service) AwaitFirstShareAssignment(
 	}).Wait(waitCtx); err != nil {
 		return joined
 	}
+
 	// With its epoch, the heartbeat cannot re-add a member that has left meanwhile.
 	next := *join
 	next.MemberEpoch = joined.MemberEpoch
@@ -53,7 +55,8 @@ func (s *Service) ShareDescribe(groups []string) *GroupCalls[kmsg.ShareGroupDesc
 // ShareDescribeError returns a ShareGroupDescribe response entry with the given error.
 func ShareDescribeError(group string, e *kerr.Error) kmsg.ShareGroupDescribeResponseGroup {
 	g := kmsg.NewShareGroupDescribeResponseGroup()
-	g.GroupID, g.ErrorCode = group, e.Code
+	g.GroupID = group
+	g.ErrorCode = e.Code
 	return g
 }
 

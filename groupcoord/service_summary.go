@@ -29,22 +29,28 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		if apiErr != nil {
 			continue
 		}
+
 		for state, n := range part.States {
 			all.States[state] += n
 		}
+
 		for state, n := range part.StreamsStates {
 			all.StreamsStates[state] += n
 		}
+
 		for name, n := range part.Types {
 			all.Types[name] += n
 		}
+
 		all.Partitions = append(all.Partitions, p)
 		all.remaining = part.remaining
 		all.Groups = append(all.Groups, part.Groups...)
 	}
+
 	if all.LimitExceeded() {
 		all.Groups = nil
 	}
+
 	slices.SortFunc(all.Groups, func(a, b GroupSummary) int { return cmp.Compare(a.Group, b.Group) })
 	return all
 }

@@ -78,7 +78,8 @@ func (g *shareGroup) getOrCreateMember(id string) *shareMember {
 // setSubscription replaces a member's sorted topic names.
 func (g *shareGroup) setSubscription(member *shareMember, topics []string) {
 	for _, name := range member.topics {
-		if g.subscribers[name]--; g.subscribers[name] == 0 {
+		g.subscribers[name]--
+		if g.subscribers[name] == 0 {
 			delete(g.subscribers, name)
 		}
 	}

@@ -28,7 +28,8 @@ func (p sharePartitions) with(topics []UUID, change func(id UUID, t *shareTopic)
 	for _, id := range topics {
 		t := next[id]
 		change(id, &t)
-		if next[id] = t; len(t.initializing)+len(t.initialized) == 0 && !t.deleting {
+		next[id] = t
+		if len(t.initializing)+len(t.initialized) == 0 && !t.deleting {
 			delete(next, id)
 		}
 	}

@@ -101,7 +101,8 @@ func (g *streamsGroup) setMetadata(member *streamsMember, metadata streamsMember
 	if old := member.metadata.InstanceID; old != nil && g.staticMembers[*old] == member.id {
 		delete(g.staticMembers, *old)
 	}
-	if member.metadata = metadata; metadata.InstanceID != nil {
+	member.metadata = metadata
+	if metadata.InstanceID != nil {
 		g.staticMembers[*metadata.InstanceID] = member.id
 	}
 }
@@ -272,16 +273,19 @@ func (g *streamsGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadlin
 			}
 		}
 	}
+
 	member := g.members[t.member]
 	if member == nil || t.kind != sessionTimer && t.kind != rebalanceTimer {
 		return nil, nil
 	}
+
 	deadline := &member.session
 	reason := "session expired"
 	if t.kind == rebalanceTimer {
 		deadline = &member.rebalance
 		reason = "tasks not revoked within the rebalance timeout"
 	}
+
 	return deadline, func() {
 		m.logEvent(g, "fencing group member", "member", member.id, "reason", reason)
 		m.removeStreamsMember(g, member)

@@ -28,14 +28,17 @@ func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assign
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		for p := range c.Tasks[s.SubtopologyID] {
-			if tasks = append(tasks, Task{s.SubtopologyID, p}); len(s.StateChangelogTopics) > 0 {
+			tasks = append(tasks, Task{s.SubtopologyID, p})
+			if len(s.StateChangelogTopics) > 0 {
 				stateful = append(stateful, Task{s.SubtopologyID, p})
 			}
 		}
 	}
+
 	if len(members) == 0 {
 		return nil
 	}
+
 	a := newAssigner(members)
 	a.assignActive(tasks)
 	a.assignStandby(stateful, min(standbys, len(a.processes)-1), len(tasks))
@@ -79,6 +82,7 @@ func newAssigner(members []Member) *assigner {
 			processes[m.Process] = m.process
 			a.processes.push(m.process)
 		}
+
 		m.process.members.push(m)
 		a.members = append(a.members, m)
 		for _, tasks := range m.Previous {
@@ -86,12 +90,14 @@ func newAssigner(members []Member) *assigner {
 				a.candidates[task] = append(a.candidates[task], m)
 			}
 		}
+
 		for task := range m.Offsets {
 			if !m.Previous.Has(task) {
 				a.candidates[task] = append(a.candidates[task], m)
 			}
 		}
 	}
+
 	for task, list := range a.candidates {
 		slices.SortStableFunc(list, func(x, y *assignee) int {
 			return cmp.Or(

@@ -26,7 +26,8 @@ func (h *loadHeap[T]) fix(e T) {
 			return
 		}
 		list[i], list[child] = list[child], e
-		*list[i].HeapIndex(), *e.HeapIndex() = i, child
+		*list[i].HeapIndex() = i
+		*e.HeapIndex() = child
 	}
 }
 

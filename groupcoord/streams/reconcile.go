@@ -36,6 +36,7 @@ func Reconcile(
 	if c.State == Stable && c.Epoch == targetEpoch || c.State == UnrevokedTasks && mayOwnAny(c.Revoking) {
 		return c
 	}
+
 	kept, revoked := splitAssigned(c.Assigned, target, isFree)
 	if mayOwnAny(revoked) {
 		return Current{
@@ -46,10 +47,12 @@ func Reconcile(
 			Revoking:      revoked,
 		}
 	}
+
 	next := Current{Epoch: targetEpoch, PreviousEpoch: c.PreviousEpoch, State: Stable, Assigned: kept}
 	if next.Epoch != c.Epoch {
 		next.PreviousEpoch = c.Epoch
 	}
+
 	for role := range roleCount {
 		for task := range target[role] {
 			switch {

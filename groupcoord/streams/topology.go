@@ -77,11 +77,13 @@ func Validate(t *Topology) error {
 		return fmt.Errorf("The topology has %d subtopologies; the maximum is %d.",
 			len(t.Subtopologies), MaxSubtopologies)
 	}
+
 	// A member whose epoch is below the group's may join with any topology. Kafka Streams always
 	// sends 0, so a negative epoch would only serve to avoid the ACLs of the group's topics.
 	if t.Epoch < 0 {
 		return fmt.Errorf("The topology epoch is %d, but must not be negative.", t.Epoch)
 	}
+
 	seen := map[string]bool{}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
@@ -100,17 +102,20 @@ func validateSubtopology(s *Subtopology) error {
 	if len(s.SubtopologyID) > MaxIDBytes {
 		return fmt.Errorf("A subtopology ID has %d bytes; the maximum is %d.", len(s.SubtopologyID), MaxIDBytes)
 	}
+
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
 			return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.",
 				t.Topic, t.NumPartitions)
 		}
 	}
+
 	for _, t := range s.RepartitionSourceTopics {
 		if t.NumPartitions < 0 {
 			return fmt.Errorf("Repartition topic %s has a negative partition count.", t.Topic)
 		}
 	}
+
 	inRange := func(indexes []int16, n int) bool {
 		return !slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
 	}
@@ -165,11 +170,13 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	missing := map[string]bool{}
 	for i := range t.Subtopologies {
 		for _, name := range t.Subtopologies[i].SourceTopics {
-			if counts[name] = existing(name); counts[name] == 0 {
+			counts[name] = existing(name)
+			if counts[name] == 0 {
 				missing[name] = true
 			}
 		}
 	}
+
 	if len(missing) > 0 {
 		return notReady(
 			MissingSourceTopics, "Source topics %s are missing.", summarize(slices.Sorted(maps.Keys(missing))),
@@ -178,6 +185,7 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	if err := countRepartitionTopics(t, counts); err != nil {
 		return nil, err
 	}
+
 	for i := range t.Subtopologies {
 		for _, g := range t.Subtopologies[i].CopartitionGroups {
 			if problem := enforceCopartitioning(&t.Subtopologies[i], g, counts); problem != "" {
@@ -185,12 +193,14 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 			}
 		}
 	}
+
 	c := &Configured{Partitions: counts, Tasks: map[string]int32{}}
 	var internal []kmsg.TopicInfo
 	var taskInputs int64
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
-		if c.Tasks[s.SubtopologyID] = maxInputCount(s, counts); c.Tasks[s.SubtopologyID] == 0 {
+		c.Tasks[s.SubtopologyID] = maxInputCount(s, counts)
+		if c.Tasks[s.SubtopologyID] == 0 {
 			return nil, errors.New("No source topics found for subtopology " + s.SubtopologyID)
 		}
 		taskInputs += int64(c.Tasks[s.SubtopologyID]) * int64(len(s.SourceTopics)+len(s.RepartitionSourceTopics))
@@ -200,6 +210,7 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 		}
 		internal = append(append(internal, s.RepartitionSourceTopics...), s.StateChangelogTopics...)
 	}
+
 	if taskInputs > MaxTaskInputs {
 		return nil, fmt.Errorf("The topology's tasks have %d input partitions; the maximum is %d.",
 			taskInputs, MaxTaskInputs)
@@ -223,6 +234,7 @@ func (c *Configured) checkInternalTopics(internal []kmsg.TopicInfo, existing fun
 				t.Topic, t.NumPartitions, found)
 		}
 	}
+
 	if len(missing) > 0 {
 		c = notReady(MissingInternalTopics, "Internal topics are missing: %s", summarize(names))
 		c.MissingTopics = missing
@@ -261,12 +273,14 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 			readers[topic.Topic] = append(readers[topic.Topic], i)
 		}
 	}
+
 	// hasCount spares each round from scanning the topics of the subtopologies that still wait.
 	hasCount := make([]bool, len(t.Subtopologies))
 	for i := range t.Subtopologies {
 		pending[i] = i
 		hasCount[i] = maxInputCount(&t.Subtopologies[i], counts) > 0
 	}
+
 	resolve := func(i int) bool {
 		if !hasCount[i] {
 			return false
@@ -286,6 +300,7 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 		before = len(pending)
 		pending = slices.DeleteFunc(pending, resolve)
 	}
+
 	for _, i := range pending {
 		if slices.ContainsFunc(t.Subtopologies[i].RepartitionSinkTopics, func(sink string) bool {
 			return counts[sink] == 0
@@ -294,6 +309,7 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 				"There may be loops in the topology that cannot be resolved.")
 		}
 	}
+
 	for _, n := range counts {
 		if n == 0 {
 			return errors.New("Failed to compute number of partitions for all repartition topics, " +
@@ -310,6 +326,7 @@ func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string
 	for _, i := range g.SourceTopics {
 		sources = append(sources, s.SourceTopics[i])
 	}
+
 	for _, i := range g.RepartitionSourceTopics {
 		if t := s.RepartitionSourceTopics[i]; t.NumPartitions > 0 {
 			fixed = append(fixed, t.Topic)
@@ -317,7 +334,9 @@ func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string
 			flexible = append(flexible, t.Topic)
 		}
 	}
-	deciding, n := sources, int32(0)
+
+	deciding := sources
+	n := int32(0)
 	if len(sources) == 0 {
 		deciding = fixed
 	}
@@ -328,18 +347,22 @@ func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string
 		}
 		return "Following topics do not have the same number of partitions: [{" + strings.Join(entries, ", ") + "}]"
 	}
+
 	if len(deciding) == 0 {
 		deciding = flexible
 	}
+
 	for _, name := range deciding {
 		n = max(n, counts[name])
 	}
+
 	for _, name := range fixed {
 		if counts[name] != n {
 			return fmt.Sprintf("Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
 				counts[name], name, n)
 		}
 	}
+
 	for _, name := range flexible {
 		counts[name] = n
 	}
