@@ -18,7 +18,7 @@ func (RangeAssignor) Name() string { return "range" }
 // Assign implements Assignor.
 func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 	order := rangeMemberOrder(spec.Members)
-	subscribers := map[metadata.UUID]int32{}
+	subscribers := map[metadata.UUID]int32{} // number of subscribers by topic
 	for i := range spec.Members {
 		for _, topic := range spec.Members[i].Subscribed {
 			subscribers[topic]++
@@ -32,25 +32,26 @@ func (RangeAssignor) Assign(spec *AssignSpec) []Assignment {
 	}
 
 	assignments := make([]Assignment, len(spec.Members))
-	// subscribed is the previous member's topic list. Members with the same list reuse cursors.
+	// cursors[j] is the state of topic subscribed[j]. Both are rebuilt only if a member's
+	// subscription differs from the previous member's.
 	var subscribed []metadata.UUID
 	var cursors []*rangeTopic
 	for _, i := range order {
-		m := &spec.Members[i]
-		if cursors == nil || !sameTopics(subscribed, m.Subscribed) {
-			subscribed = m.Subscribed
-			cursors = make([]*rangeTopic, len(m.Subscribed))
+		member := &spec.Members[i]
+		if cursors == nil || !sameTopics(subscribed, member.Subscribed) {
+			subscribed = member.Subscribed
+			cursors = make([]*rangeTopic, len(member.Subscribed))
 			for j, id := range subscribed {
 				cursors[j] = topics[id]
 			}
 		}
-		a := Assignment{}
+		assignment := Assignment{}
 		for j, t := range cursors {
 			if partitions := t.nextRange(); len(partitions) > 0 {
-				a[subscribed[j]] = partitions
+				assignment[subscribed[j]] = partitions
 			}
 		}
-		assignments[i] = reuseIfUnchanged(m.Target, a)
+		assignments[i] = reuseIfUnchanged(member.Target, assignment)
 	}
 	return assignments
 }

@@ -23,33 +23,40 @@ func assignShared(members []AssignMember, assignable Assignment) []Assignment {
 	homogeneous := true
 	for i := range members {
 		result[i] = Assignment{}
-		homogeneous = homogeneous && sameTopics(members[i].Subscribed, members[0].Subscribed)
+		if homogeneous && !sameTopics(members[i].Subscribed, members[0].Subscribed) {
+			homogeneous = false
+		}
 		for _, topic := range members[i].Subscribed {
 			subscribers[topic] = append(subscribers[topic], i)
 		}
 	}
 
+	// A pool is a set of topics that are balanced together: all topics, or each topic by itself.
 	topics := sortedTopics(subscribers)
-	size := 1
+	poolSize := 1
 	if homogeneous {
-		size = max(1, len(topics))
+		poolSize = max(1, len(topics))
 	}
 
 	rotation := 0
-	for pool := range slices.Chunk(topics, size) {
-		indexes := subscribers[pool[0]]
-		// Rotate, so that different members receive each topic's surplus partitions.
-		first := rotation % len(indexes)
-		indexes = slices.Concat(indexes[first:], indexes[:first])
-		b := newShareBalancer(pool, assignable, len(indexes))
-		for i, owned := range b.balance(func(i int) Assignment { return members[indexes[i]].Target }) {
+	for pool := range slices.Chunk(topics, poolSize) {
+		// poolMembers holds indexes into members. Rotate it, so that different members receive each
+		// topic's surplus partitions.
+		poolMembers := subscribers[pool[0]]
+		first := rotation % len(poolMembers)
+		poolMembers = slices.Concat(poolMembers[first:], poolMembers[:first])
+
+		balancer := newShareBalancer(pool, assignable, len(poolMembers))
+		previousTarget := func(i int) Assignment { return members[poolMembers[i]].Target }
+		for i, owned := range balancer.balance(previousTarget) {
+			assignment := result[poolMembers[i]]
 			slices.Sort(owned)
 			for _, index := range owned {
-				tp := b.partitions[index]
-				result[indexes[i]][tp.topic] = append(result[indexes[i]][tp.topic], tp.partition)
+				p := balancer.partitions[index]
+				assignment[p.topic] = append(assignment[p.topic], p.partition)
 			}
 		}
-		rotation += len(b.partitions)
+		rotation += len(balancer.partitions)
 	}
 	return result
 }
@@ -75,31 +82,34 @@ func newShareBalancer(topics []UUID, assignable Assignment, members int) *shareB
 		}
 	}
 	if n := len(b.partitions); n > 0 {
-		sharing := (members + n - 1) / n
-		b.free = slices.Repeat([]int{sharing}, n)
-		b.quota = sharing * n / members
-		b.surplus = sharing * n % members
+		slotsPerPartition := (members + n - 1) / n
+		b.free = slices.Repeat([]int{slotsPerPartition}, n)
+		b.quota = slotsPerPartition * n / members
+		b.surplus = slotsPerPartition * n % members
 	}
 	return b
 }
 
 // balance returns the partition indexes of each member. previous returns a member's last target.
 func (b *shareBalancer) balance(previous func(member int) Assignment) [][]int {
-	unkept := make([][]int, len(b.owned))
+	// Each member keeps previous partitions up to the quota.
+	untried := make([][]int, len(b.owned))
 	for member := range b.owned {
-		unkept[member] = b.keep(member, b.previousIndexes(previous(member)), b.quota)
+		untried[member] = b.keep(member, b.previousIndexes(previous(member)), b.quota)
 	}
 
+	// The surplus slots go first to members that can keep one more of their previous partitions.
 	for member := range b.owned {
 		if b.surplus > 0 {
-			b.keep(member, unkept[member], b.quota+1)
+			b.keep(member, untried[member], b.quota+1)
 			if len(b.owned[member]) > b.quota {
 				b.surplus--
 			}
 		}
 	}
 
-	// If partitions are shared, the quota is 1, so a member below it cannot get a partition twice.
+	// Members below the quota take free slots in partition order. If partitions are shared, the
+	// quota is 1, so a member below it cannot get a partition twice.
 	index := 0
 	for member := range b.owned {
 		for len(b.owned[member]) < b.quota {
@@ -110,10 +120,14 @@ func (b *shareBalancer) balance(previous func(member int) Assignment) [][]int {
 		}
 	}
 
-	// A slot stays free only if all members at their quota already share that partition.
+	// Each remaining slot goes to a member that is at the quota. A slot stays free only if all such
+	// members already share that partition.
 	for ; index < len(b.free); index++ {
-		for member := 0; b.free[index] > 0 && member < len(b.owned); member++ {
-			if owned := b.owned[member]; len(owned) == b.quota && !slices.Contains(owned, index) {
+		for member, owned := range b.owned {
+			if b.free[index] == 0 {
+				break
+			}
+			if len(owned) == b.quota && !slices.Contains(owned, index) {
 				b.assign(member, index)
 			}
 		}
@@ -136,9 +150,11 @@ func (b *shareBalancer) previousIndexes(a Assignment) (indexes []int) {
 // keep assigns free candidates to a member until it has limit partitions. It returns the candidates
 // that it did not try.
 func (b *shareBalancer) keep(member int, candidates []int, limit int) []int {
-	for ; len(candidates) > 0 && len(b.owned[member]) < limit; candidates = candidates[1:] {
-		if b.free[candidates[0]] > 0 {
-			b.assign(member, candidates[0])
+	for len(candidates) > 0 && len(b.owned[member]) < limit {
+		index := candidates[0]
+		candidates = candidates[1:]
+		if b.free[index] > 0 {
+			b.assign(member, index)
 		}
 	}
 	return candidates

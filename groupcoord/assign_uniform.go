@@ -24,7 +24,8 @@ func (UniformAssignor) Assign(spec *AssignSpec) []Assignment {
 	u := newUniformBuilder(spec)
 	u.retainPreviousTargets()
 	if spec.Homogeneous {
-		u.assignRoundRobin(u.revokeAboveQuota())
+		quotas := u.revokeAboveQuota()
+		u.assignRoundRobin(quotas)
 	} else {
 		u.assignToLeastLoaded()
 		u.balance()
@@ -44,6 +45,15 @@ func (s packedPartition) partition() int32       { return int32(uint32(s) >> 1) 
 func (s packedPartition) isNew() bool            { return s&1 != 0 }
 func (s packedPartition) asNew() packedPartition { return s | 1 }
 
+// topicRunEnd returns the index after the last partition that has the same topic as sorted[from].
+func topicRunEnd(sorted []packedPartition, from int) int {
+	end := from + 1
+	for end < len(sorted) && sorted[end].topic() == sorted[from].topic() {
+		end++
+	}
+	return end
+}
+
 // uniformBuilder holds the working state of one UniformAssignor run.
 type uniformBuilder struct {
 	members     []AssignMember
@@ -57,10 +67,15 @@ type uniformBuilder struct {
 	unchanged []bool
 }
 
+// newUniformBuilder numbers the subscribed topics in the order of their IDs. No partition has an
+// owner yet.
 func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
 	u := &uniformBuilder{
-		members: spec.Members, homogeneous: spec.Homogeneous, topicIndex: map[metadata.UUID]int{},
-		assigned: make([][]packedPartition, len(spec.Members)), unchanged: make([]bool, len(spec.Members)),
+		members:     spec.Members,
+		homogeneous: spec.Homogeneous,
+		topicIndex:  map[metadata.UUID]int{},
+		assigned:    make([][]packedPartition, len(spec.Members)),
+		unchanged:   make([]bool, len(spec.Members)),
 	}
 	if spec.Homogeneous {
 		u.topicIDs = spec.Members[0].Subscribed
@@ -68,7 +83,7 @@ func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
 		for i := range spec.Members {
 			for _, id := range spec.Members[i].Subscribed {
 				if _, ok := u.topicIndex[id]; !ok {
-					u.topicIndex[id] = 0
+					u.topicIndex[id] = 0 // marks the topic as seen; its index is set below
 					u.topicIDs = append(u.topicIDs, id)
 				}
 			}
@@ -88,30 +103,28 @@ func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
 // retainablePartitions returns the partitions of a member's previous target that still exist, are
 // subscribed and have no other owner. all is true if that is the entire target.
 func (u *uniformBuilder) retainablePartitions(m *AssignMember) (owned []packedPartition, all bool) {
-	n := 0
+	targetSize := 0
 	for _, partitions := range m.Target {
-		n += len(partitions)
+		targetSize += len(partitions)
 	}
-	owned = make([]packedPartition, 0, n)
+
+	owned = make([]packedPartition, 0, targetSize)
 	for id, partitions := range m.Target {
-		t, ok := u.topicIndex[id]
-		if !ok || !u.homogeneous && !subscribesTo(m, id) {
+		t, hasSubscriber := u.topicIndex[id]
+		if !hasSubscriber {
+			continue
+		}
+		if !u.homogeneous && !isSubscribed(m.Subscribed, id) {
 			continue
 		}
 		for _, p := range partitions {
-			if p >= 0 && int(p) < len(u.hasOwner[t]) && !u.hasOwner[t][p] {
+			exists := p >= 0 && int(p) < len(u.hasOwner[t])
+			if exists && !u.hasOwner[t][p] {
 				owned = append(owned, packPartition(t, p))
 			}
 		}
 	}
-	return owned, len(owned) == n
-}
-
-func subscribesTo(m *AssignMember, id metadata.UUID) bool {
-	_, found := slices.BinarySearchFunc(m.Subscribed, id, func(a, b metadata.UUID) int {
-		return slices.Compare(a[:], b[:])
-	})
-	return found
+	return owned, len(owned) == targetSize
 }
 
 func (u *uniformBuilder) retainPartitions(member int, packed []packedPartition) {
@@ -134,11 +147,10 @@ func (u *uniformBuilder) retainPreviousTargets() {
 // revokeAboveQuota unassigns the partitions that exceed each member's quota and returns the quotas.
 func (u *uniformBuilder) revokeAboveQuota() []int {
 	total := 0
-	previous := make([]int, len(u.assigned))
 	for _, partitions := range u.hasOwner {
 		total += len(partitions)
 	}
-
+	previous := make([]int, len(u.assigned))
 	for i := range u.assigned {
 		previous[i] = len(u.assigned[i])
 	}
@@ -163,16 +175,17 @@ func (u *uniformBuilder) revokeAboveQuota() []int {
 // which avoids moves.
 func uniformQuotas(previous []int, partitions int) []int {
 	quotas := make([]int, len(previous))
+	minQuota := partitions / len(previous)
 	remainder := partitions % len(previous)
 	for i := range quotas {
-		quotas[i] = partitions / len(previous)
-		if remainder > 0 && previous[i] > quotas[i] {
+		quotas[i] = minQuota
+		if remainder > 0 && previous[i] > minQuota {
 			quotas[i]++
 			remainder--
 		}
 	}
 	for i := range quotas {
-		if remainder > 0 && quotas[i] == partitions/len(previous) {
+		if remainder > 0 && quotas[i] == minQuota {
 			quotas[i]++
 			remainder--
 		}
@@ -191,16 +204,15 @@ func interleaveTopics(packed []packedPartition) []packedPartition {
 	}
 	ranked := make([]rankedPartition, 0, len(packed))
 	for from := 0; from < len(packed); {
-		to := from + 1
-		for to < len(packed) && packed[to].topic() == packed[from].topic() {
-			to++
-		}
+		to := topicRunEnd(packed, from)
 		for i := from; i < to; i++ {
 			ranked = append(ranked, rankedPartition{packed[i], i - from, to - from})
 		}
 		from = to
 	}
 
+	// Sort by relative position within the topic, (rank + 1/2) / total, cross-multiplied to stay in
+	// integers.
 	slices.SortStableFunc(ranked, func(a, b rankedPartition) int {
 		return cmp.Compare((2*a.rank+1)*b.total, (2*b.rank+1)*a.total)
 	})
@@ -210,7 +222,8 @@ func interleaveTopics(packed []packedPartition) []packedPartition {
 	return packed
 }
 
-// assignRoundRobin distributes the unassigned partitions among the members below their quota.
+// assignRoundRobin distributes the unassigned partitions among the members below their quota, one
+// partition to each in rotation. The quotas must add up to the number of partitions.
 func (u *uniformBuilder) assignRoundRobin(quotas []int) {
 	type unfilledMember struct{ member, capacity int }
 	var unfilled []unfilledMember
@@ -220,17 +233,17 @@ func (u *uniformBuilder) assignRoundRobin(quotas []int) {
 		}
 	}
 
-	next := 0
+	next := 0 // index into unfilled
 	for t, partitions := range u.hasOwner {
 		for p, taken := range partitions {
 			if taken {
 				continue
 			}
-			h := &unfilled[next]
-			u.assigned[h.member] = append(u.assigned[h.member], packPartition(t, int32(p)).asNew())
-			u.unchanged[h.member] = false
-			h.capacity--
-			if h.capacity > 0 {
+			receiver := &unfilled[next]
+			u.assigned[receiver.member] = append(u.assigned[receiver.member], packPartition(t, int32(p)).asNew())
+			u.unchanged[receiver.member] = false
+			receiver.capacity--
+			if receiver.capacity > 0 {
 				next++
 			} else {
 				unfilled = slices.Delete(unfilled, next, next+1)
@@ -242,27 +255,33 @@ func (u *uniformBuilder) assignRoundRobin(quotas []int) {
 	}
 }
 
-// assignments converts the working state to one Assignment per member.
+// assignments converts the working state to one Assignment per member. An unchanged member gets its
+// previous target itself.
 func (u *uniformBuilder) assignments() []Assignment {
 	out := make([]Assignment, len(u.members))
 	for i := range u.members {
 		if target := u.members[i].Target; u.unchanged[i] && target != nil {
 			out[i] = target
-			continue
+		} else {
+			out[i] = u.unpack(u.assigned[i])
 		}
-		packed := u.assigned[i]
-		slices.Sort(packed)
-		a := Assignment{}
-		partitions := make([]int32, len(packed))
-		for from := 0; from < len(packed); {
-			to := from
-			for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {
-				partitions[to] = packed[to].partition()
-			}
-			a[u.topicIDs[packed[from].topic()]] = partitions[from:to:to]
-			from = to
-		}
-		out[i] = a
 	}
 	return out
+}
+
+// unpack sorts packed and converts it to an Assignment, whose lists share one array.
+func (u *uniformBuilder) unpack(packed []packedPartition) Assignment {
+	slices.Sort(packed)
+	partitions := make([]int32, len(packed))
+	for i, p := range packed {
+		partitions[i] = p.partition()
+	}
+
+	a := Assignment{}
+	for from := 0; from < len(packed); {
+		to := topicRunEnd(packed, from)
+		a[u.topicIDs[packed[from].topic()]] = partitions[from:to:to]
+		from = to
+	}
+	return a
 }

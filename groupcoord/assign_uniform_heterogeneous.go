@@ -33,8 +33,10 @@ func (h *memberLoadHeap) Len() int { return len(h.members) }
 func (h *memberLoadHeap) Less(i, j int) bool {
 	a := h.members[i]
 	b := h.members[j]
-	if x, y := len(h.u.assigned[a]), len(h.u.assigned[b]); x != y {
-		return x < y
+	loadA := len(h.u.assigned[a])
+	loadB := len(h.u.assigned[b])
+	if loadA != loadB {
+		return loadA < loadB
 	}
 	return a < b
 }
@@ -50,8 +52,8 @@ func (u *uniformBuilder) assignToLeastLoaded() {
 	for t := range order {
 		order[t] = t
 	}
-
 	slices.SortStableFunc(order, func(a, b int) int { return len(subscribers[a]) - len(subscribers[b]) })
+
 	for _, t := range order {
 		if !slices.Contains(u.hasOwner[t], false) {
 			continue
@@ -76,41 +78,33 @@ func (u *uniformBuilder) assignPartition(member int, s packedPartition) {
 // balanceGreedily moves partitions directly from heavily to lightly loaded members while the
 // imbalance is too large for moveChainSearch to fix quickly. It does nothing for small groups.
 func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
-	const steps = 10_000_000 // search budget; each step takes a few nanoseconds
-	search := 1 + len(u.topicIDs)
 	load := make([]int, len(u.members))
 	for i := range u.assigned {
 		load[i] = len(u.assigned[i])
-		search += load[i]
 	}
-
-	for t := range subscribers {
-		search += len(subscribers[t])
-	}
-
-	minGap := 2 + steps/(search*len(u.members))
+	minGap := u.minGreedyGap(subscribers)
 	if slices.Max(load)-slices.Min(load) < minGap {
 		return
 	}
 
-	for _, donor := range slices.SortedFunc(slices.Values(u.memberIndexes()), func(a, b int) int {
-		return load[b] - load[a]
-	}) {
+	donors := u.memberIndexes()
+	slices.SortFunc(donors, func(a, b int) int { return load[b] - load[a] }) // most loaded first
+	for _, donor := range donors {
 		packed := interleaveTopics(slices.Clone(u.assigned[donor]))
 		// Move newly assigned partitions first.
 		slices.SortStableFunc(packed, func(a, b packedPartition) int { return int(b&1) - int(a&1) })
 		retained := packed[:0]
-		for _, s := range packed {
-			to := slices.MinFunc(subscribers[s.topic()], func(a, b int) int { return load[a] - load[b] })
-			if load[donor]-load[to] < minGap {
-				retained = append(retained, s)
+		for _, p := range packed {
+			receiver := slices.MinFunc(subscribers[p.topic()], func(a, b int) int { return load[a] - load[b] })
+			if load[donor]-load[receiver] < minGap {
+				retained = append(retained, p)
 				continue
 			}
 			load[donor]--
-			load[to]++
-			u.assigned[to] = append(u.assigned[to], u.markNewUnlessPreviouslyOwned(to, s))
+			load[receiver]++
+			u.assigned[receiver] = append(u.assigned[receiver], u.markNewUnlessPreviouslyOwned(receiver, p))
 			u.unchanged[donor] = false
-			u.unchanged[to] = false
+			u.unchanged[receiver] = false
 		}
 		u.assigned[donor] = retained
 	}
@@ -118,6 +112,20 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 	for i := range u.assigned {
 		slices.Sort(u.assigned[i])
 	}
+}
+
+// minGreedyGap returns the difference in load from which balanceGreedily moves a partition. Closing
+// a smaller gap takes about one search per member and unit of the gap, which fits the budget.
+func (u *uniformBuilder) minGreedyGap(subscribers [][]int) int {
+	const budgetSteps = 10_000_000 // each step takes a few nanoseconds
+	stepsPerSearch := 1 + len(u.topicIDs)
+	for i := range u.assigned {
+		stepsPerSearch += len(u.assigned[i])
+	}
+	for t := range subscribers {
+		stepsPerSearch += len(subscribers[t])
+	}
+	return 2 + budgetSteps/(stepsPerSearch*len(u.members))
 }
 
 func (u *uniformBuilder) memberIndexes() []int {
@@ -141,30 +149,29 @@ func (u *uniformBuilder) markNewUnlessPreviouslyOwned(member int, s packedPartit
 // balance transfers partitions from the most loaded members to less loaded members, directly or
 // through intermediate members, until no transfer improves the balance.
 func (u *uniformBuilder) balance() {
-	c := &moveChainSearch{u: u, subscribers: u.subscribersByTopic(), done: make([]bool, len(u.members))}
-	u.balanceGreedily(c.subscribers)
-	c.reset()
+	chains := &moveChainSearch{u: u, subscribers: u.subscribersByTopic(), done: make([]bool, len(u.members))}
+	u.balanceGreedily(chains.subscribers)
+	chains.reset()
 	for {
-		maxLoad := -1
+		maxLoad := -1 // among the members that are not done
 		for i := range u.assigned {
-			if !c.done[i] {
+			if !chains.done[i] {
 				maxLoad = max(maxLoad, len(u.assigned[i]))
 			}
 		}
-
 		if maxLoad < 0 {
 			return
 		}
-		if end := c.search(maxLoad); end >= 0 {
-			c.applyChain(end)
+		if end := chains.search(maxLoad); end >= 0 {
+			chains.applyChain(end)
 			continue
 		}
 
 		// No member that the search reached can take a partition from the most loaded members, so
 		// exclude them all from later searches.
-		for i := range c.cost {
-			if i < len(u.members) && c.cost[i] >= 0 {
-				c.done[i] = true
+		for i := range u.members {
+			if chains.cost[i] >= 0 {
+				chains.done[i] = true
 			}
 		}
 	}
@@ -193,65 +200,84 @@ func (c *moveChainSearch) reset() {
 	c.seen = make([]bool, n)
 }
 
+// isMember reports whether a graph node is a member, rather than a topic.
+func (c *moveChainSearch) isMember(node int) bool { return node < len(c.u.members) }
+
+// isCheaper reports whether a path with this cost is the first to a node or the cheapest so far.
+func (c *moveChainSearch) isCheaper(node, cost int) bool {
+	return c.cost[node] < 0 || cost < c.cost[node]
+}
+
 // search returns the last member of a chain from a member with maxLoad partitions to one with at
-// least two fewer. If there is none, it returns -1 and leaves cost set for every reachable node.
+// least two fewer. Among the cheapest such chains, it picks the one with the least loaded last
+// member. If there is none, it returns -1 and leaves cost set for every reachable node.
 func (c *moveChainSearch) search(maxLoad int) int {
-	clear(c.seen)
 	// current and next are the breadth-first search queues for nodes at cost and at cost+1.
-	current := []int{}
-	next := []int{}
-	for n := range c.cost {
-		c.cost[n] = -1
-		c.from[n] = -1
-		if n < len(c.u.members) && !c.done[n] && len(c.u.assigned[n]) == maxLoad {
-			c.cost[n] = 0
-			current = append(current, n)
-		}
-	}
+	current := c.startSearch(maxLoad)
+	var next []int
 
 	best := -1
+	bestLoad := maxLoad - 1 // a chain's last member must have fewer partitions than this
 	for cost := 0; len(current) > 0; cost++ {
 		for len(current) > 0 {
-			n := current[0]
+			node := current[0]
 			current = current[1:]
-			if c.seen[n] || c.cost[n] != cost {
+			if c.seen[node] || c.cost[node] != cost {
+				continue // a cheaper path reached the node after it was queued
+			}
+			c.seen[node] = true
+
+			if !c.isMember(node) {
+				current = c.visitTopic(node, current)
 				continue
 			}
-			c.seen[n] = true
-			if n < len(c.u.members) {
-				if load := len(c.u.assigned[n]); load <= maxLoad-2 && (best < 0 || load < len(c.u.assigned[best])) {
-					best = n
-				}
-				current, next = c.visitMember(n, current, next)
-			} else {
-				current = c.visitTopic(n, current)
+			if load := len(c.u.assigned[node]); load < bestLoad {
+				best = node
+				bestLoad = load
 			}
+			current, next = c.visitMember(node, current, next)
 		}
 
 		if best >= 0 {
 			return best
 		}
-
 		current = next
 		next = nil
 	}
 	return -1
 }
 
-// visitMember adds the topics of a member's assigned partitions to the search queues.
+// startSearch forgets the previous search and returns the members at which chains start: those that
+// have maxLoad partitions and are not done.
+func (c *moveChainSearch) startSearch(maxLoad int) (starts []int) {
+	clear(c.seen)
+	for node := range c.cost {
+		c.cost[node] = -1
+		c.from[node] = -1
+	}
+	for member, assigned := range c.u.assigned {
+		if !c.done[member] && len(assigned) == maxLoad {
+			c.cost[member] = 0
+			starts = append(starts, member)
+		}
+	}
+	return starts
+}
+
+// visitMember adds the topics of a member's assigned partitions to the search queues, and returns
+// the queues. An edge is free if the member has a partition of that topic that is new to it.
+// Otherwise it costs 1, because the member would lose a partition that it owned before.
 func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []int) {
 	packed := c.u.assigned[member]
 	for from := 0; from < len(packed); {
-		to := from
+		to := topicRunEnd(packed, from)
 		edgeCost := 1
-		for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {
-			if packed[to].isNew() {
-				edgeCost = 0
-			}
+		if slices.ContainsFunc(packed[from:to], packedPartition.isNew) {
+			edgeCost = 0
 		}
 
 		node := len(c.u.members) + packed[from].topic()
-		if cost := c.cost[member] + edgeCost; c.cost[node] < 0 || cost < c.cost[node] {
+		if cost := c.cost[member] + edgeCost; c.isCheaper(node, cost) {
 			c.cost[node] = cost
 			c.from[node] = member
 			if edgeCost == 0 {
@@ -268,7 +294,7 @@ func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []i
 // visitTopic enqueues a topic's subscribers.
 func (c *moveChainSearch) visitTopic(node int, current []int) []int {
 	for _, member := range c.subscribers[node-len(c.u.members)] {
-		if !c.done[member] && (c.cost[member] < 0 || c.cost[node] < c.cost[member]) {
+		if !c.done[member] && c.isCheaper(member, c.cost[node]) {
 			c.cost[member] = c.cost[node]
 			c.from[member] = node
 			current = append(current, member)
@@ -290,27 +316,28 @@ func (c *moveChainSearch) applyChain(end int) {
 // movePartition moves one partition of a topic. It prefers a partition that the receiver owned
 // before, then one that is new to the donor.
 func (u *uniformBuilder) movePartition(donor, receiver, topic int) {
-	from, _ := slices.BinarySearch(u.assigned[donor], packPartition(topic, 0))
+	assigned := u.assigned[donor]
+	from, _ := slices.BinarySearch(assigned, packPartition(topic, 0))
 	choice := -1
-	rank := -1
-	for i := from; i < len(u.assigned[donor]) && u.assigned[donor][i].topic() == topic; i++ {
-		r := 0
-		switch s := u.assigned[donor][i]; {
-		case u.previouslyOwned(receiver, s):
-			r = 2
-		case s.isNew():
-			r = 1
+	bestPreference := -1
+	for i := from; i < len(assigned) && assigned[i].topic() == topic; i++ {
+		preference := 0
+		switch {
+		case u.previouslyOwned(receiver, assigned[i]):
+			preference = 2
+		case assigned[i].isNew():
+			preference = 1
 		}
-		if r >= rank {
+		if preference >= bestPreference {
 			choice = i
-			rank = r
+			bestPreference = preference
 		}
 	}
 
-	s := u.markNewUnlessPreviouslyOwned(receiver, u.assigned[donor][choice])
-	u.assigned[donor] = slices.Delete(u.assigned[donor], choice, choice+1)
+	moved := u.markNewUnlessPreviouslyOwned(receiver, assigned[choice])
+	u.assigned[donor] = slices.Delete(assigned, choice, choice+1)
 	u.unchanged[donor] = false
-	u.assignPartition(receiver, s)
+	u.assignPartition(receiver, moved)
 }
 
 // previouslyOwned reports whether a partition is in the member's previous target assignment.

@@ -90,7 +90,8 @@ func (m *classicMember) hasSameProtocols(protocols []supportedProtocol) bool {
 // hasSatisfiedHeartbeat reports whether a deferred JoinGroup or SyncGroup keeps the member's
 // session alive. It is always false for a new member, and after the disconnect timeout.
 func (m *classicMember) hasSatisfiedHeartbeat() bool {
-	return !m.isNew && !m.connection.hasTimedOut && (m.joinToken != 0 || m.syncToken != 0)
+	hasDeferredRequest := m.joinToken != 0 || m.syncToken != 0
+	return hasDeferredRequest && !m.isNew && !m.connection.hasTimedOut
 }
 
 // pendingMember is a client that received MEMBER_ID_REQUIRED and has not yet rejoined with its
@@ -138,9 +139,14 @@ type classicGroup struct {
 
 func newClassicGroup(id string, nowMs int64) *classicGroup {
 	return &classicGroup{
-		id: id, state: Empty, previous: Dead, stateTimestamp: nowMs,
-		byID: map[string]*classicMember{}, staticMembers: map[string]string{}, pending: map[string]*pendingMember{},
-		supported: map[string]int{},
+		id:             id,
+		state:          Empty,
+		previous:       Dead,
+		stateTimestamp: nowMs,
+		byID:           map[string]*classicMember{},
+		staticMembers:  map[string]string{},
+		pending:        map[string]*pendingMember{},
+		supported:      map[string]int{},
 	}
 }
 
@@ -153,6 +159,8 @@ func (g *classicGroup) transitionTo(to State, nowMs int64) {
 	g.stateTimestamp = nowMs
 }
 
+// addMember adds a member, which replaces the pending member with the same ID. The first member
+// becomes the leader.
 func (g *classicGroup) addMember(m *classicMember) {
 	if m.instanceID != nil {
 		g.staticMembers[*m.instanceID] = m.id
@@ -256,6 +264,7 @@ func (g *classicGroup) electJoinedLeader() bool {
 	return false
 }
 
+// rebalanceTimeout returns the maximum of the members' rebalance timeouts.
 func (g *classicGroup) rebalanceTimeout() (timeout time.Duration) {
 	for _, m := range g.members {
 		timeout = max(timeout, m.rebalanceTimeout)
@@ -280,7 +289,7 @@ func (g *classicGroup) supportedByAll(name string) bool { return g.supported[nam
 // that all members support. In a tie, the protocol that received a vote first wins.
 func (g *classicGroup) selectProtocol() string {
 	votes := map[string]int{}
-	order := []string{}
+	order := []string{} // protocols in the order of their first vote
 	for _, m := range g.members {
 		i := slices.IndexFunc(m.protocols, func(p supportedProtocol) bool { return g.supportedByAll(p.name) })
 		if i < 0 {
@@ -337,10 +346,14 @@ func (g *classicGroup) computeSubscribedTopics(maxBytes int) map[string]bool {
 		return nil
 	}
 
+	totalBytes := 0
 	for _, m := range g.members {
 		subscription := m.metadata(*g.protocol)
-		maxBytes -= len(subscription)
-		if maxBytes < 0 || !addSubscribedTopics(topics, subscription) {
+		totalBytes += len(subscription)
+		if totalBytes > maxBytes {
+			return nil
+		}
+		if ok := addSubscribedTopics(topics, subscription); !ok {
 			return nil
 		}
 	}
@@ -382,7 +395,8 @@ func newClassicGroupRecord(g *classicGroup) coordinator.Record {
 	return coordinator.Record{Key: groupKey(g.id), Value: v.AppendTo(nil)}
 }
 
-// loadClassicGroup rebuilds a group from its GroupMetadata record.
+// loadClassicGroup rebuilds a group from its GroupMetadata record. The group is Stable if the
+// record has members, and otherwise Empty.
 func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 	g := newClassicGroup(id, v.CurrentStateTimestamp)
 	g.generation = v.Generation
@@ -390,9 +404,10 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 	g.protocol = v.Protocol
 	for i := range v.Members {
 		r := &v.Members[i]
-		rebalance := r.RebalanceTimeoutMillis
-		if v.Version < 1 || rebalance == -1 {
-			rebalance = r.SessionTimeoutMillis
+		rebalanceTimeoutMs := r.RebalanceTimeoutMillis
+		if v.Version < 1 || rebalanceTimeoutMs == -1 {
+			// Version 0 has no rebalance timeout.
+			rebalanceTimeoutMs = r.SessionTimeoutMillis
 		}
 
 		m := &classicMember{
@@ -400,7 +415,7 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 			instanceID:       r.InstanceID,
 			clientID:         r.ClientID,
 			clientHost:       r.ClientHost,
-			rebalanceTimeout: millisToDuration(rebalance),
+			rebalanceTimeout: millisToDuration(rebalanceTimeoutMs),
 			sessionTimeout:   millisToDuration(r.SessionTimeoutMillis),
 			assignment:       r.Assignment,
 		}
@@ -410,6 +425,7 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 		g.addMember(m)
 	}
 
+	// The record's leader overrides the leader that addMember chose.
 	g.leader = ""
 	if v.Leader != nil {
 		g.leader = *v.Leader

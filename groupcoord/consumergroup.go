@@ -83,20 +83,34 @@ func newConsumerMember(id string) *consumerMember {
 	return &consumerMember{id: id, rebalanceTimeoutMs: -1, regex: &empty, previousEpoch: -1, timers: &memberTimers{}}
 }
 
-func equalStringPtr(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+// equalStringPtr reports whether a and b are both nil or point to equal strings.
+func equalStringPtr(a, b *string) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
+}
 
 // sameMetadata reports whether both members would have the same member metadata record.
 func (c *consumerMember) sameMetadata(other *consumerMember) bool {
-	return equalStringPtr(c.instanceID, other.instanceID) && equalStringPtr(c.rack, other.rack) &&
-		c.clientID == other.clientID && c.clientHost == other.clientHost && slices.Equal(c.topics, other.topics) &&
-		equalStringPtr(c.regex, other.regex) && c.rebalanceTimeoutMs == other.rebalanceTimeoutMs &&
-		equalStringPtr(c.assignor, other.assignor) && c.classic.equal(other.classic)
+	return equalStringPtr(c.instanceID, other.instanceID) &&
+		equalStringPtr(c.rack, other.rack) &&
+		c.clientID == other.clientID &&
+		c.clientHost == other.clientHost &&
+		slices.Equal(c.topics, other.topics) &&
+		equalStringPtr(c.regex, other.regex) &&
+		c.rebalanceTimeoutMs == other.rebalanceTimeoutMs &&
+		equalStringPtr(c.assignor, other.assignor) &&
+		c.classic.equal(other.classic)
 }
 
 // sameCurrentAssignment reports whether both members would have the same current assignment record.
 func (c *consumerMember) sameCurrentAssignment(other *consumerMember) bool {
-	return c.epoch == other.epoch && c.previousEpoch == other.previousEpoch && c.state == other.state &&
-		c.assigned.equal(other.assigned) && c.revoking.equal(other.revoking)
+	return c.epoch == other.epoch &&
+		c.previousEpoch == other.previousEpoch &&
+		c.state == other.state &&
+		c.assigned.equal(other.assigned) &&
+		c.revoking.equal(other.revoking)
 }
 
 func (v *classicMemberValue) equal(other *classicMemberValue) bool {
@@ -145,14 +159,14 @@ type consumerGroup struct {
 	regexes    map[string]resolvedRegex
 
 	// Indexes derived from the persistent state.
-	staticMembers map[string]string // instance ID → member ID
-	owners        map[UUID]map[int32]string
-	byName        map[string]int // topic name → number of subscribers
-	byRegex       map[string]int // regex → number of subscribers
-	byAssignor    map[string]int
-	classicCount  int            // number of classic protocol members
-	supported     map[string]int // classic protocol name → number of supporting members
-	reconciled    int            // number of members reconciled to the target assignment
+	staticMembers map[string]string         // instance ID → member ID
+	owners        map[UUID]map[int32]string // topic → partition → member that has or is revoking it
+	byName        map[string]int            // topic name → number of subscribers
+	byRegex       map[string]int            // regex → number of subscribers
+	byAssignor    map[string]int            // assignor name → number of members that request it
+	classicCount  int                       // number of classic protocol members
+	supported     map[string]int            // classic protocol name → number of supporting members
+	reconciled    int                       // number of members reconciled to the target assignment
 	// largeBytesTotal is the total size of the members of at least largeMemberThreshold bytes.
 	largeBytesTotal int
 
@@ -239,10 +253,23 @@ func (g *consumerGroup) updateMemberCounts(c, other *consumerMember, n int) {
 // sharesSubscription reports whether two copies of a member share the same subscription. It
 // compares pointers only, because a member may have thousands of topics and be updated often.
 func (c *consumerMember) sharesSubscription(other *consumerMember) bool {
-	return other != nil && c.regex == other.regex && c.assignor == other.assignor && c.classic == other.classic &&
-		len(c.topics) == len(other.topics) && (len(c.topics) == 0 || &c.topics[0] == &other.topics[0])
+	if other == nil {
+		return false
+	}
+	samePointers := c.regex == other.regex && c.assignor == other.assignor && c.classic == other.classic
+	return samePointers && isSameSlice(c.topics, other.topics)
 }
 
+// isSameSlice reports whether a and b are both empty or refer to the same elements in memory.
+func isSameSlice[T any](a, b []T) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	return len(a) == 0 || &a[0] == &b[0]
+}
+
+// updateSubscriptionCounts adds (n = 1) or subtracts (n = -1) a member's subscription in the
+// group's indexes. The metadata hash becomes stale if the set of subscribed names changes.
 func (g *consumerGroup) updateSubscriptionCounts(c *consumerMember, n int) {
 	g.largeBytesTotal += n * chargeableBytes(c.subscriptionBytes())
 	for _, topic := range c.topics {
@@ -286,6 +313,7 @@ func (g *consumerGroup) setPartitionOwner(id string, h assignedPartitions) {
 	}
 }
 
+// releasePartitions removes c as the owner of its assigned and revoking partitions.
 func (g *consumerGroup) releasePartitions(c *consumerMember) {
 	for _, h := range [...]assignedPartitions{c.assigned, c.revoking} {
 		for topic, partitions := range h {

@@ -38,25 +38,39 @@ func encodeConsumerGroupKey(key int16, parts ...string) []byte {
 // parseConsumerGroupKey decodes the part of a key after the record type: the group ID and, if the
 // type has one, the member ID or regex.
 func parseConsumerGroupKey(key int16, b []byte) (group, part string, err error) {
-	readString := func() string {
-		if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
-			err = fmt.Errorf("%w: truncated key of type %d", protocol.ErrMalformedRecord, key)
-			return ""
-		}
-		size := 2 + int(binary.BigEndian.Uint16(b))
-		s := string(b[2:size])
-		b = b[size:]
-		return s
+	group, b, ok := cutKeyString(b)
+	if ok && hasSecondKeyPart(key) {
+		part, _, ok = cutKeyString(b)
 	}
-	group = readString()
-	switch key {
+	if !ok {
+		return group, "", fmt.Errorf("%w: truncated key of type %d", protocol.ErrMalformedRecord, key)
+	}
+	return group, part, nil
+}
+
+// cutKeyString splits b into a leading string with an int16 length and the remaining bytes. ok is
+// false if the string is truncated.
+func cutKeyString(b []byte) (s string, rest []byte, ok bool) {
+	if len(b) < 2 {
+		return "", nil, false
+	}
+	end := 2 + int(binary.BigEndian.Uint16(b))
+	if end > len(b) {
+		return "", nil, false
+	}
+	return string(b[2:end]), b[end:], true
+}
+
+// hasSecondKeyPart reports whether the keys of a record type have a member ID or regex after the
+// group ID.
+func hasSecondKeyPart(recordType int16) bool {
+	switch recordType {
 	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata,
 		keyShareGroupMetadata, keyShareGroupTargetAssignmentMetadata, keyShareGroupStatePartitionMetadata,
 		keyStreamsGroupMetadata, keyStreamsGroupTargetAssignmentMetadata, keyStreamsGroupTopology:
-	default:
-		part = readString()
+		return false
 	}
-	return group, part, err
+	return true
 }
 
 // isConsumerGroupRecordType reports whether a record type belongs to consumer groups.

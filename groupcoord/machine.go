@@ -28,16 +28,18 @@ type Settings struct {
 	StreamsConfig func(group string) config.StreamsGroupConfig
 	// Topics returns the current topic snapshot.
 	Topics func() Topics
-	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
+	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil,
+	// they may.
 	IsClockTrusted func() bool
-	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are
+	// the same.
 	Timestamp func(now time.Time) int64
 	// MaxBatchBytes returns the maximum total size of the records in one batch.
 	MaxBatchBytes func() int
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
-	// DeletedTopicRetention returns the period for which the offsets of a topic are saved if this coordinator
-	// has missed its deletion. If it is nil, they are not saved.
+	// DeletedTopicRetention returns the period for which the offsets of a topic are saved if this
+	// coordinator has missed its deletion. If it is nil, they are not saved.
 	DeletedTopicRetention func(topic string) time.Duration
 	// MaxSavedBytes returns the broker's limit for saved offsets. If it is nil, there is none.
 	MaxSavedBytes func() int
@@ -132,9 +134,9 @@ func (m *Machine) nowMs() int64 {
 	return m.settings.Timestamp(m.now)
 }
 
-// timeSince returns the time since a stored timestamp. If the timestamp is in the future, a clock has
-// jumped or an earlier coordinator's was ahead. The result is then the maximum, so that no interval
-// delays an action until the clock has caught up.
+// timeSince returns the time since a stored timestamp. If the timestamp is in the future, a clock
+// has jumped or an earlier coordinator's was ahead. The result is then the maximum, so that no
+// interval delays an action until the clock has caught up.
 func (m *Machine) timeSince(timestampMs int64) time.Duration {
 	elapsedMs := m.nowMs() - timestampMs
 	if elapsedMs < 0 {
@@ -178,16 +180,16 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 }
 
 // lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer exists.
-func (m *Machine) lookupTimer(e timerKey) (*coordinator.Deadline, func()) {
+func (m *Machine) lookupTimer(key timerKey) (*coordinator.Deadline, func()) {
 	m.meter.MarkChanged()
-	g := m.groups[e.group]
+	g := m.groups[key.group]
 	switch {
 	case g == nil:
 		return nil, nil
-	case e.kind == disconnectTimer:
-		return m.lookupDisconnectTimer(g, e)
+	case key.kind == disconnectTimer:
+		return m.lookupDisconnectTimer(g, key)
 	}
-	return g.lookupTimer(m, e)
+	return g.lookupTimer(m, key)
 }
 
 // Replay applies the record at a log offset. producerID is negative for non-transactional records.
@@ -198,24 +200,26 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 	if isSavedOffsetKey(r.Key) {
 		return m.replaySavedOffset(r)
 	}
-	p, err := parseKey(r.Key)
+	key, err := parseKey(r.Key)
 	if err != nil {
 		return err
 	}
 
 	switch {
-	case p.recordType == keyGroupMetadata:
-		return m.replayClassicGroup(p.group, r.Value)
-	case isConsumerGroupRecordType(p.recordType):
-		return replayGroupRecord(m, p, r.Value, newConsumerGroup)
-	case isShareGroupRecordType(p.recordType):
-		return replayGroupRecord(m, p, r.Value, newShareGroup)
-	case isStreamsGroupRecordType(p.recordType):
-		return replayGroupRecord(m, p, r.Value, newStreamsGroup)
+	case key.recordType == keyGroupMetadata:
+		return m.replayClassicGroup(key.group, r.Value)
+	case isConsumerGroupRecordType(key.recordType):
+		return replayGroupRecord(m, key, r.Value, newConsumerGroup)
+	case isShareGroupRecordType(key.recordType):
+		return replayGroupRecord(m, key, r.Value, newShareGroup)
+	case isStreamsGroupRecordType(key.recordType):
+		return replayGroupRecord(m, key, r.Value, newStreamsGroup)
 	}
-	return m.replayOffset(recordOffset, producerID, p, r.Value)
+	return m.replayOffset(recordOffset, producerID, key, r.Value)
 }
 
+// replayClassicGroup replaces a classic group with the state in its GroupMetadata record, or
+// deletes it if value is a tombstone. It does nothing after loading.
 func (m *Machine) replayClassicGroup(id string, value []byte) error {
 	switch {
 	case m.loaded:
@@ -234,9 +238,11 @@ func (m *Machine) replayClassicGroup(id string, value []byte) error {
 	return nil
 }
 
-func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, value []byte) error {
+// replayOffset applies an OffsetCommit record or its tombstone. A transactional commit stays
+// pending until ReplayMarker ends its transaction.
+func (m *Machine) replayOffset(recordOffset, producerID int64, key recordKey, value []byte) error {
 	if value == nil {
-		m.offsets.remove(p.group, p.topic, p.partition)
+		m.offsets.remove(key.group, key.topic, key.partition)
 		return nil
 	}
 
@@ -244,19 +250,19 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, valu
 	if err != nil {
 		return err
 	}
-	if m.groups[p.group] == nil {
+	if m.groups[key.group] == nil {
 		// An offset without a group record belongs to a group that only commits offsets, so create
 		// it.
-		m.groups[p.group] = newClassicGroup(p.group, o.committedAt)
+		m.groups[key.group] = newClassicGroup(key.group, o.committedAt)
 	}
 
 	o.recordOffset = recordOffset
 	if producerID >= 0 {
-		m.offsets.putPending(producerID, p.group, p.topic, p.partition, o)
+		m.offsets.putPending(producerID, key.group, key.topic, key.partition, o)
 		return nil
 	}
 
-	m.offsets.put(p.group, p.topic, p.partition, o)
+	m.offsets.put(key.group, key.topic, key.partition, o)
 	return nil
 }
 

@@ -38,7 +38,10 @@ func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filt
 		for id, g := range m.groups {
 			if states.matches(g.stateName()) && types.matches(g.typeName()) {
 				list = append(list, kmsg.ListGroupsResponseGroup{
-					Group: id, ProtocolType: g.protocolTypeName(), GroupState: g.stateName(), GroupType: g.typeName(),
+					Group:        id,
+					ProtocolType: g.protocolTypeName(),
+					GroupState:   g.stateName(),
+					GroupType:    g.typeName(),
 				})
 			}
 		}
@@ -58,6 +61,8 @@ func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string, 
 	})
 }
 
+// describeClassicGroup returns a group's DescribeGroups entry. A group that is missing or of
+// another type is Dead. Only a Stable group reports its protocol and its members' metadata.
 func (m *Machine) describeClassicGroup(id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	resp := kmsg.NewDescribeGroupsResponseGroup()
 	resp.Group = id
@@ -110,6 +115,7 @@ func (m *Machine) groupNotFoundMessage(kind, id string) string {
 func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
 		list := make([]kmsg.DeleteGroupsResponseGroup, len(ids))
+		// Count each group and this loop, so that the reply is sent once, after the last of them.
 		pending := len(ids) + 1
 		finish := func() {
 			pending--
@@ -132,6 +138,7 @@ func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) co
 	})
 }
 
+// deleteGroup writes the tombstones of an empty group and of its offsets.
 func (m *Machine) deleteGroup(id string) *kerr.Error {
 	g := m.groups[id]
 	switch {

@@ -17,12 +17,14 @@ const (
 	partitionBytes   = 48 // One partition of a consumer's target and current assignment.
 )
 
-// reserve reports whether the node's memory budget lets c grow a group's members by the given number of bytes.
+// reserve reports whether the node's memory budget lets c grow a group's members by the given
+// number of bytes.
 func (m *Machine) reserve(c Client, group string, bytes int) bool {
 	return m.reserveAs(coordinator.MemberGrowth, c, group, bytes)
 }
 
-// reserveAs is reserve for any class of growth. It adds the size of the group itself if that is new.
+// reserveAs is reserve for any class of growth. It adds the size of the group itself if that is
+// new.
 func (m *Machine) reserveAs(growth coordinator.Growth, c Client, group string, bytes int) bool {
 	if m.groups[group] == nil {
 		growth = coordinator.Creation
@@ -31,7 +33,8 @@ func (m *Machine) reserveAs(growth coordinator.Growth, c Client, group string, b
 	return m.meter.ReserveAs(growth, membudget.Client{Host: c.Host, ID: c.ID}, group, bytes)
 }
 
-// reserveJoin reserves the memory by which a JoinGroup request can grow its group.
+// reserveJoin reserves the memory by which a JoinGroup request can grow its group, and reports
+// whether the budget allows it. A known member needs only the difference from its current size.
 func (m *Machine) reserveJoin(j joinContext) bool {
 	if m.meter.Part == nil {
 		return true
@@ -44,14 +47,17 @@ func (m *Machine) reserveJoin(j joinContext) bool {
 		protocols:  j.protocols,
 	}
 	bytes := joining.memoryBytes() + listedBytes(j.req.ProtocolType)
-	if g := m.findClassicGroup(j.req.Group); g != nil && g.byID[joining.id] != nil {
-		bytes -= g.byID[joining.id].memoryBytes() + listedBytes(g.protocolType)
-		if bytes > 0 && g.fitsReservation(bytes) {
+	classic := m.findClassicGroup(j.req.Group)
+	consumer := m.findConsumerGroup(j.req.Group)
+	switch {
+	case classic != nil && classic.byID[joining.id] != nil:
+		bytes -= classic.byID[joining.id].memoryBytes() + listedBytes(classic.protocolType)
+		if bytes > 0 && classic.fitsReservation(bytes) {
 			return true
 		}
-	} else if g := m.findConsumerGroup(j.req.Group); g != nil && g.members[joining.id] != nil {
-		bytes -= g.members[joining.id].memoryBytes()
-	} else {
+	case consumer != nil && consumer.members[joining.id] != nil:
+		bytes -= consumer.members[joining.id].memoryBytes()
+	default:
 		bytes += 2*len(j.client.ID) + len(j.req.Group) // The generated member ID and its timer.
 	}
 	return m.reserve(j.client, j.req.Group, bytes)
@@ -73,11 +79,15 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 		for _, p := range t.Partitions {
 			old, exists := committed[p.Partition]
 			// Pending offsets are stored per producer, so only their first is assumed to replace.
-			if !exists || c.Transactional && m.offsets.isPending(c.Group, t.Topic, p.Partition) {
-				bytes = bytes + offsetBytes
-				old.metadata = ""
+			replacesOld := exists
+			if exists && c.Transactional {
+				replacesOld = !m.offsets.isPending(c.Group, t.Topic, p.Partition)
 			}
-			bytes += max(0, optionalLen(p.Metadata)-len(old.metadata))
+			if replacesOld {
+				bytes += max(0, optionalLen(p.Metadata)-len(old.metadata))
+			} else {
+				bytes += offsetBytes + optionalLen(p.Metadata)
+			}
 		}
 	}
 
@@ -88,10 +98,11 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 	return m.reserveAs(growth, c.Client, c.Group, bytes)
 }
 
-// rebalanceReservation is the memory that a classic group keeps for its members' protocol metadata and
-// assignments until it is empty, so that it can rebalance when the budget is exhausted. Both vary without
-// net growth: survivors take over the partitions of a departed member, a cooperative rebalance leaves
-// partitions unassigned for one generation, and a rejoining member repeats its assignment in its metadata.
+// rebalanceReservation is the memory that a classic group keeps for its members' protocol metadata
+// and assignments until it is empty, so that it can rebalance when the budget is exhausted. Both
+// vary without net growth: survivors take over the partitions of a departed member, a cooperative
+// rebalance leaves partitions unassigned for one generation, and a rejoining member repeats its
+// assignment in its metadata.
 //
 // The group is charged at least the larger field. Only a reservation or loading the group raises
 // reservedBytes, so repeated rebalances cannot raise the limit.
@@ -109,15 +120,16 @@ func (g *classicGroup) rebalanceBytes() (metadata, assignments int) {
 	return metadata, assignments
 }
 
-// fitsReservation reports whether the group's reservation covers its current metadata and assignments,
-// and the given growth in bytes. A small excess is covered by memberBytes.
+// fitsReservation reports whether the group's reservation covers its current metadata and
+// assignments, and the given growth in bytes. A small excess is covered by memberBytes.
 func (g *classicGroup) fitsReservation(growth int) bool {
 	r := g.reservation
 	if r.reservedBytes == 0 {
 		return false
 	}
 	metadata, assignments := g.rebalanceBytes()
-	return metadata+assignments+growth <= max(r.reservedBytes+len(g.members)*memberBytes, r.peakBytes)
+	limit := max(r.reservedBytes+len(g.members)*memberBytes, r.peakBytes)
+	return metadata+assignments+growth <= limit
 }
 
 // resetReservation sizes the group's reservation for its current members.
@@ -126,10 +138,12 @@ func (g *classicGroup) resetReservation() {
 	g.reservation = rebalanceReservation{reservedBytes: metadata + 2*assignments, peakBytes: metadata + assignments}
 }
 
-// unusedReservationBytes returns the part of the group's reservation that its members do not occupy.
+// unusedReservationBytes returns the part of the group's reservation that its members do not
+// occupy.
 func (g *classicGroup) unusedReservationBytes() int {
 	metadata, assignments := g.rebalanceBytes()
-	return max(0, max(g.reservation.reservedBytes, g.reservation.peakBytes)-metadata-assignments)
+	charged := max(g.reservation.reservedBytes, g.reservation.peakBytes)
+	return max(0, charged-metadata-assignments)
 }
 
 // reserveAssignment reserves memory for the members' new assignments, which have replaced previous,
@@ -140,13 +154,16 @@ func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
 		g.reservation.peakBytes = max(g.reservation.peakBytes, metadata+assignments)
 		return true
 	}
-	held := metadata
+
+	// Reserve the difference between a new reservation and the memory that the group already has.
+	previousBytes := metadata
 	for _, assignment := range previous {
-		held += len(assignment)
+		previousBytes += len(assignment)
 	}
-	held = max(held, g.reservation.reservedBytes, g.reservation.peakBytes) + len(g.members)*memberBytes
+	held := max(previousBytes, g.reservation.reservedBytes, g.reservation.peakBytes) + len(g.members)*memberBytes
+	needed := metadata + 2*assignments
 	leader := g.byID[g.leader]
-	if !m.reserve(Client{ID: leader.clientID, Host: leader.clientHost}, g.id, metadata+2*assignments-held) {
+	if !m.reserve(Client{ID: leader.clientID, Host: leader.clientHost}, g.id, needed-held) {
 		return false
 	}
 	g.resetReservation()
@@ -155,7 +172,9 @@ func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
 
 // measure estimates the memory of all groups, offsets and timers, in bytes.
 func (m *Machine) measure() int {
-	n := m.timers.Bytes(func(k timerKey) int { return m.meter.AttributeMembers(k.group, len(k.group)+len(k.member)) })
+	n := m.timers.Bytes(func(k timerKey) int {
+		return m.meter.AttributeMembers(k.group, len(k.group)+len(k.member))
+	})
 	n += m.offsetsBytes(m.offsets.byGroup, 1) + m.saved.bytes
 	for _, pending := range m.offsets.pending {
 		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
@@ -165,7 +184,8 @@ func (m *Machine) measure() int {
 		if classic, ok := g.(*classicGroup); ok {
 			bytes += classic.unusedReservationBytes()
 		}
-		n += m.meter.Attribute(id, groupBytes+listedBytes(id)) + m.meter.AttributeMembers(id, bytes)
+		n += m.meter.Attribute(id, groupBytes+listedBytes(id))
+		n += m.meter.AttributeMembers(id, bytes)
 	}
 	return n
 }
@@ -234,8 +254,8 @@ const (
 	assignedTopicBytes = 2 * (responseEntryBytes + 249)
 )
 
-// DescribeBytes replies with an []int in the order of ids: the memory in bytes that each group needs
-// in the response to any of the describe APIs.
+// DescribeBytes replies with an []int in the order of ids: the memory in bytes that each group
+// needs in the response to any of the describe APIs.
 func (m *Machine) DescribeBytes(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, convertAll(ids, func(id string) int {
@@ -253,8 +273,8 @@ func (m *Machine) DescribeBytes(now time.Time, from coordinator.Token, ids []str
 	})
 }
 
-// OffsetFetchBytes replies with an []int in the order of fetches: the memory in bytes that each group
-// needs in the response to OffsetFetch.
+// OffsetFetchBytes replies with an []int in the order of fetches: the memory in bytes that each
+// group needs in the response to OffsetFetch.
 func (m *Machine) OffsetFetchBytes(now time.Time, from coordinator.Token, fetches []*Fetch) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, convertAll(fetches, func(f *Fetch) int {

@@ -19,23 +19,27 @@ func (m *Machine) rebalanceOrCompleteJoin(g *classicGroup, reason string) {
 	m.prepareRebalance(g, reason)
 }
 
+// maybeCompleteJoin completes the join phase if all members have rejoined and the initial rebalance
+// delay is over.
 func (m *Machine) maybeCompleteJoin(g *classicGroup) {
 	if g.state == PreparingRebalance && !g.initialDelay && g.allJoined() {
 		m.completeJoin(g)
 	}
 }
 
-// prepareRebalance moves the group to PreparingRebalance and starts the join phase.
+// prepareRebalance moves the group to PreparingRebalance and starts the join phase, which ends:
+//   - after the initial rebalance delay, if the group was empty;
+//   - otherwise when all members have rejoined, or after the rebalance timeout.
 func (m *Machine) prepareRebalance(g *classicGroup, reason string) {
 	if g.state == CompletingRebalance {
 		m.failAllSyncs(g, kerr.RebalanceInProgress)
 	}
 
 	m.cancelSyncTimeout(g)
-	initial := g.state == Empty
+	wasEmpty := g.state == Empty
 	g.transitionTo(PreparingRebalance, m.nowMs())
 	m.logEvent(g, "preparing to rebalance group", "reason", reason)
-	if !initial {
+	if !wasEmpty {
 		if g.allJoined() {
 			m.completeJoin(g)
 			return
@@ -80,8 +84,12 @@ func (m *Machine) onJoinTimeout(g *classicGroup) {
 	m.completeJoin(g)
 }
 
-// completeJoin starts the next generation. Dynamic members that did not rejoin are removed; static
-// members remain until their sessions expire.
+// completeJoin ends the join phase. Dynamic members that did not rejoin are removed; static members
+// remain until their sessions expire. There are then three cases:
+//   - Only static members that did not rejoin remain: none can lead, so the join phase is extended.
+//   - No member remains: the next generation is Empty and is persisted.
+//   - Otherwise the next generation starts. The waiting members get their JoinGroup responses, and
+//     the group waits for SyncGroup requests.
 func (m *Machine) completeJoin(g *classicGroup) {
 	g.joinDeadline.Clear()
 	g.initialDelay = false
@@ -89,12 +97,13 @@ func (m *Machine) completeJoin(g *classicGroup) {
 	for _, member := range g.members {
 		if member.joinToken == 0 && member.instanceID == nil {
 			absent = append(absent, member.id)
-			m.failSync(g, member, kerr.UnknownMemberID)
+			m.failSync(member, kerr.UnknownMemberID)
 		}
 	}
-
 	g.removeMembers(absent...)
-	if !g.electJoinedLeader() && len(g.members) > 0 {
+
+	hasLeader := g.electJoinedLeader()
+	if !hasLeader && len(g.members) > 0 {
 		m.scheduleJoinTimeout(g, g.rebalanceTimeout())
 		m.logEvent(g, "no member rejoined before the rebalance timeout; extending the join phase")
 		return
@@ -140,6 +149,10 @@ func SyncError(e *kerr.Error) *kmsg.SyncGroupResponse {
 	return resp
 }
 
+// syncGroup handles a SyncGroup request. A valid request to a classic group has two cases:
+//   - The group is Stable: the member gets its current assignment immediately.
+//   - The group is CompletingRebalance: the response is deferred. The leader's request carries the
+//     assignment, and completes all deferred requests, including its own.
 func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) {
 	if c := m.findConsumerGroup(req.Group); c != nil {
 		m.syncConsumerGroup(c, from, req)
@@ -152,18 +165,7 @@ func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) 
 		return
 	}
 
-	e := g.validateMember(req.MemberID, req.InstanceID)
-	switch {
-	case e != nil:
-	case req.Generation != g.generation:
-		e = kerr.IllegalGeneration
-	case protocolMismatch(req.ProtocolType, &g.protocolType) || protocolMismatch(req.Protocol, g.protocol):
-		e = kerr.InconsistentGroupProtocol
-	case g.state == PreparingRebalance:
-		e = kerr.RebalanceInProgress
-	}
-
-	if e != nil {
+	if e := g.validateSync(req); e != nil {
 		m.reply(from, SyncError(e))
 		return
 	}
@@ -175,17 +177,34 @@ func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) 
 		return
 	}
 
-	m.failSync(g, member, kerr.RebalanceInProgress) // fail the member's earlier SyncGroup, if any
+	m.failSync(member, kerr.RebalanceInProgress) // fail the member's earlier SyncGroup, if any
 	member.syncToken = from
 	if g.leader == member.id {
 		m.applyLeaderAssignment(g, req)
 	}
 }
 
+// validateSync checks a SyncGroup request against the group's members, generation and state.
+func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
+	if e := g.validateMember(req.MemberID, req.InstanceID); e != nil {
+		return e
+	}
+	switch {
+	case req.Generation != g.generation:
+		return kerr.IllegalGeneration
+	case protocolMismatch(req.ProtocolType, &g.protocolType) || protocolMismatch(req.Protocol, g.protocol):
+		return kerr.InconsistentGroupProtocol
+	case g.state == PreparingRebalance:
+		return kerr.RebalanceInProgress
+	}
+	return nil
+}
+
 // protocolMismatch reports whether the request and the group both specify a protocol (or protocol
 // type) and the values differ.
 func protocolMismatch(requested, group *string) bool {
-	return requested != nil && group != nil && *group != "" && *requested != *group
+	bothSpecified := requested != nil && group != nil && *group != ""
+	return bothSpecified && *requested != *group
 }
 
 // markSyncReceived records a member's SyncGroup and cancels the sync timeout once all members have
@@ -201,22 +220,23 @@ func (m *Machine) markSyncReceived(g *classicGroup, member *classicMember) {
 }
 
 // applyLeaderAssignment persists the leader's assignment and responds to the waiting members.
-// Members that it omits get an empty assignment.
+// Members that it omits get an empty assignment. If the assignment exceeds the batch limit or the
+// memory budget, the members keep their previous assignments and the group rebalances again.
 func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequest) {
 	assignments := make(map[string][]byte, len(req.GroupAssignment))
 	for _, a := range req.GroupAssignment {
 		assignments[a.MemberID] = a.MemberAssignment
 	}
 
-	before := make([][]byte, len(g.members))
+	previous := make([][]byte, len(g.members))
 	for i, member := range g.members {
-		before[i] = member.assignment
+		previous[i] = member.assignment
 		member.assignment = assignments[member.id]
 	}
 
 	reject := func(e *kerr.Error, reason string) {
 		for i, member := range g.members {
-			member.assignment = before[i]
+			member.assignment = previous[i]
 		}
 		m.failAllSyncs(g, e)
 		m.prepareRebalance(g, reason)
@@ -225,7 +245,7 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 		reject(kerr.UnknownServerError, "group metadata record exceeds max.message.bytes")
 		return
 	}
-	if !m.reserveAssignment(g, before) {
+	if !m.reserveAssignment(g, previous) {
 		// In SyncGroup, the Java consumer treats COORDINATOR_LOAD_IN_PROGRESS as fatal, and retries
 		// REBALANCE_IN_PROGRESS without a backoff.
 		reject(kerr.CoordinatorNotAvailable, "assignment exceeds the memory budget for groups")
@@ -263,14 +283,14 @@ func (g *classicGroup) syncResponse(member *classicMember) *kmsg.SyncGroupRespon
 // cooperative consumers still use them.
 func (m *Machine) failAllSyncs(g *classicGroup, e *kerr.Error) {
 	for _, member := range g.members {
-		if m.failSync(g, member, e) {
+		if m.failSync(member, e) {
 			m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 		}
 	}
 }
 
 // failSync fails a member's deferred SyncGroup request and reports whether there was one.
-func (m *Machine) failSync(_ *classicGroup, member *classicMember, e *kerr.Error) bool {
+func (m *Machine) failSync(member *classicMember, e *kerr.Error) bool {
 	if member.syncToken == 0 {
 		return false
 	}
@@ -318,7 +338,7 @@ func (m *Machine) onSessionTimeout(g *classicGroup, id string) {
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
-	m.failSync(g, member, kerr.UnknownMemberID)
+	m.failSync(member, kerr.UnknownMemberID)
 	g.removeMembers(id)
 	m.logEvent(g, "member session expired; removing member", "member", id)
 	m.rebalanceAfterExpiry(g, "the session of member "+id+" timed out")
@@ -354,6 +374,8 @@ func (m *Machine) Heartbeat(
 	})
 }
 
+// handleClassicHeartbeat renews a member's session and returns the error for its response.
+// REBALANCE_IN_PROGRESS notifies a valid member that it must rejoin.
 func (m *Machine) handleClassicHeartbeat(req *kmsg.HeartbeatRequest) *kerr.Error {
 	if c := m.findConsumerGroup(req.Group); c != nil {
 		return m.heartbeatConsumerGroup(c, req)
@@ -401,7 +423,9 @@ func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.Le
 				e = m.removeLeavingMember(g, requested)
 			}
 			r.ErrorCode = errorCode(e)
-			anyRemoved = anyRemoved || e == nil
+			if e == nil {
+				anyRemoved = true
+			}
 			resp.Members = append(resp.Members, r)
 		}
 
@@ -413,12 +437,15 @@ func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.Le
 	})
 }
 
+// removeLeavingMember removes the member or pending member in one entry of a LeaveGroup request,
+// and fails its deferred requests. The caller must then call compactMembers.
 func (m *Machine) removeLeavingMember(g *classicGroup, requested *kmsg.LeaveGroupRequestMember) *kerr.Error {
 	id := requested.MemberID
 	switch {
 	case id == "" && requested.InstanceID == nil:
 		return kerr.UnknownMemberID
 	case id == "":
+		// An admin client removes a static member by its instance ID alone.
 		known, ok := g.staticMembers[*requested.InstanceID]
 		if !ok {
 			return kerr.UnknownMemberID
@@ -437,8 +464,7 @@ func (m *Machine) removeLeavingMember(g *classicGroup, requested *kmsg.LeaveGrou
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
-
-	m.failSync(g, member, kerr.UnknownMemberID)
+	m.failSync(member, kerr.UnknownMemberID)
 	g.markRemoved(id)
 	m.logEvent(g, "member left the group", "member", id)
 	return nil

@@ -56,6 +56,7 @@ func JoinError(memberID string, e *kerr.Error) *kmsg.JoinGroupResponse {
 	return resp
 }
 
+// uniqueProtocols returns the request's protocols in order, keeping the first entry for each name.
 func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 	list := make([]supportedProtocol, 0, len(req.Protocols))
 	seen := make(map[string]bool, len(req.Protocols))
@@ -68,51 +69,78 @@ func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 	return list
 }
 
+// joinGroup handles a JoinGroup request. The existing group with the request's ID determines how:
+//   - A share group, or a streams group with members, rejects the request.
+//   - A consumer group with members serves the classic member itself; see joinConsumerGroup.
+//   - An empty consumer or streams group is replaced with a classic group if the member is new.
+//     This migrates an application back to the classic protocol.
+//   - A classic group is joined. If there is no group, a new member creates one.
 func (m *Machine) joinGroup(j joinContext) {
-	id := j.req.MemberID
-	// An empty streams group is replaced, which migrates an application back to the classic protocol.
-	if g := m.groups[j.req.Group]; g != nil && !isConvertible(g) && (g.typeName() != streamsGroupType || !g.isEmpty()) {
-		m.reply(j.from, JoinError(id, kerr.InconsistentGroupProtocol))
+	if e := m.admitJoin(j); e != nil {
+		m.reply(j.from, JoinError(j.req.MemberID, e))
 		return
+	}
+
+	groupID := j.req.Group
+	consumer := m.findConsumerGroup(groupID)
+	if consumer != nil && !consumer.isEmpty() {
+		m.joinConsumerGroup(consumer, j)
+		return
+	}
+	if g := m.findClassicGroup(groupID); g != nil {
+		m.joinClassicGroup(g, j)
+		return
+	}
+	if j.req.MemberID != "" {
+		m.reply(j.from, JoinError(j.req.MemberID, kerr.UnknownMemberID))
+		return
+	}
+
+	if m.groups[groupID] != nil {
+		m.dropGroup(groupID) // an empty consumer or streams group
+	}
+	g := newClassicGroup(groupID, m.nowMs())
+	m.groups[groupID] = g
+	recordsBefore := len(m.out.Records)
+	m.joinClassicGroup(g, j)
+
+	// A new group is always persisted, even if the join was rejected.
+	isPersisted := len(m.out.Records) > recordsBefore
+	if !isPersisted {
+		m.appendRecord(newClassicGroupRecord(g))
+	}
+}
+
+// admitJoin checks that the group's type allows a JoinGroup request, and reserves memory for the
+// member.
+func (m *Machine) admitJoin(j joinContext) *kerr.Error {
+	if g := m.groups[j.req.Group]; g != nil {
+		isEmptyStreamsGroup := g.typeName() == streamsGroupType && g.isEmpty()
+		if !isConvertible(g) && !isEmptyStreamsGroup {
+			return kerr.InconsistentGroupProtocol
+		}
 	}
 	if protocolMetadataBytes(j.protocols) > batchLimitMultiplier*m.settings.MaxBatchBytes() {
 		// The metadata is far too large for the group's record, which stores one protocol per
 		// member. Apache Kafka accepts the join and returns the same error when it persists the
 		// group.
-		m.reply(j.from, JoinError(id, kerr.UnknownServerError))
-		return
+		return kerr.UnknownServerError
 	}
 
-	e := m.reserveMemberMemory(
-		j.req.Group, classicMemberBytes(j.req.ProtocolType, j.protocols), m.chargedMemberBytes(j.req.Group, id),
-	)
-	if e != nil {
-		m.reply(j.from, JoinError(id, e))
-		return
+	needed := classicMemberBytes(j.req.ProtocolType, j.protocols)
+	charged := m.chargedMemberBytes(j.req.Group, j.req.MemberID)
+	if e := m.reserveMemberMemory(j.req.Group, needed, charged); e != nil {
+		return e
 	}
 	if !m.reserveJoin(j) {
-		m.reply(j.from, JoinError(id, kerr.CoordinatorLoadInProgress))
-		return
+		return kerr.CoordinatorLoadInProgress
 	}
-	if c := m.findConsumerGroup(j.req.Group); c != nil && !c.isEmpty() {
-		m.joinConsumerGroup(c, j)
-		return
-	} else if id == "" && (c != nil || m.findStreamsGroup(j.req.Group) != nil) {
-		m.dropGroup(j.req.Group)
-	}
+	return nil
+}
 
-	g := m.findClassicGroup(j.req.Group)
-	isNew := g == nil
-	records := len(m.out.Records)
-	if isNew {
-		if id != "" {
-			m.reply(j.from, JoinError(id, kerr.UnknownMemberID))
-			return
-		}
-		g = newClassicGroup(j.req.Group, m.nowMs())
-		m.groups[g.id] = g
-	}
-
+// joinClassicGroup handles a JoinGroup request to a classic group.
+func (m *Machine) joinClassicGroup(g *classicGroup, j joinContext) {
+	id := j.req.MemberID
 	switch {
 	case !m.acceptsJoiningMember(g, id):
 		g.removeMembers(id)
@@ -125,19 +153,18 @@ func (m *Machine) joinGroup(j joinContext) {
 	default:
 		m.joinExistingMember(g, j)
 	}
-
-	if isNew && len(m.out.Records) == records {
-		m.appendRecord(newClassicGroupRecord(g))
-	}
 }
 
+// acceptsJoiningMember reports whether group.max.size allows a member to join. During the join
+// phase only the members that have rejoined count, so that an oversized group shrinks.
 func (m *Machine) acceptsJoiningMember(g *classicGroup, id string) bool {
-	known := g.byID[id]
+	member := g.byID[id]
 	switch g.state {
 	case PreparingRebalance:
-		return known != nil && known.joinToken != 0 || g.joined < m.settings.MaxSize
+		hasRejoined := member != nil && member.joinToken != 0
+		return hasRejoined || g.joined < m.settings.MaxSize
 	case CompletingRebalance, Stable:
-		return known != nil || len(g.members) < m.settings.MaxSize
+		return member != nil || len(g.members) < m.settings.MaxSize
 	case Empty, Dead:
 	}
 	return true
@@ -150,7 +177,10 @@ func (m *Machine) generateMemberID(prefix string) string {
 	return prefix[:min(len(prefix), math.MaxInt16-len(random))] + random
 }
 
-// joinNewMember handles a JoinGroup without a member ID.
+// joinNewMember handles a JoinGroup without a member ID. It generates an ID, and then:
+//   - A static member replaces the member that has its instance ID, or is added.
+//   - A dynamic member is added if its request predates KIP-394.
+//   - Any other dynamic member becomes pending, and must rejoin with the ID.
 func (m *Machine) joinNewMember(g *classicGroup, j joinContext) {
 	if instance := j.req.InstanceID; instance != nil {
 		id := m.generateMemberID(*instance)
@@ -168,14 +198,18 @@ func (m *Machine) joinNewMember(g *classicGroup, j joinContext) {
 		return
 	}
 
-	p := &pendingMember{}
-	g.pending[id] = p
+	pending := &pendingMember{}
+	g.pending[id] = pending
 	m.trackConnection(j.client, g.id, id)
-	m.timers.Set(&p.session, m.now.Add(millisToDuration(j.req.SessionTimeoutMillis)), timerKey{sessionTimer, g.id, id})
+	expiry := m.now.Add(millisToDuration(j.req.SessionTimeoutMillis))
+	m.timers.Set(&pending.session, expiry, timerKey{sessionTimer, g.id, id})
 	m.reply(j.from, JoinError(id, kerr.MemberIDRequired))
 }
 
-// joinExistingMember handles a JoinGroup with a member ID.
+// joinExistingMember handles a JoinGroup with a member ID. A pending member becomes a member. A
+// member takes part in a rebalance if one is in its join phase, if its protocols changed, or if it
+// leads a Stable group. Any other member has probably lost a response, and gets the current
+// generation again.
 func (m *Machine) joinExistingMember(g *classicGroup, j joinContext) {
 	id := j.req.MemberID
 	if g.pending[id] != nil && j.req.InstanceID == nil {
@@ -251,9 +285,15 @@ func (g *classicGroup) joinResponse(member *classicMember, withMembers bool) *km
 // addMember adds a member to the group, defers its JoinGroup response and triggers a rebalance.
 func (m *Machine) addMember(g *classicGroup, j joinContext, id string) {
 	member := &classicMember{
-		id: id, instanceID: j.req.InstanceID, clientID: j.client.ID, clientHost: j.client.Host,
-		rebalanceTimeout: j.rebalanceTimeout(), sessionTimeout: millisToDuration(j.req.SessionTimeoutMillis),
-		protocols: j.protocols, isNew: true, joinToken: j.from,
+		id:               id,
+		instanceID:       j.req.InstanceID,
+		clientID:         j.client.ID,
+		clientHost:       j.client.Host,
+		rebalanceTimeout: j.rebalanceTimeout(),
+		sessionTimeout:   millisToDuration(j.req.SessionTimeoutMillis),
+		protocols:        j.protocols,
+		isNew:            true,
+		joinToken:        j.from,
 	}
 	if g.state == PreparingRebalance && g.previous == Empty {
 		g.newMemberAdded = true
@@ -284,6 +324,8 @@ func (m *Machine) rejoinMember(g *classicGroup, member *classicMember, j joinCon
 	m.rebalanceOrCompleteJoin(g, reason)
 }
 
+// updateClassicMember copies a JoinGroup's protocols and timeouts to the member and defers the
+// response. The member's earlier deferred JoinGroup, if any, fails.
 func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j joinContext) {
 	g.updateProtocolCounts(member, -1)
 	member.protocols = j.protocols
@@ -297,20 +339,25 @@ func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j 
 }
 
 // replaceStaticMember gives a static member a new member ID, fencing the client that uses the old
-// ID (KIP-345).
+// ID (KIP-345). A Stable group continues without a rebalance unless its protocol would change. A
+// group in CompletingRebalance rebalances again, because its leader assigns to the old ID.
 func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id string) {
 	oldLeader := g.leader
 	member := g.byID[oldID]
-	if g.state == Stable && g.protocol != nil && !m.staticReplacementFitsInBatch(g, j, member, id) {
+	mayPersist := g.state == Stable && g.protocol != nil
+	if mayPersist && !m.staticReplacementFitsInBatch(g, j, member, id) {
 		m.reply(j.from, JoinError("", kerr.UnknownServerError))
 		return
 	}
+
+	// Fence the old client's deferred requests.
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError(oldID, kerr.FencedInstanceID))
 		g.setAwaitingJoin(member, 0)
 	}
+	m.failSync(member, kerr.FencedInstanceID)
 
-	m.failSync(g, member, kerr.FencedInstanceID)
+	// Move the member to its new ID.
 	delete(g.byID, oldID)
 	member.id = id
 	member.isNew = false
@@ -323,9 +370,9 @@ func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id 
 	if g.leader == oldID {
 		g.leader = id
 	}
-
 	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	m.updateClassicMember(g, member, j)
+
 	switch g.state {
 	case Stable:
 		if g.protocol == nil || *g.protocol != g.selectProtocol() {
@@ -346,7 +393,9 @@ func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id 
 // ID.
 func (m *Machine) staticReplacementFitsInBatch(g *classicGroup, j joinContext, old *classicMember, id string) bool {
 	next := classicMember{protocols: j.protocols}
-	growth := len(next.metadata(*g.protocol)) - len(old.metadata(*g.protocol)) + 2*max(0, len(id)-len(old.id))
+	metadataGrowth := len(next.metadata(*g.protocol)) - len(old.metadata(*g.protocol))
+	idGrowth := max(0, len(id)-len(old.id))
+	growth := metadataGrowth + 2*idGrowth
 	return coordinator.RecordSize(g.metadataRecord())+growth <= m.settings.MaxBatchBytes()
 }
 

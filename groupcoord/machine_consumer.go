@@ -64,12 +64,11 @@ func (m *Machine) ConsumerGroupHeartbeat(
 		}
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
 		var apiErr *apiError
-		if hb.epoch < joinGroupEpoch {
+		if hb.epoch < joinGroupEpoch { // leaveGroupEpoch or staticLeaveEpoch
 			resp, apiErr = m.handleConsumerLeave(hb)
 		} else {
 			resp, apiErr = m.handleConsumerHeartbeat(hb)
 		}
-
 		if apiErr != nil {
 			resp = ConsumerHeartbeatError(apiErr.Code, apiErr.Text)
 		}
@@ -102,10 +101,14 @@ func (s *Settings) CheckConsumerHeartbeat(
 	return ConsumerHeartbeatError(e, text)
 }
 
+// checkConsumerHeartbeat returns the error and message for the first invalid field, or nil.
 func (s *Settings) checkConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	long := func(v *string) bool { return v != nil && len(*v) > math.MaxInt16 }
 	needsID := req.Version >= clientMemberIDVersion || req.MemberEpoch > 0 || req.MemberEpoch == leaveGroupEpoch
+	isJoining := req.MemberEpoch == joinGroupEpoch
+	reportsNoPartitions := req.Topics != nil && len(req.Topics) == 0 // empty, but not null
+
 	message := ""
 	switch {
 	case needsID && blank(&req.MemberID):
@@ -116,11 +119,11 @@ func (s *Settings) checkConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 		message = "InstanceId can't be empty."
 	case blank(req.RackID):
 		message = "RackId can't be empty."
-	case req.MemberEpoch == joinGroupEpoch && req.RebalanceTimeoutMillis == -1:
+	case isJoining && req.RebalanceTimeoutMillis == -1:
 		message = "RebalanceTimeoutMs must be provided in first request."
-	case req.MemberEpoch == joinGroupEpoch && (req.Topics == nil || len(req.Topics) > 0):
+	case isJoining && !reportsNoPartitions:
 		message = "TopicPartitions must be empty when (re-)joining."
-	case req.MemberEpoch == joinGroupEpoch && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
+	case isJoining && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
 		message = "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
 	case req.MemberEpoch == staticLeaveEpoch && req.InstanceID == nil:
 		message = "InstanceId can't be null."
@@ -158,7 +161,8 @@ func (s *ConsumerSettings) assignorNames() []string {
 }
 
 // handleConsumerHeartbeat handles a joining or existing member. It updates the subscription,
-// recomputes the target assignment if needed, and reconciles the member.
+// recomputes the target assignment if needed, reconciles the member and renews its session. The
+// response includes the assignment only if it changed or the request is a full one.
 func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, *apiError) {
 	if hb.member == "" {
 		hb.member = m.settings.NewMemberID()
@@ -170,74 +174,100 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	}
 
 	update := m.updateSubscription(g, hb)
-	if !m.maybeUpdateTargetAssignment(g) && update.isNew {
+	assignmentFits := m.maybeUpdateTargetAssignment(g)
+	if !assignmentFits && update.isNew {
+		// Reject the new member. Existing members continue with the previous target assignment.
 		m.removeConsumers(g, []*consumerMember{update.next})
 		return nil, recordTooLargeError("an assignment", g.id)
 	}
 
 	m.maybeRefreshRegexes(g, hb.client)
-	c := m.reconcile(g, update.next, update.subscriptionChanged, hb)
+	member := m.reconcile(g, update.next, update.subscriptionChanged, hb)
 	config := m.settings.Consumer.Config(g.id)
-	m.scheduleConsumerSessionTimeout(g, c, config.SessionTimeout)
+	m.scheduleConsumerSessionTimeout(g, member, config.SessionTimeout)
 	// Cancel any JoinGroup and SyncGroup deadlines from the member's earlier use of the classic
 	// protocol.
-	c.timers.join.Clear()
-	c.timers.sync.Clear()
+	member.timers.join.Clear()
+	member.timers.sync.Clear()
 
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.MemberID = &c.id
-	resp.MemberEpoch = c.epoch
+	resp.MemberID = &member.id
+	resp.MemberEpoch = member.epoch
 	resp.HeartbeatIntervalMillis = int32(m.heartbeatInterval(g, &config).Milliseconds())
-	full := hb.epoch == joinGroupEpoch ||
-		hb.rebalanceMs != -1 && (hb.topics != nil || hb.regex != nil) && hb.owned != nil
-	if full || !c.assigned.samePartitions(update.old.assigned) {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{
-			Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{},
-		}
-		for _, topic := range sortedTopics(c.assigned) {
-			resp.Assignment.Topics = append(resp.Assignment.Topics,
-				kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
-					TopicID:    topic,
-					Partitions: c.assigned.partitions(topic),
-				})
-		}
+	if hb.isFull() || !member.assigned.samePartitions(update.old.assigned) {
+		resp.Assignment = member.assigned.toResponse()
 	}
 	return resp, nil
 }
 
-// getOrCreateConsumerGroup validates a heartbeat and returns its group, creating or upgrading the
-// group if needed. It changes nothing if it returns an error.
+// isFull reports whether the request joins the group or repeats all of the member's state, as
+// clients do after an error.
+func (hb *heartbeatRequest) isFull() bool {
+	if hb.epoch == joinGroupEpoch {
+		return true
+	}
+	hasSubscription := hb.topics != nil || hb.regex != nil
+	return hb.rebalanceMs != -1 && hasSubscription && hb.owned != nil
+}
+
+// toResponse returns the partitions as the assignment of a ConsumerGroupHeartbeat response.
+func (h assignedPartitions) toResponse() *kmsg.ConsumerGroupHeartbeatResponseAssignment {
+	assignment := &kmsg.ConsumerGroupHeartbeatResponseAssignment{
+		Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{},
+	}
+	for _, topic := range sortedTopics(h) {
+		assignment.Topics = append(assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
+			TopicID:    topic,
+			Partitions: h.partitions(topic),
+		})
+	}
+	return assignment
+}
+
+// getOrCreateConsumerGroup validates a heartbeat and returns its group. If there is no consumer
+// group with that ID, a joining member creates one, which:
+//   - replaces an empty classic group, or
+//   - takes over the members of a classic group that has some (an online upgrade).
+//
+// It changes no group if it returns an error.
 func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup, *apiError) {
-	g := m.findConsumerGroup(hb.group)
+	if g := m.findConsumerGroup(hb.group); g != nil {
+		if apiErr := m.validateHeartbeat(g, hb); apiErr != nil {
+			return nil, apiErr
+		}
+		return g, nil
+	}
+
 	existing := m.groups[hb.group]
-	classic := m.findClassicGroup(hb.group)
-	var upgrade *consumerGroup
-	switch {
-	case g != nil:
-	case existing == nil && hb.epoch != joinGroupEpoch:
+	isJoining := hb.epoch == joinGroupEpoch
+	if existing == nil && !isJoining {
 		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", hb.group)
-	case hb.epoch != joinGroupEpoch, existing != nil && !isConvertible(existing):
+	}
+	isOtherType := existing != nil && !isConvertible(existing)
+	if !isJoining || isOtherType {
 		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
-	case existing == nil || existing.isEmpty():
-		g = newConsumerGroup(hb.group)
-	default:
-		var apiErr *apiError
-		upgrade, apiErr = m.planUpgrade(classic)
+	}
+
+	classic := m.findClassicGroup(hb.group)
+	if classic != nil && !classic.isEmpty() {
+		g, apiErr := m.planUpgrade(classic)
 		if apiErr != nil {
 			return nil, apiErr
 		}
-		g = upgrade
+		if apiErr := m.validateHeartbeat(g, hb); apiErr != nil {
+			return nil, apiErr
+		}
+		m.upgradeGroup(classic, g)
+		return g, nil
 	}
 
+	g := newConsumerGroup(hb.group)
 	if apiErr := m.validateHeartbeat(g, hb); apiErr != nil {
 		return nil, apiErr
 	}
-	if upgrade != nil {
-		m.upgradeGroup(classic, upgrade)
-	} else if existing != nil && existing != group(g) {
+	if classic != nil {
 		m.dropGroup(g.id)
 	}
-
 	m.groups[g.id] = g
 	return g, nil
 }
@@ -277,10 +307,11 @@ func unknownMemberError(group, member string) *apiError {
 	return protocol.NewAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", member, group)
 }
 
+// checkGroupMaxSize rejects a new member if the group is full.
 func (m *Machine) checkGroupMaxSize(g *consumerGroup, member string, instance *string) *apiError {
-	if instance != nil && g.staticMembers[*instance] != "" ||
-		g.members[member] != nil ||
-		len(g.members) < m.settings.Consumer.MaxSize {
+	isKnownInstance := instance != nil && g.staticMembers[*instance] != ""
+	isKnown := isKnownInstance || g.members[member] != nil
+	if isKnown || len(g.members) < m.settings.Consumer.MaxSize {
 		return nil
 	}
 	return protocol.NewAPIError(kerr.GroupMaxSizeReached,
@@ -292,17 +323,26 @@ func (m *Machine) checkGroupMaxSize(g *consumerGroup, member string, instance *s
 // instance ID. It fails if the sender may not use that instance ID.
 func (g *consumerGroup) validateStaticMember(hb *heartbeatRequest) (*consumerMember, *apiError) {
 	existing := g.members[g.staticMembers[*hb.instanceID]]
-	switch {
-	case existing == nil && hb.joining:
-		return nil, nil
-	case existing == nil:
+	if existing == nil {
+		if hb.joining {
+			return nil, nil
+		}
 		return nil, protocol.NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *hb.instanceID)
-	case hb.joining && hb.classic == nil && existing.classic == nil && existing.epoch != staticLeaveEpoch:
+	}
+	if !hb.joining {
+		if existing.id != hb.member {
+			return nil, fencedInstanceError(hb.member, *hb.instanceID, existing.id)
+		}
+		return existing, nil
+	}
+
+	// The sender replaces the existing member. That member must have left, unless either of them
+	// uses the classic protocol, in which a static member does not leave.
+	usesClassicProtocol := hb.classic != nil || existing.classic != nil
+	if !usesClassicProtocol && existing.epoch != staticLeaveEpoch {
 		return nil, protocol.NewAPIError(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			hb.member, *hb.instanceID, existing.id)
-	case !hb.joining && existing.id != hb.member:
-		return nil, fencedInstanceError(hb.member, *hb.instanceID, existing.id)
 	}
 	return existing, nil
 }
@@ -316,14 +356,15 @@ func fencedInstanceError(member, instance, by string) *apiError {
 // validateEpoch checks a heartbeat's member epoch. The previous epoch is accepted, since a response
 // may have been lost, if the member owns only partitions assigned to it.
 func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *apiError {
-	var comparison string
-	switch {
-	case epoch > c.epoch:
-		comparison = "greater"
-	case epoch < c.epoch && (epoch != c.previousEpoch || !c.isAssignedAllPartitions(owned)):
-		comparison = "smaller"
-	default:
+	if epoch == c.epoch {
 		return nil
+	}
+	comparison := "greater"
+	if epoch < c.epoch {
+		if epoch == c.previousEpoch && c.isAssignedAllPartitions(owned) {
+			return nil
+		}
+		comparison = "smaller"
 	}
 	return protocol.NewAPIError(kerr.FencedMemberEpoch,
 		"The consumer group member has a %s member epoch (%d) than the one known by the "+
@@ -354,7 +395,7 @@ func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroup
 	if g == nil {
 		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	}
-	c, apiErr := g.findMember(hb.member, hb.instanceID)
+	member, apiErr := g.findMember(hb.member, hb.instanceID)
 	if apiErr != nil {
 		return nil, apiErr
 	}
@@ -363,18 +404,18 @@ func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroup
 	resp.MemberID = &hb.member
 	resp.MemberEpoch = hb.epoch
 	if hb.instanceID != nil && hb.epoch == staticLeaveEpoch {
-		next := *c
+		next := *member
 		next.epoch = staticLeaveEpoch
 		next.state = memberStable
 		next.revoking = nil
-		next.assigned = c.assigned.withEpoch(0)
+		next.assigned = member.assigned.withEpoch(0)
 		m.saveCurrentAssignment(g, &next)
-		m.logEvent(g, "static member left the group temporarily", "member", c.id)
+		m.logEvent(g, "static member left the group temporarily", "member", member.id)
 		return resp, nil
 	}
 
-	m.logEvent(g, "member left the group", "member", c.id)
-	m.removeConsumers(g, []*consumerMember{c})
+	m.logEvent(g, "member left the group", "member", member.id)
+	m.removeConsumers(g, []*consumerMember{member})
 	return resp, nil
 }
 
@@ -413,19 +454,23 @@ func (g *consumerGroup) findMember(member string, instance *string) (*consumerMe
 // removeConsumers removes members and bumps the group epoch, or downgrades the group. The next
 // heartbeat recomputes the target assignment.
 func (m *Machine) removeConsumers(g *consumerGroup, removed []*consumerMember) {
-	if len(removed) == 0 || m.maybeDowngradeGroup(g, removed) {
+	if len(removed) == 0 {
+		return
+	}
+	if downgraded := m.maybeDowngradeGroup(g, removed); downgraded {
 		return
 	}
 
-	for _, c := range removed {
-		m.dropMember(g, c.id)
+	for _, member := range removed {
+		m.dropMember(g, member.id)
 	}
 
-	for _, c := range removed {
-		if p := c.subscribedRegex(); p != "" && g.byRegex[p] == 0 {
-			if _, resolved := g.regexes[p]; resolved {
-				m.dropRegex(g, p)
-			}
+	// Drop the regexes that only the removed members subscribed to.
+	for _, member := range removed {
+		regex := member.subscribedRegex()
+		_, resolved := g.regexes[regex]
+		if regex != "" && resolved && g.byRegex[regex] == 0 {
+			m.dropRegex(g, regex)
 		}
 	}
 

@@ -27,6 +27,8 @@ func (m *Machine) ConsumerDescribe(now time.Time, from coordinator.Token, ids []
 	})
 }
 
+// describeConsumerGroup returns a group's ConsumerGroupDescribe entry, or GROUP_ID_NOT_FOUND. A
+// member's assignment includes the partitions that it is still revoking.
 func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	resp := kmsg.NewConsumerGroupDescribeResponseGroup()
 	resp.Group = id
@@ -44,27 +46,27 @@ func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeRes
 	resp.AssignmentEpoch = g.assignmentEpoch
 	resp.AssignorName = m.preferredAssignor(g).Name()
 	for _, memberID := range g.memberIDs() {
-		c := g.members[memberID]
-		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID = c.id
-		r.InstanceID = c.instanceID
-		r.RackID = c.rack
-		r.MemberEpoch = c.epoch
-		r.ClientID = c.clientID
-		r.ClientHost = c.clientHost
-		r.SubscribedTopics = c.topics
-		r.SubscribedTopicRegex = c.regex
-		r.MemberType = memberTypeConsumer
-		if r.SubscribedTopics == nil {
-			r.SubscribedTopics = []string{}
+		member := g.members[memberID]
+		entry := kmsg.NewConsumerGroupDescribeResponseGroupMember()
+		entry.MemberID = member.id
+		entry.InstanceID = member.instanceID
+		entry.RackID = member.rack
+		entry.MemberEpoch = member.epoch
+		entry.ClientID = member.clientID
+		entry.ClientHost = member.clientHost
+		entry.SubscribedTopics = member.topics
+		entry.SubscribedTopicRegex = member.regex
+		entry.MemberType = memberTypeConsumer
+		if entry.SubscribedTopics == nil {
+			entry.SubscribedTopics = []string{}
 		}
-		if c.classic != nil {
-			r.MemberType = memberTypeClassic
+		if member.classic != nil {
+			entry.MemberType = memberTypeClassic
 		}
 
-		r.Assignment = describeAssignment(c.ownedPartitions(), m.topics)
-		r.TargetAssignment = describeAssignment(g.target[memberID], m.topics)
-		resp.Members = append(resp.Members, r)
+		entry.Assignment = describeAssignment(member.ownedPartitions(), m.topics)
+		entry.TargetAssignment = describeAssignment(g.target[memberID], m.topics)
+		resp.Members = append(resp.Members, entry)
 	}
 	return resp
 }

@@ -23,7 +23,7 @@ func (m *Machine) updateSubscription(g *consumerGroup, hb *heartbeatRequest) mem
 	old := m.getOrCreateMember(g, hb)
 	next := *old
 	next.applyHeartbeat(hb)
-	preferred := m.preferredAssignor(g).Name()
+	previousAssignor := m.preferredAssignor(g).Name()
 	isNew := g.members[old.id] == nil
 	if isNew {
 		m.logEvent(g, "member joined the group", "member", old.id)
@@ -34,12 +34,14 @@ func (m *Machine) updateSubscription(g *consumerGroup, hb *heartbeatRequest) mem
 
 	namesChanged := !slices.Equal(old.topics, next.topics)
 	regexChanged := !equalStringPtr(old.regex, next.regex)
-	resolved := m.updateMemberRegex(g, old, &next, hb.match)
-	bump := namesChanged || resolved || preferred != m.preferredAssignor(g).Name()
-	if hash := m.refreshMetadataHash(g); bump || hash != g.hash {
+	regexUpdated := m.updateMemberRegex(g, old, &next, hb.match)
+	assignorChanged := m.preferredAssignor(g).Name() != previousAssignor
+	inputsChanged := namesChanged || regexUpdated || assignorChanged
+	hash := m.refreshMetadataHash(g)
+	if inputsChanged || hash != g.hash {
 		m.saveGroupEpoch(g, g.epoch+1, hash)
 	}
-	return memberUpdate{old, &next, namesChanged || regexChanged, isNew}
+	return memberUpdate{old: old, next: &next, subscriptionChanged: namesChanged || regexChanged, isNew: isNew}
 }
 
 // getOrCreateMember returns the member's state before the heartbeat. A rejoining static member
@@ -178,45 +180,59 @@ func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 	return true
 }
 
+// assignmentIsDue reports whether the target assignment is outdated and may be recomputed now. A
+// group without a previous assignment does not wait for the assignment interval.
 func (m *Machine) assignmentIsDue(g *consumerGroup) bool {
 	if g.assignmentEpoch >= g.epoch || g.oversizedEpoch == g.epoch {
 		return false
 	}
 	interval := m.settings.Consumer.Config(g.id).AssignmentInterval
-	return g.assignedAt == 0 || len(g.target) == 0 || m.timeSince(g.assignedAt) >= interval
+	isFirstAssignment := g.assignedAt == 0 || len(g.target) == 0
+	return isFirstAssignment || m.timeSince(g.assignedAt) >= interval
 }
 
-// buildAssignSpec returns the assignor's input for the group.
+// resolvedSubscription is the subscription of a member with the IDs of its topics.
+type resolvedSubscription struct {
+	member *consumerMember // nil for the zero value
+	topics []UUID
+}
+
+// appliesTo reports whether a member has this subscription.
+func (s resolvedSubscription) appliesTo(member *consumerMember) bool {
+	return s.member != nil && s.member.sameSubscription(member)
+}
+
+// buildAssignSpec returns the assignor's input for the group, with the members sorted by ID.
+// Members with equal subscriptions share one slice of topic IDs.
 func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
 	spec := &AssignSpec{Topics: topics, Homogeneous: true}
-	type subscription struct {
-		member *consumerMember
-		topics []UUID
-	}
-	// Members with equal subscriptions share one topic ID slice.
-	known := map[uint64]subscription{}
+	byHash := map[uint64]resolvedSubscription{}
 	seed := maphash.MakeSeed()
-	var s subscription
+	var current resolvedSubscription
 	for _, id := range g.memberIDs() {
-		c := g.members[id]
-		// Fast path: usually the same subscription as the previous member.
-		if s.member == nil || !s.member.sameSubscription(c) {
-			key := c.subscriptionHash(seed)
-			s = known[key]
-			if s.member == nil || !s.member.sameSubscription(c) {
-				s = subscription{c, g.subscribedTopicIDs(c, topics)}
-				known[key] = s
+		member := g.members[id]
+		// A member usually has the same subscription as the previous one, which saves the hashing.
+		if !current.appliesTo(member) {
+			hash := member.subscriptionHash(seed)
+			current = byHash[hash]
+			if !current.appliesTo(member) {
+				current = resolvedSubscription{member, g.subscribedTopicIDs(member, topics)}
+				byHash[hash] = current
 			}
 		}
-		member := AssignMember{ID: id, Subscribed: s.topics, Target: g.target[id]}
-		if c.instanceID != nil {
-			member.InstanceID = *c.instanceID
+
+		entry := AssignMember{ID: id, Subscribed: current.topics, Target: g.target[id]}
+		if member.instanceID != nil {
+			entry.InstanceID = *member.instanceID
 		}
-		spec.Members = append(spec.Members, member)
+		spec.Members = append(spec.Members, entry)
 	}
 
 	for i := range spec.Members {
-		spec.Homogeneous = spec.Homogeneous && sameTopics(spec.Members[i].Subscribed, spec.Members[0].Subscribed)
+		if !sameTopics(spec.Members[i].Subscribed, spec.Members[0].Subscribed) {
+			spec.Homogeneous = false
+			break
+		}
 	}
 	return spec
 }
@@ -227,7 +243,7 @@ func (c *consumerMember) sameSubscription(other *consumerMember) bool {
 
 // sameTopics reports whether two topic lists are equal, in constant time if they alias.
 func sameTopics(a, b []UUID) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
+	return isSameSlice(a, b) || slices.Equal(a, b)
 }
 
 func (c *consumerMember) subscriptionHash(seed maphash.Seed) uint64 {
@@ -246,7 +262,8 @@ func (g *consumerGroup) subscribedTopicIDs(c *consumerMember, topics Topics) []U
 	return topicIDs(append(slices.Clip(c.topics), g.regexes[c.subscribedRegex()].topics...), topics)
 }
 
-// reconcile advances a member toward its target assignment and persists any change.
+// reconcile advances a member toward its target assignment, persists any change and returns the
+// updated member. The member's rebalance timeout runs while it has partitions to revoke.
 func (m *Machine) reconcile(
 	g *consumerGroup, c *consumerMember, subscriptionChanged bool, hb *heartbeatRequest,
 ) *consumerMember {
@@ -278,10 +295,10 @@ func (m *Machine) reconcile(
 func (g *consumerGroup) nextMemberState(
 	c *consumerMember, subscriptionChanged bool, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
-	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch ||
-		c.state == memberUnrevoked && ownsAnyPartition(owned, c.revoking)
+	isRevoking := c.state == memberUnrevoked && ownsAnyPartition(owned, c.revoking)
+	canAdvance := !c.isReconciledTo(g.assignmentEpoch) && !isRevoking
 	switch {
-	case !cannotAdvance:
+	case canAdvance:
 		return g.computeNextAssignment(c, subscribed, owned)
 	case subscriptionChanged:
 		return c.revokeUnsubscribed(subscribed, owned)
@@ -311,7 +328,8 @@ func isSubscribed(subscribed []UUID, topic UUID) bool {
 }
 
 // revokeUnsubscribed revokes the partitions of topics that the member no longer subscribes to,
-// without waiting for a new target assignment.
+// without waiting for a new target assignment. It returns c itself if there are none. Partitions
+// that the heartbeat no longer reports as owned are released immediately.
 func (c *consumerMember) revokeUnsubscribed(
 	subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
@@ -343,66 +361,75 @@ func (c *consumerMember) revokeUnsubscribed(
 	return &next
 }
 
+// mergePartitions returns the sorted union of a and b in a new slice.
 func mergePartitions(a, b []assignedPartition) []assignedPartition {
 	all := append(slices.Clone(a), b...)
 	slices.SortFunc(all, func(x, y assignedPartition) int { return int(x.partition) - int(y.partition) })
 	return slices.CompactFunc(all, func(x, y assignedPartition) bool { return x.partition == y.partition })
 }
 
-// computeNextAssignment first revokes the partitions outside the member's target. Once there are
-// none, it assigns the target partitions that other members have released.
+// computeNextAssignment returns the member after one step toward its target assignment:
+//   - If it still owns partitions outside its target, it must revoke them first. It keeps its epoch
+//     and becomes memberUnrevoked.
+//   - Otherwise it moves to the assignment epoch and gets the target partitions that no other
+//     member owns. It becomes memberStable if those are all of them, and otherwise
+//     memberUnreleased.
+//
+// Target partitions of topics that the member does not subscribe to are ignored.
 func (g *consumerGroup) computeNextAssignment(
 	c *consumerMember, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
 	target := g.target[c.id]
-	keep := assignedPartitions{}
-	revoke := assignedPartitions{}
-	unreleased := false
-	for topic, list := range c.assigned {
-		for _, p := range list {
-			if _, wanted := slices.BinarySearch(target[topic], p.partition); wanted && isSubscribed(subscribed, topic) {
+	keep, revoke := c.assigned.splitByTarget(target, subscribed)
+
+	next := *c
+	next.previousEpoch = c.epoch
+	next.assigned = keep
+	if len(revoke) > 0 && ownsAnyPartition(owned, revoke) {
+		next.state = memberUnrevoked
+		next.revoking = revoke
+		return &next
+	}
+
+	next.state = memberStable
+	next.epoch = g.assignmentEpoch
+	next.revoking = nil
+	for topic, partitions := range target {
+		if !isSubscribed(subscribed, topic) {
+			continue
+		}
+		var free []assignedPartition
+		for _, p := range partitions {
+			if _, isAssigned := next.assigned.assignmentEpoch(topic, p); isAssigned {
+				continue
+			}
+			if owner := g.owners[topic][p]; owner != "" && owner != c.id {
+				next.state = memberUnreleased
+				continue
+			}
+			free = append(free, assignedPartition{p, g.assignmentEpoch})
+		}
+		if len(free) > 0 {
+			next.assigned[topic] = mergePartitions(next.assigned[topic], free)
+		}
+	}
+	return &next
+}
+
+// splitByTarget divides the partitions into those that are in target and belong to a subscribed
+// topic, and the rest.
+func (h assignedPartitions) splitByTarget(target Assignment, subscribed []UUID) (keep, revoke assignedPartitions) {
+	keep = assignedPartitions{}
+	revoke = assignedPartitions{}
+	for topic, partitions := range h {
+		for _, p := range partitions {
+			_, inTarget := slices.BinarySearch(target[topic], p.partition)
+			if inTarget && isSubscribed(subscribed, topic) {
 				keep[topic] = append(keep[topic], p)
 			} else {
 				revoke[topic] = append(revoke[topic], p)
 			}
 		}
 	}
-
-	next := *c
-	next.previousEpoch = c.epoch
-	if len(revoke) > 0 && ownsAnyPartition(owned, revoke) {
-		next.state = memberUnrevoked
-		next.assigned = keep
-		next.revoking = revoke
-		return &next
-	}
-
-	for topic, list := range target {
-		if !isSubscribed(subscribed, topic) {
-			continue
-		}
-		var free []assignedPartition
-		for _, p := range list {
-			if _, existing := keep.assignmentEpoch(topic, p); existing {
-				continue
-			}
-			if owner := g.owners[topic][p]; owner != "" && owner != c.id {
-				unreleased = true
-				continue
-			}
-			free = append(free, assignedPartition{p, g.assignmentEpoch})
-		}
-		if len(free) > 0 {
-			keep[topic] = mergePartitions(keep[topic], free)
-		}
-	}
-
-	next.state = memberStable
-	next.epoch = g.assignmentEpoch
-	next.assigned = keep
-	next.revoking = nil
-	if unreleased {
-		next.state = memberUnreleased
-	}
-	return &next
+	return keep, revoke
 }

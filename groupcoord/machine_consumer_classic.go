@@ -13,7 +13,9 @@ import (
 // the assignment, so there is no group leader and no join barrier. The generation ID is the member
 // epoch.
 
-// joinConsumerGroup handles a JoinGroup sent to a non-empty consumer group.
+// joinConsumerGroup handles a JoinGroup sent to a non-empty consumer group. It treats the request
+// as a heartbeat and responds immediately. If a static member replaces the last member that uses
+// the consumer protocol, the group is downgraded to a classic group instead of being reassigned.
 func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 	if e := m.checkClassicJoinAllowed(g, &j); e != nil {
 		m.reply(j.from, JoinError("", e))
@@ -33,38 +35,46 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 	}
 
 	downgrades := m.replacesLastConsumerProtocolMember(g, hb)
-	s := m.updateSubscription(g, hb)
-	if !downgrades && !m.maybeUpdateTargetAssignment(g) && s.isNew {
-		m.removeConsumers(g, []*consumerMember{s.next})
-		m.reply(j.from, JoinError("", kerr.UnknownServerError))
-		return
+	update := m.updateSubscription(g, hb)
+	if !downgrades {
+		assignmentFits := m.maybeUpdateTargetAssignment(g)
+		if !assignmentFits && update.isNew {
+			m.removeConsumers(g, []*consumerMember{update.next})
+			m.reply(j.from, JoinError("", kerr.UnknownServerError))
+			return
+		}
 	}
 
-	c := s.next
-	if !downgrades || g.assignmentEpoch >= g.epoch {
-		c = m.reconcile(g, c, s.subscriptionChanged, hb)
+	// Before a downgrade, an outdated target assignment is left to the classic group's rebalance.
+	member := update.next
+	isTargetCurrent := g.assignmentEpoch >= g.epoch
+	if !downgrades || isTargetCurrent {
+		member = m.reconcile(g, member, update.subscriptionChanged, hb)
 	}
 
-	m.trackConnection(j.client, g.id, c.id)
-	c.timers.join.Clear()
-	protocol := &c.classic.SupportedProtocols[0].Name
+	m.trackConnection(j.client, g.id, member.id)
+	member.timers.join.Clear()
+	protocolName := &member.classic.SupportedProtocols[0].Name
 	if downgrades {
-		protocol = m.downgradeGroup(g, nil, g.state() != ConsumerStable).protocol
+		needsRebalance := g.state() != ConsumerStable
+		classic := m.downgradeGroup(g, nil, needsRebalance)
+		protocolName = classic.protocol
 	} else {
-		m.scheduleConsumerSessionTimeout(g, c, millisToDuration(j.req.SessionTimeoutMillis))
-		m.timers.Set(&c.timers.sync, m.now.Add(j.rebalanceTimeout()), timerKey{syncTimer, g.id, c.id})
+		m.scheduleConsumerSessionTimeout(g, member, millisToDuration(j.req.SessionTimeoutMillis))
+		m.timers.Set(&member.timers.sync, m.now.Add(j.rebalanceTimeout()), timerKey{syncTimer, g.id, member.id})
 	}
 
 	resp := kmsg.NewPtrJoinGroupResponse()
 	protocolType := consumerProtocolType
-	resp.MemberID = c.id
-	resp.Generation = c.epoch
+	resp.MemberID = member.id
+	resp.Generation = member.epoch
 	resp.ProtocolType = &protocolType
-	resp.Protocol = protocol
+	resp.Protocol = protocolName
 	m.reply(j.from, resp)
 }
 
-// checkClassicJoinAllowed returns an error if the group cannot accept a classic member with j's protocols.
+// checkClassicJoinAllowed returns an error if the group cannot accept a classic member with j's
+// protocols.
 func (m *Machine) checkClassicJoinAllowed(g *consumerGroup, j *joinContext) *kerr.Error {
 	if m.settings.Consumer.Migration == MigrationDisabled {
 		return kerr.InconsistentGroupProtocol
@@ -78,8 +88,8 @@ func (m *Machine) checkClassicJoinAllowed(g *consumerGroup, j *joinContext) *ker
 	return nil
 }
 
-// joinToHeartbeat validates a JoinGroup's member and subscription, and converts it to a heartbeatRequest.
-// It does not change the group.
+// joinToHeartbeat validates a JoinGroup's member and subscription, and converts it to a
+// heartbeatRequest. It does not change the group.
 func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatRequest, *kerr.Error) {
 	empty := ""
 	hb := &heartbeatRequest{
@@ -92,10 +102,10 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 		rebalanceMs: int32(j.rebalanceTimeout().Milliseconds()),
 		classic:     &classicMemberValue{SessionTimeoutMs: j.req.SessionTimeoutMillis},
 	}
-	known := g.members[hb.member]
+	existing := g.members[hb.member]
 	if hb.instanceID != nil {
 		var apiErr *apiError
-		known, apiErr = g.validateStaticMember(hb)
+		existing, apiErr = g.validateStaticMember(hb)
 		if apiErr != nil {
 			return nil, apiErr.Code
 		}
@@ -105,37 +115,43 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 	if protocolMetadataBytes(j.protocols) > m.settings.MaxBatchBytes() {
 		return nil, kerr.UnknownServerError
 	}
-	s, ok := parseSubscription(j.protocols[0].metadata)
+	subscription, ok := parseSubscription(j.protocols[0].metadata)
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-
-	hb.topics = s.topics
-	hb.rack = s.rack
-	hb.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	for _, t := range s.owned {
-		if info, known := m.topics.ByName(t.topic); known {
-			hb.owned = append(hb.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{
-				TopicID:    info.ID,
-				Partitions: t.partitions,
-			})
-		}
-	}
-
-	for _, p := range j.protocols {
-		hb.classic.SupportedProtocols = append(hb.classic.SupportedProtocols, classicProtocolValue{
-			Name:     p.name,
-			Metadata: p.metadata,
-		})
-	}
+	hb.topics = subscription.topics
+	hb.rack = subscription.rack
+	hb.owned = resolveOwnedPartitions(subscription.owned, m.topics)
+	hb.classic.SupportedProtocols = toProtocolValues(j.protocols)
 
 	if hb.member == "" {
 		hb.member = m.settings.NewMemberID()
 	}
-	if apiErr := m.checkMemberSize(g, known, hb); apiErr != nil {
+	if apiErr := m.checkMemberSize(g, existing, hb); apiErr != nil {
 		return nil, apiErr.Code
 	}
 	return hb, nil
+}
+
+// resolveOwnedPartitions converts the owned partitions of a classic subscription to those of a
+// heartbeat, omitting unknown topics. The result is never nil, which would mean unchanged.
+func resolveOwnedPartitions(owned []namedPartitions, topics Topics) []kmsg.ConsumerGroupHeartbeatRequestTopic {
+	list := []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	for _, t := range owned {
+		if info, known := topics.ByName(t.topic); known {
+			list = append(list, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: info.ID, Partitions: t.partitions})
+		}
+	}
+	return list
+}
+
+// toProtocolValues converts a classic member's protocols to their form in a member record.
+func toProtocolValues(protocols []supportedProtocol) []classicProtocolValue {
+	var values []classicProtocolValue
+	for _, p := range protocols {
+		values = append(values, classicProtocolValue{Name: p.name, Metadata: p.metadata})
+	}
+	return values
 }
 
 // supportsClassicProtocols reports whether these protocols are compatible with the group's classic
@@ -164,33 +180,32 @@ func (g *consumerGroup) validateClassicMember(
 }
 
 // syncConsumerGroup handles a SyncGroup sent to a consumer group. It responds immediately with the
-// member's current assignment.
+// member's current assignment. If a newer target assignment exists, the member must rejoin, unless
+// it first needs this response to learn which partitions to revoke.
 func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, req *kmsg.SyncGroupRequest) {
-	c, e := g.validateClassicMember(req.MemberID, req.InstanceID, req.Generation)
-	protocolType := consumerProtocolType
-	switch {
-	case e != nil:
-	case protocolMismatch(req.ProtocolType, &protocolType) ||
-		protocolMismatch(req.Protocol, &c.classic.SupportedProtocols[0].Name):
-		e = kerr.InconsistentGroupProtocol
-	case g.assignmentEpoch > c.epoch && c.state != memberUnrevoked:
-		m.scheduleRejoinTimeout(g, c)
-		e = kerr.RebalanceInProgress
-	}
-
+	member, e := g.validateClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	if e != nil {
 		m.reply(from, SyncError(e))
 		return
 	}
+	protocolType := consumerProtocolType
+	preferred := &member.classic.SupportedProtocols[0]
+	if protocolMismatch(req.ProtocolType, &protocolType) || protocolMismatch(req.Protocol, &preferred.Name) {
+		m.reply(from, SyncError(kerr.InconsistentGroupProtocol))
+		return
+	}
+	if g.assignmentEpoch > member.epoch && member.state != memberUnrevoked {
+		m.scheduleRejoinTimeout(g, member)
+		m.reply(from, SyncError(kerr.RebalanceInProgress))
+		return
+	}
 
-	c.timers.sync.Clear()
-	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
+	member.timers.sync.Clear()
+	m.scheduleConsumerSessionTimeout(g, member, m.sessionTimeout(g, member))
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType = req.ProtocolType
 	resp.Protocol = req.Protocol
-	resp.MemberAssignment = encodeClassicAssignment(
-		c.classic.SupportedProtocols[0].Metadata, c.assigned.toAssignment(), m.topics,
-	)
+	resp.MemberAssignment = encodeClassicAssignment(preferred.Metadata, member.assigned.toAssignment(), m.topics)
 	m.reply(from, resp)
 }
 
@@ -210,10 +225,11 @@ func (m *Machine) heartbeatConsumerGroup(g *consumerGroup, req *kmsg.HeartbeatRe
 		return e
 	}
 	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
-	if c.epoch < g.assignmentEpoch ||
-		m.assignmentIsDue(g) ||
-		c.state == memberUnrevoked ||
-		c.state == memberUnreleased && !g.hasUnreleasedPartitions(c) {
+
+	hasNewTarget := c.epoch < g.assignmentEpoch || m.assignmentIsDue(g)
+	mustRevoke := c.state == memberUnrevoked
+	canTakeReleased := c.state == memberUnreleased && !g.hasUnreleasedPartitions(c)
+	if hasNewTarget || mustRevoke || canTakeReleased {
 		m.scheduleRejoinTimeout(g, c)
 		return kerr.RebalanceInProgress
 	}
@@ -240,22 +256,22 @@ func (m *Machine) leaveConsumerGroup(g *consumerGroup, req *kmsg.LeaveGroupReque
 	leaving := map[string]bool{}
 	for i := range req.Members {
 		requested := &req.Members[i]
-		r := kmsg.NewLeaveGroupResponseMember()
-		r.MemberID = requested.MemberID
-		r.InstanceID = requested.InstanceID
+		entry := kmsg.NewLeaveGroupResponseMember()
+		entry.MemberID = requested.MemberID
+		entry.InstanceID = requested.InstanceID
 		id := requested.MemberID
 		if requested.InstanceID != nil && id == "" {
 			id = g.staticMembers[*requested.InstanceID]
 		}
-		c, apiErr := g.findMember(id, requested.InstanceID)
+		member, apiErr := g.findMember(id, requested.InstanceID)
 		if apiErr != nil {
-			r.ErrorCode = apiErr.Code.Code
-		} else if !leaving[c.id] {
-			leaving[c.id] = true
-			removed = append(removed, c)
-			m.logEvent(g, "member left the group", "member", c.id)
+			entry.ErrorCode = apiErr.Code.Code
+		} else if !leaving[member.id] {
+			leaving[member.id] = true
+			removed = append(removed, member)
+			m.logEvent(g, "member left the group", "member", member.id)
 		}
-		resp.Members = append(resp.Members, r)
+		resp.Members = append(resp.Members, entry)
 	}
 	m.removeConsumers(g, removed)
 }

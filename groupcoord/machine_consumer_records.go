@@ -19,9 +19,15 @@ func (m *Machine) saveMember(g *consumerGroup, c *consumerMember) {
 
 func memberRecord(group string, c *consumerMember) coordinator.Record {
 	return consumerGroupRecord(&consumerMemberValue{
-		InstanceID: c.instanceID, RackID: c.rack, ClientID: c.clientID, ClientHost: c.clientHost,
-		SubscribedTopicNames: c.topics, SubscribedTopicRegex: c.regex, RebalanceTimeoutMs: c.rebalanceTimeoutMs,
-		ServerAssignor: c.assignor, ClassicMemberMetadata: c.classic,
+		InstanceID:            c.instanceID,
+		RackID:                c.rack,
+		ClientID:              c.clientID,
+		ClientHost:            c.clientHost,
+		SubscribedTopicNames:  c.topics,
+		SubscribedTopicRegex:  c.regex,
+		RebalanceTimeoutMs:    c.rebalanceTimeoutMs,
+		ServerAssignor:        c.assignor,
+		ClassicMemberMetadata: c.classic,
 	}, keyConsumerGroupMemberMetadata, group, c.id)
 }
 
@@ -29,8 +35,11 @@ func (m *Machine) saveCurrentAssignment(g *consumerGroup, c *consumerMember) {
 	g.putMember(c)
 	g.lastProgress = m.now
 	m.appendRecord(consumerGroupRecord(&consumerCurrentValue{
-		MemberEpoch: c.epoch, PreviousMemberEpoch: c.previousEpoch, State: int8(c.state),
-		AssignedPartitions: c.assigned.toRecordValue(), PartitionsPendingRevocation: c.revoking.toRecordValue(),
+		MemberEpoch:                 c.epoch,
+		PreviousMemberEpoch:         c.previousEpoch,
+		State:                       int8(c.state),
+		AssignedPartitions:          c.assigned.toRecordValue(),
+		PartitionsPendingRevocation: c.revoking.toRecordValue(),
 	}, keyConsumerGroupCurrentMemberAssignment, g.id, c.id))
 }
 
@@ -107,47 +116,51 @@ func (g *consumerGroup) tombstones() []coordinator.Record {
 type replayedGroup interface {
 	group
 	// replay applies a non-tombstone record to the group.
-	replay(p recordKey, value []byte) error
-	replayTombstone(m *Machine, p recordKey)
+	replay(key recordKey, value []byte) error
+	// replayTombstone deletes the part of the group's state that a record with this key holds.
+	replayTombstone(m *Machine, key recordKey)
 }
 
-// replayGroupRecord applies a record of a group of type G during loading. After loading, records are
-// already applied and are ignored.
-func replayGroupRecord[G replayedGroup](m *Machine, p recordKey, value []byte, newGroup func(id string) G) error {
-	g, exists := m.groups[p.group].(G)
-	switch {
-	case m.loaded, value == nil && !exists:
+// replayGroupRecord applies a record of a group of type G during loading. After loading, records
+// are already applied and are ignored.
+func replayGroupRecord[G replayedGroup](m *Machine, key recordKey, value []byte, newGroup func(id string) G) error {
+	if m.loaded {
 		return nil
-	case value == nil:
-		g.replayTombstone(m, p)
+	}
+	g, exists := m.groups[key.group].(G)
+	if value == nil {
+		if exists {
+			g.replayTombstone(m, key)
+		}
 		return nil
-	case exists:
-		return g.replay(p, value)
+	}
+	if exists {
+		return g.replay(key, value)
 	}
 
-	g = newGroup(p.group)
-	if err := g.replay(p, value); err != nil {
+	g = newGroup(key.group)
+	if err := g.replay(key, value); err != nil {
 		return err
 	}
 
 	// This may replace the empty classic group that was created when earlier offset commits were
 	// replayed.
-	m.groups[p.group] = g
+	m.groups[key.group] = g
 	return nil
 }
 
-func (g *consumerGroup) replayTombstone(m *Machine, p recordKey) {
-	switch p.recordType {
+func (g *consumerGroup) replayTombstone(m *Machine, key recordKey) {
+	switch key.recordType {
 	case keyConsumerGroupMetadata:
 		delete(m.groups, g.id)
 	case keyConsumerGroupMemberMetadata:
-		g.removeMember(p.member)
+		g.removeMember(key.member)
 	case keyConsumerGroupTargetAssignmentMetadata:
 		g.setAssignmentEpoch(-1, 0)
 	case keyConsumerGroupTargetAssignmentMember:
-		delete(g.target, p.member)
+		delete(g.target, key.member)
 	case keyConsumerGroupCurrentMemberAssignment:
-		if c := g.members[p.member]; c != nil {
+		if c := g.members[key.member]; c != nil {
 			next := *c
 			next.epoch = leaveGroupEpoch
 			next.previousEpoch = leaveGroupEpoch
@@ -157,31 +170,33 @@ func (g *consumerGroup) replayTombstone(m *Machine, p recordKey) {
 			g.putMember(&next)
 		}
 	case keyConsumerGroupRegularExpression:
-		delete(g.regexes, p.member)
+		delete(g.regexes, key.member)
 	}
 }
 
 // replay applies a non-tombstone record to the group.
-func (g *consumerGroup) replay(p recordKey, value []byte) error {
-	switch p.recordType {
+func (g *consumerGroup) replay(key recordKey, value []byte) error {
+	switch key.recordType {
 	case keyConsumerGroupMetadata:
 		return replayValue(value, func(v *consumerGroupValue) {
 			g.epoch = v.Epoch
 			g.hash = v.MetadataHash
 		})
 	case keyConsumerGroupMemberMetadata:
-		return g.replayMember(p.member, value)
+		return g.replayMember(key.member, value)
 	case keyConsumerGroupTargetAssignmentMetadata:
 		return replayValue(value, func(v *targetEpochValue) {
 			g.setAssignmentEpoch(v.AssignmentEpoch, v.AssignmentTimestamp)
 		})
 	case keyConsumerGroupTargetAssignmentMember:
-		return replayValue(value, func(v *targetMemberValue) { g.target[p.member] = loadAssignment(v.TopicPartitions) })
+		return replayValue(value, func(v *targetMemberValue) {
+			g.target[key.member] = loadAssignment(v.TopicPartitions)
+		})
 	case keyConsumerGroupCurrentMemberAssignment:
-		return g.replayCurrentAssignment(p.member, value)
+		return g.replayCurrentAssignment(key.member, value)
 	case keyConsumerGroupRegularExpression:
 		return replayValue(value, func(v *consumerRegexValue) {
-			g.regexes[p.member] = resolvedRegex{slices.Sorted(slices.Values(v.Topics)), v.Version, v.Timestamp}
+			g.regexes[key.member] = resolvedRegex{slices.Sorted(slices.Values(v.Topics)), v.Version, v.Timestamp}
 		})
 	}
 	return nil

@@ -35,7 +35,10 @@ const minRegexRefreshInterval = time.Second
 // validateRegex rejects a regex that is new to the group if it is invalid or matches too many
 // topics to persist.
 func (m *Machine) validateRegex(g *consumerGroup, existing *consumerMember, hb *heartbeatRequest) *apiError {
-	if hb.regex == nil || *hb.regex == "" || existing != nil && existing.subscribedRegex() == *hb.regex {
+	if hb.regex == nil || *hb.regex == "" {
+		return nil
+	}
+	if existing != nil && existing.subscribedRegex() == *hb.regex {
 		return nil
 	}
 	if _, resolved := g.regexes[*hb.regex]; resolved {
@@ -63,21 +66,24 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 		m.dropRegex(g, oldRegex)
 	}
 
-	switch _, resolved := g.regexes[newRegex]; {
-	case newRegex == "" || resolved:
-	case len(next.topics) > 0 && !slices.Equal(old.topics, next.topics):
+	if _, resolved := g.regexes[newRegex]; resolved || newRegex == "" {
+		return true
+	}
+	if len(next.topics) > 0 && !slices.Equal(old.topics, next.topics) {
 		// When a heartbeat changes both the topic names and the regex, librdkafka expects the named
 		// topics to be assigned first, as Kafka does. maybeRefreshRegexes adds the regex's topics
 		// later.
 		g.regexVersion = -1
-	default:
-		m.saveRegex(g, newRegex, resolvedRegex{match.Topics, match.Version, m.nowMs()})
-		// Track the oldest Topics.Version that any regex was resolved against, so that a stale
-		// result triggers a refresh.
-		if len(g.byRegex) == 1 || match.Version < g.regexVersion {
-			g.regexVersion = match.Version
-			g.regexRefreshedAt = m.nowMs()
-		}
+		return true
+	}
+
+	m.saveRegex(g, newRegex, resolvedRegex{match.Topics, match.Version, m.nowMs()})
+	// Track the oldest Topics.Version that any regex was resolved against, so that a stale result
+	// triggers a refresh.
+	isOnlyRegex := len(g.byRegex) == 1
+	if isOnlyRegex || match.Version < g.regexVersion {
+		g.regexVersion = match.Version
+		g.regexRefreshedAt = m.nowMs()
 	}
 	return true
 }
@@ -86,11 +92,14 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 // date.
 func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
 	age := m.timeSince(g.regexRefreshedAt)
-	if len(g.byRegex) == 0 ||
-		age < minRegexRefreshInterval ||
-		g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
+	if len(g.byRegex) == 0 || age < minRegexRefreshInterval {
 		return
 	}
+	isCurrent := g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh
+	if isCurrent {
+		return
+	}
+
 	g.regexVersion = m.topics.Version()
 	g.regexRefreshedAt = m.nowMs()
 	m.out.Actions = append(m.out.Actions, RefreshRegexAction{g.id, slices.Sorted(maps.Keys(g.byRegex)), c})
@@ -105,19 +114,26 @@ func (m *Machine) UpdateResolvedRegexes(
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
 		g := m.findConsumerGroup(group)
-		changed := false
 		if g == nil {
 			return
 		}
 
+		changed := false
 		for _, pattern := range slices.Sorted(maps.Keys(matches)) {
 			match := matches[pattern]
-			existing, resolved := g.regexes[pattern]
-			if g.byRegex[pattern] == 0 || match.Err != nil || resolved && slices.Equal(existing.topics, match.Topics) {
-				// If the regex failed to resolve, keep its previous topics: Apache Kafka may have
-				// persisted a regex that Go rejects.
+			if g.byRegex[pattern] == 0 {
+				continue // its last subscriber left during the refresh
+			}
+			if match.Err != nil {
+				// Keep the previous topics: Apache Kafka may have persisted a regex that Go
+				// rejects.
 				continue
 			}
+			existing, resolved := g.regexes[pattern]
+			if resolved && slices.Equal(existing.topics, match.Topics) {
+				continue
+			}
+
 			next := resolvedRegex{match.Topics, match.Version, m.nowMs()}
 			if !m.fitsInBatch(regexRecord(g.id, pattern, next)) {
 				m.logEvent(

@@ -38,13 +38,13 @@ func (m *Machine) scheduleRebalanceTimeout(g *consumerGroup, c *consumerMember) 
 	)
 }
 
-func (g *consumerGroup) lookupTimer(m *Machine, e timerKey) (*coordinator.Deadline, func()) {
-	c := g.members[e.member]
+func (g *consumerGroup) lookupTimer(m *Machine, key timerKey) (*coordinator.Deadline, func()) {
+	c := g.members[key.member]
 	if c == nil {
 		return nil, nil
 	}
 
-	switch e.kind {
+	switch key.kind {
 	case sessionTimer:
 		return &c.timers.session, func() { m.fenceMember(g, c, "session expired") }
 	case rebalanceTimer:

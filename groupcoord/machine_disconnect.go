@@ -13,14 +13,16 @@ import (
 // This file tracks the members' connections, which Kafka ignores (ADR 0050). Nothing here is
 // persisted, so a member that was loaded from the log is not disconnected.
 
-// ConnectionID identifies a client connection to this broker. The zero value is an unknown connection.
+// ConnectionID identifies a client connection to this broker. The zero value is an unknown
+// connection.
 type ConnectionID uint64
 
 const (
-	// maxTrackedClientIDBytes keeps a memberConnection within the fixed memory estimate of its member.
+	// maxTrackedClientIDBytes keeps a memberConnection within the fixed memory estimate of its
+	// member.
 	maxTrackedClientIDBytes = 160
-	// A connection retains the IDs of members that have left, outside the memory budget. These limits bound
-	// their number in each shard, and the length of a group ID plus a member ID.
+	// A connection retains the IDs of members that have left, outside the memory budget. These
+	// limits bound their number in each shard, and the length of a group ID plus a member ID.
 	maxTrackedMembers = 16
 	maxTrackedIDBytes = 512
 )
@@ -51,7 +53,8 @@ func (m *Machine) findConnection(key timerKey) *memberConnection {
 }
 
 // trackConnection records that a member's request arrived on c's connection, which cancels its
-// disconnect timeout. It ignores an unknown member. A member above the limits is never disconnected.
+// disconnect timeout. It ignores an unknown member. A member above the limits is never
+// disconnected.
 func (m *Machine) trackConnection(c Client, group, member string) {
 	if c.Connection == 0 || len(group)+len(member) > maxTrackedIDBytes {
 		return
@@ -63,9 +66,10 @@ func (m *Machine) trackConnection(c Client, group, member string) {
 		return
 	}
 
+	// Forget the connection's earlier members that have left or moved to another connection.
 	keys := slices.DeleteFunc(m.connections[c.Connection], func(k timerKey) bool {
 		other := m.findConnection(k)
-		return other == nil || other.id != c.Connection // The member has left or moved.
+		return other == nil || other.id != c.Connection
 	})
 	if len(keys) == maxTrackedMembers {
 		*connection = memberConnection{}
@@ -85,7 +89,8 @@ func (m *Machine) ConnectionClosed(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		for _, key := range m.connections[id] {
-			if connection := m.findConnection(key); byClient && connection != nil && connection.id == id {
+			connection := m.findConnection(key)
+			if byClient && connection != nil && connection.id == id {
 				m.markDisconnected(connection, key)
 			}
 		}
@@ -115,7 +120,8 @@ func (m *Machine) isExemptFromDisconnectTimeout(key timerKey) bool {
 	return isStatic || isLock || isOtherProtocol
 }
 
-// lookupDisconnectTimer is lookupTimer for a disconnect timeout, which expires the member's session.
+// lookupDisconnectTimer is lookupTimer for a disconnect timeout, which expires the member's
+// session.
 func (m *Machine) lookupDisconnectTimer(g group, key timerKey) (*coordinator.Deadline, func()) {
 	connection := g.findSession(key.member).connection
 	if connection == nil {
@@ -145,10 +151,14 @@ func (m *Machine) DisconnectedMembers(now time.Time, from coordinator.Token, gro
 	})
 }
 
+// describeDisconnected describes a disconnected member. It expires at the earlier of its session
+// deadline and its disconnect timeout; ExpiresInMs is -1 if neither is set.
 func (m *Machine) describeDisconnected(session memberSession, key timerKey) groupmember.Disconnected {
 	deadline := session.deadline
 	timeout := session.connection.timeout.At()
-	if !timeout.IsZero() && (deadline.IsZero() || timeout.Before(deadline)) {
+	hasTimeout := !timeout.IsZero()
+	precedesSession := deadline.IsZero() || timeout.Before(deadline)
+	if hasTimeout && precedesSession {
 		deadline = timeout
 	}
 	expiresInMs := int64(-1)
@@ -156,23 +166,30 @@ func (m *Machine) describeDisconnected(session memberSession, key timerKey) grou
 		expiresInMs = max(0, deadline.Sub(m.now).Milliseconds())
 	}
 	return groupmember.Disconnected{
-		MemberID: key.member, ClientID: session.connection.clientID, Host: session.connection.host,
-		ExpiresInMs: expiresInMs, HasDisconnectTimeout: !timeout.IsZero(),
-		IsExempt: m.isExemptFromDisconnectTimeout(key),
+		MemberID:             key.member,
+		ClientID:             session.connection.clientID,
+		Host:                 session.connection.host,
+		ExpiresInMs:          expiresInMs,
+		HasDisconnectTimeout: hasTimeout,
+		IsExempt:             m.isExemptFromDisconnectTimeout(key),
 	}
 }
 
 func (g *classicGroup) findSession(id string) memberSession {
-	member := g.byID[id]
-	switch pending := g.pending[id]; {
-	case pending != nil:
-		return memberSession{&pending.connection, pending.session.At(), false}
-	case member == nil:
-		return memberSession{}
-	case member.joinToken != 0 || member.syncToken != 0:
-		return memberSession{&member.connection, time.Time{}, member.instanceID != nil}
+	if pending := g.pending[id]; pending != nil {
+		return memberSession{connection: &pending.connection, deadline: pending.session.At()}
 	}
-	return memberSession{&member.connection, member.session.At(), member.instanceID != nil}
+	member := g.byID[id]
+	if member == nil {
+		return memberSession{}
+	}
+
+	session := memberSession{connection: &member.connection, isStatic: member.instanceID != nil}
+	// A deferred JoinGroup or SyncGroup suspends the session timeout.
+	if member.joinToken == 0 && member.syncToken == 0 {
+		session.deadline = member.session.At()
+	}
+	return session
 }
 
 func (g *consumerGroup) findSession(id string) memberSession {

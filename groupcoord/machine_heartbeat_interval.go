@@ -10,8 +10,10 @@ import "time"
 // __consumer_offsets partition, which bounds the shard's heartbeat rate.
 const (
 	// Target at most 100 heartbeats per second per shard when stable, and 500 when rebalancing.
-	stableIntervalPerMember, minStableInterval       = time.Second / 100, 500 * time.Millisecond
-	rebalanceIntervalPerMember, minRebalanceInterval = time.Second / 500, 100 * time.Millisecond
+	stableIntervalPerMember    = time.Second / 100
+	rebalanceIntervalPerMember = time.Second / 500
+	minStableInterval          = 500 * time.Millisecond
+	minRebalanceInterval       = 100 * time.Millisecond
 	// An unresponsive member can block a rebalance until its rebalance timeout, so the other
 	// members back off. After time t without progress, each has sent about
 	// 4*ln(t/minRebalanceInterval) heartbeats.

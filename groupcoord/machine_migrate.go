@@ -25,47 +25,39 @@ const reasonMemberTooLarge = "the record of a member would be too large."
 // state. If a partition is unassigned, because a member left or a topic grew, the metadata hash
 // stays zero, which forces a new target assignment.
 func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError) {
-	reason := ""
 	switch {
 	case m.settings.Consumer.Migration&MigrationUpgrade == 0:
-		reason = "online upgrade is disabled."
+		return nil, upgradeError(classic, "online upgrade is disabled.")
 	case classic.protocolType != consumerProtocolType:
-		reason = "the group does not use the consumer embedded protocol."
+		return nil, upgradeError(classic, "the group does not use the consumer embedded protocol.")
 	case len(classic.members) > m.settings.Consumer.MaxSize:
-		reason = "the group size exceeds the consumer group maximum size."
+		return nil, upgradeError(classic, "the group size exceeds the consumer group maximum size.")
 	}
 
+	// Convert the members with the partitions that the leader assigned to them.
 	g := newConsumerGroup(classic.id)
 	g.epoch = classic.generation
 	owned := make([][]namedPartitions, len(classic.members))
 	for i, member := range classic.members {
-		switch {
-		case reason != "":
-		case protocolMetadataBytes(member.protocols) > m.settings.MaxBatchBytes():
-			// Metadata above the batch size limit could not be persisted, so reject it without
-			// parsing it.
-			reason = reasonMemberTooLarge
-		default:
-			owned[i], reason = g.convertClassicMember(classic, member, m.topics)
+		// Metadata above the batch size limit could not be persisted, so reject it without parsing
+		// it.
+		if protocolMetadataBytes(member.protocols) > m.settings.MaxBatchBytes() {
+			return nil, upgradeError(classic, reasonMemberTooLarge)
 		}
-	}
-
-	for i, member := range classic.members {
+		partitions, reason := g.convertClassicMember(classic, member, m.topics)
 		if reason != "" {
-			break
+			return nil, upgradeError(classic, reason)
 		}
-		// A cooperative member may not have received its latest assignment.
-		g.claimUnownedPartitions(g.members[member.id], owned[i], m.topics)
-		if !m.fitsInBatch(memberRecord(g.id, g.members[member.id])) ||
-			!m.assignmentFitsInBatch(g, member.id, g.target[member.id]) {
-			reason = reasonMemberTooLarge
-		}
+		owned[i] = partitions
 	}
 
-	if reason != "" {
-		return nil, protocol.NewAPIError(
-			kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason,
-		)
+	// Add the partitions that the members report as owned and that are still unassigned. A
+	// cooperative member may not have received its latest assignment.
+	for i, member := range classic.members {
+		g.claimUnownedPartitions(g.members[member.id], owned[i], m.topics)
+		if !m.memberFitsInBatch(g, g.members[member.id], g.target[member.id]) {
+			return nil, upgradeError(classic, reasonMemberTooLarge)
+		}
 	}
 
 	g.setAssignmentEpoch(classic.generation, 0)
@@ -73,6 +65,12 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 		g.hash = metadataHash(g.subscribedTopics(), m.topics)
 	}
 	return g, nil
+}
+
+func upgradeError(classic *classicGroup, reason string) *apiError {
+	return protocol.NewAPIError(
+		kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason,
+	)
 }
 
 // allPartitionsAssigned reports whether the target assignment covers every subscribed partition.
@@ -96,6 +94,7 @@ func (g *consumerGroup) convertClassicMember(
 	classic *classicGroup, member *classicMember, topics Topics,
 ) ([]namedPartitions, string) {
 	const malformed = "the embedded consumer protocol is malformed."
+	// Use the subscription for the group's protocol, or else for the member's preferred protocol.
 	protocol := member.protocols[0]
 	if classic.protocol != nil && member.metadata(*classic.protocol) != nil {
 		protocol = supportedProtocol{*classic.protocol, member.metadata(*classic.protocol)}
@@ -111,47 +110,49 @@ func (g *consumerGroup) convertClassicMember(
 				"assignor before re-attempting the upgrade."
 	}
 
-	s, ok := parseSubscription(protocol.metadata)
+	subscription, ok := parseSubscription(protocol.metadata)
 	if !ok {
 		return nil, malformed
 	}
 
-	c := newConsumerMember(member.id)
-	c.instanceID = member.instanceID
-	c.rack = s.rack
-	c.clientID = member.clientID
-	c.clientHost = member.clientHost
-	c.timers.connection = member.connection
-	c.topics = sortedUnique(s.topics)
-	c.rebalanceTimeoutMs = int32(member.rebalanceTimeout.Milliseconds())
-	c.epoch = classic.generation
-	c.previousEpoch = classic.generation
-	c.classic = &classicMemberValue{SessionTimeoutMs: int32(member.sessionTimeout.Milliseconds())}
-	for _, p := range member.protocols {
-		c.classic.SupportedProtocols = append(c.classic.SupportedProtocols, classicProtocolValue{
-			Name:     p.name,
-			Metadata: p.metadata,
-		})
+	converted := newConsumerMember(member.id)
+	converted.instanceID = member.instanceID
+	converted.rack = subscription.rack
+	converted.clientID = member.clientID
+	converted.clientHost = member.clientHost
+	converted.timers.connection = member.connection
+	converted.topics = sortedUnique(subscription.topics)
+	converted.rebalanceTimeoutMs = int32(member.rebalanceTimeout.Milliseconds())
+	converted.epoch = classic.generation
+	converted.previousEpoch = classic.generation
+	converted.classic = &classicMemberValue{
+		SessionTimeoutMs:   int32(member.sessionTimeout.Milliseconds()),
+		SupportedProtocols: toProtocolValues(member.protocols),
 	}
 
-	c.assigned = assignedPartitions{}
-	g.claimUnownedPartitions(c, assigned, topics)
-	return s.owned, ""
+	converted.assigned = assignedPartitions{}
+	g.claimUnownedPartitions(converted, assigned, topics)
+	return subscription.owned, ""
 }
 
 // claimUnownedPartitions assigns to c the listed partitions that have no owner yet. A classic
-// leader may have assigned a partition twice.
+// leader may have assigned a partition twice. It stores c in the group, with a target assignment
+// equal to its current assignment.
 func (g *consumerGroup) claimUnownedPartitions(c *consumerMember, list []namedPartitions, topics Topics) {
 	for _, t := range list {
 		info, known := topics.ByName(t.topic)
+		if !known {
+			continue
+		}
 		for _, p := range t.partitions {
-			if known && p >= 0 && p < info.Partitions && g.owners[info.ID][p] == "" {
+			exists := p >= 0 && p < info.Partitions
+			if exists && g.owners[info.ID][p] == "" {
 				c.assigned[info.ID] = append(c.assigned[info.ID], assignedPartition{p, c.epoch})
 			}
 		}
 	}
-	for id, list := range c.assigned {
-		c.assigned[id] = mergePartitions(list, nil)
+	for id, partitions := range c.assigned {
+		c.assigned[id] = mergePartitions(partitions, nil) // sort and remove duplicates
 	}
 	g.putMember(c)
 	g.target[c.id] = c.assigned.toAssignment()
@@ -164,21 +165,21 @@ func (m *Machine) upgradeGroup(classic *classicGroup, g *consumerGroup) {
 		if member.joinToken != 0 {
 			m.reply(member.joinToken, JoinError(member.id, kerr.RebalanceInProgress))
 		}
-		m.failSync(classic, member, kerr.RebalanceInProgress)
+		m.failSync(member, kerr.RebalanceInProgress)
 	}
 
 	m.dropGroup(g.id)
 	m.groups[g.id] = g
+
+	// Write all of the new group's records.
 	ids := g.memberIDs()
 	for _, id := range ids {
 		m.saveMember(g, g.members[id])
 	}
-
 	m.saveGroupEpoch(g, g.epoch, g.hash)
 	for _, id := range ids {
 		m.saveTargetAssignment(g, id, g.target[id])
 	}
-
 	m.saveAssignmentEpoch(g, g.assignmentEpoch, 0)
 	for _, id := range ids {
 		c := g.members[id]
@@ -191,27 +192,30 @@ func (m *Machine) upgradeGroup(classic *classicGroup, g *consumerGroup) {
 // maybeDowngradeGroup converts g to a classic group if only classic members would remain and the
 // policy and limits allow it. It reports whether it did.
 func (m *Machine) maybeDowngradeGroup(g *consumerGroup, removed []*consumerMember) bool {
-	classic := g.classicCount
-	remaining := len(g.members) - len(removed)
-	for _, c := range removed {
-		if c.classic != nil {
-			classic--
+	remainingClassic := g.classicCount
+	leaving := map[string]bool{}
+	for _, member := range removed {
+		leaving[member.id] = true
+		if member.classic != nil {
+			remainingClassic--
 		}
 	}
-	leaving := map[string]bool{}
-	for _, c := range removed {
-		leaving[c.id] = true
+	remaining := len(g.members) - len(removed)
+	if remaining == 0 || remainingClassic != remaining {
+		return false
 	}
-	if classic != remaining || remaining == 0 || !m.canDowngrade(remaining, m.estimateClassicRecordSize(g, leaving)) {
+	if !m.canDowngrade(remaining, m.estimateClassicRecordSize(g, leaving)) {
 		return false
 	}
 	m.downgradeGroup(g, leaving, true)
 	return true
 }
 
+// canDowngrade reports whether the migration policy and the limits allow a classic group with this
+// number of members and this record size.
 func (m *Machine) canDowngrade(members, recordBytes int) bool {
-	return m.settings.Consumer.Migration&MigrationDowngrade != 0 && members <= m.settings.MaxSize &&
-		recordBytes <= m.settings.MaxBatchBytes()
+	isEnabled := m.settings.Consumer.Migration&MigrationDowngrade != 0
+	return isEnabled && members <= m.settings.MaxSize && recordBytes <= m.settings.MaxBatchBytes()
 }
 
 // replacesLastConsumerProtocolMember reports whether a static classic member is replacing the
@@ -226,9 +230,8 @@ func (m *Machine) replacesLastConsumerProtocolMember(g *consumerGroup, hb *heart
 	}
 	next := *old
 	next.applyHeartbeat(hb)
-	return m.canDowngrade(
-		len(g.members), m.estimateClassicRecordSize(g, nil)+coordinator.RecordSize(memberRecord(g.id, &next)),
-	)
+	recordBytes := m.estimateClassicRecordSize(g, nil) + coordinator.RecordSize(memberRecord(g.id, &next))
+	return m.canDowngrade(len(g.members), recordBytes)
 }
 
 // downgradeGroup replaces a consumer group with a classic group of the members that are not
@@ -242,23 +245,9 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 	classic.generation = g.epoch
 	classic.protocolType = consumerProtocolType
 	for _, id := range g.memberIDs() {
-		c := g.members[id]
-		if leaving[id] {
-			continue
+		if !leaving[id] {
+			classic.addMember(g.members[id].toClassicMember())
 		}
-		member := &classicMember{
-			id:               c.id,
-			instanceID:       c.instanceID,
-			clientID:         c.clientID,
-			clientHost:       c.clientHost,
-			rebalanceTimeout: millisToDuration(c.rebalanceTimeoutMs),
-			sessionTimeout:   millisToDuration(c.classic.SessionTimeoutMs),
-			connection:       c.timers.connection,
-		}
-		for _, p := range c.classic.SupportedProtocols {
-			member.protocols = append(member.protocols, supportedProtocol{p.Name, p.Metadata})
-		}
-		classic.addMember(member)
 	}
 
 	name := classic.selectProtocol()
@@ -285,4 +274,21 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 		m.prepareRebalance(classic, "last consumer protocol member left")
 	}
 	return classic
+}
+
+// toClassicMember converts a member that uses the classic protocol. The result has no assignment.
+func (c *consumerMember) toClassicMember() *classicMember {
+	member := &classicMember{
+		id:               c.id,
+		instanceID:       c.instanceID,
+		clientID:         c.clientID,
+		clientHost:       c.clientHost,
+		rebalanceTimeout: millisToDuration(c.rebalanceTimeoutMs),
+		sessionTimeout:   millisToDuration(c.classic.SessionTimeoutMs),
+		connection:       c.timers.connection,
+	}
+	for _, p := range c.classic.SupportedProtocols {
+		member.protocols = append(member.protocols, supportedProtocol{p.Name, p.Metadata})
+	}
+	return member
 }

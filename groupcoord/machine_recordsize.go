@@ -23,8 +23,9 @@ func recordTooLargeError(subject, group string) *apiError {
 }
 
 // checkMemberSize rejects a heartbeat that would make the member's records too large or exceed the
-// memory limit. existing may be a static member's previous incarnation, whose state
-// getOrCreateMember first persists unchanged under the new member ID.
+// memory limit, and otherwise reserves the member's memory. existing is nil for a new member. It
+// may be a static member's previous incarnation, whose state getOrCreateMember first persists
+// unchanged under the new member ID.
 func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb *heartbeatRequest) *apiError {
 	heldBytes := 0
 	if existing == nil {
@@ -33,30 +34,38 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 		heldBytes = existing.memoryBytes()
 	}
 
+	// Check the member's old state under its new ID.
 	next := *existing
 	next.id = hb.member
-	if next.id != existing.id &&
-		(!m.fitsInBatch(memberRecord(g.id, &next)) ||
-			!m.assignmentFitsInBatch(g, next.id, existing.ownedPartitions())) {
+	if next.id != existing.id && !m.memberFitsInBatch(g, &next, existing.ownedPartitions()) {
 		return recordTooLargeError("the subscription", g.id)
 	}
+
+	// Check its state after the heartbeat.
 	next.applyHeartbeat(hb)
 	if next.id == existing.id && next.sameMetadata(existing) {
 		return nil
 	}
-	if !m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFitsInBatch(g, next.id, g.target[existing.id]) {
+	if !m.memberFitsInBatch(g, &next, g.target[existing.id]) {
 		return recordTooLargeError("the subscription", g.id)
 	}
-	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
-		e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id))
-		if e != nil {
-			return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
-		}
-		if !m.reserve(hb.client, g.id, next.memoryBytes()-heldBytes) {
-			return groupBudgetError()
-		}
+
+	if hb.classic != nil {
+		return nil // admitJoin has already reserved memory for a classic member
+	}
+	if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id)); e != nil {
+		return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
+	}
+	if !m.reserve(hb.client, g.id, next.memoryBytes()-heldBytes) {
+		return groupBudgetError()
 	}
 	return nil
+}
+
+// memberFitsInBatch reports whether a member's metadata record, and its records for assignment a,
+// each stay within the batch limit.
+func (m *Machine) memberFitsInBatch(g *consumerGroup, member *consumerMember, a Assignment) bool {
+	return m.fitsInBatch(memberRecord(g.id, member)) && m.assignmentFitsInBatch(g, member.id, a)
 }
 
 // assignmentFitsInBatch reports whether a member's current assignment record stays within the batch
@@ -64,11 +73,14 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 func (m *Machine) assignmentFitsInBatch(g *consumerGroup, member string, a Assignment) bool {
 	// These are upper bounds on the encoded bytes per topic (ID, array lengths and tagged fields)
 	// and per partition (number and assignment epoch).
-	const topic, partition = 32, 4 + 4
+	const (
+		maxTopicBytes     = 32
+		maxPartitionBytes = 4 + 4
+	)
 	size := coordinator.RecordSize(consumerTombstone(keyConsumerGroupCurrentMemberAssignment, g.id, member))
 	for _, partitions := range a {
 		// A topic may appear both as assigned and as pending revocation.
-		size += topic*min(2, len(partitions)) + partition*len(partitions)
+		size += maxTopicBytes*min(2, len(partitions)) + maxPartitionBytes*len(partitions)
 	}
 	return size <= m.settings.MaxBatchBytes()
 }
@@ -85,7 +97,7 @@ func (m *Machine) estimateClassicRecordSize(g *consumerGroup, leaving map[string
 		for _, a := range [...]Assignment{c.ownedPartitions(), g.target[id]} {
 			for topic, partitions := range a {
 				info, _ := m.topics.ByID(topic)
-				size += 2 + len(info.Name) + 4 + 4*len(partitions)
+				size += 2 + len(info.Name) + 4 + 4*len(partitions) // a string and an array of int32
 			}
 		}
 	}

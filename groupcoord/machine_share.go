@@ -51,11 +51,13 @@ func (m *Machine) ShareGroupHeartbeat(
 	now time.Time, from coordinator.Token, c Client, req *kmsg.ShareGroupHeartbeatRequest,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
-		handle := m.handleShareHeartbeat
+		var resp *kmsg.ShareGroupHeartbeatResponse
+		var apiErr *apiError
 		if req.MemberEpoch == leaveGroupEpoch {
-			handle = m.handleShareLeave
+			resp, apiErr = m.handleShareLeave(req)
+		} else {
+			resp, apiErr = m.handleShareHeartbeat(c, req)
 		}
-		resp, apiErr := handle(c, req)
 		if apiErr != nil {
 			resp = ShareHeartbeatError(apiErr.Code, apiErr.Text)
 		}
@@ -69,7 +71,7 @@ func (m *Machine) shareGroupNotFoundError(id string) *apiError {
 }
 
 func (m *Machine) handleShareLeave(
-	_ Client, req *kmsg.ShareGroupHeartbeatRequest,
+	req *kmsg.ShareGroupHeartbeatRequest,
 ) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
 	g := m.findShareGroup(req.GroupID)
 	switch {
@@ -93,13 +95,13 @@ func (m *Machine) handleShareHeartbeat(
 ) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
 	g := m.findShareGroup(req.GroupID)
 	cfg := m.settings.ShareConfig(req.GroupID)
-	switch {
-	case g != nil:
-	case m.groups[req.GroupID] != nil:
-		return nil, m.shareGroupNotFoundError(req.GroupID)
-	case req.MemberEpoch != joinGroupEpoch:
-		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Share group %s not found.", req.GroupID)
-	default:
+	if g == nil {
+		if m.groups[req.GroupID] != nil {
+			return nil, m.shareGroupNotFoundError(req.GroupID)
+		}
+		if req.MemberEpoch != joinGroupEpoch {
+			return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Share group %s not found.", req.GroupID)
+		}
 		g = newShareGroup(req.GroupID)
 	}
 
@@ -111,24 +113,30 @@ func (m *Machine) handleShareHeartbeat(
 		return nil, apiErr
 	}
 
-	checking := g.checkedVersion != m.topics.Version()
-	if subscriptionChanged || checking && (g.hash != g.metadataHash(m.topics) || m.isShareTargetStale(g)) {
+	// The group is compared with the topics only after either has changed.
+	needsCheck := g.checkedVersion != m.topics.Version()
+	needsNewEpoch := subscriptionChanged
+	if !needsNewEpoch && needsCheck {
+		needsNewEpoch = g.hash != g.metadataHash(m.topics) || m.isShareTargetStale(g)
+	}
+	if needsNewEpoch {
 		m.bumpShareGroupEpoch(g)
 	}
 	if m.shareAssignmentDelay(g, &cfg) == 0 {
 		m.updateShareTarget(g)
 	}
 
-	// A member that sends its previous epoch has missed a response, and possibly an assignment.
 	previous := member.assigned
+	// A member that sends its previous epoch has missed a response, and possibly an assignment.
 	missedResponse := req.MemberEpoch != member.epoch
 	if subscriptionChanged || member.epoch != g.assignmentEpoch {
 		m.reconcileShareMember(g, member)
 	}
-	if checking && m.initializeSubscribedPartitions(g, c) {
-		g.checkedVersion = m.topics.Version()
+	if needsCheck {
+		if done := m.initializeSubscribedPartitions(g, c); done {
+			g.checkedVersion = m.topics.Version()
+		}
 	}
-
 	m.timers.Set(&member.session, m.now.Add(cfg.SessionTimeout), timerKey{sessionTimer, g.id, member.id})
 
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
@@ -136,40 +144,48 @@ func (m *Machine) handleShareHeartbeat(
 	resp.MemberEpoch = member.epoch
 	resp.HeartbeatIntervalMillis = int32(m.shareHeartbeatInterval(g, &cfg).Milliseconds())
 	if req.SubscribedTopicNames != nil || missedResponse || !member.assigned.equal(previous) {
-		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
-		for _, topic := range sortedTopics(member.assigned) {
-			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
-				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{
-					TopicID:    topic,
-					Partitions: member.assigned[topic],
-				})
-		}
+		resp.Assignment = member.assigned.toShareResponse()
 	}
 	return resp, nil
+}
+
+// toShareResponse returns a as the assignment of a ShareGroupHeartbeat response.
+func (a Assignment) toShareResponse() *kmsg.ShareGroupHeartbeatResponseAssignment {
+	resp := &kmsg.ShareGroupHeartbeatResponseAssignment{}
+	for _, topic := range sortedTopics(a) {
+		resp.TopicPartitions = append(resp.TopicPartitions, kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{
+			TopicID:    topic,
+			Partitions: a[topic],
+		})
+	}
+	return resp
 }
 
 // validateMemberEpoch checks the group's size and the member's epoch. Epoch 0 is always accepted
 // (KAFKA-19233), and so is the previous epoch, since a response may have been lost.
 func (g *shareGroup) validateMemberEpoch(req *kmsg.ShareGroupHeartbeatRequest, maxSize int) *apiError {
 	const rejoin = "The member must abandon all its partitions and rejoin."
-	switch member, epoch := g.members[req.MemberID], req.MemberEpoch; {
+	member := g.members[req.MemberID]
+	epoch := req.MemberEpoch
+	switch {
 	case member == nil && len(g.members) >= maxSize:
 		return protocol.NewAPIError(
 			kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", maxSize,
 		)
 	case epoch == joinGroupEpoch:
+		return nil
 	case member == nil:
 		return unknownMemberError(g.id, req.MemberID)
 	case epoch > member.epoch:
 		return protocol.NewAPIError(kerr.FencedMemberEpoch,
 			"The share group member has a greater member epoch (%d) than the one known by "+
-				"the group coordinator (%d). %s", epoch, member.epoch, rejoin)
+				"the group coordinator (%d). %s",
+			epoch, member.epoch, rejoin)
 	case epoch < member.epoch && epoch != member.previousEpoch:
 		return protocol.NewAPIError(kerr.FencedMemberEpoch,
 			"The share group member has a smaller member epoch (%d) than the one known by "+
-				"the group coordinator (%d), and it does not match the previous member epoch (%d). %s", epoch,
-			member.epoch,
-			member.previousEpoch, rejoin)
+				"the group coordinator (%d), and it does not match the previous member epoch (%d). %s",
+			epoch, member.epoch, member.previousEpoch, rejoin)
 	}
 	return nil
 }
@@ -179,8 +195,7 @@ func (g *shareGroup) validateMemberEpoch(req *kmsg.ShareGroupHeartbeatRequest, m
 func (m *Machine) updateShareMember(
 	g *shareGroup, c Client, req *kmsg.ShareGroupHeartbeatRequest,
 ) (member *shareMember, subscriptionChanged bool, apiErr *apiError) {
-	var old shareMember
-	heldBytes := 0
+	var old shareMember // zero for a new member
 	member = g.members[req.MemberID]
 	if member != nil {
 		old = *member
@@ -194,14 +209,17 @@ func (m *Machine) updateShareMember(
 		next.topics = sortedUnique(req.SubscribedTopicNames)
 		subscriptionChanged = !slices.Equal(old.topics, next.topics)
 	}
+
+	heldBytes := 0
 	if member != nil {
-		if !subscriptionChanged && equalStringPtr(old.rack, next.rack) && old.clientID == c.ID &&
-			old.clientHost == c.Host {
+		sameClient := old.clientID == c.ID && old.clientHost == c.Host
+		if !subscriptionChanged && sameClient && equalStringPtr(old.rack, next.rack) {
 			return member, false, nil
 		}
 		heldBytes = member.memoryBytes()
 	}
 
+	// Check the limits before changing anything.
 	record := shareMemberRecord(g.id, &next)
 	if !m.fitsInBatch(record) {
 		return nil, false, recordTooLargeError("the subscription", g.id)
@@ -214,6 +232,7 @@ func (m *Machine) updateShareMember(
 	if !m.reserve(c, g.id, next.memoryBytes()-heldBytes) {
 		return nil, false, groupBudgetError()
 	}
+
 	if member == nil {
 		member = g.getOrCreateMember(next.id)
 		m.groups[g.id] = g
@@ -238,7 +257,8 @@ func (m *Machine) assignablePartitions(g *shareGroup) Assignment {
 		if g.operation != nil {
 			partitions = subtractPartitions(partitions, t.initializing)
 		}
-		if info, exists := m.topics.ByID(id); exists && len(partitions) > 0 && g.subscribers[info.Name] > 0 {
+		info, exists := m.topics.ByID(id)
+		if exists && len(partitions) > 0 && g.subscribers[info.Name] > 0 {
 			a[id] = partitions
 		}
 	}
@@ -278,8 +298,11 @@ func (m *Machine) shareAssignmentDelay(g *shareGroup, c *config.ShareGroupConfig
 	return max(0, c.AssignmentInterval-m.timeSince(g.assignedAt))
 }
 
+// updateShareTarget computes the target assignment for the group's epoch, and persists the targets
+// that changed.
 func (m *Machine) updateShareTarget(g *shareGroup) {
 	members := make([]AssignMember, 0, len(g.members))
+	// Consecutive members with the same topic names share the result of resolving them.
 	var names []string
 	var subscribed []UUID
 	for _, id := range g.memberIDs() {
@@ -292,10 +315,12 @@ func (m *Machine) updateShareTarget(g *shareGroup) {
 
 	for i, a := range assignShared(members, m.assignablePartitions(g)) {
 		id := members[i].ID
+		if old, known := g.target[id]; known && old.equal(a) {
+			continue
+		}
 		// The record can be too large only if max.message.bytes was lowered; see
 		// shareRecordSlackBytes.
-		old, known := g.target[id]
-		if (!known || !old.equal(a)) && m.fitsInBatch(shareAssignmentRecord(g.id, &shareMember{id: id, assigned: a})) {
+		if m.fitsInBatch(shareAssignmentRecord(g.id, &shareMember{id: id, assigned: a})) {
 			m.saveShareTarget(g, id, a)
 		}
 	}
@@ -318,6 +343,7 @@ func topicIDs(names []string, topics Topics) []UUID {
 }
 
 // reconcileShareMember gives a member the assignment epoch and the subscribed part of its target.
+// The member stays unchanged if the record would exceed the batch limit.
 func (m *Machine) reconcileShareMember(g *shareGroup, member *shareMember) {
 	next := shareMember{
 		id:            member.id,
@@ -336,7 +362,8 @@ func (m *Machine) reconcileShareMember(g *shareGroup, member *shareMember) {
 	}
 
 	record := shareAssignmentRecord(g.id, &next)
-	if (next.epoch != member.epoch || !next.assigned.equal(member.assigned)) && m.fitsInBatch(record) {
+	changed := next.epoch != member.epoch || !next.assigned.equal(member.assigned)
+	if changed && m.fitsInBatch(record) {
 		member.epoch = next.epoch
 		member.previousEpoch = next.previousEpoch
 		member.assigned = next.assigned

@@ -23,6 +23,7 @@ func (m *Machine) ShareDescribe(now time.Time, from coordinator.Token, ids []str
 	})
 }
 
+// describeShareGroup returns a group's ShareGroupDescribe entry, or GROUP_ID_NOT_FOUND.
 func (m *Machine) describeShareGroup(id string) kmsg.ShareGroupDescribeResponseGroup {
 	g := m.findShareGroup(id)
 	if g == nil {
@@ -38,24 +39,24 @@ func (m *Machine) describeShareGroup(id string) kmsg.ShareGroupDescribeResponseG
 	resp.GroupEpoch = g.epoch
 	resp.AssignmentEpoch = g.assignmentEpoch
 	for _, memberID := range g.memberIDs() {
-		s := g.members[memberID]
-		r := kmsg.ShareGroupDescribeResponseGroupMember{
-			MemberID:             s.id,
-			RackID:               s.rack,
-			MemberEpoch:          s.epoch,
-			ClientID:             s.clientID,
-			ClientHost:           s.clientHost,
-			SubscribedTopicNames: s.topics,
+		member := g.members[memberID]
+		entry := kmsg.ShareGroupDescribeResponseGroupMember{
+			MemberID:             member.id,
+			RackID:               member.rack,
+			MemberEpoch:          member.epoch,
+			ClientID:             member.clientID,
+			ClientHost:           member.clientHost,
+			SubscribedTopicNames: member.topics,
 		}
-		for _, t := range describeAssignment(s.assigned, m.topics).TopicPartitions {
-			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions,
+		for _, t := range describeAssignment(member.assigned, m.topics).TopicPartitions {
+			entry.Assignment.TopicPartitions = append(entry.Assignment.TopicPartitions,
 				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{
 					TopicID:    t.TopicID,
 					Topic:      t.Topic,
 					Partitions: t.Partitions,
 				})
 		}
-		resp.Members = append(resp.Members, r)
+		resp.Members = append(resp.Members, entry)
 	}
 	return resp
 }
@@ -113,38 +114,35 @@ func (m *Machine) AlterShareOffsets(
 	})
 }
 
+// alterShareOffsets implements AlterShareOffsets. If it returns an error, the caller replies.
+// Otherwise it replies itself: immediately if none of the partitions exists, or else when the share
+// coordinator has responded.
 func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string, offsets StartOffsets) *apiError {
 	g := m.findShareGroup(id)
-	if g == nil && m.groups[id] != nil {
-		return m.shareGroupNotFoundError(id)
-	} else if g == nil {
+	if g == nil {
+		if m.groups[id] != nil {
+			return m.shareGroupNotFoundError(id)
+		}
 		g = newShareGroup(id)
 	}
-
 	if apiErr := g.checkIdle(); apiErr != nil {
 		return apiErr
 	}
 
 	result := AlterShareOffsetsResult{Failed: map[sharecoord.Key]*apiError{}}
-	partitions := Assignment{}
+	partitions := Assignment{} // the requested partitions that exist
 	for topic, starts := range offsets {
-		t, _ := m.topics.ByID(topic)
+		info, _ := m.topics.ByID(topic)
 		for partition := range starts {
-			if partition < 0 || partition >= t.Partitions {
-				result.Failed[sharecoord.Key{
-					Group:     id,
-					TopicID:   topic,
-					Partition: partition,
-				}] = sharecoord.ErrorResponse(
-					kerr.UnknownTopicOrPartition,
-				).Err
-			} else {
-				partitions[topic] = append(partitions[topic], partition)
+			if partition < 0 || partition >= info.Partitions {
+				key := sharecoord.Key{Group: id, TopicID: topic, Partition: partition}
+				result.Failed[key] = sharecoord.ErrorResponse(kerr.UnknownTopicOrPartition).Err
+				continue
 			}
+			partitions[topic] = append(partitions[topic], partition)
 		}
 		slices.Sort(partitions[topic])
 	}
-
 	if len(partitions) == 0 {
 		m.reply(from, result)
 		return nil
@@ -165,7 +163,8 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
 		succeeded := Assignment{}
 		for i := range requests {
-			if key := requests[i].Key; responses[i].Err != nil {
+			key := requests[i].Key
+			if responses[i].Err != nil {
 				result.Failed[key] = responses[i].Err
 			} else {
 				succeeded[key.TopicID] = append(succeeded[key.TopicID], key.Partition)
@@ -193,6 +192,8 @@ func (m *Machine) DeleteShareOffsets(
 	})
 }
 
+// deleteShareOffsets implements DeleteShareOffsets. If it returns an error, the caller replies.
+// Otherwise it replies itself. A topic that is unknown or has no state fails individually.
 func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []string) *apiError {
 	g := m.findShareGroup(id)
 	if g == nil {
@@ -207,7 +208,8 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 	for _, name := range names {
 		entry := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: name, ErrorCode: kerr.UnknownTopicOrPartition.Code}
 		t, exists := m.topics.ByName(name)
-		switch _, hasState := g.partitions[t.ID]; {
+		_, hasState := g.partitions[t.ID]
+		switch {
 		case !exists:
 			entry.ErrorMessage = &kerr.UnknownTopicOrPartition.Description
 		case !hasState:
@@ -222,9 +224,10 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 
 	return m.deleteShareState(g, topics, func(failed map[UUID]*apiError) {
 		for i := range resp.Topics {
-			if t := &resp.Topics[i]; failed[t.TopicID] != nil {
-				t.ErrorCode = failed[t.TopicID].Code.Code
-				t.ErrorMessage = failed[t.TopicID].Message()
+			entry := &resp.Topics[i]
+			if apiErr := failed[entry.TopicID]; apiErr != nil {
+				entry.ErrorCode = apiErr.Code.Code
+				entry.ErrorMessage = apiErr.Message()
 			}
 		}
 		m.reply(from, resp)
@@ -234,16 +237,17 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 // deleteShareGroup deletes the state of an empty group and then the group. It calls done with the
 // result, possibly in a later event.
 func (m *Machine) deleteShareGroup(g *shareGroup, done func(*kerr.Error)) {
-	apiErr := g.checkIdle()
-	if apiErr == nil {
-		apiErr = m.deleteShareState(g, sortedTopics(g.partitions), func(failed map[UUID]*apiError) {
-			if topics := sortedTopics(failed); len(topics) > 0 {
-				done(failed[topics[0]].Code)
-				return
-			}
-			done(m.deleteGroup(g.id)) // Fails if a member has joined meanwhile.
-		})
+	if apiErr := g.checkIdle(); apiErr != nil {
+		done(apiErr.Code)
+		return
 	}
+	apiErr := m.deleteShareState(g, sortedTopics(g.partitions), func(failed map[UUID]*apiError) {
+		if topics := sortedTopics(failed); len(topics) > 0 {
+			done(failed[topics[0]].Code)
+			return
+		}
+		done(m.deleteGroup(g.id)) // Fails if a member has joined meanwhile.
+	})
 	if apiErr != nil {
 		done(apiErr.Code)
 	}

@@ -27,7 +27,7 @@ func shareAssignmentRecord(group string, s *shareMember) coordinator.Record {
 // bumpShareGroupEpoch starts a new group epoch. An empty group needs no new target assignment
 // (KAFKA-20442).
 func (m *Machine) bumpShareGroupEpoch(g *shareGroup) {
-	g.epoch = g.epoch + 1
+	g.epoch++
 	g.hash = g.metadataHash(m.topics)
 	m.appendRecord(consumerGroupRecord(
 		&shareGroupValue{Epoch: g.epoch, MetadataHash: g.hash}, keyShareGroupMetadata, g.id,
@@ -86,22 +86,22 @@ func (g *shareGroup) tombstones() []coordinator.Record {
 	}
 }
 
-func (g *shareGroup) replayTombstone(m *Machine, p recordKey) {
-	switch p.recordType {
+func (g *shareGroup) replayTombstone(m *Machine, key recordKey) {
+	switch key.recordType {
 	case keyShareGroupMetadata:
 		delete(m.groups, g.id)
 	case keyShareGroupMemberMetadata:
-		g.removeMember(p.member)
+		g.removeMember(key.member)
 	case keyShareGroupTargetAssignmentMetadata:
 		g.assignmentEpoch = -1
 		g.assignedAt = 0
 	case keyShareGroupTargetAssignmentMember:
-		delete(g.target, p.member)
+		delete(g.target, key.member)
 	case keyShareGroupCurrentMemberAssignment:
-		if s := g.members[p.member]; s != nil {
-			s.epoch = leaveGroupEpoch
-			s.previousEpoch = leaveGroupEpoch
-			s.assigned = nil
+		if member := g.members[key.member]; member != nil {
+			member.epoch = leaveGroupEpoch
+			member.previousEpoch = leaveGroupEpoch
+			member.assigned = nil
 		}
 	case keyShareGroupStatePartitionMetadata:
 		g.partitions = nil
@@ -114,16 +114,16 @@ func replayValue[V any, P interface {
 	consumerRecordValue
 }](value []byte, apply func(P)) error {
 	v := P(new(V))
-	err := parseConsumerGroupValue(value, v)
-	if err == nil {
-		apply(v)
+	if err := parseConsumerGroupValue(value, v); err != nil {
+		return err
 	}
-	return err
+	apply(v)
+	return nil
 }
 
 // replay applies a non-tombstone record to the group.
-func (g *shareGroup) replay(p recordKey, value []byte) error {
-	switch p.recordType {
+func (g *shareGroup) replay(key recordKey, value []byte) error {
+	switch key.recordType {
 	case keyShareGroupMetadata:
 		return replayValue(value, func(v *shareGroupValue) {
 			g.epoch = v.Epoch
@@ -131,11 +131,11 @@ func (g *shareGroup) replay(p recordKey, value []byte) error {
 		})
 	case keyShareGroupMemberMetadata:
 		return replayValue(value, func(v *shareMemberValue) {
-			s := g.getOrCreateMember(p.member)
-			s.rack = v.RackID
-			s.clientID = v.ClientID
-			s.clientHost = v.ClientHost
-			g.setSubscription(s, sortedUnique(v.SubscribedTopicNames))
+			member := g.getOrCreateMember(key.member)
+			member.rack = v.RackID
+			member.clientID = v.ClientID
+			member.clientHost = v.ClientHost
+			g.setSubscription(member, sortedUnique(v.SubscribedTopicNames))
 		})
 	case keyShareGroupTargetAssignmentMetadata:
 		return replayValue(value, func(v *targetEpochValue) {
@@ -144,15 +144,16 @@ func (g *shareGroup) replay(p recordKey, value []byte) error {
 		})
 	case keyShareGroupTargetAssignmentMember:
 		return replayValue(value, func(v *targetMemberValue) {
-			g.target[p.member] = loadAssignment(v.TopicPartitions)
+			g.target[key.member] = loadAssignment(v.TopicPartitions)
 		})
 	case keyShareGroupCurrentMemberAssignment:
 		return replayValue(value, func(v *shareCurrentValue) {
-			s := g.getOrCreateMember(p.member)
-			s.epoch = v.MemberEpoch
-			s.previousEpoch = v.PreviousMemberEpoch
-			s.assigned = loadAssignment(v.AssignedPartitions)
+			member := g.getOrCreateMember(key.member)
+			member.epoch = v.MemberEpoch
+			member.previousEpoch = v.PreviousMemberEpoch
+			member.assigned = loadAssignment(v.AssignedPartitions)
 		})
+	default: // keyShareGroupStatePartitionMetadata
+		return replayValue(value, func(v *sharePartitionsValue) { g.partitions = loadSharePartitions(v) })
 	}
-	return replayValue(value, func(v *sharePartitionsValue) { g.partitions = loadSharePartitions(v) })
 }

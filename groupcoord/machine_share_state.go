@@ -1,7 +1,6 @@
 package groupcoord
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -56,7 +55,9 @@ const maxShareJoinWait = time.Second
 // replies immediately if there is none, or if the group has already waited for maxShareJoinWait.
 func (m *Machine) AwaitShareInitialization(now time.Time, from coordinator.Token, id string) coordinator.Result {
 	return m.runEvent(now, func() {
-		if g := m.findShareGroup(id); g != nil && g.operation != nil && now.Sub(g.waitingSince) < maxShareJoinWait {
+		g := m.findShareGroup(id)
+		hasOperation := g != nil && g.operation != nil
+		if hasOperation && now.Sub(g.waitingSince) < maxShareJoinWait {
 			g.operation.waiters = append(g.operation.waiters, from)
 		} else {
 			m.reply(from, nil)
@@ -71,10 +72,14 @@ func groupBudgetError() *apiError {
 }
 
 // Bounds of the backoff after a failed initialization, which grows with the time waited.
-const minInitializeBackoff, maxInitializeBackoff = 200 * time.Millisecond, 30 * time.Second
+const (
+	minInitializeBackoff = 200 * time.Millisecond
+	maxInitializeBackoff = 30 * time.Second
+)
 
 // initializeSubscribedPartitions starts initializing the subscribed partitions that have no state.
-// It returns true if there are none.
+// It returns true if there are none. It returns false without checking while another operation is
+// in flight, or during the backoff after a failure.
 //
 // The partitions of a topic that is new to the group start at share.auto.offset.reset. Partitions
 // added later start at offset 0, or "latest" would skip their first records (KAFKA-20742). A topic
@@ -84,15 +89,7 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 		return false
 	}
 
-	missing := Assignment{}
-	for name := range g.subscribers {
-		if t, ok := m.topics.ByName(name); ok {
-			if partitions := subtractPartitions(allPartitions(t), g.partitions[t.ID].initialized); len(partitions) > 0 {
-				missing[t.ID] = partitions
-			}
-		}
-	}
-
+	missing := g.uninitializedPartitions(m.topics)
 	if len(missing) == 0 {
 		g.waitingSince = time.Time{}
 		return true
@@ -117,12 +114,15 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 	}
 
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
+		// Only the topics without any error become initialized. One of the errors is logged.
 		var failure *apiError
 		for topic, apiErr := range topicErrors(requests, responses) {
 			delete(missing, topic)
 			failure = apiErr
 		}
-		failure = cmp.Or(m.markInitialized(g, missing), failure)
+		if apiErr := m.markInitialized(g, missing); apiErr != nil {
+			failure = apiErr
+		}
 		if failure != nil {
 			m.failInitialization(g, failure)
 		}
@@ -130,10 +130,27 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 	return false
 }
 
+// uninitializedPartitions returns the partitions of the subscribed topics that are not initialized.
+func (g *shareGroup) uninitializedPartitions(topics Topics) Assignment {
+	missing := Assignment{}
+	for name := range g.subscribers {
+		t, exists := topics.ByName(name)
+		if !exists {
+			continue
+		}
+		partitions := subtractPartitions(allPartitions(t), g.partitions[t.ID].initialized)
+		if len(partitions) > 0 {
+			missing[t.ID] = partitions
+		}
+	}
+	return missing
+}
+
 func (g *shareGroup) initializeRequest(topic UUID, partition int32, startOffset int64) sharecoord.Request {
 	return sharecoord.Request{
-		Operation: sharecoord.Initialize, Key: sharecoord.Key{Group: g.id, TopicID: topic, Partition: partition},
-		State: sharecoord.State{StateEpoch: g.epoch, StartOffset: startOffset},
+		Operation: sharecoord.Initialize,
+		Key:       sharecoord.Key{Group: g.id, TopicID: topic, Partition: partition},
+		State:     sharecoord.State{StateEpoch: g.epoch, StartOffset: startOffset},
 	}
 }
 
@@ -182,7 +199,8 @@ func (m *Machine) failInitialization(g *shareGroup, cause *apiError) {
 	g.retryAt = m.now.Add(backoff)
 	m.out.Events = append(m.out.Events, coordinator.LogEvent{
 		Message: "failed to initialize share partitions; members do not receive them until a retry succeeds",
-		Args:    append(g.logAttrs(), "error", cause, "backoff", backoff), Warning: true,
+		Args:    append(g.logAttrs(), "error", cause, "backoff", backoff),
+		Warning: true,
 	})
 }
 
@@ -200,7 +218,8 @@ func (m *Machine) removeDeletedShareTopics(id string) (cost int) {
 }
 
 // deleteShareState deletes the state of the given existing topics and then calls done with the
-// error of each topic that failed. Those topics stay marked as deleting, so that a retry finds them.
+// error of each topic that failed. Those topics stay marked as deleting, so that a retry finds
+// them. If it returns an error, it does not call done.
 func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(failed map[UUID]*apiError)) *apiError {
 	var requests []sharecoord.Request
 	for _, id := range topics {
@@ -217,9 +236,11 @@ func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(faile
 		done(nil)
 		return nil
 	}
-	if !m.saveSharePartitions(g, g.partitions.with(topics, func(_ UUID, t *shareTopic) {
+
+	marked := g.partitions.with(topics, func(_ UUID, t *shareTopic) {
 		*t = shareTopic{name: t.name, deleting: true}
-	})) {
+	})
+	if !m.saveSharePartitions(g, marked) {
 		return recordTooLargeError("the share partitions", g.id)
 	}
 
@@ -227,7 +248,9 @@ func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(faile
 		failed := topicErrors(requests, responses)
 		var deleted []UUID
 		for _, id := range topics {
-			if _, exists := m.topics.ByID(id); failed[id] == nil || !exists {
+			// A failure does not count if the topic itself has been deleted meanwhile.
+			_, exists := m.topics.ByID(id)
+			if failed[id] == nil || !exists {
 				deleted = append(deleted, id)
 				delete(failed, id)
 			}

@@ -49,23 +49,32 @@ func (m *Machine) StreamsGroupHeartbeat(
 	now time.Time, from coordinator.Token, c Client, req *kmsg.StreamsGroupHeartbeatRequest,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
-		result := StreamsHeartbeatResult{Response: StreamsHeartbeatError(nil, "")}
-		var apiErr *apiError
-		var hb *streamsHeartbeat
-		if req.MemberEpoch < joinGroupEpoch {
-			result.Response.MemberID = req.MemberID
-			result.Response.MemberEpoch = req.MemberEpoch
-			apiErr = m.handleStreamsLeave(req)
-		} else if hb, apiErr = m.validateStreamsHeartbeat(c, req); apiErr == nil {
-			m.handleStreamsHeartbeat(hb, result.Response)
-			result.MissingTopics = hb.resolved.MissingTopics
-		}
+		result, apiErr := m.handleStreamsRequest(c, req)
 		if apiErr != nil {
 			result.Response = StreamsHeartbeatError(apiErr.Code, apiErr.Text)
 		}
 		m.trackConnection(c, req.Group, req.MemberID)
 		m.reply(from, result)
 	})
+}
+
+// handleStreamsRequest handles the heartbeat of a leaving, joining or existing member.
+func (m *Machine) handleStreamsRequest(
+	c Client, req *kmsg.StreamsGroupHeartbeatRequest,
+) (StreamsHeartbeatResult, *apiError) {
+	resp := StreamsHeartbeatError(nil, "")
+	if req.MemberEpoch < joinGroupEpoch { // leaveGroupEpoch or staticLeaveEpoch
+		resp.MemberID = req.MemberID
+		resp.MemberEpoch = req.MemberEpoch
+		return StreamsHeartbeatResult{Response: resp}, m.handleStreamsLeave(req)
+	}
+
+	hb, apiErr := m.validateStreamsHeartbeat(c, req)
+	if apiErr != nil {
+		return StreamsHeartbeatResult{}, apiErr
+	}
+	m.handleStreamsHeartbeat(hb, resp)
+	return StreamsHeartbeatResult{Response: resp, MissingTopics: hb.resolved.MissingTopics}, nil
 }
 
 // handleStreamsLeave removes a leaving member. A static member that leaves temporarily keeps its
@@ -106,14 +115,13 @@ func (m *Machine) maybeRequestShutdown(g *streamsGroup, req *kmsg.StreamsGroupHe
 }
 
 // handleStreamsHeartbeat applies a validated heartbeat of a joining or existing member. It updates
-// the member, the group epoch and the target assignment, and reconciles the member.
+// the member, the group epoch and the target assignment, reconciles the member, and fills in resp.
 func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.StreamsGroupHeartbeatResponse) {
 	g := hb.group
-	isNew := m.groups[g.id] != group(g)
-	if isNew && m.groups[g.id] != nil {
-		m.dropGroup(g.id)
+	isNewGroup := m.groups[g.id] != group(g)
+	if isNewGroup && m.groups[g.id] != nil {
+		m.dropGroup(g.id) // an empty classic group
 	}
-
 	m.groups[g.id] = g
 	if g.isEmpty() && hb.config.InitialRebalanceDelay > 0 {
 		m.timers.Set(&g.initialDelay, m.now.Add(hb.config.InitialRebalanceDelay), timerKey{joinTimer, g.id, ""})
@@ -121,41 +129,37 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 
 	member, affectsAssignment := m.applyStreamsMember(hb)
 	m.updateStreamsGroup(hb, affectsAssignment)
-	delayed := m.streamsAssignmentDelay(g, &hb.config)
-	if delayed == "" && g.assignmentEpoch < g.metadata.Epoch {
+	delayedBy := m.streamsAssignmentDelay(g, &hb.config)
+	if delayedBy == "" && g.assignmentEpoch < g.metadata.Epoch {
 		m.updateStreamsTarget(g, &hb.config)
 	}
 
-	previous := member.current
-	next := streams.Reconcile(previous, g.target[member.id], g.assignmentEpoch, hb.owned,
-		func(role streams.Role, task streams.Task) bool {
-			return g.isTaskFree(member, role, task)
-		})
-	if !next.Equal(&previous) {
-		m.saveStreamsCurrent(g, member, next)
-		m.updateStreamsRebalanceTimer(g, member)
-	}
-
+	previousTasks := member.current.Assigned
+	next := m.reconcileStreamsMember(g, member, hb.owned)
 	m.timers.Set(&member.session, m.now.Add(hb.config.SessionTimeout), timerKey{sessionTimer, g.id, member.id})
 	m.maybeRequestShutdown(g, hb.StreamsGroupHeartbeatRequest)
 
 	resp.MemberID = member.id
 	resp.MemberEpoch = next.Epoch
-	resp.Status = hb.statuses(delayed)
+	resp.Status = hb.statuses(delayedBy)
 	resp.HeartbeatIntervalMillis = int32(m.streamsHeartbeatInterval(g, &hb.config).Milliseconds())
 	resp.TaskOffsetIntervalMillis = int32(hb.config.TaskOffsetInterval.Milliseconds())
 	resp.AcceptableRecoveryLag = hb.config.AcceptableRecoveryLag
-	changed := hb.MemberEpoch == joinGroupEpoch || !next.Assigned.Equal(previous.Assigned)
-	// Unlike Kafka, repeat the tasks if the member reports others, since a response may have been lost.
-	if changed || hb.owned != nil && !hb.owned.Equal(next.Assigned) {
+
+	tasksChanged := hb.MemberEpoch == joinGroupEpoch || !next.Assigned.Equal(previousTasks)
+	// Unlike Kafka, repeat the tasks if the member reports others, since a response may have been
+	// lost.
+	reportsOtherTasks := hb.owned != nil && !hb.owned.Equal(next.Assigned)
+	if tasksChanged || reportsOtherTasks {
 		resp.ActiveTasks = next.Assigned[streams.Active].IDs()
 		resp.StandbyTasks = next.Assigned[streams.Standby].IDs()
 		resp.WarmupTasks = next.Assigned[streams.Warmup].IDs()
 	}
-	if changed && !isNew && member.metadata.UserEndpoint != nil {
+
+	// Send the routing table for interactive queries if the member's copy is outdated.
+	if tasksChanged && !isNewGroup && member.metadata.UserEndpoint != nil {
 		g.endpointEpoch++
 	}
-
 	resp.EndpointInformationEpoch = g.endpointEpoch
 	if hb.EndpointInformationEpoch != g.endpointEpoch || member.needsEndpoints {
 		resp.PartitionsByUserEndpoint = g.partitionsByEndpoint(m.topics)
@@ -163,38 +167,42 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 	}
 }
 
+// reconcileStreamsMember advances a member toward its target assignment, persists any change and
+// returns the result. owned is nil if the heartbeat reports no tasks.
+func (m *Machine) reconcileStreamsMember(
+	g *streamsGroup, member *streamsMember, owned *streams.Assignment,
+) streams.Current {
+	isFree := func(role streams.Role, task streams.Task) bool { return g.isTaskFree(member, role, task) }
+	next := streams.Reconcile(member.current, g.target[member.id], g.assignmentEpoch, owned, isFree)
+	if !next.Equal(&member.current) {
+		m.saveStreamsCurrent(g, member, next)
+		m.updateStreamsRebalanceTimer(g, member)
+	}
+	return next
+}
+
 // applyStreamsMember stores the sender's metadata, and reports whether the change requires a new
-// target assignment.
+// target assignment. That is the case for a new member, for any change to a dynamic member, and for
+// a change to a static member's placement, so that a static member can restart without a rebalance.
 func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMember, affectsAssignment bool) {
 	g := hb.group
-	next := &hb.next.metadata
-	if old := hb.existing; old != nil && old.id != hb.MemberID {
-		metadata := old.metadata
-		target := g.target[old.id]
-		current := old.current
-		m.dropStreamsMember(g, old.id)
-		member = g.getOrCreateMember(hb.MemberID)
-		g.setMetadata(member, metadata)
-		m.saveStreamsTarget(g, member.id, target)
-		m.saveStreamsCurrent(g, member, streams.Current{State: streams.Stable, Assigned: current.Assigned})
-		m.logEvent(g, "static member rejoined the group", "member", member.id, "previousMember", old.id)
+	if hb.existing != nil && hb.existing.id != hb.MemberID {
+		m.replaceStaticStreamsMember(g, hb.existing, hb.MemberID)
 	}
 
 	member = g.getOrCreateMember(hb.MemberID)
 	member.offsets = hb.next.offsets
 	member.endOffsets = hb.next.endOffsets
-	old := member.metadata
-	sameEndpoint := old.UserEndpoint == next.UserEndpoint ||
-		old.UserEndpoint != nil && next.UserEndpoint != nil && *old.UserEndpoint == *next.UserEndpoint
-	samePlacement := old.TopologyEpoch == next.TopologyEpoch && old.ProcessID == next.ProcessID &&
-		equalStringPtr(old.RackID, next.RackID) && slices.Equal(old.ClientTags, next.ClientTags)
-	same := samePlacement && sameEndpoint && equalStringPtr(old.InstanceID, next.InstanceID) &&
-		old.ClientID == next.ClientID &&
-		old.ClientHost == next.ClientHost &&
-		old.RebalanceTimeoutMs == next.RebalanceTimeoutMs
-	if member != hb.existing || !same {
+
+	next := &hb.next.metadata
+	samePlacement := member.metadata.samePlacement(next)
+	sameEndpoint := member.metadata.sameEndpoint(next)
+	sameMetadata := samePlacement && sameEndpoint && member.metadata.sameClient(next)
+	hasNewID := member != hb.existing
+	if hasNewID || !sameMetadata {
 		m.saveStreamsMember(g, member, *next)
 	}
+
 	if hb.existing == nil {
 		m.logEvent(g, "member joined the group", "member", member.id, "process", next.ProcessID)
 		return member, true
@@ -202,7 +210,50 @@ func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMembe
 	if !sameEndpoint {
 		g.endpointEpoch++
 	}
-	return member, !samePlacement || !same && hb.InstanceID == nil
+	if hb.InstanceID != nil {
+		return member, !samePlacement
+	}
+	return member, !sameMetadata
+}
+
+// replaceStaticStreamsMember moves a static member's metadata and tasks to a new member ID. The
+// caller must persist the new member's metadata.
+func (m *Machine) replaceStaticStreamsMember(g *streamsGroup, old *streamsMember, id string) {
+	// Dropping the member clears these.
+	metadata := old.metadata
+	target := g.target[old.id]
+	assigned := old.current.Assigned
+	m.dropStreamsMember(g, old.id)
+
+	member := g.getOrCreateMember(id)
+	g.setMetadata(member, metadata)
+	m.saveStreamsTarget(g, member.id, target)
+	m.saveStreamsCurrent(g, member, streams.Current{State: streams.Stable, Assigned: assigned})
+	m.logEvent(g, "static member rejoined the group", "member", member.id, "previousMember", old.id)
+}
+
+// samePlacement compares the fields that determine where tasks may run.
+func (v *streamsMemberValue) samePlacement(other *streamsMemberValue) bool {
+	return v.TopologyEpoch == other.TopologyEpoch &&
+		v.ProcessID == other.ProcessID &&
+		equalStringPtr(v.RackID, other.RackID) &&
+		slices.Equal(v.ClientTags, other.ClientTags)
+}
+
+// sameEndpoint compares the endpoints for interactive queries, which may be nil.
+func (v *streamsMemberValue) sameEndpoint(other *streamsMemberValue) bool {
+	if v.UserEndpoint == nil || other.UserEndpoint == nil {
+		return v.UserEndpoint == other.UserEndpoint
+	}
+	return *v.UserEndpoint == *other.UserEndpoint
+}
+
+// sameClient compares the fields that samePlacement and sameEndpoint do not.
+func (v *streamsMemberValue) sameClient(other *streamsMemberValue) bool {
+	return equalStringPtr(v.InstanceID, other.InstanceID) &&
+		v.ClientID == other.ClientID &&
+		v.ClientHost == other.ClientHost &&
+		v.RebalanceTimeoutMs == other.RebalanceTimeoutMs
 }
 
 // updateStreamsGroup stores the topology and starts a new group epoch if the members, the topics or
@@ -214,24 +265,25 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 		m.appendRecord(g.topology.record(g.id))
 	}
 
-	status := hb.resolved.Status
-	if status != nil && (g.resolved == nil || g.resolved.Configured != hb.resolved.Configured) {
+	if status := hb.resolved.Status; status != nil && hb.isReconfigured() {
 		m.logEvent(g, "topology is not ready", "reason", TruncateStreamsMessage(status.StatusDetail))
 	}
-
 	g.resolved = hb.resolved
 	g.reservedTasks = hb.reservedTasks
-	next := g.metadata
-	validated := int32(-1)
-	if g.resolved.Ready() {
-		validated = g.topology.Epoch
-	}
 
-	next.MetadataHash = g.resolved.hash
-	next.ValidatedTopologyEpoch = &validated
-	next.LastAssignmentConfigs = []keyValue{{"num.standby.replicas", strconv.Itoa(hb.config.StandbyReplicas)}}
-	if membersChanged || next.MetadataHash != g.metadata.MetadataHash || validated != g.validatedTopologyEpoch() ||
-		!slices.Contains(g.metadata.LastAssignmentConfigs, next.LastAssignmentConfigs[0]) {
+	validatedEpoch := int32(-1)
+	if g.resolved.Ready() {
+		validatedEpoch = g.topology.Epoch
+	}
+	standbyConfig := keyValue{"num.standby.replicas", strconv.Itoa(hb.config.StandbyReplicas)}
+
+	topicsChanged := g.resolved.hash != g.metadata.MetadataHash || validatedEpoch != g.validatedTopologyEpoch()
+	configsChanged := !slices.Contains(g.metadata.LastAssignmentConfigs, standbyConfig)
+	if membersChanged || topicsChanged || configsChanged {
+		next := g.metadata
+		next.MetadataHash = g.resolved.hash
+		next.ValidatedTopologyEpoch = new(validatedEpoch)
+		next.LastAssignmentConfigs = []keyValue{standbyConfig}
 		m.bumpStreamsGroupEpoch(g, next)
 	}
 }
@@ -241,6 +293,7 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 func (m *Machine) streamsAssignmentDelay(g *streamsGroup, c *config.StreamsGroupConfig) string {
 	switch {
 	case g.assignmentEpoch >= g.metadata.Epoch:
+		return ""
 	case !g.initialDelay.At().IsZero():
 		return "initial rebalance delay"
 	case len(g.target) > 0 && m.timeSince(g.assignedAt) < c.AssignmentInterval:
@@ -260,7 +313,9 @@ func (m *Machine) updateStreamsTarget(g *streamsGroup, c *config.StreamsGroupCon
 		}
 		return streams.Member{Process: member.metadata.ProcessID, Previous: g.target[id], Offsets: offsets}
 	})
-	for i, a := range streams.Assign(g.topology.Topology, g.resolved.Configured, members, c.StandbyReplicas) {
+
+	assignments := streams.Assign(g.topology.Topology, g.resolved.Configured, members, c.StandbyReplicas)
+	for i, a := range assignments {
 		if old, known := g.target[ids[i]]; !known || !old.Equal(a) {
 			m.saveStreamsTarget(g, ids[i], a)
 		}
@@ -269,6 +324,8 @@ func (m *Machine) updateStreamsTarget(g *streamsGroup, c *config.StreamsGroupCon
 	m.logEvent(g, "computed new target assignment", "assignor", streams.AssignorName)
 }
 
+// updateStreamsRebalanceTimer restarts a member's rebalance timeout if it has tasks to revoke, and
+// otherwise cancels it.
 func (m *Machine) updateStreamsRebalanceTimer(g *streamsGroup, member *streamsMember) {
 	if member.current.State != streams.UnrevokedTasks {
 		member.rebalance.Clear()
@@ -286,21 +343,21 @@ func (m *Machine) updateStreamsRebalanceTimer(g *streamsGroup, member *streamsMe
 // for them.
 func (m *Machine) streamsHeartbeatInterval(g *streamsGroup, c *config.StreamsGroupConfig) time.Duration {
 	status := g.resolved.Status
-	if c.HeartbeatIntervalSet ||
-		status != nil && status.StatusCode != streams.MissingInternalTopics ||
-		g.stateName() == ConsumerStable.String() {
+	hasTopicProblem := status != nil && status.StatusCode != streams.MissingInternalTopics
+	if c.HeartbeatIntervalSet || hasTopicProblem || g.stateName() == ConsumerStable.String() {
 		return c.HeartbeatInterval
 	}
-	return min(c.HeartbeatInterval,
-		max(
-			minRebalanceInterval,
-			scaleDuration(rebalanceIntervalPerMember, len(g.members)),
-			m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor,
-		))
+	rebalancing := max(
+		minRebalanceInterval,
+		scaleDuration(rebalanceIntervalPerMember, len(g.members)),
+		m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor,
+	)
+	return min(c.HeartbeatInterval, rebalancing)
 }
 
-// statuses returns the response's status list in Kafka's order.
-func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
+// statuses returns the response's status list in Kafka's order. delayedBy is the result of
+// streamsAssignmentDelay.
+func (hb *streamsHeartbeat) statuses(delayedBy string) []streams.Status {
 	g := hb.group
 	list := []streams.Status{}
 	add := func(code int8, format string, args ...any) {
@@ -315,8 +372,8 @@ func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
 		)
 	}
 
-	if delayed != "" {
-		add(streams.AssignmentDelayed, "Assignment delayed due to the configured %s.", delayed)
+	if delayedBy != "" {
+		add(streams.AssignmentDelayed, "Assignment delayed due to the configured %s.", delayedBy)
 	}
 	if status := g.resolved.Status; status != nil {
 		list = append(list, *status)

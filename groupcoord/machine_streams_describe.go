@@ -13,7 +13,8 @@ import (
 	"minikafka/internal/server/coordinator"
 )
 
-// inputPartitions returns the existing input partitions of the tasks, sorted.
+// inputPartitions returns the existing input partitions of the tasks, sorted. It skips the tasks of
+// unknown subtopologies.
 func (g *streamsGroup) inputPartitions(topics Topics, tasks ...streams.Tasks) (list []namedPartitions) {
 	byTopic := map[string][]int32{}
 	for _, set := range tasks {
@@ -24,8 +25,9 @@ func (g *streamsGroup) inputPartitions(topics Topics, tasks ...streams.Tasks) (l
 			for _, name := range streams.InputTopics(g.topology.byID[ids.SubtopologyID]) {
 				// A topic with fewer partitions has none for the higher tasks (KAFKA-20885).
 				info, _ := topics.ByName(name)
-				if n, _ := slices.BinarySearch(ids.Partitions, info.Partitions); n > 0 {
-					byTopic[name] = append(byTopic[name], ids.Partitions[:n]...)
+				existing, _ := slices.BinarySearch(ids.Partitions, info.Partitions)
+				if existing > 0 {
+					byTopic[name] = append(byTopic[name], ids.Partitions[:existing]...)
 				}
 			}
 		}
@@ -41,11 +43,12 @@ func (g *streamsGroup) inputPartitions(topics Topics, tasks ...streams.Tasks) (l
 // partitionsByEndpoint returns the routing table for interactive queries. Unlike in Kafka, missing
 // topics are not an error.
 func (g *streamsGroup) partitionsByEndpoint(
-	topics Topics) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
+	topics Topics,
+) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
 	list := []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{}
 	for _, id := range g.memberIDs() {
 		endpoint := g.members[id].metadata.UserEndpoint
-		a := g.members[id].current.Assigned
+		assigned := g.members[id].current.Assigned
 		if endpoint == nil {
 			continue
 		}
@@ -54,7 +57,7 @@ func (g *streamsGroup) partitionsByEndpoint(
 			Host: endpoint.Host,
 			Port: endpoint.Port,
 		}}
-		for _, t := range g.inputPartitions(topics, a[streams.Active]) {
+		for _, t := range g.inputPartitions(topics, assigned[streams.Active]) {
 			entry.ActivePartitions = append(entry.ActivePartitions,
 				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{
 					Topic:      t.topic,
@@ -62,7 +65,7 @@ func (g *streamsGroup) partitionsByEndpoint(
 				})
 		}
 
-		for _, t := range g.inputPartitions(topics, a[streams.Standby], a[streams.Warmup]) {
+		for _, t := range g.inputPartitions(topics, assigned[streams.Standby], assigned[streams.Warmup]) {
 			entry.StandbyPartitions = append(entry.StandbyPartitions,
 				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{
 					Topic:      t.topic,
@@ -88,6 +91,7 @@ func (m *Machine) StreamsDescribe(now time.Time, from coordinator.Token, ids []s
 	return m.runEvent(now, func() { m.reply(from, convertAll(ids, m.describeStreamsGroup)) })
 }
 
+// describeStreamsGroup returns a group's StreamsGroupDescribe entry, or GROUP_ID_NOT_FOUND.
 func (m *Machine) describeStreamsGroup(id string) kmsg.StreamsGroupDescribeResponseGroup {
 	g := m.findStreamsGroup(id)
 	if g == nil {
@@ -147,7 +151,7 @@ func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeRespon
 	}
 	member := g.members[id]
 	v := &member.metadata
-	r := kmsg.StreamsGroupDescribeResponseGroupMember{
+	entry := kmsg.StreamsGroupDescribeResponseGroupMember{
 		MemberID:         id,
 		MemberEpoch:      member.current.Epoch,
 		InstanceID:       v.InstanceID,
@@ -162,14 +166,14 @@ func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeRespon
 		TargetAssignment: describe(g.target[id]),
 	}
 	if e := v.UserEndpoint; e != nil {
-		r.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
+		entry.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
 
 	for _, tag := range v.ClientTags {
-		r.ClientTags = append(r.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{
+		entry.ClientTags = append(entry.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{
 			Key:   tag.Key,
 			Value: tag.Value,
 		})
 	}
-	return r
+	return entry
 }

@@ -15,7 +15,11 @@ import (
 
 // isStreamsGroupRecordType reports whether a record type belongs to streams groups.
 func isStreamsGroupRecordType(key int16) bool {
-	return key == keyStreamsGroupMetadata || key >= keyStreamsGroupMemberMetadata && key <= keyStreamsGroupTopology
+	// The record type between these was removed from Kafka.
+	if key == keyStreamsGroupMetadata {
+		return true
+	}
+	return key >= keyStreamsGroupMemberMetadata && key <= keyStreamsGroupTopology
 }
 
 func (m *Machine) saveStreamsMember(g *streamsGroup, member *streamsMember, metadata streamsMemberValue) {
@@ -46,10 +50,8 @@ func (m *Machine) saveStreamsTarget(g *streamsGroup, member string, a streams.As
 			return targetTasks{t.SubtopologyID, t.Partitions}
 		})
 	}
-	m.appendRecord(
-		consumerGroupRecord(
-			&streamsTargetMemberValue{values(streams.Active), values(streams.Standby), values(streams.Warmup)},
-			keyStreamsGroupTargetAssignmentMember, g.id, member))
+	value := &streamsTargetMemberValue{values(streams.Active), values(streams.Standby), values(streams.Warmup)}
+	m.appendRecord(consumerGroupRecord(value, keyStreamsGroupTargetAssignmentMember, g.id, member))
 }
 
 // bumpStreamsGroupEpoch starts a new group epoch with the other fields of metadata.
@@ -64,9 +66,8 @@ func (m *Machine) saveStreamsAssignmentEpoch(g *streamsGroup) {
 	g.assignmentEpoch = g.metadata.Epoch
 	g.assignedAt = m.nowMs()
 	g.lastProgress = m.now
-	m.appendRecord(
-		consumerGroupRecord(&targetEpochValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
-			keyStreamsGroupTargetAssignmentMetadata, g.id))
+	value := &targetEpochValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt}
+	m.appendRecord(consumerGroupRecord(value, keyStreamsGroupTargetAssignmentMetadata, g.id))
 }
 
 func (m *Machine) dropStreamsMember(g *streamsGroup, id string) {
@@ -104,19 +105,19 @@ func (g *streamsGroup) tombstones() []coordinator.Record {
 	}
 }
 
-func (g *streamsGroup) replayTombstone(m *Machine, p recordKey) {
-	switch p.recordType {
+func (g *streamsGroup) replayTombstone(m *Machine, key recordKey) {
+	switch key.recordType {
 	case keyStreamsGroupMetadata:
 		delete(m.groups, g.id)
 	case keyStreamsGroupMemberMetadata:
-		g.removeMember(p.member)
+		g.removeMember(key.member)
 	case keyStreamsGroupTargetAssignmentMetadata:
 		g.assignmentEpoch = -1
 		g.assignedAt = 0
 	case keyStreamsGroupTargetAssignmentMember:
-		delete(g.target, p.member)
+		delete(g.target, key.member)
 	case keyStreamsGroupCurrentMemberAssignment:
-		if member := g.members[p.member]; member != nil {
+		if member := g.members[key.member]; member != nil {
 			g.setCurrent(member, streams.Current{
 				Epoch:         leaveGroupEpoch,
 				PreviousEpoch: leaveGroupEpoch,
@@ -129,14 +130,14 @@ func (g *streamsGroup) replayTombstone(m *Machine, p recordKey) {
 }
 
 // replay applies a non-tombstone record to the group.
-func (g *streamsGroup) replay(p recordKey, value []byte) error {
-	switch p.recordType {
+func (g *streamsGroup) replay(key recordKey, value []byte) error {
+	switch key.recordType {
 	case keyStreamsGroupMetadata:
 		return replayValue(value, func(v *streamsGroupValue) { g.metadata = *v })
 	case keyStreamsGroupMemberMetadata:
 		return replayValue(value, func(v *streamsMemberValue) {
 			v.ClientTags = sortedTags(v.ClientTags)
-			g.setMetadata(g.getOrCreateMember(p.member), *v)
+			g.setMetadata(g.getOrCreateMember(key.member), *v)
 		})
 	case keyStreamsGroupTargetAssignmentMetadata:
 		return replayValue(value, func(v *targetEpochValue) {
@@ -144,31 +145,44 @@ func (g *streamsGroup) replay(p recordKey, value []byte) error {
 			g.assignedAt = v.AssignmentTimestamp
 		})
 	case keyStreamsGroupTargetAssignmentMember:
-		load := func(values []targetTasks) streams.Tasks {
-			return streams.NewTasks(convertAll(values, func(t targetTasks) kmsg.TaskIDs {
-				return kmsg.TaskIDs{SubtopologyID: t.SubtopologyID, Partitions: t.Partitions}
-			}))
-		}
 		return replayValue(value, func(v *streamsTargetMemberValue) {
-			g.target[p.member] = streams.Assignment{load(v.ActiveTasks), load(v.StandbyTasks), load(v.WarmupTasks)}
+			g.target[key.member] = streams.Assignment{
+				streams.Active:  loadTargetTasks(v.ActiveTasks),
+				streams.Standby: loadTargetTasks(v.StandbyTasks),
+				streams.Warmup:  loadTargetTasks(v.WarmupTasks),
+			}
 		})
 	case keyStreamsGroupCurrentMemberAssignment:
 		return replayValue(value, func(v *streamsCurrentValue) {
-			g.setCurrent(g.getOrCreateMember(p.member), streams.Current{
-				Epoch: v.MemberEpoch, PreviousEpoch: v.PreviousMemberEpoch, State: streams.MemberState(v.State),
-				Assigned: loadCurrentTasks(v.MemberEpoch, v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
-				Revoking: loadCurrentTasks(
-					v.MemberEpoch,
-					v.ActiveTasksPendingRevocation,
-					v.StandbyTasksPendingRevocation,
-					v.WarmupTasksPendingRevocation,
-				),
-			})
+			g.setCurrent(g.getOrCreateMember(key.member), loadStreamsCurrent(v))
 		})
+	default: // keyStreamsGroupTopology
+		return replayValue(value, func(v *streamsTopologyValue) { g.topology = loadStreamsTopology(v) })
 	}
-	return replayValue(value, func(v *streamsTopologyValue) { g.topology = loadStreamsTopology(v) })
 }
 
+func loadTargetTasks(values []targetTasks) streams.Tasks {
+	return streams.NewTasks(convertAll(values, func(t targetTasks) kmsg.TaskIDs {
+		return kmsg.TaskIDs{SubtopologyID: t.SubtopologyID, Partitions: t.Partitions}
+	}))
+}
+
+func loadStreamsCurrent(v *streamsCurrentValue) streams.Current {
+	return streams.Current{
+		Epoch:         v.MemberEpoch,
+		PreviousEpoch: v.PreviousMemberEpoch,
+		State:         streams.MemberState(v.State),
+		Assigned:      loadCurrentTasks(v.MemberEpoch, v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
+		Revoking: loadCurrentTasks(
+			v.MemberEpoch,
+			v.ActiveTasksPendingRevocation,
+			v.StandbyTasksPendingRevocation,
+			v.WarmupTasksPendingRevocation,
+		),
+	}
+}
+
+// convertAll returns the result of convert for each element of list. It never returns nil.
 func convertAll[From, To any](list []From, convert func(From) To) []To {
 	converted := make([]To, len(list))
 	for i := range list {
@@ -214,66 +228,69 @@ func loadCurrentTasks(memberEpoch int32, roles ...[]currentTasks) (a streams.Ass
 	return a
 }
 
+// newStreamsTopologyValue converts a topology from its request form to its record form.
 func newStreamsTopologyValue(t *streams.Topology) *streamsTopologyValue {
-	topic := func(t kmsg.TopicInfo) internalTopicValue {
-		return internalTopicValue{t.Topic, t.NumPartitions, t.ReplicationFactor,
-			convertAll(t.Configs, func(c kmsg.TopicInfoConfig) keyValue { return keyValue{c.Key, c.Value} })}
+	return &streamsTopologyValue{Epoch: t.Epoch, Subtopologies: convertAll(t.Subtopologies, newSubtopologyValue)}
+}
+
+func newSubtopologyValue(s streams.Subtopology) subtopologyValue {
+	return subtopologyValue{
+		SubtopologyID:           s.SubtopologyID,
+		SourceTopics:            s.SourceTopics,
+		SourceTopicRegex:        s.SourceTopicRegex,
+		RepartitionSinkTopics:   s.RepartitionSinkTopics,
+		StateChangelogTopics:    convertAll(s.StateChangelogTopics, newInternalTopicValue),
+		RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, newInternalTopicValue),
+		CopartitionGroups: convertAll(s.CopartitionGroups, func(g streams.CopartitionGroup) copartitionGroupValue {
+			return copartitionGroupValue{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics}
+		}),
 	}
-	return &streamsTopologyValue{
-		Epoch: t.Epoch,
-		Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopologyValue {
-			return subtopologyValue{
-				SubtopologyID:           s.SubtopologyID,
-				SourceTopics:            s.SourceTopics,
-				SourceTopicRegex:        s.SourceTopicRegex,
-				RepartitionSinkTopics:   s.RepartitionSinkTopics,
-				StateChangelogTopics:    convertAll(s.StateChangelogTopics, topic),
-				RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
-				CopartitionGroups: convertAll(s.CopartitionGroups,
-					func(g streams.CopartitionGroup) copartitionGroupValue {
-						return copartitionGroupValue{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics}
-					}),
+}
+
+func newInternalTopicValue(t kmsg.TopicInfo) internalTopicValue {
+	configs := convertAll(t.Configs, func(c kmsg.TopicInfoConfig) keyValue { return keyValue{c.Key, c.Value} })
+	return internalTopicValue{t.Topic, t.NumPartitions, t.ReplicationFactor, configs}
+}
+
+func loadSubtopology(s subtopologyValue) streams.Subtopology {
+	return streams.Subtopology{
+		SubtopologyID:           s.SubtopologyID,
+		SourceTopics:            s.SourceTopics,
+		SourceTopicRegex:        s.SourceTopicRegex,
+		RepartitionSinkTopics:   s.RepartitionSinkTopics,
+		StateChangelogTopics:    convertAll(s.StateChangelogTopics, loadInternalTopic),
+		RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, loadInternalTopic),
+		CopartitionGroups: convertAll(s.CopartitionGroups, func(g copartitionGroupValue) streams.CopartitionGroup {
+			return streams.CopartitionGroup{
+				SourceTopics:            g.SourceTopics,
+				SourceTopicRegex:        g.SourceTopicRegex,
+				RepartitionSourceTopics: g.RepartitionSourceTopics,
 			}
+		}),
+	}
+}
+
+func loadInternalTopic(t internalTopicValue) kmsg.TopicInfo {
+	return kmsg.TopicInfo{
+		Topic:             t.Name,
+		NumPartitions:     t.Partitions,
+		ReplicationFactor: t.ReplicationFactor,
+		Configs: convertAll(t.TopicConfigs, func(c keyValue) kmsg.TopicInfoConfig {
+			return kmsg.TopicInfoConfig{Key: c.Key, Value: c.Value}
 		}),
 	}
 }
 
 // loadStreamsTopology builds the in-memory form of a topology. It sorts v's subtopologies.
 func loadStreamsTopology(v *streamsTopologyValue) *streamsTopology {
-	topic := func(t internalTopicValue) kmsg.TopicInfo {
-		return kmsg.TopicInfo{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: t.ReplicationFactor,
-			Configs: convertAll(t.TopicConfigs, func(c keyValue) kmsg.TopicInfoConfig {
-				return kmsg.TopicInfoConfig{Key: c.Key, Value: c.Value}
-			})}
-	}
 	slices.SortFunc(v.Subtopologies, func(a, b subtopologyValue) int {
 		return cmp.Compare(a.SubtopologyID, b.SubtopologyID)
 	})
 	t := &streamsTopology{
-		encoded: v.encode([]byte{0, 0}, 0),
-		byID:    map[string]*streams.Subtopology{},
-		readers: map[string][]string{},
-	}
-	t.Topology = &streams.Topology{
-		Epoch: v.Epoch,
-		Subtopologies: convertAll(v.Subtopologies, func(s subtopologyValue) streams.Subtopology {
-			return streams.Subtopology{
-				SubtopologyID:           s.SubtopologyID,
-				SourceTopics:            s.SourceTopics,
-				SourceTopicRegex:        s.SourceTopicRegex,
-				RepartitionSinkTopics:   s.RepartitionSinkTopics,
-				StateChangelogTopics:    convertAll(s.StateChangelogTopics, topic),
-				RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
-				CopartitionGroups: convertAll(s.CopartitionGroups,
-					func(g copartitionGroupValue) streams.CopartitionGroup {
-						return streams.CopartitionGroup{
-							SourceTopics:            g.SourceTopics,
-							SourceTopicRegex:        g.SourceTopicRegex,
-							RepartitionSourceTopics: g.RepartitionSourceTopics,
-						}
-					}),
-			}
-		}),
+		Topology: &streams.Topology{Epoch: v.Epoch, Subtopologies: convertAll(v.Subtopologies, loadSubtopology)},
+		encoded:  v.encode([]byte{0, 0}, 0),
+		byID:     map[string]*streams.Subtopology{},
+		readers:  map[string][]string{},
 	}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]

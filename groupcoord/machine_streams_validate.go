@@ -33,14 +33,16 @@ func CheckStreamsHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.Streams
 // maxEndpointHostBytes is the limit of DNS names. Every member receives every endpoint.
 const maxEndpointHostBytes = 255
 
+// streamsRequestProblem returns the message for the first invalid field, or "".
 func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
+	hasRegex := func(s streams.Subtopology) bool { return len(s.SourceTopicRegex) > 0 }
 	hasLongID := func(t kmsg.TaskIDs) bool { return len(t.SubtopologyID) > streams.MaxIDBytes }
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
+	hasAnyTaskList := req.ActiveTasks != nil || req.StandbyTasks != nil || req.WarmupTasks != nil
+	hasAllTaskLists := req.ActiveTasks != nil && req.StandbyTasks != nil && req.WarmupTasks != nil
+
 	switch {
-	case req.Topology != nil &&
-		slices.ContainsFunc(req.Topology.Subtopologies, func(s streams.Subtopology) bool {
-			return len(s.SourceTopicRegex) > 0
-		}):
+	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, hasRegex):
 		return "Regular expressions for source topics are not supported yet."
 	case blank(&req.MemberID):
 		return "MemberId can't be empty."
@@ -62,7 +64,7 @@ func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
 		return "InstanceId can't be null."
 	case req.MemberEpoch < staticLeaveEpoch:
 		return fmt.Sprintf("MemberEpoch is %d, but must be greater than or equal to -2.", req.MemberEpoch)
-	case (req.ActiveTasks == nil) != (req.StandbyTasks == nil) || (req.ActiveTasks == nil) != (req.WarmupTasks == nil):
+	case hasAnyTaskList && !hasAllTaskLists:
 		return "If one task-type is non-null, all must be non-null."
 	case req.Topology != nil:
 		return "Topology can only be provided when (re-)joining."
@@ -70,16 +72,19 @@ func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
 	return ""
 }
 
+// streamsJoinProblem is streamsRequestProblem for the fields of a joining member.
 func streamsJoinProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
-	if req.RebalanceTimeoutMillis == -1 {
+	isEmpty := func(tasks []kmsg.TaskIDs) bool { return tasks != nil && len(tasks) == 0 } // but not null
+	switch {
+	case req.RebalanceTimeoutMillis == -1:
 		return "RebalanceTimeoutMs must be provided in first request."
-	}
-	for i, tasks := range [...][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks} {
-		if tasks == nil || len(tasks) > 0 {
-			return [...]string{"ActiveTasks", "StandbyTasks", "WarmupTasks"}[i] + " must be empty when (re-)joining."
-		}
-	}
-	if req.Topology == nil {
+	case !isEmpty(req.ActiveTasks):
+		return "ActiveTasks must be empty when (re-)joining."
+	case !isEmpty(req.StandbyTasks):
+		return "StandbyTasks must be empty when (re-)joining."
+	case !isEmpty(req.WarmupTasks):
+		return "WarmupTasks must be empty when (re-)joining."
+	case req.Topology == nil:
 		return "Topology must be non-null when (re-)joining."
 	}
 	return ""
@@ -102,6 +107,14 @@ type streamsHeartbeat struct {
 	reservedTasks int
 }
 
+// isReconfigured reports whether the heartbeat gives the group its first configuration of the
+// topology or a different one. It is valid until updateStreamsGroup stores hb.resolved.
+func (hb *streamsHeartbeat) isReconfigured() bool {
+	return hb.group.resolved == nil || hb.group.resolved.Configured != hb.resolved.Configured
+}
+
+// validateStreamsHeartbeat checks the group, the member, the topology and the limits, in that
+// order, and reserves the memory for the heartbeat. It changes no group.
 func (m *Machine) validateStreamsHeartbeat(
 	c Client, req *kmsg.StreamsGroupHeartbeatRequest,
 ) (*streamsHeartbeat, *apiError) {
@@ -113,7 +126,11 @@ func (m *Machine) validateStreamsHeartbeat(
 	if hb.group == nil {
 		// Migration from the classic protocol is offline: an empty group is replaced.
 		classic := m.findClassicGroup(req.Group)
-		if req.MemberEpoch != joinGroupEpoch || m.groups[req.Group] != nil && (classic == nil || !classic.isEmpty()) {
+		isIDAvailable := m.groups[req.Group] == nil
+		if classic != nil {
+			isIDAvailable = classic.isEmpty()
+		}
+		if req.MemberEpoch != joinGroupEpoch || !isIDAvailable {
 			return nil, m.streamsGroupNotFoundError(req.Group)
 		}
 		hb.group = newStreamsGroup(req.Group)
@@ -125,15 +142,17 @@ func (m *Machine) validateStreamsHeartbeat(
 		}
 	}
 
-	apiErr := hb.findMember()
-	if apiErr == nil {
-		apiErr = m.validateStreamsTopology(hb)
+	if apiErr := hb.findMember(); apiErr != nil {
+		return nil, apiErr
 	}
-	if apiErr == nil {
-		hb.updateMember(c)
-		apiErr = m.reserveStreamsMemory(c, hb)
+	if apiErr := m.validateStreamsTopology(hb); apiErr != nil {
+		return nil, apiErr
 	}
-	return hb, apiErr
+	hb.updateMember(c)
+	if apiErr := m.reserveStreamsMemory(c, hb); apiErr != nil {
+		return nil, apiErr
+	}
+	return hb, nil
 }
 
 func (m *Machine) streamsGroupNotFoundError(id string) *apiError {
@@ -160,7 +179,9 @@ func (g *streamsGroup) findMember(id string, instance *string) (*streamsMember, 
 	return member, nil
 }
 
-// findMember sets hb.existing and checks the sender's epoch and the group's size.
+// findMember sets hb.existing and checks the sender's epoch and the group's size. A joining member
+// may take over the instance ID of another member only if that member has left temporarily and the
+// sender's member ID is new.
 func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 	g := hb.group
 	if hb.MemberEpoch != joinGroupEpoch {
@@ -174,8 +195,10 @@ func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 	hb.existing = g.members[hb.MemberID]
 	if hb.InstanceID != nil {
 		// A member that rejoins under its own ID is always accepted (KAFKA-19233).
-		if holder := g.members[g.staticMembers[*hb.InstanceID]]; holder != nil && holder != hb.existing {
-			if holder.current.Epoch != staticLeaveEpoch || hb.existing != nil {
+		holder := g.members[g.staticMembers[*hb.InstanceID]]
+		if holder != nil && holder != hb.existing {
+			mayReplace := holder.current.Epoch == staticLeaveEpoch && hb.existing == nil
+			if !mayReplace {
 				return protocol.NewAPIError(kerr.UnreleasedInstanceID,
 					"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 					hb.MemberID, *hb.InstanceID, holder.id)
@@ -198,21 +221,21 @@ func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 // only tasks that are assigned to it.
 func (hb *streamsHeartbeat) validateEpoch() *apiError {
 	current := &hb.existing.current
-	var comparison string
-	switch epoch := hb.MemberEpoch; {
-	case epoch > current.Epoch:
-		comparison = "greater"
-	case epoch < current.Epoch &&
-		(epoch != current.PreviousEpoch || hb.owned == nil || !ownsOnlyAssignedTasks(*hb.owned, current)):
-		comparison = "smaller"
-	default:
+	if hb.MemberEpoch == current.Epoch {
 		return nil
+	}
+	comparison := "greater"
+	if hb.MemberEpoch < current.Epoch {
+		isPreviousEpoch := hb.MemberEpoch == current.PreviousEpoch
+		if isPreviousEpoch && hb.owned != nil && ownsOnlyAssignedTasks(*hb.owned, current) {
+			return nil
+		}
+		comparison = "smaller"
 	}
 	return protocol.NewAPIError(kerr.FencedMemberEpoch,
 		"The streams group member has a %s member epoch (%d) than the one known by the "+
-			"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison,
-		hb.MemberEpoch,
-		current.Epoch)
+			"group coordinator (%d). The member must abandon all its partitions and rejoin.",
+		comparison, hb.MemberEpoch, current.Epoch)
 }
 
 // ownsOnlyAssignedTasks allows for a standby task whose promotion was in the lost response.
@@ -227,13 +250,16 @@ func ownsOnlyAssignedTasks(owned streams.Assignment, current *streams.Current) b
 	return true
 }
 
-// validateStreamsTopology sets hb.topology and hb.resolved, and checks the owned tasks against them.
+// validateStreamsTopology sets hb.topology and hb.resolved, and checks the owned tasks against
+// them. The first topology that a member sends becomes the group's. A later member must send the
+// same topology, or one with an older epoch.
 func (m *Machine) validateStreamsTopology(hb *streamsHeartbeat) (apiErr *apiError) {
 	g := hb.group
 	hb.topology = g.topology
 	hb.resolved = g.resolved
 	if hb.Topology != nil {
-		switch sent := loadStreamsTopology(newStreamsTopologyValue(hb.Topology)); {
+		sent := loadStreamsTopology(newStreamsTopologyValue(hb.Topology))
+		switch {
 		case g.topology == nil && !m.fitsInBatch(sent.record(g.id)):
 			return recordTooLargeError("the topology", g.id)
 		case g.topology == nil:
@@ -273,7 +299,8 @@ func (hb *streamsHeartbeat) validateOwnedTasks(tasks kmsg.TaskIDs) *apiError {
 		)
 	}
 	for _, p := range tasks.Partitions {
-		// The member has yet to revoke the tasks of a topic that was recreated with fewer partitions.
+		// The member has yet to revoke the tasks of a topic that was recreated with fewer
+		// partitions.
 		task := streams.Task{Subtopology: tasks.SubtopologyID, Partition: p}
 		if !hb.resolved.HasTask(task) && !slices.Contains(hb.group.holders[task], hb.existing) {
 			return protocol.NewAPIError(kerr.InvalidRequest,
@@ -299,19 +326,19 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 		return r, nil
 	}
 
-	err := streams.Validate(t.Topology) // Apache Kafka stores topologies that Validate rejects.
-	if err == nil {
-		r.Configured, err = streams.Configure(t.Topology, func(name string) int32 {
-			info, _ := m.topics.ByName(name)
-			return info.Partitions
-		})
+	// Apache Kafka stores topologies that Validate rejects.
+	if err := streams.Validate(t.Topology); err != nil {
+		return nil, &apiError{Code: kerr.StreamsInvalidTopology, Text: err.Error()}
 	}
-
+	configured, err := streams.Configure(t.Topology, func(name string) int32 {
+		info, _ := m.topics.ByName(name)
+		return info.Partitions
+	})
 	if err != nil {
 		return nil, &apiError{Code: kerr.StreamsInvalidTopology, Text: err.Error()}
 	}
-
-	r.taskCount = r.TaskCount()
+	r.Configured = configured
+	r.taskCount = configured.TaskCount()
 	return r, nil
 }
 
@@ -323,30 +350,30 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 	}
 
 	hb.next = streamsMember{id: hb.MemberID, metadata: old.metadata, offsets: old.offsets, endOffsets: old.endOffsets}
-	v := &hb.next.metadata
-	v.ClientID = c.ID
-	v.ClientHost = c.Host
+	metadata := &hb.next.metadata
+	metadata.ClientID = c.ID
+	metadata.ClientHost = c.Host
 	if hb.InstanceID != nil {
-		v.InstanceID = hb.InstanceID
+		metadata.InstanceID = hb.InstanceID
 	}
 	if hb.RackID != nil {
-		v.RackID = hb.RackID
+		metadata.RackID = hb.RackID
 	}
 	if hb.RebalanceTimeoutMillis != -1 {
-		v.RebalanceTimeoutMs = hb.RebalanceTimeoutMillis
+		metadata.RebalanceTimeoutMs = hb.RebalanceTimeoutMillis
 	}
 	if hb.Topology != nil { // The member is joining, so a missing endpoint means that it has none.
-		v.TopologyEpoch = hb.Topology.Epoch
-		v.UserEndpoint = nil
+		metadata.TopologyEpoch = hb.Topology.Epoch
+		metadata.UserEndpoint = nil
 	}
 	if hb.ProcessID != nil {
-		v.ProcessID = *hb.ProcessID
+		metadata.ProcessID = *hb.ProcessID
 	}
 	if e := hb.UserEndpoint; e != nil {
-		v.UserEndpoint = &endpointValue{e.Host, e.Port}
+		metadata.UserEndpoint = &endpointValue{e.Host, e.Port}
 	}
 	if hb.ClientTags != nil {
-		v.ClientTags = sortedTags(convertAll(
+		metadata.ClientTags = sortedTags(convertAll(
 			hb.ClientTags, func(t kmsg.StreamsGroupHeartbeatRequestClientTag) keyValue {
 				return keyValue{t.Key, t.Value}
 			},
@@ -374,31 +401,19 @@ func (hb *streamsHeartbeat) maxTasks() int {
 }
 
 // reserveStreamsMemory rejects a heartbeat that would lead to a record above the batch limit or
-// exceed a memory limit.
+// exceed a memory limit. Otherwise it reserves the memory for the member, for additional tasks and
+// for a new topology, and sets hb.reservedTasks.
 func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError {
+	if apiErr := m.checkStreamsRecordSizes(hb); apiErr != nil {
+		return apiErr
+	}
+
 	g := hb.group
-	held := 0
-	growth := memberBytes
+	held := 0             // bytes of the member's metadata before the heartbeat
+	growth := memberBytes // bytes needed in addition to its metadata
 	if hb.existing != nil {
 		held = hb.existing.metadataBytes()
 		growth = 0
-	}
-	if !m.fitsInBatch(consumerGroupRecord(&hb.next.metadata, keyStreamsGroupMemberMetadata, g.id, hb.MemberID)) {
-		return recordTooLargeError("the member", g.id)
-	}
-
-	reconfigured := g.resolved == nil || g.resolved.Configured != hb.resolved.Configured
-	if reconfigured || hb.MemberEpoch == joinGroupEpoch {
-		// One member may get all tasks. A subtopology can appear in each of its six task lists, and
-		// a task can be both active with an epoch and standby.
-		size := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID)) +
-			32
-		for id, count := range hb.resolved.Tasks {
-			size += 6*(len(id)+20) + 12*int(count)
-		}
-		if size > m.settings.MaxBatchBytes() {
-			return recordTooLargeError("an assignment", g.id)
-		}
 	}
 
 	hb.reservedTasks = hb.maxTasks()
@@ -412,14 +427,40 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 	}
 
 	apiErr := m.reserveStreamsMember(c, hb, held, growth)
-	if apiErr != nil && hb.existing != nil && len(hb.TaskOffsets)+len(hb.TaskEndOffsets) > 0 {
-		// Task offsets grow when a member takes over tasks. They are only hints for the assignor, so the
-		// member keeps its previous offsets rather than losing its session.
+	reportsOffsets := len(hb.TaskOffsets)+len(hb.TaskEndOffsets) > 0
+	if apiErr != nil && hb.existing != nil && reportsOffsets {
+		// Task offsets grow when a member takes over tasks. They are only hints for the assignor,
+		// so the member keeps its previous offsets rather than losing its session.
 		hb.next.offsets = hb.existing.offsets
 		hb.next.endOffsets = hb.existing.endOffsets
 		apiErr = m.reserveStreamsMember(c, hb, held, growth)
 	}
 	return apiErr
+}
+
+// checkStreamsRecordSizes rejects a heartbeat after which the member's metadata record, or its
+// largest possible assignment record, would exceed the batch limit.
+func (m *Machine) checkStreamsRecordSizes(hb *streamsHeartbeat) *apiError {
+	g := hb.group
+	if !m.fitsInBatch(consumerGroupRecord(&hb.next.metadata, keyStreamsGroupMemberMetadata, g.id, hb.MemberID)) {
+		return recordTooLargeError("the member", g.id)
+	}
+	if !hb.isReconfigured() && hb.MemberEpoch != joinGroupEpoch {
+		return nil // the bound on the assignment is unchanged
+	}
+
+	// One member may get all tasks. A subtopology can appear in each of its six task lists, and a
+	// task can be both active with an epoch and standby.
+	const fixedValueBytes = 32
+	size := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID))
+	size += fixedValueBytes
+	for id, count := range hb.resolved.Tasks {
+		size += 6*(len(id)+20) + 12*int(count)
+	}
+	if size > m.settings.MaxBatchBytes() {
+		return recordTooLargeError("an assignment", g.id)
+	}
+	return nil
 }
 
 // reserveStreamsMember reserves the bytes by which the sender's metadata exceeds held, plus growth.

@@ -18,8 +18,8 @@ type Summary struct {
 	// Groups lists all groups. It is nil if there are more groups and offsets than the maxEntries
 	// argument allows.
 	Groups []GroupSummary
-	// Partitions lists the partitions of the offsets topic that Service.Summary covers, in ascending order.
-	// It omits those that are loading or cannot be read.
+	// Partitions lists the partitions of the offsets topic that Service.Summary covers, in
+	// ascending order. It omits those that are loading or cannot be read.
 	Partitions []int32
 	// remaining is the number of groups and offsets that can still be listed. It is negative once
 	// maxEntries is exceeded.
@@ -63,7 +63,6 @@ func (s *Summary) addGroup(id, state string, members int, committed partitionMap
 	for _, partitions := range committed {
 		s.remaining -= len(partitions)
 	}
-
 	if s.remaining < 0 {
 		s.Groups = nil
 		return
@@ -90,7 +89,7 @@ func (s *Summary) addUncommitted(assigned iter.Seq[namedPartitions], committed p
 	for t := range assigned {
 		for _, partition := range t.partitions {
 			p := Position{t.topic, partition, -1}
-			if _, ok := committed[t.topic][partition]; ok || seen[p] {
+			if _, isCommitted := committed[t.topic][partition]; isCommitted || seen[p] {
 				continue
 			}
 			s.remaining--
@@ -134,8 +133,11 @@ func (g *classicGroup) memberAssignments(yield func(namedPartitions) bool) {
 	}
 	for _, member := range g.members {
 		assigned, _, ok := parseAssignment(member.assignment)
+		if !ok {
+			continue
+		}
 		for _, t := range assigned {
-			if ok && !yield(t) {
+			if !yield(t) {
 				return
 			}
 		}
@@ -165,6 +167,7 @@ func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries in
 			s.addUncommitted(m.memberAssignments(id), m.offsets.byGroup[id])
 		}
 
+		// Offsets whose group no longer exists count as an empty classic group.
 		for id, committed := range m.offsets.byGroup {
 			if m.groups[id] == nil {
 				s.Types[classicGroupType]++

@@ -61,9 +61,8 @@ func (m *Machine) reserveMemberMemory(group string, bytes, reserved int) *kerr.E
 	if bytes < largeMemberThreshold {
 		return nil
 	}
-	if !m.settings.memory.tryReserve(
-		bytes-reserved, max(maxLargeMemberBytes, batchLimitMultiplier*m.settings.MaxBatchBytes()),
-	) {
+	limit := max(maxLargeMemberBytes, batchLimitMultiplier*m.settings.MaxBatchBytes())
+	if !m.settings.memory.tryReserve(bytes-reserved, limit) {
 		m.meter.Part.RecordRejection()
 		// Clients retry after COORDINATOR_LOAD_IN_PROGRESS, by which time memory may be free.
 		return kerr.CoordinatorLoadInProgress

@@ -29,9 +29,7 @@ const (
 	groupMetadataFlexibleVersion int16 = 4
 )
 
-var (
-	errUnknownRecord = errors.New("unknown record type")
-)
+var errUnknownRecord = errors.New("unknown record type")
 
 // offsetAndMetadata is a committed offset with its metadata.
 type offsetAndMetadata struct {
@@ -84,41 +82,44 @@ type recordKey struct {
 	member     string // member ID or regex, for consumer, share and streams group records
 }
 
+// parseKey decodes a record key. It returns errUnknownRecord for an unknown record type.
 func parseKey(key []byte) (recordKey, error) {
 	if len(key) < 2 {
 		return recordKey{}, fmt.Errorf("%w: key too short (%d bytes)", protocol.ErrMalformedRecord, len(key))
 	}
 
-	p := recordKey{recordType: int16(binary.BigEndian.Uint16(key))}
-	switch p.recordType {
+	parsed := recordKey{recordType: int16(binary.BigEndian.Uint16(key))}
+	switch parsed.recordType {
 	case keyLegacyOffsetCommit, keyOffsetCommit:
 		var k kmsg.OffsetCommitKey
 		if err := k.ReadFrom(key); err != nil {
-			return p, fmt.Errorf("%w: failed to decode offset commit key: %w", protocol.ErrMalformedRecord, err)
+			return parsed, fmt.Errorf("%w: failed to decode offset commit key: %w", protocol.ErrMalformedRecord, err)
 		}
-		p.group = k.Group
-		p.topic = k.Topic
-		p.partition = k.Partition
-		return p, nil
+		parsed.group = k.Group
+		parsed.topic = k.Topic
+		parsed.partition = k.Partition
+		return parsed, nil
 	case keyGroupMetadata:
 		var k kmsg.GroupMetadataKey
 		if err := k.ReadFrom(key); err != nil {
-			return p, fmt.Errorf("%w: failed to decode group metadata key: %w", protocol.ErrMalformedRecord, err)
+			return parsed, fmt.Errorf("%w: failed to decode group metadata key: %w", protocol.ErrMalformedRecord, err)
 		}
-		p.group = k.Group
-		return p, nil
+		parsed.group = k.Group
+		return parsed, nil
 	}
 
-	if isConsumerGroupRecordType(p.recordType) ||
-		isShareGroupRecordType(p.recordType) ||
-		isStreamsGroupRecordType(p.recordType) {
+	if isConsumerGroupRecordType(parsed.recordType) ||
+		isShareGroupRecordType(parsed.recordType) ||
+		isStreamsGroupRecordType(parsed.recordType) {
 		var err error
-		p.group, p.member, err = parseConsumerGroupKey(p.recordType, key[2:])
-		return p, err
+		parsed.group, parsed.member, err = parseConsumerGroupKey(parsed.recordType, key[2:])
+		return parsed, err
 	}
-	return p, fmt.Errorf("%w: %d", errUnknownRecord, p.recordType)
+	return parsed, fmt.Errorf("%w: %d", errUnknownRecord, parsed.recordType)
 }
 
+// parseOffsetCommitValue decodes any version of an OffsetCommit value. The leader epoch and the
+// expiry time are -1 if the version does not have them.
 func parseOffsetCommitValue(value []byte) (offsetAndMetadata, error) {
 	version, err := parseValueVersion(value, offsetCommitVersion)
 	if err != nil {
@@ -137,8 +138,12 @@ func parseOffsetCommitValue(value []byte) (offsetAndMetadata, error) {
 	}
 
 	o := offsetAndMetadata{
-		offset: v.Offset, leaderEpoch: -1, metadata: v.Metadata, committedAt: v.CommitTimestamp,
-		expiresAt: -1, topicID: v.TopicID,
+		offset:      v.Offset,
+		leaderEpoch: -1,
+		metadata:    v.Metadata,
+		committedAt: v.CommitTimestamp,
+		expiresAt:   -1,
+		topicID:     v.TopicID,
 	}
 	if version >= offsetCommitEpochVersion {
 		o.leaderEpoch = v.LeaderEpoch

@@ -8,9 +8,9 @@ import "minikafka/protocol"
 // validateOffsetTaggedFields validates the tagged fields of an OffsetCommitValue v4.
 func validateOffsetTaggedFields(value []byte) error {
 	r := protocol.NewFieldReader(value)
-	_ = r.Int16()
-	_ = r.Int64()
-	_ = r.Int32()   // version, offset, leader epoch
+	r.Int16()       // version
+	r.Int64()       // offset
+	r.Int32()       // leader epoch
 	r.SkipCompact() // metadata
 	r.Int64()       // commit timestamp
 	r.SkipTags()

@@ -13,8 +13,8 @@ import (
 )
 
 // matchingTopics returns the sorted names of the topics that fully match the pattern. As in Kafka,
-// internal topics can match: exclude.internal.topics applies only to client-side regexes. The result
-// is not filtered by authorization.
+// internal topics can match: exclude.internal.topics applies only to client-side regexes. The
+// result is not filtered by authorization.
 func (p *Pattern) matchingTopics(topics Topics) ([]string, error) {
 	names := []string{}
 	start := time.Now()
@@ -120,7 +120,8 @@ func estimateInstructions(r *syntax.Regexp) int {
 
 // regexSyntaxError reduces a syntax error to RE2's description, which Kafka returns to the client.
 func regexSyntaxError(err error) error {
-	if e := (*syntax.Error)(nil); errors.As(err, &e) {
+	var e *syntax.Error
+	if errors.As(err, &e) {
 		return errors.New(e.Code.String())
 	}
 	return err
@@ -154,21 +155,24 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 	}
 
 	match := RegexMatch{Version: topics.Version()}
-	if regex, err := ParsePattern(pattern); err != nil {
+	regex, err := ParsePattern(pattern)
+	if err != nil {
 		match.Err = err
-	} else {
-		release, err := regex.AcquirePermit(ctx, host)
-		if err != nil {
-			return RegexMatch{}, err
-		}
-		defer release()
-		// Another request may have resolved the regex while this one waited.
-		if match, known := p.get(pattern, topics.Version()); known {
-			return match, nil
-		}
-		match.Topics, match.Err = regex.matchingTopics(topics)
+		p.put(pattern, match)
+		return match, nil //nolint:nilerr // the error is part of the cached result
 	}
 
+	release, err := regex.AcquirePermit(ctx, host)
+	if err != nil {
+		return RegexMatch{}, err
+	}
+	defer release()
+	// Another request may have resolved the regex while this one waited.
+	if cached, known := p.get(pattern, topics.Version()); known {
+		return cached, nil
+	}
+
+	match.Topics, match.Err = regex.matchingTopics(topics)
 	p.put(pattern, match)
 	return match, nil
 }
@@ -181,6 +185,7 @@ func (p *regexCache) get(pattern string, version int64) (RegexMatch, bool) {
 	return match, known && p.version == version
 }
 
+// put caches a resolution. It first empties a cache that is full or has another Topics version.
 func (p *regexCache) put(pattern string, match RegexMatch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -42,7 +42,8 @@ type shareGroup struct {
 
 	subscribers map[string]int // number of members by subscribed topic name
 	// checkedVersion is the Topics.Version for which the hash, the partitions and the target
-	// assignment were last compared with the subscriptions. It is unchecked after any of them changed.
+	// assignment were last compared with the subscriptions. It is unchecked after any of them
+	// changed.
 	checkedVersion int64
 	// operation is the share coordinator operation in flight, or nil. There is at most one, so that
 	// a deletion and an initialization cannot overtake each other.
@@ -62,8 +63,13 @@ const initialShareGroupEpoch = 1
 
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
-		id: id, epoch: initialShareGroupEpoch, assignmentEpoch: initialShareGroupEpoch, checkedVersion: unchecked,
-		members: map[string]*shareMember{}, target: map[string]Assignment{}, subscribers: map[string]int{},
+		id:              id,
+		epoch:           initialShareGroupEpoch,
+		assignmentEpoch: initialShareGroupEpoch,
+		checkedVersion:  unchecked,
+		members:         map[string]*shareMember{},
+		target:          map[string]Assignment{},
+		subscribers:     map[string]int{},
 	}
 }
 

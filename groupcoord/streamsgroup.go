@@ -44,7 +44,8 @@ type streamsGroup struct {
 	staticMembers map[string]string // member IDs by instance ID
 	// holders lists the members that have a task assigned or pending revocation, in any role.
 	holders map[streams.Task][]*streamsMember
-	// resolved is the topology's configuration for one Topics.Version. It is nil until first needed.
+	// resolved is the topology's configuration for one Topics.Version. It is nil until first
+	// needed.
 	resolved *resolvedTopology
 	// reservedTasks is the number of tasks whose memory is reserved, since the assignment that
 	// allocates them may be delayed.
@@ -76,16 +77,21 @@ const initialStreamsGroupEpoch = 1
 
 func newStreamsGroup(id string) *streamsGroup {
 	return &streamsGroup{
-		id: id, metadata: streamsGroupValue{Epoch: initialStreamsGroupEpoch}, assignmentEpoch: initialStreamsGroupEpoch,
-		members: map[string]*streamsMember{}, target: map[string]streams.Assignment{},
-		staticMembers: map[string]string{}, holders: map[streams.Task][]*streamsMember{},
+		id:              id,
+		metadata:        streamsGroupValue{Epoch: initialStreamsGroupEpoch},
+		assignmentEpoch: initialStreamsGroupEpoch,
+		members:         map[string]*streamsMember{},
+		target:          map[string]streams.Assignment{},
+		staticMembers:   map[string]string{},
+		holders:         map[streams.Task][]*streamsMember{},
 	}
 }
 
 func newStreamsMember(id string) *streamsMember {
 	return &streamsMember{
-		id: id, metadata: streamsMemberValue{RebalanceTimeoutMs: -1, TopologyEpoch: -1},
-		current: streams.Current{PreviousEpoch: -1, State: streams.Stable},
+		id:       id,
+		metadata: streamsMemberValue{RebalanceTimeoutMs: -1, TopologyEpoch: -1},
+		current:  streams.Current{PreviousEpoch: -1, State: streams.Stable},
 	}
 }
 
@@ -107,22 +113,27 @@ func (g *streamsGroup) setMetadata(member *streamsMember, metadata streamsMember
 	}
 }
 
+// setCurrent replaces a member's current assignment and updates the holders index.
 func (g *streamsGroup) setCurrent(member *streamsMember, current streams.Current) {
-	forEachTask := func(f func(streams.Task)) {
-		for _, tasks := range slices.Concat(member.current.Assigned[:], member.current.Revoking[:]) {
-			for task := range tasks {
-				f(task)
-			}
-		}
-	}
-	forEachTask(func(task streams.Task) {
+	member.forEachHeldTask(func(task streams.Task) {
 		g.holders[task] = slices.DeleteFunc(g.holders[task], func(h *streamsMember) bool { return h == member })
 		if len(g.holders[task]) == 0 {
 			delete(g.holders, task)
 		}
 	})
 	member.current = current
-	forEachTask(func(task streams.Task) { g.holders[task] = append(g.holders[task], member) })
+	member.forEachHeldTask(func(task streams.Task) {
+		g.holders[task] = append(g.holders[task], member)
+	})
+}
+
+// forEachHeldTask calls f for each task that is assigned or pending revocation, once per role.
+func (s *streamsMember) forEachHeldTask(f func(streams.Task)) {
+	for _, tasks := range slices.Concat(s.current.Assigned[:], s.current.Revoking[:]) {
+		for task := range tasks {
+			f(task)
+		}
+	}
 }
 
 func (g *streamsGroup) removeMember(id string) {
@@ -136,10 +147,30 @@ func (g *streamsGroup) removeMember(id string) {
 // isTaskFree reports whether member may take a task in a role. A task is active on at most one
 // member, and no process has it twice, because its members share a state directory.
 func (g *streamsGroup) isTaskFree(member *streamsMember, role streams.Role, task streams.Task) bool {
-	return !slices.ContainsFunc(g.holders[task], func(h *streamsMember) bool {
-		return h != member && (h.metadata.ProcessID == member.metadata.ProcessID ||
-			role == streams.Active && (h.current.Assigned[role].Has(task) || h.current.Revoking[role].Has(task)))
-	})
+	for _, holder := range g.holders[task] {
+		if holder == member {
+			continue
+		}
+		if holder.metadata.ProcessID == member.metadata.ProcessID {
+			return false
+		}
+		if role == streams.Active {
+			if _, isActive := holder.activeSince(task); isActive {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// activeSince returns the member epoch at which a task became active on the member. isActive is
+// true while the active task is assigned or pending revocation.
+func (s *streamsMember) activeSince(task streams.Task) (epoch int32, isActive bool) {
+	epoch, isActive = s.current.Assigned[streams.Active][task]
+	if !isActive {
+		epoch, isActive = s.current.Revoking[streams.Active][task]
+	}
+	return epoch, isActive
 }
 
 func (g *streamsGroup) memberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }
@@ -157,7 +188,8 @@ func (*streamsGroup) protocolTypeName() string { return streamsGroupType }
 func (g *streamsGroup) isEmpty() bool          { return len(g.members) == 0 }
 func (g *streamsGroup) memberCount() int       { return len(g.members) }
 
-// notReadyState is the state of a streams group whose topics are missing or incorrectly partitioned.
+// notReadyState is the state of a streams group whose topics are missing or incorrectly
+// partitioned.
 const notReadyState = "NotReady"
 
 func (g *streamsGroup) stateName() string {
@@ -197,20 +229,25 @@ func (g *streamsGroup) offsetExpiryCondition() (sinceMs int64, expires bool) {
 	return 0, true
 }
 
-// validateOffsetCommit checks a commit's member and epoch. An older epoch is accepted for tasks that
-// were already active on the member in that epoch (KIP-1251).
+// validateOffsetCommit checks a commit's member and epoch. An older epoch is accepted for tasks
+// that were already active on the member in that epoch (KIP-1251).
 func (g *streamsGroup) validateOffsetCommit(_ *Machine, c *Commit) *kerr.Error {
-	anonymous := c.Generation == -1 && c.MemberID == "" && c.InstanceID == nil
-	if c.Generation < 0 && g.isEmpty() || anonymous && c.Transactional {
+	isStandalone := c.Generation < 0 && g.isEmpty()
+	isAnonymous := c.Generation == -1 && c.MemberID == "" && c.InstanceID == nil
+	isAnonymousTxn := isAnonymous && c.Transactional
+	if isStandalone || isAnonymousTxn {
 		return nil
 	}
+
 	member := g.members[c.MemberID]
 	switch {
 	case member == nil:
 		return kerr.UnknownMemberID
 	case !c.Transactional && !c.SupportsMemberEpoch:
 		return kerr.UnsupportedVersion
-	case c.Generation == member.current.Epoch || c.Generation < member.current.Epoch && g.wasActiveSince(member, c):
+	case c.Generation == member.current.Epoch:
+		return nil
+	case c.Generation < member.current.Epoch && g.wasActiveSince(member, c):
 		return nil
 	case !c.SupportsMemberEpoch:
 		return kerr.IllegalGeneration
@@ -229,19 +266,27 @@ func (g *streamsGroup) wasActiveSince(member *streamsMember, c *Commit) bool {
 				continue
 			}
 			checked[key] = true
-			if g.topology == nil || !slices.ContainsFunc(g.topology.readers[t.Topic], func(subtopology string) bool {
-				task := streams.Task{Subtopology: subtopology, Partition: p.Partition}
-				since, held := member.current.Assigned[streams.Active][task]
-				if !held {
-					since, held = member.current.Revoking[streams.Active][task]
-				}
-				return held && since <= c.Generation
-			}) {
+			if !g.readsPartitionSince(member, t.Topic, p.Partition, c.Generation) {
 				return false
 			}
 		}
 	}
 	return true
+}
+
+// readsPartitionSince reports whether a task that reads a partition has been active on the member
+// since the given member epoch or earlier.
+func (g *streamsGroup) readsPartitionSince(member *streamsMember, topic string, partition, epoch int32) bool {
+	if g.topology == nil {
+		return false
+	}
+	for _, subtopology := range g.topology.readers[topic] {
+		since, isActive := member.activeSince(streams.Task{Subtopology: subtopology, Partition: partition})
+		if isActive && since <= epoch {
+			return true
+		}
+	}
+	return false
 }
 
 // validateOffsetFetch checks the member ID and epoch of an OffsetFetch that has at least one.
@@ -267,34 +312,43 @@ func (g *streamsGroup) restartTimers(m *Machine) {
 
 func (g *streamsGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadline, func()) {
 	if t.kind == joinTimer && t.member == "" {
-		return &g.initialDelay, func() {
-			if cfg := m.settings.StreamsConfig(g.id); g.resolved != nil && g.assignmentEpoch < g.metadata.Epoch {
-				m.updateStreamsTarget(g, &cfg)
-			}
-		}
+		return &g.initialDelay, func() { m.onStreamsInitialDelay(g) }
 	}
 
 	member := g.members[t.member]
-	if member == nil || t.kind != sessionTimer && t.kind != rebalanceTimer {
+	if member == nil {
 		return nil, nil
 	}
-
-	deadline := &member.session
-	reason := "session expired"
-	if t.kind == rebalanceTimer {
-		deadline = &member.rebalance
-		reason = "tasks not revoked within the rebalance timeout"
+	if t.kind == sessionTimer {
+		return &member.session, func() { m.fenceStreamsMember(g, member, "session expired") }
 	}
+	if t.kind == rebalanceTimer {
+		return &member.rebalance, func() {
+			m.fenceStreamsMember(g, member, "tasks not revoked within the rebalance timeout")
+		}
+	}
+	return nil, nil
+}
 
-	return deadline, func() {
-		m.logEvent(g, "fencing group member", "member", member.id, "reason", reason)
-		m.removeStreamsMember(g, member)
+// onStreamsInitialDelay computes the target assignment that waited for the initial rebalance delay.
+func (m *Machine) onStreamsInitialDelay(g *streamsGroup) {
+	cfg := m.settings.StreamsConfig(g.id)
+	if g.resolved != nil && g.assignmentEpoch < g.metadata.Epoch {
+		m.updateStreamsTarget(g, &cfg)
 	}
 }
 
-// Estimated memory in bytes of a task in the target and current assignment and in holders, and of a
-// client tag or reported offset.
-const taskBytes, streamsEntryBytes = 380, 64
+// fenceStreamsMember removes a member whose session or rebalance timeout expired.
+func (m *Machine) fenceStreamsMember(g *streamsGroup, member *streamsMember, reason string) {
+	m.logEvent(g, "fencing group member", "member", member.id, "reason", reason)
+	m.removeStreamsMember(g, member)
+}
+
+// Estimated memory in bytes.
+const (
+	taskBytes         = 380 // a task in the target and current assignment and in holders
+	streamsEntryBytes = 64  // a client tag or reported offset
+)
 
 // topologyBytesFactor is the estimated memory of a topology per byte of its record.
 const topologyBytesFactor = 12

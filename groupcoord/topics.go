@@ -20,7 +20,9 @@ func (i *imageTopics) withImage(image *metadata.Image, delta *metadata.Delta) *i
 	for id, t := range delta.Topics {
 		before, _ := i.ByID(id)
 		after, _ := topicInfo(t)
-		changed = changed || before != after
+		if before != after {
+			changed = true
+		}
 	}
 	if !changed {
 		return &imageTopics{image, i.version}

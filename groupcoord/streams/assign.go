@@ -41,7 +41,10 @@ func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assign
 
 	a := newAssigner(members)
 	a.assignActive(tasks)
-	a.assignStandby(stateful, min(standbys, len(a.processes)-1), len(tasks))
+	// A process has a task at most once, and one process has the active task.
+	standbys = min(standbys, len(a.processes)-1)
+	a.assignStandby(stateful, standbys, len(tasks))
+
 	result := make([]Assignment, len(members))
 	for i, m := range a.members {
 		result[i] = m.next
@@ -49,12 +52,14 @@ func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assign
 	return result
 }
 
+// process is an application instance during an assignment.
 type process struct {
 	members loadHeap[*assignee]
 	tasks   Tasks
 	index   int // in assigner.processes
 }
 
+// assignee is a member during an assignment. next holds the tasks that it has been given so far.
 type assignee struct {
 	*Member
 	process *process
@@ -63,6 +68,7 @@ type assignee struct {
 	index   int // in process.members
 }
 
+// assigner holds the working state of one call of Assign.
 type assigner struct {
 	members   []*assignee
 	processes loadHeap[*process]
@@ -72,28 +78,31 @@ type assigner struct {
 	quota, extra int
 }
 
+// newAssigner groups the members by process and finds each task's candidates: the members that had
+// it in their previous target or report offsets for it. They are ordered by previous role, active
+// first, and then by descending offset.
 func newAssigner(members []Member) *assigner {
 	a := &assigner{candidates: map[Task][]*assignee{}}
 	processes := map[string]*process{}
 	for i := range members {
-		m := &assignee{Member: &members[i], process: processes[members[i].Process], order: i}
-		if m.process == nil {
-			m.process = &process{tasks: Tasks{}}
-			processes[m.Process] = m.process
-			a.processes.push(m.process)
+		member := &assignee{Member: &members[i], process: processes[members[i].Process], order: i}
+		if member.process == nil {
+			member.process = &process{tasks: Tasks{}}
+			processes[member.Process] = member.process
+			a.processes.push(member.process)
 		}
 
-		m.process.members.push(m)
-		a.members = append(a.members, m)
-		for _, tasks := range m.Previous {
+		member.process.members.push(member)
+		a.members = append(a.members, member)
+		for _, tasks := range member.Previous {
 			for task := range tasks {
-				a.candidates[task] = append(a.candidates[task], m)
+				a.candidates[task] = append(a.candidates[task], member)
 			}
 		}
 
-		for task := range m.Offsets {
-			if !m.Previous.Has(task) {
-				a.candidates[task] = append(a.candidates[task], m)
+		for task := range member.Offsets {
+			if !member.Previous.Has(task) {
+				a.candidates[task] = append(a.candidates[task], member)
 			}
 		}
 	}
@@ -101,7 +110,8 @@ func newAssigner(members []Member) *assigner {
 	for task, list := range a.candidates {
 		slices.SortStableFunc(list, func(x, y *assignee) int {
 			return cmp.Or(
-				cmp.Compare(x.previousRole(task), y.previousRole(task)), cmp.Compare(y.Offsets[task], x.Offsets[task]),
+				cmp.Compare(x.previousRole(task), y.previousRole(task)),
+				cmp.Compare(y.Offsets[task], x.Offsets[task]),
 			)
 		})
 	}
@@ -129,7 +139,10 @@ func (a *assigner) setQuota(total int) {
 }
 
 func (a *assigner) hasCapacity(m *assignee) bool {
-	return m.next.Len() < a.quota || m.next.Len() == a.quota && a.extra > 0
+	if m.next.Len() == a.quota {
+		return a.extra > 0
+	}
+	return m.next.Len() < a.quota
 }
 
 func (a *assigner) assign(m *assignee, role Role, task Task) {
@@ -155,7 +168,8 @@ func (a *assigner) assignToCandidate(role Role, task Task, maxRole Role) bool {
 }
 
 // assignToLeastLoaded assigns the task to the member with the fewest tasks among the processes that
-// do not have it. There must be such a process.
+// do not have it. There must be such a process. For a standby task it prefers a member with the
+// task's state.
 func (a *assigner) assignToLeastLoaded(role Role, task Task) {
 	best := a.leastLoadedWithout(task, 0).members[0]
 	// Moving state is not worth a difference of one task.
@@ -168,6 +182,8 @@ func (a *assigner) assignToLeastLoaded(role Role, task Task) {
 	a.assign(best, role, task)
 }
 
+// assignActive assigns each task in the first of three passes that can: to the member on which it
+// was active, to another member with its state, or to the least loaded member.
 func (a *assigner) assignActive(tasks []Task) {
 	a.setQuota(len(tasks))
 	// Going by partition makes a member that loses tasks keep some of each subtopology.
@@ -175,7 +191,13 @@ func (a *assigner) assignActive(tasks []Task) {
 		return cmp.Or(cmp.Compare(x.Partition, y.Partition), compareTasks(x, y))
 	})
 	for _, maxRole := range []Role{Active, roleCount} {
-		tasks = slices.DeleteFunc(tasks, func(task Task) bool { return a.assignToCandidate(Active, task, maxRole) })
+		var unassigned []Task
+		for _, task := range tasks {
+			if !a.assignToCandidate(Active, task, maxRole) {
+				unassigned = append(unassigned, task)
+			}
+		}
+		tasks = unassigned
 	}
 	// Going by subtopology spreads each one over the members.
 	slices.SortFunc(tasks, compareTasks)
@@ -184,6 +206,8 @@ func (a *assigner) assignActive(tasks []Task) {
 	}
 }
 
+// assignStandby assigns the given number of standby copies of each task: to members with its state
+// while they have capacity, and the remaining copies to the least loaded members.
 func (a *assigner) assignStandby(tasks []Task, standbys, activeCount int) {
 	a.setQuota(activeCount + standbys*len(tasks))
 	slices.SortFunc(tasks, func(x, y Task) int {

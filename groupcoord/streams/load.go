@@ -16,7 +16,8 @@ func (h *loadHeap[T]) push(e T) {
 
 // fix restores the order after the load of e has grown.
 func (h *loadHeap[T]) fix(e T) {
-	for list := *h; ; {
+	list := *h
+	for {
 		i := *e.HeapIndex()
 		child := 2*i + 1
 		if child+1 < len(list) && list[child+1].compareLoad(list[child]) < 0 {
@@ -62,7 +63,10 @@ func (a *assigner) leastLoadedWithout(task Task, i int) *process {
 	}
 	left := a.leastLoadedWithout(task, 2*i+1)
 	right := a.leastLoadedWithout(task, 2*i+2)
-	if left == nil || right != nil && right.compareLoad(left) < 0 {
+	if left == nil {
+		return right
+	}
+	if right != nil && right.compareLoad(left) < 0 {
 		return right
 	}
 	return left

@@ -52,7 +52,8 @@ func TopicNames(t *Topology) []string {
 	var names []string
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
-		names = append(append(names, InputTopics(s)...), s.RepartitionSinkTopics...)
+		names = append(names, InputTopics(s)...)
+		names = append(names, s.RepartitionSinkTopics...)
 		for _, changelog := range s.StateChangelogTopics {
 			names = append(names, changelog.Topic)
 		}
@@ -98,6 +99,8 @@ func Validate(t *Topology) error {
 	return nil
 }
 
+// validateSubtopology checks the length of the ID, the partition counts of the internal topics and
+// the topic indexes of the copartition groups.
 func validateSubtopology(s *Subtopology) error {
 	if len(s.SubtopologyID) > MaxIDBytes {
 		return fmt.Errorf("A subtopology ID has %d bytes; the maximum is %d.", len(s.SubtopologyID), MaxIDBytes)
@@ -164,9 +167,16 @@ func notReady(code int8, format string, args ...any) *Configured {
 
 // Configure computes the partition counts of the internal topics of a valid topology, like Apache
 // Kafka's InternalTopicManager. existing returns a topic's partition count, or 0 if it does not
-// exist. An error means that the topology is invalid.
+// exist. An error means that the topology is invalid. The steps are:
+//  1. All source topics must exist.
+//  2. Repartition topics get their counts from the subtopologies that write to them.
+//  3. Copartitioned topics must have, or are given, equal counts.
+//  4. Each subtopology gets one task, and each changelog one partition, per input partition number.
+//  5. The internal topics must exist with those counts.
+//
+// If step 1, 3 or 5 fails, the result has a Status and is not ready.
 func Configure(t *Topology, existing func(topic string) int32) (*Configured, error) {
-	counts := map[string]int32{}
+	counts := map[string]int32{} // partition counts by topic name; 0 if unknown
 	missing := map[string]bool{}
 	for i := range t.Subtopologies {
 		for _, name := range t.Subtopologies[i].SourceTopics {
@@ -178,9 +188,8 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	}
 
 	if len(missing) > 0 {
-		return notReady(
-			MissingSourceTopics, "Source topics %s are missing.", summarize(slices.Sorted(maps.Keys(missing))),
-		), nil
+		names := slices.Sorted(maps.Keys(missing))
+		return notReady(MissingSourceTopics, "Source topics %s are missing.", summarize(names)), nil
 	}
 	if err := countRepartitionTopics(t, counts); err != nil {
 		return nil, err
@@ -199,16 +208,20 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	var taskInputs int64
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
-		c.Tasks[s.SubtopologyID] = maxInputCount(s, counts)
-		if c.Tasks[s.SubtopologyID] == 0 {
+		taskCount := maxInputCount(s, counts)
+		if taskCount == 0 {
 			return nil, errors.New("No source topics found for subtopology " + s.SubtopologyID)
 		}
-		taskInputs += int64(c.Tasks[s.SubtopologyID]) * int64(len(s.SourceTopics)+len(s.RepartitionSourceTopics))
+		c.Tasks[s.SubtopologyID] = taskCount
+		taskInputs += int64(taskCount) * int64(len(s.SourceTopics)+len(s.RepartitionSourceTopics))
 		for _, changelog := range s.StateChangelogTopics {
 			// A source topic can serve as its table's changelog, and keeps its count.
-			counts[changelog.Topic] = cmp.Or(counts[changelog.Topic], c.Tasks[s.SubtopologyID])
+			if counts[changelog.Topic] == 0 {
+				counts[changelog.Topic] = taskCount
+			}
 		}
-		internal = append(append(internal, s.RepartitionSourceTopics...), s.StateChangelogTopics...)
+		internal = append(internal, s.RepartitionSourceTopics...)
+		internal = append(internal, s.StateChangelogTopics...)
 	}
 
 	if taskInputs > MaxTaskInputs {
@@ -218,11 +231,16 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	return c.checkInternalTopics(internal, existing), nil
 }
 
+// checkInternalTopics returns c if all internal topics exist with their computed partition counts.
+// Otherwise it returns a result that is not ready, which reports the first wrong count or else
+// lists the missing topics.
 func (c *Configured) checkInternalTopics(internal []kmsg.TopicInfo, existing func(string) int32) *Configured {
 	slices.SortStableFunc(internal, func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
+	internal = slices.CompactFunc(internal, func(a, b kmsg.TopicInfo) bool { return a.Topic == b.Topic })
+
 	var missing []kmsg.TopicInfo
 	var names []string
-	for _, t := range slices.CompactFunc(internal, func(a, b kmsg.TopicInfo) bool { return a.Topic == b.Topic }) {
+	for _, t := range internal {
 		t.NumPartitions = c.Partitions[t.Topic]
 		switch found := existing(t.Topic); {
 		case found == 0:
@@ -263,50 +281,23 @@ func maxInputCount(s *Subtopology, counts map[string]int32) (n int32) {
 }
 
 // countRepartitionTopics gives each repartition topic without a fixed count the largest count of
-// the inputs of the first subtopology that writes to it.
+// the inputs of the first subtopology that writes to it. It fails if a count remains unknown.
 func countRepartitionTopics(t *Topology, counts map[string]int32) error {
-	readers := map[string][]int{}
-	pending := make([]int, len(t.Subtopologies))
+	readers := map[string][]int{} // subtopology indexes by repartition topic
 	for i := range t.Subtopologies {
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
+			// This also enters topics whose count is still 0, so that the last check finds them.
 			counts[topic.Topic] = cmp.Or(topic.NumPartitions, counts[topic.Topic])
 			readers[topic.Topic] = append(readers[topic.Topic], i)
 		}
 	}
 
-	// hasCount spares each round from scanning the topics of the subtopologies that still wait.
-	hasCount := make([]bool, len(t.Subtopologies))
-	for i := range t.Subtopologies {
-		pending[i] = i
-		hasCount[i] = maxInputCount(&t.Subtopologies[i], counts) > 0
-	}
-
-	resolve := func(i int) bool {
-		if !hasCount[i] {
-			return false
-		}
-		n := maxInputCount(&t.Subtopologies[i], counts)
+	for _, i := range propagateCounts(t, counts, readers) {
 		for _, sink := range t.Subtopologies[i].RepartitionSinkTopics {
 			if counts[sink] == 0 {
-				counts[sink] = n
-				for _, reader := range readers[sink] {
-					hasCount[reader] = true
-				}
+				return errors.New("Failed to compute number of partitions for all repartition topics. " +
+					"There may be loops in the topology that cannot be resolved.")
 			}
-		}
-		return true
-	}
-	for before := -1; len(pending) != before; {
-		before = len(pending)
-		pending = slices.DeleteFunc(pending, resolve)
-	}
-
-	for _, i := range pending {
-		if slices.ContainsFunc(t.Subtopologies[i].RepartitionSinkTopics, func(sink string) bool {
-			return counts[sink] == 0
-		}) {
-			return errors.New("Failed to compute number of partitions for all repartition topics. " +
-				"There may be loops in the topology that cannot be resolved.")
 		}
 	}
 
@@ -319,14 +310,57 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 	return nil
 }
 
-// enforceCopartitioning gives the group's repartition topics without a fixed count the count of its
-// other topics. It returns a description of the conflict if those differ.
+// propagateCounts passes partition counts from the subtopologies' inputs to their sink topics, in
+// rounds, until a round resolves no subtopology. It returns the indexes of the subtopologies that
+// have no input with a known count.
+func propagateCounts(t *Topology, counts map[string]int32, readers map[string][]int) (pending []int) {
+	// hasCount[i] is true once an input of subtopology i has a count. It spares each round from
+	// scanning the topics of the subtopologies that still wait.
+	hasCount := make([]bool, len(t.Subtopologies))
+	pending = make([]int, len(t.Subtopologies))
+	for i := range t.Subtopologies {
+		pending[i] = i
+		hasCount[i] = maxInputCount(&t.Subtopologies[i], counts) > 0
+	}
+
+	for {
+		waiting := pending[:0]
+		for _, i := range pending {
+			if !hasCount[i] {
+				waiting = append(waiting, i)
+				continue
+			}
+			n := maxInputCount(&t.Subtopologies[i], counts)
+			for _, sink := range t.Subtopologies[i].RepartitionSinkTopics {
+				if counts[sink] != 0 {
+					continue
+				}
+				counts[sink] = n
+				for _, reader := range readers[sink] {
+					hasCount[reader] = true
+				}
+			}
+		}
+		if len(waiting) == len(pending) {
+			return waiting
+		}
+		pending = waiting
+	}
+}
+
+// enforceCopartitioning gives all topics of a copartition group the same partition count, by
+// changing the counts of its flexible repartition topics (those without a fixed count). The count
+// is:
+//   - that of the source topics, which must agree;
+//   - without source topics, that of the fixed repartition topics, which must agree;
+//   - without either, the maximum of the flexible topics.
+//
+// It returns a description of the conflict if the topics cannot have the same count, or else "".
 func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string]int32) string {
 	var sources, fixed, flexible []string
 	for _, i := range g.SourceTopics {
 		sources = append(sources, s.SourceTopics[i])
 	}
-
 	for _, i := range g.RepartitionSourceTopics {
 		if t := s.RepartitionSourceTopics[i]; t.NumPartitions > 0 {
 			fixed = append(fixed, t.Topic)
@@ -336,35 +370,41 @@ func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string
 	}
 
 	deciding := sources
-	n := int32(0)
-	if len(sources) == 0 {
+	if len(deciding) == 0 {
 		deciding = fixed
 	}
-	if slices.ContainsFunc(deciding, func(name string) bool { return counts[name] != counts[deciding[0]] }) {
-		var entries []string
-		for _, name := range slices.Compact(slices.Sorted(slices.Values(deciding))) {
-			entries = append(entries, fmt.Sprintf("%s=%d", name, counts[name]))
-		}
-		return "Following topics do not have the same number of partitions: [{" + strings.Join(entries, ", ") + "}]"
+	if conflict := describeUnequalCounts(deciding, counts); conflict != "" {
+		return conflict
 	}
-
 	if len(deciding) == 0 {
 		deciding = flexible
 	}
-
+	var count int32
 	for _, name := range deciding {
-		n = max(n, counts[name])
+		count = max(count, counts[name])
 	}
 
 	for _, name := range fixed {
-		if counts[name] != n {
+		if counts[name] != count {
 			return fmt.Sprintf("Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
-				counts[name], name, n)
+				counts[name], name, count)
 		}
 	}
-
 	for _, name := range flexible {
-		counts[name] = n
+		counts[name] = count
 	}
 	return ""
+}
+
+// describeUnequalCounts returns Kafka's message if the topics' partition counts differ, or else "".
+func describeUnequalCounts(topics []string, counts map[string]int32) string {
+	differs := func(name string) bool { return counts[name] != counts[topics[0]] }
+	if !slices.ContainsFunc(topics, differs) {
+		return ""
+	}
+	var entries []string
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(topics))) {
+		entries = append(entries, fmt.Sprintf("%s=%d", name, counts[name]))
+	}
+	return "Following topics do not have the same number of partitions: [{" + strings.Join(entries, ", ") + "}]"
 }

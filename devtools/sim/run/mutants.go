@@ -353,7 +353,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		defect: "loading keeps a group's first committed offset instead of the last",
 		pkg:    "groupcoord",
 		old:    "\to.recordOffset = recordOffset\n",
-		new:    "\to.recordOffset = recordOffset\n\tif mutantEnabled && !m.loaded && m.offsets.hasOffset(p.group, p.topic, p.partition) {\n\t\treturn nil\n\t}\n",
+		new:    "\to.recordOffset = recordOffset\n\tif mutantEnabled && !m.loaded && m.offsets.hasOffset(key.group, key.topic, key.partition) {\n\t\treturn nil\n\t}\n",
 	},
 	{
 		name:   "coordinator-deposed",
