@@ -30,6 +30,7 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
+
 	filter := metadata.ACLFilter{
 		ResourceType:   int8(req.ResourceType),
 		PatternType:    int8(req.ResourcePatternType),
@@ -42,6 +43,7 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 	if hasUnknownACLCode(filter.ResourceType, filter.PatternType, filter.Operation, filter.PermissionType) {
 		return Result{CloseErr: errUnknownACLField}
 	}
+
 	type pattern struct {
 		kind, match int8
 		name        string
@@ -51,6 +53,7 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 		if !filter.Matches(e) {
 			continue
 		}
+
 		p := pattern{e.ResourceType, e.PatternType, e.ResourceName}
 		i, known := index[p]
 		if !known {
@@ -62,6 +65,7 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 				ResourcePatternType: kmsg.ACLResourcePatternType(p.match),
 			})
 		}
+
 		resp.Resources[i].ACLs = append(resp.Resources[i].ACLs, kmsg.DescribeACLsResponseResourceACL{
 			Principal:      e.Principal,
 			Host:           e.Host,
@@ -69,6 +73,7 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 			PermissionType: kmsg.ACLPermissionType(e.PermissionType),
 		})
 	}
+
 	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeACLsResponseResource) int {
 		return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.ResourceName, b.ResourceName))
 	})
@@ -84,7 +89,8 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	reject := func(rejected *apiError) Result {
 		resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 		for i := range resp.Results {
-			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
+			resp.Results[i].ErrorCode = rejected.Code.Code
+			resp.Results[i].ErrorMessage = rejected.Message()
 		}
 		return Result{Response: resp}
 	}
@@ -103,6 +109,7 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny ||
 			c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
 	}
+
 	switch {
 	case !r.authorizeCluster(opAlter):
 		return reject(authorizationError(resourceCluster))
@@ -111,10 +118,12 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	case filters:
 		return reject(&apiError{Code: kerr.UnknownServerError})
 	}
+
 	controllerResp, failed := forward(ctx, h, r, req)
 	if failed != nil {
 		return reject(failed)
 	}
+
 	for i := range controllerResp.Results {
 		if c := &req.Creations[i]; controllerResp.Results[i].ErrorCode == 0 {
 			r.auth.audit.LogACLChange(&r.auth.client, "ACL created", &metadata.AccessControlEntryRecord{
@@ -136,7 +145,8 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 	reject := func(rejected *apiError) Result {
 		resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 		for i := range resp.Results {
-			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = rejected.Code.Code, rejected.Message()
+			resp.Results[i].ErrorCode = rejected.Code.Code
+			resp.Results[i].ErrorMessage = rejected.Message()
 		}
 		return Result{Response: resp}
 	}
@@ -148,16 +158,19 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 			return Result{CloseErr: errUnknownACLField}
 		}
 	}
+
 	switch {
 	case !r.authorizeCluster(opAlter):
 		return reject(authorizationError(resourceCluster))
 	case h.Authorizer == nil:
 		return reject(&apiError{Code: kerr.SecurityDisabled, Text: noAuthorizerMessage})
 	}
+
 	controllerResp, failed := forward(ctx, h, r, req)
 	if failed != nil {
 		return reject(failed)
 	}
+
 	for i := range controllerResp.Results {
 		for _, m := range controllerResp.Results[i].MatchingACLs {
 			r.auth.audit.LogACLChange(&r.auth.client, "ACL deleted", &metadata.AccessControlEntryRecord{

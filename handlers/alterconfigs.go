@@ -55,6 +55,7 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		}
 		all = append(all, a)
 	}
+
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = h.alterConfigResources(ctx, r, all, req.ValidateOnly,
 		func(preprocessed []alterationValidationResult) ([]alterConfigResult, *apiError) {
@@ -78,6 +79,7 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		}
 		all = append(all, a)
 	}
+
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	entries := h.alterConfigResources(ctx, r, all, req.ValidateOnly,
 		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, _ *apiError) {
@@ -121,12 +123,14 @@ func (h *Handlers) alterConfigResources(
 			results[metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}] = r
 		}
 	}
+
 	entries := make([]alterConfigResult, 0, len(all))
 	for i, a := range all {
 		r, ok := results[a.resource()]
 		if !ok {
 			r = kmsg.NewIncrementalAlterConfigsResponseResource()
-			r.ResourceType, r.ResourceName = a.kind, a.name
+			r.ResourceType = a.kind
+			r.ResourceName = a.name
 			r.ErrorCode, r.ErrorMessage = preprocessed[i].errorFields(failed)
 		}
 		// A cordon takes effect only after a heartbeat has reported it. Without this wait, the client's next request
@@ -211,6 +215,7 @@ func (h *Handlers) validateAlteration(
 			nulls = append(nulls, c.key)
 		}
 	}
+
 	if len(seen) != len(a.changes) {
 		return invalidRequest("Error due to duplicate config keys")
 	}
@@ -229,11 +234,13 @@ func (h *Handlers) validateAlteration(
 			return denied
 		}
 	}
+
 	if a.changesMirrorState() {
 		if denied := caller.authorizeMirrorState(); denied != nil {
 			return denied
 		}
 	}
+
 	switch {
 	case a.kind == kmsg.ConfigResourceTypeTopic && a.name != "":
 		if err := metadata.CheckTopicName(a.name); err != nil {
@@ -258,27 +265,33 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 			return invalidRequest("Node id must be an integer, but it is: " + a.name)
 		}
 		// A controller accepts changes to any broker.
-		if otherNode = int32(id) != h.NodeID; otherNode && h.Quorum == nil {
+		otherNode = int32(id) != h.NodeID
+		if otherNode && h.Quorum == nil {
 			return invalidRequest(fmt.Sprintf("Unexpected broker id, expected %d, but received %s", h.NodeID, a.name))
 		}
 	}
+
 	props := map[string]string{}
 	if a.incremental {
 		maps.Copy(props, h.Image().Configs(a.resource()))
 	}
+
 	set := map[string]string{}
 	var touched []string
 	for _, c := range a.changes {
 		if err := applyBrokerChange(props, c); err != nil {
 			return err
 		}
-		if touched = append(touched, c.key); c.op != kmsg.IncrementalAlterConfigOpDelete {
+		touched = append(touched, c.key)
+		if c.op != kmsg.IncrementalAlterConfigOpDelete {
 			set[c.key] = props[c.key]
 		}
 	}
+
 	if err := checkCordonSupported(h.Image(), set); err != nil {
 		return err
 	}
+
 	// The controller validates mirror configs.
 	props = config.WithoutMirrorConfigs(config.BrokerScope, props)
 	set = config.WithoutMirrorConfigs(config.BrokerScope, set)
@@ -296,6 +309,7 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 	default:
 		err = h.validateOwnConfigs(props, set, touched, a.name == "")
 	}
+
 	if err != nil {
 		return invalidRequest(err.Error())
 	}
@@ -362,6 +376,7 @@ func checkCordonsNoNewDir(current, set map[string]string) error {
 	if isEmpty || !slices.ContainsFunc(proposed, func(dir string) bool { return !slices.Contains(cordoned, dir) }) {
 		return nil
 	}
+
 	return &apiError{
 		Code: kerr.InvalidConfig,
 		Text: "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current " +
@@ -375,6 +390,7 @@ func applyBrokerChange(props map[string]string, c configChange) error {
 	if c.value != nil {
 		value = *c.value
 	}
+
 	def := config.Lookup(config.BrokerScope, c.key)
 	isList := def != nil && def.Type == config.List
 	current := func() string {

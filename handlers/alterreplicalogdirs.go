@@ -41,6 +41,7 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 			}
 		}
 	}
+
 	allowed := r.authorizeCluster(opAlter)
 	disks := h.Store.Dirs()
 	cordoned := h.cordonedDirs()
@@ -82,9 +83,11 @@ func (h *Handlers) alterLogDir(
 	case cordoned[dirs[index].ID]:
 		return kerr.InvalidReplicaAssignment.Code
 	}
+
 	if p := h.Partitions.Partition(tp.Topic, tp.Partition); p != nil {
 		return h.errorCodeFor(h.Partitions.AlterLogDir(p, dirs[index].Path), kmsg.AlterReplicaLogDirs, version)
 	}
+
 	h.Store.SetPreferredDir(tp, dirs[index].Path)
 	if t, err := findTopic(h.Image(), tp.Topic); checkPartitionExists(t, err, tp.Partition) == nil {
 		// The partition exists but has no replica on this broker yet.

@@ -18,12 +18,14 @@ var clientSoftwarePattern = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a
 
 func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
-	if resp.ErrorCode = h.validateAPIVersionsRequest(req); resp.ErrorCode != 0 {
+	resp.ErrorCode = h.validateAPIVersionsRequest(req)
+	if resp.ErrorCode != 0 {
 		return Result{Response: resp}
 	}
 	if r.Software != nil && req.Version >= 3 {
 		*r.Software = ClientSoftware{req.ClientSoftwareName, req.ClientSoftwareVersion}
 	}
+
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(h.APIs))
 	for _, a := range h.APIs {
 		if isTelemetryAPI(a.Key) && !h.Telemetry.Enabled() {
@@ -35,6 +37,7 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 		k.MaxVersion = a.Max
 		resp.ApiKeys = append(resp.ApiKeys, k)
 	}
+
 	if req.Version >= 3 {
 		addFeatures(resp, h.Image())
 	}
@@ -78,6 +81,7 @@ func addFeatures(resp *kmsg.ApiVersionsResponse, image *metadata.Image) {
 		s.MaxVersion = f.Max
 		resp.SupportedFeatures = append(resp.SupportedFeatures, s)
 	}
+
 	resp.FinalizedFeaturesEpoch = image.Offset
 	add := func(name string, level int16) {
 		if level == 0 {

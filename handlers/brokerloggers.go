@@ -18,6 +18,7 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 	if name == "" {
 		return nil, invalidRequest("Broker id must not be empty")
 	}
+
 	id, err := parseBrokerID(name)
 	if err != nil {
 		return nil, err
@@ -26,6 +27,7 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) + " but received " +
 			name)
 	}
+
 	var entries []config.Entry
 	for _, logger := range h.Loggers.Names() {
 		level := loggers.LevelName(h.Loggers.Level(logger))
@@ -49,14 +51,17 @@ func (h *Handlers) alterLoggers(caller *Request, a configAlteration, validateOnl
 	if int32(id) != h.NodeID {
 		return invalidRequest(fmt.Sprintf("Unexpected node id. Expected %d, but received %s", h.NodeID, a.name))
 	}
+
 	for _, c := range a.changes {
 		if err := h.validateLoggerChange(c); err != nil {
 			return err
 		}
 	}
+
 	if validateOnly {
 		return nil
 	}
+
 	// Log first, because the new levels may disable this line.
 	for _, c := range a.changes {
 		level := "inherited"
@@ -65,6 +70,7 @@ func (h *Handlers) alterLoggers(caller *Request, a configAlteration, validateOnl
 		}
 		h.Logger.Info("changing log level", "name", c.key, "to", level, "principal", caller.Principal)
 	}
+
 	for _, c := range a.changes {
 		if c.op == kmsg.IncrementalAlterConfigOpDelete {
 			h.Loggers.UnsetLevel(c.key)
@@ -84,6 +90,7 @@ func (h *Handlers) validateLoggerChange(c configChange) error {
 		return invalidRequest("Unknown operation type " + strconv.Itoa(int(c.op)) +
 			" is not allowed for the BROKER_LOGGER resource")
 	}
+
 	if !h.Loggers.Exists(c.key) {
 		return &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
 	}

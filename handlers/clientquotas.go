@@ -22,15 +22,18 @@ func (h *Handlers) handleDescribeClientQuotas(
 ) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	if apiErr := checkQuotaFilter(req.Components); apiErr != nil {
-		resp.ErrorCode, resp.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+		resp.ErrorCode = apiErr.Code.Code
+		resp.ErrorMessage = apiErr.Message()
 		return Result{Response: resp}
 	}
+
 	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage = &none
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	if req.Strict && len(req.Components) == 0 {
 		return Result{Response: resp}
 	}
+
 	indexes := map[string]int{}
 	for quota := range h.Image().ClientQuotas() {
 		if req.Strict && len(quota.Entity) != len(req.Components) || !matchesQuotaFilter(req.Components, quota.Entity) {
@@ -48,6 +51,7 @@ func (h *Handlers) handleDescribeClientQuotas(
 			Value: quota.Value,
 		})
 	}
+
 	for i := range resp.Entries {
 		slices.SortFunc(resp.Entries[i].Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int {
 			return cmp.Compare(a.Key, b.Key)
@@ -89,6 +93,7 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *a
 		}
 		seen[c.EntityType] = true
 	}
+
 	if seen[metadata.QuotaIP] && len(seen) > 1 {
 		return invalidRequest("Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.")
 	}
@@ -144,9 +149,11 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 			forwarded.Entries = append(forwarded.Entries, *e)
 		}
 	}
+
 	if len(forwarded.Entries) == 0 {
 		return Result{Response: resp}
 	}
+
 	controllerResp, apiErr := forward(ctx, h, r, &forwarded)
 	if apiErr != nil {
 		for i := range forwarded.Entries {
@@ -154,6 +161,7 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 		}
 		return Result{Response: resp}
 	}
+
 	resp.Entries = append(resp.Entries, controllerResp.Entries...)
 	return Result{Response: resp}
 }

@@ -123,7 +123,9 @@ func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.Metada
 		r.Partition = int32(i)
 		r.LeaderEpoch = p.LeaderEpoch
 		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
-		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
+		r.Replicas = p.Replicas
+		r.ISR = p.ISR
+		r.OfflineReplicas = v.offlineReplicas(p)
 		if version == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
 			// Clients of v0 expect every listed replica to be among the response's brokers.
 			r.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), v.isUnreachable)

@@ -29,6 +29,7 @@ func (h *Handlers) handleConsumerGroupHeartbeat(
 	if errResp := h.Groups.CheckConsumerHeartbeat(req); errResp != nil {
 		return Result{Response: errResp}
 	}
+
 	client := h.memberClient(r, req.Group)
 	// Copy only the authorization context, because the callback outlives the request.
 	if caller := (Request{auth: r.auth}); caller.auth != nil {

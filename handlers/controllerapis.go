@@ -156,6 +156,7 @@ func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req 
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
+
 	active, all := h.Quorum.Controllers()
 	resp.ClusterID = h.ClusterID
 	resp.ControllerID = active
@@ -226,6 +227,7 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		resp.ResponseData = data
 		return Result{Response: resp}
 	}
+
 	principal, byToken, ok := controller.ParsePrincipal(req.RequestPrincipal)
 	if !ok {
 		return reject(kerr.PrincipalDeserializationFailure)
@@ -245,11 +247,13 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		header.Version < api.Min || header.Version > api.Max {
 		return reject(kerr.UnsupportedVersion)
 	}
+
 	inner := kmsg.RequestForKey(header.Key)
 	inner.SetVersion(header.Version)
 	if err := inner.ReadFrom(body); err != nil {
 		return reject(kerr.UnsupportedVersion)
 	}
+
 	forwarded := *r
 	forwarded.forwarded = true
 	// The forwarding broker has checked the authentication method.
@@ -263,6 +267,7 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	if active, _ := h.Quorum.Controllers(); active != h.NodeID {
 		return reject(kerr.NotController)
 	}
+
 	result := h.Serve(ctx, api, &forwarded, inner)
 	innerResp := result.Response
 	if result.Async != nil {
@@ -275,11 +280,13 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		// The broker retries at the new controller while its client waits.
 		return reject(kerr.NotController)
 	}
+
 	innerResp.SetVersion(header.Version)
 	data, err := protocol.AppendResponseBody(protocol.AppendResponseHeader(nil, header), innerResp)
 	if err != nil {
 		return reject(kerr.UnknownServerError)
 	}
+
 	resp.ResponseData = data
 	h.setAppliedOffsetTag(&resp.UnknownTags)
 	return Result{Response: resp}

@@ -18,6 +18,7 @@ func (h *Handlers) handleCreatePartitions(
 	for _, name := range duplicates {
 		resp.Topics = append(resp.Topics, createPartitionsErrorEntry(name, invalidRequest(duplicateTopicMessage)))
 	}
+
 	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
 		denied := h.authorizePartitionCreation(r, t.Topic)
 		if denied != nil {
@@ -28,6 +29,7 @@ func (h *Handlers) handleCreatePartitions(
 	if len(wanted) == 0 {
 		return Result{Response: resp}
 	}
+
 	forwarded := *req
 	forwarded.Topics = wanted
 	controllerResp, failed := forwardUnlessExpired(ctx, h, r, &forwarded, req.TimeoutMillis)
@@ -37,6 +39,7 @@ func (h *Handlers) handleCreatePartitions(
 		}
 		return Result{Response: resp}
 	}
+
 	resp.Topics = append(resp.Topics, controllerResp.Topics...)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	return Result{Response: resp}
@@ -64,6 +67,8 @@ func splitDuplicateTopics(
 
 func createPartitionsErrorEntry(name string, r *apiError) kmsg.CreatePartitionsResponseTopic {
 	t := kmsg.NewCreatePartitionsResponseTopic()
-	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
+	t.Topic = name
+	t.ErrorCode = r.Code.Code
+	t.ErrorMessage = r.Message()
 	return t
 }

@@ -43,6 +43,7 @@ func (h *Handlers) handleCreateTopics(
 			}
 		}
 	}
+
 	resp.Topics = append(resp.Topics, rejected...)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
@@ -70,6 +71,7 @@ func (r *Request) authorizeTopicCreations(
 	if r.auth == nil {
 		return topics, rejected
 	}
+
 	var wanted []kmsg.CreateTopicsRequestTopic
 	for _, t := range topics {
 		var denied *apiError
@@ -98,6 +100,7 @@ func validateTopicCreations(
 	for _, t := range topics {
 		count[t.Topic]++
 	}
+
 	var reserved []kmsg.CreateTopicsResponseTopic
 	for _, t := range topics {
 		switch {
@@ -116,7 +119,9 @@ func validateTopicCreations(
 
 func createTopicsErrorEntry(name string, r *apiError) kmsg.CreateTopicsResponseTopic {
 	t := kmsg.NewCreateTopicsResponseTopic()
-	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
+	t.Topic = name
+	t.ErrorCode = r.Code.Code
+	t.ErrorMessage = r.Message()
 	return t
 }
 

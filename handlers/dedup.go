@@ -12,7 +12,8 @@ const maxDuplicates = 10
 
 // limitDuplicates removes duplicate elements after the first maxDuplicates, in place.
 func limitDuplicates[T any, K comparable](all []T, key func(T) K) []T {
-	seen, repeats := make(map[K]bool, len(all)), 0
+	seen := make(map[K]bool, len(all))
+	repeats := 0
 	return slices.DeleteFunc(all, func(v T) bool {
 		k := key(v)
 		if !seen[k] {

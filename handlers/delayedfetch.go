@@ -41,10 +41,12 @@ func (d *delayedFetch) Start(run func(tryComplete func() kmsg.Response)) {
 			d.watches.Add(c.targets[i].partition, &d.delayedOperation)
 		}
 	}
+
 	c.chargedPartitions = c.limitedPartitionCount()
 	if s := c.context.session; s != nil && !s.setDelayedFetch(d) {
 		d.expired.Store(true)
 	}
+
 	d.timeout = c.h.largeFetches.acquire(c.chargedPartitions, d.timeout)
 	d.startWaiting()
 }

@@ -41,8 +41,10 @@ func (h *Handlers) handleCreateDelegationToken(
 		}
 		code = failed.Code
 	}
+
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
-	resp.ErrorCode, resp.HMAC = code.Code, []byte{}
+	resp.ErrorCode = code.Code
+	resp.HMAC = []byte{}
 	resp.IssueTimestamp = -1
 	resp.ExpiryTimestamp = -1
 	resp.MaxTimestamp = -1
@@ -99,10 +101,12 @@ func (h *Handlers) handleDescribeDelegationToken(
 		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
 		return Result{Response: resp}
 	}
+
 	owners := map[string]bool{}
 	for _, o := range req.Owners {
 		owners[o.PrincipalType+":"+o.PrincipalName] = true
 	}
+
 	for token := range h.Image().DelegationTokens() {
 		if (req.Owners == nil || tokenHasPrincipal(token, func(principal string) bool { return owners[principal] })) &&
 			r.canDescribeToken(token) {

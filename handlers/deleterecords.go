@@ -27,7 +27,8 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 	// An earlier build means such a request as a release, which must not delete from a topic that was just promoted.
 	isOldRelease := r.isMirrorClient()
 	for t := range req.Topics {
-		from, to := &req.Topics[t], &resp.Topics[t]
+		from := &req.Topics[t]
+		to := &resp.Topics[t]
 		to.Topic = strings.Clone(from.Topic) // The response may outlive the request buffer.
 		to.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(from.Partitions))
 		topic, topicErr := r.authorizedTopic(opDelete, image, from.Topic)
@@ -49,18 +50,22 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 					partition: h.Partitions.Partition(from.Topic, requested.Partition),
 					resp:      entry,
 				}
-				if err = d.deleteOnLeader(requested.Offset); err == nil && !d.tryComplete(h, req.Version) {
+				err = d.deleteOnLeader(requested.Offset)
+				if err == nil && !d.tryComplete(h, req.Version) {
 					pending = append(pending, d)
 				}
 			}
+
 			if err != nil {
 				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
 			}
 		}
 	}
+
 	if len(pending) == 0 {
 		return Result{Response: resp}
 	}
+
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		h.awaitLowWatermarks(ctx, pending, resp.Version, timeout)
@@ -86,7 +91,8 @@ func (d *pendingDeleteRecords) deleteOnLeader(offset int64) (err error) {
 // tryComplete updates the response entry and reports whether it is final.
 func (d *pendingDeleteRecords) tryComplete(h *Handlers, version int16) bool {
 	low, err := d.partition.LowWatermark()
-	d.resp.LowWatermark, d.resp.ErrorCode = low, h.errorCodeFor(err, kmsg.DeleteRecords, version)
+	d.resp.LowWatermark = low
+	d.resp.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, version)
 	return err != nil || low >= d.logStart
 }
 
@@ -101,6 +107,7 @@ func (h *Handlers) awaitLowWatermarks(
 	for i := range pending {
 		watches.Add(pending[i].partition, replication.ChanWaiter(changed))
 	}
+
 	for {
 		pending = slices.DeleteFunc(pending, func(d pendingDeleteRecords) bool { return d.tryComplete(h, version) })
 		if len(pending) == 0 {

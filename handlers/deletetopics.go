@@ -27,6 +27,7 @@ func (h *Handlers) handleDeleteTopics(
 		}
 		return Result{Response: deleteTopicsErrorResponse(req, topics, &apiError{Code: code})}
 	}
+
 	wanted, rejected := validateTopicDeletions(topics, h.Image())
 	wanted, rejected = r.authorizeTopicDeletions(wanted, rejected, h.Image())
 	forwarded := buildDeleteTopicsRequest(req.Version, wanted)
@@ -34,10 +35,12 @@ func (h *Handlers) handleDeleteTopics(
 	controllerResp := kmsg.NewPtrDeleteTopicsResponse()
 	if len(wanted) > 0 || req.TimeoutMillis <= 0 {
 		var failed *apiError
-		if controllerResp, failed = forwardUnlessExpired(ctx, h, r, forwarded, req.TimeoutMillis); failed != nil {
+		controllerResp, failed = forwardUnlessExpired(ctx, h, r, forwarded, req.TimeoutMillis)
+		if failed != nil {
 			return Result{Response: deleteTopicsErrorResponse(req, topics, failed)}
 		}
 	}
+
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	resp.Topics = append(rejected, controllerResp.Topics...)
@@ -51,7 +54,8 @@ func (h *Handlers) handleDeleteTopics(
 func buildDeleteTopicsRequest(version int16, topics []kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsRequest {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	if version >= 5 {
-		req.Version, req.Topics = 6, topics
+		req.Version = 6
+		req.Topics = topics
 		return req
 	}
 	req.Version = version
@@ -74,7 +78,10 @@ func deleteTopicsErrorResponse(
 
 func deleteTopicsErrorEntry(name *string, id metadata.UUID, r *apiError) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
-	t.Topic, t.TopicID, t.ErrorCode, t.ErrorMessage = name, id, r.Code.Code, r.Message()
+	t.Topic = name
+	t.TopicID = id
+	t.ErrorCode = r.Code.Code
+	t.ErrorMessage = r.Message()
 	return t
 }
 
@@ -89,7 +96,8 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 		if n != 1 || topic == nil || ids[topic.ID] == 0 {
 			continue
 		}
-		names[name], ids[topic.ID] = 0, 0
+		names[name] = 0
+		ids[topic.ID] = 0
 		rejected = append(rejected, deleteTopicsErrorEntry(&name, topic.ID,
 			invalidRequest("The provided topic name maps to an ID that was already supplied.")))
 	}
@@ -111,6 +119,7 @@ func (r *Request) authorizeTopicDeletions(
 	if r.auth == nil {
 		return topics, rejected
 	}
+
 	all := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
 	denied := authorizationError(resourceTopic)
 	for _, t := range topics {
@@ -118,6 +127,7 @@ func (r *Request) authorizeTopicDeletions(
 		if t.Topic != nil {
 			known = image.TopicByName(*t.Topic)
 		}
+
 		switch {
 		case t.Topic != nil && !all && !r.Authorize(opDescribe, resourceTopic, *t.Topic):
 			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
@@ -167,11 +177,13 @@ func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
 		text := ""
 		switch {
 		case hasOnlyTopicName(t):
-			if names[*t.Topic]++; names[*t.Topic] == 2 {
+			names[*t.Topic]++
+			if names[*t.Topic] == 2 {
 				text = duplicateTopicMessage
 			}
 		case hasOnlyTopicID(t):
-			if ids[t.TopicID]++; ids[t.TopicID] == 2 {
+			ids[t.TopicID]++
+			if ids[t.TopicID] == 2 {
 				text = "Duplicate topic id."
 			}
 		case t.Topic == nil:
@@ -179,6 +191,7 @@ func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
 		default:
 			text = "You may not specify both topic name and topic id."
 		}
+
 		if text != "" {
 			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, invalidRequest(text)))
 		}

@@ -39,11 +39,14 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
+
 	v := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = r.authorizedClusterOperations()
 	}
-	resp.ClusterID, resp.ControllerID = h.ClusterID, v.advertisedControllerID()
+
+	resp.ClusterID = h.ClusterID
+	resp.ControllerID = v.advertisedControllerID()
 	for b := range v.image.Brokers() {
 		e, reachable := r.endpointResolver().resolve(v.image, b)
 		if !reachable || (b.Fenced && !req.IncludeFencedBrokers) {
@@ -57,6 +60,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		m.IsFenced = b.Fenced
 		resp.Brokers = append(resp.Brokers, m)
 	}
+
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
 		return cmp.Compare(a.NodeID, b.NodeID)
 	})
@@ -112,10 +116,12 @@ func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool,
 	principals := map[string]bool{}
 	superUsers, _ := v.Static(config.SuperUsers)
 	for principal := range strings.SplitSeq(superUsers, ";") {
-		if principal = strings.TrimSpace(principal); principal != "" {
+		principal = strings.TrimSpace(principal)
+		if principal != "" {
 			principals[principal] = false
 		}
 	}
+
 	for _, l := range config.InterNodeListeners(v) {
 		mechanism := config.Get(v, config.SaslMechanismInterBrokerProtocol)
 		if l.Name == config.ControllerListener(v) {

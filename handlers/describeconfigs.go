@@ -29,7 +29,8 @@ func estimateDescribeConfigsBytes(image *metadata.Image, req *kmsg.DescribeConfi
 	// Assume these typical values for the bytes per config and the configs per topic and broker.
 	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400
 	for i := range req.Resources {
-		r, configs := &req.Resources[i], topicConfigs
+		r := &req.Resources[i]
+		configs := topicConfigs
 		if r.ResourceType == kmsg.ConfigResourceTypeBroker {
 			configs = brokerConfigs
 		}
@@ -41,9 +42,11 @@ func estimateDescribeConfigsBytes(image *metadata.Image, req *kmsg.DescribeConfi
 			bytes += len(value)
 		}
 	}
+
 	if req.IncludeSynonyms || req.IncludeDocumentation {
 		bytes *= 4
 	}
+
 	// Allow 25% over the limit for the error entries of the resources that do not fit.
 	return min(bytes, maxDescribeConfigsBytes*5/4)
 }
@@ -71,14 +74,18 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 	}
 	const throttle = 4
 	dst = append(dst, make([]byte, throttle)...)
-	before, after := throttle+4, 0
+	before := throttle + 4
+	after := 0
 	if d.IsFlexible() {
-		before, after = throttle+1, 1 // One byte each for the array length and the tagged fields.
+		before = throttle + 1
+		after = 1 // One byte each for the array length and the tagged fields.
 		dst = binary.AppendUvarint(dst, uint64(len(d.requested))+1)
 	} else {
 		dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.requested)))
 	}
-	start, entry := len(dst), []byte{}
+
+	start := len(dst)
+	entry := []byte{}
 	d.codes = map[int16]int{}
 	for i := range d.requested {
 		if len(dst)-start < maxDescribeConfigsBytes {
@@ -88,13 +95,16 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 				&d.requested[i], invalidRequest("The response is too large. Request fewer resources at a time."),
 			)
 		}
+
 		var err error
-		if entry, err = protocol.AppendResponseBody(entry[:0], &single); err != nil {
+		entry, err = protocol.AppendResponseBody(entry[:0], &single)
+		if err != nil {
 			// Only dynamic configs are limited in length.
 			tooLong := invalidRequest("A config value is longer than 32767 bytes. Request the other configs by name.")
 			single.Resources[0] = newDescribeConfigsResult(&d.requested[i], tooLong)
 			entry = single.AppendTo(entry)
 		}
+
 		d.codes[single.Resources[0].ErrorCode]++
 		// Preallocate only at the second successful entry, to keep small and failed responses
 		// cheap.
@@ -190,7 +200,8 @@ func isConfigResourceType(t kmsg.ConfigResourceType) bool {
 
 // describeResource returns a resource's configs. Its error is an *apiError.
 func (h *Handlers) describeResource(t kmsg.ConfigResourceType, name string) ([]config.Entry, error) {
-	values, image := h.Config(), h.Image()
+	values := h.Config()
+	image := h.Image()
 	set := image.Configs(metadata.Resource{Type: int8(t), Name: name})
 	switch t {
 	case kmsg.ConfigResourceTypeTopic:
@@ -252,13 +263,16 @@ func toResponseConfigs(
 	for _, name := range names {
 		wanted[name] = true
 	}
+
 	configs := []kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, e := range entries {
 		if len(names) > 0 && !wanted[e.Name] {
 			continue
 		}
+
 		c := kmsg.NewDescribeConfigsResponseResourceConfig()
-		c.Name, c.Value = e.Name, e.Value
+		c.Name = e.Name
+		c.Value = e.Value
 		c.ReadOnly = e.ReadOnly
 		c.IsSensitive = e.Sensitive
 		c.Source = kmsg.ConfigSource(e.Source)
@@ -267,6 +281,7 @@ func toResponseConfigs(
 		if req.IncludeDocumentation {
 			c.Documentation = e.Doc
 		}
+
 		c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{}
 		for _, s := range e.Synonyms {
 			if req.IncludeSynonyms {

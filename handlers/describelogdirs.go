@@ -18,6 +18,7 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)
 	}
+
 	resp := &kmsg.DescribeLogDirsResponse{Version: req.Version, Dirs: []kmsg.DescribeLogDirsResponseDir{}}
 	cordoned := h.cordonedDirs()
 	// This follows the logs and precedes the free space, so a log that is being deleted is not missed.
@@ -32,13 +33,15 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 		if value, ok := usage[d.Path]; ok {
 			privatetag.DiskUsage.Response().Set(&dir.UnknownTags, value)
 		}
+
 		switch d.State {
 		case logstore.DirFailed:
 			dir.ErrorCode = kerr.KafkaStorageError.Code
 		case logstore.DirStalled:
 			dir.ErrorCode = kerr.RequestTimedOut.Code
 		case logstore.DirFull: // The disk reserve is not usable for records.
-			dir.UsableBytes, dir.Topics = 0, h.describeLogsByTopic(logs[d.Path])
+			dir.UsableBytes = 0
+			dir.Topics = h.describeLogsByTopic(logs[d.Path])
 		case logstore.DirOK:
 			dir.Topics = h.describeLogsByTopic(logs[d.Path])
 		}
@@ -55,6 +58,7 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 			wanted[logstore.TopicPartition{Topic: t.Topic, Partition: p}] = true
 		}
 	}
+
 	if slices.ContainsFunc(h.Store.DirStatuses(), func(d logstore.DirStatus) bool {
 		return d.Slow || d.State == logstore.DirFull || d.State == logstore.DirStalled
 	}) {
@@ -63,11 +67,13 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 			return req.Topics != nil && !wanted[l.TopicPartition()]
 		})
 	}
+
 	if req.Topics == nil {
 		h.Partitions.OpenAndWait(ctx, nil)
 		_ = h.Store.LoadAll(ctx) // Fails only if ctx is canceled.
 		return append(h.Store.Logs(), h.Store.FutureLogs()...)
 	}
+
 	h.Partitions.OpenAndWait(ctx, wanted)
 	var logs []*logstore.Log
 	for tp := range wanted {
@@ -78,6 +84,7 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 			logs = append(logs, l)
 		}
 	}
+
 	// List future logs last. Otherwise a future log promoted in between would appear twice in one
 	// directory.
 	futureLogs := slices.DeleteFunc(h.Store.FutureLogs(), func(l *logstore.Log) bool {
@@ -99,12 +106,16 @@ func (h *Handlers) describeLogsByTopic(logs []*logstore.Log) []kmsg.DescribeLogD
 			index[tp.Topic] = i
 			topics = append(topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: tp.Topic})
 		}
+
 		entry := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		entry.Partition, entry.Size = tp.Partition, l.SizeBytes()
+		entry.Partition = tp.Partition
+		entry.Size = l.SizeBytes()
 		if p, _ := h.Partitions.Lookup(tp.Topic, tp.Partition); p != nil && !p.NeedsLogOpen() {
 			_, highWatermark, _, logEnd := p.Offsets()
-			if entry.OffsetLag = max(0, highWatermark-logEnd); p.Log() != l {
-				entry.IsFuture, entry.OffsetLag = true, logEnd-l.LogEndOffset()
+			entry.OffsetLag = max(0, highWatermark-logEnd)
+			if p.Log() != l {
+				entry.IsFuture = true
+				entry.OffsetLag = logEnd - l.LogEndOffset()
 			}
 		}
 		topics[i].Partitions = append(topics[i].Partitions, entry)

@@ -22,6 +22,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 	if code != 0 {
 		return Result{Response: describeTopicPartitionsError(req, code)}
 	}
+
 	names, denied := r.filterDescribableTopics(names, len(req.Topics) > 0)
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	resp.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
@@ -31,15 +32,18 @@ func (h *Handlers) handleDescribeTopicPartitions(
 			resp.NextCursor = newPageCursor(name, 0)
 			break
 		}
+
 		t := v.image.TopicByName(name)
 		if t == nil {
 			resp.Topics = append(resp.Topics, describeUnknownTopic(name))
 			continue
 		}
+
 		first := int32(0)
 		if req.Cursor != nil && req.Cursor.Topic == name {
 			first = req.Cursor.Partition
 		}
+
 		end := min(int32(len(t.Partitions)), first+remaining)
 		resp.Topics = append(resp.Topics, v.describePartitionRange(t, first, end))
 		if end < int32(len(t.Partitions)) {
@@ -48,6 +52,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 		}
 		remaining -= max(0, end-first)
 	}
+
 	for _, name := range denied {
 		d := describeUnknownTopic(name)
 		d.ErrorCode = kerr.TopicAuthorizationFailed.Code
@@ -55,6 +60,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 		d.AuthorizedOperations = authorizedOperationsOmitted
 		resp.Topics = append(resp.Topics, d)
 	}
+
 	for i := range resp.Topics {
 		if d := &resp.Topics[i]; r.auth != nil && d.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			d.AuthorizedOperations = r.authorizedOperations(resourceTopic, *d.Topic, allTopicOperations)
@@ -89,11 +95,13 @@ func topicNamesFromCursor(
 			}
 		}
 	}
+
 	for _, t := range req.Topics {
 		if t.Topic >= from {
 			names = append(names, t.Topic)
 		}
 	}
+
 	slices.Sort(names)
 	names = slices.Compact(names)
 	switch {
@@ -122,7 +130,8 @@ func describeTopicPartitionsError(req *kmsg.DescribeTopicPartitionsRequest, code
 
 func newPageCursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
 	c := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-	c.Topic, c.Partition = topic, partition
+	c.Topic = topic
+	c.Partition = partition
 	return &c
 }
 
@@ -149,9 +158,12 @@ func (v clusterView) describePartitionRange(
 	for i := first; i < end; i++ {
 		p := &t.Partitions[i]
 		m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		m.Partition, m.LeaderEpoch = i, p.LeaderEpoch
+		m.Partition = i
+		m.LeaderEpoch = p.LeaderEpoch
 		m.LeaderID, _ = v.partitionLeader(p, true) // Unlike Metadata, this API has no error for a missing leader.
-		m.Replicas, m.ISR, m.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
+		m.Replicas = p.Replicas
+		m.ISR = p.ISR
+		m.OfflineReplicas = v.offlineReplicas(p)
 		m.EligibleLeaderReplicas = emptyIfNil(p.ELR)
 		m.LastKnownELR = emptyIfNil(p.LastKnownELR)
 		d.Partitions = append(d.Partitions, m)

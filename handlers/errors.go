@@ -105,6 +105,7 @@ func (h *Handlers) errorCodeFor(err error, key kmsg.Key, version int16) int16 {
 	if err == nil {
 		return 0
 	}
+
 	for i := range errorTable {
 		if !errors.Is(err, errorTable[i].err) {
 			continue
@@ -117,9 +118,11 @@ func (h *Handlers) errorCodeFor(err error, key kmsg.Key, version int16) int16 {
 		}
 		return code.Code
 	}
+
 	if known := (*kerr.Error)(nil); errors.As(err, &known) {
 		return known.Code
 	}
+
 	h.Logger.Error("request failed with an error that has no Kafka error code", "api", key.Name(), "error", err)
 	return kerr.UnknownServerError.Code
 }

@@ -121,6 +121,7 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		fetchContext.superseded = nil
 		superseded.ForceComplete() // The superseded fetch fails with INVALID_FETCH_SESSION_EPOCH.
 	}
+
 	c := &fetchCall{
 		h:            h,
 		request:      r,
@@ -141,6 +142,7 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		h.fetchSessions.remove(s.id)
 		return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
 	}
+
 	done := c.readAllPartitions()
 	if c.replica >= 0 && r.Actions.HasPending() {
 		// Complete delayed produces first, because the follower's response may be large.
@@ -149,6 +151,7 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && !c.skipsPartitions {
 		return Result{Response: c.buildResponse()}
 	}
+
 	c.releaseRecords()
 	for i := range c.targets {
 		c.targets[i].read.Tailing = true
@@ -175,16 +178,19 @@ func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
 		l.replica = req.ReplicaState.ID
 		l.brokerEpoch = req.ReplicaState.Epoch
 	}
+
 	switch {
 	case l.replica >= 0:
 		l.isolation = replication.ReadLogEnd
 	case req.IsolationLevel == 1:
 		l.isolation = replication.ReadCommitted
 	}
+
 	if l.replica < 0 {
 		l.rack = req.Rack
 		l.anyReplica = req.Version >= 11
 	}
+
 	l.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
 	l.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
 	l.minBytes = min(int(req.MinBytes), l.maxBytes)
@@ -197,11 +203,13 @@ func (c *fetchCall) collectTargets(req *kmsg.FetchRequest) {
 		c.collectSessionTargets(s)
 		return
 	}
+
 	n := c.allocateTargets(req)
 	if n == 1 {
 		forEachFetchPartition(req, func(k fetchKey, p fetchParams) { c.addTarget(k, c.resolveTopicName(k), p, nil) })
 		return
 	}
+
 	// For duplicate partitions, the last entry wins and keeps the first position. The map is keyed
 	// by hash because full keys take five times the memory.
 	seed := maphash.MakeSeed()
@@ -225,6 +233,7 @@ func (c *fetchCall) allocateTargets(req *kmsg.FetchRequest) (n int) {
 	for i := range req.Topics {
 		n += len(req.Topics[i].Partitions)
 	}
+
 	capacity := n
 	// A fetchTarget takes about 300 bytes, so allocate only for partitions that exist.
 	if n > largeFetchThreshold {
@@ -237,6 +246,7 @@ func (c *fetchCall) allocateTargets(req *kmsg.FetchRequest) (n int) {
 			}
 		})
 	}
+
 	c.targets = sliceWithInlineStorage(capacity, &c.inlineTarget)
 	c.rejected = make([]rejectedTarget, 0, n-capacity)
 	return n
@@ -257,10 +267,12 @@ func (c *fetchCall) addTarget(k fetchKey, name string, p fetchParams, cached *ca
 	if err := c.checkFetchable(name, k.partition); err != nil {
 		// Reset the cached offsets so that the first result after an error is also sent.
 		if cached != nil {
-			cached.highWatermark, cached.logStart = -1, -1
+			cached.highWatermark = -1
+			cached.logStart = -1
 		}
 		if err != c.lastError.err { //nolint:errorlint // identity comparison with the cached error
-			c.lastError.err, c.lastError.code = err, c.h.errorCodeFor(err, kmsg.Fetch, c.version)
+			c.lastError.err = err
+			c.lastError.code = c.h.errorCodeFor(err, kmsg.Fetch, c.version)
 		}
 		c.rejected = append(c.rejected, rejectedTarget{k, p, c.lastError.code})
 		return ^int32(len(c.rejected) - 1)
@@ -327,6 +339,7 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 			t.read.KnownHighWatermark = cached.highWatermark
 		}
 	}
+
 	t.partition = c.h.Partitions.Partition(name, k.partition)
 	return t
 }
@@ -378,12 +391,14 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 			return none, err
 		}
 	}
+
 	if t.read.MaxBytes < 0 {
 		if err := t.partition.CheckEpoch(t.read.CurrentLeaderEpoch); err != nil {
 			return none, err
 		}
 		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
+
 	t.preferred = c.preferredReplica(t)
 	if t.preferred >= 0 || c.replica >= 0 && t.partition.ShouldThrottleFollower(c.replica) {
 		read := t.read
@@ -394,6 +409,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	if c.replica >= 0 || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 		return result, err
 	}
+
 	// A follower redirects the consumer to the leader, which may have the offset.
 	// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
 	_, leaderEpoch, leads := t.partition.Leader()

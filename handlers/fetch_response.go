@@ -44,12 +44,14 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 			c.idle.waiting.Store(nil)
 		}
 	}
+
 	wait, allowed := c.chargeFetchQuota()
 	resp.ThrottleMillis = int32(wait.Milliseconds())
 	if !allowed {
 		c.releaseRecords()
 		return resp
 	}
+
 	resp.Sources = sliceWithInlineStorage(len(c.targets), &a.source)
 	for i := range c.targets {
 		c.addPartitionResponse(a, i)
@@ -57,6 +59,7 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 			c.idle.maybeMarkIdle(&c.targets[i])
 		}
 	}
+
 	c.addRejectedPartitions(resp)
 	if c.context.create {
 		resp.SessionID = c.createSession(resp.FetchResponse)
@@ -65,7 +68,8 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 }
 
 func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
-	resp, t := &a.FetchResponse, &c.targets[index]
+	resp := &a.FetchResponse
+	t := &c.targets[index]
 	entry := kmsg.NewFetchResponseTopicPartition()
 	entry.Partition = t.key.partition
 	entry.HighWatermark = -1
@@ -86,6 +90,7 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 			c.context.session.moveToBack(t.cached)
 		}
 	}
+
 	topic := ensureResponseTopic(resp, t.key)
 	// The first partition can use the array preallocated in fetchResponseStorage.
 	if len(resp.Sources) == 0 {
@@ -93,10 +98,12 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	} else if topic.Partitions == nil {
 		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
 	}
+
 	if entry.CurrentLeader.LeaderID >= 0 && c.replica < 0 {
 		leader := c.image.Broker(entry.CurrentLeader.LeaderID)
 		resp.Brokers = appendLeaderEndpoint(resp.Brokers, c.endpoints, c.image, leader)
 	}
+
 	topic.Partitions = append(topic.Partitions, entry)
 	// Without records, source must be a nil interface, not a typed nil pointer.
 	var source protocol.RecordSource
@@ -172,6 +179,7 @@ func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartitio
 		}
 		return
 	}
+
 	r := &t.result
 	entry.HighWatermark = r.HighWatermark
 	entry.LastStableOffset = r.LastStableOffset
@@ -184,6 +192,7 @@ func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartitio
 	if r.Aborted == nil || t.preferred >= 0 {
 		return
 	}
+
 	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
 	for i, a := range r.Aborted {
 		entry.AbortedTransactions[i].ProducerID = a.ProducerID
@@ -204,6 +213,7 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 	if !c.h.fetchSessions.tryAdmit(s, partitions, slots, c.h.Clock.Now()) {
 		return 0
 	}
+
 	s.partitions = make(map[fetchKey]*cachedPartition, partitions)
 	next := 0
 	for i := range resp.Topics {
@@ -220,9 +230,11 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 			p.logStart = entry.LogStartOffset
 		}
 	}
+
 	for i := range c.rejected {
 		s.setPartition(c.rejected[i].key, c.rejected[i].fetchParams)
 	}
+
 	return c.h.fetchSessions.add(s, slots, c.h.Clock.Now(), func() int32 {
 		return 1 + rand.Int32N(1<<31-1) //nolint:gosec // session IDs are not secret
 	})

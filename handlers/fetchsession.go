@@ -103,7 +103,8 @@ func newFetchSession(byID, privileged bool) *fetchSession {
 		privileged:   privileged,
 		partitions:   map[fetchKey]*cachedPartition{},
 	}
-	s.ring.next, s.ring.prev = &s.ring, &s.ring
+	s.ring.next = &s.ring
+	s.ring.prev = &s.ring
 	return s
 }
 
@@ -111,11 +112,16 @@ func (s *fetchSession) pushBack(c *cachedPartition) { linkBefore(&s.ring, c) }
 
 // linkBefore inserts c before next. If next is the sentinel, c becomes the last element.
 func linkBefore(next, c *cachedPartition) {
-	c.prev, c.next = next.prev, next
-	c.prev.next, c.next.prev = c, c
+	c.prev = next.prev
+	c.next = next
+	c.prev.next = c
+	c.next.prev = c
 }
 
-func unlinkPartition(c *cachedPartition) { c.prev.next, c.next.prev = c.next, c.prev }
+func unlinkPartition(c *cachedPartition) {
+	c.prev.next = c.next
+	c.next.prev = c.prev
+}
 
 // setPartition appends a new partition or updates the parameters of an existing one.
 func (s *fetchSession) setPartition(k fetchKey, p fetchParams) *cachedPartition {
@@ -151,7 +157,8 @@ func (s *fetchSession) moveToBack(c *cachedPartition) {
 func (s *fetchSession) applyRequest(req *kmsg.FetchRequest, limit int) bool {
 	full := false
 	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
-		if full = full || k.topicNameTooLong() || len(s.partitions) >= limit && s.partitions[k] == nil; !full {
+		full = full || k.topicNameTooLong() || len(s.partitions) >= limit && s.partitions[k] == nil
+		if !full {
 			s.setPartition(k, p)
 		}
 	})
@@ -226,7 +233,8 @@ func (f *fetchSessionCache) shrink() {
 			f.removeLocked(s.id)
 		}
 	}
-	if f.isShrinkScheduled = f.partitions > 0; f.isShrinkScheduled {
+	f.isShrinkScheduled = f.partitions > 0
+	if f.isShrinkScheduled {
 		f.clock.AfterFunc(shrinkInterval, f.shrink)
 	}
 }
@@ -277,10 +285,12 @@ func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (f
 		}
 		return fetchContext{create: req.SessionEpoch == 0}, nil
 	}
+
 	s, limit := f.lookup(req.SessionID)
 	if s == nil {
 		return fetchContext{}, kerr.FetchSessionIDNotFound
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -289,6 +299,7 @@ func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (f
 	case s.usesTopicIDs != (req.Version >= 13):
 		return fetchContext{}, kerr.FetchSessionTopicIDError
 	}
+
 	if !s.applyRequest(req, limit) {
 		f.remove(s.id)
 		return fetchContext{}, kerr.FetchSessionIDNotFound // The client falls back to a full fetch.
@@ -297,6 +308,7 @@ func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (f
 		f.remove(s.id)
 		return fetchContext{}, nil
 	}
+
 	s.epoch = nextFetchEpoch(s.epoch)
 	f.touch(s, now)
 	superseded := s.waiting
@@ -323,7 +335,8 @@ func (s *fetchSession) setDelayedFetch(d *delayedFetch) bool {
 func (f *fetchSessionCache) lookup(id int32) (s *fetchSession, limit int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if s = f.byID[id]; s == nil {
+	s = f.byID[id]
+	if s == nil {
 		return nil, 0
 	}
 	if s.privileged {
@@ -339,7 +352,8 @@ func (f *fetchSessionCache) touch(s *fetchSession, now time.Time) {
 	if f.byID[s.id] == s { // The session may have been evicted since the lookup.
 		f.adjustPartitionCount(s, len(s.partitions)-s.size)
 	}
-	s.lastUsed, s.size = now, len(s.partitions)
+	s.lastUsed = now
+	s.size = len(s.partitions)
 }
 
 // adjustPartitionCount adds delta to the total for consumer sessions. The caller holds mu.
@@ -392,7 +406,8 @@ func (f *fetchSessionCache) add(s *fetchSession, slots int, now time.Time, rando
 	for s.id <= 0 || f.byID[s.id] != nil {
 		s.id = random()
 	}
-	s.created, s.lastUsed = now, now
+	s.created = now
+	s.lastUsed = now
 	f.byID[s.id] = s
 	f.adjustPartitionCount(s, s.size)
 	return s.id
@@ -443,6 +458,7 @@ func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.
 			cheapest = s
 		}
 	}
+
 	switch {
 	case idle != nil && now.Sub(idle.lastUsed) > fetchEvictionAge:
 		return idle

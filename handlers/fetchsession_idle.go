@@ -104,13 +104,15 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	capacity := len(s.partitions)
-	if c.activateIdlePartitions(s); c.idle != nil {
+	c.activateIdlePartitions(s)
+	if c.idle != nil {
 		capacity = 0
 		for p := s.ring.next; p != &s.ring; p = p.next {
 			capacity++
 		}
 		c.skipsPartitions = capacity < len(s.partitions)
 	}
+
 	c.targets = sliceWithInlineStorage(capacity, &c.inlineTarget)
 	for p := s.ring.next; p != &s.ring; p = p.next {
 		if p.name == "" {
@@ -132,14 +134,17 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 		s.stopWatching()
 		return
 	}
+
 	q := s.idle
 	now := clock.WithoutOffset(c.h.Clock).Now()
 	if q == nil {
 		q = &idlePartitions{topics: map[string]struct{}{}}
-		q.ring.next, q.ring.prev = &q.ring, &q.ring
+		q.ring.next = &q.ring
+		q.ring.prev = &q.ring
 		q.expiry = clock.WithoutOffset(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
 		s.idle = q
 	}
+
 	c.idle = q
 	s.activateChanged(nil)
 	lagTime := config.Get(c.h.Config(), config.ReplicaLagTimeMaxMs)
@@ -148,10 +153,12 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	)
 	inputs := sweepInputs{image: c.image, replica: c.replica, isolation: c.isolation, anyReplica: c.anyReplica}
 	if c.replica >= 0 {
-		inputs.image, inputs.follower = nil, c.image.Broker(c.replica)
+		inputs.image = nil
+		inputs.follower = c.image.Broker(c.replica)
 	}
 	if inputs != q.inputs || now.Sub(q.lastSweep) >= interval || !c.mayReadTopics(q.topics) {
-		q.inputs, q.lastSweep = inputs, now
+		q.inputs = inputs
+		q.lastSweep = now
 		clear(q.topics)
 		c.h.fetchSessions.extendWatch(s, q.expiry)
 		s.activateAllPartitions()
@@ -188,7 +195,8 @@ func (c *fetchCall) mayReadTopics(topics map[string]struct{}) bool {
 func (f *fetchSessionCache) extendWatch(s *fetchSession, expiry clock.Timer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if s.watchExpiry = expiry; f.byID[s.id] == s {
+	s.watchExpiry = expiry
+	if f.byID[s.id] == s {
 		expiry.Reset(idleWatchTimeout)
 	} else {
 		expiry.Reset(0)
@@ -258,7 +266,8 @@ func (c *cachedPartition) unwatch() {
 // maybeMarkIdle marks t idle if it has no error and the client has all its records and offsets.
 // The caller holds the session's lock.
 func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
-	c, r := t.cached, &t.result
+	c := t.cached
+	r := &t.result
 	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark ||
 		r.LogStartOffset != c.logStart ||
 		t.partition.ReadyToRead(&t.read) {
@@ -324,7 +333,8 @@ func (idleSessionFetch) mayComplete() bool { return true }
 
 func (f idleSessionFetch) tryRespond(expired bool) kmsg.Response {
 	changed, watched := f.call.addChangedTargets()
-	if expired = expired || !watched; !expired && !changed {
+	expired = expired || !watched
+	if !expired && !changed {
 		return nil
 	}
 	return f.call.tryRespond(expired)

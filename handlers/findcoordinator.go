@@ -49,6 +49,7 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 		h.findSingleCoordinator(ctx, r, req, resp)
 		return Result{Response: resp}
 	}
+
 	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
 	tried := false
 	for _, key := range req.CoordinatorKeys {
@@ -115,6 +116,7 @@ func (h *Handlers) lookupCoordinator(
 		f.message = kerr.InvalidRequest.Description
 		return f
 	}
+
 	topic := h.Image().TopicByName(name)
 	if topic == nil && !*tried {
 		*tried = true
@@ -125,6 +127,7 @@ func (h *Handlers) lookupCoordinator(
 		}
 		topic = h.Image().TopicByName(name)
 	}
+
 	if topic == nil {
 		return coordinatorError(kerr.CoordinatorNotAvailable)
 	}

@@ -28,6 +28,7 @@ func (h *Handlers) handleListConfigResources(
 			return Result{Response: resp}
 		}
 	}
+
 	image := h.Image()
 	for _, kind := range all {
 		wanted := len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(kind))
@@ -66,6 +67,7 @@ func configResourceNames(image *metadata.Image, kind kmsg.ConfigResourceType) (n
 			}
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }

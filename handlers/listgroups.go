@@ -30,10 +30,12 @@ func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.Lis
 			resp.ErrorCode = e.Code
 			return resp
 		}
+
 		bytes := 0
 		for i := range resp.Groups {
 			bytes += listingEntryBytes + len(resp.Groups[i].Group) + len(resp.Groups[i].ProtocolType)
 		}
+
 		if !reserveResponse(ctx, bytes) {
 			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 			resp.Groups = []kmsg.ListGroupsResponseGroup{}

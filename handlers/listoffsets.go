@@ -43,7 +43,8 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 		Topics:  make([]kmsg.ListOffsetsResponseTopic, len(req.Topics)),
 	}
 	for t := range req.Topics {
-		from, to := &req.Topics[t], &resp.Topics[t]
+		from := &req.Topics[t]
+		to := &resp.Topics[t]
 		to.Topic = from.Topic
 		to.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(from.Partitions))
 		topic, topicErr := r.authorizedTopic(opDescribe, image, from.Topic)
@@ -57,11 +58,13 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 			case n == 0:
 				continue // This duplicate has already been rejected.
 			case n > 1:
-				err, count[tp] = ErrDuplicatePartition, 0
+				err = ErrDuplicatePartition
+				count[tp] = 0
 			case err == nil:
 				h.applyFollowerPoll(r, req.ReplicaID, from.Topic, requested)
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
+
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
 			h.explainListOffsetError(&entry, from.Topic, err)
 			to.Partitions = append(to.Partitions, entry)
@@ -120,6 +123,7 @@ func (h *Handlers) listOffset(
 	if req.IsolationLevel != 0 && req.IsolationLevel != 1 {
 		return kerr.UnknownServerError // Kafka fails an invalid isolation level the same way.
 	}
+
 	since, special := sentinelTimestampMinVersion[requested.Timestamp]
 	if requested.Timestamp < 0 && (!special || req.Version < since) {
 		return replication.ErrUnsupportedTimestamp
@@ -133,6 +137,7 @@ func (h *Handlers) listOffset(
 			return err
 		}
 	}
+
 	isolation := replication.ReadUncommitted
 	switch {
 	case req.ReplicaID != consumerReplicaID:
@@ -140,6 +145,7 @@ func (h *Handlers) listOffset(
 	case req.IsolationLevel == 1:
 		isolation = replication.ReadCommitted
 	}
+
 	found, err := partition.ListOffset(replication.ListOffsetsRequest{
 		Timestamp:          requested.Timestamp,
 		Isolation:          isolation,
@@ -150,6 +156,7 @@ func (h *Handlers) listOffset(
 	if err != nil {
 		return err
 	}
+
 	entry.Offset = found.Offset
 	entry.Timestamp = found.Timestamp
 	entry.LeaderEpoch = found.LeaderEpoch

@@ -35,11 +35,13 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	if code := validateMetadataRequest(req); code != 0 {
 		return Result{Response: metadataErrorResponse(req, code)}
 	}
+
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	resp.AuthorizedOperations = authorizedOperationsOmitted
 	if req.Version >= 8 && req.Version <= 10 && req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = r.authorizedClusterOperations()
 	}
+
 	view := h.newClusterView(r)
 	resp.Topics = []kmsg.MetadataResponseTopic{}
 	if isAllTopicsRequest(req) {
@@ -58,6 +60,7 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 		}
 		resp.Topics = view.requestedTopicMetadata(req, denied)
 	}
+
 	for i := range resp.Topics {
 		resp.Topics[i].AuthorizedOperations = authorizedOperationsOmitted
 		if t := &resp.Topics[i]; req.IncludeTopicAuthorizedOperations &&
@@ -66,8 +69,11 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 			t.AuthorizedOperations = r.authorizedOperations(resourceTopic, *t.Topic, allTopicOperations)
 		}
 	}
+
 	id := h.ClusterID
-	resp.Brokers, resp.ClusterID, resp.ControllerID = view.visibleBrokers(), &id, view.advertisedControllerID()
+	resp.Brokers = view.visibleBrokers()
+	resp.ClusterID = &id
+	resp.ControllerID = view.advertisedControllerID()
 	return Result{Response: resp}
 }
 
@@ -99,6 +105,7 @@ func metadataErrorResponse(req *kmsg.MetadataRequest, code int16) kmsg.Response 
 	if req.Version >= 13 {
 		resp.ErrorCode = code
 	}
+
 	for _, t := range req.Topics {
 		name := ""
 		if t.Topic != nil {
@@ -127,11 +134,13 @@ func (h *Handlers) autoCreateTopics(
 		!config.Get(h.Config(), config.AutoCreateTopicsEnable) {
 		return false, nil
 	}
+
 	denied = map[string]bool{}
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version = 7
 	create.TimeoutMillis = autoCreateTimeoutMs
-	seen, deleted := map[string]bool{}, false
+	seen := map[string]bool{}
+	deleted := false
 	for _, t := range req.Topics {
 		if t.Topic == nil ||
 			image.TopicByName(*t.Topic) != nil ||
@@ -139,6 +148,7 @@ func (h *Handlers) autoCreateTopics(
 			!r.authorizeUnaudited(opDescribe, resourceTopic, *t.Topic) {
 			continue
 		}
+
 		seen[*t.Topic] = true
 		if image.IsInternalTopic(*t.Topic) || metadata.CheckTopicName(*t.Topic) != nil {
 			denied[*t.Topic] = !r.authorizeTopicOrClusterUnaudited(opCreate, *t.Topic)
@@ -148,15 +158,18 @@ func (h *Handlers) autoCreateTopics(
 			denied[*t.Topic] = true
 			continue
 		}
+
 		deleted = h.deleted.remove(*t.Topic) || deleted
 		c := kmsg.NewCreateTopicsRequestTopic()
 		c.Topic = *t.Topic
 		c.NumPartitions, c.ReplicationFactor = autoCreateDefaults(h.Config())
 		create.Topics = append(create.Topics, c)
 	}
+
 	if len(create.Topics) == 0 {
 		return false, denied
 	}
+
 	_, err := callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, create)
 	if err != nil {
 		h.Logger.Warn("failed to auto-create topics", "error", err)
@@ -168,7 +181,8 @@ func (h *Handlers) autoCreateTopics(
 // autoCreateDefaults returns the partition count and replication factor of an auto-created topic.
 // As in Kafka, a value set on this broker takes precedence; -1 selects the controller's.
 func autoCreateDefaults(v *config.Values) (partitions int32, replicationFactor int16) {
-	partitions, replicationFactor = -1, -1
+	partitions = -1
+	replicationFactor = -1
 	if v.IsSet(config.NumPartitions.Name()) {
 		partitions = config.Get(v, config.NumPartitions)
 	}

@@ -53,6 +53,7 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 			rejected.Topics = append(rejected.Topics, invalid)
 			continue
 		}
+
 		invalid.Topic = t.Name
 		valid := kmsg.OffsetCommitRequestTopic{Topic: t.Name, TopicID: t.ID}
 		for _, p := range requested.Partitions {
@@ -63,6 +64,7 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 					offsetCommitErrorEntry(p.Partition, kerr.UnknownTopicOrPartition))
 			}
 		}
+
 		if len(invalid.Partitions) > 0 {
 			rejected.Topics = append(rejected.Topics, invalid)
 		}
@@ -108,12 +110,14 @@ func mergeCommitResponses(
 	if len(rejected.Topics) == 0 {
 		return resp
 	}
+
 	index := map[string]int{}
 	for i := range rejected.Topics {
 		if rejected.Topics[i].Topic != "" {
 			index[rejected.Topics[i].Topic] = i
 		}
 	}
+
 	for _, t := range resp.Topics {
 		if i, ok := index[t.Topic]; ok {
 			rejected.Topics[i].Partitions = append(rejected.Topics[i].Partitions, t.Partitions...)

@@ -24,6 +24,7 @@ func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.O
 	if req.Group == "" {
 		return Result{Response: reject(kerr.InvalidGroupID)}
 	}
+
 	rejected, known := validateOffsetDeletes(r, req, h.Image())
 	part := *req
 	part.Topics = known
@@ -53,6 +54,7 @@ func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *met
 				ErrorCode: code,
 			})
 		}
+
 		if len(invalid.Partitions) > 0 {
 			rejected = append(rejected, invalid)
 		}

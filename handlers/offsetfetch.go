@@ -36,17 +36,20 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 	if req.Version < offsetFetchBatchVersion {
 		groups = []kmsg.OffsetFetchRequestGroup{fromLegacyOffsetFetch(req)}
 	}
+
 	fetches := make([]groupOffsetFetch, len(groups))
 	var wanted []*groupcoord.Fetch
 	var indexes []int // Response index of each authorized group.
 	for i := range groups {
 		f := &fetches[i]
-		f.req, f.denied = &groups[i], !r.Authorize(opDescribe, resourceGroup, groups[i].Group)
+		f.req = &groups[i]
+		f.denied = !r.Authorize(opDescribe, resourceGroup, groups[i].Group)
 		if !f.denied {
 			wanted = append(wanted, h.buildCoordinatorFetch(r, req, f))
 			indexes = append(indexes, i)
 		}
 	}
+
 	version := req.Version
 	image := h.Image
 	return Result{Async: func(ctx context.Context) kmsg.Response {
@@ -61,9 +64,11 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 			resp.Groups[i].Group = fetches[i].req.Group
 			resp.Groups[i].ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		}
+
 		for i := range fetches {
 			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
 		}
+
 		if version < offsetFetchBatchVersion {
 			toLegacyOffsetFetchResponse(resp, version)
 		}
@@ -135,7 +140,8 @@ func (h *Handlers) buildCoordinatorFetch(
 		)
 		switch {
 		case known != nil:
-			t.Topic, t.TopicID = known.Name, known.ID
+			t.Topic = known.Name
+			t.TopicID = known.ID
 			f.awaitsRestore = f.awaitsRestore || awaitsRestoredOffsets(image, known.Name)
 		case e != kerr.UnknownTopicOrPartition:
 			f.rejected = append(f.rejected, offsetFetchTopicError(requested, e.Code))
@@ -166,7 +172,8 @@ func (f *groupOffsetFetch) finishResponse(
 		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
 	}
 	if f.awaitsRestore {
-		g.Topics, g.ErrorCode = nil, kerr.CoordinatorLoadInProgress.Code
+		g.Topics = nil
+		g.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 	}
 	if g.ErrorCode != 0 {
 		if version < offsetFetchGroupErrorVersion {
@@ -176,6 +183,7 @@ func (f *groupOffsetFetch) finishResponse(
 		}
 		return
 	}
+
 	if f.req.Topics == nil && r.auth != nil {
 		g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)

@@ -22,13 +22,15 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 	replica := r.authorizeUnaudited(opClusterAction, resourceCluster, clusterResourceName)
 	var check leadershipCheck
 	for t := range req.Topics {
-		from, to := &req.Topics[t], &resp.Topics[t]
+		from := &req.Topics[t]
+		to := &resp.Topics[t]
 		to.Topic = from.Topic
 		to.Partitions = make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(from.Partitions))
 		topic, topicErr := findTopic(image, from.Topic)
 		if !replica {
 			topic, topicErr = r.authorizedTopic(opDescribe, image, from.Topic)
 		}
+
 		configs := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: from.Topic})
 		state, _ := mirrorspec.ParseTopic(configs) // An invalid state is not that of a restore.
 		for p := range from.Partitions {
@@ -45,7 +47,8 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 			// A consumer may have its epoch from the topic's deleted predecessor. Restored records have other epochs,
 			// which it would take for a truncation, and it would reset its position.
 			if end := restoredEnd(&state, entry.Partition); err == nil && req.ReplicaID < 0 && entry.EndOffset < end {
-				entry.LeaderEpoch, entry.EndOffset = requested.LeaderEpoch, end
+				entry.LeaderEpoch = requested.LeaderEpoch
+				entry.EndOffset = end
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.OffsetForLeaderEpoch, req.Version)
 		}

@@ -34,13 +34,16 @@ func (h *Handlers) handleAlterPartitionReassignments(
 func rejectReassignments(
 	req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse, r *apiError,
 ) {
-	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+	resp.ErrorCode = r.Code.Code
+	resp.ErrorMessage = r.Message()
 	for _, t := range req.Topics {
 		results := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		results.Topic = t.Topic
 		for _, p := range t.Partitions {
 			result := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			result.Partition, result.ErrorCode, result.ErrorMessage = p.Partition, r.Code.Code, r.Message()
+			result.Partition = p.Partition
+			result.ErrorCode = r.Code.Code
+			result.ErrorMessage = r.Message()
 			results.Partitions = append(results.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, results)

@@ -60,7 +60,8 @@ func serveRegistryCall(c *extensionCall, call registryspec.Request) (registryspe
 	}
 	if !call.Forwarded {
 		client := c.r.client()
-		call.Principal, call.Host = client.Principal, client.Host
+		call.Principal = client.Principal
+		call.Host = client.Host
 	}
 	return *c.h.SchemaRegistry.ServeCall(c.ctx, &call), true
 }
@@ -98,7 +99,8 @@ func (a *configAlteration) isIssuedSchemaIDsUpdate(caller *Request) bool {
 // if the topic exists.
 func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions = topics.Schemas, 1
+	t.Topic = topics.Schemas
+	t.NumPartitions = 1
 	t.ReplicationFactor = config.Get(h.Config(), config.OffsetsTopicReplicationFactor)
 	configs := [][2]string{
 		{"cleanup.policy", "compact"},
@@ -109,6 +111,7 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	if t.ReplicationFactor >= systemtopic.ReplicationFactor {
 		configs = append(configs, [2]string{"min.insync.replicas", fmt.Sprint(systemtopic.MinISR)})
 	}
+
 	// In a cluster that also has Apache Kafka brokers, the controller could choose those.
 	image := h.Image()
 	if capable := registryCapableBrokers(image); len(capable) < image.BrokerCount() &&
@@ -116,7 +119,8 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{
 			{Replicas: capable[:t.ReplicationFactor]},
 		}
-		t.NumPartitions, t.ReplicationFactor = -1, -1
+		t.NumPartitions = -1
+		t.ReplicationFactor = -1
 	}
 	return h.createInternalTopic(ctx, t, configs)
 }

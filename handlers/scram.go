@@ -48,16 +48,21 @@ func (h *Handlers) handleDescribeUserScramCredentials(
 			Iterations: c.Iterations,
 		})
 	}
-	counts, names := map[string]int{}, []string{}
+
+	counts := map[string]int{}
+	names := []string{}
 	for _, u := range req.Users {
-		if counts[u.Name]++; counts[u.Name] == 1 {
+		counts[u.Name]++
+		if counts[u.Name] == 1 {
 			names = append(names, u.Name)
 		}
 	}
+
 	if len(req.Users) == 0 {
 		names = slices.AppendSeq(names, maps.Keys(found))
 		slices.Sort(names)
 	}
+
 	for _, name := range names {
 		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name, CredentialInfos: found[name]}
 		slices.SortFunc(result.CredentialInfos,
@@ -94,6 +99,7 @@ func (h *Handlers) handleAlterUserScramCredentials(
 		}
 		apiErr = failed
 	}
+
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	reject := func(name string) {
@@ -106,6 +112,7 @@ func (h *Handlers) handleAlterUserScramCredentials(
 	for _, d := range req.Deletions {
 		reject(d.Name)
 	}
+
 	for _, u := range req.Upsertions {
 		reject(u.Name)
 	}
@@ -116,7 +123,8 @@ func (h *Handlers) handleAlterUserScramCredentials(
 func (h *Handlers) auditScramChanges(
 	r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
 ) {
-	client, changed := r.client(), map[string]bool{}
+	client := r.client()
+	changed := map[string]bool{}
 	for _, result := range resp.Results {
 		changed[result.User] = result.ErrorCode == 0
 	}

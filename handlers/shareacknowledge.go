@@ -31,6 +31,7 @@ func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *km
 	if err == nil && req.ShareSessionEpoch == sharefetch.OpenEpoch {
 		err = kerr.InvalidShareSessionEpoch
 	}
+
 	var session *sharefetch.Session
 	if err == nil {
 		session, err = h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
@@ -39,6 +40,7 @@ func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *km
 		resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareAcknowledge, req.Version)
 		return Result{Response: resp}
 	}
+
 	resp.AcquisitionLockTimeoutMillis = int32(session.LockDuration().Milliseconds())
 	d := &delayedShareAcknowledge{resp: resp, hints: leaderHints{h: h, endpoints: r.endpointResolver()}}
 	d.delayedOperation = delayedOperation{
@@ -57,6 +59,7 @@ func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *km
 			}
 		}
 	}
+
 	d.acks.apply(h, r, session, &d.delayedOperation)
 	if req.ShareSessionEpoch == sharefetch.CloseEpoch {
 		session.Close()
@@ -113,6 +116,7 @@ func (p *partitionAcks) addBatch(first, last int64, types []int8, renewAllowed b
 	if p.err == nil {
 		p.acks = slices.Grow(p.acks, len(types))
 	}
+
 	for i := 0; i < len(types) && p.err == nil; i++ {
 		ack := sharefetch.Ack{First: first + int64(i), Last: last, Type: sharefetch.AckType(types[i])}
 		if ack.Type < sharefetch.AckGap ||
@@ -177,11 +181,13 @@ func (a *shareAcks) find(tp sharefetch.TopicPartition) *partitionAcks {
 // add returns an empty entry for tp. As in Kafka, the last entry of a duplicate partition wins.
 func (a *shareAcks) add(tp sharefetch.TopicPartition) *partitionAcks {
 	if p := a.find(tp); p != nil {
-		p.acks, p.err = nil, nil
+		p.acks = nil
+		p.err = nil
 		return p
 	}
 	added := &partitionAcks{TopicPartition: tp}
-	if a.partitions = append(a.partitions, added); a.index != nil {
+	a.partitions = append(a.partitions, added)
+	if a.index != nil {
 		a.index[tp] = added
 	} else if len(a.partitions) > maxUnindexedAcks {
 		a.index = map[sharefetch.TopicPartition]*partitionAcks{}
@@ -200,11 +206,14 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 		if p.err == nil || errors.Is(err, ErrUnknownTopicID) {
 			p.err = err
 		}
+
 		acks := p.acks
-		p.acks, a.hasResults = nil, a.hasResults || p.err != nil || len(acks) > 0
+		p.acks = nil
+		a.hasResults = a.hasResults || p.err != nil || len(acks) > 0
 		if p.err != nil || len(acks) == 0 {
 			continue
 		}
+
 		done := func(err error) {
 			p.err = err
 			p.pending.Store(false)
@@ -284,6 +293,7 @@ func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 	if !d.acks.hasResults {
 		return resp // Kafka omits the partitions of a request without acknowledgements.
 	}
+
 	for _, p := range d.acks.partitions {
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].TopicID != p.TopicID {
 			resp.Topics = append(resp.Topics, kmsg.ShareAcknowledgeResponseTopic{TopicID: p.TopicID})
@@ -296,6 +306,7 @@ func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 		topic := &resp.Topics[len(resp.Topics)-1]
 		topic.Partitions = append(topic.Partitions, entry)
 	}
+
 	for _, n := range d.hints.nodes {
 		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint(n))
 	}

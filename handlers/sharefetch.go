@@ -83,6 +83,7 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 	if err != nil {
 		return h.shareFetchErrorResult(req, err, maxWait)
 	}
+
 	d := &delayedShareFetch{
 		h:       h,
 		conn:    ctx,
@@ -105,6 +106,7 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 		d.setLimits(r, req)
 		d.collectTargets(r, partitions)
 	}
+
 	if resp := d.tryRespond(false); resp != nil {
 		return Result{Response: resp}
 	}
@@ -149,9 +151,11 @@ func (h *Handlers) updateShareSession(
 			conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID,
 		)
 	}
+
 	if err != nil || req.ShareSessionEpoch == sharefetch.CloseEpoch {
 		return session, nil, err
 	}
+
 	var inline [4]sharefetch.TopicPartition
 	add := inline[:0]
 	forget := []sharefetch.TopicPartition(nil)
@@ -163,6 +167,7 @@ func (h *Handlers) updateShareSession(
 			})
 		}
 	}
+
 	for _, t := range req.ForgottenTopicsData {
 		for _, partition := range t.Partitions {
 			if req.ShareSessionEpoch != sharefetch.OpenEpoch {
@@ -170,12 +175,14 @@ func (h *Handlers) updateShareSession(
 			}
 		}
 	}
+
 	// Check the request as well as the session: a partition that is both added and forgotten does
 	// not stay in the session, but the waiting request holds its acknowledgement result.
 	if h.hasTooManyUnknownPartitions(len(add), func(i int) sharefetch.TopicPartition { return add[i] }) {
 		session.Close()
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
+
 	partitions, err := session.Update(add, forget)
 	if len(add) > 0 &&
 		h.hasTooManyUnknownPartitions(len(partitions), func(i int) sharefetch.TopicPartition {
@@ -193,7 +200,8 @@ func (h *Handlers) hasTooManyUnknownPartitions(n int, partition func(int) sharef
 	if n <= maxUnknownSharePartitions {
 		return false
 	}
-	unknown, image := 0, h.Image()
+	unknown := 0
+	image := h.Image()
 	for i := range n {
 		if tp := partition(i); !(sharecoord.Key{TopicID: tp.TopicID, Partition: tp.Partition}).ExistsIn(image) {
 			unknown++
@@ -235,7 +243,8 @@ func (d *delayedShareFetch) setLimits(r *Request, req *kmsg.ShareFetchRequest) {
 	}
 	d.maxBytes = int(min(req.MaxBytes, config.Get(d.h.Config(), config.FetchMaxBytes)))
 	if r.quotas != nil {
-		if d.quota = r.quotas.Fetch.QuotaFor(r.Principal, r.ClientID); d.quota != nil && d.maxBytes > 0 {
+		d.quota = r.quotas.Fetch.QuotaFor(r.Principal, r.ClientID)
+		if d.quota != nil && d.maxBytes > 0 {
 			d.maxBytes = max(1, int(min(float64(d.maxBytes), d.quota.MaxInWindow())))
 		}
 	}
@@ -252,7 +261,8 @@ func (d *delayedShareFetch) collectTargets(r *Request, partitions []*sharefetch.
 	for _, p := range partitions {
 		t := shareFetchTarget{SessionPartition: p}
 		topic, err := topics.authorizedPartition(p.TopicPartition)
-		if t.err = err; err == nil && d.params.MaxRecords > 0 && d.maxBytes > 0 {
+		t.err = err
+		if err == nil && d.params.MaxRecords > 0 && d.maxBytes > 0 {
 			switch replica := d.h.Partitions.Partition(topic.Name, p.Partition); {
 			case replica == nil:
 				t.err = replication.ErrNotLeader
@@ -288,13 +298,15 @@ func (d *delayedShareFetch) mayComplete() bool { return true }
 
 func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
 	if d.acks.pending.Load() > 0 {
-		if d.awaitsAcks = true; !expired {
+		d.awaitsAcks = true
+		if !expired {
 			return nil
 		}
 		return d.buildResponse()
 	}
 	remaining := d.deadline.Sub(d.clock.Now())
-	if expired = expired || remaining <= 0; d.acquireRecords(expired) || expired {
+	expired = expired || remaining <= 0
+	if d.acquireRecords(expired) || expired {
 		return d.buildResponse()
 	}
 	if d.awaitsAcks && d.started {
@@ -307,27 +319,33 @@ func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
 // acquireRecords fetches from the ready partitions and reports whether the request is complete. If
 // expired is set, it ignores the minimum size.
 func (d *delayedShareFetch) acquireRecords(expired bool) (done bool) {
-	fetchable, ready := 0, 0
+	fetchable := 0
+	ready := 0
 	for i := range d.targets {
 		if t := &d.targets[i]; t.share != nil {
-			if fetchable++; t.err == nil && t.share.Ready(d.session) {
+			fetchable++
+			if t.err == nil && t.share.Ready(d.session) {
 				ready++
 			}
 		}
 	}
+
 	if fetchable == 0 || d.session.Closed() || d.conn.Err() != nil || d.hasMovedLeader() && ready == 0 {
 		return true
 	}
 	if ready == 0 || !expired && !d.hasMinBytes() {
 		return false
 	}
+
 	// A client over its quota gets no records, and one within it is not throttled until its next
 	// request. A throttled client cannot acknowledge, so its locks could expire.
 	if d.quota != nil {
-		if d.throttle = d.quota.Record(0, d.h.Clock.Now()); d.throttle > 0 {
+		d.throttle = d.quota.Record(0, d.h.Clock.Now())
+		if d.throttle > 0 {
 			return true
 		}
 	}
+
 	bytes := d.fetchReadyPartitions(ready)
 	if d.quota != nil {
 		d.quota.Record(float64(bytes), d.h.Clock.Now())
@@ -345,7 +363,8 @@ func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
 			continue
 		}
 		// A replaced leader would deliver records that were accepted on its successor.
-		if t.err = d.h.Partitions.CheckConfirmed(t.replica); t.err != nil {
+		t.err = d.h.Partitions.CheckConfirmed(t.replica)
+		if t.err != nil {
 			continue
 		}
 		t.result, t.err = t.share.Fetch(d.session, params, int32((d.maxBytes-bytes)/max(1, ready)))
@@ -402,6 +421,7 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 		}
 		d.addPartitionResponse(resp, t, acks)
 	}
+
 	for _, acks := range d.acks.partitions {
 		if !acks.reported {
 			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: &sharefetch.SessionPartition{
@@ -409,6 +429,7 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 			}}, acks)
 		}
 	}
+
 	resp.NodeEndpoints = d.hints.nodes
 	return resp
 }
@@ -425,10 +446,12 @@ func (d *delayedShareFetch) addPartitionResponse(
 	leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(t.TopicPartition, entry.ErrorCode)
 	if acks != nil {
 		acks.reported = true
-		if entry.AcknowledgeErrorCode, entry.AcknowledgeErrorMessage = acks.result(d.h); entry.ErrorCode == 0 {
+		entry.AcknowledgeErrorCode, entry.AcknowledgeErrorMessage = acks.result(d.h)
+		if entry.ErrorCode == 0 {
 			leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(t.TopicPartition, entry.AcknowledgeErrorCode)
 		}
 	}
+
 	entry.AcquiredRecords = make([]kmsg.ShareFetchResponseTopicPartitionAcquiredRecord, len(t.result.Acquired))
 	for i, a := range t.result.Acquired {
 		entry.AcquiredRecords[i] = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
@@ -437,9 +460,11 @@ func (d *delayedShareFetch) addPartitionResponse(
 			DeliveryCount: a.DeliveryCount,
 		}
 	}
+
 	if n := len(resp.Topics); n == 0 || resp.Topics[n-1].TopicID != t.TopicID {
 		resp.Topics = append(resp.Topics, kmsg.ShareFetchResponseTopic{TopicID: t.TopicID})
 	}
+
 	topic := &resp.Topics[len(resp.Topics)-1]
 	topic.Partitions = append(topic.Partitions, entry)
 	resp.Sources = append(resp.Sources, t.result.Records)

@@ -29,17 +29,20 @@ func (h *Handlers) handleShareGroupHeartbeat(
 	case req.MemberID == "" || utf8.RuneCountInString(req.MemberID) > maxShareGroupMemberIDLength:
 		return Result{Response: reject(kerr.InvalidRequest)}
 	}
+
 	if _, denied := r.splitByAuthorization(opDescribe, resourceTopic, req.SubscribedTopicNames); len(denied) > 0 {
 		return Result{Response: reject(kerr.TopicAuthorizationFailed)}
 	}
 	if errResp := groupcoord.CheckShareHeartbeat(req); errResp != nil {
 		return Result{Response: errResp}
 	}
+
 	client := h.memberClient(r, req.GroupID)
 	call := h.Groups.ShareGroupHeartbeat(client, req)
 	if req.MemberEpoch != 0 {
 		return groupCallResult(call, reject)
 	}
+
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[*kmsg.ShareGroupHeartbeatResponse](ctx, call)
 		if e != nil {

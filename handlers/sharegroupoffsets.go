@@ -45,6 +45,7 @@ func (h *Handlers) handleAlterShareGroupOffsets(
 	if h.isLateShareRestore(req) {
 		return Result{Response: reject(defaultAPIError(kerr.PolicyViolation))}
 	}
+
 	resp, offsets := h.resolveStartOffsets(r, req)
 	call := h.Groups.AlterShareOffsets(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req.GroupID, offsets)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
@@ -57,6 +58,7 @@ func (h *Handlers) handleAlterShareGroupOffsets(
 		case result.Err != nil:
 			return reject(result.Err)
 		}
+
 		for _, t := range resp.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
@@ -65,7 +67,8 @@ func (h *Handlers) handleAlterShareGroupOffsets(
 					TopicID:   t.TopicID,
 					Partition: p.Partition,
 				}]; apiErr != nil {
-					p.ErrorCode, p.ErrorMessage = apiErr.Code.Code, apiErr.Message()
+					p.ErrorCode = apiErr.Code.Code
+					p.ErrorMessage = apiErr.Message()
 				}
 			}
 		}
@@ -96,11 +99,13 @@ func (h *Handlers) resolveStartOffsets(
 			entry.TopicID = found.ID
 			offsets[found.ID] = starts
 		}
+
 		for _, p := range t.Partitions {
 			if _, duplicate := starts[p.Partition]; !duplicate {
 				result := kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition}
 				if topicErr != nil {
-					result.ErrorCode, result.ErrorMessage = topicErr.Code.Code, topicErr.Message()
+					result.ErrorCode = topicErr.Code.Code
+					result.ErrorMessage = topicErr.Message()
 				}
 				entry.Partitions = append(entry.Partitions, result)
 			}
@@ -119,10 +124,12 @@ func (h *Handlers) handleDeleteShareGroupOffsets(
 	if apiErr := h.checkShareOffsetsChange(r, opDelete, req.GroupID); apiErr != nil {
 		return Result{Response: topLevelErrorResponse(req, apiErr.Code, apiErr.Text)}
 	}
+
 	names := make([]string, len(req.Topics))
 	for i, t := range req.Topics {
 		names[i] = t.Topic
 	}
+
 	allowed, denied := r.splitByAuthorization(opRead, resourceTopic, distinct(names))
 	call := h.Groups.DeleteShareOffsets(req.GroupID, allowed)
 	return Result{Async: func(ctx context.Context) kmsg.Response {

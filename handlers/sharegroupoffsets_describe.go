@@ -54,6 +54,7 @@ func (h *Handlers) handleDescribeShareGroupOffsets(
 			}
 			resp.Groups = append(resp.Groups, entry)
 		}
+
 		h.runShareOffsetsQuery(ctx, &query, req.Version >= 1)
 		return resp
 	}}
@@ -120,6 +121,7 @@ func (h *Handlers) addShareOffsetsTopics(
 		if found := image.TopicByName(t.Topic); allowed && found != nil {
 			topics[i].TopicID = found.ID
 		}
+
 		for j, partition := range partitions {
 			entry := &topics[i].Partitions[j]
 			key := sharecoord.Key{Group: g.GroupID, TopicID: topics[i].TopicID, Partition: partition}
@@ -137,7 +139,8 @@ func (h *Handlers) addShareOffsetsTopics(
 }
 
 func setShareOffsetsError(entry *shareOffsetsPartition, e *apiError) {
-	entry.ErrorCode, entry.ErrorMessage = e.Code.Code, e.Message()
+	entry.ErrorCode = e.Code.Code
+	entry.ErrorMessage = e.Message()
 }
 
 // runShareOffsetsQuery fills the response entries. If a share coordinator is unavailable, Kafka
@@ -149,6 +152,7 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 		}
 		return
 	}
+
 	var keys []sharecoord.Key
 	var indexes []int
 	summaries := h.ShareState.Do(ctx, query.requests)
@@ -164,6 +168,7 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 			indexes = append(indexes, i)
 		}
 	}
+
 	// The log start offsets are read first, so that none exceeds its high watermark.
 	logStarts, startErrs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampEarliest)
 	highWatermarks, errs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampLatest)

@@ -29,6 +29,7 @@ func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request
 		sharecoord.EncodeResponses(resp, requests, slices.Repeat([]sharecoord.Response{{Err: apiErr}}, len(requests)))
 		return Result{Response: resp}
 	}
+
 	// Kafka returns an empty response to such requests.
 	if len(requests) == 0 ||
 		strings.TrimSpace(requests[0].Key.Group) == "" ||
@@ -38,6 +39,7 @@ func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request
 	if requests[0].Operation == sharecoord.Read { // Each repetition would copy the partition's state.
 		requests = limitDuplicates(requests, func(r sharecoord.Request) sharecoord.Key { return r.Key })
 	}
+
 	wait := h.ShareCoordinator.Handle(requests)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		keys, responses := wait(ctx)

@@ -65,7 +65,8 @@ func (h *Handlers) handleTopologyDescriptionUpdate(
 	_ context.Context, r *Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
 ) Result {
 	resp := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateResponse()
-	switch resp.ErrorCode = kerr.UnsupportedVersion.Code; {
+	resp.ErrorCode = kerr.UnsupportedVersion.Code
+	switch {
 	case !h.Groups.StreamsProtocolEnabled():
 	case !r.Authorize(opRead, resourceGroup, req.Group):
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code

@@ -23,6 +23,7 @@ func (h *Handlers) handleStreamsGroupHeartbeat(
 	if errResp := h.checkStreamsHeartbeat(r, req); errResp != nil {
 		return Result{Response: errResp}
 	}
+
 	call := h.Groups.StreamsGroupHeartbeat(h.memberClient(r, req.Group), req)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		result, e := groupcoord.Wait[groupcoord.StreamsHeartbeatResult](ctx, call)
@@ -55,6 +56,7 @@ func (h *Handlers) checkStreamsHeartbeat(
 	case req.Topology == nil:
 		return groupcoord.CheckStreamsHeartbeat(req)
 	}
+
 	names := streams.TopicNames(req.Topology)
 	var internal, invalid []string
 	for _, name := range names {
@@ -64,6 +66,7 @@ func (h *Handlers) checkStreamsHeartbeat(
 			invalid = append(invalid, name)
 		}
 	}
+
 	switch {
 	case len(internal) > 0:
 		return groupcoord.StreamsHeartbeatError(kerr.StreamsInvalidTopology,
@@ -73,6 +76,7 @@ func (h *Handlers) checkStreamsHeartbeat(
 			kerr.StreamsInvalidTopology, "Topic names "+strings.Join(invalid, ",")+" are not valid topic names.",
 		)
 	}
+
 	if _, denied := r.splitByAuthorization(opDescribe, resourceTopic, names); len(denied) > 0 {
 		return groupcoord.StreamsHeartbeatError(kerr.TopicAuthorizationFailed, "")
 	}
@@ -92,7 +96,8 @@ const maxStreamsCreations = 500
 // them in the background and reports a failure in a later response.
 func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing []kmsg.TopicInfo) string {
 	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Version, create.TimeoutMillis = 7, int32(streamsCreateTimeout.Milliseconds())
+	create.Version = 7
+	create.TimeoutMillis = int32(streamsCreateTimeout.Milliseconds())
 	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
 	for _, t := range missing[:min(len(missing), maxStreamsCreations)] {
 		c := kmsg.CreateTopicsRequestTopic{
@@ -108,30 +113,36 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 		}
 		create.Topics = append(create.Topics, c)
 	}
+
 	var denied []kmsg.CreateTopicsResponseTopic
 	var detail string
-	if create.Topics, denied = r.authorizeTopicCreations(create.Topics, nil); len(denied) > 0 {
+	create.Topics, denied = r.authorizeTopicCreations(create.Topics, nil)
+	if len(denied) > 0 {
 		var names []string
 		for _, t := range denied {
 			names = append(names, t.Topic)
 		}
 		detail = "; Unauthorized to CREATE on topics " + strings.Join(names, ", ") + "."
 	}
+
 	if len(create.Topics) == 0 {
 		return detail
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, streamsCreateTimeout)
 	defer cancel()
 	resp, apiErr := forward(ctx, h, r, create)
 	if apiErr != nil {
 		return detail + "; Creation failed: " + apiErr.Code.Description
 	}
+
 	var failures []string
 	for _, t := range resp.Topics {
 		if e := kerr.TypedErrorForCode(t.ErrorCode); e != nil && t.ErrorCode != kerr.TopicAlreadyExists.Code {
 			failures = append(failures, t.Topic+" ("+*cmp.Or(t.ErrorMessage, &e.Description)+")")
 		}
 	}
+
 	if len(failures) > 0 {
 		slices.Sort(failures)
 		detail += "; Creation failed: " + strings.Join(failures[:min(len(failures), 3)], ", ") + "."

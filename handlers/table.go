@@ -205,7 +205,8 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 	if len(a.RequiredACLs) == 0 {
 		return Result{CloseErr: errNoRequiredACLs}
 	}
-	if r.auth = h.newAuthContext(a, r); a.preauthorize && !r.authorizeClusterAny(a.RequiredACLs) {
+	r.auth = h.newAuthContext(a, r)
+	if a.preauthorize && !r.authorizeClusterAny(a.RequiredACLs) {
 		return Result{Response: clusterAuthFailedResponse(body)}
 	}
 	// Skip quotas, or an unauthenticated client could exhaust the quota of a client ID that it
@@ -213,7 +214,8 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 	if r.Unauthenticated {
 		return h.dispatch(ctx, a, r, body)
 	}
-	if r.quotas = h.Quotas.IfEnabled(); r.quotas != nil {
+	r.quotas = h.Quotas.IfEnabled()
+	if r.quotas != nil {
 		return h.serveWithQuotas(ctx, a, r, body)
 	}
 	return h.dispatch(ctx, a, r, body)

@@ -90,7 +90,8 @@ func (c *fetchCall) limitByQuota() {
 	if c.replica >= 0 || c.request.quotas == nil {
 		return
 	}
-	if c.quota = c.request.quotas.Fetch.QuotaFor(c.request.Principal, c.request.ClientID); c.quota != nil {
+	c.quota = c.request.quotas.Fetch.QuotaFor(c.request.Principal, c.request.ClientID)
+	if c.quota != nil {
 		c.maxBytes = int(min(float64(c.maxBytes), c.quota.MaxInWindow()))
 		c.minBytes = min(c.minBytes, c.maxBytes)
 	}
