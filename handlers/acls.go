@@ -20,6 +20,8 @@ const noAuthorizerMessage = "No Authorizer is configured."
 // errUnknownACLField closes the connection, because Apache Kafka fails to parse such a request.
 var errUnknownACLField = errors.New("ACL has an UNKNOWN resource type, pattern type, operation or permission type")
 
+// handleDescribeACLs serves DescribeAcls. It returns the ACLs that match the filter, grouped by
+// resource pattern and sorted by resource type and name.
 func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	resp.ErrorMessage = new(string)
@@ -48,13 +50,13 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 		kind, match int8
 		name        string
 	}
-	index := map[pattern]int{}
-	for e := range h.Image().ACLs() {
-		if !filter.Matches(e) {
+	index := map[pattern]int{} // into resp.Resources
+	for acl := range h.Image().ACLs() {
+		if !filter.Matches(acl) {
 			continue
 		}
 
-		p := pattern{e.ResourceType, e.PatternType, e.ResourceName}
+		p := pattern{acl.ResourceType, acl.PatternType, acl.ResourceName}
 		i, known := index[p]
 		if !known {
 			i = len(resp.Resources)
@@ -67,10 +69,10 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 		}
 
 		resp.Resources[i].ACLs = append(resp.Resources[i].ACLs, kmsg.DescribeACLsResponseResourceACL{
-			Principal:      e.Principal,
-			Host:           e.Host,
-			Operation:      kmsg.ACLOperation(e.Operation),
-			PermissionType: kmsg.ACLPermissionType(e.PermissionType),
+			Principal:      acl.Principal,
+			Host:           acl.Host,
+			Operation:      kmsg.ACLOperation(acl.Operation),
+			PermissionType: kmsg.ACLPermissionType(acl.PermissionType),
 		})
 	}
 
@@ -94,7 +96,8 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 		}
 		return Result{Response: resp}
 	}
-	filters := false
+
+	hasFilterValue := false
 	for i := range req.Creations {
 		c := &req.Creations[i]
 		if hasUnknownACLCode(
@@ -102,12 +105,9 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 		) {
 			return Result{CloseErr: errUnknownACLField}
 		}
-		filters = filters ||
-			c.ResourceType == kmsg.ACLResourceTypeAny ||
-			c.Operation == kmsg.ACLOperationAny ||
-			c.PermissionType == kmsg.ACLPermissionTypeAny ||
-			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny ||
-			c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
+		if usesFilterValue(c) {
+			hasFilterValue = true
+		}
 	}
 
 	switch {
@@ -115,7 +115,7 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 		return reject(authorizationError(resourceCluster))
 	case h.Authorizer == nil:
 		return reject(&apiError{Code: kerr.SecurityDisabled, Text: noAuthorizerMessage})
-	case filters:
+	case hasFilterValue:
 		return reject(&apiError{Code: kerr.UnknownServerError})
 	}
 
@@ -140,6 +140,16 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	return Result{Response: controllerResp}
 }
 
+// usesFilterValue reports whether any field of an ACL is ANY or MATCH.
+func usesFilterValue(c *kmsg.CreateACLsRequestCreation) bool {
+	return c.ResourceType == kmsg.ACLResourceTypeAny ||
+		c.Operation == kmsg.ACLOperationAny ||
+		c.PermissionType == kmsg.ACLPermissionTypeAny ||
+		c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny ||
+		c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
+}
+
+// handleDeleteACLs serves DeleteAcls, and writes each deleted ACL to the audit log.
 func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	reject := func(rejected *apiError) Result {
@@ -150,6 +160,7 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 		}
 		return Result{Response: resp}
 	}
+
 	for i := range req.Filters {
 		f := &req.Filters[i]
 		if hasUnknownACLCode(

@@ -44,6 +44,8 @@ type alterationValidationResult struct {
 	done bool
 }
 
+// handleIncrementalAlterConfigs serves IncrementalAlterConfigs, which changes only the configs that
+// it names.
 func (h *Handlers) handleIncrementalAlterConfigs(
 	ctx context.Context, r *Request, req *kmsg.IncrementalAlterConfigsRequest,
 ) Result {
@@ -56,20 +58,22 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		all = append(all, a)
 	}
 
+	send := func(preprocessed []alterationValidationResult) ([]alterConfigResult, *apiError) {
+		forwarded := *req
+		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+		controllerResp, failed := forward(ctx, h, r, &forwarded)
+		if failed != nil {
+			return nil, failed
+		}
+		return controllerResp.Resources, nil
+	}
+
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alterConfigResources(ctx, r, all, req.ValidateOnly,
-		func(preprocessed []alterationValidationResult) ([]alterConfigResult, *apiError) {
-			forwarded := *req
-			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-			controllerResp, failed := forward(ctx, h, r, &forwarded)
-			if failed != nil {
-				return nil, failed
-			}
-			return controllerResp.Resources, nil
-		})
+	resp.Resources = h.alterConfigResources(ctx, r, all, req.ValidateOnly, send)
 	return Result{Response: resp}
 }
 
+// handleAlterConfigs serves AlterConfigs, which replaces all dynamic configs of each resource.
 func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg.AlterConfigsRequest) Result {
 	all := make([]configAlteration, 0, len(req.Resources))
 	for _, requested := range req.Resources {
@@ -80,21 +84,21 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		all = append(all, a)
 	}
 
+	send := func(preprocessed []alterationValidationResult) (entries []alterConfigResult, _ *apiError) {
+		forwarded := *req
+		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+		controllerResp, failed := forward(ctx, h, r, &forwarded)
+		if failed != nil {
+			return nil, failed
+		}
+		for _, entry := range controllerResp.Resources {
+			entries = append(entries, alterConfigResult(entry))
+		}
+		return entries, nil
+	}
+
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	entries := h.alterConfigResources(ctx, r, all, req.ValidateOnly,
-		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, _ *apiError) {
-			forwarded := *req
-			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-			controllerResp, failed := forward(ctx, h, r, &forwarded)
-			if failed != nil {
-				return nil, failed
-			}
-			for _, entry := range controllerResp.Resources {
-				entries = append(entries, alterConfigResult(entry))
-			}
-			return entries, nil
-		})
-	for _, entry := range entries {
+	for _, entry := range h.alterConfigResources(ctx, r, all, req.ValidateOnly, send) {
 		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(entry))
 	}
 	return Result{Response: resp}
@@ -119,35 +123,40 @@ func (h *Handlers) alterConfigResources(
 	if slices.ContainsFunc(preprocessed, alterationValidationResult.needsForwarding) {
 		var controllerResp []alterConfigResult
 		controllerResp, failed = send(preprocessed)
-		for _, r := range controllerResp {
-			results[metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}] = r
+		for _, entry := range controllerResp {
+			results[metadata.Resource{Type: int8(entry.ResourceType), Name: entry.ResourceName}] = entry
 		}
 	}
 
 	entries := make([]alterConfigResult, 0, len(all))
 	for i, a := range all {
-		r, ok := results[a.resource()]
+		entry, ok := results[a.resource()]
 		if !ok {
-			r = kmsg.NewIncrementalAlterConfigsResponseResource()
-			r.ResourceType = a.kind
-			r.ResourceName = a.name
-			r.ErrorCode, r.ErrorMessage = preprocessed[i].errorFields(failed)
+			entry = kmsg.NewIncrementalAlterConfigsResponseResource()
+			entry.ResourceType = a.kind
+			entry.ResourceName = a.name
+			entry.ErrorCode, entry.ErrorMessage = preprocessed[i].errorFields(failed)
 		}
-		// A cordon takes effect only after a heartbeat has reported it. Without this wait, the client's next request
-		// could see the previous cordon, or place a replica on a broker that the client has just cordoned.
-		if r.ErrorCode == 0 && !validateOnly && h.AwaitCordonedDirs != nil && a.mayChangeCordon() {
+		// A cordon takes effect only after a heartbeat has reported it. Without this wait, the
+		// client's next request could see the previous cordon, or place a replica on a broker that
+		// the client has just cordoned.
+		isApplied := entry.ErrorCode == 0 && !validateOnly
+		if isApplied && h.AwaitCordonedDirs != nil && a.mayChangeCordon() {
 			h.AwaitCordonedDirs(ctx)
 		}
-		entries = append(entries, r)
+		entries = append(entries, entry)
 	}
 	return entries
 }
 
-// mayChangeCordon reports whether a can change a broker's cordoned.log.dirs. AlterConfigs deletes the
-// configs that it omits.
+// mayChangeCordon reports whether a can change a broker's cordoned.log.dirs. AlterConfigs deletes
+// the configs that it omits.
 func (a *configAlteration) mayChangeCordon() bool {
 	isCordon := func(c configChange) bool { return c.key == config.CordonedLogDirs.Name() }
-	return a.kind == kmsg.ConfigResourceTypeBroker && (!a.incremental || slices.ContainsFunc(a.changes, isCordon))
+	if a.kind != kmsg.ConfigResourceTypeBroker {
+		return false
+	}
+	return !a.incremental || slices.ContainsFunc(a.changes, isCordon)
 }
 
 func (a *configAlteration) resource() metadata.Resource {
@@ -202,11 +211,40 @@ func (h *Handlers) preprocessAlterations(
 	return preprocessed
 }
 
-// validateAlteration validates one resource and applies logger changes. It returns an *apiError or
-// nil.
+// validateAlteration validates and authorizes one resource. It returns an *apiError or nil. It
+// applies logger changes itself, and then sets v.done. Group and client metrics resources are left
+// to the controller.
 func (h *Handlers) validateAlteration(
 	caller *Request, a configAlteration, validateOnly bool, v *alterationValidationResult,
 ) error {
+	if err := a.validateChanges(); err != nil {
+		return err
+	}
+	if a.isIssuedSchemaIDsUpdate(caller) {
+		return nil // The controller validates it.
+	}
+	if denied := caller.authorizeAlteration(&a); denied != nil {
+		return denied
+	}
+
+	switch {
+	case !a.hasSupportedType():
+		return invalidRequest(fmt.Sprintf("Unknown resource type %d", a.kind))
+	case a.kind == kmsg.ConfigResourceTypeTopic && a.name != "":
+		if err := metadata.CheckTopicName(a.name); err != nil {
+			return &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
+		}
+	case a.kind == kmsg.ConfigResourceTypeBroker:
+		return h.validateBrokerAlteration(caller, a)
+	case a.kind == kmsg.ConfigResourceTypeBrokerLogger:
+		v.done = true
+		return h.alterLoggers(caller, a, validateOnly)
+	}
+	return nil
+}
+
+// validateChanges rejects duplicate keys, and null values except in deletions.
+func (a *configAlteration) validateChanges() error {
 	seen := map[string]bool{}
 	var nulls []string
 	for _, c := range a.changes {
@@ -215,18 +253,29 @@ func (h *Handlers) validateAlteration(
 			nulls = append(nulls, c.key)
 		}
 	}
-
 	if len(seen) != len(a.changes) {
 		return invalidRequest("Error due to duplicate config keys")
 	}
 	if len(nulls) > 0 {
 		return invalidRequest("Null value not supported for : " + strings.Join(nulls, ", "))
 	}
-	if a.isIssuedSchemaIDsUpdate(caller) {
-		return nil // The controller validates it.
+	return nil
+}
+
+// hasSupportedType reports whether the request's API can alter the resource type. Only
+// IncrementalAlterConfigs can alter loggers.
+func (a *configAlteration) hasSupportedType() bool {
+	if a.kind == kmsg.ConfigResourceTypeBrokerLogger {
+		return a.incremental
 	}
-	if isConfigResourceType(a.kind) && (a.incremental || a.kind != kmsg.ConfigResourceTypeBrokerLogger) {
-		if denied := caller.authorizeConfigResource(opAlterConfigs, a.kind, a.name); denied != nil {
+	return isConfigResourceType(a.kind)
+}
+
+// authorizeAlteration checks the ACL of a supported resource type, and the additional one for
+// changes to a mirror's state.
+func (r *Request) authorizeAlteration(a *configAlteration) *apiError {
+	if a.hasSupportedType() {
+		if denied := r.authorizeConfigResource(opAlterConfigs, a.kind, a.name); denied != nil {
 			if a.kind == kmsg.ConfigResourceTypeBroker || a.kind == kmsg.ConfigResourceTypeBrokerLogger {
 				// Kafka returns no error message when it denies access to a broker resource.
 				denied.Text = ""
@@ -234,32 +283,21 @@ func (h *Handlers) validateAlteration(
 			return denied
 		}
 	}
-
 	if a.changesMirrorState() {
-		if denied := caller.authorizeMirrorState(); denied != nil {
-			return denied
-		}
-	}
-
-	switch {
-	case a.kind == kmsg.ConfigResourceTypeTopic && a.name != "":
-		if err := metadata.CheckTopicName(a.name); err != nil {
-			return &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
-		}
-	case a.kind == kmsg.ConfigResourceTypeBroker:
-		return h.validateBrokerAlteration(caller, a)
-	case a.kind == kmsg.ConfigResourceTypeBrokerLogger && a.incremental:
-		v.done = true
-		return h.alterLoggers(caller, a, validateOnly)
-	case a.kind == kmsg.ConfigResourceTypeBrokerLogger, !isConfigResourceType(a.kind):
-		return invalidRequest(fmt.Sprintf("Unknown resource type %d", a.kind))
+		return r.authorizeMirrorState()
 	}
 	return nil
 }
 
+// validateBrokerAlteration validates the configs of one broker or, if the name is empty, the
+// cluster-wide defaults. How much it can check depends on where the request arrived:
+//   - On a controller, forwarded by a broker: only the values.
+//   - On a controller, directly, for another node: what does not depend on that node.
+//   - Otherwise: the complete configuration that would result on this node.
 func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration) error {
+	isDefault := a.name == ""
 	otherNode := false
-	if a.name != "" {
+	if !isDefault {
 		id, err := strconv.ParseInt(a.name, 10, 32)
 		if err != nil {
 			return invalidRequest("Node id must be an integer, but it is: " + a.name)
@@ -271,13 +309,12 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 		}
 	}
 
-	props := map[string]string{}
+	props := map[string]string{} // the resource's dynamic configs after the change
+	set := map[string]string{}   // those that the request sets
+	var touched []string         // the keys that the request sets or deletes
 	if a.incremental {
 		maps.Copy(props, h.Image().Configs(a.resource()))
 	}
-
-	set := map[string]string{}
-	var touched []string
 	for _, c := range a.changes {
 		if err := applyBrokerChange(props, c); err != nil {
 			return err
@@ -295,11 +332,12 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 	// The controller validates mirror configs.
 	props = config.WithoutMirrorConfigs(config.BrokerScope, props)
 	set = config.WithoutMirrorConfigs(config.BrokerScope, set)
+
 	var err error
 	switch {
 	case caller.forwarded:
 		// The forwarding broker has validated the change against its own configs and files.
-		err = h.Config().ValidateBrokerEntries(set, a.name == "")
+		err = h.Config().ValidateBrokerEntries(set, isDefault)
 	case otherNode:
 		if err := checkCordonsNoNewDir(h.Image().Configs(a.resource()), set); err != nil {
 			return err
@@ -307,9 +345,8 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 		delete(set, config.CordonedLogDirs.Name()) // It names directories of the other node.
 		err = h.validateOtherNodeConfigs(a.name, set)
 	default:
-		err = h.validateOwnConfigs(props, set, touched, a.name == "")
+		err = h.validateOwnConfigs(props, set, touched, isDefault)
 	}
-
 	if err != nil {
 		return invalidRequest(err.Error())
 	}
@@ -325,8 +362,11 @@ func (h *Handlers) validateOwnConfigs(props, set map[string]string, touched []st
 		return err
 	}
 	next := current.WithProposed(props, isDefault)
-	if err := next.CheckTakesEffect(set, isDefault); err != nil || h.ValidateConfig == nil {
+	if err := next.CheckTakesEffect(set, isDefault); err != nil {
 		return err
+	}
+	if h.ValidateConfig == nil {
+		return nil
 	}
 	return h.ValidateConfig(next, touched, h.Image())
 }
@@ -349,7 +389,8 @@ func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) 
 	return h.Config().CheckTakesEffect(set, true)
 }
 
-// checkCordonSupported returns an error if set has cordoned.log.dirs, but the cluster cannot record a cordon.
+// checkCordonSupported returns an error if set has cordoned.log.dirs, but the cluster cannot record
+// a cordon.
 func checkCordonSupported(image *metadata.Image, set map[string]string) error {
 	if _, ok := set[config.CordonedLogDirs.Name()]; !ok || image.SupportsCordonedDirs() {
 		return nil
@@ -361,7 +402,8 @@ func checkCordonSupported(image *metadata.Image, set map[string]string) error {
 }
 
 // checkCordonsNoNewDir returns an error if set adds a directory to the current cordoned.log.dirs. A
-// controller cannot validate a broker's paths, but may uncordon those of a stopped broker (KIP-1066).
+// controller cannot validate a broker's paths, but may uncordon those of a stopped broker
+// (KIP-1066).
 func checkCordonsNoNewDir(current, set map[string]string) error {
 	paths := func(configs map[string]string) []string {
 		list := strings.Split(configs[config.CordonedLogDirs.Name()], ",")
@@ -373,7 +415,8 @@ func checkCordonsNoNewDir(current, set map[string]string) error {
 	cordoned := paths(current)
 	proposed := paths(set)
 	isEmpty := len(proposed) == 1 && proposed[0] == ""
-	if isEmpty || !slices.ContainsFunc(proposed, func(dir string) bool { return !slices.Contains(cordoned, dir) }) {
+	isNew := func(dir string) bool { return !slices.Contains(cordoned, dir) }
+	if isEmpty || !slices.ContainsFunc(proposed, isNew) {
 		return nil
 	}
 
@@ -384,7 +427,8 @@ func checkCordonsNoNewDir(current, set map[string]string) error {
 	}
 }
 
-// applyBrokerChange applies one operation to a broker's dynamic configs.
+// applyBrokerChange applies one operation to a broker's dynamic configs. APPEND and SUBTRACT need a
+// list config, and start from its default if it is not set.
 func applyBrokerChange(props map[string]string, c configChange) error {
 	value := ""
 	if c.value != nil {

@@ -22,22 +22,22 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 	// for each partition.
 	type replicaKey struct{ topic, partition int32 }
 	// For duplicate partitions, the last entry wins.
-	numbers := map[string]int32{}
+	topicIndexes := map[string]int32{}
 	dirs := map[replicaKey]string{}
 	var partitionsByTopic [][]int32
-	for _, d := range req.Dirs {
-		for _, t := range d.Topics {
-			n, known := numbers[t.Topic]
+	for _, dir := range req.Dirs {
+		for _, t := range dir.Topics {
+			index, known := topicIndexes[t.Topic]
 			if !known && len(t.Partitions) > 0 {
-				n = int32(len(partitionsByTopic))
-				numbers[t.Topic] = n
+				index = int32(len(partitionsByTopic))
+				topicIndexes[t.Topic] = index
 				partitionsByTopic = append(partitionsByTopic, nil)
 			}
 			for _, p := range t.Partitions {
-				if _, duplicate := dirs[replicaKey{n, p}]; !duplicate {
-					partitionsByTopic[n] = append(partitionsByTopic[n], p)
+				if _, duplicate := dirs[replicaKey{index, p}]; !duplicate {
+					partitionsByTopic[index] = append(partitionsByTopic[index], p)
 				}
-				dirs[replicaKey{n, p}] = d.Dir
+				dirs[replicaKey{index, p}] = dir.Dir
 			}
 		}
 	}
@@ -46,13 +46,13 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 	disks := h.Store.Dirs()
 	cordoned := h.cordonedDirs()
 	resp := &kmsg.AlterReplicaLogDirsResponse{Version: req.Version, Topics: []kmsg.AlterReplicaLogDirsResponseTopic{}}
-	for name, n := range numbers {
+	for name, index := range topicIndexes {
 		t := kmsg.AlterReplicaLogDirsResponseTopic{Topic: strings.Clone(name)}
-		for _, p := range partitionsByTopic[n] {
+		for _, p := range partitionsByTopic[index] {
 			tp := logstore.TopicPartition{Topic: t.Topic, Partition: p}
 			code := kerr.ClusterAuthorizationFailed.Code
 			if allowed {
-				code = h.alterLogDir(tp, dirs[replicaKey{n, p}], disks, cordoned, req.Version)
+				code = h.alterLogDir(tp, dirs[replicaKey{index, p}], disks, cordoned, req.Version)
 			}
 			t.Partitions = append(t.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{
 				Partition: p,
@@ -67,14 +67,17 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 // maxMovablePartitionNameLen leaves space for the future log suffix in a 255-byte file name.
 const maxMovablePartitionNameLen = 255 - len(".00000000000000000000000000000000-future")
 
+// alterLogDir moves a local replica to the log directory at path and returns the error code. If the
+// replica does not exist, it records the directory as preferred and still returns an error.
 func (h *Handlers) alterLogDir(
 	tp logstore.TopicPartition, path string, dirs []logstore.DirInfo, cordoned map[logstore.UUID]bool, version int16,
 ) int16 {
 	index := slices.IndexFunc(dirs, func(d logstore.DirInfo) bool {
 		return d.Path == path || reportedDirPath(d) == path
 	})
+	nameLen := len(tp.Topic) + len("-") + len(strconv.Itoa(int(tp.Partition)))
 	switch {
-	case len(tp.Topic)+1+len(strconv.Itoa(int(tp.Partition))) > maxMovablePartitionNameLen:
+	case nameLen > maxMovablePartitionNameLen:
 		return kerr.InvalidTopicException.Code
 	case index < 0:
 		return kerr.LogDirNotFound.Code
@@ -89,7 +92,8 @@ func (h *Handlers) alterLogDir(
 	}
 
 	h.Store.SetPreferredDir(tp, dirs[index].Path)
-	if t, err := findTopic(h.Image(), tp.Topic); checkPartitionExists(t, err, tp.Partition) == nil {
+	topic, err := findTopic(h.Image(), tp.Topic)
+	if checkPartitionExists(topic, err, tp.Partition) == nil {
 		// The partition exists but has no replica on this broker yet.
 		return kerr.ReplicaNotAvailable.Code
 	}

@@ -16,6 +16,8 @@ import (
 // clientSoftwarePattern matches a valid client software name or version (KIP-511).
 var clientSoftwarePattern = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
+// handleAPIVersions lists the APIs of the listener and, from v3, the features. It omits the
+// telemetry APIs while they are disabled, and records the client's software on the connection.
 func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.ApiVersionsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	resp.ErrorCode = h.validateAPIVersionsRequest(req)
@@ -59,10 +61,17 @@ func (h *Handlers) validateAPIVersionsRequest(req *kmsg.ApiVersionsRequest) int1
 	if req.Version < 5 {
 		return 0
 	}
-	switch hasCluster, hasNode := req.ClusterID != nil, req.NodeID != -1; {
-	case hasCluster != hasNode:
+
+	// From v5, a client may name the cluster and node that it expects, but not only one of them.
+	hasCluster := req.ClusterID != nil
+	hasNode := req.NodeID != -1
+	if hasCluster != hasNode {
 		return kerr.InvalidRequest.Code
-	case hasCluster && (*req.ClusterID != h.ClusterID || req.NodeID != h.NodeID):
+	}
+	if !hasCluster {
+		return 0
+	}
+	if *req.ClusterID != h.ClusterID || req.NodeID != h.NodeID {
 		return kerr.RebootstrapRequired.Code
 	}
 	return 0

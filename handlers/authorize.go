@@ -77,14 +77,18 @@ var errNoRequiredACLs = errors.New("API does not declare its required ACLs")
 var errDenialFlood = errors.New(
 	"too many changes of this principal were denied; see the audit log and correct its ACLs")
 
-// awaitDenialThrottle delays a request of a principal that floods the audit log with denied changes,
-// or returns an error if the request must not be handled.
+// awaitDenialThrottle delays a request of a principal that floods the audit log with denied
+// changes, or returns an error if the request must not be handled.
 //
-// Nodes are exempt, because without authentication they share their principal with all clients. So are
-// forwarded requests, which their broker has admitted and which share its connection.
+// Nodes are exempt, because without authentication they share their principal with all clients. So
+// are forwarded requests, which their broker has admitted and which share its connection.
 func (h *Handlers) awaitDenialThrottle(ctx context.Context, a API, r *Request) error {
+	if r.forwarded {
+		return nil
+	}
 	client := r.client()
-	if r.forwarded || h.Authorizer.Authorize(&client, opClusterAction, resourceCluster, clusterResourceName).Allowed {
+	isNode := h.Authorizer.Authorize(&client, opClusterAction, resourceCluster, clusterResourceName).Allowed
+	if isNode {
 		return nil
 	}
 	wait, ok := h.Audit.AdmitRequest(r.Principal, kmsg.NameForKey(a.Key), r.Size)
@@ -192,12 +196,13 @@ func (r *Request) authorizeUnaudited(op kmsg.ACLOperation, resourceType kmsg.ACL
 	return d.Allowed && declared
 }
 
+// authorize returns the authorizer's decision, and whether the API declares the ACL.
 func (g *authContext) authorize(
 	op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string,
 ) (d security.Decision, declared bool) {
-	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(
-		g.api.RequiredACLs, RequiredACL{op, resourceType},
-	)
+	d = g.authorizer.Authorize(&g.client, op, resourceType, name)
+	declared = slices.Contains(g.api.RequiredACLs, RequiredACL{op, resourceType})
+	return d, declared
 }
 
 func (g *authContext) auditAction(
@@ -245,7 +250,8 @@ func (r *Request) authorizeTopicOrClusterUnaudited(op kmsg.ACLOperation, topic s
 	return r.authorizeUnaudited(op, resourceTopic, topic) || r.auth.authorizeTopicByCluster(op, topic).Allowed
 }
 
-// authorizeTopicByCluster checks whether op on the cluster covers a topic. It denies an undeclared ACL.
+// authorizeTopicByCluster checks whether op on the cluster covers a topic. It denies an undeclared
+// ACL.
 func (g *authContext) authorizeTopicByCluster(op kmsg.ACLOperation, topic string) security.Decision {
 	if !slices.Contains(g.api.RequiredACLs, RequiredACL{op, resourceCluster}) {
 		return security.Decision{}

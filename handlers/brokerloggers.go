@@ -14,6 +14,7 @@ import (
 // This file implements the BROKER_LOGGER config resource (KIP-412). Levels apply to one node and
 // are not persisted.
 
+// describeLoggers returns one entry per logger with its level. name must be this node's ID.
 func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 	if name == "" {
 		return nil, invalidRequest("Broker id must not be empty")
@@ -24,8 +25,7 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 		return nil, err
 	}
 	if id != h.NodeID {
-		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) + " but received " +
-			name)
+		return nil, invalidRequest(fmt.Sprintf("Unexpected broker id, expected %d but received %s", h.NodeID, name))
 	}
 
 	var entries []config.Entry
@@ -81,6 +81,8 @@ func (h *Handlers) alterLoggers(caller *Request, a configAlteration, validateOnl
 	return nil
 }
 
+// validateLoggerChange allows setting an existing logger to a valid level, and deleting the level
+// of any logger but the root.
 func (h *Handlers) validateLoggerChange(c configChange) error {
 	switch c.op {
 	case kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete:
@@ -98,7 +100,9 @@ func (h *Handlers) validateLoggerChange(c configChange) error {
 		if c.key == loggers.Root {
 			return invalidRequest("Removing the log level of the " + loggers.Root + " logger is not allowed")
 		}
-	} else if _, ok := loggers.ParseLevel(*c.value); !ok {
+		return nil
+	}
+	if _, ok := loggers.ParseLevel(*c.value); !ok {
 		return &apiError{Code: kerr.InvalidConfig, Text: "Cannot set the log level of " + c.key + " to " + *c.value +
 			" as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"}
 	}

@@ -16,7 +16,8 @@ import (
 	"minikafka/internal/server/metadata"
 )
 
-// handleDescribeClientQuotas serves DescribeClientQuotas v0-v1.
+// handleDescribeClientQuotas serves DescribeClientQuotas v0-v1. It returns one entry per matching
+// entity, with its quotas sorted by key. A strict filter excludes entities with additional types.
 func (h *Handlers) handleDescribeClientQuotas(
 	_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest,
 ) Result {
@@ -34,9 +35,12 @@ func (h *Handlers) handleDescribeClientQuotas(
 		return Result{Response: resp}
 	}
 
-	indexes := map[string]int{}
+	indexes := map[string]int{} // into resp.Entries, by entity
 	for quota := range h.Image().ClientQuotas() {
-		if req.Strict && len(quota.Entity) != len(req.Components) || !matchesQuotaFilter(req.Components, quota.Entity) {
+		if req.Strict && len(quota.Entity) != len(req.Components) {
+			continue
+		}
+		if !matchesQuotaFilter(req.Components, quota.Entity) {
 			continue
 		}
 		id := metadata.QuotaEntityID(quota.Entity)
@@ -70,6 +74,8 @@ func newQuotaResponseEntry(entity []metadata.QuotaEntity) (entry kmsg.DescribeCl
 	return entry
 }
 
+// checkQuotaFilter returns the error for the first invalid component of a DescribeClientQuotas
+// filter.
 func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *apiError {
 	seen := map[string]bool{}
 	for _, c := range components {
@@ -104,21 +110,26 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *a
 // types.
 func matchesQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent, entity []metadata.QuotaEntity) bool {
 	for _, c := range components {
-		if !slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool {
-			switch {
-			case e.EntityType != c.EntityType:
-				return false
-			case c.MatchType == kmsg.QuotasMatchTypeAny:
-				return true
-			case c.Match == nil || e.EntityName == nil:
-				return c.Match == nil && e.EntityName == nil
-			}
-			return *c.Match == *e.EntityName
-		}) {
+		matches := func(e metadata.QuotaEntity) bool { return matchesQuotaComponent(c, e) }
+		if !slices.ContainsFunc(entity, matches) {
 			return false
 		}
 	}
 	return true
+}
+
+// matchesQuotaComponent reports whether one part of an entity matches a component. A nil name is
+// the default entity.
+func matchesQuotaComponent(c kmsg.DescribeClientQuotasRequestComponent, e metadata.QuotaEntity) bool {
+	switch {
+	case e.EntityType != c.EntityType:
+		return false
+	case c.MatchType == kmsg.QuotasMatchTypeAny:
+		return true
+	case c.Match == nil || e.EntityName == nil:
+		return c.Match == nil && e.EntityName == nil
+	}
+	return *c.Match == *e.EntityName
 }
 
 // handleAlterClientQuotas serves AlterClientQuotas v0-v1. The broker resolves IP entity names; the
@@ -133,6 +144,7 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 		}
 		resp.Entries = append(resp.Entries, entry)
 	}
+
 	forwarded := *req
 	forwarded.Entries = nil
 	allowed := r.authorizeCluster(opAlterConfigs)

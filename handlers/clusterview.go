@@ -112,29 +112,31 @@ func (v clusterView) partitionLeader(p *metadata.Partition, listenerNotFound boo
 
 // topicMetadata returns the Metadata response entry for t.
 func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
-	m := kmsg.NewMetadataResponseTopic()
-	m.Topic = &t.Name
-	m.TopicID = t.ID
-	m.IsInternal = topics.Lookup(t.Name).KafkaInternal
-	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	topic := kmsg.NewMetadataResponseTopic()
+	topic.Topic = &t.Name
+	topic.TopicID = t.ID
+	topic.IsInternal = topics.Lookup(t.Name).KafkaInternal
+	topic.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		r := kmsg.NewMetadataResponseTopicPartition()
-		r.Partition = int32(i)
-		r.LeaderEpoch = p.LeaderEpoch
-		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
-		r.Replicas = p.Replicas
-		r.ISR = p.ISR
-		r.OfflineReplicas = v.offlineReplicas(p)
+		entry := kmsg.NewMetadataResponseTopicPartition()
+		entry.Partition = int32(i)
+		entry.LeaderEpoch = p.LeaderEpoch
+		entry.Leader, entry.ErrorCode = v.partitionLeader(p, version >= 6)
+		entry.Replicas = p.Replicas
+		entry.ISR = p.ISR
+		entry.OfflineReplicas = v.offlineReplicas(p)
 		if version == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
 			// Clients of v0 expect every listed replica to be among the response's brokers.
-			r.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), v.isUnreachable)
-			r.ISR = slices.DeleteFunc(slices.Clone(p.ISR), v.isUnreachable)
-			r.ErrorCode = cmp.Or(r.ErrorCode, kerr.ReplicaNotAvailable.Code)
+			entry.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), v.isUnreachable)
+			entry.ISR = slices.DeleteFunc(slices.Clone(p.ISR), v.isUnreachable)
+			if entry.ErrorCode == 0 {
+				entry.ErrorCode = kerr.ReplicaNotAvailable.Code
+			}
 		}
-		m.Partitions[i] = r
+		topic.Partitions[i] = entry
 	}
-	return m
+	return topic
 }
 
 // requestedTopicMetadata returns one entry per distinct requested topic. As in Kafka, names are
@@ -154,13 +156,16 @@ func (v clusterView) requestedTopicMetadata(
 			}
 			continue
 		}
-		if !byID && !names[*requested.Topic] {
-			names[*requested.Topic] = true
-			if denied[*requested.Topic] {
-				result = append(result, topicMetadataError(*requested.Topic, kerr.TopicAuthorizationFailed.Code))
-				continue
-			}
-			result = append(result, v.topicMetadataByName(*requested.Topic, req.Version))
+		if byID || names[*requested.Topic] {
+			continue
+		}
+
+		name := *requested.Topic
+		names[name] = true
+		if denied[name] {
+			result = append(result, topicMetadataError(name, kerr.TopicAuthorizationFailed.Code))
+		} else {
+			result = append(result, v.topicMetadataByName(name, req.Version))
 		}
 	}
 	return result

@@ -136,7 +136,9 @@ func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *km
 func reportsNotController(resp kmsg.Response) (found bool) {
 	// The latest version includes a top-level code that the client's version may not encode.
 	protocol.EachErrorCode(resp, resp.MaxVersion(), func(code int16) {
-		found = found || code == kerr.NotController.Code || code == kerr.NotLeaderForPartition.Code
+		if code == kerr.NotController.Code || code == kerr.NotLeaderForPartition.Code {
+			found = true
+		}
 	})
 	return found
 }
@@ -211,7 +213,8 @@ func (h *Handlers) handleControllerCreateTopics(ctx context.Context, r *Request,
 }
 
 // handleEnvelope serves a client request forwarded by a broker (KIP-590), with checks in Kafka's
-// order.
+// order. The broker's own authorization has been checked; the inner request runs with the client's
+// principal and address. Envelope also carries the messages between controllers.
 func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.EnvelopeRequest) Result {
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
 	reject := func(code *kerr.Error) Result {
@@ -228,47 +231,16 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		return Result{Response: resp}
 	}
 
-	principal, byToken, ok := controller.ParsePrincipal(req.RequestPrincipal)
-	if !ok {
-		return reject(kerr.PrincipalDeserializationFailure)
+	api, forwarded, inner, e := h.openEnvelope(r, req)
+	if e != nil {
+		return reject(e)
 	}
-	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
-		return reject(kerr.InvalidRequest)
-	}
-	header, body, err := protocol.ParseHeader(req.RequestData)
-	if err != nil {
-		return reject(kerr.UnsupportedVersion)
-	}
-	api, ok := h.lookupForwardableAPI(header.Key)
-	if !ok {
-		return reject(kerr.InvalidRequest)
-	}
-	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MaxElements); err != nil ||
-		header.Version < api.Min || header.Version > api.Max {
-		return reject(kerr.UnsupportedVersion)
-	}
-
-	inner := kmsg.RequestForKey(header.Key)
-	inner.SetVersion(header.Version)
-	if err := inner.ReadFrom(body); err != nil {
-		return reject(kerr.UnsupportedVersion)
-	}
-
-	forwarded := *r
-	forwarded.forwarded = true
-	// The forwarding broker has checked the authentication method.
-	forwarded.Header = header
-	forwarded.Principal = principal
-	forwarded.AuthMethod = security.AuthCredential
-	if byToken {
-		forwarded.AuthMethod = security.AuthDelegationToken
-	}
-	forwarded.ClientHost = "/" + security.FormatACLHost(net.IP(req.ClientHostAddress).String())
 	if active, _ := h.Quorum.Controllers(); active != h.NodeID {
 		return reject(kerr.NotController)
 	}
 
-	result := h.Serve(ctx, api, &forwarded, inner)
+	header := forwarded.Header
+	result := h.Serve(ctx, api, forwarded, inner)
 	innerResp := result.Response
 	if result.Async != nil {
 		innerResp = result.Async(ctx)
@@ -290,6 +262,48 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	resp.ResponseData = data
 	h.setAppliedOffsetTag(&resp.UnknownTags)
 	return Result{Response: resp}
+}
+
+// openEnvelope decodes the request in an Envelope. It returns its API, a copy of r that describes
+// the original client, and its body.
+func (h *Handlers) openEnvelope(r *Request, req *kmsg.EnvelopeRequest) (API, *Request, kmsg.Request, *kerr.Error) {
+	principal, byToken, ok := controller.ParsePrincipal(req.RequestPrincipal)
+	if !ok {
+		return API{}, nil, nil, kerr.PrincipalDeserializationFailure
+	}
+	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
+		return API{}, nil, nil, kerr.InvalidRequest
+	}
+
+	header, body, err := protocol.ParseHeader(req.RequestData)
+	if err != nil {
+		return API{}, nil, nil, kerr.UnsupportedVersion
+	}
+	api, ok := h.lookupForwardableAPI(header.Key)
+	if !ok {
+		return API{}, nil, nil, kerr.InvalidRequest
+	}
+	_, err = protocol.CheckRequest(header.Key, header.Version, body, api.MaxElements)
+	if err != nil || header.Version < api.Min || header.Version > api.Max {
+		return API{}, nil, nil, kerr.UnsupportedVersion
+	}
+	inner := kmsg.RequestForKey(header.Key)
+	inner.SetVersion(header.Version)
+	if err := inner.ReadFrom(body); err != nil {
+		return API{}, nil, nil, kerr.UnsupportedVersion
+	}
+
+	forwarded := *r
+	forwarded.forwarded = true
+	forwarded.Header = header
+	forwarded.Principal = principal
+	forwarded.ClientHost = "/" + security.FormatACLHost(net.IP(req.ClientHostAddress).String())
+	// The forwarding broker has checked the authentication method.
+	forwarded.AuthMethod = security.AuthCredential
+	if byToken {
+		forwarded.AuthMethod = security.AuthDelegationToken
+	}
+	return api, &forwarded, inner, nil
 }
 
 // setAppliedOffsetTag adds the metadata offset at which the request's changes are visible.

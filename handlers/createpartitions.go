@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -13,19 +12,20 @@ func (h *Handlers) handleCreatePartitions(
 	ctx context.Context, r *Request, req *kmsg.CreatePartitionsRequest,
 ) Result {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
-	wanted, duplicates := splitDuplicateTopics(req.Topics)
+	unique, duplicates := splitDuplicateTopics(req.Topics)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	for _, name := range duplicates {
 		resp.Topics = append(resp.Topics, createPartitionsErrorEntry(name, invalidRequest(duplicateTopicMessage)))
 	}
 
-	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
-		denied := h.authorizePartitionCreation(r, t.Topic)
-		if denied != nil {
+	wanted := unique[:0]
+	for _, t := range unique {
+		if denied := h.authorizePartitionCreation(r, t.Topic); denied != nil {
 			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, denied))
+			continue
 		}
-		return denied != nil
-	})
+		wanted = append(wanted, t)
+	}
 	if len(wanted) == 0 {
 		return Result{Response: resp}
 	}
@@ -60,7 +60,7 @@ func splitDuplicateTopics(
 		case count[t.Topic] == 1:
 			wanted = append(wanted, t)
 		}
-		count[t.Topic] = 0
+		count[t.Topic] = 0 // Skip the name's remaining entries.
 	}
 	return wanted, duplicates
 }

@@ -20,6 +20,9 @@ const metadataTopic = topics.ClusterMetadata
 
 const duplicateTopicMessage = "Duplicate topic name."
 
+// handleCreateTopics forwards the valid and authorized topics to the controller. The response lists
+// them before the rejected ones, and hides the settings of topics whose configs the client may not
+// describe.
 func (h *Handlers) handleCreateTopics(
 	ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest,
 ) Result {
@@ -31,25 +34,24 @@ func (h *Handlers) handleCreateTopics(
 		forwarded := *req
 		forwarded.Topics = wanted
 		controllerResp, failed := forwardUnlessExpired(ctx, h, r, &forwarded, req.TimeoutMillis)
-		if failed == nil && !req.ValidateOnly {
-			h.recordCreationFailures(controllerResp)
-		}
-		if failed == nil {
-			resp.Topics = append(resp.Topics, controllerResp.Topics...)
-			resp.ThrottleMillis = controllerResp.ThrottleMillis
-		} else {
+		if failed != nil {
 			for _, t := range wanted {
 				resp.Topics = append(resp.Topics, createTopicsErrorEntry(t.Topic, failed))
 			}
+		} else {
+			if !req.ValidateOnly {
+				h.recordCreationFailures(controllerResp)
+			}
+			resp.Topics = append(resp.Topics, controllerResp.Topics...)
+			resp.ThrottleMillis = controllerResp.ThrottleMillis
 		}
 	}
 
 	resp.Topics = append(resp.Topics, rejected...)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
-		if t.ErrorCode == 0 &&
-			t.ConfigErrorCode == 0 &&
-			!r.authorizeUnaudited(opDescribeConfigs, resourceTopic, t.Topic) {
+		hasConfigs := t.ErrorCode == 0 && t.ConfigErrorCode == 0
+		if hasConfigs && !r.authorizeUnaudited(opDescribeConfigs, resourceTopic, t.Topic) {
 			t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 			t.NumPartitions = -1
 			t.ReplicationFactor = -1
@@ -112,7 +114,7 @@ func validateTopicCreations(
 		case count[t.Topic] == 1:
 			wanted = append(wanted, t)
 		}
-		count[t.Topic] = 0
+		count[t.Topic] = 0 // Skip the name's remaining entries.
 	}
 	return wanted, append(rejected, reserved...)
 }
@@ -127,7 +129,7 @@ func createTopicsErrorEntry(name string, r *apiError) kmsg.CreateTopicsResponseT
 
 // controllerError maps a failed controller request to the error returned to the client.
 func (h *Handlers) controllerError(req kmsg.Request, err error) *apiError {
-	known := (*kerr.Error)(nil)
+	var known *kerr.Error
 	switch {
 	case errors.Is(err, controller.ErrTimedOut), errors.Is(err, context.DeadlineExceeded):
 		return &apiError{Code: kerr.RequestTimedOut}

@@ -78,15 +78,16 @@ func (d *delayedOperation) ForceComplete() {
 // MayComplete implements replication.DelayedOperation.
 func (d *delayedOperation) MayComplete() bool { return d.completer.mayComplete() }
 
-// Wake implements replication.Waiter.
+// Wake implements replication.Waiter. It is like TryComplete, but checks in the background.
 func (d *delayedOperation) Wake() {
-	switch {
-	case d.pendingChecks.Add(1) > 1:
-	case d.runAsync != nil:
-		d.runAsync(d.runCompletionChecks)
-	default:
-		go d.runCompletionChecks()
+	if d.pendingChecks.Add(1) > 1 {
+		return // A goroutine is checking and will check again, or the operation has completed.
 	}
+	if d.runAsync != nil {
+		d.runAsync(d.runCompletionChecks)
+		return
+	}
+	go d.runCompletionChecks()
 }
 
 // TryComplete implements replication.DelayedOperation. If another goroutine is checking, that
@@ -114,10 +115,12 @@ func (d *delayedOperation) runCompletionChecks() {
 	}
 }
 
+// checkCompletion returns the response and sets d.completed, or returns nil if it is not ready.
 func (d *delayedOperation) checkCompletion() kmsg.Response {
 	// Mark the operation completed in advance, so that it is not retried if tryRespond panics.
 	d.completed = true
-	if expired := d.expired.Load(); expired || d.completer.mayComplete() {
+	expired := d.expired.Load()
+	if expired || d.completer.mayComplete() {
 		if resp := d.completer.tryRespond(expired); resp != nil {
 			return resp
 		}
@@ -159,8 +162,9 @@ func (d *delayedProduce) Start(run func(tryComplete func() kmsg.Response)) {
 // closingFlushWait is how long a closing connection waits for the flushes of one request.
 const closingFlushWait = 100 * time.Millisecond
 
-// ForceComplete implements DelayedResponse. It first lets running flushes finish. Otherwise a broker that
-// shuts down would fail requests whose records it keeps, and their retries could be duplicates.
+// ForceComplete implements DelayedResponse. It first lets running flushes finish. Otherwise a
+// broker that shuts down would fail requests whose records it keeps, and their retries could be
+// duplicates.
 func (d *delayedProduce) ForceComplete() {
 	var flushing []*replication.Partition
 	for _, p := range d.call.pending {
@@ -180,6 +184,8 @@ func (d *delayedProduce) mayComplete() bool {
 	return p.partition.MayBeCommitted(p.lastOffset, p.leaderEpoch)
 }
 
+// tryRespond checks the pending partitions in order, resuming at the first that was not done. After
+// the timeout, those that are not done fail with REQUEST_TIMED_OUT.
 func (d *delayedProduce) tryRespond(expired bool) kmsg.Response {
 	c := &d.call
 	for i := int(d.committed.Load()); i < len(c.pending); i++ {

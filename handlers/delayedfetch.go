@@ -16,7 +16,10 @@ type delayedFetch struct {
 }
 
 func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
-	return &delayedFetch{delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.RunAsync, timeout: wait}, c}
+	return &delayedFetch{
+		delayedOperation: delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.RunAsync, timeout: wait},
+		call:             c,
+	}
 }
 
 // maxInlineFetchPartitions is the maximum partition count of a delayed fetch that is completed on
@@ -24,7 +27,10 @@ func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
 // all partitions of the fetch.
 const maxInlineFetchPartitions = 16
 
-// Start implements DelayedResponse.
+// Start implements DelayedResponse. There are three ways to wait:
+//   - A session that tracks idle partitions already watches them; see idleSessionFetch.
+//   - A fetch of many partitions rereads only those that change; see largeDelayedFetch.
+//   - Any other fetch rereads all its partitions when one changes.
 func (d *delayedFetch) Start(run func(tryComplete func() kmsg.Response)) {
 	c := d.call
 	switch {
@@ -43,10 +49,11 @@ func (d *delayedFetch) Start(run func(tryComplete func() kmsg.Response)) {
 	}
 
 	c.chargedPartitions = c.limitedPartitionCount()
-	if s := c.context.session; s != nil && !s.setDelayedFetch(d) {
-		d.expired.Store(true)
+	if s := c.context.session; s != nil {
+		if isCurrent := s.setDelayedFetch(d); !isCurrent {
+			d.expired.Store(true) // A newer request has superseded this fetch.
+		}
 	}
-
 	d.timeout = c.h.largeFetches.acquire(c.chargedPartitions, d.timeout)
 	d.startWaiting()
 }
@@ -71,7 +78,8 @@ func (c *fetchCall) mayComplete() bool {
 }
 
 func (c *fetchCall) tryRespond(expired bool) kmsg.Response {
-	if c.readAllPartitions() || expired {
+	done := c.readAllPartitions()
+	if done || expired {
 		c.h.largeFetches.release(c.chargedPartitions)
 		return c.buildResponse()
 	}
@@ -103,6 +111,7 @@ func (o *partitionWaiter) Wake() {
 	o.fetch.Wake()
 }
 
+// watchLargeFetch makes d a largeDelayedFetch, with one waiter and one bit for each partition.
 func (d *delayedFetch) watchLargeFetch() {
 	n := len(d.call.targets)
 	f := &largeDelayedFetch{call: d.call, woken: make([]atomic.Uint64, (n+63)/64), sizes: make([]int32, n)}
@@ -122,17 +131,21 @@ func (f *largeDelayedFetch) mayComplete() (due bool) {
 		if f.woken[word].Load() == 0 {
 			continue
 		}
+		// Take the word's bits, and visit them from the lowest to the highest.
 		for set := f.woken[word].Swap(0); set != 0; set &= set - 1 {
 			index := word*64 + bits.TrailingZeros64(set)
 			size, mustRespond := f.availableBytes(&f.call.targets[index])
 			f.size += int64(size - f.sizes[index])
 			f.sizes[index] = size
-			due = due || mustRespond
+			if mustRespond {
+				due = true
+			}
 		}
 	}
 	return due || f.size >= int64(f.call.minBytes)
 }
 
+// availableBytes reads a partition only to measure it, and releases the records.
 func (f *largeDelayedFetch) availableBytes(t *fetchTarget) (size int32, mustRespond bool) {
 	if !t.partition.ReadyToRead(&t.read) {
 		return 0, false
@@ -162,7 +175,10 @@ const (
 
 // acquire charges a fetch to the limiter and returns how long it may wait.
 func (w *largeFetchLimiter) acquire(partitions int, wait time.Duration) time.Duration {
-	if partitions > largeFetchThreshold && w.partitions.Add(int64(partitions)) > maxLargeFetchPartitions {
+	if partitions <= largeFetchThreshold {
+		return wait
+	}
+	if total := w.partitions.Add(int64(partitions)); total > maxLargeFetchPartitions {
 		return min(wait, overloadedFetchMaxWait)
 	}
 	return wait

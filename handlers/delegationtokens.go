@@ -24,33 +24,36 @@ func (h *Handlers) handleCreateDelegationToken(
 	ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest,
 ) Result {
 	owner := fsm.TokenOwner(req, r.Principal)
-	code := kerr.DelegationTokenRequestNotAllowed
-	switch {
-	case r.AuthMethod != security.AuthCredential:
-	case owner != r.Principal && !r.Authorize(opCreateTokens, resourceUser, owner):
-		code = kerr.DelegationTokenAuthorizationFailed
-	case slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool {
-		return r.PrincipalType != "User"
-	}):
-		code = kerr.InvalidPrincipalType
-	default:
-		controllerResp, failed := forward(ctx, h, r, req)
-		if failed == nil {
-			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", controllerResp.TokenID, "owner", owner)
-			return Result{Response: controllerResp}
-		}
-		code = failed.Code
+	reject := func(code *kerr.Error) Result {
+		resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
+		resp.ErrorCode = code.Code
+		resp.HMAC = []byte{}
+		resp.IssueTimestamp = -1
+		resp.ExpiryTimestamp = -1
+		resp.MaxTimestamp = -1
+		resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
+		resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(r.Principal, ":")
+		return Result{Response: resp}
 	}
 
-	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
-	resp.ErrorCode = code.Code
-	resp.HMAC = []byte{}
-	resp.IssueTimestamp = -1
-	resp.ExpiryTimestamp = -1
-	resp.MaxTimestamp = -1
-	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
-	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(r.Principal, ":")
-	return Result{Response: resp}
+	if r.AuthMethod != security.AuthCredential {
+		return reject(kerr.DelegationTokenRequestNotAllowed)
+	}
+	if owner != r.Principal && !r.Authorize(opCreateTokens, resourceUser, owner) {
+		return reject(kerr.DelegationTokenAuthorizationFailed)
+	}
+	for i := range req.Renewers {
+		if req.Renewers[i].PrincipalType != "User" {
+			return reject(kerr.InvalidPrincipalType)
+		}
+	}
+
+	controllerResp, failed := forward(ctx, h, r, req)
+	if failed != nil {
+		return reject(failed.Code)
+	}
+	h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", controllerResp.TokenID, "owner", owner)
+	return Result{Response: controllerResp}
 }
 
 // handleRenewDelegationToken serves RenewDelegationToken v1-v2.
@@ -67,21 +70,26 @@ func (h *Handlers) handleExpireDelegationToken(
 	return h.changeTokenExpiry(ctx, r, req, req.HMAC)
 }
 
-// changeTokenExpiry forwards and audits a renewal or an expiration, whose responses have the same fields.
+// changeTokenExpiry forwards and audits a renewal or an expiration, whose responses have the same
+// fields.
 func (h *Handlers) changeTokenExpiry(ctx context.Context, r *Request, req kmsg.Request, hmac []byte) Result {
-	code := kerr.DelegationTokenRequestNotAllowed
-	if r.AuthMethod == security.AuthCredential {
-		id := h.tokenID(hmac)
-		resp, err := h.Controller.Request(r.controllerContext(ctx), req)
-		if err == nil {
-			expiry := time.UnixMilli(messageField(resp, "ExpiryTimestamp").Int()).UTC()
-			h.auditTokenChange(r, int16(messageField(resp, "ErrorCode").Int()), "tokenId", id, "expiry", expiry)
-			return Result{Response: resp}
-		}
-		code = h.controllerError(req, err).Code
+	reject := func(code *kerr.Error) Result {
+		resp := topLevelErrorResponse(req, code, "")
+		messageField(resp, "ExpiryTimestamp").SetInt(-1)
+		return Result{Response: resp}
 	}
-	resp := topLevelErrorResponse(req, code, "")
-	messageField(resp, "ExpiryTimestamp").SetInt(-1)
+	if r.AuthMethod != security.AuthCredential {
+		return reject(kerr.DelegationTokenRequestNotAllowed)
+	}
+
+	id := h.tokenID(hmac) // Look it up first, because an expiration can delete the token.
+	resp, err := h.Controller.Request(r.controllerContext(ctx), req)
+	if err != nil {
+		return reject(h.controllerError(req, err).Code)
+	}
+	code := int16(messageField(resp, "ErrorCode").Int())
+	expiry := time.UnixMilli(messageField(resp, "ExpiryTimestamp").Int()).UTC()
+	h.auditTokenChange(r, code, "tokenId", id, "expiry", expiry)
 	return Result{Response: resp}
 }
 
@@ -106,12 +114,13 @@ func (h *Handlers) handleDescribeDelegationToken(
 	for _, o := range req.Owners {
 		owners[o.PrincipalType+":"+o.PrincipalName] = true
 	}
+	isListed := func(principal string) bool { return owners[principal] }
 
 	for token := range h.Image().DelegationTokens() {
-		if (req.Owners == nil || tokenHasPrincipal(token, func(principal string) bool { return owners[principal] })) &&
-			r.canDescribeToken(token) {
-			resp.TokenDetails = append(resp.TokenDetails,
-				toTokenDetail(token, metadata.TokenHMAC(string(secret), token.TokenID)))
+		isRequested := req.Owners == nil || tokenHasPrincipal(token, isListed) // Null requests all tokens.
+		if isRequested && r.canDescribeToken(token) {
+			hmac := metadata.TokenHMAC(string(secret), token.TokenID)
+			resp.TokenDetails = append(resp.TokenDetails, toTokenDetail(token, hmac))
 		}
 	}
 	return Result{Response: resp}

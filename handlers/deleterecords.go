@@ -24,40 +24,34 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		Topics:  make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics)),
 	}
 	var pending []pendingDeleteRecords
-	// An earlier build means such a request as a release, which must not delete from a topic that was just promoted.
+	// An earlier build means such a request as a release, which must not delete from a topic that
+	// was just promoted.
 	isOldRelease := r.isMirrorClient()
-	for t := range req.Topics {
-		from := &req.Topics[t]
-		to := &resp.Topics[t]
-		to.Topic = strings.Clone(from.Topic) // The response may outlive the request buffer.
-		to.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(from.Partitions))
-		topic, topicErr := r.authorizedTopic(opDelete, image, from.Topic)
-		for p := range from.Partitions {
-			requested := &from.Partitions[p]
-			entry := &to.Partitions[p]
+	for i := range req.Topics {
+		requestedTopic := &req.Topics[i]
+		name := requestedTopic.Topic
+		entries := make([]kmsg.DeleteRecordsResponseTopicPartition, len(requestedTopic.Partitions))
+		resp.Topics[i].Topic = strings.Clone(name) // The response may outlive the request buffer.
+		resp.Topics[i].Partitions = entries
+		topic, topicErr := r.authorizedTopic(opDelete, image, name)
+		for j := range requestedTopic.Partitions {
+			requested := &requestedTopic.Partitions[j]
+			entry := &entries[j]
 			entry.Default()
 			entry.Partition = requested.Partition
 			entry.LowWatermark = -1
-			err := checkPartitionExists(topic, topicErr, requested.Partition)
-			switch {
-			case err != nil:
-			case topics.Lookup(from.Topic).KafkaInternal:
-				err = ErrInternalTopic
-			case isOldRelease:
-				err = replication.ErrPolicyViolation
-			default:
-				d := pendingDeleteRecords{
-					partition: h.Partitions.Partition(from.Topic, requested.Partition),
-					resp:      entry,
-				}
-				err = d.deleteOnLeader(requested.Offset)
-				if err == nil && !d.tryComplete(h, req.Version) {
-					pending = append(pending, d)
-				}
+			if err := checkPartitionExists(topic, topicErr, requested.Partition); err != nil {
+				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
+				continue
 			}
 
-			if err != nil {
+			d := pendingDeleteRecords{partition: h.Partitions.Partition(name, requested.Partition), resp: entry}
+			if err := d.deleteOnLeader(name, requested.Offset, isOldRelease); err != nil {
 				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
+				continue
+			}
+			if done := d.tryComplete(h, req.Version); !done {
+				pending = append(pending, d)
 			}
 		}
 	}
@@ -80,8 +74,15 @@ type pendingDeleteRecords struct {
 	logStart  int64 // The log start offset that all replicas must reach.
 }
 
-func (d *pendingDeleteRecords) deleteOnLeader(offset int64) (err error) {
-	if d.partition == nil {
+// deleteOnLeader advances the local log start offset to offset, if the topic and the client allow
+// it.
+func (d *pendingDeleteRecords) deleteOnLeader(topic string, offset int64, isOldRelease bool) (err error) {
+	switch {
+	case topics.Lookup(topic).KafkaInternal:
+		return ErrInternalTopic
+	case isOldRelease:
+		return replication.ErrPolicyViolation
+	case d.partition == nil:
 		return replication.ErrNotLeader
 	}
 	d.logStart, err = d.partition.DeleteRecords(offset)
@@ -96,6 +97,8 @@ func (d *pendingDeleteRecords) tryComplete(h *Handlers, version int16) bool {
 	return err != nil || low >= d.logStart
 }
 
+// awaitLowWatermarks blocks until all pending partitions are complete. After the timeout, or when
+// ctx is done, the remaining ones get REQUEST_TIMED_OUT.
 func (h *Handlers) awaitLowWatermarks(
 	ctx context.Context, pending []pendingDeleteRecords, version int16, timeout time.Duration,
 ) {

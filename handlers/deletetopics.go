@@ -16,6 +16,8 @@ import (
 // rejected and not deleted; the controller checks whether the others exist. Results are shuffled so
 // that their order does not reveal which topics exist.
 
+// handleDeleteTopics forwards the valid and authorized topics to the controller. If deletion is
+// disabled or forwarding fails, every topic of the request gets that error.
 func (h *Handlers) handleDeleteTopics(
 	ctx context.Context, r *Request, req *kmsg.DeleteTopicsRequest,
 ) Result {
@@ -33,6 +35,7 @@ func (h *Handlers) handleDeleteTopics(
 	forwarded := buildDeleteTopicsRequest(req.Version, wanted)
 	forwarded.TimeoutMillis = req.TimeoutMillis
 	controllerResp := kmsg.NewPtrDeleteTopicsResponse()
+	// A request without a positive timeout expires even if it has nothing to forward.
 	if len(wanted) > 0 || req.TimeoutMillis <= 0 {
 		var failed *apiError
 		controllerResp, failed = forwardUnlessExpired(ctx, h, r, forwarded, req.TimeoutMillis)
@@ -45,7 +48,9 @@ func (h *Handlers) handleDeleteTopics(
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	resp.Topics = append(rejected, controllerResp.Topics...)
 	//nolint:gosec // the shuffle does not need cryptographic randomness
-	rand.Shuffle(len(resp.Topics), func(i, j int) { resp.Topics[i], resp.Topics[j] = resp.Topics[j], resp.Topics[i] })
+	rand.Shuffle(len(resp.Topics), func(i, j int) {
+		resp.Topics[i], resp.Topics[j] = resp.Topics[j], resp.Topics[i]
+	})
 	return Result{Response: resp}
 }
 
@@ -91,9 +96,11 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 	wanted []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic,
 ) {
 	names, ids, rejected := countTopicReferences(topics)
-	for name, n := range names {
+
+	// Reject the topics that are referenced once by name and also by ID.
+	for name, count := range names {
 		topic := image.TopicByName(name)
-		if n != 1 || topic == nil || ids[topic.ID] == 0 {
+		if count != 1 || topic == nil || ids[topic.ID] == 0 {
 			continue
 		}
 		names[name] = 0
@@ -101,8 +108,11 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 		rejected = append(rejected, deleteTopicsErrorEntry(&name, topic.ID,
 			invalidRequest("The provided topic name maps to an ID that was already supplied.")))
 	}
+
 	for _, t := range topics {
-		if hasOnlyTopicName(t) && names[*t.Topic] == 1 || hasOnlyTopicID(t) && ids[t.TopicID] == 1 {
+		isUniqueName := hasOnlyTopicName(t) && names[*t.Topic] == 1
+		isUniqueID := hasOnlyTopicID(t) && ids[t.TopicID] == 1
+		if isUniqueName || isUniqueID {
 			wanted = append(wanted, t)
 		}
 	}
@@ -111,6 +121,9 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 
 // authorizeTopicDeletions rejects the topics that the client may not delete. It reveals whether a
 // name exists only to clients that may describe it.
+//
+// A topic that is unknown here is forwarded only if the client could delete it, because the
+// controller may know a newly created topic. The controller then reports whether it exists.
 func (r *Request) authorizeTopicDeletions(
 	topics []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic, image *metadata.Image,
 ) (
@@ -120,54 +133,73 @@ func (r *Request) authorizeTopicDeletions(
 		return topics, rejected
 	}
 
-	all := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
-	denied := authorizationError(resourceTopic)
+	hasClusterACL := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
 	for _, t := range topics {
-		known := image.TopicByID(t.TopicID)
-		if t.Topic != nil {
-			known = image.TopicByName(*t.Topic)
+		name := t.Topic
+		var apiErr *apiError
+		if name != nil {
+			apiErr = r.authorizeDeletionByName(image, *name, hasClusterACL)
+		} else {
+			name, apiErr = r.authorizeDeletionByID(image, t.TopicID, hasClusterACL)
 		}
 
-		switch {
-		case t.Topic != nil && !all && !r.Authorize(opDescribe, resourceTopic, *t.Topic):
-			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
-		case known == nil && t.Topic == nil && all,
-			known == nil && t.Topic != nil && r.authorizeTopicOrClusterUnaudited(opDelete, *t.Topic):
-			// The controller reports whether the topic exists.
-			wanted = append(wanted, t)
-		case known == nil:
-			// Do not forward: the controller may know a newly created topic that this client may
-			// not delete.
-			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, unknownTopicError(t)))
-		case r.authorizeTopicOrCluster(opDelete, known.Name):
-			wanted = append(wanted, t)
-		case t.Topic != nil:
-			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
-		case r.authorizeUnaudited(opDescribe, resourceTopic, known.Name):
-			rejected = append(rejected, deleteTopicsErrorEntry(&known.Name, known.ID, denied))
-		default:
-			rejected = append(rejected, deleteTopicsErrorEntry(nil, t.TopicID, denied))
+		if apiErr != nil {
+			rejected = append(rejected, deleteTopicsErrorEntry(name, t.TopicID, apiErr))
+			continue
 		}
+		wanted = append(wanted, t)
 	}
 	return wanted, rejected
 }
 
-func unknownTopicError(t kmsg.DeleteTopicsRequestTopic) *apiError {
-	if t.Topic == nil {
-		return &apiError{Code: kerr.UnknownTopicID, Text: kerr.UnknownTopicID.Description}
+// authorizeDeletionByName returns nil if the deletion of the named topic may be forwarded.
+func (r *Request) authorizeDeletionByName(image *metadata.Image, name string, hasClusterACL bool) *apiError {
+	if !hasClusterACL && !r.Authorize(opDescribe, resourceTopic, name) {
+		return authorizationError(resourceTopic)
 	}
-	return &apiError{Code: kerr.UnknownTopicOrPartition, Text: kerr.UnknownTopicOrPartition.Description}
+	if image.TopicByName(name) == nil {
+		if r.authorizeTopicOrClusterUnaudited(opDelete, name) {
+			return nil
+		}
+		return &apiError{Code: kerr.UnknownTopicOrPartition, Text: kerr.UnknownTopicOrPartition.Description}
+	}
+	if !r.authorizeTopicOrCluster(opDelete, name) {
+		return authorizationError(resourceTopic)
+	}
+	return nil
+}
+
+// authorizeDeletionByID returns a nil error if the deletion of a topic ID may be forwarded. With a
+// denial, it returns the topic's name if the client may describe the topic.
+func (r *Request) authorizeDeletionByID(
+	image *metadata.Image, id metadata.UUID, hasClusterACL bool,
+) (name *string, _ *apiError) {
+	topic := image.TopicByID(id)
+	if topic == nil {
+		if hasClusterACL {
+			return nil, nil
+		}
+		return nil, &apiError{Code: kerr.UnknownTopicID, Text: kerr.UnknownTopicID.Description}
+	}
+	if r.authorizeTopicOrCluster(opDelete, topic.Name) {
+		return nil, nil
+	}
+	if r.authorizeUnaudited(opDescribe, resourceTopic, topic.Name) {
+		name = &topic.Name
+	}
+	return name, authorizationError(resourceTopic)
 }
 
 func hasOnlyTopicName(t kmsg.DeleteTopicsRequestTopic) bool {
 	return t.Topic != nil && t.TopicID == metadata.UUID{}
 }
+
 func hasOnlyTopicID(t kmsg.DeleteTopicsRequestTopic) bool {
 	return t.Topic == nil && t.TopicID != metadata.UUID{}
 }
 
 // countTopicReferences counts each name and ID, and rejects the entries that are invalid without a
-// metadata lookup.
+// metadata lookup. A duplicate is rejected once, at its second occurrence.
 func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
 	names map[string]int, ids map[metadata.UUID]int, rejected []kmsg.DeleteTopicsResponseTopic,
 ) {

@@ -40,25 +40,26 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		return Result{Response: resp}
 	}
 
-	v := h.newClusterView(r)
+	view := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = r.authorizedClusterOperations()
 	}
 
 	resp.ClusterID = h.ClusterID
-	resp.ControllerID = v.advertisedControllerID()
-	for b := range v.image.Brokers() {
-		e, reachable := r.endpointResolver().resolve(v.image, b)
-		if !reachable || (b.Fenced && !req.IncludeFencedBrokers) {
+	resp.ControllerID = view.advertisedControllerID()
+	for b := range view.image.Brokers() {
+		endpoint, reachable := r.endpointResolver().resolve(view.image, b)
+		isHidden := b.Fenced && !req.IncludeFencedBrokers
+		if !reachable || isHidden {
 			continue
 		}
-		m := kmsg.NewDescribeClusterResponseBroker()
-		m.NodeID = b.ID
-		m.Host = e.Host
-		m.Port = int32(e.Port)
-		m.Rack = b.Rack
-		m.IsFenced = b.Fenced
-		resp.Brokers = append(resp.Brokers, m)
+		entry := kmsg.NewDescribeClusterResponseBroker()
+		entry.NodeID = b.ID
+		entry.Host = endpoint.Host
+		entry.Port = int32(endpoint.Port)
+		entry.Rack = b.Rack
+		entry.IsFenced = b.Fenced
+		resp.Brokers = append(resp.Brokers, entry)
 	}
 
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
@@ -67,7 +68,8 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	return Result{Response: resp}
 }
 
-// hasOtherEndpointType reports whether body is a DescribeCluster request that is not meant for a broker.
+// hasOtherEndpointType reports whether body is a DescribeCluster request that is not meant for a
+// broker.
 func hasOtherEndpointType(body kmsg.Request) bool {
 	req, ok := body.(*kmsg.DescribeClusterRequest)
 	return ok && req.Version >= 1 && req.EndpointType != 1
@@ -101,8 +103,9 @@ func serveExemptsAdding(c *extensionCall, empty privatetag.Empty) (privatetag.Em
 	return empty, true
 }
 
-// authorizeNodePrincipals requires Alter on the cluster. The names give such a client no new access, because it can
-// already grant itself every ACL. Read-only clients ask routinely, so the lack of Alter is not audited.
+// authorizeNodePrincipals requires Alter on the cluster. The names give such a client no new
+// access, because it can already grant itself every ACL. Read-only clients ask routinely, so the
+// lack of Alter is not audited.
 func authorizeNodePrincipals(c *extensionCall) *apiError {
 	if c.r.authorizedClusterOperations()&(1<<opAlter) == 0 {
 		return authorizationError(resourceCluster)
@@ -110,11 +113,13 @@ func authorizeNodePrincipals(c *extensionCall) *apiError {
 	return nil
 }
 
-// serveNodePrincipals ignores invalid configs, because they have already failed the startup.
+// serveNodePrincipals returns the principals that the cluster depends on: the super users, and this
+// node's SCRAM users for inter-node listeners. The value is true for the latter. It ignores invalid
+// configs, because they have already failed the startup.
 func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool, bool) {
-	v := c.h.Config()
+	values := c.h.Config()
 	principals := map[string]bool{}
-	superUsers, _ := v.Static(config.SuperUsers)
+	superUsers, _ := values.Static(config.SuperUsers)
 	for principal := range strings.SplitSeq(superUsers, ";") {
 		principal = strings.TrimSpace(principal)
 		if principal != "" {
@@ -122,13 +127,14 @@ func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool,
 		}
 	}
 
-	for _, l := range config.InterNodeListeners(v) {
-		mechanism := config.Get(v, config.SaslMechanismInterBrokerProtocol)
-		if l.Name == config.ControllerListener(v) {
-			mechanism = config.Get(v, config.SaslMechanismControllerProtocol)
+	for _, listener := range config.InterNodeListeners(values) {
+		mechanism := config.Get(values, config.SaslMechanismInterBrokerProtocol)
+		if listener.Name == config.ControllerListener(values) {
+			mechanism = config.Get(values, config.SaslMechanismControllerProtocol)
 		}
-		login, _ := security.FindJAASEntry(v.StaticOnly(), l.Name, mechanism)
-		if principal, scramPassword := login.Identity(mechanism); l.Protocol.UsesSASL() && scramPassword != "" {
+		login, _ := security.FindJAASEntry(values.StaticOnly(), listener.Name, mechanism)
+		principal, scramPassword := login.Identity(mechanism)
+		if listener.Protocol.UsesSASL() && scramPassword != "" {
 			principals[principal] = true
 		}
 	}
@@ -137,14 +143,15 @@ func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool,
 
 func serveOfflineCoordinators(c *extensionCall, topic string) (map[int32]int32, bool) {
 	t := c.h.Image().TopicByName(topic)
-	if t == nil || topic != groupcoord.Topic && topic != txncoord.Topic {
+	isCoordinatorTopic := topic == groupcoord.Topic || topic == txncoord.Topic
+	if t == nil || !isCoordinatorTopic {
 		return nil, false
 	}
 	return c.h.offlinePartitions(t), true
 }
 
-// offlinePartitions returns the leaders of the partitions of t that have none, or that this broker leads but
-// cannot serve.
+// offlinePartitions returns the leaders of the partitions of t that have none, or that this broker
+// leads but cannot serve.
 func (h *Handlers) offlinePartitions(t *metadata.Topic) map[int32]int32 {
 	leaders := map[int32]int32{}
 	req := &kmsg.ListOffsetsRequest{ReplicaID: consumerReplicaID}
@@ -152,11 +159,15 @@ func (h *Handlers) offlinePartitions(t *metadata.Topic) map[int32]int32 {
 		p := &t.Partitions[i]
 		isOffline := p.Leader < 0
 		if p.Leader == h.NodeID {
-			err := h.listOffset(req, t.Name, &kmsg.ListOffsetsRequestTopicPartition{
-				Partition: int32(i), CurrentLeaderEpoch: -1, Timestamp: replication.TimestampEarliest,
-			}, nil, new(kmsg.ListOffsetsResponseTopicPartition))
+			requested := &kmsg.ListOffsetsRequestTopicPartition{
+				Partition:          int32(i),
+				CurrentLeaderEpoch: -1,
+				Timestamp:          replication.TimestampEarliest,
+			}
+			err := h.listOffset(req, t.Name, requested, nil, new(kmsg.ListOffsetsResponseTopicPartition))
 			// In epoch 0, the replica of a new topic may not exist yet. It has no entries.
-			isOffline = err != nil && (p.LeaderEpoch > 0 || !errors.Is(err, replication.ErrNotLeader))
+			isBeingCreated := p.LeaderEpoch <= 0 && errors.Is(err, replication.ErrNotLeader)
+			isOffline = err != nil && !isBeingCreated
 		}
 		if isOffline {
 			leaders[int32(i)] = p.Leader

@@ -1,7 +1,6 @@
 package handlers
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -27,7 +26,11 @@ const maxDescribeConfigsBytes = 16 << 20
 // estimateDescribeConfigsBytes returns a conservative estimate of the response size.
 func estimateDescribeConfigsBytes(image *metadata.Image, req *kmsg.DescribeConfigsRequest) (bytes int) {
 	// Assume these typical values for the bytes per config and the configs per topic and broker.
-	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400
+	const (
+		configBytes   = 64
+		topicConfigs  = 40
+		brokerConfigs = 400
+	)
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		configs := topicConfigs
@@ -72,13 +75,16 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 		Version:   d.Version,
 		Resources: make([]kmsg.DescribeConfigsResponseResource, 1),
 	}
-	const throttle = 4
-	dst = append(dst, make([]byte, throttle)...)
-	before := throttle + 4
-	after := 0
+
+	// Write the response's own prefix: a zero throttle time and the array length. prefixBytes and
+	// suffixBytes surround the entry in a single-entry response.
+	const throttleBytes = 4
+	dst = append(dst, make([]byte, throttleBytes)...)
+	prefixBytes := throttleBytes + 4
+	suffixBytes := 0
 	if d.IsFlexible() {
-		before = throttle + 1
-		after = 1 // One byte each for the array length and the tagged fields.
+		prefixBytes = throttleBytes + 1
+		suffixBytes = 1 // The empty tagged fields.
 		dst = binary.AppendUvarint(dst, uint64(len(d.requested))+1)
 	} else {
 		dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.requested)))
@@ -111,44 +117,54 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 		if single.Resources[0].ErrorCode == 0 && d.codes[0] == 2 {
 			dst = slices.Grow(dst, d.sizeHint)
 		}
-		dst = append(dst, entry[before:len(entry)-after]...)
+		dst = append(dst, entry[prefixBytes:len(entry)-suffixBytes]...)
 	}
-	return append(dst, make([]byte, after)...)
+	return append(dst, make([]byte, suffixBytes)...)
 }
 
 type apiError = protocol.APIError
 
 func invalidRequest(text string) *apiError { return &apiError{Code: kerr.InvalidRequest, Text: text} }
 
+// handleDescribeConfigs returns a response that describes each resource while it is being encoded.
 func (h *Handlers) handleDescribeConfigs(
 	_ context.Context, r *Request, req *kmsg.DescribeConfigsRequest,
 ) Result {
-	known := !slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
+	hasUnknownType := slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
 		return !isConfigResourceType(r.ResourceType)
 	})
+	describe := func(requested *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
+		if hasUnknownType {
+			return newDescribeConfigsResult(requested, invalidRequest(kerr.InvalidRequest.Description))
+		}
+		return h.describeRequestedResource(r, req, requested)
+	}
+
 	req.Resources = limitDuplicates(req.Resources, toConfigResource)
 	return Result{Response: &lazyDescribeConfigsResponse{
 		DescribeConfigsResponse: req.ResponseKind().(*kmsg.DescribeConfigsResponse),
 		requested:               req.Resources,
 		sizeHint:                estimateDescribeConfigsBytes(h.Image(), req),
-		describe: func(requested *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
-			if !known {
-				return newDescribeConfigsResult(requested, &apiError{
-					Code: kerr.InvalidRequest,
-					Text: kerr.InvalidRequest.Description,
-				})
-			}
-			denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName)
-			if rejected := cmp.Or(denied, rejectMirrorStatusConfig(requested)); rejected != nil {
-				return newDescribeConfigsResult(requested, rejected)
-			}
-			entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
-			out := newDescribeConfigsResult(requested, err)
-			out.Configs = toResponseConfigs(entries, requested.ConfigNames, req)
-			out.Configs = append(out.Configs, toResponseConfigs(h.describeMirrorConfigs(requested), nil, req)...)
-			return out
-		},
+		describe:                describe,
 	}}
+}
+
+// describeRequestedResource authorizes one resource of req and returns its response entry.
+func (h *Handlers) describeRequestedResource(
+	r *Request, req *kmsg.DescribeConfigsRequest, requested *kmsg.DescribeConfigsRequestResource,
+) kmsg.DescribeConfigsResponseResource {
+	denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName)
+	if denied != nil {
+		return newDescribeConfigsResult(requested, denied)
+	}
+	if rejected := rejectMirrorStatusConfig(requested); rejected != nil {
+		return newDescribeConfigsResult(requested, rejected)
+	}
+	entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
+	out := newDescribeConfigsResult(requested, err)
+	out.Configs = toResponseConfigs(entries, requested.ConfigNames, req)
+	out.Configs = append(out.Configs, toResponseConfigs(h.describeMirrorConfigs(requested), nil, req)...)
+	return out
 }
 
 func toConfigResource(r kmsg.DescribeConfigsRequestResource) metadata.Resource {
@@ -161,7 +177,8 @@ func newDescribeConfigsResult(r *kmsg.DescribeConfigsRequestResource, err error)
 	out.ResourceType = r.ResourceType
 	out.ResourceName = r.ResourceName
 	text := ""
-	if rejected := (*apiError)(nil); errors.As(err, &rejected) {
+	var rejected *apiError
+	if errors.As(err, &rejected) {
 		out.ErrorCode = rejected.Code.Code
 		text = rejected.Text
 	}
@@ -199,11 +216,11 @@ func isConfigResourceType(t kmsg.ConfigResourceType) bool {
 }
 
 // describeResource returns a resource's configs. Its error is an *apiError.
-func (h *Handlers) describeResource(t kmsg.ConfigResourceType, name string) ([]config.Entry, error) {
+func (h *Handlers) describeResource(kind kmsg.ConfigResourceType, name string) ([]config.Entry, error) {
 	values := h.Config()
 	image := h.Image()
-	set := image.Configs(metadata.Resource{Type: int8(t), Name: name})
-	switch t {
+	dynamic := image.Configs(metadata.Resource{Type: int8(kind), Name: name})
+	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		if err := metadata.CheckTopicName(name); err != nil {
 			return nil, &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
@@ -211,7 +228,7 @@ func (h *Handlers) describeResource(t kmsg.ConfigResourceType, name string) ([]c
 		if image.TopicByName(name) == nil {
 			return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 		}
-		return values.DescribeTopic(set), nil
+		return values.DescribeTopic(dynamic), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return h.describeBroker(values, name)
 	case kmsg.ConfigResourceTypeBrokerLogger:
@@ -220,15 +237,15 @@ func (h *Handlers) describeResource(t kmsg.ConfigResourceType, name string) ([]c
 		if name == "" {
 			return nil, invalidRequest("Client metrics subscription name must not be empty")
 		}
-		return values.DescribeClientMetrics(set), nil
+		return values.DescribeClientMetrics(dynamic), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if name == "" {
 			return nil, invalidRequest("Group name must not be empty")
 		}
-		return values.DescribeGroup(set), nil
+		return values.DescribeGroup(dynamic), nil
 	case kmsg.ConfigResourceTypeUnknown:
 	}
-	return nil, invalidRequest("Unsupported resource type: " + t.String())
+	return nil, invalidRequest("Unsupported resource type: " + kind.String())
 }
 
 func (h *Handlers) describeBroker(values *config.Values, name string) ([]config.Entry, error) {
@@ -283,8 +300,8 @@ func toResponseConfigs(
 		}
 
 		c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{}
-		for _, s := range e.Synonyms {
-			if req.IncludeSynonyms {
+		if req.IncludeSynonyms {
+			for _, s := range e.Synonyms {
 				c.ConfigSynonyms = append(c.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 					Name: s.Name, Value: s.Value, Source: kmsg.ConfigSource(s.Source),
 				})

@@ -62,5 +62,6 @@ func selectDescribableGroups[A any](
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, ids)
 	rejected = appendGroupErrors(nil, denied, failed, kerr.GroupAuthorizationFailed)
 	named = slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	return named, appendGroupErrors(rejected, make([]string, len(allowed)-len(named)), failed, kerr.InvalidGroupID)
+	emptyIDs := make([]string, len(allowed)-len(named))
+	return named, appendGroupErrors(rejected, emptyIDs, failed, kerr.InvalidGroupID)
 }

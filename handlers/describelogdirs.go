@@ -21,7 +21,8 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 
 	resp := &kmsg.DescribeLogDirsResponse{Version: req.Version, Dirs: []kmsg.DescribeLogDirsResponseDir{}}
 	cordoned := h.cordonedDirs()
-	// This follows the logs and precedes the free space, so a log that is being deleted is not missed.
+	// This follows the logs and precedes the free space, so a log that is being deleted is not
+	// missed.
 	usage := h.diskUsageByDir(req)
 	for _, d := range h.Store.Dirs() {
 		dir := kmsg.NewDescribeLogDirsResponseDir()
@@ -50,7 +51,8 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 	return Result{Response: resp}
 }
 
-// requestedLogs returns the current and future logs of the requested partitions.
+// requestedLogs returns the current and future logs of the requested partitions. It first opens
+// those that are not open yet, unless a log directory is slow, full or stalled.
 func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) []*logstore.Log {
 	wanted := map[logstore.TopicPartition]bool{}
 	for _, t := range req.Topics {
@@ -59,9 +61,10 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 		}
 	}
 
-	if slices.ContainsFunc(h.Store.DirStatuses(), func(d logstore.DirStatus) bool {
+	mayBlock := func(d logstore.DirStatus) bool {
 		return d.Slow || d.State == logstore.DirFull || d.State == logstore.DirStalled
-	}) {
+	}
+	if slices.ContainsFunc(h.Store.DirStatuses(), mayBlock) {
 		// Opening a log could block, so describe only the open ones.
 		return slices.DeleteFunc(append(h.Store.Logs(), h.Store.FutureLogs()...), func(l *logstore.Log) bool {
 			return req.Topics != nil && !wanted[l.TopicPartition()]
@@ -93,7 +96,9 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 	return append(logs, futureLogs...)
 }
 
-// describeLogsByTopic groups logs by topic, in order of first appearance.
+// describeLogsByTopic groups logs by topic, in order of first appearance. The offset lag of a
+// current log is its distance to the high watermark, and that of a future log its distance to the
+// current log.
 func (h *Handlers) describeLogsByTopic(logs []*logstore.Log) []kmsg.DescribeLogDirsResponseDirTopic {
 	limit := min(len(logs), h.Image().TopicCount())
 	topics := make([]kmsg.DescribeLogDirsResponseDirTopic, 0, limit)
@@ -134,8 +139,8 @@ func (h *Handlers) cordonedDirs() map[logstore.UUID]bool {
 	return cordoned
 }
 
-// reportedDirPath returns the path by which clients know a log directory. As in Kafka, it is absolute
-// even if log.dirs has a relative path.
+// reportedDirPath returns the path by which clients know a log directory. As in Kafka, it is
+// absolute even if log.dirs has a relative path.
 func reportedDirPath(d logstore.DirInfo) string {
 	if filepath.IsAbs(d.Path) {
 		return d.Path

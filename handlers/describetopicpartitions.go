@@ -12,13 +12,14 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// handleDescribeTopicPartitions serves DescribeTopicPartitions v0, paginated by partition count.
-
+// handleDescribeTopicPartitions serves DescribeTopicPartitions v0, paginated by partition count. A
+// page lists topics in name order, from the request's cursor until the partition limit is reached.
+// The next cursor names the first partition that did not fit. Denied topics follow the page.
 func (h *Handlers) handleDescribeTopicPartitions(
 	_ context.Context, r *Request, req *kmsg.DescribeTopicPartitionsRequest,
 ) Result {
-	v := h.newClusterView(r)
-	names, code := topicNamesFromCursor(v.image, req)
+	view := h.newClusterView(r)
+	names, code := topicNamesFromCursor(view.image, req)
 	if code != 0 {
 		return Result{Response: describeTopicPartitionsError(req, code)}
 	}
@@ -33,7 +34,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 			break
 		}
 
-		t := v.image.TopicByName(name)
+		t := view.image.TopicByName(name)
 		if t == nil {
 			resp.Topics = append(resp.Topics, describeUnknownTopic(name))
 			continue
@@ -45,7 +46,7 @@ func (h *Handlers) handleDescribeTopicPartitions(
 		}
 
 		end := min(int32(len(t.Partitions)), first+remaining)
-		resp.Topics = append(resp.Topics, v.describePartitionRange(t, first, end))
+		resp.Topics = append(resp.Topics, view.describePartitionRange(t, first, end))
 		if end < int32(len(t.Partitions)) {
 			resp.NextCursor = newPageCursor(name, end)
 			break
@@ -54,16 +55,17 @@ func (h *Handlers) handleDescribeTopicPartitions(
 	}
 
 	for _, name := range denied {
-		d := describeUnknownTopic(name)
-		d.ErrorCode = kerr.TopicAuthorizationFailed.Code
-		d.IsInternal = false
-		d.AuthorizedOperations = authorizedOperationsOmitted
-		resp.Topics = append(resp.Topics, d)
+		entry := describeUnknownTopic(name)
+		entry.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		entry.IsInternal = false
+		entry.AuthorizedOperations = authorizedOperationsOmitted
+		resp.Topics = append(resp.Topics, entry)
 	}
 
 	for i := range resp.Topics {
-		if d := &resp.Topics[i]; r.auth != nil && d.ErrorCode != kerr.TopicAuthorizationFailed.Code {
-			d.AuthorizedOperations = r.authorizedOperations(resourceTopic, *d.Topic, allTopicOperations)
+		entry := &resp.Topics[i]
+		if r.auth != nil && entry.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+			entry.AuthorizedOperations = r.authorizedOperations(resourceTopic, *entry.Topic, allTopicOperations)
 		}
 	}
 	return Result{Response: resp}
@@ -80,7 +82,8 @@ func (r *Request) filterDescribableTopics(names []string, requested bool) (allow
 	}), nil
 }
 
-// topicNamesFromCursor returns the requested topic names in order, starting at the cursor.
+// topicNamesFromCursor returns the requested topic names in order, starting at the cursor. A
+// request without topics selects all of them. A cursor must name one of the requested topics.
 func topicNamesFromCursor(
 	image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest,
 ) (names []string, code int16) {
@@ -104,11 +107,13 @@ func topicNamesFromCursor(
 
 	slices.Sort(names)
 	names = slices.Compact(names)
-	switch {
-	case req.Cursor != nil && len(req.Topics) > 0 && !slices.Contains(names, from),
-		req.Cursor != nil && req.Cursor.Partition < 0:
-		return nil, kerr.InvalidRequest.Code
-	case slices.Contains(names, ""): // Kafka fails the whole request on an empty name.
+	if req.Cursor != nil {
+		isUnlisted := len(req.Topics) > 0 && !slices.Contains(names, from)
+		if isUnlisted || req.Cursor.Partition < 0 {
+			return nil, kerr.InvalidRequest.Code
+		}
+	}
+	if slices.Contains(names, "") { // Kafka fails the whole request on an empty name.
 		return nil, kerr.UnknownServerError.Code
 	}
 	return names, 0
@@ -149,26 +154,26 @@ func describeUnknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic
 func (v clusterView) describePartitionRange(
 	t *metadata.Topic, first, end int32,
 ) kmsg.DescribeTopicPartitionsResponseTopic {
-	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.Topic = &t.Name
-	d.TopicID = t.ID
-	d.IsInternal = topics.Lookup(t.Name).KafkaInternal
-	d.AuthorizedOperations = allTopicOperations
-	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
+	topic := kmsg.NewDescribeTopicPartitionsResponseTopic()
+	topic.Topic = &t.Name
+	topic.TopicID = t.ID
+	topic.IsInternal = topics.Lookup(t.Name).KafkaInternal
+	topic.AuthorizedOperations = allTopicOperations
+	topic.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	for i := first; i < end; i++ {
 		p := &t.Partitions[i]
-		m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		m.Partition = i
-		m.LeaderEpoch = p.LeaderEpoch
-		m.LeaderID, _ = v.partitionLeader(p, true) // Unlike Metadata, this API has no error for a missing leader.
-		m.Replicas = p.Replicas
-		m.ISR = p.ISR
-		m.OfflineReplicas = v.offlineReplicas(p)
-		m.EligibleLeaderReplicas = emptyIfNil(p.ELR)
-		m.LastKnownELR = emptyIfNil(p.LastKnownELR)
-		d.Partitions = append(d.Partitions, m)
+		entry := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
+		entry.Partition = i
+		entry.LeaderEpoch = p.LeaderEpoch
+		entry.LeaderID, _ = v.partitionLeader(p, true) // Unlike Metadata, this API has no error for a missing leader.
+		entry.Replicas = p.Replicas
+		entry.ISR = p.ISR
+		entry.OfflineReplicas = v.offlineReplicas(p)
+		entry.EligibleLeaderReplicas = emptyIfNil(p.ELR)
+		entry.LastKnownELR = emptyIfNil(p.LastKnownELR)
+		topic.Partitions = append(topic.Partitions, entry)
 	}
-	return d
+	return topic
 }
 
 func emptyIfNil(ids []int32) []int32 {

@@ -13,11 +13,8 @@ func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg
 		return Result{Response: electLeadersErrorResponse(req, authorizationError(resourceCluster))}
 	}
 	if req.ElectionType != 0 && req.ElectionType != 1 {
-		return Result{
-			Response: electLeadersErrorResponse(
-				req, invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType)),
-			),
-		}
+		apiErr := invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType))
+		return Result{Response: electLeadersErrorResponse(req, apiErr)}
 	}
 	resp, failed := forwardUnlessExpired(ctx, h, r, req, req.TimeoutMillis)
 	if failed != nil {

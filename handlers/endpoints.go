@@ -30,7 +30,8 @@ func (r *Request) endpointResolver() endpointResolver {
 // registered endpoint, so that all brokers agree.
 func (p endpointResolver) resolve(image *metadata.Image, b *metadata.Broker) (metadata.Endpoint, bool) {
 	e, ok := b.Endpoint(p.listener)
-	if ok && p.autoAddress != nil && p.autoAddress.NodeID == b.ID && image.BrokerCount() == 1 {
+	hasAutoAddress := p.autoAddress != nil && p.autoAddress.NodeID == b.ID
+	if ok && hasAutoAddress && image.BrokerCount() == 1 {
 		e.Host = p.autoAddress.Host
 		e.Port = p.autoAddress.Port
 	}
@@ -46,8 +47,8 @@ type nodeEndpoint = struct {
 	UnknownTags kmsg.Tags
 }
 
-// appendLeaderEndpoint adds the endpoint of a partition's current leader to nodes (KIP-951), unless it is
-// already listed or has no endpoint for the client's listener. leader may be nil.
+// appendLeaderEndpoint adds the endpoint of a partition's current leader to nodes (KIP-951), unless
+// it is already listed or has no endpoint for the client's listener. leader may be nil.
 func appendLeaderEndpoint[N ~nodeEndpoint](
 	nodes []N, endpoints endpointResolver, image *metadata.Image, leader *metadata.Broker,
 ) []N {

@@ -119,7 +119,8 @@ func (h *Handlers) errorCodeFor(err error, key kmsg.Key, version int16) int16 {
 		return code.Code
 	}
 
-	if known := (*kerr.Error)(nil); errors.As(err, &known) {
+	var known *kerr.Error
+	if errors.As(err, &known) {
 		return known.Code
 	}
 

@@ -107,13 +107,15 @@ type fetchOptions struct {
 	minBytes, maxBytes int
 }
 
+// handleFetch resolves the request's session and partitions and reads them once. It then responds,
+// or releases the records and returns a delayed fetch.
 func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Result {
-	var fetchContext fetchContext
-	// This default error applies if the isolation level is invalid.
-	rejected := kerr.UnknownServerError
-	if req.IsolationLevel == 0 || req.IsolationLevel == 1 || req.Version < 7 {
-		fetchContext, rejected = h.fetchSessions.newContext(req, h.Clock.Now())
+	// An invalid isolation level fails the whole request from v7, which has a top-level error code.
+	// In earlier versions it fails each partition; see checkFetchable.
+	if req.Version >= 7 && !isValidIsolationLevel(req.IsolationLevel) {
+		return fetchErrorResult(req, kerr.UnknownServerError)
 	}
+	fetchContext, rejected := h.fetchSessions.newContext(req, h.Clock.Now())
 	if rejected != nil {
 		return fetchErrorResult(req, rejected)
 	}
@@ -134,13 +136,14 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 	c.denied = c.replica >= 0 && !r.authorizeCluster(opClusterAction)
 	c.limitByQuota()
 	c.collectTargets(req)
-	s := c.context.session
-	if s != nil && !s.privileged && (len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower()) {
-		// Close the session. A consumer with too many rejected partitions falls back to full
-		// fetches. A follower whose broker registration became known only after it created the
-		// session creates a new one, which is exempt from the consumer limits.
-		h.fetchSessions.remove(s.id)
-		return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
+	if s := c.context.session; s != nil && !s.privileged {
+		// A consumer with too many rejected partitions falls back to full fetches. A follower whose
+		// broker registration became known only after it created the session creates a new one,
+		// which is exempt from the consumer limits.
+		if len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower() {
+			h.fetchSessions.remove(s.id)
+			return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
+		}
 	}
 
 	done := c.readAllPartitions()
@@ -148,7 +151,8 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		// Complete delayed produces first, because the follower's response may be large.
 		r.Actions.TryCompleteAll()
 	}
-	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && !c.skipsPartitions {
+	hasNothingToWaitFor := len(c.targets) == 0 && !c.skipsPartitions
+	if done || req.MaxWaitMillis <= 0 || hasNothingToWaitFor {
 		return Result{Response: c.buildResponse()}
 	}
 
@@ -168,33 +172,36 @@ func fetchErrorResult(req *kmsg.FetchRequest, code *kerr.Error) Result {
 	return Result{Response: &protocol.FetchResponse{FetchResponse: resp}}
 }
 
+// isValidIsolationLevel reports whether level is read_uncommitted (0) or read_committed (1).
+func isValidIsolationLevel(level int8) bool { return level == 0 || level == 1 }
+
+// parseFetchOptions returns the request-wide parameters. A follower reads up to the log end offset,
+// whatever its isolation level. The size limits are capped at fetch.max.bytes.
 func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
-	l := fetchOptions{
+	opts := fetchOptions{
 		replica:          req.ReplicaID,
 		brokerEpoch:      -1,
-		invalidIsolation: req.IsolationLevel != 0 && req.IsolationLevel != 1,
+		invalidIsolation: !isValidIsolationLevel(req.IsolationLevel),
 	}
 	if req.Version >= 15 {
-		l.replica = req.ReplicaState.ID
-		l.brokerEpoch = req.ReplicaState.Epoch
+		opts.replica = req.ReplicaState.ID
+		opts.brokerEpoch = req.ReplicaState.Epoch
 	}
 
-	switch {
-	case l.replica >= 0:
-		l.isolation = replication.ReadLogEnd
-	case req.IsolationLevel == 1:
-		l.isolation = replication.ReadCommitted
+	if opts.replica >= 0 {
+		opts.isolation = replication.ReadLogEnd
+	} else {
+		if req.IsolationLevel == 1 {
+			opts.isolation = replication.ReadCommitted
+		}
+		opts.rack = req.Rack
+		opts.anyReplica = req.Version >= 11
 	}
 
-	if l.replica < 0 {
-		l.rack = req.Rack
-		l.anyReplica = req.Version >= 11
-	}
-
-	l.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
-	l.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
-	l.minBytes = min(int(req.MinBytes), l.maxBytes)
-	return l
+	opts.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
+	opts.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
+	opts.minBytes = min(int(req.MinBytes), opts.maxBytes)
+	return opts
 }
 
 // collectTargets builds the targets from the fetch session or, without one, from the request.
@@ -205,13 +212,17 @@ func (c *fetchCall) collectTargets(req *kmsg.FetchRequest) {
 	}
 
 	n := c.allocateTargets(req)
-	if n == 1 {
-		forEachFetchPartition(req, func(k fetchKey, p fetchParams) { c.addTarget(k, c.resolveTopicName(k), p, nil) })
+	if n == 1 { // A single partition needs no search for duplicates.
+		forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
+			c.addTarget(k, c.resolveTopicName(k), p, nil)
+		})
 		return
 	}
 
 	// For duplicate partitions, the last entry wins and keeps the first position. The map is keyed
-	// by hash because full keys take five times the memory.
+	// by hash because full keys take five times the memory, so a match must be confirmed. Its
+	// values are results of addTarget: an index in targets, or the complement of an index in
+	// rejected.
 	seed := maphash.MakeSeed()
 	indexes := make(map[uint64]int32, n)
 	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
@@ -302,17 +313,23 @@ func (c *fetchCall) checkFetchable(name string, partition int32) error {
 	case name == "" && c.version >= 13:
 		return ErrUnknownTopicID
 	}
-	if l := &c.lastTopic; l.name != name || l.topic == nil && l.err == nil {
-		l.name = name
+
+	last := &c.lastTopic
+	hasResult := last.topic != nil || last.err != nil
+	if !hasResult || last.name != name {
+		last.name = name
 		if c.replica < 0 {
-			l.topic, l.err = c.request.authorizedTopic(opRead, c.image, name)
+			last.topic, last.err = c.request.authorizedTopic(opRead, c.image, name)
 		} else {
-			l.topic, l.err = findTopic(c.image, name)
+			last.topic, last.err = findTopic(c.image, name)
 		}
 	}
-	return checkPartitionExists(c.lastTopic.topic, c.lastTopic.err, partition)
+	return checkPartitionExists(last.topic, last.err, partition)
 }
 
+// newTarget returns the target for a partition that exists. Its partition field is nil if this
+// broker has no replica. If the session has sent offsets before, the read also reports changes to
+// them, which complete the fetch without records.
 func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *cachedPartition) fetchTarget {
 	t := fetchTarget{
 		key:              k,
@@ -324,12 +341,16 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 		preferred:        -1,
 	}
 	t.read = replication.ReadRequest{
-		Offset: p.offset, Isolation: c.isolation,
+		Offset:    p.offset,
+		Isolation: c.isolation,
 		// Fetch skips leader epoch validation for any negative epoch, whereas ListOffsets and
 		// OffsetForLeaderEpoch skip it only for -1.
-		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1), LastFetchedEpoch: p.lastFetchedEpoch,
-		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.anyReplica,
-		Tailing: cached != nil,
+		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1),
+		LastFetchedEpoch:   p.lastFetchedEpoch,
+		KnownLogStart:      math.MaxInt64,
+		KnownHighWatermark: math.MaxInt64,
+		AnyReplica:         c.anyReplica,
+		Tailing:            cached != nil,
 	}
 	if cached != nil && cached.logStart >= 0 {
 		t.read.KnownLogStart = cached.logStart
@@ -348,14 +369,16 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 // The caller must send or release the records.
 func (c *fetchCall) readAllPartitions() (done bool) {
 	remaining := c.maxBytes
-	minOne := true
 	size := 0
 	for i := range c.targets {
+		// The first partition with records returns a batch even if it exceeds the limits.
+		minOne := size == 0
 		n, mustRespond := c.readPartitionUpTo(&c.targets[i], remaining, minOne)
-		done = done || mustRespond
+		if mustRespond {
+			done = true
+		}
 		size += n
 		remaining = max(0, remaining-n)
-		minOne = minOne && n == 0
 	}
 	return done || size >= c.minBytes
 }
@@ -369,23 +392,33 @@ func (c *fetchCall) readPartitionUpTo(t *fetchTarget, limit int, minOne bool) (s
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
 	}
-	return size, t.err != nil ||
-		t.preferred >= 0 ||
-		t.result.DivergingEpoch >= 0 ||
-		t.read.HasOffsetUpdate(t.result.LogStartOffset, t.result.HighWatermark)
+	needsClientAction := t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0
+	return size, needsClientAction || t.read.HasOffsetUpdate(t.result.LogStartOffset, t.result.HighWatermark)
 }
 
+// readTarget reads one partition of a fetch. The cases are:
+//   - The partition's leader fetches from this follower: it reads the local log.
+//   - A follower fetches: its progress is reported first, once per request.
+//   - The consumer has a preferred replica, or the follower is throttled: only offsets are
+//     returned.
+//   - A consumer's offset is out of range, but another broker may have it: the consumer is
+//     redirected.
+//   - Otherwise the result of the read is returned as it is.
 func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	none := replication.ReadResult{}
-	switch {
-	case t.partition == nil:
+	if t.partition == nil {
 		return none, replication.ErrNotLeader
-	case c.version >= 13 && t.partition.TopicID() != metadata.UUID(t.key.id):
+	}
+	if c.version >= 13 && t.partition.TopicID() != metadata.UUID(t.key.id) {
 		return none, ErrInconsistentTopicID
-	case c.replica >= 0 && isFollowerOf(t.partition, c.replica, t.read.CurrentLeaderEpoch):
+	}
+
+	fromBroker := c.replica >= 0
+	if fromBroker && isFollowerOf(t.partition, c.replica, t.read.CurrentLeaderEpoch) {
 		t.read.AnyReplica = true // The leader fetches the segments that it lacks.
 		return t.partition.Read(t.read)
-	case c.replica >= 0 && !t.progressReported && c.isBrokerEpochKnown():
+	}
+	if fromBroker && !t.progressReported && c.isBrokerEpochKnown() {
 		t.progressReported = true
 		if err := c.reportFollowerProgress(t); err != nil {
 			return none, err
@@ -399,29 +432,35 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
 
-	t.preferred = c.preferredReplica(t)
-	if t.preferred >= 0 || c.replica >= 0 && t.partition.ShouldThrottleFollower(c.replica) {
+	t.preferred = c.preferredReplica(t) // Always -1 for a broker, which has no rack in its request.
+	isThrottled := fromBroker && t.partition.ShouldThrottleFollower(c.replica)
+	if t.preferred >= 0 || isThrottled {
 		read := t.read
 		read.OffsetsOnly = true
 		return t.partition.Read(read)
 	}
-	result, err := t.partition.Read(t.read)
-	if c.replica >= 0 || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
-		return result, err
-	}
 
-	// A follower redirects the consumer to the leader, which may have the offset.
-	// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
-	_, leaderEpoch, leads := t.partition.Leader()
-	isAhead := t.read.Offset >= t.partition.Log().LogStartOffset() // Past the log end, or from an unknown epoch.
-	if !leads || isAhead && c.leadership.mayBeReplaced(c.h, t.partition, leaderEpoch) {
+	result, err := t.partition.Read(t.read)
+	if !fromBroker && errors.Is(err, logstore.ErrOffsetOutOfRange) && c.mayHaveOffsetElsewhere(t) {
+		// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
 		return none, replication.ErrNotLeader
 	}
 	return result, err
 }
 
-// isFollowerOf reports whether broker is another one, and leads p in leaderEpoch. The epoch excludes a fetch that
-// broker has sent as a follower, before it was elected.
+// mayHaveOffsetElsewhere reports whether another broker may have a consumer's offset, which is out
+// of range here: because this broker is a follower, or a leader that may have been replaced.
+func (c *fetchCall) mayHaveOffsetElsewhere(t *fetchTarget) bool {
+	_, leaderEpoch, isLeader := t.partition.Leader()
+	if !isLeader {
+		return true
+	}
+	isAhead := t.read.Offset >= t.partition.Log().LogStartOffset() // Past the log end, or from an unknown epoch.
+	return isAhead && c.leadership.mayBeReplaced(c.h, t.partition, leaderEpoch)
+}
+
+// isFollowerOf reports whether broker is another one, and leads p in leaderEpoch. The epoch
+// excludes a fetch that broker has sent as a follower, before it was elected.
 func isFollowerOf(p *replication.Partition, broker, leaderEpoch int32) bool {
 	leader, epoch, isLeader := p.Leader()
 	return !isLeader && leader == broker && epoch == leaderEpoch
@@ -434,7 +473,8 @@ func (c *fetchCall) preferredReplica(t *fetchTarget) int32 {
 		return -1
 	}
 	inRack := func(b *metadata.Broker) bool { return b != nil && b.Rack != nil && *b.Rack == c.rack }
-	if leader, _, isLeader := t.partition.Leader(); !isLeader || inRack(c.image.Broker(leader)) {
+	leader, _, isLeader := t.partition.Leader()
+	if !isLeader || inRack(c.image.Broker(leader)) {
 		return -1
 	}
 	return t.partition.PreferredReplica(t.read.Offset, func(id int32) bool {
@@ -442,8 +482,8 @@ func (c *fetchCall) preferredReplica(t *fetchTarget) int32 {
 		if !inRack(b) || b.Fenced {
 			return false
 		}
-		_, reached := c.endpoints.resolve(c.image, b)
-		return reached
+		_, isReachable := c.endpoints.resolve(c.image, b)
+		return isReachable
 	})
 }
 
@@ -470,8 +510,12 @@ func (c *fetchCall) isRegisteredFollower() bool {
 
 // reportFollowerProgress passes the follower's offsets to the partition.
 func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
-	eligible := t.partition.IsReplicaAvailable(c.image, c.replica) &&
-		(c.brokerEpoch == -1 || c.brokerEpoch == c.image.Broker(c.replica).Epoch)
+	// To join the ISR, the follower must be available and have its registered broker epoch, if it
+	// sent one. An available replica is registered.
+	eligible := t.partition.IsReplicaAvailable(c.image, c.replica)
+	if eligible && c.brokerEpoch != -1 {
+		eligible = c.brokerEpoch == c.image.Broker(c.replica).Epoch
+	}
 	return t.partition.UpdateFollowerState(replication.FollowerFetch{
 		Replica:     c.replica,
 		BrokerEpoch: c.brokerEpoch,

@@ -22,14 +22,15 @@ type fetchResponseStorage struct {
 }
 
 // buildResponse builds the Fetch response. In a session it includes only the partitions that
-// changed.
+// changed. It has no partitions if a newer request has superseded the fetch, or if the consumer's
+// quota does not allow the records. A full fetch that asks for a session creates it here.
 func (c *fetchCall) buildResponse() kmsg.Response {
-	a := new(fetchResponseStorage)
-	a.body.Default()
-	resp := &a.FetchResponse
-	resp.FetchResponse = &a.body
+	storage := new(fetchResponseStorage)
+	storage.body.Default()
+	resp := &storage.FetchResponse
+	resp.FetchResponse = &storage.body
 	resp.Version = c.version
-	resp.Topics = a.topic[:0]
+	resp.Topics = storage.topic[:0]
 	if s := c.context.session; s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -52,9 +53,9 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 		return resp
 	}
 
-	resp.Sources = sliceWithInlineStorage(len(c.targets), &a.source)
+	resp.Sources = sliceWithInlineStorage(len(c.targets), &storage.source)
 	for i := range c.targets {
-		c.addPartitionResponse(a, i)
+		c.addPartitionResponse(storage, i)
 		if c.idle != nil {
 			c.idle.maybeMarkIdle(&c.targets[i])
 		}
@@ -67,8 +68,10 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 	return resp
 }
 
-func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
-	resp := &a.FetchResponse
+// addPartitionResponse appends the entry for c.targets[index] and passes ownership of its records
+// to the response. In a session, it omits a partition that has nothing new for the client.
+func (c *fetchCall) addPartitionResponse(storage *fetchResponseStorage, index int) {
+	resp := &storage.FetchResponse
 	t := &c.targets[index]
 	entry := kmsg.NewFetchResponseTopicPartition()
 	entry.Partition = t.key.partition
@@ -81,8 +84,9 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
 	}
+
 	if t.cached != nil {
-		if !t.cached.updateFromResponse(&entry, size) {
+		if mustSend := t.cached.updateFromResponse(&entry, size); !mustSend {
 			t.releaseRecords()
 			return
 		}
@@ -94,7 +98,7 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	topic := ensureResponseTopic(resp, t.key)
 	// The first partition can use the array preallocated in fetchResponseStorage.
 	if len(resp.Sources) == 0 {
-		topic.Partitions = sliceWithInlineStorage(c.expectedPartitionCount(index), &a.partition)
+		topic.Partitions = sliceWithInlineStorage(c.expectedPartitionCount(index), &storage.partition)
 	} else if topic.Partitions == nil {
 		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
 	}
@@ -105,7 +109,9 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	}
 
 	topic.Partitions = append(topic.Partitions, entry)
-	// Without records, source must be a nil interface, not a typed nil pointer.
+
+	// Sources has one element per entry. Without records, it must be a nil interface, not a typed
+	// nil pointer.
 	var source protocol.RecordSource
 	if t.result.Records != nil {
 		source = t.result.Records
@@ -149,11 +155,12 @@ func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
 // expectedPartitionCount returns the capacity for a topic's partition responses, starting at index.
 // It is 1 in a session, where most partitions are unchanged.
 func (c *fetchCall) expectedPartitionCount(index int) int {
+	if c.context.session != nil {
+		return 1
+	}
+	first := &c.targets[index].key
 	end := index + 1
-	for c.context.session == nil &&
-		end < len(c.targets) &&
-		c.targets[end].key.name == c.targets[index].key.name &&
-		c.targets[end].key.id == c.targets[index].key.id {
+	for end < len(c.targets) && c.targets[end].key.name == first.name && c.targets[end].key.id == first.id {
 		end++
 	}
 	return end - index
@@ -173,28 +180,27 @@ func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartitio
 		entry.ErrorCode = c.h.errorCodeFor(t.err, kmsg.Fetch, c.version)
 		moved := entry.ErrorCode == kerr.NotLeaderForPartition.Code || entry.ErrorCode == kerr.FencedLeaderEpoch.Code
 		if moved && c.version >= 16 {
-			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, _ = currentLeader(
-				c.h.Image(), t.name, t.key.partition,
-			)
+			leader := &entry.CurrentLeader
+			leader.LeaderID, leader.LeaderEpoch, _ = currentLeader(c.h.Image(), t.name, t.key.partition)
 		}
 		return
 	}
 
-	r := &t.result
-	entry.HighWatermark = r.HighWatermark
-	entry.LastStableOffset = r.LastStableOffset
-	entry.LogStartOffset = r.LogStartOffset
+	result := &t.result
+	entry.HighWatermark = result.HighWatermark
+	entry.LastStableOffset = result.LastStableOffset
+	entry.LogStartOffset = result.LogStartOffset
 	entry.PreferredReadReplica = t.preferred
-	if r.DivergingEpoch >= 0 {
-		entry.DivergingEpoch.Epoch = r.DivergingEpoch
-		entry.DivergingEpoch.EndOffset = r.DivergingEndOffset
+	if result.DivergingEpoch >= 0 {
+		entry.DivergingEpoch.Epoch = result.DivergingEpoch
+		entry.DivergingEpoch.EndOffset = result.DivergingEndOffset
 	}
-	if r.Aborted == nil || t.preferred >= 0 {
+	if result.Aborted == nil || t.preferred >= 0 {
 		return
 	}
 
-	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
-	for i, a := range r.Aborted {
+	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(result.Aborted))
+	for i, a := range result.Aborted {
 		entry.AbortedTransactions[i].ProducerID = a.ProducerID
 		entry.AbortedTransactions[i].FirstOffset = a.FirstOffset
 	}
@@ -206,14 +212,14 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 	slots := int(config.Get(c.h.Config(), config.MaxIncrementalFetchSessionCacheSlots))
 	partitions := len(c.targets) + len(c.rejected)
 	s := newFetchSession(c.version >= 13, c.isRegisteredFollower())
-	if slots <= 0 || !s.privileged && (partitions > maxCachedPartitions || len(c.rejected) > maxRejectedPerSession) ||
-		slices.ContainsFunc(c.rejected, func(r rejectedTarget) bool { return r.key.topicNameTooLong() }) {
+	if slots <= 0 || !c.isCacheable(s.privileged) {
 		return 0
 	}
 	if !c.h.fetchSessions.tryAdmit(s, partitions, slots, c.h.Clock.Now()) {
 		return 0
 	}
 
+	// The response to a full fetch has one entry for each target, in the same order.
 	s.partitions = make(map[fetchKey]*cachedPartition, partitions)
 	next := 0
 	for i := range resp.Topics {
@@ -222,8 +228,12 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 			t := &c.targets[next]
 			next++
 			p := s.setPartition(t.key, fetchParams{
-				t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch,
-				t.followerRetained, t.followerLogStart,
+				offset:             t.read.Offset,
+				maxBytes:           t.maxBytes,
+				currentLeaderEpoch: t.read.CurrentLeaderEpoch,
+				lastFetchedEpoch:   t.read.LastFetchedEpoch,
+				followerRetained:   t.followerRetained,
+				followerLogStart:   t.followerLogStart,
 			})
 			p.name = t.name
 			p.highWatermark = entry.HighWatermark
@@ -238,4 +248,14 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 	return c.h.fetchSessions.add(s, slots, c.h.Clock.Now(), func() int32 {
 		return 1 + rand.Int32N(1<<31-1) //nolint:gosec // session IDs are not secret
 	})
+}
+
+// isCacheable reports whether the fetch's partitions are within the limits of one session. A
+// privileged session may have any number of partitions.
+func (c *fetchCall) isCacheable(privileged bool) bool {
+	isTooLarge := len(c.targets)+len(c.rejected) > maxCachedPartitions || len(c.rejected) > maxRejectedPerSession
+	if isTooLarge && !privileged {
+		return false
+	}
+	return !slices.ContainsFunc(c.rejected, func(r rejectedTarget) bool { return r.key.topicNameTooLong() })
 }

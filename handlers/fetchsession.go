@@ -58,8 +58,8 @@ type cachedPartition struct {
 // updateFromResponse caches entry's offsets and reports whether it must be sent: it has records, an
 // error, a diverging epoch, a preferred replica or new offsets.
 func (c *cachedPartition) updateFromResponse(entry *kmsg.FetchResponseTopicPartition, size int) bool {
-	mustRespond := size > 0 || entry.ErrorCode != 0 || entry.DivergingEpoch.EndOffset >= 0 ||
-		entry.PreferredReadReplica >= 0
+	needsClientAction := entry.ErrorCode != 0 || entry.DivergingEpoch.EndOffset >= 0 || entry.PreferredReadReplica >= 0
+	mustRespond := size > 0 || needsClientAction
 	if c.highWatermark != entry.HighWatermark || c.logStart != entry.LogStartOffset {
 		c.highWatermark = entry.HighWatermark
 		c.logStart = entry.LogStartOffset
@@ -155,10 +155,13 @@ func (s *fetchSession) moveToBack(c *cachedPartition) {
 // applyRequest applies an incremental request. It returns false if the session would exceed limit
 // partitions or contain an overlong topic name.
 func (s *fetchSession) applyRequest(req *kmsg.FetchRequest, limit int) bool {
-	full := false
+	isValid := true
 	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
-		full = full || k.topicNameTooLong() || len(s.partitions) >= limit && s.partitions[k] == nil
-		if !full {
+		exceedsLimit := len(s.partitions) >= limit && s.partitions[k] == nil
+		if exceedsLimit || k.topicNameTooLong() {
+			isValid = false
+		}
+		if isValid {
 			s.setPartition(k, p)
 		}
 	})
@@ -168,7 +171,7 @@ func (s *fetchSession) applyRequest(req *kmsg.FetchRequest, limit int) bool {
 			s.forgetPartition(fetchKey{t.Topic, t.TopicID, p})
 		}
 	}
-	return !full
+	return isValid
 }
 
 func forEachFetchPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)) {
@@ -176,11 +179,14 @@ func forEachFetchPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)
 		t := &req.Topics[i]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			f(fetchKey{t.Topic, t.TopicID, p.Partition},
-				fetchParams{
-					p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch,
-					replication.ParseRetainedRecords(p), p.LogStartOffset,
-				})
+			f(fetchKey{t.Topic, t.TopicID, p.Partition}, fetchParams{
+				offset:             p.FetchOffset,
+				maxBytes:           p.PartitionMaxBytes,
+				currentLeaderEpoch: p.CurrentLeaderEpoch,
+				lastFetchedEpoch:   p.LastFetchedEpoch,
+				followerRetained:   replication.ParseRetainedRecords(p),
+				followerLogStart:   p.LogStartOffset,
+			})
 		}
 	}
 }
@@ -204,8 +210,8 @@ const fetchEvictionAge = 120 * time.Second
 // Further consumers fall back to full fetches. Follower sessions are few and not counted.
 const maxCachedPartitions = 100_000
 
-// cachedPartitionBytes estimates the memory of a partition in a session, including a topic name and a
-// partitionWatch.
+// cachedPartitionBytes estimates the memory of a partition in a session, including a topic name and
+// a partitionWatch.
 const cachedPartitionBytes = 500
 
 // shrinkInterval is the period at which the cache adapts to the node's free memory.
@@ -219,9 +225,9 @@ func (f *fetchSessionCache) partitionLimit() int {
 	return min(maxCachedPartitions, int(f.memory.Limit()/cachedPartitionBytes))
 }
 
-// shrink evicts the least recently used consumer sessions while they exceed the limit. Their consumers
-// fall back to full fetches. It repeats for as long as there are consumer sessions, and therefore also
-// evicts those that have been abandoned.
+// shrink evicts the least recently used consumer sessions while they exceed the limit. Their
+// consumers fall back to full fetches. It repeats for as long as there are consumer sessions, and
+// therefore also evicts those that have been abandoned.
 func (f *fetchSessionCache) shrink() {
 	const abandonedAge = 5 * fetchEvictionAge
 	f.mu.Lock()
@@ -229,7 +235,10 @@ func (f *fetchSessionCache) shrink() {
 	now := f.clock.Now()
 	byAge := func(a, b *fetchSession) int { return a.lastUsed.Compare(b.lastUsed) }
 	for _, s := range slices.SortedFunc(maps.Values(f.byID), byAge) {
-		if !s.privileged && (f.partitions > f.partitionLimit() || now.Sub(s.lastUsed) > abandonedAge) {
+		if s.privileged {
+			continue
+		}
+		if f.partitions > f.partitionLimit() || now.Sub(s.lastUsed) > abandonedAge {
 			f.removeLocked(s.id)
 		}
 	}
@@ -277,7 +286,11 @@ type fetchContext struct {
 }
 
 // newContext validates the request's session and applies its changes. The error is the response's
-// top-level error.
+// top-level error. The cases are:
+//   - A full fetch closes the session that it names, if any. With epoch 0 it asks for a new one.
+//   - An incremental fetch that exceeds a limit closes its session and fails.
+//   - An incremental fetch that forgets the last partition closes its session and succeeds.
+//   - Any other incremental fetch advances the epoch and supersedes the session's waiting fetch.
 func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (fetchContext, *kerr.Error) {
 	if req.SessionEpoch == 0 || req.SessionEpoch == -1 {
 		if req.SessionID != 0 {
@@ -300,7 +313,7 @@ func (f *fetchSessionCache) newContext(req *kmsg.FetchRequest, now time.Time) (f
 		return fetchContext{}, kerr.FetchSessionTopicIDError
 	}
 
-	if !s.applyRequest(req, limit) {
+	if ok := s.applyRequest(req, limit); !ok {
 		f.remove(s.id)
 		return fetchContext{}, kerr.FetchSessionIDNotFound // The client falls back to a full fetch.
 	}
@@ -423,9 +436,10 @@ func (f *fetchSessionCache) tryAdmit(s *fetchSession, partitions, slots int, now
 }
 
 // evictToFit evicts lower-priority sessions until s fits, and reports whether it does. The caller
-// holds mu.
+// holds mu. If a consumer session finds nothing to evict, consumer sessions of at most its size are
+// rejected without a scan for the next second.
 func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time) bool {
-	for len(f.byID) >= slots || !s.privileged && f.partitions+s.size > f.partitionLimit() {
+	for !f.hasCapacity(s, slots) {
 		if !s.privileged && s.size <= f.full.size && now.Before(f.full.until) {
 			return false
 		}
@@ -442,30 +456,48 @@ func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time
 	return true
 }
 
-// evictionCandidate returns the session to evict in favor of candidate, or nil. It prefers a
-// session unused for fetchEvictionAge, and otherwise picks the smallest session of that age, if it
-// is no larger than candidate. A follower can evict any consumer session; a consumer cannot evict
-// an active follower session.
-func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.Time) *fetchSession {
-	var idle, cheapest *fetchSession
+// hasCapacity reports whether s fits without an eviction. The caller holds mu.
+func (f *fetchSessionCache) hasCapacity(s *fetchSession, slots int) bool {
+	if len(f.byID) >= slots {
+		return false
+	}
+	return s.privileged || f.partitions+s.size <= f.partitionLimit()
+}
+
+// evictionCandidate returns the session to evict in favor of incoming, or nil. It prefers the least
+// recently used session, if that has been unused for fetchEvictionAge. Otherwise it picks the
+// session with the lowest priority that incoming may evict, unless that outranks incoming.
+func (f *fetchSessionCache) evictionCandidate(incoming *fetchSession, now time.Time) *fetchSession {
+	var leastRecent, lowest *fetchSession
 	for _, s := range f.byID {
-		if idle == nil || s.lastUsed.Before(idle.lastUsed) {
-			idle = s
+		if leastRecent == nil || s.lastUsed.Before(leastRecent.lastUsed) {
+			leastRecent = s
 		}
-		evictable := candidate.privileged && !s.privileged ||
-			now.Sub(s.created) > fetchEvictionAge && candidate.privileged == s.privileged
-		if evictable && (cheapest == nil || s.comparePriority(cheapest) < 0) {
-			cheapest = s
+		if !incoming.mayEvict(s, now) {
+			continue
+		}
+		if lowest == nil || s.comparePriority(lowest) < 0 {
+			lowest = s
 		}
 	}
 
 	switch {
-	case idle != nil && now.Sub(idle.lastUsed) > fetchEvictionAge:
-		return idle
-	case cheapest != nil && candidate.comparePriority(cheapest) >= 0:
-		return cheapest
+	case leastRecent != nil && now.Sub(leastRecent.lastUsed) > fetchEvictionAge:
+		return leastRecent
+	case lowest != nil && incoming.comparePriority(lowest) >= 0:
+		return lowest
 	}
 	return nil
+}
+
+// mayEvict reports whether s may replace a session that is in use. A follower can evict any
+// consumer session, and a consumer no follower session. A session of the same kind is protected for
+// fetchEvictionAge after its creation.
+func (s *fetchSession) mayEvict(other *fetchSession, now time.Time) bool {
+	if s.privileged != other.privileged {
+		return s.privileged
+	}
+	return now.Sub(other.created) > fetchEvictionAge
 }
 
 // comparePriority orders fetch sessions for eviction: consumers before followers, then by partition

@@ -18,14 +18,15 @@ import (
 // list and becomes idle until it changes, a request lists it, or a sweep runs. Consumer sessions
 // work the same way, so that the cost of any fetch is proportional to the partitions that changed.
 //
-// A sweep reactivates all partitions, periodically and when its sweepInputs change, so that each records
-// the follower as alive. It also propagates changes that trigger no wake-up, such as retention
-// advancing the log start offset.
+// A sweep reactivates all partitions, periodically and when its sweepInputs change, so that each
+// records the follower as alive. It also propagates changes that trigger no wake-up, such as
+// retention advancing the log start offset.
 
 const (
 	// A fetch session rereads all its partitions (a sweep) at an interval of
 	// baseSweepInterval plus sweepIntervalPerPartition for each partition.
-	baseSweepInterval, sweepIntervalPerPartition = 400 * time.Millisecond, 100 * time.Microsecond
+	baseSweepInterval         = 400 * time.Millisecond
+	sweepIntervalPerPartition = 100 * time.Microsecond
 	// minSweepsPerLagTime is how often idle partitions must be reread within
 	// replica.lag.time.max.ms to keep the follower's last caught-up time current.
 	minSweepsPerLagTime = 8
@@ -52,8 +53,9 @@ type idlePartitions struct {
 // sweepInputs holds the metadata and request parameters with which a fetch session last read all
 // its partitions. If any changes, the idle partitions are read again.
 type sweepInputs struct {
-	// image is nil for a follower. A change of a partition wakes its watch, so only the follower's registration
-	// matters. A sweep for each of the many images in which a broker rejoins the ISRs would take quadratic time.
+	// image is nil for a follower. A change of a partition wakes its watch, so only the follower's
+	// registration matters. A sweep for each of the many images in which a broker rejoins the ISRs
+	// would take quadratic time.
 	image      *metadata.Image
 	follower   *metadata.Broker
 	replica    int32
@@ -78,11 +80,14 @@ type partitionWatch struct {
 	next    *partitionWatch
 }
 
-// RecordChange implements replication.ChangeRecorder. A change that gives the client nothing to read, such
-// as a new high watermark for a follower, is reported with the next response and wakes no fetch.
+// RecordChange implements replication.ChangeRecorder. A change that gives the client nothing to
+// read, such as a new high watermark for a follower, is reported with the next response and wakes
+// no fetch.
 func (w *partitionWatch) RecordChange() replication.DelayedOperation {
-	if !w.onStack.Swap(true) {
-		for w.next = w.owner.changed.Load(); !w.owner.changed.CompareAndSwap(w.next, w); {
+	if wasOnStack := w.onStack.Swap(true); !wasOnStack {
+		// Push w onto the stack.
+		w.next = w.owner.changed.Load()
+		for !w.owner.changed.CompareAndSwap(w.next, w) {
 			w.next = w.owner.changed.Load()
 		}
 	}
@@ -99,7 +104,8 @@ func (w *partitionWatch) Wake() {
 	}
 }
 
-// collectSessionTargets adds a fetchTarget for each partition of the session that is not idle.
+// collectSessionTargets adds a fetchTarget for each partition of the session that is not idle. If
+// the session tracks idle partitions, it also watches these targets, so that they can become idle.
 func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,51 +124,61 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 		if p.name == "" {
 			p.name = c.resolveTopicName(p.key)
 		}
-		if index := c.addTarget(p.key, p.name, p.fetchParams, p); index >= 0 && c.idle != nil {
-			c.idle.watchTarget(&c.targets[index])
-			if c.replica < 0 {
-				c.idle.topics[p.name] = struct{}{}
-			}
+		index := c.addTarget(p.key, p.name, p.fetchParams, p)
+		isRejected := index < 0
+		if isRejected || c.idle == nil {
+			continue
+		}
+		c.idle.watchTarget(&c.targets[index])
+		if c.replica < 0 {
+			c.idle.topics[p.name] = struct{}{}
 		}
 	}
 }
 
 // activateIdlePartitions returns idle partitions to the session's read list: those that changed, or
-// all of them if the periodic reread is due. The caller holds s.mu.
+// all of them if a sweep is due. It starts or stops the session's idle tracking as needed, and sets
+// c.idle if the session has it. The caller holds s.mu.
 func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	if !c.canTrackIdle(s) || s.epoch != c.context.epoch {
 		s.stopWatching()
 		return
 	}
 
-	q := s.idle
 	now := clock.WithoutOffset(c.h.Clock).Now()
-	if q == nil {
-		q = &idlePartitions{topics: map[string]struct{}{}}
-		q.ring.next = &q.ring
-		q.ring.prev = &q.ring
-		q.expiry = clock.WithoutOffset(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
-		s.idle = q
+	if s.idle == nil {
+		s.startWatching(clock.WithoutOffset(c.h.Clock))
 	}
-
-	c.idle = q
+	idle := s.idle
+	c.idle = idle
 	s.activateChanged(nil)
+
 	lagTime := config.Get(c.h.Config(), config.ReplicaLagTimeMaxMs)
-	interval := min(
-		baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime,
-	)
+	interval := baseSweepInterval + time.Duration(len(s.partitions))*sweepIntervalPerPartition
+	interval = min(interval, lagTime/minSweepsPerLagTime)
 	inputs := sweepInputs{image: c.image, replica: c.replica, isolation: c.isolation, anyReplica: c.anyReplica}
 	if c.replica >= 0 {
 		inputs.image = nil
 		inputs.follower = c.image.Broker(c.replica)
 	}
-	if inputs != q.inputs || now.Sub(q.lastSweep) >= interval || !c.mayReadTopics(q.topics) {
-		q.inputs = inputs
-		q.lastSweep = now
-		clear(q.topics)
-		c.h.fetchSessions.extendWatch(s, q.expiry)
+
+	isSweepDue := inputs != idle.inputs || now.Sub(idle.lastSweep) >= interval
+	if isSweepDue || !c.mayReadTopics(idle.topics) {
+		idle.inputs = inputs
+		idle.lastSweep = now
+		clear(idle.topics)
+		c.h.fetchSessions.extendWatch(s, idle.expiry)
 		s.activateAllPartitions()
 	}
+}
+
+// startWatching turns on idle tracking. No partition is idle yet. The caller holds s.mu.
+func (s *fetchSession) startWatching(clk clock.Clock) {
+	idle := &idlePartitions{topics: map[string]struct{}{}}
+	idle.ring.next = &idle.ring
+	idle.ring.prev = &idle.ring
+	idle.expiry = clk.AfterFunc(idleWatchTimeout, func() { s.expireWatch(idle) })
+	s.idle = idle
 }
 
 // canTrackIdle reports whether the fetch may skip the session's caught-up partitions.
@@ -176,11 +192,13 @@ func (c *fetchCall) canTrackIdle(s *fetchSession) bool {
 		return s.privileged && c.isRegisteredFollower()
 	}
 	// A consumer's preferred replica can change without a change to the partition.
-	return !s.privileged && (c.rack == "" || !c.hasSelector)
+	selectsReplica := c.rack != "" && c.hasSelector
+	return !s.privileged && !selectsReplica
 }
 
-// mayReadTopics reports whether the request is authorized for all topics. Every request is checked, because
-// an idle partition that changes is read without a check, and any connection can name the session.
+// mayReadTopics reports whether the request is authorized for all topics. Every request is checked,
+// because an idle partition that changes is read without a check, and any connection can name the
+// session.
 func (c *fetchCall) mayReadTopics(topics map[string]struct{}) bool {
 	for name := range topics {
 		if !c.request.Authorize(opRead, resourceTopic, name) {
@@ -204,7 +222,8 @@ func (f *fetchSessionCache) extendWatch(s *fetchSession, expiry clock.Timer) {
 }
 
 func (s *fetchSession) activateAllPartitions() {
-	for ring := &s.idle.ring; ring.next != ring; {
+	ring := &s.idle.ring
+	for ring.next != ring {
 		s.activatePartition(ring.next)
 	}
 }
@@ -226,13 +245,17 @@ func (s *fetchSession) activatePartition(c *cachedPartition) bool {
 // onActivate, if not nil, for each. It reports whether any watched partition changed. Read the
 // partitions afterward so that no change is missed.
 func (s *fetchSession) activateChanged(onActivate func(*cachedPartition)) (changed bool) {
-	for next := s.idle.changed.Swap(nil); next != nil; {
+	next := s.idle.changed.Swap(nil) // Take the whole stack.
+	for next != nil {
 		w := next
 		next = w.next
 		w.next = nil
 		changed = true
 		w.onStack.Store(false)
-		if w.cached.watch == w && s.activatePartition(w.cached) && onActivate != nil {
+		if w.cached.watch != w {
+			continue // The watch was closed or replaced after it was pushed.
+		}
+		if wasIdle := s.activatePartition(w.cached); wasIdle && onActivate != nil {
 			onActivate(w.cached)
 		}
 	}
@@ -266,16 +289,21 @@ func (c *cachedPartition) unwatch() {
 // maybeMarkIdle marks t idle if it has no error and the client has all its records and offsets.
 // The caller holds the session's lock.
 func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
-	c := t.cached
-	r := &t.result
-	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark ||
-		r.LogStartOffset != c.logStart ||
-		t.partition.ReadyToRead(&t.read) {
+	cached := t.cached
+	if cached.watch == nil || t.wasIdle {
 		return false
 	}
-	c.watch.idle = true
-	unlinkPartition(c)
-	linkBefore(&q.ring, c)
+	if t.err != nil || t.result.DivergingEpoch >= 0 {
+		return false
+	}
+	hasUnsentOffsets := t.result.HighWatermark != cached.highWatermark || t.result.LogStartOffset != cached.logStart
+	if hasUnsentOffsets || t.partition.ReadyToRead(&t.read) {
+		return false
+	}
+
+	cached.watch.idle = true
+	unlinkPartition(cached)
+	linkBefore(&q.ring, cached)
 	return true
 }
 
@@ -293,7 +321,7 @@ func (c *fetchCall) removeIdleTargets() {
 		remaining = c.targets[:0]
 	}
 	for i := range c.targets {
-		if !c.idle.maybeMarkIdle(&c.targets[i]) {
+		if isIdle := c.idle.maybeMarkIdle(&c.targets[i]); !isIdle {
 			remaining = append(remaining, c.targets[i])
 		}
 	}
@@ -303,17 +331,17 @@ func (c *fetchCall) removeIdleTargets() {
 // stopWatching turns off idle tracking. It completes any delayed fetch, which would otherwise get
 // no more wake-ups.
 func (s *fetchSession) stopWatching() {
-	q := s.idle
-	if q == nil {
+	idle := s.idle
+	if idle == nil {
 		return
 	}
-	q.expiry.Stop()
+	idle.expiry.Stop()
 	s.activateAllPartitions()
 	for c := s.ring.next; c != &s.ring; c = c.next {
 		c.unwatch()
 	}
 	s.idle = nil
-	if d := q.waiting.Load(); d != nil {
+	if d := idle.waiting.Load(); d != nil {
 		d.Wake()
 	}
 }
@@ -333,11 +361,11 @@ func (idleSessionFetch) mayComplete() bool { return true }
 
 func (f idleSessionFetch) tryRespond(expired bool) kmsg.Response {
 	changed, watched := f.call.addChangedTargets()
-	expired = expired || !watched
-	if !expired && !changed {
+	mustRespond := expired || !watched
+	if !mustRespond && !changed {
 		return nil
 	}
-	return f.call.tryRespond(expired)
+	return f.call.tryRespond(mustRespond)
 }
 
 // addChangedTargets adds targets for the idle partitions that changed. watched is false if the

@@ -51,20 +51,20 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 	}
 
 	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
-	tried := false
+	triedCreation := false
 	for _, key := range req.CoordinatorKeys {
-		f := h.lookupCoordinator(ctx, r, req, key, &tried)
-		c := kmsg.FindCoordinatorResponseCoordinator{
+		found := h.lookupCoordinator(ctx, r, req, key, &triedCreation)
+		entry := kmsg.FindCoordinatorResponseCoordinator{
 			Key:          key,
-			NodeID:       f.node,
-			Host:         f.host,
-			Port:         f.port,
-			ErrorMessage: &f.message,
+			NodeID:       found.node,
+			Host:         found.host,
+			Port:         found.port,
+			ErrorMessage: &found.message,
 		}
-		if f.code != nil {
-			c.ErrorCode = f.code.Code
+		if found.code != nil {
+			entry.ErrorCode = found.code.Code
 		}
-		resp.Coordinators = append(resp.Coordinators, c)
+		resp.Coordinators = append(resp.Coordinators, entry)
 	}
 	return Result{Response: resp}
 }
@@ -74,27 +74,27 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 func (h *Handlers) findSingleCoordinator(
 	ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse,
 ) {
-	f := h.lookupCoordinator(ctx, r, req, req.CoordinatorKey, new(bool))
+	found := h.lookupCoordinator(ctx, r, req, req.CoordinatorKey, new(bool))
 	text := "NONE"
-	if f.code != nil {
-		resp.ErrorCode = f.code.Code
-		text = f.code.Description
+	if found.code != nil {
+		resp.ErrorCode = found.code.Code
+		text = found.code.Description
 		for _, resourceType := range []kmsg.ACLResourceType{resourceGroup, resourceTransactionalID} {
-			if denied := authorizationError(resourceType); denied.Code == f.code {
+			if denied := authorizationError(resourceType); denied.Code == found.code {
 				text = denied.Text
 			}
 		}
 	}
-	resp.NodeID = f.node
-	resp.Host = f.host
-	resp.Port = f.port
+	resp.NodeID = found.node
+	resp.Host = found.host
+	resp.Port = found.port
 	resp.ErrorMessage = &text
 }
 
 // lookupCoordinator returns the coordinator for key. It creates a missing internal topic at most
-// once per request, as tracked by tried.
+// once per request, as tracked by triedCreation.
 func (h *Handlers) lookupCoordinator(
-	ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, tried *bool,
+	ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, triedCreation *bool,
 ) coordinatorResult {
 	name := groupcoord.Topic
 	partitionFor := h.Groups.PartitionFor
@@ -110,16 +110,16 @@ func (h *Handlers) lookupCoordinator(
 		name = txncoord.Topic
 		partitionFor = h.Transactions.PartitionFor
 	case keyTypeShare:
-		return h.lookupShareCoordinator(ctx, r, req.Version, key, tried)
+		return h.lookupShareCoordinator(ctx, r, req.Version, key, triedCreation)
 	default:
-		f := coordinatorError(kerr.InvalidRequest)
-		f.message = kerr.InvalidRequest.Description
-		return f
+		rejected := coordinatorError(kerr.InvalidRequest)
+		rejected.message = kerr.InvalidRequest.Description
+		return rejected
 	}
 
 	topic := h.Image().TopicByName(name)
-	if topic == nil && !*tried {
-		*tried = true
+	if topic == nil && !*triedCreation {
+		*triedCreation = true
 		if name == txncoord.Topic {
 			h.createTransactionTopic(ctx)
 		} else {
@@ -188,9 +188,11 @@ func (h *Handlers) createInternalTopic(
 	req.TimeoutMillis = autoCreateTimeoutMs
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
 	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
-	if err == nil && len(resp.Topics) > 0 && resp.Topics[0].ErrorCode != kerr.TopicAlreadyExists.Code {
-		h.recordCreationFailures(resp)
-		err = kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+	if err == nil && len(resp.Topics) > 0 {
+		if result := &resp.Topics[0]; result.ErrorCode != kerr.TopicAlreadyExists.Code {
+			h.recordCreationFailures(resp)
+			err = kclient.ResponseError(result.ErrorCode, result.ErrorMessage)
+		}
 	}
 	if err != nil {
 		h.Logger.Error("failed to create internal topic",

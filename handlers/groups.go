@@ -15,7 +15,8 @@ import (
 // ALTER_CONFIGS.
 const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// memberClient returns the sender of a JoinGroup, SyncGroup or heartbeat request, with its connection.
+// memberClient returns the sender of a JoinGroup, SyncGroup or heartbeat request, with its
+// connection.
 func (h *Handlers) memberClient(r *Request, group string) groupcoord.Client {
 	connection := h.Groups.TrackConnection(r.GroupConnection, group)
 	return groupcoord.Client{ID: r.ClientID, Host: r.ClientHost, Connection: connection}
@@ -27,15 +28,16 @@ func (h *Handlers) memberClient(r *Request, group string) groupcoord.Client {
 func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Result {
 	finish := func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[R](ctx, call)
-		if e == nil && !reserveResponse(ctx, memberResponseBytes(resp)) {
-			e = kerr.CoordinatorNotAvailable // Clients retry this error for every group API.
-		}
 		if e != nil {
 			return reject(e)
 		}
+		if !reserveResponse(ctx, memberResponseBytes(resp)) {
+			return reject(kerr.CoordinatorNotAvailable) // Clients retry this error for every group API.
+		}
 		return resp
 	}
-	if resp, _, ready := call.WaitBriefly(); ready && memberResponseBytes(resp) < measuredResponseBytes {
+	resp, _, ready := call.WaitBriefly()
+	if ready && memberResponseBytes(resp) < measuredResponseBytes {
 		return Result{Response: finish(context.Background())}
 	}
 	return Result{Async: finish}

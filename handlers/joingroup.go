@@ -10,7 +10,6 @@ import (
 )
 
 // handleJoinGroup serves JoinGroup v0-v9. The rebalance logic is in package groupcoord.
-
 func (h *Handlers) handleJoinGroup(_ context.Context, r *Request, req *kmsg.JoinGroupRequest) Result {
 	if !r.Authorize(opRead, resourceGroup, req.Group) {
 		return Result{Response: groupcoord.JoinError("", kerr.GroupAuthorizationFailed)}

@@ -11,17 +11,17 @@ import (
 	"minikafka/internal/server/coordinator"
 )
 
-// handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates, sorted by ID.
-// A shard that is loading or may have been replaced fails the whole request. A shard that waits for a peer
-// is omitted, like the leaderless partition that it would be in Apache Kafka.
+// handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates, sorted by
+// ID. A shard that is loading or may have been replaced fails the whole request. A shard that waits
+// for a peer is omitted, like the leaderless partition that it would be in Apache Kafka.
 func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Result {
-	all := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
+	mayDescribeAll := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrListGroupsResponse()
 		groups, e := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, calls, coordinator.ErrAwaitingPeer)
 		resp.Groups = slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
-			return !all && !r.authorizeUnaudited(opDescribe, resourceGroup, g.Group)
+			return !mayDescribeAll && !r.authorizeUnaudited(opDescribe, resourceGroup, g.Group)
 		})
 		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
 			return strings.Compare(a.Group, b.Group)
@@ -35,7 +35,6 @@ func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.Lis
 		for i := range resp.Groups {
 			bytes += listingEntryBytes + len(resp.Groups[i].Group) + len(resp.Groups[i].ProtocolType)
 		}
-
 		if !reserveResponse(ctx, bytes) {
 			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 			resp.Groups = []kmsg.ListGroupsResponseGroup{}

@@ -20,7 +20,8 @@ import (
 // Special values of a request's ReplicaID.
 const (
 	consumerReplicaID = -1
-	// debuggingReplicaID reads any replica up to its log end offset, as kafka-replica-verification does.
+	// debuggingReplicaID reads any replica up to its log end offset, as kafka-replica-verification
+	// does.
 	debuggingReplicaID = -2
 )
 
@@ -34,6 +35,8 @@ var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // 
 	replication.TimestampEarliestToUpload: 11,
 }
 
+// handleListOffsets serves ListOffsets. A partition that the request lists more than once gets a
+// single entry with an error.
 func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Result {
 	image := h.Image()
 	count := countPartitions(req)
@@ -42,38 +45,41 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 		Version: req.Version,
 		Topics:  make([]kmsg.ListOffsetsResponseTopic, len(req.Topics)),
 	}
-	for t := range req.Topics {
-		from := &req.Topics[t]
-		to := &resp.Topics[t]
-		to.Topic = from.Topic
-		to.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(from.Partitions))
-		topic, topicErr := r.authorizedTopic(opDescribe, image, from.Topic)
-		for p := range from.Partitions {
-			requested := &from.Partitions[p]
+	for i := range req.Topics {
+		requestedTopic := &req.Topics[i]
+		topicResp := &resp.Topics[i]
+		topicResp.Topic = requestedTopic.Topic
+		topicResp.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(requestedTopic.Partitions))
+		topic, topicErr := r.authorizedTopic(opDescribe, image, requestedTopic.Topic)
+		for j := range requestedTopic.Partitions {
+			requested := &requestedTopic.Partitions[j]
 			entry := kmsg.NewListOffsetsResponseTopicPartition()
 			entry.Partition = requested.Partition
-			err := checkPartitionExists(topic, topicErr, requested.Partition)
-			tp := logstore.TopicPartition{Topic: from.Topic, Partition: requested.Partition}
-			switch n := count[tp]; {
-			case n == 0:
+			tp := logstore.TopicPartition{Topic: requestedTopic.Topic, Partition: requested.Partition}
+			if count[tp] == 0 {
 				continue // This duplicate has already been rejected.
-			case n > 1:
+			}
+
+			err := checkPartitionExists(topic, topicErr, requested.Partition)
+			if count[tp] > 1 {
 				err = ErrDuplicatePartition
 				count[tp] = 0
-			case err == nil:
-				h.applyFollowerPoll(r, req.ReplicaID, from.Topic, requested)
-				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
+			}
+			if err == nil {
+				h.applyFollowerPoll(r, req.ReplicaID, tp.Topic, requested)
+				err = h.listOffset(req, tp.Topic, requested, decompression, &entry)
 			}
 
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
-			h.explainListOffsetError(&entry, from.Topic, err)
-			to.Partitions = append(to.Partitions, entry)
+			h.explainListOffsetError(&entry, requestedTopic.Topic, err)
+			topicResp.Partitions = append(topicResp.Partitions, entry)
 		}
 	}
 	return Result{Response: resp}
 }
 
-// explainListOffsetError adds the cause of err to entry in a private tag. The response has no ErrorMessage field.
+// explainListOffsetError adds the cause of err to entry in a private tag. The response has no
+// ErrorMessage field.
 func (h *Handlers) explainListOffsetError(entry *kmsg.ListOffsetsResponseTopicPartition, topic string, err error) {
 	switch {
 	case errors.Is(err, logstore.ErrUnusableName):
@@ -84,23 +90,31 @@ func (h *Handlers) explainListOffsetError(entry *kmsg.ListOffsetsResponseTopicPa
 	}
 }
 
-// applyFollowerPoll passes the offsets of a registered follower that cannot fetch, if any, to the partition.
+// applyFollowerPoll passes the offsets of a registered follower that cannot fetch, if any, to the
+// partition.
 func (h *Handlers) applyFollowerPoll(
 	r *Request, replica int32, topic string, requested *kmsg.ListOffsetsRequestTopicPartition,
 ) {
 	if replica < 0 {
 		return
 	}
-	f, ok := replication.ParseReplicaLogEnd(replica, requested)
-	if b := h.Image().Broker(replica); !ok || b == nil || b.Epoch != f.BrokerEpoch {
+	follower, ok := replication.ParseReplicaLogEnd(replica, requested)
+	if !ok {
 		return
 	}
-	if p := h.Partitions.Partition(topic, requested.Partition); p != nil && r.authorizeCluster(opClusterAction) {
-		p.RecordFollowerPoll(replica, requested.CurrentLeaderEpoch)
-		p.ConfirmLogEnd(f, requested.CurrentLeaderEpoch)
-		if committed, ok := replication.ParseReplicaHighWatermark(requested); ok {
-			p.AdoptHighWatermark(committed, requested.CurrentLeaderEpoch)
-		}
+	broker := h.Image().Broker(replica)
+	if broker == nil || broker.Epoch != follower.BrokerEpoch {
+		return
+	}
+	p := h.Partitions.Partition(topic, requested.Partition)
+	if p == nil || !r.authorizeCluster(opClusterAction) {
+		return
+	}
+
+	p.RecordFollowerPoll(replica, requested.CurrentLeaderEpoch)
+	p.ConfirmLogEnd(follower, requested.CurrentLeaderEpoch)
+	if committed, ok := replication.ParseReplicaHighWatermark(requested); ok {
+		p.AdoptHighWatermark(committed, requested.CurrentLeaderEpoch)
 	}
 }
 
@@ -115,19 +129,23 @@ func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]i
 	return count
 }
 
+// listOffset looks up the offset for one partition's timestamp and fills in entry. Consumers see
+// offsets according to their isolation level; all other replica IDs see the whole log.
 func (h *Handlers) listOffset(
 	req *kmsg.ListOffsetsRequest, topic string,
 	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.DecompressionBudget,
 	entry *kmsg.ListOffsetsResponseTopicPartition,
 ) error {
-	if req.IsolationLevel != 0 && req.IsolationLevel != 1 {
+	if !isValidIsolationLevel(req.IsolationLevel) {
 		return kerr.UnknownServerError // Kafka fails an invalid isolation level the same way.
 	}
-
-	since, special := sentinelTimestampMinVersion[requested.Timestamp]
-	if requested.Timestamp < 0 && (!special || req.Version < since) {
-		return replication.ErrUnsupportedTimestamp
+	if requested.Timestamp < 0 {
+		minVersion, isSentinel := sentinelTimestampMinVersion[requested.Timestamp]
+		if !isSentinel || req.Version < minVersion {
+			return replication.ErrUnsupportedTimestamp
+		}
 	}
+
 	partition := h.Partitions.Partition(topic, requested.Partition)
 	if partition == nil {
 		return replication.ErrNotLeader

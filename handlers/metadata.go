@@ -27,6 +27,8 @@ const (
 	authorizedOperationsOmitted int32 = -2147483648
 )
 
+// handleMetadata returns the brokers and either all topics that the client may describe or the
+// requested topics. It may create missing requested topics first.
 func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) Result {
 	if h.MetadataStalled != nil && h.MetadataStalled() {
 		// The image would name this broker as a leader. A disconnect makes clients try another one.
@@ -45,14 +47,7 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	view := h.newClusterView(r)
 	resp.Topics = []kmsg.MetadataResponseTopic{}
 	if isAllTopicsRequest(req) {
-		all := slices.AppendSeq(make([]*metadata.Topic, 0, view.image.TopicCount()), view.image.Topics())
-		slices.SortFunc(all, func(a, b *metadata.Topic) int { return strings.Compare(a.Name, b.Name) })
-		resp.Topics = make([]kmsg.MetadataResponseTopic, 0, len(all))
-		for _, t := range all {
-			if r.authorizeUnaudited(opDescribe, resourceTopic, t.Name) {
-				resp.Topics = append(resp.Topics, view.topicMetadata(t, req.Version))
-			}
-		}
+		resp.Topics = view.allTopicMetadata(req.Version)
 	} else {
 		created, denied := h.autoCreateTopics(ctx, r, req, view.image)
 		if created {
@@ -62,10 +57,10 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	}
 
 	for i := range resp.Topics {
-		resp.Topics[i].AuthorizedOperations = authorizedOperationsOmitted
-		if t := &resp.Topics[i]; req.IncludeTopicAuthorizedOperations &&
-			t.Topic != nil &&
-			t.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+		t := &resp.Topics[i]
+		t.AuthorizedOperations = authorizedOperationsOmitted
+		isDescribable := t.Topic != nil && t.ErrorCode != kerr.TopicAuthorizationFailed.Code
+		if req.IncludeTopicAuthorizedOperations && isDescribable {
 			t.AuthorizedOperations = r.authorizedOperations(resourceTopic, *t.Topic, allTopicOperations)
 		}
 	}
@@ -77,16 +72,36 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	return Result{Response: resp}
 }
 
+// allTopicMetadata returns the entries of the topics that the client may describe, sorted by name.
+func (v clusterView) allTopicMetadata(version int16) []kmsg.MetadataResponseTopic {
+	all := slices.AppendSeq(make([]*metadata.Topic, 0, v.image.TopicCount()), v.image.Topics())
+	slices.SortFunc(all, func(a, b *metadata.Topic) int { return strings.Compare(a.Name, b.Name) })
+	entries := make([]kmsg.MetadataResponseTopic, 0, len(all))
+	for _, t := range all {
+		if v.request.authorizeUnaudited(opDescribe, resourceTopic, t.Name) {
+			entries = append(entries, v.topicMetadata(t, version))
+		}
+	}
+	return entries
+}
+
+// isAllTopicsRequest reports whether req selects all topics: with an empty list in v0, and with a
+// null list in later versions.
 func isAllTopicsRequest(req *kmsg.MetadataRequest) bool {
-	return req.Topics == nil || (req.Version == 0 && len(req.Topics) == 0)
+	if req.Version == 0 {
+		return len(req.Topics) == 0
+	}
+	return req.Topics == nil
 }
 
 // validateMetadataRequest returns a request-level error code, or 0. Topic IDs and null names
 // require v12. An entry with neither causes an internal error in Kafka.
 func validateMetadataRequest(req *kmsg.MetadataRequest) int16 {
 	for _, t := range req.Topics {
-		switch hasID := t.TopicID != [16]byte{}; {
-		case req.Version < 12 && (t.Topic == nil || hasID):
+		hasID := t.TopicID != [16]byte{}
+		needsV12 := t.Topic == nil || hasID
+		switch {
+		case needsV12 && req.Version < 12:
 			return kerr.InvalidRequest.Code
 		case t.Topic == nil && !hasID:
 			return kerr.UnknownServerError.Code
@@ -123,15 +138,15 @@ func metadataErrorResponse(req *kmsg.MetadataRequest, code int16) kmsg.Response 
 }
 
 // autoCreateTopics creates the missing topics if the request and broker config allow it, and
-// reports whether the response should include them. Topics that cannot be created stay unknown.
-// Internal topics are skipped, because they need their coordinators' configs. denied holds the
-// topics that the client may describe but not create.
+// reports whether the response should include them, which it should not if any was recently
+// deleted. Topics that cannot be created stay unknown. Internal topics are skipped, because they
+// need their coordinators' configs. denied holds the topics that the client may describe but not
+// create.
 func (h *Handlers) autoCreateTopics(
 	ctx context.Context, r *Request, req *kmsg.MetadataRequest, image *metadata.Image,
 ) (created bool, denied map[string]bool) {
-	if hasTopicIDs(req) ||
-		(req.Version >= 4 && !req.AllowAutoTopicCreation) ||
-		!config.Get(h.Config(), config.AutoCreateTopicsEnable) {
+	isRequested := req.Version < 4 || req.AllowAutoTopicCreation // The flag was added in v4.
+	if hasTopicIDs(req) || !isRequested || !config.Get(h.Config(), config.AutoCreateTopicsEnable) {
 		return false, nil
 	}
 
@@ -140,30 +155,33 @@ func (h *Handlers) autoCreateTopics(
 	create.Version = 7
 	create.TimeoutMillis = autoCreateTimeoutMs
 	seen := map[string]bool{}
-	deleted := false
+	anyRecentlyDeleted := false
 	for _, t := range req.Topics {
-		if t.Topic == nil ||
-			image.TopicByName(*t.Topic) != nil ||
-			seen[*t.Topic] ||
-			!r.authorizeUnaudited(opDescribe, resourceTopic, *t.Topic) {
+		if t.Topic == nil {
+			continue
+		}
+		name := *t.Topic
+		if image.TopicByName(name) != nil || seen[name] || !r.authorizeUnaudited(opDescribe, resourceTopic, name) {
+			continue
+		}
+		seen[name] = true
+
+		if image.IsInternalTopic(name) || metadata.CheckTopicName(name) != nil {
+			denied[name] = !r.authorizeTopicOrClusterUnaudited(opCreate, name)
+			continue
+		}
+		if !r.authorizeTopicOrCluster(opCreate, name) {
+			denied[name] = true
 			continue
 		}
 
-		seen[*t.Topic] = true
-		if image.IsInternalTopic(*t.Topic) || metadata.CheckTopicName(*t.Topic) != nil {
-			denied[*t.Topic] = !r.authorizeTopicOrClusterUnaudited(opCreate, *t.Topic)
-			continue
+		if wasDeleted := h.deleted.remove(name); wasDeleted {
+			anyRecentlyDeleted = true
 		}
-		if !r.authorizeTopicOrCluster(opCreate, *t.Topic) {
-			denied[*t.Topic] = true
-			continue
-		}
-
-		deleted = h.deleted.remove(*t.Topic) || deleted
-		c := kmsg.NewCreateTopicsRequestTopic()
-		c.Topic = *t.Topic
-		c.NumPartitions, c.ReplicationFactor = autoCreateDefaults(h.Config())
-		create.Topics = append(create.Topics, c)
+		topic := kmsg.NewCreateTopicsRequestTopic()
+		topic.Topic = name
+		topic.NumPartitions, topic.ReplicationFactor = autoCreateDefaults(h.Config())
+		create.Topics = append(create.Topics, topic)
 	}
 
 	if len(create.Topics) == 0 {
@@ -175,7 +193,7 @@ func (h *Handlers) autoCreateTopics(
 		h.Logger.Warn("failed to auto-create topics", "error", err)
 		return false, denied
 	}
-	return !deleted, denied
+	return !anyRecentlyDeleted, denied
 }
 
 // autoCreateDefaults returns the partition count and replication factor of an auto-created topic.

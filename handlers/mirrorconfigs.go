@@ -1,7 +1,6 @@
 package handlers
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -49,7 +48,8 @@ func (r *Request) isMirrorClient() bool {
 	return strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs)
 }
 
-// serveMirrorRelease continues after an error, so that one partition does not hold back the others.
+// serveMirrorRelease releases copied records and returns the first error code. It continues after
+// an error, so that one partition does not hold back the others.
 func serveMirrorRelease(c *extensionCall, releases mirrorspec.Releases) (code int32, _ bool) {
 	for name, offsets := range releases {
 		topic, topicErr := c.r.authorizedTopic(opDelete, c.h.Image(), name)
@@ -58,7 +58,10 @@ func serveMirrorRelease(c *extensionCall, releases mirrorspec.Releases) (code in
 			if err == nil {
 				err = c.h.releaseCopied(name, partition, offset)
 			}
-			code = cmp.Or(code, int32(c.h.errorCodeFor(err, kmsg.DeleteRecords, c.resp.GetVersion())))
+			partitionCode := c.h.errorCodeFor(err, kmsg.DeleteRecords, c.resp.GetVersion())
+			if code == 0 {
+				code = int32(partitionCode)
+			}
 		}
 	}
 	return code, true
@@ -85,7 +88,7 @@ func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiErro
 	case fsm.TopicRestore(h.Image(), topic) != nil:
 		return protocol.NewAPIError(kerr.PolicyViolation,
 			"Topic %s is being restored; add partitions afterwards.", topic)
-	case !fsm.IsTopicReadOnly(h.Image(), topic), r.isMirrorClient():
+	case !fsm.IsTopicReadOnly(h.Image(), topic) || r.isMirrorClient():
 		return nil
 	}
 	return protocol.NewAPIError(
@@ -95,10 +98,14 @@ func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiErro
 	)
 }
 
-// describeMirrorConfigs returns the mirror configs that a DescribeConfigs resource requests by name.
+// describeMirrorConfigs returns the mirror configs that a DescribeConfigs resource requests by
+// name.
 func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource) []config.Entry {
-	switch resource := toConfigResource(*r); {
-	case len(r.ConfigNames) == 0:
+	if len(r.ConfigNames) == 0 {
+		return nil
+	}
+	resource := toConfigResource(*r)
+	switch {
 	case resource.Type == metadata.ResourceTopic:
 		return config.DescribeMirrorConfigs(config.TopicScope, h.Image().Configs(resource), r.ConfigNames)
 	case resource == metadata.Resource{Type: metadata.ResourceBroker}:
@@ -107,8 +114,9 @@ func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource)
 	return nil
 }
 
-// rejectMirrorStatusConfig returns an error if r requests the computed config from which the build d698a6af reads
-// the mirror status. Without the config, that client assumes Apache Kafka, and promotes a copy of a writable topic.
+// rejectMirrorStatusConfig returns an error if r requests the computed config from which the build
+// d698a6af reads the mirror status. Without the config, that client assumes Apache Kafka, and
+// promotes a copy of a writable topic.
 func rejectMirrorStatusConfig(r *kmsg.DescribeConfigsRequestResource) *apiError {
 	if r.ResourceType != kmsg.ConfigResourceTypeBroker || !slices.Contains(r.ConfigNames, "minikafka.status.mirrors") {
 		return nil

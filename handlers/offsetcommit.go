@@ -31,8 +31,8 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 	if e := h.markRestoredCommit(r, req, commit); e != nil {
 		return Result{Response: mergeCommitResponses(rejected, commit.ErrorResponse(e))}
 	}
-	return groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse).
-		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
+	result := groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse)
+	return result.mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }
 
 // validateCommitTopics returns the errors for unknown or unauthorized partitions, and the valid
@@ -44,20 +44,20 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 	rejected.Topics = []kmsg.OffsetCommitResponseTopic{}
 	known := make([]kmsg.OffsetCommitRequestTopic, 0, len(topics))
 	for _, requested := range topics {
-		t, missing := authorizeAndResolveTopic(r, opRead, image, requested.Topic, requested.TopicID, byID)
+		topic, topicErr := authorizeAndResolveTopic(r, opRead, image, requested.Topic, requested.TopicID, byID)
 		invalid := kmsg.OffsetCommitResponseTopic{Topic: requested.Topic, TopicID: requested.TopicID}
-		if t == nil {
+		if topic == nil {
 			for _, p := range requested.Partitions {
-				invalid.Partitions = append(invalid.Partitions, offsetCommitErrorEntry(p.Partition, missing))
+				invalid.Partitions = append(invalid.Partitions, offsetCommitErrorEntry(p.Partition, topicErr))
 			}
 			rejected.Topics = append(rejected.Topics, invalid)
 			continue
 		}
 
-		invalid.Topic = t.Name
-		valid := kmsg.OffsetCommitRequestTopic{Topic: t.Name, TopicID: t.ID}
+		invalid.Topic = topic.Name
+		valid := kmsg.OffsetCommitRequestTopic{Topic: topic.Name, TopicID: topic.ID}
 		for _, p := range requested.Partitions {
-			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
+			if p.Partition >= 0 && int(p.Partition) < len(topic.Partitions) {
 				valid.Partitions = append(valid.Partitions, p)
 			} else {
 				invalid.Partitions = append(invalid.Partitions,

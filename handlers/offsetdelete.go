@@ -26,28 +26,29 @@ func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.O
 	}
 
 	rejected, known := validateOffsetDeletes(r, req, h.Image())
-	part := *req
-	part.Topics = known
-	return groupCallResult(h.Groups.OffsetDelete(&part), reject).mapResponse(func(resp kmsg.Response) kmsg.Response {
-		return mergeOffsetDeletes(rejected, resp)
-	})
+	forwarded := *req
+	forwarded.Topics = known
+	result := groupCallResult(h.Groups.OffsetDelete(&forwarded), reject)
+	return result.mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeOffsetDeletes(rejected, resp) })
 }
 
+// validateOffsetDeletes splits the request into the errors for unknown or unauthorized partitions,
+// and the partitions to pass to the coordinator.
 func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *metadata.Image) (
 	rejected []kmsg.OffsetDeleteResponseTopic, known []kmsg.OffsetDeleteRequestTopic,
 ) {
 	for _, requested := range req.Topics {
-		t, missing := authorizeAndResolveTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
+		topic, topicErr := authorizeAndResolveTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
 		invalid := kmsg.OffsetDeleteResponseTopic{Topic: requested.Topic}
 		valid := kmsg.OffsetDeleteRequestTopic{Topic: requested.Topic}
 		for _, p := range requested.Partitions {
-			if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
+			if topic != nil && p.Partition >= 0 && int(p.Partition) < len(topic.Partitions) {
 				valid.Partitions = append(valid.Partitions, p)
 				continue
 			}
 			code := kerr.UnknownTopicOrPartition.Code
-			if missing != nil {
-				code = missing.Code
+			if topicErr != nil {
+				code = topicErr.Code
 			}
 			invalid.Partitions = append(invalid.Partitions, kmsg.OffsetDeleteResponseTopicPartition{
 				Partition: p.Partition,

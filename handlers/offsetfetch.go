@@ -22,8 +22,8 @@ type groupOffsetFetch struct {
 	req      *kmsg.OffsetFetchRequestGroup
 	rejected []kmsg.OffsetFetchResponseGroupTopic // Unauthorized topics and unknown topic IDs.
 	denied   bool                                 // The client may not describe the group.
-	// awaitsRestore is true if the offsets of a requested topic are not restored yet. A consumer would apply
-	// auto.offset.reset and skip records.
+	// awaitsRestore is true if the offsets of a requested topic are not restored yet. A consumer
+	// would apply auto.offset.reset and skip records.
 	awaitsRestore bool
 }
 
@@ -38,8 +38,8 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 	}
 
 	fetches := make([]groupOffsetFetch, len(groups))
-	var wanted []*groupcoord.Fetch
-	var indexes []int // Response index of each authorized group.
+	var wanted []*groupcoord.Fetch // The coordinator requests of the authorized groups.
+	var indexes []int              // The response index of each.
 	for i := range groups {
 		f := &fetches[i]
 		f.req = &groups[i]
@@ -51,22 +51,23 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 	}
 
 	version := req.Version
-	image := h.Image
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		resp.Topics = []kmsg.OffsetFetchResponseTopic{}
 		resp.Groups = make([]kmsg.OffsetFetchResponseGroup, len(fetches))
-		n := reserveEntries(ctx, wanted, h.Groups.OffsetFetchBytes)
-		h.Groups.OffsetFetch(wanted[:n]).ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) {
+
+		// Fetch as many groups as the response memory allows. The client retries the others.
+		reserved := reserveEntries(ctx, wanted, h.Groups.OffsetFetchBytes)
+		h.Groups.OffsetFetch(wanted[:reserved]).ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) {
 			resp.Groups[indexes[index]] = found
 		})
-		for _, i := range indexes[n:] {
+		for _, i := range indexes[reserved:] {
 			resp.Groups[i].Group = fetches[i].req.Group
 			resp.Groups[i].ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		}
 
 		for i := range fetches {
-			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
+			fetches[i].finishResponse(r, &resp.Groups[i], version, h.Image())
 		}
 
 		if version < offsetFetchBatchVersion {
@@ -93,12 +94,12 @@ type offsetFetchTopicKey struct {
 
 // mergeOffsetFetchTopics removes duplicate partitions, because their offset metadata can be large.
 func mergeOffsetFetchTopics(topics []kmsg.OffsetFetchRequestGroupTopic) []kmsg.OffsetFetchRequestGroupTopic {
-	merged := mergeBy(topics, func(t *kmsg.OffsetFetchRequestGroupTopic) offsetFetchTopicKey {
+	key := func(t *kmsg.OffsetFetchRequestGroupTopic) offsetFetchTopicKey {
 		return offsetFetchTopicKey{t.Topic, t.TopicID}
-	},
-		func(into, from *kmsg.OffsetFetchRequestGroupTopic) {
-			into.Partitions = append(into.Partitions, from.Partitions...)
-		})
+	}
+	merged := mergeBy(topics, key, func(into, from *kmsg.OffsetFetchRequestGroupTopic) {
+		into.Partitions = append(into.Partitions, from.Partitions...)
+	})
 	for i := range merged {
 		merged[i].Partitions = distinct(merged[i].Partitions)
 	}
@@ -119,7 +120,7 @@ func fromLegacyOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequest
 }
 
 // buildCoordinatorFetch returns the coordinator request for a group and records its rejected topics
-// in f.
+// in f. An unknown topic name is passed on; an unknown ID or an unauthorized topic is rejected.
 func (h *Handlers) buildCoordinatorFetch(
 	r *Request, req *kmsg.OffsetFetchRequest, f *groupOffsetFetch,
 ) *groupcoord.Fetch {
@@ -133,19 +134,19 @@ func (h *Handlers) buildCoordinatorFetch(
 		All:           g.Topics == nil,
 	}
 	image := h.Image()
+	byID := req.Version >= offsetTopicIDVersion
 	for _, requested := range g.Topics {
+		known, e := authorizeAndResolveTopic(r, opDescribe, image, requested.Topic, requested.TopicID, byID)
+		if e != nil && e != kerr.UnknownTopicOrPartition {
+			f.rejected = append(f.rejected, offsetFetchTopicError(requested, e.Code))
+			continue
+		}
+
 		t := groupcoord.FetchTopic{Topic: requested.Topic, TopicID: requested.TopicID, Partitions: requested.Partitions}
-		known, e := authorizeAndResolveTopic(
-			r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion,
-		)
-		switch {
-		case known != nil:
+		if known != nil {
 			t.Topic = known.Name
 			t.TopicID = known.ID
 			f.awaitsRestore = f.awaitsRestore || awaitsRestoredOffsets(image, known.Name)
-		case e != kerr.UnknownTopicOrPartition:
-			f.rejected = append(f.rejected, offsetFetchTopicError(requested, e.Code))
-			continue
 		}
 		wanted.Topics = append(wanted.Topics, t)
 	}
@@ -184,12 +185,14 @@ func (f *groupOffsetFetch) finishResponse(
 		return
 	}
 
-	if f.req.Topics == nil && r.auth != nil {
+	// The topics of a request for all offsets are known only now.
+	isAllTopics := f.req.Topics == nil
+	if isAllTopics && r.auth != nil {
 		g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
 		})
 	}
-	if f.req.Topics == nil && version >= offsetTopicIDVersion {
+	if isAllTopics && version >= offsetTopicIDVersion {
 		g.Topics = withTopicIDs(g.Topics, image)
 	}
 	g.Topics = append(g.Topics, f.rejected...)

@@ -17,35 +17,38 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 ) Result {
 	image := h.Image()
 	resp := &kmsg.OffsetForLeaderEpochResponse{
-		Version: req.Version, Topics: make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics)),
+		Version: req.Version,
+		Topics:  make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics)),
 	}
-	replica := r.authorizeUnaudited(opClusterAction, resourceCluster, clusterResourceName)
+	// A client with CLUSTER_ACTION needs no topic ACLs.
+	isBroker := r.authorizeUnaudited(opClusterAction, resourceCluster, clusterResourceName)
 	var check leadershipCheck
-	for t := range req.Topics {
-		from := &req.Topics[t]
-		to := &resp.Topics[t]
-		to.Topic = from.Topic
-		to.Partitions = make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(from.Partitions))
-		topic, topicErr := findTopic(image, from.Topic)
-		if !replica {
-			topic, topicErr = r.authorizedTopic(opDescribe, image, from.Topic)
+	for i := range req.Topics {
+		requestedTopic := &req.Topics[i]
+		topicResp := &resp.Topics[i]
+		topicResp.Topic = requestedTopic.Topic
+		topicResp.Partitions = make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(requestedTopic.Partitions))
+		topic, topicErr := findTopic(image, requestedTopic.Topic)
+		if !isBroker {
+			topic, topicErr = r.authorizedTopic(opDescribe, image, requestedTopic.Topic)
 		}
 
-		configs := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: from.Topic})
+		configs := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: requestedTopic.Topic})
 		state, _ := mirrorspec.ParseTopic(configs) // An invalid state is not that of a restore.
-		for p := range from.Partitions {
-			requested := &from.Partitions[p]
-			entry := &to.Partitions[p]
+		for j := range requestedTopic.Partitions {
+			requested := &requestedTopic.Partitions[j]
+			entry := &topicResp.Partitions[j]
 			entry.Default()
 			entry.Partition = requested.Partition
 			entry.LeaderEpoch = -1
 			entry.EndOffset = -1
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			if err == nil {
-				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(from.Topic, requested, &check)
+				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(requestedTopic.Topic, requested, &check)
 			}
-			// A consumer may have its epoch from the topic's deleted predecessor. Restored records have other epochs,
-			// which it would take for a truncation, and it would reset its position.
+			// A consumer may have its epoch from the topic's deleted predecessor. Restored records
+			// have other epochs, which it would take for a truncation, and it would reset its
+			// position.
 			if end := restoredEnd(&state, entry.Partition); err == nil && req.ReplicaID < 0 && entry.EndOffset < end {
 				entry.LeaderEpoch = requested.LeaderEpoch
 				entry.EndOffset = end
@@ -56,6 +59,9 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 	return Result{Response: resp}
 }
 
+// endOffsetForEpoch returns the largest leader epoch up to the requested one, and its end offset.
+// It returns ErrNotLeader instead of an unknown epoch if this broker may have been replaced as the
+// leader, and reports a known epoch only while its leadership is confirmed.
 func (h *Handlers) endOffsetForEpoch(
 	topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition, check *leadershipCheck,
 ) (int32, int64, error) {
@@ -65,21 +71,25 @@ func (h *Handlers) endOffsetForEpoch(
 	}
 	_, leaderEpoch, _ := partition.Leader()
 	epoch, end, err := partition.EndOffsetForEpoch(requested.CurrentLeaderEpoch, requested.LeaderEpoch)
-	if err == nil && epoch < 0 {
-		if check.mayBeReplaced(h, partition, leaderEpoch) {
-			err = replication.ErrNotLeader
-		}
-	} else if err == nil {
-		if err := h.Partitions.CheckConfirmed(partition); err != nil {
-			return -1, -1, err
-		}
+	if err != nil {
+		return epoch, end, err
 	}
-	return epoch, end, err
+	if epoch < 0 {
+		if check.mayBeReplaced(h, partition, leaderEpoch) {
+			return epoch, end, replication.ErrNotLeader
+		}
+		return epoch, end, nil
+	}
+	if err := h.Partitions.CheckConfirmed(partition); err != nil {
+		return -1, -1, err
+	}
+	return epoch, end, nil
 }
 
-// leadershipCheck confirms this broker's leadership when a client is ahead of the local log. A consumer
-// that comes from a newer leader would otherwise conclude that its records were lost, and reset its
-// offset. The zero value is ready for use in one request, which then waits for the controller only once.
+// leadershipCheck confirms this broker's leadership when a client is ahead of the local log. A
+// consumer that comes from a newer leader would otherwise conclude that its records were lost, and
+// reset its offset. The zero value is ready for use in one request, which then waits for the
+// controller only once.
 type leadershipCheck struct{ done, confirmed bool }
 
 // mayBeReplaced reports whether leaderEpoch, in which this broker led p, may have ended before the

@@ -23,11 +23,11 @@ func (h *Handlers) handleAlterPartitionReassignments(
 		return Result{Response: resp}
 	}
 	controllerResp, failed := forwardUnlessExpired(ctx, h, r, req, req.TimeoutMillis)
-	if failed == nil {
-		return Result{Response: controllerResp}
+	if failed != nil {
+		rejectReassignments(req, resp, failed)
+		return Result{Response: resp}
 	}
-	rejectReassignments(req, resp, failed)
-	return Result{Response: resp}
+	return Result{Response: controllerResp}
 }
 
 // rejectReassignments sets the error at the top level and on each partition.

@@ -46,7 +46,8 @@ func (h *Handlers) checkRegistryProduce() error {
 	return replication.ErrNotLeader
 }
 
-// authorizeRegistryCall lets only brokers call on behalf of another principal. The registry authorizes the call itself.
+// authorizeRegistryCall lets only brokers call on behalf of another principal. The registry
+// authorizes the call itself.
 func authorizeRegistryCall(c *extensionCall) *apiError {
 	if c.request.(registryspec.Request).Forwarded && !c.r.authorizeCluster(opClusterAction) {
 		return authorizationError(resourceCluster)
@@ -86,17 +87,23 @@ func serveRegistryExcluded(c *extensionCall, _ privatetag.Empty) ([]int32, bool)
 	return excluded, true
 }
 
-// isIssuedSchemaIDsUpdate reports whether a sets only the record that the registry's leader keeps, and caller is
-// a node. Brokers then need no further ACL.
+// isIssuedSchemaIDsUpdate reports whether a sets only the record that the registry's leader keeps,
+// and caller is a node. Brokers then need no further ACL.
 func (a *configAlteration) isIssuedSchemaIDsUpdate(caller *Request) bool {
-	return a.incremental && a.resource() == metadata.Resource{Type: metadata.ResourceBroker} &&
-		len(a.changes) == 1 && a.changes[0].key == config.SchemaRegistryIDsKey &&
-		caller.auth != nil && caller.auth.authorizer.Authorize(
-		&caller.auth.client, opClusterAction, resourceCluster, clusterResourceName).Allowed
+	isClusterDefault := a.resource() == metadata.Resource{Type: metadata.ResourceBroker}
+	changesOnlyIDs := len(a.changes) == 1 && a.changes[0].key == config.SchemaRegistryIDsKey
+	if !a.incremental || !isClusterDefault || !changesOnlyIDs {
+		return false
+	}
+	auth := caller.auth
+	if auth == nil {
+		return false
+	}
+	return auth.authorizer.Authorize(&auth.client, opClusterAction, resourceCluster, clusterResourceName).Allowed
 }
 
-// CreateSchemasTopic creates the topic of the schema registry, replicated like __consumer_offsets. It returns nil
-// if the topic exists.
+// CreateSchemasTopic creates the topic of the schema registry, replicated like __consumer_offsets.
+// It returns nil if the topic exists.
 func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic = topics.Schemas
@@ -104,7 +111,8 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	t.ReplicationFactor = config.Get(h.Config(), config.OffsetsTopicReplicationFactor)
 	configs := [][2]string{
 		{"cleanup.policy", "compact"},
-		// Records need their schema for as long as they exist, so neither an election nor a power failure may lose it.
+		// Records need their schema for as long as they exist, so neither an election nor a power
+		// failure may lose it.
 		{"unclean.leader.election.enable", "false"},
 		{"flush.messages", "1"},
 	}
@@ -114,8 +122,8 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 
 	// In a cluster that also has Apache Kafka brokers, the controller could choose those.
 	image := h.Image()
-	if capable := registryCapableBrokers(image); len(capable) < image.BrokerCount() &&
-		len(capable) >= int(t.ReplicationFactor) {
+	capable := registryCapableBrokers(image)
+	if len(capable) < image.BrokerCount() && len(capable) >= int(t.ReplicationFactor) {
 		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{
 			{Replicas: capable[:t.ReplicationFactor]},
 		}
@@ -125,15 +133,17 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	return h.createInternalTopic(ctx, t, configs)
 }
 
-// registryCapableBrokers returns the brokers that can run the schema registry, the active ones first.
+// registryCapableBrokers returns the brokers that can run the schema registry, the active ones
+// first.
 func registryCapableBrokers(image *metadata.Image) []int32 {
 	var active, inactive []int32
 	for b := range image.Brokers() {
-		switch {
-		case !b.HasFeature(metadata.SchemaRegistryFeature):
-		case b.Active():
+		if !b.HasFeature(metadata.SchemaRegistryFeature) {
+			continue
+		}
+		if b.Active() {
 			active = append(active, b.ID)
-		default:
+		} else {
 			inactive = append(inactive, b.ID)
 		}
 	}

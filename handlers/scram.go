@@ -33,7 +33,9 @@ func (*Handlers) handleSASLAuthenticate(_ context.Context, _ *Request, req *kmsg
 	return Result{Response: resp}
 }
 
-// handleDescribeUserScramCredentials serves DescribeUserScramCredentials v0.
+// handleDescribeUserScramCredentials serves DescribeUserScramCredentials v0. A request without
+// users describes all of them. A user that is listed twice or has no credentials gets an error
+// entry.
 func (h *Handlers) handleDescribeUserScramCredentials(
 	_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest,
 ) Result {
@@ -41,6 +43,7 @@ func (h *Handlers) handleDescribeUserScramCredentials(
 	none := "" // Kafka returns an empty message on success.
 	resp.ErrorMessage = &none
 	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
+
 	found := map[string][]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 	for c := range h.Image().ScramCredentials() {
 		found[c.Name] = append(found[c.Name], kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
@@ -90,16 +93,19 @@ func (h *Handlers) handleDescribeUserScramCredentials(
 func (h *Handlers) handleAlterUserScramCredentials(
 	ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest,
 ) Result {
-	apiErr := authorizationError(resourceCluster)
-	if r.authorizeCluster(opAlter) {
-		controllerResp, failed := forward(ctx, h, r, req)
-		if failed == nil {
-			h.auditScramChanges(r, req, controllerResp)
-			return Result{Response: controllerResp}
-		}
-		apiErr = failed
+	if !r.authorizeCluster(opAlter) {
+		return Result{Response: alterScramErrorResponse(req, authorizationError(resourceCluster))}
 	}
+	controllerResp, failed := forward(ctx, h, r, req)
+	if failed != nil {
+		return Result{Response: alterScramErrorResponse(req, failed)}
+	}
+	h.auditScramChanges(r, req, controllerResp)
+	return Result{Response: controllerResp}
+}
 
+// alterScramErrorResponse returns a response that fails each deletion and upsertion with apiErr.
+func alterScramErrorResponse(req *kmsg.AlterUserSCRAMCredentialsRequest, apiErr *apiError) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	reject := func(name string) {
@@ -112,11 +118,10 @@ func (h *Handlers) handleAlterUserScramCredentials(
 	for _, d := range req.Deletions {
 		reject(d.Name)
 	}
-
 	for _, u := range req.Upsertions {
 		reject(u.Name)
 	}
-	return Result{Response: resp}
+	return resp
 }
 
 // auditScramChanges logs the credentials that the controller changed.

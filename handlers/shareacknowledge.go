@@ -27,15 +27,7 @@ const maxShareMemberIDLength = 36
 // coordinator has persisted the acknowledgements.
 func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *kmsg.ShareAcknowledgeRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
-	err := h.checkShareRequest(r, req.GroupID, req.MemberID)
-	if err == nil && req.ShareSessionEpoch == sharefetch.OpenEpoch {
-		err = kerr.InvalidShareSessionEpoch
-	}
-
-	var session *sharefetch.Session
-	if err == nil {
-		session, err = h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
-	}
+	session, err := h.findAcknowledgeSession(r, req)
 	if err != nil {
 		resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareAcknowledge, req.Version)
 		return Result{Response: resp}
@@ -70,6 +62,18 @@ func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *km
 	return Result{Delayed: d}
 }
 
+// findAcknowledgeSession validates a ShareAcknowledge request and returns its session. Only
+// ShareFetch can open a session.
+func (h *Handlers) findAcknowledgeSession(r *Request, req *kmsg.ShareAcknowledgeRequest) (*sharefetch.Session, error) {
+	if err := h.checkShareRequest(r, req.GroupID, req.MemberID); err != nil {
+		return nil, err
+	}
+	if req.ShareSessionEpoch == sharefetch.OpenEpoch {
+		return nil, kerr.InvalidShareSessionEpoch
+	}
+	return h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
+}
+
 // checkShareRequest runs the checks that ShareFetch and ShareAcknowledge have in common.
 func (h *Handlers) checkShareRequest(r *Request, group, member *string) error {
 	switch {
@@ -88,10 +92,13 @@ func (h *Handlers) checkShareRequest(r *Request, group, member *string) error {
 // resumeShareSession returns the session for a request that continues or closes it.
 func (h *Handlers) resumeShareSession(group, member string, epoch int32) (*sharefetch.Session, error) {
 	session, err := h.ShareFetch.FindSession(group, member)
-	if err == nil && epoch != sharefetch.CloseEpoch {
-		err = session.AdvanceEpoch(epoch)
+	if err != nil {
+		return nil, err
 	}
-	return session, err
+	if epoch == sharefetch.CloseEpoch {
+		return session, nil
+	}
+	return session, session.AdvanceEpoch(epoch)
 }
 
 // partitionAcks holds one partition's acknowledgements and their result.
@@ -107,31 +114,48 @@ type partitionAcks struct {
 	reported bool
 }
 
-// addBatch validates an acknowledgement batch and appends it as ranges of one type.
+// addBatch validates an acknowledgement batch for the offsets first to last, and appends it as
+// ranges of one type. types holds either one type for the whole batch or one per offset. An invalid
+// batch sets p.err, which fails all of the partition's acknowledgements.
 func (p *partitionAcks) addBatch(first, last int64, types []int8, renewAllowed bool) {
-	overlaps := len(p.acks) > 0 && first < p.acks[len(p.acks)-1].Last
-	if first > last || overlaps || len(types) == 0 || len(types) > 1 && uint64(last-first) != uint64(len(types)-1) {
-		p.err = kerr.InvalidRequest
+	if p.err != nil {
+		return
 	}
-	if p.err == nil {
-		p.acks = slices.Grow(p.acks, len(types))
+	overlaps := len(p.acks) > 0 && first < p.acks[len(p.acks)-1].Last
+	hasTypePerOffset := len(types) > 1 && uint64(last-first) == uint64(len(types)-1)
+	hasValidTypeCount := len(types) == 1 || hasTypePerOffset
+	if first > last || overlaps || !hasValidTypeCount {
+		p.err = kerr.InvalidRequest
+		return
 	}
 
-	for i := 0; i < len(types) && p.err == nil; i++ {
-		ack := sharefetch.Ack{First: first + int64(i), Last: last, Type: sharefetch.AckType(types[i])}
-		if ack.Type < sharefetch.AckGap ||
-			ack.Type > sharefetch.AckRenew ||
-			ack.Type == sharefetch.AckRenew && !renewAllowed {
+	p.acks = slices.Grow(p.acks, len(types))
+	for start := 0; start < len(types); {
+		ackType := sharefetch.AckType(types[start])
+		if !isValidAckType(ackType, renewAllowed) {
 			p.err = kerr.InvalidRequest
+			return
 		}
-		for i+1 < len(types) && types[i+1] == types[i] {
-			i++
+		end := start + 1
+		for end < len(types) && types[end] == types[start] {
+			end++
 		}
-		if i+1 < len(types) {
-			ack.Last = first + int64(i)
+
+		// The final run of equal types extends to the end of the batch.
+		ack := sharefetch.Ack{First: first + int64(start), Last: last, Type: ackType}
+		if end < len(types) {
+			ack.Last = first + int64(end-1)
 		}
 		p.acks = append(p.acks, ack)
+		start = end
 	}
+}
+
+func isValidAckType(t sharefetch.AckType, renewAllowed bool) bool {
+	if t == sharefetch.AckRenew {
+		return renewAllowed
+	}
+	return t >= sharefetch.AckGap && t < sharefetch.AckRenew
 }
 
 // result returns the error code and message for the response.
@@ -143,7 +167,8 @@ func (p *partitionAcks) result(h *Handlers) (code int16, message *string) {
 	if err == nil {
 		return 0, nil
 	}
-	if apiErr := (*protocol.APIError)(nil); errors.As(err, &apiErr) {
+	var apiErr *protocol.APIError
+	if errors.As(err, &apiErr) {
 		return apiErr.Code.Code, apiErr.Message()
 	}
 	return h.errorCodeFor(err, kmsg.ShareAcknowledge, 0), nil
@@ -203,13 +228,16 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 	topics := shareTopicLookup{request: r, image: h.Image()}
 	for _, p := range a.partitions {
 		_, err := topics.authorizedPartition(p.TopicPartition)
+		// An invalid batch takes precedence over all lookup errors except an unknown topic ID.
 		if p.err == nil || errors.Is(err, ErrUnknownTopicID) {
 			p.err = err
 		}
 
 		acks := p.acks
 		p.acks = nil
-		a.hasResults = a.hasResults || p.err != nil || len(acks) > 0
+		if p.err != nil || len(acks) > 0 {
+			a.hasResults = true
+		}
 		if p.err != nil || len(acks) == 0 {
 			continue
 		}
@@ -223,7 +251,8 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 		}
 		p.pending.Store(true)
 		a.pending.Add(1)
-		if pending, err := session.Acknowledge(p.TopicPartition, acks, done); !pending {
+		// The session calls done only if the result is pending.
+		if isPending, err := session.Acknowledge(p.TopicPartition, acks, done); !isPending {
 			done(err)
 		}
 	}
@@ -241,7 +270,8 @@ type shareTopicLookup struct {
 
 // authorizedPartition returns the topic of tp if the partition exists and the client may read it.
 func (l *shareTopicLookup) authorizedPartition(tp sharefetch.TopicPartition) (*metadata.Topic, error) {
-	if l.id != tp.TopicID || l.topic == nil && l.err == nil {
+	hasResult := l.topic != nil || l.err != nil
+	if !hasResult || l.id != tp.TopicID {
 		l.id = tp.TopicID
 		l.topic, l.err = l.request.authorizedTopicByID(opRead, l.image, tp.TopicID)
 	}
@@ -288,6 +318,7 @@ func (d *delayedShareAcknowledge) Start(run func(tryComplete func() kmsg.Respons
 
 func (d *delayedShareAcknowledge) mayComplete() bool { return d.acks.pending.Load() == 0 }
 
+// tryRespond always responds. Acknowledgements that are still pending get REQUEST_TIMED_OUT.
 func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 	resp := d.resp
 	if !d.acks.hasResults {
@@ -300,9 +331,8 @@ func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 		}
 		entry := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: p.Partition}
 		entry.ErrorCode, entry.ErrorMessage = p.result(d.hints.h)
-		entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch = d.hints.leaderFor(
-			p.TopicPartition, entry.ErrorCode,
-		)
+		leader := &entry.CurrentLeader
+		leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(p.TopicPartition, entry.ErrorCode)
 		topic := &resp.Topics[len(resp.Topics)-1]
 		topic.Partitions = append(topic.Partitions, entry)
 	}

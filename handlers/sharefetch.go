@@ -36,8 +36,9 @@ const (
 	// maxUnknownSharePartitions limits the nonexistent partitions in a session, which cost memory
 	// but require no topic ACL.
 	maxUnknownSharePartitions = 1000
-	// maxShareSessionWait limits how long a request waits at the session limit for another session to end. Each
-	// connection detects its own disconnect, so a new connection can overtake the close of an earlier one.
+	// maxShareSessionWait limits how long a request waits at the session limit for another session
+	// to end. Each connection detects its own disconnect, so a new connection can overtake the
+	// close of an earlier one.
 	maxShareSessionWait = 100 * time.Millisecond
 )
 
@@ -77,6 +78,8 @@ type delayedShareFetch struct {
 	opensSession bool
 }
 
+// handleShareFetch serves ShareFetch. A request that closes its session or renews locks only
+// acknowledges, and fetches from no partition.
 func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.ShareFetchRequest) Result {
 	session, partitions, err := h.updateShareSession(ctx, r, req)
 	maxWait := time.Duration(req.MaxWaitMillis)*time.Millisecond - r.blockedTime
@@ -132,45 +135,26 @@ func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error,
 func (h *Handlers) updateShareSession(
 	conn context.Context, r *Request, req *kmsg.ShareFetchRequest,
 ) (*sharefetch.Session, []*sharefetch.SessionPartition, error) {
-	var session *sharefetch.Session
-	err := h.checkShareRequest(r, req.GroupID, req.MemberID)
-	switch {
-	case err != nil:
-	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
-		err = kerr.InvalidRequest
-	case req.ShareAcquireMode != acquireBatchOptimized && req.ShareAcquireMode != acquireRecordLimit:
-		err = kerr.UnknownServerError // As in Kafka.
-	case req.ShareSessionEpoch != sharefetch.OpenEpoch:
-		session, err = h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
-	case hasAcknowledgements(req):
-		err = kerr.InvalidRequest
-	default:
-		wait := min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxShareSessionWait)
-		r.blockedTime = h.ShareFetch.AwaitSessionCapacity(conn, *req.GroupID, *req.MemberID, wait)
-		session, err = h.ShareFetch.OpenSession(
-			conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID,
-		)
+	session, err := h.findOrOpenShareSession(conn, r, req)
+	if err != nil {
+		return nil, nil, err
 	}
-
-	if err != nil || req.ShareSessionEpoch == sharefetch.CloseEpoch {
-		return session, nil, err
+	if req.ShareSessionEpoch == sharefetch.CloseEpoch {
+		return session, nil, nil
 	}
 
 	var inline [4]sharefetch.TopicPartition
 	add := inline[:0]
-	forget := []sharefetch.TopicPartition(nil)
 	for i := range req.Topics {
-		for j := range req.Topics[i].Partitions {
-			add = append(add, sharefetch.TopicPartition{
-				TopicID:   req.Topics[i].TopicID,
-				Partition: req.Topics[i].Partitions[j].Partition,
-			})
+		t := &req.Topics[i]
+		for j := range t.Partitions {
+			add = append(add, sharefetch.TopicPartition{TopicID: t.TopicID, Partition: t.Partitions[j].Partition})
 		}
 	}
-
-	for _, t := range req.ForgottenTopicsData {
-		for _, partition := range t.Partitions {
-			if req.ShareSessionEpoch != sharefetch.OpenEpoch {
+	var forget []sharefetch.TopicPartition
+	if req.ShareSessionEpoch != sharefetch.OpenEpoch {
+		for _, t := range req.ForgottenTopicsData {
+			for _, partition := range t.Partitions {
 				forget = append(forget, sharefetch.TopicPartition{TopicID: t.TopicID, Partition: partition})
 			}
 		}
@@ -178,20 +162,48 @@ func (h *Handlers) updateShareSession(
 
 	// Check the request as well as the session: a partition that is both added and forgotten does
 	// not stay in the session, but the waiting request holds its acknowledgement result.
-	if h.hasTooManyUnknownPartitions(len(add), func(i int) sharefetch.TopicPartition { return add[i] }) {
+	addedAt := func(i int) sharefetch.TopicPartition { return add[i] }
+	if h.hasTooManyUnknownPartitions(len(add), addedAt) {
 		session.Close()
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
 
 	partitions, err := session.Update(add, forget)
-	if len(add) > 0 &&
-		h.hasTooManyUnknownPartitions(len(partitions), func(i int) sharefetch.TopicPartition {
-			return partitions[i].TopicPartition
-		}) {
+	partitionAt := func(i int) sharefetch.TopicPartition { return partitions[i].TopicPartition }
+	if len(add) > 0 && h.hasTooManyUnknownPartitions(len(partitions), partitionAt) {
 		session.Close()
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
 	return session, partitions, err
+}
+
+// findOrOpenShareSession validates a ShareFetch request and returns its session. A request that
+// opens a session may block briefly while the broker is at its session limit.
+func (h *Handlers) findOrOpenShareSession(
+	conn context.Context, r *Request, req *kmsg.ShareFetchRequest,
+) (*sharefetch.Session, error) {
+	if err := h.checkShareRequest(r, req.GroupID, req.MemberID); err != nil {
+		return nil, err
+	}
+	hasSizeLimits := req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0
+	hasFetchParams := hasSizeLimits || req.MaxWaitMillis != 0
+	if req.IsRenewAck && hasFetchParams {
+		return nil, kerr.InvalidRequest
+	}
+	if req.ShareAcquireMode != acquireBatchOptimized && req.ShareAcquireMode != acquireRecordLimit {
+		return nil, kerr.UnknownServerError // As in Kafka.
+	}
+	if req.ShareSessionEpoch != sharefetch.OpenEpoch {
+		return h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
+	}
+
+	if hasAcknowledgements(req) {
+		return nil, kerr.InvalidRequest // A new session has acquired nothing.
+	}
+	wait := min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxShareSessionWait)
+	r.blockedTime = h.ShareFetch.AwaitSessionCapacity(conn, *req.GroupID, *req.MemberID, wait)
+	client := membudget.Client{Host: r.ClientHost, ID: r.ClientID}
+	return h.ShareFetch.OpenSession(conn, client, *req.GroupID, *req.MemberID)
 }
 
 // hasTooManyUnknownPartitions reports whether more than maxUnknownSharePartitions of n partitions
@@ -203,7 +215,9 @@ func (h *Handlers) hasTooManyUnknownPartitions(n int, partition func(int) sharef
 	unknown := 0
 	image := h.Image()
 	for i := range n {
-		if tp := partition(i); !(sharecoord.Key{TopicID: tp.TopicID, Partition: tp.Partition}).ExistsIn(image) {
+		tp := partition(i)
+		key := sharecoord.Key{TopicID: tp.TopicID, Partition: tp.Partition}
+		if !key.ExistsIn(image) {
 			unknown++
 		}
 	}
@@ -235,6 +249,7 @@ func (d *delayedShareFetch) applyAcks(r *Request, req *kmsg.ShareFetchRequest) {
 	d.acks.apply(d.h, r, d.session, &d.delayedOperation)
 }
 
+// setLimits derives the fetch's limits from the request, fetch.max.bytes and the client's quota.
 func (d *delayedShareFetch) setLimits(r *Request, req *kmsg.ShareFetchRequest) {
 	d.params = sharefetch.AcquireParams{
 		MaxRecords:  int64(min(req.MaxRecords, maxShareFetchRecords)),
@@ -296,6 +311,9 @@ func (d *delayedShareFetch) Start(run func(tryComplete func() kmsg.Response)) {
 // mayComplete returns true, because share partitions wake only the fetches that they can serve.
 func (d *delayedShareFetch) mayComplete() bool { return true }
 
+// tryRespond waits in two phases: for the acknowledgements to be persisted, up to shareAckTimeout,
+// and then for records, up to the request's deadline. If the first phase times out, the response
+// has no records. When it ends in time, the timer is reset for the second.
 func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
 	if d.acks.pending.Load() > 0 {
 		d.awaitsAcks = true
@@ -304,9 +322,11 @@ func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
 		}
 		return d.buildResponse()
 	}
+
 	remaining := d.deadline.Sub(d.clock.Now())
 	expired = expired || remaining <= 0
-	if d.acquireRecords(expired) || expired {
+	done := d.acquireRecords(expired)
+	if done || expired {
 		return d.buildResponse()
 	}
 	if d.awaitsAcks && d.started {
@@ -317,23 +337,28 @@ func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
 }
 
 // acquireRecords fetches from the ready partitions and reports whether the request is complete. If
-// expired is set, it ignores the minimum size.
+// expired is set, it ignores the minimum size. The request completes without records if it has no
+// partition to fetch from, if its session or connection has closed, if a leader has moved, or if
+// the client is over its quota.
 func (d *delayedShareFetch) acquireRecords(expired bool) (done bool) {
 	fetchable := 0
 	ready := 0
 	for i := range d.targets {
 		if t := &d.targets[i]; t.share != nil {
 			fetchable++
-			if t.err == nil && t.share.Ready(d.session) {
+			if t.isReady(d.session) {
 				ready++
 			}
 		}
 	}
 
-	if fetchable == 0 || d.session.Closed() || d.conn.Err() != nil || d.hasMovedLeader() && ready == 0 {
+	if fetchable == 0 || d.session.Closed() || d.conn.Err() != nil {
 		return true
 	}
-	if ready == 0 || !expired && !d.hasMinBytes() {
+	if ready == 0 {
+		return d.hasMovedLeader()
+	}
+	if !expired && !d.hasMinBytes() {
 		return false
 	}
 
@@ -353,13 +378,21 @@ func (d *delayedShareFetch) acquireRecords(expired bool) (done bool) {
 	return bytes > 0 || d.hasMovedLeader()
 }
 
+// isReady reports whether the session may be able to acquire records from the partition.
+func (t *shareFetchTarget) isReady(session *sharefetch.Session) bool {
+	return t.share != nil && t.err == nil && t.share.Ready(session)
+}
+
 // fetchReadyPartitions divides the size limit among the given number of ready partitions and
 // returns the size of the acquired records. The last batch may exceed the limit.
 func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
 	params := d.params
-	for i := 0; i < len(d.targets) && params.MaxRecords > 0 && bytes < d.maxBytes; i++ {
+	for i := range d.targets {
+		if params.MaxRecords <= 0 || bytes >= d.maxBytes {
+			break
+		}
 		t := &d.targets[(i+d.rotation)%len(d.targets)]
-		if t.share == nil || t.err != nil || !t.share.Ready(d.session) {
+		if !t.isReady(d.session) {
 			continue
 		}
 		// A replaced leader would deliver records that were accepted on its successor.
@@ -367,7 +400,8 @@ func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
 		if t.err != nil {
 			continue
 		}
-		t.result, t.err = t.share.Fetch(d.session, params, int32((d.maxBytes-bytes)/max(1, ready)))
+		partitionMaxBytes := (d.maxBytes - bytes) / max(1, ready)
+		t.result, t.err = t.share.Fetch(d.session, params, int32(partitionMaxBytes))
 		params.MaxRecords -= t.result.Count
 		bytes += t.result.Bytes
 		ready--
@@ -380,7 +414,10 @@ func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
 func (d *delayedShareFetch) hasMovedLeader() bool {
 	for i := range d.targets {
 		err := d.targets[i].err
-		if err != nil && (errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnknownPartition)) {
+		if err == nil {
+			continue
+		}
+		if errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnknownPartition) {
 			return true
 		}
 	}
@@ -393,15 +430,15 @@ func (d *delayedShareFetch) hasMinBytes() bool {
 	}
 	bytes := 0
 	for i := 0; i < len(d.targets) && bytes < d.minBytes; i++ {
-		if t := &d.targets[i]; t.share != nil && t.err == nil && t.share.Ready(d.session) {
+		if t := &d.targets[i]; t.isReady(d.session) {
 			bytes += t.share.ReadableBytes(int32(d.minBytes))
 		}
 	}
 	return bytes >= d.minBytes
 }
 
-// buildResponse ends the wait and returns the response. It omits the partitions that have nothing
-// to report, unless the session has not reported them yet.
+// buildResponse ends the wait and returns the response. It has an entry for each partition that has
+// an error, records or acknowledgements, or that the session reports for the first time.
 func (d *delayedShareFetch) buildResponse() kmsg.Response {
 	resp := &protocol.ShareFetchResponse{ShareFetchResponse: kmsg.NewPtrShareFetchResponse()}
 	resp.ThrottleMillis = int32(d.throttle.Milliseconds())
@@ -410,23 +447,23 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 		t := &d.targets[i]
 		t.watch.Close()
 		acks := d.acks.find(t.TopicPartition)
-		first := t.share != nil && !t.Reported.Load() && t.share.Loaded(d.session)
-		if t.err != nil || t.result.Count > 0 || first {
-			t.Reported.Store(t.err == nil)
-		} else if acks == nil {
-			if d.opensSession { // Kafka does not report these partitions later.
-				t.Reported.Store(true)
-			}
-			continue
+		isFirstReport := t.share != nil && !t.Reported.Load() && t.share.Loaded(d.session)
+		switch {
+		case t.err != nil || t.result.Count > 0 || isFirstReport:
+			t.Reported.Store(t.err == nil) // After an error, the recovery is reported too.
+			d.addPartitionResponse(resp, t, acks)
+		case acks != nil:
+			d.addPartitionResponse(resp, t, acks)
+		case d.opensSession:
+			t.Reported.Store(true) // Kafka does not report these partitions later.
 		}
-		d.addPartitionResponse(resp, t, acks)
 	}
 
+	// Add the acknowledged partitions that are not among the targets.
 	for _, acks := range d.acks.partitions {
 		if !acks.reported {
-			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: &sharefetch.SessionPartition{
-				TopicPartition: acks.TopicPartition,
-			}}, acks)
+			partition := &sharefetch.SessionPartition{TopicPartition: acks.TopicPartition}
+			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: partition}, acks)
 		}
 	}
 
@@ -434,7 +471,8 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 	return resp
 }
 
-// addPartitionResponse appends the entry for t. acks is nil if the partition has none.
+// addPartitionResponse appends the entry for t. acks is nil if the partition has none. The entry's
+// leader hint follows the fetch error or, without one, the acknowledgement error.
 func (d *delayedShareFetch) addPartitionResponse(
 	resp *protocol.ShareFetchResponse, t *shareFetchTarget, acks *partitionAcks,
 ) {

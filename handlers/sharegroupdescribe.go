@@ -17,15 +17,19 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 		resp := kmsg.NewPtrShareGroupDescribeResponse()
 		resp.Groups = appendDescribedGroups(ctx, h, rejected, named, h.Groups.ShareDescribe, failed)
 		for i := range resp.Groups {
-			switch g := &resp.Groups[i]; {
-			case g.ErrorCode == kerr.NotCoordinator.Code:
+			g := &resp.Groups[i]
+			if g.ErrorCode == kerr.NotCoordinator.Code {
 				g.ErrorMessage = &kerr.NotCoordinator.Description
-			case g.ErrorCode != 0:
-			case r.auth != nil && !r.canDescribeSharedTopics(g):
+			}
+			if g.ErrorCode != 0 {
+				continue
+			}
+			if r.auth != nil && !r.canDescribeSharedTopics(g) {
 				*g = groupcoord.ShareDescribeError(g.GroupID, kerr.TopicAuthorizationFailed)
-				g.ErrorMessage = kmsg.StringPtr(
-					"The group has described topic(s) that the client is not authorized to describe.")
-			case req.IncludeAuthorizedOperations:
+				g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
+				continue
+			}
+			if req.IncludeAuthorizedOperations {
 				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.GroupID, allGroupOperations)
 			}
 		}
@@ -33,7 +37,8 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 	}}
 }
 
-// canDescribeSharedTopics reports whether the client may describe every topic assigned in the group.
+// canDescribeSharedTopics reports whether the client may describe every topic assigned in the
+// group.
 func (r *Request) canDescribeSharedTopics(g *kmsg.ShareGroupDescribeResponseGroup) bool {
 	seen := map[string]bool{}
 	for i := range g.Members {

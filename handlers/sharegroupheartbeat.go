@@ -16,7 +16,8 @@ func (h *Handlers) shareGroupsEnabled() bool { return h.Image().Features()["shar
 // maxShareGroupMemberIDLength is the length of a UUID in Java's format.
 const maxShareGroupMemberIDLength = 36
 
-// handleShareGroupHeartbeat serves ShareGroupHeartbeat v1.
+// handleShareGroupHeartbeat serves ShareGroupHeartbeat v1. The response to a joining member may
+// wait for the group's partitions to be initialized, so that it includes an assignment.
 func (h *Handlers) handleShareGroupHeartbeat(
 	_ context.Context, r *Request, req *kmsg.ShareGroupHeartbeatRequest,
 ) Result {

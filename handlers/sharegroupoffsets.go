@@ -62,11 +62,8 @@ func (h *Handlers) handleAlterShareGroupOffsets(
 		for _, t := range resp.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				if apiErr := result.Failed[sharecoord.Key{
-					Group:     req.GroupID,
-					TopicID:   t.TopicID,
-					Partition: p.Partition,
-				}]; apiErr != nil {
+				key := sharecoord.Key{Group: req.GroupID, TopicID: t.TopicID, Partition: p.Partition}
+				if apiErr := result.Failed[key]; apiErr != nil {
 					p.ErrorCode = apiErr.Code.Code
 					p.ErrorMessage = apiErr.Message()
 				}
@@ -85,12 +82,15 @@ func (h *Handlers) resolveStartOffsets(
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	offsets := groupcoord.StartOffsets{}
 	image := h.Image()
-	for _, t := range mergeBy(req.Topics, func(t *topic) string { return t.Topic },
-		func(into, from *topic) { into.Partitions = append(into.Partitions, from.Partitions...) }) {
+	merged := mergeBy(req.Topics, func(t *topic) string { return t.Topic }, func(into, from *topic) {
+		into.Partitions = append(into.Partitions, from.Partitions...)
+	})
+	for _, t := range merged {
 		entry := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
-		starts := map[int32]int64{}
+		starts := map[int32]int64{} // Part of offsets only if the topic has no error.
 		var topicErr *apiError
-		switch found := image.TopicByName(t.Topic); {
+		found := image.TopicByName(t.Topic)
+		switch {
 		case !r.Authorize(opRead, resourceTopic, t.Topic):
 			topicErr = authorizationError(resourceTopic)
 		case found == nil:
@@ -139,12 +139,16 @@ func (h *Handlers) handleDeleteShareGroupOffsets(
 		if e != nil {
 			return topLevelErrorResponse(req, e, e.Description)
 		}
-		if topicErr := authorizationError(resourceTopic); resp.ErrorCode == 0 {
-			for _, name := range denied {
-				resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{
-					Topic: name, ErrorCode: topicErr.Code.Code, ErrorMessage: topicErr.Message(),
-				})
-			}
+		if resp.ErrorCode != 0 {
+			return resp
+		}
+		topicErr := authorizationError(resourceTopic)
+		for _, name := range denied {
+			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{
+				Topic:        name,
+				ErrorCode:    topicErr.Code.Code,
+				ErrorMessage: topicErr.Message(),
+			})
 		}
 		return resp
 	}}

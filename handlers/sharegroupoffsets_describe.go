@@ -16,8 +16,8 @@ import (
 
 // ShareOffsetLister looks up the offsets of partitions at their local or remote leaders.
 type ShareOffsetLister interface {
-	// ListShareOffsets returns the offset for a ListOffsets timestamp, or the error, of each key's topic
-	// partition, in order.
+	// ListShareOffsets returns the offset for a ListOffsets timestamp, or the error, of each key's
+	// topic partition, in order.
 	ListShareOffsets(ctx context.Context, keys []sharecoord.Key, timestamp int64) ([]int64, []*kerr.Error)
 }
 
@@ -55,6 +55,7 @@ func (h *Handlers) handleDescribeShareGroupOffsets(
 			resp.Groups = append(resp.Groups, entry)
 		}
 
+		// Look up the partitions of all groups at once. The query points into resp's entries.
 		h.runShareOffsetsQuery(ctx, &query, req.Version >= 1)
 		return resp
 	}}
@@ -143,8 +144,10 @@ func setShareOffsetsError(entry *shareOffsetsPartition, e *apiError) {
 	entry.ErrorMessage = e.Message()
 }
 
-// runShareOffsetsQuery fills the response entries. If a share coordinator is unavailable, Kafka
-// reports its partitions as uninitialized; this function reports the error.
+// runShareOffsetsQuery fills the response entries. It reads each partition's summary from its share
+// coordinator and, if withLag is set, computes the lag from the log's offsets. If a share
+// coordinator is unavailable, Kafka reports its partitions as uninitialized; this function reports
+// the error.
 func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsetsQuery, withLag bool) {
 	if apiErr := checkShareKeyBytes(query.requests); apiErr != nil {
 		for _, entry := range query.entries {
@@ -153,8 +156,8 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 		return
 	}
 
-	var keys []sharecoord.Key
-	var indexes []int
+	var keys []sharecoord.Key // The partitions that have a lag.
+	var indexes []int         // The index of each in query.
 	summaries := h.ShareState.Do(ctx, query.requests)
 	for i, s := range summaries {
 		if s.Err != nil {
@@ -163,7 +166,8 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 		}
 		query.entries[i].StartOffset = s.State.StartOffset
 		query.entries[i].LeaderEpoch = s.State.LeaderEpoch
-		if withLag && s.State.StartOffset != sharecoord.Unset && s.State.DeliveryCompleteCount != sharecoord.Unset {
+		hasProgress := s.State.StartOffset != sharecoord.Unset && s.State.DeliveryCompleteCount != sharecoord.Unset
+		if withLag && hasProgress {
 			keys = append(keys, query.requests[i].Key)
 			indexes = append(indexes, i)
 		}
@@ -171,16 +175,16 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 
 	// The log start offsets are read first, so that none exceeds its high watermark.
 	logStarts, startErrs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampEarliest)
-	highWatermarks, errs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampLatest)
+	highWatermarks, endErrs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampLatest)
 	for j, i := range indexes {
-		if e := cmp.Or(errs[j], startErrs[j]); e != nil {
+		if e := cmp.Or(endErrs[j], startErrs[j]); e != nil {
 			setShareOffsetsError(query.entries[i], defaultAPIError(e))
 			continue
 		}
-		// The start offset moves past deleted records only when a member fetches. Kafka counts them until then.
+		// The start offset moves past deleted records only when a member fetches. Kafka counts them
+		// until then.
 		state := &summaries[i].State
-		query.entries[i].Lag = highWatermarks[j] - max(
-			state.StartOffset+int64(state.DeliveryCompleteCount), logStarts[j],
-		)
+		completed := state.StartOffset + int64(state.DeliveryCompleteCount)
+		query.entries[i].Lag = highWatermarks[j] - max(completed, logStarts[j])
 	}
 }

@@ -31,11 +31,13 @@ func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request
 	}
 
 	// Kafka returns an empty response to such requests.
-	if len(requests) == 0 ||
-		strings.TrimSpace(requests[0].Key.Group) == "" ||
-		hasEmptyTopic && requests[0].Operation != sharecoord.Initialize {
+	if len(requests) == 0 || strings.TrimSpace(requests[0].Key.Group) == "" {
 		return Result{Response: resp}
 	}
+	if hasEmptyTopic && requests[0].Operation != sharecoord.Initialize {
+		return Result{Response: resp}
+	}
+
 	if requests[0].Operation == sharecoord.Read { // Each repetition would copy the partition's state.
 		requests = limitDuplicates(requests, func(r sharecoord.Request) sharecoord.Key { return r.Key })
 	}
@@ -85,22 +87,23 @@ func (h *Handlers) CreateShareStateTopic(ctx context.Context) error {
 
 // lookupShareCoordinator serves a FindCoordinator key of type share; see lookupCoordinator.
 func (h *Handlers) lookupShareCoordinator(
-	ctx context.Context, r *Request, version int16, text string, tried *bool,
+	ctx context.Context, r *Request, version int16, text string, triedCreation *bool,
 ) coordinatorResult {
 	if version < findCoordinatorShareVersion {
 		return coordinatorError(kerr.InvalidRequest)
 	}
 	if !r.authorizeCluster(opClusterAction) {
-		f := coordinatorError(kerr.ClusterAuthorizationFailed)
-		f.message = authorizationError(resourceCluster).Text
-		return f
+		rejected := coordinatorError(kerr.ClusterAuthorizationFailed)
+		rejected.message = authorizationError(resourceCluster).Text
+		return rejected
 	}
 	key, err := sharecoord.ParseKey(text)
 	if err != nil {
 		return coordinatorError(kerr.InvalidRequest)
 	}
-	if h.Image().TopicByName(sharecoord.Topic) == nil && !*tried {
-		*tried = true
+
+	if h.Image().TopicByName(sharecoord.Topic) == nil && !*triedCreation {
+		*triedCreation = true
 		_ = h.CreateShareStateTopic(ctx) // The failure is logged.
 	}
 	topic := h.Image().TopicByName(sharecoord.Topic)

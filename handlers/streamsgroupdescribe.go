@@ -25,14 +25,18 @@ func (h *Handlers) handleStreamsGroupDescribe(
 		resp.Groups = appendDescribedGroups(ctx, h, rejected, named, h.Groups.StreamsDescribe, failed)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if g.ErrorCode == 0 && !r.canDescribeTopology(g.Topology) {
+			if g.ErrorCode != 0 {
+				continue
+			}
+			if !r.canDescribeTopology(g.Topology) {
 				*g = groupcoord.StreamsDescribeError(g.Group, kerr.TopicAuthorizationFailed)
 				g.ErrorMessage = new("The described group uses topics that the client is not authorized to describe.")
+				continue
 			}
-			if g.ErrorCode == 0 && req.IncludeAuthorizedOperations {
+			if req.IncludeAuthorizedOperations {
 				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.Group, allGroupOperations)
 			}
-			if g.ErrorCode == 0 && req.IncludeTopologyDescription {
+			if req.IncludeTopologyDescription {
 				g.TopologyDescriptionStatus = topologyDescriptionNotStored
 			}
 		}
@@ -50,10 +54,10 @@ func (r *Request) canDescribeTopology(t *kmsg.StreamsGroupDescribeResponseGroupT
 		for _, topic := range slices.Concat(s.StateChangelogTopics, s.RepartitionSourceTopics) {
 			names = append(names, topic.Topic)
 		}
-		if slices.ContainsFunc(names, func(name string) bool {
-			return !r.authorizeUnaudited(opDescribe, resourceTopic, name)
-		}) {
-			return false
+		for _, name := range names {
+			if !r.authorizeUnaudited(opDescribe, resourceTopic, name) {
+				return false
+			}
 		}
 	}
 	return true
@@ -65,12 +69,13 @@ func (h *Handlers) handleTopologyDescriptionUpdate(
 	_ context.Context, r *Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
 ) Result {
 	resp := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateResponse()
-	resp.ErrorCode = kerr.UnsupportedVersion.Code
 	switch {
 	case !h.Groups.StreamsProtocolEnabled():
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
 	case !r.Authorize(opRead, resourceGroup, req.Group):
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
 	default:
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		resp.ErrorMessage = new("The broker has no streams group topology description plugin configured.")
 	}
 	return Result{Response: resp}

@@ -1,7 +1,6 @@
 package handlers
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -16,7 +15,8 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// handleStreamsGroupHeartbeat serves StreamsGroupHeartbeat v0-v1 (KIP-1071).
+// handleStreamsGroupHeartbeat serves StreamsGroupHeartbeat v0-v1 (KIP-1071). If the coordinator
+// reports missing internal topics, it creates them before responding.
 func (h *Handlers) handleStreamsGroupHeartbeat(
 	_ context.Context, r *Request, req *kmsg.StreamsGroupHeartbeatRequest,
 ) Result {
@@ -27,11 +27,11 @@ func (h *Handlers) handleStreamsGroupHeartbeat(
 	call := h.Groups.StreamsGroupHeartbeat(h.memberClient(r, req.Group), req)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		result, e := groupcoord.Wait[groupcoord.StreamsHeartbeatResult](ctx, call)
-		if e == nil && !reserveResponse(ctx, memberResponseBytes(result.Response)) {
-			e = kerr.CoordinatorNotAvailable
-		}
 		if e != nil {
 			return groupcoord.StreamsHeartbeatError(e, "")
+		}
+		if !reserveResponse(ctx, memberResponseBytes(result.Response)) {
+			return groupcoord.StreamsHeartbeatError(kerr.CoordinatorNotAvailable, "")
 		}
 		for i := range result.Response.Status {
 			status := &result.Response.Status[i]
@@ -91,29 +91,11 @@ const streamsCreateTimeout = 2 * time.Second
 // Later heartbeats create the rest.
 const maxStreamsCreations = 500
 
-// createStreamsTopics creates a topology's internal topics with the client's permissions. It returns
-// the text to append to the MISSING_INTERNAL_TOPICS status, which is empty on success. Kafka creates
-// them in the background and reports a failure in a later response.
+// createStreamsTopics creates a topology's internal topics with the client's permissions. It
+// returns the text to append to the MISSING_INTERNAL_TOPICS status, which is empty on success.
+// Kafka creates them in the background and reports a failure in a later response.
 func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing []kmsg.TopicInfo) string {
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Version = 7
-	create.TimeoutMillis = int32(streamsCreateTimeout.Milliseconds())
-	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
-	for _, t := range missing[:min(len(missing), maxStreamsCreations)] {
-		c := kmsg.CreateTopicsRequestTopic{
-			Topic:             t.Topic,
-			NumPartitions:     t.NumPartitions,
-			ReplicationFactor: cmp.Or(t.ReplicationFactor, -1),
-		}
-		if c.ReplicationFactor == -1 {
-			c.ReplicationFactor = defaultReplicationFactor
-		}
-		for _, config := range t.Configs {
-			c.Configs = append(c.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Key, Value: &config.Value})
-		}
-		create.Topics = append(create.Topics, c)
-	}
-
+	create := h.newStreamsCreateRequest(missing[:min(len(missing), maxStreamsCreations)])
 	var denied []kmsg.CreateTopicsResponseTopic
 	var detail string
 	create.Topics, denied = r.authorizeTopicCreations(create.Topics, nil)
@@ -138,9 +120,15 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 
 	var failures []string
 	for _, t := range resp.Topics {
-		if e := kerr.TypedErrorForCode(t.ErrorCode); e != nil && t.ErrorCode != kerr.TopicAlreadyExists.Code {
-			failures = append(failures, t.Topic+" ("+*cmp.Or(t.ErrorMessage, &e.Description)+")")
+		e := kerr.TypedErrorForCode(t.ErrorCode)
+		if e == nil || t.ErrorCode == kerr.TopicAlreadyExists.Code {
+			continue
 		}
+		message := e.Description
+		if t.ErrorMessage != nil {
+			message = *t.ErrorMessage
+		}
+		failures = append(failures, t.Topic+" ("+message+")")
 	}
 
 	if len(failures) > 0 {
@@ -148,4 +136,27 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 		detail += "; Creation failed: " + strings.Join(failures[:min(len(failures), 3)], ", ") + "."
 	}
 	return detail
+}
+
+// newStreamsCreateRequest returns the CreateTopics request for a topology's internal topics.
+func (h *Handlers) newStreamsCreateRequest(missing []kmsg.TopicInfo) *kmsg.CreateTopicsRequest {
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.Version = 7
+	create.TimeoutMillis = int32(streamsCreateTimeout.Milliseconds())
+	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
+	for _, t := range missing {
+		topic := kmsg.CreateTopicsRequestTopic{
+			Topic:             t.Topic,
+			NumPartitions:     t.NumPartitions,
+			ReplicationFactor: t.ReplicationFactor,
+		}
+		if t.ReplicationFactor == 0 || t.ReplicationFactor == -1 { // Not specified.
+			topic.ReplicationFactor = defaultReplicationFactor
+		}
+		for _, c := range t.Configs {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
+		}
+		create.Topics = append(create.Topics, topic)
+	}
+	return create
 }

@@ -14,8 +14,9 @@ const syncGroupProtocolVersion = 5
 
 // handleSyncGroup serves SyncGroup v0-v5.
 func (h *Handlers) handleSyncGroup(_ context.Context, r *Request, req *kmsg.SyncGroupRequest) Result {
+	namesProtocol := req.ProtocolType != nil && req.Protocol != nil
 	switch {
-	case req.Version >= syncGroupProtocolVersion && (req.ProtocolType == nil || req.Protocol == nil):
+	case req.Version >= syncGroupProtocolVersion && !namesProtocol:
 		return Result{Response: groupcoord.SyncError(kerr.InconsistentGroupProtocol)}
 	case !r.Authorize(opRead, resourceGroup, req.Group):
 		return Result{Response: groupcoord.SyncError(kerr.GroupAuthorizationFailed)}

@@ -35,10 +35,11 @@ type Request struct {
 	// them after responding. If nil, they complete asynchronously.
 	Actions *replication.ActionQueue
 	Size    int // Request size in bytes.
-	// NetworkTime is the time that the connection has spent encoding and sending the responses to earlier
-	// requests with Result.Metered, and that has not been charged to the request quota yet.
+	// NetworkTime is the time that the connection has spent encoding and sending the responses to
+	// earlier requests with Result.Metered, and that has not been charged to the request quota yet.
 	NetworkTime time.Duration
-	// blockedTime is the time that the handler has spent waiting, which is not charged to the request quota.
+	// blockedTime is the time that the handler has spent waiting, which is not charged to the
+	// request quota.
 	blockedTime time.Duration
 	// quotas is set by Serve. It is nil if no quotas are configured.
 	quotas *security.Quotas
@@ -185,7 +186,8 @@ func findAPI(table []API, key int16) (API, bool) {
 	return API{}, false
 }
 
-// Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs.
+// Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs. A
+// client whose requests are denied too often is throttled, to protect the audit log.
 func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
 	if h.Audit.IsThrottling() {
 		if err := h.awaitDenialThrottle(ctx, a, r); err != nil {

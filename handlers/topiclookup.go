@@ -45,8 +45,11 @@ func (r *Request) authorizedTopicByID(
 // checkPartitionExists returns err, the topic lookup's error, or ErrUnknownTopic if the partition
 // is out of range.
 func checkPartitionExists(t *metadata.Topic, err error, partition int32) error {
-	if err == nil && (partition < 0 || int(partition) >= len(t.Partitions)) {
+	if err != nil {
+		return err
+	}
+	if partition < 0 || int(partition) >= len(t.Partitions) {
 		return ErrUnknownTopic
 	}
-	return err
+	return nil
 }

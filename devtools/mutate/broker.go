@@ -249,8 +249,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a lagging follower does not cause a consumer offset reset",
 		pkg:    "handlers",
-		old:    "if !leads || isAhead",
-		new:    "if !leads && c.replica >= 0 || leads && isAhead",
+		old:    "\tif !isLeader {\n\t\treturn true\n",
+		new:    "\tif !isLeader {\n\t\treturn false\n",
 		test:   "TestFollowerReturnsNotLeaderForOutOfRangeOffset",
 	},
 	{
@@ -577,15 +577,15 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "records that did not fit in a fetch response are sent in the next response",
 		pkg:    "handlers",
-		old:    "c.logStart ||\n\t\tt.partition.ReadyToRead(&t.read) {",
-		new:    "c.logStart ||\n\t\tfalse {",
+		old:    "if hasUnsentOffsets || t.partition.ReadyToRead(&t.read) {",
+		new:    "if hasUnsentOffsets {",
 		test:   "TestPartitionWithUnfetchedRecordsStaysActive",
 	},
 	{
 		breaks: "the leader keeps updating follower state for idle partitions",
 		pkg:    "handlers",
-		old:    "now.Sub(q.lastSweep) >= interval",
-		new:    "now.Sub(q.lastSweep) >= interval*1000",
+		old:    "now.Sub(idle.lastSweep) >= interval",
+		new:    "now.Sub(idle.lastSweep) >= interval*1000",
 		test:   "TestIdlePartitionsAreReadOnTimerAndMetadataChange",
 	},
 	{
