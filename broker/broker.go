@@ -68,7 +68,6 @@ type Broker struct {
 	metadataLog      metadataLogFormatter
 	lostTopicLogs    map[logstore.TopicPartition]bool // See replication.Options.LostTopicLogs.
 	replicaHistory   *replication.ReplicaHistory
-	missedDeletions  *replication.MissedDeletions
 	cluster          metadataQuorum
 	standalone       bool                 // standalone is true if this node is the only controller.
 	authorizer       *security.Authorizer // authorizer is nil if authorization is disabled.
@@ -343,9 +342,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 			l := b.lifecycle.Load()
 			return l != nil && l.ControllerIgnoresLogs()
 		},
-		LostTopicLogs:   b.lostTopicLogs,
-		ReplicaHistory:  b.replicaHistory,
-		MissedDeletions: b.missedDeletions,
+		LostTopicLogs:  b.lostTopicLogs,
+		ReplicaHistory: b.replicaHistory,
 	})
 	b.stops.components.Push(b.dirAssignments.Close)
 	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))

@@ -47,7 +47,6 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Scrub:                           scrubConfig(v),
 		OnDirFailure:                    b.onLogDirFailure,
 		IsClockTrusted:                  b.clockCheck.IsTrusted,
-		DeletedTopicRetention:           new(config.Get(v, config.DeletedTopicRetentionMs)),
 		OpenFiles:                       files,
 		ProducerMemory:                  b.memory.Account(membudget.Producers),
 		ProducerRetryWindow:             config.Get(v, config.ProducerRetryWindowMs),

@@ -43,8 +43,6 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 		o.LogDirectoryIDs = append(o.LogDirectoryIDs, c.ID)
 	}
 	if config.IsBroker(b.opts.Config) {
-		b.missedDeletions = replication.NewMissedDeletions(b.store)
-		o.OnDeletion = b.missedDeletions.Add
 		b.replicaHistory = replication.NewReplicaHistory(b.store, b.nodeID)
 		o.OnUpdate = b.replicaHistory.Apply
 	}

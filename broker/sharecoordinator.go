@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"time"
 
 	"minikafka/broker/internal/interbroker"
 	"minikafka/internal/lib/loggers"
@@ -32,10 +31,6 @@ func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 			return err
 		},
 		Budget: b.memory.Account(membudget.Groups),
-		DeletedTopicRetention: func(topic string, configs map[string]string) time.Duration {
-			period, _ := b.currentConfig.Load().DeletedTopicRetention(topic, configs)
-			return period
-		},
 	})
 	// Only client requests initialize share partitions, so b.handlers is set by then.
 	b.sharePersister = interbroker.NewSharePersister(peers, b.shareCoordinator, func(ctx context.Context) error {

@@ -65,8 +65,7 @@ func (o Options) starter() testcluster.Starter {
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
 // properties, each "name=value", override the development defaults (config.DevDefaults). It fails
-// the test if the broker cannot start or a property name is unknown. Deleted topics are removed at
-// once, unless minikafka.deleted.topic.retention.ms or log.segment.delete.delay.ms is set.
+// the test if the broker cannot start or a property name is unknown.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return Options{}.Start(t, properties...)

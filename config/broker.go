@@ -131,9 +131,6 @@ var (
 			", or remove the config to disable authorization", standardAuthorizer))
 	DeleteTopicEnable = boolKey("delete.topic.enable", true,
 		"Whether topics can be deleted. It must be true on both the broker that receives the request and the active controller.")
-	DeletedTopicRetentionMs = durationKey("minikafka.deleted.topic.retention.ms", 3600000,
-		"Time for which a deleted topic can be restored with topic undelete, unless its disk space is needed. 0 removes its files at once. A change applies to later deletions. If it is not set, an explicit log.segment.delete.delay.ms is used. A topic's own file.delete.delay.ms overrides both.",
-		clusterWide, atLeast(0), hiddenUnlessSet, withFallbacks(FileDeleteDelayMs.def))
 
 	LogCleanerEnable = boolKey("log.cleaner.enable", true,
 		"Whether the log cleaner runs, which log compaction requires.")

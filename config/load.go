@@ -85,8 +85,6 @@ var supersededDefaults = map[string][]string{
 	"listeners": {"advertised.listeners"},
 	"broker.id": {"node.id"},
 	"log.dir":   {"log.dirs"},
-	// Package brokertest retains no deleted topics by default.
-	"log.segment.delete.delay.ms": {"minikafka.deleted.topic.retention.ms"},
 }
 
 // singleNodeDefaults lists the development defaults that are unsafe in a multi-broker cluster.

@@ -170,7 +170,7 @@ const (
 	// configs are not listed, because a controller validates group configs against them.
 	// The defaults of topic configs are exempt, because it reports them in CreateTopics responses.
 	brokerOnlyConfigs = "auto.create.topics.enable broker.rack broker.heartbeat.interval.ms controlled.shutdown.enable " +
-		"log.retention.* log.cleaner.* minikafka.log.scrub.* minikafka.deleted.topic.* " +
+		"log.retention.* log.cleaner.* minikafka.log.scrub.* " +
 		"fetch.max.bytes max.incremental.fetch.session.cache.slots " +
 		"replica.* num.replica.fetchers leader.replication.throttled.rate follower.replication.throttled.rate " +
 		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +

@@ -70,9 +70,6 @@ type Options struct {
 	// Serve is called once when the controller can accept requests. In a multi-voter quorum this
 	// precedes the first election, which needs the listeners.
 	Serve func(*Controller)
-	// OnDeletion, if not nil, is called for each deleted topic before any subscriber. Unlike a subscriber, it
-	// also sees the deletions that the node replays at startup.
-	OnDeletion func(metadata.Deletion)
 	// OnUpdate, if not nil, is a subscriber that starts with the image of the local snapshot, and so also sees the
 	// records that the node replays at startup.
 	OnUpdate metadata.Subscriber

@@ -58,19 +58,11 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 	}
 }
 
-// reportReplay implements Options.OnUpdate and Options.OnDeletion. It must be called before the loader runs.
-func (a *metadataLoader) reportReplay(onUpdate metadata.Subscriber, onDeletion func(metadata.Deletion)) {
+// reportReplay implements Options.OnUpdate. It must be called before the loader runs.
+func (a *metadataLoader) reportReplay(onUpdate metadata.Subscriber) {
 	if onUpdate != nil {
 		a.publisher.Subscribe("updates", onUpdate)
 	}
-	if onDeletion == nil {
-		return
-	}
-	a.publisher.Subscribe("deletions", func(_ *metadata.Image, delta *metadata.Delta) {
-		for _, d := range delta.Deletions {
-			onDeletion(d)
-		}
-	})
 }
 
 // run applies committed batches until finished is closed. It returns an error if the log cannot be

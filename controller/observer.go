@@ -111,7 +111,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		stopped: make(chan struct{}),
 	}
 
-	ob.loader.reportReplay(o.OnUpdate, o.OnDeletion)
+	ob.loader.reportReplay(o.OnUpdate)
 	ob.forwarder = &forwarder{
 		o:        o,
 		leader:   &ob.leader,

@@ -195,7 +195,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		failed:        make(chan struct{}),
 		stopped:       make(chan struct{}),
 	}
-	c.loader.reportReplay(o.OnUpdate, o.OnDeletion)
+	c.loader.reportReplay(o.OnUpdate)
 
 	r := &replica{
 		o:              o,

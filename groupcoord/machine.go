@@ -38,15 +38,9 @@ type Settings struct {
 	MaxBatchBytes func() int
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
-	// DeletedTopicRetention returns the period for which the offsets of a topic are saved if this
-	// coordinator has missed its deletion. If it is nil, they are not saved.
-	DeletedTopicRetention func(topic string) time.Duration
-	// MaxSavedBytes returns the broker's limit for saved offsets. If it is nil, there is none.
-	MaxSavedBytes func() int
 
-	savedMemory *shardMemory
-	memory      *shardMemory
-	budget      *membudget.Part
+	memory *shardMemory
+	budget *membudget.Part
 }
 
 // newMemberJoinTimeout limits how long a new member may wait for its first join phase to complete.
@@ -67,7 +61,6 @@ type Machine struct {
 	settings Settings
 	groups   map[string]group
 	offsets  offsetStore
-	saved    savedOffsets
 	timers   coordinator.Deadlines[timerKey]
 	loaded   bool
 	// connections lists the disconnect timers of the members that have used each open connection.
@@ -160,7 +153,7 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 
 // NextDeadline returns the time at which Tick must next be called.
 func (m *Machine) NextDeadline() time.Time {
-	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 || m.saved.needsCheck {
+	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 {
 		return m.now
 	}
 	next := m.timers.Next()
@@ -175,7 +168,6 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.timers.Fire(now, m.lookupTimer)
 		m.continueExpiryScan()
-		m.removeSavedOffsets()
 	})
 }
 
@@ -197,9 +189,6 @@ func (m *Machine) lookupTimer(key timerKey) (*coordinator.Deadline, func()) {
 // them.
 func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) error {
 	m.logEndOffset = recordOffset + 1
-	if isSavedOffsetKey(r.Key) {
-		return m.replaySavedOffset(r)
-	}
 	key, err := parseKey(r.Key)
 	if err != nil {
 		return err

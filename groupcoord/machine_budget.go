@@ -175,7 +175,7 @@ func (m *Machine) measure() int {
 	n := m.timers.Bytes(func(k timerKey) int {
 		return m.meter.AttributeMembers(k.group, len(k.group)+len(k.member))
 	})
-	n += m.offsetsBytes(m.offsets.byGroup, 1) + m.saved.bytes
+	n += m.offsetsBytes(m.offsets.byGroup, 1)
 	for _, pending := range m.offsets.pending {
 		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
 	}
@@ -197,7 +197,6 @@ func (m *Machine) compact() {
 	for _, g := range m.groups {
 		g.compact()
 	}
-	coordinator.CompactMap(&m.saved.topics)
 	coordinator.CompactMap(&m.offsets.pending)
 	coordinator.CompactMap(&m.offsets.openTxns)
 	coordinator.CompactMap(&m.offsets.byGroup)

@@ -20,8 +20,7 @@ const (
 // deletedTopic identifies a deleted topic, whose name may since have been reused.
 type deletedTopic struct {
 	id        UUID
-	deletedAt int64         // log end offset at deletion; later commits belong to a recreated topic
-	retention time.Duration // The period for which its offsets are saved; see machine_saved_offsets.go.
+	deletedAt int64 // log end offset at deletion; later commits belong to a recreated topic
 }
 
 // matchesOffset reports whether o was committed for the deleted topic. Offsets from old clients
@@ -40,18 +39,15 @@ type offsetExpiryScan struct {
 }
 
 // TopicsDeleted schedules the removal of offsets for deleted topics, given as name → topic ID. It
-// replies with nil; later Ticks write the tombstones. The offsets of the topics in retention are first saved
-// for that period.
-func (m *Machine) TopicsDeleted(
-	now time.Time, from coordinator.Token, topics map[string]UUID, retention map[UUID]time.Duration,
-) coordinator.Result {
+// replies with nil; later Ticks write the tombstones.
+func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token, topics map[string]UUID) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
 		if m.deletedTopics == nil {
 			m.deletedTopics = map[string][]deletedTopic{}
 		}
 		for name, id := range topics {
-			m.deletedTopics[name] = append(m.deletedTopics[name], deletedTopic{id, m.logEndOffset, retention[id]})
+			m.deletedTopics[name] = append(m.deletedTopics[name], deletedTopic{id, m.logEndOffset})
 		}
 	})
 }
@@ -66,7 +62,6 @@ func (m *Machine) continueExpiryScan() {
 		m.deletedTopics = nil
 		if expires {
 			m.nextExpiryScan = m.now.Add(m.settings.ExpiryInterval)
-			m.saved.needsCheck = len(m.saved.topics) > 0
 		}
 	}
 	// A scan spans several ticks, so the clock is checked at each of them.
@@ -103,7 +98,6 @@ func (m *Machine) removeDeletedTopicOffsets(id string) (cost int) {
 		for partition := range m.offsets.partitions(id, topic) {
 			cost += scanCostPerEntry
 			if m.offsets.allOffsetsMatch(id, topic, partition, isDeleted) {
-				cost += m.saveDeletedOffset(id, topic, partition, deleted)
 				cost += m.appendTombstone(offsetTombstone(id, topic, partition))
 			}
 		}

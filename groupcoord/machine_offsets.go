@@ -135,7 +135,6 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 		t := &c.Topics[i]
 		rt := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		rt.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, 0, len(t.Partitions))
-		committed := m.offsets.byGroup[c.Group][t.Topic]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			rp := kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition}
@@ -149,7 +148,6 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 			if m.isOffsetMetadataTooLarge(o.metadata) {
 				rp.ErrorCode = kerr.OffsetMetadataTooLarge.Code
 			} else {
-				m.saveReplacedOffset(c.Group, t, p.Partition, committed)
 				r := offsetRecord(c.Group, t.Topic, p.Partition, &o)
 				m.appendRecord(r)
 				size += coordinator.RecordSize(r)

@@ -193,7 +193,7 @@ func TestOffsetExpiryScanIsIncremental(t *testing.T) {
 		}
 		s.appendRecords(s.m.OffsetCommit(s.now, 1, NewCommit(req)))
 	}
-	s.m.TopicsDeleted(s.now, 1, map[string]UUID{"7": {7}, "unconsumed": {8}}, nil)
+	s.m.TopicsDeleted(s.now, 1, map[string]UUID{"7": {7}, "unconsumed": {8}})
 	o := s.m.Tick(s.now)
 	s.appendRecords(o)
 	require.Len(t, o.Records, groups)
@@ -210,7 +210,7 @@ func TestOffsetExpiryScanIsIncremental(t *testing.T) {
 	for topic := topics - 1; topic < 3*topics; topic++ {
 		deleted[fmt.Sprint(topic)] = UUID{}
 	}
-	s.m.TopicsDeleted(s.now, 1, deleted, nil)
+	s.m.TopicsDeleted(s.now, 1, deleted)
 	s.advanceClock(0, func(o coordinator.Result) { records += len(o.Records) })
 	require.Equal(t, groups, records, "offsets must also be removed if more topics were deleted than the group has")
 }

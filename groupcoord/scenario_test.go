@@ -444,7 +444,7 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 		return s.m.OffsetDelete(s.now, s.token, req)
 	case "delete-topic":
 		deleted := map[string]UUID{a.stringArg("topic", "t"): {byte(a.intArg("id", 9))}}
-		return s.m.TopicsDeleted(s.now, s.token, deleted, nil)
+		return s.m.TopicsDeleted(s.now, s.token, deleted)
 	case "list":
 		split := func(name string) []string {
 			if v := a.stringArg(name, ""); v != "" {

@@ -57,8 +57,6 @@ type Service struct {
 	topics   atomic.Pointer[imageTopics] // topics of the latest metadata image
 	regexes  regexCache
 	memory   memberMemory
-	// savedMemory counts the saved offsets of all shards.
-	savedMemory memberMemory
 	// refreshMu serializes background regex refreshes, limiting them to one CPU.
 	refreshMu sync.Mutex
 
@@ -67,10 +65,9 @@ type Service struct {
 
 type shard struct {
 	*coordinator.Shard[*Machine]
-	memory      *shardMemory
-	savedMemory *shardMemory
-	budget      *membudget.Part
-	actions     *actionScope
+	memory  *shardMemory
+	budget  *membudget.Part
+	actions *actionScope
 }
 
 // Stop stops the shard and releases its members' memory reservation.
@@ -78,7 +75,6 @@ func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.actions.reset()
 	sh.memory.setUsed(0)
-	sh.savedMemory.setUsed(0)
 	sh.budget.Set(0, nil)
 }
 
@@ -107,8 +103,6 @@ func NewService(o ServiceOptions) *Service {
 	}
 	s.settings.ShareConfig = s.shareConfig
 	s.settings.StreamsConfig = s.streamsConfig
-	s.settings.DeletedTopicRetention = s.missedDeletionRetention
-	s.settings.MaxSavedBytes = s.maxSavedBytes
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
@@ -124,13 +118,11 @@ func NewService(o ServiceOptions) *Service {
 func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	s.topics.Store(s.topics.Load().withImage(image, delta))
 	deleted := map[string]UUID{}
-	retention := map[UUID]time.Duration{}
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
 			continue
 		}
 		deleted[t.Name] = t.ID
-		retention[t.ID] = s.deletedTopicRetention(t.Name, delta.Deletions[t.ID].Configs)
 	}
 
 	delta.NotifyLeadership(Topic, s.opts.NodeID, s.shards.UpdateLeadership)
@@ -138,7 +130,7 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 		for _, sh := range s.shards.All() {
 			// The shard writes the tombstones later, once its log is writable.
 			sh.Notify(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.TopicsDeleted(now, t, deleted, retention)
+				return m.TopicsDeleted(now, t, deleted)
 			})
 		}
 	}
@@ -155,18 +147,15 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	reservation := &shardMemory{total: &s.memory}
 	settings.memory = reservation
 	settings.budget = s.opts.Budget.NewPart()
-	settings.savedMemory = &shardMemory{total: &s.savedMemory}
 	actions := &actionScope{}
 	return &shard{
-		savedMemory: settings.savedMemory,
-		memory:      reservation,
-		budget:      settings.budget,
-		actions:     actions,
+		memory:  reservation,
+		budget:  settings.budget,
+		actions: actions,
 		Shard: coordinator.Start(coordinator.Options[*Machine]{
 			Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
 			NewMachine: func() *Machine {
 				reservation.setUsed(0)
-				settings.savedMemory.setUsed(0)
 				actions.reset()
 				return NewMachine(settings)
 			},

@@ -71,9 +71,6 @@ var internalErrs = map[string]string{
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
 	"security.ErrTrustStoreLocked":    "occurs only while loading a truststore",
 
-	"logstore.ErrHeld":        "is reported in the private response to the removal of a deleted topic",
-	"logstore.ErrNotRetained": "is reported in the result of a read for an undelete",
-
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",
 
 	"protocol.ErrNoCommonVersion": "occurs only on outgoing inter-node requests",

@@ -38,9 +38,8 @@ type extensionID struct {
 
 func extensionSamples() map[extensionID]extensionSample {
 	const (
-		denied          = "CLUSTER_AUTHORIZATION_FAILED"
-		invalid         = "INVALID_REQUEST"
-		invalidUndelete = `{"errorCode":42,"errorMessage":"malformed or unsupported request for deleted topics"}`
+		denied  = "CLUSTER_AUTHORIZATION_FAILED"
+		invalid = "INVALID_REQUEST"
 	)
 	cluster := func(tag uint32) extensionID { return extensionID{api: kmsg.DescribeCluster, tag: tag} }
 	public := extensionSample{"", outcomeServed, outcomeServed}
@@ -66,19 +65,6 @@ func extensionSamples() map[extensionID]extensionSample {
 		},
 		{api: kmsg.DeleteRecords, tag: uint32(privatetag.MirrorRelease)}: {
 			`{"t":{"0":0}}`, "\x00\x00\x00\x1f", "\x00\x00\x00\x2a", // The error codes 31 and 42.
-		},
-		{api: kmsg.DescribeLogDirs, tag: uint32(privatetag.DeletedTopics)}: {
-			`{"operation":"list"}`, denied, invalidUndelete,
-		},
-		{api: kmsg.AlterReplicaLogDirs, tag: uint32(privatetag.DeletedTopics)}: {
-			`{"operation":"read"}`,
-			`{"errorCode":31,"errorMessage":"the principal needs the Alter ACL on the cluster"}`,
-			invalidUndelete,
-		},
-		{api: kmsg.DeleteTopics, tag: uint32(privatetag.DeletedTopics)}: {
-			`{"operation":"remove","name":"t"}`,
-			`{"errorCode":31,"errorMessage":"without a topic ID, the principal needs the Delete ACL on the cluster"}`,
-			invalidUndelete,
 		},
 	}
 }

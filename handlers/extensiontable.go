@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/deletedtopic"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
@@ -92,21 +91,6 @@ var extensions = []extension{
 	{
 		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeleteStrayLogs, serveStrayDeletion),
 		acl: apiClusterACL(opAlter), maxBytes: 1 << 20, reject: rejectStrayDeletion,
-	},
-	{
-		api: kmsg.DescribeLogDirs, handler: serveTag(privatetag.DeletedTopics, serveRetainedListing),
-		acl: apiClusterACL(opDescribe), maxBytes: deletedtopic.MaxRequestBytes,
-		reject: rejectUndelete, isExclusive: true, isAsync: true,
-	},
-	{
-		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeletedTopics, serveUndelete),
-		acl: customACL(authorizeUndelete, opAlter), maxBytes: deletedtopic.MaxRequestBytes,
-		reject: rejectUndelete, isExclusive: true, isAsync: true,
-	},
-	{
-		api: kmsg.DeleteTopics, handler: serveTag(privatetag.DeletedTopics, serveRetainedRemoval),
-		acl: customACL(authorizeRetainedRemoval, opDelete), maxBytes: deletedtopic.MaxRequestBytes,
-		reject: rejectUndelete, isExclusive: true, isAsync: true, listeners: allListeners,
 	},
 }
 

@@ -152,7 +152,6 @@ type Handlers struct {
 	fetchSessions fetchSessionCache
 	largeFetches  largeFetchLimiter
 	deleted       recentlyDeletedTopics
-	auditedReads  auditedReads
 
 	fencingTokenMu   sync.Mutex // Serializes advanceFencingTokens.
 	creationFailures creationFailures

@@ -47,9 +47,6 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 		if req.Topics == nil {
 			return responseEntryBytes * countTopicsAndPartitions(h.Image())
 		}
-		return estimateUndeleteBytes(&req.UnknownTags)
-	case *kmsg.AlterReplicaLogDirsRequest:
-		return estimateUndeleteBytes(&req.UnknownTags)
 	case *kmsg.DescribeProducersRequest:
 		return describedProducerBytes * h.countProducers(req)
 	case *kmsg.ListConfigResourcesRequest:

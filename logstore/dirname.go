@@ -21,8 +21,6 @@ const (
 	reassignedDirSuffix = "0000a5519ed00000" + strayDirSuffix
 	// replicaLostDirSuffix marks, in the same way, a stray log whose replica the cluster metadata has lost.
 	replicaLostDirSuffix = "0000000010570000" + strayDirSuffix
-	// retainedDirSuffix marks, in the same way, a deleted log that can be restored (retained.go).
-	retainedDirSuffix = "00000000de1e7ed0" + deleteDirSuffix
 )
 
 // metadataLogDir is the directory of the KRaft metadata log. It is opened with OpenLog and is not

@@ -278,10 +278,10 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 func (d *logDir) probe() {
 	defer d.health.probing.Store(false)
 	h, size := &d.health, 1
-	free, credit, err := d.reclaimBytes(0)
+	free, err := d.availableBytes()
 	recovering := h.full.Load() && (err != nil || free >= d.recoveryBytes())
 	switch {
-	case err == nil && free+credit < 0:
+	case err == nil && free < 0:
 		h.full.Store(true)
 	case recovering:
 		size = 2 * ballastBytes // A quota does not show in the free space, so test it with a write.
@@ -318,8 +318,8 @@ func (d *logDir) recoveryBytes() int64 {
 // detectFullAtStartup marks the directory as full if the ballast and one large batch would not fit. The previous
 // run may have rejected appends while that little space beyond the reserve was left.
 func (d *logDir) detectFullAtStartup() {
-	free, credit, err := d.measureSpace()
-	if err == nil && free+credit+d.retained.bytes.Load() < min(2*ballastBytes, d.recoveryBytes()) {
+	free, err := d.availableBytes()
+	if err == nil && free < min(2*ballastBytes, d.recoveryBytes()) {
 		d.markFull()
 	}
 }

@@ -46,7 +46,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 	if d.fs == nil || d.space.untilCheck.Add(-n) >= 0 {
 		return nil
 	}
-	free, err := d.reclaimForWrite(n, client)
+	free, err := d.availableBytes()
 	if err != nil {
 		if vfs.IsUnsupported(err) {
 			d.space.untilCheck.Store(spaceCheckIntervalBytes) // Do not repeat the call for every append.
@@ -92,23 +92,17 @@ func (s *Store) expireSpaceEstimates(time.Time) {
 
 // availableBytes returns the free space minus the reserve. The result may be negative.
 func (d *logDir) availableBytes() (int64, error) {
-	free, _, err := d.measureSpace()
-	return free, err
-}
-
-// measureSpace is like availableBytes, and also returns the volume's evictionCredit, which free does not include.
-func (d *logDir) measureSpace() (free, credit int64, _ error) {
 	total, usable, err := d.fs.Space(d.path)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
-	free, credit = usable-d.space.reserve.Load(), d.unreportedBytes(usable)
+	free := usable - d.space.reserve.Load()
 	d.space.forSetAside.Store(free + d.space.reserve.Load()/2)
 	d.space.low.Store(free < lowDiskSpaceBytes)
-	d.space.nearlyFull.Store(free+credit+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
-	d.space.forRepair.Store(free + credit + d.retained.bytes.Load() - min(lowDiskSpaceBytes, total/nearlyFullDivisor))
-	return free, credit, nil
+	d.space.nearlyFull.Store(free < min(nearlyFullBytes, total/nearlyFullDivisor))
+	d.space.forRepair.Store(free - min(lowDiskSpaceBytes, total/nearlyFullDivisor))
+	return free, nil
 }
 
 // measureRepairSpace updates and returns diskSpace.forRepair. It returns math.MaxInt64 if the free space is unknown.
@@ -146,7 +140,7 @@ func (d *logDir) checkCompactionSpace(size int64) error {
 	if d.fs == nil {
 		return nil
 	}
-	if free, err := d.reclaimBytesIfSufficient(size); err == nil && free < size {
+	if free, err := d.availableBytes(); err == nil && free < size {
 		return fmt.Errorf("%w: not enough disk space in %s for %d bytes", errCompactionAborted, d.path, size)
 	}
 	return nil

@@ -142,7 +142,7 @@ func (d *logDir) listInactiveLogs(scanTime time.Duration) (diskusage.Dir, error)
 	if err != nil {
 		return diskusage.Dir{}, err
 	}
-	usage := diskusage.Dir{Volume: vfs.VolumeID(d.fs, d.path), RetainedBytes: d.retained.bytes.Load()}
+	usage := diskusage.Dir{Volume: vfs.VolumeID(d.fs, d.path)}
 	total := &StrayTotal{Path: d.path}
 	if capacity, _, err := d.fs.Space(d.path); err == nil {
 		total.VolumeBytes = capacity
@@ -176,12 +176,12 @@ func (d *logDir) listInactiveLogs(scanTime time.Duration) (diskusage.Dir, error)
 	return usage, nil
 }
 
-// describeInactiveLog returns nil unless e is a stray log, or a deleted log that is not retained. The caller
-// holds d.inactive.mu.
+// describeInactiveLog returns nil unless e is a stray or deleted log. The caller holds
+// d.inactive.mu.
 func (d *logDir) describeInactiveLog(e fs.DirEntry) *inactiveLog {
 	name := e.Name()
-	if !e.IsDir() || isRetainedDirName(name) ||
-		!strings.HasSuffix(name, strayDirSuffix) && !strings.HasSuffix(name, deleteDirSuffix) {
+	isInactive := strings.HasSuffix(name, strayDirSuffix) || strings.HasSuffix(name, deleteDirSuffix)
+	if !e.IsDir() || !isInactive {
 		return nil
 	}
 	tp, _, parseErr := parseDirName(name)

@@ -19,20 +19,17 @@
 // with the first flush of its records, and a clean shutdown skips unmodified logs, so idle logs
 // cost no fsync at startup or shutdown.
 //
-// The logs of deleted topics are kept for a period, so that they can be restored (retained.go).
-//
 // # Owners
 //
 // Log and Store delegate to types that hold neither of them.
 // A log reaches its store only through logEnv, and reports its damage to replication as a [Condition].
-// dirIdentity verifies the directories at startup, logDir owns the files of one of them, and [RetainedLogs]
-// and [StrayLogs] own the logs that no partition uses.
+// dirIdentity verifies the directories at startup, logDir owns the files of one of them, and [StrayLogs]
+// owns the logs that no partition uses.
 //
 // # Lock order
 //
 //	Log.flushMu (held across fdatasync) → Log.appendMu → segment.txnVerifyMu → segment.indexMu, fileCache.mu
 //	Store.createMu → Store.checkpointMu → Store.mu
-//	any of these → retainedIndex.evictMu → retainedIndex.loadMu → retainedIndex.mu
 //	any of these → StrayLogs.mu, setAsideFiles.mu
 //
 // Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a

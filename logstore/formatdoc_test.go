@@ -90,11 +90,6 @@ var privateFiles = []privateFile{
 		"", "", "An operator", "Treats it as a stray log",
 	},
 	{
-		"retainedDirSuffix", "*00000000de1e7ed0-delete/",
-		"The [retained log](#deleted-topics) of a deleted topic",
-		"", "", "Expiry; eviction", "Deletes it",
-	},
-	{
 		"manifestFile", "<partition>/09223372036854775807.manifest.deleted",
 		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md)). " +
 			"Earlier versions name it after offset 0",
@@ -109,11 +104,6 @@ var privateFiles = []privateFile{
 		"futureMarkerFile", "<partition>/.copy",
 		"Empty. Marks a future log that is being renamed",
 		"", "", "The end of the move; the next load", "Ignores it",
-	},
-	{
-		"deletionRecordFile", "*-delete/00000000000000000000.deletion.deleted",
-		"The topic and segments of a retained log",
-		"", "CRC-32C", "Expiry; eviction", "Deletes it",
 	},
 	{
 		"validEndFile", "*-stray/00000000000000000000.valid-end.deleted",

@@ -16,12 +16,10 @@ import (
 // logDir is one directory in log.dirs. The first I/O error takes it and all its logs offline until
 // restart.
 type logDir struct {
-	fs        vfs.FS        // fs is nil for a log opened with OpenLog, which skips disk space checks.
-	evictor   *RetainedLogs // evictor is nil for such a log too.
-	directFS  vfs.FS        // directFS is like fs, but fails instead of waiting for space or file descriptors.
+	fs        vfs.FS // fs is nil for a log opened with OpenLog, which skips disk space checks.
+	directFS  vfs.FS // directFS is like fs, but fails instead of waiting for space or file descriptors.
 	clock     clock.Clock
 	path      string
-	volume    string // The vfs.VolumeID of path if the store has several directories. It is immutable.
 	id        UUID
 	lock      vfs.Lock
 	logger    *slog.Logger
@@ -55,7 +53,6 @@ type logDir struct {
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once
 	inactive         inactiveLogs
-	retained         retainedIndex
 	deletionPermits  deletionPermits
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.

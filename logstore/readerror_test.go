@@ -114,7 +114,7 @@ type readFaultFS struct {
 }
 
 func readFaultSwitch(l *Log) *atomic.Bool {
-	return &l.fs.(*retryFS).FS.(*evictingFS).FS.(*readFaultFS).failReads
+	return &l.fs.(*retryFS).FS.(*readFaultFS).failReads
 }
 
 // A truncation or index rebuild can shrink an index file during a search.

@@ -181,8 +181,7 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 		b.store.saveIdentityCopies()
 	}
 	b.flushRolledSegments()
-	next = b.store.retained.runDueRetainedMaintenance(b.clock.Now())
-	next = earlierDeadline(next, b.runDueDeletions())
+	next = b.runDueDeletions()
 	if b.store.logStartDirty.Swap(false) {
 		b.store.saveManifests(b.clock.Now())
 		b.store.checkpointPeriodically(logStartFile)
@@ -265,16 +264,6 @@ func (b *scheduler) runDueDeletions() (next time.Time) {
 		})
 	}
 	return next
-}
-
-// isStopping reports whether stop has been called. A long task must then return early.
-func (b *scheduler) isStopping() bool {
-	select {
-	case <-b.quit:
-		return true
-	default:
-		return false
-	}
 }
 
 // stop stops the scheduler's goroutines. It is idempotent. Pending deletions are completed at the next

@@ -232,7 +232,7 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 	// The copy must fail on a full disk, because waiting for space would block the fetcher. It may use half
 	// of the reserve, so that a short tail does not prevent a replica on a full disk from following.
 	dir := l.logDir()
-	free, err := dir.reclaimBytesIfSufficient(size - start - dir.space.reserve.Load()/2)
+	free, err := dir.availableBytes()
 	if err == nil && size-start > free+dir.space.reserve.Load()/2 {
 		return fmt.Errorf("%w: setting aside committed records of %s needs %d bytes",
 			ErrDiskFull, l.tp, size-start)

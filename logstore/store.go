@@ -35,9 +35,6 @@ type Options struct {
 	// IsClockTrusted reports whether data may be deleted because of its age. It is called after Clock
 	// was read. If it is nil, the clock is always trusted.
 	IsClockTrusted func() bool
-	// DeletedTopicRetention is the default period of retained logs. If it is not nil, it limits the period of
-	// a log whose deletion record is corrupt.
-	DeletedTopicRetention *time.Duration
 	// DefaultConfig applies to existing logs until SetConfig is called.
 	DefaultConfig          Config
 	RecoveryThreads        int
@@ -123,8 +120,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// DirInfo describes a log directory. The byte counts are -1 if unavailable. UsableBytes includes the
-// directory's retained logs, which are evicted on demand.
+// DirInfo describes a log directory. The byte counts are -1 if unavailable.
 type DirInfo struct {
 	Path                    string
 	ID                      UUID
@@ -151,7 +147,6 @@ type Store struct {
 	scheduler *scheduler
 	cleaner   *cleaner
 	strays    *StrayLogs
-	retained  *RetainedLogs
 	scrubber  scrubber
 	env       *logEnv
 	// retentionStarted is set by the first retention check.
@@ -194,8 +189,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if len(o.Dirs) == 0 {
 		return nil, errors.New("no log directory is configured")
 	}
-	evicting := &evictingFS{FS: o.FS}
-	retry := &retryFS{FS: evicting}
+	directFS := o.FS
+	retry := &retryFS{FS: directFS}
 	o.FS = retry
 	s := &Store{
 		retry:           retry,
@@ -208,23 +203,12 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		futures:         map[TopicPartition]*futureLog{},
 		creating:        map[TopicPartition]*logDir{},
 		preferredDirs:   map[TopicPartition]*logDir{},
-		strays:          newStrayLogs(&o, evicting),
+		strays:          newStrayLogs(&o, directFS),
 		missing:         map[TopicPartition]*logDir{},
 	}
-	s.dirs = newDirs(&o, evicting)
+	s.dirs = newDirs(&o, directFS)
 	s.logDirs = s.dirs[:len(o.Dirs)]
 	retry.dirs, retry.files, s.scheduler = s.dirs, s.files, newScheduler(s)
-	s.retained = &RetainedLogs{
-		dirs: s.dirs, logDirs: s.logDirs,
-		clock: o.Clock, isClockTrusted: o.IsClockTrusted, defaultPeriod: o.DeletedTopicRetention,
-		writeCheckpoint: s.writeCheckpoint, scheduleDirDeletion: s.scheduleDirDeletion,
-		runOnQueue: s.scheduler.runOnQueue, wake: s.scheduler.wake, isStopping: s.scheduler.isStopping,
-		maxCreditWait: maxCreditWait, maxRetainedLogs: maxRetainedLogs, countInodes: vfs.Inodes,
-	}
-	evicting.evictor = s.retained
-	for _, d := range s.dirs {
-		d.evictor = s.retained
-	}
 	s.env = &logEnv{
 		retry:            retry,
 		isClockTrusted:   o.IsClockTrusted,
@@ -252,15 +236,10 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 
 func (s *Store) open(ctx context.Context) error {
 	identity := &dirIdentity{opts: &s.opts, dirs: s.dirs}
-	if err := identity.verifyAndFormatDirs(ctx, s.retained.indexRetained); err != nil {
+	if err := identity.verifyAndFormatDirs(ctx); err != nil {
 		return err
 	}
 	s.clusterID = identity.clusterID
-	for _, d := range s.dirs {
-		if len(s.dirs) > 1 && d.checkOnline() == nil {
-			d.volume = vfs.VolumeID(s.opts.FS, d.path)
-		}
-	}
 	for i, d := range s.dirs {
 		if d.checkOnline() != nil || i >= len(s.opts.Dirs) {
 			continue
@@ -314,7 +293,7 @@ func (s *Store) Dirs() []DirInfo {
 		if info.State < DirStalled { // The call could block on a stalled disk.
 			if total, usable, err := s.opts.FS.Space(d.path); err == nil {
 				info.TotalBytes = total
-				info.UsableBytes = min(usable+d.retained.bytes.Load(), total)
+				info.UsableBytes = usable
 			}
 		}
 		infos = append(infos, info)

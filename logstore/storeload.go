@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -52,8 +51,6 @@ func (s *Store) discoverLogs(d *logDir) error {
 		switch {
 		case err != nil:
 			s.opts.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
-		case suffix == deleteDirSuffix && isRetainedDirName(e.Name()):
-			s.retained.discoverRetained(d, tp, e.Name())
 		case suffix == deleteDirSuffix:
 			d.deletedOrStray[tp] = true
 			s.scheduleDirDeletion(d, tp, path, 0)
@@ -189,35 +186,15 @@ func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
 // deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
 	defer acquireDeletionPermit(s.dirOf(tp))()
-	return s.deleteWithin(tp, math.MaxInt64)
-}
-
-// DeleteNow is like Delete, but does not wait for file.delete.delay.ms.
-func (s *Store) DeleteNow(tp TopicPartition) error {
-	defer acquireDeletionPermit(s.dirOf(tp))()
-	return s.deleteWithin(tp, 0)
-}
-
-func (s *Store) deleteWithin(tp TopicPartition, maxDelay time.Duration) error {
-	removed, err := s.removeLog(tp, deleteDirSuffix)
-	if removed.logDir != nil {
-		delay := s.scheduler.logDeletionDelay(min(removed.delay, maxDelay))
-		s.scheduleDirDeletion(removed.logDir, tp, removed.path, delay)
-	}
-	return err
-}
-
-// removeLog deletes a partition's future log, and adds suffix to the name of its current log. The result has a
-// logDir if that log was renamed, even if there is an error.
-func (s *Store) removeLog(tp TopicPartition, suffix string) (removedLog, error) {
 	defer s.retry.abandoned.Delete(tp.dirName())
 	s.ClearMissing(tp)
 	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
-	removed, err := s.removeAndRename(tp, suffix)
-	if err != nil {
-		removed = removedLog{}
+	removed, err := s.removeAndRename(tp, deleteDirSuffix)
+	if err == nil && removed.logDir != nil {
+		delay := s.scheduler.logDeletionDelay(removed.delay)
+		s.scheduleDirDeletion(removed.logDir, tp, removed.path, delay)
 	}
-	return removed, errors.Join(err, futureErr)
+	return errors.Join(err, futureErr)
 }
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.

@@ -31,8 +31,8 @@ type dirIdentity struct {
 // verifyAndFormatDirs verifies that the directories belong to this node, locks them, and formats
 // new ones (compare Kafka's MetaPropertiesEnsemble). All checks precede all writes, so a
 // misconfigured startup changes nothing. Empty directories are locked last because they may be
-// mount points of unmounted disks. beforeWrites is called between the checks and the writes.
-func (s *dirIdentity) verifyAndFormatDirs(ctx context.Context, beforeWrites func()) error {
+// mount points of unmounted disks.
+func (s *dirIdentity) verifyAndFormatDirs(ctx context.Context) error {
 	for _, d := range s.dirs {
 		if err := s.scanDir(d); err != nil {
 			return err
@@ -49,7 +49,6 @@ func (s *dirIdentity) verifyAndFormatDirs(ctx context.Context, beforeWrites func
 			return err
 		}
 	}
-	beforeWrites()
 	for _, d := range s.dirs {
 		if d.scan.empty {
 			if err := d.createAndLock(); err != nil {

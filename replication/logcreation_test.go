@@ -91,7 +91,7 @@ func TestConfigChangeAppliesToUnopenedPartition(t *testing.T) {
 func TestDeletingUnopenedTopicLeavesNoDirectories(t *testing.T) {
 	n, _ := newStartedNode(t)
 	defer n.Close()
-	n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{"minikafka.deleted.topic.retention.ms": "0"}))
+	n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{"log.segment.delete.delay.ms": "0"}))
 	n.apply(topicRecords("t", 7, 3, 1)...)
 	p, _ := n.Lookup("t", 0)
 	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})

@@ -3,7 +3,6 @@ package replication
 import (
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"minikafka/logstore"
 )
@@ -15,8 +14,6 @@ type pendingDeletions struct {
 	mu sync.Mutex
 	// logs maps each partition to a channel that is closed once its log is deleted.
 	logs map[logstore.TopicPartition]chan struct{}
-	// helpers counts the goroutines that maxDeletionHelpers limits.
-	helpers atomic.Int32
 }
 
 // deletionKey returns tp in lowercase. On a file system that ignores case, a new log also needs the
@@ -55,71 +52,52 @@ func (l *pendingDeletions) doneChan(tp logstore.TopicPartition) <-chan struct{} 
 	return l.logs[deletionKey(tp)]
 }
 
-// logDeletion is a registered deletion of a log.
+// logDeletion is a deletion that is registered in pendingDeletions.
 type logDeletion struct {
-	tp             logstore.TopicPartition
-	previous, done chan struct{}
-	run            func() error
-}
-
-func (m *Manager) newLogDeletion(tp logstore.TopicPartition, run func() error) logDeletion {
-	done := make(chan struct{})
-	return logDeletion{tp, m.deletions.add(tp, done), done, run}
-}
-
-// maxDeletionHelpers is the number of additional goroutines that all deleted topics share to retain their logs. The
-// fsyncs of a large topic then share journal commits.
-const maxDeletionHelpers = 8
-
-// runLogDeletions runs the deletions on a background goroutine and, if isParallel is set, on the idle helpers.
-func (m *Manager) runLogDeletions(list []logDeletion, isParallel bool) {
-	var next atomic.Int64
-	work := func() {
-		for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
-			d := list[i]
-			list[i] = logDeletion{} // The memory budget no longer counts the partition.
-			if d.previous != nil {
-				<-d.previous
-			}
-			if err := d.run(); err != nil {
-				m.o.Logger.Error("failed to delete log", "topic", d.tp.Topic, "partition", d.tp.Partition, "error", err)
-			}
-			m.deletions.finish(d.tp, d.done)
-		}
-	}
-	if len(list) > 0 && !m.runInBackground(work) {
-		work()
-		return
-	}
-	helpers := &m.deletions.helpers
-	for n := 1; isParallel && n < len(list); n++ {
-		if helpers.Add(1) > maxDeletionHelpers || !m.runInBackground(func() { work(); helpers.Add(-1) }) {
-			helpers.Add(-1)
-			return
-		}
-	}
+	partition *Partition
+	previous  chan struct{} // The done channel of an earlier deletion of the same name, or nil.
+	done      chan struct{}
 }
 
 // removePartitions takes partitions offline, fails their waiters with reason and deletes their logs
-// in the background. Nil entries are skipped. If retention is not nil, it decides how long the logs are kept.
-func (m *Manager) removePartitions(partitions []*Partition, reason error, retention *topicRetention) {
+// in the background. Nil entries are skipped.
+func (m *Manager) removePartitions(partitions []*Partition, reason error) {
 	var list []logDeletion
 	for _, p := range partitions {
 		if p == nil {
 			continue
 		}
 		m.fetchers.removePartition(p)
-		role := p.markDeleted(reason)
+		p.markOffline(reason)
 		m.o.Store.AbandonRetries(p.tp)
-		list = append(list, m.newLogDeletion(p.tp, func() error {
-			p.diskMu.Lock() // Wait for in-flight writes.
-			defer p.diskMu.Unlock()
-			p.pendingOpen.Store(nil)
-			if retention == nil {
-				return m.o.Store.Delete(p.tp)
-			}
-			return m.retainLog(p, role, retention)
-		}))
+		done := make(chan struct{})
+		previous := m.deletions.add(p.tp, done)
+		list = append(list, logDeletion{partition: p, previous: previous, done: done})
 	}
-	m.runLogDeletions(list, retention != nil && retention.topic.RetentionMs > 0)
+	if len(list) == 0 {
+		return
+	}
+	deleteAll := func() {
+		for i, d := range list {
+			list[i] = logDeletion{} // The memory budget no longer counts the partition.
+			if d.previous != nil {
+				<-d.previous
+			}
+			m.deleteLog(d.partition)
+			m.deletions.finish(d.partition.tp, d.done)
+		}
+	}
+	if !m.runInBackground(deleteAll) {
+		deleteAll()
+	}
+}
+
+// deleteLog waits for in-flight writes and deletes p's log.
+func (m *Manager) deleteLog(p *Partition) {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	p.pendingOpen.Store(nil)
+	if err := m.o.Store.Delete(p.tp); err != nil {
+		m.o.Logger.Error("failed to delete log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
 }

@@ -37,8 +37,6 @@ type Options struct {
 	LostTopicLogs map[logstore.TopicPartition]bool
 	// ReplicaHistory shows which other logs are such a loss. It may be nil.
 	ReplicaHistory *ReplicaHistory
-	// MissedDeletions may be nil, in which case the logs of such topics are marked as stray.
-	MissedDeletions *MissedDeletions
 
 	// Controller receives AlterPartition requests.
 	Controller Controller
@@ -71,8 +69,6 @@ type Manager struct {
 
 	started   bool // started is true after the first call of Apply, which alone accesses it.
 	simulated bool // SimDriver replaces the background goroutines.
-	// mayHaveLostWrites is true if the logs may lack writes of the previous process. The first Apply sets it.
-	mayHaveLostWrites bool
 	// previousDirs holds the online directories of the previous registration. The first Apply sets it.
 	previousDirs []metadata.UUID
 
@@ -195,10 +191,10 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 		m.started = true
 		m.closeReplicaHistory(image)
 		m.recoverFutureLogs(image)
-		m.markStrayLogs(image, m.retainMissedDeletions(image))
+		m.markStrayLogs(image)
 	}
 	for _, t := range sortedByName(delta.DeletedTopics) {
-		m.removeTopic(t, delta.Deletions[t.ID])
+		m.removeTopic(t)
 	}
 	values := m.o.Config()
 	m.applyTopics(image, delta, values, first)
@@ -228,12 +224,11 @@ func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 }
 
 // markStrayLogs marks logs without a local replica as stray, such as those of a topic deleted while
-// the broker was down, unless they are being retained. Unless the node has replayed the recreation of a
-// topic, a topic ID mismatch is detected later, when the log is opened.
-func (m *Manager) markStrayLogs(image *metadata.Image, retained map[logstore.TopicPartition]bool) {
+// the broker was down. Unless the node has replayed the recreation of a topic, a topic ID mismatch
+// is detected later, when the log is opened.
+func (m *Manager) markStrayLogs(image *metadata.Image) {
 	for _, tp := range m.o.Store.Partitions() {
 		switch t := image.TopicByName(tp.Topic); {
-		case retained[tp]:
 		case t != nil && m.hasReplica(t, tp.Partition):
 			if m.belongsToPredecessor(tp, t) {
 				m.markLogStray(tp, m.o.Store.MarkStray)
@@ -271,9 +266,8 @@ func (m *Manager) hasReplica(t *metadata.Topic, partition int32) bool {
 		slices.Contains(t.Partitions[partition].Replicas, m.o.NodeID)
 }
 
-// removeTopic removes a deleted topic, but not a topic recreated with the same name. Its logs are not
-// retained if deletion is zero.
-func (m *Manager) removeTopic(deleted *metadata.Topic, deletion metadata.Deletion) {
+// removeTopic removes a deleted topic, but not a topic recreated with the same name.
+func (m *Manager) removeTopic(deleted *metadata.Topic) {
 	m.mu.Lock()
 	t := m.topics[deleted.Name]
 	if t == nil || t.id != deleted.ID {
@@ -284,11 +278,7 @@ func (m *Manager) removeTopic(deleted *metadata.Topic, deletion metadata.Deletio
 	sum := t.sumStats()
 	m.removedStats.merge(&sum)
 	m.mu.Unlock()
-	var retention *topicRetention
-	if deletion.Topic != nil {
-		retention = m.newTopicRetention(deletion, 0)
-	}
-	m.removePartitions(*t.partitions.Load(), ErrUnknownPartition, retention)
+	m.removePartitions(*t.partitions.Load(), ErrUnknownPartition)
 }
 
 // replicaUpdate is a metadata change to one local replica.
@@ -379,7 +369,7 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 		return hosted
 	}
 	if hosted != nil {
-		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name}, metadata.Deletion{})
+		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name})
 	}
 	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool {
 		return slices.Contains(p.Replicas, m.o.NodeID)
@@ -401,7 +391,7 @@ func (m *Manager) planReplicaUpdate(
 	if !m.hasReplica(t, id) {
 		if existing != nil {
 			// The partition was reassigned to other brokers.
-			m.removePartitions([]*Partition{existing}, ErrNotLeader, nil)
+			m.removePartitions([]*Partition{existing}, ErrNotLeader)
 			*slot = nil
 		}
 		return updates

@@ -177,7 +177,6 @@ func probes() []probe {
 			command: "topic list", path: "topics", text: `orders +2 +3 +(\S+)`,
 			json: `"name":"orders"[^}]*"approxRecordCount":(-?\d+)`, needs: partition, never: `(?m)^orders .* ok$`,
 		},
-		{command: "topic list --deleted", path: "deleted-topics", text: `(TOPIC)`, json: `(\[\])`, needs: allBrokers},
 		{
 			command: "topic list orders", path: "topics?sort=bytes", text: `orders +2 +3 +\S+ +(\S+)`,
 			json: `"name":"orders"[^}]*"bytes":(-?\d+)`, needs: partition,
@@ -225,7 +224,7 @@ const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|de
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +
 	`schema (check|delete|import|register)|` +
-	`topic (alter|create|delete|purge|trim|undelete)|transaction abort(-hanging)?|user (create|delete))$`
+	`topic (alter|create|delete|purge|trim)|transaction abort(-hanging)?|user (create|delete))$`
 
 func TestEveryReadCommandAndRouteHasProbe(t *testing.T) {
 	root := rootCommand()

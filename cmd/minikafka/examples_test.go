@@ -121,11 +121,6 @@ minikafka schema register orders-value order.avsc
 sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
 	},
 	{pattern: `^minikafka topic create`, script: "minikafka topic delete orders"},
-	{
-		pattern:    `^minikafka topic (undelete|.*--deleted)`,
-		properties: []string{"minikafka.deleted.topic.retention.ms=3600000"},
-		script:     "minikafka topic delete orders",
-	},
 	{pattern: `^minikafka transaction (abort|show) `, prepare: beginTransaction},
 	{
 		pattern: `^minikafka transaction abort-hanging`,

@@ -29,7 +29,6 @@ const (
 	// A component needs its own edge to the definitions of a feature, so that features do not spread.
 	mirrorSpec   = "internal/spec/mirrorspec "
 	registrySpec = "internal/spec/registryspec "
-	undeleteSpec = "internal/spec/deletedtopic "
 	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember internal/spec/health internal/spec/history " +
 		"internal/spec/minisr internal/spec/privatetag internal/spec/sharestats internal/spec/topics "
 
@@ -59,17 +58,17 @@ func importRules() []importRule {
 		{"internal/server/metadata", coreSpecs + mirrorSpec + "protocol"},
 		{"internal/server/security", nodeBase},
 		{"internal/server/telemetry", nodeBase},
-		{"logstore/...", coreSpecs + undeleteSpec + "protocol"},
+		{"logstore/...", coreSpecs + "protocol"},
 		{"replication/mirror", nodeBase + mirrorSpec + "logstore replication internal/kclient/fetchsession"},
-		{"replication/...", nodeBase + mirrorSpec + undeleteSpec + "logstore"},
+		{"replication/...", nodeBase + mirrorSpec + "logstore"},
 		{"controller/fsm", nodeBase + mirrorSpec},
 		{"controller/...", nodeBase + "controller/fsm logstore"},
 		{"internal/server/lifecycle", nodeBase + "controller"},
 		{coordinator, coreSpecs + "protocol"},
 		{"internal/server/txncoord", nodeBase + coordinator},
-		{"internal/server/sharecoord", nodeBase + coordinator + undeleteSpec},
+		{"internal/server/sharecoord", nodeBase + coordinator},
 		{"internal/server/sharecoord/sharefetch", nodeBase + "internal/server/sharecoord logstore replication"},
-		{"groupcoord/...", nodeBase + coordinator + undeleteSpec + "internal/server/sharecoord"},
+		{"groupcoord/...", nodeBase + coordinator + "internal/server/sharecoord"},
 		{"internal/server/schemaregistry internal/server/registryapi",
 			nodeBase + coordinator + mirrorSpec + registrySpec + "controller/fsm internal/server/security"},
 		{"handlers", node},

@@ -84,7 +84,6 @@ nav:
           - operations/replication.md
       - Recover:
           - operations/backup.md
-          - operations/undelete.md
           - operations/recovery.md
           - operations/disaster-recovery.md
           - operations/data-integrity.md

@@ -19,7 +19,7 @@ func tierSuites() []suite {
 		// the guides' examples, the type check for other platforms, the limits on untrusted input and the simulator.
 		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./handlers ` +
 			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
-			`./broker/integration/registry ./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ` +
+			`./broker/integration/registry ./cmd/minikafka ./devtools/archtest ` +
 			`./broker ./protocol ./internal/lib/schemaformat ./devtools/sim`
 		// brokertest and the integration tests run all components of a node together.
 		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ` +
@@ -263,7 +263,7 @@ func chaosSuites() []suite {
 		release: enduranceOnly,
 	}, {
 		name: "upgrade", doc: "Rolling upgrades from an earlier commit, and downgrades to it, under load",
-		full: `old=$(build_commit "${FROM:-d698a6af}") && ` +
+		full: `old=$(build_commit "${FROM:-7bf6879b}") && ` +
 			`compat_test -tags soak ./faults/soak -run TestUpgrade -upgrade-from "$old"`,
 		notInCI: needsHistory,
 	}}

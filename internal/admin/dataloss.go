@@ -25,7 +25,7 @@ import (
 var ErrNeedsForce = errors.New("change needs an explicit override")
 
 // TopicDeletionDataLoss explains how deleting a topic loses data.
-const TopicDeletionDataLoss = "deletes all records of the topic"
+const TopicDeletionDataLoss = "deletes all records of the topic, which only a backup can restore"
 
 // ConfigDataLoss explains how changing the config name to value can delete records, or returns "".
 // topicKey is name, or for a broker config the topic config that inherits from it. current holds the

@@ -73,7 +73,7 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 		return nil
 	case spec.FrozenFor == mirrorspec.FrozenForRestore:
 		return []Finding{{
-			problem, "A restore or an undelete has frozen it, in order to replace it if it is empty.",
+			problem, "A restore has frozen it, in order to replace it if it is empty.",
 			"If that command was interrupted, run it again, or run minikafka mirror unfreeze --topic " + t.Topic + ".",
 		}}
 	case spec.State == mirrorspec.Frozen:

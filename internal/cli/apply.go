@@ -16,7 +16,6 @@ import (
 	"minikafka/config"
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/admin/balance"
-	"minikafka/internal/admin/undelete"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -250,7 +249,6 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 				pluralize(total.PasswordsWritten, "existing user"))
 		}
 	})
-	s.printUndeleteHint(deletedTopicIDs(total.Applied))
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return exitErrorf(exitFailure, "interrupted; run the command again to complete the changes")
@@ -261,17 +259,6 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			pluralize(len(total.Deferred), "change"))
 	}
 	return errors.Join(err, printErr)
-}
-
-// deletedTopicIDs returns the IDs of the topics that the changes delete, by name.
-func deletedTopicIDs(changes []*apply.Change) map[string]string {
-	ids := map[string]string{}
-	for _, c := range changes {
-		if id, ok := c.DeletedTopicID(); ok {
-			ids[c.Name] = undelete.FormatID(id)
-		}
-	}
-	return ids
 }
 
 // watchState runs rounds until ctx is done. It fails only if the sources are invalid at the start.

@@ -294,7 +294,7 @@ func backupAdoptCommand() *cobra.Command {
 	})
 }
 
-// backupRestoreFlags holds the flags of backup restore that topic undelete does not have.
+// backupRestoreFlags holds the flags of backup restore that select what is restored from the backup.
 type backupRestoreFlags struct {
 	topics, skip                      []string
 	skipExisting, allowSchemaMismatch bool

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin/balance"
-	"minikafka/internal/admin/undelete"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
@@ -121,8 +120,6 @@ type drainedBroker struct {
 	Voter        bool  `json:"voter"` // The node is still a voter of the controller quorum.
 	// StrayLogs are the broker's stray logs that may hold the only copy of their records.
 	StrayLogs []balance.StrayLog `json:"strayLogs,omitempty"`
-	// DeletedTopics names the deleted topics that cannot be undeleted completely without the broker.
-	DeletedTopics []string `json:"deletedTopics,omitempty"`
 }
 
 func (c *decommissionCmd) run(s *session, ids []int32) error {
@@ -196,8 +193,6 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 				"the brokers are drained, but listing their stray logs failed: %w\nRun the command again", err)
 		}
 	}
-	var deleted []*undelete.DeletedTopic
-	s.lookUpDeletedTopics(func(ctx context.Context) { deleted, _, _ = undelete.List(ctx, s.client, "") })
 	result := decommissionResult{moveTotals: bar.result()}
 	for _, id := range ids {
 		broker := drainedBroker{
@@ -208,7 +203,6 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 			StrayLogs: slices.DeleteFunc(slices.Clone(strays), func(l balance.StrayLog) bool {
 				return l.Broker != id || l.Redundant || l.Bytes == 0
 			}),
-			DeletedTopics: namesDependingOn(deleted, id, ids),
 		}
 		for _, v := range quorum.CurrentVoters {
 			broker.Voter = broker.Voter || v.ReplicaID == id
@@ -221,25 +215,11 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 		}
 		for _, broker := range result.Brokers {
 			s.printf("%s\n", broker.describe())
-			if len(broker.DeletedTopics) > 0 {
-				s.printf("These deleted topics cannot be undeleted without it; restore those that you need first: %s\n",
-					strings.Join(broker.DeletedTopics, ", "))
-			}
 			if broker.Voter {
 				s.printVoterHint(quorum.CurrentVoters, broker.ID)
 			}
 		}
 	})
-}
-
-// namesDependingOn returns the names of the deleted topics that need a broker, if all drained brokers are stopped.
-func namesDependingOn(deleted []*undelete.DeletedTopic, broker int32, drained []int32) (names []string) {
-	for _, t := range deleted {
-		if t.DependsOn(broker, drained...) {
-			names = append(names, t.Name)
-		}
-	}
-	return slices.Compact(names)
 }
 
 // describe returns the broker's state and the operator's next step.

@@ -47,7 +47,7 @@ func TestDryRunChecksAndChangesNothing(t *testing.T) {
 		time.Minute, 20*time.Millisecond)
 	before := state()
 	for command, want := range map[string]string{
-		"topic delete orders --immediate":             `^Would delete topic orders: up to 2 records .* in 1 partition.\n$`,
+		"topic delete orders":                         `^Would delete topic orders: up to 2 records .* in 1 partition.\n$`,
 		"topic delete orders -o json":                 `^\[\n  "orders"\n\]\nWould delete topic orders`,
 		"topic purge orders":                          `^Would purge topic orders: up to 2 records .*\n$`,
 		"topic trim orders --before 1":                `orders +0 +0 +1\nDry run`,

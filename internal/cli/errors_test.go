@@ -85,7 +85,6 @@ func TestDefaultBrokerAdviceAndListings(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Contains(t, s.runLine("schema list"), "with: minikafka --schema-registry\n")
-	require.Contains(t, s.runLine("topic undelete orders"), "minikafka.deleted.topic.retention.ms is 0")
 	s.runLine("produce orders tea")
 	s.runLine("consume orders -g billing")
 	require.NotContains(t, s.runLine("group reset minikafka.lock.job --create --topic orders --to earliest"), "status")

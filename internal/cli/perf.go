@@ -17,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/admin/undelete"
 	"minikafka/internal/cli/kafkatools"
 	"minikafka/internal/lib/humanize"
 )
@@ -152,12 +151,9 @@ func (l *perfRun) limitCountToFreeSpace() error {
 func (l *perfRun) deleteTempTopic() error {
 	l.ctx = context.WithoutCancel(l.ctx)
 	return l.withTimeout(requestTimeout, func() error {
-		deleted, err := l.DeleteTopic(l.ctx, l.topic)
-		if err != nil {
+		if _, err := l.DeleteTopic(l.ctx, l.topic); err != nil {
 			return fmt.Errorf("failed to delete topic %s (run minikafka topic delete %[1]s): %w", l.topic, err)
 		}
-		// Its files expire anyway, and Apache Kafka retains none.
-		_, _, _ = undelete.Remove(l.ctx, l.client, l.topic, undelete.FormatID(deleted.ID), false)
 		return nil
 	})
 }

@@ -14,7 +14,6 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/restore"
-	"minikafka/internal/admin/undelete"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
@@ -22,7 +21,7 @@ import (
 // restoreProgressInterval is the time between two progress lines.
 const restoreProgressInterval = 2 * time.Second
 
-// restoreFlags holds the flags that backup restore and topic undelete share.
+// restoreFlags holds the flags of backup restore that correspond to restore.Options.
 type restoreFlags struct {
 	set                       *pflag.FlagSet
 	as, until, rate           string
@@ -130,9 +129,6 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 	plan, err := restore.NewPlan(s.ctx, s.client, source, opts)
 	if err != nil {
 		return err
-	}
-	if _, hasCheckedSpace := source.(*undelete.Source); !hasCheckedSpace {
-		plan.Warnings = append(plan.Warnings, undelete.EvictionWarnings(s.ctx, s.client, &plan.Report)...)
 	}
 	if s.output == "table" {
 		s.printRestorePlan(&plan.Report)

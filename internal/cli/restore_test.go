@@ -16,19 +16,15 @@ import (
 func TestRestoreReplacesUnusedTopicAndFollowsRestoredDefault(t *testing.T) {
 	secured := []string{
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		retainDeletedTopics,
 	}
 	s := startBrokerAndCLI(t, secured...)
 	t.Setenv(backupURLEnvVar, t.TempDir())
 	for _, line := range []string{
 		"config set log.retention.ms=2d", "topic create orders", "produce orders a",
-		"acl allow alice read --topic orders", "backup create", "topic delete orders", "topic create orders -p 2",
-		"topic delete orders", "topic create orders -p 2",
+		"acl allow alice read --topic orders", "backup create",
 	} {
 		require.NotContains(t, s.runLine(line), "\nstatus", line)
 	}
-	require.Regexp(t, "Restored 1 topic(?s:.*)because the later ones are empty", s.runLine("topic undelete orders"))
-	require.Equal(t, "a\n", s.runLine("consume orders -o value"))
 
 	s = startBrokerAndCLI(t, secured...)
 	s.runLine("topic create orders -p 3 -c retention.ms=1h")
@@ -121,7 +117,7 @@ func TestTopicThatInterruptedRestoreHasFrozenNamesItsRemedy(t *testing.T) {
 	require.NoError(t, kclient.AlterResource(t.Context(), client, change))
 
 	const remedy = "mirror unfreeze --topic orders"
-	require.Regexp(t, "A restore or an undelete has frozen it(?s:.*)"+remedy, s.runLine("topic show orders"))
+	require.Regexp(t, "A restore has frozen it(?s:.*)"+remedy, s.runLine("topic show orders"))
 	require.Contains(t, s.runLine(remedy), "Unfroze 1 topic")
 	require.NotContains(t, s.runLine("produce orders tea"), "status")
 }

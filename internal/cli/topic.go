@@ -21,21 +21,17 @@ import (
 func topicCommand() *cobra.Command {
 	return parentCommand("topic", "List, create, show, alter and delete topics",
 		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicTrimCommand(),
-		topicPurgeCommand(), topicDeleteCommand(), topicUndeleteCommand())
+		topicPurgeCommand(), topicDeleteCommand())
 }
 
 func topicListCommand() *cobra.Command {
-	var internal, deleted bool
+	var internal bool
 	cmd := &cobra.Command{
 		Use: "list [FILTER]", Short: "List topics with their size and health",
-		Example: "minikafka topic list\nminikafka topic list order -o json\nminikafka topic list --deleted",
+		Example: "minikafka topic list\nminikafka topic list order -o json",
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that topic undelete can restore")
 	return adminCommand(cmd, func(s *session, args []string) error {
-		if deleted {
-			return s.listDeletedTopics(strings.Join(args, ""))
-		}
 		topics, err := s.Topics(s.ctx, strings.Join(args, ""), internal)
 		if err != nil {
 			return err

@@ -33,7 +33,6 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/transactions":               handleListTransactions,
 		"GET /api/v1/transactions/hanging":       handleListHangingTransactions,
 		"GET /api/v1/topics":                     handleListTopics,
-		"GET /api/v1/deleted-topics":             handleListDeletedTopics,
 		"GET /api/v1/topics/{topic}":             handleDescribeTopic,
 		"GET /api/v1/topics/{topic}/consumers":   handleListTopicConsumers,
 		"GET /api/v1/topics/{topic}/messages":    handleListMessages,

@@ -19,7 +19,6 @@ import (
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/admin/schema"
-	"minikafka/internal/admin/undelete"
 	"minikafka/internal/spec/health"
 	"minikafka/lock"
 )
@@ -52,7 +51,6 @@ func apiTypes() map[string]any {
 		"Connection":           Connection{},
 		"ConnectionList":       connectionsResponse{},
 		"Content":              bytesPreview{},
-		"DeletedTopic":         undelete.DeletedTopic{},
 		"Election":             admin.Election{},
 		"EventsResponse":       admin.Events{},
 		"Findings":             diagnosticsResponse{},

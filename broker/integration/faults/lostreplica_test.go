@@ -31,8 +31,6 @@ type lostReplicaTest struct {
 
 // runWithBothRoles runs test with brokers that are voters, and with brokers that only observe the metadata log.
 func runWithBothRoles(t *testing.T, test func(*lostReplicaTest), properties ...string) {
-	// Without retention, the logs of a missed deletion become stray logs.
-	properties = append(properties, "minikafka.deleted.topic.retention.ms=0")
 	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for _, role := range []string{"voters", "observers"} {

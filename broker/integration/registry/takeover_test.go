@@ -335,7 +335,7 @@ func TestLossIsReportedUntilTheSchemasAreImportedOrItIsAccepted(t *testing.T) {
 	for _, path := range []string{"/subjects", "/schemas", "/subjects/a/versions/1", "/schemas/ids/1"} {
 		r := n.try("GET "+path, "")
 		require.Equal(t, 50001, r.code(), path)
-		require.Contains(t, r.body, "topic undelete _schemas")
+		require.Contains(t, r.body, "restore _schemas")
 	}
 	n.expect("GET /subjects?deleted=true", "", `[]`)
 	n.fails(40401, "POST /subjects/a", numbered(1))

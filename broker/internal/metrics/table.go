@@ -211,21 +211,8 @@ func brokerMetrics() []metric {
 		},
 		{
 			"minikafka_log_directory_usable_bytes", gauge, "directory",
-			"Free bytes in the file system of a log directory, including its retained logs of deleted topics.",
+			"Free bytes in the file system of a log directory.",
 			(*scrape).collectUsableBytes,
-		},
-		{
-			"minikafka_deleted_logs", gauge, "", "Logs of deleted topics that the broker retains for topic undelete.",
-			brokerMetricCollector(func(s *scrape) int64 { return s.Store.Retained().Totals().Logs }),
-		},
-		{
-			"minikafka_deleted_log_bytes", gauge, "", "Size of the retained logs of deleted topics.",
-			brokerMetricCollector(func(s *scrape) int64 { return s.Store.Retained().Totals().Bytes }),
-		},
-		{
-			"minikafka_deleted_logs_evicted_total", counter, "",
-			"Retained logs that were removed before they expired, for lack of disk space or inodes.",
-			brokerMetricCollector(func(s *scrape) int64 { return s.Store.Retained().Totals().Evictions }),
 		},
 		{
 			"minikafka_stray_logs", gauge, "", "Logs that the broker has set aside and does not serve.",

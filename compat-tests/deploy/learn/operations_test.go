@@ -19,8 +19,6 @@ func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
 	runOperationsPages(t, "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
 }
 
-func TestUndeleteGuideCommandOutput(t *testing.T) { runOperationsPages(t, "", "undelete.md") }
-
 func TestRecipesCommandOutput(t *testing.T) {
 	// The page names no address, so these variables move its broker and commands to the run's subnet.
 	const env = "KAFKA_LISTENERS=PLAINTEXT://127.0.0.61:9092 MINIKAFKA_BROKERS=127.0.0.61:9092"

@@ -236,7 +236,7 @@ func (w *workload) retentionStep() func(context.Context) error {
 
 const scratchPrefix = "scratch-"
 
-// deleteScratchTopics deletes the topics of undeleteTopic, including an incomplete restore.
+// deleteScratchTopics deletes the topics of createScratchTopic.
 func (w *workload) deleteScratchTopics(ctx context.Context) error {
 	listed, err := w.admin.ListTopics(ctx)
 	for name := range listed {
@@ -268,31 +268,13 @@ func (w *workload) createScratchTopic(ctx context.Context) (string, error) {
 // scratchLength is the number of records in each partition of a scratch topic.
 const scratchLength = 20
 
-// undeleteTopic creates, fills, deletes and restores a topic.
-func (w *workload) undeleteTopic(ctx context.Context) error {
-	topic, err := w.createDeletedTopic(ctx)
-	if err != nil {
-		return err
-	}
-	return w.restoreDeletedTopic(ctx, topic)
-}
-
-// createDeletedTopic creates, fills and deletes a scratch topic.
-func (w *workload) createDeletedTopic(ctx context.Context) (string, error) {
+// replaceScratchTopic deletes the scratch topics, and then creates, fills and checks a new one.
+func (w *workload) replaceScratchTopic(ctx context.Context) error {
 	if err := w.deleteScratchTopics(ctx); err != nil {
-		return "", err
+		return err
 	}
 	topic, err := w.createScratchTopic(ctx)
 	if err != nil {
-		return "", err
-	}
-	_, err = w.admin.DeleteTopic(ctx, topic)
-	return topic, err
-}
-
-// restoreDeletedTopic undeletes a topic of createDeletedTopic and checks its records.
-func (w *workload) restoreDeletedTopic(ctx context.Context, topic string) error {
-	if _, err := w.command(ctx, "topic", "undelete", topic); err != nil {
 		return err
 	}
 	logs, err := w.readLogs(ctx, topic)
@@ -302,7 +284,7 @@ func (w *workload) restoreDeletedTopic(ctx context.Context, topic string) error 
 	for index := range int32(2) {
 		l := logs[history.Partition{Topic: topic, Index: index}]
 		if err := checkLog(l, scratchLength); err != nil || l.start != 0 {
-			w.violate("restored partition %s-%d, which starts at %d: %v", topic, index, l.start, err)
+			w.violate("partition %s-%d, which starts at %d: %v", topic, index, l.start, err)
 		}
 	}
 	return nil

@@ -99,7 +99,7 @@ func (s *site) browseConsole(ctx context.Context) error {
 	var errs error
 	for _, page := range []string{
 		"cluster", "quorum", "brokers/1", "topics", "topics/events", "topics/events/messages",
-		"topics/events/diagnostics", "deleted-topics", "groups", "groups/" + consumerGroup, "transactions",
+		"topics/events/diagnostics", "groups", "groups/" + consumerGroup, "transactions",
 		"history", "events", "schemas", "mirrors", "balance", "backups", "locks", "connections", "users", "acls",
 	} {
 		_, err := request(ctx, browser, http.MethodGet, api+page, nil)

@@ -119,7 +119,6 @@ func (r *soakRun) startSites() {
 			"minikafka.balance.mode=full",
 			"minikafka.balance.max.disk.percent=100", // Other data shares the volume.
 			"minikafka.client.telemetry.enable=true",
-			"minikafka.deleted.topic.retention.ms=180000",
 			"minikafka.history.interval.ms=3000",
 		)
 	}
@@ -146,7 +145,7 @@ func (r *soakRun) startFeatures() {
 	r.startConsumers("mirror reader", 1, r.readFrom(r.mirror))
 	r.startCommonSteps(stepPause)
 	for name, step := range map[string]func(context.Context) error{
-		"undelete":          r.undeleteTopic,
+		"topic deletion":    r.replaceScratchTopic,
 		"balancing":         r.unbalance,
 		"schema registry":   r.schemas.step,
 		"log start offsets": r.retentionStep(),

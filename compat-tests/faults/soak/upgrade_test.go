@@ -21,7 +21,7 @@ var upgradeFrom = flag.String("upgrade-from", "", "absolute path of the older mi
 const (
 	upgradeStepPause = 5 * time.Second
 	// removedConfig is a dynamic config of the old version that the current one must tolerate in its metadata.
-	removedConfig = "minikafka.balance.tolerance.percent"
+	removedConfig = "minikafka.deleted.topic.retention.ms"
 )
 
 // upgradeRun is a workload on nodes whose binary changes.
@@ -74,7 +74,7 @@ func (u *upgradeRun) startOldVersion() {
 	require.NoError(u.t, replaceFile(u.statePath(), stateFile(len(u.Nodes), u.retention, firstRevision)))
 	u.mustCommand("apply", "-f", u.statePath())
 	u.awaitCommand("diff", "-f", u.statePath())
-	u.mustCommand("config", "set", "minikafka.deleted.topic.retention.ms=1800000", removedConfig+"=20")
+	u.mustCommand("config", "set", removedConfig+"=1800000")
 	u.startClients()
 	u.startCommonSteps(upgradeStepPause)
 	u.repeat(u.steps, "schema registry", upgradeStepPause, u.schemas.step)
@@ -88,18 +88,14 @@ func (u *upgradeRun) changeVersions() {
 	u.changeVersion("upgrade", currentBinary(u.t))
 }
 
-// changeVersion switches the nodes and then the commands to a binary, which must be able to restore a topic
-// that was deleted before.
+// changeVersion switches the nodes and then the commands to a binary. The binary finds the directories
+// of a topic that the other version has just deleted.
 func (u *upgradeRun) changeVersion(description, binary string) {
-	var deleted string
-	u.await("a deleted topic", func(ctx context.Context) (err error) {
-		deleted, err = u.createDeletedTopic(ctx)
-		return err
-	})
+	u.await("a scratch topic", u.replaceScratchTopic)
+	u.await("the deletion of the scratch topics", u.deleteScratchTopics)
 	u.roll(description, binary)
 	u.binary = binary
 	u.awaitCommand("diff", "-f", u.statePath())
-	u.await("an undelete", func(ctx context.Context) error { return u.restoreDeletedTopic(ctx, deleted) })
 }
 
 // roll restarts each node with a binary, as docs/operations/upgrade.md describes. Every feature must make

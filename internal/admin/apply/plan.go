@@ -78,11 +78,6 @@ type Change struct {
 	schema     schemaChange
 }
 
-// DeletedTopicID returns the ID of the topic that the change deletes. ok is false for any other change.
-func (c *Change) DeletedTopicID() (id [16]byte, ok bool) {
-	return c.topicID, c.Kind == Topics && c.Action == Delete
-}
-
 // String returns the change as one line, such as "update topic orders (partitions: 3 -> 6)".
 func (c *Change) String() string {
 	text := fmt.Sprintf("%s %s %s", c.Action, c.Kind.singular(), c.Name)

@@ -31,21 +31,11 @@ type deletedLog struct {
 	at    time.Time
 }
 
-// retainedLogs is the size of a directory's logs of deleted topics, which its broker evicts on demand.
-type retainedLogs struct {
-	dirKey
-	volume string
-	bytes  int64
-}
-
 // addLogDir adds a directory of a DescribeLogDirs response to b and to the observation.
 func (o *observation) addLogDir(b *planner.Broker, d *kmsg.DescribeLogDirsResponseDir) {
 	usage, ok, _ := privatetag.DiskUsage.Response().Get(&d.UnknownTags)
 	if ok {
 		o.reportsUsage[b.ID] = true
-	}
-	if usage.RetainedBytes > 0 && usage.Volume != "" {
-		o.retained = append(o.retained, retainedLogs{dirKey{b.ID, d.Dir}, usage.Volume, usage.RetainedBytes})
 	}
 	stalled := d.ErrorCode == kerr.RequestTimedOut.Code
 	b.Dirs = append(b.Dirs, planner.LogDir{
@@ -78,7 +68,7 @@ func (o *observation) addLogDir(b *planner.Broker, d *kmsg.DescribeLogDirsRespon
 	}
 }
 
-// addUnusedBytes completes the directories' UsableBytes, DeletingBytes and StrayBytes.
+// addUnusedBytes completes the directories' DeletingBytes and StrayBytes.
 func (c *collector) addUnusedBytes(o *observation) {
 	c.trackDeletedLogs(o)
 	inferred := map[dirKey]int64{}
@@ -107,17 +97,6 @@ func (c *collector) addUnusedBytes(o *observation) {
 			// The reported and the inferred bytes can describe the same logs.
 			d.DeletingBytes = max(d.DeletingBytes, inferred[key]) + deleting[key]
 			d.StrayBytes = kept[key]
-			o.addRetainedBytes(b.ID, d)
-		}
-	}
-}
-
-// addRetainedBytes counts the retained logs of the other directories on d's volume as usable. Its broker has
-// counted only those of d itself.
-func (o *observation) addRetainedBytes(broker int32, d *planner.LogDir) {
-	for _, r := range o.retained {
-		if r.volume == d.Volume && r.dirKey != (dirKey{broker, d.Path}) && d.UsableBytes > 0 {
-			d.UsableBytes = min(d.UsableBytes+r.bytes, d.TotalBytes)
 		}
 	}
 }

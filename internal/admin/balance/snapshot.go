@@ -65,7 +65,6 @@ type observation struct {
 	sampled time.Duration // The time over which write rates have been measured.
 
 	strays       []StrayLog
-	retained     []retainedLogs
 	reportsUsage map[int32]bool        // The brokers that support privatetag.DiskUsage.
 	redundancy   map[string]redundancy // By internal topic.
 }

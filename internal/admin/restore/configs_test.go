@@ -211,8 +211,7 @@ func TestMemberInReplacedTopicConflictsOnlyIfItCanSkipRecords(t *testing.T) {
 	plan := func(starts ...int64) *Plan {
 		source := newTestSource().commit("billing", "orders", 7, 7).
 			add("orders", "", newTestLog(starts[0]).plain(10, 1), newTestLog(starts[1]).plain(10, 1))
-		source.IsFinal = true
-		return s.plan(source, Options{})
+		return s.plan(source, Options{AllowActiveGroups: true})
 	}
 	s.eventually(func(c *assert.CollectT) {
 		require.ErrorContains(c, plan(5, 0).Err(), "can skip records; stop those consumers first")

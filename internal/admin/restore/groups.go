@@ -204,8 +204,7 @@ func (t *topicRestore) hasOffsetsOf(group string) bool {
 // the name exists again. The members of a resumed restore were checked by its first run.
 func (p *Plan) mayBeAhead(group string) bool {
 	return slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
-		return t.Action == Create && t.Name == t.SourceName && (!p.contents.IsFinal || t.omittedOffsets() > 0) &&
-			t.hasOffsetsOf(group)
+		return t.Action == Create && t.Name == t.SourceName && t.hasOffsetsOf(group)
 	})
 }
 

@@ -179,7 +179,7 @@ func compareRestoreOrder(a, b string) int {
 }
 
 func (p *Plan) newTopicRestore(source *Topic) (*topicRestore, error) {
-	identity := fmt.Sprintf("%q %q %v", cmp.Or(source.DataID, p.contents.ID), source.Name, source.ID)
+	identity := fmt.Sprintf("%q %q %v", p.contents.ID, source.Name, source.ID)
 	if !p.opts.Until.IsZero() {
 		identity += fmt.Sprint(" ", p.opts.Until.UnixMilli())
 	}
@@ -206,7 +206,6 @@ func (p *Plan) newTopicRestore(source *Topic) (*topicRestore, error) {
 func (p *Plan) newState(t *topicRestore) mirrorspec.Topic {
 	now := time.Now().UnixMilli()
 	r := &mirrorspec.Restore{ID: t.id, StartedMs: now, AwaitsOffsets: len(t.offsets) > 0, OmitsOffsets: t.omitsOffsets}
-	r.InitialLeaderEpoch = t.source.NextLeaderEpoch
 	base := t.source.Command
 	if command := strings.TrimSpace(base + " " + p.opts.Flags); base != "" && mirrorspec.IsRestoreText(command) {
 		r.Command = command
@@ -300,8 +299,7 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 		t.conflictf("exists, and a restore never overwrites records; add --skip-existing to restore the other "+
 			"topics, and then restore this one with --topic %s --as %[1]s-old", t.Name)
 	default:
-		t.conflictf("exists, and a restore never overwrites records; %s",
-			cmp.Or(t.source.ExistsRemedy, renameRemedy+", or delete it first"))
+		t.conflictf("exists, and a restore never overwrites records; %s, or delete it first", renameRemedy)
 	}
 	return nil
 }

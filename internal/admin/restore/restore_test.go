@@ -226,11 +226,7 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 		}))
 	require.Equal(t, "other", <-assigned)
 	// It could have a position in a lost topic of that name, beyond the restored records.
-	final := source.with(nil)
-	final.IsFinal = true
 	require.ErrorContains(t, s.plan(source, Options{}).Err(), "--allow-active-groups")
-	require.ErrorContains(t, s.plan(final, Options{Until: time.UnixMilli(l.timestamp - 100)}).Err(), "group running")
-	require.NoError(t, s.plan(final, Options{}).Err())
 	require.NoError(t, s.plan(source, Options{Topics: []string{"orders"}, As: "copy"}).Err())
 	p := s.plan(source, Options{AllowActiveGroups: true})
 	require.NoError(t, p.Err())

@@ -169,7 +169,7 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 			return kerr.UnknownTopicOrPartition // A broker may still have a deleted topic of this name.
 		case isForeign:
 			t.spec = mirrorspec.Topic{}
-			return fmt.Errorf("%w; %s", errForeignTopic, cmp.Or(t.source.ExistsRemedy, renameRemedy))
+			return fmt.Errorf("%w; %s", errForeignTopic, renameRemedy)
 		}
 		t.target = &target{cluster: p.cluster, name: t.Name, id: m.ID, startedMs: t.spec.Restore.StartedMs}
 		t.target.leaders = m.Leaders

@@ -1,5 +1,5 @@
 // Package restore creates topics from stored record batches, at their original offsets (ADR 0040). It is a
-// Kafka client of a Mini Kafka cluster. Backups and deleted topics each provide a Source.
+// Kafka client of a Mini Kafka cluster. Package backup provides the Source.
 //
 // NewPlan compares a Source with the cluster and changes nothing. Plan.Run creates each topic in the read-only
 // state mirrorspec.Restoring, commits the groups' offsets, sends the batches to the partition leaders and makes
@@ -45,15 +45,13 @@ const MaxOpenPartitions = 6
 
 // Contents describes the data of a Source.
 type Contents struct {
-	// ID identifies the data across processes, for example by the ID of a backup or of a deleted topic. A
-	// restore resumes only the topics that it created from a source with the same ID.
+	// ID identifies the data across processes, for example by the ID of a backup. A restore
+	// resumes only the topics that it created from a source with the same ID.
 	ID string
 	// Time is the time at which the data was captured.
 	Time   time.Time
 	Topics []Topic
 	Groups []Group
-	// IsFinal is true if the topics had no later records, so that no consumer can be beyond Partition.End.
-	IsFinal bool
 	// LockOffset is the log end offset of topics.Locks, or 0 if it did not exist. A restore of all topics
 	// advances the cluster's fencing tokens far beyond it in either case.
 	LockOffset int64
@@ -71,15 +69,9 @@ type Topic struct {
 	Defaults   map[string]string
 	Partitions []Partition // Indexed by partition.
 
-	// DataID, if not empty, replaces Contents.ID for a topic that can also be restored from a Source with other topics.
-	DataID string
 	// Command is the command line that restores the topic, without secrets and without the flags that correspond to
 	// Options. It is stored in the topic, to tell operators how to resume.
 	Command string
-	// NextLeaderEpoch exceeds the leader epochs that the topic's clients have seen. It is 0 if they are unknown.
-	NextLeaderEpoch int32
-	// ExistsRemedy, if not empty, tells the operator how to proceed if the name is in use.
-	ExistsRemedy string
 }
 
 // Partition describes the log of a partition in a Source.

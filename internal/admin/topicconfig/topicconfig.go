@@ -60,8 +60,6 @@ func exceptions() []exception {
 			"it depends on the number of replicas in the destination"},
 		{[]string{"unclean.leader.election.enable"}, [2]rule{unlessWeakerAndImplicit, never}, isEnabled,
 			"each cluster chooses between availability and its records"},
-		{[]string{"file.delete.delay.ms"}, [2]rule{unlessWeakerAndImplicit, unlessWeakerAndImplicit}, isLower,
-			"an override would shorten the time in which the destination can undelete the topic"},
 		{[]string{"*.throttled.replicas"}, [2]rule{never, never}, nil, "it names brokers of the source"},
 		{[]string{"remote.*", "local.retention.*"}, [2]rule{never, never}, nil, "tiered storage is not implemented"},
 		{[]string{mirrorspec.TopicKey + "*"}, [2]rule{never, never}, nil, "it holds the state of a mirror or restore"},

@@ -39,7 +39,6 @@ func TestWeakerValuesFollowTheirRules(t *testing.T) {
 		{"min.insync.replicas", "2", "1", "1100"},
 		{"unclean.leader.election.enable", "true", "false", "0100"},
 		{"unclean.leader.election.enable", "false", "true", "1100"},
-		{"file.delete.delay.ms", "1", "2", "0101"},
 		{"retention.ms", "1", "1", "0101"},
 		{"retention.ms", "1", "1 2", "1111"},
 	} {

@@ -39,8 +39,7 @@ func (s *devFlags) startFixture(ctx context.Context, stdin io.Reader) (_ context
 		}
 		_ = s.flags.Set("data-dir", s.output.tempDir) // A string flag accepts any value.
 		stopTimeout = 5 * time.Second
-		// These defaults make a reset and the first use of a coordinator cheaper.
-		s.defaults[config.DeletedTopicRetentionMs.Name()] = "0"
+		// These defaults make the first use of a coordinator cheaper.
 		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			s.defaults[topic+".num.partitions"] = "3"
 		}

@@ -134,17 +134,6 @@ func WaitList[T any](ctx context.Context, calls []*Call, omitted ...error) ([]T,
 	return list, nil
 }
 
-// WaitEach waits for one call per shard, and returns the response of each call that succeeds as a T.
-func WaitEach[T any](ctx context.Context, calls map[int32]*Call) map[int32]T {
-	results := make(map[int32]T, len(calls))
-	for partition, c := range calls {
-		if result, e := Wait[T](ctx, c); e == nil {
-			results[partition] = result
-		}
-	}
-	return results
-}
-
 // Wait blocks until c completes and returns its response as a T, or the Kafka error for its
 // failure.
 func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {

@@ -12,37 +12,16 @@ type Delta struct {
 	Topics map[UUID]*Topic // Created or changed topics by ID.
 	// DeletedTopics holds the deleted topics by ID, as they were in the previous image.
 	DeletedTopics map[UUID]*Topic
-	// Deletions has the same keys as DeletedTopics. It is nil if that is empty.
-	Deletions   map[UUID]Deletion
-	Configs     map[Resource]struct{}
-	Brokers     map[int32]struct{}
-	Features    bool
-	ACLs        map[UUID]*AccessControlEntryRecord // Created ACLs by ID.
-	DeletedACLs map[UUID]*AccessControlEntryRecord // Deleted ACLs by ID.
-	Quotas      bool                               // Quotas is true if any client quota changed.
+	Configs       map[Resource]struct{}
+	Brokers       map[int32]struct{}
+	Features      bool
+	ACLs          map[UUID]*AccessControlEntryRecord // Created ACLs by ID.
+	DeletedACLs   map[UUID]*AccessControlEntryRecord // Deleted ACLs by ID.
+	Quotas        bool                               // Quotas is true if any client quota changed.
 	// Credentials is true if any SCRAM credential or delegation token changed.
 	Credentials bool
 	// SkipsRecords is true if the node has loaded the leader's snapshot, and so has missed the intermediate states.
 	SkipsRecords bool
-}
-
-// Deletion is the last known state of a deleted topic.
-type Deletion struct {
-	Topic   *Topic
-	Configs map[string]string
-	// IsFinal is true if this is the state at the RemoveTopicRecord, and therefore the same on every node. A
-	// node that learns of the deletion from a snapshot may have missed any number of changes.
-	IsFinal bool
-	// Timestamp is that of the first image without the topic, in Unix ms.
-	Timestamp int64
-}
-
-func (d *Delta) addDeletion(previous *Topic, deletion Deletion) {
-	if d.Deletions == nil {
-		d.Deletions = map[UUID]Deletion{}
-	}
-	d.DeletedTopics[previous.ID] = previous
-	d.Deletions[previous.ID] = deletion
 }
 
 func newDelta() *Delta {
@@ -160,7 +139,6 @@ func isTransactionRecord(r Record) bool {
 // modified.
 func Apply(from *Image, records []Record, pos Position) (*Image, *Delta, error) {
 	next := *from
-	next.Timestamp = pos.Timestamp
 	b := imageBuilder{
 		next:             &next,
 		delta:            newDelta(),
@@ -178,6 +156,7 @@ func Apply(from *Image, records []Record, pos Position) (*Image, *Delta, error) 
 	}
 	next.Offset = pos.Offset
 	next.Epoch = pos.Epoch
+	next.Timestamp = pos.Timestamp
 	next.byName, next.byID, next.byNormalizedName = b.byName.build(), b.byID.build(), b.byNormalizedName.build()
 	next.configs, next.keyed = b.configs.build(), b.keyed.build()
 	return &next, b.delta, nil
@@ -235,10 +214,8 @@ func (b *imageBuilder) removeTopic(r *RemoveTopicRecord) error {
 	if !ok {
 		return fmt.Errorf("unknown topic ID %s", id)
 	}
-	res := Resource{ResourceTopic, t.Name}
-	configs, hasConfigs := b.configs.get(res)
 	if old, ok := b.next.byID.get(id); ok {
-		b.delta.addDeletion(old, Deletion{Topic: t, Configs: configs, IsFinal: true, Timestamp: b.next.Timestamp})
+		b.delta.DeletedTopics[id] = old
 	}
 	delete(b.delta.Topics, id)
 	b.byID.remove(id)
@@ -246,7 +223,8 @@ func (b *imageBuilder) removeTopic(r *RemoveTopicRecord) error {
 	if holder, _ := b.byNormalizedName.get(normalizeTopicName(t.Name)); holder == t.Name {
 		b.byNormalizedName.remove(normalizeTopicName(t.Name))
 	}
-	if hasConfigs {
+	res := Resource{ResourceTopic, t.Name}
+	if _, ok := b.configs.get(res); ok {
 		b.configs.remove(res)
 		b.delta.Configs[res] = struct{}{}
 	}

@@ -314,21 +314,3 @@ func heapAllocAfterGC() uint64 {
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
-
-// An ISR change can share a batch with the deletion, and decides which replicas are complete.
-func TestDeletionHasStateAtRemoveTopicRecord(t *testing.T) {
-	from, _, err := Apply(Empty("c"), []Record{
-		&TopicRecord{Name: "t", TopicID: UUID{1}},
-		&PartitionRecord{TopicID: UUID{1}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}},
-		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "t", Name: "a", Value: new("1")},
-	}, Position{Offset: 3})
-	require.NoError(t, err)
-	_, delta, err := Apply(from, []Record{
-		&PartitionChangeRecord{TopicID: UUID{1}, ISR: []int32{1}}, &RemoveTopicRecord{TopicID: UUID{1}},
-	}, Position{Offset: 5, Timestamp: 77})
-	require.NoError(t, err)
-	deletion := delta.Deletions[UUID{1}]
-	require.Equal(t, []int32{1}, deletion.Topic.Partitions[0].ISR)
-	require.Equal(t, map[string]string{"a": "1"}, deletion.Configs)
-	require.EqualValues(t, 77, deletion.Timestamp)
-}

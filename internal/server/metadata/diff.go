@@ -17,8 +17,7 @@ func Diff(from, to *Image) *Delta {
 	}
 	for t := range from.Topics() {
 		if _, ok := to.byID.get(t.ID); !ok {
-			configs := from.Configs(Resource{ResourceTopic, t.Name})
-			d.addDeletion(t, Deletion{Topic: t, Configs: configs, Timestamp: to.Timestamp})
+			d.DeletedTopics[t.ID] = t
 		}
 	}
 	for r, c := range to.configs.all() {

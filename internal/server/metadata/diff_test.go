@@ -32,12 +32,6 @@ func TestDiffMatchesDeltaFromApply(t *testing.T) {
 		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: QuotaUser}}, QuotaKey: "producer_byte_rate", Value: 2},
 	}, Position{Offset: 20})
 	require.NoError(t, err)
-	require.NotEmpty(t, want.Deletions)
-	for id, deletion := range want.Deletions {
-		require.True(t, deletion.IsFinal)
-		deletion.IsFinal = false // A snapshot does not show the state at the deletion.
-		want.Deletions[id] = deletion
-	}
 	require.Equal(t, want, Diff(from, to))
 	require.Equal(t, newDelta(), Diff(to, to))
 	require.Equal(t, FullDelta(to), Diff(Empty("c"), to))

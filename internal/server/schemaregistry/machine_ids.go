@@ -160,7 +160,7 @@ func (m *Machine) hasLostIDs() bool {
 	return recorded != "" && recorded != m.origin.topicID || m.lacksRecords()
 }
 
-// lacksRecords reports whether the log falls short of the cluster metadata. An undeleted topic has another ID,
+// lacksRecords reports whether the log falls short of the cluster metadata. A restored topic has another ID,
 // but does not.
 func (m *Machine) lacksRecords() bool {
 	recorded, stored := m.origin.issued, m.issuedIDs()

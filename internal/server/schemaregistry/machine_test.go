@@ -154,18 +154,18 @@ func TestOnlyAnIncompleteLogHasLostSchemas(t *testing.T) {
 	l := newMemoryLog(logOrigin{topicID: "deleted", stoppedMs: 1}) // Its IDs have a gap.
 	l.add(t, "s", "1")
 	l.add(t, "s", "2")
-	undeleted := logOrigin{topicID: "undeleted", stoppedMs: 2, issued: l.issuedIDs()}
-	require.False(t, l.load(undeleted, l.end).hasLostSchemas())
-	older := l.load(undeleted, l.end-1)
+	restored := logOrigin{topicID: "restored", stoppedMs: 2, issued: l.issuedIDs()}
+	require.False(t, l.load(restored, l.end).hasLostSchemas())
+	older := l.load(restored, l.end-1)
 	older.add(t, "s", "3")
 	require.True(t, older.hasLostSchemas())
 	older.append(older.acceptLossRecords())
 	require.False(t, older.hasLostSchemas())
 
 	older.add(t, "s", "4")
-	undeleted.issued = older.issuedIDs()
-	require.False(t, older.load(undeleted, older.end).hasLostSchemas())
-	require.True(t, older.load(undeleted, older.end-1).hasLostSchemas(), "an acknowledgment covers only one loss")
+	restored.issued = older.issuedIDs()
+	require.False(t, older.load(restored, older.end).hasLostSchemas())
+	require.True(t, older.load(restored, older.end-1).hasLostSchemas(), "an acknowledgment covers only one loss")
 }
 
 // sampleRecord returns a version of about 1 KB.

@@ -137,10 +137,10 @@ func (s *Service) hasLostTopic(image *metadata.Image) bool {
 	return image.TopicByName(topics.Schemas) == nil && s.recordedIDs(image).HighestID > 0 && image.HasSchemaRegistry()
 }
 
-// recoveryAdvice says how to get missing schemas back. Neither an undeletion nor a restore overwrites a topic.
+// recoveryAdvice says how to get missing schemas back. A restore does not overwrite a topic.
 func recoveryAdvice(hasTopic bool) string {
 	if !hasTopic {
-		return "Before any schema is registered, run minikafka topic undelete _schemas, or restore that topic."
+		return "Before any schema is registered, restore _schemas with minikafka backup restore."
 	}
 	return "Run minikafka schema import --recover-ids --from URL with a registry that has the missing IDs."
 }

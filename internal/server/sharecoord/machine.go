@@ -25,9 +25,6 @@ type Settings struct {
 	MaxBatchBytes func() int
 	// Budget is charged for the state. If nil, there is no limit.
 	Budget *membudget.Part
-	// DeletedTopicRetention returns the period for which the state of a topic is kept if this coordinator has
-	// missed its deletion. If it is nil, the period is 0.
-	DeletedTopicRetention func() time.Duration
 }
 
 // sharePartition is the state of one share partition.
@@ -52,7 +49,6 @@ type Machine struct {
 	pruning      pruneState
 	// topicsDeletedAt is when Tick must look for deleted topics, or zero if it need not.
 	topicsDeletedAt time.Time
-	deleted         deletedTopics
 }
 
 // NewMachine returns an empty state machine, ready to replay the log.

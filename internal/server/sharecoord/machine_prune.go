@@ -80,24 +80,44 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return coordinator.Result{}
 }
 
+// TopicsDeleted replies with nil and makes the next Tick delete the state of deleted topics.
+func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token) coordinator.Result {
+	if len(m.partitions) > 0 {
+		m.topicsDeletedAt = now
+	}
+	return coordinator.Result{Replies: []coordinator.Reply{{Token: from}}}
+}
+
 // NextDeadline implements coordinator.Machine.
 func (m *Machine) NextDeadline() time.Time {
-	next := m.meter.Deadline(m.pruning.next)
-	if !m.topicsDeletedAt.IsZero() && m.topicsDeletedAt.Before(next) {
+	if !m.topicsDeletedAt.IsZero() {
 		return m.topicsDeletedAt
 	}
-	return next
+	return m.meter.Deadline(m.pruning.next)
 }
 
 // Tick deletes the state of deleted topics and prunes the log.
 func (m *Machine) Tick(now time.Time) (out coordinator.Result) {
 	switch {
-	case !m.topicsDeletedAt.IsZero() && !now.Before(m.topicsDeletedAt):
-		out = m.removeDeletedTopics(now)
+	case !m.topicsDeletedAt.IsZero():
+		m.topicsDeletedAt = time.Time{}
+		out = m.removeDeletedTopics()
 	case !now.Before(m.pruning.next):
 		out = m.prune(now)
 	}
 	m.meter.Update(now, m.measure, m.compact)
+	return out
+}
+
+// removeDeletedTopics returns tombstones for the share partitions whose topics no longer exist.
+func (m *Machine) removeDeletedTopics() (out coordinator.Result) {
+	image := m.settings.Image()
+	for _, key := range m.sortedKeys() {
+		if image.TopicByID(key.TopicID) == nil && m.fitsInBatch(key, 0) {
+			out.Records = append(out.Records, coordinator.Record{Key: encodeKey(keySnapshot, key)})
+			m.meter.MarkChanged()
+		}
+	}
 	return out
 }
 

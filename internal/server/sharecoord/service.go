@@ -13,7 +13,6 @@ import (
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/deletedtopic"
 )
 
 // ServiceOptions holds the configuration and dependencies of a Service.
@@ -29,9 +28,6 @@ type ServiceOptions struct {
 	DeleteRecords func(partition int32, offset int64) error
 	// Budget limits the memory of the state. If nil, there is no limit.
 	Budget *membudget.Account
-	// DeletedTopicRetention returns the period for which the state of a deleted topic with the given configs is
-	// kept. If it is nil, the period is 0.
-	DeletedTopicRetention func(topic string, configs map[string]string) time.Duration
 }
 
 // Service is the share coordinator. It routes each request to its share partition's shard and is
@@ -56,9 +52,6 @@ func (sh *shard) Stop() {
 
 // NewService returns a Service without shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
-	if o.DeletedTopicRetention == nil {
-		o.DeletedTopicRetention = func(string, map[string]string) time.Duration { return 0 }
-	}
 	s := &Service{opts: o}
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: o.Config.Partitions,
@@ -76,14 +69,8 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if len(delta.DeletedTopics) == 0 {
 		return
 	}
-	retention := map[metadata.UUID]time.Duration{}
-	for id, t := range delta.DeletedTopics {
-		retention[id] = s.opts.DeletedTopicRetention(t.Name, delta.Deletions[id].Configs)
-	}
 	for _, sh := range s.shards.All() {
-		sh.Notify(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			return m.TopicsDeleted(now, t, retention)
-		})
+		sh.Notify((*Machine).TopicsDeleted)
 	}
 }
 
@@ -95,9 +82,6 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings := Settings{
 		UpdatesPerSnapshot: s.opts.Config.UpdatesPerSnapshot, Image: s.image.Load,
 		MaxBatchBytes: coordinator.BatchCapacity(log), Budget: s.opts.Budget.NewPart(),
-		DeletedTopicRetention: func() time.Duration {
-			return deletedtopic.PeriodOfMissedDeletion(s.opts.DeletedTopicRetention("", nil))
-		},
 	}
 	logger := s.opts.Logger.With("topic", Topic, "partition", partition)
 	prune := func(offset int64) {

@@ -42,12 +42,12 @@ func (s *Service) Summary(ctx context.Context, maxPositions int) (all Summary) {
 }
 
 func (m *Machine) summarize(maxPositions int) Summary {
-	s := Summary{Partitions: len(m.partitions) - m.deleted.partitions}
+	s := Summary{Partitions: len(m.partitions)}
 	if s.Partitions > maxPositions {
 		return s
 	}
 	for key, p := range m.partitions {
-		if _, isDeleted := m.deleted.topics[key.TopicID]; !isDeleted && p.StartOffset >= 0 {
+		if p.StartOffset >= 0 {
 			s.Positions = append(s.Positions, Position{key, p.StartOffset, max(p.DeliveryCompleteCount, 0)})
 		}
 	}

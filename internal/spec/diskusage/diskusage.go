@@ -12,10 +12,7 @@ type Dir struct {
 	// ReservedBytes is the part of the volume's usable bytes that producers cannot use.
 	ReservedBytes int64 `json:"reservedBytes,omitempty"`
 	// DeletingBytes is the size of the deleted logs whose files remain until file.delete.delay.ms.
-	DeletingBytes int64 `json:"deletingBytes,omitempty"`
-	// RetainedBytes is the size of the logs of deleted topics that can be restored. The broker frees them on
-	// demand, so the response counts them as usable bytes.
-	RetainedBytes int64      `json:"retainedBytes,omitempty"`
+	DeletingBytes int64      `json:"deletingBytes,omitempty"`
 	Strays        []StrayLog `json:"strays,omitempty"` // Sorted by name.
 	// LossFiles is nil only if the broker does not list them.
 	LossFiles []LossFile `json:"lossFiles"`

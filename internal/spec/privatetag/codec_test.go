@@ -54,7 +54,7 @@ func TestEncodingsAreStable(t *testing.T) {
 	const id = "07000000000000000000000000000000 "
 	requireEncoding(t, ExemptsAdding.Request(), Empty{}, "")
 	requireEncoding(t, UnusableName, "reason", "reason")
-	requireEncoding(t, DeletedRecords, []byte("batch"), "batch")
+	requireEncoding(t, ReplicaReport, []byte("report"), "report")
 	requireEncoding(t, ShareEpochLimit, int32(258), binary("00000102"))
 	requireEncoding(t, AppliedOffset, int64(-2), binary("fffffffffffffffe"))
 	requireEncoding(t, AwaitedReplicas, Int32s{1, 2}, binary("00000001 00000002"))

@@ -8,7 +8,6 @@
 package privatetag
 
 import (
-	"minikafka/internal/spec/deletedtopic"
 	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/health"
@@ -72,12 +71,7 @@ const (
 	// therefore ignores. The response is the Kafka error code of a partition that was not released, or 0.
 	MirrorRelease Call[mirrorspec.Releases, int32] = 10_271
 
-	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
-	// operations they accept.
-	DeletedTopics Call[deletedtopic.Request, *deletedtopic.Response] = 10_290
-
-	// DeletedRecords is a field of the AlterReplicaLogDirs response to a deletedtopic.Read. It holds record batches.
-	DeletedRecords Field[[]byte] = 10_291
+	// 10,290 and 10,291 were used by topic undelete (ADR 0042).
 )
 
 // The fields that modify a client's ordinary request or its entries. The API's handler serves them.

@@ -162,7 +162,6 @@ func (s Starter) tryStart(
 ) (*Broker, error) {
 	defaults = maps.Clone(defaults)
 	maps.Copy(defaults, s.Defaults)
-	defaults[config.DeletedTopicRetentionMs.Name()] = "0"
 	if s.InternalPartitions > 0 {
 		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			defaults[topic+".num.partitions"] = fmt.Sprint(s.InternalPartitions)

@@ -223,22 +223,6 @@ export type DefaultCompatibility = {
   compatibility: string | null
 }
 
-export type DeletedTopic = {
-  // undelete.DeletedTopic
-  name: string
-  id: string
-  partitions: number
-  replicationFactor: number
-  deletedAt: string
-  expiresAt: string
-  approxRecordCount: number
-  bytes: number
-  complete: boolean
-  problems: string[]
-  notes: string[]
-  command: string
-}
-
 export type DiffLine = {
   // schema.DiffLine
   change: string

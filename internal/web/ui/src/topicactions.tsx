@@ -249,9 +249,8 @@ export const DeleteTopic = ({ of: t }: Props) => (
     }}
   >
     <p>
-      The topic, its records and the offsets that groups have committed for it are deleted. Until
-      the brokers remove its files, by default after an hour, it appears under “Show deleted topics”
-      and can be restored with <code>minikafka topic undelete</code>.
+      The topic, its records and the offsets that groups have committed for it are deleted. This is
+      permanent: only a backup can restore them.
     </p>
   </Action>
 )

@@ -12,7 +12,6 @@ import {
   Tile,
 } from './components'
 import { ConfigTable } from './configs'
-import { DeletedTopics } from './deletedtopics'
 import { Checkbox, Menu } from './forms'
 import { groupColumns } from './groups'
 import { History } from './history'
@@ -31,36 +30,16 @@ import {
 } from './topicactions'
 
 export function Topics() {
-  // The two tables have different sort keys, so switching between them resets the order.
-  const position = { sort: '', order: '', offset: '' }
-  const [query, setQuery] = useQuery({ internal: '', deleted: '', ...position })
-  const header = (
-    <PageHeader title="Topics">
-      <CreateTopic />
-    </PageHeader>
-  )
-  const showDeleted = (
-    <Checkbox
-      label="Show deleted topics"
-      checked={!!query.deleted}
-      onChange={e => setQuery({ deleted: e.currentTarget.checked ? 'true' : '', ...position })}
-    />
-  )
-  if (query.deleted) {
-    return (
-      <>
-        {header}
-        <DeletedTopics>{showDeleted}</DeletedTopics>
-      </>
-    )
-  }
+  const [query, setQuery] = useQuery({ internal: '' })
   return (
     <>
-      {header}
+      <PageHeader title="Topics">
+        <CreateTopic />
+      </PageHeader>
       <PagedTable<Topic>
         label="Topics"
         url={api('topics')}
-        params={{ internal: query.internal }}
+        params={query}
         rowKey={t => t.name}
         empty="No topics yet."
         columns={[
@@ -125,7 +104,6 @@ export function Topics() {
           checked={!!query.internal}
           onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })}
         />
-        {showDeleted}
       </PagedTable>
     </>
   )

@@ -110,8 +110,4 @@ export default async function (t) {
   await t.act(page, 'Manage > Delete topic')
   await page.getByRole('heading', { name: 'Topics' }).waitFor()
   await t.eventually(async () => assert.doesNotMatch(await listTopics(), /^invoices$/m))
-
-  await page.getByLabel('Show deleted topics').check()
-  await page.getByText('minikafka topic undelete invoices').waitFor()
-  await t.check(page, 'topics-deleted')
 }
