@@ -2,7 +2,6 @@ package groupcoord
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,8 +27,6 @@ const (
 	groupMetadataVersion         int16 = 3
 	groupMetadataFlexibleVersion int16 = 4
 )
-
-var errUnknownRecord = errors.New("unknown record type")
 
 // offsetAndMetadata is a committed offset with its metadata.
 type offsetAndMetadata struct {
@@ -82,7 +79,7 @@ type recordKey struct {
 	member     string // member ID or regex, for consumer, share and streams group records
 }
 
-// parseKey decodes a record key. It returns errUnknownRecord for an unknown record type.
+// parseKey decodes a record key. It returns coordinator.ErrUnknownRecordType for an unknown record type.
 func parseKey(key []byte) (recordKey, error) {
 	if len(key) < 2 {
 		return recordKey{}, fmt.Errorf("%w: key too short (%d bytes)", protocol.ErrMalformedRecord, len(key))
@@ -115,7 +112,7 @@ func parseKey(key []byte) (recordKey, error) {
 		parsed.group, parsed.member, err = parseConsumerGroupKey(parsed.recordType, key[2:])
 		return parsed, err
 	}
-	return parsed, fmt.Errorf("%w: %d", errUnknownRecord, parsed.recordType)
+	return parsed, fmt.Errorf("%w: %d", coordinator.ErrUnknownRecordType, parsed.recordType)
 }
 
 // parseOffsetCommitValue decodes any version of an OffsetCommit value. The leader epoch and the

@@ -7,6 +7,12 @@ import (
 	"minikafka/protocol"
 )
 
+// skippedRecords counts the records that the state machine has rejected since the last load began.
+type skippedRecords struct {
+	unknownType int // Replay returned ErrUnknownRecordType.
+	invalid     int // Replay returned any other error.
+}
+
 // load builds a new state machine by replaying the log to its current end offset. On the leader,
 // this shard is the only writer.
 func (s *Shard[M]) load() error {
@@ -21,8 +27,8 @@ func (s *Shard[M]) load() error {
 	start := s.o.Log.LogStartOffset()
 	end := s.o.Log.LogEndOffset()
 	startTime := s.o.Clock.Now()
-	skipped, err := s.replayRange(start, end)
-	if err != nil {
+	s.skipped = skippedRecords{}
+	if err := s.replayRange(start, end); err != nil {
 		return err
 	}
 	s.endOffset = end
@@ -32,8 +38,12 @@ func (s *Shard[M]) load() error {
 		s.o.Logger.Info("coordinator shard loaded",
 			"logStartOffset", start, "logEndOffset", end, "took", now.Sub(startTime))
 	}
-	if skipped > 0 {
-		s.o.Logger.Warn("skipped unrecognized records while loading coordinator state", "count", skipped)
+	// No warning: nothing deletes the records of another version, so it would recur at every load.
+	if n := s.skipped.unknownType; n > 0 {
+		s.o.Logger.Info("skipped records of unknown types while loading coordinator state", "count", n)
+	}
+	if n := s.skipped.invalid; n > 0 {
+		s.o.Logger.Warn("skipped invalid records while loading coordinator state", "count", n)
 	}
 	if err := s.applyResult(s.machine.OnLoaded(now), now); err != nil {
 		return err
@@ -54,69 +64,67 @@ func (s *Shard[M]) catchUp() error {
 	if end < s.endOffset {
 		return fmt.Errorf("%w: the log was truncated from offset %d to %d", ErrFailed, s.endOffset, end)
 	}
-	if _, err := s.replayRange(max(s.endOffset, s.o.Log.LogStartOffset()), end); err != nil {
+	if err := s.replayRange(max(s.endOffset, s.o.Log.LogStartOffset()), end); err != nil {
 		return err
 	}
 	s.endOffset = end
 	return nil
 }
 
-// replayRange applies the records in [start, end) and returns the number that the state machine rejected.
-func (s *Shard[M]) replayRange(start, end int64) (skipped int, err error) {
+// replayRange applies the records in [start, end).
+func (s *Shard[M]) replayRange(start, end int64) error {
 	for offset := start; offset < end; {
 		if s.stopped() {
-			return 0, ErrNotCoordinator
+			return ErrNotCoordinator
 		}
 		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
 		if err != nil {
 			s.readBackoff = min(max(2*s.readBackoff, retryBackoff), maxReadBackoff)
-			return 0, fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
+			return fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
 		}
-		next, bad, err := s.replayBatches(b, offset, end)
+		next, err := s.replayBatches(b, offset, end)
 		if err != nil {
-			return 0, fmt.Errorf("replaying coordinator log at offset %d: %w", offset, err)
+			return fmt.Errorf("replaying coordinator log at offset %d: %w", offset, err)
 		}
 		if len(b) == 0 { // Compaction removed the remaining records.
 			next = end
 		}
 		if next == offset {
-			return 0, fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d",
+			return fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d",
 				offset, end)
 		}
-		offset, skipped = next, skipped+bad
+		offset = next
 	}
-	return skipped, nil
+	return nil
 }
 
 // replayBatches applies the complete batches of b in [offset, end) and returns the next offset.
 // Records that the state machine rejects are skipped and counted.
-func (s *Shard[M]) replayBatches(b []byte, offset, end int64) (next int64, skipped int, err error) {
+func (s *Shard[M]) replayBatches(b []byte, offset, end int64) (next int64, err error) {
 	for offset < end {
 		batch, rest, err := protocol.NextBatch(b)
 		if errors.Is(err, protocol.ErrShortBatch) {
-			return offset, skipped, nil
+			return offset, nil
 		}
 		if err != nil {
-			return offset, skipped, err
+			return offset, err
 		}
-		bad, err := s.replayBatch(batch, offset)
-		if err != nil {
-			return offset, skipped, err
+		if err := s.replayBatch(batch, offset); err != nil {
+			return offset, err
 		}
-		skipped += bad
 		offset = max(offset, batch.NextOffset())
 		b = rest
 	}
-	return offset, skipped, nil
+	return offset, nil
 }
 
-func (s *Shard[M]) replayBatch(batch protocol.Batch, from int64) (skipped int, err error) {
+func (s *Shard[M]) replayBatch(batch protocol.Batch, from int64) error {
 	if batch.IsControl() {
 		marker, ok, err := protocol.ParseMarker(batch)
 		if err == nil && ok && batch.BaseOffset() >= from {
 			s.machine.ReplayMarker(batch.ProducerID(), marker.Commit)
 		}
-		return 0, err
+		return err
 	}
 	producer := protocol.NoProducerID
 	if batch.IsTransactional() {
@@ -131,9 +139,13 @@ func (s *Shard[M]) replayBatch(batch protocol.Batch, from int64) (skipped int, e
 			continue
 		}
 		if err := s.machine.Replay(offset, producer, Record{r.Key, r.Value}); err != nil {
-			skipped++
+			if errors.Is(err, ErrUnknownRecordType) {
+				s.skipped.unknownType++
+			} else {
+				s.skipped.invalid++
+			}
 			s.o.Logger.Debug("skipping unrecognized coordinator record", "offset", offset, "error", err)
 		}
 	}
-	return skipped, records.Err()
+	return records.Err()
 }

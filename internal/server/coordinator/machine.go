@@ -19,6 +19,7 @@
 package coordinator
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -73,6 +74,10 @@ type Result struct {
 	// when the shard stops; the state machine must recreate them in OnLoaded.
 	Actions []any
 }
+
+// ErrUnknownRecordType is returned by Machine.Replay for a record whose type belongs to another version
+// or implementation.
+var ErrUnknownRecordType = errors.New("unknown record type")
 
 // Machine is a deterministic state machine without I/O, clocks or goroutines. Requests reach it as
 // Step functions.

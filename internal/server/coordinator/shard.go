@@ -91,6 +91,7 @@ type Shard[M Machine] struct {
 	graceStart time.Time
 	// readBackoff doubles with each consecutive load that fails to read the log. It is zero otherwise.
 	readBackoff time.Duration
+	skipped     skippedRecords
 	// producer is the transactional producer of the pending batch, or nil if the batch is not
 	// transactional.
 	producer *Producer

@@ -33,6 +33,9 @@ func (c *counterMachine) Replay(_, producerID int64, r Record) error {
 	if string(r.Key) == "odd" {
 		return errors.New("not a number")
 	}
+	if string(r.Key) == "unknown" {
+		return ErrUnknownRecordType
+	}
 	if producerID >= 0 {
 		return nil
 	}
@@ -434,6 +437,33 @@ func TestLoadSkipsUnrecognizedRecords(t *testing.T) {
 		}).Wait(t.Context())
 		return err == nil && got == 104
 	}, time.Second, time.Millisecond)
+}
+
+func TestLoadWarnsOfInvalidRecordsButNotOfUnknownTypes(t *testing.T) {
+	for key, level := range map[string]string{"odd": "WARN", "unknown": "INFO"} {
+		var b protocol.Builder
+		b.Reset(protocol.NoProducer())
+		b.Append(1, []byte(key), nil, nil)
+		batch, err := b.AppendTo(nil)
+		require.NoError(t, err)
+		l := &MemLog{}
+		_, err = l.Append(batch)
+		require.NoError(t, err)
+
+		var output strings.Builder
+		o := testOptions(l)
+		o.Logger = slog.New(slog.NewTextHandler(&output, nil))
+		s := Start(o)
+		require.Eventually(t, func() bool {
+			_, err := s.Read(func(_ *counterMachine, _ time.Time, from Token) Result {
+				return Result{Replies: []Reply{{Token: from}}}
+			}).Wait(t.Context())
+			return err == nil
+		}, time.Minute, time.Millisecond)
+		s.Stop()
+		require.Contains(t, output.String(), "level="+level+` msg="skipped`)
+		require.Equal(t, 1, strings.Count(output.String(), "skipped"))
+	}
 }
 
 func TestLoadHandlesCompactionGaps(t *testing.T) {
