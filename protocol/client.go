@@ -110,15 +110,19 @@ func (c *Client) connect(ctx context.Context) error {
 	if c.conn != nil {
 		return nil
 	}
+
 	dial := c.Dial
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
-	dialCtx, cancel := ctx, func() {}
+
+	dialCtx := ctx
+	cancel := func() {}
 	if c.Timeout > 0 {
 		c.dialTimeout = max(c.Timeout, min(2*c.dialTimeout, maxDialTimeout))
 		dialCtx, cancel = context.WithTimeout(ctx, c.dialTimeout)
 	}
+
 	defer cancel()
 	conn, err := dial(dialCtx, "tcp", c.Address)
 	if dialCtx.Err() == nil {
@@ -127,7 +131,9 @@ func (c *Client) connect(ctx context.Context) error {
 	if err != nil {
 		return err //nolint:wrapcheck // wrapped by Do
 	}
-	c.conn, c.versions = conn, nil
+
+	c.conn = conn
+	c.versions = nil
 	if !c.NegotiateVersions {
 		return nil
 	}
@@ -170,21 +176,24 @@ func (c *Client) watchContext(ctx context.Context) error {
 		return err //nolint:wrapcheck // wrapped by Do
 	}
 	conn := c.conn
-	c.watchedCtx, c.stopWatch = ctx, context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	c.watchedCtx = ctx
+	c.stopWatch = context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	return nil
 }
 
 func (c *Client) unwatchContext() {
 	if c.stopWatch != nil {
 		c.stopWatch()
-		c.watchedCtx, c.stopWatch = nil, nil
+		c.watchedCtx = nil
+		c.stopWatch = nil
 	}
 }
 
 // finishRequest stops watching a per-request context. If the context is already canceled, it closes
 // the connection, because the cancellation callback could interrupt the next request.
 func (c *Client) finishRequest(ctx context.Context) {
-	if c.unwatchContext(); ctx.Err() != nil {
+	c.unwatchContext()
+	if ctx.Err() != nil {
 		c.Close()
 	}
 }
@@ -194,11 +203,13 @@ func (c *Client) roundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response
 	if err := c.watchContext(ctx); err != nil {
 		return nil, err
 	}
+
 	c.correlationID++
 	c.buf = kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.ID)).AppendRequest(c.buf[:0], req, c.correlationID)
 	if c.buf == nil {
 		return nil, fmt.Errorf("encoding the %s request: %w", kmsg.NameForKey(req.Key()), ErrStringTooLong)
 	}
+
 	var frame []byte
 	_, err := c.conn.Write(c.buf)
 	if err == nil {
@@ -257,11 +268,13 @@ func (c *Client) readFrame() ([]byte, error) {
 	if err != nil {
 		return nil, err //nolint:wrapcheck // wrapped by Do
 	}
+
 	c.buf = c.buf[:n]
 	size := int(binary.BigEndian.Uint32(c.buf))
 	if size < correlationIDBytes || size > maxResponseBytes || n > sizePrefixBytes+size {
 		return nil, fmt.Errorf("%w: %d", ErrFrameSize, size)
 	}
+
 	for end := sizePrefixBytes + size; len(c.buf) < end; {
 		from := len(c.buf)
 		c.buf = slices.Grow(c.buf, min(end-from, max(from, minBufferGrowth)))

@@ -124,6 +124,7 @@ func AppendCompressed(dst []byte, codec Codec, level int32, src []byte) ([]byte,
 		return encoder.EncodeAll(src, dst), nil
 	case CodecGzip, CodecSnappy, CodecLz4:
 	}
+
 	out := limitedBuffer{dst, math.MaxInt}
 	err := compress(&out, codec, level, func(w io.Writer) error {
 		_, err := w.Write(src)
@@ -137,15 +138,18 @@ func compress(out *limitedBuffer, codec Codec, level int32, write func(io.Writer
 	if codec < CodecNone || codec > CodecZstd {
 		return fmt.Errorf("%w id: %d", ErrUnknownCodec, int8(codec))
 	}
+
 	speed := libraryLevel(codec, int(level))
 	pool := &compressors[codec][speed]
 	w, _ := pool.Get().(compressor)
 	if w == nil {
 		var err error
-		if w, err = newCompressor(codec, speed); err != nil {
+		w, err = newCompressor(codec, speed)
+		if err != nil {
 			return err
 		}
 	}
+
 	defer pool.Put(w)
 	w.Reset(out)
 	// Detach the output buffer so that the pooled compressor does not retain it.
@@ -194,7 +198,8 @@ func newCompressor(codec Codec, speed int) (compressor, error) {
 		}
 		return gzip.NewWriterLevel(nil, speed)
 	case CodecLz4:
-		w, level := lz4.NewWriter(nil), lz4.Fast
+		w := lz4.NewWriter(nil)
+		level := lz4.Fast
 		if speed > 0 {
 			level = 1 << (8 + speed)
 		}
@@ -224,13 +229,18 @@ type snappyWriter struct {
 	buf     []byte
 }
 
-func (s *snappyWriter) Reset(w io.Writer) { s.w, s.started, s.block = w, false, s.block[:0] }
+func (s *snappyWriter) Reset(w io.Writer) {
+	s.w = w
+	s.started = false
+	s.block = s.block[:0]
+}
 
 func (s *snappyWriter) Write(p []byte) (int, error) {
 	size := len(p)
 	for len(p) > 0 {
 		n := min(len(p), snappyBlockSize-len(s.block))
-		s.block, p = append(s.block, p[:n]...), p[n:]
+		s.block = append(s.block, p[:n]...)
+		p = p[n:]
 		if len(s.block) == snappyBlockSize {
 			if err := s.flush(); err != nil {
 				return 0, err

@@ -61,10 +61,12 @@ func openDecompressStream(codec Codec, body []byte, limit int64) (*decompressStr
 	if codec < CodecNone || codec > CodecZstd {
 		return nil, fmt.Errorf("%w id: %d", ErrUnknownCodec, int8(codec))
 	}
+
 	s, _ := streamPools[codec].Get().(*decompressStream)
 	if s == nil {
 		s = &decompressStream{codec: codec, dec: newDecoder(codec), buf: make([]byte, streamBufferSize)}
 	}
+
 	s.r = 0
 	s.w = 0
 	s.remaining = limit
@@ -98,7 +100,8 @@ func (s *decompressStream) close() {
 	if len(s.buf) > streamBufferSize {
 		s.buf = make([]byte, streamBufferSize) // Do not pool an oversized buffer.
 	}
-	s.r, s.w = 0, 0
+	s.r = 0
+	s.w = 0
 	_ = s.dec.reset(nil) // The pool must not retain the batch body.
 	streamPools[s.codec].Put(s)
 }
@@ -111,6 +114,7 @@ func (s *decompressStream) fill() error {
 			// Read one extra byte to distinguish EOF from exceeding the limit.
 			free = free[:s.remaining+1]
 		}
+
 		n, err := s.dec.Read(free)
 		s.w += n
 		s.remaining -= int64(n)
@@ -132,7 +136,8 @@ func (s *decompressStream) fill() error {
 
 // countItems adds to the number of records and headers read and enforces maxItems.
 func (s *decompressStream) countItems(n int64) error {
-	if s.items += n; s.maxItems > 0 && s.items > s.maxItems {
+	s.items += n
+	if s.maxItems > 0 && s.items > s.maxItems {
 		return fmt.Errorf("%w: more than %d records and headers", ErrTooLarge, s.maxItems)
 	}
 	return nil
@@ -153,7 +158,8 @@ func (s *decompressStream) readVarint() (int64, error) {
 // ReadByte implements io.ByteReader for binary.ReadVarint.
 func (s *decompressStream) ReadByte() (byte, error) {
 	if s.r == s.w {
-		s.r, s.w = 0, 0
+		s.r = 0
+		s.w = 0
 		if err := s.fill(); err != nil {
 			return 0, err
 		}
@@ -171,8 +177,10 @@ func (s *decompressStream) readBytes(n int) ([]byte, error) {
 	}
 	if s.w-s.r < n && s.r > 0 {
 		copy(s.buf, s.buf[s.r:s.w])
-		s.r, s.w = 0, s.w-s.r
+		s.w -= s.r
+		s.r = 0
 	}
+
 	for s.w-s.r < n {
 		if s.w == len(s.buf) {
 			s.buf = append(s.buf, make([]byte, len(s.buf))...)
@@ -181,6 +189,7 @@ func (s *decompressStream) readBytes(n int) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	out := s.buf[s.r : s.r+n : s.r+n]
 	s.r += n
 	return out, nil
@@ -207,7 +216,8 @@ func (s *decompressStream) copyTo(w io.Writer, n int64) error {
 		if n == 0 {
 			return nil
 		}
-		s.r, s.w = 0, 0
+		s.r = 0
+		s.w = 0
 		if err := s.fill(); err != nil {
 			return err
 		}
@@ -286,13 +296,15 @@ func firstLZ4Frame(body []byte) (frame []byte, blocks int) {
 	if len(body) < lz4HeaderSize || string(body[:4]) != lz4Magic || body[4]&lz4FormatMask != lz4JavaCompatibleFlags {
 		return nil, 0
 	}
+
 	checksum := func(flag byte) int { return int(min(body[4]&flag, 1)) * 4 }
 	rest := body[lz4HeaderSize:]
 	skip := func(n int) { rest = rest[min(n, len(rest)):] }
 	skip(2 * checksum(lz4ContentSize))
 	for ; len(rest) >= 4; blocks++ {
 		size := binary.LittleEndian.Uint32(rest) &^ (1 << 31)
-		if skip(4); size == 0 {
+		skip(4)
+		if size == 0 {
 			skip(checksum(lz4ContentChecksum))
 			return body[:len(body)-len(rest)], blocks
 		}
@@ -332,7 +344,8 @@ func (d *snappyDecoder) reset(body []byte) error {
 	if cap(d.buf) > snappyMaxPooledBuffer {
 		d.buf = nil
 	}
-	d.body, d.block = body, nil
+	d.body = body
+	d.block = nil
 	d.raw = !bytes.HasPrefix(body, []byte(snappyMagic))
 	if d.raw || body == nil {
 		return nil
@@ -379,8 +392,10 @@ func (d *snappyDecoder) decodeNextBlock() error {
 		if size < 0 || size > int64(len(in)-4) {
 			return errCorruptSnappy
 		}
-		in, d.body = in[4:4+size], in[4+size:]
+		d.body = in[4+size:]
+		in = in[4 : 4+size]
 	}
+
 	size, err := snappy.DecodedLen(in)
 	if err != nil {
 		return err
@@ -391,6 +406,7 @@ func (d *snappyDecoder) decodeNextBlock() error {
 	if cap(d.buf) < size {
 		d.buf = make([]byte, size)
 	}
+
 	d.block, err = snappy.Decode(d.buf[:cap(d.buf)], in)
 	return err
 }
@@ -411,10 +427,12 @@ func (d *zstdDecoder) reset(body []byte) error {
 		}
 		return nil
 	}
+
 	var h zstd.Header
 	if err := h.Decode(body); err != nil {
 		return err
 	}
+
 	// The decoder enforces this window size limit on later zstd frames too, which
 	// decoderMemoryBytes does not inspect.
 	window := max(zstdWindow(&h), maxUnreservedDecoderBytes)
@@ -428,9 +446,11 @@ func (d *zstdDecoder) reset(body []byte) error {
 		}
 		d.stream = stream
 	}
+
 	if window == d.window {
 		return d.stream.Reset(bytes.NewReader(body))
 	}
+
 	d.window = window
 	return d.stream.ResetWithOptions(bytes.NewReader(body), zstd.WithDecoderMaxWindow(window))
 }
@@ -455,6 +475,7 @@ func (d *zstdDecoder) decodeOneShot(body []byte) error {
 	if err != nil {
 		return err
 	}
+
 	defer dec.Close()
 	out, err := dec.DecodeAll(body, nil)
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
@@ -463,6 +484,7 @@ func (d *zstdDecoder) decodeOneShot(body []byte) error {
 	if err != nil {
 		return err
 	}
+
 	d.oneShot = true
 	d.decoded.Reset(out)
 	return nil

@@ -111,6 +111,7 @@ func zstdHasSmallOutput(body []byte) bool {
 	if h.Decode(body) != nil || h.Skippable {
 		return false
 	}
+
 	pos := h.HeaderSize
 	for range maxSmallZstdBlocks {
 		if pos+zstdBlockHeaderSize > len(body) {
@@ -123,7 +124,8 @@ func zstdHasSmallOutput(body []byte) bool {
 		if kind == zstdBlockTypeRLE {
 			size = 1
 		}
-		if pos += zstdBlockHeaderSize + size; last {
+		pos += zstdBlockHeaderSize + size
+		if last {
 			return len(body)-pos <= zstdChecksumSize
 		}
 	}

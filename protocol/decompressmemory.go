@@ -79,17 +79,20 @@ func largestSnappyBlock(body []byte) (largest int) {
 		largest, _ = snappy.DecodedLen(body)
 		return largest
 	}
+
 	for rest := body; len(rest) > 4; {
 		if bytes.HasPrefix(rest, []byte(snappyMagic)) {
 			rest = rest[min(snappyHeaderSize, len(rest)):]
 			continue
 		}
 		size := int64(int32(binary.BigEndian.Uint32(rest)))
-		if rest = rest[4:]; size < 0 || size > int64(len(rest)) {
+		rest = rest[4:]
+		if size < 0 || size > int64(len(rest)) {
 			break
 		}
 		n, _ := snappy.DecodedLen(rest[:size])
-		largest, rest = max(largest, n), rest[size:]
+		largest = max(largest, n)
+		rest = rest[size:]
 	}
 	return largest
 }

@@ -89,6 +89,7 @@ func (r *FetchResponse) AppendTo(dst []byte) []byte {
 			next++
 		}
 	}
+
 	parts, _ := r.AppendParts(nil)
 	for _, p := range parts {
 		if p.Source != nil {
@@ -173,10 +174,12 @@ func (e *fetchEncoder) writeResponse(r *FetchResponse) {
 		e.writeInt16(r.ErrorCode)
 		e.writeInt32(r.SessionID)
 	}
+
 	e.writeLength(len(r.Topics))
 	rejected := r.Rejected
 	for i := range r.Topics {
-		t, n := &r.Topics[i], 0
+		t := &r.Topics[i]
+		n := 0
 		for n < len(rejected) && rejected[n].Topic == int32(i) {
 			n++
 		}
@@ -193,6 +196,7 @@ func (e *fetchEncoder) writeResponse(r *FetchResponse) {
 		rejected = rejected[n:]
 		e.writeTagSection(&t.UnknownTags)
 	}
+
 	if e.flexible() {
 		e.writeResponseTags(r.FetchResponse)
 	}
@@ -223,6 +227,7 @@ func (e *fetchEncoder) writeResponseTags(r *kmsg.FetchResponse) {
 		e.writeTagSection(&r.UnknownTags)
 		return
 	}
+
 	e.writeUvarint(1 + r.UnknownTags.Len())
 	endpoints := fetchEncoder{version: e.version}
 	endpoints.writeLength(len(r.Brokers))
@@ -238,6 +243,7 @@ func (e *fetchEncoder) writeResponseTags(r *kmsg.FetchResponse) {
 		}
 		endpoints.writeTagSection(&b.UnknownTags)
 	}
+
 	e.writeTagHeader(0, len(endpoints.dst))
 	e.dst = append(e.dst, endpoints.dst...)
 	e.writeUnknownTags(&r.UnknownTags)
@@ -256,15 +262,18 @@ func (e *fetchEncoder) writePartition(p *kmsg.FetchResponseTopicPartition) {
 	} else {
 		e.writeLength(len(p.AbortedTransactions))
 	}
+
 	for i := range p.AbortedTransactions {
 		a := &p.AbortedTransactions[i]
 		e.writeInt64(a.ProducerID)
 		e.writeInt64(a.FirstOffset)
 		e.writeTagSection(&a.UnknownTags)
 	}
+
 	if e.version >= 11 {
 		e.writeInt32(p.PreferredReadReplica)
 	}
+
 	e.writeRecords()
 	if e.flexible() {
 		e.writePartitionTags(p)
@@ -275,7 +284,8 @@ func (e *fetchEncoder) writePartition(p *kmsg.FetchResponseTopicPartition) {
 func (e *fetchEncoder) writeRecords() {
 	var source RecordSource
 	if len(e.sources) > 0 {
-		source, e.sources = e.sources[0], e.sources[1:]
+		source = e.sources[0]
+		e.sources = e.sources[1:]
 	}
 	if source == nil {
 		e.writeLength(0)
@@ -302,6 +312,7 @@ func (e *fetchEncoder) writePartitionTags(p *kmsg.FetchResponseTopicPartition) {
 			n++
 		}
 	}
+
 	e.writeUvarint(n)
 	if diverging {
 		e.writeTagHeader(0, 12+tagsSize(&d.UnknownTags))
@@ -309,12 +320,14 @@ func (e *fetchEncoder) writePartitionTags(p *kmsg.FetchResponseTopicPartition) {
 		e.writeInt64(d.EndOffset)
 		e.writeTagSection(&d.UnknownTags)
 	}
+
 	if leader {
 		e.writeTagHeader(1, 8+tagsSize(&l.UnknownTags))
 		e.writeInt32(l.LeaderID)
 		e.writeInt32(l.LeaderEpoch)
 		e.writeTagSection(&l.UnknownTags)
 	}
+
 	if snapshot {
 		e.writeTagHeader(2, 12+tagsSize(&s.UnknownTags))
 		e.writeInt64(s.EndOffset)

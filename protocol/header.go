@@ -59,6 +59,7 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 	if len(frame) < 10 {
 		return h, nil, fmt.Errorf("%w: %d bytes, at least 10 are needed", ErrBadHeader, len(frame))
 	}
+
 	h.Key = int16(binary.BigEndian.Uint16(frame))
 	h.Version = int16(binary.BigEndian.Uint16(frame[2:]))
 	h.CorrelationID = int32(binary.BigEndian.Uint32(frame[4:]))
@@ -66,6 +67,7 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 	if api == nil {
 		return h, nil, unknownAPIError(h.Key)
 	}
+
 	// The client ID is a non-compact string even in header v2.
 	n := int(int16(binary.BigEndian.Uint16(frame[8:])))
 	body = frame[10:]
@@ -80,12 +82,15 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 		}
 		body = body[n:]
 	}
-	if (h.Version < api.min || h.Version > api.max) && h.Key != keyApiVersions {
+
+	isSupported := h.Version >= api.min && h.Version <= api.max
+	if !isSupported && h.Key != keyApiVersions {
 		return h, nil, &UnsupportedVersionError{Key: h.Key, Version: h.Version, Min: api.min, Max: api.max}
 	}
 	if h.Version < api.flexible {
 		return h, body, nil
 	}
+
 	w := schemaWalker{b: body, memory: decodeMemoryBase}
 	// Kafka defines no tagged fields for the request header.
 	if err := w.walkLayout(&layout{flexible: true}); err != nil {

@@ -57,7 +57,8 @@ func buildLayout(fields []fieldSchema, version int16, flexible bool) *layout {
 	l := &layout{flexible: flexible}
 	for i := range fields {
 		s := &fields[i]
-		exists := version >= s.since && (s.removed == 0 || version < s.removed)
+		isRemoved := s.removed != 0 && version >= s.removed
+		exists := version >= s.since && !isRemoved
 		switch {
 		case s.tagged && exists:
 			l.tags = append(l.tags, s.buildField(version, flexible))
@@ -68,6 +69,7 @@ func buildLayout(fields []fieldSchema, version int16, flexible bool) *layout {
 			l.appendField(s.buildField(version, flexible))
 		}
 	}
+
 	if flexible {
 		l.minSize++ // The number of tags.
 	} else if len(l.fields) == 1 && l.fields[0].kind == kindFixed {

@@ -35,25 +35,30 @@ func AppendUpconverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
+
 	attributes := set[legacyAttributesPos]
 	o := NoProducer()
 	o.Codec = Codec(attributes & attrCodecMask)
 	o.LeaderEpoch = -1
 	messages := []legacyMessage{wrapper}
 	if o.Codec != CodecNone {
-		if messages, err = decompressLegacyWrapper(wrapper, o.Codec, set[magicPos], maxRecordBytes); err != nil {
+		messages, err = decompressLegacyWrapper(wrapper, o.Codec, set[magicPos], maxRecordBytes)
+		if err != nil {
 			return dst, err
 		}
 	}
+
 	if set[magicPos] == 1 && attributes&attrLogAppendTime != 0 {
 		o.LogAppendTimeMs = wrapper.timestamp
 	}
+
 	first := messages[0]
 	last := messages[len(messages)-1]
 	if last.offset < first.offset || last.offset-first.offset > math.MaxInt32 {
 		return dst, fmt.Errorf("%w: invalid message set offset range %d to %d",
 			ErrInvalidRecord, first.offset, last.offset)
 	}
+
 	o.BaseOffset = first.offset
 	b := Builder{opts: o, maxTimestamp: NoTimestamp, baseTimestamp: first.timestamp}
 	for _, m := range messages {
@@ -67,10 +72,13 @@ func AppendUpconverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
 		)
 		b.count++
 	}
+
 	start := len(dst)
-	if dst, err = b.AppendTo(dst); err != nil {
+	dst, err = b.AppendTo(dst)
+	if err != nil {
 		return dst, err
 	}
+
 	out := Batch(dst[start:])
 	binary.BigEndian.PutUint32(out[lastOffsetDeltaPos:], uint32(last.offset-first.offset))
 	out.SetCRC()
@@ -83,6 +91,7 @@ func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
 	if len(b) < LogOverhead+minLegacySize || b[magicPos] > 1 {
 		return m, errMalformed
 	}
+
 	m.offset = int64(binary.BigEndian.Uint64(b))
 	m.timestamp = NoTimestamp
 	pos := legacyAttributesPos + 1
@@ -93,6 +102,7 @@ func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
 		m.timestamp = int64(binary.BigEndian.Uint64(b[pos:]))
 		pos += 8
 	}
+
 	for _, field := range []*[]byte{&m.key, &m.value} {
 		if len(b)-pos < 4 {
 			return m, errMalformed
@@ -105,8 +115,10 @@ func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
 		if int(n) > len(b)-pos {
 			return m, errMalformed
 		}
-		*field, pos = b[pos:pos+int(n):pos+int(n)], pos+int(n)
+		*field = b[pos : pos+int(n) : pos+int(n)]
+		pos += int(n)
 	}
+
 	if pos != len(b) {
 		return m, errMalformed
 	}
@@ -121,6 +133,7 @@ func decompressLegacyWrapper(
 	if err != nil {
 		return nil, err
 	}
+
 	defer s.close()
 	for {
 		head, err := s.readBytes(LogOverhead)
@@ -130,6 +143,7 @@ func decompressLegacyWrapper(
 		if err != nil {
 			return nil, mapStreamError(err)
 		}
+
 		message := append([]byte(nil), head...)
 		size := int32(binary.BigEndian.Uint32(message[lengthPos:]))
 		if size < minLegacySize {
@@ -149,6 +163,7 @@ func decompressLegacyWrapper(
 		}
 		messages = append(messages, m)
 	}
+
 	if len(messages) == 0 {
 		return nil, fmt.Errorf("%w: compressed message set without messages", ErrInvalidRecord)
 	}

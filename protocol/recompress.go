@@ -15,6 +15,7 @@ func recompress(b Batch, target Codec, o *ValidateOptions) (Batch, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer in.close()
 	out := limitedBuffer{append(make([]byte, 0, len(b)), b[:BatchHeaderSize]...), int(o.MaxMessageBytes)}
 	err = compress(&out, target, o.CompressionLevel, func(w io.Writer) error {
@@ -29,8 +30,10 @@ func recompress(b Batch, target Codec, o *ValidateOptions) (Batch, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	binary.BigEndian.PutUint32(out.b[lengthPos:], uint32(len(out.b)-LogOverhead))
-	out.b[attributesPos], out.b[attributesPos+1] = 0, out.b[attributesPos+1]&^attrCodecMask|byte(target)
+	out.b[attributesPos] = 0
+	out.b[attributesPos+1] = out.b[attributesPos+1]&^attrCodecMask | byte(target)
 	Batch(out.b).SetCRC()
 	return out.b, nil
 }
@@ -50,11 +53,13 @@ func copyRecord(w io.Writer, in *decompressStream, offsetDelta int32, scratch []
 	if err == nil {
 		_, err = in.ReadByte() // Skip the unused record attributes.
 	}
+
 	timestampDelta := varint()
 	varint() // Skip the original offset delta.
 	if err != nil {
 		return err
 	}
+
 	rest := end - in.consumedBytes()
 	fields := binary.AppendVarint(append(scratch, 0), timestampDelta)
 	fields = binary.AppendVarint(fields, int64(offsetDelta))

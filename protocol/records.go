@@ -215,7 +215,8 @@ func (it *RecordIterator) Next(r *Record) bool {
 		return false
 	}
 	if it.remaining <= 0 {
-		it.finished, it.err = true, it.checkNoTrailingBytes()
+		it.finished = true
+		it.err = it.checkNoTrailingBytes()
 		return false
 	}
 	it.remaining--
@@ -337,11 +338,13 @@ func skipRecordPayload(s *decompressStream, size int64, r *Record) error {
 	if err == nil {
 		err = s.countItems(headers)
 	}
+
 	for i := int64(0); i < 2*headers && err == nil; i++ {
 		if field := skip(); field == nil && i%2 == 0 { // Header keys must not be null.
 			return cmp.Or(err, errInvalidRecordStructure)
 		}
 	}
+
 	if err == nil && s.consumedBytes() != end {
 		err = errInvalidRecordStructure
 	}
@@ -362,14 +365,18 @@ func parseRecord(b []byte, r *Record) error {
 	if int64(r.OffsetDelta) != delta || count < 0 || count > int64(len(b)-i) {
 		return errInvalidRecordStructure
 	}
-	r.HeaderCount, r.headers = int(count), b[i:]
+
+	r.HeaderCount = int(count)
+	r.headers = b[i:]
 	for ; count > 0; count-- {
 		var key []byte
-		if key, i = bytesAt(b, i); key == nil {
+		key, i = bytesAt(b, i)
+		if key == nil {
 			return errInvalidRecordStructure
 		}
 		_, i = bytesAt(b, i)
 	}
+
 	if i != len(b) {
 		return errInvalidRecordStructure
 	}

@@ -53,7 +53,8 @@ func (s *RecordScanner) Next(r *RecordSummary) bool {
 	}
 	*r = RecordSummary{OffsetDelta: s.offsetDelta}
 	if n := s.readFieldLength(); n >= 0 {
-		r.HasKey, r.KeyHash = true, s.hashBytes(n)
+		r.HasKey = true
+		r.KeyHash = s.hashBytes(n)
 	}
 	r.HasValue = s.readFieldLength() >= 0
 	s.skip(s.unreadBytes())
@@ -70,9 +71,11 @@ func (s *RecordScanner) nextRecord() bool {
 		return false
 	}
 	if it.remaining <= 0 {
-		it.finished, it.err = true, it.checkNoTrailingBytes()
+		it.finished = true
+		it.err = it.checkNoTrailingBytes()
 		return false
 	}
+
 	it.remaining--
 	size := s.readVarint()
 	if size < 0 || size > math.MaxInt32 {
@@ -81,6 +84,7 @@ func (s *RecordScanner) nextRecord() bool {
 		s.setError(fmt.Errorf("%w: %d exceeds the configured maximum record size of %d",
 			ErrRecordSize, size, it.maxRecordBytes))
 	}
+
 	s.end = it.stream.consumedBytes() + size
 	s.skip(1) // Record attributes, unused.
 	s.timestampDelta = s.readVarint()

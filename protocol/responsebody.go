@@ -27,7 +27,8 @@ func AppendResponseBody(dst []byte, resp kmsg.Response) ([]byte, error) {
 }
 
 func truncateErrorMessages(v reflect.Value) {
-	switch v = reflect.Indirect(v); {
+	v = reflect.Indirect(v)
+	switch {
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct:
 		for i := range v.Len() {
 			truncateErrorMessages(v.Index(i))

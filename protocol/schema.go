@@ -184,6 +184,7 @@ func (w *schemaWalker) walkLayout(l *layout) *LayoutError {
 			return err.prependPath(f.name)
 		}
 	}
+
 	if !l.flexible {
 		return nil
 	}
@@ -240,7 +241,8 @@ func (w *schemaWalker) walkString(f *layoutField) *LayoutError {
 	var n int
 	if f.compact {
 		var err *LayoutError
-		if n, err = w.readLength(f); err != nil {
+		n, err = w.readLength(f)
+		if err != nil {
 			return err
 		}
 		if n > math.MaxInt16 {
@@ -256,6 +258,7 @@ func (w *schemaWalker) walkString(f *layoutField) *LayoutError {
 			return newLayoutError("null in non-nullable field", int64(n), 0)
 		}
 	}
+
 	if n < 0 {
 		return nil
 	}
@@ -285,6 +288,7 @@ func (w *schemaWalker) readLength(f *layoutField) (int, *LayoutError) {
 		n = int(int32(binary.BigEndian.Uint32(w.b)))
 		w.b = w.b[4:]
 	}
+
 	if n < 0 && !f.nullable {
 		return 0, newLayoutError("null in non-nullable field", int64(n), 0)
 	}
@@ -314,7 +318,8 @@ func (w *schemaWalker) walkArray(f *layoutField) *LayoutError {
 	if n > len(w.b)/f.elem.minSize {
 		return newLayoutError("array length exceeds remaining bytes", int64(n), int64(len(w.b)/f.elem.minSize))
 	}
-	if w.elements -= n; w.elements < 0 {
+	w.elements -= n
+	if w.elements < 0 {
 		return newLayoutError(tooManyElements, int64(n), int64(n+w.elements))
 	}
 	if err := w.chargeMemory(n * f.memory); err != nil {
@@ -323,6 +328,7 @@ func (w *schemaWalker) walkArray(f *layoutField) *LayoutError {
 	if f.elem.size > 0 {
 		return w.skip(n * f.elem.size)
 	}
+
 	for i := range n {
 		if err := w.walkLayout(f.elem); err != nil {
 			return err.prependPath("[" + strconv.Itoa(i) + "]")
@@ -360,6 +366,7 @@ func (w *schemaWalker) walkTagSection(l *layout) *LayoutError {
 	if n > maxTags {
 		return newLayoutError("too many tags", int64(n), maxTags).prependPath("tags")
 	}
+
 	unknown := 0
 	for range n {
 		number, err := w.readUvarint()
@@ -373,6 +380,7 @@ func (w *schemaWalker) walkTagSection(l *layout) *LayoutError {
 		if int(size) > len(w.b) {
 			return newLayoutError("length exceeds remaining bytes", int64(size), int64(len(w.b))).prependPath("tags")
 		}
+
 		f := l.findTag(number)
 		if f == nil {
 			unknown++
@@ -383,6 +391,7 @@ func (w *schemaWalker) walkTagSection(l *layout) *LayoutError {
 			return err.prependPath(f.name)
 		}
 	}
+
 	if unknown > 0 {
 		return w.chargeMemory(unknownTagMapBytes + unknown*unknownTagBytes)
 	}

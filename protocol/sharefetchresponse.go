@@ -16,9 +16,12 @@ type ShareFetchResponse struct {
 func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePart, size int) {
 	e := fetchEncoder{version: fetchFlexibleVersion, parts: parts}
 	if n := len(parts); n > 0 && parts[n-1].Source == nil {
-		e.dst, e.parts = parts[n-1].Bytes, parts[:n-1]
+		e.dst = parts[n-1].Bytes
+		e.parts = parts[:n-1]
 	}
-	before, sources := len(e.dst), r.Sources
+
+	before := len(e.dst)
+	sources := r.Sources
 	e.writeInt32(r.ThrottleMillis)
 	e.writeError(r.ErrorCode, r.ErrorMessage)
 	e.writeInt32(r.AcquisitionLockTimeoutMillis)
@@ -30,12 +33,14 @@ func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePa
 		for j := range t.Partitions {
 			var records RecordSource
 			if len(sources) > 0 {
-				records, sources = sources[0], sources[1:]
+				records = sources[0]
+				sources = sources[1:]
 			}
 			e.writeSharePartition(&t.Partitions[j], records)
 		}
 		e.writeNoTags()
 	}
+
 	e.writeLength(len(r.NodeEndpoints))
 	for i := range r.NodeEndpoints {
 		n := &r.NodeEndpoints[i]
@@ -45,6 +50,7 @@ func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePa
 		e.writeNullableString(n.Rack)
 		e.writeNoTags()
 	}
+
 	e.writeNoTags()
 	e.flush()
 	return e.parts, e.size - before
@@ -55,7 +61,8 @@ func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePa
 func (r *ShareFetchResponse) AppendTo(dst []byte) []byte {
 	parts, _ := r.AppendParts(nil)
 	for _, p := range parts {
-		if dst = append(dst, p.Bytes...); p.Source == nil {
+		dst = append(dst, p.Bytes...)
+		if p.Source == nil {
 			continue
 		}
 		if b, err := p.Source.AppendTo(dst); err == nil {
@@ -84,6 +91,7 @@ func (e *fetchEncoder) writeSharePartition(p *kmsg.ShareFetchResponseTopicPartit
 		e.parts = append(e.parts, ResponsePart{Source: records})
 		e.size += records.Size()
 	}
+
 	e.writeLength(len(p.AcquiredRecords))
 	for i := range p.AcquiredRecords {
 		a := &p.AcquiredRecords[i]

@@ -17,7 +17,8 @@ const MaxFillerOffsets = math.MaxInt32
 // compaction has emptied. count must be from 1 to MaxFillerOffsets.
 func AppendFiller(dst []byte, baseOffset, count int64, leaderEpoch int32) []byte {
 	o := NoProducer()
-	o.BaseOffset, o.LeaderEpoch = baseOffset, leaderEpoch
+	o.BaseOffset = baseOffset
+	o.LeaderEpoch = leaderEpoch
 	var builder Builder
 	builder.Reset(o)
 	dst = builder.appendUncompressed(dst)
@@ -52,17 +53,24 @@ func ValidateStored(b Batch, maxRecordBytes int32, budget *DecompressionBudget) 
 }
 
 func checkStoredHeader(b Batch) error {
+	delta := b.LastOffsetDelta()
+	count := b.Count()
+	hasValidBaseOffset := b.BaseOffset() >= 0 && b.BaseOffset() <= math.MaxInt64-math.MaxInt32
+	hasValidDelta := delta >= 0 && delta != math.MaxInt32
+	hasUncountedBody := count == 0 && len(b.Body()) > 0
+	hasMarkerHeader := b.IsTransactional() && delta == 0 && b.Codec() == CodecNone
+
 	var problem string
-	switch delta, count := b.LastOffsetDelta(), b.Count(); {
-	case b.BaseOffset() < 0 || delta < 0 || delta == math.MaxInt32 || b.BaseOffset() > math.MaxInt64-math.MaxInt32:
+	switch {
+	case !hasValidBaseOffset || !hasValidDelta:
 		problem = fmt.Sprintf("invalid last offset delta %d or base offset", delta)
-	case count < 0 || count > delta+1 || count == 0 && len(b.Body()) > 0:
+	case count < 0 || count > delta+1 || hasUncountedBody:
 		problem = fmt.Sprintf("invalid record count %d", count)
 	case b.Codec() > CodecZstd:
 		problem = fmt.Sprintf("unknown compression codec %d", int8(b.Codec()))
 	case b.IsTransactional() && !b.HasProducerID():
 		problem = "a transactional batch has no producer ID"
-	case b.IsControl() && (!b.IsTransactional() || delta != 0 || b.Codec() != CodecNone):
+	case b.IsControl() && !hasMarkerHeader:
 		problem = "the control batch is not a transaction marker"
 	default:
 		return nil

@@ -47,6 +47,7 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if o.Internal {
 		return validateInternal(records, o)
 	}
+
 	b, err := parseProduceBatch(records, o.ProduceVersion)
 	if err != nil {
 		return nil, err
@@ -57,22 +58,27 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if err := checkHeader(b, o); err != nil {
 		return nil, err
 	}
+
 	defer acquireDecompression(b)()
 	summary, err := validateRecords(b, o)
 	if err != nil {
 		return nil, err
 	}
+
 	maxTimestamp := summary.maxTimestamp
 	if o.LogAppendTime {
 		maxTimestamp = o.NowMs
 	}
+
 	target, codecConfigured := CodecForType(o.CompressionType)
-	if (!codecConfigured || target == b.Codec()) && summary.sequential {
+	keepsCodec := !codecConfigured || target == b.Codec()
+	if keepsCodec && summary.sequential {
 		b.SetMaxTimestamp(o.LogAppendTime, maxTimestamp)
 		return b, nil
 	}
 	if !codecConfigured {
-		target, o.CompressionLevel = b.Codec(), 0
+		target = b.Codec()
+		o.CompressionLevel = 0
 	}
 	if target == b.Codec() && target != CodecNone {
 		return nil, fmt.Errorf("%w in topic partition %s", errNonSequentialOffsets, o.topicPartition())
@@ -81,6 +87,7 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("compressing as %s in append to %s: %w", target, o.topicPartition(), err)
 	}
+
 	rebuilt.SetMaxTimestamp(o.LogAppendTime, maxTimestamp)
 	return rebuilt, nil
 }
@@ -107,6 +114,7 @@ func parseProduceBatch(records []byte, version int16) (Batch, error) {
 	if len(records) <= magicPos || size > int64(len(records)) {
 		return nil, errNoBatch(version)
 	}
+
 	b := Batch(records[:size:size])
 	rest := records[size:]
 	if b.Magic() != magicV2 {
@@ -225,6 +233,7 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 			it.budget.limitStream(it.stream)
 		}
 	}
+
 	var (
 		r          Record
 		recordErrs recordErrorCollector
@@ -238,6 +247,7 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 		if logAppendTime {
 			timestamp = b.MaxTimestamp()
 		}
+
 		switch {
 		case o.Compacted && r.Key == nil:
 			if recordErrs.countError(false) {
@@ -246,7 +256,8 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 				)
 			}
 		case !o.LogAppendTime && timestamp != NoTimestamp:
-			if (timestamp < earliest || timestamp > latest) && recordErrs.countError(true) {
+			isOutOfRange := timestamp < earliest || timestamp > latest
+			if isOutOfRange && recordErrs.countError(true) {
 				recordErrs.add(index,
 					fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
 						timestamp, r.OffsetDelta, o.NowMs-o.BeforeMaxMs, o.NowMs+o.AfterMaxMs))
@@ -258,9 +269,11 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 					r.OffsetDelta))
 			}
 		}
+
 		res.maxTimestamp = max(res.maxTimestamp, timestamp)
 		res.sequential = res.sequential && r.OffsetDelta == index
 	}
+
 	if err := it.Err(); err != nil {
 		return res, fmt.Errorf("%w in topic partition %s", err, o.topicPartition())
 	}
@@ -270,7 +283,8 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 // timestampRange returns the accepted range of record timestamps. The bounds saturate, whereas the
 // bounds in Kafka's error message overflow.
 func (o *ValidateOptions) timestampRange() (earliest, latest int64) {
-	earliest, latest = math.MinInt64, math.MaxInt64
+	earliest = math.MinInt64
+	latest = math.MaxInt64
 	if o.BeforeMaxMs < math.MaxInt64+min(o.NowMs, 0) {
 		earliest = o.NowMs - o.BeforeMaxMs
 	}
@@ -337,7 +351,8 @@ func validateInternal(records []byte, o ValidateOptions) ([]byte, error) {
 		if o.LogAppendTime {
 			b.SetMaxTimestamp(true, o.NowMs)
 		}
-		if rest = after; len(rest) == 0 {
+		rest = after
+		if len(rest) == 0 {
 			return records, nil
 		}
 	}

@@ -305,8 +305,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "canceling an inter-node request does not fail the next request",
 		pkg:    "protocol",
-		old:    "if c.unwatchContext(); ctx.Err() != nil {",
-		new:    "if c.unwatchContext(); ctx.Err() != nil && c.Timeout > 0 {",
+		old:    "c.unwatchContext()\n\tif ctx.Err() != nil {",
+		new:    "c.unwatchContext()\n\tif ctx.Err() != nil && c.Timeout > 0 {",
 		test:   "TestClientLateCancellationDoesNotFailNextRequest",
 	},
 	{
