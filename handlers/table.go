@@ -236,6 +236,7 @@ var Table = []API{
 	),
 	newAPI(
 		kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe),
+		requireACLs(resourceCluster, opClusterAction),
 	),
 	newAPI(
 		kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate),

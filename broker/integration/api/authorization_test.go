@@ -356,6 +356,9 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 			if n.ResourceType == kmsg.ACLResourceTypeUser || n.ResourceType == kmsg.ACLResourceTypeDelegationToken {
 				continue // These need an authenticated client and are tested in package broker.
 			}
+			if api.Key == kmsg.ListOffsets.Int16() && n.Operation == kmsg.ACLOperationClusterAction {
+				continue // A denial does not change the response. It is tested in package handlers.
+			}
 			require.True(t,
 				n.ResourceType == 0 ||
 					slices.ContainsFunc(all, func(s sample) bool { return s.key.Int16() == api.Key && s.need == n }),
