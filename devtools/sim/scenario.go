@@ -88,6 +88,8 @@ type scenario struct {
 	minISR           int  // The min.insync.replicas of all topics except lossyTopic.
 	majorityRestarts int
 
+	isIdle bool // isIdle is true once runIdlePhase has stopped the producers.
+
 	site *site // site is nil unless the cluster is part of a two-site scenario.
 
 	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
@@ -146,6 +148,7 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 		s.runAvailabilityPhase()
 		s.runControllerStartupPhase()
 	}
+	s.runIdlePhase()
 	return Result{
 		VirtualTime:          s.now,
 		Steps:                s.steps,
@@ -324,6 +327,9 @@ func (s *scenario) createTopics() {
 
 // syncProducers starts producers for new topics and stops those of deleted topics.
 func (s *scenario) syncProducers(image *metadata.Image) {
+	if s.isIdle {
+		return
+	}
 	for id, w := range s.activeProducers {
 		if image.TopicByID(id.topic) == nil {
 			w.stopped = true
@@ -435,17 +441,33 @@ func (s *scenario) recoveryProblems(since time.Duration) string {
 			continue
 		}
 		for i := range t.Partitions {
-			if p := &t.Partitions[i]; len(p.ISR) != replicationFactor || p.Leader == metadata.NoLeader {
-				problems = append(problems, fmt.Sprintf("%s-%d: %+v", name, i, *p))
-			} else if w := s.activeProducers[partitionID{t.ID, name, int32(i)}]; !isCoordinatorTopic(name) &&
-				(w == nil || w.lastAck <= since) {
-				problems = append(problems, fmt.Sprintf("no successful produce to %s-%d", name, i))
-			} else if !s.replicasMatch(partitionID{t.ID, name, int32(i)}, p) {
-				problems = append(problems, fmt.Sprintf("replicas of %s-%d differ", name, i))
+			id := partitionID{t.ID, name, int32(i)}
+			if problem := s.partitionProblem(id, &t.Partitions[i], since); problem != "" {
+				problems = append(problems, problem)
 			}
 		}
 	}
 	return strings.Join(problems, "; ")
+}
+
+// partitionProblem describes why a partition has not converged, or returns "" if it has.
+func (s *scenario) partitionProblem(id partitionID, p *metadata.Partition, since time.Duration) string {
+	if len(p.ISR) != replicationFactor || p.Leader == metadata.NoLeader {
+		return fmt.Sprintf("%v: %+v", id, *p)
+	}
+	if !s.replicasMatch(id, p) {
+		return fmt.Sprintf("replicas of %v differ", id)
+	}
+	if isCoordinatorTopic(id.name) {
+		return ""
+	}
+	if s.isIdle {
+		return s.idlePartitionProblem(id, p)
+	}
+	if w := s.activeProducers[id]; w == nil || w.lastAck <= since {
+		return fmt.Sprintf("no successful produce to %v", id)
+	}
+	return ""
 }
 
 // metadataMismatches describes each running node whose metadata differs from image.

@@ -37,6 +37,8 @@ var (
 
 const (
 	matrixTopic = "events"
+	// idleTopic has one record in each partition, from before the fault.
+	idleTopic = "idle"
 	// matrixPartitions puts one partition in each of a node's two log directories.
 	matrixPartitions = 2
 	// faultTimeout is generous so that the tests pass on an overloaded machine.
@@ -358,6 +360,7 @@ func runMatrixCell(t *testing.T, fault *runtimeFault, role target) (result strin
 	c.awaitWrites()
 	c.awaitPartitions("redundancy returns", isFullyReplicated)
 	c.awaitHealth("health recovers", func(r *health.Report) bool { return r.Status == health.Healthy })
+	c.awaitIdleHighWatermarks()
 	c.stopWriting()
 	c.requireAcknowledgedRecords()
 	return result
@@ -375,6 +378,7 @@ func (c *matrixCluster) injectFault(fault *runtimeFault, role target) (remove fu
 	c.startWriting()
 	c.awaitWrites()
 	c.awaitPartitions("all replicas are in sync", isFullyReplicated)
+	c.createIdleTopic(replicas)
 	// Brokers report the directories of new replicas after a delay. A metadata write that happens to be
 	// in flight would decide the outcome of a fault on all nodes.
 	c.awaitIdleMetadata(5 * time.Second)
@@ -529,7 +533,7 @@ func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
 	t.Parallel()
 	c := startMatrixCluster(t, longSessions)
 	c.createTopic([]int32{1, 2, 3}, "segment.ms=2000") // The flush of a rolled segment blocks.
-	c.createNamedTopic("idle", []int32{1, 2, 3})       // Its leader epochs have no records.
+	c.createNamedTopic(idleTopic, []int32{1, 2, 3})    // Its leader epochs have no records.
 	if *fullMatrix {
 		c.createNamedTopic("busy", []int32{1, 2, 3}) // Its leader is always ahead of the followers.
 		c.startWritingWithLeaderAcks("busy")
@@ -732,6 +736,32 @@ func (c *matrixCluster) createNamedTopic(name string, replicas []int32, configs 
 	require.NoError(c.t, err)
 	// The client repeats the request if the first attempt times out.
 	require.Contains(c.t, []int16{0, kerr.TopicAlreadyExists.Code}, resp.Topics[0].ErrorCode)
+}
+
+// createIdleTopic creates idleTopic and writes its records.
+func (c *matrixCluster) createIdleTopic(replicas []int32) {
+	c.createNamedTopic(idleTopic, replicas)
+	for partition := range int32(matrixPartitions) {
+		record := &kgo.Record{Topic: idleTopic, Partition: partition}
+		require.NoError(c.t, c.client.ProduceSync(c.t.Context(), record).FirstErr())
+	}
+}
+
+// awaitIdleHighWatermarks checks that an idle leader's high watermark reaches the end of its ISR.
+// The writes to matrixTopic would hide a violation.
+func (c *matrixCluster) awaitIdleHighWatermarks() {
+	c.t.Helper()
+	adminClient := kadm.NewClient(c.newClient())
+	require.EventuallyWithT(c.t, func(t *assert.CollectT) {
+		highWatermarks, err := adminClient.ListEndOffsets(c.t.Context(), idleTopic)
+		require.NoError(t, err)
+		lastStables, err := adminClient.ListCommittedOffsets(c.t.Context(), idleTopic)
+		require.NoError(t, err)
+		for partition := range int32(matrixPartitions) {
+			require.EqualValues(t, 1, highWatermarks[idleTopic][partition].Offset, "partition %d", partition)
+			require.EqualValues(t, 1, lastStables[idleTopic][partition].Offset, "partition %d", partition)
+		}
+	}, faultTimeout, pollInterval, "the high watermarks of an idle topic")
 }
 
 // startWriting writes one record at a time to each partition, with acks=all, until stopWriting is called.

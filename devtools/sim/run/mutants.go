@@ -46,6 +46,13 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		new:    "func (s *isrTracker) underMinISR() bool { return !mutantEnabled && ",
 	},
 	{
+		name:   "idle-high-watermark",
+		defect: "a new leader commits its predecessor's records only after an append",
+		pkg:    "replication",
+		old:    "\ts.logEnd = max(flushed, s.highWatermark)\n",
+		new:    "\ts.logEnd = max(flushed, s.highWatermark)\n\tif mutantEnabled {\n\t\ts.logEnd = s.highWatermark\n\t}\n",
+	},
+	{
 		name:    "commit-with-elr",
 		defect:  "a leader commits before the controller has cleared the ELR",
 		killAll: true,

@@ -77,18 +77,21 @@ func (s *scenario) run() {
 		return
 	}
 	s.restart()
-	s.checkRecords()
+	s.checkRecords(plainTopic, compactedTopic) // trimmedTopic stays idle until the victim has led it.
+	s.awaitEndOffsets()
 	s.outcome = outcomeOperator
 	s.awaitFullISR()
 	// The damaged node leads, and then only the nodes that have followed it remain.
 	s.outcome = outcomeUnavailable
 	s.electPreferred(victim)
-	s.checkRecords()
+	s.awaitEndOffsets()
+	s.checkRecords(plainTopic, compactedTopic, trimmedTopic)
 	s.outcome = outcomeOperator
 	s.awaitFullISR()
 	s.eventually("waiting for a healthy cluster", s.checkHealthy)
 	s.cluster.Kill(victim)
-	s.checkRecords()
+	s.awaitEndOffsets()
+	s.checkRecords(plainTopic, compactedTopic, trimmedTopic)
 	s.outcome = outcomeCorrect
 }
 
@@ -525,15 +528,43 @@ func (s *scenario) newConsumer(opts ...kgo.Opt) *kgo.Client {
 	}, opts...)...)
 }
 
-// checkRecords writes to each topic and reads it from the start, and checks the internal topics.
-func (s *scenario) checkRecords() {
+// awaitEndOffsets checks that an idle leader's high watermark reaches the end of its ISR: at both
+// isolation levels, each user topic must end after its last acknowledged record. It must precede
+// the next write, which would hide a violation.
+func (s *scenario) awaitEndOffsets() {
+	s.outcome = outcomeUnavailable
+	client := s.newClient()
+	defer client.Close()
+	admin := kadm.NewClient(client)
+	s.eventually("waiting for the high watermarks of idle topics", func(ctx context.Context) error {
+		highWatermarks, err := admin.ListEndOffsets(ctx, userTopics()...)
+		lastStables, stableErr := admin.ListCommittedOffsets(ctx, userTopics()...)
+		if err := errors.Join(err, stableErr, highWatermarks.Error(), lastStables.Error()); err != nil {
+			return err
+		}
+		for _, topic := range userTopics() {
+			lastAcknowledged := slices.Max(slices.Collect(maps.Keys(s.committed[topic])))
+			highWatermark := highWatermarks[topic][0].Offset
+			lastStable := lastStables[topic][0].Offset
+			if highWatermark <= lastAcknowledged || lastStable != highWatermark {
+				return fmt.Errorf("%s has high watermark %d and last stable offset %d, but offset %d was acknowledged",
+					topic, highWatermark, lastStable, lastAcknowledged)
+			}
+		}
+		return nil
+	})
+}
+
+// checkRecords writes to txnTopic and the named topics, reads all user topics from the start, and
+// checks the internal topics.
+func (s *scenario) checkRecords(names ...string) {
 	s.outcome = outcomeUnavailable
 	// The consumer starts first, so that it reads from the damaged node before any repair.
 	client := s.newConsumer()
 	defer client.Close()
 	txnClient := s.newClient(kgo.TransactionalID(transactionalID))
 	defer txnClient.Close()
-	s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
+	s.write(client, time.Now(), names...)
 	s.checkInternalTopics(client)
 	s.eventually("loading the transaction coordinator", func(ctx context.Context) error {
 		_, _, err := txnClient.ProducerID(ctx)
