@@ -21,8 +21,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a new replica needs no confirmation",
 		pkg:    recoveryPkg,
-		old:    "case isNew || !s.f.SelfRepair:",
-		new:    "case !s.f.SelfRepair:",
+		old:    "if isNew || !s.f.SelfRepair {",
+		new:    "if !s.f.SelfRepair {",
 		test:   "TestEndCheckRules",
 	},
 	{
@@ -77,22 +77,22 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a leader that has yielded waits for the next epoch",
 		pkg:    recoveryPkg,
-		old:    "case s.End == Yielded && !isNewEpoch:",
-		new:    "case false:",
+		old:    "if s.End == Yielded && !isNewEpoch {",
+		new:    "if false {",
 		test:   "TestEndCheckRules",
 	},
 	{
 		breaks: "a log that has lost its end waits for a comparison",
 		pkg:    recoveryPkg,
-		old:    "= Unconfirmed, log.HasLostEnd",
-		new:    "= Unconfirmed, false",
+		old:    "needsComparison = log.HasLostEnd",
+		new:    "needsComparison = false",
 		test:   "TestComparisonRules",
 	},
 	{
 		breaks: "an unclean election ends the wait",
 		pkg:    recoveryPkg,
-		old:    " && !f.wasElectedUncleanly())",
-		new:    ")",
+		old:    " && !f.wasElectedUncleanly()",
+		new:    "",
 		test:   "TestComparisonRules",
 	},
 	{
@@ -112,8 +112,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "the wait ends without self-repair",
 		pkg:    recoveryPkg,
-		old:    "case !s.f.SelfRepair || c.ignoredChecks",
-		new:    "case c.ignoredChecks",
+		old:    "if !s.f.SelfRepair || c.ignoredChecks",
+		new:    "if c.ignoredChecks",
 		test:   "TestComparisonRules",
 	},
 	{
@@ -273,8 +273,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a corrupt last copy becomes electable again",
 		pkg:    recoveryPkg,
-		old:    " || mustCompare)",
-		new:    " || mustCompare && false)",
+		old:    " || mustCompare",
+		new:    " || mustCompare && false",
 		test:   "TestLastCopyRules",
 	},
 	{
@@ -287,8 +287,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an ISR member keeps its corrupt log",
 		pkg:    recoveryPkg,
-		old:    "case e.Result == Irreparable && s.f.inISR():",
-		new:    "case false:",
+		old:    "if e.Result == Irreparable && s.f.inISR() {",
+		new:    "if false {",
 		test:   "TestRepairRules",
 	},
 	{
@@ -301,8 +301,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a repair without disk space is suspended",
 		pkg:    recoveryPkg,
-		old:    "e.Result == RepairContinues && !s.f.Log.LacksRepairSpace:",
-		new:    "e.Result == RepairContinues:",
+		old:    "e.Result == RepairContinues && !s.f.Log.LacksRepairSpace {",
+		new:    "e.Result == RepairContinues {",
 		test:   "TestRepairWaitsForDiskSpace",
 	},
 	{
@@ -329,8 +329,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a leader salvages the ranges that all followers lack",
 		pkg:    recoveryPkg,
-		old:    "(s.isLossShared || isOnlyCopy(",
-		new:    "(isOnlyCopy(",
+		old:    "return s.isLossShared || isOnlyCopy(",
+		new:    "return isOnlyCopy(",
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
 	},
 	{
@@ -357,7 +357,7 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an empty replacement lets the last eligible replica start empty",
 		pkg:    recoveryPkg,
-		old:    "(s.mustYieldToContinue() || s.blocksEmptyStart())",
+		old:    "s.mustYieldToContinue() || s.blocksEmptyStart()",
 		new:    "s.mustYieldToContinue()",
 		test:   "TestEmptyReplacementDoesNotDelayEmptyStart",
 	},
@@ -378,8 +378,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a leader repairs what was blocked while it followed",
 		pkg:    recoveryPkg,
-		old:    "(s.Log != RepairBlocked || s.f.isLeader())",
-		new:    "s.Log != RepairBlocked",
+		old:    "s.Log == RepairBlocked && !s.f.isLeader()",
+		new:    "s.Log == RepairBlocked",
 		test:   "TestLeaderFetchesMissingRecordsFromFollowers",
 	},
 	{
@@ -413,8 +413,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an unreadable log is not salvaged",
 		pkg:    recoveryPkg,
-		old:    "|| f.Log.IsUnreadable || f.Now",
-		new:    "|| f.Now",
+		old:    "|| f.Log.IsUnreadable || awaitsSalvageRetry",
+		new:    "|| awaitsSalvageRetry",
 		test:   "TestOnlyCopyRules",
 	},
 	{
@@ -434,14 +434,14 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a replica whose salvage has failed can yield again",
 		pkg:    recoveryPkg,
-		old:    "(awaitsSalvage || ",
-		new:    "(awaitsSalvage && false || ",
+		old:    "|| awaitsSalvage || ",
+		new:    "|| awaitsSalvage && false || ",
 		test:   "TestFailedSalvageIsRepeatedOnceTheDiskHasSpace",
 	},
 	{
 		breaks: "a replica that is being added does not prevent an empty log",
 		pkg:    recoveryPkg,
-		old:    "(id == self || !isOnlyCopy(p, self))",
+		old:    "id == self || !isOnlyCopy(p, self)",
 		new:    "true",
 		test:   "TestRulesForLogThatIsMissingOnAllReplicas",
 	},
@@ -525,8 +525,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a waiting leader reports no loss",
 		pkg:    recoveryPkg,
-		old:    " && !s.awaitsPeer():",
-		new:    ":",
+		old:    " && !s.awaitsPeer()",
+		new:    "",
 		test:   "TestPowerLossRules",
 	},
 	{
@@ -567,8 +567,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a returned replica repeats its assignment",
 		pkg:    recoveryPkg,
-		old:    "h.returning = false, true",
-		new:    "h.returning = false, false",
+		old:    "h.returning = true",
+		new:    "h.returning = false",
 		test:   "TestResignationRules",
 	},
 	{

@@ -42,7 +42,12 @@ type assignmentHistory struct {
 	drainStart     time.Time // Zero unless the leader drains; see drainBeforeYield.
 }
 
-func (e Tick) applyTo(s *step) {
+// applyTo repeats the assignment that the metadata does not reflect yet. The first case wins:
+//
+//  1. The replica is assigned to LostDirectory, and must become electable: RealDirectory.
+//  2. It is not assigned to LostDirectory, but must be: LostDirectory.
+//  3. Otherwise its condition decides whether it resigns or returns.
+func (e Tick) applyTo(s *stepper) {
 	h := &s.assignment
 	if s.f.Log.Exists {
 		s.resumeRepair()
@@ -51,23 +56,26 @@ func (e Tick) applyTo(s *step) {
 			s.do(RefreshFetcher) // An idle partition would stay in the fetch session, and rejoin the ISR.
 		}
 	}
-	switch {
-	case s.mustRevertLostDirectory():
+	if s.mustRevertLostDirectory() {
 		s.out.Directory = RealDirectory
 		return
-	case s.f.directory() == metadata.LostDirectory:
-	case s.mustReportLostDirectory():
-		s.out.Directory = LostDirectory
-		return
-	case h.isReverted:
-		h.isReverted, h.returning = false, true // Apache Kafka's controller needs another assignment.
+	}
+	if s.f.directory() != metadata.LostDirectory {
+		if s.mustReportLostDirectory() {
+			s.out.Directory = LostDirectory
+			return
+		}
+		if h.isReverted {
+			h.isReverted = false
+			h.returning = true // Apache Kafka's controller needs another assignment.
+		}
 	}
 	s.resign(e)
 	s.repairAsLeader()
 }
 
 // reportLoss makes the controller remove the replica from the ISR and ELR, so that it can open its log again.
-func (s *step) reportLoss() {
+func (s *stepper) reportLoss() {
 	if s.f.AnyDirOffline {
 		return
 	}
@@ -77,7 +85,7 @@ func (s *step) reportLoss() {
 }
 
 // mustReportLostDirectory reports whether the reason for an earlier LostDirectory still holds.
-func (s *step) mustReportLostDirectory() bool {
+func (s *stepper) mustReportLostDirectory() bool {
 	hasYielded := s.End == Yielded || s.Log == LossShared || s.Log == LastCopyUnreadable
 	needsPeer := s.f.Log.ReliesOnPeer && !s.f.AnyDirOffline
 	return hasYielded || s.assignment.isLossPending || needsPeer
@@ -85,16 +93,20 @@ func (s *step) mustReportLostDirectory() bool {
 
 // mustRevertLostDirectory reports whether a replica that is assigned to LostDirectory must become electable again. The
 // last eligible replica does so even with a corrupt log, because the other replicas fetch only from a leader.
-func (s *step) mustRevertLostDirectory() bool {
+func (s *stepper) mustRevertLostDirectory() bool {
 	f := &s.f
+	if f.directory() != metadata.LostDirectory {
+		return false
+	}
+	isUsable := f.Log.IsOnline && !s.blocksEmptyStart()
 	mustCompare := s.isLastCopyCorrupt() && len(f.Partition.Replicas) > 1 && awaitsElection(f.Partition, f.Self)
 	// Only a metadata change opens the log again, so the next salvage needs another assignment to LostDirectory.
 	awaitsSalvage := !s.replacement.salvageRetry.IsZero() && len(f.Partition.Replicas) == 1
-	isLost := f.directory() == metadata.LostDirectory
-	return isLost && (awaitsSalvage || f.Log.IsOnline && !s.blocksEmptyStart() || mustCompare)
+	return isUsable || awaitsSalvage || mustCompare
 }
 
-func (s *step) revertLostDirectory() {
+func (s *stepper) revertLostDirectory() {
 	s.out.Directory = RealDirectory
-	s.assignment.isReverted, s.assignment.isLossPending = true, false
+	s.assignment.isReverted = true
+	s.assignment.isLossPending = false
 }

@@ -82,26 +82,36 @@ func IsComparisonDue(hasCompletePeer, allowsUncleanElection bool) bool {
 // IsWaiting reports whether the leader waits for a peer or for the controller.
 func (e EndState) IsWaiting() bool { return e == AwaitingPeer || e == AwaitingComparison }
 
-func (s *step) awaitsPeer() bool { return s.End.IsWaiting() || s.End == Yielded }
+func (s *stepper) awaitsPeer() bool { return s.End.IsWaiting() || s.End == Yielded }
 
-func (s *step) startEndCheck(isNew bool) {
-	switch log := &s.f.Log; {
-	case !log.EndUnconfirmed && !log.HasLostEnd:
-	case isNew || !s.f.SelfRepair:
-		s.confirmEnd()
-	default:
-		s.End, s.endCheck.needsComparison = Unconfirmed, log.HasLostEnd
+func (s *stepper) startEndCheck(isNew bool) {
+	log := &s.f.Log
+	if !log.EndUnconfirmed && !log.HasLostEnd {
+		return
 	}
+	if isNew || !s.f.SelfRepair {
+		s.confirmEnd()
+		return
+	}
+	s.End = Unconfirmed
+	s.endCheck.needsComparison = log.HasLostEnd
 }
 
-func (s *step) confirmEnd() {
-	s.End, s.endCheck = Confirmed, endCheck{}
+func (s *stepper) confirmEnd() {
+	s.End = Confirmed
+	s.endCheck = endCheck{}
 	s.do(ConfirmEnd)
 }
 
-// updateEnd applies new metadata.
-func (s *step) updateEnd() {
-	f, c := &s.f, &s.endCheck
+// updateEnd applies new metadata to an end that is not confirmed. The first case wins:
+//
+//  1. The replica has rejoined the ISR as a follower, or is the sole replica: Confirmed.
+//  2. It has yielded in this leader epoch: it stays Yielded.
+//  3. It follows, or leads with no reason to wait: Unconfirmed.
+//  4. It leads, and a complete peer exists: AwaitingPeer. Without one: AwaitingComparison.
+func (s *stepper) updateEnd() {
+	f := &s.f
+	c := &s.endCheck
 	if s.End == Confirmed {
 		return
 	}
@@ -112,15 +122,20 @@ func (s *step) updateEnd() {
 	}
 	isNewEpoch := f.Partition.LeaderEpoch != s.leaderEpoch
 	if isNewEpoch {
-		c.checks, c.ignoredChecks = 0, 0
+		c.checks = 0
+		c.ignoredChecks = 0
 	}
 	if f.isLeader() {
 		// A restarted replica is elected as the only ISR member. Any other has since been admitted by it.
 		isAlone := len(f.Partition.ISR) == 1
-		c.needsComparison = isAlone && (f.hasCompletePeer() || c.needsComparison && !f.wasElectedUncleanly())
+		isStillDue := c.needsComparison && !f.wasElectedUncleanly()
+		mayLackRecords := f.hasCompletePeer() || isStillDue
+		c.needsComparison = isAlone && mayLackRecords
+	}
+	if s.End == Yielded && !isNewEpoch {
+		return
 	}
 	switch {
-	case s.End == Yielded && !isNewEpoch:
 	case !f.isLeader() || !c.needsComparison:
 		s.End = Unconfirmed
 	case f.hasCompletePeer():
@@ -130,11 +145,22 @@ func (s *step) updateEnd() {
 	}
 }
 
-func (e PeerFetched) applyTo(s *step) {
-	switch {
-	case !e.IsLeading:
+// applyTo compares the follower's log with this one. The first case wins:
+//
+//  1. The local log has failed to load: see lastcopy.go.
+//  2. The end is confirmed, or the leader has yielded: nothing changes.
+//  3. The leader does not wait, and has no complete peer: Confirmed.
+//  4. The follower cannot be elected: a longer log is only reported.
+//  5. The follower may have records that this log lacks: Yielded. Otherwise: Confirmed.
+func (e PeerFetched) applyTo(s *stepper) {
+	if !e.IsLeading {
 		s.compareWithLastCopy(e)
-	case s.End == Confirmed, s.End == Yielded:
+		return
+	}
+	if s.End == Confirmed || s.End == Yielded {
+		return
+	}
+	switch {
 	case s.End == Unconfirmed && !s.f.hasCompletePeer():
 		s.confirmEnd()
 	case e.Replica == s.f.Self || !isEligible(s.f.Partition, e.Replica):
@@ -153,7 +179,7 @@ func (e PeerFetched) applyTo(s *step) {
 
 // lacksRecordsOf reports whether a follower's log continues beyond the records that this leader had when it was
 // elected. A longer log that ends in an older epoch has only records that a later leader has replaced.
-func (s *step) lacksRecordsOf(e PeerFetched) bool {
+func (s *stepper) lacksRecordsOf(e PeerFetched) bool {
 	isFromLostRange := e.LastEpoch >= e.ElectedEpoch && e.LastEpoch < s.f.Partition.LeaderEpoch
 	return e.Offset > e.ElectedEnd && isFromLostRange && !e.IsPrefix
 }
@@ -167,28 +193,32 @@ func (e PeerFetched) mayRetainMore() bool {
 
 // hasUncommittedGap reports whether the last batch follows an offset gap although a complete peer lacks that batch.
 // Compaction leaves gaps only before committed batches, so its base offset has changed.
-func (s *step) hasUncommittedGap(e PeerFetched) bool {
+func (s *stepper) hasUncommittedGap(e PeerFetched) bool {
 	return s.f.Log.TailStart <= e.Offset && e.Offset < s.f.Log.TailEnd && !s.f.MayEndWithGap
 }
 
 // applyTo ends the wait if a comparison is due and cannot come, and otherwise logs it once in each leader epoch.
-func (e ProgressChecked) applyTo(s *step) {
+func (e ProgressChecked) applyTo(s *stepper) {
 	if !s.End.IsWaiting() {
 		return
 	}
-	c, isDue := &s.endCheck, IsComparisonDue(s.f.hasCompletePeer(), s.f.AllowsUncleanElection)
+	c := &s.endCheck
+	isDue := IsComparisonDue(s.f.hasCompletePeer(), s.f.AllowsUncleanElection)
 	c.checks++
 	if isDue && e.ControllerIgnoresLogs {
 		c.ignoredChecks++
 	}
-	switch {
-	case !s.f.SelfRepair || c.ignoredChecks > MaxComparisonChecks:
+	if !s.f.SelfRepair || c.ignoredChecks > MaxComparisonChecks {
 		s.notice(NoticeLeadingUnconfirmed)
 		s.confirmEnd()
-	case c.checks != warnAfterChecks:
-	case !isDue:
+		return
+	}
+	if c.checks != warnAfterChecks {
+		return
+	}
+	if !isDue {
 		s.notice(NoticeAwaitingPeer)
-	case !e.ControllerIgnoresLogs:
+	} else if !e.ControllerIgnoresLogs {
 		s.notice(NoticeAwaitingComparison)
 	}
 }

@@ -38,7 +38,8 @@ func isEligible(p *metadata.Partition, self int32) bool {
 // awaitsElection reports whether the partition has no leader, and self has all committed records or may have the
 // longest log.
 func awaitsElection(p *metadata.Partition, self int32) bool {
-	return p.Leader == metadata.NoLeader && (isEligible(p, self) || p.NeedsUncleanRecovery())
+	isCandidate := isEligible(p, self) || p.NeedsUncleanRecovery()
+	return p.Leader == metadata.NoLeader && isCandidate
 }
 
 // without returns a copy of ids that lacks id.

@@ -34,51 +34,56 @@ func (s State) LongerReplica() *int32 {
 	return nil
 }
 
-func (s *step) isLastCopyCorrupt() bool { return s.Log == LastCopyCorrupt || s.Log == LossShared }
+func (s *stepper) isLastCopyCorrupt() bool { return s.Log == LastCopyCorrupt || s.Log == LossShared }
 
-func (s *step) startLastCopyCheck() {
+func (s *stepper) startLastCopyCheck() {
 	if s.f.Log.HasValidEnd && !s.f.Log.ReliesOnPeer && s.f.SelfRepair {
 		s.Log = LastCopyCorrupt
 	}
 }
 
 // restartLastCopyCheck forgets the fetches, because the followers' logs can change with the metadata.
-func (s *step) restartLastCopyCheck() {
+func (s *stepper) restartLastCopyCheck() {
 	if !s.isLastCopyCorrupt() {
 		return
 	}
-	s.Log, s.lastCopy.pending = LastCopyCorrupt, nil
+	s.Log = LastCopyCorrupt
+	s.lastCopy.pending = nil
 	if s.f.isLeader() {
 		s.lastCopy.pending = without(s.f.Partition.Replicas, s.f.Self)
 	}
 }
 
-func (s *step) compareWithLastCopy(e PeerFetched) {
+// compareWithLastCopy moves to LossShared once every replica has shown that it has no more records.
+func (s *stepper) compareWithLastCopy(e PeerFetched) {
 	c := &s.lastCopy
-	switch {
-	case !slices.Contains(c.pending, e.Replica):
-	case e.Retained == UnknownRetained || e.Offset > s.f.Log.ValidEnd-int64(e.Retained):
+	if !slices.Contains(c.pending, e.Replica) {
+		return
+	}
+	mayHaveMore := e.Retained == UnknownRetained || e.Offset > s.f.Log.ValidEnd-int64(e.Retained)
+	if mayHaveMore {
 		if !slices.Contains(c.longer, e.Replica) {
 			c.longer = with(c.longer, e.Replica)
 			s.notice(NoticeLongerThanLastCopy)
 		}
-	default:
-		if c.pending = without(c.pending, e.Replica); len(c.pending) == 0 {
-			s.Log = LossShared
-			s.out.Directory = LostDirectory
-		}
+		return
+	}
+	c.pending = without(c.pending, e.Replica)
+	if len(c.pending) == 0 {
+		s.Log = LossShared
+		s.out.Directory = LostDirectory
 	}
 }
 
 // mustSalvageSharedLoss reports whether no other replica has more records, and this one has given up leadership.
-func (s *step) mustSalvageSharedLoss() bool {
+func (s *stepper) mustSalvageSharedLoss() bool {
 	return s.Log == LossShared && s.f.Partition.Leader == metadata.NoLeader && !s.f.hasCompletePeer()
 }
 
 // yieldIfUnreadable gives up the leadership of a last eligible replica that cannot read its log, because a leader
 // prevents an unclean election. The replica keeps its files and stays eligible, so it leads again after a restart
 // with a readable disk.
-func (s *step) yieldIfUnreadable() {
+func (s *stepper) yieldIfUnreadable() {
 	if s.Log == LastCopyUnreadable {
 		s.notice(NoticeUnreadable)
 		s.out.Directory = LostDirectory

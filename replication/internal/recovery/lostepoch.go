@@ -25,7 +25,7 @@ type lostEpoch struct {
 	last    int32 // The last value of current that was not 0.
 }
 
-func (s *step) updateLostEpoch() {
+func (s *stepper) updateLostEpoch() {
 	f := &s.f
 	s.lostEpoch.current = 0
 	// Without a leader no log changes, and a raise would interrupt a comparison of the logs.
@@ -38,22 +38,24 @@ func (s *step) updateLostEpoch() {
 	}
 }
 
-func (EpochRaiseRejected) applyTo(s *step) {
-	switch {
-	case s.lostEpoch.current == 0 || s.f.IsOffline:
-	case s.f.isLeader():
-		s.do(TakeOffline)
-	default:
-		s.lostEpoch.current = 0 // If the leader serves, it lacks the epoch, and this log is replaced.
+func (EpochRaiseRejected) applyTo(s *stepper) {
+	if s.lostEpoch.current == 0 || s.f.IsOffline {
+		return
 	}
+	if s.f.isLeader() {
+		s.do(TakeOffline)
+		return
+	}
+	s.lostEpoch.current = 0 // If the leader serves, it lacks the epoch, and this log is replaced.
 }
 
 // applyTo replaces the log if it ended in a lost epoch that the leader lacks. The truncation has removed the evidence,
 // so only an election of this replica cancels the replacement.
-func (e Truncated) applyTo(s *step) {
+func (e Truncated) applyTo(s *stepper) {
 	lost := s.lostEpoch.last
 	isLeading := s.f.isLeader() && s.lostEpoch.current == 0 && !s.f.IsOffline
-	if lost != 0 && e.LastEpoch == lost && e.DivergingEpoch < lost && !isLeading {
+	endedInLostEpoch := lost != 0 && e.LastEpoch == lost
+	if endedInLostEpoch && e.DivergingEpoch < lost && !isLeading {
 		s.do(DiscardLog)
 	}
 }

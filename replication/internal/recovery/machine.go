@@ -108,7 +108,7 @@ type LogFacts struct {
 }
 
 // Event is an input of Step.
-type Event interface{ applyTo(*step) }
+type Event interface{ applyTo(*stepper) }
 
 // MetadataChanged means that Facts.Partition, another partition of the topic or a config has changed.
 type MetadataChanged struct{}
@@ -193,7 +193,7 @@ const (
 
 // Step returns the state after an event, and what the replica must do.
 func Step(state State, facts Facts, event Event) (State, Decision) {
-	s := step{State: state, f: facts}
+	s := stepper{State: state, f: facts}
 	event.applyTo(&s)
 	if s.out.Actions.Has(Reopen) {
 		return State{}, Decision{Actions: s.out.Actions & (Reopen | SalvageLog)}
@@ -208,24 +208,25 @@ func Step(state State, facts Facts, event Event) (State, Decision) {
 	return s.State, s.out
 }
 
-// step is one call of Step. Its methods are the rules.
-type step struct {
+// stepper holds the input and output of one call of Step. Its methods are the rules.
+type stepper struct {
 	State
 	f   Facts
 	out Decision
 }
 
-func (s *step) do(a Action)     { s.out.Actions |= a }
-func (s *step) notice(n Notice) { s.out.Notices |= n }
+func (s *stepper) do(a Action)     { s.out.Actions |= a }
+func (s *stepper) notice(n Notice) { s.out.Notices |= n }
 
-func (s *step) status() Status {
+func (s *stepper) status() Status {
+	isRepairSuspended := s.Log == RepairBlocked && !s.f.isLeader()
 	status := Status{
 		StrayEnd:            s.replacement.strayEnd,
 		AwaitsPeer:          s.awaitsPeer(),
 		ComparesLogs:        s.End != Confirmed || s.Log == LastCopyCorrupt,
 		IsSettled:           s.Log == Intact && s.replacement.strayEnd == 0,
 		StopsFetchingAt:     s.stopsFetchingAt(),
-		FetchesCorruptRange: s.f.Log.HasCorruptRange && (s.Log != RepairBlocked || s.f.isLeader()),
+		FetchesCorruptRange: s.f.Log.HasCorruptRange && !isRepairSuspended,
 		IsRebuilding:        s.replacement.isRebuilding,
 	}
 	if !s.f.IsOffline {
@@ -237,13 +238,20 @@ func (s *step) status() Status {
 	return status
 }
 
-func (MetadataChanged) applyTo(s *step) {
+// applyTo has these cases for an open log, of which the first wins:
+//
+//  1. No other copy has the lost records, and the replica has yielded: Reopen with SalvageLog.
+//  2. Another attempt would give it a better log: Reopen.
+//  3. The partition has changed: each variable is updated.
+func (MetadataChanged) applyTo(s *stepper) {
 	p := s.f.Partition
 	if isFaultMarker(s.f.directory()) {
 		s.do(ScheduleTick)
 	}
+	if s.Log == Unopened {
+		return // Opened applies the latest metadata.
+	}
 	switch {
-	case s.Log == Unopened: // Opened applies the latest metadata.
 	case s.mustSalvageSharedLoss(), s.mustReopenToContinue():
 		s.do(SalvageLog | Reopen)
 	case s.mustReopen():
@@ -258,7 +266,7 @@ func (MetadataChanged) applyTo(s *step) {
 }
 
 // applyMetadata updates each variable of an open log for new metadata.
-func (s *step) applyMetadata() {
+func (s *stepper) applyMetadata() {
 	s.isLossShared = s.isLossShared && s.f.Partition.LeaderEpoch == s.leaderEpoch
 	s.updateLog()
 	s.updateReplacement()
@@ -270,10 +278,11 @@ func (s *step) applyMetadata() {
 		s.assignment.isLossPending = false
 	}
 	s.wasInISR = s.f.inISR()
-	s.leaderEpoch, s.partitionEpoch = s.f.Partition.LeaderEpoch, s.f.Partition.PartitionEpoch
+	s.leaderEpoch = s.f.Partition.LeaderEpoch
+	s.partitionEpoch = s.f.Partition.PartitionEpoch
 }
 
-func (LogChanged) applyTo(s *step) {
+func (LogChanged) applyTo(s *stepper) {
 	if s.Log == Unopened {
 		return
 	}
@@ -290,10 +299,14 @@ func (LogChanged) applyTo(s *step) {
 }
 
 // updateLog makes Log agree with the facts.
-func (s *step) updateLog() {
-	switch log := &s.f.Log; {
-	case s.isLastCopyCorrupt(): // Only Reopen ends these states.
-	case log.IsUnreadable && s.f.isLeader() && !s.f.hasCompletePeer() && !s.f.isSoleReplica():
+func (s *stepper) updateLog() {
+	if s.isLastCopyCorrupt() {
+		return // Only Reopen ends these states.
+	}
+	log := &s.f.Log
+	leadsWithLastCopy := s.f.isLeader() && !s.f.hasCompletePeer() && !s.f.isSoleReplica()
+	switch {
+	case log.IsUnreadable && leadsWithLastCopy:
 		s.Log = LastCopyUnreadable
 	case log.isLost():
 		s.Log = Lost

@@ -14,7 +14,7 @@ import (
 // damaged ranges. The leader then acts as the only copy, and the followers repair their logs from its salvaged one.
 type LossConfirmed struct{ LeaderEpoch int32 }
 
-func (e LossConfirmed) applyTo(s *step) {
+func (e LossConfirmed) applyTo(s *stepper) {
 	s.isLossShared = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch
 }
 
@@ -38,7 +38,8 @@ func (f *Facts) mayStartEmpty() bool {
 // self would be elected.
 func isLostOnAllReplicas(p *metadata.Partition, self int32) bool {
 	hasLog := func(id int32) bool {
-		return p.ReplicaDirectory(id) != metadata.LostDirectory && (id == self || !isOnlyCopy(p, self))
+		counts := id == self || !isOnlyCopy(p, self)
+		return counts && p.ReplicaDirectory(id) != metadata.LostDirectory
 	}
 	isElectable := isEligible(p, self) || len(p.LastKnownELR) == 0 || slices.Contains(p.LastKnownELR, self)
 	return !slices.ContainsFunc(p.Replicas, hasLog) && !HasCompletePeer(p, self) && isElectable
@@ -46,39 +47,55 @@ func isLostOnAllReplicas(p *metadata.Partition, self int32) bool {
 
 // blocksEmptyStart reports whether the replica has replaced a missing log with one that is still empty, and all
 // eligible peers have since reported theirs as lost. It must do the same, or mayStartEmpty would wait for it.
-func (s *step) blocksEmptyStart() bool {
+func (s *stepper) blocksEmptyStart() bool {
 	hasLog := func(id int32) bool { return s.f.Partition.ReplicaDirectory(id) != metadata.LostDirectory }
-	isEmpty := s.replacement.isRebuilding && !s.replacement.hasStray && s.f.Log.End == 0 && !s.f.IsStrict
-	return isEmpty && s.f.hasCompletePeer() && !slices.ContainsFunc(CompletePeers(s.f.Partition, s.f.Self), hasLog)
+	hasNoRecords := !s.replacement.hasStray && s.f.Log.End == 0
+	if s.f.IsStrict || !s.replacement.isRebuilding || !hasNoRecords {
+		return false
+	}
+	return s.f.hasCompletePeer() && !slices.ContainsFunc(CompletePeers(s.f.Partition, s.f.Self), hasLog)
 }
 
 // mustYieldToContinue reports whether the replica must be assigned to LostDirectory, so that it can continue without
-// the records that it has lost.
-func (s *step) mustYieldToContinue() bool {
-	switch f := &s.f; {
-	case f.IsStrict || f.Log.IsUnreadable || f.Now.Before(s.replacement.salvageRetry) && !f.Log.HasSalvageSpace:
+// the records that it has lost. The first case wins:
+//
+//  1. It is strict, a read has failed, or a salvage has failed recently: never.
+//  2. Its log is missing: if neither a failed directory nor a peer can have it.
+//  3. Its log is offline and corrupt: if the partition has no other replica.
+//  4. Its log is online with corrupt ranges: if no other replica can have their records.
+func (s *stepper) mustYieldToContinue() bool {
+	f := &s.f
+	awaitsSalvageRetry := f.Now.Before(s.replacement.salvageRetry) && !f.Log.HasSalvageSpace
+	switch {
+	case f.IsStrict || f.Log.IsUnreadable || awaitsSalvageRetry:
 		return false
 	case s.replacement.isMissing:
 		return !f.AnyDirOffline && !f.hasCompletePeer()
 	case f.Log.IsCorrupt:
 		return len(f.Partition.Replicas) == 1
+	case f.Log.HasCorruptRange && f.Log.IsOnline:
+		// A replica that a reassignment is adding would stop at the corrupt range.
+		return s.isLossShared || isOnlyCopy(f.Partition, f.Self)
 	}
-	// A replica that a reassignment is adding would stop at the corrupt range.
-	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && (s.isLossShared || isOnlyCopy(s.f.Partition, s.f.Self))
+	return false
 }
 
 // mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.
-func (s *step) mustReopenToContinue() bool {
+func (s *stepper) mustReopenToContinue() bool {
 	hasYielded := s.mustYieldToContinue() && s.f.directory() == metadata.LostDirectory
-	return hasYielded && (!s.replacement.isMissing || s.f.mayStartEmpty())
+	if !hasYielded {
+		return false
+	}
+	return !s.replacement.isMissing || s.f.mayStartEmpty()
 }
 
 // yieldToContinue follows every event of an open log.
-func (s *step) yieldToContinue() {
+func (s *stepper) yieldToContinue() {
 	if s.f.Now.Before(s.replacement.salvageRetry) {
 		s.do(ScheduleTick)
 	}
-	if (s.mustYieldToContinue() || s.blocksEmptyStart()) && s.f.directory() != metadata.LostDirectory {
+	mustYield := s.mustYieldToContinue() || s.blocksEmptyStart()
+	if mustYield && s.f.directory() != metadata.LostDirectory {
 		s.out.Directory = LostDirectory
 	}
 }

@@ -20,7 +20,10 @@ type replacement struct {
 	salvageRetry time.Time // When a failed salvage is repeated, unless LogFacts.HasSalvageSpace is set earlier.
 }
 
-func (e Opened) applyTo(s *step) {
+// applyTo asks for another attempt if this one is obsolete. Otherwise it initializes each variable,
+// and makes the assignment that the result needs: LostDirectory for a log that must be replaced or
+// cannot be read, and RealDirectory for a usable log that was lost before.
+func (e Opened) applyTo(s *stepper) {
 	s.replacement = replacement{
 		strayEnd:     e.StrayEnd,
 		hasStray:     e.StrayEnd > 0,
@@ -59,12 +62,12 @@ func (e Opened) applyTo(s *step) {
 	}
 }
 
-func (Emptied) applyTo(s *step) { s.replacement.isRebuilding = true }
+func (Emptied) applyTo(s *stepper) { s.replacement.isRebuilding = true }
 
 // isObsolete reports whether an attempt to open the log must be repeated, because the metadata or
 // the config has changed meanwhile. Step ignores MetadataChanged until the log is open, and no
 // further update need follow. Without a change, another attempt would have the same result.
-func (s *step) isObsolete(e Opened) bool {
+func (s *stepper) isObsolete(e Opened) bool {
 	if s.f.IsOffline {
 		return false
 	}
@@ -75,21 +78,21 @@ func (s *step) isObsolete(e Opened) bool {
 }
 
 // mustReopen reports whether another attempt to open the log would give the replica a better one.
-func (s *step) mustReopen() bool {
+func (s *stepper) mustReopen() bool {
 	return s.mustRefetch() || s.mustLoadWithoutPeer() || s.mustRestoreStray()
 }
 
 // mustRefetch reports whether the replica has no usable log, and may replace it.
-func (s *step) mustRefetch() bool { return s.f.Log.isLost() && s.f.mayReplaceLog() }
+func (s *stepper) mustRefetch() bool { return s.f.Log.isLost() && s.f.mayReplaceLog() }
 
 // mustLoadWithoutPeer reports whether the log was opened in reliance on a peer that is gone. If all replicas have the
 // same damage, each relies on the others, and the last must do without.
-func (s *step) mustLoadWithoutPeer() bool { return s.f.Log.ReliesOnPeer && !s.f.hasCompletePeer() }
+func (s *stepper) mustLoadWithoutPeer() bool { return s.f.Log.ReliesOnPeer && !s.f.hasCompletePeer() }
 
 // mustRestoreStray reports whether the replica has replaced a log that failed to load, has fetched nothing since, and
 // must now take part in a comparison of the logs or was elected uncleanly without one. The valid part of its stray
 // log may be the longest.
-func (s *step) mustRestoreStray() bool {
+func (s *stepper) mustRestoreStray() bool {
 	r := &s.replacement
 	isNeeded := s.f.Partition.NeedsUncleanRecovery() || s.f.wasElectedUncleanly()
 	isEmpty := s.f.Log.Exists && s.f.Log.End == 0
@@ -98,20 +101,23 @@ func (s *step) mustRestoreStray() bool {
 }
 
 // MayReportPosition reports whether the controller may compare the end of the open log with those of other replicas.
-func (s State) MayReportPosition(f Facts) bool { return !(&step{State: s, f: f}).mustRestoreStray() }
+func (s State) MayReportPosition(f Facts) bool { return !(&stepper{State: s, f: f}).mustRestoreStray() }
 
 // updateReplacement ends a rebuild once the replica is in the ISR. It retires the stray logs once the log is in sync
 // with another replica, or is the only replica and has records: a restoration would resurrect deleted records.
-func (s *step) updateReplacement() {
-	r, p := &s.replacement, s.f.Partition
+func (s *stepper) updateReplacement() {
+	r := &s.replacement
+	p := s.f.Partition
 	if !s.f.inISR() {
 		return
 	}
 	if r.isRebuilding {
 		s.notice(NoticeRebuilt)
 	}
-	r.strayEnd, r.isRebuilding = 0, false
-	isSuperseded := len(p.ISR) > 1 || len(p.Replicas) == 1 && s.f.Log.End > 0
+	r.strayEnd = 0
+	r.isRebuilding = false
+	isAloneWithRecords := len(p.Replicas) == 1 && s.f.Log.End > 0
+	isSuperseded := len(p.ISR) > 1 || isAloneWithRecords
 	if r.hasStray && s.f.Log.IsOnline && isSuperseded {
 		r.hasStray = false
 		s.do(RetireStrays)

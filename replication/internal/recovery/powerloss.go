@@ -17,7 +17,7 @@ type powerLossCheck struct {
 	lastEpoch int32
 }
 
-func (s *step) startPowerLossCheck() {
+func (s *stepper) startPowerLossCheck() {
 	s.powerLoss = powerLossCheck{
 		isPending: s.f.Log.EndsBelowCheckpoint,
 		lastEpoch: max(s.f.Partition.LeaderEpoch, s.f.Log.LatestEpoch), // See lostepoch.go.
@@ -25,16 +25,18 @@ func (s *step) startPowerLossCheck() {
 }
 
 // updatePowerLoss applies new metadata, after updateEnd has.
-func (s *step) updatePowerLoss() {
-	f, c := &s.f, &s.powerLoss
+func (s *stepper) updatePowerLoss() {
+	f := &s.f
+	c := &s.powerLoss
 	if !c.isPending || f.IsOffline {
 		return
 	}
 	c.hasLeftISR = c.hasLeftISR || !f.inISR() || len(f.Partition.ISR) == 1
+	isServed := f.Partition.Leader != metadata.NoLeader && !s.awaitsPeer()
 	switch {
 	case f.IsCopy:
 		c.isPending = false
-	case c.hasLeftISR && f.inISR() && f.Partition.Leader != metadata.NoLeader && !s.awaitsPeer():
+	case c.hasLeftISR && f.inISR() && isServed:
 		c.isPending = false
 		s.do(ReportPowerLoss)
 		s.out.PowerLossEpoch = c.lastEpoch

@@ -43,16 +43,26 @@ func (r repairFailure) applies(leaderEpoch int32, now time.Time) bool {
 	return !r.since.IsZero() && r.leaderEpoch == leaderEpoch && now.Sub(r.since) < repairRetryInterval
 }
 
-func (e RepairFetched) applyTo(s *step) {
+// applyTo decides whether the repair goes on. The first case wins:
+//
+//  1. It makes progress, and the disk has space: it continues.
+//  2. It is impossible, but the replica is in the ISR: it keeps its log online, because the leader
+//     may be resigning at the same time.
+//  3. No peer can repair the log now: RepairBlocked.
+//  4. It is impossible: DiscardLog. After a failure of the leader, the next fetch tries again.
+func (e RepairFetched) applyTo(s *stepper) {
 	if e.Result != LeaderFailed || !s.f.hasHealthyPeer() { // A leader that has reported its fault may recover.
 		s.repair = repairFailure{}
 	} else if !s.repair.applies(e.LeaderEpoch, s.f.Now) {
 		s.repair = repairFailure{leaderEpoch: e.LeaderEpoch, since: s.f.Now}
 	}
+	if e.Result == RepairContinues && !s.f.Log.LacksRepairSpace {
+		return
+	}
+	if e.Result == Irreparable && s.f.inISR() {
+		return
+	}
 	switch {
-	case e.Result == RepairContinues && !s.f.Log.LacksRepairSpace:
-	case e.Result == Irreparable && s.f.inISR():
-		// An ISR member keeps its log online, because the leader may be resigning at the same time.
 	case !s.canPeerRepair():
 		if s.Log == Repairing {
 			s.Log = RepairBlocked
@@ -65,13 +75,13 @@ func (e RepairFetched) applyTo(s *step) {
 
 // canPeerRepair reports whether another ISR member has reported no fault, the leader does not keep failing, and the
 // disk has space for the records.
-func (s *step) canPeerRepair() bool {
+func (s *stepper) canPeerRepair() bool {
 	keepsFailing := s.repair.applies(s.f.Partition.LeaderEpoch, s.f.Now) &&
 		s.f.Now.Sub(s.repair.since) >= repairFailureTimeout
 	return s.f.hasHealthyPeer() && !keepsFailing && !s.f.Log.LacksRepairSpace
 }
 
-func (s *step) resumeRepair() {
+func (s *stepper) resumeRepair() {
 	if s.Log == RepairBlocked && s.canPeerRepair() {
 		s.Log = Repairing
 		s.do(RefreshFetcher)
@@ -79,9 +89,10 @@ func (s *step) resumeRepair() {
 }
 
 // repairAsLeader makes a leader that cannot leave its repair to a successor ask its followers for the records.
-func (s *step) repairAsLeader() {
+func (s *stepper) repairAsLeader() {
 	keepsLeading := s.f.isLeader() && s.out.Directory != ResignedDirectory
-	if keepsLeading && s.f.Log.HasCorruptRange && len(s.f.Partition.Replicas) > 1 && s.f.SelfRepair {
+	mayAskFollowers := len(s.f.Partition.Replicas) > 1 && s.f.SelfRepair
+	if keepsLeading && s.f.Log.HasCorruptRange && mayAskFollowers {
 		s.do(FetchFromFollowers)
 	}
 }

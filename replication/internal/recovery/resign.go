@@ -38,7 +38,7 @@ const (
 )
 
 // logCondition returns the replica's condition regardless of its directory.
-func (s *step) logCondition() Condition {
+func (s *stepper) logCondition() Condition {
 	switch {
 	case !s.f.Log.HasCorruptRange:
 		return Healthy
@@ -50,7 +50,7 @@ func (s *step) logCondition() Condition {
 
 // stopsFetchingAt keeps an unfit replica from fetching, which would put it back in the ISR. A corrupt replica
 // continues: it fetches only the records that repair it.
-func (s *step) stopsFetchingAt() Condition {
+func (s *stepper) stopsFetchingAt() Condition {
 	switch condition := s.logCondition(); {
 	case s.lostEpoch.current > 0: // The leader could not tell where the logs diverge.
 		return Healthy
@@ -77,7 +77,7 @@ type resignationHistory struct {
 }
 
 // resign decides whether the replica resigns or returns.
-func (s *step) resign(e Tick) {
+func (s *stepper) resign(e Tick) {
 	condition := max(e.Dir, s.logCondition())
 	if condition != Healthy {
 		s.do(ScheduleTick) // The metadata or the config may change.
@@ -90,7 +90,8 @@ func (s *step) resign(e Tick) {
 		resignationHistory: *history, state: s.f.Partition, self: s.f.Self, condition: condition, minISR: s.f.MinISR,
 	})
 	history.returning = directory == RealDirectory
-	history.recalled = condition != Healthy && (history.recalled || history.returning)
+	hasReturned := history.recalled || history.returning
+	history.recalled = condition != Healthy && hasReturned
 	if !s.drainBeforeYield(directory, e.IsDirStalled) {
 		s.out.Directory = directory
 	}
@@ -106,7 +107,15 @@ type resignInput struct {
 }
 
 // decideResignation compares a replica's condition with its partition's metadata. It is pure and
-// level-triggered: it returns the same assignment until the metadata reflects it.
+// level-triggered: it returns the same assignment until the metadata reflects it. The first case wins:
+//
+//  1. The replica is assigned to LostDirectory: other rules decide.
+//  2. Its directory has failed: it reports that directory.
+//  3. The partition has no leader, and the replica could lead: it returns.
+//  4. It is healthy: it returns.
+//  5. It is degraded: see decideDegraded.
+//  6. It cannot replicate, and the ISR can spare it: it resigns.
+//  7. It is the last usable ISR member: it stays.
 func decideResignation(in resignInput) Directory {
 	directory := in.state.ReplicaDirectory(in.self)
 	marked := isFaultMarker(directory)
@@ -133,13 +142,15 @@ func decideResignation(in resignInput) Directory {
 		return ResignedDirectory
 	}
 	// The last ISR member stays. If it is corrupt, followers must not discard their logs for its copy.
-	mustReport := in.condition == corrupt && inISR && !marked && !in.recalled
+	hasReported := marked || in.recalled
+	mustReport := in.condition == corrupt && inISR && !hasReported
 	return assignIf(mustReport && slices.ContainsFunc(in.state.Directories, isFaultMarker), DegradedDirectory)
 }
 
 // decideDegraded is the part of decideResignation for Degraded.
 func (in *resignInput) decideDegraded() Directory {
-	state, self := in.state, in.self
+	state := in.state
+	self := in.self
 	directory := state.ReplicaDirectory(self)
 	inISR := slices.Contains(state.ISR, self)
 	switch {
@@ -172,8 +183,9 @@ const (
 
 // drainBeforeYield starts or ends the drain of a leader, and reports whether the assignment must wait for a later
 // Tick. A replica drains once for as long as it keeps wanting to yield.
-func (s *step) drainBeforeYield(directory Directory, isDirStalled bool) bool {
-	f, start := &s.f, &s.assignment.drainStart
+func (s *stepper) drainBeforeYield(directory Directory, isDirStalled bool) bool {
+	f := &s.f
+	start := &s.assignment.drainStart
 	yields := directory == DegradedDirectory && f.isLeader() && f.hasHealthyPeer()
 	switch {
 	case !yields || !f.Log.Exists || !isDirStalled:
