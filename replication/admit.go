@@ -56,9 +56,8 @@ func (p *Partition) admit(op operation, role *replicaRole, leaderEpoch int32) er
 			return err
 		}
 	}
-	drainUntil := &role.recovery.DrainUntil
 	switch {
-	case op&needsDisk != 0 && (p.log.WritesBlocked() || !drainUntil.IsZero() && p.now().Before(*drainUntil)):
+	case op&needsDisk != 0 && p.isDiskStalled(role):
 		return errDirStalled
 	case op&needsCompleteRestore != 0 && role.mode.awaitsRestore():
 		return ErrRestoring
@@ -74,4 +73,13 @@ func (p *Partition) admit(op operation, role *replicaRole, leaderEpoch int32) er
 		return errAwaitingPeer
 	}
 	return nil
+}
+
+// isDiskStalled reports whether writes block, or the leader is about to yield because of its disk.
+func (p *Partition) isDiskStalled(role *replicaRole) bool {
+	if p.log.WritesBlocked() {
+		return true
+	}
+	drainUntil := &role.recovery.DrainUntil
+	return !drainUntil.IsZero() && p.now().Before(*drainUntil)
 }

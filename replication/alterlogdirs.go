@@ -97,7 +97,7 @@ func (m *Manager) runLogDirMoves() {
 		}
 		next := m.o.Clock.Now().Add(time.Minute)
 		for _, move := range moves {
-			if now := m.o.Clock.Now(); move.readyToFetch(now) && m.advanceLogDirMove(move) {
+			if move.readyToFetch(m.o.Clock.Now()) && m.advanceLogDirMove(move) {
 				m.mover.finishMove(move)
 			}
 			if move.retryAt.Before(next) {
@@ -142,7 +142,14 @@ func (m *Manager) logCopyThrottleDelay() time.Duration {
 }
 
 // advanceLogDirMove copies one chunk and promotes the future log once it has caught up. It reports
-// whether the move is finished.
+// whether the move is finished, which it is if:
+//
+//   - It was canceled, or one of the two directories is offline.
+//   - The future log belongs to another topic, or is in the directory of the current log.
+//   - The future log has been promoted.
+//   - The target directory cannot store the partition's name.
+//
+// A corrupt future log is created again, and any other error is retried after a backoff.
 func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	m.openPartition(move.p)
 	future := m.o.Store.FutureLog(move.p.tp)
@@ -165,17 +172,7 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	future.SetConfig(move.p.log.Config()) // Retention configs may have changed since the move started.
 	err := m.copyChunk(move, future)
 	if errors.Is(err, errFutureLogCaughtUp) {
-		err = m.o.Store.PrepareMove(move.p.tp)
-		// PrepareMove flushes the future log, which is slow. Copy the records appended in the
-		// meantime before promoteFutureLog blocks producers.
-		for range maxCatchUpChunks {
-			if err == nil {
-				err = m.copyChunk(move, future)
-			}
-		}
-		if err == nil || errors.Is(err, errFutureLogCaughtUp) {
-			err = m.promoteFutureLog(move, future)
-		}
+		err = m.completeLogDirMove(move, future)
 		if err == nil {
 			move.p.requestStartFlush() // The target directory has no checkpoint of the log start offset yet.
 			m.reportDirAssignments([]*Partition{move.p})
@@ -199,6 +196,20 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 		"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "to", future.Dir(), "error", err)
 	move.scheduleRetry(m.o.Clock.Now())
 	return false
+}
+
+// completeLogDirMove flushes and promotes a future log that has caught up.
+func (m *Manager) completeLogDirMove(move *logDirMove, future *logstore.Log) error {
+	err := m.o.Store.PrepareMove(move.p.tp)
+	// PrepareMove flushes the future log, which is slow. Copy the records appended in the meantime
+	// before promoteFutureLog blocks producers.
+	for chunks := 0; err == nil && chunks < maxCatchUpChunks; chunks++ {
+		err = m.copyChunk(move, future)
+	}
+	if err != nil && !errors.Is(err, errFutureLogCaughtUp) {
+		return err
+	}
+	return m.promoteFutureLog(move, future)
 }
 
 // maxCatchUpChunks limits the chunks copied between flushing a future log and blocking appends to

@@ -112,7 +112,9 @@ func (a *alterPartitionManager) buildRequest() (
 	req *kmsg.AlterPartitionRequest, inflight map[partitionKey]inflightProposal,
 ) {
 	req = kmsg.NewPtrAlterPartitionRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch = 3, a.nodeID, a.brokerEpoch()
+	req.Version = 3
+	req.BrokerID = a.nodeID
+	req.BrokerEpoch = a.brokerEpoch()
 	topics := map[metadata.UUID]int{}
 	inflight = map[partitionKey]inflightProposal{}
 	for _, p := range a.dequeueBatch() {
@@ -189,7 +191,8 @@ func (p *Partition) pendingISRProposal() (q kmsg.AlterPartitionRequestTopicParti
 	q.PartitionEpoch = p.isr.partitionEpoch
 	for _, id := range p.isr.proposed {
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
-		member.BrokerID, member.BrokerEpoch = id, -1
+		member.BrokerID = id
+		member.BrokerEpoch = -1
 		if f := p.isr.findFollower(id); f != nil {
 			member.BrokerEpoch = f.proposedEpoch
 		}

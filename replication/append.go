@@ -103,7 +103,8 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	if err := p.admit(op, role, r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
-	if result, err = p.appendToLog(role, r, v); err != nil {
+	result, err = p.appendToLog(role, r, v)
+	if err != nil {
 		return result, err
 	}
 	p.AddStat(MessagesIn, result.LastOffset-result.FirstOffset+1)
@@ -156,7 +157,8 @@ func (p *Partition) advanceLogEnd(logEnd int64, leaderEpoch int32, actions *Acti
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isr != nil && p.isr.leaderEpoch == leaderEpoch && p.isr.onAppend(logEnd, p.now()) {
+	leadsInEpoch := p.isr != nil && p.isr.leaderEpoch == leaderEpoch
+	if leadsInEpoch && p.isr.onAppend(logEnd, p.now()) {
 		p.publishHighWatermark(p.isr.highWatermark, actions)
 		return
 	}

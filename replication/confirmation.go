@@ -26,7 +26,7 @@ func (m *Manager) CheckConfirmed(p *Partition) error {
 	if err := p.admit(opRevealEnd, role, -1); err != nil {
 		return err
 	}
-	if role.soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
+	if role.soleReplica || !m.mayBeFenced() {
 		return nil
 	}
 	p.mu.RLock()

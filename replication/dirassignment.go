@@ -48,7 +48,10 @@ var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", lo
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
-	return !p.NeedsLogOpen() && (p.log == nil || p.log.CheckOnline() != nil)
+	if p.NeedsLogOpen() {
+		return false
+	}
+	return p.log == nil || p.log.CheckOnline() != nil
 }
 
 // anyDirOffline performs no I/O.
@@ -87,12 +90,14 @@ func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadat
 			dirID, found := m.o.Store.PartitionDirID(tp)
 			actual := metadata.UUID(dirID)
 			wasReplaced := slices.Contains(last.Directories, assigned) && !slices.Contains(online, assigned)
+			hasReturned := wasReplaced && !slices.Contains(last.Directories, actual)
+			mayBeInMissingDir := dirMissing && !isDirAssigned(assigned)
 			switch {
-			case !found && (isDirAssigned(assigned) || !dirMissing):
+			case !found && !mayBeInMissingDir:
 				continue
 			case !found:
 				actual = metadata.LostDirectory
-			case wasReplaced && !slices.Contains(last.Directories, actual) && len(t.Partitions[i].Replicas) == 1:
+			case hasReturned && len(t.Partitions[i].Replicas) == 1:
 				m.o.Store.ReportReturnedLog(tp, logstore.UUID(t.ID), logstore.UUID(assigned))
 			}
 			if actual != assigned {

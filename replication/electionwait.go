@@ -29,9 +29,13 @@ func (l *disconnectedLeaders) add(fetcherCtx context.Context, c clock.Clock) (re
 	timer := clock.WithoutOffset(c).AfterFunc(maxElectionWait, cancel)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waits = append(
-		slices.DeleteFunc(slices.Clone(l.waits), func(old context.Context) bool { return old.Err() != nil }), waitCtx)
-	return func() { timer.Stop(); cancel() }
+	hasEnded := func(old context.Context) bool { return old.Err() != nil }
+	l.waits = slices.DeleteFunc(slices.Clone(l.waits), hasEnded)
+	l.waits = append(l.waits, waitCtx)
+	return func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 func (l *disconnectedLeaders) awaitElection(ctx context.Context) {

@@ -43,7 +43,8 @@ func (b *fetchBuilder) addPartition(p *fetcherPartition, position fetchPosition)
 // forgetPartition removes p from the fetch session unless the partition was added again. The leader
 // applies forgotten partitions last, so it would drop the new entry.
 func (b *fetchBuilder) forgetPartition(p *fetcherPartition) {
-	if b.f.inSession[p.key] == nil || p.removed && b.f.partitions[p.key] != nil {
+	wasAddedAgain := p.removed && b.f.partitions[p.key] != nil
+	if b.f.inSession[p.key] == nil || wasAddedAgain {
 		return
 	}
 	delete(b.f.inSession, p.key)

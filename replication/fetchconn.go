@@ -81,7 +81,8 @@ func (c *fetchConnector) interrupt(ctx context.Context, cancelFetch context.Canc
 	case c.dialing:
 		c.cancelFetch = cancelFetch
 	default:
-		c.cancelFetch, c.dialing = cancelFetch, true
+		c.cancelFetch = cancelFetch
+		c.dialing = true
 		c.dials.Go(func() { c.openStandby(ctx) })
 	}
 }
@@ -92,7 +93,8 @@ func (c *fetchConnector) openStandby(ctx context.Context) {
 	conn, err := c.openTested(ctx)
 	c.mu.Lock()
 	needed := err == nil && c.cancelFetch != nil
-	if c.dialing = false; needed {
+	c.dialing = false
+	if needed {
 		c.standby = conn
 		c.cancelFetch()
 	}

@@ -215,12 +215,19 @@ func (f *fetcher) interruptFetch() {
 func (f *fetcher) run(ctx context.Context) {
 	var fetchCtx context.Context
 	var interrupt func()
-	cancelFetch, reconnected := func() {}, func() {}
-	defer func() { cancelFetch(); reconnected(); f.close() }()
+	cancelFetch := func() {}
+	reconnected := func() {}
+	defer func() {
+		cancelFetch()
+		reconnected()
+		f.close()
+	}()
 	for ctx.Err() == nil {
 		if fetchCtx == nil || fetchCtx.Err() != nil {
 			next, cancel := context.WithCancel(ctx)
-			fetchCtx, cancelFetch, interrupt = next, cancel, func() { f.connector.interrupt(ctx, cancel) }
+			fetchCtx = next
+			cancelFetch = cancel
+			interrupt = func() { f.connector.interrupt(ctx, cancel) }
 		}
 		if f.sizer.growth == 0 {
 			f.client.TrimBuffer(2 * int(f.sizer.responseLimit(&f.o.config)))
@@ -340,7 +347,8 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.o.clock.Now()
-	switch next = now.Add(time.Minute); {
+	next = now.Add(time.Minute)
+	switch {
 	case len(f.dirty) > 0: // More partitions are queued for the following request.
 		next = now
 	case len(f.opening) > 0:
@@ -353,19 +361,7 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 		req:       kmsg.NewPtrFetchRequest(),
 	}
 	for _, p := range dirty {
-		p.queued = false
-		if !p.p.NeedsLogOpen() {
-			delete(f.opening, p)
-		}
-		if p.removed || p.p.NeedsLogOpen() || p.p.isLogUnusable() {
-			// A replica with an unusable log must not fetch, or it could join the ISR.
-			b.forgetPartition(p)
-		} else if position, ok := f.nextFetchPosition(p, now); ok {
-			b.addPartition(p, position)
-		} else {
-			b.forgetPartition(p)
-			p.queued, f.delayed = true, append(f.delayed, p)
-		}
+		f.updateSession(&b, p, now)
 	}
 	for _, p := range f.delayed {
 		next = minTime(next, p.retryAt)
@@ -373,18 +369,43 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	if len(f.inSession) == 0 && len(b.req.ForgottenTopics) == 0 {
 		return nil, next
 	}
-	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18,
-		int32(min(f.o.config.maxWait, next.Sub(now)).Milliseconds()), f.o.config.minBytes
+	b.req.Version = 18
+	b.req.MaxWaitMillis = int32(min(f.o.config.maxWait, next.Sub(now)).Milliseconds())
+	b.req.MinBytes = f.o.config.minBytes
 	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
 	b.req.MaxBytes = f.sizer.responseLimit(&f.o.config)
 	b.req.SessionID = f.session.id
 	b.req.SessionEpoch = f.session.epoch
-	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.brokerEpoch()
-	f.interrupt, f.sentAt = interrupt, now
+	b.req.ReplicaState.ID = f.o.nodeID
+	b.req.ReplicaState.Epoch = f.o.brokerEpoch()
+	f.interrupt = interrupt
+	f.sentAt = now
 	f.contact.waiting.Store(true)
 	return b.req, next
+}
+
+// updateSession adds a dirty partition to the request. It removes the partition from the fetch
+// session instead if it must not be fetched, or not yet. The caller holds mu.
+func (f *fetcher) updateSession(b *fetchBuilder, p *fetcherPartition, now time.Time) {
+	p.queued = false
+	if !p.p.NeedsLogOpen() {
+		delete(f.opening, p)
+	}
+	// A replica with an unusable log must not fetch, or it could join the ISR.
+	if p.removed || p.p.NeedsLogOpen() || p.p.isLogUnusable() {
+		b.forgetPartition(p)
+		return
+	}
+	position, ok := f.nextFetchPosition(p, now)
+	if !ok {
+		b.forgetPartition(p)
+		p.queued = true
+		f.delayed = append(f.delayed, p)
+		return
+	}
+	b.addPartition(p, position)
 }
 
 // nextFetchPosition returns the position to send for p. ok is false if p must wait until p.retryAt.
@@ -403,11 +424,15 @@ func (f *fetcher) nextFetchPosition(p *fetcherPartition, now time.Time) (positio
 	return position, true
 }
 
-// maybeDelayFetch reports whether fetching p must wait until p.retryAt because of a backoff, the
-// replication throttle or a locked log. It sets p.retryAt in the last two cases.
+// maybeDelayFetch reports whether fetching p must wait until p.retryAt. Unless a backoff is the
+// reason, it sets p.retryAt. The other reasons are an unfit replica, the replication throttle and a
+// locked log.
 func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
-	switch throttledUntil := p.p.followerThrottledUntil(f.o.nodeID); {
-	case !p.readyToFetch(now):
+	throttledUntil := p.p.followerThrottledUntil(f.o.nodeID)
+	if !p.readyToFetch(now) {
+		return true
+	}
+	switch {
 	case !p.p.mayFetch():
 		p.retryAt = now.Add(maxFetchBackoff)
 	case throttledUntil.After(now):
@@ -433,14 +458,16 @@ func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 		}
 	}
 	now := f.o.clock.Now()
-	f.delayed = slices.DeleteFunc(f.delayed, func(p *fetcherPartition) (finished bool) {
-		if finished = p.removed || p.readyToFetch(now); finished {
+	f.delayed = slices.DeleteFunc(f.delayed, func(p *fetcherPartition) bool {
+		finished := p.removed || p.readyToFetch(now)
+		if finished {
 			f.dirty = append(f.dirty, p)
 		}
 		return finished
 	})
 	n := min(len(f.dirty), maxPartitionsPerRequest)
-	dirty, f.dirty = f.dirty[:n:n], f.dirty[n:]
+	dirty = f.dirty[:n:n]
+	f.dirty = f.dirty[n:]
 	var unopened []*Partition
 	for _, p := range dirty {
 		if _, opening := f.opening[p]; !opening && !p.removed && p.p.NeedsLogOpen() {
@@ -478,7 +505,8 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 				continue
 			}
 			if n := len(partResp.RecordBatches); n > 0 && !p.p.hasThrottledReplicas() {
-				if bytes += n; !f.o.config.fixedPartitionBytes {
+				bytes += n
+				if !f.o.config.fixedPartitionBytes {
 					f.sizer.recordFill(n, p.maxBytes)
 				}
 			}
@@ -499,6 +527,8 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 	return outOfRange
 }
 
+// applyPartitionResponse repairs the log, or carries out the action of partitionFetchState. It then
+// queues p for the next request, unless p is idle or must no longer be fetched.
 func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.FetchResponseTopicPartition) {
 	if p.position.repair {
 		p.outOfRange = false
@@ -533,7 +563,8 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 		}
 	case actionTruncate:
 		// The truncation precedes a replacement of the log, because it reports the committed records that it removes.
-		if err = f.truncate(p, offset, false); err == nil {
+		err = f.truncate(p, offset, false)
+		if err == nil {
 			err = p.p.checkLeaderHasLostEpoch(p.position, partResp.DivergingEpoch.Epoch)
 		}
 		if err == nil {

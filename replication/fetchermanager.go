@@ -118,11 +118,11 @@ func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leader
 	s.assignments[p] = fetchAssignment{id, leaderEpoch}
 	f := s.running[id]
 	if f == nil {
-		if f = s.startFetcher(id, leader); f == nil {
-			return
-		}
+		f = s.startFetcher(id, leader)
 	}
-	f.addPartition(p, leaderEpoch)
+	if f != nil {
+		f.addPartition(p, leaderEpoch)
+	}
 }
 
 func (s *fetcherManager) fetcherFor(p *Partition, leader int32) fetcherID {
@@ -223,7 +223,9 @@ func (s *fetcherManager) updateLeaderAddress(leader *metadata.Broker) {
 	address := s.leaderAddress(leader)
 	changed := address != "" && s.noEndpoint[leader.ID] != nil
 	for id, f := range s.running {
-		changed = changed || id.leader == leader.ID && f.address != address
+		if id.leader == leader.ID && f.address != address {
+			changed = true
+		}
 	}
 	if !changed {
 		return

@@ -78,12 +78,16 @@ func (s *failureState) record(reason FetchFailureReason, err error, now time.Tim
 	if s.err == nil {
 		s.since = now
 	}
-	s.reason, s.err = reason, err
+	s.reason = reason
+	s.err = err
 }
 
 // reportable reports whether there is a failure that does not belong to a normal leader change.
 func (s *failureState) reportable(now time.Time) bool {
-	return s.err != nil && (s.reason == FetchLocalLog || now.Sub(s.since) >= fetchFailureGrace)
+	if s.err == nil {
+		return false
+	}
+	return s.reason == FetchLocalLog || now.Sub(s.since) >= fetchFailureGrace
 }
 
 func (s *failureState) describe(p *Partition, leader int32) FetchFailure {
@@ -167,7 +171,8 @@ func (f *fetcher) logFailures() {
 	}
 	l.nextCheck = now.Add(time.Second)
 	list, failing := f.failures(now)
-	if l.pending = failing; !failing && l.reported {
+	l.pending = failing
+	if !failing && l.reported {
 		l.reported = false
 		f.o.logger.Info("replication from leader recovered", "leader", f.leader, "address", f.address)
 	}
@@ -180,7 +185,8 @@ func (f *fetcher) logFailures() {
 		if last, ok := l.lastLine[first.Reason]; ok && now.Sub(last) < fetchFailureLogInterval {
 			continue
 		}
-		l.lastLine[first.Reason], l.reported = now, true
+		l.lastLine[first.Reason] = now
+		l.reported = true
 		f.o.logger.Warn("failed to replicate from leader; "+first.Reason.Advice(),
 			"leader", f.leader, "address", f.address,
 			"reason", string(first.Reason), "partitions", counts[first.Reason], "topic", first.Topic,

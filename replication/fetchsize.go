@@ -114,20 +114,26 @@ func (s *fetchSizer) recordFill(bytes int, limit int32) {
 	s.fill = max(s.fill, float64(bytes)/float64(max(limit, 1)))
 }
 
-// adapt updates the size after a response that took elapsed.
+// adapt updates the size after a response that took elapsed. The size doubles after a full and fast
+// response, and halves after one that is nearly empty or slow.
 func (s *fetchSizer) adapt(elapsed time.Duration) {
-	size, fill := partitionMaxBytes+s.growth, s.fill
+	size := partitionMaxBytes + s.growth
+	fill := s.fill
 	full := fill >= 0.5 // A response of whole batches rarely reaches its limit.
 	s.fill = 0
-	if full && (s.growth == 0 || elapsed < s.baseline) {
+	isNewBaseline := s.growth == 0 || elapsed < s.baseline
+	if full && isNewBaseline {
 		s.baseline = elapsed
 	}
+	isFast := elapsed < min(4*s.baseline, maxAdaptiveFetchTime)
+	isSlow := elapsed > min(8*s.baseline, 2*maxAdaptiveFetchTime)
+	isTooLarge := fill < 0.125 || isSlow
 	switch {
-	case full && elapsed < min(4*s.baseline, maxAdaptiveFetchTime):
+	case full && isFast:
 		if size < maxAdaptiveBytes && s.memory.tryAcquire(size) {
 			s.growth += size
 		}
-	case s.growth > 0 && (fill < 0.125 || elapsed > min(8*s.baseline, 2*maxAdaptiveFetchTime)):
+	case s.growth > 0 && isTooLarge:
 		s.growth -= size / 2
 		s.memory.release(size / 2)
 	}
@@ -136,5 +142,6 @@ func (s *fetchSizer) adapt(elapsed time.Duration) {
 // reset restores the default size.
 func (s *fetchSizer) reset() {
 	s.memory.release(s.growth)
-	s.growth, s.fill = 0, 0
+	s.growth = 0
+	s.fill = 0
 }

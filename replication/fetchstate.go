@@ -69,7 +69,10 @@ func (f *partitionFetchState) scheduleRetry(now time.Time) {
 }
 
 // resetBackoff clears the backoff. Call it only after a response was applied successfully.
-func (f *partitionFetchState) resetBackoff() { f.backoff, f.retryAt = 0, time.Time{} }
+func (f *partitionFetchState) resetBackoff() {
+	f.backoff = 0
+	f.retryAt = time.Time{}
+}
 
 // readyToFetch reports whether the backoff has elapsed.
 func (f *partitionFetchState) readyToFetch(now time.Time) bool { return !f.retryAt.After(now) }

@@ -78,21 +78,15 @@ func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fu
 	return p.truncateLocked(offset, fully)
 }
 
-// truncateLocked truncates the log and lowers the high watermark. The caller holds diskMu.
+// truncateLocked truncates the log, which lowers its high watermark. The caller holds diskMu.
 func (p *Partition) truncateLocked(offset int64, fully bool) error {
-	disposal := logstore.Discard
-	truncateLog := func(offset int64) error { return p.log.Truncate(offset, disposal) }
-	switch {
-	case fully:
-		truncateLog = p.log.TruncateFullyAndStartAt
-	case p.role.Load().mode.mayTruncateCommitted():
-	case max(offset, p.log.LogStartOffset()) < p.log.HighWatermark():
-		// This may be the last copy of these records.
-		disposal = logstore.SetAside
-	case max(offset, p.log.LogStartOffset()) < p.loadedEnd:
-		disposal = logstore.KeepDiverged
+	var err error
+	if fully {
+		err = p.log.TruncateFullyAndStartAt(offset)
+	} else {
+		err = p.log.Truncate(offset, p.disposalFrom(offset))
 	}
-	if err := truncateLog(offset); err != nil {
+	if err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
 	p.loadedEnd = min(p.loadedEnd, p.log.LogEndOffset())
@@ -100,4 +94,19 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 		p.requestFlush()
 	}
 	return nil
+}
+
+// disposalFrom returns what a truncation does with the records from offset onward. The caller holds
+// diskMu.
+func (p *Partition) disposalFrom(offset int64) logstore.Disposal {
+	first := max(offset, p.log.LogStartOffset())
+	switch {
+	case p.role.Load().mode.mayTruncateCommitted():
+		return logstore.Discard
+	case first < p.log.HighWatermark():
+		return logstore.SetAside // This may be the last copy of these records.
+	case first < p.loadedEnd:
+		return logstore.KeepDiverged
+	}
+	return logstore.Discard
 }

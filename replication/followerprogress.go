@@ -27,7 +27,8 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	role := p.role.Load()
 	err := role.checkLeader(currentLeaderEpoch)
 	// A leader whose log has failed to load compares it too.
-	if role.recovery.ComparesLogs && (err == nil || currentLeaderEpoch == role.leaderEpoch) {
+	isCurrentEpoch := err == nil || currentLeaderEpoch == role.leaderEpoch
+	if role.recovery.ComparesLogs && isCurrentEpoch {
 		p.reconcileLocked(p.peerFetched(f), nil)
 	}
 	if err != nil {
@@ -45,7 +46,7 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 		p.repeatedFetch.Store(f.Offset + 1) // The follower may have rejected the last response.
 	}
 	before := p.isr.lowWatermark(math.MaxInt64)
-	proposal, known := p.isr.onFetch(followerFetch{
+	proposal, known := p.isr.onFetch(followerProgress{
 		replica:     f.Replica,
 		offset:      f.Offset,
 		logStart:    f.LogStart,

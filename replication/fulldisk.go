@@ -38,10 +38,13 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 		f.o.logger.Debug("failed to list the log start offsets of the leader", "leader", f.leader, "error", err)
 		return
 	}
-	l.recordOffsets(earliestTimestamp, resp.(*kmsg.ListOffsetsResponse))
+	l.recordOffsets(TimestampEarliest, resp.(*kmsg.ListOffsetsResponse))
 	for _, p := range partitions {
-		if l.offsets[p].code != 0 || !p.p.log.DirFull() && !p.p.log.Condition().HasMissingRange {
+		if l.offsets[p].code != 0 {
 			continue
+		}
+		if !p.p.log.DirFull() && !p.p.log.Condition().HasMissingRange {
+			continue // It only waits for a flush, and its next fetch returns the log start offset.
 		}
 		if err := p.p.adoptLogStart(p.leaderEpoch, l.offsets[p].start); err != nil {
 			f.o.logger.Debug("failed to advance the log start offset", "partition", p.p.tp.String(), "error", err)
@@ -51,7 +54,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 
 // buildPollRequest returns the request for the log start offsets, with the ends and high watermarks of the local logs.
 func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
-	req := l.buildRequest(earliestTimestamp)
+	req := l.buildRequest(TimestampEarliest)
 	for i, p := range l.partitions {
 		if p.p.isLogUnusable() || p.p.role.Load().recovery.LostEpoch > 0 {
 			continue
@@ -78,10 +81,11 @@ type CommittedEnd struct {
 // updateCommittedAsLeader applies a change from role old, which may be nil, to role next. The caller holds mu.
 // A leader that still awaits a peer has only a checkpointed high watermark.
 func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
+	wasLeading := old != nil && old.isLeader && old.epochStarted
 	switch {
 	case next.recovery.LostEpoch > 0: // Other records may have the same leader epochs; see ADR 0046.
 		p.committedAsLeader.Store(nil)
-	case old != nil && old.isLeader && old.epochStarted && !next.isLeader && !old.recovery.AwaitsPeer:
+	case wasLeading && !next.isLeader && !old.recovery.AwaitsPeer:
 		end := p.log.HighWatermark()
 		p.committedAsLeader.Store(&CommittedEnd{TopicID: p.topicID, Offset: end, LastEpoch: p.log.EpochAt(end - 1)})
 	}
@@ -123,7 +127,8 @@ func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {
 	for _, p := range f.delayed {
 		cannotFetch := p.p.log.DirFull() || p.p.needsFlush() || p.p.log.StartNeedsFlush()
 		isIncomplete := p.p.log.Condition().HasMissingRange // It need not fetch what the leader has deleted.
-		if !p.removed && (cannotFetch || isIncomplete) && len(partitions) < maxPartitionsPerRequest {
+		needsPoll := cannotFetch || isIncomplete
+		if !p.removed && needsPoll && len(partitions) < maxPartitionsPerRequest {
 			partitions = append(partitions, p)
 		}
 	}

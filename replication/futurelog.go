@@ -21,13 +21,12 @@ func (m *Manager) recoverFutureLogs(image *metadata.Image) {
 	for tp, dir := range futures {
 		resolve := m.o.Store.MarkFutureStray
 		action := "marked stray"
-		switch {
-		case !m.hasReplicaInImage(image, tp):
-		case !present[tp] && m.isAssignedToDir(image, tp, dir):
+		if m.hasReplicaInImage(image, tp) {
+			if present[tp] || !m.isAssignedToDir(image, tp, dir) {
+				continue
+			}
 			resolve = m.o.Store.PromoteFuture
 			action = "promoted to current log"
-		default:
-			continue
 		}
 		if err := resolve(tp); err != nil {
 			m.o.Logger.Error("failed to recover future log", "topic", tp.Topic, "partition", tp.Partition, "error", err)

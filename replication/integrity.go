@@ -48,7 +48,7 @@ func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 			if p == nil || p.NeedsLogOpen() || p.log == nil {
 				continue
 			}
-			if state, detail := p.integrityState(); state != "" {
+			if state, detail := p.describeIntegrity(); state != "" {
 				p.mu.RLock()
 				longer := p.recovery.LongerReplica()
 				p.mu.RUnlock()
@@ -62,7 +62,7 @@ func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 	return problems
 }
 
-func (p *Partition) integrityState() (state IntegrityState, detail string) {
+func (p *Partition) describeIntegrity() (state IntegrityState, detail string) {
 	switch c := p.log.Condition(); {
 	case c.IsCorrupt:
 		return ReplicaCorrupt, p.log.CheckOnline().Error()
@@ -98,8 +98,14 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 		return false
 	}
 	r := p.role.Load()
-	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
+	if r.soleReplica {
+		return true
+	}
+	return r.fullISR && !m.mayBeFenced()
 }
+
+// mayBeFenced reports whether the broker's lease is invalid, so that its metadata may be stale.
+func (m *Manager) mayBeFenced() bool { return m.o.MayBeFenced != nil && m.o.MayBeFenced() }
 
 // errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
 var errRepairPending = errors.New("waiting for the leader to send the records that this replica cannot read")
@@ -108,9 +114,11 @@ var errRepairPending = errors.New("waiting for the leader to send the records th
 func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchResponseTopicPartition) error {
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
-	if err := p.checkFollowing(requested.leaderEpoch); err != nil ||
-		requested != p.currentFetchPosition(requested.leaderEpoch) {
+	if err := p.checkFollowing(requested.leaderEpoch); err != nil {
 		return err
+	}
+	if requested != p.currentFetchPosition(requested.leaderEpoch) {
+		return nil // The log has changed since the fetch.
 	}
 	corruption := p.log.Condition().Corruption
 	if corruption == nil {
@@ -131,21 +139,25 @@ func repairLog(log *logstore.Log, offset int64, resp *kmsg.FetchResponseTopicPar
 	case errors.Is(err, kerr.OffsetOutOfRange) && log.Condition().HasMissingRange:
 		return recovery.LeaderFailed, err // The leader has deleted them, and pollLogStarts does the same.
 	case errors.Is(err, kerr.OffsetOutOfRange): // The leader does not have these records.
+		return recovery.Irreparable, errRepairPending
 	case errors.Is(err, kerr.KafkaStorageError):
 		return recovery.LeaderFailed, err
 	case err != nil:
 		return recovery.RepairContinues, err
-	case resp.DivergingEpoch.Epoch >= 0, len(resp.RecordBatches) == 0 && offset >= resp.HighWatermark:
-	default:
-		repairable, err := log.Repair(resp.RecordBatches)
-		if err == nil && len(resp.RecordBatches) == 0 {
-			err = errRepairPending
-		}
-		if repairable {
-			return recovery.RepairContinues, err
-		}
 	}
-	return recovery.Irreparable, errRepairPending
+	hasDiverged := resp.DivergingEpoch.Epoch >= 0
+	leaderLacksRecords := len(resp.RecordBatches) == 0 && offset >= resp.HighWatermark
+	if hasDiverged || leaderLacksRecords {
+		return recovery.Irreparable, errRepairPending
+	}
+	repairable, err := log.Repair(resp.RecordBatches)
+	if !repairable {
+		return recovery.Irreparable, errRepairPending
+	}
+	if err == nil && len(resp.RecordBatches) == 0 {
+		err = errRepairPending
+	}
+	return recovery.RepairContinues, err
 }
 
 // tombstoneRisk records whether a compacted follower log may hold records whose tombstones or abort
@@ -171,7 +183,8 @@ func (p *Partition) mayResurrectRecords(batches []byte) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if p.tombstoneRisk = riskAbsent; old {
+		p.tombstoneRisk = riskAbsent
+		if old {
 			p.tombstoneRisk = riskPresent
 		}
 	}
@@ -179,7 +192,8 @@ func (p *Partition) mayResurrectRecords(batches []byte) (bool, error) {
 }
 
 // appendFetched appends batches fetched at the log end offset. highWatermark and logStart are the
-// leader's. The caller holds diskMu.
+// leader's. A rebuild fails early if the disk lacks space, and a log that may have missed tombstones
+// is emptied instead. The caller holds diskMu.
 func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWatermark, logStart int64) error {
 	if status := &p.role.Load().recovery; status.IsRebuilding || status.StrayEnd > 0 {
 		if err := p.log.CheckRepairSpace(int64(len(batches))); err != nil {
@@ -224,5 +238,7 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 // follower. In-sync followers fetch records that were just validated and written, so these are
 // verified only after a follower has failed to append them.
 func (p *Partition) mustVerifyRead(offset int64) bool {
-	return offset < p.log.HighWatermark() || offset+1 == p.repeatedFetch.Load() || p.log.Condition().Corruption != nil
+	isCatchingUp := offset < p.log.HighWatermark()
+	isRepeated := offset+1 == p.repeatedFetch.Load()
+	return isCatchingUp || isRepeated || p.log.Condition().Corruption != nil
 }

@@ -94,7 +94,10 @@ func (f *followerState) isCaughtUp(leaderEnd int64, now time.Time, maxLag time.D
 
 // resetCaughtUp stops an out-of-sync follower from holding back the high watermark until it fetches
 // again.
-func (f *followerState) resetCaughtUp() { f.lastCaughtUp, f.lastFetch = time.Time{}, time.Time{} }
+func (f *followerState) resetCaughtUp() {
+	f.lastCaughtUp = time.Time{}
+	f.lastFetch = time.Time{}
+}
 
 // isrTracker is the leader's state machine for follower progress, the ISR and the high watermark.
 // It is pure: time is an argument and ISR proposals are return values.
@@ -210,7 +213,8 @@ func (s *isrTracker) mayCommit() bool { return !s.underMinISR() && !s.mustClearE
 // proposal. An added replica counts immediately; a removed one counts until the change is
 // committed.
 func (s *isrTracker) inMaximalISR(id int32) bool {
-	return slices.Contains(s.committed, id) || s.state == isrPendingExpand && slices.Contains(s.proposed, id)
+	isBeingAdded := s.state == isrPendingExpand && slices.Contains(s.proposed, id)
+	return slices.Contains(s.committed, id) || isBeingAdded
 }
 
 // advanceHighWatermark raises the high watermark to the lowest log end offset among the maximal ISR
@@ -226,7 +230,7 @@ func (s *isrTracker) advanceHighWatermark(now time.Time) bool {
 		if f.logEndOffset >= hw {
 			continue
 		}
-		if s.inMaximalISR(f.id) || f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {
+		if s.inMaximalISR(f.id) || s.isAboutToJoin(f, now) {
 			hw = f.logEndOffset
 		}
 	}
@@ -237,11 +241,18 @@ func (s *isrTracker) advanceHighWatermark(now time.Time) bool {
 	return true
 }
 
+// isAboutToJoin reports whether a follower outside the ISR may join it and has recently caught up.
+func (s *isrTracker) isAboutToJoin(f *followerState, now time.Time) bool {
+	return f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag)
+}
+
 // adoptHighWatermark raises the high watermark to one of an earlier leader epoch, and reports whether it did. That
 // is necessary only below min.insync.replicas.
 func (s *isrTracker) adoptHighWatermark(offset int64) bool {
-	if !s.underMinISR() || s.epochStart == epochNotStarted ||
-		offset <= s.highWatermark || offset > min(s.epochStart, s.logEnd) {
+	if !s.underMinISR() || s.epochStart == epochNotStarted {
+		return false
+	}
+	if offset <= s.highWatermark || offset > min(s.epochStart, s.logEnd) {
 		return false
 	}
 	s.highWatermark = offset
@@ -254,8 +265,8 @@ func (s *isrTracker) onAppend(logEnd int64, now time.Time) bool {
 	return s.advanceHighWatermark(now)
 }
 
-// followerFetch describes a follower's fetch. offset is the follower's log end offset.
-type followerFetch struct {
+// followerProgress describes a follower's fetch. offset is the follower's log end offset.
+type followerProgress struct {
 	replica     int32
 	offset      int64
 	logStart    int64
@@ -267,7 +278,7 @@ type followerFetch struct {
 
 // onFetch updates a follower's progress and returns the expanded ISR to propose, if any. If the
 // replica is not assigned or its broker epoch is stale, known is false and nothing changes.
-func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
+func (s *isrTracker) onFetch(r followerProgress) (proposal []int32, known bool) {
 	f := s.findFollower(r.replica)
 	if f == nil || f.brokerEpoch > r.brokerEpoch {
 		return nil, false
@@ -317,8 +328,11 @@ func (s *isrTracker) selectReadReplica(offset int64, filter func(id int32) bool)
 	best := &followerState{id: -1, logEndOffset: -1}
 	for i := range s.followers {
 		f := &s.followers[i]
-		if f.logStart <= offset && offset <= f.logEndOffset && f.compareProgress(best) > 0 &&
-			slices.Contains(s.committed, f.id) && filter(f.id) {
+		hasOffset := f.logStart <= offset && offset <= f.logEndOffset
+		if !hasOffset || f.compareProgress(best) <= 0 {
+			continue
+		}
+		if slices.Contains(s.committed, f.id) && filter(f.id) {
 			best = f
 		}
 	}
@@ -370,9 +384,10 @@ func (s *isrTracker) setEligible(eligible func(id int32) bool) {
 	for i := range s.followers {
 		f := &s.followers[i]
 		wasEligible := f.eligible
+		f.eligible = eligible(f.id) && !s.excludesAsSlow(f)
 		// A newly unfenced broker may not have opened the log yet, so it must not hold back the
 		// high watermark until it fetches.
-		if f.eligible = eligible(f.id) && !s.excludesAsSlow(f); f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
+		if f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
 			f.resetCaughtUp()
 		}
 	}

@@ -26,8 +26,12 @@ func (f *followerState) recordContact(now time.Time) {
 // this leader epoch, so that none of them has been elected. It is false without such members, because a
 // replica outside the ISR may have been elected.
 func (s *isrTracker) confirmedByFollowers(now time.Time) bool {
-	return len(s.committed) > 1 && s.mayCommit() && !slices.ContainsFunc(s.followers, func(f followerState) bool {
-		return s.inMaximalISR(f.id) &&
-			(now.Sub(f.lastContact) > confirmationWindow || f.lastContact.Sub(f.inContactSince) < confirmationDelay)
-	})
+	mayHaveBeenElected := func(f followerState) bool { return s.inMaximalISR(f.id) && !f.confirmsLeader(now) }
+	return len(s.committed) > 1 && s.mayCommit() && !slices.ContainsFunc(s.followers, mayHaveBeenElected)
+}
+
+// confirmsLeader reports whether the follower's last contact is recent, and was not its first.
+func (f *followerState) confirmsLeader(now time.Time) bool {
+	isRecent := now.Sub(f.lastContact) <= confirmationWindow
+	return isRecent && f.lastContact.Sub(f.inContactSince) >= confirmationDelay
 }

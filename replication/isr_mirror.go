@@ -12,7 +12,10 @@ func (s *isrTracker) forgetProgressAbove(logEnd int64) {
 
 // restartAt records that the leader's log is empty and starts at offset. The high watermark moves
 // there immediately, because no record below it remains to be replicated.
-func (s *isrTracker) restartAt(offset int64) { s.logEnd, s.highWatermark = offset, offset }
+func (s *isrTracker) restartAt(offset int64) {
+	s.logEnd = offset
+	s.highWatermark = offset
+}
 
 // isSettled reports whether the ISR is large enough and each member has confirmed in this leader
 // epoch that it has exactly the leader's log, which ends at logEnd.

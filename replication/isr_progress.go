@@ -38,7 +38,8 @@ func (d *delayCounter) observe(delayed, hadWork bool, limit int) {
 		return
 	}
 	d.quiet++
-	if hadWork && d.quiet > checksBetweenSlowWrites || d.quiet >= limit {
+	hadFastWrite := hadWork && d.quiet > checksBetweenSlowWrites
+	if hadFastWrite || d.quiet >= limit {
 		d.delayed = 0
 	}
 }
@@ -66,8 +67,8 @@ func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32
 		f := &s.followers[i]
 		// A follower under heavy load is behind too, but it keeps fetching. It does not fetch during a
 		// flush, which is no fault unless it takes much longer than the leader's.
-		isDelayed := f.logEndOffset >= 0 && f.logEndOffset < sample.logEnd &&
-			now.Sub(f.lastFetch) >= progressCheckInterval+2*s.flushLatency
+		isBehind := f.logEndOffset >= 0 && f.logEndOffset < sample.logEnd
+		isDelayed := isBehind && now.Sub(f.lastFetch) >= progressCheckInterval+2*s.flushLatency
 		if f.slow || slices.Contains(s.committed, f.id) {
 			f.delay.observe(isDelayed, sample.hadWork, limit)
 		} else {
@@ -106,8 +107,11 @@ func (s *isrTracker) maybeRemoveSlowFollower() (id int32, ok bool) {
 	var slowest *followerState
 	healthy := 1 // The leader.
 	for i := range s.followers {
-		switch f := &s.followers[i]; {
-		case !slices.Contains(s.committed, f.id):
+		f := &s.followers[i]
+		if !slices.Contains(s.committed, f.id) {
+			continue
+		}
+		switch {
 		case f.delay.delayed == 0 && f.delay.quiet > 0:
 			healthy++
 		case f.delay.delayed >= s.slowFollowerChecks() && f.delay.quiet == 0:

@@ -17,7 +17,8 @@ func (s *isrTracker) maybeShrink(now time.Time) []int32 {
 	keep := make([]int32, 0, len(s.committed))
 	for _, id := range s.committed {
 		f := s.findFollower(id)
-		if id == s.self || f != nil && f.isCaughtUp(s.logEnd, now, s.maxLag) {
+		isCaughtUp := f != nil && f.isCaughtUp(s.logEnd, now, s.maxLag)
+		if id == s.self || isCaughtUp {
 			keep = append(keep, id)
 		}
 	}
@@ -31,8 +32,10 @@ func (s *isrTracker) maybeShrink(now time.Time) []int32 {
 // maybeExpand proposes adding f to the ISR once it has reached both the high watermark and the
 // leader epoch start offset. It returns the proposed ISR, or nil.
 func (s *isrTracker) maybeExpand(f *followerState) []int32 {
-	if s.state != isrCommitted || slices.Contains(s.committed, f.id) || !f.eligible ||
-		f.logEndOffset < s.highWatermark || f.logEndOffset < s.epochStart {
+	if s.state != isrCommitted || slices.Contains(s.committed, f.id) || !f.eligible {
+		return nil
+	}
+	if f.logEndOffset < s.highWatermark || f.logEndOffset < s.epochStart {
 		return nil
 	}
 	s.propose(isrPendingExpand, append(slices.Clone(s.committed), f.id))
@@ -40,7 +43,8 @@ func (s *isrTracker) maybeExpand(f *followerState) []int32 {
 }
 
 func (s *isrTracker) propose(state isrState, members []int32) {
-	s.state, s.proposed = state, members
+	s.state = state
+	s.proposed = members
 	s.proposalSeq++
 	for i := range s.followers {
 		s.followers[i].proposedEpoch = s.followers[i].brokerEpoch
@@ -63,7 +67,8 @@ func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.T
 	}
 	s.committed = slices.Clone(members)
 	s.partitionEpoch = partitionEpoch
-	s.state, s.proposed = isrCommitted, nil
+	s.state = isrCommitted
+	s.proposed = nil
 	s.advanceHighWatermark(now)
 }
 
@@ -91,6 +96,7 @@ func (s *isrTracker) commitMetadata(members []int32, exempt int, partitionEpoch 
 // rejectProposal reverts to the committed ISR after OPERATION_NOT_ATTEMPTED or INELIGIBLE_REPLICA.
 // After other errors, the proposal stays pending until the metadata log resolves it.
 func (s *isrTracker) rejectProposal(now time.Time) {
-	s.state, s.proposed = isrCommitted, nil
+	s.state = isrCommitted
+	s.proposed = nil
 	s.advanceHighWatermark(now)
 }

@@ -73,7 +73,7 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 	case "append":
 		s.onAppend(int64(number("end", 0)), now)
 	case "fetch":
-		proposal, known := s.onFetch(followerFetch{
+		proposal, known := s.onFetch(followerProgress{
 			replica:     int32(number("replica", 0)),
 			offset:      int64(number("offset", 0)),
 			logStart:    int64(number("start", 0)),
@@ -233,7 +233,7 @@ func exploreISRStates(t *testing.T, w isrModel, depth int, seen map[string]bool)
 		for _, offset := range []int64{w.logEnds[id], w.isr.logEnd} {
 			step(fmt.Sprintf("fetch(%d,%d)", id, offset), func(w *isrModel) {
 				w.logEnds[id] = offset
-				proposal, known := w.isr.onFetch(followerFetch{
+				proposal, known := w.isr.onFetch(followerProgress{
 					replica:  id,
 					offset:   offset,
 					eligible: true,

@@ -17,7 +17,7 @@ import (
 // it does so with the salvage that follows recovery.LossConfirmed.
 
 // repairFromFollowers implements recovery.FetchFromFollowers. The next Tick repeats it if it cannot continue.
-func repairFromFollowers(p *Partition) {
+func (p *Partition) repairFromFollowers() {
 	m := p.manager
 	if _, isRunning := m.fetchers.leaderRepairs.LoadOrStore(p, nil); isRunning {
 		return
@@ -27,28 +27,41 @@ func repairFromFollowers(p *Partition) {
 	image := m.lastImage
 	m.applyMu.Unlock()
 	for progresses := p.log.Condition().HasMissingRange; progresses; {
-		position := p.currentFetchPosition(p.role.Load().leaderEpoch)
-		batches, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
-		isLost := lostEnd > position.logEndOffset
-		canSalvage := isLost && !isStrict(m.o.Config()) && isLossShared(p, image, position.leaderEpoch)
-		p.diskMu.Lock()
-		isUnchanged := position == p.currentFetchPosition(p.role.Load().leaderEpoch)
-		isCurrent := isUnchanged && p.role.Load().isLeader && p.log.Condition().HasMissingRange && position.repair
-		if isCurrent && len(batches) > 0 {
-			_, _ = p.log.Repair(batches) // Health reports the range for as long as it remains.
-		} else if isCurrent && isLost {
-			_ = p.log.AcceptLoss(lostEnd, canSalvage) // The store logs its errors.
-		}
-		progresses = isCurrent && position != p.currentFetchPosition(position.leaderEpoch)
-		p.diskMu.Unlock()
+		progresses = p.repairFirstRange(image)
 	}
-	if leaderEpoch := p.role.Load().leaderEpoch; isLossShared(p, image, leaderEpoch) {
+	if leaderEpoch := p.role.Load().leaderEpoch; p.isLossShared(image, leaderEpoch) {
 		p.reconcile(recovery.LossConfirmed{LeaderEpoch: leaderEpoch})
 	}
 }
 
+// repairFirstRange fetches the first missing records from the followers, and reports whether the log
+// has changed as a result. It stores the batches that a follower has, or accepts the loss of the
+// offsets that all lack. It does neither if the log or the role has changed during the fetch.
+func (p *Partition) repairFirstRange(image *metadata.Image) (progresses bool) {
+	m := p.manager
+	position := p.currentFetchPosition(p.role.Load().leaderEpoch)
+	batches, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
+	isLost := lostEnd > position.logEndOffset
+	canSalvage := isLost && !isStrict(m.o.Config()) && p.isLossShared(image, position.leaderEpoch)
+
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	if position != p.currentFetchPosition(p.role.Load().leaderEpoch) || !p.role.Load().isLeader {
+		return false
+	}
+	if !p.log.Condition().HasMissingRange || !position.repair {
+		return false
+	}
+	if len(batches) > 0 {
+		_, _ = p.log.Repair(batches) // Health reports the range for as long as it remains.
+	} else if isLost {
+		_ = p.log.AcceptLoss(lostEnd, canSalvage) // The store logs its errors.
+	}
+	return position != p.currentFetchPosition(position.leaderEpoch)
+}
+
 // isLossShared reports whether the log has lost ranges, of which no follower has any part.
-func isLossShared(p *Partition, image *metadata.Image, leaderEpoch int32) bool {
+func (p *Partition) isLossShared(image *metadata.Image, leaderEpoch int32) bool {
 	lost := logstore.LostRanges(p.log)
 	mayHaveCopy := func(r logstore.OffsetRange) bool {
 		start := max(r.Start, p.log.LogStartOffset())
@@ -103,13 +116,19 @@ func (s *fetcherManager) fetchOnce(
 	f := newFetcher(&s.o, fetcherID{leader: source.ID}, s.leaderAddress(source))
 	defer f.close()
 	b := fetchBuilder{f: f, topics: map[metadata.UUID]int{}, req: kmsg.NewPtrFetchRequest()}
-	b.req.Version, b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = 18, s.o.nodeID, s.o.brokerEpoch()
+	b.req.Version = 18
+	b.req.ReplicaState.ID = s.o.nodeID
+	b.req.ReplicaState.Epoch = s.o.brokerEpoch()
 	key := partitionKey{p.topicID, p.tp.Partition}
 	state := partitionFetchState{leaderEpoch: position.leaderEpoch}
 	b.addPartition(&fetcherPartition{p: p, key: key, partitionFetchState: state}, position)
 	resp, err := f.client.Do(s.ctx, b.req)
-	if r, ok := resp.(*kmsg.FetchResponse); ok && err == nil && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {
-		return &r.Topics[0].Partitions[0]
+	r, ok := resp.(*kmsg.FetchResponse)
+	if !ok || err != nil {
+		return nil
 	}
-	return nil
+	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
+		return nil
+	}
+	return &r.Topics[0].Partitions[0]
 }

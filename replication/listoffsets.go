@@ -33,10 +33,13 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 	if start, end, ok := p.role.Load().mode.expectedBounds(p.tp.Partition); ok && r.Isolation != ReadLogEnd {
 		return p.listRestoredOffset(r, start, end)
 	}
-	return p.listOffset(r)
+	return p.listLogOffset(r)
 }
 
-func (p *Partition) listOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
+// listLogOffset is ListOffset for the records that the log has now. Until a new leader's high
+// watermark has reached the start of its epoch, a client gets ErrOffsetNotAvailable in place of an
+// offset that could be lower than one from the previous leader (KIP-207).
+func (p *Partition) listLogOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
 	none := logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	role := p.role.Load()
 	read := ReadRequest{CurrentLeaderEpoch: r.CurrentLeaderEpoch, AnyReplica: r.AnyReplica}

@@ -34,7 +34,8 @@ func topicConfigInImage(image *metadata.Image, topic string, defaults *config.Va
 	})))
 	if mode := topicModeInImage(image, topic); mode.isCopy() {
 		// A copy follows the source's log start offset, and keeps its records if the source is lost.
-		c.log.RetentionMs, c.log.RetentionBytes = -1, -1
+		c.log.RetentionMs = -1
+		c.log.RetentionBytes = -1
 		if mode.isRestoring() {
 			// The delete horizons of restored tombstones and markers may have passed. The cleaner would remove
 			// them before a consumer that follows the restore has read them.

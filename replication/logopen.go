@@ -29,21 +29,23 @@ func (p *Partition) IsInitialized() bool {
 }
 
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
-// no disk I/O.
+// no disk I/O. It creates a Partition for a new replica, and for one that must open its log again.
 func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
 	if len(w.state.Replicas) > 1 {
 		m.hostsReplicatedLog.Store(true)
 	}
 	var actions recovery.Action
 	if p := w.partition; p != nil {
-		if actions = p.applyState(w.state, c); !actions.Has(recovery.Reopen) {
+		actions = p.applyState(w.state, c)
+		if !actions.Has(recovery.Reopen) {
 			if !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 				m.runInBackground(func() { m.startLeaderEpoch(p) })
 			}
 			return
 		}
 		m.fetchers.removePartition(p)
-		w.partition, w.expectLog = nil, true
+		w.partition = nil
+		w.expectLog = true
 	}
 	p := &Partition{
 		tp: w.tp, topicID: w.topic.id, config: &w.topic.config, manager: m, clock: m.o.Clock, logger: m.o.Logger,
@@ -65,7 +67,8 @@ func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOpti
 	p.state.Store(state)
 	change := &c
 	if u := p.pendingOpen.Load(); u != nil {
-		u.roleOpts, change = c, nil
+		u.roleOpts = c
+		change = nil
 	} else if p.role.Load().reflects(state) {
 		change = nil
 	}
@@ -98,7 +101,10 @@ func (m *Manager) Lookup(name string, partition int32) (p *Partition, isNew bool
 		return nil, false
 	}
 	u := p.pendingOpen.Load()
-	return p, u != nil && !u.expectLog && !m.o.Store.Unloaded(p.tp) && m.initialLogFor(p.tp) == nil
+	if u == nil || u.expectLog {
+		return p, false
+	}
+	return p, !m.o.Store.Unloaded(p.tp) && m.initialLogFor(p.tp) == nil
 }
 
 // NeedsLogOpen reports whether the partition's log still has to be loaded or created.

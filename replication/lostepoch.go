@@ -44,7 +44,9 @@ const epochRaiseProposal = -1
 // that ignores the tag rejects it.
 func newEpochRaise(partition int32, role *replicaRole) kmsg.AlterPartitionRequestTopicPartition {
 	q := kmsg.NewAlterPartitionRequestTopicPartition()
-	q.Partition, q.LeaderEpoch, q.PartitionEpoch = partition, role.leaderEpoch, role.partitionEpoch
+	q.Partition = partition
+	q.LeaderEpoch = role.leaderEpoch
+	q.PartitionEpoch = role.partitionEpoch
 	privatetag.LostLeaderEpoch.Set(&q.UnknownTags, role.recovery.LostEpoch)
 	return q
 }
@@ -52,13 +54,15 @@ func newEpochRaise(partition int32, role *replicaRole) kmsg.AlterPartitionReques
 // handleEpochRaiseResult returns false if the request must be retried. The caller holds mu.
 func (p *Partition) handleEpochRaiseResult(code int16) (resolved bool) {
 	role := p.role.Load()
-	switch {
-	case role.recovery.LostEpoch == 0, code == 0, code == kerr.FencedLeaderEpoch.Code,
-		code == kerr.InvalidUpdateVersion.Code, code == kerr.UnknownTopicID.Code:
-		// A metadata update follows, or has been applied.
-	case code != kerr.InvalidRequest.Code:
+	isObsolete := code == kerr.FencedLeaderEpoch.Code || code == kerr.InvalidUpdateVersion.Code ||
+		code == kerr.UnknownTopicID.Code
+	if role.recovery.LostEpoch == 0 || code == 0 || isObsolete {
+		return true // A metadata update follows, or has been applied.
+	}
+	if code != kerr.InvalidRequest.Code {
 		return false
-	case p.reconcileLocked(recovery.EpochRaiseRejected{}, nil).Has(recovery.TakeOffline):
+	}
+	if p.reconcileLocked(recovery.EpochRaiseRejected{}, nil).Has(recovery.TakeOffline) {
 		err := fmt.Errorf("%w: %w; make a Mini Kafka controller active and restart this broker",
 			ErrNotLeader, role.lostEpochError(role.leader))
 		p.logger.Error("taking partition offline", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)

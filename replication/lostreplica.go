@@ -74,7 +74,8 @@ func (h *ReplicaHistory) Apply(image *metadata.Image, delta *metadata.Delta) {
 // means that the log has lost its own, matches every topic with the name. tp must have had a log at startup.
 func (h *ReplicaHistory) wasAssigned(tp logstore.TopicPartition, topicID metadata.UUID) bool {
 	for id, unassigned := range h.topics[tp.Topic].unassigned {
-		if (id == topicID || topicID == metadata.UUID{}) && !slices.Contains(unassigned, tp.Partition) {
+		matches := id == topicID || topicID == metadata.UUID{}
+		if matches && !slices.Contains(unassigned, tp.Partition) {
 			return true
 		}
 	}
@@ -123,12 +124,14 @@ func (m *Manager) wasNeverAssigned(tp logstore.TopicPartition, topicID metadata.
 // isReplicaLost reports whether an unloaded log that has no replica in the first image is evidence of lost metadata.
 // t is the topic with the log's name, or nil.
 func (m *Manager) isReplicaLost(tp logstore.TopicPartition, t *metadata.Topic) bool {
-	h, id := m.o.ReplicaHistory, metadata.UUID(m.o.Store.StoredTopicID(tp))
+	h := m.o.ReplicaHistory
+	id := metadata.UUID(m.o.Store.StoredTopicID(tp))
 	switch {
 	case m.wasNeverAssigned(tp, id):
 		return true
 	case t == nil:
-		return m.o.LostTopicLogs[tp] && (!h.hadLog(tp) || !h.wasAssigned(tp, id))
+		wasDeleted := h.hadLog(tp) && h.wasAssigned(tp, id)
+		return m.o.LostTopicLogs[tp] && !wasDeleted
 	case t.ID != id:
 		return false
 	}

@@ -452,7 +452,7 @@ func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*
 			if p == nil {
 				continue
 			}
-			if p.reconfigure(); !p.NeedsLogOpen() && !p.role.Load().recovery.IsSettled {
+			if p.applyConfig(); !p.NeedsLogOpen() && !p.role.Load().recovery.IsSettled {
 				unsettled[t.id] = image.TopicByID(t.id)
 			}
 		}

@@ -8,12 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Sentinel ListOffsets timestamps.
-const (
-	latestTimestamp   = -1
-	earliestTimestamp = -2
-)
-
 // outOfRangePartitions recovers partitions whose fetch failed with OFFSET_OUT_OF_RANGE. Two
 // sequential ListOffsets requests get the leader's log start and end offsets, which determine where
 // to resume.
@@ -40,7 +34,7 @@ func (f *fetcher) newOutOfRangePartitions(partitions []*fetcherPartition) *outOf
 // recoverOutOfRange queries the leader's offset range and truncates the local logs to fit it.
 func (f *fetcher) recoverOutOfRange(ctx context.Context, partitions []*fetcherPartition) {
 	l := f.newOutOfRangePartitions(partitions)
-	for _, timestamp := range []int64{earliestTimestamp, latestTimestamp} {
+	for _, timestamp := range []int64{TimestampEarliest, TimestampLatest} {
 		resp, err := f.client.Do(ctx, l.buildRequest(timestamp))
 		if !l.handleResponse(timestamp, resp, err) {
 			return
@@ -50,7 +44,9 @@ func (f *fetcher) recoverOutOfRange(ctx context.Context, partitions []*fetcherPa
 
 func (l *outOfRangePartitions) buildRequest(timestamp int64) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID, req.TimeoutMillis = 11, l.f.o.nodeID, int32(l.f.o.config.timeout.Milliseconds())
+	req.Version = 11
+	req.ReplicaID = l.f.o.nodeID
+	req.TimeoutMillis = int32(l.f.o.config.timeout.Milliseconds())
 	for _, p := range l.partitions {
 		q := kmsg.NewListOffsetsRequestTopicPartition()
 		q.Partition = p.key.partition
@@ -65,7 +61,8 @@ func (l *outOfRangePartitions) buildRequest(timestamp int64) *kmsg.ListOffsetsRe
 }
 
 // handleResponse processes a ListOffsets response or transport error. It reports whether the
-// request for the latest offsets must follow.
+// request for the latest offsets must follow. With both offsets, a log that lies outside the
+// leader's range is truncated, and one whose last leader epoch is from the future is corrupt.
 func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Response, err error) (more bool) {
 	if err != nil {
 		l.f.resetSession()
@@ -75,7 +72,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 		return false
 	}
 	l.recordOffsets(timestamp, resp.(*kmsg.ListOffsetsResponse))
-	if timestamp == earliestTimestamp {
+	if timestamp == TimestampEarliest {
 		return true
 	}
 	for _, p := range l.partitions {
@@ -125,7 +122,7 @@ func (l *outOfRangePartitions) recordOffsets(timestamp int64, resp *kmsg.ListOff
 			e.code = kerr.UnknownServerError.Code
 		case partResp.ErrorCode != 0:
 			e.code = partResp.ErrorCode
-		case timestamp == latestTimestamp:
+		case timestamp == TimestampLatest:
 			e.end = partResp.Offset
 		default:
 			e.start = partResp.Offset

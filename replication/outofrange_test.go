@@ -31,8 +31,8 @@ func TestFollowerKeepsLogAndBacksOffIfLeaderOffsetsAreUnavailable(t *testing.T) 
 			f.applyResponse(fetchResponseFor(requireNextFetch(t, f, 0), kerr.OffsetOutOfRange.Code))
 			follower := slices.Collect(maps.Values(f.partitions))[0]
 			query := f.newOutOfRangePartitions([]*fetcherPartition{follower})
-			if query.handleResponse(earliestTimestamp, c.resp, c.err) {
-				require.False(t, query.handleResponse(latestTimestamp, c.resp, c.err))
+			if query.handleResponse(TimestampEarliest, c.resp, c.err) {
+				require.False(t, query.handleResponse(TimestampLatest, c.resp, c.err))
 			}
 			require.Zero(t, p.localLogView().endOffset)
 			require.Positive(t, follower.backoff)

@@ -109,7 +109,8 @@ func (r *replicaRole) reflects(state *metadata.Partition) bool {
 // hasLedSince reports whether this broker has led continuously since leaderEpoch, so that records
 // appended in that epoch cannot have been truncated.
 func (r *replicaRole) hasLedSince(leaderEpoch int32) bool {
-	return r.offlineErr == nil && r.isLeader && r.leaderSinceEpoch <= leaderEpoch && leaderEpoch <= r.leaderEpoch
+	leads := r.offlineErr == nil && r.isLeader
+	return leads && r.leaderSinceEpoch <= leaderEpoch && leaderEpoch <= r.leaderEpoch
 }
 
 // checkLedSince returns the error for a record appended in leaderEpoch unless hasLedSince holds.

@@ -92,10 +92,12 @@ func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, hi
 
 // followLogStart advances the log start offset toward the leader's. The caller holds diskMu.
 func (p *Partition) followLogStart(logStart int64) error {
-	if logStart = min(logStart, p.log.HighWatermark()); logStart > p.log.LogStartOffset() {
-		if err := p.log.IncrementLogStartOffset(logStart); err != nil {
-			return fmt.Errorf("advancing the log start offset of %v: %w", p.tp, err)
-		}
+	logStart = min(logStart, p.log.HighWatermark())
+	if logStart <= p.log.LogStartOffset() {
+		return nil
+	}
+	if err := p.log.IncrementLogStartOffset(logStart); err != nil {
+		return fmt.Errorf("advancing the log start offset of %v: %w", p.tp, err)
 	}
 	return nil
 }

@@ -21,15 +21,27 @@ type leadershipChangeOptions struct {
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
 // I/O: a new leader must still call startLeaderEpoch. The caller holds mu.
+//
+// Unless the replica is offline, its ISR tracker follows the role:
+//
+//   - A follower has none.
+//   - A leader in the same leader epoch updates it.
+//   - A leader in a new leader epoch gets a new one.
 func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChangeOptions, status recovery.Status) {
 	defer p.watchers.wake(nil)
 	old := p.role.Load()
 	next := &replicaRole{
-		leader: state.Leader, leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch,
-		isLeader: state.Leader == c.nodeID && status.LostEpoch == 0, leaderSinceEpoch: state.LeaderEpoch,
-		soleReplica: recovery.IsSoleReplica(state), fullISR: len(state.ISR) >= len(state.Replicas),
-		hasPeer:  recovery.HasCompletePeer(state, c.nodeID),
-		recovery: status, mode: c.mode, offlineErr: c.openErr,
+		leader:           state.Leader,
+		leaderEpoch:      state.LeaderEpoch,
+		partitionEpoch:   state.PartitionEpoch,
+		isLeader:         state.Leader == c.nodeID && status.LostEpoch == 0,
+		leaderSinceEpoch: state.LeaderEpoch,
+		soleReplica:      recovery.IsSoleReplica(state),
+		fullISR:          len(state.ISR) >= len(state.Replicas),
+		hasPeer:          recovery.HasCompletePeer(state, c.nodeID),
+		recovery:         status,
+		mode:             c.mode,
+		offlineErr:       c.openErr,
 	}
 	if old != nil {
 		next.offlineErr = cmp.Or(old.offlineErr, c.openErr)
@@ -41,7 +53,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	}
 	p.updateCommittedAsLeader(old, next)
 	switch {
-	case next.offlineErr != nil:
+	case next.offlineErr != nil: // markOfflineLocked has removed the tracker, or there never was one.
 	case !next.isLeader:
 		p.isr = nil
 	case old != nil && old.isLeader && old.leaderEpoch == next.leaderEpoch:
@@ -49,9 +61,17 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		p.applyISRUpdate(state, c)
 	default:
 		p.isr = newISRTracker(isrTrackerOptions{
-			self: c.nodeID, replicas: state.Replicas, isr: state.ISR, exempt: state.ExemptReplicas(),
-			leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch, logEnd: p.log.LogEndOffset(),
-			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: p.isrEligibility(c.image), now: p.now(),
+			self:           c.nodeID,
+			replicas:       state.Replicas,
+			isr:            state.ISR,
+			exempt:         state.ExemptReplicas(),
+			leaderEpoch:    state.LeaderEpoch,
+			partitionEpoch: state.PartitionEpoch,
+			logEnd:         p.log.LogEndOffset(),
+			minInsync:      p.config.Load().minInsync,
+			maxLag:         c.maxLag,
+			eligible:       p.isrEligibility(c.image),
+			now:            p.now(),
 		})
 		p.isr.hasELR = len(state.ELR) > 0
 	}
@@ -59,9 +79,11 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	p.maybeClearELR()
 	if p.log != nil {
 		p.log.SetRedundancy(logstore.Redundancy{
-			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
-			HasCompletePeer: next.hasPeer, IsCopy: next.mode.isCopy(),
-			HasHealthyPeer: !next.isLeader && state.HealthyPeers(c.nodeID) > 0,
+			IsSoleReplica:   next.soleReplica,
+			IsReplicated:    len(state.Replicas) > 1,
+			HasCompletePeer: next.hasPeer,
+			IsCopy:          next.mode.isCopy(),
+			HasHealthyPeer:  !next.isLeader && state.HealthyPeers(c.nodeID) > 0,
 		})
 	}
 }
@@ -138,8 +160,8 @@ func (p *Partition) startLeaderEpochLocked() error {
 	return nil
 }
 
-// reconfigure applies the current topic config if the log is open.
-func (p *Partition) reconfigure() {
+// applyConfig applies the current topic config if the log is open.
+func (p *Partition) applyConfig() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.pendingOpen.Load() == nil && p.log != nil {
@@ -174,7 +196,9 @@ func (p *Partition) markOfflineLocked(reason error) {
 	if old := p.role.Load(); old != nil {
 		next = *old
 	}
-	next.offlineErr, next.isLeader, next.recovery.LostEpoch = reason, false, 0
+	next.offlineErr = reason
+	next.isLeader = false
+	next.recovery.LostEpoch = 0
 	p.role.Store(&next)
 	p.isr = nil
 	p.watchers.wake(nil)

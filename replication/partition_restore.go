@@ -238,7 +238,7 @@ func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {
 // of the complete log, so that the result does not depend on the restore's progress. They have no leader
 // epoch, because a consumer would take one for evidence of a truncation after the next election.
 func (p *Partition) listRestoredOffset(r ListOffsetsRequest, start, end int64) (logstore.TimestampedOffset, error) {
-	found, err := p.listOffset(r)
+	found, err := p.listLogOffset(r)
 	switch {
 	case err != nil:
 	case r.Timestamp == TimestampLatest:

@@ -132,11 +132,13 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 			if !state.NeedsUncleanRecovery() && !waits {
 				continue
 			}
-			switch position, ok := m.logPosition(t, int32(i)); {
-			case !ok:
-			case !awaitsComparison && slices.ContainsFunc(state.Replicas, isInactive):
+			position, ok := m.logPosition(t, int32(i))
+			if !ok {
+				continue
+			}
+			if !awaitsComparison && slices.ContainsFunc(state.Replicas, isInactive) {
 				blocked = append(blocked, position)
-			default:
+			} else {
 				ready = append(ready, position)
 			}
 		}
@@ -146,7 +148,8 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 	}
 	slices.SortFunc(ready, compare)
 	slices.SortFunc(blocked, compare)
-	return slices.Concat(ready, blocked)[:min(len(ready)+len(blocked), maxReportedLogs)]
+	all := slices.Concat(ready, blocked)
+	return all[:min(len(all), maxReportedLogs)]
 }
 
 // leaderWaits reports whether this broker leads a partition but does not serve it, and whether the controller should
@@ -194,7 +197,8 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	}
 	position.EndOffset = p.log.LogEndOffset()
 	position.Flushed = p.log.Config().FlushMessages == 1 && !p.log.Condition().HasLostEnd
-	for i, end := 0, position.EndOffset; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
+	end := position.EndOffset
+	for i := 0; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
 		epoch, start := p.log.EpochStartAt(end - 1)
 		position.Epochs[i] = metadata.EpochRange{Epoch: epoch, Start: start, End: end}
 		end = start

@@ -45,7 +45,7 @@ func (p *pacedPartition) run(d time.Duration, paces ...followerPace) {
 		for i, pace := range paces {
 			if elapsed%pace.every == 0 {
 				offset := max(p.logEnd-pace.lag, 0)
-				p.onFetch(followerFetch{replica: int32(i) + 2, offset: offset, eligible: true, now: p.now})
+				p.onFetch(followerProgress{replica: int32(i) + 2, offset: offset, eligible: true, now: p.now})
 				commit()
 			}
 		}
@@ -133,7 +133,7 @@ func TestSlowLeaderAppendsCountAsSlowCommits(t *testing.T) {
 			if check%checksPerWrite == 0 {
 				p.onAppend(p.logEnd+1, p.now)
 				for id := int32(2); id <= 3; id++ {
-					p.onFetch(followerFetch{replica: id, offset: p.logEnd, eligible: true, now: p.now})
+					p.onFetch(followerProgress{replica: id, offset: p.logEnd, eligible: true, now: p.now})
 				}
 			}
 			p.checkProgress(p.now, true)

@@ -46,7 +46,10 @@ func (r *replicaRole) checkRead(q *ReadRequest) error {
 
 // HasOffsetUpdate reports whether a follower has yet to receive logStart or highWatermark.
 func (r *ReadRequest) HasOffsetUpdate(logStart, highWatermark int64) bool {
-	return r.Isolation == ReadLogEnd && (r.KnownLogStart < logStart || r.KnownHighWatermark < highWatermark)
+	if r.Isolation != ReadLogEnd {
+		return false
+	}
+	return r.KnownLogStart < logStart || r.KnownHighWatermark < highWatermark
 }
 
 // ReadResult is the result of a partition read. Its offsets are valid only if Read succeeded.
@@ -85,7 +88,11 @@ func (p *Partition) ReadyToRead(r *ReadRequest) bool {
 }
 
 // Read reads from the leader's log, or from a follower's if r.AnyReplica is set. The caller must
-// release the records.
+// release the records. Read returns only offsets, and no error, in these cases:
+//
+//   - A leader that repairs its log asks a follower for offsets that the follower has lost too.
+//   - The reader's log diverges from this one.
+//   - The reader asks for no records, or waits for an offset that a restore has not reached.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	p.AddStat(FetchRequests, 1)
 	role := p.role.Load()

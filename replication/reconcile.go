@@ -30,7 +30,8 @@ func (p *Partition) reconcileLocked(event recovery.Event, change *leadershipChan
 	if _, isOpened := event.(recovery.Opened); isOpened || p.recovery.Log != recovery.Unopened {
 		log = p.log // Until then it belongs to the goroutine that opens it.
 	}
-	state, role := p.state.Load(), p.role.Load()
+	state := p.state.Load()
+	role := p.role.Load()
 	facts := p.facts(state, log, change)
 	next, d := recovery.Step(p.recovery, facts, event)
 	if d.Actions.Has(recovery.Reopen) {
@@ -77,10 +78,11 @@ func (p *Partition) startActions(d *recovery.Decision, event recovery.Event) {
 		m.runAction(func() { m.o.Store.Strays().Retire(p.tp, logstore.UUID(p.topicID)) })
 	}
 	if d.Actions.Has(recovery.FetchFromFollowers) {
-		m.runInBackground(func() { repairFromFollowers(p) })
+		m.runInBackground(p.repairFromFollowers)
 	}
 	if d.Actions.Has(recovery.ReportPowerLoss) {
-		logEnd, lastEpoch := p.log.LogEndOffset(), d.PowerLossEpoch
+		logEnd := p.log.LogEndOffset()
+		lastEpoch := d.PowerLossEpoch
 		m.runAction(func() { p.log.ReportPowerLoss(logEnd, lastEpoch) })
 	}
 	if id, ok := m.directoryID(p.tp, d.Directory); ok && m.o.AssignDirs != nil {
@@ -119,14 +121,16 @@ func (m *Manager) directoryID(tp logstore.TopicPartition, directory recovery.Dir
 // holder of mu may be waiting.
 func (m *Manager) onCorruptionChange(log *logstore.Log) {
 	tp := log.TopicPartition()
-	switch p := m.findPartition(tp.Topic, tp.Partition); {
-	case p == nil:
-	case p.mu.TryLock():
-		defer p.mu.Unlock()
-		p.reconcileLocked(recovery.LogChanged{}, nil)
-	default:
-		m.runInBackground(func() { p.reconcile(recovery.LogChanged{}) })
+	p := m.findPartition(tp.Topic, tp.Partition)
+	if p == nil {
+		return
 	}
+	if !p.mu.TryLock() {
+		m.runInBackground(func() { p.reconcile(recovery.LogChanged{}) })
+		return
+	}
+	defer p.mu.Unlock()
+	p.reconcileLocked(recovery.LogChanged{}, nil)
 }
 
 // CheckReplicas resigns unfit replicas, returns recovered ones, and repeats each directory assignment that the metadata
@@ -190,12 +194,21 @@ func (p *Partition) facts(
 	if change != nil {
 		role.mode = change.mode
 	}
-	m, c := p.manager, p.config.Load()
+	m := p.manager
+	c := p.config.Load()
 	return recovery.Facts{
-		Self: m.o.NodeID, Partition: state, Log: logFacts(log), Now: p.now(),
-		IsOffline: role.offlineErr != nil, AnyDirOffline: m.anyDirOffline(), IsStrict: isStrict(m.o.Config()),
-		SelfRepair: m.selfRepairEnabled(), MinISR: int(c.minInsync), AllowsUncleanElection: c.allowsUncleanElection,
-		MayEndWithGap: role.mode.rejectsWrites(), IsCopy: role.mode.isCopy(),
+		Self:                  m.o.NodeID,
+		Partition:             state,
+		Log:                   logFacts(log),
+		Now:                   p.now(),
+		IsOffline:             role.offlineErr != nil,
+		AnyDirOffline:         m.anyDirOffline(),
+		IsStrict:              isStrict(m.o.Config()),
+		SelfRepair:            m.selfRepairEnabled(),
+		MinISR:                int(c.minInsync),
+		AllowsUncleanElection: c.allowsUncleanElection,
+		MayEndWithGap:         role.mode.rejectsWrites(),
+		IsCopy:                role.mode.isCopy(),
 	}
 }
 
@@ -205,13 +218,24 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 	}
 	c := log.Condition()
 	return recovery.LogFacts{
-		Exists: true, IsOnline: log.CheckOnline() == nil,
-		End: log.LogEndOffset(), HighWatermark: log.HighWatermark(), LatestEpoch: log.LatestEpoch(),
-		HasCorruptRange: c.Corruption != nil, LacksRepairSpace: c.LacksRepairSpace,
-		IsCorrupt: c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
-		HasLostEnd: c.HasLostEnd, EndUnconfirmed: c.EndUnconfirmed, EndsBelowCheckpoint: c.EndsBelowCheckpoint,
-		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd, HasSalvageSpace: c.HasSalvageSpace,
-		TailStart: c.UnconfirmedTail.Start, TailEnd: c.UnconfirmedTail.End,
+		Exists:              true,
+		IsOnline:            log.CheckOnline() == nil,
+		End:                 log.LogEndOffset(),
+		HighWatermark:       log.HighWatermark(),
+		LatestEpoch:         log.LatestEpoch(),
+		HasCorruptRange:     c.Corruption != nil,
+		LacksRepairSpace:    c.LacksRepairSpace,
+		IsCorrupt:           c.IsCorrupt,
+		IsUnreadable:        c.IsUnreadable,
+		ReliesOnPeer:        c.ReliesOnPeer,
+		HasLostEnd:          c.HasLostEnd,
+		EndUnconfirmed:      c.EndUnconfirmed,
+		EndsBelowCheckpoint: c.EndsBelowCheckpoint,
+		HasValidEnd:         c.HasValidEnd,
+		ValidEnd:            c.ValidEnd,
+		HasSalvageSpace:     c.HasSalvageSpace,
+		TailStart:           c.UnconfirmedTail.Start,
+		TailEnd:             c.UnconfirmedTail.End,
 	}
 }
 
@@ -219,7 +243,8 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 func (p *Partition) peerFetched(f FollowerFetch) recovery.PeerFetched {
 	e := recovery.PeerFetched{Replica: f.Replica, Offset: f.Offset, LastEpoch: f.LastEpoch, Retained: f.Retained}
 	if p.isr != nil {
-		e.IsLeading, e.IsPrefix = true, p.isFollowerLogPrefix(f)
+		e.IsLeading = true
+		e.IsPrefix = p.isFollowerLogPrefix(f)
 		e.ElectedEnd = min(p.isr.epochStart, p.log.LogEndOffset())
 		e.ElectedEpoch = p.log.EpochAt(e.ElectedEnd - 1)
 	}

@@ -41,7 +41,7 @@ func TestLeaderIsConfirmedOnlyByOngoingFetchesOfAllInSyncFollowers(t *testing.T)
 	})
 	fetch := func(second int, ids ...int32) bool {
 		for _, id := range ids {
-			s.onFetch(followerFetch{replica: id, brokerEpoch: 1, eligible: true, now: testTime(second)})
+			s.onFetch(followerProgress{replica: id, brokerEpoch: 1, eligible: true, now: testTime(second)})
 		}
 		return s.confirmedByFollowers(testTime(second))
 	}

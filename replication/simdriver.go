@@ -54,7 +54,8 @@ var errInterrupted = errors.New("fetch interrupted")
 // NewSimDriver returns a driver for a new Manager that starts no goroutines.
 func NewSimDriver(o Options) *SimDriver {
 	m := NewManager(o)
-	m.simulated, m.fetchers.simulated = true, true
+	m.simulated = true
+	m.fetchers.simulated = true
 	return &SimDriver{Manager: m, fetches: map[*fetcher]*simFetcherState{}}
 }
 
@@ -145,7 +146,8 @@ func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next ti
 		s.fetches[f] = step
 	}
 	if step.interrupted {
-		step.interrupted, step.inflight = false, false
+		step.interrupted = false
+		step.inflight = false
 		f.handleResponse(nil, errInterrupted, true)
 	}
 	if step.inflight {
@@ -178,11 +180,12 @@ func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next ti
 			}
 			step.inflight = false
 			var outOfRange []*fetcherPartition
-			if outOfRange, step.sleepUntil = f.handleResponse(resp, err, false); len(outOfRange) == 0 {
+			outOfRange, step.sleepUntil = f.handleResponse(resp, err, false)
+			if len(outOfRange) == 0 {
 				return nil
 			}
 			step.inflight = true
-			return s.nextListOffsets(f, step, f.newOutOfRangePartitions(outOfRange), earliestTimestamp)
+			return s.nextListOffsets(f, step, f.newOutOfRangePartitions(outOfRange), TimestampEarliest)
 		},
 	}, time.Time{}
 }
@@ -197,7 +200,7 @@ func (s *SimDriver) nextListOffsets(
 		Timeout: f.o.config.timeout,
 		OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 			if l.handleResponse(timestamp, resp, err) {
-				return s.nextListOffsets(f, step, l, latestTimestamp)
+				return s.nextListOffsets(f, step, l, TimestampLatest)
 			}
 			step.inflight = false
 			return nil

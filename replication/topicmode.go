@@ -55,7 +55,8 @@ func (t topicMode) isRestoring() bool {
 
 // awaitsRestore reports whether the topic is being restored, or is about to be replaced by a restored one.
 func (t topicMode) awaitsRestore() bool {
-	return t.isRestoring() || t.mirror != nil && t.mirror.FrozenFor == mirrorspec.FrozenForRestore
+	isAboutToBeReplaced := t.mirror != nil && t.mirror.FrozenFor == mirrorspec.FrozenForRestore
+	return t.isRestoring() || isAboutToBeReplaced
 }
 
 // cut returns the offset to which a new leader truncates its log. ok is false if it keeps all records.

@@ -25,7 +25,10 @@ func (m *Manager) UnavailableLogs() (logs []UnavailableLog) {
 			}
 			role := p.role.Load()
 			err := cmp.Or(role.offlineErr, role.lostEpochError(m.o.NodeID))
-			if err != nil && (p.log == nil || errors.Is(err, errLostEpoch)) {
+			if err == nil {
+				continue
+			}
+			if p.log == nil || errors.Is(err, errLostEpoch) {
 				logs = append(logs, UnavailableLog{p.tp, err})
 			}
 		}

@@ -123,7 +123,8 @@ func (r *waiterRegistration) unregister() {
 		return
 	}
 	moved := w.list[last]
-	w.list[r.index], moved.index = moved, r.index
+	w.list[r.index] = moved
+	moved.index = r.index
 	w.list[last] = nil
 	w.list = w.list[:last]
 	if last == 0 && cap(w.list) > maxRetainedWatcherCap {

@@ -27,8 +27,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "the preferred read replica has the consumer's fetch offset",
 		pkg:    "replication",
-		old:    "f.logStart <= offset && offset <= f.logEndOffset &&",
-		new:    "f.logStart <= offset &&",
+		old:    "f.logStart <= offset && offset <= f.logEndOffset",
+		new:    "f.logStart <= offset",
 		test:   "TestISRScenarios",
 	},
 	{

@@ -5,8 +5,8 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a copy resumes only after its last batch has matched the source's",
 		pkg:    "replication/mirror",
-		old:    "case r.hasBatch && r.matches && (",
-		new:    "case r.hasBatch && (",
+		old:    "case r.hasBatch && r.matches && epochMatches:",
+		new:    "case r.hasBatch && epochMatches:",
 		test:   "TestDivergenceKeepsLocalRecords",
 	},
 	{
@@ -55,8 +55,8 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks:  "a copy follows a deletion only after a later checkpoint",
 		pkg:     "replication/mirror",
-		old:     "case !holds || sourceStart <= released:",
-		new:     "case holds || !holds:",
+		old:     "if !holds || sourceStart <= released {",
+		new:     "if holds || !holds {",
 		test:    "TestModelSavedSeeds/purge_before_checkpoint",
 		testPkg: "internal/admin/mirror",
 	},

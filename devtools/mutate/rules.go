@@ -5,8 +5,8 @@ var ruleMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a record is committed only when all in-sync replicas have it",
 		pkg:    "replication",
-		old:    "if s.inMaximalISR(f.id) || f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {",
-		new:    "if f.eligible && f.isCaughtUp(s.logEnd, now, s.maxLag) {",
+		old:    "if s.inMaximalISR(f.id) || s.isAboutToJoin(f, now) {",
+		new:    "if s.isAboutToJoin(f, now) {",
 		test:   "TestISRInvariantsModelCheck",
 	},
 	{

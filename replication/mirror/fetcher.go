@@ -69,7 +69,8 @@ type request struct {
 	byKey      map[partitionKey]*requestedPartition
 }
 
-// schedule adds the fetcher's next request to plan if one is due.
+// schedule adds the fetcher's next request to plan if one is due. A request for end offsets comes
+// first, then one for start offsets, and then a fetch.
 func (f *fetcher) schedule(plan *schedule, maxBytes int) {
 	if f.busy || !plan.isDue(f.notBefore) {
 		return
@@ -78,8 +79,11 @@ func (f *fetcher) schedule(plan *schedule, maxBytes int) {
 	waiting := schedule{now: plan.now, next: plan.now.Add(maxFetchWait)}
 	due := map[phase][]*partition{}
 	for _, p := range f.partitions {
-		switch ph := p.phase; {
-		case !f.isReady(p, &waiting):
+		ph := p.phase
+		if !f.isReady(p, &waiting) {
+			continue
+		}
+		switch {
 		case p.isHeld(plan.now, f.source.definition.HoldsDeletions()):
 			// A fetch would transfer records that cannot be appended, but the lag must stay current.
 			if waiting.isDue(p.lagCheckAt) {
@@ -138,7 +142,8 @@ func (f *fetcher) startRequest(partitions []*partition) request {
 		}
 		entry := &requestedPartition{partition: p, log: p.logRange(), restartAt: -1}
 		entry.firstCopy = entry.log.end == 0 && p.lastFetch.IsZero()
-		if entry.comparing = p.isComparing(entry.log); p.phase == phaseRestart {
+		entry.comparing = p.isComparing(entry.log)
+		if p.phase == phaseRestart {
 			entry.restartAt = p.sourceStart
 		}
 		p.busy = true
@@ -162,7 +167,8 @@ func (f *fetcher) finishRequest(r request, throttleMs int32, err error) {
 		f.notBefore = f.source.m.now().Add(time.Duration(throttleMs) * time.Millisecond)
 	}
 	for _, p := range r.partitions {
-		if p.busy = false; err != nil && f.conn.isOpen() {
+		p.busy = false
+		if err != nil && f.conn.isOpen() {
 			f.retry(p.partition, err.Error())
 		} else if err != nil {
 			p.onError(f.source.m.now(), "")
@@ -205,13 +211,16 @@ func (f *fetcher) newListOffsetsTask(partitions []*partition, timestamp int64) *
 		resp := response.(*kmsg.ListOffsetsResponse)
 		for _, t := range resp.Topics {
 			for _, entry := range t.Partitions {
-				if p := r.claim(t.Topic, entry.Partition); p != nil && entry.ErrorCode == 0 && entry.Offset >= 0 {
-					p.onListedOffset(f.source.m.now(), p.log, entry.Offset)
-				} else if p != nil {
-					f.retry(p.partition, describeErrorCode(
-						p.partition, cmp.Or(entry.ErrorCode, kerr.OffsetNotAvailable.Code),
-					))
+				p := r.claim(t.Topic, entry.Partition)
+				if p == nil {
+					continue
 				}
+				if entry.ErrorCode != 0 || entry.Offset < 0 {
+					code := cmp.Or(entry.ErrorCode, kerr.OffsetNotAvailable.Code)
+					f.retry(p.partition, describeErrorCode(p.partition, code))
+					continue
+				}
+				p.onListedOffset(f.source.m.now(), p.log, entry.Offset)
 			}
 		}
 		for _, p := range r.byKey {
@@ -239,11 +248,13 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 		}
 		// The broker chooses the order within a session. Proving that the source has no record at an
 		// offset needs a known order, and a backlog dwarfs the size of a full request.
-		isIncremental = isIncremental && p.phase == phaseCopy && p.sourceHighWatermark <= max(p.log.end, p.gapEnd)
+		isCaughtUp := p.phase == phaseCopy && p.sourceHighWatermark <= max(p.log.end, p.gapEnd)
+		isIncremental = isIncremental && isCaughtUp
 		if p.phase != phaseCopy {
 			req.MaxWaitMillis = 0 // Report the new state without waiting for records.
 		}
-		if names[p.spec.SourceTopicID] = p.spec.SourceTopic; p.spec.SourceTopicID == (mirrorspec.TopicID{}) {
+		names[p.spec.SourceTopicID] = p.spec.SourceTopic
+		if p.spec.SourceTopicID == (mirrorspec.TopicID{}) {
 			req.Version = fetchByNameVersion
 		}
 	}
@@ -270,7 +281,8 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 		bufferLimit = maxBytes
 	}
 	return f.conn.newTask(req, bufferLimit, func(response kmsg.Response, err error) {
-		size, throttleMs := 0, int32(0)
+		size := 0
+		throttleMs := int32(0)
 		if err != nil {
 			f.session.Reset()
 		} else {
@@ -310,7 +322,8 @@ func (f *fetcher) handleFetchResponse(
 		for j := range t.Partitions {
 			entry := &t.Partitions[j]
 			if p := r.claim(cmp.Or(t.Topic, names[t.TopicID]), entry.Partition); p != nil {
-				f.handlePartitionResponse(p, entry, size+len(entry.RecordBatches) == 0 && resp.ThrottleMillis == 0)
+				exhausted := size+len(entry.RecordBatches) == 0 && resp.ThrottleMillis == 0
+				f.handlePartitionResponse(p, entry, exhausted)
 			}
 			size += len(entry.RecordBatches)
 		}
@@ -338,7 +351,8 @@ func (f *fetcher) handlePartitionResponse(
 	lastEpoch := int32(-1)
 	if p.restartAt >= 0 {
 		p.producerIDs = nil
-		if err = p.writer().RestartAt(p.restartAt); err == nil && !p.firstCopy {
+		err = p.writer().RestartAt(p.restartAt)
+		if err == nil && !p.firstCopy {
 			skipped = p.restartAt - p.log.end
 			m.logSkipped(p.partition, p.log.end, p.restartAt)
 		}
@@ -388,7 +402,8 @@ func (f *fetcher) acceptResponse(
 		sourceStart := max(entry.LogStartOffset, p.restartAt)
 		logStart = p.deletableBelow(m.now(), p.log, sourceStart, f.source.definition.HoldsDeletions())
 		// A restart deletes every local record.
-		if p.awaitsRelease = p.restartAt >= 0 && logStart < p.log.end; p.awaitsRelease {
+		p.awaitsRelease = p.restartAt >= 0 && logStart < p.log.end
+		if p.awaitsRelease {
 			p.onRestartDeferred(entry.HighWatermark)
 		}
 		return logStart, !p.awaitsRelease

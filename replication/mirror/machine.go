@@ -149,11 +149,19 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 	return true
 }
 
-// compare handles the response in phaseVerify and reports whether copying may continue.
+// compare handles the response in phaseVerify and reports whether copying may continue. The source:
+//
+//  1. Has the last local batch: copying continues.
+//  2. Has another batch at its offset: the logs have diverged.
+//  3. Has deleted or compacted that batch: see skipComparison.
+//  4. Seems to end before it: ListOffsets decides.
+//  5. Has shown none of these yet: the fetch is repeated.
 func (m *copyMachine) compare(now time.Time, log logRange, r fetchResult, gapEnd int64) bool {
+	epochMatches := m.sourceEpoch < 0 || r.epoch == m.sourceEpoch
 	switch {
-	case r.hasBatch && r.matches && (m.sourceEpoch < 0 || r.epoch == m.sourceEpoch):
-		m.sourceEpoch, m.unverified = r.epoch, false
+	case r.hasBatch && r.matches && epochMatches:
+		m.sourceEpoch = r.epoch
+		m.unverified = false
 		return true
 	case r.hasBatch && r.baseOffset < log.end:
 		m.diverge(now, fmt.Sprintf("the source has a different batch at offset %d", log.end-1))
@@ -219,7 +227,15 @@ func (m *copyMachine) onOutOfRange(log logRange) {
 }
 
 // onListedOffset handles the ListOffsets response in phaseListStart or phaseListEnd, or the source's
-// high watermark in phaseRestart.
+// high watermark in phaseRestart. The first case wins:
+//
+//  1. In phaseRestart, only the lag is updated.
+//  2. The source starts below the local log end: its end offset is queried next.
+//  3. The source starts at or above the local log end, and the logs had diverged: they still have.
+//  4. It starts above the local log end: the log restarts there.
+//  5. It starts at the end of a log with records: copying continues without a comparison.
+//  6. It ends below the local log end, or lacks the last leader epoch: the logs have diverged.
+//  7. Otherwise the error was transient.
 func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) {
 	if m.phase == phaseRestart {
 		m.sourceHighWatermark = offset
@@ -232,13 +248,18 @@ func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) 
 	}
 	epochRejected := m.epochRejected
 	m.epochRejected = false
+	lacksLastBatch := m.phase == phaseListStart && !log.isEmpty()
+	if lacksLastBatch && !m.skipComparison(now) {
+		return
+	}
 	switch {
-	case m.phase == phaseListStart && !log.isEmpty() && !m.skipComparison(now):
 	case m.phase == phaseListStart && offset > log.end:
 		// ListOffsets names the topic. The log is emptied only after a fetch by topic ID succeeds.
-		m.phase, m.sourceStart = phaseRestart, offset
-	case m.phase == phaseListStart && !log.isEmpty():
-		m.phase, m.sourceEpoch = phaseCopy, -1
+		m.phase = phaseRestart
+		m.sourceStart = offset
+	case lacksLastBatch:
+		m.phase = phaseCopy
+		m.sourceEpoch = -1
 	case offset < log.end:
 		m.diverge(now, fmt.Sprintf("the source's log ends at offset %d; the copy ends at %d", offset, log.end))
 	case epochRejected:
@@ -251,7 +272,8 @@ func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) 
 // onSourceLeaderChange makes the next fetch compare the logs again. LastFetchedEpoch is not enough:
 // a source before Kafka 2.7 ignores it, and a source restored from a backup reuses epochs.
 func (m *copyMachine) onSourceLeaderChange() {
-	if m.seenHighWatermark = -1; m.phase == phaseCopy {
+	m.seenHighWatermark = -1
+	if m.phase == phaseCopy {
 		m.phase = phaseVerify
 	}
 }

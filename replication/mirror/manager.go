@@ -215,7 +215,8 @@ func (m *Manager) applyTopic(image *metadata.Image, t *metadata.Topic) (changed 
 
 // indexPartitions rebuilds the partition lists of the sources and the list of unprepared partitions.
 func (m *Manager) indexPartitions() {
-	m.unprepared, m.routesChanged = nil, true
+	m.unprepared = nil
+	m.routesChanged = true
 	for _, s := range m.sources {
 		s.partitions = nil
 	}
@@ -223,11 +224,10 @@ func (m *Manager) indexPartitions() {
 		t := m.topics[name]
 		s := m.sources[t.spec.Mirror]
 		invalid := t.invalid
-		switch {
-		case t.spec.State != mirrorspec.Mirroring:
-		case s == nil:
+		isMirroring := t.spec.State == mirrorspec.Mirroring
+		if isMirroring && s == nil {
 			invalid = fmt.Errorf("mirror %s does not exist", t.spec.Mirror)
-		default:
+		} else if isMirroring {
 			s.partitions = append(s.partitions, t.partitions...)
 			invalid = s.invalid
 		}
@@ -288,7 +288,8 @@ func (m *Manager) prepare(partitions []*partition) {
 	for _, p := range partitions {
 		cut, aborted, err := p.prepare(m.o.Partitions)
 		m.mu.Lock()
-		if p.busy = false; err != nil {
+		p.busy = false
+		if err != nil {
 			m.failLocally(p, err)
 		} else {
 			p.prepared = true
@@ -333,7 +334,8 @@ func (m *Manager) run() {
 				}
 			})
 		}
-		if timer.Stop(); !next.IsZero() {
+		timer.Stop()
+		if !next.IsZero() {
 			timer.Reset(next.Sub(m.now()))
 		}
 		select {
@@ -347,8 +349,7 @@ func (m *Manager) run() {
 // logProblem logs a change of the partition's failure or retried error. The caller holds mu.
 func (m *Manager) logProblem(p *partition) {
 	failure, problem := p.currentProblem()
-	// Isolated errors are part of every leader election, on either side.
-	retrying := problem != "" && (p.backoff >= maxBackoff || p.route.address == "" && m.isMetadataFailing(p))
+	retrying := problem != "" && m.keepsFailing(p)
 	var level slog.Level
 	var message string
 	switch {
@@ -373,13 +374,22 @@ func (m *Manager) logProblem(p *partition) {
 		return
 	}
 	attrs := []any{"mirror", p.spec.Mirror, "topic", p.tp.Topic, "partition", p.tp.Partition}
-	if p.loggedProblem = kind; kind != "" {
+	p.loggedProblem = kind
+	if kind != "" {
 		attrs = append(attrs, "state", kind, "error", problem)
 	}
 	m.events.Log(level, message, p.tp.String(), attrs...)
 }
 
-func (m *Manager) isMetadataFailing(p *partition) bool {
+// keepsFailing reports whether p's requests, or those for its route, have failed repeatedly. Isolated
+// errors are part of every leader election, on either side.
+func (m *Manager) keepsFailing(p *partition) bool {
+	if p.backoff >= maxBackoff {
+		return true
+	}
+	if p.route.address != "" {
+		return false
+	}
 	s := m.sources[p.spec.Mirror]
 	return s != nil && s.metadataBackoff >= maxBackoff
 }

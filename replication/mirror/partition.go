@@ -99,7 +99,8 @@ func (p *partition) prepare(replicas *replication.Manager) (cut int64, aborted [
 		if marker, ok, _ := protocol.ParseMarker(b); !ok || marker.Commit {
 			break
 		}
-		log.end, aborted = b.BaseOffset(), append(aborted, p.mask.Map(b.ProducerID()))
+		log.end = b.BaseOffset()
+		aborted = append(aborted, p.mask.Map(b.ProducerID()))
 	}
 	slices.Sort(aborted)
 	return log.end, aborted, nil
@@ -145,7 +146,9 @@ func (p *partition) inspect(r *fetchResult, records []byte, log logRange, compar
 	if err != nil || first == nil {
 		return nil, err
 	}
-	r.hasBatch, r.baseOffset, r.epoch = true, first.BaseOffset(), first.LeaderEpoch()
+	r.hasBatch = true
+	r.baseOffset = first.BaseOffset()
+	r.epoch = first.LeaderEpoch()
 	if comparing && r.baseOffset < log.end {
 		if !first.CheckCRC() { // Corruption must not be reported as divergence.
 			return nil, checksumError(first)
@@ -212,11 +215,13 @@ func (m *producerIDMapper) localID(b protocol.Batch) int64 {
 // before the first invalid one, and the source's leader epoch of the last, or -1. An invalid batch
 // is an error only if it is the first.
 func localize(records []byte, ids *producerIDMapper, leaderEpoch int32) (batches []byte, lastEpoch int32, err error) {
-	size, lastEpoch := 0, int32(-1)
+	size := 0
+	lastEpoch = -1
 	for {
 		b, err := parseBatch(records[size:])
 		if b != nil && !b.CheckCRC() { // Check first, because a new checksum would hide corruption.
-			b, err = nil, checksumError(b)
+			err = checksumError(b)
+			b = nil
 		}
 		if b == nil && size == 0 {
 			return nil, -1, err
@@ -224,7 +229,8 @@ func localize(records []byte, ids *producerIDMapper, leaderEpoch int32) (batches
 		if b == nil {
 			return records[:size], lastEpoch, nil
 		}
-		if lastEpoch = b.LeaderEpoch(); b.HasProducerID() {
+		lastEpoch = b.LeaderEpoch()
+		if b.HasProducerID() {
 			b.SetProducerID(ids.localID(b))
 		}
 		b.SetLeaderEpoch(leaderEpoch)
@@ -262,14 +268,14 @@ func (p *partition) deletableBelow(now time.Time, log logRange, sourceStart int6
 		_ = p.replica.ReleaseCopied(sourceStart) // It fails only if the append does too.
 	}
 	released := max(log.start, p.replica.ReleasedOffset(p.leaderEpoch))
-	switch {
-	case !holds || sourceStart <= released:
-	case p.replica.Log().DiskNearlyFull():
-		p.forcedDeletion = now
-	default:
-		return released
+	if !holds || sourceStart <= released {
+		return sourceStart
 	}
-	return sourceStart
+	if p.replica.Log().DiskNearlyFull() {
+		p.forcedDeletion = now
+		return sourceStart
+	}
+	return released
 }
 
 // isHeld reports whether the partition cannot restart at the source's log start offset yet. The caller
@@ -284,7 +290,8 @@ func (p *partition) isHeld(now time.Time, holds bool) bool {
 
 // currentProblem returns the failure, if any, and the description of the failure or retried error.
 func (p *partition) currentProblem() (mirrorspec.Failure, string) {
-	if p.route.failure != "" || p.failure == "" && p.route.problem != "" {
+	hasOnlyRouteProblem := p.failure == "" && p.route.problem != ""
+	if p.route.failure != "" || hasOnlyRouteProblem {
 		return p.route.failure, p.route.problem
 	}
 	return p.failure, p.problem
@@ -292,7 +299,8 @@ func (p *partition) currentProblem() (mirrorspec.Failure, string) {
 
 // status returns the partition's status, or false if it is not open or no longer led here.
 func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool) {
-	if !p.prepared && p.problem == "" || p.replica.NeedsLogOpen() {
+	isBeingPrepared := !p.prepared && p.problem == ""
+	if isBeingPrepared || p.replica.NeedsLogOpen() {
 		return s, false
 	}
 	s = mirrorspec.PartitionStatus{
@@ -307,15 +315,17 @@ func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool
 	}
 	s.LogStartOffset, s.HighWatermark, s.LastStableOffset, s.LogEndOffset = p.replica.Offsets()
 	s.LastStableOffset = min(s.LastStableOffset, s.HighWatermark) // They are not read atomically.
-	if s.CopiedOffset = s.HighWatermark; s.HighWatermark == s.LogEndOffset {
+	s.CopiedOffset = s.HighWatermark
+	if s.HighWatermark == s.LogEndOffset {
 		s.CopiedOffset = max(s.CopiedOffset, p.gapEnd)
 	}
 	if !p.lastFetch.IsZero() {
 		s.LastFetchAgeMs = max(0, now.Sub(p.lastFetch).Milliseconds())
 	}
-	switch state := p.spec.State; {
-	case !p.prepared, state == mirrorspec.Mirroring, state == mirrorspec.Paused:
-	case state == mirrorspec.Truncating || s.LastStableOffset == s.LogEndOffset:
+	state := p.spec.State
+	mustSettle := state != mirrorspec.Mirroring && state != mirrorspec.Paused
+	maySettle := state == mirrorspec.Truncating || s.LastStableOffset == s.LogEndOffset
+	if p.prepared && mustSettle && maySettle {
 		s.Settled = p.writer().IsSettledAt(s.LogEndOffset)
 	}
 	if s.Settled && p.spec.State == mirrorspec.Stopping {

@@ -56,19 +56,21 @@ type source struct {
 func (s *source) configure(configs map[string]string) {
 	rawSecret := configs[mirrorspec.SecretKey(s.counters.Name)]
 	definition, err := mirrorspec.ParseMirror(configs[mirrorspec.MirrorKey(s.counters.Name)])
-	unchanged := err == nil && s.invalid == nil && rawSecret == s.rawSecret &&
-		definition.SourceClusterID == s.definition.SourceClusterID &&
+	staysValid := err == nil && s.invalid == nil
+	isSameSource := definition.SourceClusterID == s.definition.SourceClusterID &&
 		slices.Equal(definition.BootstrapServers, s.definition.BootstrapServers)
 	if definition.RateBytesPerSecond != s.definition.RateBytesPerSecond {
 		s.throttledUntil = time.Time{}
 	}
-	if s.definition = definition; unchanged {
+	s.definition = definition
+	if staysValid && isSameSource && rawSecret == s.rawSecret {
 		return
 	}
 	if err == nil {
 		s.secret, err = mirrorspec.ParseSecret(rawSecret)
 	}
-	s.rawSecret, s.invalid = rawSecret, err
+	s.rawSecret = rawSecret
+	s.invalid = err
 	s.disconnect()
 	for _, p := range s.partitions {
 		p.route = route{}
@@ -140,7 +142,9 @@ func (s *source) schedule(plan *schedule, maxBytes int) {
 		if !plan.isDue(s.throttledUntil) {
 			return
 		}
-		maxBytes = int(min(int64(maxBytes), max(rate/int64(time.Second/rateBurst)/int64(len(s.fetchers)), 1)))
+		burstBytes := rate / int64(time.Second/rateBurst)
+		fetcherBytes := max(burstBytes/int64(len(s.fetchers)), 1)
+		maxBytes = int(min(int64(maxBytes), fetcherBytes))
 	}
 	for _, address := range slices.Sorted(maps.Keys(s.fetchers)) {
 		s.fetchers[address].schedule(plan, maxBytes)
@@ -176,7 +180,8 @@ func (s *source) newMetadataTask() *Task {
 		}
 	}
 	conn := s.metadataConn
-	s.metadataBusy, s.metadataStale = true, false
+	s.metadataBusy = true
+	s.metadataStale = false
 	return conn.newTask(req, minBufferBytes, func(resp kmsg.Response, err error) {
 		s.m.mu.Lock()
 		defer s.m.mu.Unlock()
@@ -251,16 +256,17 @@ func findRoute(now time.Time, p *partition, t *kmsg.MetadataResponseTopic, addre
 	name := p.spec.SourceTopic
 	id := p.spec.SourceTopicID
 	index := int(p.tp.Partition)
+	exists := t != nil && t.ErrorCode == 0
 	switch {
 	case t != nil && t.ErrorCode != 0 && t.ErrorCode != kerr.UnknownTopicOrPartition.Code:
 		return route{problem: describeErrorCode(p, t.ErrorCode)}
-	case t != nil && t.ErrorCode == 0 && id != mirrorspec.TopicID{} && id != t.TopicID:
+	case exists && id != mirrorspec.TopicID{} && id != t.TopicID:
 		return route{
 			failure: mirrorspec.SourceRecreated,
 			problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s)",
 				name, mirrorspec.TopicID(t.TopicID), id),
 		}
-	case t == nil || t.ErrorCode != 0 || index >= len(t.Partitions):
+	case !exists || index >= len(t.Partitions):
 		r := route{
 			missingSince: p.route.missingSince,
 			problem:      fmt.Sprintf("partition %d of source topic %s does not exist", index, name),

@@ -149,8 +149,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:   "log-start-off-by-one",
 		defect: "a follower deletes more records than the leader",
 		pkg:    "replication",
-		old:    "\tif logStart = min(logStart, p.log.HighWatermark()); ",
-		new:    "\tif mutantEnabled && logStart > 0 {\n\t\tlogStart++\n\t}\n\tif logStart = min(logStart, p.log.HighWatermark()); ",
+		old:    "\tlogStart = min(logStart, p.log.HighWatermark())\n",
+		new:    "\tif mutantEnabled && logStart > 0 {\n\t\tlogStart++\n\t}\n\tlogStart = min(logStart, p.log.HighWatermark())\n",
 	},
 	{
 		name:   "out-of-sync-preferred-leader",
@@ -410,8 +410,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:     "mirror-unmapped-producer-id",
 		defect:   "a copy keeps the source's producer IDs",
 		pkg:      "replication/mirror",
-		old:      "lastEpoch = b.LeaderEpoch(); b.HasProducerID() {",
-		new:      "lastEpoch = b.LeaderEpoch(); b.HasProducerID() && !mutantEnabled {",
+		old:      "if b.HasProducerID() {",
+		new:      "if b.HasProducerID() && !mutantEnabled {",
 		twoSites: true,
 	},
 }
