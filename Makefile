@@ -6,10 +6,10 @@ PGO      ?= bench/minikafka.pgo
 # The public URL of the repository. The project has none yet; see docs/releasing.md.
 export PROJECT_URL ?=
 FUZZTIME ?= 20s
-# The packages whose unit tests test, test-full and race run, and the packages of compat-tests that
-# test-full runs. Only the command line may set them.
+# The packages that test and race run. Only the command line may set them.
 PACKAGES := ./...
-COMPAT_PACKAGES := ./...
+# quick, ci, release or endurance. Only the command line and MINIKAFKA_TEST_LEVEL may set it.
+LEVEL    := $(MINIKAFKA_TEST_LEVEL)
 # Some systems export NAME as the host name; only the command line may set it.
 NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
@@ -33,15 +33,17 @@ build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEAS
 LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
-TEST     := $(GO) test -p 4 -parallel 4 -timeout 20m
+TEST_LEVEL = $(or $(LEVEL),quick)
+TEST      = MINIKAFKA_TEST_LEVEL=$(TEST_LEVEL) $(TEST_AT_$(TEST_LEVEL)) -parallel 4 -vet=off
+TEST_AT_quick     = $(GO) test -p 4 -timeout 20m
+TEST_AT_ci        = $(GO) test -p 3 -timeout 40m
+TEST_AT_release   = $(GO) test -p 2 -timeout 0
+TEST_AT_endurance = $(TEST_AT_release)
 WITH_BIN  = MINIKAFKA_TEST_BINARY=$(abspath $(BIN))
-# Every build tag in compat-tests, so that the linter sees all files.
-TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build ' compat-tests | \
-  cut -d ' ' -f 2 | sort -u | paste -sd , -)
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
-RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
+RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites
 
-.PHONY: help goflags all build build-dev run test test-full race lint fuzz gen chart web sim mutate course
+.PHONY: help goflags all build build-dev run test race lint fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
 .PHONY: site site-preview
 
@@ -65,27 +67,21 @@ run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092
 # go test reports packages in the order of its arguments, so those that compile quickly come first.
 # The quick tests have small heaps, which the default GOGC would collect very often.
 # compat-tests need -count=1 because Go's test cache does not track the binary.
+# The test targets leave go vet to the linter.
 test: BIN := bin/minikafka-test
 test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
-test: build-dev ## Run the quick unit tests, then a real client against the binary [PACKAGES=]
-	GOGC=400 $(TEST) -short -vet=off $(PACKAGES)
-	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
+test: build-dev ## Run the unit tests, then a real client against the binary [LEVEL=quick PACKAGES=]
+	$(if $(filter quick,$(TEST_LEVEL)),GOGC=400) $(TEST) $(PACKAGES)
+	cd compat-tests && $(WITH_BIN) $(TEST) -count=1 ./clients/franzgo
 
-# The test targets leave go vet to the linter.
-test-full: build ## Run every test that needs only Go, against the release binary [PACKAGES= COMPAT_PACKAGES=]
-	MINIKAFKA_TEST_LEVEL=release $(TEST) -p 2 -vet=off $(PACKAGES)
-	cd compat-tests && $(WITH_BIN) $(GO) test -vet=off -count=1 -timeout 20m $(COMPAT_PACKAGES)
-	cd bench && $(GO) test -vet=off ./...
-	cd examples && $(GO) test -vet=off ./...
-
-race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1 SHORT=1 PACKAGES=]
-	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race $(if $(ALL),-timeout 90m) $(if $(SHORT),-short) $(PACKAGES)
+race: ## Run the unit tests with the race detector; needs a C compiler [LEVEL=quick PACKAGES=]
+	CGO_ENABLED=1 $(TEST) -p 2 -race $(PACKAGES)
 
 lint: export GOGC ?= 400
 lint: export GOMEMLIMIT ?= 4GiB
 lint: ## Run golangci-lint, which includes go vet
-	$(GOLANGCI) run --build-tags prometheus,course,kafka ./...
-	cd compat-tests && $(GOLANGCI) run --build-tags $(TEST_TAGS) ./...
+	$(GOLANGCI) run ./...
+	cd compat-tests && $(GOLANGCI) run ./...
 	cd bench && $(GOLANGCI) run ./...
 	cd examples && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
 	cd course && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
@@ -102,8 +98,8 @@ gen: ## Regenerate code, reference pages and golden files
 	$(GO) generate ./...
 
 # Like internal/web/dist, the manifests are checked in, and a test detects that they are stale.
-chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; needs helm
-	$(GO) test -count=1 -run TestKubernetesManifestsMatchChart ./internal/cli/server -helm -update
+chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; installs helm
+	$(GO) test -count=1 -run TestHelmRendersKubernetesManifests ./internal/cli/server -update
 
 # internal/web/dist is checked in, so only changes to the console need Node.js. A test uses
 # internal/web/built.sha256 to detect a stale build.
@@ -139,18 +135,20 @@ mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
 course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka COMMENTS=en|zh]
 	@$(GO) run ./devtools/course "$$STAGE" "$$DIR" "$$COMMENTS"
 
-compat: ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list SHORT=1]
-	@$(RUN_SUITES) compat $(NAME)
+# A whole group runs at the ci level by default, and a named suite at the release level.
+SUITE_LEVEL = $(or $(LEVEL),$(if $(NAME),release,ci))
+compat: ## Test with third-party clients and Apache Kafka; needs root [NAME=list LEVEL=]
+	@$(RUN_SUITES) $(SUITE_LEVEL) $(or $(NAME),features conformance clients deploy)
 
-chaos: ## Inject faults into real broker processes; needs root [NAME=list SHORT=1]
-	@$(RUN_SUITES) chaos $(or $(NAME),chaos)
+chaos: ## Inject faults into real broker processes; needs root [NAME=list LEVEL=]
+	@$(RUN_SUITES) $(SUITE_LEVEL) $(or $(NAME),faults)
 
-release-check: ## Run the suites that a release must pass; resumes after an interruption [NAME=list JOBS=3]
-	@$(RUN_SUITES) -jobs $(or $(JOBS),3) $@ $(NAME)
+release-check: ## Run all suites at the release level; resumes after an interruption [NAME=list JOBS=3]
+	@$(RUN_SUITES) -resume -jobs $(or $(JOBS),3) release $(NAME)
 
 # Full matrices and Apache Kafka's tests overload a small machine if another suite runs with them.
-endurance: ## Run the soaks, full matrices and long fault runs; takes many hours and resumes [NAME=list JOBS=1]
-	@$(RUN_SUITES) -jobs $(or $(JOBS),1) $@ $(NAME)
+endurance: ## Run all suites at the endurance level; takes a day and resumes [NAME=list JOBS=1]
+	@$(RUN_SUITES) -resume -jobs $(or $(JOBS),1) endurance $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
 	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)

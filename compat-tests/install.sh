@@ -8,7 +8,8 @@ need() {
   shift
   "${command[@]}" >/dev/null 2>&1 && return
   echo "installing $*" >&2
-  { apt-get install -y -q "$@" || { apt-get update -q && apt-get install -y -q "$@"; }; } >&2
+  local install=(apt-get install -y -q -o DPkg::Lock::Timeout=1800 "$@")
+  { "${install[@]}" || { apt-get update -q && "${install[@]}"; }; } >&2
 }
 
 # once NAME FILE... -- COMMAND...: empties $cache/NAME and runs the command, unless the files are

@@ -20,7 +20,7 @@ windows() {
   need ip iproute2
   unzip -q "$dist/*_windows_amd64.zip" -d "$next/windows"
   MINIKAFKA_TEST_BINARY=$(echo "$next"/windows/*/minikafka.exe) \
-    go test -C compat-tests -count=1 -v -tags environment ./deploy/environment -run TestWindowsBuild
+    go test -C compat-tests -count=1 -v ./deploy/environment -run TestWindowsBuild
   echo "dist: windows: ok"
 }
 

@@ -10,9 +10,28 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  # CI runs `make test` at the ci level. This job runs it as the README does, with only Go.
+  quick:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 30
+    container:
+      image: golang:1.26-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make test
+
+  suites:
+    strategy:
+      fail-fast: false
+      matrix:
+        # The groups of devtools/testsuites/table.go.
+        group: [source, faults, features, conformance, clients, deploy]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     # The suites need root on Debian, with network namespaces, loop devices and nested containers.
     container:
       image: golang:1.26-bookworm
@@ -30,9 +49,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.group }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: suite-logs
+          name: suite-logs-${{ matrix.group }}
           path: bin/suite-logs

@@ -43,7 +43,9 @@ func TestScriptsSelectExistingTests(t *testing.T) {
 		}
 	}
 	flag, name := regexp.MustCompile(`-(?:test\.)?(?:run|skip)[ =]\S+`), regexp.MustCompile(`Test[A-Z]\w*`)
-	for path, text := range repositoryFiles(t, "", ".sh", ".md") {
+	scripts := repositoryFiles(t, "", ".sh", ".md")
+	scripts["table.go"] = read(t, "../testsuites/table.go")
+	for path, text := range scripts {
 		if strings.HasSuffix(filepath.Dir(path), "suites") {
 			continue // These scripts run the tests of other projects.
 		}

@@ -1,5 +1,3 @@
-//go:build course
-
 // The tests in this file compile and run generated directories. The suites named course and
 // course-full run them.
 
@@ -25,7 +23,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
 // goCommand adds no flags, so that the dependencies come from the build cache of `make test`.
@@ -105,6 +105,7 @@ func (c *typeChecker) check(dir string) {
 }
 
 func TestSkeletonsCompile(t *testing.T) {
+	testtier.Require(t, testtier.CI)
 	checker := newTypeChecker(t)
 	for _, s := range stages() {
 		checker.check(generated(t, s.number))
@@ -113,6 +114,7 @@ func TestSkeletonsCompile(t *testing.T) {
 }
 
 func TestRenamedModuleWithChineseCommentsCompiles(t *testing.T) {
+	testtier.OnlyByName(t)
 	to := target{dir: t.TempDir(), module: "example.com/mine", comments: "zh"}
 	require.NoError(t, generate(source, stages()[3], to, io.Discard))
 	require.NoError(t, exec.Command("go", "mod", "edit", "-C", to.dir, "-module", to.module).Run())
@@ -120,6 +122,7 @@ func TestRenamedModuleWithChineseCommentsCompiles(t *testing.T) {
 }
 
 func TestSkeletonsFailAndSolutionsPass(t *testing.T) {
+	testtier.OnlyByName(t)
 	for _, s := range stages() {
 		t.Run(fmt.Sprint(s.number), func(t *testing.T) {
 			out, err := goCommand(generated(t, s.number), "test", "./"+s.checks())
@@ -136,6 +139,7 @@ func TestSkeletonsFailAndSolutionsPass(t *testing.T) {
 }
 
 func TestProgramOfStage1(t *testing.T) {
+	testtier.OnlyByName(t)
 	assert.Equal(t, 9, strings.Count(requireGo(t, courseDir, "run", "./cmd/orders"), "order "))
 }
 
@@ -174,6 +178,8 @@ func kcat(t *testing.T, address, input, args string) string {
 
 // librdkafka silently sends uncompressed batches to a broker that lacks certain API versions.
 func TestProgramBrokerGetsCompressedBatchesFromKcat(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kcat)
 	binary := build(t, "./cmd/broker")
 	value := strings.Repeat("compressible ", 100) + "\n"
 	for _, flags := range [][]string{nil, {"-data", t.TempDir(), "-fast"}} {
@@ -190,6 +196,8 @@ func TestProgramBrokerGetsCompressedBatchesFromKcat(t *testing.T) {
 }
 
 func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kcat)
 	binary := build(t, "./cmd/broker")
 	address, _ := start(t, binary, "-listen", "127.0.0.1:0")
 	kcat(t, address, "a\nb\n", "-P -t orders -p 0")
@@ -223,6 +231,8 @@ func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
 }
 
 func TestProgramClusterSurvivesKill(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kcat)
 	binary := build(t, "./cmd/broker")
 	port := testport.Block(t, 100) // Internal ports are 100 higher.
 	args := []string{"-replicate", "-data", t.TempDir(), "-listen", fmt.Sprint("127.0.0.1:", port)}

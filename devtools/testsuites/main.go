@@ -1,16 +1,14 @@
-// Command testsuites runs the suites of table.go. It must be started in the repository root.
+// Command testsuites runs the suites of table.go at one level. It must be started in the repository
+// root, and is the program behind .ci/run and the make targets of the suites.
 //
-//	testsuites [FLAG...] ci [NAME...]             short forms, three at a time (.ci/run)
-//	testsuites [FLAG...] release-check [NAME...]  full forms, some of them reduced; resumable
-//	testsuites [FLAG...] endurance [NAME...]      the full forms that release-check reduces or omits; resumable
-//	testsuites [FLAG...] compat [NAME...]         the named full forms, or the group's short forms
-//	testsuites [FLAG...] chaos [NAME...]          likewise
+//	testsuites [-jobs N] [-resume] ci|release|endurance [SUITE|GROUP...]
 //
-// Each mode but ci is a make target. The name "list" prints the suites instead. The exit status is 1 unless
-// every selected suite passed.
+// Without names it runs every suite of the level. The name "list" prints them instead. The exit
+// status is 1 unless every selected suite passed.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -25,18 +23,14 @@ import (
 	"syscall"
 	"text/tabwriter"
 	"time"
-)
 
-const (
-	ciMode        = "ci"
-	releaseMode   = "release-check"
-	enduranceMode = "endurance"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The timeouts only catch hangs. They allow for a slow machine with empty caches.
 const (
-	shortTimeout = 45 * time.Minute
-	fullTimeout  = 24 * time.Hour
+	ciTimeout   = time.Hour
+	longTimeout = 48 * time.Hour
 )
 
 func main() {
@@ -51,139 +45,95 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("testsuites", flag.ContinueOnError)
-	short := flags.Bool("short", false, "compat and chaos: run the short forms of the named suites")
-	jobs := flags.Int("jobs", 1, "release-check and endurance: the maximum number of concurrent suites")
+	jobs := flags.Int("jobs", 3, "maximum number of concurrent suites")
+	resumes := flags.Bool("resume", false, "record the results, and skip the suites that have passed on this tree")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if *jobs < 1 {
 		return fmt.Errorf("-jobs is %d; it must be at least 1", *jobs)
 	}
-	mode := flags.Arg(0)
-	if !slices.Contains([]string{ciMode, releaseMode, enduranceMode, compatGroup, chaosGroup}, mode) {
-		return fmt.Errorf("unknown mode %q; choose ci, release-check, endurance, compat or chaos", mode)
+	level, err := testtier.Parse(flags.Arg(0))
+	if err != nil || level < testtier.CI {
+		return fmt.Errorf("invalid level %q; choose ci, release or endurance", flags.Arg(0))
 	}
-	names := flags.Args()[1:]
-	listing := slices.Equal(names, []string{"list"})
-	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), jobs: 1, timeout: fullTimeout}
-	r.short = mode == ciMode || !isResumable(mode) && (*short || len(names) == 0)
-	if r.short {
-		r.jobs = 3
-		r.timeout = shortTimeout
+	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), level: level, jobs: *jobs, timeout: longTimeout}
+	if level == testtier.CI {
+		r.timeout = ciTimeout
 	}
-	if isResumable(mode) {
-		r.jobs = *jobs
+	if *resumes {
 		currentTree := func() (string, error) { return treeID(ctx, ".") }
-		if err := r.enableResume(currentTree, filepath.Join("bin", mode)); err != nil {
+		if err := r.enableResume(currentTree, filepath.Join("bin", level.String())); err != nil {
 			return err
 		}
 	}
-	if listing {
-		return r.list(suitesOf(allSuites(), mode))
+	names := flags.Args()[1:]
+	if slices.Equal(names, []string{"list"}) {
+		return r.list(allSuites())
 	}
-	suites, err := selectSuites(allSuites(), mode, names, r.short)
+	suites, err := selectSuites(allSuites(), level, names)
 	if err != nil {
 		return err
 	}
-	r.echo = len(suites) == 1 && !isResumable(mode)
-	env := environment(os.Environ(), mode)
+	r.echo = len(suites) == 1 && !*resumes
+	env := environment(os.Environ(), level, *resumes)
 	r.execute = shell{prelude: ". compat-tests/suitefuncs.sh", env: env}.execute
 	return r.run(ctx, suites)
 }
 
-// isResumable reports whether a mode records its results.
-func isResumable(mode string) bool { return mode == releaseMode || mode == enduranceMode }
-
-// belongsTo reports whether a mode lists the suite.
-func (s suite) belongsTo(mode string) bool {
-	switch mode {
-	case ciMode:
-		return s.short != ""
-	case releaseMode:
-		return s.releaseForm() != ""
-	case enduranceMode:
-		return s.release != "" && s.release != partOfOtherSuite
-	}
-	return s.group == mode
-}
-
-// suitesOf returns the suites that a mode lists. For a release check, full holds their release form.
-func suitesOf(all []suite, mode string) (suites []suite) {
-	for _, s := range all {
-		if !s.belongsTo(mode) {
-			continue
-		}
-		if mode == releaseMode {
-			s.full = s.releaseForm()
-		}
-		suites = append(suites, s)
-	}
-	return suites
-}
-
-// selectSuites returns the named suites in the given order, or without names those that the mode runs
-// by default.
-func selectSuites(all []suite, mode string, names []string, short bool) ([]suite, error) {
+// selectSuites returns the level's suites that have one of the names or belong to a group with one
+// of them, in the order of the names. Without names, it returns all suites of the level.
+func selectSuites(all []suite, level testtier.Level, names []string) ([]suite, error) {
 	if len(names) == 0 {
-		return slices.DeleteFunc(suitesOf(all, mode), func(s suite) bool { return short && s.short == "" }), nil
-	}
-	if isResumable(mode) {
-		all = suitesOf(all, mode)
+		return slices.DeleteFunc(slices.Clone(all), func(s suite) bool { return s.lowest > level }), nil
 	}
 	var selected []suite
-	for n, name := range names {
-		i := slices.IndexFunc(all, func(s suite) bool { return s.name == name })
-		if i < 0 {
-			return nil, fmt.Errorf("unknown suite %q; the name \"list\" prints the suites of %s", name, mode)
+	for _, name := range names {
+		isKnown := false
+		for _, s := range all {
+			if s.name != name && s.group != name {
+				continue
+			}
+			isKnown = true
+			if s.name == name && s.lowest > level {
+				return nil, fmt.Errorf("suite %s runs from the %s level on; set LEVEL", name, s.lowest)
+			}
+			if s.lowest <= level && !slices.Contains(selected, s) {
+				selected = append(selected, s)
+			}
 		}
-		if short && all[i].short == "" {
-			return nil, fmt.Errorf("suite %s has no short form, because it %s", name, all[i].notInCI)
-		}
-		if !slices.Contains(names[:n], name) {
-			selected = append(selected, all[i])
+		if !isKnown {
+			return nil, fmt.Errorf("unknown suite or group %q; the name \"list\" prints them", name)
 		}
 	}
 	return selected, nil
 }
 
-// environment returns the environment of the suites. A result of CI or a recorded result stands for
-// the commands of the table, so those modes remove the variables that would change what is tested.
-func environment(env []string, mode string) []string {
+// environment returns the environment of the suites. A recorded result stands for the commands of
+// the table, so a run that records results removes the variables that would change what is tested.
+func environment(env []string, level testtier.Level, recordsResults bool) []string {
 	// A nested make must not inherit the command line variables of the make that started this program.
-	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "SUITE_BUILD="}
-	if mode == ciMode || isResumable(mode) {
-		removed = append(removed, "ARGS=", "SHORT=", "MINIKAFKA_")
-		for _, s := range allSuites() {
-			for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
-				removed = append(removed, match[1]+"=")
-			}
-		}
+	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "LEVEL=", "SUITE_BUILD=", testtier.Variable + "="}
+	if recordsResults {
+		removed = append(removed, "ARGS=", "FUZZTIME=", "MINIKAFKA_")
 	}
 	env = slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
 		return slices.ContainsFunc(removed, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
 	})
-	if mode == ciMode {
+	if level == testtier.CI {
 		// A release build shares no compiled package with the tests, and would take three minutes of CI's time.
 		env = append(env, "SUITE_BUILD=build-dev")
 	}
-	return env
+	return append(env, testtier.Variable+"="+level.String())
 }
 
-// list prints each suite with its parameters and, in a resumable mode, its recorded result.
+// list prints each suite with its lowest level and its recorded result.
 func (r *runner) list(suites []suite) error {
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(table, "SUITE\tGROUP\tFROM\tRESULT\tRUNS")
 	for _, s := range suites {
-		state := ""
-		if r.treeID != nil {
-			state = string(r.recordedResult(s).Status)
-		} else if s.short != "" {
-			state = "in CI"
-		}
-		var parameters []string
-		for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
-			parameters = append(parameters, " ["+match[1]+"="+match[2]+"]")
-		}
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%s%s\n", s.name, state, s.doc, strings.Join(slices.Compact(parameters), ""))
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%.60s\n",
+			s.name, s.group, max(s.lowest, testtier.CI), r.recordedResult(s).Status, cmp.Or(s.packages, s.command))
 	}
 	return table.Flush()
 }
@@ -205,7 +155,7 @@ func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
 	args = append(args, "bash", "-c", s.prelude+"\n"+j.command)
 	cmd := exec.CommandContext(ctx, "timeout", args...) //nolint:gosec // The commands come from the table.
 	cmd.Cancel = func() error { return terminateGroup(cmd.Process) }
-	cmd.Env = append(slices.Clone(s.env), fmt.Sprint("SUITE_SLOT=", j.slot))
+	cmd.Env = append(slices.Clone(s.env), fmt.Sprint("SUITE_SLOT=", j.slot), testtier.OutputVariable+"="+j.outputDir)
 	cmd.Stdout = j.log
 	cmd.Stderr = j.log
 	err := cmd.Run()

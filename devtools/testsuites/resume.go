@@ -12,9 +12,9 @@ import (
 )
 
 // A release check and an endurance run each record the suites' results in a directory that is named after
-// the mode and the source tree.
+// the level and the source tree.
 //
-// Invariant: a recorded pass means that the mode's form of the suite succeeded on exactly that tree. To keep
+// Invariant: a recorded pass means that the suite succeeded at that level on exactly that tree. To keep
 // it, the old result is removed before a suite starts, the new result is written only after the suite
 // has exited and only if the tree is unchanged, and a result that cannot be parsed counts as not run.
 

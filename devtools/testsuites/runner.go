@@ -14,6 +14,8 @@ import (
 	"sync"
 	"text/tabwriter"
 	"time"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 // status is the outcome of a suite.
@@ -41,6 +43,8 @@ type job struct {
 	timeout time.Duration
 	slot    int  // Concurrent suites have different slots, from which they derive ports.
 	idle    bool // Run at idle priority.
+	// outputDir is the absolute path of the directory for reports and journals, or empty.
+	outputDir string
 }
 
 // runner runs suites and reports their results. It never retries a suite within one run.
@@ -48,9 +52,9 @@ type runner struct {
 	out     io.Writer
 	execute func(context.Context, job) (cpu time.Duration, err error)
 	dir     string // Directory of the logs.
-	short   bool   // Run the short forms.
-	jobs    int    // Maximum number of concurrent suites, not counting background suites.
-	echo    bool   // Copy the suites' output to out.
+	level   testtier.Level
+	jobs    int  // Maximum number of concurrent suites, not counting background suites.
+	echo    bool // Copy the suites' output to out.
 	timeout time.Duration
 	// treeID identifies the current source tree. It is nil unless results are recorded for resuming.
 	treeID func() (string, error)
@@ -102,12 +106,12 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	installed := make([]result, len(needs))
 	var building sync.WaitGroup
 	for i, need := range needs {
-		install := func() { installed[i] = r.runJob(ctx, "need-"+need, job{command: "need_" + need}, false) }
+		install := func(command string) { installed[i] = r.runJob(ctx, "need-"+need, job{command: command}, false) }
 		// The build overlaps with the downloads, which are sequential because they may run apt-get.
 		if need == "binary" {
-			building.Go(install)
+			building.Go(func() { install("need_binary") })
 		} else {
-			install()
+			install("compat-tests/prerequisites " + need)
 		}
 	}
 	building.Wait()
@@ -130,14 +134,16 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 
 // runsAlone reports whether no other suite may run concurrently with s.
 func (r *runner) runsAlone(s suite) bool {
-	return r.jobs == 1 || s.load == exclusive || s.assertsRates && !r.short
+	needsIdleMachine := s.load == assertsRates && r.level > testtier.CI
+	return r.jobs == 1 || s.load == exclusive || needsIdleMachine
 }
 
 // canStart reports whether s may start while the given suites are running.
 func (r *runner) canStart(s suite, running map[int]suite) bool {
 	foreground := 0
 	for _, other := range running {
-		if r.runsAlone(s) || r.runsAlone(other) || s.load == cpuBound && other.load == cpuBound {
+		areBothCPUBound := s.load == cpuBound && other.load == cpuBound
+		if r.runsAlone(s) || r.runsAlone(other) || areBothCPUBound {
 			return false
 		}
 		if other.load != background {
@@ -204,13 +210,14 @@ func (r *runner) printResult(name string, res result) {
 }
 
 func (r *runner) runSuite(ctx context.Context, s suite, slot int) result {
-	if err := os.RemoveAll(r.resultPath(s)); err != nil {
+	outputDir, err := filepath.Abs(filepath.Join(r.dir, s.name))
+	if err == nil && r.treeID == nil {
+		err = os.RemoveAll(outputDir) // Its journals may be those of another source tree.
+	}
+	if err = errors.Join(err, os.RemoveAll(r.resultPath(s))); err != nil {
 		return result{Status: failed, note: err.Error()}
 	}
-	j := job{command: s.full, slot: slot, idle: s.load == background && r.jobs > 1}
-	if r.short {
-		j.command = s.short
-	}
+	j := job{command: s.script(), slot: slot, idle: s.load == background && r.jobs > 1, outputDir: outputDir}
 	return r.runJob(ctx, s.name, j, r.echo)
 }
 

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 // releaseCheck runs release checks of the suites a, b and c with a fake shell.
@@ -45,7 +47,9 @@ func (c *releaseCheck) run() (executed []string, err error) {
 		return 0, nil
 	}}
 	require.NoError(c.t, r.enableResume(func() (string, error) { return c.tree, nil }, c.dir))
-	err = r.run(ctx, []suite{{name: "a", full: "a", needs: "tool"}, {name: "b", full: "b"}, {name: "c", full: "c"}})
+	err = r.run(ctx, []suite{
+		{name: "a", command: "a", needs: "tool"}, {name: "b", command: "b"}, {name: "c", command: "c"},
+	})
 	c.output = out.String()
 	clear(c.actions)
 	return executed, err
@@ -58,6 +62,8 @@ func (c *releaseCheck) requirePasses(wantExecuted ...string) {
 	require.Equal(c.t, wantExecuted, executed)
 }
 
+const installTool = "compat-tests/prerequisites tool"
+
 func fail() error { return errors.New("exit status 1") }
 
 func TestReleaseCheckResumesAfterInterruption(t *testing.T) {
@@ -65,7 +71,7 @@ func TestReleaseCheckResumesAfterInterruption(t *testing.T) {
 	c.actions["b"] = func() error { c.interrupt(); return fail() }
 	executed, err := c.run()
 	require.ErrorContains(t, err, "2 of 3 suites did not pass")
-	require.Equal(t, []string{"need_tool", "a", "b"}, executed)
+	require.Equal(t, []string{installTool, "a", "b"}, executed)
 	require.Regexp(t, `\na +ok .*\nb +not run .*interrupted\nc +not run`, c.output)
 
 	c.requirePasses("b", "c")
@@ -78,7 +84,7 @@ func TestReleaseCheckContinuesAfterFailureAndRerunsOnlyFailedSuite(t *testing.T)
 	c.actions["b"] = fail
 	executed, err := c.run()
 	require.Error(t, err)
-	require.Equal(t, []string{"need_tool", "a", "b", "c"}, executed)
+	require.Equal(t, []string{installTool, "a", "b", "c"}, executed)
 	require.Regexp(t, `\nb +FAILED .*b\.log\n`, c.output)
 	log, err := os.ReadFile(filepath.Join(c.dir, "commit1", "b.log"))
 	require.NoError(t, err)
@@ -88,9 +94,9 @@ func TestReleaseCheckContinuesAfterFailureAndRerunsOnlyFailedSuite(t *testing.T)
 
 func TestReleaseCheckKeepsResultsPerTree(t *testing.T) {
 	c := newReleaseCheck(t)
-	c.requirePasses("need_tool", "a", "b", "c")
+	c.requirePasses(installTool, "a", "b", "c")
 	c.tree = "commit2"
-	c.requirePasses("need_tool", "a", "b", "c")
+	c.requirePasses(installTool, "a", "b", "c")
 	c.tree = "commit1"
 	c.requirePasses()
 }
@@ -106,30 +112,30 @@ func TestReleaseCheckDiscardsResultIfTreeChanges(t *testing.T) {
 
 func TestReleaseCheckRerunsSuiteWithTruncatedResult(t *testing.T) {
 	c := newReleaseCheck(t)
-	c.requirePasses("need_tool", "a", "b", "c")
+	c.requirePasses(installTool, "a", "b", "c")
 	require.NoError(t, os.Truncate(filepath.Join(c.dir, "commit1", "c.json"), int64(len(`{"Status":"ok"`))))
 	c.requirePasses("c")
 }
 
 func TestMissingPrerequisiteFailsOnlyItsSuites(t *testing.T) {
 	c := newReleaseCheck(t)
-	c.actions["need_tool"] = fail
+	c.actions[installTool] = fail
 	executed, err := c.run()
 	require.Error(t, err)
-	require.Equal(t, []string{"need_tool", "b", "c"}, executed)
+	require.Equal(t, []string{installTool, "b", "c"}, executed)
 	require.Regexp(t, `\na +FAILED .*need-tool\.log\n`, c.output)
 }
 
 func TestSchedulerRespectsLoad(t *testing.T) {
 	var suites []suite
 	for i, l := range []load{exclusive, cpuBound, cpuBound, background, mostlyWaiting, mostlyWaiting} {
-		suites = append(suites, suite{name: fmt.Sprint(i), short: fmt.Sprint(i), load: l})
+		suites = append(suites, suite{name: fmt.Sprint(i), command: fmt.Sprint(i), load: l})
 	}
 	var mu sync.Mutex
 	running := map[int]job{}
 	overlaps := map[string]bool{}
 	lastStarted := make(chan struct{})
-	r := &runner{out: new(strings.Builder), dir: t.TempDir(), short: true, jobs: 2}
+	r := &runner{out: new(strings.Builder), dir: t.TempDir(), level: testtier.CI, jobs: 2}
 	r.execute = func(_ context.Context, j job) (time.Duration, error) {
 		mu.Lock()
 		for _, other := range running {
@@ -158,29 +164,27 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 }
 
 func TestSuiteThatAssertsRatesRunsAlone(t *testing.T) {
-	r := &runner{jobs: 3}
-	rates, other := suite{assertsRates: true}, suite{load: background}
+	r := &runner{jobs: 3, level: testtier.Release}
+	rates, other := suite{load: assertsRates}, suite{load: background}
 	require.True(t, r.canStart(rates, nil))
 	require.True(t, r.canStart(other, map[int]suite{0: other}))
 	require.False(t, r.canStart(rates, map[int]suite{0: other}))
 	require.False(t, r.canStart(other, map[int]suite{0: rates}))
-	r.short = true
-	require.True(t, r.canStart(rates, map[int]suite{0: other}), "short forms assert no rates")
+	r.level = testtier.CI
+	require.True(t, r.canStart(rates, map[int]suite{0: other}), "tests at the ci level assert no rates")
 }
 
-func TestResumableModesIgnoreParametersInEnvironment(t *testing.T) {
+func TestRecordedRunIgnoresVariablesThatChangeTests(t *testing.T) {
 	env := []string{
-		"FAULTS=1", "ARGS=-run=None", "SHORT=1", "MINIKAFKA_TEST_BINARY=/old", "MAKEFLAGS=FAULTS=1", "PATH=/bin",
+		"ARGS=-run=None", "MINIKAFKA_TEST_BINARY=/old", "MINIKAFKA_TEST_LEVEL=quick", "LEVEL=quick",
+		"MAKEFLAGS=LEVEL=quick", "SUITE_BUILD=build-dev", "PATH=/bin",
 	}
-	require.Equal(t, []string{"PATH=/bin"}, environment(env, releaseMode))
-	require.Equal(t, []string{"PATH=/bin"}, environment(append(env, "EVERY=100"), enduranceMode))
-	require.Contains(t, environment(env, chaosGroup), "FAULTS=1")
+	require.Equal(t, []string{"PATH=/bin", "MINIKAFKA_TEST_LEVEL=release"}, environment(env, testtier.Release, true))
+	require.Contains(t, environment(env, testtier.Release, false), "ARGS=-run=None")
 }
 
-func TestOnlyCITestsDevelopmentBuild(t *testing.T) {
-	env := []string{"SUITE_BUILD=build-dev"}
-	require.Equal(t, env, environment(nil, ciMode))
-	require.Empty(t, environment(env, releaseMode))
+func TestCITestsDevelopmentBuild(t *testing.T) {
+	require.Contains(t, environment(nil, testtier.CI, false), "SUITE_BUILD=build-dev")
 }
 
 func TestTreeIDChangesWithEveryEdit(t *testing.T) {

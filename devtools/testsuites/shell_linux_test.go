@@ -27,7 +27,7 @@ func TestShellReportsFailureAndTimeout(t *testing.T) {
 func TestEveryCommandIsValidBash(t *testing.T) {
 	var script strings.Builder
 	for _, s := range allSuites() {
-		fmt.Fprintf(&script, "%s\n%s\n%s\n", s.full, s.releaseForm(), s.short)
+		fmt.Fprintln(&script, s.script())
 	}
 	bash := exec.CommandContext(t.Context(), "bash", "-n")
 	bash.Stdin = strings.NewReader(script.String())

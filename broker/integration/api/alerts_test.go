@@ -1,5 +1,3 @@
-//go:build prometheus
-
 package api
 
 import (
@@ -36,9 +34,11 @@ import (
 	"minikafka/broker/brokerregistry"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/health"
+	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )
@@ -46,6 +46,8 @@ import (
 // TestEachPrometheusAlertRuleFires scrapes brokers with a real Prometheus and provokes the
 // condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Prometheus)
 	const web = "minikafka.http.listeners=127.0.0.1:0"
 	starter := testcluster.WithoutTasks()
 	starter.SchemaRegistry, starter.Metrics = brokerregistry.New, brokermetrics.New

@@ -81,7 +81,7 @@ func startChild(t *testing.T) *child {
 	t.Helper()
 	testtier.Require(t, testtier.Release)
 	if testtier.RaceEnabled {
-		t.Skip("the race detector multiplies CPU and memory usage: runs in `make test-full`")
+		t.Skip("the race detector multiplies CPU and memory usage")
 	}
 	cmd := exec.Command(os.Args[0])
 	// Each additional CPU may hold the memory of one decompressor.

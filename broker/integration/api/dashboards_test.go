@@ -1,5 +1,3 @@
-//go:build prometheus
-
 package api
 
 import (
@@ -18,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 var dashboards = flag.String("dashboards", "", "space-separated Grafana dashboard files")
@@ -46,10 +46,11 @@ type panel struct {
 
 // TestDashboardPanelsHaveData runs every panel's queries against a real Prometheus that scrapes
 // three brokers under load, configured as in docs/operations/monitoring.md. It prints the empty
-// panels and fails if one of them queries a Kafka metric. Run it with `make compat NAME=dashboards
-// FILES=…`.
+// panels and fails if one of them queries a Kafka metric.
 func TestDashboardPanelsHaveData(t *testing.T) {
-	require.NotEmpty(t, *dashboards, "no dashboards given; use make compat NAME=dashboards FILES=…")
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Prometheus)
+	require.NotEmpty(t, *dashboards, "no dashboards given; pass their absolute paths with -dashboards")
 	nodes := starter().StartStaticQuorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	p := runPrometheus(t, "scrape_configs:\n"+kubernetesJob(t, nodes))
 	c := testclient.New(t, nodes.Node(1).Addr)

@@ -20,6 +20,7 @@ import (
 	"minikafka/internal/cli/kafkatools"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 // runCommand runs a command line of minikafka, without the program's name, and returns its standard output and error.
@@ -74,7 +75,7 @@ func (s *storageTest) losses() (losses []admin.Loss) {
 }
 
 func TestOneCommandAcknowledgesPowerLossOnAllBrokers(t *testing.T) {
-	s := startLostEndTest(t)
+	s := startLostEndTestAt(t, testtier.CI)
 	for id := 1; id <= 3; id++ {
 		s.keepRecords(id, 4, true)
 		require.NoError(t, os.Remove(filepath.Join(s.dirs[id], ".running")))

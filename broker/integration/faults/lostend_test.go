@@ -20,6 +20,7 @@ import (
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/storagematrix"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 // writtenRecords is the number of records, one per batch, that all replicas have before they are killed.
@@ -33,7 +34,13 @@ type lostEndTest struct {
 
 func startLostEndTest(t *testing.T) *lostEndTest {
 	t.Helper()
-	s := &lostEndTest{startStorageTest(t), map[int]string{}}
+	return startLostEndTestAt(t, testtier.Release)
+}
+
+// startLostEndTestAt is startLostEndTest for a test with the given lowest level.
+func startLostEndTestAt(t *testing.T, lowest testtier.Level) *lostEndTest {
+	t.Helper()
+	s := &lostEndTest{startStorageTestAt(t, lowest), map[int]string{}}
 	s.createTopic("t", "min.insync.replicas=2")
 	for range writtenRecords - 2 {
 		s.produce("t")
@@ -193,7 +200,7 @@ func TestLongestRunningLogWinsIfWaitForEligibleReplicaEnds(t *testing.T) {
 }
 
 func TestLongestLogWinsIfItsPowerLossEndsWait(t *testing.T) {
-	s := startLostEndTest(t)
+	s := startLostEndTestAt(t, testtier.CI)
 	s.keepRecords(1, 3, false)
 	s.keepRecords(3, 2, false)
 	s.StartNode(1)
@@ -239,7 +246,7 @@ func TestPowerLossOnAllReplicasIsReportedOnlyIfNoneHasTheRecords(t *testing.T) {
 	t.Parallel()
 	for _, kept := range [][3]int{{2, 4, 3}, {2, 3, writtenRecords}} {
 		t.Run(fmt.Sprint(kept), func(t *testing.T) {
-			s := startLostEndTest(t)
+			s := startLostEndTestAt(t, testtier.CI)
 			for i, count := range kept {
 				s.keepRecords(i+1, count, true)
 				require.NoError(t, os.Remove(filepath.Join(s.dirs[i+1], ".running")))

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,12 +28,6 @@ import (
 
 // This file is the runtime fault matrix. docs/operations/runtime-faults.md describes its rows.
 
-var (
-	fullMatrix    = flag.Bool("full-matrix", false, "run every cell of the runtime fault matrix, with time limits")
-	durableMatrix = flag.Bool("runtime.durable", false, "run the disk faults of the runtime matrix in durable mode")
-	runtimeReport = flag.String("runtime.report", "", "write the results of the runtime matrix to this Markdown file")
-)
-
 const (
 	matrixTopic = "events"
 	// idleTopic has one record in each partition, from before the fault.
@@ -45,7 +38,7 @@ const (
 	faultTimeout = 2 * time.Minute
 	pollInterval = 250 * time.Millisecond
 	// maxOutage limits the time without an acknowledged write while one node is faulty. It is checked
-	// only with -full-matrix.
+	// from the release level on.
 	maxOutage = time.Minute
 	// settleTime exceeds the time that any automatic action takes with the configs of matrixCluster.
 	settleTime = 20 * time.Second
@@ -85,14 +78,11 @@ type runtimeFault struct {
 	servesOnAll bool
 	// keepsLeaderOnAll is true if leadership must not move with the fault on all nodes.
 	keepsLeaderOnAll bool
-	// short lists the cells that run without -full-matrix.
+	// short lists the cells that run at the ci level.
 	short []target
 }
 
 func runtimeFaults() []runtimeFault {
-	if *durableMatrix {
-		return durableDiskFaults()
-	}
 	return slices.Concat(diskFaults(), resourceFaults(), networkFaults(), clockFaults())
 }
 
@@ -288,32 +278,47 @@ func leftISRs(n int) func(partitionStates, int32) bool {
 func TestRuntimeFaultMatrix(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
+	runRuntimeMatrix(t, runtimeFaults(), testtier.Size{CI: 6, Release: 12}.Get(t))
+}
+
+func TestDurableRuntimeFaultMatrix(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	runRuntimeMatrix(t, durableDiskFaults(), 6)
+}
+
+// runRuntimeMatrix runs the cells of the given rows. They mostly wait, so more of them run at a
+// time than -parallel would allow.
+func runRuntimeMatrix(t *testing.T, faults []runtimeFault, parallel int) {
 	var results sync.Map // The text of each cell in the report, by name.
-	t.Cleanup(func() { writeRuntimeReport(t, &results) })
-	for _, fault := range runtimeFaults() {
+	var cells sync.WaitGroup
+	permits := make(chan struct{}, parallel)
+	for _, fault := range faults {
 		for _, role := range targets() {
-			if !*fullMatrix && !slices.Contains(fault.short, role) {
+			if !slices.Contains(fault.short, role) && !testtier.IncludesCell(t, testtier.Release) {
 				continue
 			}
 			name := fault.name + "/" + string(role)
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				results.Store(name, "**failed**")
-				if result := runMatrixCell(t, &fault, role); !t.Failed() {
-					results.Store(name, result)
-				}
+			permits <- struct{}{}
+			cells.Go(func() {
+				defer func() { <-permits }()
+				t.Run(name, func(t *testing.T) {
+					results.Store(name, "**failed**")
+					if result := runMatrixCell(t, &fault, role); !t.Failed() {
+						results.Store(name, result)
+					}
+				})
 			})
 		}
 	}
+	cells.Wait()
+	writeRuntimeReport(t, faults, &results)
 }
 
 // writeRuntimeReport writes the results, as docs/internals/fault-matrices.md describes.
-func writeRuntimeReport(t *testing.T, results *sync.Map) {
-	if *runtimeReport == "" {
-		return
-	}
+func writeRuntimeReport(t *testing.T, faults []runtimeFault, results *sync.Map) {
 	table := []byte("| Fault | Leader | Follower | Active controller | All nodes |\n|---|---|---|---|---|\n")
-	for _, fault := range runtimeFaults() {
+	for _, fault := range faults {
 		table = fmt.Appendf(table, "| %s |", fault.name)
 		for _, role := range targets() {
 			result, _ := results.LoadOrStore(fault.name+"/"+string(role), "not run")
@@ -321,13 +326,13 @@ func writeRuntimeReport(t *testing.T, results *sync.Map) {
 		}
 		table = append(table, '\n')
 	}
-	require.NoError(t, os.WriteFile(*runtimeReport, table, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(testtier.OutputDir(t), "report.md"), table, 0o600))
 }
 
 // runMatrixCell checks one cell and returns its text in the report.
 func runMatrixCell(t *testing.T, fault *runtimeFault, role target) (result string) {
 	var baseline service
-	if role == onAll && *fullMatrix {
+	if role == onAll && testtier.AtLeast(t, testtier.Release) {
 		t.Run("without-self-repair", func(t *testing.T) {
 			c := startMatrixCluster(t, append(slices.Clone(fault.properties), "minikafka.self.repair.enable=false")...)
 			defer c.injectFault(fault, role)()
@@ -421,7 +426,7 @@ func (c *matrixCluster) checkSingleFault(fault *runtimeFault) string {
 		c.awaitPartitions("the reaction lasts", handled)
 	}
 	outage := time.Duration(c.longestWrite.Load())
-	if *fullMatrix {
+	if testtier.AtLeast(c.t, testtier.Release) {
 		assert.Less(c.t, outage, maxOutage, "longest write")
 	}
 	return fmt.Sprintf("%.0f s", outage.Seconds())
@@ -534,7 +539,7 @@ func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
 	c := startMatrixCluster(t, longSessions)
 	c.createTopic([]int32{1, 2, 3}, "segment.ms=2000") // The flush of a rolled segment blocks.
 	c.createNamedTopic(idleTopic, []int32{1, 2, 3})    // Its leader epochs have no records.
-	if *fullMatrix {
+	if testtier.AtLeast(t, testtier.Release) {
 		c.createNamedTopic("busy", []int32{1, 2, 3}) // Its leader is always ahead of the followers.
 		c.startWritingWithLeaderAcks("busy")
 	}

@@ -37,7 +37,13 @@ type storageTest struct {
 
 func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	t.Helper()
-	testtier.Require(t, testtier.Release)
+	return startStorageTestAt(t, testtier.Release, properties...)
+}
+
+// startStorageTestAt is startStorageTest for a test with the given lowest level.
+func startStorageTestAt(t *testing.T, lowest testtier.Level, properties ...string) *storageTest {
+	t.Helper()
+	testtier.Require(t, lowest)
 	t.Parallel()
 	starter := testcluster.WithoutTasksOrFsync()
 	starter.Metrics = brokermetrics.New

@@ -14,13 +14,15 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-var storageMatrixOptions = storagematrix.RegisterFlags()
-
 func TestStorageFaultMatrix(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
-	o := *storageMatrixOptions
-	o.StartCluster = startStorageCluster
+	o := storagematrix.Options{
+		StartCluster: startStorageCluster,
+		Release:      storagematrix.Cover,
+		Endurance:    storagematrix.AllCells,
+		Parallel:     testtier.Size{CI: 6, Release: 24},
+	}
 	// Each of these cells failed once, or covers a mechanism that no other covers.
 	o.Default = map[string]string{
 		"metadata/.checkpoint/last/flip-middle/follower/clean":    "correct",
@@ -44,6 +46,19 @@ func TestStorageFaultMatrix(t *testing.T) {
 		"root/meta.properties/zeroed/follower/clean":              "correct",
 	}
 	storagematrix.Run(t, &o)
+}
+
+func TestDurableStorageFaultMatrix(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	testtier.NoRace(t)
+	storagematrix.Run(t, &storagematrix.Options{
+		StartCluster: startStorageCluster,
+		Durable:      true,
+		Default:      map[string]string{"partition/.log/last/shortened/leader/crash": "correct"},
+		Release:      storagematrix.EighthOfCover,
+		Endurance:    storagematrix.Cover,
+		Parallel:     testtier.Size{CI: 12},
+	})
 }
 
 // storageCluster implements storagematrix.Cluster.

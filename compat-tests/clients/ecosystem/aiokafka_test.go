@@ -1,5 +1,3 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (
@@ -7,11 +5,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The aiokafka program runs an idempotent producer and a transactional consume-transform-produce
 // loop.
 func TestAiokafkaCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Product("aiokafka"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "in", "out")
 	p := startProcess(t, "aiokafka", cachePath(t, "aiokafka/bin/python"), "aiokafka/main.py", s.broker.Addr)

@@ -1,5 +1,3 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (
@@ -18,11 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Debezium streams a PostgreSQL table to a topic through distributed Kafka Connect with
 // exactly-once support.
 func TestDebeziumDeliversExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Product("debezium"))
 	s := newScenario(t)
 	db := startPostgres(s)
 	_, err := fmt.Fprintln(db.stdin, "create table orders (id int primary key);")

@@ -1,5 +1,3 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (

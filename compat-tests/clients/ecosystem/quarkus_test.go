@@ -1,15 +1,18 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The Quarkus application copies a topic in transactions with Reactive Messaging.
 func TestQuarkusCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Product("quarkus"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "in", "out")
 	t.Setenv("BROKER", s.broker.Addr)

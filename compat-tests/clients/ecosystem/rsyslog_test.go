@@ -1,5 +1,3 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (
@@ -12,10 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // rsyslog receives messages over TCP and produces them with omkafka.
 func TestRsyslogLosesNoMessagesAcrossBrokerCrash(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Product("rsyslog"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "logs")
 	addr, err := brokerproc.FreeAddr()

@@ -1,5 +1,3 @@
-//go:build ecosystem
-
 package ecosystem
 
 import (
@@ -7,10 +5,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The Spring Boot application creates two topics and copies one to the other in transactions.
 func TestSpringCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Product("spring"))
 	s := newScenario(t)
 	t.Setenv("BROKER", s.broker.Addr)
 	startProcess(t, "spring", javaCommand(

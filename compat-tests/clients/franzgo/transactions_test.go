@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // transactionV1Opts restricts franz-go to the transaction protocol that predates KIP-890.
@@ -159,4 +160,10 @@ func copyInTransactions(
 		}
 	}
 	return copied
+}
+
+func TestWithTransactionsV1(t *testing.T) {
+	brokerproc.UseTransactionsV1(t)
+	testtier.Run(t, testtier.CI, TestReadCommittedSkipsAbortedTransactions, TestNewProducerFencesOldProducer,
+		TestGroupTransactSessionIsExactlyOnce)
 }

@@ -1,5 +1,3 @@
-//go:build kcat
-
 package groups
 
 import (
@@ -14,10 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // This test covers librdkafka. Each member is a kcat process that prints the offsets it consumes.
 func TestKcatGroupRebalance(t *testing.T) {
+	prereq.Need(t, prereq.Kcat)
 	runRebalanceScenario(t, brokerproc.Bootstrap(t), false,
 		func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
 			cmd := exec.Command("kcat", "-b", addr, "-G", group, "-u", "-q", "-f", "%p %o\\n", "-X",

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -7,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
-
-var backupCount = flag.Int("backups", 4, "number of backups under Kafka Streams")
 
 const (
 	backedUpApplication = "shop"
@@ -39,6 +36,8 @@ const (
 // Overlapping backups of a minute each run while Kafka Streams, with exactly_once_v2, purges its repartition topic
 // and its changelogs are compacted. After each restore, the application must have output for all of its input.
 func TestBackupOfStreamsApplicationLosesNoOutput(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Langs)
 	urls := backUpUnderStreams(t)
 	complete := 0
 	for i, url := range urls {
@@ -108,7 +107,8 @@ func backUpUnderStreams(t *testing.T) (urls []string) {
 	})
 	var backups sync.WaitGroup
 	defer backups.Wait()
-	for range *backupCount {
+	backupCount := testtier.Size{Release: 4, Endurance: 20}.Get(t)
+	for range backupCount {
 		dirs, err := admin.DescribeBrokerLogDirs(t.Context(), s.Nodes[0].ID, nil)
 		require.NoError(t, err)
 		var bytes int64

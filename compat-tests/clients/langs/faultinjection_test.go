@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -12,12 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // This test runs the programs in faults/, one for each language. They use the HTTP
 // test API to simulate a leader change, a lost response, a loading coordinator and a one-hour clock
 // advance. The clients must recover automatically.
 func TestFaultInjectionExamples(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	for _, c := range []clientProgram{
 		pythonProgram("confluent-kafka-python", "faults/orders_test.py"),

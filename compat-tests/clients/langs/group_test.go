@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -17,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // heartbeatProxy is a TCP proxy that overrides the interval in ConsumerGroupHeartbeat responses and
@@ -138,6 +137,7 @@ func (p *heartbeatProxy) awaitInterval(t *testing.T, interval time.Duration) {
 // Clients must apply the heartbeat interval of each response, whether it increases or decreases, so
 // that the broker can speed up heartbeats while a group reconciles.
 func TestClientsFollowHeartbeatInterval(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	clients := map[string]func(t *testing.T, addr, topic string){
 		"franz-go": func(t *testing.T, addr, topic string) {

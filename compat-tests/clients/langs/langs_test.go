@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -10,6 +8,7 @@ import (
 
 	"minikafka/compat-tests/clients/sample"
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 var (
@@ -25,6 +24,7 @@ var (
 )
 
 func TestProduceConsumeRoundTrip(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	for _, c := range []clientProgram{kafkaPython, confluent, kafkajs, java} {
 		t.Run(c.name, func(t *testing.T) {
@@ -40,6 +40,7 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 // Authentication with a wrong password fails, and each client reports the failure to the
 // application. TestReauthenticationUnderLoad covers valid credentials.
 func TestClientsReportAuthenticationFailure(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	b := brokerproc.StartSecured(t)
 	cl := newFranzClient(t, b.Addr)
@@ -63,6 +64,7 @@ func TestClientsReportAuthenticationFailure(t *testing.T) {
 }
 
 func TestConsumerGroupsSurviveFailures(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	cases := []struct {
 		clientProgram
@@ -85,6 +87,7 @@ func TestConsumerGroupsSurviveFailures(t *testing.T) {
 }
 
 func TestTransactionalCopyIsExactlyOnce(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	cases := []struct {
 		clientProgram
@@ -98,6 +101,7 @@ func TestTransactionalCopyIsExactlyOnce(t *testing.T) {
 }
 
 func TestAdminClientOperations(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	for _, c := range []clientProgram{
 		pythonProgram(kafkaPython.name, "python/kafka_python_admin.py"),

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -15,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 // blockingBalancer keeps its group in CompletingRebalance. Once armed, it blocks partition
@@ -40,6 +40,7 @@ func (l *blockingBalancer) MemberBalancer(
 // chance. librdkafka is not tested here because it loses the commit only when it is the group
 // leader.
 func TestMemberCommitsBeforeLeavingDuringRebalance(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	s := startClusterParallel(t)
 	name := createUniqueTopic(t, newFranzClient(t, s.addr), 2)
 	startProducer(t, s.addr, name, 50*time.Millisecond, 6)

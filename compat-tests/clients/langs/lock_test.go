@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -16,11 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // The programs in examples/lock and `minikafka lock run` wait for the same lock and append their
 // output to one file, in which no two holders may interleave.
 func TestLockExamplesContendWithCLI(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	const examples = "../../../examples/lock"
 	addr, dir := brokerproc.Bootstrap(t), t.TempDir()

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -17,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // franzWorkerEnv makes the test binary run as a franz-go worker with the role "read", which a test can kill.
@@ -57,6 +56,7 @@ func runFranzWorker() {
 // The session and rebalance timeouts exceed testTimeout, so only the disconnect timeout can remove the killed
 // member. With -v, the test prints the time from each start of a process to its first record.
 func TestRestartedConsumerResumesBeforeSessionTimeout(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	timeoutMs := strconv.FormatInt((5 * time.Minute).Milliseconds(), 10)
 	b := brokerproc.Start(t,

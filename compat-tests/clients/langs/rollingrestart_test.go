@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -19,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // clientSetPartitions is large enough for each of three brokers to lead partitions, and gives each
@@ -51,6 +51,8 @@ func (o partitionOffsets) next() partitionOffsets {
 
 // A rolling restart must not cause application errors or lose committed offsets.
 func TestRollingRestart(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3)).Nodes
 	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -14,11 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 const shareDeliveryLimit = 3
 
 func TestShareConsumersAcknowledgeRecords(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	javaShare := javaProgram("java", "ShareWorker")
 	for _, c := range []shareScenario{

@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -12,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 func inputLine(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23) }
@@ -20,6 +20,7 @@ func inputLine(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23
 // broker are killed and restarted under load. A read_committed consumer must see consecutive counts
 // for each word and each pair joined once.
 func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	// Not parallel: competing with twenty other workers, an instance takes a minute to send its
 	// first group request.
 	runStreamsUnderFailures(t, startCluster(t), nil)

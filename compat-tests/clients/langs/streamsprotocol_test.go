@@ -1,5 +1,3 @@
-//go:build langs
-
 package langs
 
 import (
@@ -16,11 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // This test repeats TestStreamsExactlyOnceUnderFailures with group.protocol=streams (KIP-1071) and
 // client telemetry (KIP-714).
 func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
 	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv),
 		"the test starts its own single broker")
 	httpAddr, err := brokerproc.FreeAddr()

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
@@ -49,4 +50,9 @@ func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 			require.Equal(t, want, got)
 		})
 	}
+}
+
+func TestWithTransactionsV1(t *testing.T) {
+	brokerproc.UseTransactionsV1(t)
+	testtier.Run(t, testtier.CI, TestReadCommittedSkipsAbortedTransactions)
 }

@@ -1,10 +1,7 @@
-//go:build schemas
-
 package schemas
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
-
-var avroPairs = flag.Int("avro.pairs", 3000, "number of generated pairs of Avro schemas")
 
 // javaVerdict is the response of java/AvroOracle.java. Reader and Writer are Schema.toString.
 type javaVerdict struct {
@@ -122,9 +119,11 @@ func (g *avroGenerator) generate(id uint64, depth int, inUnion bool) string {
 // TestGeneratedAvroPairsMatchJava compares validity, printed form and compatibility with Java's.
 // It also checks that Java's binary and JSON encodings of a random value decode to the same JSON.
 func TestGeneratedAvroPairsMatchJava(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	java := startAvroOracle(t)
 	outcomes := map[string]int{}
-	for seed := uint64(0); seed < uint64(*avroPairs) && !t.Failed(); seed++ {
+	pairs := testtier.Size{CI: 3000, Endurance: 100_000}.Get(t)
+	for seed := uint64(0); seed < uint64(pairs) && !t.Failed(); seed++ {
 		// Java's random values of recursive types may not end.
 		recursive := seed%2 == 0
 		writerText := (&avroGenerator{seed: seed, recursive: recursive}).generate(1, 0, false)
@@ -154,7 +153,7 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 		}
 	}
 	t.Log(outcomes)
-	assert.Less(t, outcomes["no verdict"], *avroPairs/5)
+	assert.Less(t, outcomes["no verdict"], pairs/5)
 	for _, outcome := range []string{
 		"invalid", "compatible", "TYPE_MISMATCH", "NAME_MISMATCH", "FIXED_SIZE_MISMATCH", "MISSING_ENUM_SYMBOLS",
 		"MISSING_UNION_BRANCH", "READER_FIELD_MISSING_DEFAULT_VALUE", "AMBIGUOUS_FIELD_ALIAS",
@@ -185,6 +184,7 @@ func checkSample(t *testing.T, s *schemaformat.Schema, sample javaVerdict) {
 }
 
 func TestUnusualAvroSchemasMatchJava(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	java := startAvroOracle(t)
 	field := func(attributes string) string {
 		return `{"type":"record","name":"n.R","fields":[{"name":"f",` + attributes + `}]}`

@@ -1,5 +1,3 @@
-//go:build schemas
-
 package schemas
 
 import (
@@ -14,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/testutil/prereq"
 )
 
 // unsupportedGroups are the groups of the test suite that need a metaschema's contents. Package
@@ -62,6 +61,7 @@ func remoteSchemas(t *testing.T, draft, metaschema string) (references []schemaf
 }
 
 func TestJSONSchemaTestSuite(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	for draft, metaschema := range map[string]string{
 		"draft4":       "http://json-schema.org/draft-04/schema#",
 		"draft6":       "http://json-schema.org/draft-06/schema#",

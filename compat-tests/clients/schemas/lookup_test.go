@@ -1,5 +1,3 @@
-//go:build schemas
-
 package schemas
 
 import (
@@ -22,6 +20,7 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/testutil/prereq"
 )
 
 // subjectSchema is version 1 of a subject.
@@ -124,6 +123,7 @@ func (m *lookupMatrix) schemas() []subjectSchema { return slices.Concat(m.refere
 // TestSchemaIsFoundHoweverItWasRegistered fills a registry in each way, and then has each library find each schema
 // as a producer with minimal ACLs. The libraries share one process each, because a JVM is slow to start.
 func TestSchemaIsFoundHoweverItWasRegistered(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	python := library{"python", startPython(t), false}
 	java := library{"java", startJava(t, "flink", "Worker"), false}
 	m := newLookupMatrix(t, []library{

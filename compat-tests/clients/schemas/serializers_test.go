@@ -1,5 +1,3 @@
-//go:build schemas
-
 package schemas
 
 import (
@@ -19,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/testutil/prereq"
 )
 
 const (
@@ -95,6 +94,7 @@ type exchange struct {
 // TestSerializersExchangeRecords has each library write each format in each mode, and has all
 // libraries and package format read the record from a topic.
 func TestSerializersExchangeRecords(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	e := exchange{startRegistry(t), []library{
 		{"python", startPython(t), false},
 		{"javascript", startWorker(t, "node", "node/worker.js"), true},
@@ -191,6 +191,7 @@ func (r *registry) produceAndConsume(t *testing.T, topic string, value []byte) [
 }
 
 func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	r, python := startRegistry(t), startPython(t)
 	for i, c := range []struct{ typ, value, python string }{
 		{`"type":"bytes","logicalType":"decimal","precision":30,"scale":2`, `-12345678901234567890.50`,
@@ -217,6 +218,7 @@ func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
 
 // The client caches the response to a registration, and its deserializer uses that cache.
 func TestPythonWritesAndReadsWithOneClient(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	r, python := startRegistry(t), startPython(t)
 	requests, referenced := fixtures(t)
 	for subject, schema := range referenced {
@@ -231,6 +233,7 @@ func TestPythonWritesAndReadsWithOneClient(t *testing.T) {
 }
 
 func TestPythonPutsGUIDInRecordHeader(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	r, python := startRegistry(t), startPython(t)
 	for _, mode := range []string{"default", "lookup", "latest"} {
 		request := serdeRequest{
@@ -248,6 +251,7 @@ func TestPythonPutsGUIDInRecordHeader(t *testing.T) {
 }
 
 func TestProtobufTextAndProtocDescriptorGetOneID(t *testing.T) {
+	prereq.Need(t, prereq.Schemas)
 	r := startRegistry(t)
 	for _, name := range []string{"order.proto", "legacy.proto"} {
 		var set descriptorpb.FileDescriptorSet

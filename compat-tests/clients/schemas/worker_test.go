@@ -1,5 +1,3 @@
-//go:build schemas
-
 package schemas
 
 import (

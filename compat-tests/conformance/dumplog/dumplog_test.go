@@ -1,5 +1,3 @@
-//go:build kafka
-
 package dumplog
 
 import (
@@ -23,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // waitTimeout is long enough for a loaded host.
@@ -439,6 +439,8 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 }
 
 func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, cleanerProperties...)).
 		Nodes[0]
 	data := filepath.Join(b.Dir, "data")
@@ -449,6 +451,8 @@ func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
 
 // This test runs Apache Kafka's LogCompactionTester against Mini Kafka.
 func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	b := brokerproc.Start(t, cleanerProperties...)
 	out, errOut, code := runCommand(t, "../../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester",
 		"--bootstrap-server", b.Addr,
@@ -464,6 +468,7 @@ func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
 }
 
 func TestDumpLogSegmentsAcceptsMiniKafkaSegments(t *testing.T) {
+	prereq.Need(t, prereq.Kafka)
 	b := brokerproc.Start(t, cleanerProperties...)
 	data := filepath.Join(b.Dir, "data")
 	runWorkload(t, b.Addr, data)

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package interop
 
 import (
@@ -12,11 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Each server must serve, append to and further compact a log with transactions and tombstones that
 // the other server compacted. The latest value of every key must survive.
 func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	for _, servers := range [][]brokerproc.Implementation{
 		{miniKafka, apacheKafka, miniKafka},
 		{apacheKafka, miniKafka, apacheKafka},

@@ -2,6 +2,5 @@
 // with the same data directory and server.properties, and compares the data that they serve. It
 // also validates minikafka's files with Kafka's DumpLogSegments.
 //
-// The tests need Java and the kafka build tag, and use ports 21500-21549. Run them with `make
-// compat NAME=interop`.
+// The tests use ports 21500-21549.
 package interop

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package interop
 
 import (
@@ -16,11 +14,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The test runs a mixed workload with clean stops and kills. After each, and before log recovery,
 // Kafka's DumpLogSegments must accept every file, except for a torn write at the end of a log.
 func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	t.Parallel()
 	n := newNode(t, staticQuorum, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",
 		"metadata.log.max.record.bytes.between.snapshots=4000", "log.index.interval.bytes=1024",

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package interop
 
 import (
@@ -20,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // Apache Kafka compacts, runs groups and transactions, deletes records and a topic, finds a stray
@@ -27,6 +26,7 @@ import (
 // isolation levels, also after a kill. Kafka then ends the transactions, and minikafka must serve
 // the result. minikafka must not take anything that Kafka left, after a kill or a clean stop, for damage.
 func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
+	prereq.Need(t, prereq.Kafka)
 	t.Parallel()
 	n := newNode(t, dynamicQuorum, 2, "log.cleaner.backoff.ms=300", "log.segment.delete.delay.ms=600000",
 		"log.retention.check.interval.ms=1000", brokerproc.FrequentScrubs,

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package interop
 
 import (
@@ -19,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 var (
@@ -40,6 +40,8 @@ type startupTimes struct {
 // after kill -9, with unflushed records in every partition. `make bench NAME=restart-vs-kafka` runs
 // it at full size.
 func TestRestartTimeVsKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	n := newNode(t, dynamicQuorum, 1, "log.retention.hours=-1")
 	n.formatStorage()
 	n.start(miniKafka)

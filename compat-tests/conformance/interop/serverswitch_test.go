@@ -1,5 +1,3 @@
-//go:build kafka
-
 package interop
 
 import (
@@ -12,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // switchTest tracks the expected state of a data directory across server switches.
@@ -41,8 +41,12 @@ var snapshotConfigs = map[quorumMode]string{
 // records, topics and configs and is then stopped or killed. The next server must serve the same
 // data.
 func TestDataSurvivesSwitchingBetweenMiniKafkaAndKafka(t *testing.T) {
+	prereq.Need(t, prereq.Kafka)
 	for _, f := range []quorumMode{staticQuorum, dynamicQuorum} {
 		t.Run(string(f), func(t *testing.T) {
+			if f == staticQuorum {
+				testtier.Require(t, testtier.Release)
+			}
 			t.Parallel()
 			h := &switchTest{maxProducerID: -1, groupOffset: -1, node: newNode(t, f, 2, snapshotConfigs[f],
 				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -1,5 +1,3 @@
-//go:build kafkatests
-
 package kafkatests
 
 import (
@@ -17,32 +15,33 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
+
+// hangTimeout is the maximum duration of one test.
+const hangTimeout = 10 * time.Minute
 
 var (
 	tests = flag.String("tests", "",
-		"regular expressions for Class or Class.method, separated by spaces (default: all, or short.txt with -short)")
-	onKafka     = flag.Bool("kafka", false, "run the tests on Apache Kafka, where no failure is expected")
-	journalDir  = flag.String("journal", "", "directory for results and logs (default: a temporary one)")
-	resume      = flag.Bool("resume", false, "skip the methods that have the expected results in the journal")
-	workerCount = flag.Int("workers", 4, "number of concurrent JVMs; the tests mostly wait")
-	hangTimeout = flag.Duration("hang-timeout", 10*time.Minute, "maximum duration of one test")
-	update      = flag.Bool("update", false, "write the counts of all results in the journal to "+documentPath)
+		"regular expressions for Class or Class.method, separated by spaces (default: short.txt, or all for endurance)")
+	onKafka = flag.Bool("kafka", false, "run the tests on Apache Kafka, where no failure is expected")
+	update  = flag.Bool("update", false, "write the counts of all results in the journal to "+documentPath)
 )
 
 const documentPath = "../../../docs/reference/compatibility.md"
 
 func TestApacheKafkaSuite(t *testing.T) {
+	prereq.Need(t, prereq.KafkaTests, prereq.Root)
 	cacheDir, err := filepath.Abs("../../.cache")
 	require.NoError(t, err)
 	catalog, err := loadCatalog(cacheDir)
 	require.NoError(t, err)
 	selected, err := selectTests(catalog, patterns(t))
 	require.NoError(t, err)
-	dir, err := filepath.Abs(cmp.Or(*journalDir, t.TempDir()))
-	require.NoError(t, err)
+	dir := testtier.OutputDir(t)
 
-	template := worker{cacheDir: cacheDir, journal: journal(filepath.Join(dir, "kafka")), hangTimeout: *hangTimeout}
+	template := worker{cacheDir: cacheDir, journal: journal(filepath.Join(dir, "kafka")), hangTimeout: hangTimeout}
 	var expected expectations
 	if !*onKafka {
 		expected = loadExpectations(t)
@@ -50,11 +49,8 @@ func TestApacheKafkaSuite(t *testing.T) {
 		template.binary, err = brokerproc.Binary()
 		require.NoError(t, err)
 	}
-	pending := selected
-	if *resume {
-		pending, err = template.journal.pending(selected, func(r result) bool { return expected.check(r) == nil })
-		require.NoError(t, err)
-	}
+	pending, err := template.journal.pending(selected, func(r result) bool { return expected.check(r) == nil })
+	require.NoError(t, err)
 	t.Logf("running %d of %d classes; results and logs are in %s", len(pending), len(selected), template.journal)
 	runClasses(t, template, pending, expected)
 
@@ -70,7 +66,7 @@ func TestApacheKafkaSuite(t *testing.T) {
 	}
 	t.Log("\n" + report(selected, results, expected))
 
-	isCompleteRun := *tests == "" && !testing.Short()
+	isCompleteRun := *tests == "" && testtier.AtLeast(t, testtier.Endurance)
 	if !*onKafka && (*update || isCompleteRun && !t.Failed()) {
 		results, err = template.journal.results(catalog)
 		require.NoError(t, err)
@@ -82,7 +78,7 @@ func patterns(t *testing.T) []string {
 	if *tests != "" {
 		return strings.Fields(*tests)
 	}
-	if !testing.Short() {
+	if testtier.AtLeast(t, testtier.Endurance) {
 		return []string{".*"}
 	}
 	text, err := os.ReadFile("short.txt")
@@ -109,7 +105,8 @@ func runClasses(t *testing.T, template worker, classes []testClass, expected exp
 	close(queue)
 
 	var workers sync.WaitGroup
-	for range *workerCount {
+	jvms := testtier.Size{CI: 2, Endurance: 4}.Get(t) // The tests mostly wait.
+	for range jvms {
 		w := template
 		w.tempDir = t.TempDir()
 		workers.Go(func() {
@@ -138,5 +135,5 @@ func checkDocument(t *testing.T, counts string) {
 		require.NoError(t, os.WriteFile(documentPath, []byte(want), 0o600))
 		return
 	}
-	require.Equal(t, want, string(document), "the counts are outdated; run again with ARGS=-update")
+	require.Equal(t, want, string(document), "the counts are outdated; run again with -update")
 }

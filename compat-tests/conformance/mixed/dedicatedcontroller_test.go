@@ -1,5 +1,3 @@
-//go:build kafka
-
 package mixed
 
 import (
@@ -9,11 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // One broker of each implementation registers with a dedicated controller and must keep serving
 // while the controller is down.
 func TestMixedBrokersWithDedicatedController(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	for _, impl := range []brokerproc.Implementation{miniKafka, apacheKafka} {
 		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[impl],
 			func(t *testing.T) {

@@ -3,6 +3,5 @@
 // and restarted under load. Every acknowledged record must be stored exactly once and in order, and
 // the replicas must be byte-identical.
 //
-// The tests need Java and the kafka build tag. Run them with `make compat NAME=mixed`. Set
-// KAFKA_LOG_LEVEL=info for more detail in Apache Kafka's logs.
+// Set KAFKA_LOG_LEVEL=info for more detail in Apache Kafka's logs.
 package mixed

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package mixed
 
 import (
@@ -14,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const streamsGroup = "app"
@@ -21,6 +22,8 @@ const streamsGroup = "app"
 // The coordinator moves to the other implementation after every heartbeat, including those in the
 // middle of a revocation. Both must describe the same group, and neither may fence a member.
 func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka, prereq.Langs)
 	c := startCluster(t, miniKafka)
 	c.createTopic(c.nodes[0], "in", "1", []int32{1, 2}, []int32{1, 2}, []int32{1, 2}, []int32{1, 2})
 	c.configureStreamsGroup()

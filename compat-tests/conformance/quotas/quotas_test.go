@@ -1,5 +1,3 @@
-//go:build kafka
-
 package quotas
 
 import (
@@ -14,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -72,6 +72,8 @@ func (f *clientTraffic) consume(ctx context.Context, cl *kgo.Client) {
 // another client ID on the same broker is not throttled. Apache Kafka runs the same load
 // concurrently for comparison.
 func TestByteRateQuotasVsKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	singleReplica := "offsets.topic.replication.factor=1"
 	brokers := []struct {
 		name string

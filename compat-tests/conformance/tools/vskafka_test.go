@@ -1,5 +1,3 @@
-//go:build kafka
-
 package tools
 
 import (
@@ -25,15 +23,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // toolsVersion is the Apache Kafka release whose tool output must be matched.
 const toolsVersion = "4.4.0"
 
-var (
-	scenarios = flag.String("scenarios", "*", "glob that selects scenarios in testdata, without .txt")
-	verbose   = flag.Bool("outputs", false, "log the output of each tool")
-)
+var verbose = flag.Bool("outputs", false, "log the output of each tool")
 
 // toolClasses maps Apache Kafka's script names to their Java classes.
 var toolClasses = map[string]string{
@@ -296,16 +293,20 @@ func diffLines(want, got string) string {
 }
 
 func TestToolOutputMatchesApacheKafka(t *testing.T) {
+	prereq.Need(t, prereq.Kafka)
 	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:ANONYMOUS",
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
 		"group.streams.max.session.timeout.ms=600000", "group.streams.session.timeout.ms=600000").Addr
 	dir, kafka := createToolSymlinks(t), startJava(t)
-	files, err := filepath.Glob(filepath.Join("testdata", *scenarios+".txt"))
+	files, err := filepath.Glob(filepath.Join("testdata", "*.txt"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			if filepath.Base(file) != "topics.txt" {
+				testtier.Require(t, testtier.Release)
+			}
 			steps := readScenario(t, file, broker)
 			prepare := func() (cleanup func()) {
 				if resetCluster(t, broker); filepath.Base(file) == "streamsgroups.txt" {

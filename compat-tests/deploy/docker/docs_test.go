@@ -1,5 +1,3 @@
-//go:build docker
-
 package docker
 
 import (
@@ -20,11 +18,29 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestDocumentedCommands(t *testing.T) {
+	prereq.Need(t, prereq.Podman, prereq.Kcat)
+	if brokerproc.Isolate(t, brokerproc.Sandbox) {
+		runDocumentedCommands(t, startEngine(t, false))
+	}
+}
+
+func TestDocumentedCommandsOnDockerEngine(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Docker, prereq.Podman, prereq.Kcat)
+	if brokerproc.Isolate(t, brokerproc.Sandbox) {
+		runDocumentedCommands(t, startEngine(t, true))
+	}
+}
+
+func runDocumentedCommands(t *testing.T, e *engine) {
 	blocks := documentedBlocks(t)
-	e := startEngine(t)
 	for _, b := range blocks {
 		t.Run(strings.TrimSuffix(filepath.Base(b.page), ".md"), func(t *testing.T) {
 			e.writeFile(t, "compose.yaml", b.composeFile)

@@ -1,10 +1,7 @@
-//go:build docker
-
 package docker
 
 import (
 	"context"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,8 +15,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 )
-
-var dockerDir = flag.String("docker", "", "directory that the setup script has filled; if empty, podman is used")
 
 // commandTimeout is long because the host may be overloaded.
 const commandTimeout = 10 * time.Minute
@@ -80,11 +75,11 @@ func (e *engine) writeFile(t *testing.T, name, content string) {
 
 // startEngine returns an engine that has the image, on a host without IPv6. The file release.tar in its directory
 // holds the image in the format of a release.
-func startEngine(t *testing.T) *engine {
-	require.NotEmpty(t, os.Getenv("IN_SANDBOX"), "run the test with -exec harness/sandbox")
+func startEngine(t *testing.T, isDocker bool) *engine {
+	require.NotEmpty(t, os.Getenv("IN_SANDBOX"), "the test must isolate itself in the sandbox")
 	root, err := filepath.Abs(repository)
 	require.NoError(t, err)
-	e := &engine{isDocker: *dockerDir != "", root: root, dir: t.TempDir()}
+	e := &engine{isDocker: isDocker, root: root, dir: t.TempDir()}
 	binary := os.Getenv(brokerproc.BinaryEnv)
 	require.FileExists(t, binary, "set %s", brokerproc.BinaryEnv)
 	e.writeFile(t, "containers.conf", podmanConfig)
@@ -116,12 +111,13 @@ func (e *engine) setIPv6(t *testing.T, isEnabled bool) {
 
 // startDocker starts Docker Engine, and gives it stand-ins for the Dockerfile's base images.
 func (e *engine) startDocker(t *testing.T) {
-	tools := filepath.Join(*dockerDir, "engine/usr")
+	dockerDir := filepath.Join(e.root, "compat-tests/.cache/docker")
+	tools := filepath.Join(dockerDir, "engine/usr")
 	t.Setenv("PATH", tools+"/bin:"+tools+"/sbin:"+os.Getenv("PATH"))
 	t.Setenv("DOCKER_HOST", "unix:///run/docker.sock")
 	t.Setenv("DOCKER_CONFIG", e.dir)
 	t.Setenv("DOCKER_BUILDKIT", "0")
-	e.run(t, "mkdir cli-plugins; ln -s '"+*dockerDir+"/compose/bin/docker-compose' cli-plugins/")
+	e.run(t, "mkdir cli-plugins; ln -s '"+dockerDir+"/compose/bin/docker-compose' cli-plugins/")
 
 	var log strings.Builder
 	daemon := exec.Command("dockerd", "--oom-score-adjust", "0", "--default-ulimit", "nofile=20000:20000")
@@ -136,7 +132,7 @@ func (e *engine) startDocker(t *testing.T) {
 	e.writeFile(t, "golang/go", standInGo)
 	e.writeFile(t, "golang/LICENSE", "The Go Authors") // packaging/licenses.sh looks for these words.
 	e.writeFile(t, "golang/Dockerfile", "FROM debian:13-slim\nCOPY . /go\nENV PATH=/go:/usr/bin\n")
-	e.run(t, "docker import '"+*dockerDir+"/debian.tar' debian:13-slim")
+	e.run(t, "docker import '"+dockerDir+"/debian.tar' debian:13-slim")
 	e.run(t, "cp bin/minikafka golang/; docker build -t golang:1.26 golang")
 }
 

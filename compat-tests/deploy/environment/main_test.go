@@ -1,5 +1,3 @@
-//go:build environment
-
 // Package environment runs the quick start on hosts that differ in one respect each: the
 // hosts file, the file system, the available system calls, the data path or the process.
 //

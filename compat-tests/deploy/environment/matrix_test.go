@@ -1,5 +1,3 @@
-//go:build environment
-
 package environment
 
 import (
@@ -20,9 +18,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 func TestHostsFile(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	for name, addresses := range map[string][]string{
 		"IPv4 only":     {"127.0.0.1"},
@@ -52,6 +52,7 @@ func TestHostsFile(t *testing.T) {
 const busyPortAdvice = "is listening on this address. Stop it, or choose another address"
 
 func TestBusyPortPreventsStartup(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	for name, address := range map[string]string{"IPv4": "127.0.0.1:9092", "IPv6": "[::1]:9092"} {
 		runIsolated(t, name, func(h *host) {
@@ -76,6 +77,7 @@ func (h *host) requireStartupFailure(texts ...string) {
 }
 
 func TestFileSystem(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	runIsolated(t, "ignores case", func(h *host) {
 		h.mountDataDir(&sharedFS{ignoresCase: true})
@@ -144,6 +146,7 @@ func (h *host) deleteTopicDuringFetch() {
 
 // Every replica of such a topic reports its log as lost, which must not hide the cause.
 func TestNameRefusedByAllReplicasIsBlamedAfterRestart(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	runIsolated(t, "three nodes", func(h *host) {
 		h.mountDataDir(&sharedFS{reservedPrefix: "aux."})
@@ -225,6 +228,7 @@ func optionalCalls() []optionalCall {
 var ofdLock = call{unix.SYS_FCNTL, 1, unix.F_OFD_SETLK}
 
 func TestOptionalSystemCall(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	for _, c := range optionalCalls() {
 		for _, errno := range c.errnos {
@@ -320,6 +324,7 @@ func compactTopic(h *host) {
 }
 
 func TestRequiredSystemCall(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	const remedy = "to a local disk or a container volume"
 	fsync := call{Number: unix.SYS_FSYNC}
@@ -353,6 +358,7 @@ func TestRequiredSystemCall(t *testing.T) {
 }
 
 func TestDataPath(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	for name, path := range map[string]string{
 		"spaces":    "My Documents/kafka data ",
@@ -381,6 +387,7 @@ func TestDataPath(t *testing.T) {
 }
 
 func TestProcess(t *testing.T) {
+	prereq.Need(t, prereq.Root, prereq.Kcat)
 	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		runIsolated(t, unix.SignalName(signal), func(h *host) {

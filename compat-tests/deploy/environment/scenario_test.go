@@ -1,5 +1,3 @@
-//go:build environment
-
 package environment
 
 import (

@@ -1,5 +1,3 @@
-//go:build environment
-
 package environment
 
 import (
@@ -13,11 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // TestWindowsBuild runs the server and the client commands under wine. packaging/test.sh runs it with
 // minikafka.exe as the binary under test.
 func TestWindowsBuild(t *testing.T) {
+	testtier.OnlyByName(t)
 	require.Equal(t, ".exe", filepath.Ext(os.Getenv(brokerproc.BinaryEnv)), "run packaging/test.sh windows")
 	runIsolated(t, "wine", func(h *host) {
 		h.t.Setenv("WINEPREFIX", h.t.TempDir())

@@ -1,5 +1,3 @@
-//go:build helm
-
 package helm
 
 import (
@@ -13,9 +11,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 func TestChartPassesLint(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	files, err := filepath.Glob(chartDir + "/ci/*-values.yaml")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
@@ -27,6 +28,7 @@ func TestChartPassesLint(t *testing.T) {
 }
 
 func TestChartRejectsInvalidValues(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	const (
 		tls        = "tls.enabled=true,tls.existingSecret=s,"
 		sasl       = "sasl.enabled=true,sasl.existingSecret=s,"
@@ -120,6 +122,7 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 }
 
 func TestChartAcceptsReferencesToSecrets(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	render(t, "shop", valuesFlag("combined"), "--set-json", `state.content.users.node={}`, "--set-json", `config={
 		"delegation.token.secret.key": "${dir:/etc/kafka/extra/passwords:key}",
 		"listener.name.client.plain.sasl.jaas.config": "M required user_a=\"${dir:/etc/kafka/extra/passwords:a}\";",
@@ -127,6 +130,7 @@ func TestChartAcceptsReferencesToSecrets(t *testing.T) {
 }
 
 func TestChartAddsOwnNameToAllowedHosts(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	const key = "minikafka.http.allowed.hosts"
 	for _, c := range [][3]string{
 		{"true", "old.example.com", "old.example.com,shop-minikafka.$(NAMESPACE)"},
@@ -141,6 +145,7 @@ func TestChartAddsOwnNameToAllowedHosts(t *testing.T) {
 }
 
 func TestChartOmitsTrafficPolicyForClusterIP(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	objects := render(t, "shop", "--set", "external.type=ClusterIP,external.trafficPolicy=Local")
 	for _, service := range ofKind(objects, "Service") {
 		assert.Empty(t, specOf[struct{ ExternalTrafficPolicy string }](t, service).ExternalTrafficPolicy)
@@ -148,12 +153,14 @@ func TestChartOmitsTrafficPolicyForClusterIP(t *testing.T) {
 }
 
 func TestChartAcceptsSchemasWithAndWithoutFiles(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	render(t, "shop", "--set", "schemaRegistry.enabled=true", "--set-json", `state={"files": {"a.avsc": "{}"},
 		"content": {"version": 1, "schemas": {"<default>": {"compatibility": "FULL"}, "empty": null,
 		"a": {"versions": [{"schema": "{}"}, {"file": "a.avsc"}, {"file": "./a.avsc"}]}}}}`)
 }
 
 func TestChartRendersAllDigitTagExactly(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	file := filepath.Join(t.TempDir(), "values.yaml")
 	require.NoError(t, os.WriteFile(file, []byte("image: {tag: 123456789012}"), 0o600))
 	for flag, tag := range map[string]string{
@@ -166,6 +173,7 @@ func TestChartRendersAllDigitTagExactly(t *testing.T) {
 }
 
 func TestChartNamesAreValidForLongNames(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	seen := map[string]bool{}
 	for _, last := range []string{"a", "b"} {
 		long := strings.Repeat("x", 70) + last
@@ -192,6 +200,7 @@ func TestChartNamesAreValidForLongNames(t *testing.T) {
 }
 
 func TestChartRestartsPodsOnlyForChangesThatNeedIt(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	template := func(values string) string {
 		set := ofKind(render(t, "shop", valuesFlag("combined"), "--set", values), "StatefulSet")[0]
 		return string(specOf[struct{ Template json.RawMessage }](t, set).Template)
@@ -206,6 +215,7 @@ func TestChartRestartsPodsOnlyForChangesThatNeedIt(t *testing.T) {
 }
 
 func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	for values, want := range map[string][]string{
 		"controllers.replicas=1":                        nil,
 		"controllers.replicas=3,brokers.replicas=1":     nil,
@@ -224,6 +234,7 @@ func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
 }
 
 func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	sets := ofKind(render(t, "shop", "--set", "controllers.dedicated=true,brokers.replicas=3"), "StatefulSet")
 	require.Len(t, sets, 2)
 	for i, turn := range []string{"--turn=0", "--turn=1"} {
@@ -233,6 +244,7 @@ func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
 }
 
 func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	var files []string
 	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {
 		files = append(files, o.Data["state.yaml"])
@@ -241,6 +253,7 @@ func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
 }
 
 func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	type rule struct {
 		From  []any
 		Ports []struct{ Port int }
@@ -260,6 +273,7 @@ func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
 }
 
 func TestChartAlertsAreValidAndSelectOwnJob(t *testing.T) {
+	prereq.Need(t, prereq.Helm, prereq.Prometheus)
 	objects := render(t, "shop", valuesFlag("combined"))
 	require.Contains(t, string(ofKind(objects, "PodMonitor")[0].Spec), `"replacement":"kafka/shop-minikafka"`)
 	rule := ofKind(objects, "PrometheusRule")[0]

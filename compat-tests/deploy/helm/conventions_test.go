@@ -1,5 +1,3 @@
-//go:build helm
-
 package helm
 
 import (
@@ -11,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 // renderAllKinds returns the objects of values that use every template.
@@ -28,6 +28,7 @@ func workloads(t *testing.T, objects []object) (specs []workloadSpec) {
 }
 
 func TestChartNamesNamespaceOfEveryObject(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	for values, want := range map[string]string{"namespaceOverride=": namespace, "namespaceOverride=123": "123"} {
 		for _, o := range renderAllKinds(t, "shop", "--set-string", values) {
 			assert.Equal(t, want, o.Metadata.Namespace, "%s %s", o.Kind, o.Metadata.Name)
@@ -36,6 +37,7 @@ func TestChartNamesNamespaceOfEveryObject(t *testing.T) {
 }
 
 func TestChartOverridesLeaveNoDefaultName(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	for values, want := range map[string]string{"nameOverride=events": "shop-events", "fullnameOverride=bus": "bus"} {
 		objects := renderAllKinds(t, "shop", "--set", values+",namespaceOverride=other")
 		assert.Equal(t, want, ofKind(objects, "StatefulSet")[0].Metadata.Name)
@@ -47,6 +49,7 @@ func TestChartOverridesLeaveNoDefaultName(t *testing.T) {
 }
 
 func TestChartKeepsCommonMetadataOutOfImmutableFields(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	objects := renderAllKinds(t, "shop", "--set", "commonLabels.team=a,commonAnnotations.owner=b")
 	for _, o := range objects {
 		assert.Equal(t, "a", o.Metadata.Labels["team"], "%s %s", o.Kind, o.Metadata.Name)
@@ -63,6 +66,7 @@ func TestChartKeepsCommonMetadataOutOfImmutableFields(t *testing.T) {
 }
 
 func TestChartUsesGlobalValuesOfParentChart(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	parent := t.TempDir()
 	require.NoError(t, os.CopyFS(filepath.Join(parent, "charts/minikafka"), os.DirFS(chartDir)))
 	for name, text := range map[string]string{
@@ -94,6 +98,7 @@ kafka:
 }
 
 func TestChartWithoutPersistenceHasExtraContainersAndNoClaims(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	specs := workloads(t, render(t, "shop", valuesFlag("ephemeral"), "--set", "brokers.replicas=1"))
 	require.Len(t, specs, 2)
 	for _, spec := range specs {
@@ -110,6 +115,7 @@ func TestChartWithoutPersistenceHasExtraContainersAndNoClaims(t *testing.T) {
 
 // Under --reuse-values, the values of the previous chart replace the defaults.
 func TestChartNeedsNoValueThatPreviousChartLacks(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
 	missing := "global=null,nameOverride=null,namespaceOverride=null,commonLabels=null,commonAnnotations=null," +
 		"persistence=null,extraContainers=null,extraInitContainers=null,extraVolumes=null,extraVolumeMounts=null"
 	require.Equal(t, renderAllKinds(t, "shop"), renderAllKinds(t, "shop", "--set", missing))

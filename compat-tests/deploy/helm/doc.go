@@ -1,5 +1,5 @@
-// Package helm tests the Helm chart in packaging/helm/minikafka. Its tests have the build tag helm.
+// Package helm tests the Helm chart in packaging/helm/minikafka.
 //
-// The TestChart tests need only helm. The TestCluster tests share a Kubernetes cluster with a real
+// The TestChart tests need only helm. The subtests of TestKubernetes share a cluster with a real
 // kubelet, which start-cluster runs in harness/sandbox.
 package helm

@@ -1,5 +1,3 @@
-//go:build helm
-
 package helm
 
 import (
@@ -18,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // previousChartCommit has the oldest chart from which an upgrade must work.
@@ -183,7 +183,26 @@ func (c *cluster) requireNoRestart(update func()) {
 	require.Len(c.t, c.podHistory(), count)
 }
 
-func TestClusterAcceptsManifestsAndRejectsUnsafeChanges(t *testing.T) {
+// The subtests share one Kubernetes cluster.
+func TestKubernetes(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kubernetes, prereq.Kubelet, prereq.Helm, prereq.Podman, prereq.Kcat)
+	if !brokerproc.Isolate(t, brokerproc.Sandbox) {
+		return
+	}
+	testtier.Run(t, testtier.Release,
+		testClusterAcceptsManifestsAndRejectsUnsafeChanges,
+		testClusterOfCombinedNodesLosesNothingInRollingUpdate,
+		testClusterWithDedicatedControllersLosesNothingInRollingUpdate,
+		testClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime,
+		testClusterFromTemplateDoesNotReplaceLostVolumeOfOnlyController,
+		testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward,
+		testClusterOfOneNodeWithoutPersistenceRestartsEmpty,
+		testClusterDoesNotStartWithoutRack,
+	)
+}
+
+func testClusterAcceptsManifestsAndRejectsUnsafeChanges(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, startKubernetes())
 	binary, err := brokerproc.Binary()
@@ -191,7 +210,7 @@ func TestClusterAcceptsManifestsAndRejectsUnsafeChanges(t *testing.T) {
 	run(t, "./apiserver.sh", binary)
 }
 
-func TestClusterOfCombinedNodesLosesNothingInRollingUpdate(t *testing.T) {
+func testClusterOfCombinedNodesLosesNothingInRollingUpdate(t *testing.T) {
 	c := newCluster(t, "three-nodes")
 	c.createSecrets()
 	c.createVolumes("-0", "-1", "-2")
@@ -238,7 +257,7 @@ spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, "c
 	require.Len(t, strings.Fields(c.cli("consume shop.internal")), count)
 }
 
-func TestClusterWithDedicatedControllersLosesNothingInRollingUpdate(t *testing.T) {
+func testClusterWithDedicatedControllersLosesNothingInRollingUpdate(t *testing.T) {
 	c := newCluster(t, "two-roles")
 	c.createSecrets()
 	c.createVolumes("-0", "-1", "-2", "-3", "-4", "-brokers-100", "-brokers-101", "-brokers-102")
@@ -270,7 +289,7 @@ func TestClusterWithDedicatedControllersLosesNothingInRollingUpdate(t *testing.T
 	c.requireHealthy(5)
 }
 
-func TestClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
+func testClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c := newCluster(t, "growth")
 	c.createVolumes("-0", "-1", "-2", "-brokers-100")
 	previous := t.TempDir()
@@ -313,7 +332,7 @@ func (c *cluster) applyTemplate(values string) {
 	}
 }
 
-func TestClusterFromTemplateDoesNotReplaceLostVolumeOfOnlyController(t *testing.T) {
+func testClusterFromTemplateDoesNotReplaceLostVolumeOfOnlyController(t *testing.T) {
 	c := newCluster(t, "piped")
 	values := "fullnameOverride=" + strings.Repeat("x", 63) + ",controllers.dedicated=true,brokers.replicas=2," +
 		"tls.enabled=true,tls.existingSecret=credentials,sasl.enabled=true,sasl.existingSecret=credentials"
@@ -357,7 +376,7 @@ func TestClusterFromTemplateDoesNotReplaceLostVolumeOfOnlyController(t *testing.
 	requireNumbers(t, c.cli("consume numbers -o value"))
 }
 
-func TestClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *testing.T) {
+func testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *testing.T) {
 	c := newCluster(t, "ephemeral")
 	c.name = release + "-events"
 	values := []string{valuesFlag("ephemeral"), "--set", "external.firstNodePort=9091"}
@@ -406,7 +425,7 @@ func TestClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *
 	require.NotContains(t, c.cli("topic list"), "numbers")
 }
 
-func TestClusterOfOneNodeWithoutPersistenceRestartsEmpty(t *testing.T) {
+func testClusterOfOneNodeWithoutPersistenceRestartsEmpty(t *testing.T) {
 	c := newCluster(t, "one-node")
 	c.deploy(chartDir, "--set", "persistence.enabled=false")
 	c.requireHealthy(1) // The pod can be ready before its DNS record exists.
@@ -416,7 +435,7 @@ func TestClusterOfOneNodeWithoutPersistenceRestartsEmpty(t *testing.T) {
 	require.NotContains(t, c.cli("topic list"), "numbers")
 }
 
-func TestClusterDoesNotStartWithoutRack(t *testing.T) {
+func testClusterDoesNotStartWithoutRack(t *testing.T) {
 	c := newCluster(t, "no-rack")
 	c.helm(chartDir, "--set", "persistence.enabled=false,rack.enabled=true,rack.podLabel=rack")
 	c.awaitInitFailure("the pod has no label rack")

@@ -1,5 +1,3 @@
-//go:build floods
-
 package badinput
 
 import (
@@ -34,6 +32,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 var memoryLimitMiB = flag.Int("memory-limit", 512, "cgroup limit of the capacity tests in MiB")
@@ -70,7 +70,8 @@ type limitedBroker struct {
 
 // startLimitedBroker starts a broker with the topics "good" and "flood", which has 100 partitions.
 func startLimitedBroker(t *testing.T, properties ...string) *limitedBroker {
-	raiseFileLimit(t, uint64(min(shortOrFull(12_000, 20_000), 20_000))) // 20,000 suffice for 11,250 clients.
+	files := scaled(testtier.Size{CI: 12_000, Release: 20_000}.Get(t))
+	raiseFileLimit(t, uint64(min(files, 20_000))) // 20,000 suffice for 11,250 clients.
 	t.Setenv("GOMEMLIMIT", "")
 	cgroup := newMemoryCgroup(t)
 	b := &limitedBroker{t: t, httpAddr: brokerproc.MustFreeAddr(t)}
@@ -333,13 +334,6 @@ func (b *limitedBroker) dialWorkers() (conns [workers]rawConn) {
 	return conns
 }
 
-func shortOrFull(short, full int) int {
-	if testing.Short() {
-		return scaled(short)
-	}
-	return scaled(full)
-}
-
 func retryIdempotentBatches(b *limitedBroker) int {
 	const partitions = 400
 	b.createTopic("wide", partitions)
@@ -396,13 +390,14 @@ func holdLongPolls(b *limitedBroker) int {
 }
 
 func TestCapacityForOrdinaryClients(t *testing.T) {
+	prereq.Need(t, prereq.Root)
 	for name, run := range map[string]func(*limitedBroker) (count int){
 		"idempotent producers": retryIdempotentBatches,
 		"TLS producers": func(b *limitedBroker) int {
-			return produceOverTLS(b, shortOrFull(800, 2000), 4, 16_000)
+			return produceOverTLS(b, scaled(testtier.Size{CI: 800, Release: 2000}.Get(t)), 4, 16_000)
 		},
 		"idle TLS connections": func(b *limitedBroker) int {
-			return produceOverTLS(b, min(shortOrFull(3000, 10_000), 10_000), 1, 1)
+			return produceOverTLS(b, min(scaled(testtier.Size{CI: 3000, Release: 10_000}.Get(t)), 10_000), 1, 1)
 		},
 		"long polls": holdLongPolls,
 	} {
@@ -440,6 +435,7 @@ func processInBackground(b *limitedBroker) (stop func() error) {
 // One client creates state until it is rejected. The console must report that, other clients must keep
 // working, and the broker must be able to load the state.
 func TestCapacityForState(t *testing.T) {
+	prereq.Need(t, prereq.Root)
 	const heldByFlood = `the largest holder is client \"flood\" at /127.0.0.1`
 	for _, c := range []struct {
 		name, problem, holder string
@@ -479,7 +475,7 @@ func TestCapacityForState(t *testing.T) {
 			rejection: kerr.PolicyViolation, isSlow: true,
 		},
 	} {
-		if testing.Short() && c.isSlow {
+		if c.isSlow && !testtier.IncludesCell(t, testtier.Release) {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {
@@ -518,6 +514,7 @@ func TestCapacityForState(t *testing.T) {
 // A follower gets more producers than twice its own limit, with timestamps that suggest that they are idle.
 // It must deduplicate all of them after a failover, and pause replication before it runs out of memory.
 func TestCapacityOfFollowerWithLowerLimit(t *testing.T) {
+	prereq.Need(t, prereq.Root)
 	const partitions, beyondHeadroom, beyondPool = 100, 1000, 1600
 	t.Setenv("GOMEMLIMIT", "")
 	spec := brokerproc.SingleController(brokerproc.MiniKafka, 2, "auto.leader.rebalance.enable=false",
@@ -876,6 +873,7 @@ func connectionKinds() []stateKind {
 }
 
 func TestCapacityAccountingMatchesMeasuredMemory(t *testing.T) {
+	prereq.Need(t, prereq.Root)
 	const noiseBytes = 3 << 19
 	for _, kind := range slices.Concat(groupKinds(), transactionKinds(), metadataKinds(), connectionKinds()) {
 		t.Run(kind.name, func(t *testing.T) {

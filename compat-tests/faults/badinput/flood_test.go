@@ -1,5 +1,3 @@
-//go:build floods
-
 package badinput
 
 import (
@@ -7,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -24,11 +21,15 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 const containerLimit = 256 << 20
 
-var floodTimeout = flag.Duration("flood-time", 10*time.Second, "maximum duration of each flood")
+// floodDeadline returns the time at which a flood that starts now ends.
+func floodDeadline(t *testing.T) time.Time {
+	return time.Now().Add(testtier.Duration{CI: 2 * time.Second, Release: 10 * time.Second}.Get(t))
+}
 
 // flooder opens connections that stay open until the end of a subtest.
 type flooder struct {
@@ -214,7 +215,7 @@ func repeatLeaderJoin(f *flooder) {
 		joined = described.(*kmsg.DescribeGroupsResponse).Groups[0].Members
 	}
 	require.Len(f.t, leader.request(join(first.MemberID, 0)).(*kmsg.JoinGroupResponse).Members, 1+members)
-	f.deadline = time.Now().Add(*floodTimeout)
+	f.deadline = floodDeadline(f.t)
 	f.hold(f.broker.Addr, 100, encode(join(first.MemberID, 0)))
 	for _, m := range joined { // The following floods need the memory for large members.
 		leader.request(&kmsg.LeaveGroupRequest{Group: "large", MemberID: m.MemberID})
@@ -336,13 +337,13 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 	for _, c := range append(stateFloods(), connectionFloods()...) {
 		t.Run(c.name, func(t *testing.T) {
 			stop := produceInBackground(t, steady)
-			c.run(&flooder{t, b, httpAddr, time.Now().Add(*floodTimeout)})
+			c.run(&flooder{t, b, httpAddr, floodDeadline(t)})
 			requireNewClientServed(t, b, c.name)
 			require.NoError(t, stop())
 			current, peak, err := b.RSS()
 			require.NoError(t, err)
 			t.Logf("RSS %d MiB, peak %d MiB", current>>20, peak>>20)
-			if testing.Short() {
+			if !testtier.AtLeast(t, testtier.Release) {
 				// On a loaded host the broker reaches its GOMEMLIMIT, and the remaining tenth of the limit does
 				// not cover the executable's pages. A cgroup reclaims those instead of killing the broker.
 				mapped, err := b.FileBackedRSS()

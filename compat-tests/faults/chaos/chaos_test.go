@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package chaos
 
 import (
@@ -31,10 +29,11 @@ import (
 
 	"minikafka/compat-tests/faults/txncheck"
 	"minikafka/compat-tests/faults/txncheck/history"
+	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 var (
-	duration    = flag.Duration("duration", time.Minute, "how long to inject faults")
 	seed        = flag.Uint64("seed", 0, "random seed for faults and clients; 0 picks a seed")
 	nodeCount   = flag.Int("nodes", 3, "number of nodes")
 	controllers = flag.Int("controllers", 0, "number of nodes that are also controllers; 0 means all")
@@ -51,6 +50,12 @@ var (
 )
 
 func TestNoDataLossUnderHostFaults(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
+	if *seed == 0 && !testtier.AtLeast(t, testtier.Release) {
+		*seed = 1 // The seed selects the faults, so CI applies the same ones to every change.
+	}
 	if *seed == 0 {
 		*seed = rand.Uint64()
 	}
@@ -109,11 +114,12 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	if !*apacheKafka {
 		injectFaults = n.withBalancer(injectFaults)
 	}
+	duration := testtier.Duration{CI: time.Minute, Release: 4 * time.Minute, Endurance: 10 * time.Minute}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker:              c,
 		Replicas:            int16(*replicas),
 		Seed:                *seed,
-		Duration:            *duration,
+		Duration:            duration.Get(t),
 		Producers:           6,
 		Processors:          3,
 		IdempotentProducers: 6,

@@ -8,9 +8,6 @@
 // reported healthy after a partition has rejected writes for 60 seconds, nor unhealthy because of a
 // reassignment.
 //
-// The same hosts run each runtime fault once (NAME=matrix-hosts), and heavy load without faults
-// (NAME=no-false-alarm).
-//
-// Run it as root with `make chaos NAME=chaos`, which creates temporary network and mount
-// namespaces.
+// The same hosts run each runtime fault once, and heavy load without faults. These tests need root,
+// and create temporary network and mount namespaces.
 package chaos

@@ -1,12 +1,9 @@
-//go:build powerloss
-
 package chaos
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -26,26 +23,32 @@ import (
 	"minikafka/compat-tests/faults/txncheck"
 	"minikafka/compat-tests/faults/txncheck/history"
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
-
-var outages = flag.Int("outages", 100, "number of simultaneous power failures of all nodes")
 
 const durableMode = "log.flush.interval.messages=1"
 
 var errAcknowledgedWriteLost = errors.New("an acknowledged write is lost")
 
 func TestDurableClusterSurvivesOutages(t *testing.T) {
-	result, err := runOutages(t, *outages, durableMode)
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
+	outages := testtier.Size{CI: 3, Release: 10, Endurance: 100}.Get(t)
+	result, err := runOutages(t, outages, durableMode)
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Summary(report))
 	require.Empty(t, report.Anomalies[:min(len(report.Anomalies), 20)])
-	require.GreaterOrEqual(t, report.Committed, *outages)
+	require.GreaterOrEqual(t, report.Committed, outages)
 	require.Positive(t, report.Copied)
 }
 
 // The test above is not vacuous. It takes more than one outage only if the kernel has just written back.
 func TestDefaultClusterLosesWritesInOutages(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	_, err := runOutages(t, 20)
 	require.ErrorIs(t, err, errAcknowledgedWriteLost)
 	t.Log(err)

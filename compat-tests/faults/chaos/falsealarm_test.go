@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package chaos
 
 import (
@@ -24,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // repairMessages holds a part of each log line with which a node starts a repair or reports its cause.
@@ -96,6 +95,10 @@ func requireMessagesInBinary(t *testing.T) {
 }
 
 func TestHeavyLoadCausesNoRepair(t *testing.T) {
+	testtier.Require(t, testtier.Endurance)
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	requireMessagesInBinary(t)
 	c := newCluster(t, clusterOptions{nodes: 4, controllers: 3, replicas: 3, diskMegabytes: 2048},
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5",
@@ -113,7 +116,7 @@ func TestHeavyLoadCausesNoRepair(t *testing.T) {
 		}
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
-		ctx, stop := context.WithTimeout(ctx, *duration)
+		ctx, stop := context.WithTimeout(ctx, time.Hour)
 		defer stop()
 		// Large records saturate the disks, and small ones the CPUs.
 		for topic, valueSize := range map[string]int{retainedTopic: 8 << 10, keyedTopic: 256} {

@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package chaos
 
 import (

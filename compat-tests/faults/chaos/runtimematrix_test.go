@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package chaos
 
 import (
@@ -7,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -30,15 +27,12 @@ import (
 
 	"minikafka/compat-tests/faults/txncheck"
 	"minikafka/compat-tests/faults/txncheck/history"
+	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // This file runs the faults of the runtime matrix (internal/testutil/testcluster) against processes, with the
 // default timeouts. Each node leads one canary partition and follows the others.
-
-var (
-	cellFilter    = flag.String("cells", "", "run only the runtime faults whose fault/target name matches this pattern")
-	runtimeReport = flag.String("runtime.report", "", "write the results of the runtime faults to this Markdown file")
-)
 
 const (
 	// runtimeFaultDuration exceeds log.dir.failure.timeout.ms, so that the failover happens during the fault.
@@ -124,8 +118,12 @@ type runtimeMatrix struct {
 }
 
 func TestRuntimeFaultsOnProcesses(t *testing.T) {
-	selected, err := regexp.Compile(*cellFilter)
-	require.NoError(t, err)
+	testtier.Require(t, testtier.Release)
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
+	// The matrix in one process has all other faults.
+	isReleaseCell := regexp.MustCompile(`^(frozen|blocked-log-output)/(broker|controller)`).MatchString
 	c := newCluster(t, clusterOptions{nodes: 3, controllers: 3, replicas: 3, diskMegabytes: 512},
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "log.roll.ms=30000",
 		"log.retention.check.interval.ms=5000", fmt.Sprint("max.connections=", maxConnections))
@@ -143,28 +141,28 @@ func TestRuntimeFaultsOnProcesses(t *testing.T) {
 		for _, f := range runtimeFaults() {
 			for _, target := range runtimeTargets() {
 				name := f.name + "/" + target
-				if !selected.MatchString(name) {
+				if !isReleaseCell(name) && !testtier.IncludesCell(t, testtier.Endurance) {
 					continue
 				}
-				cells++
-				m.results[name] = "**failed**"
-				result, err := m.runCell(t, f, target)
-				if err != nil {
-					return fmt.Errorf("%s: %w", name, err)
+				hasPassed := t.Run(name, func(cell *testing.T) {
+					cells++
+					m.results[name] = "**failed**"
+					result, err := m.runCell(t, f, target) // The cluster outlives the cell.
+					require.NoError(cell, err)
+					m.results[name] = result
+				})
+				if !hasPassed {
+					return fmt.Errorf("cell %s failed", name)
 				}
-				m.results[name] = result
 			}
 		}
 		return nil
 	})
-	require.Positive(t, cells, "-cells matches nothing")
+	require.Positive(t, cells, "-run matches no cell")
 }
 
 // writeReport writes the table of docs/internals/fault-matrices.md.
 func (m *runtimeMatrix) writeReport(t *testing.T) {
-	if *runtimeReport == "" {
-		return
-	}
 	table := []byte("| Fault | Broker | Active controller | All nodes |\n|---|---|---|---|\n")
 	for _, f := range runtimeFaults() {
 		table = fmt.Appendf(table, "| %s |", f.name)
@@ -173,7 +171,7 @@ func (m *runtimeMatrix) writeReport(t *testing.T) {
 		}
 		table = append(table, '\n')
 	}
-	assert.NoError(t, os.WriteFile(*runtimeReport, table, 0o600))
+	assert.NoError(t, os.WriteFile(filepath.Join(testtier.OutputDir(t), "report.md"), table, 0o600))
 }
 
 // runUnderCheckedLoad starts the cluster and calls run while the availability monitor and the steady

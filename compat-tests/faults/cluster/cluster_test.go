@@ -19,12 +19,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 var (
-	faultCount      = flag.Int("faults", 9, "number of faults to inject")
 	seed            = flag.Uint64("seed", 0, "random seed for choosing brokers; 0 picks a seed")
-	faultFilter     = flag.String("only", "", "inject only this fault: kill -9, restart or SIGSTOP")
 	sigstopDuration = flag.Duration("pause", 2*time.Second,
 		"duration of a SIGSTOP fault; the broker is fenced after 9 s")
 	allControllers = flag.Bool("quorum", false,
@@ -189,13 +188,11 @@ func (l *produceWorkload) electPreferredLeaders() {
 	l.awaitRecovery()
 }
 
-// faultForRound returns the fault for round i, cycling through the faults that -only selects.
-func faultForRound(i int) fault {
-	kinds := slices.DeleteFunc(slices.Clone(brokerFaults), func(f fault) bool {
-		return *faultFilter != "" && f.name != *faultFilter
-	})
-	return kinds[i%len(kinds)]
-}
+// faultCount is the number of faults of a test at the ci level: three of each kind.
+const faultCount = 9
+
+// faultForRound returns the fault for round i, cycling through all kinds.
+func faultForRound(i int) fault { return brokerFaults[i%len(brokerFaults)] }
 
 // pausesByFault maps a fault name to the client pauses that it caused.
 type pausesByFault map[string][]time.Duration
@@ -255,7 +252,8 @@ func TestNoAcknowledgedRecordIsLostWhileBrokersFail(t *testing.T) {
 	}
 	nodes := brokerproc.StartCluster(t, layout(brokerproc.MiniKafka, 3)).Nodes
 	l := startWorkload(t, nodes)
-	l.injectFaults(nodes, from, *faultCount, rng).log(t)
+	faults := testtier.Size{CI: faultCount, Endurance: 200}.Get(t)
+	l.injectFaults(nodes, from, faults, rng).log(t)
 	l.stopAndVerify()
 }
 

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"flag"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -14,12 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
-var (
-	controllerKills = flag.Int("kills", 2, "number of times to kill the active dedicated controller")
-	quorumSize      = flag.Int("controllers", 3, "number of dedicated controllers")
-)
+// quorumSize is the number of dedicated controllers.
+const quorumSize = 3
 
 // groupConsumer consumes the workload's topic as the only member of a group.
 type groupConsumer struct {
@@ -60,10 +58,10 @@ func (f *groupConsumer) resetMaxPause(t *testing.T) time.Duration {
 // test logs client pauses along with a fault-free baseline.
 func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
 	nodes := brokerproc.StartCluster(t, brokerproc.ClusterSpec{InitialNodes: slices.Concat(
-		slices.Repeat([]brokerproc.NodeSpec{{Roles: brokerproc.ControllerOnly}}, *quorumSize),
+		slices.Repeat([]brokerproc.NodeSpec{{Roles: brokerproc.ControllerOnly}}, quorumSize),
 		slices.Repeat([]brokerproc.NodeSpec{{Roles: brokerproc.BrokerOnly}}, 3),
 	)}).Nodes
-	controllers, brokers := nodes[:*quorumSize], nodes[*quorumSize:]
+	controllers, brokers := nodes[:quorumSize], nodes[quorumSize:]
 	l := startWorkload(t, brokers)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -81,7 +79,8 @@ func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
 		brokerFaults[0],
 	}
 	observed := pausesByFault{}
-	for i := range *controllerKills * len(phases) {
+	kills := testtier.Size{CI: 2, Release: 6, Endurance: 100}.Get(t)
+	for i := range kills * len(phases) {
 		f := phases[i%len(phases)]
 		recordPause := func(clientName string, pause time.Duration) {
 			observed[clientName+", "+f.name] = append(observed[clientName+", "+f.name], pause.Round(time.Millisecond))

@@ -1,9 +1,6 @@
-//go:build kafka
-
 package cluster
 
 import (
-	"flag"
 	"slices"
 	"testing"
 	"time"
@@ -13,16 +10,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
-
-var kafkaFaults = flag.Int("kafka-faults", 9, "number of faults to inject into Apache Kafka")
 
 // The test measures producer pauses under the same faults on minikafka and on Apache Kafka.
 func TestProducerPausesVsKafka(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kafka)
 	for _, c := range []struct {
 		impl   brokerproc.Implementation
 		faults int
-	}{{brokerproc.MiniKafka, *faultCount}, {brokerproc.ApacheKafka, *kafkaFaults}} {
+	}{{brokerproc.MiniKafka, 30}, {brokerproc.ApacheKafka, faultCount}} {
 		t.Run(string(c.impl), func(t *testing.T) {
 			rng := newSeededRand(t, 0)
 			nodes := brokerproc.StartCluster(t, brokerproc.SingleController(c.impl, 3)).Nodes
@@ -35,12 +34,16 @@ func TestProducerPausesVsKafka(t *testing.T) {
 
 // Running the follower fetching test against Apache Kafka validates its expectations.
 func TestRackAwareFetchOnApacheKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	testRackAwareFetch(t, brokerproc.ApacheKafka)
 }
 
 // The test measures the time from starting three combined nodes to the first fully replicated
 // record. Formatting Apache Kafka's directories is not included.
 func TestTimeToFirstRecordVsKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	for _, impl := range []brokerproc.Implementation{brokerproc.MiniKafka, brokerproc.ApacheKafka} {
 		t.Run(string(impl), func(t *testing.T) {
 			c := brokerproc.NewCluster(t, brokerproc.CombinedNodes(impl, 3))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -23,10 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
-
-var targetActiveController = flag.Bool("active", false,
-	"in the quorum test, always fail the active controller instead of a random node")
 
 // activeController returns the index of the node that leads the metadata quorum.
 func activeController(t *testing.T, client *kgo.Client) (index int) {
@@ -263,6 +260,16 @@ func readMetadataBatches(t *testing.T, node *brokerproc.Broker) map[uint64][]byt
 // Acknowledged records and metadata changes must survive the failure of any node, including the
 // active controller.
 func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
+	checkControllerFaults(t, faultCount, false)
+}
+
+func TestMetadataStaysConsistentWhileActiveControllerIsKilled(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	checkControllerFaults(t, testtier.Size{Release: 6, Endurance: 100}.Get(t), true)
+}
+
+// checkControllerFaults applies each kind of fault to random nodes, or kills only the active controller.
+func checkControllerFaults(t *testing.T, faults int, killsActive bool) {
 	rng := newSeededRand(t, 1)
 	start := time.Now()
 	// With the default timeouts, a SIGSTOP fault would end before it causes an election.
@@ -285,9 +292,10 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 	go func() { failed <- d.run(ctx) }()
 	consumer := startGroupConsumer(ctx, l)
 	records, polls, adminPauses := pausesByFault{}, pausesByFault{}, pausesByFault{}
-	for i := range *faultCount {
+	for i := range faults {
 		f, victim := faultForRound(i), rng.IntN(len(nodes))
-		if *targetActiveController {
+		if killsActive {
+			f = brokerFaults[0]
 			victim = activeController(t, l.producers[0].client)
 		}
 		d.resetMaxPause()

@@ -1,5 +1,3 @@
-//go:build sharefaults
-
 package cluster
 
 import (
@@ -21,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -65,7 +64,8 @@ func TestShareGroupLosesNothingAndKeepsAcknowledgements(t *testing.T) {
 			members.Go(func() { m.run(consuming) })
 		}
 	}
-	for i := range *faultCount {
+	faults := testtier.Size{CI: 12, Release: 24, Endurance: 100}.Get(t)
+	for i := range faults {
 		w.awaitProgress()
 		w.injectFault(i, rng.IntN(len(w.nodes)))
 		awaitISR(t, kadm.NewClient(w.client))

@@ -1,5 +1,3 @@
-//go:build sharefaults
-
 package cluster
 
 import (

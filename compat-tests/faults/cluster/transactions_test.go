@@ -92,7 +92,7 @@ func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
 		producers[i] = &txnProducer{id: fmt.Sprint("producer-", i), addrs: addrs, outcomes: map[string]txnOutcome{}}
 		running.Go(func() { producers[i].run(ctx, t) })
 	}
-	for i := range *faultCount {
+	for i := range faultCount {
 		awaitISR(t, admin)
 		start := time.Now()
 		// Spare node 1, the only controller.

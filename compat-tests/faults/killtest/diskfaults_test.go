@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package killtest
 
 import (
@@ -107,6 +105,9 @@ func countSequentialRecords(t *testing.T, b *brokerproc.Broker, partition int32)
 
 // The test produces until the disk of the second log directory is full.
 func TestDiskFullLeavesOtherLogDirWritable(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 48)
 	filler := filepath.Join(d.Dir, "filler")
 	require.NoError(t, os.WriteFile(filler, make([]byte, 16<<20), 0o600))
@@ -132,6 +133,9 @@ func TestDiskFullLeavesOtherLogDirWritable(t *testing.T) {
 // The metadata log is on the full disk too. Creating and deleting topics must still work, and a
 // deletion must free space.
 func TestDiskFullRejectsProduceButAllowsTopicChanges(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 48)
 	b, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"), "log.segment.delete.delay.ms=0")
 	require.NoError(t, err)
@@ -189,6 +193,9 @@ func isTraced(b *brokerproc.Broker) bool {
 
 // The test uses strace to fail one fdatasync of a log segment.
 func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 256)
 	b, good, bad := startWithTwoLogDirs(t, d, "log.flush.interval.messages=1")
 	acked, err := produceUntilError(t, b, bad, 0, 1000, 20)
@@ -228,6 +235,9 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 // As in Apache Kafka, the partitions of an unreadable directory have no leader and are not
 // recreated empty in the other directory.
 func TestUnreadableLogDirAtStartupLeavesOtherDirOnline(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 64)
 	b, good, bad := startWithTwoLogDirs(t, d)
 	for _, p := range []int32{good, bad} {

@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package killtest
 
 import (
@@ -23,6 +21,9 @@ import (
 // thread that the Go scheduler considers running, so such a thread blocked in a write would stall
 // the whole process.
 func TestStalledDiskDoesNotBlockOtherLogDirs(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	t.Setenv("GOGC", "1") // Make the broker collect garbage continuously.
 	d := loopdisk.New(t, 256)
 	b, good, bad := startWithTwoLogDirs(t, d)

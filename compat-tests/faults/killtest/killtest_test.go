@@ -26,10 +26,7 @@ import (
 	"minikafka/compat-tests/harness/brokerproc"
 )
 
-var (
-	cycles = flag.Int("cycles", 10, "number of produce, crash, restart and verify cycles")
-	seed   = flag.Uint64("seed", 0, "random seed for kill times; 0 uses the clock")
-)
+var seed = flag.Uint64("seed", 0, "random seed for kill times; 0 uses the clock")
 
 const (
 	partitions  = 3
@@ -81,6 +78,7 @@ type crashTest struct {
 	t                *testing.T
 	broker           *brokerproc.Broker
 	histories        [partitions]*sendHistory
+	cycles           int // number of produce, crash, restart and verify cycles
 	writers          int32
 	acks             atomic.Int64 // number of acknowledged records in all cycles
 	rng              *rand.Rand
@@ -95,19 +93,20 @@ type crashTest struct {
 // Every cycle runs one idempotent and one non-idempotent producer per partition. The package
 // comment lists the guarantees.
 func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
+	const cycles = 10
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
 	}
-	t.Logf("%d cycles, seed %d", *cycles, s)
+	t.Logf("%d cycles, seed %d", cycles, s)
 	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
-	r := &crashTest{t: t, broker: broker, crash: broker.Kill, rng: rand.New(rand.NewPCG(s, 1))}
+	r := &crashTest{t: t, broker: broker, crash: broker.Kill, cycles: cycles, rng: rand.New(rand.NewPCG(s, 1))}
 	for i := range r.histories {
 		r.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
 	}
-	for cycle := range *cycles {
+	for cycle := range cycles {
 		start := time.Now()
 		require.NoError(t, broker.Run(), "start of cycle %d", cycle)
 		r.maxStart = max(r.maxStart, time.Since(start))
@@ -119,9 +118,9 @@ func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
 		r.produceAndKill()
 	}
 	require.NoError(t, broker.Run())
-	r.verify(*cycles)
+	r.verify(cycles)
 	total, acked := r.countRecords()
-	require.Greater(t, acked, *cycles, "test is vacuous: too few records were acknowledged")
+	require.Greater(t, acked, cycles, "test is vacuous: too few records were acknowledged")
 	t.Logf("%d records sent, %d acknowledged, none lost; slowest startup %s", total, acked, r.maxStart)
 }
 
@@ -211,7 +210,7 @@ func (r *crashTest) countRecords() (total, acked int) {
 // verify checks the records of the latest cycle. It checks the entire log every 25th cycle, after
 // the last cycle and in lossy mode.
 func (r *crashTest) verify(cycle int) {
-	all := cycle%25 == 0 || cycle == *cycles || r.lossy
+	all := cycle%25 == 0 || cycle == r.cycles || r.lossy
 	for p := range int32(partitions) {
 		from := r.verified[p]
 		if all {

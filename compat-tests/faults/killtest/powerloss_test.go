@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package killtest
 
 import (
@@ -24,16 +22,23 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/compat-tests/harness/loopdisk"
+	"minikafka/internal/testutil/testtier"
 )
+
+func powerFailures(t *testing.T) int { return testtier.Size{CI: 5, Release: 10, Endurance: 50}.Get(t) }
 
 // With log.flush.interval.messages=1, every acknowledged record must be durable.
 func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	p := newPowerLossTest(t, "log.flush.interval.messages=1")
-	p.runCycles(*cycles)
+	cycles := powerFailures(t)
+	p.runCycles(cycles)
 	total, acked := p.countRecords()
-	require.Greater(t, acked, *cycles, "test is vacuous: too few records were acknowledged")
+	require.Greater(t, acked, cycles, "test is vacuous: too few records were acknowledged")
 	t.Logf("%d power failures: %d records sent, %d acknowledged, none lost; %d topics created, none lost; slowest startup %s",
-		*cycles, total, acked, len(p.topics), p.maxStart)
+		cycles, total, acked, len(p.topics), p.maxStart)
 }
 
 // Without flushing (Kafka's default), power loss may drop recent records, but the broker must start
@@ -41,9 +46,12 @@ func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {
 // newer segment survives while the tail of an older one is lost, a strict partition stays offline, and
 // the test truncates it. Otherwise it would continue with a hole.
 func TestPowerLossWithoutFlushLosesASuffix(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	p := newPowerLossTest(t, "minikafka.sole.replica.strict.enable=true")
 	p.lossy = true
-	p.runCycles(max(*cycles/2, 5))
+	p.runCycles(max(powerFailures(t)/2, 5))
 	total, acked := p.countRecords()
 	require.Positive(t, acked)
 	require.Positive(t, p.lost, "test is vacuous: no power failure lost a record")
@@ -78,7 +86,7 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	p := &powerLossTest{disk: d, topics: map[string]kadm.TopicID{}, firstRecordAcked: map[string]bool{}}
-	p.crashTest = &crashTest{t: t, broker: broker, rng: rand.New(rand.NewPCG(s, 1))}
+	p.crashTest = &crashTest{t: t, broker: broker, cycles: powerFailures(t), rng: rand.New(rand.NewPCG(s, 1))}
 	p.crash = func() error { return cutPower(broker, d) }
 	for i := range p.histories {
 		p.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
@@ -255,11 +263,15 @@ func (p *powerLossTest) produceFirstRecord(ctx context.Context, cl *kgo.Client, 
 
 // This is TestTransactionsAreAtomicUnderKill with power loss instead of SIGKILL.
 func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
 	}
-	t.Logf("%d power failures, seed %d", *cycles, s)
+	cycles := powerFailures(t)
+	t.Logf("%d power failures, seed %d", cycles, s)
 	d := loopdisk.New(t, 4096)
 	broker, err := brokerproc.New(t.TempDir(), "log.flush.interval.messages=1", "log.segment.bytes=1048576",
 		"transaction.state.log.num.partitions=5", "log.dirs="+filepath.Join(d.Dir, "data"))
@@ -269,7 +281,7 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	createTxnTopic(t, broker.Addr)
 	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
-	for i := range *cycles {
+	for i := range cycles {
 		history.awaitCommits(t, i+1)
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
 		require.NoError(t, cutPower(broker, d))
@@ -281,12 +293,15 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	stop()
 	require.NoError(t, broker.Run())
 	awaitNoOpenTransactions(t, broker.Addr)
-	verifyTxns(t, broker.Addr, history, *cycles)
+	verifyTxns(t, broker.Addr, history, cycles)
 }
 
 // A killed process's unsynced writes are only guaranteed to be visible on the same mount, so a
 // remount must trigger log recovery.
 func TestDiskRemountAfterKillTriggersLogRecovery(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 256)
 	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)

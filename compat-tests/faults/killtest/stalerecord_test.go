@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package killtest
 
 import (
@@ -22,6 +20,9 @@ import (
 // the size, leaving a record beyond the end of the file. A second can keep the size but not the
 // page. The stale record must not then replace a newer acknowledged record.
 func TestPowerLossDoesNotResurrectLostRecord(t *testing.T) {
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	d := loopdisk.New(t, 256)
 	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)

@@ -3,7 +3,6 @@ package killtest
 import (
 	"context"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -17,9 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
-
-var txnKills = flag.Int("txnkills", 20, "number of broker kills in the transaction test")
 
 const (
 	txnTopic             = "txnkill"
@@ -67,11 +65,20 @@ func (l *txnHistory) awaitCommits(t *testing.T, n int) {
 // read_committed consumer must then see all records of committed transactions, none of aborted
 // ones, and all or none if the commit was unacknowledged. No transaction may outlive its timeout.
 func TestTransactionsAreAtomicUnderKill(t *testing.T) {
+	checkTransactionsUnderKill(t, testtier.Size{CI: 20, Endurance: 1000}.Get(t))
+}
+
+func TestTransactionsV1AreAtomicUnderKill(t *testing.T) {
+	brokerproc.UseTransactionsV1(t)
+	checkTransactionsUnderKill(t, testtier.Size{CI: 20, Endurance: 200}.Get(t))
+}
+
+func checkTransactionsUnderKill(t *testing.T, kills int) {
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
 	}
-	t.Logf("%d kills, seed %d", *txnKills, s)
+	t.Logf("%d kills, seed %d", kills, s)
 	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
@@ -79,7 +86,7 @@ func TestTransactionsAreAtomicUnderKill(t *testing.T) {
 	createTxnTopic(t, broker.Addr)
 	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
-	for i := range *txnKills {
+	for i := range kills {
 		history.awaitCommits(t, i+1)
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
 		require.True(t, broker.Running(), "broker exited unexpectedly")
@@ -91,7 +98,7 @@ func TestTransactionsAreAtomicUnderKill(t *testing.T) {
 	stop()
 	require.NoError(t, broker.Run())
 	awaitNoOpenTransactions(t, broker.Addr)
-	verifyTxns(t, broker.Addr, history, *txnKills)
+	verifyTxns(t, broker.Addr, history, kills)
 }
 
 // startTxnProducers runs all producers until stop is called.

@@ -1,10 +1,10 @@
 // Package soak runs one mixed workload against secured clusters of real processes, in two tests.
 //
-// TestSoak (`make chaos NAME=soak`) enables every feature on three nodes, mirrors them to three more,
+// TestSoak enables every feature on three nodes, mirrors them to three more,
 // and injects seeded faults for two hours. Node 1 of each cluster is never restarted, so that its
 // resource usage reveals leaks.
 //
-// TestUpgrade (`make chaos NAME=upgrade`) replaces the binary of each node under load, from an earlier
+// TestUpgrade replaces the binary of each node under load, from an earlier
 // commit to the current one and back.
 //
 // Package txncheck provides the transactional clients, and checks their complete history at the end.

@@ -1,5 +1,3 @@
-//go:build soak
-
 package soak
 
 import (
@@ -121,7 +119,7 @@ func (r *soakRun) injectFaults(ctx context.Context, rng *rand.Rand) {
 				candidates = s.Nodes[1:]
 			}
 			b := candidates[rng.IntN(len(candidates))]
-			if !sleep(ctx, *faultInterval/2+time.Duration(rng.Int64N(int64(*faultInterval)))) {
+			if !sleep(ctx, faultInterval/2+time.Duration(rng.Int64N(int64(faultInterval)))) {
 				return
 			}
 			require.True(r.t, s.Running(), "a node of the %s has exited", s.name)

@@ -1,5 +1,3 @@
-//go:build soak
-
 package soak
 
 import (
@@ -18,11 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-const (
-	mebibyte = 1 << 20
-	// minLevelDuration is the shortest run that has enough samples for the level checks.
-	minLevelDuration = 40 * time.Minute
-)
+const mebibyte = 1 << 20
 
 var (
 	liveHeap    = resource{"live heap (MiB)", 2}
@@ -51,7 +45,7 @@ func (r *soakRun) monitor(ctx context.Context) {
 		line := fmt.Sprintf("minute %d: %d operations, %d failed, %d violations",
 			minute, successes, failures, r.violations.Load())
 		for _, s := range []*site{r.site, r.mirror} {
-			usage, err := s.measureUsage(ctx, minute)
+			usage, err := s.measureUsage(ctx, minute, r.reportDir)
 			if err != nil {
 				line += fmt.Sprintf("\n%s: no sample: %v", s.name, err)
 				continue
@@ -71,14 +65,14 @@ func (r *soakRun) monitor(ctx context.Context) {
 }
 
 // measureUsage returns the resource usage of node 1. Every ten minutes, it saves profiles to diagnose a leak.
-func (s *site) measureUsage(ctx context.Context, minute int) (map[resource]float64, error) {
+func (s *site) measureUsage(ctx context.Context, minute int, profileDir string) (map[resource]float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 25*time.Second)
 	defer cancel()
 	// The heap profile runs the garbage collector, so that the heap metric excludes garbage.
 	for name, query := range map[string]string{"heap": "?gc=1", "goroutine": ""} {
 		profile, err := s.getDiagnostics(ctx, 1, "/debug/pprof/"+name+query)
 		if err == nil && minute%10 == 0 {
-			path := filepath.Join(*reportDir, fmt.Sprintf("%s-%s-%03d.pprof", s.name, name, minute))
+			path := filepath.Join(profileDir, fmt.Sprintf("%s-%s-%03d.pprof", s.name, name, minute))
 			err = os.WriteFile(path, []byte(profile), 0o600)
 		}
 		if err != nil {
@@ -147,9 +141,9 @@ func (r *soakRun) writeReport() {
 		result = "FAILED; see the test's output"
 	}
 	report := fmt.Sprintf("# Soak test\n\nResult: %s. Faults for %v with seed %d; %d violations.\n\n%s",
-		result, *duration, *seed, r.violations.Load(), &b)
+		result, duration, *seed, r.violations.Load(), &b)
 	r.t.Log(report)
-	assert.NoError(r.t, os.WriteFile(filepath.Join(*reportDir, "report.md"), []byte(report), 0o600))
+	assert.NoError(r.t, os.WriteFile(filepath.Join(r.reportDir, "report.md"), []byte(report), 0o600))
 }
 
 var (
@@ -172,10 +166,6 @@ func (r *soakRun) reportTaskFailures(b *strings.Builder) {
 }
 
 func (r *soakRun) reportLevels(b *strings.Builder) {
-	if *duration < minLevelDuration {
-		fmt.Fprintf(b, "Resource usage was NOT checked, which needs a run of %v.\n", minLevelDuration)
-		return
-	}
 	b.WriteString("| Node 1 of | Resource | Early | Late |\n|---|---|--:|--:|\n")
 	for _, s := range []*site{r.site, r.mirror} {
 		for _, res := range resources {

@@ -1,5 +1,3 @@
-//go:build soak
-
 package soak
 
 import (
@@ -19,14 +17,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
-var (
-	duration      = flag.Duration("duration", 2*time.Hour, "duration of the faults")
-	seed          = flag.Uint64("seed", 0, "seed of the faults; 0 picks one")
-	faultInterval = flag.Duration("fault-interval", 30*time.Second, "mean time between a recovery and the next fault")
-	reportDir     = flag.String("report", "", "directory for the report and the profiles; the default is temporary")
-)
+// duration is the time for which TestSoak injects faults.
+const duration = 2 * time.Hour
+
+// faultInterval is the mean time between a recovery and the next fault.
+const faultInterval = 30 * time.Second
+
+var seed = flag.Uint64("seed", 0, "seed of the faults; 0 picks one")
 
 const (
 	mirrorName = "dr"
@@ -43,21 +43,20 @@ type soakRun struct {
 	mirror     *site
 	schemas    *schemaClient
 	started    time.Time
+	reportDir  string                     // For the report and the profiles.
 	recoveries map[string][]time.Duration // By fault: the times from the injection until the recovery.
 	samples    map[series][]sample
 	features   map[string]activity // The progress when the faults ended.
 }
 
 func TestSoak(t *testing.T) {
+	testtier.Require(t, testtier.Endurance)
 	if *seed == 0 {
 		*seed = rand.Uint64()
 	}
-	if *reportDir == "" {
-		*reportDir = t.TempDir()
-	}
-	// A short run lowers the retention so that it sees records expire.
-	retention := min(max(*duration/2, 2*time.Minute), 5*time.Minute)
+	const retention = 5 * time.Minute
 	r := &soakRun{
+		reportDir:  testtier.OutputDir(t),
 		workload:   newWorkload(newSite(t, "source", 3, brokerproc.StaticQuorum), retention),
 		mirror:     newSite(t, "mirror", 3, brokerproc.DynamicQuorum),
 		started:    time.Now(),
@@ -77,7 +76,7 @@ func TestSoak(t *testing.T) {
 	r.startSites()
 	r.startFeatures()
 	monitor.running.Go(func() { r.monitor(monitor.ctx) })
-	r.runTransactions(*seed, *duration, func(ctx context.Context) {
+	r.runTransactions(*seed, duration, func(ctx context.Context) {
 		r.injectFaults(ctx, rand.New(rand.NewPCG(*seed, 0)))
 		assert.NotEmpty(r.t, r.recoveries, "no fault was injected; raise -duration")
 		r.awaitProgress()

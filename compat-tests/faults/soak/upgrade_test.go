@@ -1,5 +1,3 @@
-//go:build soak
-
 package soak
 
 import (
@@ -14,9 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
-var upgradeFrom = flag.String("upgrade-from", "", "absolute path of the older minikafka of TestUpgrade")
+// oldCommit is the oldest version from which an upgrade must work.
+const oldCommit = "7bf6879b"
+
+var upgradeFrom = flag.String("upgrade-from", "", "absolute path of a minikafka to use instead of oldCommit")
 
 const (
 	upgradeStepPause = 5 * time.Second
@@ -34,7 +37,11 @@ type upgradeRun struct {
 // TestUpgrade upgrades a cluster, downgrades it and upgrades it again, all under load. It then restores a
 // backup of each version with the current one.
 func TestUpgrade(t *testing.T) {
-	require.NotEmpty(t, *upgradeFrom, "the test needs -upgrade-from; run `make chaos NAME=upgrade`")
+	testtier.Require(t, testtier.Release)
+	if *upgradeFrom == "" {
+		prereq.Need(t, prereq.Commit(oldCommit))
+		*upgradeFrom = filepath.Join(brokerproc.CompatTestsDir(), ".cache", "commits", "minikafka-"+oldCommit)
+	}
 	for _, test := range []struct {
 		name   string
 		nodes  int

@@ -1,5 +1,3 @@
-//go:build storagefaults
-
 package storagefaults
 
 import (
@@ -11,14 +9,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/storagematrix"
+	"minikafka/internal/testutil/testtier"
 )
 
-var options = storagematrix.RegisterFlags()
-
 func TestStorageFaultMatrixOfProcesses(t *testing.T) {
-	o := *options
-	o.StartCluster = startCluster
+	prereq.Need(t, prereq.Root)
+	o := storagematrix.Options{
+		StartCluster: startCluster,
+		Release:      storagematrix.EighthOfCover, // The matrix in one process runs the whole cover.
+		Endurance:    storagematrix.Cover,
+		Parallel:     testtier.Size{CI: 2, Release: 12},
+	}
 	o.Default = map[string]string{
 		"partition/.log/last/emptied/all/crash":      "all copies lost",
 		"partition/.log/last/shortened/leader/crash": "correct",

@@ -1,5 +1,3 @@
-//go:build storagefaults
-
 package storagefaults
 
 import (

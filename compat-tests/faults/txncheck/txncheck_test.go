@@ -19,10 +19,10 @@ import (
 	"minikafka/compat-tests/faults/txncheck/faultproxy"
 	"minikafka/compat-tests/faults/txncheck/history"
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 var (
-	duration  = flag.Duration("duration", 8*time.Second, "how long to run the workload")
 	seed      = flag.Uint64("seed", 0, "random seed for clients, faults and kills; 0 uses the clock")
 	killEvery = flag.Duration("kill-every", 2*time.Second, "mean interval between broker kills")
 	onKafka   = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
@@ -61,7 +61,7 @@ func newTestConfig(t *testing.T) Config {
 	var mu sync.Mutex
 	t.Cleanup(func() { _, _ = out.Flush(), file.Close() })
 	c := Config{
-		Proxy: proxy, Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 2,
+		Proxy: proxy, Seed: *seed, Duration: 8 * time.Second, Producers: 6, Processors: 3, IdempotentProducers: 2,
 		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 4 * time.Second,
 		Log: func(format string, args ...any) {
 			mu.Lock()
@@ -90,7 +90,17 @@ func newTestConfig(t *testing.T) Config {
 // The test runs the full workload with request faults and broker kills and requires a history
 // without anomalies.
 func TestTransactionGuaranteesUnderFaults(t *testing.T) {
+	checkGuarantees(t, testtier.Duration{CI: 45 * time.Second, Release: 2 * time.Minute, Endurance: 30 * time.Minute})
+}
+
+func TestTransactionV1GuaranteesUnderFaults(t *testing.T) {
+	brokerproc.UseTransactionsV1(t)
+	checkGuarantees(t, testtier.Duration{CI: 30 * time.Second, Release: time.Minute, Endurance: 5 * time.Minute})
+}
+
+func checkGuarantees(t *testing.T, duration testtier.Duration) {
 	c := newTestConfig(t)
+	c.Duration = duration.Get(t)
 	c.RequestFaults, c.KillEvery = true, *killEvery
 	minCommitted := int(c.Duration.Seconds())
 	// Each broker restart also restarts the session timeouts. If the broker never runs for an entire

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -24,7 +23,8 @@ import (
 	"minikafka/compat-tests/harness/brokerproc"
 )
 
-var topicCount = flag.Int("topics", 20, "number of topics that TestManyTopics applies")
+// topicCount is the number of topics that TestManyTopics applies.
+const topicCount = 20
 
 var clusterProperties = []string{
 	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
@@ -235,10 +235,10 @@ func TestEveryBrokerAppliesSameSource(t *testing.T) {
 func TestManyTopics(t *testing.T) {
 	c := cli{t, []string{"-b", brokerproc.Start(t).Addr}}
 	text := "version: 1\ntopics:\n"
-	for i := range *topicCount {
+	for i := range topicCount {
 		text += fmt.Sprintf("  topic-%d: {partitions: 1, replicationFactor: 1, config: {retention.ms: 7d}}\n", i)
 	}
-	for _, want := range []string{fmt.Sprintf("Applied %d changes.", *topicCount), "No changes."} {
+	for _, want := range []string{fmt.Sprintf("Applied %d changes.", topicCount), "No changes."} {
 		start := time.Now()
 		require.Contains(t, c.run(0, text, "apply -f -"), want)
 		t.Log(want, time.Since(start))

@@ -1,14 +1,14 @@
-//go:build kafka
-
 package apply
 
 import (
 	"testing"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 func TestApplyConvergesOnApacheKafka(t *testing.T) {
+	prereq.Need(t, prereq.Kafka)
 	testApplyConverges(
 		t,
 		brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 2, clusterProperties...)).

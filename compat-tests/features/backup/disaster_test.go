@@ -1,12 +1,9 @@
-//go:build backupsuite
-
 package backup
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -23,14 +20,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const testTimeout = 3 * time.Minute
-
-var (
-	kafkaSource = flag.Bool("kafka", false, "use Apache Kafka as the source cluster")
-	kills       = flag.Int("kills", 3, "number of backups and of restore attempts during which a broker is killed")
-)
 
 // site is one cluster.
 type site struct {
@@ -134,12 +128,24 @@ func size(dir string, match func(path string) bool) (total int64) {
 }
 
 func TestDisasterRestoresIntoClustersOfAnySize(t *testing.T) {
+	checkDisaster(t, brokerproc.MiniKafka, testtier.Size{CI: 1, Release: 2, Endurance: 6}.Get(t))
+}
+
+func TestDisasterOfApacheKafkaRestoresIntoClustersOfAnySize(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
+	checkDisaster(t, brokerproc.ApacheKafka, testtier.Size{Release: 1, Endurance: 2}.Get(t))
+}
+
+// checkDisaster backs up a cluster of the source implementation. kills is the number of backups,
+// and of restore attempts, during which a broker is killed.
+func checkDisaster(t *testing.T, source brokerproc.Implementation, kills int) {
 	url := t.TempDir()
-	l, g, bytes := backUpAndErase(t, url)
+	l, g, bytes := backUpAndErase(t, source, url, kills)
 	for _, n := range []int{1, 5} {
 		t.Run(fmt.Sprint(n, "-nodes"), func(t *testing.T) {
 			s := startSite(t, brokerproc.MiniKafka, n)
-			consumer := s.restoreUnderKills(url, bytes)
+			consumer := s.restoreUnderKills(url, bytes, kills)
 			s.restartNode()
 			v := s.produceAndRead()
 			require.NoError(t, l.check(g, v))
@@ -179,11 +185,7 @@ func sortedIDs(records []record) (ids []string) {
 
 // backUpAndErase backs up three nodes under load and kills, and deletes their disks. It returns the guarantee of the
 // last backup and the size of one replica of its topics.
-func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
-	impl := brokerproc.MiniKafka
-	if *kafkaSource {
-		impl = brokerproc.ApacheKafka
-	}
+func backUpAndErase(t *testing.T, impl brokerproc.Implementation, url string, kills int) (*ledger, guarantee, int64) {
 	s, l := startSite(t, impl, 3), newLedger()
 	s.createTopic(transactionalTopic, nil)
 	s.createTopic(idempotentTopic, nil)
@@ -200,7 +202,7 @@ func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
 
 	logBytes := func() int64 { return size(s.Nodes[0].Dir, isTopicSegment) }
 	var g guarantee
-	for range *kills {
+	for range kills {
 		g = l.guarantee(starts)
 		backup := s.startCLI("backup", "create", "--url", url, "--rate", fmt.Sprint(logBytes()/2))
 		time.Sleep(rand.N(500 * time.Millisecond)) // Any moment is valid.
@@ -209,7 +211,7 @@ func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
 		s.awaitCommits(l, 100)
 	}
 	require.Len(t, g.positions, partitions)
-	if *kafkaSource {
+	if impl == brokerproc.ApacheKafka {
 		out, status := s.RunCLI("backup", "restore", "latest", "--url", url, "--topic", compactedTopic, "--as", "copy")
 		require.NotZero(t, status)
 		require.Contains(t, out, "the cluster does not support restores")
@@ -310,7 +312,7 @@ func (s *site) awaitCompaction() {
 
 // restoreUnderKills restores the latest backup. It kills a broker during each attempt, and the command during all
 // but the last. It returns a member of the group that has joined after the first attempt.
-func (s *site) restoreUnderKills(url string, bytes int64) (consumer *kgo.Client) {
+func (s *site) restoreUnderKills(url string, bytes int64, kills int) (consumer *kgo.Client) {
 	requireOnlyExpectedGaps(s.t, s.startCLI("backup", "verify", "latest", "--url", url))
 	s.mustRunCLI("backup", "restore", "latest", "--url", url, "--dry-run")
 	restored := func() (total int64) {
@@ -336,8 +338,8 @@ func (s *site) restoreUnderKills(url string, bytes int64) (consumer *kgo.Client)
 		})
 		return c
 	}
-	for range *kills {
-		c := start(time.Duration(*kills) * 30 * time.Second)
+	for range kills {
+		c := start(time.Duration(kills) * 30 * time.Second)
 		node := s.Nodes[rand.IntN(len(s.Nodes))]
 		require.NoError(s.t, node.Kill())
 		require.NoError(s.t, c.kill())

@@ -1,5 +1,3 @@
-//go:build backupsuite
-
 package backup
 
 import (

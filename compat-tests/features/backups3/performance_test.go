@@ -1,5 +1,3 @@
-//go:build backupsuite
-
 package backups3
 
 import (
@@ -15,19 +13,23 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
-var (
-	megabytes    = flag.Int("megabytes", 1000, "size of the topic in TestPerformance")
-	partitions   = flag.Int("partitions", 8, "partition count of the topic in TestPerformance")
-	compareRates = flag.Bool("rclone", false, "compare the rates in TestPerformance with those of rclone")
-)
+// partitions is the partition count of the topic in testPerformance.
+const partitions = 8
+
+var compareRates = flag.Bool("rclone", false, "compare the rates in testPerformance with those of rclone")
 
 // The targets of backup and restore.
 const (
 	minShareOfRclone = 0.7
 	maxRSS           = 128 << 20
 )
+
+// megabytes returns the size of the topic.
+func megabytes(t *testing.T) int { return testtier.Size{CI: 150, Endurance: 1000}.Get(t) }
 
 type measurement struct {
 	elapsed, cpu time.Duration
@@ -55,7 +57,7 @@ func measure(t *testing.T, name string, cmd *exec.Cmd) measurement {
 	}
 	m.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	t.Logf("%-16s %6.2f s  %5.0f MB/s  %5.2f CPU-s  peak RSS %3d MiB", name, m.elapsed.Seconds(),
-		float64(*megabytes)/m.elapsed.Seconds(), m.cpu.Seconds(), m.peakRSS>>20)
+		float64(megabytes(t))/m.elapsed.Seconds(), m.cpu.Seconds(), m.peakRSS>>20)
 	return m
 }
 
@@ -75,12 +77,12 @@ func rclone(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// TestPerformance checks the memory of the commands. It compares a backup with rclone's upload of the topic's
+// testPerformance checks the memory of the commands. It compares a backup with rclone's upload of the topic's
 // segments, and a restore with its download.
-func TestPerformance(t *testing.T) {
+func testPerformance(t *testing.T) {
 	source, target, store := startSite(t), startSite(t), newURL()
-	source.createTopic("orders", int32(*partitions))
-	source.produce("orders", int32(*partitions), *megabytes*1_000_000)
+	source.createTopic("orders", partitions)
+	source.produce("orders", partitions, megabytes(t)*1_000_000)
 	if *compareRates {
 		// The first upload to a new server takes over 10 s longer than later ones.
 		measure(t, "warm-up", source.command(writer(), "backup", "create", "--url", newURL()))

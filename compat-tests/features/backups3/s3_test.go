@@ -1,5 +1,3 @@
-//go:build backupsuite
-
 package backups3
 
 import (
@@ -28,7 +26,7 @@ import (
 	"minikafka/internal/lib/objstore"
 )
 
-func TestS3MeetsContract(t *testing.T) {
+func testS3MeetsContract(t *testing.T) {
 	objstoretest.Run(t, func(t *testing.T) objstore.Store { return openStore(t, newURL()) })
 }
 
@@ -40,7 +38,7 @@ func (s *site) digest(topic string) [sha256.Size]byte {
 	return sha256.Sum256(out)
 }
 
-func TestRestoreNeedsOnlyReadAccess(t *testing.T) {
+func testRestoreNeedsOnlyReadAccess(t *testing.T) {
 	source, store := startSite(t), newURL()
 	source.createTopic("orders", 1)
 	for range 2 {
@@ -61,7 +59,7 @@ func TestRestoreNeedsOnlyReadAccess(t *testing.T) {
 	require.Equal(t, source.digest("orders"), target.digest("orders"))
 }
 
-func TestMistakesNameTheFixAndNoSecret(t *testing.T) {
+func testMistakesNameTheFixAndNoSecret(t *testing.T) {
 	s, store := startSite(t), newURL()
 	s.run(writer(), "backup", "create", "--url", store)
 	all := [][]string{{"create"}, {"list"}, {"show"}, {"verify"}, {"delete", "1"}, {"restore", "latest"}}
@@ -140,7 +138,7 @@ func (s *site) verifyAll(store string) (listed []listedBackup) {
 	return listed
 }
 
-func TestKillBeforeEachWriteKeepsEarlierBackups(t *testing.T) {
+func testKillBeforeEachWriteKeepsEarlierBackups(t *testing.T) {
 	s, store := startSite(t), newURL()
 	s.createTopic("orders", 1)
 	s.produce("orders", 1, 100_000)
@@ -187,7 +185,7 @@ func TestKillBeforeEachWriteKeepsEarlierBackups(t *testing.T) {
 	require.Equal(t, s.digest("orders"), s.digest("last"))
 }
 
-func TestScheduleSurvivesFrozenServerAndLeaksNoSecret(t *testing.T) {
+func testScheduleSurvivesFrozenServerAndLeaksNoSecret(t *testing.T) {
 	store := newURL()
 	s := startSite(t, "minikafka.backup.url="+store, "minikafka.backup.interval.ms=500",
 		"minikafka.backup.s3.access.key.id="+writer().id, "minikafka.backup.s3.secret.access.key=wrong-"+secretMark)

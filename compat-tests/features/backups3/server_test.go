@@ -1,5 +1,3 @@
-//go:build backupsuite
-
 package backups3
 
 import (
@@ -23,6 +21,8 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/lib/objstore"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -39,17 +39,25 @@ func writer() identity { return identity{"writer-" + secretMark, "write-secret-"
 func reader() identity { return identity{"reader-" + secretMark, "read-secret-" + secretMark} }
 
 // server is the SeaweedFS process that all tests share.
-var server *os.Process //nolint:gochecknoglobals // TestMain sets it
+var server *os.Process //nolint:gochecknoglobals // TestSeaweedFS sets it
 
-func TestMain(m *testing.M) {
-	stop, err := startServer()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "failed to start SeaweedFS:", err)
-		stop()
-		os.Exit(1)
+// The subtests share one server.
+func TestSeaweedFS(t *testing.T) {
+	prereq.Need(t, prereq.S3)
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetwork) {
+		return
 	}
-	defer stop()
-	m.Run()
+	stop, err := startServer()
+	t.Cleanup(stop)
+	require.NoError(t, err)
+	testtier.Run(t, testtier.CI,
+		testS3MeetsContract,
+		testRestoreNeedsOnlyReadAccess,
+		testMistakesNameTheFixAndNoSecret,
+		testKillBeforeEachWriteKeepsEarlierBackups,
+		testScheduleSurvivesFrozenServerAndLeaksNoSecret,
+		testPerformance,
+	)
 }
 
 func startServer() (stop func(), err error) {

@@ -1,9 +1,8 @@
-//go:build kafka
-
 package balancing
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The tests share a disk with other data, and their partitions are small.
@@ -23,6 +23,7 @@ func balanceArgs(args ...string) []string {
 }
 
 func TestGrowMovesMinimumAtRate(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	const partitions, size, rate = 24, 2_000_000, 2_000_000
 	c := startCluster(t, 3)
 	l := c.startLoad(partitions, size)
@@ -98,6 +99,7 @@ func (c *cluster) measureCopyRate(id int32) (finish func() float64) {
 }
 
 func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	c := startCluster(t, 5)
 	l := c.startLoad(15, 1_000_000)
 	_, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{
@@ -157,6 +159,7 @@ func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
 }
 
 func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	c := startCluster(t, 4)
 	l := c.startLoad(12, 200_000)
 	kill := c.spawn(balanceArgs("--watch")...)
@@ -187,6 +190,7 @@ func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
 
 // Stopped processes are unreachable for the other nodes and for clients, like an isolated rack.
 func TestIsolatedRackRegainsReplicasAndLeaders(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	c := &cluster{t: t, customize: func(node *brokerproc.NodeSpec) { node.Rack = fmt.Sprint(node.ID % 3) }}
 	c.start(6, brokerproc.ClusterSpec{})
 	l := c.startLoad(18, 100_000)
@@ -217,4 +221,19 @@ func TestIsolatedRackRegainsReplicasAndLeaders(t *testing.T) {
 	})
 	c.awaitThrottles()
 	l.verify()
+}
+
+func TestOnApacheKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	useKafkaUpTo(t, math.MaxInt32)
+	testtier.Run(t, testtier.Release, TestGrowMovesMinimumAtRate)
+	testtier.Run(t, testtier.Endurance, TestDecommissionTwoBrokersWithKilledExecutors,
+		TestWatchIgnoresRollingRestartAndRepairsDeadBroker, TestIsolatedRackRegainsReplicasAndLeaders)
+}
+
+func TestOnMixedCluster(t *testing.T) {
+	testtier.Require(t, testtier.Endurance)
+	useKafkaUpTo(t, 2)
+	testtier.Run(t, testtier.Endurance, TestGrowMovesMinimumAtRate, TestDecommissionTwoBrokersWithKilledExecutors,
+		TestWatchIgnoresRollingRestartAndRepairsDeadBroker, TestIsolatedRackRegainsReplicasAndLeaders)
 }

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package balancing
 
 import (
@@ -7,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,9 +19,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
-var brokers = flag.String("brokers", "minikafka", "minikafka, kafka, or mixed for Apache Kafka on nodes 1 and 2")
+// lastKafkaNode is the highest ID of a node that runs Apache Kafka. The tests run sequentially.
+var lastKafkaNode int32
+
+// useKafkaUpTo makes the nodes 1 to id run Apache Kafka until the test ends.
+func useKafkaUpTo(t *testing.T, id int32) {
+	prereq.Need(t, prereq.Kafka)
+	lastKafkaNode = id
+	t.Cleanup(func() { lastKafkaNode = 0 })
+}
 
 const topic = "orders"
 
@@ -64,7 +70,7 @@ func (c *cluster) nodeSpec(id int32) brokerproc.NodeSpec {
 	if id == 1 {
 		spec.Roles = brokerproc.Combined
 	}
-	if *brokers == "kafka" || *brokers == "mixed" && id <= 2 {
+	if id <= lastKafkaNode {
 		spec.Implementation = brokerproc.ApacheKafka
 		spec.Properties = []string{
 			// With its default of 11 windows, Kafka lets the first ten seconds' worth of bytes pass at once.

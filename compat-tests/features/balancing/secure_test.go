@@ -1,5 +1,3 @@
-//go:build kafka
-
 package balancing
 
 import (
@@ -32,9 +30,6 @@ type secureCluster struct {
 }
 
 func startSecureCluster(t *testing.T) *secureCluster {
-	if *brokers != "minikafka" {
-		t.Skip("only Mini Kafka brokers run the balancer")
-	}
 	c := &secureCluster{cluster: &cluster{t: t}, http: map[int32]string{}}
 	ca, keystore, err := brokerproc.WriteCertificates(t.TempDir())
 	require.NoError(t, err)

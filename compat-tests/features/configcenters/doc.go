@@ -1,3 +1,3 @@
 // Package configcenters tests config providers and their reload against real etcd, Consul and Vault
-// servers, which the script install downloads. The tests need the build tag configcenters.
+// servers, which the script install downloads.
 package configcenters

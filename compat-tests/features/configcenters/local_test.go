@@ -1,5 +1,3 @@
-//go:build configcenters
-
 package configcenters
 
 import (
@@ -12,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 func localProviders(allowed string) []string {
@@ -27,6 +27,8 @@ func localProviders(allowed string) []string {
 }
 
 func TestLocalProvidersMatchKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
 	dir := t.TempDir()
 	t.Setenv("PROVIDED_PARTITIONS", "7")
 	t.Setenv("PROVIDED_ZONE", "eu")

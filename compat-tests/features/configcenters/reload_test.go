@@ -1,5 +1,3 @@
-//go:build configcenters
-
 package configcenters
 
 import (
@@ -13,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"minikafka/internal/testutil/prereq"
 )
 
 const (
@@ -23,6 +23,7 @@ const (
 )
 
 func TestSecuredBrokerFollowsStore(t *testing.T) {
+	prereq.Need(t, prereq.ConfigCenters)
 	for name, start := range map[string]func(*testing.T) *store{
 		"etcd":      startEtcd,
 		"consul":    startConsul,

@@ -1,5 +1,3 @@
-//go:build configcenters
-
 package configcenters
 
 import (

@@ -1,5 +1,3 @@
-//go:build lockfaults
-
 package locks
 
 import (

@@ -1,11 +1,8 @@
-//go:build lockfaults
-
 package locks
 
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -23,17 +20,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
-var (
-	onKafka    = flag.Bool("kafka", false, "run against Apache Kafka")
-	faultCount = flag.Int("faults", defaultFaultCount, "number of kills, pauses and partitions")
-	faultTTL   = flag.Duration("ttl", 1500*time.Millisecond, "TTL of the lock under faults")
-)
+// faultTTL is the TTL of the lock under faults.
+const faultTTL = 1500 * time.Millisecond
 
 const (
-	lockGroup         = "minikafka.lock.job"
-	defaultFaultCount = 200
+	lockGroup     = "minikafka.lock.job"
+	maxFaultCount = 200
 )
 
 // scenario is a cluster, a counter and the contenders for the lock "job".
@@ -141,7 +137,7 @@ func (s *scenario) injectContenderFault(holder *worker, recoveries *sync.WaitGro
 	}
 	recoverLater := func(undo func()) {
 		recoveries.Go(func() {
-			time.Sleep(*faultTTL/2 + rand.N(2**faultTTL))
+			time.Sleep(faultTTL/2 + rand.N(2*faultTTL))
 			undo()
 		})
 	}
@@ -235,7 +231,7 @@ func (s *scenario) checkGrants(lastToken int64) (tokens []int64) {
 func TestTokensIncreaseUnderFaults(t *testing.T) {
 	s := startScenario(t)
 	for range 5 {
-		s.startContender(*faultTTL)
+		s.startContender(faultTTL)
 	}
 	var injected atomic.Int64
 	var recoveries sync.WaitGroup
@@ -249,16 +245,20 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 			injected.Add(1)
 			select {
 			case <-ctx.Done():
-			case <-time.After(10 * *faultTTL):
+			case <-time.After(10 * faultTTL):
 			}
 		}
 	})
+	faultCount := testtier.Size{CI: 15, Release: 40, Endurance: maxFaultCount}
+	if onKafka {
+		faultCount.Release = 15
+	}
 	// Only some faults produce a stale holder, so a short run continues until one has written.
 	needsMoreFaults := func() bool {
-		limit := *faultCount
+		limit := faultCount.Get(t)
 		s.counter.locked(func() {
 			if s.counter.rejected == 0 {
-				limit = max(limit, defaultFaultCount)
+				limit = max(limit, maxFaultCount)
 			}
 		})
 		return injected.Load() < int64(limit)
@@ -278,7 +278,7 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 				injected.Add(1)
 			}
 		}
-		time.Sleep(rand.N(*faultTTL))
+		time.Sleep(rand.N(faultTTL))
 	}
 	stop()
 	recoveries.Wait()
@@ -320,6 +320,7 @@ func TestCommandEndsBeforeSuccessorWhenIsolatedWithCoordinator(t *testing.T) {
 }
 
 func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	s := startScenario(t)
 	s.startContender(15 * time.Second)
 	holder := s.counter.awaitWriter(t, nil)
@@ -344,4 +345,16 @@ func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
 	handover := s.counter.awaitWriter(t, holder).started.Sub(releasedAt)
 	t.Logf("100 waiters joined; clean handover took %v", handover)
 	require.Less(t, handover, 2*time.Second)
+}
+
+// onKafka is true while TestOnApacheKafka runs. The tests that read it are not parallel.
+var onKafka bool
+
+func TestOnApacheKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Kafka)
+	onKafka = true
+	t.Cleanup(func() { onKafka = false })
+	testtier.Run(t, testtier.Release, TestTokensIncreaseUnderFaults,
+		TestCommandEndsBeforeSuccessorWhenIsolatedWithCoordinator, TestHolderKeepsTokenWhileWaitersJoin)
 }

@@ -1,5 +1,3 @@
-//go:build etcd
-
 package locks
 
 import (
@@ -16,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 const latencyRuns = 30
@@ -55,6 +54,7 @@ func freeAddr(t *testing.T) string {
 }
 
 func TestLockLatencyVsEtcd(t *testing.T) {
+	testtier.OnlyByName(t)
 	install := exec.Command("../configcenters/install")
 	install.Stderr = os.Stderr
 	out, err := install.Output()

@@ -1,5 +1,3 @@
-//go:build lockfaults
-
 package locks
 
 import (
@@ -153,7 +151,7 @@ type cluster struct {
 func startCluster(t *testing.T) *cluster {
 	c := &cluster{network: &network{t: t}}
 	impl := brokerproc.MiniKafka
-	if *onKafka {
+	if onKafka {
 		impl = brokerproc.ApacheKafka
 	}
 	spec := brokerproc.CombinedNodes(impl, 3,

@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (

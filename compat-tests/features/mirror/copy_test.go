@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -19,6 +17,9 @@ import (
 const highLogStart = 5_000_000_000
 
 func TestCopyHasSameOffsetsAndRecords(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	createEmptyLogAt(source, "high", highLogStart)
 	source.createTopic("codecs", 3, "retention.ms=123456789")

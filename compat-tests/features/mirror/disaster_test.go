@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -13,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // disaster is the state of TestWANSiteLossUnderTransactionalLoad. East is the primary site.
@@ -27,7 +26,8 @@ type disaster struct {
 // Two three-node clusters are 80 ms apart. After two link outages the primary site is killed under
 // transactional load, the other site takes over, and the applications later return.
 func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
-	if !enterNetworkNamespace(t) {
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
 		return
 	}
 	d := &disaster{
@@ -52,7 +52,7 @@ func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
 
 	d.killEast(stopLoad)
 	lost := d.failOver(checkpointed)
-	if !*kafkaSource { // Failback requires Mini Kafka on both sites.
+	if !kafkaSource { // Failback requires Mini Kafka on both sites.
 		d.failBack(lost)
 	}
 	for _, g := range d.groups {

@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -17,12 +15,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The source is killed with an open transaction and with records that were not copied. The
 // destination takes over, and the old source then rejoins as a mirror and is promoted.
 func TestFailbackSavesExactlyTheUncopiedTail(t *testing.T) {
-	skipWithKafkaSource(t)
+	if !isolate(t) {
+		return
+	}
 	east, west := startSite(t, 1), startSite(t, 1)
 	east.createTopic("orders", 2)
 	copied, tail, afterFailover := numbered("copied", 10_000), numbered("tail", 3), numbered("west", 5)
@@ -58,6 +59,9 @@ func TestFailbackSavesExactlyTheUncopiedTail(t *testing.T) {
 // Both clusters assign producer ID 0 to their first producer, and the source has the higher leader
 // epoch. Copying either unchanged would lose records or stall consumers after the failover.
 func TestFailoverWithOpenTransactionAndCollidingIDs(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source, destination := startSource(t, 1), startSite(t, 1)
 	source.createTopic("orders", 1)
 	source.produce("orders", "first")
@@ -128,6 +132,9 @@ func requireProducerID(s *site, topic string, offset, want int64) {
 // A pipeline's output topic is copied later than its input topic. The pipeline's offset must not
 // advance on the destination past input whose output is missing there.
 func TestPipelineSkipsNoInputAfterFailover(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	source.createTopic("input", 1)
 	source.createTopic("output", 1)
@@ -159,7 +166,10 @@ func TestPipelineSkipsNoInputAfterFailover(t *testing.T) {
 }
 
 func TestPromoteAndReverseUnderLoadLosesNothing(t *testing.T) {
-	skipWithKafkaSource(t)
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
+		return
+	}
 	sites := []*site{startSite(t, 3), startSite(t, 3)}
 	sites[0].createTopic("orders", 3)
 	sites[1].mirror("create", mirrorName, "--from", sites[0].Addr())
@@ -213,6 +223,9 @@ func produceToWritableSite(ctx context.Context, sites []*site, partition int32, 
 
 // Apache Kafka cannot freeze a topic, so promote relies on its producers having stopped.
 func TestPromoteCopiesFinalRecordsAndOffsets(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	source.createTopic("orders", 1)
 	destination := startMirror(source, "orders")
@@ -230,7 +243,9 @@ func TestPromoteCopiesFinalRecordsAndOffsets(t *testing.T) {
 
 // Each command is killed after increasing delays until one run completes.
 func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
-	skipWithKafkaSource(t)
+	if !isolate(t) {
+		return
+	}
 	east := startSite(t, 1)
 	east.createTopic("orders", 8)
 	east.produce("orders", "copied")

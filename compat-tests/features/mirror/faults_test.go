@@ -1,11 +1,8 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -17,11 +14,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/testutil/testtier"
 )
 
-var kills = flag.Int("kills", 50, "number of partition leaders to kill, alternating between the clusters")
-
 func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	// Short sessions let a killed Apache Kafka broker register again soon.
 	source := startSource(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500")
 	destination := startSite(t, 3)
@@ -30,7 +30,12 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 	destination.mirror("create", mirrorName, "--from", source.Addr())
 	destination.awaitRPO(time.Minute)
 	stop := load.start(source)
-	for i := range *kills {
+	size := testtier.Size{CI: 4, Release: 8, Endurance: 50}
+	if kafkaSource {
+		size.Release = 4
+	}
+	kills := size.Get(t)
+	for i := range kills {
 		s := []*site{source, destination}[i%2]
 		s.awaitFullISR()
 		load.committed.awaitMore(t, 30)
@@ -58,12 +63,16 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 	require.NoError(t, checkContains(load.committing.values(), copied), "aborted records are visible")
 	requireNoDuplicates(t, copied)
 	destination.awaitRPO(10 * time.Second)
-	t.Logf("%d kills, %d committed records", *kills, len(copied))
+	t.Logf("%d kills, %d committed records", kills, len(copied))
 }
 
 // The source loses its last batch and then grows beyond its previous end, so offsets alone do not
 // reveal the divergence.
 func TestSourceTruncationIsReportedAndResynced(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	destination := startMirror(source)
 	for _, scenario := range []string{"running", "down"} {
@@ -93,6 +102,9 @@ func TestSourceTruncationIsReportedAndResynced(t *testing.T) {
 
 // A restored source reuses leader epochs, so epochs do not reveal the divergence either.
 func TestSourceRestoredFromBackupIsReportedAndResynced(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	kept, lost := numbered("kept", 5), numbered("lost", 3)
 	source.createTopic("orders", 1)
@@ -139,6 +151,9 @@ func fileSize(t *testing.T, path string) int64 {
 }
 
 func TestRecordsDeletedBeforeCopyAreCounted(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	source.createTopic("orders", 1)
 	source.produce("orders", numbered("deleted-before-create", 10)...)
@@ -160,6 +175,9 @@ func TestRecordsDeletedBeforeCopyAreCounted(t *testing.T) {
 // The source compacts a tombstone away while the mirror is paused. Continuing would keep the
 // deleted key on the destination forever.
 func TestMissedTombstoneIsReportedAsStale(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	source.createTopic("users", 1, "cleanup.policy=compact", "segment.ms=50", "min.cleanable.dirty.ratio=0.01",
 		"delete.retention.ms=5000")
@@ -199,6 +217,9 @@ func TestMissedTombstoneIsReportedAsStale(t *testing.T) {
 }
 
 func TestReplacedSourceDestroysNoLocalData(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source := startSource(t, 1)
 	original := numbered("original", 5)
 	source.createTopic("orders", 1)
@@ -232,6 +253,10 @@ func TestReplacedSourceDestroysNoLocalData(t *testing.T) {
 }
 
 func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
+		return
+	}
 	const outage = 30 * time.Second
 	source := startSource(t, 1)
 	source.createTopic("orders", 1)
@@ -259,6 +284,9 @@ func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
 }
 
 func TestLocalTopicIsNeverAdopted(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
 	source, destination := startSource(t, 1), startSite(t, 1)
 	for _, topic := range []string{"orders", "payments"} {
 		source.createTopic(topic, 1)

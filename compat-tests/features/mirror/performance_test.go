@@ -1,11 +1,8 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -20,16 +17,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
+
+// backlogMB is the megabytes of record values that a throughput test copies.
+const backlogMB = 3000
 
 const (
 	recordBytes = 1000
 	mib         = 1 << 20
 )
 
-var backlogMB = flag.Int("backlog", 3000, "megabytes of record values that a throughput test copies")
-
-// fillTopic creates a topic with -backlog megabytes of values that compress to about half.
+// fillTopic creates a topic with backlogMB megabytes of values that compress to about half.
 func fillTopic(s *site, topic string, partitions int32, codec kgo.CompressionCodec) (records int64) {
 	s.createTopic(topic, partitions)
 	var text []byte
@@ -42,7 +42,7 @@ func fillTopic(s *site, topic string, partitions int32, codec kgo.CompressionCod
 		kgo.ProducerBatchMaxBytes(256<<10),
 	)
 	defer client.Close()
-	records = int64(*backlogMB) * 1e6 / recordBytes
+	records = int64(backlogMB) * 1e6 / recordBytes
 	promise := kgo.AbortingFirstErrPromise(client)
 	for i := range records {
 		value := text[rand.IntN(len(text)-recordBytes):][:recordBytes]
@@ -74,12 +74,12 @@ func prefaultMemory(t *testing.T) (release func(copiedBytes int64)) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = f.Close() })
 	chunk := make([]byte, 1e6)
-	for range *backlogMB {
+	for range backlogMB {
 		_, err := f.Write(chunk)
 		require.NoError(t, err)
 	}
 	return func(copiedBytes int64) {
-		require.NoError(t, f.Truncate(max(0, int64(*backlogMB)*1e6-copiedBytes-128*mib)))
+		require.NoError(t, f.Truncate(max(0, int64(backlogMB)*1e6-copiedBytes-128*mib)))
 	}
 }
 
@@ -111,7 +111,7 @@ func measureCopy(destination *site, topic string, records int64, start func() (p
 	first, startTime, startCPU := sample(records / 3)
 	last, endTime, endCPU := sample(records)
 	require.Equal(t, records, last)
-	require.Less(t, first, last, "the copy was too short to measure; raise -backlog")
+	require.Less(t, first, last, "the copy was too short to measure; raise backlogMB")
 	bytes := float64(last-first) * recordBytes
 	return copyResult{bytes / 1e6 / endTime.Sub(startTime).Seconds(), (endCPU - startCPU).Seconds() / (bytes / 1e9)}
 }
@@ -147,6 +147,8 @@ func loadAverage() string {
 // Both tools copy the same backlog into an empty Mini Kafka node. CPU time is that of the
 // destination broker plus, for MirrorMaker 2, its process.
 func TestMirrorMakerComparisonPerformance(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Product("mirrormaker"))
 	for name, codec := range map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "lz4": kgo.Lz4Compression()} {
 		t.Run(name, func(t *testing.T) {
 			source := startSource(t, 1)
@@ -206,7 +208,8 @@ func startMirrorMaker(t *testing.T, source, destination *site, compression strin
 }
 
 func TestWANSinglePartitionPerformance(t *testing.T) {
-	if !enterNetworkNamespace(t) {
+	testtier.OnlyByName(t)
+	if !isolate(t) {
 		return
 	}
 	link := newWAN(t)
@@ -218,7 +221,8 @@ func TestWANSinglePartitionPerformance(t *testing.T) {
 }
 
 func TestWANRecoveryPointPerformance(t *testing.T) {
-	if !enterNetworkNamespace(t) {
+	testtier.OnlyByName(t)
+	if !isolate(t) {
 		return
 	}
 	link := newWAN(t)
@@ -244,6 +248,7 @@ func TestWANRecoveryPointPerformance(t *testing.T) {
 }
 
 func TestThousandPartitionFailoverPerformance(t *testing.T) {
+	testtier.OnlyByName(t)
 	const topics, partitions = 10, 100
 	source, destination := startSource(t, 1), startSite(t, 3)
 	produceToAll := func(s *site, opts ...kgo.Opt) {
@@ -291,7 +296,8 @@ func TestThousandPartitionFailoverPerformance(t *testing.T) {
 
 // TestIdleTrafficPerformance counts the IP packets in both directions between two sites.
 func TestIdleTrafficPerformance(t *testing.T) {
-	if !enterNetworkNamespace(t) {
+	testtier.OnlyByName(t)
+	if !isolate(t) {
 		return
 	}
 	const topics, partitions, groups = 100, 10, 2000

@@ -1,12 +1,9 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -23,6 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -32,7 +31,38 @@ const (
 	mirrorName = "dr"
 )
 
-var kafkaSource = flag.Bool("kafka", false, "use Apache Kafka as the source cluster")
+// kafkaSource is true while TestFromApacheKafka runs. No test is parallel.
+var kafkaSource bool
+
+// TestFromApacheKafka repeats the tests whose source site is never a mirror destination.
+func TestFromApacheKafka(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	kafkaSource = true
+	t.Cleanup(func() { kafkaSource = false })
+	testtier.Run(t, testtier.Release,
+		TestCopyHasSameOffsetsAndRecords,
+		TestPromoteCopiesFinalRecordsAndOffsets,
+		TestLeaderKillsCauseNoGapOrDuplicate,
+		TestSourceTruncationIsReportedAndResynced,
+	)
+	testtier.Run(t, testtier.Endurance,
+		TestWANSiteLossUnderTransactionalLoad,
+		TestFailoverWithOpenTransactionAndCollidingIDs,
+		TestPipelineSkipsNoInputAfterFailover,
+		TestSourceRestoredFromBackupIsReportedAndResynced,
+		TestRecordsDeletedBeforeCopyAreCounted,
+		TestMissedTombstoneIsReportedAsStale,
+		TestReplacedSourceDestroysNoLocalData,
+		TestRPOGrowsWhileSourceIsUnreachable,
+		TestLocalTopicIsNeverAdopted,
+	)
+}
+
+// isolate is brokerproc.Isolate, because the sites use the default ports. It also installs the consumers.
+func isolate(t *testing.T) bool {
+	prereq.Need(t, prereq.Kafka, prereq.Langs)
+	return brokerproc.Isolate(t, brokerproc.PrivateNetwork)
+}
 
 // network is the subnet of one site.
 type network struct {
@@ -73,14 +103,14 @@ func startSite(t *testing.T, n int, properties ...string) *site {
 	return startSiteOn(t, loopbackNetwork(), n, brokerproc.MiniKafka, properties...)
 }
 
-// startSource starts a cluster of the implementation that -kafka selects.
+// startSource starts a cluster of the implementation that kafkaSource selects.
 func startSource(t *testing.T, n int, properties ...string) *site {
 	t.Helper()
 	return startSiteOn(t, loopbackNetwork(), n, sourceImplementation(), properties...)
 }
 
 func sourceImplementation() brokerproc.Implementation {
-	if *kafkaSource {
+	if kafkaSource {
 		return brokerproc.ApacheKafka
 	}
 	return brokerproc.MiniKafka

@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -7,20 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"testing"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
 )
-
-// skipWithKafkaSource skips a test whose sites must all be Mini Kafka.
-func skipWithKafkaSource(t *testing.T) {
-	if *kafkaSource {
-		t.Skip("every site of this test is a mirror destination")
-	}
-}
 
 // startMirror mirrors all topics of source into a new single-node cluster, and waits until the
 // given topics are copied.
@@ -61,7 +51,7 @@ func (s *site) replaceCluster() {
 	s.t.Helper()
 	s.kill()
 	require.NoError(s.t, os.RemoveAll(filepath.Join(s.Nodes[0].Dir, "data")))
-	if *kafkaSource {
+	if kafkaSource {
 		s.ID = "BBBBBBBBQACEAAAAAAAAAA"
 	}
 	s.start()

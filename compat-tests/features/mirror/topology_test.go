@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -21,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 // securedSite is a single node whose mirrors connect to a SASL_SSL listener as brokerproc.User. The
@@ -83,7 +82,9 @@ func (s securedSite) requireNoSecret(password string) {
 }
 
 func TestChainOverSASLSSLPreservesTransactions(t *testing.T) {
-	skipWithKafkaSource(t)
+	if !isolate(t) {
+		return
+	}
 	a, b, c := startSecuredSite(t), startSecuredSite(t), startSecuredSite(t)
 	a.allowMirroring()
 	b.allowMirroring()
@@ -102,7 +103,10 @@ func TestChainOverSASLSSLPreservesTransactions(t *testing.T) {
 }
 
 func TestActiveActiveOverSASLSSLConvergesWithoutLoops(t *testing.T) {
-	skipWithKafkaSource(t)
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
+		return
+	}
 	east, west := startSecuredSite(t), startSecuredSite(t)
 	for _, s := range []securedSite{east, west} {
 		s.allowMirroring()
@@ -132,7 +136,9 @@ func (s *site) userTopics() []string {
 }
 
 func TestSourceCredentialErrorsAreReported(t *testing.T) {
-	skipWithKafkaSource(t)
+	if !isolate(t) {
+		return
+	}
 	source, destination := startSecuredSite(t), startSecuredSite(t)
 	source.createTopic("orders", 1)
 	source.produce("orders", "before")
@@ -168,7 +174,10 @@ func TestSourceCredentialErrorsAreReported(t *testing.T) {
 
 // An Apache Kafka broker ignores the mirror's configs, so it would accept writes to a mirror topic.
 func TestKafkaBrokerCannotJoinDestination(t *testing.T) {
-	skipWithKafkaSource(t)
+	testtier.Require(t, testtier.Release)
+	if !isolate(t) {
+		return
+	}
 	source := startSite(t, 1)
 	source.createTopic("orders", 1)
 	destination := startMirror(source, "orders")

@@ -1,5 +1,3 @@
-//go:build mirrorsuite
-
 package mirror
 
 import (
@@ -27,28 +25,7 @@ const (
 	linkMTU = 65000
 	// maxPacketsInFlight exceeds the largest TCP window divided by linkMTU.
 	maxPacketsInFlight = 8192
-	// inNamespaceEnv marks the child process that runs a test in its own network namespace.
-	inNamespaceEnv = "MINIKAFKA_TEST_IN_NAMESPACE"
 )
-
-// enterNetworkNamespace reports whether the test runs in a private network namespace. If it does
-// not, the function runs the test again in such a namespace, and the caller must return.
-func enterNetworkNamespace(t *testing.T) bool {
-	if os.Getenv(inNamespaceEnv) != "" {
-		runCommand(t, nil, "ip link set lo up")
-		return true
-	}
-	binary, err := brokerproc.Binary()
-	require.NoError(t, err)
-	cmd := exec.Command("unshare", slices.Concat([]string{"--net"}, os.Args, []string{
-		"-test.count=1", "-test.run=^" + t.Name() + "$",
-	})...)
-	cmd.Env = append(os.Environ(), inNamespaceEnv+"=1", brokerproc.BinaryEnv+"="+binary)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	require.NoError(t, brokerproc.StartChild(cmd))
-	require.NoError(t, cmd.Wait(), "the test failed, or creating a network namespace requires root")
-	return false
-}
 
 func runCommand(t *testing.T, wrapper []string, script string) {
 	t.Helper()

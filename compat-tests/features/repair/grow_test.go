@@ -1,5 +1,3 @@
-//go:build repair
-
 package repair
 
 import (
@@ -18,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
 )
 
 // guideCommands returns the arguments of the minikafka commands in the code blocks of the guide.
@@ -32,6 +31,7 @@ func guideCommands(t *testing.T) (commands [][]string) {
 
 // TestGrowingGuide runs the guide's commands, and then loses the original node.
 func TestGrowingGuide(t *testing.T) {
+	prereq.Need(t, prereq.Root)
 	t.Parallel()
 	const healthy = "cluster is healthy"
 	network := newNetwork()

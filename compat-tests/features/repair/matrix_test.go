@@ -1,5 +1,3 @@
-//go:build repair
-
 package repair
 
 import (
@@ -19,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // faulty is the broker on which a state has its fault. It has a replica of each coordination partition.
@@ -287,11 +287,26 @@ func (c *cluster) awaitStablePlacement() {
 	})
 }
 
-// TestMatrix runs each operation in each state. With -short, it asserts no durations.
+// TestMatrix runs each operation in each state. Below the release level, it asserts no durations.
 func TestMatrix(t *testing.T) {
+	prereq.Need(t, prereq.Root)
+	ciCells := []string{"all-full/balance", "all-full/apply"}
+	// These have each state and each operation at least once.
+	releaseCells := []string{
+		"healthy/balance", "dead/decommission", "frozen/repair", "two-dead/autoscale", "failed-dir/factor",
+		"disk-full/apply", "all-full/repair", "rolling-config/decommission",
+	}
 	for _, s := range states() {
 		for _, op := range operations() {
-			t.Run(s.name+"/"+op.name, func(t *testing.T) {
+			name := s.name + "/" + op.name
+			lowest := testtier.Endurance
+			if slices.Contains(releaseCells, name) {
+				lowest = testtier.Release
+			}
+			if !slices.Contains(ciCells, name) && !testtier.IncludesCell(t, lowest) {
+				continue
+			}
+			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				runCell(t, s, op)
 			})
@@ -323,7 +338,7 @@ func runCell(t *testing.T, s state, op operation) {
 	failure := op.run(c)
 	if slices.Contains(s.impossible, op.name) {
 		require.NotEmpty(t, failure, "the operation is impossible")
-		if !testing.Short() {
+		if testtier.AtLeast(t, testtier.Release) {
 			require.Less(t, time.Since(start), time.Minute, failure)
 		}
 		c.runRemedy(failure)
@@ -341,7 +356,7 @@ func runCell(t *testing.T, s state, op operation) {
 	c.verifyRecords()
 	t.Logf("RESULT %s: took %.0fs, moved %.1f MB for a minimum of %.1f MB, longest write to %d partitions %.1fs",
 		t.Name(), duration.Seconds(), moved/1e6, c.minimum/1e6, probed, longest.Seconds())
-	if !testing.Short() {
+	if testtier.AtLeast(t, testtier.Release) {
 		require.Less(t, longest, 10*time.Second, "a writable partition became unwritable")
 		// The probes' records and the journal are replicated too, and a partition cannot be split.
 		require.LessOrEqual(t, moved, 1.2*c.minimum+partitionSize)

@@ -1,5 +1,3 @@
-//go:build scaling
-
 package scaling
 
 import (

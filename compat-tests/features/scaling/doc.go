@@ -1,3 +1,3 @@
 // Package scaling tests growing and shrinking a cluster of real processes, by hand and with the
-// autoscaler. The tests take minutes and need the build tag scaling.
+// autoscaler. The tests take minutes.
 package scaling

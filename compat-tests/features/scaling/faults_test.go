@@ -1,10 +1,7 @@
-//go:build scaling
-
 package scaling
 
 import (
 	"context"
-	"flag"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -17,14 +14,17 @@ import (
 
 	"minikafka/compat-tests/faults/txncheck"
 	"minikafka/compat-tests/faults/txncheck/history"
+	"minikafka/internal/testutil/testtier"
 )
 
-var partitions = flag.Int("partitions", 1000, "number of partitions under load in TestGrowAndShrinkSurviveKills")
+// partitions is the number of partitions under load in TestGrowAndShrinkSurviveKills.
+const partitions = 1000
 
 // TestGrowAndShrinkSurviveKills grows a cluster in three racks from three to five brokers and shrinks
 // it again, under transactional and acks=all load. In each direction, the executor, a move's source,
 // a move's target and the active controller are killed while a move is running.
 func TestGrowAndShrinkSurviveKills(t *testing.T) {
+	testtier.Require(t, testtier.Release)
 	c, seed := startCluster(t, threeRacks), rand.Uint64()
 	t.Logf("seed %d", seed)
 	// The workload's partitions are small. These take long enough to be killed in mid-copy.
@@ -53,7 +53,7 @@ func TestGrowAndShrinkSurviveKills(t *testing.T) {
 		Producers:           3,
 		Processors:          1,
 		IdempotentProducers: 2,
-		ExtraPartitions:     int32(*partitions - workloadPartitions),
+		ExtraPartitions:     int32(partitions - workloadPartitions),
 		TxnTimeout:          30 * time.Second,
 		TxnTimeoutGrace:     time.Minute,
 		Log:                 t.Logf,

@@ -103,6 +103,7 @@ var buildBinary = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(dir, "minikafka")
 	cmd := exec.Command("go", "build", "-o", path, "./cmd/minikafka")
 	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // Some tests put the binary in an image.
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build ./cmd/minikafka: %w\n%s", err, out)
 	}
@@ -142,6 +143,16 @@ func NodeCount(t testing.TB) int {
 		t.Fatalf("%s: %v", NodesEnv, err)
 	}
 	return n
+}
+
+// UseTransactionsV1 gives the brokers that the test starts transaction.version=1. It skips the
+// test if BootstrapEnv or NodesEnv selects another configuration.
+func UseTransactionsV1(t testing.TB) {
+	t.Helper()
+	if os.Getenv(BootstrapEnv) != "" || NodeCount(t) > 1 {
+		t.Skip("transaction version 1 is tested on a single Mini Kafka broker")
+	}
+	t.Setenv("MINIKAFKA_FEATURES", "transaction.version=1")
 }
 
 // Start runs a new broker with the given "key=value" properties and waits until it serves requests.

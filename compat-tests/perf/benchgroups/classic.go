@@ -1,5 +1,3 @@
-//go:build kafka
-
 package benchgroups
 
 import (

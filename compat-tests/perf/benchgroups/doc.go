@@ -3,6 +3,5 @@
 // are simulated over real sockets. Like the Java client, each follows the heartbeat interval in its
 // responses; it revokes partitions and acknowledges assignments immediately.
 //
-// The tests need the build tag kafka. They do not run in CI because absolute timings are unreliable
-// on a busy host.
+// The tests run at no level, because absolute timings are unreliable on a busy host.
 package benchgroups

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package benchgroups
 
 import (
@@ -15,14 +13,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
+// steadyStateDuration is the duration of the steady-state measurement.
+const steadyStateDuration = 30 * time.Second
+
 var (
-	loadGroups          = flag.Int("groups", 1000, "number of groups in the load tests")
-	membersPerGroup     = flag.Int("members", 10, "members per group")
-	membersPerConn      = flag.Int("sharing", 1, "KIP-848 members per connection; raise it if ulimit -n is low")
-	steadyStateDuration = flag.Duration("quiet", 30*time.Second, "duration of the steady-state measurement")
-	onKafka             = flag.Bool("kafka", false, "run the load tests against Apache Kafka")
+	loadGroups      = flag.Int("groups", 1000, "number of groups in the load tests")
+	membersPerGroup = flag.Int("members", 10, "members per group")
+	membersPerConn  = flag.Int("sharing", 1, "KIP-848 members per connection; raise it if ulimit -n is low")
+	onKafka         = flag.Bool("kafka", false, "run the load tests against Apache Kafka")
 )
 
 // startLoadBroker raises the open file limit to allow a connection per member, then starts the
@@ -76,7 +78,7 @@ func (l *latencies) drainQuantiles() string {
 func measureSteadyState(t *testing.T, b *broker, heartbeats func() int64, l *latencies) (cores float64) {
 	l.drainQuantiles()
 	cpu, heartbeatCount, startTime := b.cpuTime(t), heartbeats(), time.Now()
-	time.Sleep(*steadyStateDuration)
+	time.Sleep(steadyStateDuration)
 	elapsed := time.Since(startTime).Seconds()
 	cores = (b.cpuTime(t) - cpu).Seconds() / elapsed
 	n := heartbeats() - heartbeatCount
@@ -88,6 +90,7 @@ func measureSteadyState(t *testing.T, b *broker, heartbeats func() int64, l *lat
 
 // All members join together and then send only heartbeats.
 func TestThousandsOfClassicMembersStayWithinCPUBudget(t *testing.T) {
+	testtier.OnlyByName(t)
 	b := startLoadBroker(t)
 	b.createTopic(t, "load", int32(*membersPerGroup))
 	base := b.residentMiB(t)
@@ -133,6 +136,7 @@ func TestThousandsOfClassicMembersStayWithinCPUBudget(t *testing.T) {
 
 // This is the KIP-848 equivalent of the classic group load test.
 func TestThousandsOfConsumerMembersStayWithinCPUBudget(t *testing.T) {
+	testtier.OnlyByName(t)
 	b := startLoadBroker(t)
 	id := b.createTopic(t, "load", int32(*membersPerGroup))
 	base := b.residentMiB(t)

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package benchgroups
 
 import (
@@ -15,11 +13,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
+// shareDuration is the maximum duration of one throughput measurement.
+const shareDuration = 5 * time.Second
+
 var (
-	shareDuration = flag.Duration("share-duration", 5*time.Second,
-		"maximum duration of one share group throughput measurement")
 	shareMaxBytes = flag.Int("share-max-bytes", 1<<20,
 		"fetch.max.bytes of the share consumers; Java's default is 50 MiB")
 )
@@ -41,6 +43,8 @@ type shareResult struct {
 // TestShareGroupPerformanceVsKafka compares share groups on one partition, alternating between the
 // two brokers. It reports the measurements and asserts nothing about them.
 func TestShareGroupPerformanceVsKafka(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kafka)
 	kafka, ours := startKafka(t), startMiniKafka(t)
 	logRow := func(label string, k, o any) { t.Logf("%-52s %14v %14v", label, k, o) }
 	logRow("", "Apache Kafka", "minikafka")
@@ -146,7 +150,7 @@ func measureShareThroughput(t *testing.T, b *broker, topicID [16]byte, group str
 		altered, _ := resp.(*kmsg.AlterShareGroupOffsetsResponse)
 		return err == nil && altered.ErrorCode == 0 && altered.Topics[0].Partitions[0].ErrorCode == 0
 	}, time.Minute, 50*time.Millisecond)
-	ctx, stop := context.WithTimeout(t.Context(), *shareDuration)
+	ctx, stop := context.WithTimeout(t.Context(), shareDuration)
 	defer stop()
 	var accepted atomic.Int64
 	var consumers sync.WaitGroup

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package benchgroups
 
 import (
@@ -14,6 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -35,6 +36,8 @@ type results struct {
 // TestGroupPerformanceVsKafka compares rebalance time, time to first record and offset commit cost,
 // alternating between the two brokers.
 func TestGroupPerformanceVsKafka(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kafka)
 	brokers := []*broker{startKafka(t), startMiniKafka(t)}
 	got := map[string]*results{}
 	for _, b := range brokers {

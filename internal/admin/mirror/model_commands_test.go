@@ -109,7 +109,7 @@ func (m *model) execute(c command) error {
 	a := c.site.newAdmin()
 	closeAdmin := sync.OnceFunc(a.Close)
 	defer closeAdmin()
-	base, cancel := context.WithTimeout(m.t.Context(), *modelTimeout)
+	base, cancel := context.WithTimeout(m.t.Context(), modelTimeout)
 	defer cancel()
 	ctx := &interruptedContext{Context: base, interrupt: func() {
 		if cancel(); c.has("kill") { // Without its client, the command cannot roll back.
@@ -127,7 +127,7 @@ func (m *model) execute(c command) error {
 	}
 	before := m.views()
 	m.noteCommand(c)
-	stopTasks := m.startLiveTasks(c.has("live") && *modelLive)
+	stopTasks := m.startLiveTasks(c.has("live") && m.isLive)
 	result, err := m.call(ctx, a, c)
 	isInterrupted := errors.Is(base.Err(), context.Canceled)
 	stopTasks()

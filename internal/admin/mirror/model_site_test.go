@@ -118,7 +118,7 @@ func (s *modelSite) newClient(opts ...kgo.Opt) *kgo.Client {
 
 func (s *modelSite) newAdmin() *Admin {
 	// With the default timeout, an overloaded machine would look like a broker or a state topic that is down.
-	return newAdmin(&cluster{client: s.newClient(kgo.ClientID(mirrorspec.ClientIDPrefix)), timeout: *modelTimeout / 3})
+	return newAdmin(&cluster{client: s.newClient(kgo.ClientID(mirrorspec.ClientIDPrefix)), timeout: modelTimeout / 3})
 }
 
 func (s *modelSite) connect() { s.Admin = s.newAdmin() }

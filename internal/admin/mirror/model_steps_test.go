@@ -29,6 +29,8 @@ var modelTopics = []string{"events", "orders", "output"}
 type model struct {
 	t     *testing.T
 	sites []*modelSite
+	// isLive makes sync tasks run during the commands with the flag "live".
+	isLive bool
 	// primary holds, by topic, the site that its clients use. standby is the previous primary of "orders".
 	primary   map[string]*modelSite
 	standby   *modelSite
@@ -76,7 +78,7 @@ func (m *model) must(err error) { m.require(err == nil, "unexpected error: %v", 
 
 // await retries check until it succeeds.
 func (m *model) await(what string, check func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), *modelTimeout)
+	ctx, cancel := context.WithTimeout(m.t.Context(), modelTimeout)
 	defer cancel()
 	var last error
 	for delay := 2 * time.Millisecond; ; delay = min(2*delay, 100*time.Millisecond) {
@@ -348,7 +350,7 @@ func (m *model) send(client *kgo.Client, name, input string) (value string, err 
 	if name == "events" {
 		record.Timestamp = time.Now().Add(-2 * time.Hour)
 	}
-	ctx, cancel := context.WithTimeout(m.t.Context(), *modelTimeout)
+	ctx, cancel := context.WithTimeout(m.t.Context(), modelTimeout)
 	defer cancel()
 	return value, client.ProduceSync(ctx, record).FirstErr()
 }
@@ -495,7 +497,7 @@ func (m *model) endTransaction(site *modelSite, commit kgo.TransactionEndTry) {
 	}
 	site.txn = nil
 	defer txn.client.Close()
-	ctx, cancel := context.WithTimeout(m.t.Context(), *modelTimeout)
+	ctx, cancel := context.WithTimeout(m.t.Context(), modelTimeout)
 	defer cancel()
 	err := txn.client.EndTransaction(ctx, commit)
 	for _, value := range txn.values {

@@ -12,6 +12,9 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
+// modelTimeout is the time in which a step must complete, even on an overloaded machine.
+const modelTimeout = 90 * time.Second
+
 // The model-based test runs sequences of steps on two or three in-process clusters, and checks the
 // invariants of model_invariants_test.go after each step. An application on the primary copies the topic
 // "orders" to "output" and purges its input. The topic "events" has old records, and is deleted, recreated
@@ -23,14 +26,9 @@ import (
 // "live" races the task's real loops, which then run with short timers.
 
 var (
-	modelSeeds = flag.Uint64("model.seeds", 0, "number of sequences in TestModelGeneratedSequences")
 	modelFirst = flag.Uint64("model.first", 1, "seed of the first sequence")
-	modelLive  = flag.Bool("model.live", false, "run sync tasks during the commands with the flag live")
 	modelSteps = flag.String("model.steps", "", "steps of TestModelSavedSequences/flag, separated by semicolons")
-	// The default suffices on an overloaded machine.
-	modelTimeout = flag.Duration("model.timeout", 90*time.Second, "time in which a step must complete")
-	modelShift   = flag.Int("model.shift", 0, "number of requests by which to move every interruption")
-	modelShrink  = flag.Bool("model.shrink", true, "shrink the sequences that fail")
+	modelShift = flag.Int("model.shift", 0, "number of requests by which to move every interruption")
 )
 
 // generator builds a sequence from incidents that follow the runbook, and then omits, inserts and disturbs
@@ -241,35 +239,40 @@ func shrink(steps []string, fails func([]string) bool) []string {
 }
 
 // runModel returns the model after a sequence, and its first violation or nil.
-func runModel(t *testing.T, steps []string) (m *model, violation error) {
+func runModel(t *testing.T, steps []string, isLive bool) (m *model, violation error) {
 	t.Run("run", func(t *testing.T) {
 		m = newModel(t)
+		m.isLive = isLive
 		violation = m.run(steps)
 	})
 	return m, violation
 }
 
-func checkSequence(t *testing.T, steps []string, shrinks bool) {
+// checkSequence runs a sequence. A thorough check races the sync tasks and shrinks a failure.
+func checkSequence(t *testing.T, steps []string, isThorough bool) {
 	t.Parallel()
-	m, violation := runModel(t, steps)
+	m, violation := runModel(t, steps, isThorough)
 	if violation == nil {
 		return
 	}
 	ran := steps[:min(m.stepCount, len(steps))]
 	t.Errorf("violation: %v\n-model.steps '%s'\n%s", violation, strings.Join(ran, "; "), m.describe())
-	if shrinks {
+	if isThorough {
 		ran = shrink(ran, func(steps []string) bool {
-			_, violation := runModel(t, steps)
+			_, violation := runModel(t, steps, isThorough)
 			return violation != nil
 		})
 		t.Errorf("shrunk: -model.steps '%s'", strings.Join(ran, "; "))
 	}
 }
 
-// TestModelGeneratedSequences is the suite mirror-model. It runs no sequence without -model.seeds.
 func TestModelGeneratedSequences(t *testing.T) {
-	for seed := *modelFirst; seed < *modelFirst+*modelSeeds; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSequence(t, generateSequence(seed), *modelShrink) })
+	testtier.Require(t, testtier.CI)
+	testtier.NoRace(t)
+	seeds := testtier.Sized[uint64]{CI: 40, Release: 100, Endurance: 1000}.Get(t)
+	isThorough := testtier.AtLeast(t, testtier.Release)
+	for seed := *modelFirst; seed < *modelFirst+seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSequence(t, generateSequence(seed), isThorough) })
 	}
 }
 
@@ -366,7 +369,8 @@ func TestModelSavedSequences(t *testing.T) {
 		sequences["remedy for "+name] = steps
 	}
 	if *modelSteps != "" {
-		sequences["flag"] = *modelSteps
+		isThorough := testtier.AtLeast(t, testtier.Release)
+		t.Run("flag", func(t *testing.T) { checkSequence(t, strings.Split(*modelSteps, "; "), isThorough) })
 	}
 	for name, steps := range sequences {
 		t.Run(name, func(t *testing.T) { checkSequence(t, strings.Split(steps, "; "), false) })

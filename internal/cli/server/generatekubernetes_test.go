@@ -5,7 +5,6 @@ import (
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -16,11 +15,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 const chartDir = "../../../packaging/helm/minikafka"
-
-var useHelm = flag.Bool("helm", false, "render the chart with helm, instead of comparing its hash")
 
 // allChartValues returns the chart's values for every valid combination of flags, sorted.
 func allChartValues() (all []string) {
@@ -70,15 +70,23 @@ func renderChart(t *testing.T, values string) string {
 	return separators.ReplaceAllString(release.ReplaceAllString(string(out), ""), "")
 }
 
-// Without -helm, the test needs only Go.
+// The test needs only Go, so it compares a hash of the chart instead of rendering it.
 func TestKubernetesManifestsMatchChart(t *testing.T) {
+	got, err := readManifestArchive()
+	require.NoError(t, err, "run: make chart")
+	require.Equal(t, hashChart(t), got.ChartHash, "run: make chart")
+	require.Equal(t, allChartValues(), slices.Sorted(maps.Keys(got.Manifests)), "run: make chart")
+}
+
+// With -update, the test rewrites the manifests.
+func TestHelmRendersKubernetesManifests(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Helm)
 	want := manifestArchive{ChartHash: hashChart(t), Manifests: map[string]string{}}
-	if *useHelm {
-		for _, values := range allChartValues() {
-			want.Manifests[values] = renderChart(t, values)
-		}
+	for _, values := range allChartValues() {
+		want.Manifests[values] = renderChart(t, values)
 	}
-	if *useHelm && *update {
+	if *update {
 		var file bytes.Buffer
 		compressor := gzip.NewWriter(&file)
 		require.NoError(t, json.NewEncoder(compressor).Encode(want))
@@ -88,8 +96,6 @@ func TestKubernetesManifestsMatchChart(t *testing.T) {
 	}
 	got, err := readManifestArchive()
 	require.NoError(t, err, "run: make chart")
-	require.Equal(t, want.ChartHash, got.ChartHash, "run: make chart")
-	require.Equal(t, allChartValues(), slices.Sorted(maps.Keys(got.Manifests)), "run: make chart")
 	for values, manifest := range want.Manifests {
 		require.Equal(t, manifest, got.Manifests[values], "run: make chart")
 	}

@@ -7,20 +7,20 @@ package storagematrix
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"hash/crc32"
 	"maps"
 	"os"
-	"regexp"
+	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 // Cluster is a running cluster of brokers with IDs from 1, each with one log directory.
@@ -45,29 +45,48 @@ type Options struct {
 	// StartCluster starts a cluster with the given "key=value" configs. The brokers are the controllers
 	// if voters is true. Otherwise there is one dedicated controller.
 	StartCluster func(t *testing.T, voters bool, properties []string) Cluster
-	// Default holds the cells that run if neither Cells nor Cover is set.
-	// Each maps to the outcome that it must have.
+	// Default holds the cells that run at every level. Each maps to the outcome that it must have.
 	Default map[string]string
-
-	// See RegisterFlags for the remaining fields.
-	Cells, Journal, Report string
-	Cover, Durable         bool
-	Every                  uint
-	Timeout                time.Duration
+	// Release and Endurance select further cells at these levels. A -run pattern for subtests
+	// chooses among all cells; their names have commas instead of slashes.
+	Release, Endurance Sample
+	// Parallel is the number of cells that run at a time.
+	Parallel testtier.Size
+	// Durable sets log.flush.interval.messages=1, and omits the cells with a clean stop.
+	Durable bool
+	// Timeout limits each step of a cell. Zero means one minute.
+	Timeout time.Duration
 }
 
-// RegisterFlags returns Options that the command line of the test sets.
-func RegisterFlags() *Options {
-	o := new(Options)
-	flag.StringVar(&o.Cells, "matrix.cells", "", "run the storage matrix cells that match this regular expression")
-	flag.BoolVar(&o.Cover, "matrix.cover", false, "run one cell for each kind of file with each damage")
-	flag.BoolVar(&o.Durable, "matrix.durable", false, "set log.flush.interval.messages=1")
-	flag.UintVar(&o.Every, "matrix.every", 1, "run only one in this many of the selected cells")
-	flag.StringVar(&o.Journal, "matrix.journal", "", "append results to this file, and skip its passed cells")
-	flag.StringVar(&o.Report, "matrix.report", "", "write the results of the storage matrix to this Markdown file")
-	flag.DurationVar(&o.Timeout, "matrix.timeout", time.Minute, "time limit of each step of a cell")
-	return o
+// Sample is a subset of the cells.
+type Sample int
+
+// The samples, from smallest to largest.
+const (
+	noCells Sample = iota
+	// EighthOfCover has one in eight of the cells of Cover.
+	EighthOfCover
+	// Cover has one cell for each kind of file with each damage. Of three nodes, it damages one.
+	Cover
+	// AllCells is the whole matrix.
+	AllCells
+)
+
+// sample returns the cells that run in addition to the default ones.
+func (o *Options) sample(t *testing.T) Sample {
+	t.Helper()
+	switch {
+	case len(o.Default) == 0 || strings.Contains(testtier.RunPattern(), "/"):
+		return AllCells
+	case testtier.AtLeast(t, testtier.Endurance):
+		return o.Endurance
+	case testtier.AtLeast(t, testtier.Release):
+		return o.Release
+	}
+	return noCells
 }
+
+func (o *Options) stepTimeout() time.Duration { return cmp.Or(o.Timeout, time.Minute) }
 
 // outcome is the result of a cell.
 type outcome string
@@ -147,15 +166,15 @@ func Run(t *testing.T, o *Options) {
 	runCells(t, o, discoverCells(t, o, threeReplicas), (*scenario).runWithBaseline)
 }
 
-// runCells runs the selected cells as subtests, as many at a time as the flag -test.parallel allows.
+// runCells runs the selected cells as subtests. It skips those that have passed according to the
+// journal in the test's output directory, and writes a report there.
 func runCells(t *testing.T, o *Options, cells []cell, run func(*scenario)) {
 	t.Helper()
-	j := openJournal(t, o.Journal)
-	t.Cleanup(func() { writeReport(t, o.Report, len(cells), j.results) })
+	dir := testtier.OutputDir(t)
+	j := openJournal(t, filepath.Join(dir, "journal.txt"))
+	t.Cleanup(func() { writeReport(t, filepath.Join(dir, "report.md"), len(cells), j.results) })
 	// With t.Parallel, the parent would keep each finished subtest and its cluster in memory.
-	parallel, err := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
-	require.NoError(t, err)
-	permits := make(chan struct{}, parallel)
+	permits := make(chan struct{}, o.Parallel.Get(t))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	hasPassed := func(c cell) bool { return slices.Contains(passingOutcomes(), j.results[c.String()]) }
@@ -168,7 +187,7 @@ func runCells(t *testing.T, o *Options, cells []cell, run func(*scenario)) {
 				defer func() { j.record(t, c, s.outcome) }()
 				run(s)
 				require.Contains(t, passingOutcomes(), s.outcome)
-				if want := o.Default[c.String()]; want != "" && o.Cells == "" {
+				if want := o.Default[c.String()]; want != "" {
 					require.EqualValues(t, want, s.outcome)
 				}
 			})
@@ -220,28 +239,33 @@ func discoverCells(t *testing.T, o *Options, top topology) (cells []cell) {
 
 func selectCells(t *testing.T, o *Options, cells []cell) []cell {
 	t.Helper()
-	pattern, err := regexp.Compile(o.Cells)
-	require.NoError(t, err)
-	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return !pattern.MatchString(c.String()) })
+	sample := o.sample(t)
+	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return o.Durable && !c.crash })
 	// The hash order spreads a partial run, and the choice of Cover, over all axes.
 	slices.SortFunc(cells, func(a, b cell) int { return cmp.Compare(a.hash(), b.hash()) })
 	covered := map[string]bool{}
+	defaults := 0
 	var selected []cell
 	for _, c := range cells {
 		key := c.prefix + c.group.kind() + "/" + c.damage.name
-		switch {
-		case o.Cover && (covered[key] || c.role == roleAll && len(c.nodes) == 3):
-		case !o.Cover && o.Cells == "" && o.Default[c.String()] == "":
-		default:
+		damagesThreeNodes := c.role == roleAll && len(c.nodes) == 3
+		smallestSample := AllCells
+		if !covered[key] && !damagesThreeNodes {
 			covered[key] = true
+			smallestSample = Cover
+			if c.hash()%8 == 0 {
+				smallestSample = EighthOfCover
+			}
+		}
+		isDefault := o.Default[c.String()] != ""
+		if isDefault {
+			defaults++
+		}
+		if isDefault || sample >= smallestSample {
 			selected = append(selected, c)
 		}
 	}
-	if !o.Cover && o.Cells == "" {
-		require.Len(t, selected, len(o.Default), "a default cell is not in the matrix")
-	}
-	selected = slices.DeleteFunc(selected, func(c cell) bool { return uint(c.hash())%o.Every != 0 })
-	require.NotEmpty(t, selected, "no cell is selected")
+	require.Equal(t, len(o.Default), defaults, "a default cell is not in the matrix")
 	return selected
 }
 
@@ -249,16 +273,13 @@ func selectCells(t *testing.T, o *Options, cells []cell) []cell {
 // the outcome separated by a tab.
 type journal struct {
 	mu      sync.Mutex
-	file    *os.File // Nil if results are not saved.
+	file    *os.File
 	results map[string]outcome
 }
 
 func openJournal(t *testing.T, path string) *journal {
 	t.Helper()
 	j := &journal{results: map[string]outcome{}}
-	if path == "" {
-		return j
-	}
 	var err error
 	j.file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	require.NoError(t, err)
@@ -277,18 +298,13 @@ func (j *journal) record(t *testing.T, c cell, result outcome) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.results[c.String()] = result
-	if j.file != nil {
-		_, err := fmt.Fprintf(j.file, "%s\t%s\n", c, result)
-		require.NoError(t, err)
-	}
+	_, err := fmt.Fprintf(j.file, "%s\t%s\n", c, result)
+	require.NoError(t, err)
 }
 
 // writeReport writes the number of cells by kind of file and outcome, and the cells that failed.
 func writeReport(t *testing.T, path string, total int, results map[string]outcome) {
 	t.Helper()
-	if path == "" {
-		return
-	}
 	counts := map[string]map[outcome]int{"**All**": {}}
 	var failed strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(results)) {

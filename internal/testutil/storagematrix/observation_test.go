@@ -110,7 +110,7 @@ const (
 )
 
 const recordingHeader = `# What clients get from Apache Kafka 4.4.0 in the storage matrix.
-# "make chaos NAME=matrix-kafka" records this file. Do not edit it.
+# TestRecordApacheKafka records this file. Do not edit it.
 #
 # A line has the topology and files, the damaged nodes and their stop, the damages, and the result:
 #   ok            Writes, reads, groups and transactions work, and nothing is lost.

@@ -75,7 +75,7 @@ func (s *scenario) restartAndObserve(ctx context.Context) observation {
 
 // retry calls step every second until it succeeds, and returns its last error after the timeout.
 func (s *scenario) retry(ctx context.Context, subject string, step func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.opts.stepTimeout())
 	defer cancel()
 	for ; ; time.Sleep(time.Second) {
 		err := step(ctx)
@@ -203,7 +203,7 @@ func (s *scenario) observeTopic(ctx context.Context, topic string) observation {
 }
 
 func (s *scenario) readTopic(ctx context.Context, topic, marker string) observation {
-	ctx, cancel := context.WithTimeout(ctx, s.opts.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.opts.stepTimeout())
 	defer cancel()
 	client := s.newConsumer(append(slowRetries(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))...)

@@ -21,8 +21,6 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-var options = RegisterFlags()
-
 // The further outcomes of cells that fail.
 const (
 	outcomeWorseThanKafka outcome = "worse than Apache Kafka"
@@ -33,7 +31,7 @@ const (
 func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
-	o := *options
+	o := Options{Release: Cover, Endurance: AllCells, Parallel: testtier.Size{CI: 6, Release: 24}}
 	// CI runs these cells, none of which waits for a timeout.
 	o.Default = map[string]string{
 		"one-node/metadata/.log/last/deleted/all/crash":                                 "correct",
@@ -171,9 +169,9 @@ func (s *scenario) checkHealthReportsDamage(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// inProcessOptions returns the options of the command line, for clusters in the test process.
+// inProcessOptions returns the options for clusters in the test process.
 func inProcessOptions(top topology) *Options {
-	o := *options
+	var o Options
 	o.StartCluster = func(t *testing.T, _ bool, properties []string) Cluster {
 		t.Helper()
 		starter := testcluster.WithoutTasksOrFsync() // A kill loses no write, so an fsync would only cost time.

@@ -1,5 +1,3 @@
-//go:build kafka
-
 package storagematrix
 
 import (
@@ -22,7 +20,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
 // TestRecordApacheKafka runs the selected cells against Apache Kafka, and updates their results in recordingPath.
@@ -30,8 +30,10 @@ import (
 // A JVM and a workload for each cell would take hours. All nodes therefore share one JVM, and each cell starts from
 // a copy of directories that were filled and stopped as the cell prescribes.
 func TestRecordApacheKafka(t *testing.T) {
+	testtier.OnlyByName(t)
+	prereq.Need(t, prereq.Kafka, prereq.CC)
 	host := startNodeHost(t)
-	o := *options
+	o := Options{Parallel: testtier.Size{CI: 12}}
 	// A cell for a file that only Mini Kafka writes is recorded as unchanged.
 	cells := discoverComparedCells(t)
 	templates := map[string]*template{}
@@ -67,8 +69,7 @@ func newTemplate(t *testing.T, host *nodeHost, c cell) *template {
 	c.group = groupAllLogs
 	c.damage = damage{name: "stale"} // Saves the earlier versions of the files.
 	var cluster *kafkaCluster
-	o := *options
-	o.Timeout = startTimeout
+	o := Options{Timeout: startTimeout}
 	o.StartCluster = func(t *testing.T, _ bool, properties []string) Cluster {
 		cluster = newKafkaCluster(t, host, c.topology, append(properties,
 			// A kill is a shutdown of which the controller knows nothing, and whose writes are undone.

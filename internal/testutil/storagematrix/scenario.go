@@ -96,7 +96,7 @@ func (s *scenario) run() {
 }
 
 func (s *scenario) context() context.Context {
-	ctx, cancel := context.WithTimeout(s.t.Context(), s.opts.Timeout)
+	ctx, cancel := context.WithTimeout(s.t.Context(), s.opts.stepTimeout())
 	s.t.Cleanup(cancel)
 	return ctx
 }

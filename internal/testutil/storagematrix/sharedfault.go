@@ -125,7 +125,7 @@ func (s *scenario) readTopics(
 // self-repair turned off, and fails if that is better.
 func (s *scenario) runWithBaseline() {
 	s.run()
-	isPrescribed := s.opts.Default[s.String()] != "" && s.opts.Cells == ""
+	isPrescribed := s.opts.Default[s.String()] != ""
 	if isPrescribed || s.outcome != outcomeLost && s.outcome != outcomeReported {
 		return
 	}
