@@ -31,7 +31,8 @@ func (l *pendingDeletions) add(tp logstore.TopicPartition, done chan struct{}) (
 		l.logs = map[logstore.TopicPartition]chan struct{}{}
 	}
 	tp = deletionKey(tp)
-	previous, l.logs[tp] = l.logs[tp], done
+	previous = l.logs[tp]
+	l.logs[tp] = done
 	return previous
 }
 
@@ -39,7 +40,8 @@ func (l *pendingDeletions) finish(tp logstore.TopicPartition, done chan struct{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	close(done)
-	if tp = deletionKey(tp); l.logs[tp] == done {
+	tp = deletionKey(tp)
+	if l.logs[tp] == done {
 		delete(l.logs, tp)
 	}
 }

@@ -295,6 +295,9 @@ type replicaUpdate struct {
 	mode  topicMode
 }
 
+// applyTopics applies the changed topics in three steps. It plans and applies the update of each
+// replica in a copy of its topic's partition list, publishes those lists, and then updates the
+// fetchers. first is true in the first call of Apply, whose logs must already exist.
 func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, values *config.Values, first bool) {
 	var updates []replicaUpdate
 	changed := make(map[string]*hostedTopic, len(delta.Topics))
@@ -371,9 +374,8 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 	if hosted != nil {
 		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name})
 	}
-	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool {
-		return slices.Contains(p.Replicas, m.o.NodeID)
-	}) {
+	isHosted := func(p metadata.Partition) bool { return slices.Contains(p.Replicas, m.o.NodeID) }
+	if !slices.ContainsFunc(t.Partitions, isHosted) {
 		return nil
 	}
 	hosted = &hostedTopic{id: t.ID}
@@ -452,7 +454,8 @@ func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*
 			if p == nil {
 				continue
 			}
-			if p.applyConfig(); !p.NeedsLogOpen() && !p.role.Load().recovery.IsSettled {
+			p.applyConfig()
+			if !p.NeedsLogOpen() && !p.role.Load().recovery.IsSettled {
 				unsettled[t.id] = image.TopicByID(t.id)
 			}
 		}

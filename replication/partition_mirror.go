@@ -93,7 +93,8 @@ func (w CopyWriter) restartLocked(offset int64) error {
 // lower.
 func (w CopyWriter) AdvanceStart(offset int64) error {
 	p := w.p
-	if offset = min(offset, p.log.HighWatermark()); offset <= p.log.LogStartOffset() {
+	offset = min(offset, p.log.HighWatermark())
+	if offset <= p.log.LogStartOffset() {
 		return nil
 	}
 	return w.withLock(opCopy, func() error {
@@ -160,6 +161,8 @@ func (w CopyWriter) IsSettledAt(logEnd int64) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	role := p.role.Load()
-	return role.checkLeader(w.leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd &&
-		!p.log.NeedsFlush(logEnd) && p.isr.isSettled(logEnd)
+	if role.checkLeader(w.leaderEpoch) != nil || !role.epochStarted {
+		return false
+	}
+	return p.log.LogEndOffset() == logEnd && !p.log.NeedsFlush(logEnd) && p.isr.isSettled(logEnd)
 }

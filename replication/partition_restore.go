@@ -64,19 +64,27 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 		logEnd = p.log.LogEndOffset()
 		return err
 	})
-	switch {
-	case errors.Is(err, ErrFencedLeaderEpoch): // Produce has no such error.
+	if errors.Is(err, ErrFencedLeaderEpoch) { // Produce has no such error.
 		err = ErrNotLeader
-	case err != nil || !w.Final || logEnd < end:
-	case len(w.Batches) > 0:
-		p.requestFlush() // The request that confirms the end then rarely waits.
-	case start > 0 && logEnd == start && !w.IsSettledAt(logEnd):
-		err = errStartNotReplicated
-	default:
-		// The change that completes the restore is durable, so the records must be too.
-		err = p.log.Flush()
+	}
+	if err == nil && w.Final && logEnd >= end {
+		err = w.finish(logEnd)
 	}
 	return logEnd, role.leaderEpoch, err
+}
+
+// finish follows a final request after which the log is complete, and ends at logEnd.
+func (w *restoreWriter) finish(logEnd int64) error {
+	if len(w.Batches) > 0 {
+		w.p.requestFlush() // The request that confirms the end then rarely waits.
+		return nil
+	}
+	isEmptyWithStart := w.start > 0 && logEnd == w.start
+	if isEmptyWithStart && !w.IsSettledAt(logEnd) {
+		return errStartNotReplicated
+	}
+	// The change that completes the restore is durable, so the records must be too.
+	return w.p.log.Flush()
 }
 
 // restoreWriter applies one RestoreRequest in one leader epoch.
@@ -96,10 +104,12 @@ func (w *restoreWriter) localize() error {
 	// The local topic ID is new, so the mask differs from every mask that the source's IDs have been through.
 	mask := mirrorspec.NewProducerIDMask(w.spec.SourceTopicID, mirrorspec.TopicID(w.p.topicID))
 	maxRecordBytes := w.p.config.Load().log.MaxDecompressedMessageBytes
-	next, filled := w.From, int64(0)
+	next := w.From
+	filled := int64(0)
 	for rest := w.Batches; len(rest) > 0; {
 		if w.Decompression.Exhausted() { // The client sends the other batches again, with a new budget.
-			w.Batches, w.Final = w.Batches[:len(w.Batches)-len(rest)], false
+			w.Batches = w.Batches[:len(w.Batches)-len(rest)]
+			w.Final = false
 			break
 		}
 		b, after, err := protocol.NextBatch(rest)
@@ -110,7 +120,8 @@ func (w *restoreWriter) localize() error {
 			return fmt.Errorf("invalid batch at offset %d: %w", b.BaseOffset(), err)
 		}
 		// Only the first batch of the log may contain the log start offset.
-		if b.BaseOffset() < next && next != w.start || b.LastOffset() < next || b.NextOffset() > w.end {
+		overlapsLog := b.BaseOffset() < next && next != w.start
+		if overlapsLog || b.LastOffset() < next || b.NextOffset() > w.end {
 			return fmt.Errorf("%w: the batch with the offsets %d to %d is outside the remaining range %d to %d",
 				protocol.ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), next, w.end-1)
 		}
@@ -123,7 +134,8 @@ func (w *restoreWriter) localize() error {
 			b.SetProducerID(id)
 		}
 		b.SetLeaderEpoch(w.leaderEpoch)
-		next, rest = b.NextOffset(), after
+		next = b.NextOffset()
+		rest = after
 	}
 	if w.Final {
 		filled += max(w.end-next, 0)
@@ -176,14 +188,17 @@ func (w *restoreWriter) appendBatches() error {
 				return err
 			}
 		}
-		size, next := first.Size(), first.NextOffset()
+		size := first.Size()
+		next := first.NextOffset()
 		for size < len(rest) {
 			b := protocol.Batch(rest[size:])
 			span := b.NextOffset() - first.BaseOffset()
-			if b.BaseOffset() > next && !w.isCompacted || span > protocol.MaxFillerOffsets {
+			needsFiller := b.BaseOffset() > next && !w.isCompacted
+			if needsFiller || span > protocol.MaxFillerOffsets {
 				break
 			}
-			size, next = size+b.Size(), b.NextOffset()
+			size += b.Size()
+			next = b.NextOffset()
 		}
 		if err := w.appendLocked(rest[:size]); err != nil {
 			return err
@@ -211,7 +226,8 @@ func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, 
 	if err := role.checkLeader(-1); err != nil {
 		return 0, 0, err
 	}
-	if logEnd = p.log.LogEndOffset(); logEnd >= offset {
+	logEnd = p.log.LogEndOffset()
+	if logEnd >= offset {
 		return logEnd, role.leaderEpoch, nil
 	}
 	filler := protocol.AppendFiller(nil, 0, min(offset-logEnd, protocol.MaxFillerOffsets), role.leaderEpoch)
@@ -230,8 +246,10 @@ func (p *Partition) ExpectedLogEnd() int64 {
 // The consumer must wait, because OFFSET_OUT_OF_RANGE would reset its position.
 func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {
 	start, end, ok := p.role.Load().mode.expectedBounds(p.tp.Partition)
-	return ok && r.Isolation != ReadLogEnd && start <= r.Offset && r.Offset <= end &&
-		errors.Is(err, logstore.ErrOffsetOutOfRange)
+	if !ok || r.Isolation == ReadLogEnd {
+		return false
+	}
+	return start <= r.Offset && r.Offset <= end && errors.Is(err, logstore.ErrOffsetOutOfRange)
 }
 
 // listRestoredOffset implements ListOffset for a consumer while the log is being restored. It returns the offsets
@@ -239,16 +257,20 @@ func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {
 // epoch, because a consumer would take one for evidence of a truncation after the next election.
 func (p *Partition) listRestoredOffset(r ListOffsetsRequest, start, end int64) (logstore.TimestampedOffset, error) {
 	found, err := p.listLogOffset(r)
+	if err != nil {
+		return found, err
+	}
 	switch {
-	case err != nil:
 	case r.Timestamp == TimestampLatest:
-		found.Offset, found.LeaderEpoch = max(found.Offset, end), -1
+		found.Offset = max(found.Offset, end)
+		found.LeaderEpoch = -1
 	case r.Timestamp == TimestampEarliest, r.Timestamp == TimestampEarliestLocal:
-		found.Offset, found.LeaderEpoch = max(found.Offset, start), -1
+		found.Offset = max(found.Offset, start)
+		found.LeaderEpoch = -1
 	case r.Timestamp == TimestampMax, r.Timestamp >= 0 && found.Offset < 0:
 		if p.readLimit(r.Isolation) < end {
 			return logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}, ErrOffsetNotAvailable
 		}
 	}
-	return found, err
+	return found, nil
 }

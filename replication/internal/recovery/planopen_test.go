@@ -61,7 +61,10 @@ func TestPlanOpen(t *testing.T) {
 
 		{name: "other topic", partition: sole, log: otherTopic, want: steps{MarkStray, RestoreStray, CreateLog}},
 		{name: "lost metadata", partition: outOfSync, log: unassigned, want: steps{MarkReplicaLost, CreateLog}},
-		{name: "failed deletion", partition: outOfSync, log: unassigned, isNew: true, want: steps{MarkStray, CreateLog}},
+		{
+			name: "failed deletion", partition: outOfSync, log: unassigned, isNew: true,
+			want: steps{MarkStray, CreateLog},
+		},
 
 		{name: "no ID", partition: inSync, log: noID, want: steps{AdoptTopicID, RestoreStray, UseLog}},
 		{name: "no ID and no records", partition: outOfSync, log: emptyNoID, want: steps{AdoptTopicID, UseLog}},
@@ -87,7 +90,10 @@ func TestPlanOpen(t *testing.T) {
 		},
 
 		{name: "missing and eligible", partition: inSync, log: missing, want: steps{RestoreStray, AwaitPeer}},
-		{name: "missing and out of sync", partition: outOfSync, log: missing, want: steps{RefetchLog}, wantReplaced: true},
+		{
+			name: "missing and out of sync", partition: outOfSync, log: missing,
+			want: steps{RefetchLog}, wantReplaced: true,
+		},
 		{name: "missing last copy", partition: lastCopy, log: missing, want: steps{RestoreStray, StayOffline}},
 		{
 			name: "missing with an offline directory", partition: outOfSync, log: missing, dirOffline: true,
