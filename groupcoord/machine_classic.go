@@ -137,7 +137,7 @@ func (m *Machine) SyncGroup(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.trackConnection(c, req.Group, req.MemberID)
-		m.syncGroup(from, req)
+		m.handleSyncGroup(from, req)
 	})
 }
 
@@ -149,11 +149,11 @@ func SyncError(e *kerr.Error) *kmsg.SyncGroupResponse {
 	return resp
 }
 
-// syncGroup handles a SyncGroup request. A valid request to a classic group has two cases:
+// handleSyncGroup handles a SyncGroup request. A valid request to a classic group has two cases:
 //   - The group is Stable: the member gets its current assignment immediately.
 //   - The group is CompletingRebalance: the response is deferred. The leader's request carries the
 //     assignment, and completes all deferred requests, including its own.
-func (m *Machine) syncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) {
+func (m *Machine) handleSyncGroup(from coordinator.Token, req *kmsg.SyncGroupRequest) {
 	if c := m.findConsumerGroup(req.Group); c != nil {
 		m.syncConsumerGroup(c, from, req)
 		return

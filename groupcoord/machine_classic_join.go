@@ -31,7 +31,7 @@ func (m *Machine) JoinGroup(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.trackConnection(c, req.Group, req.MemberID)
-		m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)})
+		m.handleJoinGroup(joinContext{from, c, req, uniqueProtocols(req)})
 	})
 }
 
@@ -69,13 +69,14 @@ func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 	return list
 }
 
-// joinGroup handles a JoinGroup request. The existing group with the request's ID determines how:
+// handleJoinGroup handles a JoinGroup request. The existing group with the request's ID determines
+// how:
 //   - A share group, or a streams group with members, rejects the request.
 //   - A consumer group with members serves the classic member itself; see joinConsumerGroup.
 //   - An empty consumer or streams group is replaced with a classic group if the member is new.
 //     This migrates an application back to the classic protocol.
 //   - A classic group is joined. If there is no group, a new member creates one.
-func (m *Machine) joinGroup(j joinContext) {
+func (m *Machine) handleJoinGroup(j joinContext) {
 	if e := m.admitJoin(j); e != nil {
 		m.reply(j.from, JoinError(j.req.MemberID, e))
 		return

@@ -94,15 +94,15 @@ func ConsumerHeartbeatError(e *kerr.Error, text string) *kmsg.ConsumerGroupHeart
 func (s *Settings) CheckConsumerHeartbeat(
 	req *kmsg.ConsumerGroupHeartbeatRequest,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
-	e, text := s.checkConsumerHeartbeat(req)
+	e, text := s.findInvalidHeartbeatField(req)
 	if e == nil {
 		return nil
 	}
 	return ConsumerHeartbeatError(e, text)
 }
 
-// checkConsumerHeartbeat returns the error and message for the first invalid field, or nil.
-func (s *Settings) checkConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
+// findInvalidHeartbeatField returns the error and message for the first invalid field, or nil.
+func (s *Settings) findInvalidHeartbeatField(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	long := func(v *string) bool { return v != nil && len(*v) > math.MaxInt16 }
 	needsID := req.Version >= clientMemberIDVersion || req.MemberEpoch > 0 || req.MemberEpoch == leaveGroupEpoch

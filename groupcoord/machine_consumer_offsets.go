@@ -8,23 +8,34 @@ import (
 // validateOffsetCommit checks a commit's member and epoch. A stale epoch is accepted for partitions
 // that were already assigned to the member in that epoch.
 func (g *consumerGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error {
-	anonymous := c.Generation == -1 && c.MemberID == "" && c.InstanceID == nil
-	if c.Generation < 0 && g.isEmpty() || anonymous && c.Transactional {
+	if c.skipsMemberValidation(g) {
 		return nil
 	}
+
 	member := g.members[c.MemberID]
 	switch {
 	case member == nil:
 		return kerr.UnknownMemberID
 	case !c.Transactional && member.classic == nil && !c.SupportsMemberEpoch:
 		return kerr.UnsupportedVersion
-	case c.Generation == member.epoch ||
-		c.Generation < member.epoch && m.ownedSinceEpoch(member, c.Generation, c.Topics):
+	case c.Generation == member.epoch:
+		return nil
+	case c.Generation < member.epoch && m.ownedSinceEpoch(member, c.Generation, c.Topics):
 		return nil
 	case !c.SupportsMemberEpoch:
 		return kerr.IllegalGeneration
 	}
 	return member.staleEpochError()
+}
+
+// skipsMemberValidation reports whether a consumer or streams group accepts c from a non-member: if
+// the group is empty, or if c is transactional and identifies no member.
+func (c *Commit) skipsMemberValidation(g group) bool {
+	if c.Generation < 0 && g.isEmpty() {
+		return true
+	}
+	isAnonymous := c.Generation == -1 && c.MemberID == "" && c.InstanceID == nil
+	return isAnonymous && c.Transactional
 }
 
 // staleEpochError returns the error for a wrong member epoch in the protocol that the member uses.
@@ -73,11 +84,13 @@ func (m *Machine) validateOffsetFetch(f *Fetch) *kerr.Error {
 		// Kafka also returns UNKNOWN_SERVER_ERROR for a member epoch without a member ID.
 		return kerr.UnknownServerError
 	}
-	switch c := g.members[*f.MemberID]; {
-	case c == nil:
+
+	member := g.members[*f.MemberID]
+	switch {
+	case member == nil:
 		return kerr.UnknownMemberID
-	case c.epoch != f.MemberEpoch:
-		return c.staleEpochError()
+	case member.epoch != f.MemberEpoch:
+		return member.staleEpochError()
 	}
 	return nil
 }

@@ -26,7 +26,10 @@ type deletedTopic struct {
 // matchesOffset reports whether o was committed for the deleted topic. Offsets from old clients
 // have no topic ID and are matched by log position.
 func (t deletedTopic) matchesOffset(o *offsetAndMetadata) bool {
-	return o.topicID == t.id || o.topicID == UUID{} && o.recordOffset < t.deletedAt
+	if o.topicID == t.id {
+		return true
+	}
+	return o.topicID == UUID{} && o.recordOffset < t.deletedAt
 }
 
 // offsetExpiryScan is an incremental scan of all groups for expired offsets and offsets of deleted
@@ -53,39 +56,56 @@ func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token, topics ma
 }
 
 // continueExpiryScan scans groups for removable offsets until scanBudgetPerTick is used up. It
-// starts a new scan if one is due.
+// starts a new scan if none is running and either the expiry interval has passed or topics were
+// deleted. A scan for deleted topics alone expires no offsets.
 func (m *Machine) continueExpiryScan() {
-	expires := !m.nextExpiryScan.After(m.now)
-	if len(m.scan.groups) == 0 && (expires || len(m.deletedTopics) > 0) {
-		// Visit the groups in sorted order so that tests are deterministic.
-		m.scan = offsetExpiryScan{slices.Sorted(maps.Keys(m.groups)), m.deletedTopics, expires}
+	isExpiryDue := !m.nextExpiryScan.After(m.now)
+	needsScan := isExpiryDue || len(m.deletedTopics) > 0
+	if needsScan && len(m.scan.groups) == 0 {
+		m.scan = offsetExpiryScan{
+			// Visit the groups in sorted order so that tests are deterministic.
+			groups:  slices.Sorted(maps.Keys(m.groups)),
+			deleted: m.deletedTopics,
+			expires: isExpiryDue,
+		}
 		m.deletedTopics = nil
-		if expires {
+		if isExpiryDue {
 			m.nextExpiryScan = m.now.Add(m.settings.ExpiryInterval)
 		}
 	}
+
 	// A scan spans several ticks, so the clock is checked at each of them.
 	if m.scan.expires && len(m.scan.groups) > 0 && m.settings.IsClockTrusted != nil {
 		m.scan.expires = m.settings.IsClockTrusted()
 	}
-	for cost := 0; len(m.scan.groups) > 0 && cost < scanBudgetPerTick; m.scan.groups = m.scan.groups[1:] {
+
+	cost := 0
+	for len(m.scan.groups) > 0 && cost < scanBudgetPerTick {
 		id := m.scan.groups[0]
-		if cost += scanCostPerGroup + m.removeDeletedTopicOffsets(id) + m.removeDeletedShareTopics(id); m.scan.expires {
+		m.scan.groups = m.scan.groups[1:]
+		cost += scanCostPerGroup
+		cost += m.removeDeletedTopicOffsets(id)
+		cost += m.removeDeletedShareTopics(id)
+		if m.scan.expires {
 			cost += m.expireGroup(id)
 		}
 	}
+
 	if len(m.scan.groups) == 0 {
 		m.scan = offsetExpiryScan{} // Frees the names of the deleted topics and groups.
 	}
 }
 
 // removeDeletedTopicOffsets writes tombstones for a group's offsets of deleted topics and returns
-// the scan cost.
+// the scan cost. A tombstone also removes pending offsets, so a partition is skipped if any of its
+// offsets belongs to a recreated topic.
 func (m *Machine) removeDeletedTopicOffsets(id string) (cost int) {
+	// Iterate over the smaller set: the deleted topics or the group's topics.
 	topics := maps.Keys(m.scan.deleted)
 	if len(m.scan.deleted) > len(m.offsets.byGroup[id])+len(m.offsets.openTxns[id]) {
 		topics = m.offsets.topics(id)
 	}
+
 	for topic := range topics {
 		cost += scanCostPerEntry
 		deleted := m.scan.deleted[topic]
@@ -105,6 +125,7 @@ func (m *Machine) removeDeletedTopicOffsets(id string) (cost int) {
 	return cost
 }
 
+// appendTombstone writes r and returns its scan cost.
 func (m *Machine) appendTombstone(r coordinator.Record) int {
 	m.appendRecord(r)
 	return coordinator.RecordSize(r)
@@ -118,7 +139,8 @@ func (m *Machine) expireGroup(id string) (cost int) {
 		return 0
 	}
 	since, expires := g.offsetExpiryCondition()
-	cost, allExpired := m.expireOffsets(id, since, func(topic string) bool { return !expires || g.subscribesTo(topic) })
+	keep := func(topic string) bool { return !expires || g.subscribesTo(topic) }
+	cost, allExpired := m.expireOffsets(id, since, keep)
 	if allExpired && g.isEmpty() {
 		m.dropGroup(id)
 		m.logEvent(g, "deleted expired group")
@@ -158,6 +180,11 @@ func (g *consumerGroup) offsetExpiryCondition() (sinceMs int64, expires bool) {
 	return 0, true
 }
 
+// offsetExpiryCondition follows Kafka. Offsets expire:
+//   - in a group that only commits offsets: by their commit time;
+//   - in an empty group: by the time at which it became empty, if known;
+//   - in a Stable group of consumers with known subscriptions: by their commit time;
+//   - otherwise never.
 func (g *classicGroup) offsetExpiryCondition() (sinceMs int64, expires bool) {
 	switch {
 	case g.protocolType == "":
@@ -174,5 +201,6 @@ func (m *Machine) isOffsetExpired(o *offsetAndMetadata, sinceMs int64) bool {
 	if o.expiresAt >= 0 {
 		return m.nowMs() >= o.expiresAt
 	}
-	return time.Duration(m.nowMs()-max(sinceMs, o.committedAt))*time.Millisecond >= m.settings.OffsetsRetention
+	age := time.Duration(m.nowMs()-max(sinceMs, o.committedAt)) * time.Millisecond
+	return age >= m.settings.OffsetsRetention
 }

@@ -26,8 +26,8 @@ type Commit struct {
 	// Transactional offsets stay pending until the transaction marker. They are accepted in any
 	// group state, and the member is validated only if the request identifies one.
 	Transactional bool
-	// IsRestore offsets belong to topics whose offsets no member has been able to fetch yet, so they are
-	// accepted from a non-member in any group state.
+	// IsRestore offsets belong to topics whose offsets no member has been able to fetch yet, so
+	// they are accepted from a non-member in any group state.
 	IsRestore bool
 	Client    Client // The sender, to which new offsets are charged in the memory budget.
 }
@@ -81,8 +81,11 @@ func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit)
 	})
 }
 
+// validateOffsetCommit lets an existing group validate c. Without a group, only a non-member may
+// commit.
 func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
-	switch g := m.groups[c.Group]; {
+	g := m.groups[c.Group]
+	switch {
 	case g != nil && c.IsRestore && g.storesOffsets():
 		return nil
 	case g != nil:
@@ -97,17 +100,25 @@ func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 	return kerr.IllegalGeneration
 }
 
+// validateOffsetCommit accepts a commit from a non-member only if the group is empty or the commit
+// is transactional. A member must have the current generation. Its non-transactional commit also
+// needs that generation to be persisted, and renews its session.
 func (g *classicGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error {
-	anonymous := c.Generation < 0 && c.MemberID == "" && c.InstanceID == nil
-	switch {
-	case c.Generation < 0 && g.isEmpty(), anonymous && c.Transactional:
+	if c.Generation < 0 && g.isEmpty() {
 		return nil
-	case anonymous:
+	}
+	isAnonymous := c.Generation < 0 && c.MemberID == "" && c.InstanceID == nil
+	if isAnonymous {
+		if c.Transactional {
+			return nil
+		}
 		return kerr.UnknownMemberID
 	}
+
 	if e := g.validateMember(c.MemberID, c.InstanceID); e != nil {
 		return e
 	}
+
 	switch {
 	case c.Generation != g.generation:
 		return kerr.IllegalGeneration
@@ -118,40 +129,47 @@ func (g *classicGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error {
 		// Rejecting the commit keeps two generations with the same number from both committing.
 		return kerr.RebalanceInProgress
 	}
+
 	member := g.byID[c.MemberID]
 	m.scheduleSessionTimeout(g, member, member.sessionTimeout)
 	return nil
 }
 
+// commitOffsets writes one record per partition and replies. The offsets take effect when Replay
+// receives the records. Oversized metadata fails only its partition. If the records do not fit in
+// one batch, none is written and all partitions fail.
 func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, 0, len(c.Topics))
-	o := offsetAndMetadata{committedAt: m.nowMs(), expiresAt: -1}
+	offset := offsetAndMetadata{committedAt: m.nowMs(), expiresAt: -1}
 	if c.RetentionMs != -1 {
-		o.expiresAt = o.committedAt + c.RetentionMs
+		offset.expiresAt = offset.committedAt + c.RetentionMs
 	}
-	size, limit := 0, m.settings.MaxBatchBytes()
+
+	size := 0
+	limit := m.settings.MaxBatchBytes()
 	for i := range c.Topics {
 		t := &c.Topics[i]
-		rt := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
-		rt.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, 0, len(t.Partitions))
+		topicResp := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		topicResp.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, 0, len(t.Partitions))
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			rp := kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition}
-			o.offset = p.Offset
-			o.leaderEpoch = p.LeaderEpoch
-			o.metadata = ""
-			o.topicID = t.TopicID
+			entry := kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition}
+			offset.offset = p.Offset
+			offset.leaderEpoch = p.LeaderEpoch
+			offset.metadata = ""
+			offset.topicID = t.TopicID
 			if p.Metadata != nil {
-				o.metadata = *p.Metadata
+				offset.metadata = *p.Metadata
 			}
-			if m.isOffsetMetadataTooLarge(o.metadata) {
-				rp.ErrorCode = kerr.OffsetMetadataTooLarge.Code
+			if m.isOffsetMetadataTooLarge(offset.metadata) {
+				entry.ErrorCode = kerr.OffsetMetadataTooLarge.Code
 			} else {
-				r := offsetRecord(c.Group, t.Topic, p.Partition, &o)
-				m.appendRecord(r)
-				size += coordinator.RecordSize(r)
+				record := offsetRecord(c.Group, t.Topic, p.Partition, &offset)
+				m.appendRecord(record)
+				size += coordinator.RecordSize(record)
 			}
+
 			// Stop as soon as the batch limit is exceeded, because every record repeats the group
 			// ID, which may be long.
 			if size > limit {
@@ -159,9 +177,9 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 				m.reply(from, c.ErrorResponse(kerr.InvalidCommitOffsetSize))
 				return
 			}
-			rt.Partitions = append(rt.Partitions, rp)
+			topicResp.Partitions = append(topicResp.Partitions, entry)
 		}
-		resp.Topics = append(resp.Topics, rt)
+		resp.Topics = append(resp.Topics, topicResp)
 	}
 	m.reply(from, resp)
 }
@@ -224,6 +242,8 @@ func (m *Machine) OffsetFetch(now time.Time, from coordinator.Token, fetches ...
 	})
 }
 
+// fetchOffsets returns the offsets of the requested partitions or, with f.All, of all partitions
+// that have a committed offset.
 func (m *Machine) fetchOffsets(f *Fetch) []kmsg.OffsetFetchResponseGroupTopic {
 	if f.All {
 		committed := m.offsets.byGroup[f.Group]
@@ -238,6 +258,7 @@ func (m *Machine) fetchOffsets(f *Fetch) []kmsg.OffsetFetchResponseGroupTopic {
 		}
 		return topics
 	}
+
 	topics := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(f.Topics))
 	for i := range f.Topics {
 		requested := &f.Topics[i]
@@ -257,24 +278,29 @@ func (m *Machine) fetchOffset(
 	f *Fetch, topic string, partition int32, id [16]byte,
 ) kmsg.OffsetFetchResponseGroupTopicPartition {
 	empty := ""
-	r := kmsg.OffsetFetchResponseGroupTopicPartition{
+	entry := kmsg.OffsetFetchResponseGroupTopicPartition{
 		Partition:   partition,
 		Offset:      -1,
 		LeaderEpoch: -1,
 		Metadata:    &empty,
 	}
 	if f.RequireStable && m.offsets.isPending(f.Group, topic, partition) {
-		r.ErrorCode = kerr.UnstableOffsetCommit.Code
-		return r
+		entry.ErrorCode = kerr.UnstableOffsetCommit.Code
+		return entry
 	}
 	o, ok := m.offsets.get(f.Group, topic, partition)
-	if !ok || o.topicID != [16]byte{} && id != [16]byte{} && o.topicID != id {
-		return r
+	if !ok {
+		return entry
 	}
-	r.Offset = o.offset
-	r.LeaderEpoch = o.leaderEpoch
-	r.Metadata = &o.metadata
-	return r
+	areIDsKnown := o.topicID != [16]byte{} && id != [16]byte{}
+	if areIDsKnown && o.topicID != id {
+		return entry
+	}
+
+	entry.Offset = o.offset
+	entry.LeaderEpoch = o.leaderEpoch
+	entry.Metadata = &o.metadata
+	return entry
 }
 
 // OffsetDelete replies with a *kmsg.OffsetDeleteResponse. The caller must ensure that the requested
@@ -284,7 +310,8 @@ func (m *Machine) OffsetDelete(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
-		switch g := m.groups[req.Group]; {
+		g := m.groups[req.Group]
+		switch {
 		case g == nil || !g.storesOffsets():
 			resp.ErrorCode = kerr.GroupIDNotFound.Code
 		case g.blocksOffsetDeletion():

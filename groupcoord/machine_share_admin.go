@@ -108,16 +108,18 @@ func (m *Machine) AlterShareOffsets(
 	now time.Time, from coordinator.Token, c Client, id string, offsets StartOffsets,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
-		if apiErr := m.alterShareOffsets(from, c, id, offsets); apiErr != nil {
+		if apiErr := m.startAlterShareOffsets(from, c, id, offsets); apiErr != nil {
 			m.reply(from, AlterShareOffsetsResult{Err: apiErr})
 		}
 	})
 }
 
-// alterShareOffsets implements AlterShareOffsets. If it returns an error, the caller replies.
+// startAlterShareOffsets implements AlterShareOffsets. If it returns an error, the caller replies.
 // Otherwise it replies itself: immediately if none of the partitions exists, or else when the share
 // coordinator has responded.
-func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string, offsets StartOffsets) *apiError {
+func (m *Machine) startAlterShareOffsets(
+	from coordinator.Token, c Client, id string, offsets StartOffsets,
+) *apiError {
 	g := m.findShareGroup(id)
 	if g == nil {
 		if m.groups[id] != nil {
@@ -183,7 +185,7 @@ func (m *Machine) DeleteShareOffsets(
 	now time.Time, from coordinator.Token, id string, names []string,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
-		if apiErr := m.deleteShareOffsets(from, id, names); apiErr != nil {
+		if apiErr := m.startDeleteShareOffsets(from, id, names); apiErr != nil {
 			m.reply(from, &kmsg.DeleteShareGroupOffsetsResponse{
 				ErrorCode:    apiErr.Code.Code,
 				ErrorMessage: apiErr.Message(),
@@ -192,9 +194,9 @@ func (m *Machine) DeleteShareOffsets(
 	})
 }
 
-// deleteShareOffsets implements DeleteShareOffsets. If it returns an error, the caller replies.
-// Otherwise it replies itself. A topic that is unknown or has no state fails individually.
-func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []string) *apiError {
+// startDeleteShareOffsets implements DeleteShareOffsets. If it returns an error, the caller
+// replies. Otherwise it replies itself. A topic that is unknown or has no state fails individually.
+func (m *Machine) startDeleteShareOffsets(from coordinator.Token, id string, names []string) *apiError {
 	g := m.findShareGroup(id)
 	if g == nil {
 		return m.shareGroupNotFoundError(id)

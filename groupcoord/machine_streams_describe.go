@@ -141,6 +141,7 @@ func describeTopology(t *streams.Topology, counts map[string]int32) *kmsg.Stream
 	}
 }
 
+// describeMember returns the StreamsGroupDescribe entry of an existing member.
 func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
 	describe := func(a streams.Assignment) kmsg.StreamsAssignment {
 		return kmsg.StreamsAssignment{

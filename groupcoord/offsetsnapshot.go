@@ -29,10 +29,10 @@ func (c *CommittedOffset) Size() int {
 func (s *Service) CommittedOffsets(ctx context.Context) ([]CommittedOffset, *kerr.Error) {
 	var all []CommittedOffset
 	for _, sh := range s.shards.All() {
-		part, apiErr := Wait[[]CommittedOffset](ctx,
-			sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.CommittedOffsets(now, t)
-			}))
+		call := sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.CommittedOffsets(now, t)
+		})
+		part, apiErr := Wait[[]CommittedOffset](ctx, call)
 		if apiErr != nil {
 			return nil, apiErr
 		}
@@ -75,6 +75,7 @@ func OffsetBatches(all []CommittedOffset, partitions int32, now time.Time) (map[
 		p := coordinator.PartitionFor(c.group, partitions)
 		records[p] = append(records[p], offsetRecord(c.group, c.topic, c.partition, &o))
 	}
+
 	batches := map[int32][][]byte{}
 	var b protocol.Builder
 	for p, list := range records {

@@ -80,7 +80,8 @@ func (s *offsetStore) putPending(producer int64, group, topic string, partition 
 		s.pending[producer] = map[string]partitionMap[offsetAndMetadata]{}
 	}
 	if _, exists := s.pending[producer][group][topic][partition]; !exists {
-		putGroupPartition(s.openTxns, group, topic, partition, append(s.openTxns[group][topic][partition], producer))
+		producers := append(s.openTxns[group][topic][partition], producer)
+		putGroupPartition(s.openTxns, group, topic, partition, producers)
 	}
 	putGroupPartition(s.pending[producer], group, topic, partition, o)
 }
@@ -91,22 +92,26 @@ func (s *offsetStore) endTransaction(producer int64, commit bool) {
 	for group, topics := range s.pending[producer] {
 		for topic, partitions := range topics {
 			for partition, o := range partitions {
-				others := slices.DeleteFunc(s.openTxns[group][topic][partition], func(p int64) bool {
-					return p == producer
-				})
-				if len(others) > 0 {
-					putGroupPartition(s.openTxns, group, topic, partition, others)
-				} else {
-					removeGroupPartition(s.openTxns, group, topic, partition)
-				}
-				existing, ok := s.get(group, topic, partition)
-				if commit && (!ok || o.recordOffset > existing.recordOffset) {
+				s.removeOpenTxn(producer, group, topic, partition)
+				existing, exists := s.get(group, topic, partition)
+				isLatest := !exists || o.recordOffset > existing.recordOffset
+				if commit && isLatest {
 					s.put(group, topic, partition, o)
 				}
 			}
 		}
 	}
 	delete(s.pending, producer)
+}
+
+// removeOpenTxn removes a producer from a partition's entry in openTxns.
+func (s *offsetStore) removeOpenTxn(producer int64, group, topic string, partition int32) {
+	others := slices.DeleteFunc(s.openTxns[group][topic][partition], func(p int64) bool { return p == producer })
+	if len(others) > 0 {
+		putGroupPartition(s.openTxns, group, topic, partition, others)
+	} else {
+		removeGroupPartition(s.openTxns, group, topic, partition)
+	}
 }
 
 // isPending reports whether an open transaction has an offset for the partition.

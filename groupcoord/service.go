@@ -34,9 +34,11 @@ type ServiceOptions struct {
 	// OpenLog returns the log of a __consumer_offsets partition that this broker leads in
 	// leaderEpoch, or nil if it is unavailable.
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
-	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
+	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil,
+	// they may.
 	IsClockTrusted func() bool
-	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are
+	// the same.
 	Timestamp func(now time.Time) int64
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
@@ -136,6 +138,9 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	}
 }
 
+// startShard starts the shard of a partition that this broker now leads. It returns false if the
+// log is unavailable. Whenever the shard reloads, the previous Machine's memory reservation is
+// released and its actions are canceled.
 func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	log := s.opts.OpenLog(partition, leaderEpoch)
 	if log == nil {
@@ -153,7 +158,9 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 		budget:  settings.budget,
 		actions: actions,
 		Shard: coordinator.Start(coordinator.Options[*Machine]{
-			Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
+			Log:       log,
+			Clock:     s.opts.Clock,
+			SimDriver: s.opts.SimDriver,
 			NewMachine: func() *Machine {
 				reservation.setUsed(0)
 				actions.reset()

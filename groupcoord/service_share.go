@@ -31,9 +31,10 @@ func (s *Service) AwaitFirstShareAssignment(
 
 	waitCtx, cancel := context.WithTimeout(ctx, maxShareJoinWait)
 	defer cancel()
-	if _, err := s.shards.Write(join.GroupID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+	call := s.shards.Write(join.GroupID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.AwaitShareInitialization(now, t, join.GroupID)
-	}).Wait(waitCtx); err != nil {
+	})
+	if _, err := call.Wait(waitCtx); err != nil {
 		return joined
 	}
 
@@ -95,10 +96,10 @@ const completionBackoff = 200 * time.Millisecond
 func (s *Service) runShareStateAction(ctx context.Context, a *ShareStateAction) {
 	responses := s.opts.ShareState.Do(ctx, a.Requests)
 	for ctx.Err() == nil {
-		_, err := s.shards.Write(a.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		call := s.shards.Write(a.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 			return m.CompleteShareState(now, t, a, responses)
-		}).Wait(ctx)
-		if err == nil {
+		})
+		if _, err := call.Wait(ctx); err == nil {
 			return
 		}
 		backoff := clock.WithoutOffset(s.opts.Clock).NewTimer(completionBackoff)

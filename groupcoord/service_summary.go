@@ -22,10 +22,11 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 	}
 	shards := s.shards.All()
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		part, apiErr := Wait[*Summary](ctx,
-			shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.Summarize(now, t, all.remaining)
-			}))
+		remaining := all.remaining
+		call := shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.Summarize(now, t, remaining)
+		})
+		part, apiErr := Wait[*Summary](ctx, call)
 		if apiErr != nil {
 			continue
 		}
@@ -33,15 +34,12 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		for state, n := range part.States {
 			all.States[state] += n
 		}
-
 		for state, n := range part.StreamsStates {
 			all.StreamsStates[state] += n
 		}
-
 		for name, n := range part.Types {
 			all.Types[name] += n
 		}
-
 		all.Partitions = append(all.Partitions, p)
 		all.remaining = part.remaining
 		all.Groups = append(all.Groups, part.Groups...)

@@ -232,10 +232,7 @@ func (g *streamsGroup) offsetExpiryCondition() (sinceMs int64, expires bool) {
 // validateOffsetCommit checks a commit's member and epoch. An older epoch is accepted for tasks
 // that were already active on the member in that epoch (KIP-1251).
 func (g *streamsGroup) validateOffsetCommit(_ *Machine, c *Commit) *kerr.Error {
-	isStandalone := c.Generation < 0 && g.isEmpty()
-	isAnonymous := c.Generation == -1 && c.MemberID == "" && c.InstanceID == nil
-	isAnonymousTxn := isAnonymous && c.Transactional
-	if isStandalone || isAnonymousTxn {
+	if c.skipsMemberValidation(g) {
 		return nil
 	}
 

@@ -19,7 +19,7 @@ func (i *imageTopics) withImage(image *metadata.Image, delta *metadata.Delta) *i
 	changed := len(delta.DeletedTopics) > 0
 	for id, t := range delta.Topics {
 		before, _ := i.ByID(id)
-		after, _ := topicInfo(t)
+		after, _ := newTopicInfo(t)
 		if before != after {
 			changed = true
 		}
@@ -30,7 +30,7 @@ func (i *imageTopics) withImage(image *metadata.Image, delta *metadata.Delta) *i
 	return &imageTopics{image, image.Offset}
 }
 
-func topicInfo(t *metadata.Topic) (TopicInfo, bool) {
+func newTopicInfo(t *metadata.Topic) (TopicInfo, bool) {
 	if t == nil {
 		return TopicInfo{}, false
 	}
@@ -42,17 +42,17 @@ func (i *imageTopics) Version() int64 { return i.version }
 
 // ByName implements Topics.
 func (i *imageTopics) ByName(name string) (TopicInfo, bool) {
-	return topicInfo(i.image.TopicByName(name))
+	return newTopicInfo(i.image.TopicByName(name))
 }
 
 // ByID implements Topics.
-func (i *imageTopics) ByID(id UUID) (TopicInfo, bool) { return topicInfo(i.image.TopicByID(id)) }
+func (i *imageTopics) ByID(id UUID) (TopicInfo, bool) { return newTopicInfo(i.image.TopicByID(id)) }
 
 // All implements Topics.
 func (i *imageTopics) All() iter.Seq[TopicInfo] {
 	return func(yield func(TopicInfo) bool) {
 		for t := range i.image.Topics() {
-			if info, _ := topicInfo(t); !yield(info) {
+			if info, _ := newTopicInfo(t); !yield(info) {
 				return
 			}
 		}

@@ -68,8 +68,8 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "offsets of a recreated topic are distinct from those of the deleted topic",
 		pkg:    "groupcoord",
-		old:    "return o.topicID == t.id || ",
-		new:    "return o.topicID == t.id || t.deletedAt > 0 || ",
+		old:    "if o.topicID == t.id {",
+		new:    "if o.topicID == t.id || t.deletedAt > 0 {",
 		test:   "TestScenarios",
 	},
 	{

@@ -26,7 +26,8 @@ func (h *loadHeap[T]) fix(e T) {
 		if child >= len(list) || e.compareLoad(list[child]) <= 0 {
 			return
 		}
-		list[i], list[child] = list[child], e
+		list[i] = list[child]
+		list[child] = e
 		*list[i].HeapIndex() = i
 		*e.HeapIndex() = child
 	}
