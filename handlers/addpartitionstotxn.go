@@ -21,97 +21,100 @@ const addPartitionsBatchVersion = 4
 type addPartitionsResults []kmsg.AddPartitionsToTxnResponseTransactionTopic
 
 // handleAddPartitionsToTxn serves AddPartitionsToTxn v0-v5. If any partition of a transaction does
-// not exist, none is added.
+// not exist, none is added. Clients send one transaction (v0-v3), and brokers a batch (v4+).
 func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *kmsg.AddPartitionsToTxnRequest) Result {
-	version, image := req.Version, h.Image()
-	transactions := req.Transactions
+	version := req.Version
+	image := h.Image()
 	if version < addPartitionsBatchVersion {
-		txn := kmsg.AddPartitionsToTxnRequestTransaction{
-			TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
-		}
-		for _, t := range req.Topics {
-			txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{
-				Topic:      t.Topic,
-				Partitions: t.Partitions,
-			})
-		}
-		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{txn}
+		await := h.submitAddPartitions(r, fromLegacyAddPartitions(req), version, image)
+		return Result{Async: func(ctx context.Context) kmsg.Response {
+			return toLegacyAddPartitionsResponse(await(ctx))
+		}}
 	}
-	if version >= addPartitionsBatchVersion && !r.authorizeCluster(opClusterAction) {
+
+	if !r.authorizeCluster(opClusterAction) {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return Result{Response: resp}
 	}
-	results := make([]func(context.Context) addPartitionsResults, 0, len(transactions))
+
+	// Submit all transactions before waiting for any.
+	transactions := req.Transactions
+	awaits := make([]func(context.Context) addPartitionsResults, 0, len(transactions))
 	for i := range transactions {
-		results = append(results, h.submitAddPartitions(r, &transactions[i], version, image))
+		awaits = append(awaits, h.submitAddPartitions(r, &transactions[i], version, image))
 	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-		if version >= addPartitionsBatchVersion {
-			resp.Transactions = []kmsg.AddPartitionsToTxnResponseTransaction{}
-			for i, result := range results {
-				resp.Transactions = append(resp.Transactions, kmsg.AddPartitionsToTxnResponseTransaction{
-					TransactionalID: transactions[i].TransactionalID, Topics: result(ctx),
-				})
-			}
-			return resp
-		}
-		resp.Topics = []kmsg.AddPartitionsToTxnResponseTopic{}
-		for _, t := range results[0](ctx) {
-			old := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
-			for _, p := range t.Partitions {
-				old.Partitions = append(old.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
-			}
-			resp.Topics = append(resp.Topics, old)
+		resp.Transactions = []kmsg.AddPartitionsToTxnResponseTransaction{}
+		for i, await := range awaits {
+			resp.Transactions = append(resp.Transactions, kmsg.AddPartitionsToTxnResponseTransaction{
+				TransactionalID: transactions[i].TransactionalID,
+				Topics:          await(ctx),
+			})
 		}
 		return resp
 	}}
 }
 
+// fromLegacyAddPartitions converts the transaction of a v0-v3 request to the v4 form.
+func fromLegacyAddPartitions(req *kmsg.AddPartitionsToTxnRequest) *kmsg.AddPartitionsToTxnRequestTransaction {
+	txn := &kmsg.AddPartitionsToTxnRequestTransaction{
+		TransactionalID: req.TransactionalID,
+		ProducerID:      req.ProducerID,
+		ProducerEpoch:   req.ProducerEpoch,
+	}
+	for _, t := range req.Topics {
+		txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{
+			Topic:      t.Topic,
+			Partitions: t.Partitions,
+		})
+	}
+	return txn
+}
+
+// toLegacyAddPartitionsResponse returns the v0-v3 response for one transaction.
+func toLegacyAddPartitionsResponse(results addPartitionsResults) kmsg.Response {
+	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
+	resp.Topics = []kmsg.AddPartitionsToTxnResponseTopic{}
+	for _, t := range results {
+		topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp
+}
+
 // submitAddPartitions submits one transaction and returns a function that awaits the result. Its
-// strings are copies, because an async response outlives the request buffer.
+// strings are copies, because an async response outlives the request buffer. If any partition is
+// rejected here, nothing is submitted, and the other partitions get OPERATION_NOT_ATTEMPTED.
 func (h *Handlers) submitAddPartitions(
 	r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image,
 ) func(context.Context) addPartitionsResults {
-	add := txncoord.AddPartitionsRequest{
-		TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, VerifyOnly: t.VerifyOnly,
-	}
-	if version >= addPartitionsBatchVersion {
-		add.Version, add.NoWait = transactionV2, true
-	}
-	rejected := map[txncoord.TopicPartition]*kerr.Error{}
-	denied := version < addPartitionsBatchVersion && !r.Authorize(opWrite, resourceTransactionalID, t.TransactionalID)
-	for _, topic := range t.Topics {
-		known, err := findTopic(image, topic.Topic)
-		// From v4 on, the request comes from a broker that has already authorized its client.
-		if version < addPartitionsBatchVersion && !denied {
-			known, err = r.authorizedTopic(opWrite, image, topic.Topic)
-			if topics.Lookup(topic.Topic).KafkaInternal { // Clients may not add internal topics directly.
-				err = ErrTopicAuthorization
-			}
-		}
-		for _, p := range topic.Partitions {
-			tp := txncoord.TopicPartition{Topic: topic.Topic, Partition: p}
-			add.Partitions = append(add.Partitions, tp)
-			switch {
-			case denied:
-				rejected[tp] = kerr.TransactionalIDAuthorizationFailed
-			case errors.Is(err, ErrTopicAuthorization):
-				rejected[tp] = kerr.TopicAuthorizationFailed
-			case checkPartitionExists(known, err, p) != nil:
-				rejected[tp] = kerr.UnknownTopicOrPartition
-			}
-		}
-	}
+	fromBroker := version >= addPartitionsBatchVersion
+	partitions, rejected := r.validateTxnPartitions(t, fromBroker, image)
 	if len(rejected) > 0 {
-		entries := buildAddPartitionsResults(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
+		entries := buildAddPartitionsResults(partitions, func(tp txncoord.TopicPartition) *kerr.Error {
 			if e := rejected[tp]; e != nil {
 				return e
 			}
 			return kerr.OperationNotAttempted
 		})
 		return func(context.Context) addPartitionsResults { return entries }
+	}
+
+	add := txncoord.AddPartitionsRequest{
+		TransactionalID: t.TransactionalID,
+		ProducerID:      t.ProducerID,
+		Epoch:           t.ProducerEpoch,
+		VerifyOnly:      t.VerifyOnly,
+		Partitions:      partitions,
+	}
+	if fromBroker {
+		add.Version = transactionV2
+		add.NoWait = true
 	}
 	call := h.Transactions.AddPartitions(add)
 	return func(ctx context.Context) addPartitionsResults {
@@ -120,13 +123,46 @@ func (h *Handlers) submitAddPartitions(
 			e = added.Code
 		}
 		e = downgradeProducerFenced(e, version, 2)
-		return buildAddPartitionsResults(add.Partitions, func(tp txncoord.TopicPartition) *kerr.Error {
+		return buildAddPartitionsResults(partitions, func(tp txncoord.TopicPartition) *kerr.Error {
 			if e == nil && added.Missing[tp] {
 				return kerr.TransactionAbortable
 			}
 			return e
 		})
 	}
+}
+
+// validateTxnPartitions returns all partitions of t, and the errors of those that are unknown or
+// unauthorized. A request from a broker is not authorized again: that broker has authorized its
+// client.
+func (r *Request) validateTxnPartitions(
+	t *kmsg.AddPartitionsToTxnRequestTransaction, fromBroker bool, image *metadata.Image,
+) (partitions []txncoord.TopicPartition, rejected map[txncoord.TopicPartition]*kerr.Error) {
+	rejected = map[txncoord.TopicPartition]*kerr.Error{}
+	isIDDenied := !fromBroker && !r.Authorize(opWrite, resourceTransactionalID, t.TransactionalID)
+	for _, topic := range t.Topics {
+		known, err := findTopic(image, topic.Topic)
+		if !fromBroker && !isIDDenied {
+			known, err = r.authorizedTopic(opWrite, image, topic.Topic)
+			if topics.Lookup(topic.Topic).KafkaInternal { // Clients may not add internal topics directly.
+				err = ErrTopicAuthorization
+			}
+		}
+
+		for _, p := range topic.Partitions {
+			tp := txncoord.TopicPartition{Topic: topic.Topic, Partition: p}
+			partitions = append(partitions, tp)
+			switch {
+			case isIDDenied:
+				rejected[tp] = kerr.TransactionalIDAuthorizationFailed
+			case errors.Is(err, ErrTopicAuthorization):
+				rejected[tp] = kerr.TopicAuthorizationFailed
+			case checkPartitionExists(known, err, p) != nil:
+				rejected[tp] = kerr.UnknownTopicOrPartition
+			}
+		}
+	}
+	return partitions, rejected
 }
 
 // buildAddPartitionsResults returns each partition's error code, grouped by topic.
@@ -164,6 +200,7 @@ func (h *Handlers) handleAddOffsetsToTxn(_ context.Context, r *Request, req *kms
 	case !r.Authorize(opRead, resourceGroup, req.Group):
 		return reject(kerr.GroupAuthorizationFailed)
 	}
+
 	call := h.Transactions.AddPartitions(txncoord.AddPartitionsRequest{
 		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
 		Partitions: []txncoord.TopicPartition{{Topic: groupcoord.Topic, Partition: h.Groups.PartitionFor(req.Group)}},

@@ -14,7 +14,8 @@ import (
 	"minikafka/internal/server/txncoord"
 )
 
-// handleDescribeTransactions serves DescribeTransactions v0.
+// handleDescribeTransactions serves DescribeTransactions v0. It omits the topics that the client
+// may not describe.
 func (h *Handlers) handleDescribeTransactions(
 	_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest,
 ) Result {
@@ -34,12 +35,15 @@ func (h *Handlers) handleDescribeTransactions(
 			indexes = append(indexes, i)
 		}
 	}
+
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		n := reserveEntries(ctx, wanted, h.Transactions.DescribeBytes)
-		for _, i := range indexes[n:] {
+		// Describe as many transactions as the response memory allows. The client retries the
+		// others.
+		reserved := reserveEntries(ctx, wanted, h.Transactions.DescribeBytes)
+		for _, i := range indexes[reserved:] {
 			resp.TransactionStates[i] = txncoord.DescribeError(ids[i], kerr.CoordinatorLoadInProgress)
 		}
-		calls := h.Transactions.Describe(wanted[:n])
+		calls := h.Transactions.Describe(wanted[:reserved])
 		calls.ForEach(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
 			if r.auth != nil {
 				found.Topics = slices.DeleteFunc(found.Topics,
@@ -66,17 +70,21 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 	if req.Version >= 1 && req.DurationFilterMillis >= 0 {
 		filter.Duration = time.Duration(req.DurationFilterMillis) * time.Millisecond
 	}
+
 	var pattern *groupcoord.Pattern
 	if text := req.TransactionalIDPattern; text != nil && *text != "" {
 		var err error
-		if pattern, err = groupcoord.ParsePattern(*text); err != nil {
+		pattern, err = groupcoord.ParsePattern(*text)
+		if err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
 			return Result{Response: resp}
 		}
 	}
-	if len(states) == 0 && len(unknown) > 0 {
+
+	if len(states) == 0 && len(unknown) > 0 { // The filter has only unknown states, so nothing matches.
 		return Result{Response: resp}
 	}
+
 	calls := h.Transactions.List(filter)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		entries, e := coordinator.WaitList[kmsg.ListTransactionsResponseTransactionState](ctx, calls)
@@ -84,6 +92,7 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 			resp.ErrorCode = e.Code
 			return resp
 		}
+
 		resp.TransactionStates = entries
 		if r.auth != nil {
 			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates,
@@ -91,9 +100,11 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 					return !r.authorizeUnaudited(opDescribe, resourceTransactionalID, t.TransactionalID)
 				})
 		}
+
 		if pattern != nil {
 			filterTransactionsByRegex(ctx, r.ClientHost, resp, pattern)
 		}
+
 		bytes := 0
 		for i := range resp.TransactionStates {
 			bytes += listingEntryBytes + len(resp.TransactionStates[i].TransactionalID)
@@ -128,6 +139,7 @@ func filterTransactionsByRegex(
 		reject(kerr.InvalidRegularExpression)
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, groupcoord.RegexPermitTimeout)
 	defer cancel()
 	release, err := pattern.AcquirePermit(ctx, host)
@@ -136,6 +148,7 @@ func filterTransactionsByRegex(
 		return
 	}
 	defer release()
+
 	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates,
 		func(t kmsg.ListTransactionsResponseTransactionState) bool {
 			return !pattern.Matches(t.TransactionalID)
@@ -179,6 +192,8 @@ func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *k
 	return Result{Response: resp}
 }
 
+// describePartitionProducers adds the local log's active producers to entry. It fails if this
+// broker has no online replica, or is a leader that may have been replaced.
 func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.DescribeProducersResponseTopicPartition) error {
 	p := h.Partitions.Partition(topic, entry.Partition)
 	if p == nil {
@@ -190,6 +205,7 @@ func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.Describe
 	if err := h.Partitions.CheckConfirmed(p); err != nil {
 		return err
 	}
+
 	producers := p.Log().ActiveProducers()
 	entry.ActiveProducers = slices.Grow(entry.ActiveProducers, len(producers))
 	for _, a := range producers {

@@ -21,6 +21,7 @@ func (h *Handlers) handleEndTxn(_ context.Context, r *Request, req *kmsg.EndTxnR
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return Result{Response: resp}
 	}
+
 	end := txncoord.EndTxnRequest{
 		TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
 		Commit: req.Commit, TransactionV2: version >= endTxnEpochBumpVersion,

@@ -12,18 +12,21 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// extension is an administrative operation in a private tag of a request and its response (ADR 0049).
+// extension is an administrative operation in a private tag of a request and its response (ADR
+// 0049).
 type extension struct {
 	api     kmsg.Key
 	handler extensionHandler
 	acl     extensionACL // The zero value denies every request.
-	// maxBytes limits the tag's value in a request. With raisesFrameLimit, it is also the API's minimum frame limit.
+	// maxBytes limits the tag's value in a request. With raisesFrameLimit, it is also the API's
+	// minimum frame limit.
 	maxBytes         int
 	raisesFrameLimit bool
-	// reject reports a denied, malformed or oversized request. If nil, the response's top-level error code does.
+	// reject reports a denied, malformed or oversized request. If nil, the response's top-level
+	// error code does.
 	reject func(*extensionCall, *apiError)
-	// isExclusive skips the API's handler and all other extensions. An extension otherwise adds to the
-	// handler's response, which must be immediate and have no top-level error.
+	// isExclusive skips the API's handler and all other extensions. An extension otherwise adds to
+	// the handler's response, which must be immediate and have no top-level error.
 	isExclusive bool
 	// isAsync runs the handler on its own goroutine, because it may block.
 	isAsync   bool
@@ -84,13 +87,15 @@ func clusterACL(anyOf ...kmsg.ACLOperation) extensionACL {
 	return extensionACL{anyOf: requireACLs(resourceCluster, anyOf...)}
 }
 
-// apiClusterACL is like clusterACL, for permissions that the API checks and audits for every request.
+// apiClusterACL is like clusterACL, for permissions that the API checks and audits for every
+// request.
 func apiClusterACL(anyOf ...kmsg.ACLOperation) extensionACL {
 	return extensionACL{anyOf: requireACLs(resourceCluster, anyOf...), isAuditedByAPI: true}
 }
 
-// customACL lets check decide from extensionCall.request, which is the zero value if it is malformed. check may
-// test the given permissions on the cluster, and the ACLs that the API declares.
+// customACL lets check decide from extensionCall.request, which is the zero value if it is
+// malformed. check may test the given permissions on the cluster, and the ACLs that the API
+// declares.
 func customACL(check func(*extensionCall) *apiError, operations ...kmsg.ACLOperation) extensionACL {
 	return extensionACL{anyOf: requireACLs(resourceCluster, operations...), check: check}
 }
@@ -118,18 +123,24 @@ type extensionCall struct {
 }
 
 // dispatch runs the API's handler and the extensions that body requests.
+//   - Without requested extensions, only the handler runs.
+//   - An exclusive extension runs instead of the handler and the other extensions.
+//   - Otherwise the extensions add to the handler's response, if it is immediate and has no error.
 func (h *Handlers) dispatch(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
 	if !hasExtensions(a.Key) {
 		return a.handle(h, ctx, r, body)
 	}
+
 	requested := h.requestedExtensions(a, body)
 	if len(requested) == 0 {
 		return a.handle(h, ctx, r, body)
 	}
+
 	i := slices.IndexFunc(requested, func(e *extension) bool { return e.isExclusive })
 	if i >= 0 && !hasOtherEndpointType(body) { // The API's handler rejects another endpoint type.
 		return h.serveExtensions(ctx, requested[i:i+1], r, body, body.ResponseKind())
 	}
+
 	result := a.handle(h, ctx, r, body)
 	if result.Response == nil {
 		return result
@@ -149,24 +160,32 @@ func (h *Handlers) requestedExtensions(a API, body kmsg.Request) (requested []*e
 	tags := unknownTags(body)
 	for i := range extensions {
 		e := &extensions[i]
-		if e.api.Int16() != a.Key || e.listeners != listener && e.listeners != allListeners {
+		isOnListener := e.listeners == listener || e.listeners == allListeners
+		if e.api.Int16() != a.Key || !isOnListener {
 			continue
 		}
-		if privatetag.Flag(e.handler.tag).IsSet(tags) && (e.isEnabled == nil || e.isEnabled(h.Image())) {
+		if privatetag.Flag(e.handler.tag).IsSet(tags) && e.isEnabledIn(h.Image) {
 			requested = append(requested, e)
 		}
 	}
 	return requested
 }
 
-// serveExtensions adds the result or the rejection of each extension to resp.
+// isEnabledIn reports whether the extension is enabled. It calls image only if that depends on it.
+func (e *extension) isEnabledIn(image func() *metadata.Image) bool {
+	return e.isEnabled == nil || e.isEnabled(image())
+}
+
+// serveExtensions adds the result or the rejection of each extension to resp. Asynchronous
+// extensions are chained into one Result.Async, which runs them in order after the others.
 func (h *Handlers) serveExtensions(
 	ctx context.Context, requested []*extension, r *Request, body kmsg.Request, resp kmsg.Response,
 ) Result {
 	result := Result{Response: resp}
 	for _, e := range requested {
 		c := &extensionCall{h: h, r: r, ctx: ctx, resp: resp}
-		switch err := e.admit(c, unknownTags(body)); {
+		err := e.admit(c, unknownTags(body))
+		switch {
 		case err != nil && e.reject != nil:
 			e.reject(c, err)
 		case err != nil:
@@ -189,17 +208,21 @@ func (h *Handlers) serveExtensions(
 	return result
 }
 
-// admit enforces the ACL and the size limit, and sets c.request. A denial takes precedence over INVALID_REQUEST.
+// admit enforces the ACL and the size limit, and sets c.request. A denial takes precedence over
+// INVALID_REQUEST.
 func (e *extension) admit(c *extensionCall, tags *kmsg.Tags) *apiError {
+	// Declare the extension's ACLs for this request, so that they may be checked.
 	if auth := c.r.auth; auth != nil {
 		auth.api.RequiredACLs = slices.Concat(auth.api.RequiredACLs, e.acl.anyOf)
 	}
 	if e.acl.check == nil && !e.acl.allows(c.r) {
 		return authorizationError(resourceCluster)
 	}
+
 	if value, _ := privatetag.Find(tags, e.handler.tag); len(value) > e.maxBytes {
-		tags = new(kmsg.Tags)
+		tags = new(kmsg.Tags) // Decode nothing, which makes the request invalid.
 	}
+
 	var isValid bool
 	c.request, isValid = e.handler.decode(tags)
 	if e.acl.check != nil {
@@ -216,14 +239,15 @@ func (e *extension) admit(c *extensionCall, tags *kmsg.Tags) *apiError {
 // omitResponseTag rejects a request by responding like a broker without the extension.
 func omitResponseTag(*extensionCall, *apiError) {}
 
-// ExtensionFrameBytes returns the frame size that the enabled extensions of a broker's API need, or 0.
+// ExtensionFrameBytes returns the frame size that the enabled extensions of a broker's API need, or
+// 0.
 func ExtensionFrameBytes(key int16, image func() *metadata.Image) (bytes int) {
 	if !hasExtensions(key) {
 		return 0
 	}
 	for i := range extensions {
 		e := &extensions[i]
-		if e.raisesFrameLimit && e.api.Int16() == key && (e.isEnabled == nil || e.isEnabled(image())) {
+		if e.raisesFrameLimit && e.api.Int16() == key && e.isEnabledIn(image) {
 			bytes = max(bytes, e.maxBytes)
 		}
 	}
@@ -235,7 +259,8 @@ func unknownTags(message any) *kmsg.Tags {
 	return messageField(message, "UnknownTags").Addr().Interface().(*kmsg.Tags)
 }
 
-// messageField returns a top-level field of a request or response, or the zero Value if it has none.
+// messageField returns a top-level field of a request or response, or the zero Value if it has
+// none.
 func messageField(message any, name string) reflect.Value {
 	return reflect.ValueOf(message).Elem().FieldByName(name)
 }

@@ -18,45 +18,65 @@ import (
 // producerIDTimeout limits the wait for a producer ID block, after which the client retries.
 const producerIDTimeout = 10 * time.Second
 
+// handleInitProducerID responds immediately for an idempotent producer, and asynchronously for a
+// transactional one.
 func (h *Handlers) handleInitProducerID(
 	ctx context.Context, r *Request, req *kmsg.InitProducerIDRequest,
 ) Result {
 	version := req.Version
 	resp := &kmsg.InitProducerIDResponse{Version: req.Version, ProducerID: -1, ProducerEpoch: -1}
-	switch {
-	case req.TransactionalID != nil && !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionalID):
-		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
-	case req.TransactionalID == nil &&
-		!r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName) &&
-		!r.authorizeWriteAnyTopic():
-		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-	case req.TransactionalID != nil && *req.TransactionalID == "":
-		resp.ErrorCode = kerr.InvalidRequest.Code
-	case (req.ProducerID == -1) != (req.ProducerEpoch == -1):
-		resp.ErrorCode = kerr.InvalidRequest.Code // The producer ID and epoch must be set together.
-	case req.TransactionalID != nil:
-		if e := h.Transactions.ValidateTimeout(req.TransactionTimeoutMillis); e != nil {
-			resp.ErrorCode = e.Code
-			return Result{Response: resp}
-		}
-		init := txncoord.InitProducerIDRequest{
-			TransactionalID: *req.TransactionalID,
-			TimeoutMs:       req.TransactionTimeoutMillis,
-			ProducerID:      req.ProducerID,
-			Epoch:           req.ProducerEpoch,
-			Client:          membudget.Client{Host: r.ClientHost, ID: r.ClientID},
-		}
-		return Result{Async: func(ctx context.Context) kmsg.Response {
-			identity := h.Transactions.InitProducerID(ctx, init)
-			resp.ErrorCode = errorCode(downgradeProducerFenced(identity.Code, version, 4))
-			resp.ProducerID = identity.ProducerID
-			resp.ProducerEpoch = identity.Epoch
-			return resp
-		}}
-	default:
-		h.newProducerID(ctx, resp)
+	if e := h.checkInitProducerID(r, req); e != nil {
+		resp.ErrorCode = e.Code
+		return Result{Response: resp}
 	}
-	return Result{Response: resp}
+	if req.TransactionalID == nil {
+		h.newProducerID(ctx, resp)
+		return Result{Response: resp}
+	}
+
+	init := txncoord.InitProducerIDRequest{
+		TransactionalID: *req.TransactionalID,
+		TimeoutMs:       req.TransactionTimeoutMillis,
+		ProducerID:      req.ProducerID,
+		Epoch:           req.ProducerEpoch,
+		Client:          membudget.Client{Host: r.ClientHost, ID: r.ClientID},
+	}
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		identity := h.Transactions.InitProducerID(ctx, init)
+		resp.ErrorCode = errorCode(downgradeProducerFenced(identity.Code, version, 4))
+		resp.ProducerID = identity.ProducerID
+		resp.ProducerEpoch = identity.Epoch
+		return resp
+	}}
+}
+
+// checkInitProducerID authorizes and validates a request. An idempotent producer needs
+// IDEMPOTENT_WRITE on the cluster or WRITE on any topic.
+func (h *Handlers) checkInitProducerID(r *Request, req *kmsg.InitProducerIDRequest) *kerr.Error {
+	isTransactional := req.TransactionalID != nil
+	if isTransactional {
+		if !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionalID) {
+			return kerr.TransactionalIDAuthorizationFailed
+		}
+		if *req.TransactionalID == "" {
+			return kerr.InvalidRequest
+		}
+	} else {
+		hasClusterACL := r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName)
+		if !hasClusterACL && !r.authorizeWriteAnyTopic() {
+			return kerr.ClusterAuthorizationFailed
+		}
+	}
+
+	hasID := req.ProducerID != -1
+	hasEpoch := req.ProducerEpoch != -1
+	if hasID != hasEpoch {
+		return kerr.InvalidRequest
+	}
+	if isTransactional {
+		return h.Transactions.ValidateTimeout(req.TransactionTimeoutMillis)
+	}
+	return nil
 }
 
 func (h *Handlers) newProducerID(ctx context.Context, resp *kmsg.InitProducerIDResponse) {
@@ -69,5 +89,6 @@ func (h *Handlers) newProducerID(ctx context.Context, resp *kmsg.InitProducerIDR
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return
 	}
-	resp.ProducerID, resp.ProducerEpoch = id, 0
+	resp.ProducerID = id
+	resp.ProducerEpoch = 0
 }

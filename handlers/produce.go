@@ -27,12 +27,12 @@ import (
 // adminClientID is the client ID that may produce to internal topics, as in Kafka.
 const adminClientID = "__admin_client"
 
-// minFlushTimeout is the minimum time for which an acks=1 request waits for a flush. Apache Kafka ignores
-// the timeout of such a request, so clients may send any value.
+// minFlushTimeout is the minimum time for which an acks=1 request waits for a flush. Apache Kafka
+// ignores the timeout of such a request, so clients may send any value.
 const minFlushTimeout = 30 * time.Second
 
-// pendingCommit is a partition whose records are appended, but not yet committed (acks=-1) or flushed
-// (acks=1).
+// pendingCommit is a partition whose records are appended, but not yet committed (acks=-1) or
+// flushed (acks=1).
 type pendingCommit struct {
 	partition   *replication.Partition
 	resp        *kmsg.ProduceResponseTopicPartition
@@ -63,10 +63,15 @@ type produceCall struct {
 	decompression *protocol.DecompressionBudget
 }
 
+// handleProduce appends the records of each partition, and then:
+//   - with acks=0, returns no response, or closes the connection if any partition failed;
+//   - returns a delayed response if a partition still awaits replication or a flush;
+//   - otherwise responds immediately.
 func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Result {
 	if req.UnknownTags.Len() > 0 && privatetag.RestoreAppend.Request().IsSet(&req.UnknownTags) {
 		return h.handleRestoreAppend(r, req)
 	}
+
 	c := produceCall{
 		h:             h,
 		request:       r,
@@ -78,36 +83,34 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 		image:         h.Image(),
 		allowInternal: r.ClientID == adminClientID,
 	}
-	switch {
-	case req.TransactionID == nil && hasTransactionalRecords(req),
-		req.TransactionID != nil &&
-			r.auth != nil &&
-			hasTransactionalRecords(req) &&
-			!r.Authorize(opWrite, resourceTransactionalID, *req.TransactionID):
+	if !r.authorizeTransactionalRecords(req) {
 		c.requestErr = ErrTransactionalIDAuthorization
-	case req.TransactionID != nil:
+	} else if req.TransactionID != nil {
 		c.verifyTransaction(ctx, req)
 	}
+
 	for t := range req.Topics {
-		topic, err := c.resolveTopic(&c.resp.Topics[t])
+		topic, topicErr := c.resolveTopic(&c.resp.Topics[t])
 		if c.requestErr != nil {
-			err = c.requestErr
+			topicErr = c.requestErr
 		}
 		for p := range req.Topics[t].Partitions {
 			entry := &c.resp.Topics[t].Partitions[p]
-			partitionErr := err
-			if err == nil {
-				partitionErr = c.appendToPartition(topic, req.Topics[t].Partitions[p].Records, entry)
+			if topicErr != nil {
+				c.failPartition(entry, topicErr)
+				continue
 			}
-			if partitionErr != nil {
-				c.failPartition(entry, partitionErr)
+			if err := c.appendToPartition(topic, req.Topics[t].Partitions[p].Records, entry); err != nil {
+				c.failPartition(entry, err)
 			}
 		}
 	}
+
 	c.addLeaderHints()
 	c.resp.Topics = slices.DeleteFunc(c.resp.Topics, func(t kmsg.ProduceResponseTopic) bool {
 		return len(t.Partitions) == 0
 	})
+
 	wait := r.chargeProduceQuota()
 	switch {
 	case req.Acks == 0 && c.firstErr != nil:
@@ -124,29 +127,43 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 	return Result{Response: c.resp, Throttle: wait}
 }
 
+// authorizeTransactionalRecords reports whether the request has no transactional records, or a
+// transactional ID that the client may write to.
+func (r *Request) authorizeTransactionalRecords(req *kmsg.ProduceRequest) bool {
+	if req.TransactionID == nil {
+		return !hasTransactionalRecords(req)
+	}
+	if r.auth == nil || !hasTransactionalRecords(req) {
+		return true
+	}
+	return r.Authorize(opWrite, resourceTransactionalID, *req.TransactionID)
+}
+
 // newProduceResponse returns a response with Kafka's default values for each requested partition,
 // in request order.
 func newProduceResponse(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
-	a := new(struct { // A single-partition response needs one allocation.
+	storage := new(struct { // A single-partition response needs one allocation.
 		resp      kmsg.ProduceResponse
 		topic     [1]kmsg.ProduceResponseTopic
 		partition [1]kmsg.ProduceResponseTopicPartition
 	})
-	resp := &a.resp
+	resp := &storage.resp
 	resp.Version = req.Version
-	resp.Topics = sliceWithInlineStorage(len(req.Topics), &a.topic)[:len(req.Topics)]
+	resp.Topics = sliceWithInlineStorage(len(req.Topics), &storage.topic)[:len(req.Topics)]
 	for t := range req.Topics {
-		from, to := &req.Topics[t], &resp.Topics[t]
-		to.Topic, to.TopicID = from.Topic, from.TopicID
-		if n := len(from.Partitions); t == 0 {
-			to.Partitions = sliceWithInlineStorage(n, &a.partition)[:n]
+		requested := &req.Topics[t]
+		topic := &resp.Topics[t]
+		topic.Topic = requested.Topic
+		topic.TopicID = requested.TopicID
+		if n := len(requested.Partitions); t == 0 {
+			topic.Partitions = sliceWithInlineStorage(n, &storage.partition)[:n]
 		} else {
-			to.Partitions = make([]kmsg.ProduceResponseTopicPartition, n)
+			topic.Partitions = make([]kmsg.ProduceResponseTopicPartition, n)
 		}
-		for p := range from.Partitions {
-			to.Partitions[p].Default()
-			to.Partitions[p].Partition = from.Partitions[p].Partition
-			to.Partitions[p].BaseOffset = -1
+		for p := range requested.Partitions {
+			topic.Partitions[p].Default()
+			topic.Partitions[p].Partition = requested.Partitions[p].Partition
+			topic.Partitions[p].BaseOffset = -1
 		}
 	}
 	return resp
@@ -174,13 +191,16 @@ func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (topic *metadat
 }
 
 // appendToPartition appends one partition's records and fills its response entry. An error affects
-// only that partition.
+// only that partition. The steps are: check the request and the topic, find the local replica,
+// check the transaction, append, and add the partition to c.pending if the response must wait for
+// it.
 func (c *produceCall) appendToPartition(
 	topic *metadata.Topic, records []byte, entry *kmsg.ProduceResponseTopicPartition,
 ) error {
 	if err := checkPartitionExists(topic, nil, entry.Partition); err != nil {
 		return err
 	}
+
 	name := topic.Name
 	batch, err := protocol.ParseProduceBatch(records, c.version)
 	switch {
@@ -196,6 +216,7 @@ func (c *produceCall) appendToPartition(
 			return err
 		}
 	}
+
 	partition := c.h.Partitions.Partition(name, entry.Partition)
 	switch {
 	case partition == nil:
@@ -207,10 +228,12 @@ func (c *produceCall) appendToPartition(
 			return err
 		}
 	}
+
 	if c.decompression == nil && batch.Codec() != protocol.CodecNone {
 		c.decompression = protocol.NewDecompressionBudget(c.request.Size)
 	}
-	r := replication.AppendRequest{
+
+	appendReq := replication.AppendRequest{
 		Batch:          records,
 		Acks:           c.acks,
 		ProduceVersion: c.version,
@@ -223,27 +246,26 @@ func (c *produceCall) appendToPartition(
 			setVerificationErrorMessage(entry, verified.err)
 			return verified.err
 		}
-		r.Verification = verified.verification
-		r.TransactionV2 = c.version >= produceImplicitAddVersion
+		appendReq.Verification = verified.verification
+		appendReq.TransactionV2 = c.version >= produceImplicitAddVersion
 	}
-	result, err := c.appendInSequence(partition, r, batch.BaseSequence())
+
+	result, err := c.appendInSequence(partition, appendReq, batch.BaseSequence())
 	if err != nil {
-		if errorIncludesLogStart(err) {
-			entry.LogStartOffset, _, _, _ = partition.Offsets()
-			// Like Kafka, count only these unexpected errors as failed requests.
-			partition.AddStat(replication.FailedProduceRequests, 1)
-		}
-		if errors.Is(err, protocol.ErrTooLarge) {
-			partition.AddStat(replication.BytesRejected, int64(len(records)))
-		}
+		recordAppendFailure(partition, entry, len(records), err)
 		return err
 	}
+
 	entry.BaseOffset = result.FirstOffset
 	entry.LogAppendTime = result.LogAppendTime
 	entry.LogStartOffset = result.LogStartOffset
-	if c.acks == 0 || c.acks == 1 && !result.NeedsFlush {
+
+	awaitsReplication := c.acks == -1
+	awaitsFlush := c.acks == 1 && result.NeedsFlush
+	if !awaitsReplication && !awaitsFlush {
 		return nil
 	}
+
 	pending := pendingCommit{partition, entry, result.LastOffset, result.LeaderEpoch}
 	done, err := c.checkPending(&pending)
 	if !done {
@@ -252,8 +274,23 @@ func (c *produceCall) appendToPartition(
 	return err
 }
 
-// setVerificationErrorMessage sets the entry's message for a failed transaction verification, if the
-// error has one.
+// recordAppendFailure updates the partition's statistics after a failed append, and sets the
+// entry's log start offset if Kafka reports it with this error.
+func recordAppendFailure(
+	partition *replication.Partition, entry *kmsg.ProduceResponseTopicPartition, batchBytes int, err error,
+) {
+	if errorIncludesLogStart(err) {
+		entry.LogStartOffset, _, _, _ = partition.Offsets()
+		// Like Kafka, count only these unexpected errors as failed requests.
+		partition.AddStat(replication.FailedProduceRequests, 1)
+	}
+	if errors.Is(err, protocol.ErrTooLarge) {
+		partition.AddStat(replication.BytesRejected, int64(batchBytes))
+	}
+}
+
+// setVerificationErrorMessage sets the entry's message for a failed transaction verification, if
+// the error has one.
 func setVerificationErrorMessage(entry *kmsg.ProduceResponseTopicPartition, err error) {
 	if errors.Is(err, errPartitionNotInTxn) {
 		entry.ErrorMessage = kmsg.StringPtr(partitionNotInTxnMessage)
@@ -296,28 +333,38 @@ func errorIncludesLogStart(err error) bool {
 }
 
 // failPartition sets err on a partition's response entry.
-func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err error) {
+func (c *produceCall) failPartition(entry *kmsg.ProduceResponseTopicPartition, err error) {
 	if c.firstErr == nil {
 		c.firstErr = err
 	}
-	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
-	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, replication.ErrRestoring) ||
-		errors.Is(err, logstore.ErrUnusableName) || errors.Is(err, logstore.ErrProducerLimit) ||
-		errors.Is(err, errRegistryTopic) {
-		to.ErrorMessage = kmsg.StringPtr(err.Error())
+
+	entry.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
+	if hasClientMessage(err) {
+		entry.ErrorMessage = kmsg.StringPtr(err.Error())
 	}
-	var records *protocol.RecordErrors
-	if !errors.As(err, &records) {
+	var recordErrs *protocol.RecordErrors
+	if !errors.As(err, &recordErrs) {
 		return
 	}
-	to.ErrorMessage = &records.Message
-	to.ErrorRecords = make([]kmsg.ProduceResponseTopicPartitionErrorRecord, len(records.Records))
-	for i := range records.Records {
-		to.ErrorRecords[i].RelativeOffset = records.Records[i].Index
-		if records.Records[i].Message != "" {
-			to.ErrorRecords[i].ErrorMessage = &records.Records[i].Message
+
+	entry.ErrorMessage = &recordErrs.Message
+	entry.ErrorRecords = make([]kmsg.ProduceResponseTopicPartitionErrorRecord, len(recordErrs.Records))
+	for i := range recordErrs.Records {
+		entry.ErrorRecords[i].RelativeOffset = recordErrs.Records[i].Index
+		if recordErrs.Records[i].Message != "" {
+			entry.ErrorRecords[i].ErrorMessage = &recordErrs.Records[i].Message
 		}
 	}
+}
+
+// hasClientMessage reports whether the text of err goes into the response, because its error code
+// alone would not explain the cause.
+func hasClientMessage(err error) bool {
+	return errors.Is(err, replication.ErrReadOnly) ||
+		errors.Is(err, replication.ErrRestoring) ||
+		errors.Is(err, logstore.ErrUnusableName) ||
+		errors.Is(err, logstore.ErrProducerLimit) ||
+		errors.Is(err, errRegistryTopic)
 }
 
 // addLeaderHints adds the current leader to NOT_LEADER_OR_FOLLOWER errors, from v10 on (KIP-951).
@@ -325,6 +372,7 @@ func (c *produceCall) addLeaderHints() {
 	if c.version < 10 || c.firstErr == nil {
 		return
 	}
+
 	// Use the latest image: the leader may have changed while the request was delayed.
 	image := c.h.Image()
 	for t := range c.resp.Topics {
@@ -335,15 +383,15 @@ func (c *produceCall) addLeaderHints() {
 				name = known.Name
 			}
 		}
+
 		for p := range c.resp.Topics[t].Partitions {
 			entry := &c.resp.Topics[t].Partitions[p]
 			if entry.ErrorCode != kerr.NotLeaderForPartition.Code {
 				continue
 			}
-			var leader *metadata.Broker
-			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, leader = currentLeader(
-				image, name, entry.Partition,
-			)
+			id, epoch, leader := currentLeader(image, name, entry.Partition)
+			entry.CurrentLeader.LeaderID = id
+			entry.CurrentLeader.LeaderEpoch = epoch
 			c.resp.Brokers = appendLeaderEndpoint(c.resp.Brokers, c.endpoints, c.image, leader)
 		}
 	}

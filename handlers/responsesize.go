@@ -14,17 +14,19 @@ import (
 const (
 	// responseEntryBytes is the estimated memory to build and encode one topic or partition entry.
 	responseEntryBytes = 400
-	// coordinatorListingBytes is the maximum initial reservation for a response that lists groups or
-	// transactions, whose size is unknown in advance.
+	// coordinatorListingBytes is the maximum initial reservation for a response that lists groups
+	// or transactions, whose size is unknown in advance.
 	coordinatorListingBytes = 4 << 20
 	// measuredResponseBytes is the initial reservation for a response that is measured before it is
 	// built; see reserveEntries.
 	measuredResponseBytes = 64 << 10
 	// maxUnmeasuredOffsets is the number of partitions up to which OffsetFetch reserves no memory.
 	maxUnmeasuredOffsets = 100
-	// listingEntryBytes is the encoded size of a listed group or transaction, excluding its strings.
+	// listingEntryBytes is the encoded size of a listed group or transaction, excluding its
+	// strings.
 	listingEntryBytes = 40
-	// describedProducerBytes is the memory to copy, build and encode one producer of DescribeProducers.
+	// describedProducerBytes is the memory to copy, build and encode one producer of
+	// DescribeProducers.
 	describedProducerBytes = 200
 	// smallDescribeConfigsBytes covers the configs of one broker or 100 topics. Responses up to
 	// this size need no memory reservation.
@@ -69,15 +71,16 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 	return 0
 }
 
-// SetMemory makes the handlers adapt to the node's memory pool. It must be called before any request.
+// SetMemory makes the handlers adapt to the node's memory pool. It must be called before any
+// request.
 func (h *Handlers) SetMemory(pool *membudget.Pool) {
 	h.memory = pool
 	h.fetchSessions.memory = pool.Account(membudget.FetchSessions)
 	h.fetchSessions.clock = h.Clock
 }
 
-// metadataBytes returns the memory of all configs, ACLs, quotas, users and tokens, which bounds any response
-// that lists them. It returns 0 if the node has no memory limit.
+// metadataBytes returns the memory of all configs, ACLs, quotas, users and tokens, which bounds any
+// response that lists them. It returns 0 if the node has no memory limit.
 func (h *Handlers) metadataBytes() int {
 	if h.memory == nil {
 		return 0
@@ -85,9 +88,10 @@ func (h *Handlers) metadataBytes() int {
 	return int(h.memory.Account(membudget.Metadata).Used())
 }
 
-// listingBytes returns the initial reservation for a response that lists groups or transactions. A listing is
-// smaller than the listed state, whose size is known under a memory limit. The pool of the coordinators'
-// responses is small then, so a larger reservation would make other requests wait for a slow listing.
+// listingBytes returns the initial reservation for a response that lists groups or transactions. A
+// listing is smaller than the listed state, whose size is known under a memory limit. The pool of
+// the coordinators' responses is small then, so a larger reservation would make other requests wait
+// for a slow listing.
 func (h *Handlers) listingBytes(state membudget.Use) int {
 	if h.memory == nil {
 		return coordinatorListingBytes
@@ -99,7 +103,8 @@ func (h *Handlers) listingBytes(state membudget.Use) int {
 func (h *Handlers) countProducers(req *kmsg.DescribeProducersRequest) (n int) {
 	for _, t := range req.Topics {
 		for _, partition := range t.Partitions {
-			if p, _ := h.Partitions.Lookup(t.Topic, partition); p != nil && !p.NeedsLogOpen() && p.Log() != nil {
+			p, _ := h.Partitions.Lookup(t.Topic, partition)
+			if p != nil && !p.NeedsLogOpen() && p.Log() != nil {
 				n += p.Log().ProducerCount()
 			}
 		}
@@ -107,8 +112,8 @@ func (h *Handlers) countProducers(req *kmsg.DescribeProducersRequest) (n int) {
 	return n
 }
 
-// memberResponseBytes returns the encoded size of the parts of a response to a group member that repeat
-// what other members have sent. It returns 0 for any other value.
+// memberResponseBytes returns the encoded size of the parts of a response to a group member that
+// repeat what other members have sent. It returns 0 for any other value.
 func memberResponseBytes(resp any) (n int) {
 	switch resp := resp.(type) {
 	case *kmsg.JoinGroupResponse:
@@ -138,6 +143,9 @@ func memberResponseBytes(resp any) (n int) {
 
 // isLargeOffsetFetch reports whether req asks for all offsets of a group, or for many partitions.
 func isLargeOffsetFetch(req *kmsg.OffsetFetchRequest) bool {
+	if req.Version < offsetFetchBatchVersion && req.Topics == nil {
+		return true
+	}
 	partitions := 0
 	for i := range req.Topics {
 		partitions += len(req.Topics[i].Partitions)
@@ -150,12 +158,13 @@ func isLargeOffsetFetch(req *kmsg.OffsetFetchRequest) bool {
 			partitions += len(t.Partitions)
 		}
 	}
-	return req.Version < offsetFetchBatchVersion && req.Topics == nil || partitions > maxUnmeasuredOffsets
+	return partitions > maxUnmeasuredOffsets
 }
 
 // ResponseReservation is the memory that is reserved for an asynchronous response.
 type ResponseReservation struct {
-	// MaxBytes limits a response that has several entries. It is 0 if the response is expected to be small.
+	// MaxBytes limits a response that has several entries. It is 0 if the response is expected to
+	// be small.
 	MaxBytes int
 	// Grow blocks until the reservation covers a response of the given size in bytes.
 	Grow func(ctx context.Context, bytes int) error
@@ -174,16 +183,22 @@ func reserveResponse(ctx context.Context, bytes int) bool {
 	return !ok || r.Grow(ctx, bytes) == nil
 }
 
-// entryReserver reserves memory for the entries of one response in order. The first entry may have any
-// size, so a client that retries the rejected entries makes progress.
+// entryReserver reserves memory for the entries of one response in order. The first entry may have
+// any size, so a client that retries the rejected entries makes progress.
 type entryReserver struct{ total int }
 
-// reserve blocks until memory is reserved for a further entry, and reports whether it is. If not, the
-// caller must reject the entry with COORDINATOR_LOAD_IN_PROGRESS.
+// reserve blocks until memory is reserved for a further entry, and reports whether it is. If not,
+// the caller must reject the entry with COORDINATOR_LOAD_IN_PROGRESS.
 func (e *entryReserver) reserve(ctx context.Context, bytes int) bool {
 	r, _ := ctx.Value(responseReservationKey{}).(ResponseReservation)
-	if r.MaxBytes > 0 && (e.total > 0 && e.total+bytes > r.MaxBytes || r.Grow(ctx, e.total+bytes) != nil) {
-		return false
+	if r.MaxBytes > 0 {
+		isFirst := e.total == 0
+		if !isFirst && e.total+bytes > r.MaxBytes {
+			return false
+		}
+		if err := r.Grow(ctx, e.total+bytes); err != nil {
+			return false
+		}
 	}
 	e.total += bytes
 	return true

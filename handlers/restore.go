@@ -19,18 +19,25 @@ import (
 	"minikafka/replication"
 )
 
-// This file implements the private tags with which a client restores a topic (ADR 0040). Each needs the ACLs of
-// its API and also AlterConfigs on the cluster, because it bypasses checks that bind other clients.
-// It also keeps the producers and consumers that run during a restore in order.
+// This file implements the private tags with which a client restores a topic (ADR 0040). Each needs
+// the ACLs of its API and also AlterConfigs on the cluster, because it bypasses checks that bind
+// other clients. It also keeps the producers and consumers that run during a restore in order.
 
-// handleRestoreAppend serves a Produce request with privatetag.RestoreAppend. It responds as to acks=all.
+// handleRestoreAppend serves a Produce request with privatetag.RestoreAppend. It responds as to
+// acks=all.
 func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest) Result {
 	if req.Acks == 0 {
 		return Result{CloseErr: ErrInvalidAcks}
 	}
+
 	c := produceCall{
-		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: -1,
-		endpoints: r.endpointResolver(), image: h.Image(),
+		h:         h,
+		request:   r,
+		resp:      newProduceResponse(req),
+		version:   req.Version,
+		acks:      -1,
+		endpoints: r.endpointResolver(),
+		image:     h.Image(),
 	}
 	privatetag.RestoreAppend.Response().Set(&c.resp.UnknownTags, privatetag.Empty{})
 	if err := c.appendRestored(req); err != nil {
@@ -45,6 +52,7 @@ func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest) Res
 			}
 		}
 	}
+
 	wait := r.chargeProduceQuota()
 	if len(c.pending) > 0 {
 		return Result{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Throttle: wait}
@@ -52,19 +60,26 @@ func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest) Res
 	return Result{Response: c.resp, Throttle: wait}
 }
 
+// appendRestored appends the batches of a restore request, which must have exactly one partition.
+// The response's BaseOffset is the log end offset afterward. For the lock topic, a request without
+// records only advances the log end offset.
 func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
-	header, ok, _ := privatetag.RestoreAppend.Request().Get(&req.UnknownTags)
-	switch {
-	case !c.request.authorizeCluster(opAlterConfigs):
+	if !c.request.authorizeCluster(opAlterConfigs) {
 		return kerr.ClusterAuthorizationFailed
-	case !ok || len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 || req.TransactionID != nil:
+	}
+	header, hasHeader, _ := privatetag.RestoreAppend.Request().Get(&req.UnknownTags)
+	hasOnePartition := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1
+	if !hasHeader || !hasOnePartition || req.TransactionID != nil {
 		return kerr.InvalidRequest
 	}
-	requested, entry := &req.Topics[0].Partitions[0], &c.resp.Topics[0].Partitions[0]
+
+	requested := &req.Topics[0].Partitions[0]
+	entry := &c.resp.Topics[0].Partitions[0]
 	topic, err := c.resolveTopic(&c.resp.Topics[0])
 	if err := checkPartitionExists(topic, err, requested.Partition); err != nil {
 		return err
 	}
+
 	partition := c.h.Partitions.Partition(topic.Name, requested.Partition)
 	switch {
 	case partition == nil:
@@ -72,6 +87,7 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 	case partition.TopicID() != metadata.UUID(header.TopicID):
 		return ErrUnknownTopicID
 	}
+
 	var logEnd int64
 	var leaderEpoch int32
 	if topic.Name == topics.Locks && len(requested.Records) == 0 {
@@ -87,6 +103,7 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 	if err != nil {
 		return err
 	}
+
 	entry.BaseOffset = logEnd
 	pending := pendingCommit{partition, entry, logEnd - 1, leaderEpoch}
 	done, err := c.checkPending(&pending)
@@ -96,8 +113,9 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 	return err
 }
 
-// advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to the clock. No token
-// then repeats even if a loss has left no evidence, as when the topic is lost together with the metadata (ADR 0021).
+// advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to
+// the clock. No token then repeats even if a loss has left no evidence, as when the topic is lost
+// together with the metadata (ADR 0021).
 func (h *Handlers) advanceFencingTokens(partition *replication.Partition) error {
 	// Concurrent skips would add up, and move the tokens ahead of the clock.
 	h.fencingTokenMu.Lock()
@@ -110,11 +128,12 @@ func (h *Handlers) advanceFencingTokens(partition *replication.Partition) error 
 	return err
 }
 
-// retryOrderTimeout limits the time for which batches wait for the retry of an earlier one, which the producer may have
-// abandoned. It exceeds the clients' default backoffs.
+// retryOrderTimeout limits the time for which batches wait for the retry of an earlier one, which
+// the producer may have abandoned. It exceeds the clients' default backoffs.
 const retryOrderTimeout = 30 * time.Second
 
-// PendingRetries holds, for each partition, the first batch of a connection that a restore has rejected.
+// PendingRetries holds, for each partition, the first batch of a connection that a restore has
+// rejected.
 type PendingRetries map[logstore.TopicPartition]pendingRetry
 
 type pendingRetry struct {
@@ -122,9 +141,10 @@ type pendingRetry struct {
 	expiresAt time.Time
 }
 
-// appendInSequence is Partition.Append, but also rejects the batches that follow one that a restore has rejected,
-// until that one is retried. A restored log accepts any first sequence number. If the restore ended between two
-// pipelined requests, the earlier batch would otherwise be out of order, which is fatal for librdkafka.
+// appendInSequence is Partition.Append, but also rejects the batches that follow one that a restore
+// has rejected, until that one is retried. A restored log accepts any first sequence number. If the
+// restore ended between two pipelined requests, the earlier batch would otherwise be out of order,
+// which is fatal for librdkafka.
 func (c *produceCall) appendInSequence(
 	p *replication.Partition, r replication.AppendRequest, sequence int32,
 ) (replication.AppendResult, error) {
@@ -136,6 +156,7 @@ func (c *produceCall) appendInSequence(
 	if isPending && sequence > first.sequence && c.h.Clock.Now().Before(first.expiresAt) {
 		return replication.AppendResult{}, replication.ErrRestoring
 	}
+
 	result, err := p.Append(r)
 	if errors.Is(err, replication.ErrRestoring) {
 		if *retries == nil {
@@ -148,7 +169,8 @@ func (c *produceCall) appendInSequence(
 	return result, err
 }
 
-// restoredEnd returns the offset up to which a restore has filled or will fill a partition, or mirrorspec.NoCut.
+// restoredEnd returns the offset up to which a restore has filled or will fill a partition, or
+// mirrorspec.NoCut.
 func restoredEnd(state *mirrorspec.Topic, partition int32) int64 {
 	if _, end, ok := state.Restore.Bounds(partition); ok {
 		return end
@@ -165,28 +187,30 @@ func awaitsRestoredOffsets(image *metadata.Image, topic string) bool {
 	return restore != nil && restore.AwaitsOffsets
 }
 
-// markRestoredCommit sets commit.IsRestore if the request has privatetag.RestoreOffsets. It returns an error if
-// such a request is not authorized, or if it is so late that it could move a running group back.
+// markRestoredCommit sets commit.IsRestore if the request has privatetag.RestoreOffsets. It returns
+// an error if such a request is not authorized, or if it is so late that it could move a running
+// group back.
 func (h *Handlers) markRestoredCommit(
 	r *Request, req *kmsg.OffsetCommitRequest, commit *groupcoord.Commit,
 ) *kerr.Error {
-	if commit.IsRestore = privatetag.RestoreOffsets.IsSet(&req.UnknownTags); !commit.IsRestore {
+	commit.IsRestore = privatetag.RestoreOffsets.IsSet(&req.UnknownTags)
+	if !commit.IsRestore {
 		return nil
 	}
 	image := h.Image()
-	switch {
-	case !r.authorizeCluster(opAlterConfigs):
+	if !r.authorizeCluster(opAlterConfigs) {
 		return kerr.ClusterAuthorizationFailed
-	case slices.ContainsFunc(commit.Topics, func(t kmsg.OffsetCommitRequestTopic) bool {
-		return !awaitsRestoredOffsets(image, t.Topic)
-	}):
-		return kerr.PolicyViolation
+	}
+	for i := range commit.Topics {
+		if !awaitsRestoredOffsets(image, commit.Topics[i].Topic) {
+			return kerr.PolicyViolation
+		}
 	}
 	return nil
 }
 
-// isLateShareRestore reports whether req has privatetag.RestoreOffsets although a topic no longer awaits its
-// offsets. The tag only restricts this request, so it needs no ACL.
+// isLateShareRestore reports whether req has privatetag.RestoreOffsets although a topic no longer
+// awaits its offsets. The tag only restricts this request, so it needs no ACL.
 func (h *Handlers) isLateShareRestore(req *kmsg.AlterShareGroupOffsetsRequest) bool {
 	isRestore := privatetag.RestoreOffsets.IsSet(&req.UnknownTags)
 	return isRestore && slices.ContainsFunc(req.Topics, func(t kmsg.AlterShareGroupOffsetsRequestTopic) bool {

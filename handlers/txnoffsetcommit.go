@@ -30,14 +30,19 @@ func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kms
 	case req.Group == "":
 		return Result{Response: toTxnCommitResponse(commit.ErrorResponse(kerr.InvalidGroupID))}
 	}
+
 	rejected, known := validateCommitTopics(r, commit.Topics, version >= txnCommitTopicIDVersion, h.Image())
 	if len(known) == 0 {
 		return Result{Response: toTxnCommitResponse(rejected)}
 	}
+
 	commit.Topics = known
 	txn := txnVerification{
-		transactionalID: req.TransactionalID, producerID: req.ProducerID, epoch: req.ProducerEpoch,
-		implicitAdd: version >= txnCommitImplicitAddVersion, supportsAbortable: version >= txnCommitAbortableVersion,
+		transactionalID:   req.TransactionalID,
+		producerID:        req.ProducerID,
+		epoch:             req.ProducerEpoch,
+		implicitAdd:       version >= txnCommitImplicitAddVersion,
+		supportsAbortable: version >= txnCommitAbortableVersion,
 	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp, e := h.commitInTxn(ctx, txn, commit)
@@ -48,6 +53,8 @@ func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kms
 	}}
 }
 
+// commitInTxn verifies that the group's __consumer_offsets partition belongs to the transaction,
+// and then writes the offsets as pending. It blocks for both steps.
 func (h *Handlers) commitInTxn(
 	ctx context.Context, txn txnVerification, commit *groupcoord.Commit,
 ) (*kmsg.OffsetCommitResponse, error) {
@@ -56,19 +63,23 @@ func (h *Handlers) commitInTxn(
 	if p == nil || p.Log() == nil {
 		return nil, kerr.NotCoordinator
 	}
-	entry := h.verifyTxnPartitions(ctx, txn, map[txncoord.TopicPartition]*replication.Partition{tp: p})[tp]
-	if entry.err != nil {
-		return nil, entry.err
+	verified := h.verifyTxnPartitions(ctx, txn, map[txncoord.TopicPartition]*replication.Partition{tp: p})[tp]
+	if verified.err != nil {
+		return nil, verified.err
 	}
-	call := h.Groups.TxnOffsetCommit(groupcoord.Producer{
-		ID: txn.producerID, Epoch: txn.epoch, VerifiedSince: entry.verification.Since,
-	}, commit)
+
+	producer := groupcoord.Producer{ID: txn.producerID, Epoch: txn.epoch, VerifiedSince: verified.verification.Since}
+	call := h.Groups.TxnOffsetCommit(producer, commit)
 	resp, e := groupcoord.Wait[*kmsg.OffsetCommitResponse](ctx, call)
 	if e == nil {
 		return resp, nil
 	}
-	if _, err, ready := call.Poll(); ready &&
-		(errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)) {
+
+	// Wait has mapped the failure to a coordinator error. If the log rejected the producer, return
+	// the log's error instead.
+	_, err, ready := call.Poll()
+	isProducerRejected := errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)
+	if ready && isProducerRejected {
 		return nil, err
 	}
 	return nil, e
@@ -76,20 +87,21 @@ func (h *Handlers) commitInTxn(
 
 // txnCommitError maps err to an error that this TxnOffsetCommit version understands.
 func txnCommitError(err error, version int16, txn txnVerification) *kerr.Error {
-	known := (*kerr.Error)(nil)
+	var known *kerr.Error
 	switch {
 	case errors.Is(err, logstore.ErrProducerEpoch), errors.Is(err, kerr.ProducerFenced):
 		return kerr.InvalidProducerEpoch
-	case errors.Is(err, logstore.ErrTxnState), errors.Is(err, kerr.TransactionAbortable) && !txn.supportsAbortable:
+	case errors.Is(err, logstore.ErrTxnState):
+		return kerr.InvalidTxnState
+	case errors.Is(err, kerr.TransactionAbortable) && !txn.supportsAbortable:
 		return kerr.InvalidTxnState
 	case errors.Is(err, replication.ErrNotLeader):
 		return kerr.NotCoordinator
-	case errors.Is(err, kerr.NetworkException):
-		err = kerr.CoordinatorLoadInProgress
-	}
-	switch {
-	case errors.Is(err, kerr.CoordinatorLoadInProgress) && version < 2:
-		return kerr.CoordinatorNotAvailable
+	case errors.Is(err, kerr.NetworkException), errors.Is(err, kerr.CoordinatorLoadInProgress):
+		if version < 2 {
+			return kerr.CoordinatorNotAvailable
+		}
+		return kerr.CoordinatorLoadInProgress
 	case errors.As(err, &known):
 		return known
 	}
@@ -101,8 +113,13 @@ const txnCommitMemberVersion = 3
 
 func newTxnCommit(req *kmsg.TxnOffsetCommitRequest) *groupcoord.Commit {
 	c := &groupcoord.Commit{
-		Group: req.Group, Generation: -1, MemberID: req.MemberID, InstanceID: req.InstanceID, RetentionMs: -1,
-		SupportsMemberEpoch: req.Version >= txnCommitTopicIDVersion, Transactional: true,
+		Group:               req.Group,
+		Generation:          -1,
+		MemberID:            req.MemberID,
+		InstanceID:          req.InstanceID,
+		RetentionMs:         -1,
+		SupportsMemberEpoch: req.Version >= txnCommitTopicIDVersion,
+		Transactional:       true,
 	}
 	if req.Version >= txnCommitMemberVersion {
 		c.Generation = req.Generation

@@ -69,12 +69,13 @@ type txnVerificationResult struct {
 	err          error
 }
 
-// alwaysValidVerificationPoint is a logstore.TxnVerification.Since value that allows the append even
-// if a transaction marker was written after the verification.
+// alwaysValidVerificationPoint is a logstore.TxnVerification.Since value that allows the append
+// even if a transaction marker was written after the verification.
 const alwaysValidVerificationPoint = math.MaxInt64
 
 // verifyTxnPartitions verifies or adds the partitions at the transaction coordinator. It returns a
-// result for each partition that has a local log.
+// result for each partition that has a local log. The coordinator is asked, in one request, only
+// about the partitions in whose log the producer has no ongoing transaction.
 func (h *Handlers) verifyTxnPartitions(
 	ctx context.Context, txn txnVerification, partitions map[txncoord.TopicPartition]*replication.Partition,
 ) map[txncoord.TopicPartition]txnVerificationResult {
@@ -94,6 +95,7 @@ func (h *Handlers) verifyTxnPartitions(
 			}}
 			continue
 		}
+
 		since, ongoing, err := p.Log().VerificationPoint(txn.producerID, txn.epoch)
 		// In transaction version 2, the epoch bump already fences writes that arrive after this
 		// transaction's marker. The previous transaction's marker may be written while this request
@@ -101,35 +103,42 @@ func (h *Handlers) verifyTxnPartitions(
 		if txn.implicitAdd {
 			since = alwaysValidVerificationPoint
 		}
+
 		results[tp] = txnVerificationResult{logstore.TxnVerification{Needed: true, Since: since}, err}
 		if err == nil && !ongoing {
 			unverified = append(unverified, tp)
 		}
 	}
+
 	if len(unverified) == 0 {
 		return results
 	}
-	version := int16(0)
-	if txn.implicitAdd {
-		version = transactionV2
+
+	add := txncoord.AddPartitionsRequest{
+		TransactionalID: txn.transactionalID,
+		ProducerID:      txn.producerID,
+		Epoch:           txn.epoch,
+		VerifyOnly:      !txn.implicitAdd,
+		Partitions:      unverified,
 	}
-	for tp, code := range h.TxnPartitionAdder.AddPartitions(ctx, txncoord.AddPartitionsRequest{
-		TransactionalID: txn.transactionalID, ProducerID: txn.producerID, Epoch: txn.epoch,
-		VerifyOnly: !txn.implicitAdd, Version: version, Partitions: unverified,
-	}) {
+	if txn.implicitAdd {
+		add.Version = transactionV2
+	}
+	for tp, code := range h.TxnPartitionAdder.AddPartitions(ctx, add) {
 		results[tp] = txnVerificationResult{err: code}
 	}
 	return results
 }
 
-// unverifiedTxnError is NOT_ENOUGH_REPLICAS for a retriable failure of the transaction coordinator. Every
-// producer retries that code, without refreshing its metadata.
+// unverifiedTxnError is NOT_ENOUGH_REPLICAS for a retriable failure of the transaction coordinator.
+// Every producer retries that code, without refreshing its metadata.
 type unverifiedTxnError struct{ cause error }
 
 // Error returns Kafka's message.
 func (e *unverifiedTxnError) Error() string {
 	name := e.cause.Error()
-	if code := (*kerr.Error)(nil); errors.As(e.cause, &code) {
+	var code *kerr.Error
+	if errors.As(e.cause, &code) {
 		name = code.Message
 	}
 	return "Unable to verify the partition has been added to the transaction. Underlying error: " + name
@@ -154,7 +163,9 @@ func (txn txnVerification) toProduceError(err error) error {
 	return err
 }
 
-// verifyTransaction calls verifyTxnPartitions for the transactional batches of a Produce request.
+// verifyTransaction calls verifyTxnPartitions for the transactional batches of a Produce request,
+// and stores the results in c.verified. It skips invalid partitions, which fail later with their
+// own errors. If the batches have different producer IDs or epochs, it fails the whole request.
 func (c *produceCall) verifyTransaction(ctx context.Context, req *kmsg.ProduceRequest) {
 	partitions := map[txncoord.TopicPartition]*replication.Partition{}
 	txn := txnVerification{
@@ -167,29 +178,30 @@ func (c *produceCall) verifyTransaction(ctx context.Context, req *kmsg.ProduceRe
 		if err != nil {
 			continue
 		}
+
 		for p := range req.Topics[t].Partitions {
 			requested := &req.Topics[t].Partitions[p]
 			b, _, err := protocol.NextBatch(requested.Records)
 			if err != nil || !b.IsTransactional() || checkPartitionExists(topic, nil, requested.Partition) != nil {
 				continue
 			}
-			if len(partitions) > 0 && (txn.producerID != b.ProducerID() || txn.epoch != b.ProducerEpoch()) {
+			isOtherProducer := txn.producerID != b.ProducerID() || txn.epoch != b.ProducerEpoch()
+			if len(partitions) > 0 && isOtherProducer {
 				c.requestErr = kerr.InvalidProducerIDMapping
 				return
 			}
-			txn.producerID, txn.epoch = b.ProducerID(), b.ProducerEpoch()
-			partitions[txncoord.TopicPartition{
-				Topic:     topic.Name,
-				Partition: requested.Partition,
-			}] = c.h.Partitions.Partition(
-				topic.Name,
-				requested.Partition,
-			)
+
+			txn.producerID = b.ProducerID()
+			txn.epoch = b.ProducerEpoch()
+			tp := txncoord.TopicPartition{Topic: topic.Name, Partition: requested.Partition}
+			partitions[tp] = c.h.Partitions.Partition(tp.Topic, tp.Partition)
 		}
 	}
+
 	if len(partitions) == 0 {
 		return
 	}
+
 	c.verified = c.h.verifyTxnPartitions(ctx, txn, partitions)
 	for tp, result := range c.verified {
 		if result.err != nil {

@@ -31,48 +31,58 @@ func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kms
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(markers))
 		for i := range markers {
-			m, entry := &markers[i], &resp.Markers[i]
-			entry.ProducerID = m.ProducerID
-			entry.Topics = make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
-			for j, t := range m.Topics {
-				entry.Topics[j].Topic = t.Topic
+			marker := &markers[i]
+			entry := &resp.Markers[i]
+			entry.ProducerID = marker.ProducerID
+			entry.Topics = make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(marker.Topics))
+			for j, t := range marker.Topics {
 				partitions := distinct(t.Partitions)
-				entry.Topics[j].Partitions = make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
+				results := make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
+				entry.Topics[j].Topic = t.Topic
+				entry.Topics[j].Partitions = results
 				for k, p := range partitions {
-					result := &entry.Topics[j].Partitions[k]
+					result := &results[k]
 					result.Partition = p
-					wg.Add(1)
 					if !allowed {
 						result.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-						wg.Done()
 						continue
 					}
-					h.writeTxnMarker(ctx, m, txncoord.TopicPartition{Topic: t.Topic, Partition: p}, func(code int16) {
+					wg.Add(1)
+					tp := txncoord.TopicPartition{Topic: t.Topic, Partition: p}
+					h.writeTxnMarker(ctx, marker, tp, func(code int16) {
 						result.ErrorCode = code
 						wg.Done()
 					})
 				}
 			}
 		}
+
 		wg.Wait()
 		return resp
 	}}
 }
 
+// writeTxnMarker starts writing one partition's marker, and calls done once with the error code.
 func (h *Handlers) writeTxnMarker(
 	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, tp txncoord.TopicPartition, done func(code int16),
 ) {
 	image := h.Image()
 	t, err := findTopic(image, tp.Topic)
-	// Kafka also reports a partition as unknown if this broker has no online replica. The sender retries.
+	// Kafka also reports a partition as unknown if this broker has no online replica. The sender
+	// retries.
 	if checkPartitionExists(t, err, tp.Partition) != nil || !h.hasOnlineReplica(image, &t.Partitions[tp.Partition]) {
 		done(kerr.UnknownTopicOrPartition.Code)
 		return
 	}
-	h.Markers.WriteMarker(ctx, tp, txncoord.Marker{
-		ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Commit: m.Committed,
-		CoordinatorEpoch: m.CoordinatorEpoch, Version: m.TransactionVersion,
-	}, func(err error) {
+
+	marker := txncoord.Marker{
+		ProducerID:       m.ProducerID,
+		ProducerEpoch:    m.ProducerEpoch,
+		Commit:           m.Committed,
+		CoordinatorEpoch: m.CoordinatorEpoch,
+		Version:          m.TransactionVersion,
+	}
+	h.Markers.WriteMarker(ctx, tp, marker, func(err error) {
 		switch {
 		case errors.Is(err, logstore.ErrProducerEpoch):
 			done(kerr.InvalidProducerEpoch.Code)
@@ -87,5 +97,8 @@ func (h *Handlers) writeTxnMarker(
 // hasOnlineReplica reports whether this broker has a replica of p in an online log directory.
 func (h *Handlers) hasOnlineReplica(image *metadata.Image, p *metadata.Partition) bool {
 	self := image.Broker(h.NodeID)
-	return slices.Contains(p.Replicas, h.NodeID) && (self == nil || p.IsReplicaDirOnline(self))
+	if !slices.Contains(p.Replicas, h.NodeID) {
+		return false
+	}
+	return self == nil || p.IsReplicaDirOnline(self)
 }

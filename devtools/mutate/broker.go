@@ -340,8 +340,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an acks=all response waits until the records are committed",
 		pkg:    "handlers",
-		old:    "if c.acks == 0 || c.acks == 1 && !result.NeedsFlush {",
-		new:    "if !result.NeedsFlush {",
+		old:    "if !awaitsReplication && !awaitsFlush {",
+		new:    "if _, _ = awaitsReplication, awaitsFlush; !result.NeedsFlush {",
 		test:   "TestProduceTimesOutWhenFollowersDoNotFetch",
 	},
 	{
