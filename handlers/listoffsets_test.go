@@ -39,6 +39,7 @@ func TestFollowerPollNeedsClusterAction(t *testing.T) {
 	partition := n.Partitions.Partition("t", 0)
 	_, recordEpoch, _ := partition.Leader()
 	n.apply(&metadata.PartitionChangeRecord{TopicID: topicID, Leader: new(int32(1))})
+	n.Partitions.Open(partition) // The leader epoch otherwise starts in the background.
 	_, leaderEpoch, _ := partition.Leader()
 
 	authorizer, err := security.NewAuthorizer(config.New(map[string]string{
