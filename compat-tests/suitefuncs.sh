@@ -5,6 +5,7 @@ set -uo pipefail
 export MINIKAFKA_TEST_BINARY=${MINIKAFKA_TEST_BINARY:-$PWD/bin/minikafka}
 export CGO_ENABLED=0
 export LC_ALL=C.UTF-8 # Java defaults to ASCII without a locale
+# shellcheck disable=SC2034 # The commands of the table use it.
 cache=$PWD/compat-tests/.cache
 
 # The go commands of the suites share compiled packages with `make test`. Scripts that build a release

@@ -158,7 +158,7 @@ func clientSuites() []suite {
 		langs     = ` compat_test -parallel 3 ./clients/langs`
 	)
 	return []suite{
-		{name: "langs", packages: "./clients/langs", parallel: 3, needs: "langs"},
+		{name: "langs", packages: "./clients/langs", parallel: 3, needs: "kafka langs"},
 		{
 			name: "langs-cluster", lowest: testtier.Release, needs: "langs",
 			command: `MINIKAFKA_TEST_NODES=3` + langs +

@@ -22,8 +22,7 @@ var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
 const strimziDashboards = `
 ## Strimzi dashboards
 
-These dashboards work with the labels described in [Monitoring](../operations/monitoring.md#metrics). ` +
-	"`go test -v ./broker/integration/api -run TestDashboardPanelsHaveData -dashboards \"$PWD/my.json\"`" + ` tests any dashboard against three brokers.
+These dashboards work with the labels described in [Monitoring](../operations/monitoring.md#metrics). ` + "`go test -v ./broker/integration/api -run TestDashboardPanelsHaveData -dashboards \"$PWD/my.json\"`" + ` tests any dashboard against three brokers.
 
 | Dashboard | Panels with data | Empty panels |
 |---|---|---|

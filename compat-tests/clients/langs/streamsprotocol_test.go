@@ -20,7 +20,7 @@ import (
 // This test repeats TestStreamsExactlyOnceUnderFailures with group.protocol=streams (KIP-1071) and
 // client telemetry (KIP-714).
 func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
-	prereq.Need(t, prereq.Langs)
+	prereq.Need(t, prereq.Langs, prereq.Kafka)
 	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv),
 		"the test starts its own single broker")
 	httpAddr, err := brokerproc.FreeAddr()

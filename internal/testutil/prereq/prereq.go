@@ -51,6 +51,7 @@ func Commit(hash string) Name { return Name("commit:" + hash) }
 // a sandbox could not repeat the checks that use the network.
 const installedVariable = "MINIKAFKA_TEST_INSTALLED"
 
+//nolint:gochecknoglobals // The tests of a process share the results.
 var (
 	mu       sync.Mutex
 	failures = map[Name]error{}

@@ -35,6 +35,7 @@ const (
 // unset is the level of a run that has neither the variable nor -short.
 const unset Level = 0
 
+//nolint:gochecknoglobals // It is a table.
 var levelNames = []string{unset: "", Quick: "quick", CI: "ci", Release: "release", Endurance: "endurance"}
 
 // String returns the level's value of [Variable].
@@ -161,24 +162,10 @@ func OutputDir(t testing.TB) string {
 		return t.TempDir()
 	}
 	dir := filepath.Join(parent, t.Name())
-	if err := os.MkdirAll(dir, 0o750); err != nil { //nolint:gosec // The developer chooses the path.
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
 	return dir
-}
-
-// Slow is Require(t, CI).
-func Slow(t testing.TB) {
-	t.Helper()
-	Require(t, CI)
-}
-
-// ShortOr returns short below the ci level, and full otherwise.
-func ShortOr[T any](short, full T) T {
-	if testing.Short() || os.Getenv(Variable) == Quick.String() {
-		return short
-	}
-	return full
 }
 
 // NoRace leaves a test to the endurance level if the race detector is enabled. Use it for
