@@ -79,6 +79,7 @@ type Broker struct {
 	dirAssignments   *logdirs.AssignmentsManager
 	groups           *groupcoord.Service
 	transactions     *txncoord.Service
+	txnLosses        *txncoord.LossTracker
 	handlers         *handlers.Handlers
 	shareFetch       *sharefetch.Manager
 	lifecycle        atomic.Pointer[lifecycle.Manager]
@@ -140,6 +141,7 @@ func New(o Options) (*Broker, error) {
 		return nil, err
 	}
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
+	b.txnLosses = txncoord.NewLossTracker()
 	b.history = metrics.NewRecorder(o.Config)
 	b.telemetry = telemetry.NewManager(o.Config)
 	b.events = eventlog.New(o.Logger, o.Clock, b.history.Timeline())

@@ -9,6 +9,7 @@ import (
 
 	"minikafka/broker/internal/coordinatorlog"
 	"minikafka/broker/internal/interbroker"
+	"minikafka/broker/internal/txnlogs"
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/loggers"
@@ -20,6 +21,7 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
+	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
 )
@@ -62,6 +64,9 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 func (b *Broker) newTxnCoordinator(
 	ids *txncoord.ProducerIDManager, markers *interbroker.MarkerSender,
 ) *txncoord.Service {
+	if b.store.MayHaveLostWrites() {
+		b.txnLosses.ReportPowerFailure()
+	}
 	return txncoord.NewService(txncoord.ServiceOptions{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.TxnCoordinator), Config: b.opts.Config,
 		TransactionVersion: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
@@ -71,7 +76,14 @@ func (b *Broker) newTxnCoordinator(
 		ProducerIDs: ids, Markers: markers, Budget: b.memory.Account(membudget.Transactions),
 		IsClockTrusted: b.clockCheck.IsTrusted,
 		Timestamp:      b.clockCheck.Timestamp,
+		Losses:         b.txnLosses,
+		Logs:           &txnlogs.Logs{Store: b.store, Partitions: b.partitions, Image: b.cluster.Image},
 	})
+}
+
+// onLoss implements logstore.Options.OnLoss.
+func (b *Broker) onLoss(tp logstore.TopicPartition, offset int64) {
+	b.txnLosses.ReportLoss(txncoord.TopicPartition{Topic: tp.Topic, Partition: tp.Partition}, offset)
 }
 
 // newSchemaRegistry returns the schema registry. It uses the other components only once they have started.

@@ -89,6 +89,10 @@ func (h *Handlers) verifyTxnPartitions(
 			results[tp] = txnVerificationResult{err: err}
 			continue
 		}
+		if h.TxnPartitionAdder.IsRecovering() {
+			results[tp] = txnVerificationResult{err: kerr.CoordinatorLoadInProgress}
+			continue
+		}
 		if !txn.implicitAdd && !config.Get(h.Config(), config.TransactionPartitionVerificationEnable) {
 			results[tp] = txnVerificationResult{verification: logstore.TxnVerification{
 				Since: alwaysValidVerificationPoint,

@@ -56,7 +56,7 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 			if errors.Is(err, errSegmentRemoved) {
 				continue
 			}
-			if l.isDurable() {
+			if l.IsDurable() {
 				s.dropUnflushedPages()
 			}
 			return l.handleIOError("flushing", err)
@@ -84,8 +84,8 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	return nil
 }
 
-// isDurable reports whether flush.messages is 1, so that nothing is acknowledged before it is durable.
-func (l *Log) isDurable() bool { return l.config.Load().FlushMessages == 1 }
+// IsDurable reports whether flush.messages is 1, so that nothing is acknowledged before it is durable.
+func (l *Log) IsDurable() bool { return l.config.Load().FlushMessages == 1 }
 
 // flushLogStart makes the log start offset durable if StartNeedsFlush. On a full disk it waits for space, but
 // without locks, because only the deletion of segments may free any.

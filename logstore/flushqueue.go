@@ -76,7 +76,7 @@ func (l *Log) AcknowledgeableEnd() int64 {
 // flush.messages=1, it trails the log start offset until a requested flush has made that durable.
 func (l *Log) AcknowledgeableStart() int64 {
 	start := l.logStart.Load()
-	if l.isDurable() && !l.env.standalone {
+	if l.IsDurable() && !l.env.standalone {
 		return min(start, l.flushedStart.Load())
 	}
 	return start

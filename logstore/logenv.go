@@ -13,7 +13,8 @@ type logEnv struct {
 	standalone bool
 	retry      *retryFS // Nil if standalone is set.
 
-	isClockTrusted func() bool // Options.IsClockTrusted.
+	isClockTrusted func() bool                 // Options.IsClockTrusted.
+	onLoss         func(TopicPartition, int64) // Options.OnLoss.
 	// writeCheckpoint is Store.writeCheckpoint. It acquires logDir.checkpointMu and Store.mu.
 	writeCheckpoint  func(d *logDir, name string, optional bool) error
 	scheduleFlush    func(*Log)

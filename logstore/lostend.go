@@ -77,12 +77,14 @@ type lossReports struct {
 	topicID UUID
 	logger  *slog.Logger
 	index   *setAsideIndex
+	onLoss  func(TopicPartition, int64) // May be nil.
 }
 
 func (l *Log) lossReports() lossReports { return l.env.lossReports(l.logDir(), l.tp, l.topicID) }
 
 func (e *logEnv) lossReports(d *logDir, tp TopicPartition, topicID UUID) lossReports {
-	return lossReports{d, tp, topicID, d.logger.With("topic", tp.Topic, "partition", tp.Partition), &e.aside}
+	logger := d.logger.With("topic", tp.Topic, "partition", tp.Partition)
+	return lossReports{d, tp, topicID, logger, &e.aside, e.onLoss}
 }
 
 const lostWhileReplaced = "serves its earlier log again, and has lost any records written while that log was missing"
@@ -134,6 +136,9 @@ func (r lossReports) reportRange(start, end int64, cause error) {
 // write writes a loss report that starts at offset. loss completes the sentence "The partition ...". It
 // only logs an error, because the partition must also open on a full disk.
 func (r lossReports) write(offset int64, loss string, cause error) (path string) {
+	if r.onLoss != nil {
+		r.onLoss(r.tp, offset)
+	}
 	path = setAsideStem(r.dir, r.tp, r.topicID, offset) + lossSuffix
 	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nSee minikafka cluster losses.\n",
 		r.tp, loss, cause)

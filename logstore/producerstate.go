@@ -40,9 +40,12 @@ func (b batchMetadata) firstSequence() int32 {
 
 // producerEntry is the state of one producer id on the partition.
 type producerEntry struct {
-	ProducerID       int64
-	Epoch            int16 // Producer epoch, or -1 if unknown.
-	isMarkerOnly     bool  // A marker created the entry, without admission, and no batch has followed.
+	ProducerID   int64
+	Epoch        int16 // Producer epoch, or -1 if unknown.
+	isMarkerOnly bool  // A marker created the entry, without admission, and no batch has followed.
+	// count is the number of valid entries in batches. They are ordered oldest first and belong to
+	// the current producer epoch. It fills padding here.
+	count            int8
 	CoordinatorEpoch int32 // Coordinator epoch of the last marker, or -1.
 	// LastTimestamp is the timestamp of the producer's last batch or marker, in Unix ms.
 	LastTimestamp  int64
@@ -55,9 +58,8 @@ type producerEntry struct {
 	idleSince time.Duration
 
 	batches [maxRetainedBatches]batchMetadata
-	// count is the number of valid entries in batches. They are ordered oldest first and belong to
-	// the current producer epoch.
-	count int
+	// markers is nil until the producer's first transactional batch or marker; see markerHistory.
+	markers *MarkerHistory
 }
 
 func (p *producerEntry) lastBatch() batchMetadata {
@@ -300,6 +302,9 @@ func (s *producerState) apply(b protocol.Batch) *txnMetadata {
 		return s.applyMarker(b)
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
+	if b.IsTransactional() {
+		p.pinMarkerHistory()
+	}
 	p.setEpoch(b.ProducerEpoch())
 	p.addBatch(batchMetadata{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})
 	p.LastTimestamp = b.MaxTimestamp()
@@ -352,6 +357,7 @@ func (s *producerState) applyMarker(b protocol.Batch) *txnMetadata {
 		return nil
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
+	p.recordMarker(b, m.Commit)
 	var completed *txnMetadata
 	if p.TxnFirstOffset >= 0 {
 		completed = &txnMetadata{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}

@@ -69,6 +69,11 @@ type Options struct {
 	ManualFlushes bool
 	// OnDirFailure is called once for each directory that went offline.
 	OnDirFailure func(dir string, cause error)
+	// OnLoss is called for each loss report, with the first lost offset. It must not block, and may be nil.
+	OnLoss func(tp TopicPartition, offset int64)
+	// HoldsLossEvidence makes a directory that may have lost writes look the same at the next start,
+	// even after a kill or a clean shutdown, until Store.ReleaseLossEvidence is called.
+	HoldsLossEvidence bool
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
 	Metadata MetadataLog
 	// MayReplaceMetadata, if not nil, reports whether an empty log may replace the missing metadata
@@ -157,6 +162,8 @@ type Store struct {
 	brokerEpoch atomic.Int64
 	// brokerEpochDirty is set while the broker epoch in the .running files is out of date.
 	brokerEpochDirty atomic.Bool
+	// isLossEvidenceReleased is set by ReleaseLossEvidence.
+	isLossEvidenceReleased atomic.Bool
 
 	// syncFSThreshold is the number of unsynced logs above which shutdown syncs the entire file
 	// system. Tests override it.
@@ -212,6 +219,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s.env = &logEnv{
 		retry:            retry,
 		isClockTrusted:   o.IsClockTrusted,
+		onLoss:           o.OnLoss,
 		writeCheckpoint:  s.writeCheckpoint,
 		scheduleFlush:    s.scheduler.scheduleFlush,
 		scheduleDeletion: s.scheduler.scheduleDeletion,

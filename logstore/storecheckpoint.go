@@ -100,7 +100,7 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 		first := int64(0)
 		// A durable log does not rely on its first segment, because the deletion of the earlier ones may
 		// not be durable yet.
-		if segments := l.segments(); len(segments) > 0 && !l.isDurable() {
+		if segments := l.segments(); len(segments) > 0 && !l.IsDurable() {
 			first = segments[0].base
 		}
 		// After a shutdown, the entry shows that no segment was deleted by hand, even without the manifest.

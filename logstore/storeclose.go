@@ -48,8 +48,7 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		if err == nil {
 			err = d.checkOnline()
 		}
-		// Logs that were never loaded are clean only if the previous shutdown was clean.
-		if err == nil && !hasOfflineLogs[d] && (d.hadCleanShutdown || !s.hasUnloadedLogs(d)) {
+		if err == nil && !hasOfflineLogs[d] && s.isRecovered(d) {
 			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
 		}
 		errs = errors.Join(errs, err)

@@ -34,6 +34,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	if d.writesIntact = intact; intact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
+	d.mayHaveLostWrites = !clean && !intact && slices.ContainsFunc(d.scan.entries, isPartitionDir)
 	d.logUncleanShutdown()
 	if err := d.readCheckpoints(); err != nil {
 		d.markOffline(err)
@@ -277,20 +278,20 @@ func (s *Store) unregisterLog(tp TopicPartition) (*Log, removedLog) {
 	return nil, removedLog{logDir: u.logDir}
 }
 
-// logUncleanShutdown warns if d was in use and has no clean shutdown marker. It must be called
-// before d.scan is consumed.
+func isPartitionDir(e fs.DirEntry) bool {
+	_, _, err := parseDirName(e.Name())
+	return err == nil && e.IsDir() && e.Name() != metadataLogDir
+}
+
+// logUncleanShutdown warns if d was in use and has no clean shutdown marker.
 func (d *logDir) logUncleanShutdown() {
 	if d.hadCleanShutdown {
 		return
 	}
-	isPartitionDir := func(e fs.DirEntry) bool {
-		_, _, err := parseDirName(e.Name())
-		return err == nil && e.IsDir() && e.Name() != metadataLogDir
-	}
 	if d.writesIntact {
 		d.logger.Warn("unclean shutdown detected: the process was killed or crashed; recovering logs",
 			"dir", d.path)
-	} else if slices.ContainsFunc(d.scan.entries, isPartitionDir) {
+	} else if d.mayHaveLostWrites {
 		d.logger.Warn("unclean shutdown detected: unflushed writes may be lost; recovering logs", "dir", d.path)
 	}
 }

@@ -54,6 +54,12 @@
 // deposed coordinator cannot end a transaction that started under its successor. It may take the
 // rejection for completion, but it can no longer commit the Complete record.
 //
+// # Lost writes
+//
+// The order above assumes that committed records survive. An unreplicated log can lose them, as in a
+// power failure. The [Service] then pauses all transactions, ends those that are open and fences their
+// producers; see recovery.go and docs/internals/transaction-recovery.md.
+//
 // # The partition's side
 //
 // Each log derives its producer state from its own batches (logstore's producerState), so every

@@ -44,6 +44,9 @@ type Settings struct {
 	NextProducerID func() (id int64, ok bool)
 	// MaxBatchBytes returns the record bytes that fit in one batch of the transaction log.
 	MaxBatchBytes func() int
+	// MayHaveLostRecords reports whether one of the partitions may have lost writes since a transaction
+	// started at startedMs. If it is nil, none has.
+	MayHaveLostRecords func(startedMs int64, partitions []TopicPartition) bool
 
 	budget *membudget.Part
 }
@@ -64,6 +67,10 @@ type transaction struct {
 	updatedMs          int64
 	startedMs          int64 // Transaction start time, or -1.
 	version            int16 // The client's transaction version.
+	// interruption is derived from the previous record during loading. Not persisted.
+	interruption interruption
+	// isIncomplete is true if the ongoing transaction may have lost records. Not persisted.
+	isIncomplete bool
 
 	waiting []markerWaiter
 	// deadline is the time at which an ongoing transaction times out. Unlike startedMs, it has a monotonic
@@ -172,6 +179,7 @@ func (m *Machine) persist(next transaction) *transaction {
 		next.previousProducerID = t.producerID
 	}
 	next.waiting, next.timer = t.waiting, t.timer
+	next.isIncomplete = next.isIncomplete && next.state == Ongoing
 	*t = next
 	m.out.Records = append(m.out.Records, t.toRecord(m.settings.TransactionVersion()))
 	return t
@@ -304,6 +312,7 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 				m.sendMarkers(t)
 			}
 		}
+		m.expireIncomplete()
 	})
 }
 
@@ -384,11 +393,16 @@ func (m *Machine) onTimer(t *transaction) {
 
 func (m *Machine) abortTimedOut(t *transaction) {
 	args := []any{"transactionalId", t.id, "producerId", t.producerID, "epoch", t.epoch, "timeoutMs", t.timeoutMs}
+	event := coordinator.LogEvent{Message: "transaction timed out", Args: args}
+	if t.isIncomplete {
+		event.Message = "aborted a transaction because an unreplicated partition may have lost its records"
+		event.Warning = true
+	}
 	if !m.fenceAndAbort(t) {
 		m.armTimer(t, m.now.Add(producerIDRetryBackoff))
 		return
 	}
-	m.out.Events = append(m.out.Events, coordinator.LogEvent{Message: "transaction timed out", Args: args})
+	m.out.Events = append(m.out.Events, event)
 }
 
 // Replay applies a record during loading. Afterward it is a no-op, because steps update memory
@@ -409,6 +423,7 @@ func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
 	if err != nil {
 		return err
 	}
+	t.interruption = t.interruptionAfter(m.byID[id])
 	m.byID[id] = t
 	return nil
 }

@@ -42,6 +42,11 @@ func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r InitPr
 
 func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
+	if t.isInterruptedProducer(r.ProducerID, r.Epoch) {
+		// The producer continues like a new one.
+		r.ProducerID = noProducerID
+		r.Epoch = noEpoch
+	}
 	retry := func() { m.initProducerID(from, r, deadline) }
 	onTimeout := func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
@@ -91,6 +96,7 @@ func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, n
 		next.producerID = id
 		next.epoch = 0
 		next.lastEpoch = last
+		next.interruption = interruption{}
 	case !known:
 		next.epoch = next.epoch + 1
 		next.lastEpoch = noEpoch
@@ -135,6 +141,10 @@ type AddPartitionsResult struct {
 // AddPartitions implements AddPartitionsToTxn. The response is an AddPartitionsResult.
 func (m *Machine) AddPartitions(now time.Time, from coordinator.Token, r AddPartitionsRequest) coordinator.Result {
 	return m.runStep(now, func() {
+		if m.byID[r.TransactionalID].isInterruptedProducer(r.ProducerID, r.Epoch) {
+			m.reply(from, AddPartitionsResult{Code: interruptedAddError(r)})
+			return
+		}
 		if r.VerifyOnly {
 			m.reply(from, m.verifyPartitions(r))
 			return
@@ -235,11 +245,20 @@ func (m *Machine) EndTxn(now time.Time, from coordinator.Token, r EndTxnRequest)
 }
 
 func (m *Machine) endTxn(from coordinator.Token, r EndTxnRequest, deadline time.Time) {
-	outcome, e := m.validateEndTxn(r)
 	t := m.byID[r.TransactionalID]
+	if t.isInterruptedProducer(r.ProducerID, r.Epoch) {
+		m.endInterruptedTxn(from, r, t, deadline)
+		return
+	}
+	if t != nil && t.isIncomplete && r.Commit {
+		m.abortTimedOut(t) // The shard may have postponed the timer.
+	}
+	outcome, e := m.validateEndTxn(r)
 	switch {
 	case e != nil:
 		m.reply(from, errorResult(e))
+	case t.isIncomplete && r.Commit: // The abort needs a producer ID.
+		m.reply(from, ProducerIDAndEpoch{needsID: true})
 	case outcome == endCompleted:
 		m.reply(from, ProducerIDAndEpoch{ProducerID: t.producerID, Epoch: t.epoch})
 	case outcome == endInProgress, outcome == endPremature:

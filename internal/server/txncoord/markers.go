@@ -39,6 +39,7 @@ type markerSenders struct {
 	clock   coordinator.Clock
 	logger  *slog.Logger
 	shard   *shard
+	losses  *LossTracker
 	started sync.WaitGroup // Blocks the senders until the shard is initialized.
 
 	mu      sync.Mutex
@@ -52,8 +53,15 @@ type markerSender struct {
 	done   chan struct{}
 }
 
-func newMarkerSenders(w MarkerWriter, c coordinator.Clock, l *slog.Logger, sh *shard) *markerSenders {
-	return &markerSenders{writer: w, clock: c, logger: l, shard: sh, running: map[string]*markerSender{}}
+func newMarkerSenders(o *ServiceOptions, logger *slog.Logger, sh *shard) *markerSenders {
+	return &markerSenders{
+		writer:  o.Markers,
+		clock:   o.Clock,
+		logger:  logger,
+		shard:   sh,
+		losses:  o.Losses,
+		running: map[string]*markerSender{},
+	}
 }
 
 // send starts a marker sender. It first stops any sender for the same transactional ID that remains
@@ -77,10 +85,25 @@ func (s *markerSenders) send(m writeMarkersAction) {
 			<-previous.done
 		}
 		s.started.Wait()
-		if s.writeMarkers(ctx, m) {
+		if s.awaitRecovery(ctx) && s.writeMarkers(ctx, m) {
 			s.completeTransaction(ctx, m)
 		}
 	})
+}
+
+// awaitRecovery waits while a loss is pending, because the shard may have loaded a transaction that
+// is not the latest. It returns false if ctx is canceled.
+func (s *markerSenders) awaitRecovery(ctx context.Context) bool {
+	for s.losses.isPending.Load() {
+		select {
+		case <-s.clock.NewTimer(recoveryPollInterval).C():
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
 }
 
 func (s *markerSenders) removeSender(id string, sender *markerSender) {

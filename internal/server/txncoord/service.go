@@ -41,6 +41,9 @@ type ServiceOptions struct {
 	Markers     MarkerWriter
 	// Budget limits the memory of transactional IDs. If nil, there is no limit.
 	Budget *membudget.Account
+	// Losses and Logs enable the recovery from lost writes. Either both are nil or neither.
+	Losses *LossTracker
+	Logs   LocalLogs
 }
 
 // Service routes requests to the shard that owns their transactional ID. It is safe for concurrent
@@ -49,6 +52,7 @@ type Service struct {
 	o        ServiceOptions
 	settings Settings
 	shards   *coordinator.Shards[*shard, *Machine]
+	recovery *recovery
 }
 
 type shard struct {
@@ -70,6 +74,9 @@ type Call = coordinator.Call
 
 // NewService returns a Service with no shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
+	if o.Losses == nil {
+		o.Losses = NewLossTracker()
+	}
 	s := &Service{o: o, settings: Settings{
 		Expiration:         config.Get(o.Config, config.TransactionalIDExpirationMs),
 		ExpiryInterval:     config.Get(o.Config, config.TransactionRemoveExpiredIntervalMs),
@@ -82,13 +89,33 @@ func NewService(o ServiceOptions) *Service {
 		Partitions: config.Get(o.Config, config.TransactionStateLogNumPartitions),
 		Start:      s.startShard,
 	})
+	s.recovery = newRecovery(&s.o, s.shards)
+	s.settings.MayHaveLostRecords = s.recovery.mayHaveLostRecords
 	return s
 }
 
 // Apply implements metadata.Subscriber. It starts and stops shards as partition leadership changes,
 // and must run after the replication manager's Apply.
-func (s *Service) Apply(_ *metadata.Image, delta *metadata.Delta) {
-	delta.NotifyLeadership(Topic, s.o.NodeID, s.shards.UpdateLeadership)
+func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) { s.recovery.apply(image, delta) }
+
+// IsRecovering reports whether this broker is recovering transactions after lost writes. It must not
+// append transactional records meanwhile, because they could join a transaction whose marker is lost.
+func (s *Service) IsRecovering() bool { return s.o.Losses.isPending.Load() }
+
+// write submits a step to the shard that owns a transactional ID.
+func (s *Service) write(id string, do step) *Call {
+	if s.IsRecovering() {
+		return coordinator.CompletedCall(nil, coordinator.ErrLoading)
+	}
+	return s.shards.Write(id, do)
+}
+
+// read is like write for a step without records.
+func (s *Service) read(id string, do step) *Call {
+	if s.IsRecovering() {
+		return coordinator.CompletedCall(nil, coordinator.ErrLoading)
+	}
+	return s.shards.Read(id, do)
 }
 
 func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
@@ -101,7 +128,7 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings.budget = s.o.Budget.NewPart()
 	sh := &shard{epoch: leaderEpoch, budget: settings.budget}
 	logger := s.o.Logger.With("topic", Topic, "partition", partition)
-	sh.senders = newMarkerSenders(s.o.Markers, s.o.Clock, logger, sh)
+	sh.senders = newMarkerSenders(&s.o, logger, sh)
 	sh.senders.started.Add(1)
 	sh.Shard = coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, NewMachine: func() *Machine { return NewMachine(settings) }, Clock: s.o.Clock, Logger: logger,
@@ -114,7 +141,10 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 }
 
 // Close stops all shards and fails pending requests with NOT_COORDINATOR.
-func (s *Service) Close() { s.shards.Close() }
+func (s *Service) Close() {
+	s.recovery.close()
+	s.shards.Close()
+}
 
 // PartitionFor returns the partition of Topic that owns a transactional ID.
 func (s *Service) PartitionFor(id string) int32 { return s.shards.PartitionFor(id) }
@@ -151,7 +181,7 @@ func (s *Service) EndTxn(ctx context.Context, r EndTxnRequest) ProducerIDAndEpoc
 // available.
 func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) ProducerIDAndEpoch {
 	for {
-		result, e := Wait[ProducerIDAndEpoch](ctx, s.shards.Write(id, do))
+		result, e := Wait[ProducerIDAndEpoch](ctx, s.write(id, do))
 		switch {
 		case e != nil:
 			return errorResult(e)
@@ -169,9 +199,9 @@ func (s *Service) writeWithProducerID(ctx context.Context, id string, do step) P
 // works even while the log is not writable, so producers can keep writing to partitions they have
 // already added.
 func (s *Service) AddPartitions(r AddPartitionsRequest) *Call {
-	submit := s.shards.Write
+	submit := s.write
 	if r.VerifyOnly {
-		submit = s.shards.Read
+		submit = s.read
 	}
 	return submit(r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.AddPartitions(now, t, r)
@@ -206,6 +236,9 @@ func fanOutByID[A any](
 
 // List submits Machine.List to every shard on this broker.
 func (s *Service) List(f ListFilter) []*Call {
+	if s.IsRecovering() {
+		return []*Call{coordinator.CompletedCall(nil, coordinator.ErrLoading)}
+	}
 	shards := s.shards.All()
 	calls := make([]*Call, 0, len(shards))
 	for _, p := range slices.Sorted(maps.Keys(shards)) {

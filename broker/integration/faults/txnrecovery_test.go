@@ -1,0 +1,465 @@
+package faults
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"minikafka/broker"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testclient"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/logstore"
+	"minikafka/protocol"
+)
+
+const (
+	txnLog     = "__transaction_state"
+	offsetsLog = "__consumer_offsets"
+)
+
+// txnProducer is a transactional producer without client-side recovery, so that tests see each error.
+type txnProducer struct {
+	t         *testing.T
+	client    *kgo.Client
+	isV2      bool
+	id        int64
+	epoch     int16
+	sequences map[string]int32
+}
+
+func (p *txnProducer) connect(addr string) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.Produce.Int16(), 12)
+	versions.SetMaxKeyVersion(kmsg.TxnOffsetCommit.Int16(), 4)
+	if !p.isV2 {
+		versions.SetMaxKeyVersion(kmsg.Produce.Int16(), 11)
+		versions.SetMaxKeyVersion(kmsg.EndTxn.Int16(), 4)
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.MaxVersions(versions),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	require.NoError(p.t, err)
+	p.t.Cleanup(client.Close)
+	p.client = client
+}
+
+// retry repeats a request until its error code is not retriable, and returns that error.
+func (p *txnProducer) retry(send func() (code int16, err error)) error {
+	time.Sleep(2 * time.Millisecond) // Version 1 needs distinct timestamps to prove a commit.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		code, err := send()
+		if err == nil {
+			err = kerr.ErrorForCode(code)
+			if !kerr.IsRetriable(err) && code != kerr.ConcurrentTransactions.Code {
+				return err
+			}
+		}
+		require.True(p.t, time.Now().Before(deadline), "request still fails: %v", err)
+	}
+}
+
+func (p *txnProducer) init() {
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.TransactionalID = new("x")
+	req.TransactionTimeoutMillis = 600_000
+	require.NoError(p.t, p.retry(func() (int16, error) {
+		resp, err := req.RequestWith(p.t.Context(), p.client)
+		if err != nil {
+			return 0, err
+		}
+		p.id = resp.ProducerID
+		p.epoch = resp.ProducerEpoch
+		return resp.ErrorCode, nil
+	}))
+	p.sequences = map[string]int32{}
+}
+
+func (p *txnProducer) addPartition(topic string) error {
+	req := kmsg.NewPtrAddPartitionsToTxnRequest()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch = "x", p.id, p.epoch
+	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{0}}}
+	return p.retry(func() (int16, error) {
+		resp, err := req.RequestWith(p.t.Context(), p.client)
+		if err != nil {
+			return 0, err
+		}
+		return resp.Topics[0].Partitions[0].ErrorCode, nil
+	})
+}
+
+// send adds the topic to the transaction and writes a record to it.
+func (p *txnProducer) send(topic, value string) error {
+	if !p.isV2 {
+		if err := p.addPartition(topic); err != nil {
+			return err
+		}
+	}
+	return p.produce(topic, value)
+}
+
+func (p *txnProducer) produce(topic, value string) error {
+	var builder protocol.Builder
+	builder.Reset(protocol.BuilderOptions{
+		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: p.sequences[topic], Transactional: true,
+	})
+	builder.Append(time.Now().UnixMilli(), nil, []byte(value), nil)
+	batch, err := builder.AppendTo(nil)
+	require.NoError(p.t, err)
+	p.sequences[topic]++
+	req := kmsg.NewPtrProduceRequest()
+	req.TransactionID = new("x")
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+	}}
+	return p.retry(func() (int16, error) {
+		metadata, err := kadm.NewClient(p.client).Metadata(p.t.Context(), topic)
+		if err != nil {
+			return 0, err
+		}
+		resp, err := req.RequestWith(p.t.Context(), p.client.Broker(int(metadata.Topics[topic].Partitions[0].Leader)))
+		if err != nil {
+			return 0, err
+		}
+		return resp.Topics[0].Partitions[0].ErrorCode, nil
+	})
+}
+
+func (p *txnProducer) commitOffset(offset int64) {
+	_, _ = kadm.NewClient(p.client).FetchOffsets(p.t.Context(), "g") // This creates the topic.
+	add := kmsg.NewPtrAddOffsetsToTxnRequest()
+	add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = "x", p.id, p.epoch, "g"
+	require.NoError(p.t, p.retry(func() (int16, error) {
+		resp, err := add.RequestWith(p.t.Context(), p.client)
+		if err != nil {
+			return 0, err
+		}
+		return resp.ErrorCode, nil
+	}))
+	req := kmsg.NewPtrTxnOffsetCommitRequest()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = "x", p.id, p.epoch, "g"
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+		Topic: "a", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}},
+	}}
+	require.NoError(p.t, p.retry(func() (int16, error) {
+		resp, err := req.RequestWith(p.t.Context(), p.client)
+		if err != nil {
+			return 0, err
+		}
+		return resp.Topics[0].Partitions[0].ErrorCode, nil
+	}))
+}
+
+func (p *txnProducer) end(commit bool) error {
+	req := kmsg.NewPtrEndTxnRequest()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = "x", p.id, p.epoch, commit
+	return p.retry(func() (int16, error) {
+		resp, err := req.RequestWith(p.t.Context(), p.client)
+		if err != nil {
+			return 0, err
+		}
+		if p.isV2 && resp.ErrorCode == 0 {
+			p.id = resp.ProducerID
+			p.epoch = resp.ProducerEpoch
+			p.sequences = map[string]int32{}
+		}
+		return resp.ErrorCode, nil
+	})
+}
+
+// sendBoth writes value to the topics a and b.
+func (p *txnProducer) sendBoth(value string) {
+	require.NoError(p.t, p.send("a", value))
+	require.NoError(p.t, p.send("b", value))
+}
+
+// finish ends the transaction and waits for its markers.
+func (p *txnProducer) finish(commit bool) {
+	require.NoError(p.t, p.end(commit))
+	require.Eventually(p.t, func() bool {
+		described, err := kadm.NewClient(p.client).DescribeTransactions(p.t.Context(), "x")
+		return err == nil && strings.HasPrefix(described["x"].State, "Complete")
+	}, time.Minute, time.Millisecond)
+}
+
+// committedValues returns the values that a read_committed consumer receives from topic. It blocks
+// while a transaction is open.
+func committedValues(t *testing.T, addr, topic string) string {
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+	require.NoError(t, err)
+	defer client.Close()
+	testclient.ProduceValues(t, client, topic, "end")
+	timeout := time.AfterFunc(time.Minute, client.Close)
+	defer timeout.Stop()
+	var values []string
+	for !slices.Contains(values, "end") {
+		fetches := client.PollFetches(t.Context())
+		require.NoError(t, fetches.Err(), "a transaction hangs in topic %s", topic)
+		fetches.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
+	}
+	return strings.Join(values[:len(values)-1], " ")
+}
+
+// txnRecoveryTest runs a single node on a disk on which only the synced files survive a power failure.
+type txnRecoveryTest struct {
+	*txnProducer
+	disk       *vfs.Mem
+	node       *broker.Broker
+	properties []string
+}
+
+func startTxnRecoveryTest(t *testing.T, isV2 bool, properties ...string) *txnRecoveryTest {
+	s := &txnRecoveryTest{txnProducer: &txnProducer{t: t, isV2: isV2}}
+	s.properties = append(properties, "log.dirs=/data", "transaction.state.log.num.partitions=1",
+		"offsets.topic.num.partitions=1", "replica.high.watermark.checkpoint.interval.ms=3600000")
+	s.start(vfs.NewMem())
+	testclient.CreateTopic(t, s.client, "a", 1)
+	testclient.CreateTopic(t, s.client, "b", 1)
+	s.init()
+	return s
+}
+
+func (s *txnRecoveryTest) start(disk *vfs.Mem) {
+	if s.node != nil {
+		s.client.Close()
+		require.NoError(s.t, s.node.Stop(s.t.Context()))
+	}
+	node, err := testcluster.TryStartOnFS(s.t, disk, s.properties...)
+	require.NoError(s.t, err)
+	s.disk = disk
+	s.node = node
+	s.connect(s.addr())
+}
+
+func (s *txnRecoveryTest) addr() string { return s.node.Endpoints()[0].Address() }
+
+// sync makes the current contents of the topics' logs durable, as the kernel's writeback would.
+func (s *txnRecoveryTest) sync(topics ...string) {
+	for _, topic := range topics {
+		dir := "/data/" + topic + "-0"
+		entries, err := s.disk.ReadDir(dir)
+		require.NoError(s.t, err)
+		for _, entry := range entries {
+			f, err := s.disk.OpenFile(filepath.Join(dir, entry.Name()), os.O_RDWR, 0)
+			require.NoError(s.t, err)
+			require.NoError(s.t, f.Sync())
+			require.NoError(s.t, f.Close())
+		}
+		require.NoError(s.t, s.disk.SyncDir(dir))
+	}
+	require.NoError(s.t, s.disk.SyncDir("/data"))
+}
+
+func (s *txnRecoveryTest) failPower() { s.start(s.disk.CrashClone(vfs.CrashOptions{})) }
+
+func (s *txnRecoveryTest) kill() { s.start(s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})) }
+
+// requireCommitted commits one more transaction with a new producer, and checks that the topics a and
+// b have the given values before it.
+func (s *txnRecoveryTest) requireCommitted(a, b string) {
+	s.init()
+	s.sendBoth("next")
+	s.finish(true)
+	require.Equal(s.t, strings.TrimSpace(a+" next"), committedValues(s.t, s.addr(), "a"))
+	require.Equal(s.t, strings.TrimSpace(b+" next"), committedValues(s.t, s.addr(), "b"))
+}
+
+func forBothTxnVersions(t *testing.T, name string, run func(t *testing.T, isV2 bool)) {
+	for version := 1; version <= 2; version++ {
+		t.Run(fmt.Sprintf("%s/v%d", name, version), func(t *testing.T) {
+			t.Parallel()
+			run(t, version == 2)
+		})
+	}
+}
+
+func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
+	t.Parallel()
+	// Each case starts after the durable commit of "1" to both topics.
+	for name, c := range map[string]struct {
+		run  func(s *txnRecoveryTest)
+		a, b string
+	}{
+		"one partition has lost its records": {a: "1", b: "1", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync(txnLog, "a")
+		}},
+		"coordinator has lost the transaction": {a: "1", b: "1", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync("a", "b")
+		}},
+		"coordinator has lost a partition": {a: "1", b: "1", run: func(s *txnRecoveryTest) {
+			require.NoError(s.t, s.send("a", "2"))
+			s.sync(txnLog)
+			require.NoError(s.t, s.send("b", "2"))
+			s.sync("a", "b")
+		}},
+		"no log has a trace": {a: "1", b: "1", run: func(s *txnRecoveryTest) { s.sendBoth("2") }},
+		"coordinator is several transactions behind": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.finish(true)
+			s.sendBoth("3")
+			s.sync("a", "b")
+		}},
+		"partition has lost the commit marker": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync("b")
+			s.finish(true)
+			s.sync(txnLog, "a")
+		}},
+		"only one partition has the commit": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync(txnLog, "b")
+			s.finish(true)
+			s.sync("a")
+		}},
+		"partition has lost an abort marker before a commit": {a: "1 3", b: "1", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync("b")
+			s.finish(false)
+			s.sendBoth("3")
+			s.finish(true)
+			s.sync(txnLog, "a")
+		}},
+	} {
+		forBothTxnVersions(t, name, func(t *testing.T, isV2 bool) {
+			s := startTxnRecoveryTest(t, isV2)
+			s.sendBoth("1")
+			s.finish(true)
+			s.sync(txnLog, "a", "b")
+			c.run(s)
+			s.failPower()
+			require.Error(t, s.produce("b", "late"), "a record must not join a transaction that may be incomplete")
+			require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+			require.NoError(t, s.end(false))
+			s.requireCommitted(c.a, c.b)
+		})
+	}
+}
+
+func TestTransactionOfLostIDIsAbortedWithItsOffsets(t *testing.T) {
+	t.Parallel()
+	s := startTxnRecoveryTest(t, false)
+	s.sendBoth("1")
+	s.commitOffset(1)
+	s.sync("a", "b", offsetsLog)
+	s.failPower()
+	require.ErrorIs(t, s.end(true), kerr.InvalidProducerIDMapping)
+	// A pending offset would make the request fail.
+	offsets, err := kadm.NewClient(s.client).FetchOffsets(kadm.RequireStable(t.Context()), "g")
+	require.NoError(t, err)
+	require.Empty(t, offsets)
+	s.requireCommitted("", "")
+}
+
+func TestOpenTransactionSurvivesIfNoWriteIsLost(t *testing.T) {
+	t.Parallel()
+	forBothTxnVersions(t, "kill", func(t *testing.T, isV2 bool) {
+		s := startTxnRecoveryTest(t, isV2)
+		s.sync(txnLog)
+		s.failPower() // Its recovery must not leave the kill looking like another one.
+		s.init()
+		s.sendBoth("1")
+		s.kill()
+		s.finish(true)
+		s.requireCommitted("1", "1")
+	})
+	forBothTxnVersions(t, "durable mode", func(t *testing.T, isV2 bool) {
+		s := startTxnRecoveryTest(t, isV2, "log.flush.interval.messages=1")
+		s.sendBoth("1")
+		s.failPower()
+		s.finish(true)
+		s.requireCommitted("1", "1")
+	})
+}
+
+func TestTransactionRecoveryIsRepeatedAfterKillAtAnyWrite(t *testing.T) {
+	t.Parallel()
+	s := startTxnRecoveryTest(t, false)
+	s.sendBoth("1")
+	s.sync(txnLog, "a")
+	disk := s.disk.CrashClone(vfs.CrashOptions{})
+	clones := make(chan *vfs.Mem, 100)
+	observed := vfs.Faulty(disk, func(op vfs.Op, name string, _ int) error {
+		isLog := strings.HasSuffix(name, ".log") && !strings.Contains(name, "__cluster_metadata")
+		if op == vfs.OpWrite && (isLog || strings.HasSuffix(name, ".running")) && len(clones) < cap(clones) {
+			clones <- disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+		}
+		return nil
+	})
+	node, err := testcluster.TryStartOnFS(t, observed, s.properties...)
+	require.NoError(t, err)
+	s.connect(node.Endpoints()[0].Address())
+	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+	require.NoError(t, node.Stop(t.Context()))
+	require.GreaterOrEqual(t, len(clones), 3, "a marker, a record and the running marker must have been written")
+	for len(clones) > 0 {
+		s.start(<-clones)
+		require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+		require.Empty(t, committedValues(t, s.addr(), "a"))
+	}
+}
+
+func TestTransactionIsAbortedIfDamageRemovesItsRecords(t *testing.T) {
+	t.Parallel()
+	s := startTxnRecoveryTest(t, true)
+	s.sendBoth("1")
+	require.NoError(t, s.node.Stop(t.Context()))
+	require.NoError(t, s.disk.RemoveAll("/data/b-0"))
+	s.start(s.disk)
+	require.Empty(t, committedValues(t, s.addr(), "b"))
+	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+	require.Empty(t, committedValues(t, s.addr(), "a"))
+}
+
+func TestOrphanIsAbortedWithoutEvidenceOfLoss(t *testing.T) {
+	t.Parallel()
+	s := startTxnRecoveryTest(t, false)
+	const segment = "/data/" + txnLog + "-0/00000000000000000000.log"
+	before, err := s.disk.ReadFile(segment)
+	require.NoError(t, err)
+	s.sendBoth("1")
+	disk := s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(t, logstore.WriteAtomic(disk, segment, before))
+	s.start(disk)
+	require.Empty(t, committedValues(t, s.addr(), "a"))
+	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+}
+
+func TestCoordinatorAbortsTransactionAfterPowerFailureOfAnotherBroker(t *testing.T) {
+	t.Parallel()
+	nodes := starter().StartWithSingleController(t, 2, "transaction.state.log.num.partitions=1")
+	p := &txnProducer{t: t}
+	p.connect(nodes.Node(1).Addr)
+	testclient.CreateAssignedTopic(t, p.client, txnLog, nil, []int32{1})
+	testclient.CreateAssignedTopic(t, p.client, "a", nil, []int32{1})
+	testclient.CreateAssignedTopic(t, p.client, "b", nil, []int32{2})
+	p.init()
+	p.sendBoth("1")
+	nodes.StopNode(2)
+	nodes.StartNode(2)
+	p.finish(true)
+
+	p.sendBoth("2")
+	dir := nodes.Node(2).Dir
+	nodes.KillNode(2)
+	markers, err := filepath.Glob(filepath.Join(dir, ".running"))
+	require.NoError(t, err)
+	require.Len(t, markers, 1)
+	require.NoError(t, os.Remove(markers[0]))
+	nodes.StartNode(2)
+	require.Equal(t, "1", committedValues(t, nodes.Node(1).Addr, "b"))
+	require.ErrorIs(t, p.end(true), kerr.ProducerFenced)
+	require.Equal(t, "1", committedValues(t, nodes.Node(1).Addr, "a"))
+}
