@@ -36,9 +36,9 @@ func repositoryFiles(t *testing.T, extensions ...string) map[string]string {
 
 // A stale -run pattern selects no test and passes silently.
 func TestScriptsSelectExistingTests(t *testing.T) {
-	var declared strings.Builder
-	for path, text := range repositoryFiles(t, ".go") {
-		if strings.HasSuffix(path, "_test.go") {
+	var declared strings.Builder // A page may declare the test that it runs.
+	for path, text := range repositoryFiles(t, ".go", ".md") {
+		if strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".md") {
 			declared.WriteString(text)
 		}
 	}
