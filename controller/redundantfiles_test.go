@@ -14,6 +14,7 @@ import (
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/logstore"
 	"minikafka/protocol"
 )
 
@@ -178,4 +179,13 @@ func TestCrashDuringQuarantineOfCoveredSegmentLosesNoMetadata(t *testing.T) {
 			require.Equal(t, damaged, readQuarantined(t, crashed, path))
 		}
 	})
+}
+
+func TestRaftIndexWithoutCheckValueIsCorrupt(t *testing.T) {
+	disk := vfs.NewMem()
+	id := snapshotID{EndOffset: 7}
+	require.NoError(t, disk.MkdirAll("/d", 0o755))
+	require.NoError(t, logstore.WriteAtomic(disk, "/d/"+id.name()+raftIndexSuffix, []byte(`{"version":0,"index":5}`)))
+	_, err := readRaftIndex(disk, "/d", id)
+	require.ErrorIs(t, err, protocol.ErrCorrupt)
 }

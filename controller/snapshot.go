@@ -213,10 +213,9 @@ type raftIndexFile struct {
 	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
 	// While it is set, startup ignores any remains of the old log.
 	ReplacesLog bool `json:"takes_over,omitempty"`
-	// Check is the bitwise complement of Index, or 0 in a file from a build before d698a6af, which
-	// stays until the next snapshot. A wrong index would make this voter's entries appear to conflict
-	// with the leader's.
-	Check uint64 `json:"check,omitempty"`
+	// Check is the bitwise complement of Index. A wrong index would make this voter's entries appear
+	// to conflict with the leader's.
+	Check uint64 `json:"check"`
 }
 
 func (f raftIndexFile) write(fsys vfs.FS, dir string, id snapshotID) error {
@@ -238,7 +237,7 @@ func readRaftIndex(fsys vfs.FS, dir string, id snapshotID) (f raftIndexFile, err
 	if err := json.Unmarshal(data, &f); err != nil {
 		return f, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
 	}
-	if f.Check != 0 && f.Check != ^f.Index {
+	if f.Check != ^f.Index {
 		return f, fmt.Errorf("%s: %w: index %d does not match its check value", path, protocol.ErrCorrupt, f.Index)
 	}
 	return f, nil
