@@ -29,7 +29,7 @@ func (s progressScenario) electUncleanly() {
 }
 
 func (s progressScenario) assignReplica(id int32, directory metadata.UUID) {
-	change, _ := assignDirectory(s.view(), s.image.Broker(id), directory, s.image.TopicByName("t").ID, 0, true)
+	change, _ := assignDirectory(s.view(), s.image.Broker(id), directory, s.image.TopicByName("t").ID, 0)
 	s.apply(s.t, appendPartitionChange(nil, change))
 }
 

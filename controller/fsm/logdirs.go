@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/privatetag"
 )
 
 // assignReplicasToDirs handles AssignReplicasToDirs, which records the log directory of each
@@ -21,7 +20,6 @@ func (m *Machine) assignReplicasToDirs(
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
-	knowsDegraded := privatetag.KnowsDegraded.IsSet(&req.UnknownTags)
 	var records []metadata.Record
 	for _, d := range req.Directories {
 		directory := kmsg.NewAssignReplicasToDirsResponseDirectory()
@@ -32,7 +30,7 @@ func (m *Machine) assignReplicasToDirs(
 			for _, p := range t.Partitions {
 				result := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
 				result.Partition = p.Partition
-				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition, knowsDegraded)
+				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition)
 				if code != nil {
 					result.ErrorCode = code.Code
 				}
@@ -54,10 +52,8 @@ func (m *Machine) assignReplicasToDirs(
 //   - DegradedDirectory takes it out only if the partition can spare it.
 //   - LostDirectory, like any offline directory, always takes it out. It also leaves the ELR if another
 //     replica has the records.
-//
-// knowsDegraded is true if the broker understands DegradedDirectory.
 func assignDirectory(
-	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32, knowsDegraded bool,
+	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32,
 ) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	t := v.Image.TopicByID(topicID)
 	switch {
@@ -76,9 +72,6 @@ func assignDirectory(
 	spare := p.CanSpare(b.ID, directory, minISR(v.Image, t.Name))
 	if directory == metadata.ResignedDirectory && slices.Contains(p.ISR, b.ID) && !spare {
 		// The other replicas have left since this one decided to resign. It keeps serving.
-		if !knowsDegraded {
-			return nil, nil // An older broker would stay degraded until it restarts.
-		}
 		directory = metadata.DegradedDirectory
 	}
 

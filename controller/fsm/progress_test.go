@@ -250,7 +250,7 @@ func TestUncleanRecoveryWaitsForResignedReplicaOnlyIfItsLogIsLongest(t *testing.
 	for end, want := range map[int64]int32{5: 2, 10: 2, 20: metadata.NoLeader} {
 		s := newPowerLossScenario(t)
 		assign := func(directory metadata.UUID) {
-			change, _ := assignDirectory(s.view(), s.image.Broker(1), directory, s.image.TopicByName("t").ID, 0, true)
+			change, _ := assignDirectory(s.view(), s.image.Broker(1), directory, s.image.TopicByName("t").ID, 0)
 			s.apply(t, appendPartitionChange(nil, change))
 		}
 		assign(metadata.ResignedDirectory)
@@ -385,14 +385,12 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 	}
 }
 
-func TestLastReplicaOfOlderBrokerIsNotMarkedDegraded(t *testing.T) {
+func TestLastReplicaThatResignsIsMarkedDegraded(t *testing.T) {
 	s := newProgressScenario(t, "1/2/3")
 	s.run("disconnect 2", "disconnect 3")
-	for knowsDegraded, wantChange := range map[bool]bool{false: false, true: true} {
-		change, code := assignDirectory(
-			s.view(), s.image.Broker(1), metadata.ResignedDirectory, s.image.TopicByName("t").ID, 0, knowsDegraded,
-		)
-		require.Nil(t, code)
-		require.Equal(t, wantChange, change != nil)
-	}
+	topicID := s.image.TopicByName("t").ID
+	change, code := assignDirectory(s.view(), s.image.Broker(1), metadata.ResignedDirectory, topicID, 0)
+	require.Nil(t, code)
+	require.NotNil(t, change)
+	require.Contains(t, change.Directories, metadata.DegradedDirectory)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/privatetag"
 )
 
 func errorName(code int16) string {
@@ -129,7 +128,6 @@ func (s *scenario) assignDir(d *datadriven.TestData) []metadata.Record {
 			}},
 		}},
 	}}
-	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	records, resp := s.machine.assignReplicasToDirs(s.view(), req)
 	fmt.Fprintln(&s.out, errorName(resp.Directories[0].Topics[0].Partitions[0].ErrorCode))
 	return records

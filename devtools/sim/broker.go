@@ -18,7 +18,6 @@ import (
 	"minikafka/internal/server/lifecycle"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/minisr"
-	"minikafka/internal/spec/privatetag"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -152,7 +151,6 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 	})
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = b.id, brokerEpoch(b.observer.Image(), b.id)
-	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	for _, a := range assignments {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID: a.Directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{

@@ -13,7 +13,6 @@ import (
 
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/privatetag"
 	"minikafka/replication"
 )
 
@@ -93,7 +92,6 @@ func (m *AssignmentsManager) sendBatch(
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID = m.opts.NodeID
 	req.BrokerEpoch = epoch
-	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID:     key.directory,

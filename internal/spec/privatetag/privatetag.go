@@ -114,9 +114,7 @@ const (
 	// metadata.ReplicaReport. Its presence, even if empty, shows that the broker sends reports.
 	ReplicaReport Field[[]byte] = 10_221
 
-	// KnowsDegraded is a field of the AssignReplicasToDirs request. It shows that the broker
-	// replaces metadata.DegradedDirectory with the real directory when the replica recovers.
-	KnowsDegraded Flag = 10_222
+	// 10,222 was a field of the AssignReplicasToDirs request.
 
 	// RetainedRecords is a field of a partition in a follower's Fetch request. It is the number of offsets
 	// from the fetch offset onward that the follower may have in a stray or corrupt log. A value of at least
