@@ -138,7 +138,7 @@ func validateMirrors(image *metadata.Image, current, next map[string]string, tou
 		case !defined:
 			apiErr = checkMirrorUnused(image, name)
 		case !existed:
-			apiErr = checkBrokersSupportMirroring(image, mirrorspec.MirrorFeatureVersion)
+			apiErr = checkBrokersSupportMirroring(image)
 		case next[mirrorspec.SecretKey(name)] != "" && !slices.Contains(touched, mirrorspec.SecretKey(name)):
 			apiErr = checkSameAddress(name, current[change.Name], *change.Value)
 		}
@@ -276,32 +276,24 @@ func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) 
 		}
 	}
 	if to.State.ReadOnly() && !from.State.ReadOnly() {
-		return checkBrokersSupportMirroring(image, requiredFeatureVersion(to.State))
+		return checkBrokersSupportMirroring(image)
 	}
 	return nil
 }
 
-// requiredFeatureVersion returns the version of mirrorspec.Feature that enforces a read-only state.
-func requiredFeatureVersion(state mirrorspec.State) int16 {
-	if state == mirrorspec.Restoring {
-		return mirrorspec.RestoreFeatureVersion
-	}
-	return mirrorspec.MirrorFeatureVersion
-}
-
-func supportsMirroring(b *metadata.Broker, version int16) bool {
+func supportsMirroring(b *metadata.Broker) bool {
 	return slices.ContainsFunc(b.Features, func(f metadata.FeatureRange) bool {
-		return f.Name == mirrorspec.Feature && f.Max >= version
+		return f.Name == mirrorspec.Feature && f.Max >= mirrorspec.FeatureVersion
 	})
 }
 
 // checkBrokersSupportMirroring returns POLICY_VIOLATION if a registered broker would ignore mirror
 // states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be unfenced
 // without registering again.
-func checkBrokersSupportMirroring(image *metadata.Image, version int16) *apiError {
+func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 	var unsupported []int32
 	for b := range image.Brokers() {
-		if !supportsMirroring(b, version) {
+		if !supportsMirroring(b) {
 			unsupported = append(unsupported, b.ID)
 		}
 	}
@@ -309,12 +301,6 @@ func checkBrokersSupportMirroring(image *metadata.Image, version int16) *apiErro
 		return nil
 	}
 	slices.Sort(unsupported)
-	if version == mirrorspec.RestoreFeatureVersion {
-		return protocol.NewAPIError(kerr.PolicyViolation,
-			"Brokers %v do not support restores (version %d of the feature %s); "+
-				"upgrade them to this version of Mini Kafka or unregister them.",
-			unsupported, version, mirrorspec.Feature)
-	}
 	return protocol.NewAPIError(kerr.PolicyViolation,
 		"Brokers %v do not support the feature %s and would accept writes to read-only topics; "+
 			"upgrade them to Mini Kafka or unregister them.", unsupported, mirrorspec.Feature)
@@ -323,13 +309,12 @@ func checkBrokersSupportMirroring(image *metadata.Image, version int16) *apiErro
 // validateBrokerSupportsMirroring rejects the registration of a broker that would accept writes to
 // a read-only topic.
 func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) *apiError {
-	if supportsMirroring(b, mirrorspec.FeatureVersion) {
+	if supportsMirroring(b) {
 		return nil
 	}
 	for t := range sortedTopics(image) {
 		spec, err := topicMirrorState(image, t.Name)
-		isReadOnly := err != nil || spec.State.ReadOnly()
-		if isReadOnly && !supportsMirroring(b, requiredFeatureVersion(spec.State)) {
+		if err != nil || spec.State.ReadOnly() {
 			return protocol.NewAPIError(kerr.UnsupportedVersion,
 				"Unable to register because the broker does not support the feature %s, "+
 					"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)

@@ -173,7 +173,7 @@ func TestRestoreNeedsBrokersThatEnforceIt(t *testing.T) {
 		Restore: &mirrorspec.Restore{ID: "id", Starts: []int64{0, 0}, Ends: []int64{1, 1}},
 	}
 	earlier := append(metadata.SupportedFeatures(),
-		metadata.FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.MirrorFeatureVersion})
+		metadata.FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion - 1})
 	for _, features := range [][]metadata.FeatureRange{metadata.SupportedFeatures(), earlier} {
 		s := newMirrorScenario(t)
 		require.NoError(t, s.create("orders", restoring.Encode()))
@@ -183,9 +183,6 @@ func TestRestoreNeedsBrokersThatEnforceIt(t *testing.T) {
 		require.NoError(t, s.register(2, features))
 		require.ErrorIs(t, s.create("prices", restoring.Encode()), kerr.PolicyViolation)
 	}
-	s := newMirrorScenario(t)
-	require.NoError(t, s.create("orders", mirrorState(mirrorspec.Mirroring)))
-	require.NoError(t, s.register(2, earlier), "mirrors must not need the new version")
 }
 
 func TestLegacyAlterConfigsRetainsMirrorConfigs(t *testing.T) {

@@ -22,10 +22,8 @@ const (
 	// Feature is the feature that a broker registers if it enforces the states of mirror topics. It
 	// is never finalized.
 	Feature = "minikafka.mirror"
-	// FeatureVersion is the highest supported version of Feature.
-	FeatureVersion = RestoreFeatureVersion
-	// MirrorFeatureVersion is the version of Feature that mirrors require.
-	MirrorFeatureVersion = 1
+	// FeatureVersion is the version of Feature that mirrors and restores require.
+	FeatureVersion = 2
 	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
 	// add partitions to a read-only topic. It cannot delete records.
 	ClientIDPrefix = "minikafka-mirror"

@@ -9,8 +9,6 @@ import (
 )
 
 const (
-	// RestoreFeatureVersion is the first version of Feature with the state Restoring.
-	RestoreFeatureVersion = 2
 	// MaxRestoreTextBytes limits Restore.ID and Restore.Command.
 	MaxRestoreTextBytes = 512
 	// MaxRestoredOffset limits the offsets of a restored log, so that appends cannot overflow them.
