@@ -70,10 +70,14 @@ func (t *topic) tookOverFrom(other *topic) bool {
 	if !t.hasState(mirrorspec.Stopped, mirrorspec.Frozen) || !t.isCopyOf(other) {
 		return false
 	}
-	if t.spec.Generation == 0 && other.spec.Generation == 0 { // A build before d698a6af stopped t.
-		return t.hasState(mirrorspec.Stopped) && t.spec.SinceMs > other.spec.SinceMs
-	}
 	return t.spec.Generation > other.spec.Generation
+}
+
+// lacksGeneration reports whether t is a former copy that an unsupported build has stopped. Every
+// other former copy has a positive generation, on which tookOverFrom depends.
+func (t *topic) lacksGeneration() bool {
+	isFormerCopy := t.hasState(mirrorspec.Stopped, mirrorspec.Frozen) && t.spec.SourceTopic != ""
+	return isFormerCopy && t.spec.Generation == 0
 }
 
 // isActive reports whether the topic follows its source, or will when it is resumed.
@@ -189,6 +193,11 @@ func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, 
 		default:
 			if t.spec, err = mirrorspec.ParseTopic(r.values); err != nil {
 				return nil, admin.Errorf(admin.ErrRejected, "topic %s: %v; upgrade minikafka", name, err)
+			}
+			if t.lacksGeneration() {
+				return nil, admin.Errorf(admin.ErrRejected,
+					"the mirror state of topic %s has no generation, so it is from an unsupported build; "+
+						"delete the topic's config %s, or the topic", name, mirrorspec.TopicKey)
 			}
 		}
 	}

@@ -487,13 +487,18 @@ func TestInterruptedSwitchOversContinue(t *testing.T) {
 	enter := func(state mirrorspec.State) func(*topic) mirrorspec.Topic {
 		return func(t *topic) mirrorspec.Topic { return t.spec.WithState(state, time.Now()) }
 	}
-	setState(east, enter(mirrorspec.Frozen))
+	freezeFor := func(next *site) func(*topic) mirrorspec.Topic {
+		other, err := next.snapshot(next.ctx, next.local, []string{"orders"})
+		require.NoError(t, err)
+		return func(t *topic) mirrorspec.Topic { return t.spec.WithFreeze(other.clusterID, time.Now()) }
+	}
+	setState(east, freezeFor(west))
 	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true})
 	require.NoError(t, err)
 	west.produce(west.newClient(), "b")
 	east.awaitEnd(2)
 
-	setState(west, enter(mirrorspec.Frozen))
+	setState(west, freezeFor(east))
 	setState(east, enter(mirrorspec.Stopping))
 	_, err = east.Promote(east.ctx, testMirror, PromoteOptions{})
 	require.NoError(t, err)

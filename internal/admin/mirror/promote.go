@@ -378,13 +378,6 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	if err != nil {
 		return err
 	}
-	frozen := slices.DeleteFunc(withState(sources, mirrorspec.Frozen), func(s *topic) bool {
-		return s.spec.FrozenFor != "" // Otherwise a build before d698a6af has frozen the topic.
-	})
-	if len(frozen) > 0 {
-		p.warn("these source topics were already frozen; unless an interrupted promotion did that, another standby " +
-			"has taken over and may have newer records: " + listNames(topicNames(frozen)))
-	}
 	changes := map[string]map[string]*string{}
 	for _, s := range sources {
 		changes[s.name] = mirrorspec.Changes(s.spec, s.spec.WithFreeze(p.localID, time.Now()))

@@ -15,7 +15,7 @@ import (
 
 // isFrozenForOther reports whether t is frozen for a switch-over to another cluster than clusterID.
 func (t *topic) isFrozenForOther(clusterID string) bool {
-	return t.hasState(mirrorspec.Frozen) && t.spec.FrozenFor != "" && t.spec.FrozenFor != clusterID
+	return t.hasState(mirrorspec.Frozen) && t.spec.FrozenFor != clusterID
 }
 
 // followCommand returns the command that makes a cluster follow a primary whose address is not known.

@@ -93,8 +93,7 @@ func topicKey(part int) string {
 const NoCut = -1
 
 // Lineage relates a topic to the topics with the same records in other clusters. It is zero for a
-// topic that was never a copy, and in a state that remains from a build before d698a6af. The sync task
-// keeps it current while the topic is in Mirroring.
+// topic that was never a copy. The sync task keeps it current while the topic is in Mirroring.
 type Lineage struct {
 	// SourceClusterID is the cluster that has, or had, the source topic.
 	SourceClusterID string `json:"sourceClusterId,omitempty"`
@@ -130,7 +129,7 @@ type Topic struct {
 	// keeps the failure even if the source has deleted the batch that showed the difference.
 	DivergedEnds []int64 `json:"divergedEnds,omitempty"`
 	// FrozenFor is the ID of the cluster that takes over from a topic in Frozen. It is empty in the
-	// other states, and in a state that remains from a build before d698a6af.
+	// other states.
 	FrozenFor string `json:"frozenFor,omitempty"`
 	// Restore is set in Restoring and in the Stopped state that follows it. It must not be modified.
 	Restore *Restore `json:"restore,omitempty"`
