@@ -20,16 +20,6 @@ func (s *snapshot) needsFactorChanges(spec *Spec) bool {
 	return s.hasStateTopic && spec.sections[Topics] || s.needsPlacement(spec)
 }
 
-// checkNoObsoleteThrottle returns the error of balance.CheckNoObsoleteThrottle for any topic.
-func (s *snapshot) checkNoObsoleteThrottle() error {
-	for r, settings := range s.settings {
-		if err := balance.CheckNoObsoleteThrottle(r.name, settings); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // isMoving reports whether a topic's replicas are moving, or are about to.
 func (s *snapshot) isMoving(topic string) bool {
 	_, requested := s.factorChanges[topic]

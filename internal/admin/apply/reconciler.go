@@ -167,9 +167,6 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	if err != nil {
 		return result, err
 	}
-	if err := state.checkNoObsoleteThrottle(); err != nil {
-		return result, err
-	}
 	// Passwords need the lock's topic for their salts, and taking the lock creates it.
 	if len(p.executable()) == 0 && (len(p.rewrites) == 0 || r.lockTopicExists(ctx)) {
 		return result, r.execute(ctx, spec, p, state, result)

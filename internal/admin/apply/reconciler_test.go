@@ -22,7 +22,6 @@ import (
 
 	"minikafka/broker/brokerregistry"
 	"minikafka/config"
-	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/testutil/testcluster"
@@ -241,31 +240,6 @@ func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
 			awaitBalancer(t, client, func(s *balance.Status) bool { return !s.Throttled })
 		})
 	}
-}
-
-func TestApplyRejectsObsoleteThrottleAndChangesNothing(t *testing.T) {
-	client := startFactorCluster(t)
-	adm, reconciler := kadm.NewClient(client), NewReconciler(client, Options{})
-	spec := mustLoad(t, "version: 1\ntopics: {t: {}, added: {}}")
-	alterThrottle := func(change kadm.AlterConfig) {
-		_, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{change}, "t")
-		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			state, err := readSnapshot(t.Context(), client, spec, false)
-			return err == nil && (state.checkNoObsoleteThrottle() == nil) == (change.Op == kadm.DeleteConfig)
-		}, time.Minute, 50*time.Millisecond)
-	}
-	const name = "follower.replication.throttled.replicas"
-	alterThrottle(kadm.AlterConfig{Name: name, Value: new("0:1,2147483647:2147483647")})
-	result, err := reconciler.Apply(t.Context(), spec)
-	require.ErrorIs(t, err, admin.ErrRejected)
-	require.ErrorContains(t, err, "minikafka topic alter t --unset leader.replication.throttled.replicas,"+name)
-	require.Empty(t, result.Applied)
-
-	alterThrottle(kadm.AlterConfig{Name: name, Op: kadm.DeleteConfig})
-	result, err = reconciler.Apply(t.Context(), spec)
-	require.NoError(t, err)
-	require.Len(t, result.Applied, 1, "the rejected round must not have created the topic")
 }
 
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 )
 
@@ -31,22 +30,6 @@ const (
 
 func replicaConfigs() []string { return []string{leaderReplicasConfig, followerReplicasConfig} }
 func rateConfigs() []string    { return []string{leaderRateConfig, followerRateConfig, logDirRateConfig} }
-
-// CheckNoObsoleteThrottle returns admin.ErrRejected if a topic's configs have a throttle that the apply of
-// a build before d698a6af has set. Nothing removes it, so it would slow the topic's replication permanently.
-func CheckNoObsoleteThrottle(topic string, configs map[string]string) error {
-	const marker = "2147483647:2147483647" // No such partition can exist.
-	for _, name := range replicaConfigs() {
-		if slices.Contains(splitList(configs[name]), marker) {
-			return admin.Errorf(admin.ErrRejected,
-				"topic %s has a replication throttle from the apply of an unsupported build; "+
-					"once no reassignment is running, remove the brokers' throttled rates with "+
-					"minikafka config unset --broker ID, and run minikafka topic alter %[1]s --unset %s",
-				topic, strings.Join(replicaConfigs(), ","))
-		}
-	}
-	return nil
-}
 
 // requiredThrottles returns the throttled replicas by topic, and the rates by config name, that the
 // moves need.
