@@ -91,8 +91,7 @@ var privateFiles = []privateFile{
 	},
 	{
 		"manifestFile", "<partition>/09223372036854775807.manifest.deleted",
-		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md)). " +
-			"Earlier versions name it after offset 0",
+		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md))",
 		"", "CRC-32C", "Each removal of records, which then rewrites it", "Deletes it",
 	},
 	{
@@ -149,7 +148,7 @@ const kafkaFileConstants = `bootstrapFile checkpointSuffix cleanedSuffix cleaner
 	swapSuffix timeIndexSuffix txnIndexSuffix`
 
 func TestEveryFileNameConstantIsListed(t *testing.T) {
-	listed := append(strings.Fields(kafkaFileConstants), "formerManifestFile") // It shares the row of manifestFile.
+	listed := strings.Fields(kafkaFileConstants)
 	for _, f := range privateFiles {
 		if f.constant != "" {
 			listed = append(listed, f.constant)

@@ -207,10 +207,6 @@ func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 			err = removeFutureMarker(l.fs, l.path().get())
 		case e.Name() == corruptionFile:
 			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
-		case e.Name() == formerManifestFile:
-			if err = l.fs.Rename(filepath.Join(dir, formerManifestFile), l.manifestPath()); err == nil {
-				files.manifest, err = l.fs.ReadFile(l.manifestPath())
-			}
 		case e.Name() == manifestFile:
 			if files.manifest, err = l.fs.ReadFile(l.manifestPath()); vfs.IsUnreadable(err) {
 				files.manifest, err = []byte{}, nil // It is replaced, like an incomplete one.

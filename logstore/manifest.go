@@ -26,12 +26,9 @@ import (
 //   - A missing or invalid manifest proves nothing. It therefore needs no atomic write.
 //
 // The file must not outlive changes that it does not describe. Apache Kafka deletes every file with the suffix
-// .deleted when it loads a log, and earlier versions do so if the name starts with an offset. That offset is the
-// highest possible one, so that an operator who deletes the oldest segments does not delete the manifest too.
+// .deleted when it loads a log. The offset in the name is the highest possible one,
+// so that an operator who deletes the oldest segments does not delete the manifest too.
 const manifestFile = "09223372036854775807.manifest" + deletedSuffix
-
-// formerManifestFile is the name that earlier versions use. Loading renames it.
-const formerManifestFile = "00000000000000000000.manifest" + deletedSuffix
 
 // manifest is the content of manifestFile: one line of JSON and one with its CRC-32C. The field names
 // are part of the format.

@@ -241,17 +241,6 @@ func TestManifestSurvivesDeletionOfOldestFiles(t *testing.T) {
 	require.EqualValues(t, 16, w.l.SkipMissing(0))
 }
 
-func TestManifestOfEarlierVersionIsRenamed(t *testing.T) {
-	w := newStoppedLog(t, Config{})
-	require.NoError(t, w.fs.Rename("/d/crash-0/"+manifestFile, "/d/crash-0/"+formerManifestFile))
-	writeTestFile(t, w.fs, "/d/crash-0/"+manifestFile, []byte("outdated"))
-	w.removeFiles(0, logSuffix, indexSuffix, timeIndexSuffix)
-	w.open()
-	require.EqualValues(t, 8, w.l.SkipMissing(0))
-	_, err := w.fs.Stat("/d/crash-0/" + formerManifestFile)
-	require.Error(t, err)
-}
-
 // The active segment's timestamp changes the manifest after most appends.
 func TestManifestIsSyncedOnlyForNewLogStart(t *testing.T) {
 	syncs := 0
