@@ -226,7 +226,7 @@ func TestDevRejectsInvalidFlags(t *testing.T) {
 }
 
 func TestDevLayoutFollowsExistingData(t *testing.T) {
-	const single, former = "minikafka-data", formerDataDir
+	const single = "minikafka-data"
 	cluster := func(dir string, nodes int) (dirs []string) {
 		for id := 1; id <= nodes; id++ {
 			dirs = append(dirs, nodeSubdir(dir, id))
@@ -249,10 +249,7 @@ func TestDevLayoutFollowsExistingData(t *testing.T) {
 		{cluster(single, 2), "--nodes=3", "does not fit the 2-node cluster"},
 		{cluster(single, 4), "--nodes=3", "does not fit the 4-node cluster"},
 		{append(cluster(single, 1), single), "", "has the data of two clusters"},
-		{cluster(former, 3), "", nodeSubdir(former, 3)},
-		{cluster(former, 3), "--data-dir=other", "other"},
-		{append(cluster(former, 3), single), "", single},
-		{append(cluster(former, 3), single), "--nodes=3", nodeSubdir(former, 3)},
+		{cluster(single, 3), "--data-dir=other", "other"},
 	} {
 		t.Chdir(t.TempDir())
 		for _, dir := range c.formatted {

@@ -12,9 +12,6 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// formerDataDir was the default data directory of `minikafka dev`.
-const formerDataDir = "minikafka-cluster"
-
 // devVoterCount returns the number of controllers in a development cluster. Two voters would
 // tolerate no more failures than one.
 func devVoterCount(nodes int) int {
@@ -63,8 +60,6 @@ func (s *devFlags) chooseLayout(base *config.Values) error {
 	defaults := config.DevDefaults(s.dataDir)
 	if dirs := config.Get(base, config.LogDirs); len(dirs) == 1 && !slices.Equal(dirs, []string{s.dataDir}) {
 		s.dataDir = dirs[0]
-	} else if !s.flags.Changed("data-dir") && storedNodes(formerDataDir) > 0 {
-		s.considerFormerDataDir()
 	}
 	stored := storedNodes(s.dataDir)
 	if s.nodes == 0 {
@@ -84,15 +79,6 @@ func (s *devFlags) chooseLayout(base *config.Values) error {
 		s.notes = append(s.notes, "The data has schemas. To serve them, add --schema-registry.")
 	}
 	return nil
-}
-
-// considerFormerDataDir selects formerDataDir unless the default directory has data for the requested nodes.
-func (s *devFlags) considerFormerDataDir() {
-	if storedNodes(s.dataDir) == 0 && (!isFormatted(s.dataDir) || s.nodes > 1) {
-		s.dataDir = formerDataDir
-		return
-	}
-	s.notes = append(s.notes, "To serve the other cluster in this directory: minikafka dev --data-dir "+formerDataDir)
 }
 
 // checkStoredNodes returns an error if the data directory, which has stored subdirectories, needs other nodes.
