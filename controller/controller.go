@@ -173,7 +173,6 @@ type Controller struct {
 	clientChanges *loggers.Limiter // clientChanges logs the principals of admin requests.
 	exitDetector  exitDetector
 	voterConns    voterConns
-	unknownPeers  unknownPeers
 	handshake     handshakeState
 
 	foreignBrokers foreignBrokers

@@ -286,7 +286,7 @@ func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]
 		// Report these errors in the response payload. They can recur ten times a second, and a
 		// returned error would be logged each time.
 		if errors.Is(err, errWrongRecipient) || errors.Is(err, errUnverifiedSender) ||
-			errors.Is(err, errUndiscoveredPeer) {
+			errors.Is(err, errUnknownPeer) {
 			return []byte(err.Error()), nil
 		}
 		return nil, err
@@ -308,9 +308,6 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 
 	batch, err := decodeRaftMessages(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
 	if err != nil {
-		if batch != nil && c.unknownPeers.recordMessage(batch.GetFrom(), c.o.Clock.Now()) {
-			return errUndiscoveredPeer
-		}
 		return err
 	}
 

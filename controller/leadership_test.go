@@ -94,32 +94,16 @@ func TestControllerIgnoresMessagesForOldDirectoryID(t *testing.T) {
 	require.NoError(t, send(raftID(2, leader.VoterDirectoryID), raftID(o.NodeID, metadata.UUID{99})))
 }
 
-// A controller that joins with an empty disk receives messages before it has discovered their senders.
-func TestUnknownPeerIsReportedOnlyIfItPersists(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &Controller{o: testOptions(t, nil), replica: &replica{}}
-		c.replica.knownPeers.Store(&voterSet{})
-		send := func(from uint64) error {
-			content, err := proto.Marshal(&raftpb.Message{From: new(from), To: new(uint64(1))})
-			require.NoError(t, err)
-			resp, err := c.HandlePeerMessage(t.Context(), append([]byte{0, 0, peerMsgRaft}, content...))
-			require.True(t, err != nil || len(resp) > 0, "the sender must learn of the rejection")
-			return err
-		}
-		for range 10 {
-			require.NoError(t, send(2))
-			time.Sleep(time.Second)
-		}
-		require.ErrorIs(t, send(2), errUnknownPeer)
-		require.NoError(t, send(3), "each sender has its own grace period")
-
-		time.Sleep(time.Hour)
-		require.NoError(t, send(2), "the sender may be joining again")
-		for from := range uint64(100) {
-			_ = send(10 + from)
-		}
-		require.ErrorIs(t, send(4), errUnknownPeer, "the number of tracked senders is limited")
-	})
+// A controller that joins the quorum receives messages before it has identified their senders, and
+// the network layer would log a returned error.
+func TestUnknownPeerIsRejectedInResponse(t *testing.T) {
+	c := &Controller{o: testOptions(t, nil), replica: &replica{}}
+	c.replica.knownPeers.Store(&voterSet{})
+	content, err := proto.Marshal(&raftpb.Message{From: new(uint64(2)), To: new(uint64(1))})
+	require.NoError(t, err)
+	resp, err := c.HandlePeerMessage(t.Context(), append([]byte{0, 0, peerMsgRaft}, content...))
+	require.NoError(t, err)
+	require.Equal(t, errUnknownPeer.Error(), string(resp))
 }
 
 func TestStandaloneControllerRateLimitsJoinWarning(t *testing.T) {

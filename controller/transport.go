@@ -326,38 +326,7 @@ var (
 	// replaced after it became a voter.
 	errWrongRecipient   = errors.New("message is addressed to another node ID or directory ID")
 	errUnverifiedSender = errors.New("sender is not the process listening at the voter's address")
-	errUndiscoveredPeer = errors.New("sender is not known yet")
 )
-
-const (
-	// unknownPeerGrace is the time for which an unknown sender is not reported. A controller that joins the
-	// quorum receives messages before its handshakes or its log have identified the senders.
-	unknownPeerGrace = 10 * time.Second
-	// unknownPeerExpiry is the time without a message from an unknown sender after which all are forgotten.
-	unknownPeerExpiry = time.Minute
-	maxUnknownPeers   = 64
-)
-
-// unknownPeers tracks the senders of raft messages that are neither voters nor learners.
-type unknownPeers struct {
-	mu        sync.Mutex
-	firstSeen map[uint64]time.Time // by raft ID
-	lastSeen  time.Time
-}
-
-// recordMessage records a message from the given raft ID, and reports whether its unknownPeerGrace still lasts.
-func (u *unknownPeers) recordMessage(from uint64, now time.Time) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.firstSeen == nil || now.Sub(u.lastSeen) > unknownPeerExpiry {
-		u.firstSeen = map[uint64]time.Time{}
-	}
-	u.lastSeen = now
-	if _, seen := u.firstSeen[from]; !seen && len(u.firstSeen) < maxUnknownPeers {
-		u.firstSeen[from] = now
-	}
-	return now.Sub(u.firstSeen[from]) < unknownPeerGrace
-}
 
 // maxRaftElements limits the messages and entries in one request, because an empty element grows
 // from 2 bytes to about 200 when decoded. A full send queue of valid messages has fewer.
@@ -396,7 +365,7 @@ func countRaftElements(content []byte, depth int) (count int) {
 }
 
 // decodeRaftMessages decodes a peerMsgRaft payload and validates its sender and recipient. If the sender
-// is not in known, it returns the message with errUnknownPeer.
+// is not in known, it returns errUnknownPeer.
 func decodeRaftMessages(content []byte, self uint64, known voterSet) (*raftpb.Message, error) {
 	if countRaftElements(content, 0) > maxRaftElements {
 		return nil, fmt.Errorf("decoding raft messages: %w: more than %d messages and entries",
@@ -408,7 +377,7 @@ func decodeRaftMessages(content []byte, self uint64, known voterSet) (*raftpb.Me
 	}
 	switch {
 	case known.byRaftID(m.GetFrom()) == nil:
-		return &m, errUnknownPeer
+		return nil, errUnknownPeer
 	case m.GetTo() != self:
 		return nil, errWrongRecipient
 	}
