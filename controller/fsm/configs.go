@@ -101,10 +101,11 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 func replaceResourceConfigs(
 	v View, resource metadata.Resource, next map[string]string, touched []string,
 ) ([]metadata.Record, *apiError) {
-	for _, retain := range featureRules.RetainConfigs {
-		if r := retain(v.Image, resource, next); r != nil {
-			return nil, r
-		}
+	if r := retainIssuedSchemaIDs(v.Image, resource, next); r != nil {
+		return nil, r
+	}
+	if r := retainMirrorConfigs(v.Image, resource, next); r != nil {
+		return nil, r
 	}
 	return alterResourceConfigs(v, resource, next, touched)
 }
@@ -186,23 +187,19 @@ func alterResourceConfigs(
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
-	for _, check := range featureRules.ValidateConfigs {
-		if r := check(v, resource, next); r != nil {
-			return nil, r
-		}
+	if r := validateRegistryConfigs(v, resource, next); r != nil {
+		return nil, r
 	}
 	if r := v.reserveConfigs(resource, next); r != nil {
 		return nil, r
 	}
 
 	records := diffConfigs(resource, current, next)
-	for _, alter := range featureRules.AlterConfigs {
-		added, r := alter(v.Image, resource, next, touched)
-		if r != nil {
-			return nil, r
-		}
-		records = append(records, added...)
+	added, r := alterMirrorConfigs(v.Image, resource, next, touched)
+	if r != nil {
+		return nil, r
 	}
+	records = append(records, added...)
 
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {

@@ -43,10 +43,8 @@ func (m *Machine) addPartitions(
 	if topic == nil {
 		return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 	}
-	for _, check := range featureRules.CreatePartitions {
-		if r := check(v.Image, topic); r != nil {
-			return nil, r
-		}
+	if r := checkSchemasPartitions(v.Image, topic); r != nil {
+		return nil, r
 	}
 
 	current := len(topic.Partitions)

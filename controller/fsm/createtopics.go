@@ -84,10 +84,8 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
-	for _, check := range featureRules.CreateTopic {
-		if r := check(v.Image, t.Topic, configs); r != nil {
-			return nil, r
-		}
+	if r := validateNewMirrorState(v.Image, t.Topic, configs); r != nil {
+		return nil, r
 	}
 	if r := v.reserveConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, configs); r != nil {
 		return nil, r
@@ -97,10 +95,8 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
-	for _, check := range featureRules.PlaceTopic {
-		if r := check(t.Topic, configs, len(assignments)); r != nil {
-			return nil, r
-		}
+	if r := validateRestoredPartitions(t.Topic, configs, len(assignments)); r != nil {
+		return nil, r
 	}
 	if r := v.reservePartitions(t.Topic, 0, assignments); r != nil {
 		return nil, r

@@ -24,10 +24,8 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 				kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.",
 			)
 		}
-		for _, check := range featureRules.DeleteTopic {
-			if apiErr == nil {
-				apiErr = check(v.Image, topic)
-			}
+		if apiErr == nil {
+			apiErr = CheckSchemasDeletion(v.Image, topic)
 		}
 		if apiErr == nil {
 			apiErr = v.chargeMutationQuota(len(topic.Partitions))

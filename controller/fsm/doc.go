@@ -8,7 +8,8 @@
 //
 // [RuleFor] returns the handler for an API. [FenceBroker], [BalanceLeaders], [RemoveExpiredTokens]
 // and [ReconcilePartitions] generate the records for timers and controller failover.
-// The table featureRules connects mirroring, restores and the schema registry to the handlers.
+// The handlers call the rules of mirroring and restores (mirror.go) and of the schema registry
+// (schemaregistry.go).
 //
 // The scripts in testdata/scenarios show the records and response that each request produces.
 package fsm

@@ -98,7 +98,7 @@ func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 }
 
 // validateRegistration applies the checks of Kafka's ClusterControlManager.registerBroker, in the
-// same order, and then those of featureRules.
+// same order, and then validateBrokerSupportsMirroring.
 func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
 		return protocol.NewAPIError(
@@ -128,12 +128,7 @@ func CheckBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequ
 		return r
 	}
 	b := brokerFromRequest(req)
-	for _, check := range featureRules.Register {
-		if r := check(image, &b); r != nil {
-			return r
-		}
-	}
-	return nil
+	return validateBrokerSupportsMirroring(image, &b)
 }
 
 // reservedDirectoryIDs is the number of low directory IDs reserved for sentinels such as
