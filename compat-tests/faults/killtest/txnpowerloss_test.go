@@ -1,5 +1,3 @@
-//go:build powerloss
-
 package killtest
 
 import (
@@ -39,7 +37,9 @@ import (
 //
 // It reports how many of the other commits are incomplete.
 func TestOpenTransactionsAreAtomicUnderPowerLossWithoutFlush(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
+		return
+	}
 	failures := testtier.Size{CI: 4, Release: 100, Endurance: 1000}.Get(t)
 	s := *seed
 	if s == 0 {
