@@ -124,9 +124,16 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "partition verification works while the transaction log is unwritable",
 		pkg:    "internal/server/txncoord",
-		old:    "\t\tsubmit = s.shards.Read\n",
+		old:    "\t\tsubmit = s.read\n",
 		new:    "",
 		test:   "TestVerifyOnlySucceedsWhenLogIsUnwritable",
+	},
+	{
+		breaks: "recovery does not commit an aborted transaction whose marker is lost",
+		pkg:    "internal/server/txncoord",
+		old:    "ok && open.LastMarkerMs <= startMs",
+		new:    "ok && open.LastMarkerMs < startMs",
+		test:   "TestPlanNeverCommitsAnAbortedTransactionAfterRandomLosses",
 	},
 	{
 		breaks: "a transaction that has not started cannot be committed",
