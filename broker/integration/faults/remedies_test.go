@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
-	"go/ast"
-	"go/token"
 	"hash/crc32"
 	"os"
 	"path/filepath"
@@ -760,14 +758,4 @@ func TestEveryReplicaProblemHasTestedRemedies(t *testing.T) {
 			requireTested(t, findCommands(runbookCommand, runbookSection(t, code)))
 		}
 	}
-}
-
-// joinLiterals returns the concatenation of the string literals below a node, as they are written in the source.
-func joinLiterals(node ast.Node) (text string) {
-	for n := range ast.Preorder(node) {
-		if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
-			text += strings.Trim(literal.Value, `"`)
-		}
-	}
-	return text
 }
