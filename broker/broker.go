@@ -16,6 +16,7 @@ import (
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
+	"minikafka/broker/internal/grouploss"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
@@ -388,6 +389,10 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.registryClient = interbroker.NewRegistryClient(peers)
 		b.stops.components.Push(b.store.StopUnlessStalled(b.registry.Close, b.registryClient.Close))
 	}
+	groupLosses := grouploss.NewMonitor(grouploss.Options{
+		Peers: peers, Store: b.store, Partitions: b.partitions, Groups: b.groups,
+		Logger: b.logger(loggers.GroupCoordinator),
+	})
 	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}
@@ -400,6 +405,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	if b.registry != nil {
 		b.cluster.Subscribe("schema registry", b.registry.Apply)
 	}
+	b.stops.components.Push(b.store.StopUnlessStalled(groupLosses.Start()))
 	h := &handlers.Handlers{
 		NodeID:            b.nodeID,
 		ClusterID:         b.store.ClusterID(),
@@ -417,6 +423,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Store:             b.store,
 		Controller:        b.network.Broker.WrapController(b.cluster),
 		Groups:            b.groups,
+		OnOffsetCommit:    groupLosses.OnCommit,
 		Authorizer:        b.authorizer,
 		Audit:             b.audit,
 		Quotas:            b.quotas,

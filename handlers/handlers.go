@@ -131,6 +131,8 @@ type Handlers struct {
 	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
 	Markers TxnMarkerWriter
+	// OnOffsetCommit is called for each offset that OffsetCommit has stored, before the response. It may be nil.
+	OnOffsetCommit func(group, topic string, partition int32, offset int64)
 	// ConfirmMetadata reports whether Image includes every leader change from before the call. It
 	// waits for the controller, and may be nil.
 	ConfirmMetadata func() bool

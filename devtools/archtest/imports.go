@@ -29,8 +29,9 @@ const (
 	// A component needs its own edge to the definitions of a feature, so that features do not spread.
 	mirrorSpec   = "internal/spec/mirrorspec "
 	registrySpec = "internal/spec/registryspec "
-	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember internal/spec/health internal/spec/history " +
-		"internal/spec/minisr internal/spec/privatetag internal/spec/sharestats internal/spec/topics "
+	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember internal/spec/groupoffset " +
+		"internal/spec/health internal/spec/history internal/spec/minisr internal/spec/privatetag " +
+		"internal/spec/sharestats internal/spec/topics "
 
 	nodeBase    = coreSpecs + "protocol config internal/server/metadata "
 	coordinator = "internal/server/coordinator "

@@ -14,8 +14,8 @@ import (
 )
 
 // DiagnoseGroup returns the conditions that block a consumer group: disconnected members, stalled
-// rebalances, unconsumed or deleted records, the delivery faults of a share group, the topics that a
-// streams group lacks, and the topic findings for the group's partitions.
+// rebalances, unconsumed or deleted records, offsets beyond a log's end, the delivery faults of a share
+// group, the topics that a streams group lacks, and the topic findings for the group's partitions.
 func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
 	if g.Type == "share" {
@@ -43,7 +43,7 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, topics...)
+		all = slices.Concat(c.diagnoseLogEnds(ctx, g, m.Topics), all, topics)
 	}
 	return all, nil
 }

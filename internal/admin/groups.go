@@ -214,7 +214,7 @@ type GroupOffset struct {
 	LogStartOffset   int64 `json:"logStartOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
 	LastStableOffset int64 `json:"lastStableOffset"`
-	// Lag is the high watermark minus the committed offset, or -1 if unknown. For an assigned
+	// Lag is the high watermark minus the committed offset, or -1 if unknown or negative. For an assigned
 	// partition without a committed offset, it is counted from the log start offset, which is an
 	// upper bound if the consumer started at the end of the log.
 	Lag    int64  `json:"lag"`

@@ -172,6 +172,10 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 				isComplete = false
 				c.recordUnknownLag(g, o, m.Topics[o.Topic].Partitions[o.Partition])
 			}
+			if g.isBeyondLogEnd(o) {
+				o.Lag = -1 // The number of records that the group has yet to consume is unknown.
+				isComplete = false
+			}
 			if o.Lag >= 0 {
 				g.Lag = max(g.Lag, 0) + o.Lag
 			}
