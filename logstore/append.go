@@ -91,7 +91,8 @@ func (l *Log) AppendWithOptions(
 ) (AppendInfo, error) {
 	info, err := l.append(batches, leaderEpoch, opts)
 	if errors.Is(err, errLogStartInsideBatch) {
-		if err = l.resetToBatchBase(batches); err == nil {
+		err = l.resetToBatchBase(batches)
+		if err == nil {
 			info, err = l.append(batches, leaderEpoch, opts)
 		}
 	}
@@ -102,6 +103,11 @@ func (l *Log) AppendWithOptions(
 	return info, err
 }
 
+// append performs the steps at the top of this file. It writes nothing if:
+//
+//   - the batches are invalid, too large, or rejected by the producer state or the disk reserve;
+//   - a follower has no complete batch in its leader epoch, so that the offset range is empty;
+//   - the batch is a duplicate, for which it returns the offsets of the original.
 func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (info AppendInfo, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -118,15 +124,18 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		err = p.assignOffsets(batches, l.leo.Load(), leaderEpoch)
 	}
 	if err != nil || len(batches) == 0 {
-		info.FirstOffset, info.LastOffset = l.leo.Load(), l.leo.Load()-1
+		info.FirstOffset = l.leo.Load()
+		info.LastOffset = info.FirstOffset - 1
 		return info, err
 	}
+
 	config := l.config.Load()
 	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
 		return info, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
 	}
 	dup, duplicate, err := l.producers.checkBatches(p.bytes, opts)
-	if !duplicate && opts.Origin == OriginClient && l.DirFull() && l.producers.skipsSequence(p.bytes, err) {
+	isNewClientBatch := !duplicate && opts.Origin == OriginClient
+	if isNewClientBatch && l.DirFull() && l.producers.skipsSequence(p.bytes, err) {
 		return info, fmt.Errorf("%w: %s", ErrDiskFull, l.logDir().path)
 	}
 	if err != nil {
@@ -141,9 +150,11 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		}
 		return info, nil
 	}
+
 	// Coordinator and metadata records may use the disk reserve, so that groups, transactions and
 	// elections continue while producers are rejected.
-	if err := l.checkSpace(p, config, opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
+	sparesReserve := opts.Origin == OriginClient || opts.Origin == OriginReplication
+	if err := l.checkSpace(p, config, sparesReserve); err != nil {
 		return info, err
 	}
 	if err := l.write(p, config); err != nil {
@@ -183,7 +194,8 @@ func (l *Log) prepareReplicated(p *preparedAppend, batches []byte, leaderEpoch i
 	pos := 0
 	for pos < len(batches) {
 		h, err := parseHeader(batches[pos:], int64(pos))
-		if err == nil && h.endPosition() > int64(len(batches)) || errors.Is(err, errPartialBatch) {
+		hasPartialBody := err == nil && h.endPosition() > int64(len(batches))
+		if hasPartialBody || errors.Is(err, errPartialBatch) {
 			break
 		}
 		if err != nil {
@@ -202,7 +214,8 @@ func (l *Log) prepareReplicated(p *preparedAppend, batches []byte, leaderEpoch i
 			if err := l.checkFirstReplicatedBatch(&h); err != nil {
 				return nil, err
 			}
-			p.firstOffset, next = h.baseOffset, h.baseOffset
+			p.firstOffset = h.baseOffset
+			next = h.baseOffset
 		}
 		if h.baseOffset < next {
 			return nil, fmt.Errorf("%w: out-of-order offset %d after %d", protocol.ErrCorrupt, h.baseOffset, next-1)
@@ -211,7 +224,8 @@ func (l *Log) prepareReplicated(p *preparedAppend, batches []byte, leaderEpoch i
 		p.maxTimestamp = max(p.maxTimestamp, h.maxTimestamp)
 		pos = int(h.endPosition())
 	}
-	p.bytes, p.nextOffset = batches[:pos], next
+	p.bytes = batches[:pos]
+	p.nextOffset = next
 	return batches[:pos], nil
 }
 
@@ -223,7 +237,8 @@ func checkContiguous(batches []byte, next int64, epoch int32) error {
 		if err != nil {
 			return err
 		}
-		if h.magic == 2 && (h.baseOffset != next || h.epoch < epoch) {
+		continuesLog := h.baseOffset == next && h.epoch >= epoch
+		if h.magic == 2 && !continuesLog {
 			return fmt.Errorf("%w: offset %d in leader epoch %d follows offset %d in leader epoch %d",
 				protocol.ErrCorrupt, h.baseOffset, h.epoch, next-1, epoch)
 		}
@@ -259,10 +274,12 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 		return err
 	}
 	defer l.lockWrites()()
-	if err := l.checkOnline(); err != nil || !errors.Is(l.checkFirstReplicatedBatch(&h), errLogStartInsideBatch) {
-		// If the log changed concurrently, skip the reset: the caller's retry validates the batch
-		// again.
+	if err := l.checkOnline(); err != nil {
 		return err
+	}
+	if !errors.Is(l.checkFirstReplicatedBatch(&h), errLogStartInsideBatch) {
+		// The log changed concurrently, so skip the reset. The caller's retry validates the batch again.
+		return nil
 	}
 	defer l.beginTruncation()()
 	if err := l.resetTo(h.baseOffset, l.leo.Load()); err != nil {

@@ -123,7 +123,7 @@ func (c *corruptRanges) first() *Corruption {
 // SkipMissing returns the first offset from offset onward that is not in a range of missing records.
 func (l *Log) SkipMissing(offset int64) int64 {
 	for _, r := range l.corruption.list() {
-		if r.kind == missingRecords && r.Offset <= offset && offset < r.EndOffset {
+		if r.kind == missingRecords && r.containsOffset(offset) {
 			offset = r.EndOffset
 		}
 	}
@@ -183,31 +183,50 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 // and reports whether the log has such a range. Each gets an empty file, so that no other operation fails on it.
 func (l *Log) recordDeletedSegments() bool {
 	segments := l.segments()
-	for i := 0; i < len(segments)-1 && !l.env.standalone; i++ {
-		s := segments[i]
-		_, err := s.log.acquire(false)
-		if errors.Is(err, fs.ErrNotExist) {
-			if _, err = s.log.acquire(true); err == nil { // It fails if the entire directory is gone.
-				l.recordCorruption(l.truncationSeq.Load(), newMissingRecords(s, 0, s.base, segments[i+1].base))
-				s.size.Store(0)
-				s.offsetsChecksum.Store(0)
-			}
-		}
-		if err == nil {
-			s.log.release()
+	if !l.env.standalone {
+		for i, s := range segments[:len(segments)-1] {
+			l.recordIfDeleted(s, segments[i+1].base)
 		}
 	}
 	return slices.ContainsFunc(l.corruption.list(), func(c Corruption) bool { return c.IsMissing() })
 }
 
+// recordIfDeleted implements recordDeletedSegments for an inactive segment that ends at offset end.
+func (l *Log) recordIfDeleted(s *segment, end int64) {
+	_, err := s.log.acquire(false)
+	if err == nil {
+		s.log.release()
+		return
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if _, err := s.log.acquire(true); err != nil {
+		return // The entire directory is gone.
+	}
+	l.recordCorruption(l.truncationSeq.Load(), newMissingRecords(s, 0, s.base, end))
+	s.size.Store(0)
+	s.offsetsChecksum.Store(0)
+	s.log.release()
+}
+
+func (c *Corruption) containsOffset(offset int64) bool {
+	return c.Offset <= offset && offset < c.EndOffset
+}
+
+func (c *Corruption) containsPosition(position int64) bool {
+	return c.Position <= position && position < c.endPosition
+}
+
+// isCoveredBy reports whether c adds nothing to the known range other.
 func (c *Corruption) isCoveredBy(other Corruption) bool {
 	if c.segment != other.segment || c.kind != other.kind {
 		return false
 	}
 	if c.kind == missingRecords { // A segment can have several such ranges.
-		return other.Offset <= c.Offset && c.Offset < other.EndOffset || c.EndOffset == other.EndOffset
+		return other.containsOffset(c.Offset) || c.EndOffset == other.EndOffset
 	}
-	return !c.isRepairable() || other.Position <= c.Position && c.Position < other.endPosition
+	return !c.isRepairable() || other.containsPosition(c.Position)
 }
 
 func isSameRange(a, b Corruption) bool {
@@ -275,7 +294,8 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 			}
 			c = newMissingRecords(segments[i], min(position, c.Position), offset, end)
 		}
-		if c.kind = kind; !c.isRepairable() {
+		c.kind = kind
+		if !c.isRepairable() {
 			l.recordCorruption(0, c)
 		} else if _, err := l.verifySegment(segments, i, offset, ioChunkSize); err != nil {
 			return err
@@ -332,17 +352,34 @@ func (c *corruptRanges) next(s *segment, w *ReadOptions, position int64, gapsAre
 	ranges := c.list()
 	for i := range ranges {
 		r := &ranges[i]
-		unreadable := r.kind == corruptBatches || r.kind == missingRecords || r.kind == changedOffsets ||
-			r.kind == corruptEpoch && w.Verify == VerifyForReplica || r.kind == suspectedGap && gapsAreLoss
-		contains := r.Offset <= w.Offset && w.Offset < r.EndOffset
+		// A missing range can be in another segment, because a refill adds its segment first.
+		missesFirstOffset := r.IsMissing() && r.containsOffset(w.Offset)
+		concernsRead := r.segment == s || missesFirstOffset
+		if !concernsRead || !r.isUnreadable(w, gapsAreLoss) {
+			continue
+		}
+		hasNoEarlierBatch := position < 0 || position >= r.Position
+		skipsIntoRange := w.Offset < r.EndOffset && hasNoEarlierBatch
 		switch {
-		case !unreadable, r.segment != s && (!r.IsMissing() || !contains): // A refill adds its segment first.
-		case contains, w.Offset < r.EndOffset && (position < 0 || position >= r.Position),
-			r.Position <= position && position < r.endPosition:
+		case r.containsOffset(w.Offset), skipsIntoRange, r.containsPosition(position):
 			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, r)
 		case w.Offset < r.Offset:
 			return r, nil
 		}
 	}
 	return nil, nil
+}
+
+// isUnreadable reports whether a read with the options w must stop at the range.
+func (c *Corruption) isUnreadable(w *ReadOptions, gapsAreLoss bool) bool {
+	switch c.kind {
+	case corruptBatches, missingRecords, changedOffsets:
+		return true
+	case corruptEpoch:
+		return w.Verify == VerifyForReplica
+	case suspectedGap:
+		return gapsAreLoss
+	case staleState:
+	}
+	return false
 }

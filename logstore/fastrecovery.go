@@ -42,9 +42,14 @@ func (l *logLoader) fastRecoverRolledSegment(f vfs.File, s *segment, next int64)
 	}
 	defer s.unloadIndexes()
 	last, err := s.lastBatchBelow(f, next)
-	end = last.lastOffset + 1
-	if err != nil || last.endPosition() != s.size.Load() || end != next && !l.checkpoint.compacted {
+	if err != nil {
 		return 0, false, err
+	}
+	end = last.lastOffset + 1
+	hasTrailingBytes := last.endPosition() != s.size.Load()
+	hasUnexplainedGap := end != next && !l.checkpoint.compacted
+	if hasTrailingBytes || hasUnexplainedGap {
+		return 0, false, nil
 	}
 	return end, true, l.recoverEpochs(f, s, last.epoch)
 }
@@ -52,7 +57,7 @@ func (l *logLoader) fastRecoverRolledSegment(f vfs.File, s *segment, next int64)
 // fastRecoverActiveSegment recovers the active segment from its newest producer snapshot.
 func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, opened bool, err error) {
 	s := l.loaded.active()
-	size := l.loaded.active().size.Load()
+	size := s.size.Load()
 	snapshotOffset, err := l.loadNewestSnapshot(max(s.base, l.logStart.Load()))
 	if err != nil || snapshotOffset < 0 {
 		return 0, false, false, err
@@ -69,7 +74,8 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 	// The manifest is written before the snapshot, and the later entries are rebuilt from the batches.
 	l.onDisk.txnsVerified[s.base] = l.manifestCoversTxns(s.base, len(s.txnIndex.entries))
 	s.txnIndex.deferWrites = true
-	if end, truncated, err = l.verifyFrom(from, len(l.loaded)-1); err != nil {
+	end, truncated, err = l.verifyFrom(from, len(l.loaded)-1)
+	if err != nil {
 		return 0, false, false, err
 	}
 	s.txnIndex.deferWrites = false
@@ -125,15 +131,17 @@ func (l *logLoader) restoreSegmentState(f vfs.File, s *segment, snapshotOffset i
 	if _, err := s.rescanTail(f); err != nil {
 		return from, err
 	}
-	if s.txnIndex, err = loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base); err != nil {
+	s.txnIndex, err = loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base)
+	if err != nil {
 		return from, err
 	}
-	return segmentTail{
+	from = segmentTail{
 		f:        f,
 		position: last.endPosition(),
 		offset:   snapshotOffset,
 		epoch:    last.epoch,
-	}, l.recoverEpochs(f, s, last.epoch)
+	}
+	return from, l.recoverEpochs(f, s, last.epoch)
 }
 
 // lastBatchBelow returns the last complete batch with a base offset below offset, scanning from the
@@ -145,15 +153,17 @@ func (s *segment) lastBatchBelow(f vfs.File, offset int64) (last batchHeader, er
 	last = batchHeader{lastOffset: s.base - 1, epoch: -1}
 	for {
 		h, err := scan.next()
-		if position > 0 && last.size == 0 && (err != nil || h.lastOffset != entry) {
-			return last, errIndexMismatch
-		}
+		isIndexedBatch := position > 0 && last.size == 0
+		matchesEntry := err == nil && h.lastOffset == entry
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, errPartialBatch), errors.Is(err, errInvalidBatch),
-			err == nil && h.baseOffset >= offset:
+		case isIndexedBatch && !matchesEntry:
+			return last, errIndexMismatch
+		case errors.Is(err, io.EOF), errors.Is(err, errPartialBatch), errors.Is(err, errInvalidBatch):
 			return last, nil
 		case err != nil:
 			return last, err
+		case h.baseOffset >= offset:
+			return last, nil
 		}
 		last = h
 	}
@@ -169,16 +179,15 @@ func (l *logLoader) recoverEpochs(f vfs.File, s *segment, last int32) error {
 			return err
 		}
 		scan := scanHeaders(f, position, s.size.Load())
-		for err == nil && l.epochs.entries().latest() == known {
-			var h batchHeader
-			if h, err = scan.next(); err == nil {
-				l.recoverEpoch(&h)
+		for l.epochs.entries().latest() == known {
+			h, err := scan.next()
+			if err != nil {
+				scan.release()
+				return errIndexMismatch
 			}
+			l.recoverEpoch(&h)
 		}
 		scan.release()
-		if err != nil {
-			return errIndexMismatch
-		}
 	}
 	return nil
 }

@@ -62,17 +62,24 @@ func (l *logLoader) open() error {
 	if err != nil {
 		return err
 	}
-	l.onDisk, l.loaded = files, l.openSegments(files)
+	l.onDisk = files
+	l.loaded = l.openSegments(files)
 	if err := l.load(); err != nil {
 		return err
 	}
 	l.installTxnIndexes()
-	if err := l.verifyLogEnd(); err != nil || files.corruption == nil {
+	if err := l.verifyLogEnd(); err != nil {
 		return err
+	}
+	if files.corruption == nil {
+		return nil
 	}
 	return l.restoreCorruption(files.corruption)
 }
 
+// load recovers the segments and the state that is derived from them, in the order that recover.go
+// describes. A log without segments, or one that ends below its log start offset, gets an empty
+// segment at that offset. The leader epochs are rebuilt if their file is missing, malformed or wrong.
 func (l *logLoader) load() error {
 	l.applyManifest()
 	l.forgetLostSegments()
@@ -103,7 +110,8 @@ func (l *logLoader) load() error {
 	if end < l.checkpoint.logStart {
 		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log",
 			"logEndOffset", end, "logStartOffset", l.checkpoint.logStart)
-		if l.loaded, err = l.replaceWithEmptySegment(l.loaded, l.checkpoint.logStart); err != nil {
+		l.loaded, err = l.replaceWithEmptySegment(l.loaded, l.checkpoint.logStart)
+		if err != nil {
 			return err
 		}
 		end = l.checkpoint.logStart
@@ -113,8 +121,11 @@ func (l *logLoader) load() error {
 	if err := l.checkSegments(); err != nil {
 		return err
 	}
-	if rebuildEpochs = rebuildEpochs && !epochsRecovered; !rebuildEpochs {
-		if rebuildEpochs, err = l.epochsContradictLog(); err != nil {
+
+	rebuildEpochs = rebuildEpochs && !epochsRecovered
+	if !rebuildEpochs {
+		rebuildEpochs, err = l.epochsContradictLog()
+		if err != nil {
 			return err
 		}
 	}
@@ -195,7 +206,8 @@ func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 		return files, err
 	}
 	if swapped {
-		if entries, err = l.fs.ReadDir(dir); err != nil {
+		entries, err = l.fs.ReadDir(dir)
+		if err != nil {
 			return files, err
 		}
 	}
@@ -208,8 +220,10 @@ func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 		case e.Name() == corruptionFile:
 			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
 		case e.Name() == manifestFile:
-			if files.manifest, err = l.fs.ReadFile(l.manifestPath()); vfs.IsUnreadable(err) {
-				files.manifest, err = []byte{}, nil // It is replaced, like an incomplete one.
+			files.manifest, err = l.fs.ReadFile(l.manifestPath())
+			if vfs.IsUnreadable(err) {
+				files.manifest = []byte{} // It is replaced, like an incomplete one.
+				err = nil
 			}
 		case !ok || e.IsDir():
 		case strings.HasSuffix(suffix, deletedSuffix):
@@ -250,10 +264,11 @@ func (l *logLoader) scanTxnIndex(files *segmentFiles, path string, base int64) e
 		files.indexed[base] = false // The .index file sorts earlier, so it cannot set the flag again.
 		return nil
 	}
-	if err == nil {
-		files.txns[base] = x.entries
+	if err != nil {
+		return err
 	}
-	return err
+	files.txns[base] = x.entries
+	return nil
 }
 
 // removeOrphanedIndexes removes index files that have no .log file and returns their base offsets.
@@ -307,7 +322,10 @@ func (l *logLoader) loadEpochCache() (rebuild bool, err error) {
 		l.epochs.exists = true
 		return true, nil
 	}
-	return err == nil && len(l.epochs.entries()) == 0, err
+	if err != nil {
+		return false, err
+	}
+	return len(l.epochs.entries()) == 0, nil
 }
 
 // rebuildEpochs rebuilds the leader epoch cache from all batch headers. It discards the epochs
@@ -338,9 +356,10 @@ func (l *logLoader) trimEpochs() error {
 		l.epochs.value.Store(new(l.epochs.entries().truncateFromEnd(end)))
 	default:
 		// Create a missing file with persist, which unlike truncateFromEnd needs no fsync.
-		if err = l.epochs.persist(end); err == nil {
-			err = l.epochs.truncateFromEnd(end)
+		if err := l.epochs.persist(end); err != nil {
+			return err
 		}
+		err = l.epochs.truncateFromEnd(end)
 	}
 	if err != nil {
 		return err
@@ -372,7 +391,8 @@ func (l *logLoader) loadProducerState() error {
 	// Recovery may have written snapshots at the base offsets of segments, but not at offset 0.
 	if !l.checkpoint.cleanShutdown && l.loaded.active().base > 0 {
 		var err error
-		if snapshots, err = l.snapshots().list(); err != nil {
+		snapshots, err = l.snapshots().list()
+		if err != nil {
 			return err
 		}
 	}
@@ -384,25 +404,36 @@ func (l *logLoader) loadProducerState() error {
 	retained := snapshots[:0:0]
 	recoveredFrom := l.loaded[l.loaded.floor(l.checkpoint.recoveryPoint)].base
 	err := l.snapshots().remove(snapshots, func(offset int64) bool {
-		keep := offset <= end &&
-			(offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
-		if keep && !l.checkpoint.cleanShutdown && offset >= recoveredFrom {
-			data, err := l.snapshots().read(offset)
-			if err == nil {
-				_, err = parseSnapshot(data)
-			}
-			keep = !errors.Is(err, errCorruptSnapshot)
+		isNewestInActiveSegment := offset == newest && offset > l.loaded.active().base
+		isAtSegmentBase := l.loaded[l.loaded.floor(offset)].base == offset
+		isNeeded := isNewestInActiveSegment || isAtSegmentBase
+		if offset > end || !isNeeded {
+			return false
 		}
-		if keep {
-			retained = append(retained, offset)
+		mayBeTorn := !l.checkpoint.cleanShutdown && offset >= recoveredFrom
+		if mayBeTorn && l.isSnapshotCorrupt(offset) {
+			return false
 		}
-		return keep
+		retained = append(retained, offset)
+		return true
 	})
-	if err == nil && (l.producerStateOffset != end || end == 0) {
-		err = l.restoreProducers(l.loaded, retained, end)
+	if err != nil {
+		return err
 	}
+	if l.producerStateOffset != end || end == 0 {
+		if err := l.restoreProducers(l.loaded, retained, end); err != nil {
+			return err
+		}
+	}
+	l.publishUnstableTxns()
+	return nil
+}
+
+// isSnapshotCorrupt reports whether the producer snapshot at offset fails with errCorruptSnapshot.
+func (l *logLoader) isSnapshotCorrupt(offset int64) bool {
+	data, err := l.snapshots().read(offset)
 	if err == nil {
-		l.publishUnstableTxns()
+		_, err = parseSnapshot(data)
 	}
-	return err
+	return errors.Is(err, errCorruptSnapshot)
 }

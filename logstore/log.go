@@ -144,13 +144,18 @@ func (l *Log) checkOnline() error {
 // CheckOnline returns an ErrStorage if the log is closed or corrupt or its directory is offline.
 func (l *Log) CheckOnline() error { return l.checkOnline() }
 
-// handleIOError takes the log directory offline, or only this log if its own data caused the error,
-// and returns an ErrStorage. An unusable name and a missing file in a concurrently deleted log do
-// not count as failures. An unreadable file counts as corrupt if confinesReadErrors. If the
-// entire disk has failed, the next write or probe takes the directory offline.
+// handleIOError classifies the error of an operation on the log's files, and returns an ErrStorage:
+//
+//   - A missing file of a concurrently deleted log, or an unusable name, takes nothing offline.
+//   - An error that the log's own data caused takes only this log offline.
+//   - So does an unreadable file, if confinesReadErrors. If the entire disk has failed, the next
+//     write or probe takes the directory offline.
+//   - Any other error takes the log directory offline.
 func (l *Log) handleIOError(op string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
-	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
+	offline := l.offline.Load()
+	isClosed := offline != nil && errors.Is(offline.cause, errClosed)
+	if isClosed && errors.Is(cause, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	switch {

@@ -69,11 +69,14 @@ func (l *logLoader) recoverSegments() (end int64, err error) {
 		case l.checkpoint.writesIntact:
 			end, truncated, opened, err = l.tryFastRecovery(i)
 		}
-		if err == nil && !opened {
-			end, truncated, err = l.recoverAndCheckGap(i)
-		}
 		if err != nil {
 			return 0, err
+		}
+		if !opened {
+			end, truncated, err = l.recoverAndCheckGap(i)
+			if err != nil {
+				return 0, err
+			}
 		}
 		if truncated {
 			if err := l.removeSegments(l.loaded[i+1:], 0); err != nil {
@@ -125,7 +128,8 @@ func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err er
 		return end, truncated, err
 	}
 	if end < l.loaded[i+1].base {
-		if truncated, err = l.checkGap(i, end); err != nil || truncated {
+		truncated, err = l.checkGap(i, end)
+		if err != nil || truncated {
 			return end, truncated, err
 		}
 	}
@@ -138,8 +142,16 @@ func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err er
 
 // checkGap handles an offset gap between end, where recovered segment i ends, and the next segment.
 // If truncated is set, the later segments have no valid batches and must be deleted.
+// The first case that applies decides:
+//
+//   - The manifest shows that segment i is complete. The gap is left to checkSegments.
+//   - The log is compacted. The gap is accepted, but recorded if a power failure can explain it too.
+//   - The gap is above the recovery point and no valid batch follows it. The log ends at the gap.
+//   - The log may be compacted. The gap is recorded, so that another replica confirms it.
+//   - Otherwise the result is a *CorruptError.
 func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
-	s, next := l.loaded[i], l.loaded[i+1].base
+	s := l.loaded[i]
+	next := l.loaded[i+1].base
 	isComplete := func(m manifestSegment) bool { return m.Base == s.base && m.Size == s.size.Load() }
 	if l.expected != nil && slices.ContainsFunc(l.expected.Segments, isComplete) {
 		return false, nil // No write was interrupted, and checkSegments finds the segments that are missing.
@@ -155,7 +167,8 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	}
 	if l.checkpoint.compacted {
 		// A gap above both checkpoints may be due to a power failure.
-		if !flushed && s.base >= l.checkpoint.cleanedTo && !l.acceptGapWithoutCheckpoints(i) {
+		isAboveCheckpoints := !flushed && s.base >= l.checkpoint.cleanedTo
+		if isAboveCheckpoints && !l.acceptGapWithoutCheckpoints(i) {
 			l.recordCorruption(0, newOffsetGap(s, end, next))
 		}
 		return false, nil
@@ -165,11 +178,13 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	epoch := l.epochs.entries().epochForOffset(end - 1)
 	gap := segmentTail{offset: end, position: size, size: size, epoch: epoch, cause: errOffsetGap}
 	err = l.checkSafeToTruncate(i, gap)
-	if _, keep := errors.AsType[*CorruptError](err); keep &&
-		(l.config.Load().CleanupCompact || l.loaded.hasCompactionTraces(i)) {
-		// The recovery point may be stale, or the gap copied from a compacted leader.
-		l.recordCorruption(0, newOffsetGap(s, end, next))
-		return false, nil
+	if _, mustKeep := errors.AsType[*CorruptError](err); mustKeep {
+		mayBeCompacted := l.config.Load().CleanupCompact || l.loaded.hasCompactionTraces(i)
+		if mayBeCompacted {
+			// The recovery point may be stale, or the gap copied from a compacted leader.
+			l.recordCorruption(0, newOffsetGap(s, end, next))
+			return false, nil
+		}
 	}
 	if err != nil {
 		return false, err
@@ -183,7 +198,8 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 // no leader can confirm them, so each would be reported as a loss. Its manifest still reveals lost segments.
 func (l *logLoader) acceptGapWithoutCheckpoints(i int) bool {
 	c := l.checkpoint
-	if !l.replicas.IsSoleReplica || c.recoveryPoint > 0 || c.highWatermark > 0 || c.cleanedTo >= 0 {
+	hasCheckpoints := c.recoveryPoint > 0 || c.highWatermark > 0 || c.cleanedTo >= 0
+	if !l.replicas.IsSoleReplica || hasCheckpoints {
 		return false
 	}
 	if l.loaded.hasCompactionTraces(i) {
@@ -213,13 +229,15 @@ func (s *segment) openWithTrustedIndexes(indexBytes int32) (end int64, err error
 		return 0, err
 	}
 	defer s.log.release()
-	if end, err = s.rescanTail(f); err == nil {
-		s.synced.Store(s.size.Load())
-		last, _ := s.timeIndex.lastEntry()
-		// The time index must be rewritten if it lacks an entry for the segment's max timestamp.
-		s.indexesDirty = last != s.maxTimestamp.Load()
+	end, err = s.rescanTail(f)
+	if err != nil {
+		return end, err
 	}
-	return end, err
+	s.synced.Store(s.size.Load())
+	last, _ := s.timeIndex.lastEntry()
+	// The time index must be rewritten if it lacks an entry for the segment's max timestamp.
+	s.indexesDirty = last != s.maxTimestamp.Load()
+	return end, nil
 }
 
 // recoverSegment verifies every batch of segment i, rebuilds its indexes, and truncates a torn
@@ -275,29 +293,38 @@ func (v validPrefix) unexpectedOffsetsError(file string, h *batchHeader, offset 
 }
 
 // verifyFrom verifies and indexes segment i after a known-good prefix, and truncates a torn tail.
+// The scan ends in one of these ways:
+//
+//   - At the end of the file, or at preallocated space, which is removed.
+//   - At a torn tail, which is removed. truncated is then set.
+//   - At any other invalid batch, or one with unexpected offsets. The result is a *CorruptError, and
+//     the file is unchanged.
 func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bool, err error) {
 	s := l.loaded[i]
 	f := from.f
 	fileSize := from.size
 	config := l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
-	end, epoch := from.offset, from.epoch
+	end = from.offset
+	epoch := from.epoch
 	valid := validPrefix{from.position, from.offset}
 	for {
 		h, b, err := r.next()
-		if err == nil && (h.baseOffset < end || h.lastOffset-s.base > math.MaxInt32) {
-			// The checksum matches, so this is not a torn write. The checksum does not cover
-			// offsets.
-			return 0, false, valid.unexpectedOffsetsError(f.Name(), &h, end)
-		}
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
-			if truncated, err = l.isTornTail(i, segmentTail{f, r.position, fileSize, end, epoch, err}); err != nil {
+			tail := segmentTail{f: f, position: r.position, size: fileSize, offset: end, epoch: epoch, cause: err}
+			truncated, err = l.isTornTail(i, tail)
+			if err != nil {
 				return 0, false, err
 			}
 			break
+		}
+		if h.baseOffset < end || h.lastOffset-s.base > math.MaxInt32 {
+			// The checksum matches, so this is not a torn write. The checksum does not cover
+			// offsets.
+			return 0, false, valid.unexpectedOffsetsError(f.Name(), &h, end)
 		}
 		if h.magic == 2 && h.epoch < epoch {
 			cause := fmt.Errorf("%w %d follows leader epoch %d", errEpoch, h.epoch, epoch)
@@ -310,7 +337,8 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 			return 0, false, err
 		}
 		valid = validPrefixAfter(&h, end)
-		end, epoch = h.lastOffset+1, h.epoch
+		end = h.lastOffset + 1
+		epoch = h.epoch
 	}
 	l.producerStateOffset = end
 	s.size.Store(r.position)

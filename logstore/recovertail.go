@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -49,21 +48,27 @@ func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
 		return false, t.cause
 	}
 	// Zero padding is acceptable only if there is no offset gap before the next segment.
-	if t.offset >= l.checkpoint.recoveryPoint && (i == len(l.loaded)-1 || t.offset == l.loaded[i+1].base) {
+	precedesGap := i < len(l.loaded)-1 && t.offset != l.loaded[i+1].base
+	if t.offset >= l.checkpoint.recoveryPoint && !precedesGap {
 		if unwritten, err := isZeroFilled(t.f, t.position, t.size); err != nil || unwritten {
 			return false, err
 		}
 	}
-	if l.checkpoint.writesIntact && (l.replicas.HasCompletePeer || l.replicas.MaySalvage) {
+	canBeRepaired := l.replicas.HasCompletePeer || l.replicas.MaySalvage
+	if l.checkpoint.writesIntact && canBeRepaired {
 		// The broker keeps its place in the ISR after a kill, so it must not drop complete writes.
-		if interrupted, err := l.isInterruptedWrite(t); err != nil || !interrupted {
-			return false, cmp.Or[error](err, &CorruptError{
+		interrupted, err := l.isInterruptedWrite(t)
+		if err != nil {
+			return false, err
+		}
+		if !interrupted {
+			return false, &CorruptError{
 				File:     t.f.Name(),
 				Position: t.position,
 				Offset:   t.offset,
 				Cause:    t.cause,
 				Reason:   "the batch was written completely",
-			})
+			}
 		}
 	}
 	return true, l.checkSafeToTruncate(i, t)
@@ -104,7 +109,8 @@ func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
 	var found bool
 	var err error
 	if t.position < t.size {
-		if found, err = validBatchAfter(t.f, t.position, t.size, t.offset, t.epoch); err != nil {
+		found, err = validBatchAfter(t.f, t.position, t.size, t.offset, t.epoch)
+		if err != nil {
 			return err
 		}
 	}
@@ -112,7 +118,8 @@ func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
 		if found {
 			break
 		}
-		if found, err = later.containsValidBatch(t); err != nil {
+		found, err = later.containsValidBatch(t)
+		if err != nil {
 			return err
 		}
 	}
@@ -153,7 +160,8 @@ func nextValidBatch(f vfs.File, position, end, expected int64, epoch int32) (int
 			return -1, err
 		}
 		// Skip sparse holes, such as the unused end of a preallocated file.
-		if pos = max(pos, data-headerSize); pos+headerSize > end {
+		pos = max(pos, data-headerSize)
+		if pos+headerSize > end {
 			break
 		}
 		r.position = pos
@@ -168,23 +176,32 @@ func nextValidBatch(f vfs.File, position, end, expected int64, epoch int32) (int
 				continue
 			}
 			h, err := parseHeader(window[i:i+headerSize], pos+int64(i))
-			if err != nil || h.endPosition() > end || h.baseOffset < expected || h.epoch < epoch ||
-				h.baseOffset-expected > 1<<31 {
+			isPlausible := err == nil && h.endPosition() <= end && h.canFollow(expected, epoch)
+			if !isPlausible {
 				continue
 			}
-			if checksumBudget -= h.size; checksumBudget < 0 {
+			checksumBudget -= h.size
+			if checksumBudget < 0 {
 				return h.position, nil
 			}
 			verifier.position = h.position
-			if _, _, err := verifier.next(); err == nil {
+			_, _, err = verifier.next()
+			if err == nil {
 				return h.position, nil
-			} else if !errors.Is(err, errChecksum) {
+			}
+			if !errors.Is(err, errChecksum) {
 				return -1, err
 			}
 		}
 		pos = next
 	}
 	return -1, nil
+}
+
+// canFollow reports whether the batch could be in the same segment as a record that precedes the
+// given offset and has the given leader epoch.
+func (h *batchHeader) canFollow(offset int64, epoch int32) bool {
+	return h.baseOffset >= offset && h.baseOffset-offset <= 1<<31 && h.epoch >= epoch
 }
 
 // isZeroFilled reports whether the file contains only zeros in [position, end), as unused
@@ -196,7 +213,8 @@ func isZeroFilled(f vfs.File, position, end int64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if r.position = data; data >= end {
+		r.position = data
+		if data >= end {
 			return true, nil
 		}
 		b, err := r.peek(min(zeroScanChunkSize, end-data))

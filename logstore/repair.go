@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
@@ -27,7 +26,10 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	}
 	ranges := l.corruption.list()
 	segments := l.segments()
-	if _, _, err := protocol.NextBatch(batches); len(ranges) == 0 || errors.Is(err, protocol.ErrShortBatch) {
+	if len(ranges) == 0 {
+		return true, nil
+	}
+	if _, _, err := protocol.NextBatch(batches); errors.Is(err, protocol.ErrShortBatch) {
 		return true, nil
 	}
 	c := ranges[0]
@@ -35,26 +37,33 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 		return l.repairGap(c, batches)
 	}
 	i := slices.Index(segments, c.segment)
-	if i < 0 || c.truncationSeq != l.truncationSeq.Load() ||
-		slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() && !c.IsMissing() }) {
+	isOutdated := i < 0 || c.truncationSeq != l.truncationSeq.Load()
+	needsNewLog := func(c Corruption) bool { return !c.isRepairable() && !c.IsMissing() }
+	if isOutdated || slices.ContainsFunc(ranges, needsNewLog) {
 		return false, nil
 	}
 	written, err := l.overwriteRange(&c, batches)
-	if err != nil || written == 0 {
-		return err != nil, err
+	if err != nil {
+		return true, err
 	}
+	if written == 0 {
+		return false, nil
+	}
+
 	// Verifying up to the old end finds the remainder of a range that exceeds one fetch.
 	v := segmentVerifier{segment: c.segment, epochs: l.epochs.entries()}
-	if v.size, v.endOffset = l.visibleBounds(c.segment); i+1 < len(segments) {
+	v.size, v.endOffset = l.visibleBounds(c.segment)
+	if i+1 < len(segments) {
 		v.endOffset = segments[i+1].base
 	}
 	r, err := v.verify(c.Offset, c.endPosition-c.Position)
 	if err != nil {
 		return true, l.handleReadError(err)
 	}
-	if slices.ContainsFunc(r.corrupt, func(left Corruption) bool {
+	overlapsPatch := func(left Corruption) bool {
 		return left.Position < c.Position+written && left.endPosition > c.Position
-	}) {
+	}
+	if slices.ContainsFunc(r.corrupt, overlapsPatch) {
 		return false, nil
 	}
 	l.logger.Info("repaired corrupt records from another replica",
@@ -65,25 +74,38 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 }
 
 // repairGap implements Repair for a range that has no bytes in the log. The caller holds flushMu.
+// The first case that applies decides:
+//
+//   - The gap is below the log start offset, and is forgotten.
+//   - The batches are invalid, and the caller must retry.
+//   - The batches do not continue the log, the gap is inside a segment, a suspected gap turns out to
+//     have records, or tombstones may be missing. The log must be replaced.
+//   - The disk has no space for the records.
+//   - Otherwise the gap is refilled, or accepted if the other replica has no records in it.
 func (l *Log) repairGap(c Corruption, batches []byte) (repairable bool, err error) {
-	segments, space := l.segments(), l.logDir().measureRepairSpace()
+	segments := l.segments()
+	space := l.logDir().measureRepairSpace()
 	window := c
 	window.Offset = c.FetchOffset()
 	window.endPosition = c.Position + max(min(space, int64(l.config.Load().SegmentBytes)), 1)
 	patch, next, err := l.selectReplacements(nil, &window, batches)
 	followsValidBytes := c.Offset <= c.segment.base || c.Position == c.segment.size.Load()
 	isBetweenSegments := followsValidBytes && segments[segments.floor(c.EndOffset)].base == c.EndOffset
-	hasHealthyPeer := l.redundancy.Load().HasHealthyPeer
+	hasRecords := len(patch) > 0
 	switch {
 	case c.EndOffset <= l.logStart.Load():
 		return true, l.moveGap(c, c.segment, c.EndOffset)
-	case err != nil, next == window.Offset:
-		return err != nil, err
-	case c.IsMissing() && !isBetweenSegments, len(patch) > 0 && !c.IsMissing():
+	case err != nil:
+		return true, err
+	case next == window.Offset:
 		return false, nil
-	case len(patch) > 0 && hasHealthyPeer && segments.mayLackTombstones(patch, l.config.Load(), l.clock):
+	case c.IsMissing() && !isBetweenSegments:
+		return false, nil
+	case hasRecords && !c.IsMissing():
+		return false, nil
+	case hasRecords && l.redundancy.Load().HasHealthyPeer && l.mayLackTombstones(patch):
 		return false, nil // Replacing the log is safer.
-	case len(patch) > 0 && space < 0:
+	case hasRecords && space < 0:
 		return true, ErrNoRepairSpace
 	}
 	if err := l.refill(c, patch, next); err != nil {
@@ -99,11 +121,15 @@ func (l *Log) AcceptLoss(end int64, canSalvage bool) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	c := l.corruption.first()
-	if c == nil || !c.IsMissing() || c.Offset > c.segment.base && c.Position != c.segment.size.Load() {
+	if c == nil || !c.IsMissing() {
+		return nil
+	}
+	if c.Offset > c.segment.base && c.Position != c.segment.size.Load() {
 		return nil // A segment that ends with an incomplete batch is corrupt.
 	}
 	start := max(c.FetchOffset(), l.logStart.Load())
-	if end = min(end, c.EndOffset); start >= end {
+	end = min(end, c.EndOffset)
+	if start >= end {
 		return nil
 	}
 	if undecided, _ := l.corruption.firstUndecided(-1, l.producersAt); canSalvage && undecided < math.MaxInt64 {
@@ -119,31 +145,41 @@ func (l *Log) AcceptLoss(end int64, canSalvage bool) error {
 	return nil
 }
 
-// mayLackTombstones reports whether either the segments or patch may have a record whose tombstone or abort marker has
-// expired in the other.
-func (s segmentList) mayLackTombstones(patch protocol.Batch, config *Config, c clock.Clock) bool {
+// mayLackTombstones reports whether either the log or patch may have a record whose tombstone or
+// abort marker has expired in the other.
+func (l *Log) mayLackTombstones(patch protocol.Batch) bool {
+	config := l.config.Load()
 	oldest := patch.MaxTimestamp()
-	if first, err := s[0].readFirstTimestamp(); err == nil {
+	if first, err := l.segments()[0].readFirstTimestamp(); err == nil {
 		oldest = min(oldest, first)
 	}
-	isOld := clock.FromSystemTime(c, oldest) < c.Now().Add(-config.DeleteRetentionMs).UnixMilli()
+	isOld := l.toClockTime(oldest) < l.clock.Now().Add(-config.DeleteRetentionMs).UnixMilli()
 	return config.CleanupCompact && isOld
 }
 
 // refill stores patch, which has all remaining records of the gap c below offset next. A new segment stays part
 // of the range until it is complete, so it is never read before that, and is written again after a crash.
+// A call performs those of these steps that apply:
+//
+//  1. Create the segment, unless an earlier call did, or the gap stays empty and follows a segment.
+//  2. Append patch to it. Return if the gap has further records that fit in the segment.
+//  3. Complete the segment, and advance the start of the gap to next.
 func (l *Log) refill(c Corruption, patch protocol.Batch, next int64) (err error) {
-	s, config := c.segment, l.config.Load()
-	if s.refilledEnd.Load() == 0 && (len(patch) > 0 || c.Offset <= s.base) {
+	s := c.segment
+	config := l.config.Load()
+	needsSegment := len(patch) > 0 || c.Offset <= s.base
+	if needsSegment && s.refilledEnd.Load() == 0 {
 		base := c.Offset
 		if len(patch) > 0 {
 			base = min(base, patch.BaseOffset()) // The log start offset can be inside a batch.
 		}
-		if s, err = l.createSegment(base); err != nil {
+		s, err = l.createSegment(base)
+		if err != nil {
 			return err
 		}
 		s.refilledEnd.Store(next)
-		if l.swapIn(s, nil); c.segment.base == base {
+		l.swapIn(s, nil)
+		if c.segment.base == base {
 			c.segment.log.close()
 		}
 		if err := l.moveGap(c, s, base); err != nil {
@@ -155,7 +191,9 @@ func (l *Log) refill(c Corruption, patch protocol.Batch, next int64) (err error)
 			return err
 		}
 		s.refilledEnd.Store(next)
-		if size := s.size.Add(int64(len(patch))); next < c.EndOffset && size < min(int64(config.SegmentBytes), 1<<30) {
+		size := s.size.Add(int64(len(patch)))
+		hasRoom := size < min(int64(config.SegmentBytes), 1<<30)
+		if next < c.EndOffset && hasRoom {
 			return nil
 		}
 		if err := l.completeRefill(s, next); err != nil {
@@ -177,7 +215,7 @@ func (l *Log) refill(c Corruption, patch protocol.Batch, next int64) (err error)
 func (l *Log) completeRefill(s *segment, end int64) error {
 	txns, txnErr := l.rebuildTxnIndex(s)
 	producers, err := l.producersAt(end)
-	if err = errors.Join(err, txnErr); err != nil {
+	if err := errors.Join(err, txnErr); err != nil {
 		return err
 	}
 	s.indexMu.Lock()
@@ -207,7 +245,8 @@ func (c *Corruption) replaceIn(ranges, remaining []Corruption) []Corruption {
 	isRepaired := func(r Corruption) bool { return r.segment == c.segment && r.Position == c.Position }
 	ranges = slices.DeleteFunc(ranges, isRepaired)
 	for _, r := range remaining {
-		if r.truncationSeq = c.truncationSeq; !slices.ContainsFunc(ranges, r.isCoveredBy) {
+		r.truncationSeq = c.truncationSeq
+		if !slices.ContainsFunc(ranges, r.isCoveredBy) {
 			ranges = append(ranges, r)
 		}
 	}
@@ -225,21 +264,27 @@ func (l *Log) overwriteRange(c *Corruption, batches []byte) (written int64, err 
 	if err != nil || len(patch) == 0 {
 		return 0, err
 	}
-	if _, err = f.WriteAt(patch, c.Position); err == nil {
-		err = f.Sync()
+	if _, err := f.WriteAt(patch, c.Position); err != nil {
+		return 0, l.handleIOError("repairing", err)
 	}
-	if err != nil {
+	if err := f.Sync(); err != nil {
 		return 0, l.handleIOError("repairing", err)
 	}
 	return int64(len(patch)), nil
 }
 
 // selectReplacements returns the fetched batches that replace the offsets of c below next. f is nil for a gap.
+// The selection depends on the range:
+//
+//   - A gap takes the batches in its offset range and leader epochs, up to the first other one.
+//   - Corrupt bytes of a log without compaction take the batches that continue exactly at next and fit.
+//   - Corrupt bytes of a compacted log take only copies of the local batches, and skip the others.
 func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (patch []byte, next int64, err error) {
 	compacted := l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact
 	for next = c.Offset; c.Position+int64(len(patch)) < c.endPosition; {
 		h, err := parseHeader(batches, c.Position+int64(len(patch)))
-		if errors.Is(err, errPartialBatch) || err == nil && h.size > int64(len(batches)) {
+		hasPartialBody := err == nil && h.size > int64(len(batches))
+		if hasPartialBody || errors.Is(err, errPartialBatch) {
 			break
 		}
 		if err != nil || !checksumOK(batches[:h.size]) {
@@ -250,15 +295,24 @@ func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (pat
 		batches = batches[h.size:]
 		// Equal offsets and leader epochs imply equal records (KIP-101).
 		epoch := l.EpochAt(h.baseOffset)
-		isInRange := h.lastOffset < c.EndOffset && (epoch < 0 || epoch == h.epoch)
-		matches := isInRange && h.baseOffset >= next && h.endPosition() <= c.endPosition
+		hasLocalEpoch := epoch < 0 || epoch == h.epoch
+		isInRange := h.lastOffset < c.EndOffset && hasLocalEpoch
+		fits := isInRange && h.baseOffset >= next && h.endPosition() <= c.endPosition
 		switch {
-		case c.isGap() && h.baseOffset >= c.EndOffset:
-			return patch, c.EndOffset, nil
-		case c.isGap() && isInRange && (h.baseOffset >= next || next <= l.logStart.Load()):
-		case c.isGap(), !compacted && (!matches || h.baseOffset != next):
-			return patch, next, nil
-		case compacted && (!matches || !isSameBatch(f, h.position, b)):
+		case c.isGap():
+			if h.baseOffset >= c.EndOffset {
+				return patch, c.EndOffset, nil
+			}
+			// The log start offset can be inside a batch.
+			overlapsLog := h.baseOffset < next && next > l.logStart.Load()
+			if !isInRange || overlapsLog {
+				return patch, next, nil
+			}
+		case !compacted:
+			if !fits || h.baseOffset != next {
+				return patch, next, nil
+			}
+		case !fits || !isSameBatch(f, h.position, b):
 			// The other replica may still have records that compaction removed here. Copying them
 			// could restore a key whose tombstone has expired.
 			continue
@@ -313,6 +367,7 @@ func HasCompactedRecords(batches []byte, offset int64) bool {
 		if b.BaseOffset() > offset || b.Count() <= b.LastOffsetDelta() {
 			return true
 		}
-		batches, offset = rest, b.NextOffset()
+		batches = rest
+		offset = b.NextOffset()
 	}
 }

@@ -39,6 +39,11 @@ func (l *Log) allowOffsetGaps() error {
 	return l.env.writeCheckpoint(l.logDir(), cleanerFile, false)
 }
 
+// shouldRoll reports whether the append p needs a new segment instead of s. That is the case if:
+//
+//   - s is not empty and would exceed segment.bytes;
+//   - a relative offset would overflow, or an index is full;
+//   - s is not empty and is older than segment.ms, by record timestamps or else by its creation time.
 func (l *Log) shouldRoll(s *segment, p *preparedAppend, c *Config) (bool, error) {
 	size := s.size.Load()
 	if size > int64(c.SegmentBytes)-int64(len(p.bytes)) && size > 0 {

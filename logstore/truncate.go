@@ -43,6 +43,12 @@ func (l *Log) dropUnsavedEpochs(offset int64) bool {
 }
 
 // truncateToLocked implements Discard. The caller must hold flushMu and appendMu.
+// The cases are:
+//
+//   - offset is at or beyond the log end offset. Only leader epochs are removed.
+//   - offset is below the first segment or in the compacted range. The log is emptied.
+//   - Otherwise the checkpoints are lowered, the later segments are deleted, the segment that contains
+//     offset is truncated, and the leader epochs and the producer state follow, in that order.
 func (l *Log) truncateToLocked(offset int64) error {
 	if err := l.checkOnline(); err != nil {
 		return err
@@ -63,10 +69,10 @@ func (l *Log) truncateToLocked(offset int64) error {
 	}
 	keep := segments[:segments.floor(offset)+1]
 	batchBase, err := keep.active().batchBaseOffset(offset)
-	if err == nil {
-		err = l.ensureTxnIndex(keep.active())
-	}
 	if err != nil {
+		return l.handleReadError(err)
+	}
+	if err := l.ensureTxnIndex(keep.active()); err != nil {
 		return l.handleReadError(err)
 	}
 	recoveryPoint := l.recoveryPoint.Load()
@@ -128,17 +134,26 @@ func (l *Log) removeLogEndEvidence(offset int64) error {
 	if !l.env.standalone {
 		return l.removeManifest()
 	}
-	snapshots, err := l.snapshots().list()
-	if n := len(snapshots); err == nil && n > 0 && snapshots[n-1] > offset {
-		l.lastSnapshot = -1
-		if err = l.snapshots().remove(snapshots, func(at int64) bool { return at <= offset }); err == nil {
-			err = l.fs.SyncDir(l.path().get())
-		}
-	}
-	if err != nil {
+	if err := l.removeSnapshotsAbove(offset); err != nil {
 		return l.handleIOError("deleting the producer snapshots of", err)
 	}
 	return nil
+}
+
+// removeSnapshotsAbove durably deletes the producer snapshots above offset.
+func (l *Log) removeSnapshotsAbove(offset int64) error {
+	snapshots, err := l.snapshots().list()
+	if err != nil {
+		return err
+	}
+	if len(snapshots) == 0 || snapshots[len(snapshots)-1] <= offset {
+		return nil
+	}
+	l.lastSnapshot = -1
+	if err := l.snapshots().remove(snapshots, func(at int64) bool { return at <= offset }); err != nil {
+		return err
+	}
+	return l.fs.SyncDir(l.path().get())
 }
 
 // handleTruncateError handles an error partway through a truncation. The indexes have already been
@@ -188,7 +203,8 @@ func (l *Log) resetTo(base, logStart int64) error {
 	if err := l.lowerCheckpoints(0, 0, logStart); err != nil {
 		return err
 	}
-	oldest, later := l.segments()[:1], slices.Clone(l.segments()[1:])
+	oldest := l.segments()[:1]
+	later := slices.Clone(l.segments()[1:])
 	slices.Reverse(later)
 	if err := l.removeSegments(later, 0); err != nil {
 		return err
