@@ -66,10 +66,11 @@ func parseOffsets(data []byte) (map[TopicPartition]int64, error) {
 	}
 	offsets := make(map[TopicPartition]int64, len(entries))
 	for _, entry := range entries {
-		partition, err1 := strconv.ParseInt(entry[1], 10, 32)
-		offset, err2 := strconv.ParseInt(entry[2], 10, 64)
+		partition, partitionErr := strconv.ParseInt(entry[1], 10, 32)
+		offset, offsetErr := strconv.ParseInt(entry[2], 10, 64)
 		tp := TopicPartition{entry[0], int32(partition)}
-		if _, duplicate := offsets[tp]; err1 != nil || err2 != nil || duplicate {
+		_, duplicate := offsets[tp]
+		if partitionErr != nil || offsetErr != nil || duplicate {
 			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(entry, " "))
 		}
 		offsets[tp] = offset
@@ -170,20 +171,36 @@ func replaceContent(fsys vfs.FS, path string, data []byte, sync, truncateFirst b
 	if err != nil {
 		return err
 	}
-	size, err := f.Size()
-	if err == nil && size > 0 && truncateFirst {
-		size, err = 0, f.Truncate(0)
-	}
-	if err == nil && len(data) > 0 {
-		_, err = f.WriteAt(data, 0)
-	}
-	if err == nil && size > int64(len(data)) {
-		err = f.Truncate(int64(len(data)))
-	}
-	if err == nil && sync {
-		err = f.Sync()
-	}
+	err = writeContent(f, data, sync, truncateFirst)
 	return errors.Join(err, f.Close())
+}
+
+// writeContent implements replaceContent for the open file.
+func writeContent(f vfs.File, data []byte, sync, truncateFirst bool) error {
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	if size > 0 && truncateFirst {
+		if err := f.Truncate(0); err != nil {
+			return err
+		}
+		size = 0
+	}
+	if len(data) > 0 {
+		if _, err := f.WriteAt(data, 0); err != nil {
+			return err
+		}
+	}
+	if size > int64(len(data)) {
+		if err := f.Truncate(int64(len(data))); err != nil {
+			return err
+		}
+	}
+	if sync {
+		return f.Sync()
+	}
+	return nil
 }
 
 // writeInPlace truncates and rewrites a file. It skips truncation for a new or empty file, because

@@ -132,7 +132,8 @@ func (k *cleaner) run(threadID int) {
 		k.cleanAll()
 		k.mu.Lock()
 		c := k.config.Load()
-		if threadID == k.running && (c.Disabled || threadID > c.Threads) {
+		isSurplus := c.Disabled || threadID > c.Threads
+		if isSurplus && threadID == k.running { // Threads exit in reverse order, so that IDs stay contiguous.
 			k.running--
 			k.mu.Unlock()
 			return
@@ -163,8 +164,7 @@ func (k *cleaner) cleanDirtiest() bool {
 		}
 	}
 	for _, l := range k.store.Logs() {
-		if config := l.config.Load(); !config.CleanupCompact || l.checkOnline() != nil || k.stopping() ||
-			l.logDir().delaysWrites() {
+		if !l.config.Load().CleanupCompact || !l.acceptsCleaning() || k.stopping() {
 			continue
 		}
 		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
@@ -172,6 +172,11 @@ func (k *cleaner) cleanDirtiest() bool {
 		}
 	}
 	return ok
+}
+
+// acceptsCleaning reports whether the log is online, and its directory does not delay writes.
+func (l *Log) acceptsCleaning() bool {
+	return l.checkOnline() == nil && !l.logDir().delaysWrites()
 }
 
 // acquireDirtiestLog selects the eligible log with the highest dirty ratio and marks it as in
@@ -182,8 +187,11 @@ func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 	now := k.store.opts.Clock.Now()
 	var due []logToClean
 	for _, l := range k.store.Logs() {
-		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] ||
-			k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil || l.logDir().delaysWrites() {
+		if !l.config.Load().CleanupCompact || k.inProgress[l] {
+			continue
+		}
+		hasFailed := l.uncleanable.Load() || k.aborted[l]
+		if hasFailed || k.store.lookupFuture(l.tp) != nil || !l.acceptsCleaning() {
 			continue
 		}
 		if l.corruption.first() != nil { // Compaction would move or hide the corrupt range.
@@ -244,18 +252,20 @@ func (l *Log) handleCompactionError(err error) error {
 
 // clean runs one compaction pass over a log.
 func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
-	l, config := c.log, k.config.Load()
+	l := c.log
+	config := k.config.Load()
 	run := compaction{
-		log: l, target: *c, nowMs: k.store.opts.Clock.Now().UnixMilli(),
-		keys: newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
+		log:    l,
+		target: *c,
+		nowMs:  k.store.opts.Clock.Now().UnixMilli(),
+		keys:   newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
 		checkpoint: func() error {
 			// Recovery suspects offset gaps above both checkpoints.
 			return errors.Join(
 				k.store.checkpoint(l.logDir(), recoveryPointFile), k.store.checkpoint(l.logDir(), cleanerFile),
 			)
 		},
-		throttle: k.throttle,
-
+		throttle:        k.throttle,
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
 	run.isClockSuspect = !l.env.isClockTrusted()
@@ -287,7 +297,8 @@ func (k *cleaner) throttle(n int) error {
 	k.mu.Lock()
 	now := k.store.opts.Clock.Now()
 	if now.Sub(k.windowStart) > time.Second {
-		k.windowBytes, k.windowStart = 0, now
+		k.windowBytes = 0
+		k.windowStart = now
 	}
 	k.windowBytes += float64(n)
 	wait := time.Duration(k.windowBytes/limit*float64(time.Second)) - now.Sub(k.windowStart)

@@ -128,7 +128,8 @@ func (c *compaction) run() error {
 	if err := c.log.setCleanedTo(end, c.target.truncationSeq); err != nil {
 		return err
 	}
-	c.result.To, c.result.Elapsed = end, c.log.clock.Now().Sub(start)
+	c.result.To = end
+	c.result.Elapsed = c.log.clock.Now().Sub(start)
 	return c.checkpoint()
 }
 
@@ -325,9 +326,10 @@ func (c *compaction) groupSegments(segments segmentList) []segmentList {
 			size += s.size.Load()
 			index += c.fileSize(s, indexSuffix)
 			times += c.fileSize(s, timeIndexSuffix)
-			limit := int64(config.SegmentIndexBytes)
-			if size > int64(config.SegmentBytes) || index > limit || times > limit ||
-				s.size.Load() > 0 && end-1-first.base > math.MaxInt32 {
+			indexLimit := int64(config.SegmentIndexBytes)
+			isTooLarge := size > int64(config.SegmentBytes) || index > indexLimit || times > indexLimit
+			overflowsOffsets := s.size.Load() > 0 && end-1-first.base > math.MaxInt32
+			if isTooLarge || overflowsOffsets {
 				break
 			}
 		}
@@ -371,6 +373,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	c.log.appendMu.Unlock()
 	config := c.log.config.Load()
 	hooks := c.log.env.hooks.Load()
+	hasLaggingReplica := hooks != nil && !hooks.IsFullyReplicated(c.log)
 	w := batchRewriter{maxRecordBytes: config.maxStoredRecordBytes(), filter: &compactionFilter{
 		keys:             c.keys,
 		lastMappedOffset: c.lastMappedOffset,
@@ -379,7 +382,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 		upperBound:       c.target.firstUncleanable,
 		txns:             txns,
 		producers:        producers,
-		holdExpired:      hooks != nil && !hooks.IsFullyReplicated(c.log) || c.isClockSuspect,
+		holdExpired:      hasLaggingReplica || c.isClockSuspect,
 		omitHorizons:     c.isClockSuspect,
 	}}
 	for _, s := range group {
@@ -432,7 +435,8 @@ func (c *compaction) cleanSegment(s *segment, dest *cleanedSegment, txns *cleane
 	}
 	err = c.eachBatch(s, 0, func(b protocol.Batch) (bool, error) {
 		var err error
-		if c.out, err = w.rewrite(c.out, b); err != nil {
+		c.out, err = w.rewrite(c.out, b)
+		if err != nil {
 			return false, err
 		}
 		if len(c.out) >= ioChunkSize {

@@ -57,7 +57,8 @@ func (f *compactionFilter) checkBatchRetention(b protocol.Batch) (batchFilterRes
 		}
 		horizon, hasHorizon := b.DeleteHorizonMs()
 		v.emptyTxn = empty
-		v.dropRecords = empty && hasHorizon && horizon <= f.nowMs && !f.holdExpired
+		isExpired := hasHorizon && horizon <= f.nowMs
+		v.dropRecords = empty && isExpired && !f.holdExpired
 	} else {
 		v.dropRecords = f.txns.onDataBatch(b)
 	}
@@ -96,7 +97,9 @@ func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.Reco
 	}
 	horizon, hasHorizon := b.DeleteHorizonMs()
 	retainTombstones := !hasHorizon || f.nowMs < horizon || f.holdExpired
-	return offset >= f.keys.get(r.KeyHash) && (r.HasValue || retainTombstones)
+	isLatest := offset >= f.keys.get(r.KeyHash)
+	isExpiredTombstone := !r.HasValue && !retainTombstones
+	return isLatest && !isExpiredTombstone
 }
 
 // batchRewriter applies the compaction filter to batches and reuses its buffers across calls.
@@ -121,8 +124,12 @@ const (
 	maxHorizonGrowth = 1 << 20
 )
 
-// rewrite appends the compacted form of b to dst: b unchanged, b with fewer records, only its
-// header, or nothing.
+// rewrite appends the compacted form of b to dst:
+//
+//   - If no record remains, nothing, or only the header if the filter needs it.
+//   - If all records remain and b needs no new delete horizon, b unchanged.
+//   - Otherwise a re-encoded batch. If that would grow too much, b stays unchanged if only its horizon
+//     would differ, and the pass fails if records would be removed.
 func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	v, err := w.filter.checkBatchRetention(b)
 	if err != nil || v.retention == dropBatch {
@@ -142,7 +149,8 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	if !hasHorizon {
 		horizon = protocol.NoDeleteHorizon
 	}
-	if needsHorizon := (tombstones || v.emptyTxn) && !hasHorizon; needsHorizon && !w.filter.omitHorizons {
+	canExpire := tombstones || v.emptyTxn
+	if canExpire && !hasHorizon && !w.filter.omitHorizons {
 		horizon = w.filter.nowMs + w.filter.deleteRetention.Milliseconds()
 	} else if retained == len(w.keep) {
 		return append(dst, b...), nil

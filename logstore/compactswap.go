@@ -155,7 +155,9 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	s := c.segment
 	s.indexMu.Lock()
 	s.txnIndex.path = s.filePath(txnIndexSuffix)
-	s.offsetIndex, s.timeIndex = nil, nil // Lookups now use the index files.
+	// Lookups now use the index files.
+	s.offsetIndex = nil
+	s.timeIndex = nil
 	s.indexMu.Unlock()
 	return l.saveManifest()
 }
@@ -166,7 +168,8 @@ func (l *Log) swapIn(s *segment, group segmentList) {
 	defer l.appendMu.Unlock()
 	old := l.segments()
 	isReplaced := func(other *segment) bool { return other.base == s.base || slices.Contains(group, other) }
-	next := slices.Insert(slices.DeleteFunc(slices.Clone(old), isReplaced), len(old.below(s.base)), s)
+	next := slices.DeleteFunc(slices.Clone(old), isReplaced)
+	next = slices.Insert(next, len(old.below(s.base)), s)
 	l.segmentList.Store(&next)
 }
 
@@ -227,9 +230,9 @@ func completeSwap(fsys vfs.FS, dir, name string, entries []fs.DirEntry) error {
 		}
 		for _, e := range entries {
 			other, suffix, ok := parseSegmentFileName(e.Name())
-			replaced := suffix == logSuffix || suffix == indexSuffix || suffix == timeIndexSuffix ||
-				suffix == txnIndexSuffix
-			if !ok || !replaced || other < base || other >= end {
+			isSegmentFile := ok && slices.Contains(segmentSuffixes[:], suffix)
+			isReplaced := base <= other && other < end
+			if !isSegmentFile || !isReplaced {
 				continue
 			}
 			if err := fsys.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -255,9 +258,11 @@ func readFileEndOffset(fsys vfs.FS, path string, base int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	end, position := base, int64(0)
+	end := base
+	position := int64(0)
 	err = eachHeaderIn(f, 0, size, func(h *batchHeader) error {
-		end, position = h.lastOffset+1, h.endPosition()
+		end = h.lastOffset + 1
+		position = h.endPosition()
 		return nil
 	})
 	if err != nil {

@@ -33,7 +33,9 @@ func (c *coldExtents) noteRead(f vfs.File, from, to, size int64) {
 	}
 	// The extent before first stays, because socket buffers and nearby readers may still refer to it.
 	for i := range min(first-1, maxExtents) {
-		if bit := uint64(1) << (i % 64); c[i/64].And(^bit)&bit != 0 {
+		bit := uint64(1) << (i % 64)
+		wasCold := c[i/64].And(^bit)&bit != 0
+		if wasCold {
 			f.DropCache(i*extentBytes, extentBytes)
 		}
 	}

@@ -65,7 +65,8 @@ func (x *sparseIndex[E]) setEntries(entries []E) {
 // The caller must write them.
 func (x *sparseIndex[E]) takeUnwritten() (b []byte, position int64) {
 	var zero E
-	size, from := len(zero.appendTo(nil)), min(x.written, len(x.entries))
+	size := len(zero.appendTo(nil))
+	from := min(x.written, len(x.entries))
 	b = make([]byte, 0, (len(x.entries)-from)*size)
 	for _, e := range x.entries[from:] {
 		b = e.appendTo(b)
@@ -155,7 +156,7 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	case x.isFull():
 		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)",
 			errInvalidIndexEntry, x.base, len(x.entries))
-	case relative < 0 || relative > math.MaxInt32 || position < 0 || position > math.MaxInt32:
+	case !fitsIndexEntry(relative) || !fitsIndexEntry(position):
 		return fmt.Errorf(
 			"%w: offset index of segment %d: offset %d or position %d is outside the index's 32-bit range",
 			errInvalidIndexEntry, x.base, lastOffset, position)
@@ -166,6 +167,9 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	x.setEntries(append(x.entries, offsetEntry{int32(relative), int32(position)}))
 	return nil
 }
+
+// fitsIndexEntry reports whether an index can store n as a relative offset or a position.
+func fitsIndexEntry(n int64) bool { return 0 <= n && n <= math.MaxInt32 }
 
 // isFull reports whether the index has reached its maximum size, which triggers a segment roll.
 func (x *offsetIndex) isFull() bool { return len(x.entries) >= x.maxEntries }
@@ -278,7 +282,7 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	case !closing && x.isFull():
 		return fmt.Errorf("%w: time index of segment %d is full (%d entries)",
 			errInvalidIndexEntry, x.base, len(x.entries))
-	case relative < 0 || relative > math.MaxInt32:
+	case !fitsIndexEntry(relative):
 		return fmt.Errorf("%w: time index of segment %d: offset %d is outside the index's 32-bit range",
 			errInvalidIndexEntry, x.base, offset)
 	case offset < lastOffset:
@@ -364,10 +368,12 @@ func searchIndexFile(
 	for high-low > block {
 		mid := low + (high-low)/2
 		e := buf[:entrySize]
-		if _, err := f.ReadAt(e, mid*entrySize); errors.Is(err, io.EOF) {
+		_, err := f.ReadAt(e, mid*entrySize)
+		if errors.Is(err, io.EOF) {
 			high = mid // The file was truncated concurrently.
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, nil, err
 		}
 		// Zero entries are preallocated padding and sort after all real entries.

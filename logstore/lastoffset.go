@@ -13,8 +13,17 @@ import (
 
 // verifyLogEnd checks the base offset of the last batch after loading, unless a checkpoint covers the log end
 // offset. It returns a *CorruptError if the batch must not be served at its offset.
+// A batch that follows an offset gap is rejected in these cases:
+//
+//   - A complete peer can replace it, and its offset was raised or is suspect.
+//   - The log is replicated and has lost no writes, and the offset was raised.
+//   - The log is a sole replica and the offset was raised, unless a mirror's truncation can explain it.
+//   - The log is a sole replica that neither compaction nor a mirror can have given a gap.
+//
+// Otherwise the tail stays unconfirmed, and a suspect gap is recorded.
 func (l *logLoader) verifyLogEnd() error {
-	s, end := l.loaded.active(), l.leo.Load()
+	s := l.loaded.active()
+	end := l.leo.Load()
 	checkpointed := max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint)
 	if l.env.standalone || s.size.Load() == 0 || end <= checkpointed {
 		return nil
@@ -28,13 +37,16 @@ func (l *logLoader) verifyLogEnd() error {
 	// the previous batch, or both checkpoints of a clean shutdown.
 	want := r.last.baseOffset - (end - checkpointed)
 	isEndKnown := l.checkpoint.cleanShutdown && l.checkpoint.highWatermark == l.checkpoint.recoveryPoint
-	wasRaised := want == r.gapStart || want > r.gapStart && isEndKnown
+	wasRaisedWithinGap := want > r.gapStart && isEndKnown
+	wasRaised := want == r.gapStart || wasRaisedWithinGap
 	neverCompacted := !l.checkpoint.compacted && !l.config.Load().CleanupCompact
 	isSuspect := r.last.position > 0 && neverCompacted && !l.path().isFuture()
+	mayBeTruncatedCopy := l.replicas.IsCopy && !isEndKnown
 	switch {
-	case l.replicas.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
+	case l.replicas.HasCompletePeer && wasRaised,
+		l.replicas.HasCompletePeer && isSuspect && l.lostNoWrites(),
 		l.replicas.IsReplicated && wasRaised && l.lostNoWrites(),
-		l.replicas.IsSoleReplica && wasRaised && (isEndKnown || !l.replicas.IsCopy), // A mirror may have truncated.
+		l.replicas.IsSoleReplica && wasRaised && !mayBeTruncatedCopy,
 		l.replicas.IsSoleReplica && neverCompacted && !l.replicas.IsCopy:
 		// As the leader, this replica would serve the batch at its wrong offset and replicate it.
 		return &CorruptError{

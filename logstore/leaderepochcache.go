@@ -89,7 +89,8 @@ func (e epochEntries) truncateFromStart(start int64) epochEntries {
 	if i == 0 {
 		return e
 	}
-	if e = e[i-1:]; e[0].StartOffset < start {
+	e = e[i-1:]
+	if e[0].StartOffset < start {
 		e = slices.Clone(e)
 		e[0].StartOffset = start
 	}
@@ -118,14 +119,18 @@ func parseEpochs(data []byte) (epochEntries, error) {
 	}
 	var e epochEntries
 	for _, entry := range entries {
-		epoch, err1 := strconv.ParseInt(entry[0], 10, 32)
-		start, err2 := strconv.ParseInt(entry[1], 10, 64)
-		if err1 != nil || err2 != nil || epoch < 0 || start < 0 {
+		epoch, epochErr := strconv.ParseInt(entry[0], 10, 32)
+		start, startErr := strconv.ParseInt(entry[1], 10, 64)
+		isNumeric := epochErr == nil && startErr == nil
+		if !isNumeric || epoch < 0 || start < 0 {
 			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(entry, " "))
 		}
-		if n := len(e); n > 0 && (int32(epoch) <= e[n-1].Epoch || start < e[n-1].StartOffset) {
-			return nil, fmt.Errorf("%w: out-of-order entry %q after %v",
-				errMalformedCheckpoint, strings.Join(entry, " "), e[n-1])
+		if len(e) > 0 {
+			last := e[len(e)-1]
+			if int32(epoch) <= last.Epoch || start < last.StartOffset {
+				return nil, fmt.Errorf("%w: out-of-order entry %q after %v",
+					errMalformedCheckpoint, strings.Join(entry, " "), last)
+			}
 		}
 		e = append(e, epochEntry{int32(epoch), start})
 	}
@@ -162,7 +167,8 @@ func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.saved, c.exists = e, true
+	c.saved = e
+	c.exists = true
 	c.value.Store(&e)
 	return c, nil
 }
@@ -211,21 +217,25 @@ func (c *epochCache) persistWith(end int64, sync bool) (err error) {
 		// only added, so a torn write leaves the old ones, or a file that contradicts its entry count.
 		err = overwriteFile(c.fs, c.path, e.format(), false)
 	default:
-		if err = writeInPlace(c.fs, c.path+".tmp", e.format(), false); err == nil {
-			err = c.fs.Rename(c.path+".tmp", c.path)
+		if err := writeInPlace(c.fs, c.path+".tmp", e.format(), false); err != nil {
+			return err
 		}
+		err = c.fs.Rename(c.path+".tmp", c.path)
 	}
-	if err == nil {
-		c.saved, c.exists = e, true
+	if err != nil {
+		return err
 	}
-	return err
+	c.saved = e
+	c.exists = true
+	return nil
 }
 
 // extendsSaved reports whether e has the entries of the checkpoint file, followed by others. It returns false if
 // the file is empty or malformed. The caller must hold mu.
 func (c *epochCache) extendsSaved(e epochEntries) bool {
 	n := len(c.saved)
-	return (n > 0 || !c.exists) && n < len(e) && slices.Equal(c.saved, e[:n])
+	isEmptyOrMalformed := c.exists && n == 0
+	return !isEmptyOrMalformed && n < len(e) && slices.Equal(c.saved, e[:n])
 }
 
 // lacksOnlyEpochsIn reports whether the checkpoint file lacks only the latest epochs, which start in [from, end).
@@ -288,7 +298,8 @@ func (c *epochCache) update(f func(epochEntries) epochEntries) error {
 		return err
 	}
 	c.value.Store(&e)
-	c.saved, c.exists = e, true
+	c.saved = e
+	c.exists = true
 	return nil
 }
 

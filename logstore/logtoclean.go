@@ -38,10 +38,15 @@ func (c *logToClean) needsCompaction() bool {
 	if c.cleanBytes+c.cleanableBytes == 0 {
 		return false
 	}
-	return c.overdue && c.cleanableBytes > 0 || c.dirtyRatio() > c.minDirtyRatio
+	exceedsMaxLag := c.overdue && c.cleanableBytes > 0
+	return exceedsMaxLag || c.dirtyRatio() > c.minDirtyRatio
 }
 
 // cleanableRange computes the log's cleanable offsets and bytes, like Kafka's LogCleanerManager.
+// The range ends at the base offset of the first segment that:
+//
+//   - is active, or contains the last stable offset; or
+//   - has records within min.compaction.lag.ms, which an untrusted clock cannot rule out.
 func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 	truncationSeq := l.truncationSeq.Load()
 	config := l.config.Load()
@@ -53,7 +58,8 @@ func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 		firstDirty:    l.cleanedTo.Load(),
 		minDirtyRatio: config.MinCleanableDirtyRatio,
 	}
-	start, end := l.logStart.Load(), l.leo.Load()
+	start := l.logStart.Load()
+	end := l.leo.Load()
 	if c.firstDirty < start || c.firstDirty > end {
 		// The log was never compacted, or the checkpoint is out of range. Treat the entire log as
 		// dirty.

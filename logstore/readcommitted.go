@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -31,10 +30,13 @@ func (l *Log) abortedTxnsForRead(from int64, r ReadResult) ([]AbortedTxn, error)
 		}
 		return l.leo.Load(), nil
 	})
-	if segments := l.segments(); err == nil && segments[segments.floor(r.segment.base)] != r.segment {
+	if err != nil {
+		return nil, err
+	}
+	if segments := l.segments(); segments[segments.floor(r.segment.base)] != r.segment {
 		return nil, errSegmentRemoved
 	}
-	return list, err
+	return list, nil
 }
 
 // abortedTxns returns the aborted transactions that overlap [from, upTo).
@@ -43,8 +45,11 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 		return nil, err
 	}
 	if undecided, err := l.corruption.firstUndecided(from, l.producersAt); undecided < math.MaxInt64 {
-		end, boundErr := upTo()
-		if err = cmp.Or(err, boundErr); err != nil {
+		if err != nil {
+			return nil, l.handleReadError(err)
+		}
+		end, err := upTo()
+		if err != nil {
 			return nil, l.handleReadError(err)
 		}
 		if undecided < end {
@@ -96,7 +101,8 @@ func (l *Log) collectTxnIndexEntries(
 			continue
 		}
 		if end < 0 {
-			if end, err = upTo(); err != nil {
+			end, err = upTo()
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -110,8 +116,10 @@ func (l *Log) collectTxnIndexEntries(
 			}
 			txns, _ = s.verifiedTxnEntries()
 		}
+		candidates := txns[len(txnEntriesBelow(txns, from)):]
 		var complete bool
-		if list, complete = collectAborted(list, txns[len(txnEntriesBelow(txns, from)):], end); complete {
+		list, complete = collectAborted(list, candidates, end)
+		if complete {
 			break
 		}
 	}
@@ -158,7 +166,8 @@ func (l *Log) ensureTxnIndex(s *segment) (err error) {
 	if loaded {
 		return nil
 	}
-	x, differs := &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}, false
+	x := &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}
+	differs := false
 	if s.txnFileUnverified {
 		x, differs, err = l.verifyTxnIndex(s)
 	}
@@ -189,10 +198,12 @@ func (l *Log) verifyTxnIndex(s *segment) (x *txnIndex, differs bool, err error) 
 	if loadErr != nil {
 		return x, true, err
 	}
-	if differs = err == nil && !slices.Equal(stored.entries, x.entries); differs {
+	differs = err == nil && !slices.Equal(stored.entries, x.entries)
+	if differs {
 		var r verifyResult
 		v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: math.MaxInt64}
-		if r, err = v.verify(s.base, math.MaxInt64); len(r.corrupt) > 0 {
+		r, err = v.verify(s.base, math.MaxInt64)
+		if len(r.corrupt) > 0 {
 			err = r.corrupt[0].Cause
 		}
 	}

@@ -129,7 +129,8 @@ func (s *segment) write(b []byte, reserveAhead bool) error {
 		if err != nil {
 			return err
 		}
-		b, pos = b[n:], pos+int64(n)
+		b = b[n:]
+		pos += int64(n)
 	}
 	return nil
 }
@@ -180,12 +181,16 @@ func (s *segment) trim() error {
 	if s.preallocated {
 		s.truncated.Store(true)
 	}
-	s.preallocated, s.reserved = false, 0
+	s.preallocated = false
+	s.reserved = 0
 	return nil
 }
 
 // needsFinalize reports whether the active segment must be finalized before a clean shutdown.
-func (s *segment) needsFinalize() bool { return s.preallocated || s.indexesDirty && s.size.Load() > 0 }
+func (s *segment) needsFinalize() bool {
+	hasUnsavedIndexes := s.indexesDirty && s.size.Load() > 0
+	return s.preallocated || hasUnsavedIndexes
+}
 
 // finalize trims a rolled or closed segment, appends the closing time index entry, and writes both
 // index files.
@@ -198,8 +203,11 @@ func (s *segment) finalize(sync bool) error {
 	if err := s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
 		return err
 	}
-	if err := s.writeIndexes(sync); err != nil || !sync {
+	if err := s.writeIndexes(sync); err != nil {
 		return err
+	}
+	if !sync {
+		return nil
 	}
 	// Loading trusts the length of a flushed segment, so a truncation by trim or by recovery must be durable.
 	if err := s.sync(false); err != nil {
@@ -273,7 +281,8 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 	}
 	if found {
 		s.log.cache.tail.forget(s)
-		s.preallocated, s.reserved = false, 0
+		s.preallocated = false
+		s.reserved = 0
 		s.size.Store(h.position)
 		s.synced.Store(min(s.synced.Load(), h.position))
 		if err := errors.Join(f.Truncate(h.position), f.Sync()); err != nil {

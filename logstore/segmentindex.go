@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -40,7 +39,8 @@ func (s *segment) loadIndexes(indexBytes int32) error {
 		return err
 	}
 	s.indexMu.Lock()
-	s.offsetIndex, s.timeIndex = offsets, times
+	s.offsetIndex = offsets
+	s.timeIndex = times
 	s.indexMu.Unlock()
 	return nil
 }
@@ -57,7 +57,8 @@ func (s *segment) indexAppended(b []byte, interval int32) error {
 		if err := s.indexBatch(&h, interval); err != nil {
 			return err
 		}
-		b, position = b[h.size:], h.endPosition()
+		b = b[h.size:]
+		position = h.endPosition()
 	}
 	return nil
 }
@@ -98,13 +99,17 @@ func (s *segment) addIndexEntries(h *batchHeader) error {
 // indexesFull reports whether a full index requires a roll. It is false for an empty segment, even
 // if the index has no capacity, as in some tests.
 func (s *segment) indexesFull() bool {
-	return s.size.Load() > 0 && (s.offsetIndex.isFull() || s.timeIndex.isFull())
+	if s.size.Load() == 0 {
+		return false
+	}
+	return s.offsetIndex.isFull() || s.timeIndex.isFull()
 }
 
 // unloadIndexes frees the in-memory offset and time indexes. Later lookups use the files.
 func (s *segment) unloadIndexes() {
 	s.indexMu.Lock()
-	s.offsetIndex, s.timeIndex = nil, nil
+	s.offsetIndex = nil
+	s.timeIndex = nil
 	s.indexMu.Unlock()
 }
 
@@ -238,14 +243,19 @@ func (s *segment) floorTimeEntry(target int64) (timestamp, offset int64, err err
 func (s *segment) verifyTimeEntry(f vfs.File, timestamp, offset int64) (position int64, err error) {
 	size := s.size.Load()
 	h, found, err := s.findBatch(f, offset, size)
-	if err != nil || found && h.maxTimestamp == timestamp {
+	if err != nil {
 		return h.position, err
+	}
+	if found && h.maxTimestamp == timestamp {
+		return h.position, nil
 	}
 	if found {
 		v := segmentVerifier{f: f, size: size, buf: new([verifyBufferSize]byte)}
-		err = v.checkChecksum(&h)
+		if err := v.checkChecksum(&h); err != nil {
+			return 0, err
+		}
 	}
-	return 0, cmp.Or(err, errIndexMismatch)
+	return 0, errIndexMismatch
 }
 
 // lookupTimeIndex returns the position from which to scan for the first record with timestamp >= ts. It
@@ -261,7 +271,8 @@ func (s *segment) lookupTimeIndex(f vfs.File, ts, start int64) (position int64, 
 	if err != nil || offset <= max(start, s.base) || offset > limit {
 		return 0, err
 	}
-	if position, err = s.verifyTimeEntry(f, timestamp, offset); isContentError(err) {
+	position, err = s.verifyTimeEntry(f, timestamp, offset)
+	if isContentError(err) {
 		return 0, nil
 	}
 	return position, err
@@ -305,7 +316,8 @@ func (s *segment) loadLargestTimestamp() (int64, error) {
 // onward. They are few if timestamps increase. After an error, the result covers the batches before it.
 func (s *segment) scanLargestTimestamp(f vfs.File, timestamp, offset int64) (_, _ int64, err error) {
 	var position int64
-	if timestamp = max(timestamp, -1); timestamp >= 0 {
+	timestamp = max(timestamp, -1)
+	if timestamp >= 0 {
 		position, err = s.verifyTimeEntry(f, timestamp, offset)
 	}
 	// The manifest, or the state before a truncation, may confirm the entry as the last.
@@ -314,7 +326,8 @@ func (s *segment) scanLargestTimestamp(f vfs.File, timestamp, offset int64) (_, 
 	}
 	err = eachHeaderIn(f, position, s.size.Load(), func(h *batchHeader) error {
 		if h.maxTimestamp > timestamp {
-			timestamp, offset = h.maxTimestamp, h.lastOffset
+			timestamp = h.maxTimestamp
+			offset = h.lastOffset
 		}
 		return nil
 	})
@@ -347,7 +360,8 @@ func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 	ts, tsOffset := s.timeIndex.lastEntry()
 	ts, tsOffset, err = s.scanLargestTimestamp(f, ts, tsOffset)
 	// Corrupt batches before the last offset index entry are left to reads and the scrubber.
-	if errors.Is(err, errIndexMismatch) || err != nil && !isContentError(err) {
+	isIOError := err != nil && !isContentError(err)
+	if isIOError || errors.Is(err, errIndexMismatch) {
 		return 0, err
 	}
 	offset, position := s.offsetIndex.lookup(s.offsetIndex.lastOffset())
@@ -357,12 +371,14 @@ func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 	end = s.base
 	err = eachHeaderIn(f, position, size, func(h *batchHeader) error {
 		isIndexed := len(s.offsetIndex.entries) > 0 && h.position == position
-		if isIndexed && h.lastOffset != offset || h.baseOffset < end {
+		contradictsEntry := isIndexed && h.lastOffset != offset
+		if contradictsEntry || h.baseOffset < end {
 			return errIndexMismatch
 		}
 		s.bytesSinceIndex += h.size
 		if h.maxTimestamp > ts {
-			ts, tsOffset = h.maxTimestamp, h.lastOffset
+			ts = h.maxTimestamp
+			tsOffset = h.lastOffset
 		}
 		end = h.lastOffset + 1
 		return nil

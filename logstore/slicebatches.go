@@ -37,7 +37,8 @@ func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 			return nil
 		}
 		if err != nil {
-			if err = s.log.handleRacingReadError(truncationSeq, err); errors.Is(err, errSegmentRemoved) {
+			err = s.log.handleRacingReadError(truncationSeq, err)
+			if errors.Is(err, errSegmentRemoved) {
 				return ErrOffsetOutOfRange
 			}
 			return err
@@ -51,7 +52,9 @@ func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 		}
 		if h.magic >= 2 {
 			b := protocol.Batch(scan.header())
-			if info.BaseOffset, info.Control = h.baseOffset, b.IsControl(); b.IsTransactional() {
+			info.BaseOffset = h.baseOffset
+			info.Control = b.IsControl()
+			if b.IsTransactional() {
 				info.ProducerID = b.ProducerID()
 			}
 		}
@@ -63,7 +66,9 @@ func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 
 // Narrow reduces the slice to size bytes starting at pos, relative to its start.
 func (s *Slice) Narrow(pos, size int) {
-	if s.position, s.size = s.position+int64(pos), size; s.f == nil {
+	s.position += int64(pos)
+	s.size = size
+	if s.f == nil {
 		s.data = s.data[pos : pos+size]
 	}
 }

@@ -39,17 +39,21 @@ func (l *Log) searchTimestamps(
 	budget *protocol.DecompressionBudget, find func(timestampSearch) (TimestampedOffset, error),
 ) (TimestampedOffset, error) {
 	q := timestampSearch{
-		cache: &l.lastLookup, maxRecordBytes: l.config.Load().maxStoredRecordBytes(),
-		budget: budget, exhausted: budget.Exhausted(),
+		cache:          &l.lastLookup,
+		maxRecordBytes: l.config.Load().maxStoredRecordBytes(),
+		budget:         budget,
+		exhausted:      budget.Exhausted(),
 	}
 	for {
 		if err := l.checkOnline(); err != nil {
 			return noOffset(), err
 		}
-		q.truncationSeq, q.start = l.truncationSeq.Load(), l.logStart.Load()
+		q.truncationSeq = l.truncationSeq.Load()
+		q.start = l.logStart.Load()
 		q.segments = l.segments().startingAt(q.start)
 		found, err := find(q)
-		if err = l.handleRacingReadError(q.truncationSeq, err); !errors.Is(err, errSegmentRemoved) {
+		err = l.handleRacingReadError(q.truncationSeq, err)
+		if !errors.Is(err, errSegmentRemoved) {
 			return found, err
 		}
 	}
@@ -61,6 +65,12 @@ type cachedLookup struct {
 	batch                    batchHeader
 	ts, start, truncationSeq int64
 	TimestampedOffset
+}
+
+// hasInputsOf reports whether c and other search the same batch of the same log for the same timestamp.
+func (c *cachedLookup) hasInputsOf(other *cachedLookup) bool {
+	isSameLog := c.start == other.start && c.truncationSeq == other.truncationSeq
+	return isSameLog && c.batch == other.batch && c.ts == other.ts
 }
 
 // OffsetForTimestamp returns the first record with timestamp >= ts between the log start offset and
@@ -141,10 +151,10 @@ func (q timestampSearch) findRecordInBatch(f vfs.File, h *batchHeader, ts int64)
 	if h.magic != 2 { // A legacy message set is represented by its last offset.
 		return TimestampedOffset{h.lastOffset, h.maxTimestamp, -1}, nil
 	}
-	found := &cachedLookup{*h, ts, q.start, q.truncationSeq, noOffset()}
+	found := &cachedLookup{batch: *h, ts: ts, start: q.start, truncationSeq: q.truncationSeq}
+	found.TimestampedOffset = noOffset()
 	last := q.cache.Load()
-	if last != nil && last.batch == found.batch && last.ts == ts && last.start == q.start &&
-		last.truncationSeq == found.truncationSeq {
+	if last != nil && last.hasInputsOf(found) {
 		return last.TimestampedOffset, nil
 	}
 	err := q.eachRecord(f, h, func(r TimestampedOffset) bool {
@@ -181,12 +191,11 @@ func (q timestampSearch) eachRecord(f vfs.File, h *batchHeader, fn func(r Timest
 			return nil
 		}
 	}
-	if err := it.Err(); errors.Is(err, protocol.ErrRecordSize) {
+	err := it.Err()
+	if err == nil || errors.Is(err, protocol.ErrRecordSize) {
 		return err
-	} else if err != nil {
-		return fmt.Errorf("decoding batch in %s at position %d: %w: %w", f.Name(), h.position, errInvalidBatch, err)
 	}
-	return nil
+	return fmt.Errorf("decoding batch in %s at position %d: %w: %w", f.Name(), h.position, errInvalidBatch, err)
 }
 
 // MaxTimestamp returns the first record with the largest timestamp. See OffsetForTimestamp for
@@ -204,7 +213,8 @@ func (q timestampSearch) findMax() (TimestampedOffset, error) {
 			return noOffset(), err
 		}
 		if largest > maxTimestamp {
-			maxSegment, maxTimestamp = s, largest
+			maxSegment = s
+			maxTimestamp = largest
 		}
 	}
 	if maxSegment == nil {

@@ -50,7 +50,7 @@ func parseTxnIndex(base int64, data []byte) ([]txnIndexEntry, error) {
 			return nil, fmt.Errorf("%w: unsupported transaction index version %d", errCorruptIndex, version)
 		}
 		u64 := func(pos int) int64 { return int64(binary.BigEndian.Uint64(data[pos:])) }
-		e := txnIndexEntry{u64(2), u64(10), u64(18), u64(26)}
+		e := txnIndexEntry{ProducerID: u64(2), FirstOffset: u64(10), LastOffset: u64(18), LastStableOffset: u64(26)}
 		if e.LastOffset <= last || e.FirstOffset > e.LastOffset {
 			return nil, fmt.Errorf("%w: aborted transaction %+v ends before it starts or not after offset %d",
 				errCorruptIndex, e, last)
