@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -46,28 +45,46 @@ func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redun
 	return l, nil
 }
 
-// create creates the partition directory, or loads the log if the directory already exists.
+// create creates the partition directory, or loads the log if the directory already exists. It removes
+// the directory again if the paths of its files are too long, or if the log is deleted meanwhile.
 func (l *Log) create(r Redundancy) error {
 	dir := l.path().get()
 	created, err := makeDir(l.fs, dir, l.topicID)
-	if err == nil && l.topicID != (UUID{}) {
+	if err != nil {
+		return l.undoCreate(created, err)
+	}
+	if l.topicID != (UUID{}) {
 		text := "version: 0\ntopic_id: " + formatUUID(l.topicID)
-		err = writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false)
+		if err := writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false); err != nil {
+			return l.undoCreate(created, err)
+		}
 	}
-	if err == nil && !created {
-		return (&logLoader{Log: l, checkpoint: checkpointState{cleanShutdown: true}, replicas: r}).open()
+	if !created {
+		loader := &logLoader{Log: l, checkpoint: checkpointState{cleanShutdown: true}, replicas: r}
+		return loader.open()
 	}
-	if err == nil {
-		err = l.initEmpty()
+	if err := l.initEmpty(); err != nil {
+		return l.undoCreate(created, err)
 	}
-	if created && errors.Is(err, syscall.ENAMETOOLONG) {
+	return nil
+}
+
+// undoCreate handles an error of create, and returns the error to report. created is true if the
+// directory is new.
+func (l *Log) undoCreate(created bool, cause error) error {
+	dir := l.path().get()
+	switch {
+	case created && errors.Is(cause, syscall.ENAMETOOLONG):
 		// The directory's path is within the limit, but the paths of its files are not.
-		return cmp.Or(l.fs.RemoveAll(dir), rejectedNameError(dir, err))
+		cause = rejectedNameError(dir, cause)
+	case errors.Is(cause, errAbandoned): // Delete does not know of this log.
+	default:
+		return cause
 	}
-	if errors.Is(err, errAbandoned) {
-		return cmp.Or(l.fs.RemoveAll(dir), err) // Delete does not know of this log.
+	if err := l.fs.RemoveAll(dir); err != nil {
+		return err
 	}
-	return err
+	return cause
 }
 
 // initEmpty initializes the log in a newly created directory, skipping the scan that load performs.
@@ -87,16 +104,21 @@ func (l *Log) initEmpty() error {
 func (s *Store) reserveCreation(tp TopicPartition) (*logDir, error) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
-	if err := cmp.Or(s.checkLoadable(tp), s.checkNoUnpromotedFuture(tp)); err != nil {
+	if err := s.checkLoadable(tp); err != nil {
+		return nil, err
+	}
+	if err := s.checkNoUnpromotedFuture(tp); err != nil {
 		return nil, err
 	}
 	if s.creating[tp] != nil || s.Log(tp) != nil {
 		return nil, fmt.Errorf("creating %s: %w", tp, fs.ErrExist)
 	}
 	d := s.preferredDirs[tp]
-	if delete(s.preferredDirs, tp); d == nil || d.checkOnline() != nil {
+	delete(s.preferredDirs, tp)
+	if d == nil || d.checkOnline() != nil {
 		var err error
-		if d, err = s.leastLoadedDir(); err != nil {
+		d, err = s.leastLoadedDir()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -132,9 +154,11 @@ func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 func (s *Store) Cordon(paths []string) (ids []UUID) {
 	for _, d := range s.logDirs {
 		cordoned := slices.ContainsFunc(paths, func(path string) bool {
-			return path == "*" || path != "" && absolutePath(path) == absolutePath(d.path)
+			namesDir := path != "" && absolutePath(path) == absolutePath(d.path)
+			return path == "*" || namesDir
 		})
-		if d.cordoned.Store(cordoned); cordoned {
+		d.cordoned.Store(cordoned)
+		if cordoned {
 			ids = append(ids, d.id)
 		}
 	}

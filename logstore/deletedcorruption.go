@@ -11,7 +11,8 @@ import "minikafka/internal/lib/vfs"
 // skip it before. The caller holds corruptRanges.mu.
 func (c *Corruption) noteDeleted() bool {
 	old := c.segment.deletedCorruption.Load()
-	if !c.isRepairable() || old != nil && old.truncationSeq >= c.truncationSeq && old.EndOffset >= c.EndOffset {
+	isAlreadySkipped := old != nil && old.truncationSeq >= c.truncationSeq && old.EndOffset >= c.EndOffset
+	if !c.isRepairable() || isAlreadySkipped {
 		return false
 	}
 	c.segment.deletedCorruption.Store(new(*c))
@@ -22,7 +23,11 @@ func (c *Corruption) noteDeleted() bool {
 // position, or nil. size is the readable size of f.
 func (s *segment) deletedCorruptionToSkip(f vfs.File, offset, position, size int64) *Corruption {
 	c := s.deletedCorruption.Load()
-	if c == nil || offset < c.EndOffset || position >= c.endPosition || size <= c.endPosition {
+	if c == nil || offset < c.EndOffset {
+		return nil
+	}
+	scanCrossesEnd := position < c.endPosition && c.endPosition < size
+	if !scanCrossesEnd {
 		return nil
 	}
 	scan := scanHeaders(f, c.endPosition, size)

@@ -54,7 +54,8 @@ func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
 		if _, err := hex.DecodeString(rest[dot+1:]); err != nil {
 			return tp, "", bad
 		}
-		name, suffix = rest[:dot], s
+		name = rest[:dot]
+		suffix = s
 		break
 	}
 	dash := strings.LastIndexByte(name, '-')

@@ -103,7 +103,8 @@ func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duratio
 
 // sample returns for how long consecutive samples have found an operation outstanding.
 func (s *stallDetector) sample(outstanding bool, interval time.Duration) time.Duration {
-	if s.sampled += interval; !outstanding {
+	s.sampled += interval
+	if !outstanding {
 		s.sampled = 0
 	}
 	return s.sampled
@@ -205,7 +206,9 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 		retrying := h.retrying.Load() > 0
 		syncing := h.syncing.Load()
 		probing := h.probing.Load()
-		h.buffered.observe(retrying || probing && !syncing || h.probingBuffered.Load(), interval, timeout)
+		probeIsWriting := probing && !syncing
+		isWriting := retrying || probeIsWriting || h.probingBuffered.Load()
+		h.buffered.observe(isWriting, interval, timeout)
 		overdue := h.durable.sample(retrying || probing, interval)
 		// The fsync of one file can hang while the probe succeeds. A flush may write far more than the
 		// probe, so a short delay is no sign of a fault.
@@ -254,7 +257,8 @@ func (d *logDir) checkWriteSpeed(interval, timeout time.Duration) {
 
 // reportState records and logs a state change.
 func (d *logDir) reportState(now time.Time, timeout time.Duration) {
-	state, previous := d.state(), DirOK
+	state := d.state()
+	previous := DirOK
 	if last := d.health.reported.Load(); last != nil {
 		previous = last.state
 	}
@@ -274,18 +278,28 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 	}
 }
 
-// probe checks the free space of a directory and performs one durable write in it.
+// probe checks the free space of a directory and performs one durable write in it:
+//
+//   - A full directory that seems to have space again writes twice the ballast. If that succeeds, it
+//     is no longer full.
+//   - A directory that is not full restores the ballast and the reserve files, if any is missing.
+//   - Otherwise it writes one byte.
+//
+// A lack of space marks the directory as full, and any other I/O error takes it offline.
 func (d *logDir) probe() {
 	defer d.health.probing.Store(false)
-	h, size := &d.health, 1
+	h := &d.health
+	size := 1
 	free, err := d.availableBytes()
-	recovering := h.full.Load() && (err != nil || free >= d.recoveryBytes())
+	mayHaveSpace := err != nil || free >= d.recoveryBytes()
+	recovering := h.full.Load() && mayHaveSpace
+	hasAllReserves := h.hasBallast.Load() && !h.usesReserveFiles.Load()
 	switch {
 	case err == nil && free < 0:
 		h.full.Store(true)
 	case recovering:
 		size = 2 * ballastBytes // A quota does not show in the free space, so test it with a write.
-	case !h.full.Load() && (!h.hasBallast.Load() || h.usesReserveFiles.Load()):
+	case !h.full.Load() && !hasAllReserves:
 		size = ballastBytes
 	}
 	err = d.writeProbe(size, &h.syncing)

@@ -129,7 +129,9 @@ func (c *cachedFile) release() {
 	c.cache.mu.Lock()
 	c.refs--
 	var old vfs.File
-	if c.refs == 0 && c.f != nil && (c.removed || c.cache.open > c.cache.limit) {
+	isIdle := c.refs == 0 && c.f != nil
+	isUnwanted := c.removed || c.cache.open > c.cache.limit
+	if isIdle && isUnwanted {
 		old = c.cache.evict(c)
 	}
 	c.cache.mu.Unlock()
@@ -181,7 +183,8 @@ func (c *cachedFile) rename(suffix string) error {
 func (c *fileCache) add(n *cachedFile, f vfs.File) []vfs.File {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n.f, n.refs = f, n.refs+1
+	n.f = f
+	n.refs++
 	c.pushFront(n)
 	c.open++
 	return c.evictIdle(c.open - c.limit)
@@ -228,10 +231,12 @@ func (c *fileCache) closeIdleIn(dir *dirPath) bool {
 	var open []*cachedFile
 	var old []vfs.File
 	c.mu.Lock()
-	for i, file := 0, c.lru; i < c.open; i, file = i+1, file.next {
+	file := c.lru
+	for range c.open {
 		if file.dir == dir {
 			open = append(open, file)
 		}
+		file = file.next
 	}
 	for _, file := range open {
 		if file.refs == 0 {
@@ -255,10 +260,13 @@ func (c *fileCache) evict(n *cachedFile) vfs.File {
 
 func (c *fileCache) pushFront(n *cachedFile) {
 	if c.lru == nil {
-		n.prev, n.next = n, n
+		n.prev = n
+		n.next = n
 	} else {
-		n.prev, n.next = c.lru.prev, c.lru
-		n.prev.next, n.next.prev = n, n
+		n.prev = c.lru.prev
+		n.next = c.lru
+		n.prev.next = n
+		n.next.prev = n
 	}
 	c.lru = n
 }
@@ -267,10 +275,12 @@ func (c *fileCache) unlink(n *cachedFile) {
 	if n.next == n {
 		c.lru = nil
 	} else {
-		n.prev.next, n.next.prev = n.next, n.prev
+		n.prev.next = n.next
+		n.next.prev = n.prev
 		if c.lru == n {
 			c.lru = n.next
 		}
 	}
-	n.prev, n.next = nil, nil
+	n.prev = nil
+	n.next = nil
 }

@@ -33,7 +33,9 @@ type futureLog struct {
 const futureMarkerFile = ".copy"
 
 func newFutureLog(d *logDir, path string, c checkpointState) *futureLog {
-	c.cleanShutdown, c.writesIntact = false, false // Future logs always get a full recovery.
+	// Future logs always get a full recovery.
+	c.cleanShutdown = false
+	c.writesIntact = false
 	return &futureLog{logDir: d, path: path, checkpointState: c}
 }
 
@@ -118,7 +120,8 @@ func (s *Store) truncateUnconfirmedTail(future *Log) {
 		return
 	}
 	current, _ := s.lookup(future.tp)
-	if tail := future.unconfirmedTail; tail.Start < tail.End && current != nil && current.checkOnline() == nil {
+	canSupplyTail := current != nil && current.checkOnline() == nil
+	if tail := future.unconfirmedTail; tail.Start < tail.End && canSupplyTail {
 		_ = future.Truncate(tail.Start, Discard) // An error takes the log or its directory offline, which is logged.
 	}
 }
@@ -155,7 +158,9 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	s.futures[l.tp] = f
 	s.mu.Unlock()
 	defer l.lockWrites()()
-	l.beginTruncation()() // Abort any compaction in progress.
+	// An empty truncation aborts any compaction in progress.
+	endTruncation := l.beginTruncation()
+	endTruncation()
 	return next, nil
 }
 
@@ -255,7 +260,8 @@ var errFutureNotCaughtUp = errors.New("future log and current log have different
 // PrepareMove makes the future log durable. Calling it in advance shortens the time for which
 // ReplaceCurrentWithFuture blocks appends.
 func (s *Store) PrepareMove(tp TopicPartition) error {
-	l, f := s.Log(tp), s.lookupFuture(tp)
+	l := s.Log(tp)
+	f := s.lookupFuture(tp)
 	if l == nil || f == nil || f.log == nil {
 		return fmt.Errorf("moving %s: %w", tp, fs.ErrNotExist)
 	}
@@ -311,7 +317,8 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	if err := s.PrepareMove(tp); err != nil {
 		return err
 	}
-	l, next := s.Log(tp), s.lookupFuture(tp).log
+	l := s.Log(tp)
+	next := s.lookupFuture(tp).log
 	source := l.logDir()
 	deleted := filepath.Join(source.path, tp.suffixedDirName(deleteDirSuffix))
 	defer l.lockWrites()()
@@ -324,7 +331,8 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	}
 	unlock := next.lockWrites() // The future log has no readers.
 	err := next.renameDir(next.location.Load(), filepath.Join(next.Dir(), tp.dirName()))
-	if unlock(); err != nil {
+	unlock()
+	if err != nil {
 		return next.handleIOError("moving", err)
 	}
 	from := l.location.Load()
@@ -368,7 +376,8 @@ func (l *Log) adoptFutureLog(next *Log) {
 	defer next.lockWrites()()
 	next.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	next.producers.setAccounted(0)
-	old, segments := l.segments(), next.segments()
+	old := l.segments()
+	segments := next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
 		if s.txnIndex != nil {

@@ -63,12 +63,15 @@ func (s *Store) saveIdentityCopy(d *logDir) {
 func (s *dirIdentity) readIdentity(d *logDir) (err error) {
 	d.scan.metaProperties, err = readMetaProperties(s.opts.FS, d.path)
 	saved, ok := d.readIdentityCopy()
-	if !ok || saved.NodeID != s.opts.NodeID || s.opts.ClusterID != "" && saved.ClusterID != s.opts.ClusterID {
+	isOtherCluster := s.opts.ClusterID != "" && saved.ClusterID != s.opts.ClusterID
+	if !ok || saved.NodeID != s.opts.NodeID || isOtherCluster {
 		return err
 	}
 	hasLogs := d.scan.partition != "" || d.scan.hasMetadataSegments
-	if errors.Is(err, errMalformedFile) || vfs.IsUnreadable(err) || errors.Is(err, fs.ErrNotExist) && hasLogs ||
-		err == nil && differsInOneByte(d.scan.format(), saved.format()) {
+	isInvalid := errors.Is(err, errMalformedFile) || vfs.IsUnreadable(err)
+	isLost := errors.Is(err, fs.ErrNotExist) && hasLogs
+	hasFlippedByte := err == nil && differsInOneByte(d.scan.format(), saved.format())
+	if isInvalid || isLost || hasFlippedByte {
 		d.scan.metaProperties = saved
 		d.scan.identityRestored = true
 		return nil

@@ -47,19 +47,24 @@ func (s *Store) StartIncarnation(next UUID, previous Registration, ifPresent boo
 		stale := err == nil && !hasPrevious && !previous.IsApacheKafka
 		// Apache Kafka does not write the file.
 		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
-		isOutdated := !intact && (stale || wiped) && slices.Contains(previous.Dirs, d.id)
+		lacksPrevious := stale || wiped
+		isOutdated := !intact && lacksPrevious && slices.Contains(previous.Dirs, d.id)
 		if isOutdated {
 			outdated = append(outdated, d.id)
 		}
 		// Unless another directory is missing, an unregistered one has only been offline and kept its replicas.
 		hasReturned := !intact && stale && isDirMissing
-		hasOldLogs = hasOldLogs || isOutdated && stale || hasReturned
+		wasRestored := isOutdated && stale
+		if wasRestored || hasReturned {
+			hasOldLogs = true
+		}
 		if !isOutdated && !hasReturned {
 			content += formatUUID(previous.Incarnation) + "\n"
 		}
 		if err := WriteAtomic(s.opts.FS, path, []byte(content)); err != nil {
+			removeErr := s.opts.FS.RemoveAll(path)
 			d.logger.Warn("failed to record the broker incarnation; a restore of this directory may go undetected",
-				"dir", d.path, "error", errors.Join(err, s.opts.FS.RemoveAll(path)))
+				"dir", d.path, "error", errors.Join(err, removeErr))
 		}
 	}
 	return outdated, hasOldLogs

@@ -177,7 +177,8 @@ func InspectBatches(f vfs.File, from, maxBytes int64, fn func(b InspectedBatch) 
 		h, b, err := r.next()
 		valid := err == nil
 		if errors.Is(err, errChecksum) {
-			if b, err = r.peek(h.size); err != nil {
+			b, err = r.peek(h.size)
+			if err != nil {
 				return pos, err
 			}
 			r.position = h.endPosition()

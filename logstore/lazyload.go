@@ -97,6 +97,12 @@ func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config, r Redundan
 	return l
 }
 
+// loadLog loads the log in the directory name of d. The outcomes are:
+//
+//   - The log is intact, or has only corrupt ranges, and is online.
+//   - It is damaged and r allows a salvage. It is then salvaged and loaded again.
+//   - Its contents prevent loading. It is returned offline, with a loadFailure.
+//   - Any other error takes d offline. The result is nil, as for a directory that is already offline.
 func (s *Store) loadLog(
 	d *logDir, tp TopicPartition, name string, c checkpointState, config Config, r Redundancy,
 ) *Log {
@@ -105,7 +111,9 @@ func (s *Store) loadLog(
 	}
 	// Also allow offset gaps in a compacted topic's log that has no checkpoint entries, as happens
 	// if the log was stray or copied, or if the checkpoint files were deleted.
-	c.compacted = c.compacted || config.CleanupCompact && c.recoveryPoint == 0
+	if config.CleanupCompact && c.recoveryPoint == 0 {
+		c.compacted = true
+	}
 	l := s.newLog(tp, filepath.Join(d.path, name), d, config)
 	l.cleanedTo.Store(c.cleanedTo)
 	loader := &logLoader{Log: l, checkpoint: c, replicas: r}
@@ -113,19 +121,23 @@ func (s *Store) loadLog(
 	if err == nil {
 		err = loader.open()
 	}
-	isDamaged := isContentError(err) || errors.Is(err, errOffsetGap) || err == nil && l.corruption.first() != nil
+	hasCorruptRange := err == nil && l.corruption.first() != nil
+	isDamaged := hasCorruptRange || isContentError(err) || errors.Is(err, errOffsetGap)
 	if r.MaySalvage && isDamaged && l.epochs != nil {
-		if err = loader.salvage(err); err == nil || errors.Is(err, ErrDiskFull) {
+		err = loader.salvage(err)
+		if err == nil || errors.Is(err, ErrDiskFull) {
 			l.closeFiles()
 			r.MaySalvage = false
 			lacksSpace := err != nil && l.salvageBytes > d.space.forSetAside.Load()
-			if l = s.loadLog(d, tp, name, loader.checkpoint, config, r); l != nil && lacksSpace {
+			l = s.loadLog(d, tp, name, loader.checkpoint, config, r)
+			if l != nil && lacksSpace {
 				l.salvageBytes = loader.salvageBytes
 			}
 			return l
 		}
 	}
-	if (r.HasCompletePeer || l.env.confinesReadErrors()) && vfs.IsUnreadable(err) {
+	confinesReadError := r.HasCompletePeer || l.env.confinesReadErrors()
+	if confinesReadError && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
 	}
 	var corrupt *CorruptError
@@ -155,15 +167,24 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 		return
 	}
 	c := l.Condition()
-	canSalvage := r.MaySalvage && (c.IsCorrupt || c.Corruption != nil) && !c.IsUnreadable
-	mayLoad := c.ReliesOnPeer && (!r.HasCompletePeer || r.IsOutOfSync)
-	if !canSalvage && !mayLoad || l.Close() != nil {
+	isDamaged := c.IsCorrupt || c.Corruption != nil
+	canSalvage := r.MaySalvage && isDamaged && !c.IsUnreadable
+	canRelyOnPeer := r.HasCompletePeer && !r.IsOutOfSync
+	mayLoad := c.ReliesOnPeer && !canRelyOnPeer
+	if !canSalvage && !mayLoad {
+		return
+	}
+	if err := l.Close(); err != nil {
 		return
 	}
 	state := checkpointState{
-		recoveryPoint: l.recoveryPoint.Load(), logStart: l.logStart.Load(), highWatermark: l.highWatermark.Load(),
-		cleanShutdown: !c.IsCorrupt, writesIntact: true,
-		compacted: l.cleanedTo.Load() >= 0, cleanedTo: l.cleanedTo.Load(),
+		recoveryPoint: l.recoveryPoint.Load(),
+		logStart:      l.logStart.Load(),
+		highWatermark: l.highWatermark.Load(),
+		cleanShutdown: !c.IsCorrupt,
+		writesIntact:  true,
+		compacted:     l.cleanedTo.Load() >= 0,
+		cleanedTo:     l.cleanedTo.Load(),
 	}
 	if l.loadFailure != nil {
 		state = l.loadFailure.state
@@ -181,9 +202,11 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 // hold checkpointMu.
 func (s *Store) preserveCheckpointEntries(d *logDir, name string, offsets map[TopicPartition]int64) {
 	for tp, offset := range d.checkpoints[name] {
-		f, u := s.futures[tp], s.unloaded[tp]
+		f := s.futures[tp]
+		u := s.unloaded[tp]
 		isUnloadedFuture := f != nil && f.logDir == d && f.log == nil
-		if isUnloadedFuture || u != nil && u.logDir == d || s.missing[tp] == d {
+		isUnloaded := u != nil && u.logDir == d
+		if isUnloadedFuture || isUnloaded || s.missing[tp] == d {
 			offsets[tp] = offset
 		}
 	}

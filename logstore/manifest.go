@@ -72,9 +72,11 @@ func (m *manifest) startWithinSegments() int64 {
 // parseManifest returns nil if data is not an intact manifest.
 func parseManifest(data []byte) *manifest {
 	line, sum, _ := bytes.Cut(data, []byte("\n"))
+	if string(sum) != fmt.Sprintf("%08x\n", crc32.Checksum(line, castagnoli)) {
+		return nil
+	}
 	m := new(manifest)
-	if string(sum) != fmt.Sprintf("%08x\n", crc32.Checksum(line, castagnoli)) ||
-		json.Unmarshal(line, m) != nil || len(m.Segments) == 0 {
+	if err := json.Unmarshal(line, m); err != nil || len(m.Segments) == 0 {
 		return nil
 	}
 	return m
@@ -132,7 +134,10 @@ func (l *Log) removeManifest() error {
 func (l *Log) saveManifest() error {
 	// A standalone log is the metadata log, which is read entirely at startup. A future log
 	// gets its manifest when it becomes the current log.
-	if l.env.standalone || l.checkOnline() != nil || l.leo.Load() == 0 || l.path().isFuture() {
+	if l.env.standalone || l.path().isFuture() {
+		return nil
+	}
+	if l.checkOnline() != nil || l.leo.Load() == 0 {
 		return nil //nolint:nilerr // A failed log keeps its last manifest.
 	}
 	l.manifest.current.Store(true)
@@ -163,7 +168,8 @@ func (l *Log) buildManifest() (*manifest, error) {
 		} else if segments[i+1].base <= flushed && s.refilledEnd.Load() == 0 {
 			var err error
 			entry.Size = s.size.Load()
-			if entry.MaxTimestamp, err = s.largestTimestamp(); err != nil && !isContentError(err) {
+			entry.MaxTimestamp, err = s.largestTimestamp()
+			if err != nil && !isContentError(err) {
 				return nil, err
 			}
 			entry.OffsetsChecksum, err = l.manifestOffsetsChecksum(s, segments[i+1].base)

@@ -82,7 +82,9 @@ func (s *mapShard) find(high, low uint64) *mapSlot {
 		if i == len(s.slots) {
 			i = 0
 		}
-		if slot := &s.slots[i]; slot.next == 0 || slot.high == high && slot.low == low {
+		slot := &s.slots[i]
+		hasHash := slot.high == high && slot.low == low
+		if slot.next == 0 || hasHash {
 			return slot
 		}
 	}

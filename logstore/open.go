@@ -42,7 +42,8 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger, clock: o.Clock}
 	l := newLog(o.TopicPartition, o.Dir, disk, newFileCache(o.FS, 0), newStandaloneEnv(), o.Config)
 	l.topicID = o.TopicID
-	if err := (&logLoader{Log: l, checkpoint: checkpointState{cleanShutdown: !o.Recover}}).open(); err != nil {
+	loader := &logLoader{Log: l, checkpoint: checkpointState{cleanShutdown: !o.Recover}}
+	if err := loader.open(); err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
 	}

@@ -71,7 +71,9 @@ func checkOwnsDir(fsys vfs.FS, topicID UUID, path string) error {
 	if err := checkExactName(fsys, path); err != nil {
 		return err
 	}
-	if info, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+	info, err := fsys.Stat(path)
+	isFile := err == nil && !info.IsDir()
+	if isFile || errors.Is(err, fs.ErrNotExist) {
 		return unusableNameError(path, "a file or broken symbolic link has this name")
 	}
 	id, err := readPartitionMetadata(fsys, path)
@@ -138,7 +140,10 @@ func (l *Log) renameWhenIdle(location *logLocation, to string) (string, error) {
 				l.logger.Warn("file system cannot rename a directory with open files; waiting for its readers",
 					"dir", location.logDir.path, "error", err)
 			})
-		} else if failures++; failures == busyRenameAttempts {
+			continue
+		}
+		failures++
+		if failures == busyRenameAttempts {
 			return path, err
 		}
 	}

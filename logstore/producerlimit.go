@@ -181,9 +181,10 @@ func (s *producerState) hasCapacity() bool {
 		return true
 	}
 	held := int64(len(s.byID)) * producerEntryBytes
-	return l.account.Admits(held, producerEntryBytes) && !l.shares.anyMatches(s.partition, func(f *followerShare) bool {
+	isFull := func(f *followerShare) bool {
 		return !l.account.AdmitsOnFollower(f.leaders, f.bytes, held, producerEntryBytes)
-	})
+	}
+	return l.account.Admits(held, producerEntryBytes) && !l.shares.anyMatches(s.partition, isFull)
 }
 
 // rejectProducer counts and logs the rejection of a new producer, and returns a wrapped ErrProducerLimit.
@@ -203,9 +204,7 @@ func (s *producerState) rejectProducer() error {
 func (s *producerState) sweepIdle() {
 	l := s.limit
 	now := max(l.clock.Now().Sub(l.start), 1) // Zero means that the entry was written since.
-	isHalfFull := func(f *followerShare) bool { return f.bytes > l.account.FollowerLimit(f.leaders)/2 }
-	isUnderPressure := len(s.byID) > minRetainedProducers &&
-		(l.account.Used() > l.account.Limit()/2 || l.shares.anyMatches(s.partition, isHalfFull))
+	isUnderPressure := len(s.byID) > minRetainedProducers && l.isHalfFull(s.partition)
 	expired := s.removeEntries(func(p *producerEntry) bool {
 		if p.idleSince == 0 {
 			p.idleSince = now
@@ -216,6 +215,16 @@ func (s *producerState) sweepIdle() {
 		l.record(&l.expired, s, expired, "expiring producer IDs that have been idle for the retry window, to stay "+
 			"within the memory budget; a later retry would be appended again")
 	}
+}
+
+// isHalfFull reports whether this node or a follower of the partition uses more than half of its limit.
+func (l *producerLimit) isHalfFull(tp TopicPartition) bool {
+	if l.account.Used() > l.account.Limit()/2 {
+		return true
+	}
+	return l.shares.anyMatches(tp, func(f *followerShare) bool {
+		return f.bytes > l.account.FollowerLimit(f.leaders)/2
+	})
 }
 
 // eviction describes the entries that a log has evicted because of their record timestamps.
@@ -271,7 +280,9 @@ func (s *producerState) admitReplicated(batches []byte) error {
 		return nil
 	}
 	s.shedEntries()
-	if !l.account.IsExhausted() || 2*int64(len(s.byID))*l.largeLogs.Load()*producerEntryBytes < l.account.Used() {
+	held := int64(len(s.byID)) * producerEntryBytes
+	isFarBelowAverage := 2*held*l.largeLogs.Load() < l.account.Used()
+	if !l.account.IsExhausted() || isFarBelowAverage {
 		return nil
 	}
 	for len(batches) > 0 {

@@ -135,12 +135,13 @@ func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 // must hold appendMu.
 func (l *Log) publishUnstableTxns() {
 	l.producers.onHighWatermark(l.highWatermark.Load())
-	old, p := l.unstable.Load(), l.producers
-	if old != nil &&
-		len(old.unreplicated)+len(p.unreplicated) == 0 &&
-		len(p.open) > 0 &&
-		old.firstOpenOffset == p.open[0].FirstOffset {
-		return // Common case: the first unstable offset is unchanged.
+	old := l.unstable.Load()
+	p := l.producers
+	if old != nil && len(p.open) > 0 {
+		hasUnreplicated := len(old.unreplicated)+len(p.unreplicated) > 0
+		if !hasUnreplicated && old.firstOpenOffset == p.open[0].FirstOffset {
+			return // Common case: the first unstable offset is unchanged.
+		}
 	}
 	next := p.unstableTxns()
 	switch {
@@ -283,6 +284,8 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 
 // rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below
 // it and replaying later batches. It returns the snapshot's offset, or -1 if none was used.
+// It skips a snapshot that has just been deleted, and deletes one that is corrupt. Without a snapshot,
+// it replays the log from its start offset.
 func (l *Log) rebuildProducerState(
 	state *producerState, segments segmentList, offsets []int64, offset int64,
 ) (snapshot int64, err error) {
@@ -303,7 +306,8 @@ func (l *Log) rebuildProducerState(
 			err = state.restore(data, nowMs)
 		}
 		if err == nil {
-			from, snapshot = snapshotOffset, snapshotOffset
+			from = snapshotOffset
+			snapshot = snapshotOffset
 			break
 		}
 		if errors.Is(err, fs.ErrNotExist) {
@@ -340,20 +344,23 @@ func logInvalidSnapshot(logger *slog.Logger, offset int64, data []byte, err erro
 // reloadProducers rebuilds producer state after a truncation and deletes snapshots beyond the log
 // end offset.
 func (l *Log) reloadProducers() error {
+	defer l.publishUnstableTxns()
+	end := l.leo.Load()
 	offsets, err := l.snapshots().list()
-	if err == nil {
-		err = l.snapshots().remove(offsets, func(snapshotOffset int64) bool { return snapshotOffset <= l.leo.Load() })
+	if err != nil {
+		return err
 	}
-	if n := len(offsets); err == nil && n > 0 && offsets[n-1] > l.leo.Load() {
+	if err := l.snapshots().remove(offsets, func(offset int64) bool { return offset <= end }); err != nil {
+		return err
+	}
+	if n := len(offsets); n > 0 && offsets[n-1] > end {
 		// Deleted snapshots must not reappear after their offsets are reused.
-		err = l.fs.SyncDir(l.path().get())
+		if err := l.fs.SyncDir(l.path().get()); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		l.lastSnapshot = -1
-		err = l.restoreProducers(l.segments(), offsets, l.leo.Load())
-	}
-	l.publishUnstableTxns()
-	return err
+	l.lastSnapshot = -1
+	return l.restoreProducers(l.segments(), offsets, end)
 }
 
 // clearProducers deletes all producer state and snapshots after a full truncation.

@@ -105,7 +105,9 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 	if v := binary.BigEndian.Uint16(data); v != snapshotVersion {
 		return nil, fmt.Errorf("%w: unknown file version %d", errCorruptSnapshot, v)
 	}
-	if stored, computed := binary.BigEndian.Uint32(data[2:]), crc32.Checksum(data[6:], castagnoli); stored != computed {
+	stored := binary.BigEndian.Uint32(data[2:])
+	computed := crc32.Checksum(data[6:], castagnoli)
+	if stored != computed {
 		return nil, fmt.Errorf("%w: checksum mismatch: stored crc %d, computed %d",
 			errCorruptSnapshot, stored, computed)
 	}
@@ -140,10 +142,15 @@ func parseSnapshotEntry(b []byte) producerEntry {
 	u64 := func(pos int) int64 { return int64(binary.BigEndian.Uint64(b[pos:])) }
 	u32 := func(pos int) int32 { return int32(binary.BigEndian.Uint32(b[pos:])) }
 	p := producerEntry{
-		ProducerID: u64(0), Epoch: int16(binary.BigEndian.Uint16(b[8:])),
-		LastTimestamp: u64(26), CoordinatorEpoch: u32(34), TxnFirstOffset: max(u64(38), -1), lastMarkerSeq: -1,
+		ProducerID:       u64(0),
+		Epoch:            int16(binary.BigEndian.Uint16(b[8:])),
+		LastTimestamp:    u64(26),
+		CoordinatorEpoch: u32(34),
+		TxnFirstOffset:   max(u64(38), -1),
+		lastMarkerSeq:    -1,
 	}
-	if last := (batchMetadata{u32(10), u32(22), u64(14), u64(26)}); last.LastOffset >= 0 {
+	last := batchMetadata{LastSequence: u32(10), LastOffset: u64(14), OffsetDelta: u32(22), Timestamp: u64(26)}
+	if last.LastOffset >= 0 {
 		p.addBatch(last)
 	}
 	return p
@@ -155,22 +162,22 @@ func parseOlderBatches(entries []producerEntry, data []byte) error {
 	hasOlder := false
 	for i := range entries {
 		p := &entries[i]
-		if len(data) == 0 ||
-			data[0] >= maxRetainedBatches ||
-			p.count == 0 && data[0] > 0 ||
-			len(data) < 1+int(data[0])*snapshotBatchSize {
+		if !p.acceptsOlderBatches(data) {
 			return fmt.Errorf("%w: invalid older batches for producer %d", errCorruptSnapshot, p.ProducerID)
 		}
-		last, n := p.lastBatch(), int(data[0])
+		last := p.lastBatch()
+		n := int(data[0])
+		data = data[1:]
 		hasOlder = hasOlder || n > 0
 		p.count = 0
-		for data = data[1:]; n > 0; n, data = n-1, data[snapshotBatchSize:] {
+		for range n {
 			p.addBatch(batchMetadata{
 				LastSequence: int32(binary.BigEndian.Uint32(data)),
 				LastOffset:   int64(binary.BigEndian.Uint64(data[4:])),
 				OffsetDelta:  int32(binary.BigEndian.Uint32(data[12:])),
 				Timestamp:    int64(binary.BigEndian.Uint64(data[16:])),
 			})
+			data = data[snapshotBatchSize:]
 		}
 		if last.LastOffset >= 0 {
 			p.addBatch(last)
@@ -180,6 +187,19 @@ func parseOlderBatches(entries []producerEntry, data []byte) error {
 		return fmt.Errorf("%w: invalid trailing section (%d unparsed bytes)", errCorruptSnapshot, len(data))
 	}
 	return nil
+}
+
+// acceptsOlderBatches reports whether data starts with a count that is valid for p, followed by that
+// many batches.
+func (p *producerEntry) acceptsOlderBatches(data []byte) bool {
+	if len(data) == 0 {
+		return false
+	}
+	n := int(data[0])
+	if n > 0 && p.count == 0 {
+		return false // Older batches need a last batch.
+	}
+	return n < maxRetainedBatches && len(data) >= 1+n*snapshotBatchSize
 }
 
 // restore replaces the state with a snapshot, skipping expired producers. On error the state is

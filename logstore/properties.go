@@ -54,7 +54,8 @@ func parseMetaProperties(text string) (metaProperties, error) {
 		return metaProperties{}, fmt.Errorf("%w: %w", errMalformedFile, err)
 	}
 	// A KRaft file whose version is corrupt has no broker.id. Kafka treats a missing version as 0.
-	if (p["version"] == "0" || p["version"] == "") && p["broker.id"] != "" {
+	isVersion0 := p["version"] == "0" || p["version"] == ""
+	if isVersion0 && p["broker.id"] != "" {
 		return metaProperties{}, errZooKeeperMode
 	}
 	if p["version"] != "1" {
@@ -67,7 +68,8 @@ func parseMetaProperties(text string) (metaProperties, error) {
 	}
 	m := metaProperties{ClusterID: p["cluster.id"], NodeID: int32(node)}
 	if id := p["directory.id"]; id != "" {
-		if m.DirectoryID, err = parseUUID(id); err != nil {
+		m.DirectoryID, err = parseUUID(id)
+		if err != nil {
 			return metaProperties{}, fmt.Errorf("directory.id: %w", err)
 		}
 	}
@@ -127,17 +129,22 @@ func parsePartitionMetadata(text string) (UUID, error) {
 	}
 	version := metadataSeparator.Split(lines[0], -1)
 	topic := metadataSeparator.Split(lines[1], -1)
-	if len(version) != 2 || version[0] != "version" || len(topic) != 2 || topic[0] != "topic_id" {
+	hasVersion := len(version) == 2 && version[0] == "version"
+	hasTopicID := len(topic) == 2 && topic[0] == "topic_id"
+	if !hasVersion || !hasTopicID {
 		return UUID{}, fmt.Errorf("%w: expected a version line and a topic_id line, found %q", errMalformedFile, text)
 	}
 	if v, err := strconv.Atoi(version[1]); err != nil || v < 0 {
 		return UUID{}, fmt.Errorf("%w: invalid version %q", errMalformedFile, version[1])
 	}
 	id, err := parseUUID(topic[1])
-	if err == nil && id == (UUID{}) {
-		err = fmt.Errorf("%w: topic id is zero", errMalformedFile)
+	if err != nil {
+		return UUID{}, err
 	}
-	return id, err
+	if id == (UUID{}) {
+		return UUID{}, fmt.Errorf("%w: topic id is zero", errMalformedFile)
+	}
+	return id, nil
 }
 
 // writePartitionMetadata durably writes the topic ID. It must precede the log's first flush.
@@ -168,7 +175,8 @@ func readCleanShutdown(fsys vfs.FS, dir string) (present bool, marker cleanShutd
 		return false, unknown, err
 	}
 	marker = unknown
-	if isValid := json.Unmarshal(data, &marker) == nil && marker.Version == 0; !isValid {
+	isValid := json.Unmarshal(data, &marker) == nil && marker.Version == 0
+	if !isValid {
 		marker = unknown
 	}
 	return true, marker, nil

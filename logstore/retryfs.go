@@ -49,14 +49,24 @@ func (r *retryFS) isAbandoned(path string) bool {
 }
 
 func isExhaustion(err error) bool {
-	return err != nil && (vfs.IsDiskFull(err) || vfs.IsTooManyOpenFiles(err))
+	if err == nil {
+		return false
+	}
+	return vfs.IsDiskFull(err) || vfs.IsTooManyOpenFiles(err)
 }
 
 // do runs op on path until it succeeds or fails with an error that retryable rejects.
+// It does not wait in these cases:
+//
+//   - path is compaction output or the running marker, or is outside the log directories.
+//   - Retries are disabled, as during startup and shutdown. It then uses only the reserve files.
+//   - The directory is offline, or the log is about to be deleted.
 func (r *retryFS) do(path string, retryable func(error) bool, op func() error) error {
 	err := op()
-	if err == nil || !retryable(err) || strings.HasSuffix(path, cleanedSuffix) ||
-		filepath.Base(path) == runningMarkerFile {
+	if err == nil || !retryable(err) {
+		return err
+	}
+	if strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == runningMarkerFile {
 		return err
 	}
 	d := r.dirs.containing(path)
@@ -74,7 +84,10 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 			"dir", d.path, "error", err)
 	}
 	defer d.health.retrying.Add(-1)
-	for err != nil && retryable(err) && r.enabled.Load() && d.failed.Load() == nil {
+	for err != nil && retryable(err) {
+		if !r.enabled.Load() || d.failed.Load() != nil {
+			return err
+		}
 		if r.isAbandoned(path) {
 			return fmt.Errorf("%w: %w", errAbandoned, err)
 		}
@@ -101,8 +114,12 @@ func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File,
 		f, err = r.FS.OpenFile(name, flag, perm)
 		return err
 	})
-	if err != nil || strings.HasSuffix(name, logSuffix) && filepath.Base(filepath.Dir(name)) != metadataLogDir {
+	if err != nil {
 		return f, err
+	}
+	isPartitionSegment := strings.HasSuffix(name, logSuffix) && filepath.Base(filepath.Dir(name)) != metadataLogDir
+	if isPartitionSegment {
+		return f, nil
 	}
 	return &retryFile{f, r}, nil
 }

@@ -210,7 +210,10 @@ func (t *periodicTask) runIfDue(now time.Time) time.Time {
 
 // earlierDeadline returns the earlier of a and b. The zero time means no deadline.
 func earlierDeadline(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() {
+		return b
+	}
+	if !b.IsZero() && b.Before(a) {
 		return b
 	}
 	return a

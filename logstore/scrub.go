@@ -87,9 +87,11 @@ func newScrubTarget(l *Log, size, bytesPerSecond int64, now time.Time) scrubTarg
 	high, low := bits.Mul64(uint64(now.Unix()), uint64(bytesPerSecond))
 	position := int64(bits.Rem64(high, low, uint64(size)))
 	for _, s := range l.segments() {
-		if position -= s.size.Load(); position < 0 {
+		position -= s.size.Load()
+		if position < 0 {
 			if t.next < s.base && s.base < t.end {
-				t.next, t.wrapEnd = s.base, s.base
+				t.next = s.base
+				t.wrapEnd = s.base
 			}
 			break
 		}
@@ -128,7 +130,7 @@ func (k *scrubber) startPass(now time.Time, bytesPerSecond int64) {
 	for _, l := range k.store.Logs() {
 		if size := l.SizeBytes(); size > 0 && l.checkOnline() == nil {
 			k.queue = append(k.queue, newScrubTarget(l, size, bytesPerSecond, now))
-			total = total + size
+			total += size
 		}
 	}
 	k.store.env.integrity.remaining.Store(total)
@@ -204,7 +206,8 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 	largest, err := s.largestTimestamp()
 	// Only an index that ends too early is rebuilt. An entry with the timestamp 0 can look like padding.
 	coversBatches := min(max(indexed, 0), largest) >= r.maxTimestamp
-	if err != nil || indexErr != nil || !r.badIndex && coversBatches {
+	needsRebuild := r.badIndex || !coversBatches
+	if err != nil || indexErr != nil || !needsRebuild {
 		return
 	}
 	l.flushMu.Lock() // Exclude truncation.
@@ -217,7 +220,8 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 	if s == l.segments().active() {
 		return
 	}
-	if err = s.rebuildIndexes(f, s.size.Load()); err == nil {
+	err = s.rebuildIndexes(f, s.size.Load())
+	if err == nil {
 		s.maxTimestamp.Store(timestampUnknown)
 	}
 	l.logger.Warn("rebuilding segment indexes that do not match the batches", "file", f.Name(), "error", err)

@@ -46,7 +46,8 @@ type setAsideFiles struct {
 func (f *setAsideFiles) update(change func(paths []string) []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.paths = slices.Compact(slices.Sorted(slices.Values(change(slices.Clone(f.paths)))))
+	changed := change(slices.Clone(f.paths))
+	f.paths = slices.Compact(slices.Sorted(slices.Values(changed)))
 }
 
 func (f *setAsideFiles) list() []string {
@@ -103,7 +104,8 @@ func (s *Store) deleteDivergedFiles(time.Time) {
 		stamp := strings.TrimPrefix(filepath.Ext(strings.TrimSuffix(path, divergedSuffix)), ".")
 		seconds, err := strconv.ParseInt(stamp, 10, 64)
 		isExpired := s.opts.Clock.Now().Sub(time.Unix(seconds, 0)) >= divergedRetention && s.opts.IsClockTrusted()
-		if err != nil || dir.state() >= DirStalled || !isExpired && !dir.health.full.Load() {
+		isDue := isExpired || dir.health.full.Load()
+		if err != nil || dir.state() >= DirStalled || !isDue {
 			continue
 		}
 		s.scheduler.runInDir(dir, path, func() {
@@ -143,22 +145,26 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	if suffix == setAsideSuffix {
 		l.lossReports().reportEnd(offset, fmt.Errorf("it had to truncate a log that ended at offset %d", l.leo.Load()))
 	}
-	var err error
-	for _, s := range segments[1:] {
-		if s.size.Load() > 0 && err == nil {
-			s.setAsidePath, err = l.setAsidePath(s.base, suffix, s.filePath(logSuffix), 0)
+	later := segments[1:]
+	defer func() {
+		for _, s := range later {
+			if s.log.isRemoved() {
+				l.env.aside.add(s.setAsidePath)
+			}
+			s.setAsidePath = ""
 		}
-	}
-	if err == nil {
-		err = l.truncateToLocked(offset)
-	}
-	for _, s := range segments[1:] {
-		if s.log.isRemoved() {
-			l.env.aside.add(s.setAsidePath)
+	}()
+	for _, s := range later {
+		if s.size.Load() == 0 {
+			continue
 		}
-		s.setAsidePath = ""
+		path, err := l.setAsidePath(s.base, suffix, s.filePath(logSuffix), 0)
+		if err != nil {
+			return err
+		}
+		s.setAsidePath = path
 	}
-	return err
+	return l.truncateToLocked(offset)
 }
 
 // setAsidePath returns the file for the records from base onward, which begin at position start of the file
@@ -240,13 +246,7 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 	fsys := l.env.retry.FS
 	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err == nil {
-		buf := make([]byte, min(ioChunkSize, size-start))
-		for position := start; position < size && err == nil; position += int64(len(buf)) {
-			buf = buf[:min(int64(len(buf)), size-position)]
-			if err = readFull(f, buf, position); err == nil {
-				_, err = out.WriteAt(buf, position-start)
-			}
-		}
+		err = copyRange(out, f, start, size)
 		err = errors.Join(err, out.Sync(), out.Close(), fsys.SyncDir(l.logDir().path))
 	}
 	switch {
@@ -257,6 +257,21 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 		return l.handleIOError("setting aside committed records of", err)
 	}
 	l.env.aside.add(path)
+	return nil
+}
+
+// copyRange copies the bytes [start, end) of src to the beginning of dst.
+func copyRange(dst, src vfs.File, start, end int64) error {
+	buf := make([]byte, min(ioChunkSize, end-start))
+	for position := start; position < end; position += int64(len(buf)) {
+		buf = buf[:min(int64(len(buf)), end-position)]
+		if err := readFull(src, buf, position); err != nil {
+			return err
+		}
+		if _, err := dst.WriteAt(buf, position-start); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -28,15 +28,27 @@ type strayLog struct {
 	checkpointState
 }
 
-// resolveDuplicateLogs selects the current log of a partition that exists in two log directories. Unless a move was
-// interrupted, it marks the other as stray. Either they have different topic IDs, or one was created while the other's
-// directory was unavailable. It fails if one is a copy of the other, or if a log with records has no topic ID.
+// newReplacedStrayLog returns a stray log that has no checkpoint entries of its own.
+func newReplacedStrayLog(d *logDir, path string) strayLog {
+	return strayLog{logDir: d, path: path, wasReplaced: true, checkpointState: checkpointState{cleanedTo: -1}}
+}
+
+// resolveDuplicateLogs selects the current log of a partition that exists in two log directories:
+//
+//   - If a move was interrupted, the other log becomes a future log again.
+//   - If one log is an operator's copy of the other, or has records but no topic ID, it fails.
+//   - If one log was started again while the directory of the other was away, it keeps the earlier log.
+//   - Otherwise it keeps the larger log or, if both are empty, the one that has a topic ID.
+//
+// In the last two cases it marks the other log as stray.
 func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedLog) (current *unloadedLog, err error) {
-	if future := s.recoverInterruptedMove(tp, first, second); future == first {
+	switch s.recoverInterruptedMove(tp, first, second) {
+	case first:
 		return second, nil
-	} else if future == second {
+	case second:
 		return first, nil
 	}
+
 	var ids [2]UUID
 	var sizes [2]int64
 	for i, u := range []*unloadedLog{first, second} {
@@ -48,18 +60,24 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 	}
 	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
 	a, b := readFirstHeader(first.logDir, tp), readFirstHeader(second.logDir, tp)
-	hasReturned := ids[0] == ids[1] && (a.wasReplacedBy(b) || b.wasReplacedBy(a))
+	wasRestarted := a.wasReplacedBy(b) || b.wasReplacedBy(a)
+	hasReturned := ids[0] == ids[1] && wasRestarted
 	// A log that was fetched or started again while its directory was away is no copy of the operator's.
 	isCopy := ids[0] == ids[1] && !hasReturned && !ranSeparately(first.logDir, second.logDir)
-	if sizes[0] > 0 && sizes[1] > 0 && (isCopy || idLost[0] || idLost[1]) {
+	isAmbiguous := isCopy || idLost[0] || idLost[1]
+	if isAmbiguous && min(sizes[0], sizes[1]) > 0 {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy",
 			tp, first.logDir.path, second.logDir.path)
 	}
 	current = first
 	duplicate := second
 	currentIDLost := idLost[0]
-	// Keep the log of an earlier disk, or else the larger log or, if both are empty, the one that has a topic ID.
-	if hasReturned && b.wasReplacedBy(a) || !hasReturned && (sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0]) {
+	firstIsEmptyWithoutID := sizes[0] == 0 && idLost[0]
+	keepsSecond := sizes[1] > sizes[0] || firstIsEmptyWithoutID
+	if hasReturned {
+		keepsSecond = b.wasReplacedBy(a)
+	}
+	if keepsSecond {
 		current = second
 		duplicate = first
 		currentIDLost = idLost[1]
@@ -80,13 +98,14 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 	}
 	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray",
 		"partition", tp.String(), "kept", current.logDir.path, "stray", stray)
-	if reports := s.env.lossReports(duplicate.logDir, tp, ids[0]); hasReturned {
+	reports := s.env.lossReports(duplicate.logDir, tp, ids[0])
+	if hasReturned {
 		reports.write(0, lostWhileReplaced, fmt.Errorf("these records are kept in %s", stray))
 	} else if ids[0] == ids[1] && min(sizes[0], sizes[1]) == 0 { // The empty log has reported a loss that is undone.
 		reports.remove(setAsideStem(duplicate.logDir, tp, ids[0], 0) + lossSuffix)
 	}
 	s.strays.updateCandidates(tp, func(logs []strayLog) []strayLog {
-		return append(logs, strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
+		return append(logs, strayLog{logDir: duplicate.logDir, path: stray, checkpointState: duplicate.checkpointState})
 	})
 	return current, nil
 }
@@ -94,19 +113,24 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 // wasReplacedBy reports whether the log whose first batch is next has started again without the log whose first batch
 // is h. Of two copies of one log, none has a higher leader epoch at the same or a lower offset.
 func (h *batchHeader) wasReplacedBy(next batchHeader) bool {
-	return h.magic == 2 && next.magic == 2 && next.baseOffset <= h.baseOffset && next.epoch > h.epoch
+	haveEpochs := h.magic == 2 && next.magic == 2
+	return haveEpochs && next.baseOffset <= h.baseOffset && next.epoch > h.epoch
 }
 
 // readFirstHeader returns the first batch header of an unloaded log, or the zero value after an error.
 func readFirstHeader(d *logDir, tp TopicPartition) (h batchHeader) {
 	dir := filepath.Join(d.path, tp.dirName())
 	entries, _ := d.fs.ReadDir(dir)
-	if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == logSuffix }); i >= 0 {
-		if f, err := d.fs.OpenFile(filepath.Join(dir, entries[i].Name()), os.O_RDONLY, 0); err == nil {
-			h, _ = readHeaderAt(f, 0)
-			_ = f.Close() // The file is only read.
-		}
+	i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == logSuffix })
+	if i < 0 {
+		return h
 	}
+	f, err := d.fs.OpenFile(filepath.Join(dir, entries[i].Name()), os.O_RDONLY, 0)
+	if err != nil {
+		return h
+	}
+	h, _ = readHeaderAt(f, 0)
+	_ = f.Close() // The file is only read.
 	return h
 }
 
@@ -115,11 +139,11 @@ func readFirstHeader(d *logDir, tp TopicPartition) (h batchHeader) {
 func readTopicIDAndSize(fsys vfs.FS, dir string) (id UUID, size int64, err error) {
 	id, err = readPartitionMetadata(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
-		id, err = UUID{}, nil
+		id = UUID{}
+	} else if err != nil {
+		return id, 0, err
 	}
-	if err == nil {
-		size, err = logSizeOnDisk(fsys, dir)
-	}
+	size, err = logSizeOnDisk(fsys, dir)
 	return id, size, err
 }
 
@@ -148,19 +172,22 @@ func (s *Store) RestoreStray(tp TopicPartition, topicID UUID) error {
 	}
 	s.strayMu.Lock()
 	defer s.strayMu.Unlock()
-	if err := s.restoreStray(tp, topicID, strays); err != nil {
+	if err := s.restoreLargestStray(tp, topicID, strays); err != nil {
 		return err // Keep the strays so that the next call checks them again.
 	}
 	s.strays.updateCandidates(tp, func([]strayLog) []strayLog { return nil })
 	return nil
 }
 
-func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog) error {
+// restoreLargestStray implements RestoreStray. It does nothing if the current log is offline or has
+// records, or if no stray log has records of the topic. The caller holds strayMu.
+func (s *Store) restoreLargestStray(tp TopicPartition, topicID UUID, strays []strayLog) error {
 	l := s.Log(tp)
 	if l == nil && s.Unloaded(tp) {
 		return nil // The log's directory is offline.
 	}
-	if l != nil && (l.checkOnline() != nil || l.LogEndOffset() > 0) {
+	isReplaceable := l == nil || l.isOnlineAndEmpty()
+	if !isReplaceable {
 		return nil
 	}
 	best, err := s.strays.largestStray(strays, topicID)
@@ -204,6 +231,8 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 	return nil
 }
 
+func (l *Log) isOnlineAndEmpty() bool { return l.checkOnline() == nil && l.LogEndOffset() == 0 }
+
 // largestStray returns the largest stray log with the given topic ID, or nil. An unreadable stray
 // log is an error because it could be the largest.
 func (s *StrayLogs) largestStray(strays []strayLog, topicID UUID) (best *strayLog, err error) {
@@ -221,7 +250,8 @@ func (s *StrayLogs) largestStray(strays []strayLog, topicID UUID) (best *strayLo
 			s.logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
 		}
 		if id == topicID && size > maxSize {
-			best, maxSize = &strays[i], size
+			best = &strays[i]
+			maxSize = size
 		}
 	}
 	return best, nil
@@ -233,7 +263,8 @@ func (s *StrayLogs) largestStray(strays []strayLog, topicID UUID) (best *strayLo
 func (s *Store) detectMissingLogs() {
 	for _, d := range s.logDirs {
 		for tp := range d.checkpoints[highWatermarkFile] {
-			if d.checkOnline() == nil && s.unloaded[tp] == nil && s.futures[tp] == nil && !d.deletedOrStray[tp] {
+			hasDirectory := s.unloaded[tp] != nil || s.futures[tp] != nil || d.deletedOrStray[tp]
+			if !hasDirectory && d.checkOnline() == nil {
 				s.missing[tp] = d
 			}
 		}
@@ -342,7 +373,8 @@ func (s *Store) Strays() *StrayLogs { return s.strays }
 func (s *StrayLogs) updateCandidates(tp TopicPartition, update func([]strayLog) []strayLog) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.candidates[tp] = update(slices.Clone(s.candidates[tp])); len(s.candidates[tp]) == 0 {
+	s.candidates[tp] = update(slices.Clone(s.candidates[tp]))
+	if len(s.candidates[tp]) == 0 {
 		delete(s.candidates, tp)
 	}
 }
@@ -359,7 +391,7 @@ func (s *StrayLogs) recordStray(d *logDir, tp TopicPartition, path string, c Con
 	s.mu.Lock()
 	s.paths[tp] = append(s.paths[tp], path)
 	if c.HasValidEnd {
-		s.candidates[tp] = append(s.candidates[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
+		s.candidates[tp] = append(s.candidates[tp], newReplacedStrayLog(d, path))
 	}
 	s.mu.Unlock()
 	if !c.HasValidEnd {
@@ -411,7 +443,7 @@ func (s *StrayLogs) discoverStray(d *logDir, tp TopicPartition, path string) {
 		return
 	}
 	d.deletedOrStray[tp] = true
-	s.candidates[tp] = append(s.candidates[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
+	s.candidates[tp] = append(s.candidates[tp], newReplacedStrayLog(d, path))
 	s.paths[tp] = append(s.paths[tp], path)
 }
 
@@ -423,11 +455,12 @@ func (s *StrayLogs) End(tp TopicPartition, topicID UUID) (end int64) {
 	s.mu.Unlock()
 	for _, path := range paths {
 		id, size, err := readTopicIDAndSize(s.fs, path)
+		mayBelongToTopic := id == topicID || id == UUID{}
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // Operators can delete stray logs at any time.
 		case err != nil:
 			return math.MaxInt64
-		case size > 0 && (id == topicID || id == UUID{}):
+		case size > 0 && mayBelongToTopic:
 			end = max(end, readValidEnd(s.fs, path))
 		}
 	}
@@ -436,10 +469,13 @@ func (s *StrayLogs) End(tp TopicPartition, topicID UUID) (end int64) {
 
 // readValidEnd returns the offset in the validEndFile of dir, or math.MaxInt64 if it is missing or invalid.
 func readValidEnd(fsys vfs.FS, dir string) int64 {
-	data, readErr := fsys.ReadFile(filepath.Join(dir, validEndFile))
+	data, err := fsys.ReadFile(filepath.Join(dir, validEndFile))
+	if err != nil {
+		return math.MaxInt64
+	}
 	digits, isComplete := strings.CutSuffix(string(data), "\n")
 	end, err := strconv.ParseInt(digits, 10, 64)
-	if readErr != nil || err != nil || !isComplete || end < 0 {
+	if err != nil || !isComplete || end < 0 {
 		return math.MaxInt64
 	}
 	return end

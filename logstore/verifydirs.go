@@ -132,7 +132,8 @@ func (s *dirIdentity) scanDir(d *logDir) error {
 			d.markOffline(err)
 			return nil
 		}
-		if d.scan.empty = !slices.ContainsFunc(entries, isDataEntry); d.scan.empty {
+		d.scan.empty = !slices.ContainsFunc(entries, isDataEntry)
+		if d.scan.empty {
 			return nil
 		}
 	}
@@ -378,8 +379,8 @@ func (s *dirIdentity) format() error {
 			s.syncAncestors(d.path)
 		} else if d.scan.identityRestored {
 			// After a failure, the next start uses the copy again.
-			d.logger.Warn("restoring a damaged meta.properties from its copy",
-				"dir", d.path, "error", m.write(s.opts.FS, d.path, s.opts.Clock.Now()))
+			err := m.write(s.opts.FS, d.path, s.opts.Clock.Now())
+			d.logger.Warn("restoring a damaged meta.properties from its copy", "dir", d.path, "error", err)
 		}
 		d.id = m.DirectoryID
 	}
