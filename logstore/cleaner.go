@@ -229,10 +229,10 @@ func (k *cleaner) recordFailure(l *Log, err error) {
 	case err == nil, l.checkOnline() != nil:
 	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved):
 		k.aborted[l] = true
-		cleanerLogger(l.logger).Info("compaction was aborted", "error", err)
+		l.cleanerLogger().Info("compaction was aborted", "error", err)
 	default:
 		l.uncleanable.Store(true)
-		cleanerLogger(l.logger).Error("compaction failed; partition is uncleanable until restart", "error", err)
+		l.cleanerLogger().Error("compaction failed; partition is uncleanable until restart", "error", err)
 	}
 }
 
@@ -270,7 +270,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 	}
 	run.isClockSuspect = !l.env.isClockTrusted()
 	if c.checkpointInvalid {
-		cleanerLogger(l.logger).Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty",
+		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty",
 			"logEndOffset", l.leo.Load())
 	}
 	if err := run.run(); err != nil {
@@ -280,7 +280,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 		return run.result, l.handleCompactionError(err)
 	}
 	r := run.result
-	cleanerLogger(l.logger).Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
+	l.cleanerLogger().Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
 		"bytesAfter", r.BytesAfter, "took", r.Elapsed)
 	return r, nil
 }
@@ -316,7 +316,5 @@ func (k *cleaner) throttle(n int) error {
 	}
 }
 
-// cleanerLogger returns the logger for the compaction of a log, given the log's own.
-func cleanerLogger(logger *slog.Logger) *slog.Logger {
-	return logger.With(loggers.Key, loggers.LogCleaner)
-}
+// cleanerLogger returns the logger for the compaction of l.
+func (l *Log) cleanerLogger() *slog.Logger { return l.logger.With(loggers.Key, loggers.LogCleaner) }

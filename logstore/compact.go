@@ -394,7 +394,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 		return fmt.Errorf("writing cleaned segment: %w", err)
 	}
 	if w.skippedHorizons > 0 {
-		cleanerLogger(c.log.logger).Warn("retaining tombstones because recompression would inflate their batches",
+		c.log.cleanerLogger().Warn("retaining tombstones because recompression would inflate their batches",
 			"batches", w.skippedHorizons)
 	}
 	// Retention falls back to the modification time, which compaction must not renew.

@@ -100,7 +100,7 @@ func (l *Log) discardCleaned(c *cleanedSegment) {
 	s.log.close()
 	for _, suffix := range segmentSuffixes {
 		if err := l.fs.Remove(s.filePath(suffix + cleanedSuffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			cleanerLogger(l.logger).Warn("failed to remove incomplete cleaned segment", "error", err)
+			l.cleanerLogger().Warn("failed to remove incomplete cleaned segment", "error", err)
 		}
 	}
 }

@@ -131,7 +131,7 @@ func (l *Log) SkipMissing(offset int64) int64 {
 }
 
 // LostRanges returns the known ranges of l whose records are missing or invalid, in offset order.
-func LostRanges(l *Log) (lost []OffsetRange) {
+func (l *Log) LostRanges() (lost []OffsetRange) {
 	for _, c := range l.corruption.list() {
 		if c.IsMissing() || c.kind == corruptBatches {
 			lost = append(lost, OffsetRange{Start: c.FetchOffset(), End: c.EndOffset})
@@ -143,8 +143,8 @@ func LostRanges(l *Log) (lost []OffsetRange) {
 // Uncleanable reports whether compaction has failed and is not being retried.
 func (l *Log) Uncleanable() bool { return l.uncleanable.Load() }
 
-// MarkCorrupt takes the log offline, so that it is replaced by a copy of another replica.
-func (l *Log) MarkCorrupt(cause error) {
+// MarkUnrepairable takes the log offline, so that it is replaced by a copy of another replica.
+func (l *Log) MarkUnrepairable(cause error) {
 	l.markCorrupt(fmt.Errorf("%w: %w", errUnrepairable, cause))
 }
 

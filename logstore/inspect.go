@@ -214,5 +214,5 @@ func ValidBatchAfter(f vfs.File, position, expected int64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return validBatchAfter(f, position, size, expected, -1)
+	return hasValidBatchAfter(f, position, size, expected, -1)
 }

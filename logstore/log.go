@@ -164,7 +164,7 @@ func (l *Log) handleIOError(op string, cause error) error {
 	case isContentError(cause):
 		l.markCorrupt(err)
 	case vfs.IsUnreadable(cause) && l.env.confinesReadErrors():
-		l.MarkCorrupt(err)
+		l.MarkUnrepairable(err)
 	default:
 		l.logDir().markOffline(err)
 	}

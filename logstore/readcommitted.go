@@ -44,7 +44,7 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 	if err := l.checkOnline(); err != nil {
 		return nil, err
 	}
-	if undecided, err := l.corruption.firstUndecided(from, l.producersAt); undecided < math.MaxInt64 {
+	if undecided, err := l.firstUndecided(from); undecided < math.MaxInt64 {
 		if err != nil {
 			return nil, l.handleReadError(err)
 		}
@@ -71,13 +71,13 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 // firstUndecided returns the first offset of the earliest transaction that may have ended in a missing range after
 // offset from, or math.MaxInt64. Its outcome is unknown until the log is repaired or salvaged.
 // With an error it returns 0, because any transaction may be affected.
-func (c *corruptRanges) firstUndecided(from int64, producersAt func(int64) (*producerState, error)) (int64, error) {
+func (l *Log) firstUndecided(from int64) (int64, error) {
 	first := int64(math.MaxInt64)
-	for _, r := range c.list() {
+	for _, r := range l.corruption.list() {
 		if !r.IsMissing() || r.Offset <= from {
 			continue
 		}
-		state, err := producersAt(r.Offset)
+		state, err := l.producersAt(r.Offset)
 		if err != nil {
 			return 0, err
 		}

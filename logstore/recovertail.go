@@ -109,7 +109,7 @@ func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
 	var found bool
 	var err error
 	if t.position < t.size {
-		found, err = validBatchAfter(t.f, t.position, t.size, t.offset, t.epoch)
+		found, err = hasValidBatchAfter(t.f, t.position, t.size, t.offset, t.epoch)
 		if err != nil {
 			return err
 		}
@@ -136,13 +136,13 @@ func (s *segment) containsValidBatch(t segmentTail) (bool, error) {
 		return false, err
 	}
 	defer s.log.release()
-	return validBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
+	return hasValidBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
 }
 
 var errOffsetGap = errors.New("offset gap before the next segment")
 
-// validBatchAfter reports whether nextValidBatch finds a batch, which rules out a torn tail.
-func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
+// hasValidBatchAfter reports whether nextValidBatch finds a batch, which rules out a torn tail.
+func hasValidBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
 	next, err := nextValidBatch(f, position, end, expected, epoch)
 	return next >= 0, err
 }

@@ -132,7 +132,7 @@ func (l *Log) AcceptLoss(end int64, canSalvage bool) error {
 	if start >= end {
 		return nil
 	}
-	if undecided, _ := l.corruption.firstUndecided(-1, l.producersAt); canSalvage && undecided < math.MaxInt64 {
+	if undecided, _ := l.firstUndecided(-1); canSalvage && undecided < math.MaxInt64 {
 		return nil // The salvage also handles an error.
 	}
 	l.lossReports().reportRange(start, end, errNoIntactRecords)

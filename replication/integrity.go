@@ -127,7 +127,7 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 	result, err := repairLog(p.log, requested.logEndOffset, resp)
 	event := recovery.RepairFetched{LeaderEpoch: requested.leaderEpoch, Result: result}
 	if p.reconcile(event).Has(recovery.DiscardLog) {
-		p.log.MarkCorrupt(corruption)
+		p.log.MarkUnrepairable(corruption)
 		return p.log.CheckOnline()
 	}
 	return err

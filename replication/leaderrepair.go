@@ -62,19 +62,19 @@ func (p *Partition) repairFirstRange(image *metadata.Image) (progresses bool) {
 
 // isLossShared reports whether the log has lost ranges, of which no follower has any part.
 func (p *Partition) isLossShared(image *metadata.Image, leaderEpoch int32) bool {
-	lost := logstore.LostRanges(p.log)
+	lost := p.log.LostRanges()
 	mayHaveCopy := func(r logstore.OffsetRange) bool {
 		start := max(r.Start, p.log.LogStartOffset())
 		position := fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.EpochAt(start - 1), logEndOffset: start}
 		_, lostEnd := p.manager.fetchers.fetchFromFollowers(p, image, position)
 		return lostEnd < r.End
 	}
-	return len(lost) > 0 && !slices.ContainsFunc(lost, mayHaveCopy) && slices.Equal(lost, logstore.LostRanges(p.log))
+	return len(lost) > 0 && !slices.ContainsFunc(lost, mayHaveCopy) && slices.Equal(lost, p.log.LostRanges())
 }
 
 // skipLostRanges returns the first offset from offset onward that is not in a lost range of log.
 func skipLostRanges(log *logstore.Log, offset int64) int64 {
-	for _, r := range logstore.LostRanges(log) {
+	for _, r := range log.LostRanges() {
 		if r.Start <= offset && offset < r.End {
 			offset = r.End
 		}

@@ -33,7 +33,7 @@ func (p *Partition) checkLeaderHasLostEpoch(position fetchPosition, divergingEpo
 		return nil
 	}
 	err := fmt.Errorf("%w: the log has leader epoch %d, which the leader lacks", errLostEpoch, position.lastEpoch)
-	p.log.MarkCorrupt(err)
+	p.log.MarkUnrepairable(err)
 	return err
 }
 

@@ -89,7 +89,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 			// Recovery accepted a last batch whose leader epoch is corrupt.
 			err = fmt.Errorf("log has leader epoch %d, but the current leader epoch is %d",
 				p.position.lastEpoch, p.leaderEpoch)
-			p.p.log.MarkCorrupt(err)
+			p.p.log.MarkUnrepairable(err)
 		}
 		l.f.requeuePartition(p, err)
 	}

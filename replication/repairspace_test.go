@@ -44,7 +44,7 @@ func TestReplacedLogWaitsForDiskSpace(t *testing.T) {
 		return p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, 0), 1, 0)
 	}
 	require.NoError(t, replicate(), "an intact follower may use the space")
-	n.Partition("t", 0).Log().MarkCorrupt(errors.New("test"))
+	n.Partition("t", 0).Log().MarkUnrepairable(errors.New("test"))
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2}})
 	require.ErrorIs(t, replicate(), logstore.ErrNoRepairSpace)
 	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
