@@ -69,12 +69,14 @@ type StrayTotal struct {
 
 // MarkReassigned is like MarkStray for a log whose partition exists but has no replica on this
 // broker. It records that in the directory's name; see diskusage.StrayLog.Reassigned.
-func (s *Store) MarkReassigned(tp TopicPartition) error { return s.markStray(tp, reassignedDirSuffix) }
+func (s *Store) MarkReassigned(tp TopicPartition) error {
+	return s.markStrayWithSuffix(tp, reassignedDirSuffix)
+}
 
 // MarkReplicaLost is like MarkStray for a log whose replica is missing from the cluster metadata although it
 // was neither deleted nor reassigned. It records that in the directory's name; see StrayTotal.ReplicaLost.
 func (s *Store) MarkReplicaLost(tp TopicPartition) error {
-	return s.markStray(tp, replicaLostDirSuffix)
+	return s.markStrayWithSuffix(tp, replicaLostDirSuffix)
 }
 
 // DiskUsage describes the log directory with the given path. It returns an error if the directory is
@@ -162,7 +164,8 @@ func (d *logDir) listInactiveLogs(scanTime time.Duration) (diskusage.Dir, error)
 			usage.DeletingBytes += l.Bytes
 			continue
 		}
-		if l.Reassigned && l.End == nil && !l.unreadable && scanTime > 0 {
+		needsEnd := l.Reassigned && l.End == nil && !l.unreadable
+		if needsEnd && scanTime > 0 {
 			l.unreadable = d.scanEnd(l, start.Add(scanTime)) != nil
 		}
 		usage.Strays = append(usage.Strays, l.StrayLog)
@@ -242,7 +245,8 @@ func (d *logDir) scanEnd(l *inactiveLog, deadline time.Time) error {
 		if err := d.scanNextSegment(l, deadline); !errors.Is(err, io.EOF) {
 			return err
 		}
-		l.segments, l.position = l.segments[1:], 0
+		l.segments = l.segments[1:]
+		l.position = 0
 	}
 	l.End = new(l.scanned)
 	return nil
@@ -281,7 +285,10 @@ func (d *logDir) scanNextSegment(l *inactiveLog, deadline time.Time) error {
 // addTimestamp updates the log's largest timestamp. A timestamp that is not positive makes it unknown.
 func (l *inactiveLog) addTimestamp(timestamp int64) {
 	l.scanned.MaxTimestamp = max(l.scanned.MaxTimestamp, timestamp)
-	if l.lacksTimestamp = l.lacksTimestamp || timestamp <= 0; l.lacksTimestamp {
+	if timestamp <= 0 {
+		l.lacksTimestamp = true
+	}
+	if l.lacksTimestamp {
 		l.scanned.MaxTimestamp = 0
 	}
 }

@@ -108,7 +108,8 @@ func (l *Log) saveLogStart() error {
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	start, d := l.logStart.Load(), l.logDir()
+	start := l.logStart.Load()
+	d := l.logDir()
 	if err := l.saveManifest(); err != nil {
 		return err
 	}

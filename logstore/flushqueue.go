@@ -136,7 +136,8 @@ func (q *flushQueue) checkRunning(interval time.Duration) (age time.Duration) {
 
 // run performs one flush. It calls the listener last, because that may send responses to slow clients.
 func (q *flushQueue) run(f queuedFlush) {
-	l, r := f.log, &f.log.flushRequest
+	l := f.log
+	r := &l.flushRequest
 	r.mu.Lock()
 	r.pending = false
 	r.mu.Unlock()
@@ -158,7 +159,9 @@ func (q *flushQueue) run(f queuedFlush) {
 	r.mu.Lock()
 	listener := r.listener
 	// A roll during the flush keeps the recovery point low, so no new request need have arrived.
-	if r.active = r.pending || err == nil && l.NeedsFlush(l.leo.Load()); r.active {
+	isIncomplete := err == nil && l.NeedsFlush(l.leo.Load())
+	r.active = r.pending || isIncomplete
+	if r.active {
 		l.logDir().flushes.add(l) // The log may have moved to another directory.
 	}
 	r.mu.Unlock()

@@ -32,7 +32,8 @@ func (e epochEntries) assign(epoch int32, offset int64) epochEntries {
 		return e
 	}
 	keep := len(e)
-	for keep > 0 && (e[keep-1].Epoch >= epoch || e[keep-1].StartOffset >= offset) {
+	isReplaced := func(x epochEntry) bool { return x.Epoch >= epoch || x.StartOffset >= offset }
+	for keep > 0 && isReplaced(e[keep-1]) {
 		keep--
 	}
 	return append(slices.Clone(e[:keep]), epochEntry{epoch, offset})

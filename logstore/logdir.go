@@ -103,7 +103,9 @@ func (dirs dirList) containing(path string) (found *logDir) {
 	for _, d := range dirs {
 		// A prefix is no test, because the paths in the directory "." lack it.
 		relative, err := filepath.Rel(d.path, path)
-		if err == nil && filepath.IsLocal(relative) && (found == nil || len(d.path) > len(found.path)) {
+		containsPath := err == nil && filepath.IsLocal(relative)
+		isInnermost := found == nil || len(d.path) > len(found.path)
+		if containsPath && isInnermost {
 			found = d
 		}
 	}
@@ -122,7 +124,8 @@ func (dirs dirList) splitByStall() (responsive, stalled []*logDir) {
 	isPrompt := func(d *logDir) bool { return !d.mayBlock() }
 	toleratesOverdue := slices.ContainsFunc(dirs, isStalled) && !slices.ContainsFunc(dirs, isPrompt)
 	for _, d := range dirs {
-		if isStalled(d) || d.mayBlock() && !toleratesOverdue {
+		countsAsStalled := d.mayBlock() && !toleratesOverdue
+		if isStalled(d) || countsAsStalled {
 			stalled = append(stalled, d)
 		} else {
 			responsive = append(responsive, d)

@@ -71,7 +71,8 @@ func (p *producerEntry) lastBatch() batchMetadata {
 
 func (p *producerEntry) setEpoch(epoch int16) {
 	if p.Epoch != epoch {
-		p.Epoch, p.count = epoch, 0
+		p.Epoch = epoch
+		p.count = 0
 	}
 }
 
@@ -192,7 +193,8 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		return staleProducerEpochError(b, currentEpoch)
 	}
 	// A rejected producer aborts its transaction, and that marker must not admit its next attempt.
-	if r.NeedsAdmission && (p == nil || p.isMarkerOnly) && !s.hasCapacity() {
+	isAdmitted := p != nil && !p.isMarkerOnly
+	if r.NeedsAdmission && !isAdmitted && !s.hasCapacity() {
 		return s.rejectProducer()
 	}
 	if r.Origin == OriginClient {
@@ -244,6 +246,11 @@ func staleProducerEpochError(b protocol.Batch, currentEpoch int16) error {
 		ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), b.ProducerEpoch(), currentEpoch)
 }
 
+// checkSequence returns ErrOutOfOrderSeq unless b starts at a sequence number that p, which may be nil, allows:
+//
+//   - Any number, if the producer is unknown. With transaction version 2 and no entry, only 0.
+//   - 0, in a new producer epoch.
+//   - Otherwise the successor of the last number, which wraps around to 0.
 func checkSequence(b protocol.Batch, p *producerEntry, r AppendOptions) error {
 	first := b.BaseSequence()
 	switch {
@@ -496,7 +503,8 @@ func (s *producerState) reset() {
 	s.shedAbove = 0
 	s.isInSync = false
 	s.setAccounted(0)
-	s.open, s.unreplicated = nil, nil
+	s.open = nil
+	s.unreplicated = nil
 }
 
 // activeProducers returns all producers, sorted by ID.

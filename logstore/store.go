@@ -215,7 +215,9 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	}
 	s.dirs = newDirs(&o, directFS)
 	s.logDirs = s.dirs[:len(o.Dirs)]
-	retry.dirs, retry.files, s.scheduler = s.dirs, s.files, newScheduler(s)
+	retry.dirs = s.dirs
+	retry.files = s.files
+	s.scheduler = newScheduler(s)
 	s.env = &logEnv{
 		retry:            retry,
 		isClockTrusted:   o.IsClockTrusted,
@@ -232,7 +234,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		s.dirs.unlock()
 		return nil, err
 	}
-	s.scrubber.store, s.scrubber.due = s, o.Clock.Now().Add(min(scrubStartDelay, o.Scrub.Interval))
+	s.scrubber.store = s
+	s.scrubber.due = o.Clock.Now().Add(min(scrubStartDelay, o.Scrub.Interval))
 	s.SetScrubConfig(o.Scrub)
 	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
 	if !o.ManualScheduling {

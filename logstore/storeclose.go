@@ -12,17 +12,19 @@ import (
 // logs is offline or fails to close. Pass brokerEpoch -1 if the broker never registered, to keep
 // the previous epoch. Later calls return the first result.
 func (s *Store) Close(brokerEpoch int64) error {
-	s.closeOnce.Do(func() { s.closeErr = s.close(brokerEpoch) })
+	s.closeOnce.Do(func() { s.closeErr = s.shutDown(brokerEpoch) })
 	return s.closeErr
 }
 
-func (s *Store) close(brokerEpoch int64) error {
+// shutDown implements Close.
+func (s *Store) shutDown(brokerEpoch int64) error {
 	if brokerEpoch < 0 {
 		brokerEpoch = s.brokerEpoch.Load()
 	}
 	s.isClosing.Store(true)
 	s.SetRetries(false)
-	s.StopUnlessStalled(s.cleaner.stop, s.scheduler.stop, s.probes.Wait)()
+	stopBackgroundWork := s.StopUnlessStalled(s.cleaner.stop, s.scheduler.stop, s.probes.Wait)
+	stopBackgroundWork()
 	// The process is likely to be killed while it waits for a stalled directory, so that one comes last.
 	responsive, stalled := s.logDirs.splitByStall()
 	errs := s.closeDirs(responsive, brokerEpoch)

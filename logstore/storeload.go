@@ -31,7 +31,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 		d.markOffline(err)
 		return nil
 	}
-	if d.writesIntact = intact; intact && !clean {
+	d.writesIntact = intact
+	if intact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
 	d.mayHaveLostWrites = !clean && !intact && slices.ContainsFunc(d.scan.entries, isPartitionDir)
@@ -60,7 +61,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 		case suffix == "":
 			found := &unloadedLog{logDir: d, checkpointState: d.startupState(tp)}
 			if other := s.unloaded[tp]; other != nil {
-				if found, err = s.resolveDuplicateLogs(tp, found, other); err != nil {
+				found, err = s.resolveDuplicateLogs(tp, found, other)
+				if err != nil {
 					return err
 				}
 				other.logDir.logCount.Add(-1)
@@ -111,9 +113,8 @@ func (d *logDir) readCheckpoints() error {
 		offsets, err := readOffsets(d.fs, path)
 		if errors.Is(err, errMalformedCheckpoint) || vfs.IsUnreadable(err) {
 			d.logger.Warn("ignoring malformed checkpoint file", "file", path, "error", err)
-			offsets, err = map[TopicPartition]int64{}, nil
-		}
-		if err != nil {
+			offsets = map[TopicPartition]int64{}
+		} else if err != nil {
 			return err
 		}
 		d.checkpoints[name] = offsets
@@ -199,9 +200,11 @@ func (s *Store) Delete(tp TopicPartition) error {
 }
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
-func (s *Store) MarkStray(tp TopicPartition) error { return s.markStray(tp, strayDirSuffix) }
+func (s *Store) MarkStray(tp TopicPartition) error {
+	return s.markStrayWithSuffix(tp, strayDirSuffix)
+}
 
-func (s *Store) markStray(tp TopicPartition, suffix string) error {
+func (s *Store) markStrayWithSuffix(tp TopicPartition, suffix string) error {
 	var c Condition
 	s.mu.RLock()
 	if l := s.logs[tp]; l != nil {
@@ -245,7 +248,8 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 	var err error
 	from := filepath.Join(removed.logDir.path, tp.dirName())
 	removed.path, err = renameAside(s.opts.FS, from, removed.path)
-	if err = classifyRenameError(s.opts.FS, from, err); errors.Is(err, ErrUnusableName) {
+	err = classifyRenameError(s.opts.FS, from, err)
+	if errors.Is(err, ErrUnusableName) {
 		return removed, fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	if err != nil {
