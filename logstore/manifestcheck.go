@@ -26,7 +26,8 @@ func (l *logLoader) applyManifest() {
 	l.manifest.exists = true
 	l.manifest.checksum = crc32.ChecksumIEEE(data)
 	m := parseManifest(data)
-	if l.expected = m; m == nil {
+	l.expected = m
+	if m == nil {
 		l.logger.Info("ignoring an incomplete log manifest")
 		return
 	}
@@ -66,13 +67,14 @@ func (l *logLoader) manifestCoversTxns(base int64, n int) bool {
 // transaction, because that reads all batch headers of the segment.
 func (l *logLoader) installTxnIndexes() {
 	isUnverified := func(s manifestSegment) bool { return s.TxnUnverified }
-	hasTxns := len(l.onDisk.txns) > 0 || l.producers.hasMarkers() ||
-		l.expected != nil && slices.ContainsFunc(l.expected.Segments, isUnverified)
+	listsUnverified := l.expected != nil && slices.ContainsFunc(l.expected.Segments, isUnverified)
+	hasTxns := len(l.onDisk.txns) > 0 || l.producers.hasMarkers() || listsUnverified
 	for _, s := range l.loaded {
 		switch entries := l.onDisk.txns[s.base]; {
 		case s.size.Load() == 0 && len(entries) == 0:
 		case !l.onDisk.txnsVerified[s.base] && hasTxns:
-			s.txnIndex, s.txnFileUnverified = nil, true
+			s.txnIndex = nil
+			s.txnFileUnverified = true
 		case s.txnIndex == nil && len(entries) > 0:
 			s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), entries: entries}
 		}
@@ -93,7 +95,8 @@ func (l *logLoader) forgetLostSegments() {
 	if len(l.loaded) > 0 {
 		base = l.loaded.active().base
 	}
-	if l.refetchesEnd = base < l.expected.Segments[len(l.expected.Segments)-1].Base; l.refetchesEnd {
+	l.refetchesEnd = base < l.expected.Segments[len(l.expected.Segments)-1].Base
+	if l.refetchesEnd {
 		l.logger.Warn("the last segments of the log are missing; fetching them again", "after", base)
 		l.checkpoint.recoveryPoint = min(l.checkpoint.recoveryPoint, base)
 		l.cleanedTo.Store(min(l.checkpoint.cleanedTo, base))
@@ -110,7 +113,8 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	if r := l.replicas; r.MaySalvage && !r.IsCopy && max(end, l.checkpoint.logStart) < l.assignedEnd() {
 		return &CorruptError{Offset: end, Cause: errEndMissing} // The next steps would erase the evidence.
 	}
-	if l.notePowerLoss(end); l.expected == nil {
+	l.notePowerLoss(end)
+	if l.expected == nil {
 		// The next manifest counts as a new one, before which the high watermark checkpoint is lowered.
 		return l.removeManifest()
 	}
@@ -141,8 +145,11 @@ func (l *logLoader) checkLogEnd(end int64) error {
 // checkEmptiedDir is checkLogEnd for a directory that has lost all segments and the manifest. It runs
 // before a segment is created, so that the next load has the same evidence.
 func (l *logLoader) checkEmptiedDir() error {
-	if l.expected != nil || l.env.standalone || !l.lostNoWrites() ||
-		l.checkpoint.highWatermark <= l.checkpoint.logStart {
+	if l.expected != nil || l.env.standalone {
+		return nil
+	}
+	hadRecords := l.checkpoint.highWatermark > l.checkpoint.logStart
+	if !l.lostNoWrites() || !hadRecords {
 		return nil
 	}
 	return l.handleLostEnd(l.checkpoint.logStart,
@@ -173,8 +180,12 @@ func (l *logLoader) handleLostEnd(end int64, loss error) error {
 // adopt the offset of the first remaining segment, and delete their copies.
 func (l *logLoader) startOffset() int64 {
 	// A power failure can bring back segments from before a truncation that was not flushed.
-	if m := l.expected; m != nil && (l.lostNoWrites() || m.Segments[0].Size >= 0 || m.LogStart < m.Segments[0].Base) {
-		return m.LogStart
+	if m := l.expected; m != nil {
+		isFirstFlushed := m.Segments[0].Size >= 0
+		lacksFirstSegments := m.LogStart < m.Segments[0].Base
+		if l.lostNoWrites() || isFirstFlushed || lacksFirstSegments {
+			return m.LogStart
+		}
 	}
 	if l.checkpoint.hasFinalLogStart && l.replicas.IsReplicated {
 		return l.checkpoint.logStart
@@ -201,7 +212,8 @@ func (l *logLoader) checkSegments() error {
 	for _, entry := range l.expected.Segments {
 		i := l.loaded.floor(entry.Base)
 		s := l.loaded[i]
-		if entry.Base < s.base || s == l.loaded.active() || entry.Size < 0 && !l.lostNoWrites() {
+		mayHaveLostWrites := entry.Size < 0 && !l.lostNoWrites()
+		if entry.Base < s.base || s == l.loaded.active() || mayHaveLostWrites {
 			continue
 		}
 		next := l.loaded[i+1].base
@@ -224,7 +236,8 @@ func (l *logLoader) checkSegments() error {
 
 // recordResizedSegment records the offsets between the segment's last complete batch and next.
 func (l *logLoader) recordResizedSegment(s *segment, next int64) error {
-	offset, position := s.base, int64(0)
+	offset := s.base
+	position := int64(0)
 	err := s.eachHeader(func(h *batchHeader) error {
 		offset = h.lastOffset + 1
 		position = h.endPosition()
@@ -250,7 +263,8 @@ func (l *logLoader) epochsContradictLog() (bool, error) {
 		return false, nil
 	}
 	epochs := l.epochs.entries()
-	start, end := l.logStart.Load(), l.leo.Load()
+	start := l.logStart.Load()
+	end := l.leo.Load()
 	offsets := []int64{start, end - 1}
 	for _, e := range epochs {
 		offsets = append(offsets, e.StartOffset-1, e.StartOffset)
@@ -264,9 +278,9 @@ func (l *logLoader) epochsContradictLog() (bool, error) {
 		case errors.Is(err, io.EOF), isContentError(err):
 		case err != nil:
 			return false, err
-		case h.magic == 2 && h.epoch >= 0 &&
-			(epochs.epochForOffset(max(h.baseOffset, start)) != h.epoch ||
-				epochs.epochForOffset(h.lastOffset) != h.epoch):
+		case h.magic != 2, h.epoch < 0: // The batch has no leader epoch.
+		case epochs.epochForOffset(max(h.baseOffset, start)) != h.epoch,
+			epochs.epochForOffset(h.lastOffset) != h.epoch:
 			l.logger.Warn("rebuilding a leader epoch checkpoint that does not match the batches",
 				"offset", h.baseOffset, "leaderEpoch", h.epoch)
 			return true, nil

@@ -59,14 +59,14 @@ func (l *Log) DeleteOldSegments() error {
 	if err := l.removeManifest(); err != nil {
 		return err
 	}
-	if err := l.deleteOldSegments(); err != nil {
+	if err := l.removeDeletableSegments(); err != nil {
 		return err
 	}
 	return l.saveManifest()
 }
 
-// deleteOldSegments implements DeleteOldSegments. The caller must hold flushMu.
-func (l *Log) deleteOldSegments() error {
+// removeDeletableSegments implements DeleteOldSegments. The caller must hold flushMu.
+func (l *Log) removeDeletableSegments() error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	n, err := l.countDeletableSegments()
@@ -114,6 +114,11 @@ func (l *Log) deleteOldSegments() error {
 }
 
 // countDeletableSegments returns the number of leading segments that retention can delete.
+// A segment must be below the high watermark and must not be the empty active segment. It must also:
+//
+//   - end at or below the log start offset; or
+//   - fit in the bytes by which the log exceeds retention.bytes; or
+//   - be older than retention.ms, by a trusted clock.
 func (l *Log) countDeletableSegments() (int, error) {
 	if err := l.checkOnline(); err != nil {
 		return 0, err
@@ -133,18 +138,21 @@ func (l *Log) countDeletableSegments() (int, error) {
 		if !active {
 			end = segments[i+1].base
 		}
-		if hw < end || active && s.size.Load() == 0 {
+		activeIsEmpty := active && s.size.Load() == 0
+		if hw < end || activeIsEmpty {
 			return i, nil
 		}
 		// On a full disk, no append would ever roll the active segment.
-		belowLogStart := (!active || l.DirFull()) && end <= l.logStart.Load()
+		isFinished := !active || l.DirFull()
+		belowLogStart := isFinished && end <= l.logStart.Load()
 		tooBig := excess >= 0 && excess >= s.size.Load()
 		tooOld := false
 		if !belowLogStart && !tooBig && deletesByAge {
 			var err error
 			// The log start offset would also pass any missing records that follow s.
 			newest := segments[max(i, segments.floor(l.SkipMissing(end-1)))]
-			if tooOld, err = l.isSegmentOlderThan(newest, now.Add(-c.RetentionMs)); err != nil {
+			tooOld, err = l.isSegmentOlderThan(newest, now.Add(-c.RetentionMs))
+			if err != nil {
 				return 0, err
 			}
 		}

@@ -53,7 +53,8 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 		return h, errPartialBatch
 	}
 	batch := protocol.Batch(b)
-	h.baseOffset, h.magic = batch.BaseOffset(), batch.Magic()
+	h.baseOffset = batch.BaseOffset()
+	h.magic = batch.Magic()
 	length := batch.Length()
 	h.size = int64(length) + logOverhead
 	switch {
@@ -73,7 +74,9 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 		return h, errPartialBatch
 	}
 	delta := batch.LastOffsetDelta()
-	h.epoch, h.lastOffset, h.maxTimestamp = batch.LeaderEpoch(), h.baseOffset+int64(delta), batch.MaxTimestamp()
+	h.epoch = batch.LeaderEpoch()
+	h.lastOffset = h.baseOffset + int64(delta)
+	h.maxTimestamp = batch.MaxTimestamp()
 	if batch.Count() == 0 {
 		// Ignore the max timestamp of a batch emptied by compaction, because it belongs to a
 		// removed record.
@@ -112,7 +115,8 @@ func scanHeaders(f vfs.File, position, end int64) *headerScanner {
 
 func (s *headerScanner) release() {
 	scanBuffers.Put(s.pooled)
-	s.buf, s.pooled = nil, nil
+	s.buf = nil
+	s.pooled = nil
 }
 
 // next returns the next header, io.EOF at the end, or errPartialBatch if the batch extends past the
@@ -156,7 +160,8 @@ func (s *headerScanner) peek() ([]byte, error) {
 		s.filled = 0
 		return nil, err
 	}
-	s.bufPos, s.filled = s.position, n
+	s.bufPos = s.position
+	s.filled = n
 	return s.buf[:n], nil
 }
 
@@ -211,7 +216,8 @@ func (r *batchReader) next() (batchHeader, []byte, error) {
 	if h.endPosition() > r.end {
 		return h, nil, errPartialBatch
 	}
-	if b, err = r.peek(h.size); err != nil {
+	b, err = r.peek(h.size)
+	if err != nil {
 		return h, nil, err
 	}
 	if !checksumOK(b) {
@@ -310,7 +316,8 @@ func (s *segment) eachProducerBatch(from, to int64, fn func(b protocol.Batch)) e
 	defer scan.release()
 	for {
 		h, err := scan.next()
-		if errors.Is(err, io.EOF) || err == nil && h.baseOffset >= to {
+		isPastRange := err == nil && h.baseOffset >= to
+		if isPastRange || errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {

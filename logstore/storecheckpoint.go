@@ -60,12 +60,14 @@ func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
 	if optional {
 		fsys = s.retry.FS
 	}
-	if err := writeOffsets(fsys, path, offsets); optional && isExhaustion(err) {
+	err := writeOffsets(fsys, path, offsets)
+	if optional && isExhaustion(err) {
 		if vfs.IsDiskFull(err) {
 			d.markFull() // This may be the only sign of a lack of inodes.
 		}
 		return err
-	} else if err != nil {
+	}
+	if err != nil {
 		err = fmt.Errorf("writing %s: %w", path, err)
 		d.markOffline(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)

@@ -55,7 +55,8 @@ type verifyResult struct {
 // verify checks the batches from offset from onward, until it has covered maxBytes. It returns only
 // I/O errors and errSegmentRemoved.
 func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err error) {
-	if v.f, err = v.segment.log.acquire(false); err != nil {
+	v.f, err = v.segment.log.acquire(false)
+	if err != nil {
 		return r, err
 	}
 	defer v.segment.log.release()
@@ -67,19 +68,22 @@ func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err erro
 	if err != nil {
 		return r, err
 	}
-	next, badIndex := v.segment.base, false
+	next := v.segment.base
+	badIndex := false
 	if c := v.segment.deletedCorruptionToSkip(v.f, from, position, v.size); c != nil {
 		position = c.endPosition
 		next = c.EndOffset
 	} else if position != 0 {
 		h, err := v.readHeader(position)
-		if badIndex = err != nil || h.lastOffset != entry; badIndex {
+		badIndex = err != nil || h.lastOffset != entry
+		if badIndex {
 			position = 0
 		} else {
 			next = h.baseOffset
 		}
 	}
-	if r, err = v.scan(position, next, from, maxBytes, false); err == nil && len(r.corrupt) > 0 {
+	r, err = v.scan(position, next, from, maxBytes, false)
+	if err == nil && len(r.corrupt) > 0 {
 		// The first corrupt batch may be among those whose checksum was skipped.
 		r, err = v.scan(position, next, from, maxBytes, true)
 	}
@@ -133,7 +137,8 @@ func (v *segmentVerifier) scan(position, next, from, maxBytes int64, checkAll bo
 }
 
 func (r *verifyResult) addBatch(h *batchHeader, from int64) {
-	if r.gapStart = -1; h.baseOffset > r.next {
+	r.gapStart = -1
+	if h.baseOffset > r.next {
 		r.gapStart = r.next
 	}
 	if h.lastOffset >= from {
@@ -150,7 +155,8 @@ func (v *segmentVerifier) read(position, n int64) ([]byte, error) {
 		return v.window[from:], nil
 	}
 	read, err := v.f.ReadAt(v.buf[:min(verifyBufferSize, v.size-position)], position)
-	v.window, v.windowPos = v.buf[:read], position
+	v.window = v.buf[:read]
+	v.windowPos = position
 	switch {
 	case int64(read) >= n:
 		return v.window, nil
@@ -184,7 +190,8 @@ func (v *segmentVerifier) checkBatch(h *batchHeader) (corruptionKind, error) {
 		return corruptBatches, fmt.Errorf("%w: offset %d is not below the segment's end offset %d",
 			errInvalidBatch, h.lastOffset, v.endOffset)
 	}
-	if want := v.epochs.epochForOffset(h.baseOffset); h.magic == 2 && want >= 0 && h.epoch != want && h.epoch != -1 {
+	hasEpoch := h.magic == 2 && h.epoch != -1
+	if want := v.epochs.epochForOffset(h.baseOffset); hasEpoch && want >= 0 && h.epoch != want {
 		return corruptEpoch, fmt.Errorf("%w is %d, but %s has %d", errEpoch, h.epoch, epochsFile, want)
 	}
 	return corruptBatches, nil
@@ -204,7 +211,8 @@ func (v *segmentVerifier) checkChecksum(h *batchHeader) error {
 	stored := binary.BigEndian.Uint32(b)
 	sum := uint32(0)
 	for position += crc32.Size; position < h.endPosition(); position += int64(len(b)) {
-		if b, err = v.read(position, 1); err != nil {
+		b, err = v.read(position, 1)
+		if err != nil {
 			return err
 		}
 		b = b[:min(int64(len(b)), h.endPosition()-position)]
@@ -217,17 +225,26 @@ func (v *segmentVerifier) checkChecksum(h *batchHeader) error {
 }
 
 // findRangeEnd sets the end of a corrupt range to the next valid batch, or else to the end of the segment.
+// The first candidate follows the corrupt batch, if its header can be read. For each candidate:
+//
+//   - A valid batch above the range's offset ends the range.
+//   - A batch with a valid checksum but too high an offset is skipped by its length.
+//   - After anything else, nextValidBatch searches for the next candidate byte by byte.
 func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
-	c.segment, c.File = v.segment, v.segment.filePath(logSuffix)
-	candidate, searched := int64(-1), c.Position
+	c.segment = v.segment
+	c.File = v.segment.filePath(logSuffix)
+	candidate := int64(-1)
+	searched := c.Position
 	if h, err := v.readHeader(c.Position); err == nil {
 		candidate = h.endPosition()
 	}
 	for {
 		h, err := v.readHeader(candidate)
 		if err == nil {
-			if _, err = v.checkBatch(&h); errors.Is(err, errInvalidBatch) { // The checksum has confirmed its length.
-				searched, candidate = candidate, h.endPosition()
+			_, err = v.checkBatch(&h)
+			if errors.Is(err, errInvalidBatch) { // The checksum has confirmed its length.
+				searched = candidate
+				candidate = h.endPosition()
 				continue
 			}
 		}
@@ -239,7 +256,8 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 		if err != nil && !isContentError(err) {
 			return err
 		}
-		if candidate, err = nextValidBatch(v.f, searched, v.size, c.Offset+1, -1); candidate < 0 {
+		candidate, err = nextValidBatch(v.f, searched, v.size, c.Offset+1, -1)
+		if candidate < 0 {
 			c.endPosition = v.size
 			c.EndOffset = max(v.endOffset, c.Offset+1)
 			return err
@@ -252,10 +270,12 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 // corruption that it finds. It returns errSegmentRemoved if the log changed concurrently.
 func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (verifyResult, error) {
 	truncationSeq := l.truncationSeq.Load()
-	s, known := segments[i], l.corruption.first()
+	s := segments[i]
+	known := l.corruption.first()
 	active := i == len(segments)-1
 	v := segmentVerifier{segment: s}
-	if v.size, v.endOffset = l.visibleBounds(s); !active {
+	v.size, v.endOffset = l.visibleBounds(s)
+	if !active {
 		v.endOffset = segments[i+1].base
 	}
 	v.epochs = l.epochs.entries()
@@ -266,17 +286,20 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 		r.corrupt = append(r.corrupt, changed...)
 	}
 	mayBeRefilled := known != nil && known.IsMissing() && known.EndOffset == v.endOffset
-	hasGap := err == nil && r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() &&
-		l.cleanedTo.Load() < 0 && !mayBeRefilled
+	endsEarly := r.atEnd && !active && r.next < v.endOffset
+	isUnexplained := r.next >= l.logStart.Load() && l.cleanedTo.Load() < 0 && !mayBeRefilled
+	hasGap := err == nil && endsEarly && isUnexplained
 	var gap Corruption
 	var isValidGap bool
 	if hasGap {
 		gap, isValidGap = l.classifyGap(segments, i, r.next)
 	}
 	current := l.segments()
+	wasTruncated := truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq
+	wasReplaced := current[current.floor(s.base)] != s
 	// A segment that was inactive is active again after a truncation.
-	if truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq || current[current.floor(s.base)] != s ||
-		!active && !slices.Contains(current.startingAt(s.base), segments[i+1]) {
+	lostSuccessor := !active && !slices.Contains(current.startingAt(s.base), segments[i+1])
+	if wasTruncated || wasReplaced || lostSuccessor {
 		return r, errSegmentRemoved
 	}
 	if err != nil {
@@ -292,6 +315,9 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	return r, nil
 }
 
+// readVerified is like read, but verifies the batches that the read has returned or skipped. It reads
+// again if that finds new corruption, or if the log has changed meanwhile. It verifies nothing after
+// an error other than corruption, or if the options explain an empty result.
 func (l *Log) readVerified(w ReadOptions) (ReadResult, error) {
 	w.Tailing = false // Verification concerns the file.
 	if err := l.checkOnline(); err != nil {
@@ -303,10 +329,13 @@ func (l *Log) readVerified(w ReadOptions) (ReadResult, error) {
 		first := segments[segments.floor(w.Offset)]
 		skipped := first.deletedCorruption.Load()
 		r, readErr := l.read(w)
+		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) {
+			return r, readErr
+		}
 		// An empty result may be due to corrupt offsets, unless the size limit explains it.
 		empty := readErr == nil && r.Records == nil
-		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) ||
-			empty && (!w.MinOneBatch || w.Offset >= min(w.UpTo, l.leo.Load())) {
+		mayBeEmpty := !w.MinOneBatch || w.Offset >= min(w.UpTo, l.leo.Load())
+		if empty && mayBeEmpty {
 			return r, readErr
 		}
 		err := l.verifyRead(w.Offset, r)

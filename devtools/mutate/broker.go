@@ -148,7 +148,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a damaged transaction index exposes no aborted records",
 		pkg:    "logstore",
-		old:    "s.txnIndex, s.txnFileUnverified = nil, true",
+		old:    "s.txnIndex = nil\n\t\t\ts.txnFileUnverified = true",
 		new:    "s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), entries: entries}",
 		test:   "TestDamagedIndexChangesNoAnswer",
 	},
