@@ -298,21 +298,16 @@ func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (pat
 		hasLocalEpoch := epoch < 0 || epoch == h.epoch
 		isInRange := h.lastOffset < c.EndOffset && hasLocalEpoch
 		fits := isInRange && h.baseOffset >= next && h.endPosition() <= c.endPosition
+		continuesExactly := fits && h.baseOffset == next
+		// The log start offset can be inside a batch.
+		overlapsLog := h.baseOffset < next && next > l.logStart.Load()
 		switch {
-		case c.isGap():
-			if h.baseOffset >= c.EndOffset {
-				return patch, c.EndOffset, nil
-			}
-			// The log start offset can be inside a batch.
-			overlapsLog := h.baseOffset < next && next > l.logStart.Load()
-			if !isInRange || overlapsLog {
-				return patch, next, nil
-			}
-		case !compacted:
-			if !fits || h.baseOffset != next {
-				return patch, next, nil
-			}
-		case !fits || !isSameBatch(f, h.position, b):
+		case c.isGap() && h.baseOffset >= c.EndOffset:
+			return patch, c.EndOffset, nil
+		case c.isGap() && isInRange && !overlapsLog: // The batch belongs in the gap.
+		case c.isGap(), !compacted && !continuesExactly:
+			return patch, next, nil
+		case compacted && !fits, compacted && !isSameBatch(f, h.position, b):
 			// The other replica may still have records that compaction removed here. Copying them
 			// could restore a key whose tombstone has expired.
 			continue
