@@ -172,7 +172,6 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 	id := raftID(sender.VoterID, sender.VoterDirectoryID)
 	if verified, _ := r.identities.verifiedPeers.Load(id); verified == incarnation || incarnation == "" {
 		return true // The simulator sends no incarnation.
-
 	}
 	listening, live := probeVoter(r.peers.ctx, r.o, sender)
 	if !live {

@@ -226,7 +226,6 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 		other, err := r.o.exchangeHandshake(ctx, &client, self)
 		cancel()
 		client.Close()
-
 		if err != nil || other.ClusterID != self.ClusterID || self.isSeparateQuorum(other) {
 			continue
 		}

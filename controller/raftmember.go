@@ -99,7 +99,7 @@ func (m *raftMember) enqueue(f func() error) bool {
 }
 
 // enqueueReliably queues f for the raft goroutine, and retries while the queue is full. It drops f only
-// at shutdown. It must not be called on that goroutine.
+// at shutdown.
 func (m *raftMember) enqueueReliably(f func() error) {
 	for m.peers.ctx.Err() == nil && !m.enqueue(f) {
 		time.Sleep(time.Millisecond)

@@ -248,7 +248,6 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 		batches = append(batches, batch)
 	}
 	return batches, nil
-
 }
 
 // raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that the survivor has

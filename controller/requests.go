@@ -30,7 +30,6 @@ func (c *Controller) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 // HandleLocally is like Request but never forwards, for nodes that locate the active controller
 // themselves. It returns kerr.NotController if this node is not active.
 func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-
 	if c.replica.stalled() {
 		return nil, errNotLeader
 	}

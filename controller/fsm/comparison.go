@@ -198,7 +198,6 @@ func (e *evidence) comparison(t *metadata.Topic, partition int32) (comparison lo
 }
 
 // isRunning reports whether a replica's broker is active after this change, whatever the state of its directory,
-
 // or is fenced but has a session. The registration that empties the ELR precedes the unfencing of its broker.
 func (c *partitionChange) isRunning(id int32) bool {
 	image := c.evidence.image

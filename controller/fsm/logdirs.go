@@ -98,7 +98,6 @@ func assignDirectory(
 			// may come back empty, and other replicas have the records.
 			c.uncleanShutdown = append(c.unneededPeers(), b.ID)
 		}
-
 	}
 	return c.buildRecord(), nil
 }
