@@ -167,7 +167,8 @@ func (v *Values) clampedGroupOverride(r *Definition, overrides map[string]string
 		return 0, false
 	}
 	parsed, err := Lookup(GroupScope, name).Parse(text)
-	if n, ok = parsed.(int64); err != nil || !ok {
+	n, ok = parsed.(int64)
+	if err != nil || !ok {
 		return 0, false
 	}
 	low, high := groupConfigBounds(name)

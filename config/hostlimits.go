@@ -15,7 +15,8 @@ type HostLimit struct {
 // ParseHostLimits parses a value of max.connections.per.ip.overrides.
 func ParseHostLimits(spec string) (limits []HostLimit, err error) {
 	for entry := range strings.SplitSeq(spec, ",") {
-		if entry = strings.TrimSpace(entry); entry == "" {
+		entry = strings.TrimSpace(entry)
+		if entry == "" {
 			continue
 		}
 		colon := strings.LastIndexByte(entry, ':') // IPv6 addresses contain colons too.

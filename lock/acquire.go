@@ -110,11 +110,13 @@ func contend(ctx context.Context, m *member, options Options, wait bool) (*Lock,
 // Every attempt produces a new token, so that no token predates the assignment that commits it.
 func requestGrant(ctx context.Context, m *member, options Options) (_ *Lock, err error) {
 	l := &Lock{member: m, generation: m.generation}
-	if l.grant, err = m.produceToken(ctx, options); err != nil {
+	l.grant, err = m.produceToken(ctx, options)
+	if err != nil {
 		return nil, err
 	}
 	if options.Transactional {
-		if l.producer, err = fencePreviousHolders(ctx, m, options); err != nil {
+		l.producer, err = fencePreviousHolders(ctx, m, options)
+		if err != nil {
 			return nil, err
 		}
 		defer func() {

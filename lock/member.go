@@ -141,7 +141,8 @@ func (m *member) join(ctx context.Context) (resp *kmsg.JoinGroupResponse, err er
 	}}
 	// A join that times out is sent again, in case the coordinator has moved.
 	err = m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) (err error) {
-		if resp, err = kclient.Send(ctx, b, req); err != nil {
+		resp, err = kclient.Send(ctx, b, req)
+		if err != nil {
 			return err
 		}
 		return kclient.ResponseError(resp.ErrorCode, nil)

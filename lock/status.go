@@ -189,7 +189,9 @@ func Observe(ctx context.Context, client *kgo.Client, name string) iter.Seq2[Sta
 				}
 				last, failing = nil, true
 			case last == nil || last.Token != status.Token || (last.Holder == nil) != (status.Holder == nil):
-				if last, failing = &status, false; !yield(status, nil) {
+				last = &status
+				failing = false
+				if !yield(status, nil) {
 					return
 				}
 			}

@@ -44,7 +44,8 @@ func Start(t testing.TB, name string, source, destination []string) *Mirror {
 			return err
 		}
 		t.Cleanup(client.Close)
-		if m.admin, err = mirror.NewAdmin(client); err != nil {
+		m.admin, err = mirror.NewAdmin(client)
+		if err != nil {
 			return err
 		}
 		t.Cleanup(m.admin.Close)

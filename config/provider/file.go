@@ -62,7 +62,8 @@ func newAllowedPaths(params map[string]string) (allowedPaths, error) {
 	}
 	var allowed allowedPaths
 	for path := range strings.SplitSeq(params[allowedPathsParam], ",") {
-		if path = strings.TrimSpace(path); !filepath.IsAbs(path) {
+		path = strings.TrimSpace(path)
+		if !filepath.IsAbs(path) {
 			return nil, fmt.Errorf("invalid %s: %q must be an absolute path", allowedPathsParam, path)
 		}
 		if _, err := filepath.EvalSymlinks(path); err != nil {

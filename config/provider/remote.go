@@ -95,7 +95,8 @@ func newRemoteProvider(s store, opts Options, storeParams ...string) (*remotePro
 	}
 	p := &remoteProvider{store: s, params: params, timeout: defaultTimeout, parseProperties: opts.ParseProperties}
 	var err error
-	if p.urls, err = parseURLs(params[urlParam]); err != nil {
+	p.urls, err = parseURLs(params[urlParam])
+	if err != nil {
 		return nil, err
 	}
 	if text, ok := params[timeoutParam]; ok {
@@ -165,7 +166,8 @@ func (p *remoteProvider) Document(ctx context.Context, path string) ([]byte, err
 	if err == nil && len(data) > maxDocumentBytes {
 		err = errTooLarge
 	}
-	if data, err = rejectEmpty(data, err); err != nil {
+	data, err = rejectEmpty(data, err)
+	if err != nil {
 		return nil, remoteError{err}
 	}
 	return data, nil
@@ -220,7 +222,8 @@ func (p *remoteProvider) newClient() (*http.Client, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", caParam, err)
 		}
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(data) {
+		c.RootCAs = x509.NewCertPool()
+		if !c.RootCAs.AppendCertsFromPEM(data) {
 			return nil, fmt.Errorf("%s: %s contains no PEM certificate", caParam, file)
 		}
 	}
@@ -277,7 +280,8 @@ func (e statusError) Error() string {
 // send returns the body of a 200 response.
 func (s server) send(ctx context.Context, r request) ([]byte, error) {
 	target, method := *s.base, http.MethodGet
-	if target.RawQuery = r.query; r.path != "" {
+	target.RawQuery = r.query
+	if r.path != "" {
 		target.Path = strings.TrimSuffix(target.Path, "/") + "/" + strings.TrimPrefix(r.path, "/")
 		target.RawPath = ""
 	}

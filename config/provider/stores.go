@@ -203,7 +203,8 @@ func (p vaultProvider) Document(ctx context.Context, path string) ([]byte, error
 			fmt.Errorf("the secret has %d fields; store a document as the only field of its secret", len(fields)),
 		}
 	}
-	if data, err = rejectEmpty([]byte(slices.Collect(maps.Values(fields))[0]), nil); err != nil {
+	data, err = rejectEmpty([]byte(slices.Collect(maps.Values(fields))[0]), nil)
+	if err != nil {
 		return nil, remoteError{err}
 	}
 	return data, nil

@@ -135,7 +135,8 @@ func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
 	if err == nil {
 		err = kclient.ResponseError(resp.ErrorCode, nil)
 	}
-	if b.Error = ErrorMessage(err); err != nil {
+	b.Error = ErrorMessage(err)
+	if err != nil {
 		return
 	}
 	for i := range resp.Dirs {

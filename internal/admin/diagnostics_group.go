@@ -20,7 +20,8 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
 	if g.Type == "share" {
 		var err error
-		if all, err = c.diagnoseShareGroup(ctx, g); err != nil {
+		all, err = c.diagnoseShareGroup(ctx, g)
+		if err != nil {
 			return nil, err
 		}
 	}

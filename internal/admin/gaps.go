@@ -77,7 +77,8 @@ func (gaps Gaps) EncodeJSON(result any) ([]byte, error) {
 	if err := encoder.Encode(result); err != nil || len(gaps) == 0 || text.Bytes()[0] != '{' {
 		return text.Bytes(), err
 	}
-	if text.Truncate(text.Len() - len("}\n")); text.Len() > len("{") {
+	text.Truncate(text.Len() - len("}\n"))
+	if text.Len() > len("{") {
 		text.WriteByte(',')
 	}
 	text.WriteString(`"incomplete":`)

@@ -83,7 +83,8 @@ func ReadGroupOffsets(ctx context.Context, client *kgo.Client) (offsets []Commit
 func VisitGroupOffsets(
 	ctx context.Context, client *kgo.Client, groups, shareGroups []string, visit func(CommittedOffset),
 ) (denied []string, err error) {
-	if denied, err = fetchConsumerOffsets(ctx, client, groups, visit); err != nil {
+	denied, err = fetchConsumerOffsets(ctx, client, groups, visit)
+	if err != nil {
 		return nil, err
 	}
 	for chunk := range slices.Chunk(shareGroups, shareGroupsPerRequest) {

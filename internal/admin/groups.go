@@ -329,7 +329,8 @@ func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*Gr
 	described, err := c.DescribeConsumerGroups(ctx, slices.Collect(maps.Keys(groups))...)
 	for name, v := range groups {
 		g, ok := described[name]
-		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+		err = cmp.Or(err, g.Err)
+		if !ok || g.Err != nil {
 			continue
 		}
 		v.State = g.State
@@ -368,7 +369,8 @@ func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*Gro
 	described, err := c.DescribeGroups(ctx, slices.Collect(maps.Keys(groups))...)
 	for name, v := range groups {
 		g, ok := described[name]
-		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+		err = cmp.Or(err, g.Err)
+		if !ok || g.Err != nil {
 			continue
 		}
 		v.State = g.State

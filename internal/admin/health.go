@@ -71,7 +71,8 @@ func (c *Cluster) CheckRestart(
 	if !kclient.Sleep(ctx, delay) {
 		return nil, ctx.Err()
 	}
-	if s, err = c.healthSnapshot(ctx); err != nil {
+	s, err = c.healthSnapshot(ctx)
+	if err != nil {
 		return nil, err
 	}
 	return health.CheckRestart(s, node, opts), nil

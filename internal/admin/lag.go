@@ -62,7 +62,8 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDe
 	var shared, readable []*GroupDetail
 	var names []string
 	for i, g := range groups {
-		if details[i] = (&GroupDetail{Group: g}); g.Type == ShareGroupType {
+		details[i] = (&GroupDetail{Group: g})
+		if g.Type == ShareGroupType {
 			shared = append(shared, details[i])
 		} else {
 			readable = append(readable, details[i])

@@ -133,7 +133,8 @@ type LossAcknowledgment struct {
 // It needs Alter on the cluster, and supports DryRun.
 func (c *Cluster) AcknowledgeLosses(ctx context.Context, names []string, deleteData bool) (*LossAcknowledgment, error) {
 	losses, err := c.Losses(ctx)
-	if err = cmp.Or(err, c.CheckAlterCluster(ctx)); err != nil {
+	err = cmp.Or(err, c.CheckAlterCluster(ctx))
+	if err != nil {
 		return nil, err
 	}
 	result := &LossAcknowledgment{Acknowledged: []Loss{}, Kept: []Loss{}, DryRun: c.DryRun}

@@ -66,7 +66,8 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 		return cmp.Or(c.CheckTopicOperation(ctx, topic, kadm.OpDelete), c.checkRecordsDeletable(ctx, topic))
 	}
 	results, err := c.DeleteRecords(ctx, offsets)
-	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
+	err = cmp.Or(err, results.Error())
+	if errors.Is(err, kerr.PolicyViolation) {
 		return cmp.Or(c.checkRecordsDeletable(ctx, plan[0].Topic), err)
 	}
 	return err

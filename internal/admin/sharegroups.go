@@ -34,7 +34,8 @@ func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) e
 	for name, v := range byName {
 		g, hasMembers := described[name]
 		o, hasOffsets := offsets[name]
-		if err = cmp.Or(err, g.Err, o.Err); !hasMembers || !hasOffsets || g.Err != nil || o.Err != nil {
+		err = cmp.Or(err, g.Err, o.Err)
+		if !hasMembers || !hasOffsets || g.Err != nil || o.Err != nil {
 			continue
 		}
 		v.State = g.GroupState

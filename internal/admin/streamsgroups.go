@@ -60,7 +60,8 @@ func (c *Cluster) fillStreamsMembers(ctx context.Context, groups map[string]*Gro
 	var m kadm.Metadata
 	if len(topics) > 0 { // kadm would describe all topics.
 		var metadataErr error
-		if m, metadataErr = c.Metadata(ctx, slices.Collect(maps.Keys(topics))...); metadataErr != nil {
+		m, metadataErr = c.Metadata(ctx, slices.Collect(maps.Keys(topics))...)
+		if metadataErr != nil {
 			return metadataErr
 		}
 	}
@@ -91,7 +92,8 @@ func (c *Cluster) describeStreamsGroups(
 	for id, names := range byCoordinator {
 		req := &kmsg.StreamsGroupDescribeRequest{Groups: names}
 		resp, requestErr := kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), req)
-		if err = cmp.Or(err, requestErr); requestErr != nil {
+		err = cmp.Or(err, requestErr)
+		if requestErr != nil {
 			continue
 		}
 		for i := range resp.Groups {

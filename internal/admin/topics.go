@@ -79,7 +79,8 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 		if !strings.Contains(stringOrEmpty(t.Topic), filter) {
 			continue
 		}
-		if t.IsInternal = c.isInternal(ctx, t); includeInternal || !t.IsInternal {
+		t.IsInternal = c.isInternal(ctx, t)
+		if includeInternal || !t.IsInternal {
 			topics = append(topics, newTopic(t))
 		}
 	}

@@ -23,7 +23,8 @@ func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 		states, _ := c.readOnlyTopics(ctx, topics) // The other requests report an unavailable broker.
 		for _, t := range topics {
 			state := states[t.Name].State
-			if t.Restoring = state == mirrorspec.Restoring; !t.Restoring {
+			t.Restoring = state == mirrorspec.Restoring
+			if !t.Restoring {
 				t.MirrorState = string(state)
 			}
 		}

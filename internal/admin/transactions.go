@@ -281,7 +281,8 @@ func (c *Cluster) checkTransactionsVisible(ctx context.Context) error {
 		err = c.probeTransactionalIDs(ctx, acls)
 	}
 	if err == nil {
-		if _, err = c.FindTopic(ctx, topics.TransactionState); IsNotFound(err) {
+		_, err = c.FindTopic(ctx, topics.TransactionState)
+		if IsNotFound(err) {
 			return nil
 		}
 	}
@@ -348,7 +349,8 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 			startOffset, topic, partition))
 	}
 	t := open[0]
-	if open, err = c.untrackedTransactions(ctx, open); err != nil || len(open) == 0 {
+	open, err = c.untrackedTransactions(ctx, open)
+	if err != nil || len(open) == 0 {
 		return cmp.Or(err, Errorf(ErrRejected, "the transaction at offset %d of %s-%d is not hanging: its coordinator tracks it; abort it by its transactional ID",
 			startOffset, topic, partition))
 	}
@@ -366,7 +368,8 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 	if err != nil {
 		return err
 	}
-	if open, err = find(); len(open) > 0 {
+	open, err = find()
+	if len(open) > 0 {
 		return Errorf(ErrRejected,
 			"the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster",
 			startOffset, topic, partition)

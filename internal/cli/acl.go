@@ -106,7 +106,8 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if b.Allow(args[0]); !allow {
+		b.Allow(args[0])
+		if !allow {
 			b.MaybeAllow().Deny(args[0])
 		}
 		b.PrefixUser()

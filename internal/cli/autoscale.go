@@ -83,12 +83,14 @@ interrupted. A broker is always drained before it is removed. See docs/operation
 // validate checks the flags and completes c.opts.
 func (c *autoscaleCmd) validate() (err error) {
 	o := &c.opts
-	if o.Balance, err = c.settings(); err != nil {
+	o.Balance, err = c.settings()
+	if err != nil {
 		return err
 	}
 	o.Balance.LeaderRacks = c.leaderRacks
 	rate, err := parseRate("target-write", cmp.Or(c.targetWrite, "0"), 1)
-	switch o.TargetWriteRate = float64(rate); {
+	o.TargetWriteRate = float64(rate)
+	switch {
 	case o.Min < 1 || o.Max < o.Min:
 		return usageError("invalid --min %d and --max %d: both are required, with 1 <= min <= max", o.Min, o.Max)
 	case c.program != "" && c.statefulSet != "" || c.program+c.statefulSet == "" && !c.dryRun:

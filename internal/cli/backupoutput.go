@@ -152,7 +152,8 @@ func (s *session) printBackup(d *backup.Details) {
 
 func (s *session) printVerification(v *backup.Verification) {
 	for _, d := range v.Damaged {
-		if s.printf("Object %s %s", d.Key, d.Reason); len(d.Topics) > 0 {
+		s.printf("Object %s %s", d.Key, d.Reason)
+		if len(d.Topics) > 0 {
 			s.printf("; it has records of %s", strings.Join(d.Topics, ", "))
 		}
 		s.printf(".\n")

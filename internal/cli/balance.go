@@ -57,10 +57,12 @@ func (f *balanceFlags) register(flags *pflag.FlagSet) {
 func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	s = balance.Settings{Moves: f.moves, MaxDiskPercent: float64(f.maxDisk)}
 	s.AllowWriteOutage = f.allowWriteOutage
-	if s.Rate, err = parseRate("rate", cmp.Or(f.rate, "0"), 1); err != nil { // Moves are never unlimited.
+	s.Rate, err = parseRate("rate", cmp.Or(f.rate, "0"), 1)
+	if err != nil { // Moves are never unlimited.
 		return s, err
 	}
-	if s.MinBytes, err = strconv.ParseInt(admin.ExpandSizeUnit(f.minBytes), 10, 64); err != nil || s.MinBytes < 1 {
+	s.MinBytes, err = strconv.ParseInt(admin.ExpandSizeUnit(f.minBytes), 10, 64)
+	if err != nil || s.MinBytes < 1 {
 		return s, usageError("invalid --min-bytes %s: must be a positive size, such as 1GB", f.minBytes)
 	}
 	switch {
@@ -151,13 +153,15 @@ func (c *balanceCmd) run(s *session) error {
 	}
 	bar := s.newMoveProgress(result)
 	err = b.Balance(ctx, settings, bar.update)
-	if bar.finish(); ctx.Err() != nil {
+	bar.finish()
+	if ctx.Err() != nil {
 		return errInterrupted
 	} else if err != nil {
 		return err
 	}
 	// The balancer does not move every offline replica, such as one that is corrupt.
-	if _, plan, err = b.Plan(ctx, settings, 0); err != nil {
+	_, plan, err = b.Plan(ctx, settings, 0)
+	if err != nil {
 		return fmt.Errorf("the moves are complete, but checking the result failed: %w", err)
 	}
 	return s.printResult(balanceResult{bar.result(), plan.OfflineReplicas, plan.Notes}, func() {

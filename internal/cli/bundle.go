@@ -92,7 +92,8 @@ func writeNewFile(path string, content io.Reader) error {
 		return err
 	}
 	_, err = io.Copy(file, content)
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
 	return nil
@@ -104,7 +105,8 @@ func (s *session) readBundleSection(section bundleSection) (entry bundleEntry) {
 		entry.Result, err = section.read()
 		return err
 	})
-	if entry.Incomplete = s.Gaps().Messages(); err != nil {
+	entry.Incomplete = s.Gaps().Messages()
+	if err != nil {
 		entry.Result = nil
 		entry.Error = admin.ErrorMessage(err)
 	}

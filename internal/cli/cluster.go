@@ -146,7 +146,8 @@ func (s *session) runChecks() ([]checkResult, error) {
 	var reachable []int32
 	for _, b := range o.Brokers {
 		address := s.checkAdvertisedAddress(b)
-		if results = append(results, address); address.OK {
+		results = append(results, address)
+		if address.OK {
 			reachable = append(reachable, b.ID)
 		}
 		for _, d := range b.LogDirs {

@@ -112,7 +112,8 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		); err != nil {
 			return err
 		}
-		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		err = c.run()
+		if errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
 		return cmp.Or(err, c.out.Flush(), c.decodingResult())
@@ -121,10 +122,12 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 
 // parseSelection validates the flags that select topics, partitions and offsets.
 func (c *consumeCmd) parseSelection() (err error) {
-	if c.from, err = parsePosition(c.from); err != nil {
+	c.from, err = parsePosition(c.from)
+	if err != nil {
 		return usageError("invalid --offset %w", err)
 	}
-	if c.until, err = parsePosition(c.until); err != nil {
+	c.until, err = parsePosition(c.until)
+	if err != nil {
 		return usageError("invalid --until %w", err)
 	}
 	start, startErr := strconv.ParseUint(c.from, 10, 63)
@@ -267,13 +270,15 @@ func (c *consumeCmd) loadTopics() (err error) {
 	c.topics = kadm.TopicDetails{}
 	if !c.regex {
 		for _, name := range c.names {
-			if c.topics[name], err = c.awaitTopic(name); err != nil {
+			c.topics[name], err = c.awaitTopic(name)
+			if err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if c.topics, err = c.ListTopics(c.ctx); err != nil {
+	c.topics, err = c.ListTopics(c.ctx)
+	if err != nil {
 		return err
 	}
 	maps.DeleteFunc(c.topics, func(name string, _ kadm.TopicDetail) bool { return !c.matchesPattern(name) })
@@ -315,7 +320,8 @@ func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err e
 		}
 	}
 	if c.group != "" {
-		if err = c.withTimeout(requestTimeout, c.seekToCommitted); err == nil {
+		err = c.withTimeout(requestTimeout, c.seekToCommitted)
+		if err == nil {
 			err = c.commitOffsets() // A group that cannot commit must fail before any record is printed.
 		}
 	}
@@ -328,10 +334,12 @@ func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int6
 	if len(selected) == 0 {
 		selected = t.Partitions.Numbers()
 	}
-	if start, err = c.ResolveOffsets(c.ctx, t, c.from); err != nil {
+	start, err = c.ResolveOffsets(c.ctx, t, c.from)
+	if err != nil {
 		return nil, nil, err
 	}
-	if end, err = c.ResolveOffsets(c.ctx, t, c.until); err != nil {
+	end, err = c.ResolveOffsets(c.ctx, t, c.until)
+	if err != nil {
 		return nil, nil, err
 	}
 	maps.DeleteFunc(start, func(p int32, _ int64) bool { return !slices.Contains(selected, p) })
@@ -400,7 +408,8 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
 		// The partition leader may have changed.
 		if kclient.IsRetriable(err) {
-			if err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) }); err == nil {
+			err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) })
+			if err == nil {
 				continue
 			}
 		}

@@ -56,7 +56,8 @@ func (d *recordDecoding) register(f *pflag.FlagSet) {
 
 // parse validates the flags. toTerminal reports whether the records are printed to a terminal.
 func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (err error) {
-	if d.filter, err = recordfilter.New(d.conditions); err != nil {
+	d.filter, err = recordfilter.New(d.conditions)
+	if err != nil {
 		return usageError("%w", err)
 	}
 	d.isRequested = d.decode

@@ -61,7 +61,8 @@ func (s *shareFlags) parse(f *pflag.FlagSet, from string) error {
 		return usageError("invalid --ack %s: must be accept, release or reject", s.ack)
 	}
 	if f.Changed("offset") || f.Changed("from-beginning") {
-		if s.offsetReset, ok = map[string]string{"oldest": "earliest", "newest": "latest"}[from]; !ok {
+		s.offsetReset, ok = map[string]string{"oldest": "earliest", "newest": "latest"}[from]
+		if !ok {
 			return usageError(
 				"--offset must be earliest or latest with --share-group; use minikafka group reset for other positions")
 		}
@@ -104,7 +105,8 @@ func (c *consumeCmd) consumeAsShareMember() error {
 			client.MarkAcks(kgo.AckRelease)
 			return nil
 		}
-		if _, err = c.printRecords(fetches.Records()); err != nil {
+		_, err = c.printRecords(fetches.Records())
+		if err != nil {
 			client.MarkAcks(kgo.AckRelease)
 			return err
 		}

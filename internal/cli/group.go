@@ -165,7 +165,8 @@ minikafka group reset reports --create --to latest --topic orders`,
 		case !isShift && !f.Changed("to"):
 			return usageError("%s: missing --to or --shift-by, such as --to earliest", cmd.CommandPath())
 		case !isShift:
-			if reset.To, err = parsePosition(*to); err != nil {
+			reset.To, err = parsePosition(*to)
+			if err != nil {
 				return usageError("invalid --to %w", err)
 			}
 		}

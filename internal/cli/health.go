@@ -181,8 +181,10 @@ func waitingCommand(cmd *cobra.Command, check func(*session, []string) (verdict,
 			return err
 		}
 		s.unreachable.Store(nil) // The verdict accounts for unreachable brokers.
-		if printed = v.ok || !time.Now().Before(deadline); printed {
-			if err = s.printResult(v.result, v.print); err != nil || v.ok {
+		printed = v.ok || !time.Now().Before(deadline)
+		if printed {
+			err = s.printResult(v.result, v.print)
+			if err != nil || v.ok {
 				return err
 			}
 		} else if v.failure != lastFailure {

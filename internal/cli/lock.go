@@ -104,7 +104,8 @@ func (s *session) followLock(name string) error {
 	defer stop()
 	var lastErr error
 	for status, err := range lock.Observe(ctx, s.client, name) {
-		if lastErr = err; err != nil {
+		lastErr = err
+		if err != nil {
 			_, _ = fmt.Fprintf(s.stderr, "failed to describe lock %q; its holder is unknown: %v\n", name, err)
 			continue
 		}

@@ -150,7 +150,8 @@ func (c *lockRunCmd) acquireUnlessSignaled() (held *lock.Lock, err error) {
 			c.printHint("waiting for lock %s; see minikafka lock show %[1]s", c.options.Name)
 		case sig := <-c.signals:
 			cancel()
-			if <-done; held != nil {
+			<-done
+			if held != nil {
 				_ = held.Release() // If leaving fails, the lock expires.
 			}
 			number, _ := sig.(syscall.Signal)

@@ -157,7 +157,8 @@ func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
 func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirrorspec.Secret, err error) {
 	var servers []string
 	if o.flags.Changed("from") {
-		if servers, err = parseFromFlag(o.from); err != nil {
+		servers, err = parseFromFlag(o.from)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

@@ -28,7 +28,8 @@ func (s *session) printDefineResult(r *mirror.DefineResult, format string) error
 			s.printTable(rows...)
 			s.printf("\n")
 		}
-		if s.printWarnings(r.Warnings); r.DryRun {
+		s.printWarnings(r.Warnings)
+		if r.DryRun {
 			s.printf("Dry run: the checks passed, and nothing was changed.\n")
 		} else {
 			s.printf(format, r.Name, r.SourceClusterID)

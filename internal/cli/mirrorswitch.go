@@ -23,7 +23,8 @@ func mirrorVerifyCommand() *cobra.Command {
 	addWaitFlag(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
 		opts := mirror.VerifyOptions{Topics: *topics, Checksums: *checksums}
-		if opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig); err != nil {
+		opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig)
+		if err != nil {
 			return err
 		}
 		result, err := a.Verify(s.ctx, args[0], opts)
@@ -66,15 +67,18 @@ func promoteCommand() *cobra.Command {
 		}
 		opts := mirror.PromoteOptions{Topics: *topics, Reverse: *reverse, Force: *force, DryRun: s.DryRun}
 		if *reverseFrom != "" {
-			if opts.ReverseServers, err = parseFromFlag(*reverseFrom); err != nil || !*reverse {
+			opts.ReverseServers, err = parseFromFlag(*reverseFrom)
+			if err != nil || !*reverse {
 				return usageError("invalid --reverse-from %s: must be host:port[,host:port…], with --reverse",
 					*reverseFrom)
 			}
 		}
-		if opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig); err != nil {
+		opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig)
+		if err != nil {
 			return err
 		}
-		if opts.ReverseSecret, err = readMirrorSecret("reverse-config", *reverseConfig); err != nil {
+		opts.ReverseSecret, err = readMirrorSecret("reverse-config", *reverseConfig)
+		if err != nil {
 			return err
 		}
 		result, err := a.Promote(s.ctx, args[0], opts)

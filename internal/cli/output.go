@@ -130,7 +130,8 @@ func decodeYAMLNode(d *json.Decoder) (*yaml.Node, error) {
 // isPlainYAMLKey reports whether both YAML 1.1 and 1.2 read key as a string if it is not quoted. The
 // encoder still adds the quotes that the syntax requires.
 func isPlainYAMLKey(key string) bool {
-	switch key = strings.ToLower(key); key {
+	key = strings.ToLower(key)
+	switch key {
 	case "", "null", "true", "false", "y", "n", "yes", "no", "on", "off":
 		return false
 	}

@@ -71,7 +71,8 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 	for i, b := range w.payload {
 		w.payload[i] = 'a' + b%26
 	}
-	if w.remaining.Store(w.count); w.count == 0 {
+	w.remaining.Store(w.count)
+	if w.count == 0 {
 		w.remaining.Store(math.MaxInt64)
 	}
 	w.props["acks"] = w.acks

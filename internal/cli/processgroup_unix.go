@@ -36,7 +36,8 @@ func startProcessGroup(cmd *exec.Cmd) (*processGroup, error) {
 	}
 	g := &processGroup{id: cmd.Process.Pid}
 	var err error
-	if g.disarm, err = killOnParentExit(g.id); err != nil {
+	g.disarm, err = killOnParentExit(g.id)
+	if err != nil {
 		g.signal(syscall.SIGKILL)
 		_ = cmd.Wait()
 		return nil, err

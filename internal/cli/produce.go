@@ -188,7 +188,8 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	if failed := firstErr.Load(); failed != nil {
 		err = *failed
 	}
-	if err = cmp.Or(err, flushErr); err != nil {
+	err = cmp.Or(err, flushErr)
+	if err != nil {
 		return p.explainFailure(parent, s, topic, err)
 	}
 	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
@@ -251,7 +252,8 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 		return nil, false, errNoPartition(t, p.partition)
 	}
 	s.requireAccess("topic", "write", topic)
-	if missing = admin.IsNotFound(err); missing {
+	missing = admin.IsNotFound(err)
+	if missing {
 		s.requireAccess("topic", "create", topic)
 	}
 	if p.keepPartitions && err != nil { // An auto-created topic may have too few partitions.
@@ -365,7 +367,8 @@ func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 	r := &kgo.Record{Value: line}
 	if p.json {
 		var err error
-		if r, err = parseJSONRecord(line, p.allowUncommitted); err != nil {
+		r, err = parseJSONRecord(line, p.allowUncommitted)
+		if err != nil {
 			return nil, err
 		}
 	}

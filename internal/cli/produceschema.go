@@ -47,7 +47,8 @@ func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) er
 	if err != nil {
 		return err
 	}
-	if _, err = s.subjectVersions(registry, name.Subject); err == nil {
+	_, err = s.subjectVersions(registry, name.Subject)
+	if err == nil {
 		e.encoder, err = registry.NewEncoder(s.ctx, name, e.message)
 	}
 	return annotateRegistryError(err)
@@ -56,7 +57,8 @@ func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) er
 // encode replaces the key and the value of r by their encodings. A null key or value stays null.
 func (e *recordEncoding) encode(r *kgo.Record) (err error) {
 	if e.key.encoder != nil && r.Key != nil {
-		if r.Key, err = e.key.encoder.Encode(r.Key); err != nil {
+		r.Key, err = e.key.encoder.Encode(r.Key)
+		if err != nil {
 			return err
 		}
 	}

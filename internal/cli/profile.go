@@ -176,7 +176,8 @@ func profileCreateCommand() *cobra.Command {
 		}
 		for name, value := range props {
 			if strings.HasSuffix(name, ".location") && value != "" && !strings.Contains(value, "${") {
-				if props[name], err = filepath.Abs(value); err != nil { // The profile is used from other directories.
+				props[name], err = filepath.Abs(value)
+				if err != nil { // The profile is used from other directories.
 					return err
 				}
 			}
@@ -282,10 +283,12 @@ func profileDeleteCommand() *cobra.Command {
 			if !slices.Contains(profileNames(), name) {
 				return exitErrorf(exitNotFound, "profile %q does not exist; see minikafka profile list", name)
 			}
-			if s.printDryRun("Would delete profile %s and its credentials in %s.", name, path); s.DryRun {
+			s.printDryRun("Would delete profile %s and its credentials in %s.", name, path)
+			if s.DryRun {
 				return nil
 			}
-			if err = os.Remove(path); err == nil && name == savedProfile() {
+			err = os.Remove(path)
+			if err == nil && name == savedProfile() {
 				return setCurrentProfile("")
 			}
 			return err

@@ -144,7 +144,8 @@ func (s *session) describeRedundancy() (topics kadm.TopicDetails, minISR map[str
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if minISR, err = s.MinISRByTopic(s.ctx, m.Topics.Names()); err != nil {
+	minISR, err = s.MinISRByTopic(s.ctx, m.Topics.Names())
+	if err != nil {
 		return nil, nil, nil, err
 	}
 	quorum, err := s.DescribeQuorum(s.ctx)
@@ -168,7 +169,8 @@ type affectedPartitions struct {
 }
 
 func (a *affectedPartitions) add(topic string, partition int32) {
-	if a.count++; topic != a.lastTopic && len(a.examples) < maxExamples {
+	a.count++
+	if topic != a.lastTopic && len(a.examples) < maxExamples {
 		a.examples = append(a.examples, fmt.Sprintf("%s-%d", topic, partition))
 	}
 	a.lastTopic = topic

@@ -232,7 +232,8 @@ func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, fil
 		return nil, fmt.Errorf("schema %s exceeds %s", file, humanize.Bytes(schema.MaxTextBytes))
 	}
 	def := &schema.Definition{Text: string(text)}
-	if def.Type, err = schema.ParseType(d.typeName, file, def.Text); err != nil {
+	def.Type, err = schema.ParseType(d.typeName, file, def.Text)
+	if err != nil {
 		return nil, err
 	}
 	def.References, err = registry.ParseReferences(s.ctx, subject, d.references)
@@ -400,12 +401,14 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 func (c *schemaDeleteCmd) selectVersions(
 	s *session, registry *schema.Client, subject string,
 ) (version int, selected []schema.VersionState, err error) {
-	if selected, err = s.subjectVersions(registry, subject); err != nil {
+	selected, err = s.subjectVersions(registry, subject)
+	if err != nil {
 		return 0, nil, err
 	}
 	name := subject
 	if c.version != "" {
-		if version, err = schema.ParseVersion(c.version); err != nil {
+		version, err = schema.ParseVersion(c.version)
+		if err != nil {
 			return 0, nil, err
 		}
 		v, err := registry.Version(s.ctx, subject, version)

@@ -116,7 +116,8 @@ func (c *schemaImportCmd) plan(
 
 func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error) {
 	if c.mode != "" {
-		if c.mode, err = schema.Mode().Parse(c.mode); err != nil {
+		c.mode, err = schema.Mode().Parse(c.mode)
+		if err != nil {
 			return err
 		}
 	}

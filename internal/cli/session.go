@@ -98,7 +98,8 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	}
 	s.servers = props["bootstrap.servers"]
 	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
-	if s.client, err = s.newClient(); err != nil {
+	s.client, err = s.newClient()
+	if err != nil {
 		return nil, usageError("invalid client properties: %v", err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
@@ -184,11 +185,13 @@ func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 	switch {
 	case err != nil:
 		a := &unreachableBroker{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), connectErrorCause(err)}
-		if s.unreachable.Store(a); previous == nil && s.reportOutages.Load() {
+		s.unreachable.Store(a)
+		if previous == nil && s.reportOutages.Load() {
 			s.printAsyncNotice("%v", a)
 		}
 	case previous != nil && previous.id == b.NodeID:
-		if s.unreachable.Store(nil); s.reportOutages.Load() {
+		s.unreachable.Store(nil)
+		if s.reportOutages.Load() {
 			s.printAsyncNotice("reconnected to broker %d", b.NodeID)
 		}
 	}

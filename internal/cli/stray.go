@@ -43,7 +43,8 @@ and its leader has all of the log's records. See docs/operations/balancing.md#st
 func (s *session) listStrayLogs(args []string, isResult bool) (_ []balance.StrayLog, err error) {
 	var ids []int32
 	if len(args) > 0 {
-		if ids, err = parseBrokerIDs(args); err != nil {
+		ids, err = parseBrokerIDs(args)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -52,7 +52,8 @@ func userCreateCommand() *cobra.Command {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		if password = strings.TrimRight(password, "\r\n"); password == "" {
+		password = strings.TrimRight(password, "\r\n")
+		if password == "" {
 			return usageError("user create %s: expected a password on standard input", args[0])
 		}
 		u, err := s.SetPassword(s.ctx, args[0], password)

@@ -75,14 +75,16 @@ func startExport(
 	r.URL.RawQuery = q.Encode()
 	defaultToOldest(r)
 	var ranges map[int32]admin.OffsetRange
-	if x.topicReader, ranges, err = newTopicReader(ctx, c, r); err != nil {
+	x.topicReader, ranges, err = newTopicReader(ctx, c, r)
+	if err != nil {
 		return nil, err
 	}
 	if x.reverse {
 		return nil, httpErrorf(http.StatusBadRequest,
 			"an export reads forward: from must be oldest, an offset or a timestamp")
 	}
-	if x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
+	x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest"))
+	if err != nil {
 		return nil, err
 	}
 	if !x.includeUncommitted {
@@ -217,7 +219,8 @@ func (x *exporter) writePartitions(ctx context.Context) error {
 			if !kclient.Sleep(ctx, pollInterval) {
 				return context.Cause(ctx)
 			}
-			if x.topic, err = x.FindTopic(ctx, x.topic.Topic); err != nil {
+			x.topic, err = x.FindTopic(ctx, x.topic.Topic)
+			if err != nil {
 				return err
 			}
 		}

@@ -39,7 +39,8 @@ func (lc *lazyClient) acquire() (_ *kgo.Client, release func(), err error) {
 		return nil, nil, errSessionClosed
 	}
 	if lc.client == nil {
-		if lc.client, err = lc.newClient(); err != nil {
+		lc.client, err = lc.newClient()
+		if err != nil {
 			return nil, nil, fmt.Errorf("failed to create the console's Kafka client: %w", err)
 		}
 	}
@@ -60,7 +61,8 @@ func (lc *lazyClient) smallReadClient() (_ *kgo.Client, err error) {
 		return nil, errSessionClosed
 	}
 	if lc.smallReader == nil {
-		if lc.smallReader, err = lc.newClient(kgo.BrokerMaxReadBytes(smallReadBytes)); err != nil {
+		lc.smallReader, err = lc.newClient(kgo.BrokerMaxReadBytes(smallReadBytes))
+		if err != nil {
 			return nil, fmt.Errorf("failed to create the console's Kafka client: %w", err)
 		}
 	}
@@ -70,7 +72,8 @@ func (lc *lazyClient) smallReadClient() (_ *kgo.Client, err error) {
 func (lc *lazyClient) release() {
 	lc.mu.Lock()
 	defer lc.mu.Unlock()
-	if lc.refs--; lc.refs > 0 {
+	lc.refs--
+	if lc.refs > 0 {
 		return
 	}
 	lc.idleTimer = time.AfterFunc(lc.idleTimeout, func() {

@@ -146,10 +146,12 @@ func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, sourc
 	}
 	var err error
 	record := new(kgo.Record)
-	if record.Key, err = encode(true, source.Key, m.Key, m.KeySchema); err != nil {
+	record.Key, err = encode(true, source.Key, m.Key, m.KeySchema)
+	if err != nil {
 		return nil, fmt.Errorf("key: %w", err)
 	}
-	if record.Value, err = encode(false, source.Value, m.Value, m.ValueSchema); err != nil {
+	record.Value, err = encode(false, source.Value, m.Value, m.ValueSchema)
+	if err != nil {
 		return nil, fmt.Errorf("value: %w", err)
 	}
 	for _, h := range m.Headers {

@@ -101,7 +101,8 @@ func handleDescribeSubject(ctx context.Context, c *clusterClient, r *http.Reques
 	if q.Get("compare") == "" {
 		return result, nil
 	}
-	if version, err = schema.ParseVersion(q.Get("compare")); err != nil {
+	version, err = schema.ParseVersion(q.Get("compare"))
+	if err != nil {
 		return nil, err
 	}
 	other, err := c.registry.Version(ctx, subject, version)
@@ -146,10 +147,12 @@ func handleRegisterSchema(ctx context.Context, c *clusterClient, r *http.Request
 		return nil, err
 	}
 	subject, def := r.PathValue("subject"), &schema.Definition{Text: req.Schema}
-	if def.Type, err = schema.ParseType(req.Type, "", req.Schema); err != nil {
+	def.Type, err = schema.ParseType(req.Type, "", req.Schema)
+	if err != nil {
 		return nil, err
 	}
-	if def.References, err = c.registry.ParseReferences(ctx, subject, req.References); err != nil {
+	def.References, err = c.registry.ParseReferences(ctx, subject, req.References)
+	if err != nil {
 		return nil, err
 	}
 	if req.DryRun {
@@ -191,7 +194,8 @@ func handleSetCompatibility(ctx context.Context, c *clusterClient, r *http.Reque
 	}
 	subject, level := r.PathValue("subject"), ""
 	if req.Compatibility != nil {
-		if level, err = schema.Compatibility().Parse(*req.Compatibility); err != nil {
+		level, err = schema.Compatibility().Parse(*req.Compatibility)
+		if err != nil {
 			return nil, err
 		}
 	} else if subject == schema.Global {

@@ -119,7 +119,8 @@ func (r *topicReader) narrowToTimeRange(
 			if !ok { // The lookup failed. The filter still checks every timestamp.
 				continue
 			}
-			if bound = min(max(bound, e.LogStartOffset), e.HighWatermark); name == "since" {
+			bound = min(max(bound, e.LogStartOffset), e.HighWatermark)
+			if name == "since" {
 				e.LogStartOffset = bound
 			} else {
 				e.HighWatermark = bound
@@ -200,7 +201,8 @@ func (s *topicSearch) releaseCandidates(next *partitionScan) {
 		s.pending = append(s.pending, m)
 		s.progress.Found++
 		p := s.partitions[m.Partition]
-		switch p.unsent--; {
+		p.unsent--
+		switch {
 		case p.unsent == 0:
 			s.offsets[m.Partition] = p.next
 		case s.reverse:

@@ -360,7 +360,8 @@ func (r *topicReader) readLast(
 ) (last []*recordView, reached int64, err error) {
 	reached = from
 	_, err = r.readRange(ctx, p, from, to, func(m *recordView) bool {
-		if last = append(last, m); len(last) > n {
+		last = append(last, m)
+		if len(last) > n {
 			last[0] = nil
 			last = last[1:]
 			reached = last[0].Offset // Earlier records belong to the next page.
@@ -445,7 +446,8 @@ func (r *topicReader) fetchWithinLimit(
 		return nil, fmt.Errorf("failed to read %s-%d at offset %d: the batch exceeds the console's limit of %d MiB; "+
 			"read it with a Kafka consumer", r.topic.Topic, s.partition, s.from, limitMiB)
 	}
-	if s.expectsLarge = err == nil && len(resp.RecordBatches) > smallReadBytes; !s.expectsLarge {
+	s.expectsLarge = err == nil && len(resp.RecordBatches) > smallReadBytes
+	if !s.expectsLarge {
 		r.permit.release()
 	}
 	return resp, err
@@ -471,7 +473,8 @@ func (r *topicReader) fetchSmall(
 func (r *topicReader) scanBatch(ctx context.Context, batch protocol.Batch, transaction string, s *partitionRange) {
 	var needsPermit bool
 	scan := func() { needsPermit = r.visitBatch(ctx, batch, transaction, s) }
-	if r.withScanLock(scan); needsPermit && r.permit.acquire(ctx) == nil {
+	r.withScanLock(scan)
+	if needsPermit && r.permit.acquire(ctx) == nil {
 		r.withScanLock(scan)
 	}
 }
@@ -512,7 +515,8 @@ func (r *topicReader) visitBatch(
 			return offset < s.to
 		}
 		// Decoding makes the cost of a batch independent of its size. The cursor stays before this record.
-		if isCanceled = ctx.Err() != nil; isCanceled {
+		isCanceled = ctx.Err() != nil
+		if isCanceled {
 			return false
 		}
 		s.from = offset + 1

@@ -199,7 +199,8 @@ func (s *snapshot) exportACLs(prefix string) *yaml.Node {
 		if prefix != "" && (!hasNamespacedResource(acl) || !strings.HasPrefix(acl.ResourceName, prefix)) {
 			continue
 		}
-		if previous.Operation = acl.Operation; previous != acl {
+		previous.Operation = acl.Operation
+		if previous != acl {
 			previous = acl
 			operations = &yaml.Node{Kind: yaml.SequenceNode}
 			section.Content = append(section.Content, exportACL(acl, operations))

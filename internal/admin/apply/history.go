@@ -24,7 +24,8 @@ func (h *changeHistory) addRound(applied []*Change) error {
 	for _, c := range applied {
 		latest[c.String()] = true
 	}
-	if h.rounds = append(h.rounds, latest); len(h.rounds) > historyRounds {
+	h.rounds = append(h.rounds, latest)
+	if len(h.rounds) > historyRounds {
 		h.rounds = slices.Delete(h.rounds, 0, 1)
 	}
 	counts := map[string]int{}

@@ -100,7 +100,8 @@ func isTerminated(data []byte) bool { return hasEndMarker(data) || json.Valid(da
 func hasEndMarker(data []byte) (found bool) {
 	for line := range bytes.Lines(data) {
 		content, _, _ := bytes.Cut(line, []byte("#"))
-		if content = bytes.TrimRight(content, " \t\r\n"); len(content) > 0 {
+		content = bytes.TrimRight(content, " \t\r\n")
+		if len(content) > 0 {
 			found = string(content) == "..."
 		}
 	}
@@ -131,7 +132,8 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 
 // children returns the content of n, which must be of the given kind or null.
 func (p *parser) children(n *yaml.Node, kind yaml.Kind, what string) []*yaml.Node {
-	if n = dereference(n); n.Kind != kind && !isNull(n) {
+	n = dereference(n)
+	if n.Kind != kind && !isNull(n) {
 		p.errorf(n, "%s must be a %s", what,
 			map[yaml.Kind]string{yaml.MappingNode: "mapping", yaml.SequenceNode: "list"}[kind])
 		return nil
@@ -169,7 +171,8 @@ func (p *parser) forEachEntry(n *yaml.Node, what string, visit func(key, value *
 
 // parseScalar returns the text of a scalar. The result is false after an error.
 func (p *parser) parseScalar(n *yaml.Node, what string) (string, bool) {
-	switch n = dereference(n); {
+	n = dereference(n)
+	switch {
 	case n.Kind != yaml.ScalarNode || isNull(n):
 		p.errorf(n, "%s must be a string or a number", what)
 	case !p.isLiteral && config.HasPlaceholder(n.Value):
@@ -218,7 +221,8 @@ func (p *parser) parseDocument(root *yaml.Node) {
 	p.forEachEntry(root, "the document", func(key, value *yaml.Node) {
 		switch key.Value {
 		case "version":
-			if hasVersion = true; value.Value != "1" {
+			hasVersion = true
+			if value.Value != "1" {
 				p.errorf(value, "unsupported version; this release reads version 1")
 			}
 		case "cluster":
@@ -364,7 +368,8 @@ func (p *parser) parseQuota(n *yaml.Node) {
 	p.forEachEntry(n, "a quota", func(key, value *yaml.Node) {
 		text, ok := p.parseScalar(value, key.Value)
 		if i := slices.IndexFunc(components, func(c quotaComponent) bool { return c.field == key.Value }); i >= 0 {
-			if *components[i].name = text; ok && text == "" {
+			*components[i].name = text
+			if ok && text == "" {
 				p.errorf(value, "%s must not be empty; use %s for the default quota", key.Value, defaultEntity)
 			}
 			return
@@ -420,7 +425,8 @@ func (p *parser) parseACL(n *yaml.Node) {
 				operations = append(operations, admin.ACL{PermissionType: key.Value, Operation: operation})
 			}
 		case resourceType == "cluster":
-			if resources = append(resources, admin.ACL{ResourceType: resourceType}); value.Value != "true" {
+			resources = append(resources, admin.ACL{ResourceType: resourceType})
+			if value.Value != "true" {
 				p.errorf(value, "cluster must be true")
 			}
 		case resourceType != "":

@@ -116,7 +116,8 @@ func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot
 		state.readFactorChanges(ctx, r.balancer)
 	}
 	if spec.sections[Schemas] {
-		if state.schemas, err = readSchemas(ctx, r.opts.Registry, spec, r.opts.Prune); err != nil {
+		state.schemas, err = readSchemas(ctx, r.opts.Registry, spec, r.opts.Prune)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -196,7 +197,8 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	}
 	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
 		// The previous holder may have changed the cluster.
-		if p, state, err = r.validatedPlan(ctx, spec, p); err != nil {
+		p, state, err = r.validatedPlan(ctx, spec, p)
+		if err != nil {
 			return err
 		}
 		return r.execute(ctx, spec, p, state, result)
@@ -312,10 +314,12 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 			return nil, nil, rejection
 		}
 		e := &executor{client: r.client, balancer: r.balancer, validateOnly: true}
-		if _, rejection = e.run(ctx, p.executable()); rejection == nil {
+		_, rejection = e.run(ctx, p.executable())
+		if rejection == nil {
 			return p, state, nil
 		}
-		if rejected = p; attempt == maxAttempts || !kclient.Sleep(ctx, retryBackoff) {
+		rejected = p
+		if attempt == maxAttempts || !kclient.Sleep(ctx, retryBackoff) {
 			return nil, nil, rejection
 		}
 	}
@@ -334,7 +338,8 @@ func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *sn
 	}
 	if slices.ContainsFunc(changes, func(c *Change) bool { return c.step == stepSetPasswords }) {
 		var err error
-		if e.saltSecret, err = r.lockTopicID(ctx); err != nil {
+		e.saltSecret, err = r.lockTopicID(ctx)
+		if err != nil {
 			return wrapError("describe topic "+lockTopic, err)
 		}
 	}
@@ -400,7 +405,8 @@ func (r *Reconciler) awaitMoves(ctx context.Context, round *Result) error {
 func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Result)) error {
 	for backoff := retryBackoff; ; backoff = min(2*backoff, 2*time.Second) {
 		result, err := r.Apply(ctx, spec)
-		if report(result); err == nil {
+		report(result)
+		if err == nil {
 			err = r.awaitMoves(ctx, result)
 		}
 		if err != nil || !result.Reassigning {

@@ -65,7 +65,8 @@ func (p *parser) parseSubject(name, n *yaml.Node) {
 		switch key.Value {
 		case "compatibility":
 			level, err := schema.Compatibility().Parse(value.Value)
-			if spec.level = (located[string]{level, p.position(key)}); err != nil {
+			spec.level = (located[string]{level, p.position(key)})
+			if err != nil {
 				p.errorf(value, "%v", err)
 			}
 		case "versions":
@@ -117,7 +118,8 @@ func (p *parser) parseVersion(subject string, n *yaml.Node) *versionSpec {
 		case "file":
 			file = p.parseNonEmpty(value, key.Value)
 		case "schema":
-			if def.Text = value.Value; value.Kind != yaml.ScalarNode {
+			def.Text = value.Value
+			if value.Kind != yaml.ScalarNode {
 				p.errorf(value, "schema must be a string; start it with | or put it in single quotes")
 			}
 		case "type":
@@ -148,7 +150,8 @@ func (p *parser) parseVersion(subject string, n *yaml.Node) *versionSpec {
 		return v
 	}
 	var err error
-	if def.Type, err = schema.ParseType(typeName, file, def.Text); err != nil {
+	def.Type, err = schema.ParseType(typeName, file, def.Text)
+	if err != nil {
 		p.errorf(n, "%v", err)
 	}
 	v.origin = cmp.Or(file, v.pos.String())

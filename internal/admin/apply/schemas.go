@@ -73,7 +73,8 @@ func (e *executor) changeSchema(ctx context.Context, c *Change) (err error) {
 			return errors.New("one of its references is not registered")
 		}
 		var registered *schema.Version
-		if registered, err = e.registry.Register(ctx, subject, def, false); err == nil {
+		registered, err = e.registry.Register(ctx, subject, def, false)
+		if err == nil {
 			e.schemas.numbers[c.schema.version] = registered.Version
 		}
 	}

@@ -36,7 +36,8 @@ func (s *schemaState) definition(v *versionSpec) (_ *schema.Definition, ok bool)
 	def := v.definition
 	for i := range v.references {
 		r := v.references[i].Reference
-		if r.Version = cmp.Or(s.numbers[v.references[i].target], s.existing[&v.references[i]]); r.Version == 0 {
+		r.Version = cmp.Or(s.numbers[v.references[i].target], s.existing[&v.references[i]])
+		if r.Version == 0 {
 			return nil, false
 		}
 		def.References = append(def.References, r)
@@ -77,7 +78,8 @@ func readSchemas(ctx context.Context, registry *schema.Client, spec *Spec, prune
 }
 
 func (r *schemaReader) read(ctx context.Context) (err error) {
-	if r.live, err = r.registry.Subjects(ctx, false); err != nil {
+	r.live, err = r.registry.Subjects(ctx, false)
+	if err != nil {
 		return err
 	}
 	if err := r.readLevels(ctx, r.registry, slices.Collect(maps.Keys(r.spec.subjects))); err != nil {
@@ -203,7 +205,8 @@ func (r *schemaReader) checkRegistration(ctx context.Context, v *versionSpec, de
 	}
 	earlier, hasMissing := r.evolved[v.subject]
 	if !hasMissing {
-		if earlier, err = r.readWritableSubject(ctx, v.subject); err != nil {
+		earlier, err = r.readWritableSubject(ctx, v.subject)
+		if err != nil {
 			return err
 		}
 	}
@@ -254,7 +257,8 @@ func (r *schemaReader) readWritableSubject(ctx context.Context, subject string) 
 	}
 	versions := make([]*schemaformat.Schema, len(history))
 	for i, v := range history {
-		if versions[i], err = r.resolver.Parse(ctx, v); err != nil {
+		versions[i], err = r.resolver.Parse(ctx, v)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -157,7 +157,8 @@ func readCluster(ctx context.Context, client *kgo.Client, read func(*snapshotRea
 	var r *snapshotReader
 	policy := kclient.Policy{RetryIf: isTimeout, MaxAttempts: maxReadAttempts}
 	err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
-		if r, err = newSnapshotReader(ctx, client); err != nil {
+		r, err = newSnapshotReader(ctx, client)
+		if err != nil {
 			return err
 		}
 		return read(r)
@@ -212,7 +213,8 @@ func (r *snapshotReader) readSections(ctx context.Context, spec *Spec, prune boo
 // factor changes, because the other changes do not depend on the state topic.
 func (s *snapshot) readFactorChanges(ctx context.Context, balancer *balance.Balancer) {
 	pending, paused, err := balancer.PendingFactorChanges(ctx)
-	switch s.factorChanges = pending; {
+	s.factorChanges = pending
+	switch {
 	case admin.IsAuthorizationError(err):
 		// Diff works without this permission, and the validation of a change names all missing ACLs.
 	case err != nil:
@@ -276,7 +278,8 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 			slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
 		return r.readBrokerConfigs(ctx)
 	case Topics:
-		if err = r.readTopics(ctx); err == nil && selected(resource{kind: Topics, name: topics.Schemas}) {
+		err = r.readTopics(ctx)
+		if err == nil && selected(resource{kind: Topics, name: topics.Schemas}) {
 			r.hasRegistry, err = admin.HasSchemaRegistry(ctx, r.broker)
 		}
 		if r.hasRegistry {

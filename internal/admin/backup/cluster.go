@@ -134,7 +134,8 @@ func (c *cluster) readBounds(
 	if err != nil {
 		return nil, err
 	}
-	if m, err = c.readMetadata(ctx); err != nil {
+	m, err = c.readMetadata(ctx)
+	if err != nil {
 		return nil, err
 	}
 	bounds := map[string][]partition{}
@@ -155,7 +156,8 @@ func (c *cluster) readTopicBounds(ctx context.Context, t *topic) (partitions []p
 			return err
 		}
 		bounds, err := c.readBounds(ctx, m, []*topic{t})
-		if partitions = bounds[t.Name]; err == nil && len(partitions) < len(t.Partitions) {
+		partitions = bounds[t.Name]
+		if err == nil && len(partitions) < len(t.Partitions) {
 			return errTopicDeleted
 		}
 		return err

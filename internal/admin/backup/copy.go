@@ -101,7 +101,8 @@ func (c *partitionCopy) run(ctx context.Context, candidates []extent) error {
 		// Retention can overtake the copy only until the log start offset reaches the end.
 		if errors.Is(err, errLogChanged) || c.start == previousStart {
 			candidates = nil
-			if failures++; failures == maxCopyAttempts {
+			failures++
+			if failures == maxCopyAttempts {
 				return admin.Errorf(admin.ErrUnavailable, "failed to copy partition %s in %d attempts: %v; raise the "+
 					"backup's rate or the topic's min.compaction.lag.ms", c.reader, failures, err)
 			}

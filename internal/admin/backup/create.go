@@ -212,7 +212,8 @@ func (j *job) prepare(ctx context.Context) error {
 	}
 	j.Incarnation = findIncarnation(c, &j.Summary, len(j.cluster.view.Load().Topics) > len(j.InternalTopicIDs))
 	if j.opts.onStart != nil {
-		if j.Origin, err = j.opts.onStart(ctx, c, j.ID); err != nil {
+		j.Origin, err = j.opts.onStart(ctx, c, j.ID)
+		if err != nil {
 			return err
 		}
 	}
@@ -220,12 +221,14 @@ func (j *job) prepare(ctx context.Context) error {
 		return err
 	}
 	j.running = &index{Summary: j.Summary, Uses: j.Uses}
-	if err = j.repository.writeDocument(ctx, runningObject, j.running); err != nil {
+	err = j.repository.writeDocument(ctx, runningObject, j.running)
+	if err != nil {
 		return err
 	}
 	stopHeartbeats := runPeriodically(heartbeatInterval, j.writeHeartbeat)
 	defer stopHeartbeats()
-	if err = j.confirmReuse(ctx); err != nil {
+	err = j.confirmReuse(ctx)
+	if err != nil {
 		j.stop(ctx)
 	}
 	return err

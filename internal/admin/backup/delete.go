@@ -120,7 +120,8 @@ func (r *Repository) deleteEntries(ctx context.Context, targets catalog, dryRun 
 		}
 	}
 	deleted := s.result().Backups
-	if s, err = r.confirmSweep(ctx, s, isTarget); err == nil {
+	s, err = r.confirmSweep(ctx, s, isTarget)
+	if err == nil {
 		err = r.runSweep(ctx, s)
 	}
 	if err != nil {
@@ -169,7 +170,8 @@ func (r *Repository) markDeleted(ctx context.Context, e *Entry) error {
 // planSweep returns what can be removed if the targets and the marked backups are deleted.
 func (r *Repository) planSweep(ctx context.Context, isTarget map[ID]bool) (s *sweep, err error) {
 	for range maxSweepAttempts {
-		if s, err = r.tryPlanSweep(ctx, isTarget); !errors.Is(err, errCatalogChanged) {
+		s, err = r.tryPlanSweep(ctx, isTarget)
+		if !errors.Is(err, errCatalogChanged) {
 			break
 		}
 	}

@@ -215,7 +215,8 @@ var errIndexTooLarge = errors.New("the index of the backup would be too large to
 	"divide the topics among several stores with --topic or --exclude")
 
 func (w *limitedWriter) Write(p []byte) (int, error) {
-	if w.remaining -= len(p); w.remaining < 0 {
+	w.remaining -= len(p)
+	if w.remaining < 0 {
 		return 0, errIndexTooLarge
 	}
 	return w.Writer.Write(p)

@@ -47,7 +47,8 @@ func (l memoryLimits) mayReadIndex(s *Summary) bool {
 
 // countExtents adds n to the extents in the index, and fails the backup above the limit. The caller must hold j.mu.
 func (j *job) countExtents(n int) {
-	if j.extents += n; j.opts.maxExtents > 0 && j.extents > j.opts.maxExtents {
+	j.extents += n
+	if j.opts.maxExtents > 0 && j.extents > j.opts.maxExtents {
 		j.cancel(admin.Errorf(admin.ErrRejected, "the backup's index needs more than %s, its share of this broker's "+
 			"memory budget; raise the memory limit, set minikafka.backup.exclude, or run minikafka backup create",
 			humanize.Bytes(int64(j.opts.maxExtents)*extentMemoryBytes)))

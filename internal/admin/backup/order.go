@@ -288,7 +288,8 @@ func (j *job) copyPartition(client *fetchClient, writer *packWriter, t *copyTask
 	c := partitionCopy{job: j, reader: reader, writer: writer, stored: stored}
 	// The open transactions must be known if their coordinators cannot be asked, so nothing is skipped then.
 	if t.phase == unconsumedPhase && t.position > t.start && !j.hasHiddenTransactions {
-		if c.from, err = reader.findStableBatch(j.ctx, t.position); err != nil {
+		c.from, err = reader.findStableBatch(j.ctx, t.position)
+		if err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,8 @@ func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int3
 				return err
 			}
 		}
-		if result, err = r.fetchOnce(ctx, offset, maxBytes); err == nil && len(result.batches) == 0 {
+		result, err = r.fetchOnce(ctx, offset, maxBytes)
+		if err == nil && len(result.batches) == 0 {
 			err = r.confirmEmpty(ctx, offset, result.highWatermark)
 		}
 		if err != nil && !errors.Is(err, errEmptyResponse) {
@@ -202,7 +203,8 @@ func splitBatches(data []byte) (batches []protocol.Batch, err error) {
 			if crc32.ChecksumIEEE(raw[magicPosition:]) != binary.BigEndian.Uint32(raw[protocol.LogOverhead:]) {
 				return nil, errCorrupt
 			}
-			if raw, err = protocol.AppendUpconverted(nil, raw, protocol.UnlimitedRecordSize); err != nil {
+			raw, err = protocol.AppendUpconverted(nil, raw, protocol.UnlimitedRecordSize)
+			if err != nil {
 				return nil, admin.Errorf(kerr.CorruptMessage, "failed to convert a legacy message: %v", err)
 			}
 		}

@@ -120,7 +120,8 @@ func (s *extentStream) Read(p []byte) (n int, err error) {
 			return 0, io.EOF
 		}
 		s.pending = nil // The previous extent can be collected while the next one is read.
-		if s.pending, err = s.read(&s.extents[0]); err != nil {
+		s.pending, err = s.read(&s.extents[0])
+		if err != nil {
 			return 0, err
 		}
 		s.extents = s.extents[1:]
@@ -249,7 +250,8 @@ func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text strin
 		return err
 	}
 	// The brokers of another cluster have nothing in common with those of the same IDs in the backup.
-	if spec.RemoveSingleBrokers(); spec.IsEmpty() {
+	spec.RemoveSingleBrokers()
+	if spec.IsEmpty() {
 		return nil
 	}
 	changes, _, err := s.reconciler.Diff(ctx, spec)

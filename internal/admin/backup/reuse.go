@@ -218,7 +218,8 @@ func (j *job) checkReusedPacks(ctx context.Context) error {
 	var damaged []error
 	for _, name := range names {
 		p := packs[name]
-		if isInTurn = isInTurn && p.Size <= credit; isInTurn {
+		isInTurn = isInTurn && p.Size <= credit
+		if isInTurn {
 			credit -= p.Size
 		}
 		_, isSuspect := suspects[name]

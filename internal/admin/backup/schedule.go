@@ -127,7 +127,8 @@ func (m *monitor) run(ctx context.Context) {
 	interval := min(max(m.Interval/4, minMonitorInterval), maxMonitorInterval)
 	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
 		current, exists, err := m.readStatus(ctx)
-		if delay = interval; exists {
+		delay = interval
+		if exists {
 			status = current
 			_ = m.member.sync(ctx, m.state) // Without a session, this broker would only expire less.
 		} else {
@@ -209,7 +210,8 @@ type executor struct {
 
 func (e *executor) run(ctx context.Context, holder string) (err error) {
 	var exists bool
-	if e.status, exists, err = readStatus(ctx, e.state); err != nil {
+	e.status, exists, err = readStatus(ctx, e.state)
+	if err != nil {
 		return err
 	}
 	if !exists {
@@ -342,7 +344,8 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 	due := len(expire) + len(remove)
 	isOwn := func(b *Entry) bool { return e.member.isMember(b.Session) || e.member.isMember(adopter) }
 	expire, remove = expire.filter(isOwn), remove.filter(isOwn)
-	if s.Unadopted = due - len(expire) - len(remove); s.Unadopted > 0 {
+	s.Unadopted = due - len(expire) - len(remove)
+	if s.Unadopted > 0 {
 		s.Warnings = append(s.Warnings, "backups from before all brokers were restarted do not expire, because a "+
 			"restarted cluster could be a clone; if it is the original, run minikafka backup adopt")
 	}

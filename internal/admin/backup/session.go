@@ -79,7 +79,9 @@ func (m *sessionMember) observe(records map[string]memberRecord) memberRecord {
 			own.Peers = append(own.Peers, r.Nonce)
 		}
 	}
-	if own.Session, own.Merged = m.session, m.merged; own.Session == "" {
+	own.Session = m.session
+	own.Merged = m.merged
+	if own.Session == "" {
 		own.Peers = nil
 	}
 	return own

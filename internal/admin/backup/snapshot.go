@@ -76,7 +76,8 @@ func compileExclude(expr string) (re *regexp.Regexp, err error) {
 	if expr == "" {
 		return re, nil
 	}
-	if _, err = regexp.Compile(expr); err != nil {
+	_, err = regexp.Compile(expr)
+	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid expression for the excluded topics: %v", err)
 	}
 	return regexp.Compile("^(?:" + expr + ")$")
@@ -418,7 +419,8 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 		return err
 	}
 	s.Topics = slices.DeleteFunc(s.Topics, func(t *topic) bool {
-		switch t.Partitions = bounds[t.Name]; {
+		t.Partitions = bounds[t.Name]
+		switch {
 		case denied[t.Name]:
 			s.addTopicGap(t.Name)
 		case isOffline(t):
@@ -442,7 +444,8 @@ func (s *snapshot) readBounds(
 	var earlier map[string][]partition
 	if len(changelogs) > 0 {
 		var err error
-		if earlier, err = s.cluster.readBounds(ctx, m, changelogs); err != nil {
+		earlier, err = s.cluster.readBounds(ctx, m, changelogs)
+		if err != nil {
 			return nil, err
 		}
 		if err := s.awaitCommits(ctx); err != nil {
@@ -481,7 +484,8 @@ func (s *snapshot) readConfigs(
 		}
 		for i, t := range chunk {
 			err := errors.Join(configs[i].Err, states[i].Err)
-			if denied[t.Name] = admin.IsAuthorizationError(err); err != nil && !denied[t.Name] {
+			denied[t.Name] = admin.IsAuthorizationError(err)
+			if err != nil && !denied[t.Name] {
 				return nil, nil, fmt.Errorf("topic %s: %w", t.Name, err)
 			}
 			// Apache Kafka hides the value of a state that it does not know, which then does not parse.
@@ -504,7 +508,8 @@ func (s *snapshot) describeConfigs(
 		stateQueries[i].Resource = kclient.TopicResource(t.Name)
 		stateQueries[i].Keys = mirrorspec.TopicKeys(len(t.findIn(m).Leaders))
 	}
-	if configs, err = kclient.DescribeConfigs(ctx, s.cluster.client, configQueries...); err == nil {
+	configs, err = kclient.DescribeConfigs(ctx, s.cluster.client, configQueries...)
+	if err == nil {
 		states, err = kclient.DescribeConfigs(ctx, s.cluster.client, stateQueries...)
 	}
 	return configs, states, err

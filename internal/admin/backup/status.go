@@ -101,7 +101,8 @@ func IsScheduleOff(ctx context.Context, client *kgo.Client) bool {
 
 func readStatus(ctx context.Context, store *state.Store) (status *Status, exists bool, err error) {
 	status = new(Status)
-	if exists, err = store.Get(ctx, statusKey, status); err != nil {
+	exists, err = store.Get(ctx, statusKey, status)
+	if err != nil {
 		return nil, false, fmt.Errorf("failed to read the status of the scheduled backups: %w", err)
 	}
 	return status, exists, nil

@@ -49,7 +49,8 @@ func (r *Repository) Verify(ctx context.Context, name string, opts VerifyOptions
 	var x *index
 	for _, document := range []string{summaryObject, indexObject} {
 		v.Objects++
-		if x, err = r.readDocument(ctx, e.ID, document, true); !v.record(err, nil) {
+		x, err = r.readDocument(ctx, e.ID, document, true)
+		if !v.record(err, nil) {
 			return nil, err
 		}
 	}

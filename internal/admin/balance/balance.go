@@ -75,7 +75,8 @@ func (s Settings) policy(scope planner.Scope) (policy planner.Policy, err error)
 		policy.Scope = planner.ScopeLeaders
 	}
 	if scope == planner.ScopeAll && s.Topics != "" {
-		if policy.Topics, err = regexp.Compile("^(?:" + s.Topics + ")$"); err != nil {
+		policy.Topics, err = regexp.Compile("^(?:" + s.Topics + ")$")
+		if err != nil {
 			return policy, admin.Errorf(admin.ErrInvalidArgument, "invalid topic pattern %q: %v", s.Topics, err)
 		}
 	}

@@ -68,7 +68,8 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 		}
 		return true, nil
 	})
-	if err = c.run(ctx); ctx.Err() != nil || c.endedUnlocked {
+	err = c.run(ctx)
+	if ctx.Err() != nil || c.endedUnlocked {
 		b.withdraw(ctx, req)
 	}
 	return err
@@ -339,7 +340,8 @@ func (c *command) runLocked(ctx context.Context) error {
 			err = c.execute(ctx, held)
 		case errors.Is(err, lock.ErrHeld):
 			var j *journal
-			if j, err = c.readJournal(ctx); err == nil {
+			j, err = c.readJournal(ctx)
+			if err == nil {
 				c.update(j)
 			}
 		}
@@ -425,7 +427,8 @@ func (c *command) runRounds(ctx context.Context, e *executor) error {
 			if c.finishing {
 				revertErr = cmp.Or(revertErr, r.revertErr)
 			}
-			if c.update(r.journal); c.done && r.report.Clean {
+			c.update(r.journal)
+			if c.done && r.report.Clean {
 				c.result = cmp.Or(c.result, revertErr)
 				return nil
 			}

@@ -255,7 +255,8 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 		}
 	}
 	for deadline := o.at.Add(6 * b.timeouts.propagation); ; {
-		if o, err = b.collector.collect(ctx); err != nil {
+		o, err = b.collector.collect(ctx)
+		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(ids, func(id int32) bool {

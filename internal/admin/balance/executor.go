@@ -236,7 +236,8 @@ func (r *round) markBrokers() {
 		if o.fenced[b.ID] {
 			fencedSince[b.ID] = cmp.Or(r.report.FencedSince[b.ID], r.now.UTC())
 		}
-		if b.Draining = r.journal.drains[b.ID] != nil; b.Draining {
+		b.Draining = r.journal.drains[b.ID] != nil
+		if b.Draining {
 			continue
 		}
 		// An empty fenced broker, such as one that has been replaced, says nothing about an outage.
@@ -258,7 +259,9 @@ func (r *round) markBrokers() {
 		b := &o.Brokers[i]
 		since, ok := fencedSince[b.ID]
 		if ok && r.opts.Mode != ModeOff && !outage && r.now.Sub(since) >= r.opts.RepairAfter {
-			if b.Dead, dead = true, append(dead, b.ID); !slices.Contains(r.report.Dead, b.ID) && r.replicas[b.ID] > 0 {
+			b.Dead = true
+			dead = append(dead, b.ID)
+			if !slices.Contains(r.report.Dead, b.ID) && r.replicas[b.ID] > 0 {
 				r.logger.Warn("broker is dead; rebuilding its replicas on other brokers",
 					"broker", b.ID, "fencedSince", since, "replicas", r.replicas[b.ID])
 			}
@@ -384,7 +387,8 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	if r.unlocked != nil && policy.Scope == planner.ScopeAll {
 		policy.Scope = planner.ScopeRepair
 	}
-	if policy.Resume = r.report.Resume; !r.forRequest && r.observation.sampled < minContinuousSample {
+	policy.Resume = r.report.Resume
+	if !r.forRequest && r.observation.sampled < minContinuousSample {
 		policy.MinWriteRate = 1e18
 	}
 	for key, p := range r.observation.partitions {
@@ -397,7 +401,8 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	if scope != planner.ScopeAll {
 		r.plan.Waiting = ""
 	}
-	if r.report.Resume = r.plan.Resume; len(r.journal.moves) > 0 {
+	r.report.Resume = r.plan.Resume
+	if len(r.journal.moves) > 0 {
 		r.report.Resume |= policy.Resume
 	}
 	r.plan.Blocked = append(r.plan.Blocked, r.failedMoves()...)
@@ -562,7 +567,8 @@ func (r *round) reportMoves() {
 		)
 	})
 	p.Moves = p.Moves[:min(len(p.Moves), maxReported)]
-	if p.BytesPerSecond = 0; p.RunningMoves == 0 {
+	p.BytesPerSecond = 0
+	if p.RunningMoves == 0 {
 		r.speed = nil
 		return
 	}

@@ -69,7 +69,8 @@ func describeRedundancy(ctx context.Context, id int32, broker kmsg.Requestor) (m
 func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err error) {
 	if p := o.partitions[partitionKey{topics.Schemas, 0}]; p != nil {
 		p.Excluded, err = kclient.RegistryExcludedBrokers(ctx, toBroker(c.client, o.source))
-		if p.Internal = err == nil; err != nil && !errors.Is(err, registryspec.ErrDisabled) {
+		p.Internal = err == nil
+		if err != nil && !errors.Is(err, registryspec.ErrDisabled) {
 			return err
 		}
 	}
@@ -84,7 +85,8 @@ func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err 
 	if len(lowest) == 0 {
 		return nil
 	}
-	if o.redundancy, err = describeRedundancy(ctx, o.source, toBroker(c.client, o.source)); err != nil {
+	o.redundancy, err = describeRedundancy(ctx, o.source, toBroker(c.client, o.source))
+	if err != nil {
 		return err
 	}
 	needsReplicas := false

@@ -149,7 +149,8 @@ func (s *journalStore) Write(ctx context.Context, changes map[string]any) error 
 		return err
 	}
 	s.addUnsaved(encoded)
-	if err = s.trySave(ctx, nil); err != nil {
+	err = s.trySave(ctx, nil)
+	if err != nil {
 		s.dropUnsaved(encoded)
 	}
 	return err
@@ -182,7 +183,8 @@ func (s *journalStore) save(ctx context.Context, local entries) (err error) {
 	saved := maps.Clone(unsaved)
 	var stored entries
 	if len(local) > 0 {
-		if stored, err = s.readTopic(ctx); err != nil {
+		stored, err = s.readTopic(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -198,7 +200,8 @@ func (s *journalStore) save(ctx context.Context, local entries) (err error) {
 	}
 	changes := make(map[string]any, len(saved))
 	for key, value := range saved {
-		if changes[key] = value; value == nil {
+		changes[key] = value
+		if value == nil {
 			changes[key] = nil // A nil json.RawMessage is not a nil interface.
 		}
 	}

@@ -51,7 +51,8 @@ func (r *round) recordFailure(m *moveRecord, attempts int, reason string) {
 	}
 	f.attempts = f.attempts + attempts
 	f.reason = reason
-	if f.retryAt = r.now.Add(r.timeouts.round << f.attempts); f.attempts >= maxAttempts {
+	f.retryAt = r.now.Add(r.timeouts.round << f.attempts)
+	if f.attempts >= maxAttempts {
 		f.retryAt = r.now.Add(moveCooldown)
 	}
 	r.logger.Warn("failed to move partition",
@@ -122,7 +123,8 @@ func (r *round) trackMoves(ctx context.Context) error {
 			r.logger.Info("move ended: another client deleted or reassigned the partition", "partition", key.String())
 			delete(r.journal.moves, key)
 		case reassigning || r.isRelocating(m):
-			if t.seenAt = r.now; r.shouldRevert(m, t) {
+			t.seenAt = r.now
+			if r.shouldRevert(m, t) {
 				reverts = append(reverts, m)
 			}
 		case slices.Equal(p.Replicas, m.To) && r.isInTargetDirs(m):
@@ -279,7 +281,8 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 		}
 	}
 	rejected, err := reassign(ctx, r.source(), cancellations, true)
-	if err = r.endStep(err); err != nil {
+	err = r.endStep(err)
+	if err != nil {
 		return err
 	}
 	for _, m := range moves {
@@ -331,7 +334,8 @@ func (r *round) restoreReplicas(ctx context.Context, canceled []*moveRecord) err
 
 // slotCost returns the brokers whose slots a move occupies, and the share that it takes of each.
 func (r *round) slotCost(m *moveRecord) (brokers []int32, cost int) {
-	if brokers = m.targets(); len(m.adding()) > 0 {
+	brokers = m.targets()
+	if len(m.adding()) > 0 {
 		brokers = append(brokers, r.observation.partitions[m.key()].Leader)
 	}
 	if m.Bytes == 0 {

@@ -106,7 +106,8 @@ func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
 			l.Topic = name
 			p = o.partitions[partitionKey{name, l.Partition}]
 		}
-		if l.KeptBecause = o.reasonToKeep(&l.reported, p); l.KeptBecause == "" {
+		l.KeptBecause = o.reasonToKeep(&l.reported, p)
+		if l.KeptBecause == "" {
 			l.KeptBecause = "the partition's leader has not confirmed that it has the records"
 			byLeader[p.Leader] = append(byLeader[p.Leader], l)
 		}

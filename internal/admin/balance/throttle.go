@@ -84,7 +84,8 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	}
 	var views map[int32]configValues
 	if len(rates)+len(j.rates) > 0 {
-		if views, err = r.describeRates(ctx); err != nil {
+		views, err = r.describeRates(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -210,7 +211,8 @@ func planRates(
 	ops = configOps{}
 	resources := configValues{}
 	for id, view := range views {
-		if resources[brokerName(id)] = view[brokerName(id)]; id == source {
+		resources[brokerName(id)] = view[brokerName(id)]
+		if id == source {
 			resources[defaultBroker] = view[defaultBroker]
 		}
 	}
@@ -243,7 +245,8 @@ func planRates(
 				delete(changes, name)
 			}
 		}
-		if owned[resource] = changes; len(changes) == 0 {
+		owned[resource] = changes
+		if len(changes) == 0 {
 			delete(owned, resource)
 		}
 	}

@@ -192,7 +192,8 @@ func (r *round) limitUnlockedCopies(m *moveRecord) {
 	if r.unlocked == nil {
 		return
 	}
-	if r.unlocked.copies[m.key()]++; r.unlocked.copies[m.key()] >= maxAttempts {
+	r.unlocked.copies[m.key()]++
+	if r.unlocked.copies[m.key()] >= maxAttempts {
 		r.recordFailure(m, maxAttempts, "another client keeps moving the partition back")
 	}
 }

@@ -151,7 +151,8 @@ func (b *Balancer) awaitRequest(ctx context.Context, previous *journal, timeout 
 		// Canceling a request in flight would close its connection.
 		readCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestPollInterval)
 		j, err := b.readJournal(readCtx)
-		if cancel(); err == nil && j.requests() != previous.requests() {
+		cancel()
+		if err == nil && j.requests() != previous.requests() {
 			return
 		}
 	}
@@ -240,7 +241,8 @@ func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder st
 		if err != nil {
 			return err
 		}
-		if j = r.journal; j.hasFactorWork() {
+		j = r.journal
+		if j.hasFactorWork() {
 			deadline = time.Now().Add(cleanupTimeout)
 			delay = r.delay(time.Since(start))
 		} else if r.report.Clean {

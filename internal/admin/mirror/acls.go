@@ -125,7 +125,8 @@ func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err err
 		}
 		return acls, nil
 	}
-	if source, err = read(l.source, "source"); err != nil {
+	source, err = read(l.source, "source")
+	if err != nil {
 		return nil, nil, err
 	}
 	local, err = read(l.local, "destination")
@@ -298,7 +299,8 @@ func (l *link) findOppositeMirrors(ctx context.Context, local *snapshot) (names 
 		return nil, err
 	}
 	shared := slices.DeleteFunc(remote.sortedTopics(), func(t *topic) bool { return local.topics[t.name] == nil })
-	if remote, err = l.snapshot(ctx, l.source, topicNames(shared)); err != nil {
+	remote, err = l.snapshot(ctx, l.source, topicNames(shared))
+	if err != nil {
 		return nil, err
 	}
 	byMirror := map[string][]*topic{}
@@ -333,7 +335,8 @@ func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 	var orphans []string
 	var rewound error
 	if len(plan) > 0 {
-		if orphans, rewound = l.verifySource(ctx, copies); rewound != nil && !errors.Is(rewound, errSourceRewound) {
+		orphans, rewound = l.verifySource(ctx, copies)
+		if rewound != nil && !errors.Is(rewound, errSourceRewound) {
 			return nil, rewound
 		}
 	}

@@ -191,7 +191,8 @@ func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, 
 		case r.err != nil: // Another broker's metadata can be behind, or the topic was just deleted.
 			return nil, fmt.Errorf("failed to describe topic %s: %w", name, r.err)
 		default:
-			if t.spec, err = mirrorspec.ParseTopic(r.values); err != nil {
+			t.spec, err = mirrorspec.ParseTopic(r.values)
+			if err != nil {
 				return nil, admin.Errorf(admin.ErrRejected, "topic %s: %v; upgrade minikafka", name, err)
 			}
 			if t.lacksGeneration() {
@@ -278,7 +279,8 @@ func readDefinitions(ctx context.Context, from kmsg.Requestor) (map[string]mirro
 	for key, value := range values {
 		// Apache Kafka stores unknown keys and hides their values.
 		if name, isSecret, ok := mirrorspec.ParseBrokerKey(key); ok && !isSecret && value != "" {
-			if definitions[name], err = mirrorspec.ParseMirror(value); err != nil {
+			definitions[name], err = mirrorspec.ParseMirror(value)
+			if err != nil {
 				return nil, admin.Errorf(admin.ErrRejected, "mirror %s: %v", name, err)
 			}
 		}
@@ -374,7 +376,8 @@ func (c *cluster) writeDefinition(
 	errs, err := c.alterConfigs(
 		ctx, kmsg.ConfigResourceTypeBroker, map[string]map[string]*string{"": changes}, validateOnly,
 	)
-	if err = cmp.Or(err, errs[""]); err != nil {
+	err = cmp.Or(err, errs[""])
+	if err != nil {
 		return fmt.Errorf("failed to store mirror %s: %w", name, err)
 	}
 	if !validateOnly {
@@ -392,7 +395,8 @@ func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*top
 	specs := map[string]mirrorspec.Topic{}
 	changes := map[string]map[string]*string{}
 	for _, t := range topics {
-		if specs[t.name] = next(t); !specs[t.name].Equal(t.spec) {
+		specs[t.name] = next(t)
+		if !specs[t.name].Equal(t.spec) {
 			changes[t.name] = mirrorspec.Changes(t.spec, specs[t.name])
 		}
 	}

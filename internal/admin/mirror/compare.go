@@ -169,7 +169,8 @@ func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds,
 		if len(s.topics) != len(names) {
 			return nil, nil, nil, kerr.UnknownTopicOrPartition
 		}
-		if starts, err = c.listOffsets(ctx, s.sortedTopics(), earliestOffset); err == nil {
+		starts, err = c.listOffsets(ctx, s.sortedTopics(), earliestOffset)
+		if err == nil {
 			ends, err = c.listOffsets(ctx, s.sortedTopics(), latestOffset)
 		}
 		return starts, ends, s.topics, err
@@ -185,10 +186,12 @@ func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds,
 	// A copy adopts its source's log start offset. It is read first, so that a deletion between the
 	// two reads cannot make it appear to lack records.
 	var current map[string]*topic
-	if b.localStarts, b.localEnds, current, err = read(l.local, localNames); err != nil {
+	b.localStarts, b.localEnds, current, err = read(l.local, localNames)
+	if err != nil {
 		return nil, err
 	}
-	if b.sourceStarts, b.sourceEnds, _, err = read(l.source, sourceNames); err != nil {
+	b.sourceStarts, b.sourceEnds, _, err = read(l.source, sourceNames)
+	if err != nil {
 		return nil, explainSourceError(l.def, err)
 	}
 	for _, p := range pairs {
@@ -236,7 +239,8 @@ func (l *link) newComparison(retrier *Admin, pair rejoinPair, p int32, b *pairBo
 func (c *comparison) run(ctx context.Context, dir string) (p RejoinedPartition, err error) {
 	p = RejoinedPartition{Partition: c.local.partition, LogEndOffset: c.local.end, Files: []string{}}
 	if !c.recopy {
-		if p.CutOffset, err = c.findCut(ctx); err != nil {
+		p.CutOffset, err = c.findCut(ctx)
+		if err != nil {
 			return p, err
 		}
 	}
@@ -278,7 +282,8 @@ func (c *comparison) probe(ctx context.Context, offset, limit int64) (verdict, i
 			return incomparable, 0, err
 		}
 		a, b := local[0], source[0]
-		switch offset = max(a.FirstOffset, b.FirstOffset); {
+		offset = max(a.FirstOffset, b.FirstOffset)
+		switch {
 		case offset >= min(a.endOffset(), b.endOffset(), limit):
 		case c.mask.SameBatch(b.raw, a.raw):
 			return matching, a.endOffset(), nil

@@ -62,7 +62,8 @@ func (a *Admin) Create(
 	if err := validateDefinition(name, def); err != nil {
 		return nil, err
 	}
-	if def.SourceClusterID = ""; def.Prefix != "" && def.Groups == "" {
+	def.SourceClusterID = ""
+	if def.Prefix != "" && def.Groups == "" {
 		// The local group of the same name is a different consumer, which must not skip records.
 		def.Groups = NoGroups
 	}
@@ -267,7 +268,8 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 	if err == nil {
 		_, c.denied, err = l.source.fetchOffsets(ctx, groups)
 	}
-	if err = cmp.Or(explainSourceError(l.def, err), c.deniedError()); err != nil {
+	err = cmp.Or(explainSourceError(l.def, err), c.deniedError())
+	if err != nil {
 		return append(warnings, err.Error())
 	}
 	if len(groups) == 0 {
@@ -387,7 +389,8 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 	if dryRun {
 		return result, nil
 	}
-	if err = a.detachTopics(ctx, name, def, topics); err == nil {
+	err = a.detachTopics(ctx, name, def, topics)
+	if err == nil {
 		err = a.local.writeDefinition(ctx, name, nil, nil, false)
 	}
 	if err != nil {

@@ -229,7 +229,8 @@ func newDescription(
 	}
 	for i, t := range topics {
 		td := describeTopic(t, reports, state)
-		if d.Topics = append(d.Topics, td); i == 0 {
+		d.Topics = append(d.Topics, td)
+		if i == 0 {
 			d.State = td.State
 		} else if d.State != td.State {
 			d.State = "mixed"
@@ -344,7 +345,8 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 		d.Lag = addLag(d.Lag, p.Lag)
 		d.Partitions = append(d.Partitions, p)
 	}
-	switch d.Error = cmp.Or(failure, retrying); {
+	d.Error = cmp.Or(failure, retrying)
+	switch {
 	case d.Lag > 0:
 		d.Progress = max(0, 1-float64(d.Lag)/float64(max(total, 1)))
 	case d.Lag == 0 || !d.InitialCopy:

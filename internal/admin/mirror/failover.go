@@ -111,7 +111,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 				name, def.Prefix, newSelector(def), local, topics, len(names) == 0, before,
 			}.run
 		}
-		if groupWarnings, err = r.run(ctx); err != nil {
+		groupWarnings, err = r.run(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -120,7 +121,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		if err := a.setSyncPaused(ctx, name, true); err != nil {
 			return nil, err
 		}
-		if _, local, topics, err = a.load(ctx, name, nil); err != nil { // The task may have created a topic.
+		_, local, topics, err = a.load(ctx, name, nil)
+		if err != nil { // The task may have created a topic.
 			return nil, err
 		}
 	}
@@ -143,7 +145,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			return nil, err
 		}
 	}
-	if err = a.stop(ctx, result, topics, before); err == nil {
+	err = a.stop(ctx, result, topics, before)
+	if err == nil {
 		checkStopped()
 	}
 	return result, err
@@ -280,7 +283,8 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 func (a *Admin) stop(ctx context.Context, result *SwitchResult, topics []*topic, before leaderReports) error {
 	// Truncating has no other successor than Mirroring, and completing it needs no source.
 	warnings, err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating))
-	if result.Warnings = append(result.Warnings, warnings...); err == nil {
+	result.Warnings = append(result.Warnings, warnings...)
+	if err == nil {
 		result.Topics, err = a.stopCopying(ctx, result.Name, topics, before)
 	}
 	if err != nil && len(warnings) > 0 { // A rerun cannot name the groups again.
@@ -326,7 +330,8 @@ func (a *Admin) stopCopying(
 		if len(ready) > 0 && storeErr == nil {
 			storeErr = a.tryWriteTombstones(ctx, name, withSpecs(ready, stoppedSpec))
 		}
-		if err = ctx.Err(); err == nil {
+		err = ctx.Err()
+		if err == nil {
 			err = a.writeStates(ctx, ready, stoppedSpec)
 		}
 		return reports.firstPending(withState(topics, mirrorspec.Stopping), checkSettled), err

@@ -44,7 +44,8 @@ func (r *logReader) unexpiredStart(ctx context.Context) (start int64, err error)
 	err = r.retrier.retry(ctx, func() error {
 		described, err := describeTopics(ctx, r.cluster.client, []*topic{r.topic}, retentionKeys)
 		configs := described[r.topic.name]
-		if err = cmp.Or(err, configs.err); err != nil {
+		err = cmp.Or(err, configs.err)
+		if err != nil {
 			return err
 		}
 		now := time.Now().UnixMilli()
@@ -114,7 +115,8 @@ func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
 	from := c.source.start
 	if from < localStart && end-localStart > maxCheapRecopyOffsets {
 		var err error
-		if from, err = c.source.unexpiredStart(ctx); err != nil {
+		from, err = c.source.unexpiredStart(ctx)
+		if err != nil {
 			return false, err
 		}
 		groups, err := c.sourceGroups()

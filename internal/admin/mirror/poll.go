@@ -86,14 +86,16 @@ func (p *sourcePoller) takeCheckpoint(
 	}()
 	hasChanged := false
 	if l.def.Groups != NoGroups && !now.Before(p.groups.nextPoll) {
-		if hasChanged, err = p.groups.poll(ctx, l, now); err != nil {
+		hasChanged, err = p.groups.poll(ctx, l, now)
+		if err != nil {
 			return nil, explainSourceError(l.def, err)
 		}
 	}
 	previous := p.ends.topics
 	var listing *snapshot
 	if hasChanged || now.Sub(p.topicsTime(recent, now)) >= p.listingInterval(l, now) {
-		if listing, err = l.readSource(ctx, nil, false); err != nil {
+		listing, err = l.readSource(ctx, nil, false)
+		if err != nil {
 			return nil, err
 		}
 		p.listing, p.listedAt = listing, now
@@ -109,7 +111,8 @@ func (p *sourcePoller) takeCheckpoint(
 	if p.groups.observeEnds(previous, p.ends.topics, now) {
 		return c, nil
 	}
-	if p.groups = (groupPoller{}); c.groupsTime.Before(now) {
+	p.groups = (groupPoller{})
+	if c.groupsTime.Before(now) {
 		return p.takeCheckpoint(ctx, l, topics, nil, now)
 	}
 	return c, nil
@@ -172,7 +175,8 @@ func (p *sourcePoller) newCheckpoint(topics []*topic, now time.Time) *checkpoint
 		}
 	}
 	for name, g := range p.groups.groups {
-		if c.groups[name] = g.listedGroup; g.readAt.Before(c.groupsTime) {
+		c.groups[name] = g.listedGroup
+		if g.readAt.Before(c.groupsTime) {
 			c.groupsTime = g.readAt
 		}
 		if g.isDenied {
@@ -220,7 +224,8 @@ func (p *groupPoller) poll(ctx context.Context, l *link, now time.Time) (hasChan
 	for name := range due {
 		g := p.groups[name]
 		if !maps.Equal(g.offsets, offsets[name]) {
-			if hasChanged = true; !g.readAt.IsZero() {
+			hasChanged = true
+			if !g.readAt.IsZero() {
 				g.changedAt = now
 			}
 		}
@@ -367,7 +372,8 @@ func (p *watermarkPoller) poll(
 	source, names := listing, sourceNames(described)
 	// Only a request by name distinguishes a deleted topic from one that the principal may not describe.
 	if source == nil || slices.ContainsFunc(names, func(name string) bool { return listing.topics[name] == nil }) {
-		if source, err = l.readSource(ctx, names, false); err != nil {
+		source, err = l.readSource(ctx, names, false)
+		if err != nil {
 			return err
 		}
 	}
@@ -377,7 +383,8 @@ func (p *watermarkPoller) poll(
 		if known := next[t.spec.SourceTopic]; known != nil && known.hasLeadersOf(s) {
 			continue
 		}
-		if delete(next, t.spec.SourceTopic); t.isCopyOf(s) {
+		delete(next, t.spec.SourceTopic)
+		if t.isCopyOf(s) {
 			listed = append(listed, s)
 		}
 	}

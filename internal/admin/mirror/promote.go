@@ -126,7 +126,8 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err != nil {
 		return nil, err
 	}
-	if topics, err = p.leaveOutDeleted(ctx, topics); err != nil {
+	topics, err = p.leaveOutDeleted(ctx, topics)
+	if err != nil {
 		return nil, err
 	}
 	p.isTakenOver = def.Paused && len(withState(topics, mirrorspec.Mirroring)) == 0
@@ -156,12 +157,14 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		}
 	}
 	drained := withState(topics, mirrorspec.Mirroring)
-	if reports, err = a.local.readReports(ctx); err != nil {
+	reports, err = a.local.readReports(ctx)
+	if err != nil {
 		reports = leaderReports{} // The lags are reported as unknown.
 	}
 	// From here on a topic may be writable, so an error must leave the source frozen.
 	result.Warnings = p.warnings
-	if err = a.stop(ctx, result, topics, reports); err != nil {
+	err = a.stop(ctx, result, topics, reports)
+	if err != nil {
 		return nil, err
 	}
 	if final != nil && !p.isForced {
@@ -243,7 +246,8 @@ func (p *promotion) leaveOutDeleted(ctx context.Context, topics []*topic) ([]*to
 func (p *promotion) prepare(ctx context.Context, topics []*topic, checkLogs bool) error {
 	if checkLogs {
 		differences, err := p.compareLogs(ctx, topics, false)
-		if err = cmp.Or(err, p.accept(differences)); err != nil {
+		err = cmp.Or(err, p.accept(differences))
+		if err != nil {
 			return err
 		}
 	}
@@ -284,7 +288,8 @@ func (p *promotion) chooseReverseServers(ctx context.Context, local *snapshot) (
 	for _, servers := range candidates {
 		var back *cluster
 		reverse := mirrorspec.Mirror{BootstrapServers: servers, SourceClusterID: local.clusterID}
-		if back, _, err = connectSource(ctx, &reverse, p.opts.ReverseSecret); err == nil {
+		back, _, err = connectSource(ctx, &reverse, p.opts.ReverseSecret)
+		if err == nil {
 			back.close()
 			return servers, nil
 		}
@@ -383,7 +388,8 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 		changes[s.name] = mirrorspec.Changes(s.spec, s.spec.WithFreeze(p.localID, time.Now()))
 	}
 	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
-	if err = cmp.Or(err, firstError(errs)); err != nil {
+	err = cmp.Or(err, firstError(errs))
+	if err != nil {
 		return fmt.Errorf("cannot freeze the source, which needs the AlterConfigs ACL on its cluster and topics: %w",
 			err)
 	}
@@ -499,7 +505,8 @@ func (p *promotion) finishDrain(ctx context.Context, topics []*topic, final *che
 		}
 	}
 	differences, err := p.compareClusters(ctx, topics, false)
-	if err = cmp.Or(err, p.accept(differences)); err != nil {
+	err = cmp.Or(err, p.accept(differences))
+	if err != nil {
 		return err
 	}
 	return p.checkStillFrozen(ctx)
@@ -516,7 +523,8 @@ func (p *promotion) catchUp(
 	var deletions heldDeletions
 	err = p.await(ctx, func() (pending string, err error) {
 		if c == nil || c.time.Before(deletions.blockingSince) {
-			if c, err = p.takeCheckpoint(ctx, copies); err != nil {
+			c, err = p.takeCheckpoint(ctx, copies)
+			if err != nil {
 				return "", err
 			}
 		}
@@ -560,7 +568,8 @@ func (p *promotion) freeze(ctx context.Context, copies []*topic) error {
 	if err != nil {
 		return fmt.Errorf("failed to freeze the source: %w", err)
 	}
-	if sources, err = p.sourceTopics(ctx, copies); err != nil { // Only now are the partition counts final.
+	sources, err = p.sourceTopics(ctx, copies)
+	if err != nil { // Only now are the partition counts final.
 		return err
 	}
 	p.frozen = sources

@@ -198,7 +198,8 @@ const reachTimeout = 15 * time.Second
 // caller may reach an address that they do not.
 func (l *link) checkReachable(ctx context.Context) error {
 	_, _, topics, err := l.load(ctx, l.name, nil)
-	if topics = withState(topics, mirrorspec.Mirroring); err != nil || len(topics) == 0 {
+	topics = withState(topics, mirrorspec.Mirroring)
+	if err != nil || len(topics) == 0 {
 		return err
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(l.reachTimeout, reachTimeout))
@@ -411,7 +412,8 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 	present := slices.DeleteFunc(slices.Clone(opts.Topics), isAbsent)
 	absent := slices.DeleteFunc(slices.Clone(opts.Topics), func(name string) bool { return !isAbsent(name) })
 	if len(present) > 0 {
-		if topics, err = local.selectTopics(name, present); err != nil {
+		topics, err = local.selectTopics(name, present)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -521,8 +523,10 @@ func (l *link) rejoin(
 			"%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue",
 			err)
 	}
-	if err = l.startTruncation(ctx, pairs, result); err == nil && len(all) > 0 {
-		if err = l.reconcile(ctx, all, opts.Force, result); err == nil {
+	err = l.startTruncation(ctx, pairs, result)
+	if err == nil && len(all) > 0 {
+		err = l.reconcile(ctx, all, opts.Force, result)
+		if err == nil {
 			err = l.changeState(ctx, all, mirrorspec.Mirroring)
 		}
 	}
@@ -666,7 +670,8 @@ func (l *link) compareOnce(ctx context.Context, pairs []rejoinPair, dir string, 
 		for _, tp := range pair.local.partitions() {
 			workers.Go(func() (err error) {
 				c := l.newComparison(quiet, pair, tp.partition, bounds)
-				if result.Topics[i].Partitions[tp.partition], err = c.run(workerCtx, dir); err != nil {
+				result.Topics[i].Partitions[tp.partition], err = c.run(workerCtx, dir)
+				if err != nil {
 					return fmt.Errorf("partition %s: %w", tp, err)
 				}
 				return nil
@@ -731,7 +736,8 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) (warnings
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	if warnings, err = a.settleTruncation(ctx, topics, nil, nil); err != nil {
+	warnings, err = a.settleTruncation(ctx, topics, nil, nil)
+	if err != nil {
 		return warnings, err
 	}
 	return warnings, a.changeState(ctx, topics, mirrorspec.Mirroring)
@@ -797,7 +803,8 @@ func (a *Admin) clampOffsets(
 			beyondCut[group] = beyondCut[group] || mayBeBeyond
 		}
 	}
-	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
+	active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] })
+	if len(active) > 0 {
 		return reset, "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " +
 			listNames(active), nil
 	}

@@ -75,7 +75,8 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		return nil
 	}
 	if f.file == nil {
-		if f.file, err = createTempFile(f.path); err != nil {
+		f.file, err = createTempFile(f.path)
+		if err != nil {
 			return err
 		}
 		f.writer = bufio.NewWriter(f.file)
@@ -228,7 +229,8 @@ func (c *comparison) saveLocalOnly(ctx context.Context, dir string, p *RejoinedP
 		deleted.to = deleted.from
 	}
 	if deleted.from < deleted.to {
-		if deleted.from, err = c.local.unexpiredStart(ctx); err != nil {
+		deleted.from, err = c.local.unexpiredStart(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -273,7 +275,8 @@ func (s *batchSaver) save(ctx context.Context, from, to int64, committed *record
 			return committed.add(b, s.log.topic.name, s.log.partition)
 		case s.markers == nil || b.FirstOffset < s.markersFrom:
 			s.markersFrom = b.FirstOffset
-			if s.markers, err = s.log.readMarkers(ctx, max(b.FirstOffset, s.log.start)); err != nil {
+			s.markers, err = s.log.readMarkers(ctx, max(b.FirstOffset, s.log.start))
+			if err != nil {
 				return err
 			}
 		}

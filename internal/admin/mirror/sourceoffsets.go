@@ -170,7 +170,8 @@ func (s *syncer) deletedGroups(ctx context.Context, c *checkpoint) map[string]bo
 	defer cancel()
 	offsets, denied, err := s.source.fetchOffsets(ctx, unlisted)
 	for group := range unlisted {
-		if deleted[group] = err == nil && offsets[group] == nil && !slices.Contains(denied, group); !deleted[group] {
+		deleted[group] = err == nil && offsets[group] == nil && !slices.Contains(denied, group)
+		if !deleted[group] {
 			s.confirmAt = time.Now().Add(s.timers.topicSync) // A request that times out delays the checkpoint.
 		}
 	}
@@ -218,7 +219,8 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 		for key, e := range changes {
 			const bytesPerEntry, bytesPerOffset = 256, 20
 			size += bytesPerEntry + 2*len(key)
-			if batch[key] = nil; e != nil {
+			batch[key] = nil
+			if e != nil {
 				batch[key] = e
 				size += bytesPerOffset * len(e.Offsets)
 			}
@@ -233,7 +235,8 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 			return fmt.Errorf("failed to store the source's group offsets: %w", err)
 		}
 		for key := range batch {
-			if stored[key] = changes[key]; changes[key] == nil {
+			stored[key] = changes[key]
+			if changes[key] == nil {
 				delete(stored, key)
 			}
 			delete(changes, key)
@@ -453,7 +456,8 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return nil, nil
 	}
 	policy := retryPolicy()
-	if policy.MaxElapsed = rewindTimeout; r.force {
+	policy.MaxElapsed = rewindTimeout
+	if r.force {
 		policy.MaxElapsed = requestTimeout
 	}
 	reportedAt := time.Now()

@@ -177,10 +177,12 @@ func (rs leaderReports) firstPending(topics []*topic, check func(*topic, *leader
 			if pending == "" {
 				continue
 			}
-			if count++; count > 1 {
+			count++
+			if count > 1 {
 				continue
 			}
-			if first = fmt.Sprintf("partition %s %s", tp, pending); r != nil && r.Error != "" {
+			first = fmt.Sprintf("partition %s %s", tp, pending)
+			if r != nil && r.Error != "" {
 				first += " (" + r.Error + ")"
 			}
 		}

@@ -215,7 +215,8 @@ func (s *syncer) runTopicRound(ctx context.Context) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.topicErrors = errs; s.lastPlan != nil {
+	s.topicErrors = errs
+	if s.lastPlan != nil {
 		s.plan = *s.lastPlan
 	}
 	return len(errs) == 0 && len(s.plan.frozenSources()) == 0
@@ -288,7 +289,8 @@ func (s *syncer) pollSource(ctx context.Context, now time.Time) (c *checkpoint, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requestedAt = time.Time{}
-	if s.sourceError = err; c != nil {
+	s.sourceError = err
+	if c != nil {
 		s.sourceError = c.deniedError()
 		s.groups = c.groups
 	}
@@ -309,7 +311,8 @@ func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint)
 			s.summary.errors = []string{err.Error()}
 			s.mu.Unlock()
 		}
-		if delay = 2 * s.timers.checkpoint; s.tracker.shouldPoll(time.Now()) {
+		delay = 2 * s.timers.checkpoint
+		if s.tracker.shouldPoll(time.Now()) {
 			delay = s.timers.poll
 		}
 	}
@@ -547,11 +550,13 @@ func (s *syncer) commitCheckpoint(
 		return c.watermarks[name] != nil
 	})
 	isPrimary := !isFrozen && len(status.ChainedTopics) == 0
-	if s.completedAt = c.groupsTime; isPrimary && len(status.DeletedTopics) < len(included) {
+	s.completedAt = c.groupsTime
+	if isPrimary && len(status.DeletedTopics) < len(included) {
 		status.CheckpointTime = c.topicsTime
 		status.WatermarksTime = c.time
 		status.Selection = &topicSelection{s.def.Topics, s.def.Exclude}
-		if status.IdleGroupsTime = (time.Time{}); c.groupsTime.Before(c.topicsTime) {
+		status.IdleGroupsTime = (time.Time{})
+		if c.groupsTime.Before(c.topicsTime) {
 			status.IdleGroupsTime = c.groupsTime
 		}
 	}
@@ -684,7 +689,8 @@ func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool)
 		reasons = append(reasons, "no checkpoint has completed", "waiting for "+sum.blockedBy)
 	case !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit:
 		reasons = append(reasons, fmt.Sprintf("the RPO exceeds %v", limit))
-		if withErrors = true; sum.blockedBy != "" || len(sum.errors) == 0 {
+		withErrors = true
+		if sum.blockedBy != "" || len(sum.errors) == 0 {
 			reasons = append(reasons, "waiting for "+cmp.Or(sum.blockedBy, "a request to this cluster"))
 		}
 	}

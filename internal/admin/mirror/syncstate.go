@@ -175,7 +175,8 @@ func parseSyncState(mirror string, entries map[string]json.RawMessage) (s *syncS
 			invalid = json.Unmarshal(value, s.sourceOffsets[fullKey])
 		case strings.HasPrefix(key, historyKeyPrefix):
 			var sample Sample
-			if invalid = json.Unmarshal(value, &sample); time.Since(sample.Time) < historySlots*sampleInterval {
+			invalid = json.Unmarshal(value, &sample)
+			if time.Since(sample.Time) < historySlots*sampleInterval {
 				s.history = append(s.history, sample)
 			}
 		}
@@ -192,7 +193,8 @@ func parseSyncState(mirror string, entries map[string]json.RawMessage) (s *syncS
 func (a *Admin) peekSyncState(ctx context.Context, mirror string) (*syncState, error) {
 	entries, err := a.store.ListWithIdleTimeout(ctx, stateKeyPrefix(mirror), a.local.shortTimeout())
 	s, invalid := parseSyncState(mirror, entries)
-	if err = cmp.Or(err, invalid); err != nil {
+	err = cmp.Or(err, invalid)
+	if err != nil {
 		err = fmt.Errorf("the RPO is unknown: %w", err)
 	}
 	return s, err

@@ -143,7 +143,8 @@ func (l *link) copyAgain(ctx context.Context, local *snapshot, names []string, d
 	if dryRun {
 		return nil
 	}
-	if plan.missing = slices.Collect(maps.Values(missing)); l.def.ACLs {
+	plan.missing = slices.Collect(maps.Values(missing))
+	if l.def.ACLs {
 		if err := l.protectMissing(ctx, plan); len(plan.missing) < len(missing) {
 			return err
 		}

@@ -165,7 +165,8 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		pair := topicPair{t, copies[t.name], states[t.name]}
 		err := pair.configs.err
 		name := l.def.Prefix + t.name
-		if l.noteUnfollowed(plan, t, local.topics[name]); pair.local != nil && !pair.local.isActive() {
+		l.noteUnfollowed(plan, t, local.topics[name])
+		if pair.local != nil && !pair.local.isActive() {
 			continue
 		}
 		isSkipped, reason := l.skips(t, source, local)
@@ -444,7 +445,8 @@ func (l *link) sendCreateTopics(
 	for len(topics) > 0 {
 		n := 1
 		for size := topics[0].NumPartitions; n < min(len(topics), maxResourcesPerRequest); n++ {
-			if size += topics[n].NumPartitions; size > maxPartitionsPerRequest {
+			size += topics[n].NumPartitions
+			if size > maxPartitionsPerRequest {
 				break
 			}
 		}

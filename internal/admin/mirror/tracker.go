@@ -18,7 +18,8 @@ type checkpointTracker struct {
 }
 
 func (ct *checkpointTracker) add(c *checkpoint) {
-	if ct.newest = c; ct.oldest == nil || !c.follows(ct.oldest) {
+	ct.newest = c
+	if ct.oldest == nil || !c.follows(ct.oldest) {
 		ct.oldest = c
 	}
 	for id, target := range ct.targets {
@@ -83,11 +84,13 @@ func (ct *checkpointTracker) advance(
 	}) {
 		ct.oldest = ct.newest
 	}
-	if c = ct.newest; c.pending(included, reports, (*leaderReport).checkStable) == "" {
+	c = ct.newest
+	if c.pending(included, reports, (*leaderReport).checkStable) == "" {
 		ct.oldest, ct.newest = nil, nil
 		return c, included, ""
 	}
-	if blockedBy = ct.oldest.pending(included, reports, (*leaderReport).checkStable); blockedBy != "" {
+	blockedBy = ct.oldest.pending(included, reports, (*leaderReport).checkStable)
+	if blockedBy != "" {
 		return nil, nil, blockedBy
 	}
 	c, ct.oldest = ct.oldest, ct.newest

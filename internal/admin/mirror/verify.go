@@ -268,7 +268,8 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 				})
 			}
 		}
-		if err = workers.Wait(); errors.Is(err, kerr.OffsetOutOfRange) {
+		err = workers.Wait()
+		if errors.Is(err, kerr.OffsetOutOfRange) {
 			return "the log start offsets to be stable", nil
 		}
 		return "", err
@@ -391,7 +392,8 @@ func (c *comparison) compareHistories(
 	v := incomparable
 	if c.local.start < end {
 		var err error
-		if v, _, err = c.probe(ctx, end-1, end); err != nil {
+		v, _, err = c.probe(ctx, end-1, end)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -442,10 +444,12 @@ func (c *comparison) firstDifferingBatch(ctx context.Context, end int64) (int64,
 		return r.read(ctx, offset, admin.FetchMaxBytes)
 	}
 	for offset := max(c.local.start, c.source.start); offset < end; {
-		if local, err = next(c.local, local, offset); err != nil || len(local) == 0 {
+		local, err = next(c.local, local, offset)
+		if err != nil || len(local) == 0 {
 			return -1, err
 		}
-		if source, err = next(c.source, source, offset); err != nil || len(source) == 0 {
+		source, err = next(c.source, source, offset)
+		if err != nil || len(source) == 0 {
 			return -1, err
 		}
 		a, b := local[0], source[0]

@@ -131,7 +131,8 @@ func textCondition(text string) condition {
 		var buf []byte
 		var toLower [256]byte
 		for c := range toLower {
-			if toLower[c] = byte(c); 'A' <= c && c <= 'Z' {
+			toLower[c] = byte(c)
+			if 'A' <= c && c <= 'Z' {
 				toLower[c] += 'a' - 'A'
 			}
 		}
@@ -214,7 +215,8 @@ func lookupJSON(doc json.RawMessage, path []string) json.RawMessage {
 		return nil
 	}
 	for _, segment := range path {
-		if doc = jsonChild(doc, segment); doc == nil {
+		doc = jsonChild(doc, segment)
+		if doc == nil {
 			return nil
 		}
 	}

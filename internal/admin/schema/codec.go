@@ -143,7 +143,9 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 		return nil, cmp.Or(old.Err, admin.Errorf(admin.ErrInvalidArgument, "the original has no schema"))
 	}
 	framed, prefixBytes := slices.Concat(header, data), 1+idBytes
-	if key.id, key.guid = old.SchemaID, old.SchemaGUID; key.guid != "" {
+	key.id = old.SchemaID
+	key.guid = old.SchemaGUID
+	if key.guid != "" {
 		prefixBytes = 1 + uuidBytes
 	}
 	parsed := d.cache[key].schema
@@ -177,7 +179,8 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	}
 	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
 	entry := d.lookup(ctx, &key)
-	if decoded.Err = entry.err; entry.err != nil {
+	decoded.Err = entry.err
+	if entry.err != nil {
 		return decoded
 	}
 	var text []byte
@@ -346,16 +349,19 @@ func (c *Client) byGUID(ctx context.Context, guid, subject string) (*Version, er
 	}
 	err = c.send(ctx, request{path: []string{"schemas", "guids", guid, "ids"}}, &ids)
 	if errors.Is(err, errNoEndpoint) {
-		if err = c.guard.check(ctx, kmsg.ACLOperationDescribe, subject); err == nil {
+		err = c.guard.check(ctx, kmsg.ACLOperationDescribe, subject)
+		if err == nil {
 			lookup := request{http.MethodPost, []string{"subjects", subject}, flags("deleted"), &v.Definition}
-			if err = c.send(ctx, lookup, nil); err == nil {
+			err = c.send(ctx, lookup, nil)
+			if err == nil {
 				return v, nil
 			}
 		}
 	}
 	for i := 0; i < len(ids) && ignoreNotFound(err) == nil; i++ {
 		var uses []SubjectVersion
-		if uses, err = c.UsesOfID(ctx, ids[i].ID, ContextPrefix(ids[i].Context)); err == nil && len(uses) > 0 {
+		uses, err = c.UsesOfID(ctx, ids[i].ID, ContextPrefix(ids[i].Context))
+		if err == nil && len(uses) > 0 {
 			return v, nil
 		}
 	}

@@ -97,7 +97,8 @@ func credentials(props properties.Properties, user *url.Userinfo) ([]sr.ClientOp
 	case token != "":
 		return []sr.ClientOpt{sr.BearerToken(token)}, nil
 	case source == InheritSASL:
-		if name, password, ok = props.PasswordLogin(); !ok {
+		name, password, ok = props.PasswordLogin()
+		if !ok {
 			return nil, fmt.Errorf("%s is %s, but the Kafka connection has no password", CredentialsSourceProperty,
 				source)
 		}

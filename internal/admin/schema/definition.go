@@ -159,13 +159,15 @@ func (r *Resolver) load(ctx context.Context, name SubjectVersion) (*schemaformat
 	}
 	r.references++
 	maxBytes := r.budget.limits().textBytes
-	if r.textBytes += len(v.Text); r.references > maxReferences || r.textBytes > maxBytes {
+	r.textBytes += len(v.Text)
+	if r.references > maxReferences || r.textBytes > maxBytes {
 		return nil, admin.Errorf(errors.Join(admin.ErrRejected, schemaformat.ErrTooLarge),
 			"the schema has more than %d references or %d MiB of them", maxReferences, maxBytes>>20)
 	}
 	r.sources[name] = nil
 	source, err := r.resolve(ctx, name.Subject, &v.Definition)
-	if r.sources[name] = source; err != nil {
+	r.sources[name] = source
+	if err != nil {
 		delete(r.sources, name)
 	}
 	return source, err

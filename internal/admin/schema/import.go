@@ -75,7 +75,8 @@ func (c *Client) readInventory(ctx context.Context, phase string, progress Progr
 		var history []*Version
 		var config fields
 		err := retry(ctx, func(ctx context.Context) (err error) {
-			if config, err = c.readFields(ctx, Compatibility(), scopes[i]); err == nil && i >= contexts {
+			config, err = c.readFields(ctx, Compatibility(), scopes[i])
+			if err == nil && i >= contexts {
 				history, err = c.History(ctx, scopes[i], true)
 			}
 			return err

@@ -62,7 +62,8 @@ func (inv *inventory) addRecord(decoder *json.Decoder) error {
 	if key.Type != "SCHEMA" {
 		return nil
 	}
-	if delete(inv.versions, key.SubjectVersion); record.Value == nil {
+	delete(inv.versions, key.SubjectVersion)
+	if record.Value == nil {
 		return nil
 	}
 	v := &Version{Subject: key.Subject, Version: key.Version, Definition: Definition{Type: Avro}}

@@ -48,7 +48,8 @@ const validateNewSchemas = "validateNewSchemas"
 // Option returns the setting for a member of the config other than the compatibility level.
 func Option(field string) Setting {
 	s := Setting{Name: "config " + field, Field: field, endpoint: "config", readField: field, isOption: true}
-	if s.isBool = field == "normalize" || field == validateNewSchemas; s.isBool {
+	s.isBool = field == "normalize" || field == validateNewSchemas
+	if s.isBool {
 		s.Values = []string{"true", "false"}
 	}
 	return s
@@ -190,7 +191,8 @@ func (c *Client) unset(ctx context.Context, s Setting, scope string) error {
 	if err := ignoreNotFound(c.send(ctx, s.request(http.MethodDelete, scope), nil)); err != nil {
 		return err
 	}
-	if delete(others, s.readField); len(others) == 0 {
+	delete(others, s.readField)
+	if len(others) == 0 {
 		return nil
 	}
 	r := s.request(http.MethodPut, scope)

@@ -77,7 +77,8 @@ func SplitContext(subject string) (prefix, name string) {
 
 // ContextPrefix returns the prefix of the subjects in a context, whose name may start with a dot.
 func ContextPrefix(name string) string {
-	if name = strings.TrimPrefix(name, "."); name == "" {
+	name = strings.TrimPrefix(name, ".")
+	if name == "" {
 		return ""
 	}
 	return ":." + name + ":"
@@ -447,7 +448,8 @@ func (c *Client) Summarize(ctx context.Context, subjects []string) ([]Summary, e
 		isDeleted := errors.Is(err, admin.ErrNotFound)
 		if isDeleted {
 			var states []VersionState
-			if states, err = c.Versions(ctx, subjects[i]); err == nil {
+			states, err = c.Versions(ctx, subjects[i])
+			if err == nil {
 				v, err = c.readVersion(ctx, SubjectVersion{subjects[i], states[len(states)-1].Version})
 			}
 		}
@@ -470,14 +472,16 @@ type Description struct {
 // Describe returns a subject with one version. If all versions are soft-deleted, Latest selects the newest.
 func (c *Client) Describe(ctx context.Context, subject string, version int) (_ *Description, err error) {
 	d := new(Description)
-	if d.Versions, err = c.Versions(ctx, subject); err != nil {
+	d.Versions, err = c.Versions(ctx, subject)
+	if err != nil {
 		return nil, err
 	}
 	isLive := func(v VersionState) bool { return !v.Deleted }
 	if version == Latest && !slices.ContainsFunc(d.Versions, isLive) {
 		version = d.Versions[len(d.Versions)-1].Version
 	}
-	if d.Schema, err = c.Version(ctx, subject, version); err != nil {
+	d.Schema, err = c.Version(ctx, subject, version)
+	if err != nil {
 		return nil, err
 	}
 	d.Schema.Deleted = slices.Contains(d.Versions, VersionState{d.Schema.Version, true})
@@ -510,7 +514,8 @@ func (c *Client) Preview(ctx context.Context, subject string, def *Definition, n
 		return v, err
 	}
 	_, err = c.Version(ctx, subject, Latest)
-	if v.IsFirst = errors.Is(err, admin.ErrNotFound); err != nil && !v.IsFirst {
+	v.IsFirst = errors.Is(err, admin.ErrNotFound)
+	if err != nil && !v.IsFirst {
 		return nil, err
 	}
 	reasons, err := c.Check(ctx, subject, def, normalize)

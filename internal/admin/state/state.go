@@ -143,7 +143,8 @@ func (s *Store) Write(ctx context.Context, changes map[string]any) error {
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
 			// Small segments let the cleaner keep the log short, which every new reader reads in full.
 			segmentBytes := kmsg.CreateTopicsRequestTopicConfig{Name: "segment.bytes", Value: new("1048576")}
-			if err = systemtopic.Create(ctx, s.client, Topic, segmentBytes); err == nil {
+			err = systemtopic.Create(ctx, s.client, Topic, segmentBytes)
+			if err == nil {
 				topic, err = s.describeTopic(ctx)
 			}
 		}

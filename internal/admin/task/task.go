@@ -115,7 +115,8 @@ func Run(ctx context.Context, opts Options, env *Env, work func(context.Context,
 			}
 			continue
 		default:
-			if err = runLocked(ctx, held, opts.Lock, env, work); err == nil {
+			err = runLocked(ctx, held, opts.Lock, env, work)
+			if err == nil {
 				return nil
 			}
 			delay = failureBackoff

@@ -116,7 +116,8 @@ func parseOptions(args []string) (o options, url string, _ *failure) {
 		return o, "", fail(exitUsage, "%v; this image's curl has only the options -fsSLkIXowuHdm, "+
 			"--data-binary, --cacert and --connect-timeout", err)
 	}
-	if url = flags.Arg(0); !strings.Contains(url, "://") {
+	url = flags.Arg(0)
+	if !strings.Contains(url, "://") {
 		url = "http://" + url
 	}
 	return o, url, nil

@@ -111,7 +111,8 @@ func (d *dumper) run() error {
 	d.deep = d.deep || d.printData
 	if d.printData {
 		var err error
-		if d.schema, err = loadRecordSchemas(); err != nil {
+		d.schema, err = loadRecordSchemas()
+		if err != nil {
 			return err
 		}
 	}

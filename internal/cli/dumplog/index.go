@@ -121,7 +121,8 @@ func (d *dumper) verifyTimeIndexEntry(
 		if b.Batch != nil {
 			emptied = b.Batch.Count() == 0 && b.Batch.MaxTimestamp() == e.Timestamp
 			var err error
-			if timestamp, err = maxRecordTimestamp(b.Batch); err != nil {
+			timestamp, err = maxRecordTimestamp(b.Batch)
+			if err != nil {
 				return err
 			}
 		}

@@ -98,7 +98,8 @@ func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (
 	}
 	r = recordReader{b: value, protocols: s}
 	version := int16(r.readUint(2))
-	if layout, err = valueSchema.layout(int64(version)); err != nil {
+	layout, err = valueSchema.layout(int64(version))
+	if err != nil {
 		return "", "", err
 	}
 	data = r.readStruct(layout)
@@ -173,7 +174,8 @@ func (d *dumper) printControlRecord(r *protocol.Record) {
 		return
 	}
 	if d.schema.byName == nil {
-		if d.schema, err = loadRecordSchemas(); err != nil {
+		d.schema, err = loadRecordSchemas()
+		if err != nil {
 			d.reportError("%v\n", err)
 			return
 		}

@@ -86,7 +86,8 @@ func normalizeArgs(flags *pflag.FlagSet, args []string) []string {
 		name, _, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
 		flag := flags.Lookup(name)
 		if flag == nil && strings.HasPrefix(arg, "-") {
-			if flag = flags.Lookup(renamedOption(name)); flag != nil {
+			flag = flags.Lookup(renamedOption(name))
+			if flag != nil {
 				arg = strings.Replace(arg, name, flag.Name, 1)
 			}
 		}

@@ -129,7 +129,8 @@ func (l *commandLine) consumerProperties() (properties.Properties, error) {
 	overrides := properties.Properties{}
 	overrides.SetPairs(append(l.stringsFlag("command-property"), l.stringsFlag("consumer-property")...))
 	groups = slices.DeleteFunc(append(groups, overrides["group.id"]), func(g string) bool { return g == "" })
-	if groups = slices.Compact(slices.Sorted(slices.Values(groups))); len(groups) > 1 {
+	groups = slices.Compact(slices.Sorted(slices.Values(groups)))
+	if len(groups) > 1 {
 		return nil, l.usageErrorf("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') "+
 			"do not match. Detected group ids: '%s'", strings.Join(groups, "', '"))
 	}

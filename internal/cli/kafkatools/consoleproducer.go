@@ -238,7 +238,8 @@ func (r *lineMessageReader) parseRecord(text []byte) (*kgo.Record, error) {
 		return nil, err
 	}
 	if headers != nil && r.nilIfNullMarker(headers) != nil {
-		if record.Headers, err = r.parseHeaders(string(headers)); err != nil {
+		record.Headers, err = r.parseHeaders(string(headers))
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -199,7 +199,8 @@ func renewToken(l *commandLine, a *adminClient) (err error) {
 	req.RenewTimeMillis = l.int64Flag("renew-time-period")
 	l.printf("Calling renew token operation with hmac :%s , renew-time-period :%d\n",
 		l.stringFlag("hmac"), req.RenewTimeMillis)
-	if req.HMAC, err = l.tokenHMAC(); err != nil {
+	req.HMAC, err = l.tokenHMAC()
+	if err != nil {
 		return err
 	}
 	resp, err := sendTokenRequest(a, req)
@@ -215,7 +216,8 @@ func expireToken(l *commandLine, a *adminClient) (err error) {
 	req.ExpiryPeriodMillis = l.int64Flag("expiry-time-period")
 	l.printf("Calling expire token operation with hmac :%s , expire-time-period :%d\n",
 		l.stringFlag("hmac"), req.ExpiryPeriodMillis)
-	if req.HMAC, err = l.tokenHMAC(); err != nil {
+	req.HMAC, err = l.tokenHMAC()
+	if err != nil {
 		return err
 	}
 	resp, err := sendTokenRequest(a, req)

@@ -127,7 +127,8 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	}
 	// The response's error code is ignored: as in Kafka, a user who may not list reassignments
 	// still sees the rest.
-	if d.reassignments, err = a.ongoingReassignments(nil); !errors.As(err, new(*apiError)) {
+	d.reassignments, err = a.ongoingReassignments(nil)
+	if !errors.As(err, new(*apiError)) {
 		return d, err
 	}
 	return d, nil

@@ -87,7 +87,8 @@ func newMessageFormatter(l *commandLine) (*messageFormatter, error) {
 	for name, field := range map[string]*func([]byte) (string, error){
 		"key.deserializer": &f.readKey, "value.deserializer": &f.readValue, "headers.deserializer": &f.readHeader,
 	} {
-		if *field, err = newDeserializer(props[name]); err != nil {
+		*field, err = newDeserializer(props[name])
+		if err != nil {
 			return nil, l.usageErrorf("%s: %v", name, err)
 		}
 	}

@@ -139,7 +139,8 @@ func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) err
 	}
 	// Either implementation can start on a single node's log directories, even with a static
 	// quorum.
-	if f.singleNode = len(brokers) == 1 && slices.Equal(voters, brokers); f.singleNode {
+	f.singleNode = len(brokers) == 1 && slices.Equal(voters, brokers)
+	if f.singleNode {
 		f.reportBlocker("this is a single-node cluster: stop the node and start the other implementation with the same server.properties (docs/reference/compatibility.md)")
 		return nil
 	}

@@ -54,7 +54,8 @@ func (a *adminClient) checkConfigsMatch(brokerMap map[int32]int32) error {
 		var both [2]brokerConfigs
 		for i, id := range []int32{old, brokerMap[old]} {
 			var err error
-			if both[i], err = a.fetchBrokerConfigs(id); err != nil {
+			both[i], err = a.fetchBrokerConfigs(id)
+			if err != nil {
 				return fmt.Errorf(
 					"failed to compare the configs of broker %d (--allow-config-mismatch skips this check): %w",
 					id, err)
@@ -95,7 +96,8 @@ func (s brokerConfigs) controllerAddresses() (addresses []string) {
 	for server := range strings.SplitSeq(
 		cmp.Or(s.values["controller.quorum.bootstrap.servers"], s.values["controller.quorum.voters"]), ",",
 	) {
-		if server = strings.TrimSpace(server[strings.IndexByte(server, '@')+1:]); server != "" {
+		server = strings.TrimSpace(server[strings.IndexByte(server, '@')+1:])
+		if server != "" {
 			addresses = append(addresses, server)
 		}
 	}
@@ -278,7 +280,8 @@ func (s brokerConfigs) normalizedList(name string) []string { return normalizeLi
 // normalizeList splits a comma-separated list and returns its items uppercased and sorted.
 func normalizeList(list string) (items []string) {
 	for item := range strings.SplitSeq(strings.ToUpper(list), ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			items = append(items, item)
 		}
 	}

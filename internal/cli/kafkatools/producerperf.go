@@ -73,7 +73,8 @@ func expandMultiValueFlags(args []string, names ...string) []string {
 	name := ""
 	for _, word := range args {
 		if strings.HasPrefix(word, "-") {
-			if name = word; slices.Contains(names, word) {
+			name = word
+			if slices.Contains(names, word) {
 				continue
 			}
 			name = ""

@@ -32,13 +32,16 @@ func addController(l *commandLine, a *adminClient) error {
 		return err
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	if req.VoterID, err = controllerID(props); err != nil {
+	req.VoterID, err = controllerID(props)
+	if err != nil {
 		return err
 	}
-	if req.VoterDirectoryID, err = metadataDirectoryID(props); err != nil {
+	req.VoterDirectoryID, err = metadataDirectoryID(props)
+	if err != nil {
 		return err
 	}
-	if req.Listeners, err = controllerListeners(props); err != nil {
+	req.Listeners, err = controllerListeners(props)
+	if err != nil {
 		return err
 	}
 	verb := "DRY RUN of adding"
@@ -80,7 +83,8 @@ func controllerID(p properties.Properties) (int32, error) {
 func metadataDirectoryID(p properties.Properties) (id [16]byte, err error) {
 	dir, ok := p["metadata.log.dir"]
 	if !ok {
-		if dir, ok = p["log.dirs"]; !ok {
+		dir, ok = p["log.dirs"]
+		if !ok {
 			return id, errors.New(
 				"Neither metadata.log.dir nor log.dirs were found. Is this a valid controller configuration file?")
 		}
@@ -152,11 +156,13 @@ func parseUUID(text string) (id [16]byte, err error) {
 
 func removeController(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	if req.VoterID = int32(l.intFlag("controller-id")); req.VoterID < 0 {
+	req.VoterID = int32(l.intFlag("controller-id"))
+	if req.VoterID < 0 {
 		return fmt.Errorf("Invalid negative --controller-id: %d", req.VoterID)
 	}
 	var err error
-	if req.VoterDirectoryID, err = parseUUID(l.stringFlag("controller-directory-id")); err != nil {
+	req.VoterDirectoryID, err = parseUUID(l.stringFlag("controller-directory-id"))
+	if err != nil {
 		return fmt.Errorf("Failed to parse --controller-directory-id: %w", err)
 	}
 	verb := "DRY RUN of removing "

@@ -223,7 +223,8 @@ func (a *adminClient) planPartitionReset(
 			plan[p] = offset.At + by
 		}
 	case l.hasFlag("from-file"):
-		if plan, err = l.readResetPlan(group); err != nil || len(plan) == 0 {
+		plan, err = l.readResetPlan(group)
+		if err != nil || len(plan) == 0 {
 			return nil, err
 		}
 	default:
@@ -277,7 +278,8 @@ func (a *adminClient) clampOffsets(l *commandLine, plan map[topicPartition]int64
 	}
 	end, err := a.listOffsetsStrict(partitions, -1)
 	for p, offset := range plan {
-		if plan[p] = min(max(offset, first[p]), end[p]); plan[p] != offset {
+		plan[p] = min(max(offset, first[p]), end[p])
+		if plan[p] != offset {
 			l.printErrf("New offset (%d) of topic partition %s is not in the log. Value will be set to %d.\n",
 				offset, p, plan[p])
 		}

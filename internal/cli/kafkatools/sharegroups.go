@@ -139,7 +139,8 @@ func listShareGroups(l *commandLine, a *adminClient) error {
 func printGroupStates(l *commandLine, groups []kmsg.ListGroupsResponseGroup) {
 	rows := [][]string{{"GROUP", "STATE"}}
 	for _, g := range groups {
-		if rows = append(rows, []string{g.Group, g.GroupState}); !l.hasFlag("state") {
+		rows = append(rows, []string{g.Group, g.GroupState})
+		if !l.hasFlag("state") {
 			l.printf("%s\n", g.Group)
 		}
 	}
@@ -238,7 +239,8 @@ func warnIfShareGroupEmpty(l *commandLine, g *kmsg.ShareGroupDescribeResponseGro
 }
 
 func printShareMembers(l *commandLine, g *kmsg.ShareGroupDescribeResponseGroup) {
-	if warnIfShareGroupEmpty(l, g); len(g.Members) == 0 {
+	warnIfShareGroupEmpty(l, g)
+	if len(g.Members) == 0 {
 		return
 	}
 	rows := [][]string{{"GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "MEMBER-EPOCH", "ASSIGNMENT"}}

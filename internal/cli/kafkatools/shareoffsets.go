@@ -15,7 +15,8 @@ import (
 // fetchShareOffsets returns the initialized share partitions of a group.
 func (a *adminClient) fetchShareOffsets(group string) (kadm.ShareOffsets, error) {
 	groups, err := kadm.NewClient(a.Client).DescribeShareGroupOffsets(a.ctx, group)
-	if err = errors.Join(err, groups[group].Err); err != nil {
+	err = errors.Join(err, groups[group].Err)
+	if err != nil {
 		return nil, err
 	}
 	return groups[group].Offsets, nil

@@ -270,7 +270,8 @@ func printStreamsOffsets(l *commandLine, a *adminClient, g *streamsGroup) error 
 	})
 	first, firstErr := a.listOffsetsStrict(partitions, -2)
 	end, err := a.listOffsetsStrict(partitions, -1)
-	if err = cmp.Or(firstErr, err); err != nil {
+	err = cmp.Or(firstErr, err)
+	if err != nil {
 		return err
 	}
 	rows := [][]string{{
@@ -281,7 +282,9 @@ func printStreamsOffsets(l *commandLine, a *adminClient, g *streamsGroup) error 
 		epoch := missingColumnValue
 		lag := end[p] - first[p]
 		if o, ok := committed[p]; ok {
-			if current, lag = fmt.Sprint(o.At), end[p]-o.At; o.LeaderEpoch >= 0 {
+			current = fmt.Sprint(o.At)
+			lag = end[p] - o.At
+			if o.LeaderEpoch >= 0 {
 				epoch = fmt.Sprint(o.LeaderEpoch)
 			}
 		}

@@ -86,7 +86,8 @@ func resetStreamsOffsets(l *commandLine, a *adminClient) error {
 				name, g.State)
 			plans[name] = nil
 		default:
-			if plans[name], err = resetStreamsGroup(l, a, g); err != nil {
+			plans[name], err = resetStreamsGroup(l, a, g)
+			if err != nil {
 				return err
 			}
 		}

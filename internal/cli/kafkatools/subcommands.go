@@ -145,7 +145,8 @@ func (l *commandLine) connectBrokerOrController(file string) (*adminClient, erro
 	req.EndpointType = endpointTypeController
 	var resp kmsg.Response
 	for _, seed := range bootstrap.SeedBrokers() {
-		if resp, err = seed.Request(bootstrap.ctx, req); err == nil {
+		resp, err = seed.Request(bootstrap.ctx, req)
+		if err == nil {
 			break
 		}
 	}

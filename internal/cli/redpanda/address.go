@@ -69,7 +69,8 @@ func parseAddress(entry any, defaultPort string) (a address, err error) {
 		if name, rest, ok := strings.Cut(text, "://"); ok {
 			a.name, text = name, rest
 		}
-		if a.host, a.port, err = net.SplitHostPort(text); err != nil {
+		a.host, a.port, err = net.SplitHostPort(text)
+		if err != nil {
 			a.host = strings.Trim(text, "[]")
 		}
 	default:

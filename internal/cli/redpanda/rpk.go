@@ -158,7 +158,8 @@ func (s *session) dispatch(ctx context.Context, flags *pflag.FlagSet) error {
 		if err != nil {
 			return fmt.Errorf("rpk %s: %w; %s", c.name, err, seeGuide)
 		}
-		if err = s.connect(); err == nil {
+		err = s.connect()
+		if err == nil {
 			defer s.client.Close()
 			err = run(ctx, flags.Args())
 		}
@@ -201,10 +202,12 @@ func (s *session) connect() (err error) {
 		given["brokers"] = cmp.Or(kafka, "127.0.0.1")
 		given["admin.hosts"] = cmp.Or(given["admin.hosts"], adminHost)
 	}
-	if s.adminHosts, err = normalizeAddresses(given["admin.hosts"], adminPort); err != nil {
+	s.adminHosts, err = normalizeAddresses(given["admin.hosts"], adminPort)
+	if err != nil {
 		return err
 	}
-	if s.brokers, err = normalizeAddresses(given["brokers"], kafkaPort); err != nil {
+	s.brokers, err = normalizeAddresses(given["brokers"], kafkaPort)
+	if err != nil {
 		return err
 	}
 	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers...), kgo.ClientID("rpk"))
@@ -273,7 +276,8 @@ func clusterInfo(s *session, _ *pflag.FlagSet) func(context.Context, []string) e
 			rows = append(rows, fmt.Sprintf("%d%s\t%s\t%d", b.NodeID, marker, b.Host, b.Port))
 		}
 		s.printTable("BROKERS", rows...)
-		if rows = topicRows(m, len(names) > 0); len(rows) > 1 {
+		rows = topicRows(m, len(names) > 0)
+		if len(rows) > 1 {
 			s.printTable("TOPICS", rows...)
 		}
 		return nil
@@ -332,7 +336,8 @@ func (s *session) healthOverview(ctx context.Context) (o healthOverview, err err
 	ctx, cancel := context.WithTimeout(ctx, rpkTimeout)
 	defer cancel()
 	for _, host := range s.adminHosts {
-		if err = getJSON(ctx, "http://"+host+healthOverviewPath, &o); err == nil {
+		err = getJSON(ctx, "http://"+host+healthOverviewPath, &o)
+		if err == nil {
 			return o, nil
 		}
 	}

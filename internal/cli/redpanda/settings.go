@@ -275,11 +275,13 @@ func (s *settings) readFiles(defaultFile string, flags []flagValue) (hasBootstra
 	}
 	bootstrapFile := func(file string) string { return filepath.Join(filepath.Dir(file), ".bootstrap.yaml") }
 	file := files[len(files)-1]
-	if s.hasFile, err = s.readFile(file); !s.hasFile && file != defaultFile {
+	s.hasFile, err = s.readFile(file)
+	if !s.hasFile && file != defaultFile {
 		return false, fmt.Errorf("config file %s does not exist", file)
 	}
 	hasBootstrap, bootstrapErr := s.readFile(bootstrapFile(file))
-	if err = errors.Join(err, bootstrapErr); err != nil {
+	err = errors.Join(err, bootstrapErr)
+	if err != nil {
 		return hasBootstrap, err
 	}
 	replaced := settings{onlySecurity: true}

@@ -112,7 +112,8 @@ func (n *Node) translateScalars(s *settings) error {
 	if dir := strings.TrimSuffix(s.text(keyDataDir), "/"); dir != "" && dir != DataDir {
 		n.Configs[config.LogDirs.Name()] = config.EscapePath(dir)
 	}
-	switch n.LogLevel = s.text(keyLogLevel); n.LogLevel {
+	n.LogLevel = s.text(keyLogLevel)
+	switch n.LogLevel {
 	case "trace":
 		n.LogLevel = "debug"
 	case "", "debug", "info", "warn", "error":
@@ -265,7 +266,8 @@ func (n *Node) translateQuorum(s *settings) (*rpcListener, error) {
 		seeds = []address{rpc.advertised}
 	}
 	position := slices.IndexFunc(seeds, func(seed address) bool { return isSameNode(seed, rpc.advertised, len(seeds)) })
-	if n.isBrokerOnly = position < 0; n.isBrokerOnly {
+	n.isBrokerOnly = position < 0
+	if n.isBrokerOnly {
 		if id < 0 {
 			id = deriveNodeID(rpc.advertised)
 		}

@@ -234,7 +234,8 @@ func (e *imageEnv) configureBitnamiListener(name string, c bitnamiSASL) error {
 			return fmt.Errorf("listener %s uses SASL between nodes; set %s, which has no default in this image",
 				name, loginVariable)
 		}
-		if entry.Module = e.addBitnamiUsers(mechanism, users, entry.Options); entry.Module != "" && !hasJAASFile {
+		entry.Module = e.addBitnamiUsers(mechanism, users, entry.Options)
+		if entry.Module != "" && !hasJAASFile {
 			e.setDefault(key, entry.String())
 		}
 		if len(accepted) > 0 && strings.HasPrefix(mechanism, "SCRAM-") {

@@ -63,7 +63,8 @@ precedence. The image's --help lists further variables, such as MINIKAFKA_HOST_P
 // prepareContainer selects the config file, data directory and log level from the container's mounts
 // and environment. Flags take precedence. assignments holds additional VARIABLE=VALUE pairs.
 func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []string) (err error) {
-	if s.environ, err = resolveSecretFiles(append(s.environ, assignments...), containerSecretsDir); err != nil {
+	s.environ, err = resolveSecretFiles(append(s.environ, assignments...), containerSecretsDir)
+	if err != nil {
 		return err
 	}
 	s.applyContainerDefaults()
@@ -72,8 +73,10 @@ func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []strin
 	if err := s.prepareRedpanda(); err != nil {
 		return err
 	}
-	if s.config = cmp.Or(s.config, lookupEnv(s.environ, configFileEnv)); s.config == "" {
-		if s.config, err = findConfigFile(configFileCandidates("", s.mounts)); err != nil {
+	s.config = cmp.Or(s.config, lookupEnv(s.environ, configFileEnv))
+	if s.config == "" {
+		s.config, err = findConfigFile(configFileCandidates("", s.mounts))
+		if err != nil {
 			return err
 		}
 	}

@@ -73,7 +73,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		ctx := cmd.Context()
 		if s.fixture {
 			var finish func()
-			if ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin()); err != nil {
+			ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin())
+			if err != nil {
 				return err
 			}
 			defer finish()
@@ -207,7 +208,8 @@ func (s *devFlags) newCluster(
 		return nil, err
 	}
 	c := &devCluster{isTemporary: slices.Equal(config.Get(base, config.LogDirs), []string{s.output.tempDir})}
-	if c.passwords, err = s.requireLogin(base); err != nil {
+	c.passwords, err = s.requireLogin(base)
+	if err != nil {
 		return nil, err
 	}
 	faults, testClock := new(broker.Faults), clock.NewOffsetClock()

@@ -106,7 +106,8 @@ func (c *devCluster) Start(ctx context.Context) (err error) {
 		err = <-results
 	}
 	for i := 0; i < len(c.nodes) && err == nil; i++ {
-		if err = c.nodes[i].broker.AwaitBrokers(ctx, len(c.nodes)); err == nil {
+		err = c.nodes[i].broker.AwaitBrokers(ctx, len(c.nodes))
+		if err == nil {
 			err = c.nodes[i].broker.CreateTopics(ctx)
 		}
 	}

@@ -51,7 +51,8 @@ func (r *portReservations) reserve(host string, port int) (int, error) {
 				return 0, err
 			}
 			_ = probe.Close()
-			if port, err = r.reserve(host, probe.Addr().(*net.TCPAddr).Port); !loopback.IsAddrInUse(err) {
+			port, err = r.reserve(host, probe.Addr().(*net.TCPAddr).Port)
+			if !loopback.IsAddrInUse(err) {
 				return port, err
 			}
 		}
@@ -110,7 +111,8 @@ func mapPorts(list string, offset int, choose func(host string, port int) (int, 
 		if port != 0 {
 			port += offset
 		}
-		if port, err = choose(host, port); err != nil {
+		port, err = choose(host, port)
+		if err != nil {
 			return "", err
 		}
 		entries[i] = strings.TrimSuffix(entry, text) + strconv.Itoa(port)
@@ -134,7 +136,8 @@ func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values
 	listeners := make([]string, s.nodes)
 	for i := range listeners {
 		first, _ := base.Raw("listeners")
-		if listeners[i], err = ports.reserveList(first, i, false); err != nil {
+		listeners[i], err = ports.reserveList(first, i, false)
+		if err != nil {
 			return nil, withErrorHint(nil, err)
 		}
 	}
@@ -196,7 +199,8 @@ func (s *devFlags) reserveHTTPAddresses(ports *portReservations, base *config.Va
 	if err != nil || s.http == "none" && !isExplicit {
 		return err
 	}
-	if a.control, err = ports.reserveList(localhostAddress(s.controlPort), 0, !isExplicit); err != nil {
+	a.control, err = ports.reserveList(localhostAddress(s.controlPort), 0, !isExplicit)
+	if err != nil {
 		return explain("control-port", err)
 	}
 	return nil

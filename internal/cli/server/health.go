@@ -83,7 +83,8 @@ func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error 
 		err = probeListener(cmd.Context(), l)
 		// In the development mode, v lacks the directories and the security configs that the mode derives.
 		if err == nil && !s.describesDevMode {
-			if err = checkAppliedInLogDirs(v); err == nil {
+			err = checkAppliedInLogDirs(v)
+			if err == nil {
 				warnIfGroupsCannotWork(cmd, v, l)
 			}
 		}
@@ -145,7 +146,8 @@ func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) 
 		return nil // The broker process belongs to another user.
 	}
 	args := found[0].serverArgs()
-	if s.describesDevMode = args == nil; s.describesDevMode {
+	s.describesDevMode = args == nil
+	if s.describesDevMode {
 		args, flags.ParseErrorsAllowlist.UnknownFlags = found[0].args, true
 	}
 	if err := flags.Parse(args); err != nil {

@@ -108,7 +108,8 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 		return err
 	}
 	e.renameDebeziumVariables()
-	if e.explicit, err = config.ParseProperties(file); err != nil {
+	e.explicit, err = config.ParseProperties(file)
+	if err != nil {
 		return err
 	}
 	maps.Copy(e.explicit, config.PropertiesFromEnv(e.environ()))

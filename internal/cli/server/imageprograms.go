@@ -78,7 +78,8 @@ func localNodeAddresses() (kafka, admin string) {
 
 // prepareRedpanda translates the configuration of a deployment that was written for Redpanda's image.
 func (s *serverFlags) prepareRedpanda() (err error) {
-	if s.redpanda, err = redpanda.Translate(s.environ, redpanda.ConfigFile); err != nil {
+	s.redpanda, err = redpanda.Translate(s.environ, redpanda.ConfigFile)
+	if err != nil {
 		return err
 	}
 	// With the default command of Redpanda's image, the volume may be the only sign.

@@ -196,7 +196,8 @@ func newCertificate(hosts []string) (node, caPEM string, err error) {
 		return "", "", err
 	}
 	// Parsing fills in the CA's subject key ID, which the leaf references.
-	if signer, err = x509.ParseCertificate(signerDER); err != nil {
+	signer, err = x509.ParseCertificate(signerDER)
+	if err != nil {
 		return "", "", err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, signer, &key.PublicKey, signerKey)

@@ -313,7 +313,8 @@ func (s *serverFlags) parseStorageFormatArgs() (initial string, standalone bool,
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.StringVarP(&initial, "initial-controllers", "I", "", "")
 	flags.BoolVarP(&standalone, "standalone", "s", false, "")
-	if err = flags.Parse(strings.Fields(lookupEnv(s.environ, "STORAGE_FORMAT_ARGS"))); err != nil {
+	err = flags.Parse(strings.Fields(lookupEnv(s.environ, "STORAGE_FORMAT_ARGS")))
+	if err != nil {
 		err = fmt.Errorf("STORAGE_FORMAT_ARGS: %w", err)
 	}
 	return initial, standalone, err
@@ -443,7 +444,8 @@ func (s *serverFlags) readConfig(
 	}
 	if len(users) > 0 {
 		maps.Copy(sources.Defaults, users)
-		if values, warnings, err = config.Load(sources); err != nil {
+		values, warnings, err = config.Load(sources)
+		if err != nil {
 			return nil, warnings, err
 		}
 	}

@@ -260,7 +260,8 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 		}
 		defer func() { _ = os.RemoveAll(dir) }()
 		f.server.overrides = []string{"log.dirs=" + dir, "metadata.log.dir=" + dir}
-		if values, _, err = f.server.readConfig(nil); err != nil {
+		values, _, err = f.server.readConfig(nil)
+		if err != nil {
 			return err
 		}
 	}

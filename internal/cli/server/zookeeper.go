@@ -90,7 +90,8 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 	for deadline, conflicts := time.Now().Add(timeout), 0; ; {
 		err := g.tryLock()
 		if errors.Is(err, errZooKeeperConflict) {
-			if conflicts++; conflicts == zooKeeperConflictPolls {
+			conflicts++
+			if conflicts == zooKeeperConflictPolls {
 				return err
 			}
 		} else if err == nil || conflicts == 0 && !time.Now().Before(deadline) {
@@ -167,7 +168,8 @@ func guardZooKeeper(
 	ctx context.Context, v *config.Values, log *slog.Logger, exit func(error),
 ) (release func(), err error) {
 	connect, _ := v.Raw("zookeeper.connect")
-	if connect = strings.TrimSpace(connect); connect == "" || len(config.QuorumServers(v)) > 0 {
+	connect = strings.TrimSpace(connect)
+	if connect == "" || len(config.QuorumServers(v)) > 0 {
 		return func() {}, nil
 	}
 	for _, name := range []string{"offsets.topic.replication.factor", "default.replication.factor"} {

@@ -139,7 +139,8 @@ func (s *Session) Decode(resp *kmsg.FetchResponse) {
 		s.Reset()
 		return
 	}
-	if s.id = resp.SessionID; s.id == 0 || wasIncremental && !s.appendOmitted(resp) {
+	s.id = resp.SessionID
+	if s.id == 0 || wasIncremental && !s.appendOmitted(resp) {
 		s.Reset()
 		return
 	}
@@ -170,7 +171,8 @@ func (s *Session) recordEntries(resp *kmsg.FetchResponse) {
 			p.last.lastStable = e.LastStableOffset
 			p.last.logStart = e.LogStartOffset
 			// A broker repeats an error, and also reports the first success after it.
-			if p.receivedIn = s.requests; e.ErrorCode != 0 {
+			p.receivedIn = s.requests
+			if e.ErrorCode != 0 {
 				p.last.highWatermark = -1
 			}
 		}

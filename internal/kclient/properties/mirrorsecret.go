@@ -32,7 +32,8 @@ func (p Properties) MirrorSecret() (*mirrorspec.Secret, error) {
 			SkipHostnameVerification: config.Get(v, config.SSLEndpointIdentificationAlgorithm) == "",
 		}
 		var err error
-		if secret.TLS.CA, secret.TLS.Certificate, secret.TLS.Key, err = security.ExportPEM(v, os.ReadFile); err != nil {
+		secret.TLS.CA, secret.TLS.Certificate, secret.TLS.Key, err = security.ExportPEM(v, os.ReadFile)
+		if err != nil {
 			return nil, err
 		}
 	}

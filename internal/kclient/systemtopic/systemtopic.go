@@ -42,7 +42,8 @@ func Create(
 ) (err error) {
 	// Metadata lists only running brokers, so the controller decides how many replicas are possible.
 	for replicas := int16(ReplicationFactor); replicas > 0; replicas-- {
-		if err = create(ctx, client, name, replicas, configs); !errors.Is(err, kerr.InvalidReplicationFactor) {
+		err = create(ctx, client, name, replicas, configs)
+		if !errors.Is(err, kerr.InvalidReplicationFactor) {
 			break
 		}
 	}

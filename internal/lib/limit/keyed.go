@@ -104,7 +104,8 @@ func (l *Keyed) refKey(key string) *keyState {
 func (l *Keyed) unrefKey(key string, state *keyState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if state.refs--; state.refs == 0 {
+	state.refs--
+	if state.refs == 0 {
 		delete(l.keys, key)
 	}
 }

@@ -69,7 +69,8 @@ func (l *Limiter) allow(level slog.Level, message, subject string) bool {
 		c = &messageCounts{level: level}
 		l.byMessage[message] = c
 	}
-	if c.lines++; c.lines <= maxLines {
+	c.lines++
+	if c.lines <= maxLines {
 		return true
 	}
 	c.suppressed = c.suppressed + 1

@@ -188,7 +188,8 @@ func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 		next.logger = h.registry.byName[next.name]
 	}
 	next.unnamed = h.unnamed.WithAttrs(others)
-	if next.out = next.unnamed; next.name != "" {
+	next.out = next.unnamed
+	if next.name != "" {
 		next.out = next.unnamed.WithAttrs([]slog.Attr{slog.String(Key, next.name)})
 	}
 	return &next

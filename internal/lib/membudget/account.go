@@ -321,7 +321,8 @@ func (p *Part) attribute(h Holder, n int64) {
 	p.account.byClient[h.client] += n
 	p.account.byHost[h.host] += n
 	p.account.attributed += n
-	if p.held[h] += n; p.held[h] == 0 {
+	p.held[h] += n
+	if p.held[h] == 0 {
 		delete(p.held, h)
 	}
 }

@@ -94,7 +94,8 @@ func explainFileError(err error) error {
 func (d *dir) Put(ctx context.Context, key string, data []byte) error {
 	_, err := runOnPath(ctx, d, "write", key, int64(len(data)), func(path string) (none struct{}, err error) {
 		temporary := path + "." + rand.Text()[:8] + ".tmp"
-		if err = d.writeFile(temporary, data); err == nil {
+		err = d.writeFile(temporary, data)
+		if err == nil {
 			err = d.fs.Rename(temporary, path)
 		}
 		if err != nil {
@@ -104,7 +105,8 @@ func (d *dir) Put(ctx context.Context, key string, data []byte) error {
 		d.hasWritten.Store(true)
 		// Another writer may have created a directory without having synced its parent yet.
 		for parent := filepath.Dir(path); err == nil && len(parent) >= len(d.root); parent = filepath.Dir(parent) {
-			if err = d.fs.SyncDir(parent); parent == d.root {
+			err = d.fs.SyncDir(parent)
+			if parent == d.root {
 				break
 			}
 		}
@@ -117,14 +119,16 @@ func (d *dir) writeFile(path string, data []byte) error {
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	file, err := d.fs.OpenFile(path, flags, fileMode)
 	for attempt := 0; errors.Is(err, fs.ErrNotExist) && attempt < maxCreateAttempts; attempt++ {
-		if err = d.createDir(filepath.Dir(path)); err == nil {
+		err = d.createDir(filepath.Dir(path))
+		if err == nil {
 			file, err = d.fs.OpenFile(path, flags, fileMode)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if _, err = file.WriteAt(data, 0); err == nil {
+	_, err = file.WriteAt(data, 0)
+	if err == nil {
 		err = file.Sync()
 	}
 	// The data is rarely read again, and would evict the logs of a broker on this host from the page cache.
@@ -142,7 +146,8 @@ func (d *dir) createDir(path string) error {
 	parent := filepath.Dir(path)
 	err := d.fs.Mkdir(path, dirMode)
 	if errors.Is(err, fs.ErrNotExist) && parent != path {
-		if err = d.createDir(parent); err == nil {
+		err = d.createDir(parent)
+		if err == nil {
 			err = d.fs.Mkdir(path, dirMode)
 		}
 	}
@@ -238,7 +243,8 @@ func (d *dir) statEntries(path string, entries []fs.DirEntry) ([]fs.FileInfo, er
 func (d *dir) Delete(ctx context.Context, key string) error {
 	_, err := runOnPath(ctx, d, "delete", key, 0, func(path string) (none struct{}, err error) {
 		parent := filepath.Dir(path)
-		if err = d.fs.Remove(path); err == nil {
+		err = d.fs.Remove(path)
+		if err == nil {
 			err = d.fs.SyncDir(parent)
 		}
 		if err == nil && parent != d.root {

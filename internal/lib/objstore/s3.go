@@ -75,7 +75,8 @@ func openS3(u *url.URL, opts Options) (Store, error) {
 		endpoint.String() != endpoint.Scheme+"://"+endpoint.Host {
 		return nil, invalidURL("the endpoint must have the form http://HOST:PORT or https://HOST:PORT")
 	}
-	if s.encryption, err = parseEncryption(query); err != nil {
+	s.encryption, err = parseEncryption(query)
+	if err != nil {
 		return nil, err
 	}
 	transport, err := newTransport(endpoint.Scheme == "https")
@@ -304,7 +305,8 @@ func (s *s3) List(ctx context.Context, dir string) ([]Object, error) {
 	var err error
 	opts := minio.ListObjectsOptions{Prefix: s.prefix + dir + "/", Recursive: true}
 	for info := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
-		if err = info.Err; err != nil {
+		err = info.Err
+		if err != nil {
 			break
 		}
 		timer.Reset(timeout)
@@ -313,7 +315,8 @@ func (s *s3) List(ctx context.Context, dir string) ([]Object, error) {
 		}
 	}
 	// The iterator ends without an error if the context is done, and a partial listing must not look complete.
-	if err = cmp.Or(context.Cause(ctx), s.explainError(err)); err != nil {
+	err = cmp.Or(context.Cause(ctx), s.explainError(err))
+	if err != nil {
 		return nil, operationError(s, "list", dir, err)
 	}
 	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })

@@ -19,7 +19,8 @@ func Parse(text string) ([]*Message, error) {
 			jar = strings.TrimPrefix(line, "# ")
 		case strings.HasPrefix(line, "== "):
 			var m *Message
-			if m, err = parseHeader(line); err == nil {
+			m, err = parseHeader(line)
+			if err == nil {
 				m.Jar = jar
 				all = append(all, m)
 			}

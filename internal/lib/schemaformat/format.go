@@ -83,7 +83,8 @@ func parse(src *Source, strict bool) (_ *Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.printed, err = s.parsed.Print(); err != nil {
+	s.printed, err = s.parsed.Print()
+	if err != nil {
 		return nil, err
 	}
 	// The printed forms are stored, and clients send them back.
@@ -154,7 +155,8 @@ func (s *Schema) Format(name string) (_ string, err error) {
 // A JSON record is not validated, because its producer need not have validated it either.
 func (s *Schema) Decode(payload []byte, maxBytes int) (json []byte, err error) {
 	defer classifyError("record", &err)
-	if json, err = s.parsed.Decode(payload, maxBytes); err == nil && len(json) > maxBytes {
+	json, err = s.parsed.Decode(payload, maxBytes)
+	if err == nil && len(json) > maxBytes {
 		return nil, base.DecodedTooLarge(maxBytes)
 	}
 	return json, err

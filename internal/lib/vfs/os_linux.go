@@ -51,7 +51,8 @@ func (l osLock) probeSync() error {
 		return err
 	}
 	dir := filepath.Dir(l.Name())
-	if err = syncDir(dir); !IsUnsupported(err) {
+	err = syncDir(dir)
+	if !IsUnsupported(err) {
 		return err
 	}
 	if err := l.SyncFS(); err != nil {
@@ -213,7 +214,8 @@ func (l osLock) lockFile() error {
 	if unsupported := err; IsUnsupported(unsupported) {
 		// The classic lock conflicts with OFD locks and with Kafka, so it is required. flock, where it
 		// is available, adds exclusion within this process.
-		if err = unix.Flock(int(l.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil || IsUnsupported(err) {
+		err = unix.Flock(int(l.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if err == nil || IsUnsupported(err) {
 			err = unix.FcntlFlock(l.Fd(), unix.F_SETLK, &entireFile)
 		}
 		if err == nil {

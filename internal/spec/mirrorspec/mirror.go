@@ -45,7 +45,8 @@ func SecretKey(name string) string { return keyPrefix + name + secretSuffix }
 
 // ParseBrokerKey reverses MirrorKey and SecretKey. It does not validate the name.
 func ParseBrokerKey(key string) (name string, isSecret, ok bool) {
-	if name, ok = strings.CutPrefix(key, keyPrefix); !ok {
+	name, ok = strings.CutPrefix(key, keyPrefix)
+	if !ok {
 		return "", false, false
 	}
 	name, isSecret = strings.CutSuffix(name, secretSuffix)
@@ -204,7 +205,8 @@ func (s Secret) TLSConfig() (*tls.Config, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.TLS.CA != "" {
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM([]byte(s.TLS.CA)) {
+		c.RootCAs = x509.NewCertPool()
+		if !c.RootCAs.AppendCertsFromPEM([]byte(s.TLS.CA)) {
 			return nil, errors.New("the CA of the source cluster contains no PEM certificate")
 		}
 	}

@@ -98,7 +98,8 @@ func (r *Request) Decode(data []byte) (err error) {
 
 // Decode reverses Encode. The result does not reference data.
 func (r *Response) Decode(data []byte) (err error) {
-	if r.Body, err = decode(data, r); err != nil {
+	r.Body, err = decode(data, r)
+	if err != nil {
 		return fmt.Errorf("invalid response of the schema registry: %w", err)
 	}
 	return nil

@@ -193,7 +193,8 @@ func (r *runner) runRound(ctx context.Context) error {
 			return fmt.Errorf("%w: %w", errUnrecorded, err)
 		}
 	}
-	if r.machine = next; d.status != r.status && d.status != "" {
+	r.machine = next
+	if d.status != r.status && d.status != "" {
 		r.status = d.status
 		r.env.Logger.Info(d.status, "brokers", demand.Brokers, "desired", demand.Desired)
 	}
@@ -258,7 +259,8 @@ func (a *Autoscaler) observe(ctx context.Context) (o *observation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	o = &observation{}
-	if o.voters, err = a.describeVoters(ctx); err != nil {
+	o.voters, err = a.describeVoters(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("failed to describe the controller quorum: %w", err)
 	}
 	status, err := a.balancer.Status(ctx)

@@ -196,7 +196,8 @@ func (m *machine) stepIdle(o *observation) decision {
 			m.belowSince = time.Time{}
 			m.lowestDesired = desired
 		}
-		if m.lowestDesired = min(m.lowestDesired, desired); o.now.Sub(m.aboveSince) < m.opts.UpAfter {
+		m.lowestDesired = min(m.lowestDesired, desired)
+		if o.now.Sub(m.aboveSince) < m.opts.UpAfter {
 			return decision{status: fmt.Sprintf("adding brokers if the load persists for %v", m.opts.UpAfter)}
 		}
 		op := operation{Phase: phaseAdd, Count: min(max(m.lowestDesired, count+1), m.opts.Max)}
@@ -211,7 +212,8 @@ func (m *machine) stepIdle(o *observation) decision {
 		m.enter(op, o.now)
 		return m.stepAdd(o)
 	}
-	if m.aboveSince = (time.Time{}); computeDemand(o.Snapshot, m.opts, scaleDownHeadroom).Desired >= count {
+	m.aboveSince = (time.Time{})
+	if computeDemand(o.Snapshot, m.opts, scaleDownHeadroom).Desired >= count {
 		m.belowSince = time.Time{}
 		return decision{status: "no scaling is needed"}
 	}

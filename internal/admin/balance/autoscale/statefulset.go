@@ -72,7 +72,8 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 		if err != nil {
 			return nil, fmt.Errorf("failed to read the Kubernetes CA: %w", err)
 		}
-		if tlsConfig.RootCAs = x509.NewCertPool(); !tlsConfig.RootCAs.AppendCertsFromPEM(pem) {
+		tlsConfig.RootCAs = x509.NewCertPool()
+		if !tlsConfig.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("invalid Kubernetes CA file %s: no PEM certificate found", config.CAFile)
 		}
 	}

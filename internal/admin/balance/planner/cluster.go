@@ -258,7 +258,8 @@ func (c *cluster) addBrokers(s Snapshot) map[int32]*broker {
 	c.brokers = slices.AppendSeq(c.brokers, maps.Values(byID))
 	slices.SortFunc(c.brokers, func(a, b *broker) int { return cmp.Compare(a.ID, b.ID) })
 	for i, b := range c.brokers {
-		if b.index = i; b.isActive() {
+		b.index = i
+		if b.isActive() {
 			c.active = append(c.active, b)
 		}
 	}

@@ -84,7 +84,8 @@ func (c *cluster) resize(p *partition, factor int) (replicas []replica, obstacle
 			offline = append(offline, r.broker)
 		}
 	}
-	if replicas, obstacle = c.replace(p, replicas, offline, GoalReplicationFactor); obstacle != "" {
+	replicas, obstacle = c.replace(p, replicas, offline, GoalReplicationFactor)
+	if obstacle != "" {
 		return nil, obstacle
 	}
 	for len(replicas) < factor {

@@ -40,7 +40,8 @@ func Balance(s Snapshot, policy Policy) Plan {
 		c.spreadDisplacedLeaders()
 	}
 	plan := c.plan(imbalance)
-	if plan.Waiting = waiting; waiting != "" {
+	plan.Waiting = waiting
+	if waiting != "" {
 		plan.Resume = policy.Resume
 	}
 	return plan

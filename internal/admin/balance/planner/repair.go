@@ -137,7 +137,8 @@ func (c *cluster) evacuate(p *partition) {
 		obstacle = noLeader
 	default:
 		var replicas []replica
-		if replicas, obstacle = c.replace(p, p.replicas, leaving, GoalEvacuate); replicas != nil {
+		replicas, obstacle = c.replace(p, p.replicas, leaving, GoalEvacuate)
+		if replicas != nil {
 			if loss := c.rackLoss(p, replicas); loss != "" && !c.policy.AllowRackViolation {
 				obstacle = loss
 			} else {

@@ -52,7 +52,8 @@ func (c *cluster) noteOfflineReplicas(plan *Plan) {
 			if !slices.Contains(brokerIDs(p.replicas), id) {
 				continue
 			}
-			if plan.OfflineReplicas++; len(names) < maxNames {
+			plan.OfflineReplicas++
+			if len(names) < maxNames {
 				names = append(names, fmt.Sprintf("%s-%d on broker %d", p.Topic, p.Partition.Partition, id))
 			}
 		}

@@ -199,12 +199,14 @@ func (r rank) less(other rank) bool { return slices.Compare(r[:], other[:]) < 0 
 func chooseSample(b *broker, partitions []*partition, evaluate func(*partition) (rank, bool)) (best *partition) {
 	var bestRank rank
 	for i, valid := 0, 0; i < len(partitions) && valid < sampleSize; i++ {
-		if b.cursor++; b.cursor >= len(partitions) {
+		b.cursor++
+		if b.cursor >= len(partitions) {
 			b.cursor = 0
 		}
 		p := partitions[b.cursor]
 		if r, ok := evaluate(p); ok {
-			if valid++; best == nil || r.less(bestRank) {
+			valid++
+			if best == nil || r.less(bestRank) {
 				best, bestRank = p, r
 			}
 		}

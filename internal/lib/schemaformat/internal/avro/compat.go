@@ -91,7 +91,8 @@ func (c *checker) compareBranch(r, w *node, path *base.Path) base.Problems {
 	for _, branch := range candidates {
 		c.Spend(1)
 		if kindsMatch(branch.kind, w.kind) && c.namesMatch(branch, w) {
-			if closest = c.Check(branch, w, path); len(closest) == 0 {
+			closest = c.Check(branch, w, path)
+			if len(closest) == 0 {
 				return nil
 			}
 		}

@@ -21,11 +21,13 @@ func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 	// Confluent's serializers write a top-level bytes value without its length.
 	if s.root.kind != "bytes" {
 		var err error
-		if value, err = s.decodeValue(payload, maxBytes); err != nil {
+		value, err = s.decodeValue(payload, maxBytes)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if r.render(s.root, value); len(r.out) > maxBytes {
+	r.render(s.root, value)
+	if len(r.out) > maxBytes {
 		return nil, base.DecodedTooLarge(maxBytes)
 	}
 	return r.out, nil
@@ -145,7 +147,8 @@ func (r *renderer) renderUnion(n *node, value any) {
 		branch = n.branches[1]
 	}
 	start := len(r.out)
-	if r.render(branch, value); len(r.out) > r.maxBytes {
+	r.render(branch, value)
+	if len(r.out) > r.maxBytes {
 		return
 	}
 	kind := kindOfJSON(r.out[start])

@@ -51,7 +51,8 @@ type converter struct {
 }
 
 func (c *converter) charge(bytes int) error {
-	if c.budget -= bytes; c.budget < 0 {
+	c.budget -= bytes
+	if c.budget < 0 {
 		return base.TooLargef("it has too many values, or too many that could match several union branches; " +
 			`name the branch, as in {"com.example.Type": {...}}`)
 	}
@@ -222,7 +223,8 @@ func (c *converter) convertMap(n *node, v *jsontree.Value, path *base.Path) (_ a
 		if err := c.charge(entryMemory + len(member.Key)); err != nil {
 			return nil, err
 		}
-		if members[member.Key], err = c.convert(n.element, member, path.Field(member.Key)); err != nil {
+		members[member.Key], err = c.convert(n.element, member, path.Field(member.Key))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -240,7 +242,8 @@ func (c *converter) convertRecord(n *node, v *jsontree.Value, path *base.Path) (
 	}
 	members := map[string]any{}
 	for _, f := range n.fields {
-		if members[f.name], err = c.convertField(f, v.Get(f.name), path.Field(f.name)); err != nil {
+		members[f.name], err = c.convertField(f, v.Get(f.name), path.Field(f.name))
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -68,7 +68,8 @@ func (g *exampleGenerator) generateRecord(n *node, enclosing []*node) string {
 	var members []string
 	for _, f := range n.fields {
 		if _, err := g.defaults.convertField(f, nil, nil); err != nil {
-			if members = append(members, g.generateMember(f.name, f.typ, enclosing)); members[len(members)-1] == "" {
+			members = append(members, g.generateMember(f.name, f.typ, enclosing))
+			if members[len(members)-1] == "" {
 				return ""
 			}
 		}

@@ -232,7 +232,8 @@ func (p *parser) chargeName(name string) error {
 	if len(name) > base.MaxNameBytes {
 		return base.NameTooLong(name)
 	}
-	if p.nameBytes += len(name); p.nameBytes > 4<<20 {
+	p.nameBytes += len(name)
+	if p.nameBytes > 4<<20 {
 		return base.TooLargef("the full names of its types are longer than 4 MiB in total")
 	}
 	return nil
@@ -335,7 +336,8 @@ func (p *parser) sameProperties(a, b *jsontree.Value, isReserved func(key string
 func (p *parser) parseDefinition(n *node) (err error) {
 	namespace, _ := splitName(n.name)
 	fullName := func(name string) string { return qualify(name, namespace) }
-	if n.aliases, err = p.parseAliases(n.json, fullName); err != nil {
+	n.aliases, err = p.parseAliases(n.json, fullName)
+	if err != nil {
 		return err
 	}
 	for _, alias := range n.aliases {
@@ -379,7 +381,8 @@ func (p *parser) parseAliases(v *jsontree.Value, fullName func(string) string) (
 	var aliases []string
 	seen := map[string]bool{}
 	for _, name := range names {
-		if name = fullName(name); !seen[name] {
+		name = fullName(name)
+		if !seen[name] {
 			if err := p.chargeName(name); err != nil {
 				return nil, err
 			}
@@ -406,7 +409,8 @@ func stringList(v *jsontree.Value) ([]string, bool) {
 
 func (p *parser) parseSymbols(n *node) error {
 	var ok bool
-	if n.symbols, ok = stringList(n.json.Get("symbols")); !ok {
+	n.symbols, ok = stringList(n.json.Get("symbols"))
+	if !ok {
 		return fmt.Errorf(`%s needs "symbols", an array of strings`, n)
 	}
 	for i, symbol := range n.symbols {
@@ -452,10 +456,12 @@ func (p *parser) parseField(v *jsontree.Value, name, namespace string) (_ *field
 		!slices.Contains([]string{"ascending", "descending", "ignore"}, strings.ToLower(order.Text)) {
 		return nil, fmt.Errorf(`"order" must be ascending, descending or ignore, not %s`, order)
 	}
-	if f.aliases, err = p.parseAliases(v, func(name string) string { return name }); err != nil {
+	f.aliases, err = p.parseAliases(v, func(name string) string { return name })
+	if err != nil {
 		return nil, err
 	}
-	if f.typ, err = p.parseType(v.Get("type"), namespace); err != nil {
+	f.typ, err = p.parseType(v.Get("type"), namespace)
+	if err != nil {
 		return nil, err
 	}
 	// Java converts a quoted default of a floating-point field.

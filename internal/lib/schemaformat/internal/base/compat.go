@@ -82,7 +82,8 @@ type tooComplex struct{}
 
 // Spend deducts steps from the budget. It calls Abort if the budget is spent.
 func (c *Checker[N]) Spend(steps int) {
-	if c.steps += steps; c.steps > maxSteps {
+	c.steps += steps
+	if c.steps > maxSteps {
 		c.Abort()
 	}
 }

@@ -141,7 +141,8 @@ func (c *checker) compareReaderUnion(r, w *node, path *base.Path) base.Problems 
 		if target := branch.target(); target.operator == leaf && !c.typesMatch(target, w) {
 			continue
 		}
-		if closest = c.check(branch, w, path); len(closest) == 0 {
+		closest = c.check(branch, w, path)
+		if len(closest) == 0 {
 			return nil
 		}
 		candidates++

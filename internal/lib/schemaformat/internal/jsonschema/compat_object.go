@@ -15,7 +15,8 @@ func (c *checker) compareObjects(r, w *node, path *base.Path) base.Problems {
 		problems.Add(c.compareProperty(name, r, w, path))
 	}
 	for _, name := range w.properties.names {
-		if c.Spend(nameSteps(name)); r.properties.byName[name] == nil {
+		c.Spend(nameSteps(name))
+		if r.properties.byName[name] == nil {
 			problems.Add(c.compareProperty(name, r, w, path))
 		}
 	}
@@ -181,7 +182,8 @@ func (c *checker) compareDependencies(r, w *node, path *base.Path) base.Problems
 	}
 	for _, name := range r.dependentSchemas.names {
 		schema, other := r.dependentSchemas.byName[name], w.dependentSchemas.byName[name]
-		if c.Spend(nameSteps(name)); other != nil {
+		c.Spend(nameSteps(name))
+		if other != nil {
 			problems.Add(c.check(schema, other, path))
 		} else if !schema.allowsAnything() {
 			problems.Add(c.stricter("DEPENDENCY_SCHEMA", "dependencies", false, path.Field(name)))

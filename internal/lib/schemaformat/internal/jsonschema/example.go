@@ -88,7 +88,8 @@ func formatExample(n *node) *jsontree.Value {
 func (g *exampleGenerator) propose(leaves []*node, accept func(*jsontree.Value) bool) bool {
 	typ := ""
 	for _, n := range leaves {
-		if typ = cmp.Or(typ, n.typ); n.enumSet != nil {
+		typ = cmp.Or(typ, n.typ)
+		if n.enumSet != nil {
 			return slices.ContainsFunc(n.enum, accept)
 		}
 	}
@@ -181,7 +182,8 @@ func (g *exampleGenerator) generateArray(leaves []*node, isFull bool) *jsontree.
 		var schemas []*node
 		isWanted, isUnique := float64(i) < minCount, false
 		for _, n := range leaves {
-			if schemas = append(schemas, n.itemSchema(i)); i < n.minContains {
+			schemas = append(schemas, n.itemSchema(i))
+			if i < n.minContains {
 				schemas = append(schemas, n.contains)
 			}
 			isWanted = isWanted || i < n.minContains || isFull && i < max(len(n.prefixItems), 1)
@@ -194,7 +196,8 @@ func (g *exampleGenerator) generateArray(leaves []*node, isFull bool) *jsontree.
 		if item == nil {
 			return array
 		}
-		if array.Items = append(array.Items, item); isUnique {
+		array.Items = append(array.Items, item)
+		if isUnique {
 			taken = append(taken, canonical(item))
 		}
 	}

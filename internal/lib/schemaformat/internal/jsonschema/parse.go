@@ -49,7 +49,8 @@ func Parse(files []base.File, strict bool) (*Schema, error) {
 	for i := 0; i < len(c.queue); i++ {
 		v := c.queue[i]
 		b := builder{compiler: &c, json: v, node: c.nodes[v], resource: c.nodes[v].resource}
-		if b.build(); b.err != nil {
+		b.build()
+		if b.err != nil {
 			return nil, b.resource.document.file.WrapError(b.err)
 		}
 	}
@@ -98,7 +99,8 @@ func (c *compiler) hasCycle() bool {
 		n := free[len(free)-1]
 		free = free[:len(free)-1]
 		for _, part := range n.parts {
-			if parents[part]--; parents[part] == 0 && len(part.parts) > 0 && part.dynamicAnchor == "" {
+			parents[part]--
+			if parents[part] == 0 && len(part.parts) > 0 && part.dynamicAnchor == "" {
 				free = append(free, part)
 			}
 		}
@@ -258,7 +260,8 @@ func (b *builder) buildLeaf() *node {
 		k.pattern = b.parsePattern(v.Text)
 	}
 	k.not = b.subschema("not", draft4)
-	if k.condition = b.subschema("if", draft7); k.condition != nil {
+	k.condition = b.subschema("if", draft7)
+	if k.condition != nil {
 		k.then, k.otherwise = b.subschema("then", draft7), b.subschema("else", draft7)
 	}
 	shared := b.anything.keywords
@@ -300,7 +303,8 @@ func (b *builder) parseTypes() []string {
 }
 
 func (b *builder) chargeBytes(bytes int) bool {
-	if b.extraBytes += bytes; b.extraBytes > 16<<20 {
+	b.extraBytes += bytes
+	if b.extraBytes > 16<<20 {
 		b.fail(base.TooLargef("its patterns and enums are too large"))
 	}
 	return b.err == nil
@@ -382,7 +386,8 @@ func (b *builder) parseArrayKeywords(k *keywords) {
 		}
 		return 1e9 // more than a record can hold
 	}
-	if k.contains = b.subschema("contains", draft6); k.contains != nil {
+	k.contains = b.subschema("contains", draft6)
+	if k.contains != nil {
 		k.minContains, k.maxContains = count("minContains", 1), count("maxContains", -1)
 	}
 }

@@ -74,7 +74,8 @@ func (c *compiler) resolveURI(baseURI *url.URL, reference string) (*url.URL, str
 	}
 	resolved := baseURI.ResolveReference(parsed)
 	length := len(resolved.String())
-	if c.uriBytes += length; length > base.MaxNameBytes || c.uriBytes > 8<<20 {
+	c.uriBytes += length
+	if length > base.MaxNameBytes || c.uriBytes > 8<<20 {
 		return nil, "", base.TooLargef("its URIs are too long, at %s", base.Quote(reference))
 	}
 	return resolved, fragment, nil
@@ -118,7 +119,8 @@ func (d *document) addResource(uri *url.URL, v *jsontree.Value, draft int) *reso
 // index records the identifiers and anchors in the schema v.
 func (c *compiler) index(v *jsontree.Value, r *resource) (err error) {
 	if v.Kind == jsontree.Object {
-		if r, err = c.indexIdentifiers(v, r); err != nil {
+		r, err = c.indexIdentifiers(v, r)
+		if err != nil {
 			return err
 		}
 	}

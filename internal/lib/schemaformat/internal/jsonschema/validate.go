@@ -42,7 +42,8 @@ func (e evaluated) mark(item *jsontree.Value) {
 }
 
 func (v *validator) spend(steps int) bool {
-	if v.steps -= steps; v.steps < 0 && v.abort == nil {
+	v.steps -= steps
+	if v.steps < 0 && v.abort == nil {
 		v.abort = base.TooLargef("validating it against this schema takes too long")
 	}
 	return v.abort == nil
@@ -250,7 +251,8 @@ func (v *validator) validateBounds(k *keywords, value *jsontree.Value, path *bas
 		if value.Kind != jsontree.Number {
 			measure, subject = strconv.Itoa(len(value.Items)+utf8.RuneCountInString(value.Text)), "the length"
 		}
-		if v.spend(len(value.Text) / 16); !keyword.allows(limit.value, jsontree.ParseDecimal(measure)) {
+		v.spend(len(value.Text) / 16)
+		if !keyword.allows(limit.value, jsontree.ParseDecimal(measure)) {
 			return path.Errorf("%s is %s, but %q is %s", subject, base.Abbreviate(measure, 60), keyword.name,
 				limit.text)
 		}
@@ -280,7 +282,8 @@ func (v *validator) validateArray(k *keywords, value *jsontree.Value, path *base
 			contained++
 		}
 		if k.uniqueItems {
-			if distinct[v.canonical(item)] = true; len(distinct) <= i {
+			distinct[v.canonical(item)] = true
+			if len(distinct) <= i {
 				return itemPath.Errorf(`the item is a duplicate, but "uniqueItems" is true`)
 			}
 		}

@@ -66,7 +66,8 @@ func Validate(text []byte) error {
 		case c == ']' || c == '}':
 			depth--
 		case c == '[' || c == '{':
-			if depth++; depth > base.MaxDepth {
+			depth++
+			if depth > base.MaxDepth {
 				return base.TooDeep(base.MaxDepth)
 			}
 		}
@@ -99,7 +100,8 @@ func (s *scanner) peek() byte {
 }
 
 func (s *scanner) scanValue() (*Value, error) {
-	if *s.budget--; *s.budget < 0 {
+	*s.budget--
+	if *s.budget < 0 {
 		return nil, base.TooLargef("it has too many JSON values")
 	}
 	v := &Value{Kind: Number}

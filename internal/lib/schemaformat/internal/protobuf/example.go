@@ -14,7 +14,8 @@ import (
 // Example returns the payload of an example of the named message.
 func (s *Schema) Example(name string) ([]byte, error) {
 	descriptor, err := s.findMessage(name)
-	if err = cmp.Or(s.recordErr, err); err != nil {
+	err = cmp.Or(s.recordErr, err)
+	if err != nil {
 		return nil, err
 	}
 	message := dynamicpb.NewMessage(descriptor)

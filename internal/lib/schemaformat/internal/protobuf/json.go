@@ -172,7 +172,8 @@ func findColumn(v *jsontree.Value, path *base.Path, remaining *int) (*base.Path,
 		}
 		itemPath := path.Index(i)
 		if v.Kind == jsontree.Object {
-			if itemPath = path.Field(item.Key); consume(utf8.RuneCount(jsontree.AppendString(nil, item.Key)) + 1) {
+			itemPath = path.Field(item.Key)
+			if consume(utf8.RuneCount(jsontree.AppendString(nil, item.Key)) + 1) {
 				return itemPath, true
 			}
 		}

@@ -67,7 +67,8 @@ func (l *limits) checkText(text string) error {
 		if isWordByte(text[0]) && length > base.MaxNameBytes {
 			return base.NameTooLong(text[:length])
 		}
-		if l.tokens++; l.tokens > base.MaxTokens {
+		l.tokens++
+		if l.tokens > base.MaxTokens {
 			return base.TooLargef("it has more than %d tokens with its imports", base.MaxTokens)
 		}
 		text = text[length:]

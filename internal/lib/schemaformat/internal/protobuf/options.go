@@ -176,7 +176,8 @@ func (p *printer) formatMessage(message protoreflect.Message) string {
 	for _, field := range populatedFields(message) {
 		var values []string
 		for _, value := range fieldValues(message, field) {
-			if values = append(values, p.charge(p.formatValue(field, value))); p.isFull() {
+			values = append(values, p.charge(p.formatValue(field, value)))
+			if p.isFull() {
 				return ""
 			}
 		}

@@ -167,7 +167,8 @@ func (c *compiler) importAll(file *descriptorpb.FileDescriptorProto) (_ linker.F
 			return nil, 0, 0, err
 		}
 		imports = append(imports, u.linked)
-		if visible += u.publicPaths; visible > maxVisibleFiles {
+		visible += u.publicPaths
+		if visible > maxVisibleFiles {
 			return nil, 0, 0, base.TooLargef("it has more than %d direct and public imports", maxVisibleFiles)
 		}
 		if isPublic[int32(i)] {
@@ -181,7 +182,8 @@ func (c *compiler) importAll(file *descriptorpb.FileDescriptorProto) (_ linker.F
 // forms are validated in the same way, and the stored text is known to be parsable.
 func (c *compiler) compile(path, text string) (_ *Schema, _ *unit, err error) {
 	if data, ok := decodeBase64(text); ok {
-		if text, err = c.printDescriptor(path, data); err != nil {
+		text, err = c.printDescriptor(path, data)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -202,7 +204,8 @@ func (c *compiler) compile(path, text string) (_ *Schema, _ *unit, err error) {
 	if err != nil {
 		return nil, nil, source.locate(err)
 	}
-	if s.file, err = c.newFile(s.descriptor); err != nil {
+	s.file, err = c.newFile(s.descriptor)
+	if err != nil {
 		if c.strict {
 			return nil, nil, err
 		}
@@ -254,7 +257,8 @@ func (c *compiler) parseText(path, text string) (parser.Result, *layout, error) 
 		// Validation is not linear either, so the limits come first. The caller charges them
 		// once the imports are known.
 		trial := c.limits
-		if err = trial.checkDescriptor(parsed.FileDescriptorProto(), 1); err == nil {
+		err = trial.checkDescriptor(parsed.FileDescriptorProto(), 1)
+		if err == nil {
 			parsed, err = toDescriptor(tree, true)
 		}
 	}
@@ -280,7 +284,8 @@ func (c *compiler) link(parsed parser.Result, imports linker.Files, textBytes in
 	// A warning's position costs a scan of its line, which can be the whole text. The library offers
 	// no way to stop at a warning but a panic.
 	handler := reporter.NewHandler(reporter.NewReporter(nil, func(reporter.ErrorWithPos) {
-		if c.limits.linkWork += int64(textBytes / 4); c.limits.linkWork > 2*maxLinkWork {
+		c.limits.linkWork += int64(textBytes / 4)
+		if c.limits.linkWork > 2*maxLinkWork {
 			panic(errTooManyWarnings)
 		}
 	}))

@@ -121,7 +121,8 @@ func (p *printer) line(format string, args ...any) {
 
 // block prints "header {", the body and "}", or "header {}" if the body is empty.
 func (p *printer) block(header string, body func()) {
-	if p.line("%s {", header); p.isFull() {
+	p.line("%s {", header)
+	if p.isFull() {
 		return
 	}
 	start := len(p.out)

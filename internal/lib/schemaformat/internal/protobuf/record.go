@@ -84,7 +84,8 @@ func readIndexes(payload []byte) (indexes []int64, data []byte, err error) {
 	}
 	data, indexes = payload[length:], make([]int64, max(count, 1))
 	for i := range count {
-		if indexes[i], length = binary.Varint(data); length <= 0 {
+		indexes[i], length = binary.Varint(data)
+		if length <= 0 {
 			return nil, nil, errors.New(malformed)
 		}
 		data = data[length:]
@@ -95,7 +96,8 @@ func readIndexes(payload []byte) (indexes []int64, data []byte, err error) {
 func (s *Schema) followIndexes(indexes []int64, countMapEntries bool) (message messageDescriptor, _ error) {
 	messages := s.file.Messages()
 	for _, index := range indexes {
-		if message = messageAt(messages, index, countMapEntries); message == nil || message.IsMapEntry() {
+		message = messageAt(messages, index, countMapEntries)
+		if message == nil || message.IsMapEntry() {
 			return nil, fmt.Errorf("the schema has no message with the index %d", index)
 		}
 		messages = message.Messages()

@@ -48,7 +48,8 @@ func (r *renderer) proceed(memory int) bool {
 
 // unmarshal measures and decodes a message. It sets r.err and returns nil on failure.
 func (r *renderer) unmarshal(data []byte, descriptor messageDescriptor, partial bool) protoreflect.Message {
-	if r.err = r.skipMessage(data, descriptor, nil, r.depth); r.err != nil {
+	r.err = r.skipMessage(data, descriptor, nil, r.depth)
+	if r.err != nil {
 		return nil
 	}
 	message := dynamicpb.NewMessage(descriptor)
@@ -82,7 +83,8 @@ func (r *renderer) renderMessage(m protoreflect.Message) {
 	case name == "google.protobuf.Timestamp" || name == "google.protobuf.Duration" ||
 		name == "google.protobuf.FieldMask":
 		text, err := protojson.Marshal(m.Interface()) // one string, in linear time
-		if r.out = append(r.out, text...); err != nil {
+		r.out = append(r.out, text...)
+		if err != nil {
 			r.err = libraryError(err)
 		}
 	default: // the wrappers, Struct and ListValue have the form of their only field
