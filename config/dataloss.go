@@ -17,7 +17,10 @@ func DataLossCheck(topicKey string) func(from, to string) bool {
 		return func(from, to string) bool {
 			old, err := strconv.ParseInt(from, 10, 64)
 			limit, _ := strconv.ParseInt(to, 10, 64)
-			return limit >= 0 && (err != nil || old < 0 || limit < old) // A negative limit is unlimited.
+			// A negative limit is unlimited.
+			wasUnlimited := err != nil || old < 0
+			isLower := wasUnlimited || limit < old
+			return limit >= 0 && isLower
 		}
 	case "cleanup.policy":
 		return func(from, to string) bool {

@@ -172,7 +172,9 @@ func (v *Values) describeBrokerConfig(name string) Entry {
 	e.ReadOnly = r.Mode == ReadOnly || name != r.Name
 	e.Synonyms = v.synonyms(name)
 	e.Source = highestPrecedenceSource(e.Synonyms)
-	e.Sensitive = e.Sensitive || e.Source == StaticBrokerSource && v.hidesProviderValue(name)
+	if e.Source == StaticBrokerSource && v.hidesProviderValue(name) {
+		e.Sensitive = true
+	}
 	named := *r
 	named.Name = name
 	if text, ok := v.rawOrDefault(&named); ok && !e.Sensitive {
@@ -255,7 +257,8 @@ var timeSynonymGroups = [][]string{
 func (v *Values) synonyms(name string) (list []Synonym) {
 	names := []string{name}
 	for _, family := range timeSynonymGroups {
-		if family[0] == name || slices.Contains(family, name) && name != "log.flush.scheduler.interval.ms" {
+		isMember := slices.Contains(family, name) && name != "log.flush.scheduler.interval.ms"
+		if family[0] == name || isMember {
 			names = family
 		}
 	}

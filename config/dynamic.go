@@ -240,7 +240,7 @@ func (v *Values) checkGroupBounds(name string, n int64) error {
 		return nil
 	case low == nil && n > v.int64Value(high.Name):
 		return &Error{Text: fmt.Sprintf("%s must be less than or equal to %d", name, v.int64Value(high.Name))}
-	case low != nil && (n < v.int64Value(low.Name) || n > v.int64Value(high.Name)):
+	case low != nil && n < v.int64Value(low.Name), low != nil && n > v.int64Value(high.Name):
 		return &Error{
 			Text: fmt.Sprintf("%s must be in the range %d to %d inclusive.",
 				name, v.int64Value(low.Name), v.int64Value(high.Name)),

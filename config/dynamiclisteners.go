@@ -14,8 +14,10 @@ import (
 // IsListenerSetting reports whether a broker config defines a listener, or its security or limits.
 func IsListenerSetting(name string) bool {
 	base := stripListenerPrefix(name)
-	return Lookup(BrokerScope, base) != nil &&
-		(base != name || matchesAny("listeners listener.security.protocol.map ssl.* sasl.*", name))
+	if Lookup(BrokerScope, base) == nil {
+		return false
+	}
+	return base != name || matchesAny("listeners listener.security.protocol.map ssl.* sasl.*", name)
 }
 
 // ListenerSettingsDiffer reports whether any listener setting differs between a and b.
@@ -76,8 +78,9 @@ func (v *Values) ChangedSecurityConfigs(next *Values, l Listener) (names []strin
 		a := v.Listener(l.Name, mechanism)
 		b := next.Listener(l.Name, mechanism)
 		for _, r := range declaredConfigs {
-			used := l.Protocol.UsesTLS() && matchesAny("ssl.*", r.Name) ||
-				l.Protocol.UsesSASL() && matchesAny("sasl.* connections.max.reauth.ms", r.Name)
+			usedByTLS := l.Protocol.UsesTLS() && matchesAny("ssl.*", r.Name)
+			usedBySASL := l.Protocol.UsesSASL() && matchesAny("sasl.* connections.max.reauth.ms", r.Name)
+			used := usedByTLS || usedBySASL
 			if used && !reflect.DeepEqual(a.effective[r.slot], b.effective[r.slot]) {
 				names = append(names, r.Name)
 			}
@@ -139,7 +142,9 @@ func (v *Values) checkInterNodeListeners(next *Values) error {
 		servesClients := len(brokerListeners) == 1 && brokerListeners[0].Name == l.Name
 		for _, k := range []Key[int32]{MaxConnections, MaxConnectionCreationRate} {
 			old, wasSet := v.ListenerLimit(l.Name, k)
-			if updated, isSet := next.ListenerLimit(l.Name, k); !servesClients && (updated != old || isSet != wasSet) {
+			updated, isSet := next.ListenerLimit(l.Name, k)
+			isChanged := updated != old || isSet != wasSet
+			if !servesClients && isChanged {
 				fixed = append(fixed, k.Name())
 			}
 		}

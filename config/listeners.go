@@ -134,8 +134,8 @@ func BoundListeners(v *Values) ([]Listener, error) {
 			l.AdvertisedHost = advertised[i].host
 			l.AdvertisedPort = advertised[i].port
 			if l.AdvertisedHost == "" {
-				l.AutoAdvertise = Get(v, advertisedListeners) == nil &&
-					(l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
+				isUnencrypted := l.Protocol == Plaintext || l.Protocol == SASLPlaintext
+				l.AutoAdvertise = Get(v, advertisedListeners) == nil && isUnencrypted
 				l.AdvertisedHost = CanonicalHostName()
 			}
 		}

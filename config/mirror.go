@@ -13,13 +13,17 @@ import (
 
 // IsMirrorConfig reports whether name is a mirror config in the given scope.
 func IsMirrorConfig(scope Scope, name string) bool {
-	_, _, isBrokerKey := mirrorspec.ParseBrokerKey(name)
-	return scope == BrokerScope && isBrokerKey || scope == TopicScope && mirrorspec.IsTopicKey(name)
+	if scope == BrokerScope {
+		_, _, isBrokerKey := mirrorspec.ParseBrokerKey(name)
+		return isBrokerKey
+	}
+	return scope == TopicScope && mirrorspec.IsTopicKey(name)
 }
 
 // isStateConfig reports whether a config stores the state of a feature instead of a setting.
 func isStateConfig(scope Scope, name string) bool {
-	return IsMirrorConfig(scope, name) || scope == BrokerScope && name == SchemaRegistryIDsKey
+	isRegistryState := scope == BrokerScope && name == SchemaRegistryIDsKey
+	return IsMirrorConfig(scope, name) || isRegistryState
 }
 
 // WithoutMirrorConfigs returns a copy of configs without the mirror configs and SchemaRegistryIDsKey.
@@ -34,9 +38,9 @@ func WithoutMirrorConfigs(scope Scope, configs map[string]string) map[string]str
 // Secrets have no value. SchemaRegistryIDsKey can be requested by its name.
 func DescribeMirrorConfigs(scope Scope, stored map[string]string, requested []string) (entries []Entry) {
 	for name, value := range stored {
-		isRequested := isStateConfig(scope, name) && slices.Contains(requested, name) ||
-			IsMirrorConfig(scope, name) && slices.Contains(requested, mirrorspec.TopicKey)
-		if !isRequested {
+		isRequestedByName := isStateConfig(scope, name) && slices.Contains(requested, name)
+		isRequestedWithAll := IsMirrorConfig(scope, name) && slices.Contains(requested, mirrorspec.TopicKey)
+		if !isRequestedByName && !isRequestedWithAll {
 			continue
 		}
 		e := Entry{Name: name, Value: &value, Type: String, Source: TopicSource}

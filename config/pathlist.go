@@ -30,7 +30,8 @@ func EscapePath(path string) string {
 	var b strings.Builder
 	for i := range len(path) {
 		c := path[i]
-		isTrimmed := c <= ' ' && (i == 0 || i == len(path)-1)
+		isAtEdge := i == 0 || i == len(path)-1
+		isTrimmed := c <= ' ' && isAtEdge
 		if c == ',' || isTrimmed || strings.HasPrefix(path[i:], "${") {
 			fmt.Fprintf(&b, "%s%02x", pathEscape, c)
 		} else {

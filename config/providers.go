@@ -246,9 +246,8 @@ func (r *Resolver) resolveValue(ctx context.Context, name, value string) (string
 	}
 	// Without a truststore, a listener accepts client certificates from every public CA.
 	base := stripListenerPrefix(name)
-	if resolved != value &&
-		strings.TrimSpace(resolved) == "" &&
-		(base == "ssl.truststore.location" || base == "ssl.truststore.certificates") {
+	isTruststore := base == "ssl.truststore.location" || base == "ssl.truststore.certificates"
+	if isTruststore && resolved != value && strings.TrimSpace(resolved) == "" {
 		return "", fmt.Errorf("%s: cannot resolve %s: content is empty; remove the config to trust the system's CAs",
 			name, redactPlaceholder(strings.TrimSpace(value)))
 	}
@@ -377,7 +376,11 @@ func dynamicConfigsUsingProviders(props map[string]string, declaredAliases []str
 		return false
 	}
 	for name, value := range props {
-		if isProviderConfig(name) || HasPlaceholder(value) && (isSensitiveName(name) || usesAlias(value)) {
+		refersToProvider := false
+		if HasPlaceholder(value) {
+			refersToProvider = isSensitiveName(name) || usesAlias(value)
+		}
+		if isProviderConfig(name) || refersToProvider {
 			names = append(names, name)
 		}
 	}
@@ -413,8 +416,11 @@ const publicConfigs = "listeners advertised.listeners listener.security.protocol
 // provider supplied it and it is free-form text, which may embed a secret.
 func (v *Values) hidesProviderValue(name string) bool {
 	r := Lookup(BrokerScope, stripListenerPrefix(name))
-	if !v.fromProvider[name] || r == nil || r.Type != String && r.Type != List || r.accepted != nil ||
-		matchesAny(publicConfigs, r.Name) {
+	if !v.fromProvider[name] || r == nil {
+		return false
+	}
+	isText := r.Type == String || r.Type == List
+	if !isText || r.accepted != nil || matchesAny(publicConfigs, r.Name) {
 		return false
 	}
 	switch validator := r.Validator.(type) {

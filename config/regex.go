@@ -43,7 +43,7 @@ func charClassCost(text string) (cost int) {
 	var last [3]rune // The previous three runes, most recent first.
 	for _, c := range text {
 		switch {
-		case last[0] == '\\' && (c == 'p' || c == 'P'):
+		case last[0] == '\\' && strings.ContainsRune("pP", c):
 			cost += unicodeClassCost
 		case folds && last[0] == '-' && c > unicode.MaxASCII:
 			cost += min(int(c), maxCasedRune)
@@ -65,8 +65,9 @@ func nestingCost(text string) int {
 	branchParts := 0
 	maxBranchParts := 0
 	for i := range len(text) {
+		isEscaped := i > 0 && text[i-1] == '\\'
 		switch {
-		case text[i] == '|' && (i == 0 || text[i-1] != '\\'):
+		case text[i] == '|' && !isEscaped:
 			parts, branchParts = parts+1, 0
 		case strings.IndexByte(`\.+*?()[{^$`, text[i]) >= 0:
 			parts, branchParts = parts+1, branchParts+1

@@ -82,7 +82,10 @@ func (r *Resolver) resolveStable(ctx context.Context, props map[string]string) (
 func (r *Resolver) rejectBlankValues(name, text string) error {
 	isSecurity := isSensitiveName(name) || strings.HasPrefix(stripListenerPrefix(name), "ssl.")
 	for _, match := range referencePattern.FindAllStringSubmatch(text, -1) {
-		if r.blank[match[0]] && (isSecurity || r.providers.classes[match[1]] == provider.DirectoryClass) {
+		if !r.blank[match[0]] {
+			continue
+		}
+		if isSecurity || r.providers.classes[match[1]] == provider.DirectoryClass {
 			return fmt.Errorf("cannot resolve %s: content is empty", redactPlaceholder(match[0]))
 		}
 	}
@@ -170,7 +173,9 @@ func (v *Values) RedactError(err error) error {
 	}
 	var replacements []string
 	for _, name := range slices.Sorted(maps.Keys(v.fromProvider)) {
-		if value := javaTrim(v.static[name]); value != "" && (isSensitiveName(name) || v.hidesProviderValue(name)) {
+		value := javaTrim(v.static[name])
+		isHidden := isSensitiveName(name) || v.hidesProviderValue(name)
+		if value != "" && isHidden {
 			replacements = append(replacements, value, "[value of "+name+"]")
 		}
 	}

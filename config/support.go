@@ -145,8 +145,10 @@ func (v *Values) classify(scope Scope, name, value string) Finding {
 	f := Classify(scope, name, value)
 	ignored := Get(v, ignoredConfigs)
 	listed := slices.Contains(ignored, name) || slices.Contains(ignored, stripListenerPrefix(name))
+	isIgnorableRejection := f.Support == Rejected && isIgnorable(name)
+	mayIgnore := f.Support == Unknown || isIgnorableRejection
 	switch {
-	case listed && (f.Support == Unknown || f.Support == Rejected && isIgnorable(name)):
+	case listed && mayIgnore:
 		return Finding{name, Ignored, acknowledgedPrefix + f.Reason}
 	case scope != BrokerScope:
 	case f.Support == Unknown && value != "" && v.misspellsSecurityConfig(name):
@@ -165,7 +167,8 @@ func (v *Values) misspellsSecurityConfig(name string) bool {
 	intended := Suggest(name)
 	base := stripListenerPrefix(intended)
 	r := Lookup(BrokerScope, base)
-	return matchesAny(securityConfigs, base) && (r == nil || r.Support != Irrelevant) && !v.IsSet(intended)
+	isRelevant := r == nil || r.Support != Irrelevant
+	return matchesAny(securityConfigs, base) && isRelevant && !v.IsSet(intended)
 }
 
 // nodeProblem explains why an applied broker config has no effect on this node, or returns "".

@@ -198,7 +198,10 @@ func HasStaticVoters(v *Values) bool { return len(Get(v, quorumVoters)) > 0 }
 // ExpectsDynamicQuorum reports whether this controller is configured to gain or join other voters
 // at run time: it has no static voters, and has multiple bootstrap servers or auto-join enabled.
 func ExpectsDynamicQuorum(v *Values) bool {
-	return IsController(v) && !HasStaticVoters(v) && (len(QuorumServers(v)) > 1 || Get(v, QuorumAutoJoin))
+	if !IsController(v) || HasStaticVoters(v) {
+		return false
+	}
+	return len(QuorumServers(v)) > 1 || Get(v, QuorumAutoJoin)
 }
 
 // QuorumServers returns the controllers' host:port addresses from

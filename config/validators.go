@@ -51,7 +51,9 @@ func formatBound(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) 
 type gzipLevelValidator struct{}
 
 func (gzipLevelValidator) check(name string, value any) error {
-	if n, ok := value.(int64); ok && n != -1 && (n < 1 || n > 9) {
+	n, ok := value.(int64)
+	isInRange := n >= 1 && n <= 9
+	if ok && n != -1 && !isInRange {
 		return invalidValueError(name, value, "Value must be between 1 and 9 or equal to -1")
 	}
 	return nil

@@ -66,7 +66,11 @@ type Options struct {
 // ValidateName returns ErrInvalidOptions if name is not a valid lock name.
 func ValidateName(name string) error {
 	invalid := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/:", r)
+		switch {
+		case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
+			return false
+		}
+		return !strings.ContainsRune("._-/:", r)
 	}
 	if name == "" || len(name) > maxNameLength || strings.ContainsFunc(name, invalid) {
 		return fmt.Errorf("%w: name %q must be 1 to %d letters, digits or characters of \"._-/:\"",

@@ -197,7 +197,9 @@ func assignPartition(members []kmsg.JoinGroupResponseMember) []kmsg.SyncGroupReq
 			func(t kmsg.ConsumerMemberMetadataOwnedPartition) bool {
 				return t.Topic == Topic && slices.Contains(t.Partitions, 0)
 			})
-		if owner < 0 || claims && (!claimed || subscription.Generation > claimGeneration) {
+		isNewest := !claimed || subscription.Generation > claimGeneration
+		hasBetterClaim := claims && isNewest
+		if owner < 0 || hasBetterClaim {
 			owner = i
 			claimed = claims
 			claimGeneration = subscription.Generation

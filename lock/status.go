@@ -122,7 +122,9 @@ func newStatus(name string, group kadm.DescribedGroup, offsets kadm.OffsetRespon
 		member := Member{m.MemberID, m.ClientID, strings.TrimPrefix(m.ClientHost, "/")}
 		assignment, ok := m.Assigned.AsConsumer()
 		// DescribeGroups returns assignments only for a stable group.
-		if m.MemberID == metadata.Member && (group.State != "Stable" || ok && includesPartition(assignment)) {
+		isAssigned := ok && includesPartition(assignment)
+		mayHold := group.State != "Stable" || isAssigned
+		if m.MemberID == metadata.Member && mayHold {
 			status.Holder = &member
 			status.Value = metadata.Value
 		} else {

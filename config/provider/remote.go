@@ -125,7 +125,7 @@ func parseURLs(list string) (urls []*url.URL, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		u, err := url.Parse(strings.TrimSpace(text))
 		switch {
-		case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+		case err != nil || u.Hostname() == "" || !slices.Contains([]string{"http", "https"}, u.Scheme):
 			return nil, errors.New("missing or invalid url: expected a comma-separated list such as https://host:port")
 		case u.User != nil || u.RawQuery != "" || u.Fragment != "":
 			return nil, errors.New("invalid url: it cannot contain credentials, a query or a fragment")

@@ -84,10 +84,13 @@ func ListACLs(ctx context.Context, from kmsg.Requestor) ([]ACL, error) {
 
 // MatchesResource reports whether the ACL's pattern includes a resource.
 func (r *ACL) MatchesResource(resourceType, name string) bool {
-	if r.PatternType == "prefixed" {
-		return r.ResourceType == resourceType && strings.HasPrefix(name, r.ResourceName)
+	if r.ResourceType != resourceType {
+		return false
 	}
-	return r.ResourceType == resourceType && (r.ResourceName == name || r.ResourceName == "*")
+	if r.PatternType == "prefixed" {
+		return strings.HasPrefix(name, r.ResourceName)
+	}
+	return r.ResourceName == name || r.ResourceName == "*"
 }
 
 // ToCreation validates the ACL, fills in its defaults and converts it to the wire format. It

@@ -157,7 +157,8 @@ func (t *TopicView) mergeLeaders(partitions []kmsg.MetadataResponseTopicPartitio
 			continue
 		}
 		epoch := t.LeaderEpochs[p.Partition]
-		if p.LeaderEpoch > epoch || p.LeaderEpoch == epoch && t.Leaders[p.Partition] < 0 {
+		fillsMissingLeader := p.LeaderEpoch == epoch && t.Leaders[p.Partition] < 0
+		if p.LeaderEpoch > epoch || fillsMissingLeader {
 			t.Leaders[p.Partition], t.LeaderEpochs[p.Partition] = p.Leader, p.LeaderEpoch
 		}
 	}

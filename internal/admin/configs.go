@@ -56,7 +56,8 @@ func (c ConfigChange) checkNames(scope config.Scope, describe func() ([]Config, 
 		described, _ := describe() // Without the permission, only Kafka's names are accepted.
 		// A broker describes a stored config that it does not define as sensitive. It can be removed.
 		if slices.ContainsFunc(described, func(d Config) bool {
-			return d.Name == name && (!d.Sensitive || c.Set[name] == nil)
+			setsUndefined := d.Sensitive && c.Set[name] != nil
+			return d.Name == name && !setsUndefined
 		}) {
 			continue
 		}

@@ -91,7 +91,8 @@ func (v *GroupDetail) selectMembers(r MemberRemoval) ([]RemovedMember, error) {
 	}
 	for _, name := range r.Members {
 		i := slices.IndexFunc(v.Members, func(m Member) bool {
-			return m.ID == name || m.GroupInstanceID != nil && *m.GroupInstanceID == name
+			hasInstanceID := m.GroupInstanceID != nil && *m.GroupInstanceID == name
+			return m.ID == name || hasInstanceID
 		})
 		if i < 0 {
 			return nil, Errorf(ErrNotFound, "group %s has no member %q; its members: %s",

@@ -49,7 +49,8 @@ const jsonChunkBytes = 32 << 10
 // that failed to decode keeps its bytes and has "valueError". The same applies to keys.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l := jsonLineWriter{Writer: w}
-	l.base64 = r.DecodedKey.JSON == nil && !utf8.Valid(r.Key) || r.DecodedValue.JSON == nil && !utf8.Valid(r.Value)
+	isBinary := func(decoded Decoded, raw []byte) bool { return decoded.JSON == nil && !utf8.Valid(raw) }
+	l.base64 = isBinary(r.DecodedKey, r.Key) || isBinary(r.DecodedValue, r.Value)
 	for _, value := range r.Headers {
 		l.base64 = l.base64 || !utf8.Valid(value)
 	}

@@ -90,7 +90,8 @@ func (v *GroupDetail) checkResettable(topic string, reset OffsetReset) error {
 		return Errorf(ErrRejected, "this offset is a lock's fencing token; only acquiring the lock may change it")
 	}
 	for _, o := range v.Offsets {
-		isSelected := o.Topic == topic && (len(reset.Partitions) == 0 || slices.Contains(reset.Partitions, o.Partition))
+		isSelectedPartition := len(reset.Partitions) == 0 || slices.Contains(reset.Partitions, o.Partition)
+		isSelected := o.Topic == topic && isSelectedPartition
 		if isSelected && reset.ShiftBy != 0 && o.IsUnavailable() {
 			return Errorf(ErrUnavailable, "the group's offset in %s-%d is unavailable; no offsets were changed",
 				topic, o.Partition)
@@ -101,7 +102,8 @@ func (v *GroupDetail) checkResettable(topic string, reset OffsetReset) error {
 
 // findGroupToReset returns the inactive group that reset applies to, which may be a new one.
 func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset OffsetReset) (*GroupDetail, error) {
-	if reset.Create && (len(reset.Topics) == 0 || reset.ShiftBy != 0) {
+	needsExistingOffsets := len(reset.Topics) == 0 || reset.ShiftBy != 0
+	if reset.Create && needsExistingOffsets {
 		return nil, Errorf(ErrInvalidArgument, "a new group needs topics and a position")
 	}
 	g, err := c.Group(ctx, name)
@@ -153,14 +155,16 @@ func (v *GroupDetail) planOffsetDeletion(topic string, partitions []int32) (chan
 		return nil, Errorf(ErrRejected, "this offset is a lock's fencing token; deleting it can make tokens repeat")
 	}
 	for _, o := range v.Offsets {
-		if o.Member != "" && (o.Topic == topic || v.Type == ShareGroupType) {
+		blocksDeletion := o.Topic == topic || v.Type == ShareGroupType
+		if o.Member != "" && blocksDeletion {
 			return nil, Errorf(ErrRejected, "group %s is consuming topic %s; stop its consumers first", v.Name, o.Topic)
 		}
 		if o.Topic == topic && o.IsUnavailable() && v.Type != ShareGroupType {
 			return nil, Errorf(ErrUnavailable, "the group's offset in %s-%d is unavailable", topic, o.Partition)
 		}
 		hasOffset := o.Committed >= 0 || v.Type == ShareGroupType
-		if o.Topic == topic && hasOffset && (len(partitions) == 0 || slices.Contains(partitions, o.Partition)) {
+		isSelectedPartition := len(partitions) == 0 || slices.Contains(partitions, o.Partition)
+		if o.Topic == topic && hasOffset && isSelectedPartition {
 			changes = append(changes, OffsetChange{topic, o.Partition, o.Committed, -1})
 		}
 	}

@@ -211,7 +211,8 @@ func (c *Cluster) LeastUsableBytes(ctx context.Context) (free int64, isKnown boo
 			mu.Lock()
 			defer mu.Unlock()
 			for _, d := range resp.Dirs {
-				if d.ErrorCode == 0 && d.UsableBytes >= 0 && (!isKnown || d.UsableBytes < free) {
+				isFullest := !isKnown || d.UsableBytes < free
+				if d.ErrorCode == 0 && d.UsableBytes >= 0 && isFullest {
 					free, isKnown = d.UsableBytes, true
 				}
 			}

@@ -67,7 +67,8 @@ interrupted. A broker is always drained before it is removed. See docs/operation
 	flags.StringSliceVar(&c.leaderRacks, "leader-racks", nil, "racks that should hold the leaders; default all")
 	flags.StringVar(&c.httpAddr, "http", "", "host:port at which to serve /metrics and /healthz")
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
-		if c.statefulSet == "" && (flags.Changed("first-id") || c.kubernetes != autoscale.KubernetesConfig{}) {
+		hasKubernetesFlag := flags.Changed("first-id") || c.kubernetes != autoscale.KubernetesConfig{}
+		if c.statefulSet == "" && hasKubernetesFlag {
 			return usageError("--first-id and the --kube flags require --statefulset")
 		}
 		if err := c.validate(); err != nil {
@@ -90,10 +91,12 @@ func (c *autoscaleCmd) validate() (err error) {
 	o.Balance.LeaderRacks = c.leaderRacks
 	rate, err := parseRate("target-write", cmp.Or(c.targetWrite, "0"), 1)
 	o.TargetWriteRate = float64(rate)
+	hasBothProvisioners := c.program != "" && c.statefulSet != ""
+	lacksProvisioner := c.program+c.statefulSet == "" && !c.dryRun
 	switch {
 	case o.Min < 1 || o.Max < o.Min:
 		return usageError("invalid --min %d and --max %d: both are required, with 1 <= min <= max", o.Min, o.Max)
-	case c.program != "" && c.statefulSet != "" || c.program+c.statefulSet == "" && !c.dryRun:
+	case hasBothProvisioners || lacksProvisioner:
 		return usageError("specify one of --statefulset and --exec, or --dry-run")
 	case err != nil:
 		return err

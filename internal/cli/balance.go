@@ -113,10 +113,12 @@ the running moves. It exits with status 5 if a goal cannot be reached. See docs/
 			(*balance.Balancer).Cancel,
 			"No move or throttle of the balancer is left. Balancing is paused until: minikafka cluster balance resume"))
 	return withOutputFlag(withDryRun(cmd), func(s *session, _ []string) error {
+		hasPlanFlag := s.DryRun || c.planFile != ""
+		hasWatchOnlyFlag := flags.Changed("repair-after") || flags.Changed("http")
 		switch {
-		case c.watch && (s.DryRun || c.planFile != ""):
+		case c.watch && hasPlanFlag:
 			return usageError("--watch cannot be combined with --dry-run or --plan")
-		case !c.watch && (flags.Changed("repair-after") || flags.Changed("http")):
+		case !c.watch && hasWatchOnlyFlag:
 			return usageError("--repair-after and --http require --watch")
 		case c.repairAfter < time.Second:
 			return usageError("invalid --repair-after %v: must be at least 1s", c.repairAfter)

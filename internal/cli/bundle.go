@@ -178,8 +178,8 @@ func bundleConfigValues(scope config.Scope, entries []kmsg.DescribeConfigsRespon
 	values := map[string]string{}
 	for i := range entries {
 		e := &entries[i]
-		if e.Source == kmsg.ConfigSourceDefaultConfig ||
-			scope == config.TopicScope && e.Source != kmsg.ConfigSourceDynamicTopicConfig {
+		isInherited := scope == config.TopicScope && e.Source != kmsg.ConfigSourceDynamicTopicConfig
+		if e.Source == kmsg.ConfigSourceDefaultConfig || isInherited {
 			continue
 		}
 		values[e.Name] = "[redacted]"

@@ -93,7 +93,8 @@ func setProperty(props properties.Properties, pair string) error {
 		return usageError("invalid -X %s: must be one of %s", pair, strings.Join(valid, ", "))
 	}
 	_, err := strconv.ParseUint(value, 10, 31)
-	if err != nil && (strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".size")) {
+	isNumeric := strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".size")
+	if err != nil && isNumeric {
 		return usageError("invalid -X %s: must be a non-negative integer", pair)
 	}
 	props[name] = value

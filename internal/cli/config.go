@@ -44,8 +44,8 @@ func configShowCommand() *cobra.Command {
 			return err
 		}
 		b.Configs = slices.DeleteFunc(b.Configs, func(c admin.Config) bool {
-			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" ||
-				!strings.Contains(c.Name, strings.Join(args, ""))
+			isHiddenDefault := len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG"
+			return isHiddenDefault || !strings.Contains(c.Name, strings.Join(args, ""))
 		})
 		return s.printResult(b.Configs, func() {
 			rows := [][]string{{"NAME", "VALUE", "SOURCE"}}

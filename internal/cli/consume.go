@@ -551,7 +551,10 @@ func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client,
 	for kclient.Sleep(ctx, topicDiscoveryInterval) {
 		topics, _ := c.ListTopics(ctx, names...) // The session reports outages.
 		topics.EachPartition(func(p kadm.PartitionDetail) {
-			if !known.Lookup(p.Topic, p.Partition) && (!c.regex || c.matchesPattern(p.Topic)) {
+			if known.Lookup(p.Topic, p.Partition) {
+				return
+			}
+			if !c.regex || c.matchesPattern(p.Topic) {
 				known.Add(p.Topic, p.Partition)
 				client.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {
 					p.Partition: kgo.NewOffset().AtStart(),

@@ -61,11 +61,14 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 		return usageError("%w", err)
 	}
 	d.isRequested = d.decode
-	d.printDecoded = d.decode || toTerminal && !f.Changed("decode")
+	decodesByDefault := toTerminal && !f.Changed("decode")
+	d.printDecoded = d.decode || decodesByDefault
 	if ack, _ := f.GetString("ack"); ack == "reject" && !d.filter.IsEmpty() {
 		return usageError("--ack reject cannot be combined with a filter: it would also reject the omitted records")
 	}
-	if f.Changed("decode") && !d.decode || !d.printDecoded && d.filter.IsEmpty() {
+	isDisabled := f.Changed("decode") && !d.decode
+	isNeeded := d.printDecoded || !d.filter.IsEmpty()
+	if isDisabled || !isNeeded {
 		return nil
 	}
 	d.decoder = &schema.Decoder{Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes}

@@ -208,20 +208,22 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 	acls, err := s.ACLs(ctx)
 	mayBeDenied := err != nil || principal == ""
 	for _, acl := range acls {
-		if acl.PermissionType != "deny" || acl.Principal != principal && acl.Principal != "User:*" {
+		matchesPrincipal := acl.Principal == principal || acl.Principal == "User:*"
+		if acl.PermissionType != "deny" || !matchesPrincipal {
 			continue
 		}
 		applies := slices.ContainsFunc(required, func(r admin.ACL) bool {
 			// A client cannot use a topic or a group that it may not describe.
-			isNeeded := slices.Contains([]string{r.Operation, "all"}, acl.Operation) ||
-				acl.Operation == "describe" && kind != "cluster"
+			deniesDescribe := acl.Operation == "describe" && kind != "cluster"
+			isNeeded := slices.Contains([]string{r.Operation, "all"}, acl.Operation) || deniesDescribe
 			return isNeeded && acl.MatchesResource(kind, r.ResourceName)
 		})
 		if applies && acl.Host == "*" {
 			return fmt.Sprintf("A Deny ACL forbids %s on %s %s for %s, and overrides any Allow. Remove it with "+
 				"minikafka acl delete", acl.Operation, kind, acl.ResourceName, acl.Principal)
 		}
-		mayBeDenied = mayBeDenied || applies || len(required) == 0 && acl.ResourceType == kind
+		mayApply := len(required) == 0 && acl.ResourceType == kind
+		mayBeDenied = mayBeDenied || applies || mayApply
 	}
 	var lines []string
 	for _, r := range required {
@@ -240,8 +242,10 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 // succeeded without it.
 func (s *session) annotateError(err error) error {
 	f, code := new(exitError), new(kerr.Error)
-	switch a := s.unreachable.Load(); {
-	case err == nil && (a == nil || s.isComplete()), errors.As(err, &f):
+	a := s.unreachable.Load()
+	hasGap := err == nil && a != nil && !s.isComplete()
+	switch {
+	case err == nil && !hasGap, errors.As(err, &f):
 		return err
 	case admin.IsNotFound(err):
 		return &exitError{exitNotFound, err}

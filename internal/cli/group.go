@@ -155,12 +155,15 @@ minikafka group reset reports --create --to latest --topic orders`,
 	f.BoolVar(&reset.Create, "create", false, "create the consumer group if it does not exist; requires --topic")
 	f.BoolVar(&reset.DryRun, "dry-run", false, "print the new offsets without committing them")
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) (err error) {
-		switch isShift := f.Changed("shift-by"); {
-		case isShift && (f.Changed("to") || reset.Create):
+		isShift := f.Changed("shift-by")
+		needsAbsolutePosition := f.Changed("to") || reset.Create
+		needsTopic := reset.Create || len(reset.Partitions) > 0
+		switch {
+		case isShift && needsAbsolutePosition:
 			return usageError("--shift-by cannot be combined with --to or --create")
 		case isShift && reset.ShiftBy == 0:
 			return usageError("invalid --shift-by 0: must be positive or negative")
-		case len(reset.Topics) == 0 && (reset.Create || len(reset.Partitions) > 0):
+		case len(reset.Topics) == 0 && needsTopic:
 			return usageError("--partition and --create require --topic")
 		case !isShift && !f.Changed("to"):
 			return usageError("%s: missing --to or --shift-by, such as --to earliest", cmd.CommandPath())

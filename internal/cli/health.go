@@ -65,10 +65,11 @@ func WithClusterHealth(probe *cobra.Command, isLocalByDefault bool) *cobra.Comma
 			}
 		})
 		hasDefaultCluster := cmp.Or(os.Getenv(brokersEnvVar), os.Getenv(commandConfigEnvVar), currentProfile()) != ""
+		prefersLocal := localFlag != "" || isLocalByDefault || !hasDefaultCluster
 		switch {
 		case localFlag != "" && clusterFlag != "":
 			return usageError("--%s selects the local broker, and cannot be combined with --%s", localFlag, clusterFlag)
-		case clusterFlag == "" && (localFlag != "" || isLocalByDefault || !hasDefaultCluster):
+		case clusterFlag == "" && prefersLocal:
 			return runProbe(cmd, args)
 		}
 		_ = cluster.Flags().Set("wait", cmd.Flag("wait").Value.String()) // The value is a valid duration.

@@ -64,7 +64,8 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 		err = run(s, a, args)
 		s.ctx = parent
 		waitExpired := errors.Is(ctx.Err(), context.DeadlineExceeded) && cmd.Flags().Lookup("wait") != nil
-		if err != nil && !errors.As(err, new(*exitError)) && (waitExpired || errors.Is(err, mirror.ErrWaitExpired)) {
+		timedOut := waitExpired || errors.Is(err, mirror.ErrWaitExpired)
+		if err != nil && !errors.As(err, new(*exitError)) && timedOut {
 			return &exitError{exitMismatch, err}
 		}
 		return withExitCode(err, admin.ErrInvalidArgument, admin.ErrUnavailable, admin.ErrRejected)
@@ -163,7 +164,8 @@ func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirro
 		}
 	}
 	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(o.rate), 10, 64)
-	if o.flags.Changed("rate") && (err != nil || rate < 0) {
+	isValidRate := err == nil && rate >= 0
+	if o.flags.Changed("rate") && !isValidRate {
 		return nil, nil, usageError("invalid --rate %s: must be bytes per second, such as 50MB", o.rate)
 	}
 	if o.maxRPO < time.Second {

@@ -123,7 +123,9 @@ func addRejoinFlags(cmd *cobra.Command) func(*session) (mirror.RejoinOptions, er
 		"directory for the diverged records, in the format of minikafka produce --json")
 	discard := cmd.Flags().Bool("discard", false, "delete the diverged records without saving them")
 	return func(s *session) (opts mirror.RejoinOptions, err error) {
-		if *save != "" && *discard || *save == "" && !*discard && !s.DryRun {
+		hasBoth := *save != "" && *discard
+		lacksChoice := *save == "" && !*discard && !s.DryRun
+		if hasBoth || lacksChoice {
 			return opts, usageError(
 				"%s removes the records that the source lacks: set either --save DIR or --discard, or count them with --dry-run",
 				cmd.CommandPath())

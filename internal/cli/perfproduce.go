@@ -132,8 +132,11 @@ func (w *perfProducer) onDelivery(sentAt time.Time, timed bool, err error) {
 	defer w.mu.Unlock()
 	if err == nil {
 		w.recordSample(now, w.recordSize, latency)
-	} else if w.failures++; w.firstErr == nil {
-		w.firstErr = err
+	} else {
+		w.failures++
+		if w.firstErr == nil {
+			w.firstErr = err
+		}
 	}
 }
 

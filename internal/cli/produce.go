@@ -91,7 +91,8 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
 	return withCompletion(withSession(cmd, withGuards(func(s *session, args []string) error {
-		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
+		hasRecordFlag := p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0
+		if p.json && hasRecordFlag {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
 		}
 		if p.separator != "" && p.key != "" {
@@ -116,8 +117,9 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 // selectPartitioner sets p.partitioner from the flags that choose a record's partition.
 func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error) {
 	isManual := p.partition >= 0 || p.keepPartitions
+	needsJSON := p.keepPartitions || p.allowUncommitted
 	switch {
-	case (p.keepPartitions || p.allowUncommitted) && !p.json:
+	case needsJSON && !p.json:
 		return usageError("--keep-partitions and --allow-uncommitted require --json")
 	case isManual && f.Changed("partitioner"), p.partition >= 0 && p.keepPartitions:
 		return usageError("specify only one of --partition, --partitioner and --keep-partitions")

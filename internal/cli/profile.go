@@ -115,7 +115,9 @@ func formatProperties(props properties.Properties) string {
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		b.WriteString(name + "=")
 		for i, unit := range utf16.Encode([]rune(props[name])) {
-			if unit < ' ' || unit > '~' || unit == '\\' || unit == ' ' && i == 0 {
+			isPrintable := unit >= ' ' && unit <= '~'
+			isLeadingSpace := unit == ' ' && i == 0
+			if !isPrintable || unit == '\\' || isLeadingSpace {
 				fmt.Fprintf(&b, `\u%04x`, unit)
 			} else {
 				b.WriteRune(rune(unit))

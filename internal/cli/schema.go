@@ -418,7 +418,9 @@ func (c *schemaDeleteCmd) selectVersions(
 		version, name = v.Version, v.Name().String()
 	}
 	selected = slices.DeleteFunc(selected, func(v schema.VersionState) bool {
-		return version != schema.AllVersions && v.Version != version || v.Deleted && !c.permanent
+		isOtherVersion := version != schema.AllVersions && v.Version != version
+		isAlreadyDeleted := v.Deleted && !c.permanent
+		return isOtherVersion || isAlreadyDeleted
 	})
 	if len(selected) == 0 {
 		return 0, nil, exitErrorf(exitNotFound, "%s is already soft-deleted; remove it with --permanent", name)

@@ -91,10 +91,11 @@ func (c *schemaImportCmd) source() (*schema.Client, error) {
 func (c *schemaImportCmd) plan(
 	ctx context.Context, to *schema.Client, progress schema.Progress,
 ) (*schema.Import, error) {
+	acceptsFile := c.recoverIDs && c.from+c.fromConfig == ""
 	switch {
 	case c.recoverIDs && c.toContext != "":
 		return nil, usageError("--recover-ids cannot be combined with --to-context")
-	case c.fromFile != "" && (!c.recoverIDs || c.from+c.fromConfig != ""):
+	case c.fromFile != "" && !acceptsFile:
 		return nil, usageError("--from-file requires --recover-ids, and replaces --from and --from-config")
 	case c.fromFile != "":
 		file, err := os.Open(c.fromFile)

@@ -188,7 +188,8 @@ func nextBatch(changes []ConfigChange) []ConfigChange {
 	ops := 0
 	for i, c := range changes {
 		ops += len(c.Ops)
-		if i > 0 && (i == maxResourcesPerRequest || ops > maxOpsPerRequest) {
+		isFull := i == maxResourcesPerRequest || ops > maxOpsPerRequest
+		if i > 0 && isFull {
 			return changes[:i]
 		}
 	}

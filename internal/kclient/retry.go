@@ -40,8 +40,10 @@ func (p Policy) IsPermanent(err error) bool {
 	if p.RetryIf != nil {
 		return err != nil && !p.RetryIf(err)
 	}
-	return isAny(err, p.Permanent) || errors.Is(err, kgo.ErrClientClosed) ||
-		IsRejection(err) && !isAny(err, p.Retriable)
+	if isAny(err, p.Permanent) || errors.Is(err, kgo.ErrClientClosed) {
+		return true
+	}
+	return IsRejection(err) && !isAny(err, p.Retriable)
 }
 
 // Retry calls attempt until it succeeds, fails permanently, reaches a limit of p, or ctx is done. It
@@ -61,7 +63,8 @@ func Retry(ctx context.Context, p Policy, attempt func(context.Context) error) e
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		exhausted := attempts == p.MaxAttempts || p.MaxElapsed > 0 && time.Since(start) > p.MaxElapsed
+		timedOut := p.MaxElapsed > 0 && time.Since(start) > p.MaxElapsed
+		exhausted := attempts == p.MaxAttempts || timedOut
 		if exhausted || !Sleep(ctx, backoff) {
 			return last
 		}

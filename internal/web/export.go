@@ -238,13 +238,14 @@ func (x *exporter) writeRecord(m *recordView) bool {
 	if x.format == "keys" {
 		field, decoded = x.scanned.Key, key
 	}
+	isUncommitted := m.Transaction == "aborted" || m.Transaction == "open"
 	switch {
 	case x.err != nil:
 		return false
 	case m.Error != "":
 		x.err = fmt.Errorf("failed to read %s-%d at offset %d: %s", x.topic.Topic, m.Partition, m.Offset, m.Error)
 		return false
-	case !x.includeUncommitted && (m.Transaction == "aborted" || m.Transaction == "open"):
+	case isUncommitted && !x.includeUncommitted:
 		return true
 	case x.format != "json" && decoded.Err != nil: // Only a JSON line can hold the reason.
 		x.err = fmt.Errorf("failed to decode %s-%d at offset %d: %w", x.topic.Topic, m.Partition, m.Offset, decoded.Err)

@@ -108,7 +108,10 @@ func (c *Console) touchSession(r *http.Request) *session {
 // sameHost reports whether two addresses are equal, or both loopback: a browser can resolve
 // localhost to IPv4 and IPv6 alternately.
 func sameHost(a, b string) bool {
-	return a == b || net.ParseIP(a).IsLoopback() && net.ParseIP(b).IsLoopback()
+	if a == b {
+		return true
+	}
+	return net.ParseIP(a).IsLoopback() && net.ParseIP(b).IsLoopback()
 }
 
 // checkSession returns an error if s may no longer be used, or not over r's transport. It closes a

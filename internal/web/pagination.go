@@ -117,7 +117,8 @@ func sortItems[T any](q url.Values, items []T, keys []sortKey[T]) error {
 		return httpErrorf(http.StatusBadRequest, "invalid order=%s: must be asc or desc", order)
 	}
 	sign := 1
-	if order == "desc" || order == "" && keys[i].descending {
+	descendsByDefault := order == "" && keys[i].descending
+	if order == "desc" || descendsByDefault {
 		sign = -1
 	}
 	slices.SortStableFunc(items, func(a, b T) int {

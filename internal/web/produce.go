@@ -54,7 +54,8 @@ func (b *bytesInput) UnmarshalJSON(text []byte) error {
 	var s string
 	var binary struct{ Base64 []byte }
 	err := json.Unmarshal(text, &binary)
-	if err == nil && (binary.Base64 != nil || string(text) == "null") {
+	isBinaryOrNull := binary.Base64 != nil || string(text) == "null"
+	if err == nil && isBinaryOrNull {
 		*b = bytesInput{true, binary.Base64}
 		return nil
 	}

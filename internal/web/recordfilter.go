@@ -109,7 +109,8 @@ func (r *topicReader) decodeScanned(ctx context.Context) {
 
 // match reports whether the scanned record passes f. See recordfilter.Filter.Match for unknown.
 func (r *topicReader) match(ctx context.Context, f *recordFilter, timestamp int64) (matches bool, unknown error) {
-	if timestamp < f.since || timestamp >= f.until && f.until != math.MaxInt64 {
+	isTooLate := timestamp >= f.until && f.until != math.MaxInt64
+	if timestamp < f.since || isTooLate {
 		return false, nil
 	}
 	return f.Match(&r.scanned.Record, func(*admin.Record) { r.decodeScanned(ctx) })

@@ -68,7 +68,8 @@ type decodedPreview struct {
 
 // setDecoded adds at most limit bytes of a decoded key or value. c may be nil.
 func (c *bytesPreview) setDecoded(d *admin.Decoded, limit int) {
-	if c == nil || d.JSON == nil && d.Err == nil {
+	hasResult := d.JSON != nil || d.Err != nil
+	if c == nil || !hasResult {
 		return
 	}
 	c.Decoded = &decodedPreview{d.Format, d.SchemaID, d.SchemaGUID, newBytesPreview(d.JSON, limit), ""}

@@ -181,9 +181,11 @@ func (s *topicSearch) run(ctx context.Context, e *sseWriter) error {
 // finished.
 func (s *topicSearch) furthestBehind() (best *partitionScan) {
 	for _, p := range s.partitions {
-		if p.remaining() > 0 &&
-			(best == nil ||
-				cmp.Or(s.compareKeys(p.frontier, best.frontier), cmp.Compare(p.partition, best.partition)) < 0) {
+		if p.remaining() <= 0 {
+			continue
+		}
+		if best == nil ||
+			cmp.Or(s.compareKeys(p.frontier, best.frontier), cmp.Compare(p.partition, best.partition)) < 0 {
 			best = p
 		}
 	}
@@ -193,9 +195,10 @@ func (s *topicSearch) furthestBehind() (best *partitionScan) {
 // releaseCandidates queues the candidates that no match of next can precede, and moves the cursor
 // past them. next is nil if all partitions are finished.
 func (s *topicSearch) releaseCandidates(next *partitionScan) {
-	for len(s.candidates) > 0 &&
-		s.progress.Found < s.limit &&
-		(next == nil || s.compareKeys(s.candidates[0].sortKey, next.frontier) <= 0) {
+	for len(s.candidates) > 0 && s.progress.Found < s.limit {
+		if next != nil && s.compareKeys(s.candidates[0].sortKey, next.frontier) > 0 {
+			break
+		}
 		m := s.candidates[0]
 		s.candidates = s.candidates[1:]
 		s.pending = append(s.pending, m)

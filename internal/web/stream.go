@@ -67,7 +67,8 @@ func serveSSE(run func(context.Context, *sseWriter) error) func(context.Context,
 		if ctx.Err() != nil {
 			err = context.Cause(ctx) // context.Canceled if the client has disconnected.
 		}
-		if err != nil && (ctx.Err() == nil || errors.As(err, new(*httpError))) {
+		isDisconnect := ctx.Err() != nil && !errors.As(err, new(*httpError))
+		if err != nil && !isDisconnect {
 			// The error is ignored because sending fails only if the client is no longer reading.
 			_ = e.send("problem", admin.ErrorMessage(err))
 		}

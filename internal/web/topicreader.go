@@ -208,7 +208,8 @@ func (r *topicReader) parseCursor(cursor string) error {
 	errInvalid := httpErrorf(http.StatusBadRequest, "invalid cursor=%s: must be the next field of a previous response",
 		cursor)
 	direction, offsets, ok := strings.Cut(cursor, "-")
-	if !ok || direction != "older" && direction != "newer" {
+	isKnownDirection := direction == "older" || direction == "newer"
+	if !ok || !isKnownDirection {
 		return errInvalid
 	}
 	r.reverse = direction == "older"
@@ -521,7 +522,10 @@ func (r *topicReader) visitBatch(
 		}
 		s.from = offset + 1
 		r.scanned.reset(r.topic.Topic, rec)
-		if r.filter != nil && (batch.IsControl() || !r.filter(ctx, recordTimestamp(batch, rec), rec)) {
+		if r.filter != nil && batch.IsControl() {
+			return true
+		}
+		if r.filter != nil && !r.filter(ctx, recordTimestamp(batch, rec), rec) {
 			return true
 		}
 		m := newRecordView(s.partition, batch, rec, r.previewBytes)
@@ -542,7 +546,8 @@ func (r *topicReader) visitBatch(
 	if err != nil {
 		s.more = s.visit(unreadableBatchView(s.partition, batch, err))
 	}
-	if s.more && !isCanceled || err != nil {
+	visitedAll := s.more && !isCanceled
+	if visitedAll || err != nil {
 		s.from = last + 1
 	}
 	return false

@@ -133,7 +133,10 @@ func handleDeleteRecords(ctx context.Context, c *clusterClient, r *http.Request)
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	if (req.Before == "") == (len(req.Offsets) == 0) || len(req.Offsets) > 0 && len(req.Partitions) > 0 {
+	hasOffsets := len(req.Offsets) > 0
+	hasExactlyOne := (req.Before != "") != hasOffsets
+	hasStrayPartitions := hasOffsets && len(req.Partitions) > 0
+	if !hasExactlyOne || hasStrayPartitions {
 		return nil, httpErrorf(http.StatusBadRequest,
 			"the request must have either before (with optional partitions) or offsets")
 	}

@@ -38,11 +38,15 @@ func unsafeSources(spec *Spec, changes []*Change, prune bool) []string {
 	var isHarmful, createsAllow, deletesACL bool
 	for _, c := range changes {
 		isHarmful = isHarmful || c.DataLoss != "" || c.WiderAccess != ""
-		createsAllow = createsAllow || c.step == stepCreateACLs && c.acl.PermissionType == "allow"
+		if c.step == stepCreateACLs && c.acl.PermissionType == "allow" {
+			createsAllow = true
+		}
 		deletesACL = deletesACL || c.step == stepDeleteACLs
 	}
+	replacesACL := createsAllow && deletesACL
+	isPruningRisky := isHarmful || replacesACL
 	switch {
-	case prune && (isHarmful || createsAllow && deletesACL):
+	case prune && isPruningRisky:
 		return spec.unterminated
 	case createsAllow:
 		return spec.shortened

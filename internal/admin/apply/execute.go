@@ -56,7 +56,10 @@ func (e *executor) cluster() kmsg.Requestor { return kclient.WithTimeout(e.clien
 // the first batch with an error, unless it only validates.
 func (e *executor) run(ctx context.Context, changes []*Change) (done []*Change, err error) {
 	e.failed = map[*Change]error{}
-	for len(changes) > 0 && (e.validateOnly || len(e.failed) == 0) {
+	for len(changes) > 0 {
+		if len(e.failed) > 0 && !e.validateOnly {
+			break
+		}
 		batch := nextBatch(changes)
 		changes = changes[len(batch):]
 		if err := e.send(ctx, batch); err != nil {
@@ -74,12 +77,15 @@ func nextBatch(changes []*Change) []*Change {
 	records := 0
 	for i, c := range changes {
 		records += len(c.set) + len(c.unset)
-		if c.spec != nil && (c.step == stepCreateTopics || c.step == stepAddPartitions) {
+		addsPartitions := c.step == stepCreateTopics || c.step == stepAddPartitions
+		if addsPartitions && c.spec != nil {
 			records += c.spec.partitions.value
 		}
 		isInseparable := c.step == stepCreateACLs && isClusterACL(c.acl)
-		isFull := i >= maxBatchEntries && !isInseparable || records > maxBatchPartitions || c.Kind == Schemas
-		if i > 0 && (c.step != changes[0].step || isFull) {
+		hasMaxEntries := i >= maxBatchEntries && !isInseparable
+		isFull := hasMaxEntries || records > maxBatchPartitions || c.Kind == Schemas
+		needsNewBatch := isFull || c.step != changes[0].step
+		if i > 0 && needsNewBatch {
 			return changes[:i]
 		}
 	}

@@ -196,7 +196,8 @@ func (s *snapshot) exportACLs(prefix string) *yaml.Node {
 	var previous admin.ACL
 	var operations *yaml.Node
 	for _, acl := range slices.SortedFunc(maps.Keys(s.acls), compareACLs) {
-		if prefix != "" && (!hasNamespacedResource(acl) || !strings.HasPrefix(acl.ResourceName, prefix)) {
+		hasPrefix := hasNamespacedResource(acl) && strings.HasPrefix(acl.ResourceName, prefix)
+		if prefix != "" && !hasPrefix {
 			continue
 		}
 		previous.Operation = acl.Operation

@@ -41,10 +41,16 @@ func recoveryPermissions() []permission {
 
 // matchesOperation follows Kafka's StandardAuthorizer, in which only allow ACLs imply operations.
 func (p permission) matchesOperation(acl admin.ACL) bool {
-	implied := p.operation == "describe" &&
-		slices.Contains([]string{"read", "write", "delete", "alter"}, acl.Operation) ||
-		p.operation == "describe-configs" && acl.Operation == "alter-configs"
-	return acl.Operation == p.operation || acl.Operation == "all" || implied && acl.PermissionType == "allow"
+	if acl.Operation == p.operation || acl.Operation == "all" {
+		return true
+	}
+	if acl.PermissionType != "allow" {
+		return false
+	}
+	if p.operation == "describe" {
+		return slices.Contains([]string{"read", "write", "delete", "alter"}, acl.Operation)
+	}
+	return p.operation == "describe-configs" && acl.Operation == "alter-configs"
 }
 
 // aclMatch holds the ACLs that decide whether one principal has one permission.
@@ -59,8 +65,11 @@ func matchACLs(acls []admin.ACL, principal string, p permission) (m aclMatch) {
 			continue
 		}
 		m.resourceHasACLs = true
+		matchesPrincipal := acl.Principal == principal || acl.Principal == "User:*"
+		if !matchesPrincipal || !p.matchesOperation(acl) {
+			continue
+		}
 		switch {
-		case acl.Principal != principal && acl.Principal != "User:*" || !p.matchesOperation(acl):
 		case acl.PermissionType == "allow":
 			m.allow = append(m.allow, acl)
 		default:
@@ -83,7 +92,9 @@ type aclTransition struct {
 // mayGrant reports whether the principal may have the permission now without being a super user.
 func (t *aclTransition) mayGrant(principal string, p permission) bool {
 	m := matchACLs(t.before, principal, p)
-	return !hasHost(m.deny, "*") && (len(m.allow) > 0 || !m.resourceHasACLs && t.mayAllowEveryone)
+	allowedByDefault := !m.resourceHasACLs && t.mayAllowEveryone
+	isAllowed := len(m.allow) > 0 || allowedByDefault
+	return isAllowed && !hasHost(m.deny, "*")
 }
 
 // revokes reports whether the principal loses the permission on any host.

@@ -297,7 +297,8 @@ func (p *parser) parseSection(d *document, key, n *yaml.Node) {
 
 func (p *parser) checkBrokerName(n *yaml.Node, name string) bool {
 	id, err := strconv.ParseUint(name, 10, 31)
-	ok := name == defaultBroker || err == nil && strconv.FormatUint(id, 10) == name
+	isCanonicalID := err == nil && strconv.FormatUint(id, 10) == name
+	ok := name == defaultBroker || isCanonicalID
 	if !ok {
 		p.errorf(n, "invalid broker %q: must be default or a broker ID", name)
 	}
@@ -379,17 +380,19 @@ func (p *parser) parseQuota(n *yaml.Node) {
 			"connection_creation_rate",
 		}
 		limit, err := strconv.ParseFloat(admin.ExpandUnit(key.Value, text), 64)
+		isPositive := err == nil && limit > 0 && !math.IsInf(limit, 0)
 		if !slices.Contains(keys, key.Value) {
 			p.errorf(key, "unknown field %q in a quota; expected user, clientId, ip, %s",
 				key.Value, strings.Join(keys, ", "))
-		} else if ok && (err != nil || !(limit > 0) || math.IsInf(limit, 0)) {
+		} else if ok && !isPositive {
 			p.errorf(value, "invalid %s %q: must be a positive number", key.Value, text)
 		}
 		settings[key.Value] = located[string]{formatQuota(limit), p.position(key)}
 	})
+	combinesIP := entity.ip != "" && entity.user+entity.clientID != ""
 	switch {
 	case len(p.list) > errorCount:
-	case entity == quotaEntity{} || entity.ip != "" && entity.user+entity.clientID != "":
+	case entity == quotaEntity{} || combinesIP:
 		p.errorf(n, "a quota needs user, clientId or both, or else ip")
 	default:
 		p.addResource(entity.toResource(), n).settings = settings
@@ -460,8 +463,11 @@ func (p *parser) parseACL(n *yaml.Node) {
 
 // isValidACLHost reports whether a broker accepts the host. CreateAcls has no ValidateOnly.
 func isValidACLHost(host string) bool {
+	if !strings.Contains(host, "/") {
+		return true
+	}
 	prefix, err := netip.ParsePrefix(host)
-	return !strings.Contains(host, "/") || err == nil && !prefix.Addr().Is4In6()
+	return err == nil && !prefix.Addr().Is4In6()
 }
 
 func (p *parser) addACL(n *yaml.Node, acl admin.ACL) {

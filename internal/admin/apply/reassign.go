@@ -17,7 +17,8 @@ const reassignmentRunning = "a partition reassignment is running"
 // needsFactorChanges reports whether a plan for spec depends on the balancer's pending requests.
 func (s *snapshot) needsFactorChanges(spec *Spec) bool {
 	// A topic can look complete while its request is pending, because the rates are removed last.
-	return s.hasStateTopic && spec.sections[Topics] || s.needsPlacement(spec)
+	mayHavePending := s.hasStateTopic && spec.sections[Topics]
+	return mayHavePending || s.needsPlacement(spec)
 }
 
 // isMoving reports whether a topic's replicas are moving, or are about to.
@@ -72,7 +73,10 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 		p.planPendingFactor(r, want, change, pending.Settings.Rate)
 		return
 	}
-	if !isPending && (slices.Equal(factors, []int{want.value}) || !p.checkBrokerCount(r)) {
+	if !isPending && slices.Equal(factors, []int{want.value}) {
+		return
+	}
+	if !isPending && !p.checkBrokerCount(r) {
 		return
 	}
 	if isPending {

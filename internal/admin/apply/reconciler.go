@@ -169,7 +169,11 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 		return result, err
 	}
 	// Passwords need the lock's topic for their salts, and taking the lock creates it.
-	if len(p.executable()) == 0 && (len(p.rewrites) == 0 || r.lockTopicExists(ctx)) {
+	needsLock := len(p.executable()) > 0
+	if !needsLock && len(p.rewrites) > 0 {
+		needsLock = !r.lockTopicExists(ctx)
+	}
+	if !needsLock {
 		return result, r.execute(ctx, spec, p, state, result)
 	}
 	if n := len(state.brokers); n < r.opts.MinBrokers && !r.lockTopicExists(ctx) {

@@ -82,7 +82,8 @@ func (p *parser) parseSubject(name, n *yaml.Node) {
 		}
 		entries = []*yaml.Node{single}
 	}
-	if (subject == schema.Global || unqualified == "") && len(entries) > 0 {
+	isLevelOnly := subject == schema.Global || unqualified == ""
+	if isLevelOnly && len(entries) > 0 {
 		p.errorf(name, "%s can have only the field compatibility", r)
 	}
 	for _, entry := range entries {

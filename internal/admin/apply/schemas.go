@@ -39,7 +39,8 @@ func (p *planner) planSchemas() {
 		spec := p.spec.subjects[subject]
 		current, want := state.levels[subject], spec.level.value
 		isPruned := subject != schema.Global && p.prunes(subjectResource(subject))
-		if current == want || want == "" && !isPruned {
+		isUnmanaged := want == "" && !isPruned
+		if current == want || isUnmanaged {
 			continue
 		}
 		detail := "compatibility: " + strings.TrimPrefix(current+" -> ", " -> ") + cmp.Or(want, "unset")

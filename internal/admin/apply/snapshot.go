@@ -176,7 +176,10 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 
 func (r *snapshotReader) readSections(ctx context.Context, spec *Spec, prune bool) (err error) {
 	selected := func(res resource) bool {
-		return spec.resources[res] != nil || prune && spec.scope.containsResource(res)
+		if spec.resources[res] != nil {
+			return true
+		}
+		return prune && spec.scope.containsResource(res)
 	}
 	var groups []resource
 	for res := range spec.resources {
@@ -450,7 +453,8 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 				s.settings[r][c.Name] = hiddenValue
 			}
 		}
-		if c.Value != nil && (r.kind == Brokers || config.DataLossCheck(c.Name) != nil) {
+		needsEffective := r.kind == Brokers || config.DataLossCheck(c.Name) != nil
+		if c.Value != nil && needsEffective {
 			s.effective[r][c.Name] = value
 		}
 		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound

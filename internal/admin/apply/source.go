@@ -93,7 +93,8 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 func (s *Sources) recordVersion(spec *Spec, name string, data []byte) {
 	previous := s.previous[name]
 	isPrefix := len(data) < len(previous) && bytes.HasPrefix(previous, data)
-	if !isTerminated(data) && (isPrefix || isTerminated(previous)) {
+	looksTruncated := isPrefix || isTerminated(previous)
+	if looksTruncated && !isTerminated(data) {
 		spec.shortened = append(spec.shortened, name)
 		return
 	}

@@ -204,7 +204,8 @@ func (s *scope) containsResource(r resource) bool {
 	case r.kind == Quotas:
 		return r.entity.clientID != "" && s.hasPrefixOf(r.entity.clientID)
 	}
-	return s.hasPrefixOf(r.name) && (r.kind != Topics || !topics.IsReserved(r.name))
+	isReserved := r.kind == Topics && topics.IsReserved(r.name)
+	return s.hasPrefixOf(r.name) && !isReserved
 }
 
 func (s *scope) containsACL(acl admin.ACL) bool {
@@ -226,15 +227,15 @@ func unmanagedReason(kind Kind, key string) string {
 		return ""
 	}
 	def := config.Lookup(kind.configScope(), key)
+	isListenerConfig := strings.Contains(key, "listener") || strings.HasPrefix(key, "ssl.") ||
+		strings.HasPrefix(key, "sasl.")
+	isSensitive := def != nil && def.Sensitive()
+	isSecurityConfig := isSensitive || strings.HasPrefix(key, "config.providers") || key == "principal.builder.class"
 	switch {
 	case strings.Contains(key, ".throttled."), key == "replica.alter.log.dirs.io.max.bytes.per.second",
 		key == config.CordonedLogDirs.Name():
 		return "throttles and cordons belong to reassignments"
-	case kind == Brokers &&
-		(strings.Contains(key, "listener") || strings.HasPrefix(key, "ssl.") || strings.HasPrefix(key, "sasl.") ||
-			strings.HasPrefix(key, "config.providers") ||
-			key == "principal.builder.class" ||
-			def != nil && def.Sensitive()):
+	case kind == Brokers && isListenerConfig, kind == Brokers && isSecurityConfig:
 		return "listener and security configs can hold secrets and disconnect clients; use minikafka config set"
 	case def == nil && kind == Brokers && config.Suggest(key) != "":
 		return "unknown config; did you mean " + config.Suggest(key) + "?"
@@ -293,5 +294,8 @@ func (p *problems) Error() string {
 }
 
 func (p *problems) Is(target error) bool {
-	return target == ErrInvalid || target == ErrTooFewBrokers && p.tooFewBrokers
+	if target == ErrTooFewBrokers {
+		return p.tooFewBrokers
+	}
+	return target == ErrInvalid
 }

@@ -211,7 +211,8 @@ func (r *Repository) resolve(c catalog, name string) (*Entry, error) {
 	}
 	sequence, err := strconv.ParseInt(name, 10, 64)
 	matches := c.filter(func(e *Entry) bool {
-		return string(e.ID) == name || err == nil && e.ID.sequence() == sequence
+		hasSequence := err == nil && e.ID.sequence() == sequence
+		return string(e.ID) == name || hasSequence
 	})
 	switch len(matches) {
 	case 0:
@@ -257,7 +258,8 @@ func newestOfEachCluster(c catalog) (heads catalog) {
 	for _, e := range slices.Backward(c.filter((*Entry).hasSummary)) {
 		key := incarnation{e.ClusterID, e.Incarnation}
 		hadSeries, isKnown := hasSeries[key]
-		if !isKnown || hadSeries && e.Series != "" && !seen[e.Series] {
+		isOtherSeries := hadSeries && e.Series != "" && !seen[e.Series]
+		if !isKnown || isOtherSeries {
 			heads = append(heads, e)
 		}
 		seen[e.Series] = true
@@ -270,9 +272,16 @@ func newestOfEachCluster(c catalog) (heads catalog) {
 // do not count, because they define what the operator wants of the cluster.
 func (c catalog) findWider(e *Entry) *Entry {
 	return c.filter(func(older *Entry) bool {
-		isWider := e.Series == "" && !e.covers(older.Selection) || len(e.Gaps) > 0 && len(older.Gaps) == 0
-		return older.isRestorable() && compareIDs(older.ID, e.ID) < 0 && isWider &&
-			(older.covers(e.Selection) || len(older.Only) == 0 && len(e.Only) > 0)
+		if !older.isRestorable() || compareIDs(older.ID, e.ID) >= 0 {
+			return false
+		}
+		selectsMore := e.Series == "" && !e.covers(older.Selection)
+		lacksGaps := len(e.Gaps) > 0 && len(older.Gaps) == 0
+		if !selectsMore && !lacksGaps {
+			return false
+		}
+		isUnrestricted := len(older.Only) == 0 && len(e.Only) > 0
+		return older.covers(e.Selection) || isUnrestricted
 	}).newest()
 }
 

@@ -97,7 +97,9 @@ func (c *partitionCopy) run(ctx context.Context, candidates []extent) error {
 		if err := c.updateBounds(ctx); err != nil {
 			return err
 		}
-		c.wasOvertaken = c.wasOvertaken || hasCopied && c.start > previousStart
+		if hasCopied && c.start > previousStart {
+			c.wasOvertaken = true
+		}
 		// Retention can overtake the copy only until the log start offset reaches the end.
 		if errors.Is(err, errLogChanged) || c.start == previousStart {
 			candidates = nil
@@ -179,7 +181,8 @@ func (c *partitionCopy) checkAnchor(ctx context.Context, a anchor) error {
 		return nil
 	}
 	batch, err := c.reader.batchEndingAt(ctx, a.end)
-	if err == nil && (batch == nil || xxhash.Sum64(batch) != a.checksum) {
+	isSameBatch := batch != nil && xxhash.Sum64(batch) == a.checksum
+	if err == nil && !isSameBatch {
 		return errLogChanged
 	}
 	return err
@@ -209,7 +212,8 @@ func (c *partitionCopy) copyResponse(ctx context.Context, isDone func() bool) er
 	}
 	wasInterrupted := c.reader.interrupted
 	c.reader.interrupted = false
-	if wasInterrupted && (c.reusedAnchor != anchor{} || c.copiedAnchor != anchor{}) {
+	hasAnchor := c.reusedAnchor != anchor{} || c.copiedAnchor != anchor{}
+	if wasInterrupted && hasAnchor {
 		// The response is dropped, because another election could separate it from the checks.
 		if err := c.checkAnchor(ctx, c.reusedAnchor); err != nil {
 			return err
@@ -250,7 +254,8 @@ func (c *partitionCopy) copyBatches(ctx context.Context, resp fetched, isDone fu
 			break
 		}
 		// Only the log start offset can be inside a batch.
-		if b.BaseOffset() < c.next && c.next != c.start || b.NextOffset() <= c.next || b.NextOffset() > limit {
+		overlapsCopied := b.BaseOffset() < c.next && c.next != c.start
+		if overlapsCopied || b.NextOffset() <= c.next || b.NextOffset() > limit {
 			return errLogChanged
 		}
 		if b.BaseOffset() > c.next || b.Count() <= b.LastOffsetDelta() {
@@ -326,7 +331,7 @@ func (c *partitionCopy) awaitMarkers(ctx context.Context) error {
 	}
 	// After the deadline, the copy still reads the markers that the log has by then.
 	limit := int64(math.MaxInt64)
-	for !isDone() && (c.next < c.end || c.next < limit) {
+	for !isDone() && c.next < max(c.end, limit) {
 		isLate := time.Now().After(c.job.markerDeadline)
 		if err := c.copyResponse(ctx, isDone); err != nil {
 			return err

@@ -257,8 +257,9 @@ func findIncarnation(c catalog, own *Summary, hasUserTopics bool) (next int) {
 		}
 		seen[e.Incarnation] = true
 		isKept := func(id mirrorspec.TopicID) bool { return slices.Contains(own.InternalTopicIDs, id) }
-		if slices.ContainsFunc(e.InternalTopicIDs, isKept) ||
-			len(e.InternalTopicIDs) == 0 && (hasUserTopics || e.TopicCount == 0) {
+		keepsUserTopics := hasUserTopics || e.TopicCount == 0
+		continuesWithoutInternal := len(e.InternalTopicIDs) == 0 && keepsUserTopics
+		if slices.ContainsFunc(e.InternalTopicIDs, isKept) || continuesWithoutInternal {
 			return e.Incarnation
 		}
 		next = max(next, e.Incarnation+1)
@@ -392,7 +393,8 @@ func (j *job) checkNotDeleted(ctx context.Context) error {
 	has := func(name string) bool {
 		return slices.ContainsFunc(objects, func(o objstore.Object) bool { return o.Key == j.ID.key(name) })
 	}
-	if err == nil && (!has(runningObject) || has(abortedMarker) || has(deletedMarker)) {
+	wasDeleted := !has(runningObject) || has(abortedMarker) || has(deletedMarker)
+	if err == nil && wasDeleted {
 		return admin.Errorf(admin.ErrRejected, "backup %s was deleted while it was running; start another one", j.ID)
 	}
 	return err

@@ -205,7 +205,8 @@ func (r *Repository) tryPlanSweep(ctx context.Context, isTarget map[ID]bool) (*s
 	after, listErr := r.listCatalog(ctx)
 	if listErr == nil && !before.hasSameStates(after) {
 		return nil, errCatalogChanged
-	} else if err = cmp.Or(err, listErr); err != nil {
+	}
+	if err := cmp.Or(err, listErr); err != nil {
 		return nil, err
 	}
 	for name, o := range packs {
@@ -228,12 +229,15 @@ type references struct {
 
 func (refs *references) isGarbage(name packName) bool {
 	owner := name.owner()
-	return owner.isValid() && (refs.releasesAll || refs.released[owner]) && !refs.packs[name] && !refs.owners[owner]
+	isReleased := refs.releasesAll || refs.released[owner]
+	isReferenced := refs.packs[name] || refs.owners[owner]
+	return owner.isValid() && isReleased && !isReferenced
 }
 
 // referenceDocument returns the document that lists the packs of a backup.
 func referenceDocument(e *Entry) string {
-	if e.has(summaryObject) || !e.has(runningObject) && e.has(indexObject) {
+	hasFinalIndex := !e.has(runningObject) && e.has(indexObject)
+	if e.has(summaryObject) || hasFinalIndex {
 		return indexObject
 	}
 	return runningObject
@@ -323,9 +327,18 @@ func (r *Repository) deleteKeys(ctx context.Context, keys []string) error {
 // that are older than own and within its selection. now is the store's time.
 func superseded(c catalog, own *Summary, now time.Time) catalog {
 	return c.filter(func(e *Entry) bool {
-		return e.State == Incomplete && e.err == nil && !e.mayBeRunning(now) && compareIDs(e.ID, own.ID) < 0 &&
-			e.ClusterID == own.ClusterID && e.Series == own.Series &&
-			(own.Series != "" || own.covers(e.Selection) && (own.Full || !e.Full))
+		isInterrupted := e.State == Incomplete && e.err == nil && !e.mayBeRunning(now)
+		if !isInterrupted || compareIDs(e.ID, own.ID) >= 0 {
+			return false
+		}
+		if e.ClusterID != own.ClusterID || e.Series != own.Series {
+			return false
+		}
+		if own.Series != "" {
+			return true
+		}
+		isAsFull := own.Full || !e.Full
+		return own.covers(e.Selection) && isAsFull
 	})
 }
 

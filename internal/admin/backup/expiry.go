@@ -89,7 +89,10 @@ func (r *Repository) expire(ctx context.Context, c catalog, newest *Summary, exp
 	}
 	remove = append(remove, superseded(c, newest, own.lastWrite())...)
 	hasLeftovers := slices.ContainsFunc(c, func(e *Entry) bool {
-		return e.State == Deleting && (e.isListed() || own.lastWrite().Sub(e.lastWrite()) > abortedMarkerRetention)
+		if e.State != Deleting {
+			return false
+		}
+		return e.isListed() || own.lastWrite().Sub(e.lastWrite()) > abortedMarkerRetention
 	})
 	if len(remove) == 0 && !hasLeftovers {
 		return nil

@@ -99,7 +99,9 @@ type Selection struct {
 
 // covers reports whether s is known to select every topic that other does.
 func (s Selection) covers(other Selection) bool {
-	return (s.Exclude == "" || s.Exclude == other.Exclude) && (len(s.Only) == 0 || slices.Equal(s.Only, other.Only))
+	excludesNoMore := s.Exclude == "" || s.Exclude == other.Exclude
+	includesAll := len(s.Only) == 0 || slices.Equal(s.Only, other.Only)
+	return excludesNoMore && includesAll
 }
 
 // index is the document "index". With fewer fields, it is also "running" and "progress".
@@ -337,8 +339,15 @@ func (p *partition) isValid(packs map[packName]pack, isComplete bool) bool {
 		e := &p.Extents[i]
 		size := packs[e.Pack].Size
 		isInPack := e.Position >= 0 && e.Size > int64(len(extentMagic)) && e.Size <= size && e.Position <= size-e.Size
-		hasHole := i == 0 && e.From > p.Start || i > 0 && e.From > next
-		if !isInPack || e.From < next || e.To <= e.From || isComplete && (hasHole || e.To > p.End) {
+		if !isInPack || e.From < next || e.To <= e.From {
+			return false
+		}
+		hasHole := e.From > next
+		if i == 0 {
+			hasHole = e.From > p.Start
+		}
+		fitsBounds := !hasHole && e.To <= p.End
+		if isComplete && !fitsBounds {
 			return false
 		}
 		next = e.To

@@ -113,7 +113,8 @@ func (t *copyTask) assignPhase(groups map[string]map[int]int64) {
 	t.position = math.MaxInt64
 	for name, offsets := range groups {
 		position := max(offsets[t.partition], t.start)
-		if position < t.position || position == t.position && name < t.group {
+		winsTie := position == t.position && name < t.group
+		if position < t.position || winsTie {
 			t.group, t.position = name, position
 		}
 	}

@@ -162,7 +162,8 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 			return fetched{}, err
 		}
 		hasPartition := len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1
-		if resp.ThrottleMillis > 0 && (!hasPartition || isEmpty(&resp.Topics[0].Partitions[0])) {
+		hasData := hasPartition && !isEmpty(&resp.Topics[0].Partitions[0])
+		if resp.ThrottleMillis > 0 && !hasData {
 			continue // The client waits for the throttle time.
 		}
 		if !hasPartition {

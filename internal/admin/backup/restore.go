@@ -148,7 +148,8 @@ func (b *Backup) explainDamage(ctx context.Context, err error) error {
 func (b *Backup) CheckObjects(ctx context.Context, names []string) error {
 	listing, err := b.repository.listPacks(ctx, dataDir)
 	b.index.eachExtent(func(t *topic, e *extent) {
-		if err == nil && (len(names) == 0 || slices.Contains(names, t.Name)) {
+		isSelected := len(names) == 0 || slices.Contains(names, t.Name)
+		if err == nil && isSelected {
 			err = checkListed(listing, e.Pack, e.Position+e.Size)
 		}
 	})

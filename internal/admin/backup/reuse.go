@@ -67,9 +67,14 @@ func selectBases(c catalog, own *Summary) (bases catalog) {
 	}
 	counts := map[State]int{}
 	for _, e := range slices.Backward(c) {
-		isUseful := e.State == Complete || e.State == Incomplete && e.has(progressObject)
+		isResumable := e.State == Incomplete && e.has(progressObject)
+		isUseful := e.State == Complete || isResumable
 		isWhole := e.State == Complete && e.covers(own.Selection) && len(e.Gaps) == 0
-		if isUseful && (counts[e.State] < maxBases || isWhole) && (!own.Full || e.Full && e.State == Incomplete) {
+		hasRoom := counts[e.State] < maxBases || isWhole
+		// A full backup reuses only an interrupted full backup.
+		isInterruptedFull := e.Full && e.State == Incomplete
+		isAllowed := !own.Full || isInterruptedFull
+		if isUseful && hasRoom && isAllowed {
 			counts[e.State]++
 			bases = append(bases, e)
 		}
@@ -123,8 +128,12 @@ func (r *reusePlan) add(base *Entry, x *index, current map[string]*topic) {
 	}
 	for _, t := range x.Topics {
 		now := current[t.Name]
+		if now == nil || now.ID != t.ID {
+			continue
+		}
 		// A compacted topic is copied again, so that backups do not keep the records that it has dropped.
-		if now == nil || now.ID != t.ID || base.State == Complete && (now.isCompacted() || t.isCompacted()) {
+		isCompacted := now.isCompacted() || t.isCompacted()
+		if base.State == Complete && isCompacted {
 			continue
 		}
 		for p := range min(len(t.Partitions), len(now.Partitions)) {
@@ -157,7 +166,8 @@ func (r *reusePlan) dropWastefulExtents(current map[string]*topic, smallBytes in
 		}
 	}
 	r.dropPacks(func(name packName, p pack) bool {
-		return needed[name] == 0 || p.Size >= minSparsePackBytes && needed[name] < p.Size/sparsePackRatio
+		isSparse := p.Size >= minSparsePackBytes && needed[name] < p.Size/sparsePackRatio
+		return needed[name] == 0 || isSparse
 	})
 }
 
@@ -182,7 +192,11 @@ func (j *job) confirmReuse(ctx context.Context) error {
 	used := map[packName]bool{}
 	maps.DeleteFunc(j.reuse.candidates, func(_ partitionKey, cand *candidate) bool {
 		now := c.find(cand.base.ID)
-		if now == nil || now.State != cand.base.State && (cand.base.State != Complete || now.State != Expired) {
+		if now == nil {
+			return true
+		}
+		hasOnlyExpired := cand.base.State == Complete && now.State == Expired
+		if now.State != cand.base.State && !hasOnlyExpired {
 			return true
 		}
 		for i := range cand.extents {
@@ -225,7 +239,8 @@ func (j *job) checkReusedPacks(ctx context.Context) error {
 		_, isSuspect := suspects[name]
 		isModified := p.ModifiedMs != 0 && p.ModifiedMs != listing[name].ModTime.UnixMilli()
 		err := checkListed(listing, name, p.Size)
-		if err == nil && (isInTurn || isSuspect || isModified) {
+		mustRead := isInTurn || isSuspect || isModified
+		if err == nil && mustRead {
 			err = j.recheckPack(ctx, name, listing[name], isSuspect)
 		}
 		if errors.Is(err, ErrDamaged) {

@@ -145,7 +145,8 @@ func (m *monitor) run(ctx context.Context) {
 		if err := m.checkStore(ctx, status); err != nil {
 			problems = append(problems, err.Error())
 		}
-		if ctx.Err() == nil && (hasRead || len(problems) > 0) {
+		hasResult := hasRead || len(problems) > 0
+		if ctx.Err() == nil && hasResult {
 			m.reporter.update(func() {
 				m.reporter.problems = problems
 				m.reporter.metrics = statusMetrics(status, problems)
@@ -164,7 +165,10 @@ func (m *monitor) readStatus(ctx context.Context) (*Status, bool, error) {
 // brokers do not share, and wrong credentials on a standby before it takes over.
 func (m *monitor) checkStore(ctx context.Context, status *Status) error {
 	last := status.last()
-	if last == nil || status.Failures > 0 || last.ID == m.visible && time.Since(m.checkedAt) < visibilityInterval {
+	if last == nil || status.Failures > 0 {
+		return nil
+	}
+	if last.ID == m.visible && time.Since(m.checkedAt) < visibilityInterval {
 		return nil
 	}
 	readCtx, cancel := context.WithTimeout(ctx, monitorTimeout)

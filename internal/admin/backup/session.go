@@ -102,7 +102,10 @@ func (m *sessionMember) ensureSession() string {
 func (m *sessionMember) isMember(session string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return session != "" && (session == m.session || slices.Contains(m.merged, session))
+	if session == "" {
+		return false
+	}
+	return session == m.session || slices.Contains(m.merged, session)
 }
 
 // sync reads the records of all brokers, and updates the broker's own.

@@ -98,8 +98,10 @@ func (s *snapshot) isWholeCluster() bool { return len(s.Only) == 0 }
 
 // omissionReason returns the reason why a topic is not selected, or "".
 func (s *snapshot) omissionReason(name string) string {
-	switch isNamed := slices.Contains(s.Only, name); {
-	case !topics.IsMirrored(name) && (!isNamed || !topics.AllowsMirrorState(name)):
+	isNamed := slices.Contains(s.Only, name)
+	isAllowedByName := isNamed && topics.AllowsMirrorState(name)
+	switch {
+	case !topics.IsMirrored(name) && !isAllowedByName:
 		return omittedReserved
 	case !isNamed && !s.isWholeCluster(), s.exclude != nil && s.exclude.MatchString(name):
 		return omittedExcluded

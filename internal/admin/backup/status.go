@@ -94,7 +94,8 @@ func IsScheduleOff(ctx context.Context, client *kgo.Client) bool {
 	results, err := kclient.DescribeConfigs(ctx, client, queries...)
 	return err == nil && !slices.ContainsFunc(results, func(c kclient.Configs) bool {
 		return c.Err != nil || slices.ContainsFunc(c.Entries, func(e kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return e.Name == key && (e.Value == nil || *e.Value != "")
+			mayBeSet := e.Value == nil || *e.Value != ""
+			return e.Name == key && mayBeSet
 		})
 	})
 }

@@ -129,5 +129,8 @@ func (r *Repository) verifyPack(ctx context.Context, name packName, p pack, exte
 // wasDeleted reports whether the store shows that a backup is deleted, which explains a missing object.
 func (r *Repository) wasDeleted(ctx context.Context, id ID) bool {
 	c, err := r.listCatalog(ctx)
-	return err == nil && (c.find(id) == nil || c.find(id).State == Deleting)
+	if err != nil {
+		return false
+	}
+	return c.find(id) == nil || c.find(id).State == Deleting
 }

@@ -229,7 +229,8 @@ func (b *Balancer) Recommission(ctx context.Context, ids ...int32) error {
 			}
 		}
 		restored := !slices.ContainsFunc(ids, func(id int32) bool { return j.cordons[id] != nil && o.isLive(id) })
-		return restored && (len(j.moves) > 0 || j.report.Clean || !j.hasThrottles()), nil
+		areThrottlesSettled := len(j.moves) > 0 || j.report.Clean || !j.hasThrottles()
+		return restored && areThrottlesSettled, nil
 	})
 }
 
@@ -245,9 +246,12 @@ func (b *Balancer) Pause(ctx context.Context) error {
 // Resume undoes Pause and Cancel. Drains continue once an executor runs.
 func (b *Balancer) Resume(ctx context.Context) error {
 	j, err := b.readJournal(ctx)
-	// During an outage, the journal may lack the pause.
-	if err != nil || !j.control.Paused && b.store.latestOutage() == nil {
+	if err != nil {
 		return err
+	}
+	// During an outage, the journal may lack the pause.
+	if !j.control.Paused && b.store.latestOutage() == nil {
+		return nil
 	}
 	return b.record(ctx, map[string]any{controlKey: nil})
 }
@@ -268,7 +272,8 @@ func (b *Balancer) Cancel(ctx context.Context) error {
 			return true, &BlockedError{Summary: "another command resumed balancing"}
 		}
 		requestsEnded := !j.hasPendingRequest() && len(j.pendingFactors()) == 0
-		return len(j.moves) == 0 && (j.report.Clean || !j.hasThrottles()) && requestsEnded, nil
+		isUnthrottled := j.report.Clean || !j.hasThrottles()
+		return len(j.moves) == 0 && isUnthrottled && requestsEnded, nil
 	})
 }
 

@@ -83,7 +83,8 @@ func DrainObstacles(plan planner.Plan, ids []int32) []planner.Blocked {
 func canDrainPartly(o *observation, plan planner.Plan, ids []int32) bool {
 	isUseful := func(topic string, removing []int32) bool {
 		return slices.ContainsFunc(removing, func(id int32) bool {
-			return slices.Contains(ids, id) && (!topics.IsInternal(topic) || !o.isLive(id))
+			isInternalOnLiveBroker := topics.IsInternal(topic) && o.isLive(id)
+			return slices.Contains(ids, id) && !isInternalOnLiveBroker
 		})
 	}
 	return slices.ContainsFunc(plan.Moves, func(m planner.Move) bool { return isUseful(m.Topic, m.Removing()) }) ||
@@ -301,7 +302,10 @@ func (r *round) syncCordons(ctx context.Context) error {
 		}
 	}
 	for id := range j.drains {
-		if !r.observation.isLive(id) || j.cordons[id] != nil && isCordoned(r.observation.broker(id)) {
+		if !r.observation.isLive(id) {
+			continue
+		}
+		if j.cordons[id] != nil && isCordoned(r.observation.broker(id)) {
 			continue
 		}
 		if err := r.cordonDraining(ctx, id); err != nil {
@@ -330,9 +334,10 @@ func (r *round) cordonDraining(ctx context.Context, id int32) error {
 		}
 		r.logger.Info("draining broker", "broker", id, "replicas", r.replicas[id])
 	}
+	coversAllDirs := current == nil || *current == "*"
 	if _, tried := r.cordoned[id]; !tried {
 		r.cordoned[id] = r.now
-	} else if isSet && (current == nil || *current == "*") {
+	} else if isSet && coversAllDirs {
 		return nil
 	}
 	// A cluster whose metadata version predates cordoning rejects the config, but can be drained.
@@ -388,7 +393,9 @@ func (r *round) isEvacuating() bool {
 func (r *round) unregisterDrained(ctx context.Context) error {
 	for id := range r.journal.drains {
 		fenced, registered := r.observation.fenced[id]
-		if !r.isEmpty(id) || registered && !fenced || !r.report.Clean && len(r.plan.Moves) == 0 {
+		isRunning := registered && !fenced
+		awaitsCleanup := !r.report.Clean && len(r.plan.Moves) == 0
+		if !r.isEmpty(id) || isRunning || awaitsCleanup {
 			continue
 		}
 		// A broker with a cordon record was running, so its log directories have shown any hidden topic.
@@ -430,13 +437,19 @@ func (r *round) reportDrains(expired bool) {
 		if r.observation.isLive(id) && r.isEmpty(id) {
 			// The controller places new replicas on the broker until a heartbeat reports the cordon.
 			at, tried := r.cordoned[id]
-			d.Drained = isCordoned(r.observation.broker(id)) && (!tried || r.now.Sub(at) > r.timeouts.propagation)
+			hasPropagated := !tried || r.now.Sub(at) > r.timeouts.propagation
+			isCordonEffective := isCordoned(r.observation.broker(id)) && hasPropagated
 			// A broker without support for cordoning never reports it.
-			d.Drained = d.Drained || tried && r.now.Sub(at) > 2*r.timeouts.propagation
+			isCordonOverdue := tried && r.now.Sub(at) > 2*r.timeouts.propagation
+			d.Drained = isCordonEffective || isCordonOverdue
 			// Waiting for the throttles means that a command that follows the drain leaves none behind.
-			d.Drained = d.Drained && (r.report.Clean || len(r.journal.moves) > 0 || slices.Contains(previous, d))
+			if d.Drained {
+				d.Drained = r.report.Clean || len(r.journal.moves) > 0 || slices.Contains(previous, d)
+			}
 		}
-		d.Blocked = expired && (d.Replicas > 0 || r.observation.isUnreachable(id))
+		if expired {
+			d.Blocked = d.Replicas > 0 || r.observation.isUnreachable(id)
+		}
 		r.report.Drains = append(r.report.Drains, d)
 	}
 }

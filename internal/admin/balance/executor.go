@@ -299,8 +299,8 @@ func (r *round) resetOnNewInputs() {
 	}
 	maps.DeleteFunc(r.movedAt, func(_ partitionKey, at time.Time) bool { return r.now.Sub(at) > moveCooldown })
 	maps.DeleteFunc(r.failures, func(key partitionKey, f *failure) bool {
-		return r.now.Sub(f.retryAt) > r.timeouts.propagation && r.journal.moves[key] == nil ||
-			r.observation.partitions[key] == nil
+		isObsolete := r.now.Sub(f.retryAt) > r.timeouts.propagation && r.journal.moves[key] == nil
+		return isObsolete || r.observation.partitions[key] == nil
 	})
 }
 
@@ -413,8 +413,10 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 func (r *round) waitingReason() string {
 	o := r.observation
 	for _, b := range o.Brokers {
-		if b.Fenced && !b.Dead &&
-			(r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining || b.Draining && o.isUnreachable(b.ID)) {
+		mayBeTarget := r.plan.Waiting != "" && !b.Draining
+		isDrainUnverified := b.Draining && o.isUnreachable(b.ID)
+		affectsPlan := r.replicas[b.ID] > 0 || mayBeTarget || isDrainUnverified
+		if b.Fenced && !b.Dead && affectsPlan {
 			if o.fenced[b.ID] {
 				return fencedReason(b.ID)
 			}
@@ -442,8 +444,9 @@ func (r *round) unsettledPartition(withOffline bool) string {
 		}
 		if slices.ContainsFunc(p.Replicas, func(id int32) bool {
 			canCatchUp := p.Leader >= 0 && !slices.Contains(p.Offline, id)
-			return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) && o.isLive(id) &&
-				(withOffline || canCatchUp)
+			isOutOfSync := !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id)
+			counts := withOffline || canCatchUp
+			return isOutOfSync && o.isLive(id) && counts
 		}) {
 			return fmt.Sprintf("partition %s is under-replicated", key)
 		}
@@ -535,9 +538,8 @@ func (r *round) isReportDue() bool {
 			fmt.Sprint(p.Drains, p.Dead, p.FencedSince, len(p.Notes), p.Enlarged),
 		}
 	}
-	return age >= reportInterval ||
-		!current.Clean && age >= time.Second ||
-		!reflect.DeepEqual(essentials(stored), essentials(current))
+	isProgressDue := !current.Clean && age >= time.Second
+	return age >= reportInterval || isProgressDue || !reflect.DeepEqual(essentials(stored), essentials(current))
 }
 
 // reportMoves fills in the running moves and the totals.
@@ -583,11 +585,16 @@ func (r *round) reportMoves() {
 
 // isBusy reports whether the next round should follow without waiting for the interval.
 func (r *round) isBusy() bool {
-	return !r.report.Clean || r.journal.hasFactorWork() ||
-		!r.journal.control.Paused && (len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest()) ||
-		slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool {
-			return !d.Drained && !d.Blocked && !r.journal.control.Paused
-		})
+	if !r.report.Clean || r.journal.hasFactorWork() {
+		return true
+	}
+	if r.journal.control.Paused {
+		return false
+	}
+	if len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest() {
+		return true
+	}
+	return slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool { return !d.Drained && !d.Blocked })
 }
 
 // delay returns the time until the next round of a busy executor. Rounds take at most about a third
@@ -595,7 +602,8 @@ func (r *round) isBusy() bool {
 func (r *round) delay(roundDuration time.Duration) time.Duration {
 	delay := r.timeouts.round
 	isShort := func(m MoveStatus) bool { return m.Bytes-m.CopiedBytes < r.report.RateLimit }
-	if len(r.report.Moves) > 0 && !slices.ContainsFunc(r.report.Moves, isShort) || !r.idleSince.IsZero() {
+	hasOnlyLongMoves := len(r.report.Moves) > 0 && !slices.ContainsFunc(r.report.Moves, isShort)
+	if hasOnlyLongMoves || !r.idleSince.IsZero() {
 		delay *= 5
 	}
 	return max(delay, min(2*roundDuration, r.timeouts.round*5))

@@ -178,7 +178,10 @@ func (b *Balancer) isFactorChanging(ctx context.Context, topic string) (bool, er
 		}
 	}
 	j, err := b.readJournal(ctx)
-	return err == nil && (j.pendingFactor(topic) != nil || j.topics[topic] != nil), err
+	if err != nil {
+		return false, err
+	}
+	return j.pendingFactor(topic) != nil || j.topics[topic] != nil, nil
 }
 
 // CheckFactorChanges returns an error if the caller could not execute the changes: an authorization
@@ -309,8 +312,10 @@ func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status
 		var failure, dropped error
 		for i := range requests {
 			req := &requests[i]
-			switch f := j.factors[req.ID]; {
-			case f == nil || f.Outcome != nil && f.Outcome.Dropped:
+			f := j.factors[req.ID]
+			wasDropped := f != nil && f.Outcome != nil && f.Outcome.Dropped
+			switch {
+			case f == nil || wasDropped:
 				dropped = fmt.Errorf("topic %s: %w", req.Topic, ErrRequestDropped)
 			case f.Outcome == nil:
 				return false, nil

@@ -196,7 +196,9 @@ func (r *round) reportFactors() {
 		moving := j.hasMove(f.Topic, anyMove)
 		// An outcome waits for the removal of the throttles that no other move needs, because the
 		// requester may be the only executor, and stops when it sees the outcome.
-		unthrottled := moving || j.topics[f.Topic] == nil && (r.report.Clean || len(j.moves) > 0)
+		areRatesSettled := r.report.Clean || len(j.moves) > 0
+		areThrottlesRemoved := j.topics[f.Topic] == nil && areRatesSettled
+		unthrottled := moving || areThrottlesRemoved
 		settled := unthrottled && !j.hasMove(f.Topic, (*moveRecord).changesFactor)
 		complete := hasFactor(partitions, f.Factor) && findResizing(partitions) == nil
 		obstacles := r.factorObstacles[f.ID]

@@ -92,7 +92,9 @@ func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err 
 	needsReplicas := false
 	for topic, n := range lowest {
 		factor := o.redundancy[topic].factor
-		needsReplicas = needsReplicas || n < factor && factor <= len(o.unfencedIDs())
+		if n < factor && factor <= len(o.unfencedIDs()) {
+			needsReplicas = true
+		}
 	}
 	if !needsReplicas {
 		return nil
@@ -143,7 +145,8 @@ func (r *round) raiseMinISRs(ctx context.Context) error {
 	for _, topic := range r.report.Enlarged {
 		wanted := o.redundancy[topic]
 		if slices.ContainsFunc(o.Partitions, func(p planner.Partition) bool {
-			return p.Topic == topic && (len(p.ISR) < wanted.factor || len(p.Adding) > 0)
+			isIncomplete := len(p.ISR) < wanted.factor || len(p.Adding) > 0
+			return p.Topic == topic && isIncomplete
 		}) {
 			continue
 		}

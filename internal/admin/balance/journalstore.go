@@ -191,7 +191,9 @@ func (s *journalStore) save(ctx context.Context, local entries) (err error) {
 	for key, value := range local {
 		_, isRequest := unsaved[key]
 		isAdoptable := strings.HasPrefix(key, movePrefix) || strings.HasPrefix(key, cordonPrefix)
-		if isRequest || isAdoptable && value != nil && stored[key] == nil {
+		isMissing := value != nil && stored[key] == nil
+		isAdopted := isAdoptable && isMissing
+		if isRequest || isAdopted {
 			saved[key] = value
 		}
 	}

@@ -118,8 +118,9 @@ func (r *round) trackMoves(ctx context.Context) error {
 			r.trackers[key] = t
 		}
 		reassigning := p != nil && len(p.Adding)+len(p.Removing) > 0
+		hasOtherTarget := reassigning && !slices.Equal(subtract(p.Replicas, p.Removing), m.To)
 		switch {
-		case p == nil || reassigning && !slices.Equal(subtract(p.Replicas, p.Removing), m.To):
+		case p == nil || hasOtherTarget:
 			r.logger.Info("move ended: another client deleted or reassigned the partition", "partition", key.String())
 			delete(r.journal.moves, key)
 		case reassigning || r.isRelocating(m):
@@ -177,9 +178,8 @@ func (r *round) isInTargetDirs(m *moveRecord) bool {
 func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
 	_, remaining := r.measureMove(m)
 	// A move cannot progress without a leader. Counting that time would postpone it after the outage.
-	if remaining > 0 && remaining < t.minRemaining ||
-		t.rate != r.report.RateLimit ||
-		r.observation.partitions[m.key()].Leader < 0 {
+	hasProgressed := remaining > 0 && remaining < t.minRemaining
+	if hasProgressed || t.rate != r.report.RateLimit || r.observation.partitions[m.key()].Leader < 0 {
 		t.progressAt = r.now
 		t.rate = r.report.RateLimit
 		t.minRemaining = 0
@@ -225,10 +225,12 @@ func (r *round) revertReason(m *moveRecord) string {
 		since, fenced := r.report.FencedSince[id]
 		missing := p.Bytes - r.observation.logs[replicaKey{m.key(), id}].size
 		hasSpace := func(d planner.LogDir) bool {
-			return !d.Offline && (d.TotalBytes <= 0 || d.UsableBytes >= max(missing, 1))
+			fits := d.TotalBytes <= 0 || d.UsableBytes >= max(missing, 1)
+			return !d.Offline && fits
 		}
+		isFencedTooLong := fenced && r.now.Sub(since) >= r.timeouts.fencedTarget
 		switch {
-		case b == nil || b.Dead || fenced && r.now.Sub(since) >= r.timeouts.fencedTarget:
+		case b == nil || b.Dead || isFencedTooLong:
 			return fmt.Sprintf("target broker %d is down", id)
 		case b.Draining:
 			return fmt.Sprintf("target broker %d is draining", id)
@@ -357,7 +359,9 @@ func (r *round) slotHolders() []*moveRecord {
 // because they assume the final placement.
 func (r *round) selectMoves() (copies, elections []*moveRecord) {
 	// A command restores the state topic even while balancing is paused, or Resume could not be recorded.
-	if (r.finishing || r.journal.control.Paused) && (!r.restoring || r.opts.Mode != ModeOff) {
+	isSuspended := r.finishing || r.journal.control.Paused
+	restoresStateTopic := r.restoring && r.opts.Mode == ModeOff
+	if isSuspended && !restoresStateTopic {
 		return nil, nil
 	}
 	limit := emptyMovesPerSlot * max(r.settings.Moves, 0)

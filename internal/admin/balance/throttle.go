@@ -200,7 +200,12 @@ func (c *rateChange) isOurs(value *string) bool {
 	return value != nil && slices.Contains(c.Values, *value) && !equalValues(value, c.Previous)
 }
 
-func equalValues(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func equalValues(a, b *string) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return *a == *b
+}
 
 // planRates returns the changes that set the required rates and restore the others. It updates
 // owned, which must be committed before the changes are made. The caller marks the restored entries
@@ -226,9 +231,11 @@ func planRates(
 				change.Previous = current // Another tool's value replaces the value to restore.
 			}
 			value, isRequired := required[name]
+			isHidden := current == nil && isSet // A hidden rate could not be restored.
+			isInherited := current == nil && resource != defaultBroker
+			needsNoChange := equalValues(current, &value) || isInherited || isHidden
 			switch {
-			case isRequired && (equalValues(current, &value) || current == nil && (isSet || resource != defaultBroker)):
-				// The rate is in place, is inherited, or is hidden and so could not be restored.
+			case isRequired && needsNoChange:
 			case isRequired:
 				if change == nil {
 					change = &rateChange{Previous: current}

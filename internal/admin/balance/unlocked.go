@@ -104,8 +104,11 @@ func (e *executor) commitUnlocked(ctx context.Context, changes map[string]any) e
 	hasNewCordon := false
 	for key, value := range encoded {
 		isCordon := keyKind(key) == cordonPrefix
-		hasNewCordon = hasNewCordon || isCordon && value != nil
-		if keyKind(key) == drainPrefix || isCordon && value == nil {
+		if isCordon && value != nil {
+			hasNewCordon = true
+		}
+		endsCordon := isCordon && value == nil
+		if keyKind(key) == drainPrefix || endsCordon {
 			delete(encoded, key)
 			delete(e.unlocked.local, key)
 			if err := e.store.Delete(ctx, key); err != nil {

@@ -99,7 +99,8 @@ func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []adm
 func splitHeld(plan []aclChange, held []admin.ACL) (rest, withheld []aclChange) {
 	for _, c := range plan {
 		overlaps := func(other aclChange) bool { return !isDeny(other.ACL) && sharesResource(c.ACL, other.ACL) }
-		if slices.Contains(held, c.ACL) || c.remove && slices.ContainsFunc(withheld, overlaps) {
+		dependsOnWithheld := c.remove && slices.ContainsFunc(withheld, overlaps)
+		if slices.Contains(held, c.ACL) || dependsOnWithheld {
 			withheld = append(withheld, c)
 		} else {
 			rest = append(rest, c)

@@ -35,7 +35,8 @@ func aclID(acl admin.ACL) string {
 func (s *selector) selectsACL(acl admin.ACL) bool {
 	switch {
 	case acl.ResourceType == "topic":
-		return s.selectsTopic(acl.ResourceName) || isPattern(acl) && !topics.HasReservedPrefix(acl.ResourceName)
+		isApplicationPattern := isPattern(acl) && !topics.HasReservedPrefix(acl.ResourceName)
+		return isApplicationPattern || s.selectsTopic(acl.ResourceName)
 	case strings.HasPrefix(acl.ResourceName, lock.GroupPrefix): // A lock's group or transactional ID.
 		return false
 	case acl.ResourceType == "group":
@@ -61,7 +62,10 @@ func matchesName(acl admin.ACL, name string) bool {
 
 // sharesResource reports whether some resource matches the patterns of both ACLs.
 func sharesResource(a, b admin.ACL) bool {
-	return a.ResourceType == b.ResourceType && (matchesName(a, b.ResourceName) || matchesName(b, a.ResourceName))
+	if a.ResourceType != b.ResourceType {
+		return false
+	}
+	return matchesName(a, b.ResourceName) || matchesName(b, a.ResourceName)
 }
 
 // selectACLs returns the ACLs of source that the destination must have. copies holds the names of
@@ -82,7 +86,10 @@ func sharesResource(a, b admin.ACL) bool {
 func (s *selector) selectACLs(source []admin.ACL, copies []string, added []admin.ACL) []admin.ACL {
 	isSelected := func(acl admin.ACL) bool {
 		matches := func(name string) bool { return matchesName(acl, name) }
-		return s.selectsACL(acl) || acl.ResourceType == "topic" && slices.ContainsFunc(copies, matches)
+		if s.selectsACL(acl) {
+			return true
+		}
+		return acl.ResourceType == "topic" && slices.ContainsFunc(copies, matches)
 	}
 	var allows, denies []admin.ACL
 	for _, acl := range source {
@@ -92,7 +99,10 @@ func (s *selector) selectACLs(source []admin.ACL, copies []string, added []admin
 	}
 	for _, acl := range source {
 		overlaps := func(allow admin.ACL) bool { return sharesResource(acl, allow) }
-		if isDeny(acl) && (isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps)) {
+		if !isDeny(acl) {
+			continue
+		}
+		if isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps) {
 			denies = append(denies, acl)
 		}
 	}
@@ -201,9 +211,13 @@ func (s *selector) mayAdopt(acl admin.ACL) bool {
 	case !s.selectsACL(acl):
 		return false
 	case acl.ResourceType == "topic":
-		return !isPattern(acl) || s.topics == nil && s.exclude == nil
+		selectsAllTopics := s.topics == nil && s.exclude == nil
+		return selectsAllTopics || !isPattern(acl)
 	case acl.ResourceType == "group":
-		return s.groups == nil || !isPattern(acl) && s.selectsGroup(acl.ResourceName)
+		if s.groups == nil {
+			return true
+		}
+		return !isPattern(acl) && s.selectsGroup(acl.ResourceName)
 	}
 	return true
 }
@@ -287,7 +301,10 @@ func (l *link) omitReturningAllows(ctx context.Context, plan []aclChange, local 
 		return nil, err
 	}
 	return slices.DeleteFunc(plan, func(c aclChange) bool {
-		return c.addsAllow() && (slices.Contains(copied, c.ACL) || !slices.Contains(source, c.ACL))
+		if !c.addsAllow() {
+			return false
+		}
+		return slices.Contains(copied, c.ACL) || !slices.Contains(source, c.ACL)
 	}), nil
 }
 
@@ -312,7 +329,8 @@ func (l *link) findOppositeMirrors(ctx context.Context, local *snapshot) (names 
 	for name, copies := range byMirror {
 		def, err := newAdmin(l.source).Definition(ctx, name)
 		// A switch-over of the whole mirror also pauses its definition, but leaves no paused topic.
-		isCopying := def.ACLs && (!def.Paused || len(withState(copies, mirrorspec.Paused)) > 0)
+		isSwitchedOver := def.Paused && len(withState(copies, mirrorspec.Paused)) == 0
+		isCopying := def.ACLs && !isSwitchedOver
 		if admin.IsAuthorizationError(err) {
 			isCopying = slices.ContainsFunc(copies, (*topic).isActive)
 		} else if err != nil && !errors.Is(err, admin.ErrNotFound) {
@@ -355,8 +373,11 @@ func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 		// other change could undo one that the source has lost.
 		names := topicNames(copies)
 		isSafe := func(c aclChange) bool {
-			return !c.remove && (isDeny(c.ACL) ||
-				c.ResourceType == "topic" && !isPattern(c.ACL) && !slices.Contains(names, c.ResourceName))
+			if c.remove {
+				return false
+			}
+			isOnNewTopic := c.ResourceType == "topic" && !isPattern(c.ACL) && !slices.Contains(names, c.ResourceName)
+			return isDeny(c.ACL) || isOnNewTopic
 		}
 		withheld = append(withheld, slices.DeleteFunc(slices.Clone(plan), isSafe)...)
 		plan = slices.DeleteFunc(plan, func(c aclChange) bool { return !isSafe(c) })
@@ -369,8 +390,9 @@ func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 // accessible than in the source.
 func (l *link) protectMissing(ctx context.Context, plan *topicPlan) error {
 	withheld, err := l.copyACLs(ctx)
+	hasFailed := err != nil && !isWithholding(err)
 	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool {
-		return err != nil && !isWithholding(err) || slices.ContainsFunc(withheld, func(c aclChange) bool {
+		return hasFailed || slices.ContainsFunc(withheld, func(c aclChange) bool {
 			return !isDeny(c.ACL) && c.ResourceType == "topic" && matchesName(c.ACL, p.source.name)
 		})
 	})
@@ -420,7 +442,8 @@ func (l *link) verifySource(ctx context.Context, copies []*topic) (orphans []str
 				copied = r.HighWatermark
 			}
 			end := ends[topicPartition{t.spec.SourceTopic, tp.partition}]
-			if end < copied || r != nil && r.Failure == mirrorspec.Diverged {
+			hasDiverged := r != nil && r.Failure == mirrorspec.Diverged
+			if end < copied || hasDiverged {
 				return orphans, fmt.Errorf("%w: it lacks copied records of partition %s; to follow it, run %s",
 					errSourceRewound, tp, resyncCommand(l.name, t.name))
 			}
@@ -468,7 +491,8 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 	for _, c := range plan {
 		addsAllow := c.addsAllow()
 		overlaps := func(other admin.ACL) bool { return sharesResource(c.ACL, other) }
-		if addsAllow && failed != nil || slices.ContainsFunc(deferred, overlaps) {
+		followsFailedAllow := addsAllow && failed != nil
+		if followsFailedAllow || slices.ContainsFunc(deferred, overlaps) {
 			deferred = append(deferred, c.ACL) // An Allow that remains also needs its Denies.
 			continue
 		}

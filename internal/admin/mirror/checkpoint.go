@@ -291,11 +291,21 @@ func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffse
 		for tp, o := range partitions {
 			current, exists := local[group][tp]
 			last, seen := previous[group][tp]
+			hasSourceMoved := seen && o.offset != last.offset
+			var mustCommit bool
 			switch {
-			case !exists, o.offset > current.offset && (!seen || o.offset != last.offset):
-			case o.offset == current.offset && (recommit || o.metadata != current.metadata):
-			case o.offset < current.offset && (seen && o.offset != last.offset || !seen && current.leaderEpoch < 0):
+			case !exists:
+				mustCommit = true
+			case o.offset > current.offset:
+				mustCommit = !seen || hasSourceMoved
+			case o.offset == current.offset:
+				mustCommit = recommit || o.metadata != current.metadata
+			case seen:
+				mustCommit = hasSourceMoved
 			default:
+				mustCommit = current.leaderEpoch < 0
+			}
+			if !mustCommit {
 				continue
 			}
 			changes.set(group, tp, o)
@@ -409,7 +419,8 @@ func (oc *offsetCopier) copy(
 		partitions = maps.Clone(partitions)
 		maps.DeleteFunc(partitions, func(tp topicPartition, _ committedOffset) bool { return !isIncluded[tp.topic] })
 		copied[group] = oc.copied[group]
-		if len(partitions) > 0 && (recommit || !maps.Equal(partitions, copied[group])) {
+		isDue := recommit || !maps.Equal(partitions, copied[group])
+		if len(partitions) > 0 && isDue {
 			next[group] = partitions
 		}
 	}

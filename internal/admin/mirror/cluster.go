@@ -368,7 +368,8 @@ func (c *cluster) writeDefinition(
 	if def != nil {
 		changes[mirrorspec.MirrorKey(name)] = new(def.Encode())
 	}
-	if def == nil || secret != nil && *secret == (mirrorspec.Secret{}) {
+	clearsSecret := secret != nil && *secret == (mirrorspec.Secret{})
+	if def == nil || clearsSecret {
 		changes[mirrorspec.SecretKey(name)] = nil
 	} else if secret != nil {
 		changes[mirrorspec.SecretKey(name)] = new(secret.Encode())

@@ -92,7 +92,8 @@ func (r *logReader) fetch(
 			req.IsolationLevel = 1
 		}
 		resp, err := kclient.Send(ctx, kclient.Broker(r.cluster.client, r.leader), req)
-		if err == nil && (len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1) { // The fetch was throttled.
+		hasPartition := err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1
+		if err == nil && !hasPartition { // The fetch was throttled.
 			err = cmp.Or(kclient.ResponseError(resp.ErrorCode, nil), error(kerr.RequestTimedOut))
 		}
 		if err == nil {

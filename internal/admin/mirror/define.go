@@ -128,14 +128,17 @@ func (a *Admin) Alter(
 		return nil, err
 	}
 	isSameSource := slices.Equal(def.BootstrapServers, old.BootstrapServers)
-	isSameSelection := def.Topics == old.Topics && def.Exclude == old.Exclude && def.Groups == old.Groups &&
-		(old.ACLs || !def.ACLs)
+	hasSamePatterns := def.Topics == old.Topics && def.Exclude == old.Exclude && def.Groups == old.Groups
+	enablesACLs := def.ACLs && !old.ACLs
+	isSameSelection := hasSamePatterns && !enablesACLs
 	if secret == nil && hasSecret && !isSameSource {
 		return nil, admin.Errorf(admin.ErrInvalidArgument,
 			"mirror %s has stored credentials: a new address needs --source-config",
 			name)
 	}
-	if secret == nil && (hasSecret || isSameSource && isSameSelection) {
+	readsSameData := isSameSource && isSameSelection
+	skipsSourceCheck := hasSecret || readsSameData
+	if secret == nil && skipsSourceCheck {
 		result := &DefineResult{
 			Name:            name,
 			DryRun:          dryRun,
@@ -233,7 +236,8 @@ func (l *link) preflight(
 
 // omitsSchemas reports whether the source has a schema registry's topic that is not copied under its name.
 func (l *link) omitsSchemas(source *snapshot) bool {
-	return source.topics[topics.Schemas] != nil && (l.def.Prefix != "" || !l.selector.selectsTopic(topics.Schemas))
+	isCopiedUnderName := l.def.Prefix == "" && l.selector.selectsTopic(topics.Schemas)
+	return source.topics[topics.Schemas] != nil && !isCopiedUnderName
 }
 
 // selectionWarnings describes the selections that are valid but probably not intended. A broker
@@ -361,7 +365,8 @@ func (a *Admin) switchActive(
 	}
 	active := withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)
 	i := slices.IndexFunc(topics, func(t *topic) bool { return !t.isActive() })
-	if i >= 0 && (len(names) > 0 || len(active) == 0) {
+	maySkipInactive := len(names) == 0 && len(active) > 0
+	if i >= 0 && !maySkipInactive {
 		return nil, admin.Errorf(admin.ErrRejected,
 			"topic %s is %s and no longer follows its source; to mirror it again, run %s",
 			topics[i].name, topics[i].spec.State, resyncCommand(name, topics[i].name))

@@ -56,7 +56,8 @@ func (h *heldDeletions) observe(topics []*topic, reports leaderReports, delay ti
 		for _, tp := range t.partitions() {
 			r := reports.current(t, tp.partition)
 			held := slices.DeleteFunc(h.byPartition[tp], func(d deletion) bool {
-				return d.sinceMs != t.spec.SinceMs || r != nil && d.offset <= r.LogStartOffset
+				isApplied := r != nil && d.offset <= r.LogStartOffset
+				return d.sinceMs != t.spec.SinceMs || isApplied
 			})
 			if r != nil && r.SourceLogStartOffset > r.LogStartOffset {
 				held = addDeletion(held, deletion{r.SourceLogStartOffset, now, t.spec.SinceMs}, delay)

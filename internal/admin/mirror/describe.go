@@ -223,9 +223,12 @@ func newDescription(
 				"the sync task has not reported since "+status.Time.UTC().Format(time.RFC3339)+
 					"; run minikafka cluster health")
 		}
-	} else if d.State = mirrorspec.Paused.String(); len(withState(topics, mirrorspec.Mirroring)) > 0 {
-		d.Errors = append(d.Errors,
-			"the sync task is paused, so group offsets are not copied; run minikafka mirror resume "+name)
+	} else {
+		d.State = mirrorspec.Paused.String()
+		if len(withState(topics, mirrorspec.Mirroring)) > 0 {
+			d.Errors = append(d.Errors,
+				"the sync task is paused, so group offsets are not copied; run minikafka mirror resume "+name)
+		}
 	}
 	for i, t := range topics {
 		td := describeTopic(t, reports, state)

@@ -198,7 +198,11 @@ func deletedInSource(topics []*topic, reports leaderReports, state *syncState) [
 		if r == nil {
 			return !wasDeleted
 		}
-		return r.Failure != mirrorspec.SourceDeleted && (!wasDeleted || r.Error == "" && r.LastFetchAgeMs >= 0)
+		if r.Failure == mirrorspec.SourceDeleted {
+			return false
+		}
+		isFetching := r.Error == "" && r.LastFetchAgeMs >= 0
+		return !wasDeleted || isFetching
 	})
 }
 
@@ -219,13 +223,15 @@ func (a *Admin) stopDeleted(ctx context.Context, def *mirrorspec.Mirror, topics,
 func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, stateErr error) []string {
 	var initial, interrupted, live []string
 	for _, t := range topics {
-		switch {
-		case stateErr != nil || !t.spec.State.IsCopy():
-		case t.hasState(mirrorspec.Stopping) && (!state.covers(t) || t.spec.SourceDeleted ||
-			slices.Contains(state.status.DeletedTopics, t.name)):
-			interrupted = append(interrupted, t.name)
-		case !state.covers(t):
-			initial = append(initial, t.name)
+		if stateErr == nil && t.spec.State.IsCopy() {
+			wasDeleted := t.spec.SourceDeleted || slices.Contains(state.status.DeletedTopics, t.name)
+			lacksCheckpoint := wasDeleted || !state.covers(t)
+			switch {
+			case t.hasState(mirrorspec.Stopping) && lacksCheckpoint:
+				interrupted = append(interrupted, t.name)
+			case !state.covers(t):
+				initial = append(initial, t.name)
+			}
 		}
 		r := reports.current(t, 0)
 		if r != nil && r.Error == "" && r.LastFetchAgeMs >= 0 && r.LastFetchAgeMs < liveSourceAge.Milliseconds() {

@@ -103,7 +103,10 @@ func (l *link) planGroup(ctx context.Context, plan *groupConfigPlan, name string
 	maps.Copy(changes, want.overrides)
 	maps.DeleteFunc(changes, func(key string, value *string) bool {
 		current, isKnown := got.values[key]
-		return value == nil || !isKnown || current == *value && got.overrides[key] != nil
+		if value == nil || !isKnown {
+			return true
+		}
+		return current == *value && got.overrides[key] != nil
 	})
 	for _, key := range onlyLocal {
 		if value, ok := written[key]; ok && value == got.values[key] {

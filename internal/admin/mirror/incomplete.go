@@ -19,7 +19,8 @@ import (
 func withoutCopy(names []string, local *snapshot, mirror string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		t := local.topics[name]
-		return name == topics.Schemas || t != nil && t.spec.Mirror == mirror
+		hasCopy := t != nil && t.spec.Mirror == mirror
+		return name == topics.Schemas || hasCopy
 	})
 }
 
@@ -76,7 +77,10 @@ func (c incompleteCheck) absent(state *syncState) []string {
 func (c incompleteCheck) hasCopiedOffsets(state *syncState) bool {
 	for _, e := range state.sourceOffsets {
 		t := c.local.topics[e.Topic]
-		if t != nil && (state.covers(t) || t.hasState(mirrorspec.Stopping, mirrorspec.Stopped)) {
+		if t == nil {
+			continue
+		}
+		if state.covers(t) || t.hasState(mirrorspec.Stopping, mirrorspec.Stopped) {
 			return true
 		}
 	}

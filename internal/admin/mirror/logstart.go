@@ -62,7 +62,8 @@ func (r *logReader) unexpiredStart(ctx context.Context) (start int64, err error)
 	}
 	// Records without a timestamp match no search, but expire by the modification time of their segment.
 	first, err := r.read(ctx, r.start, probeBytes)
-	if err != nil || len(first) > 0 && first[0].MaxTimestamp < 0 {
+	lacksTimestamp := len(first) > 0 && first[0].MaxTimestamp < 0
+	if err != nil || lacksTimestamp {
 		return r.start, err
 	}
 	return start, nil
@@ -135,7 +136,13 @@ func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
 
 // isComparableWith reports whether s, which may be nil, is the topic that t has copied, and has not followed t.
 func (t *topic) isComparableWith(s *topic) bool {
-	return t.isCopyOf(s) && (t.isActive() || !s.spec.State.IsCopy() && !s.tookOverFrom(t))
+	if !t.isCopyOf(s) {
+		return false
+	}
+	if t.isActive() {
+		return true
+	}
+	return !s.spec.State.IsCopy() && !s.tookOverFrom(t)
 }
 
 // pairWithSources returns the topics whose source topic still exists and has not followed them.

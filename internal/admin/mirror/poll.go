@@ -321,11 +321,12 @@ func (p *groupPoller) observeEnds(previous, current map[string]*polledTopic, now
 	for _, g := range p.groups {
 		for tp, o := range g.offsets {
 			before, wasKnown := previous[tp.topic].end(tp.partition)
+			isLikelyToRead := g.hasMembers || o.offset >= before-1 // The last offset may be a marker.
 			switch end, isKnown := current[tp.topic].end(tp.partition); {
 			case !wasKnown || !isKnown:
 			case end < before:
 				return false
-			case end > before && (g.hasMembers || o.offset >= before-1): // The last offset may be a marker.
+			case end > before && isLikelyToRead:
 				g.changedAt = now
 			}
 		}

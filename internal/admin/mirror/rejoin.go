@@ -175,7 +175,8 @@ func (l *link) loadSuccessor(
 		return nil, nil, nil, explainSourceError(l.def, err)
 	}
 	// Delete removes the topics from the mirror before the definition, and may have been interrupted.
-	if err != nil || len(remote.mirrorTopics(l.name)) == 0 && forward.Paused {
+	isPartlyDeleted := err == nil && len(remote.mirrorTopics(l.name)) == 0 && forward.Paused
+	if err != nil || isPartlyDeleted {
 		if err := l.checkCutsExist(local, remote); err != nil {
 			return nil, nil, nil, err
 		}
@@ -208,13 +209,15 @@ func (l *link) checkReachable(ctx context.Context) error {
 	err = l.await(waitCtx, func() (string, error) {
 		reports, err := l.local.readReports(waitCtx)
 		for _, t := range topics {
-			switch r := reports.current(t, 0); {
-			case r == nil:
-			case r.SourceHighWatermark >= 0 || r.Failure != "" && r.Failure != mirrorspec.ClusterChanged:
-				return "", nil
-			default:
-				problem = cmp.Or(r.Error, problem)
+			r := reports.current(t, 0)
+			if r == nil {
+				continue
 			}
+			failedAfterContact := r.Failure != "" && r.Failure != mirrorspec.ClusterChanged
+			if r.SourceHighWatermark >= 0 || failedAfterContact {
+				return "", nil
+			}
+			problem = cmp.Or(r.Error, problem)
 		}
 		return "the brokers to reach the source", err
 	})
@@ -230,9 +233,13 @@ func (l *link) checkReachable(ctx context.Context) error {
 // isSecondStandby reports whether the local mirror own has copied the same cluster as the mirror forward
 // of the cluster forwardID, or has already been redirected to that cluster.
 func isSecondStandby(own, forward *mirrorspec.Mirror, forwardID string, local *snapshot) bool {
-	return own.Prefix == "" && forward.Prefix == "" && forward.SourceClusterID != local.clusterID &&
-		local.clusterID != forwardID &&
-		(own.SourceClusterID == forward.SourceClusterID || own.SourceClusterID == forwardID)
+	if own.Prefix != "" || forward.Prefix != "" {
+		return false
+	}
+	if local.clusterID == forward.SourceClusterID || local.clusterID == forwardID {
+		return false
+	}
+	return own.SourceClusterID == forward.SourceClusterID || own.SourceClusterID == forwardID
 }
 
 // followSibling makes the local topics follow the copies of the same source topics among remote.
@@ -257,10 +264,12 @@ func (l *link) followSibling(
 	var orphans []string
 	for _, t := range local.mirrorTopics(l.name) {
 		i := slices.IndexFunc(remote, func(s *topic) bool { return s.name == t.spec.SourceTopic })
+		sharesSource := i >= 0 && t.spec.SourceTopicID == remote[i].spec.SourceTopicID
+		followsRemote := i >= 0 && t.isCopyOf(remote[i])
 		switch {
-		case i < 0 || !t.isCopyOf(remote[i]) && t.spec.SourceTopicID != remote[i].spec.SourceTopicID:
+		case !sharesSource && !followsRemote:
 			orphans = append(orphans, t.name)
-		case t.isCopyOf(remote[i]) && !t.hasState(mirrorspec.Truncating): // An earlier run has completed this topic.
+		case followsRemote && !t.hasState(mirrorspec.Truncating): // An earlier run has completed this topic.
 		case t.hasState(mirrorspec.Stopping):
 			return nil, stoppingError(t)
 		case t.spec.Generation > remote[i].spec.Generation:
@@ -353,7 +362,9 @@ func (a *Admin) checkReversible(
 		return nil
 	}
 	isSuperseded := existing.Paused && areSuperseded(local.mirrorTopics(name), remote)
-	if err == nil && (existing.SourceClusterID != sourceID && !isSuperseded || existing.Prefix != "") {
+	hasOtherSource := existing.SourceClusterID != sourceID && !isSuperseded
+	isOtherMirror := hasOtherSource || existing.Prefix != ""
+	if err == nil && isOtherMirror {
 		return admin.Errorf(admin.ErrRejected,
 			"this cluster has another mirror named %s, whose source is cluster %s; "+
 				"if you no longer need it, delete it with minikafka mirror delete %[1]s",
@@ -365,6 +376,7 @@ func (a *Admin) checkReversible(
 // pairStoppedTopics returns the local topics that must rejoin the stopped copies among remote.
 func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bool) (pairs []rejoinPair, err error) {
 	for _, s := range remote {
+		isRejoining := func(t *topic) bool { return t.hasState(mirrorspec.Truncating) && t.isCopyOf(s) }
 		switch t := local.topics[s.spec.SourceTopic]; {
 		case t != nil && t.isActive() && t.isCopyOf(s): // An earlier run has completed this topic.
 		case !s.hasState(mirrorspec.Stopped):
@@ -379,7 +391,7 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 			return nil, admin.Errorf(admin.ErrRejected,
 				"topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic",
 				t.name)
-		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
+		case t.spec.State.IsCopy() && !isRejoining(t):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"topic %s is %s in mirror %s of this cluster; run %s first",
 				t.name, t.spec.State, t.spec.Mirror, failoverCommand(t.spec.Mirror, t.name))
@@ -625,7 +637,8 @@ func (l *link) holdStill(ctx context.Context, topics []*topic) error {
 		return err
 	}
 	return l.awaitReports(ctx, topics, func(t *topic, r *leaderReport) string {
-		if r.HighWatermark == r.LogEndOffset && (t.isActive() || r.LastStableOffset < r.HighWatermark) {
+		mayProceed := t.isActive() || r.LastStableOffset < r.HighWatermark
+		if r.HighWatermark == r.LogEndOffset && mayProceed {
 			return ""
 		}
 		return checkSettled(t, r)
@@ -823,7 +836,8 @@ func planClamp(topics map[string]*topic, local, source groupOffsets) (changes gr
 			if remote, ok := source[group][topicPartition{spec.SourceTopic, tp.partition}]; ok {
 				limit = min(cut, remote.offset)
 			}
-			if cut != mirrorspec.NoCut && (o.offset > limit || o.leaderEpoch >= 0 || o.isShare) {
+			needsCommit := o.offset > limit || o.leaderEpoch >= 0 || o.isShare
+			if cut != mirrorspec.NoCut && needsCommit {
 				beyondCut[group] = beyondCut[group] || o.position() > cut
 				changes.set(group, tp, o.limitedTo(limit))
 			}

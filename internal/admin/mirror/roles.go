@@ -82,7 +82,8 @@ func areSuperseded(local, remote []*topic) bool {
 	}
 	return len(local) > 0 && !slices.ContainsFunc(local, func(t *topic) bool {
 		generation, isStopped := generations[t.name]
-		return t.spec.State.IsCopy() || isStopped && generation <= t.spec.Generation
+		isNotOlder := isStopped && generation <= t.spec.Generation
+		return t.spec.State.IsCopy() || isNotOlder
 	})
 }
 

@@ -61,7 +61,8 @@ type recordFile struct {
 }
 
 func (f *recordFile) add(b *batch, topic string, partition int32) error {
-	if b.NumRecords == 0 || f.path == "" && f.from <= b.FirstOffset && b.endOffset() <= f.to {
+	isOnlyCounted := f.path == "" && f.from <= b.FirstOffset && b.endOffset() <= f.to
+	if b.NumRecords == 0 || isOnlyCounted {
 		f.count += int64(b.NumRecords)
 		return nil
 	}
@@ -217,7 +218,8 @@ func (c *comparison) saveLocalOnly(ctx context.Context, dir string, p *RejoinedP
 	}
 	isDiverged := func(b *batch) bool {
 		first, isAborted := aborted[mirrorspec.ProducerKey(b.ProducerID)]
-		return b.endOffset() > p.CutOffset || isAborted && b.isTransactional() && b.FirstOffset >= first
+		isInAbortedTxn := isAborted && b.isTransactional() && b.FirstOffset >= first
+		return b.endOffset() > p.CutOffset || isInAbortedTxn
 	}
 	diverged := recordFile{from: c.local.start, to: math.MaxInt64}
 	uncommitted := recordFile{from: c.local.start, to: math.MaxInt64, transaction: "open"}

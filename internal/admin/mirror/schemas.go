@@ -35,8 +35,14 @@ func (l *link) checkSchemaMismatch(ctx context.Context, source *snapshot) error 
 	}
 	own, other := local.topics[topics.Schemas], remote.topics[topics.Schemas]
 	// The two registries share their IDs if one topic is a copy of the other, or both are copies of a third.
-	if own.isCopyOf(source.topics[topics.Schemas]) || other != nil &&
-		(other.isCopyOf(own) || own.spec.Mirror != "" && own.spec.SourceTopicID == other.spec.SourceTopicID) {
+	if own.isCopyOf(source.topics[topics.Schemas]) {
+		return nil
+	}
+	isCopiedByOther := other != nil && other.isCopyOf(own)
+	if isCopiedByOther {
+		return nil
+	}
+	if other != nil && own.spec.Mirror != "" && own.spec.SourceTopicID == other.spec.SourceTopicID {
 		return nil
 	}
 	return admin.Errorf(admin.ErrRejected,

@@ -136,10 +136,18 @@ func matchesEntirely(re *regexp.Regexp, name string) bool {
 }
 
 func (s *selector) selectsTopic(name string) bool {
-	return topics.IsMirrored(name) &&
-		(s.topics == nil || matchesEntirely(s.topics, name)) && (s.exclude == nil || !matchesEntirely(s.exclude, name))
+	if !topics.IsMirrored(name) {
+		return false
+	}
+	if s.topics != nil && !matchesEntirely(s.topics, name) {
+		return false
+	}
+	return s.exclude == nil || !matchesEntirely(s.exclude, name)
 }
 
 func (s *selector) selectsGroup(name string) bool {
-	return admin.IsApplicationGroup(name) && (s.groups == nil || matchesEntirely(s.groups, name))
+	if !admin.IsApplicationGroup(name) {
+		return false
+	}
+	return s.groups == nil || matchesEntirely(s.groups, name)
 }

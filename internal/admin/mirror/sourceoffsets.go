@@ -116,7 +116,9 @@ func (oc *offsetCopier) markCopied(entries map[string]*sourceOffsets, topics map
 // hasCopied reports whether the offsets of e were copied in the current state of its topic t.
 func (oc *offsetCopier) hasCopied(e *sourceOffsets, t *topic) bool {
 	for p, offset := range e.Offsets {
-		if o, ok := oc.copied[e.Group][topicPartition{e.Topic, int32(p)}]; offset >= 0 && (!ok || o.offset != offset) {
+		o, ok := oc.copied[e.Group][topicPartition{e.Topic, int32(p)}]
+		isCopied := ok && o.offset == offset
+		if offset >= 0 && !isCopied {
 			return false
 		}
 	}
@@ -477,8 +479,11 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		if rejection != nil {
 			return rejection
 		}
-		if err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
+		if err != nil || r.dryRun {
 			return err
+		}
+		if len(plan.contended) > 0 && !r.force {
+			return nil
 		}
 		maps.Copy(rewound, plan.changes)
 		active, failed := r.local.commitOffsets(ctx, plan.changes)
@@ -489,10 +494,11 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		plan.changes = rewound
 		return firstError(failed)
 	})
+	ignoresFailure := r.force && ctx.Err() == nil
 	switch {
 	case rejection != nil:
 		return nil, rejection
-	case err != nil && (!r.force || ctx.Err() != nil):
+	case err != nil && !ignoresFailure:
 		return nil, fmt.Errorf("failed to move the groups back to the source's offsets: %w\n"+
 			"Run the command again; with --force it continues, and groups may skip records", err)
 	case err != nil:

@@ -267,7 +267,8 @@ func (s *syncer) hasUndiscoveredTopic(listing *snapshot) bool {
 	}
 	for name, t := range listing.topics {
 		known := planned.topics[name]
-		if (known == nil || known.id != t.id) && !t.internal && s.selector.selectsTopic(name) {
+		isNew := known == nil || known.id != t.id
+		if isNew && !t.internal && s.selector.selectsTopic(name) {
 			return true
 		}
 	}
@@ -330,7 +331,10 @@ func (s *syncer) runRound(ctx context.Context) error {
 	}
 	// Any topic may hold a group's output, so only the operator can let checkpoints continue without it.
 	topics := slices.DeleteFunc(local.mirrorTopics(s.name), func(t *topic) bool {
-		return !t.isActive() || !s.selector.selectsTopic(t.spec.SourceTopic) && reports.isUnavailable(t)
+		if !t.isActive() {
+			return true
+		}
+		return !s.selector.selectsTopic(t.spec.SourceTopic) && reports.isUnavailable(t)
 	})
 	s.deletions.observe(topics, reports, deleteDelay(s.def), time.Now())
 	s.state.noteForcedDeletions(topics, reports)
@@ -401,7 +405,8 @@ func (s *syncer) explainWait(
 		blockedBy = "the source to return its group offsets and high watermarks; check it with minikafka cluster health"
 	}
 	unavailable := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !reports.isUnavailable(t) })
-	if len(unavailable) == 0 || len(unavailable) == len(topics) || blockedBy == "" && !hasSourceFailed {
+	isBlocked := blockedBy != "" || hasSourceFailed
+	if !isBlocked || len(unavailable) == 0 || len(unavailable) == len(topics) {
 		return blockedBy
 	}
 	// The flag replaces the expression, so the command repeats the current one.
@@ -468,7 +473,8 @@ func (s *syncer) recordDivergence(ctx context.Context, topics []*topic, reports 
 }
 
 func maxOf(a, b *float64) *float64 {
-	if a == nil || b != nil && *b > *a {
+	isLarger := a != nil && b != nil && *b > *a
+	if a == nil || isLarger {
 		return b
 	}
 	return a
@@ -630,13 +636,14 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 		}
 		s.sample = Sample{Time: now.Truncate(sampleInterval), Lag: -1}
 	}
-	if !isDue && !last.Time.IsZero() &&
-		status.WatermarksTime.Equal(last.WatermarksTime) &&
-		slices.Equal(status.Errors, last.Errors) &&
-		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) && status.OmitsSchemas == last.OmitsSchemas &&
+	hasSameTopics := slices.Equal(status.UncopiedTopics, last.UncopiedTopics) &&
 		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&
-		slices.Equal(status.AbsentTopics, last.AbsentTopics) &&
-		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
+		slices.Equal(status.AbsentTopics, last.AbsentTopics)
+	hasSameProblems := hasSameTopics && slices.Equal(status.Errors, last.Errors) &&
+		status.OmitsSchemas == last.OmitsSchemas
+	isUnchanged := !last.Time.IsZero() && status.WatermarksTime.Equal(last.WatermarksTime) && hasSameProblems
+	isBlockerDue := status.BlockedBy != last.BlockedBy && now.Sub(last.Time) >= checkpointInterval
+	if !isDue && isUnchanged && !isBlockerDue {
 		return nil
 	}
 	status.Time = now

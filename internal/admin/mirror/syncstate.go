@@ -77,7 +77,8 @@ func (s *topicSelection) isWidenedBy(def *mirrorspec.Mirror) bool {
 		return false
 	}
 	excludesSame := s.Exclude == "" || def.Exclude == s.Exclude || strings.HasPrefix(def.Exclude, s.Exclude+"|")
-	return !excludesSame || s.Topics != "" && def.Topics != s.Topics
+	includesSame := s.Topics == "" || def.Topics == s.Topics
+	return !excludesSame || !includesSame
 }
 
 // copyID identifies one copy of a topic. It changes when the topic is recreated or recopied.

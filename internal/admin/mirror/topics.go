@@ -151,7 +151,8 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 	}
 	selected := slices.DeleteFunc(source.sortedTopics(), func(t *topic) bool {
 		if c := copies[t.name]; c != nil { // The leaders report a recreated source topic.
-			return c.spec.State.IsCopy() && (!c.isActive() || !c.isCopyOf(t))
+			isFollowing := c.isActive() && c.isCopyOf(t)
+			return c.spec.State.IsCopy() && !isFollowing
 		}
 		return t.internal || !l.selector.selectsTopic(t.name)
 	})
@@ -302,15 +303,16 @@ func (t *topic) allows(op kmsg.ACLOperation) bool {
 // a copy of a local topic, so that nothing is missing here.
 func (l *link) skips(t *topic, source, local *snapshot) (isSkipped bool, reason string) {
 	isPrefixedCopy := t.spec.Mirror != "" && t.spec.SourceTopic != t.name
+	isCopy := t.spec.State.IsCopy() || isPrefixedCopy
+	hasLocalOrigin := t.isCopyOf(local.topics[t.spec.SourceTopic])
 	switch {
 	case t.hasState(mirrorspec.Restoring):
 		return true, "it is being restored, and is copied once that is complete"
-	case t.isCopyOf(local.topics[t.spec.SourceTopic]) &&
-		(l.def.Prefix == "" || t.spec.State.IsCopy() || isPrefixedCopy):
+	case hasLocalOrigin && l.def.Prefix == "", hasLocalOrigin && isCopy:
 		return true, ""
 	case t.spec.State.IsCopy() && t.spec.SourceClusterID == local.clusterID:
 		return true, "it is a copy of a topic that was deleted in this cluster"
-	case l.def.Prefix != "" && (t.spec.State.IsCopy() || isPrefixedCopy):
+	case l.def.Prefix != "" && isCopy:
 		return true, "it is a copy, and a mirror with a prefix copies only the source's own topics"
 	case t.hasState(mirrorspec.Frozen) && local.topics[l.def.Prefix+t.name] == nil:
 		return true, "it is frozen for a switch-over, so another cluster may have newer records"
@@ -401,11 +403,13 @@ func configChanges(
 	for _, key := range slices.Sorted(maps.Keys(source.values)) {
 		value, isWanted := wanted[key]
 		_, isInvalid := errors.AsType[*config.Error](omitted[key])
-		switch current := local.overrides[key]; {
+		current := local.overrides[key]
+		isCurrent := current != nil && *current == value
+		switch {
 		case isInvalid:
 			invalid = append(invalid, omitted[key])
 		case current != nil && defaults.KeepsLocalOverride(key, *current, wanted):
-		case isWanted && (current == nil || *current != value):
+		case isWanted && !isCurrent:
 			changes[key] = &value
 		case !isWanted && current != nil:
 			changes[key] = nil

@@ -63,12 +63,14 @@ func (ct *checkpointTracker) advance(
 		if target == nil || target.watermarks[t.name] == nil {
 			target = ct.newest
 		}
+		hasReachedTarget := func() bool {
+			return target.watermarks[t.name] != nil &&
+				target.pending([]*topic{t}, reports, (*leaderReport).checkCopied) == ""
+		}
 		switch {
 		case isCovered(t):
 			included = append(included, t)
-		case !ct.joined[id] &&
-			(target.watermarks[t.name] == nil ||
-				target.pending([]*topic{t}, reports, (*leaderReport).checkCopied) != ""):
+		case !ct.joined[id] && !hasReachedTarget():
 			targets[id] = target
 		case ct.joined[id] || now.Sub(target.time) < maxJoinLag:
 			included, joined[id] = append(included, t), true

@@ -202,7 +202,11 @@ func (l *link) compareReplacedSources(ctx context.Context, topics []*topic) ([]D
 	}
 	replaced := slices.DeleteFunc(stopped, func(t *topic) bool {
 		s := remote.topics[t.spec.SourceTopic]
-		return s == nil || s.spec.State.IsCopy() && s.isCopyOf(t) || t.isComparableWith(s)
+		if s == nil {
+			return true
+		}
+		followsLocal := s.spec.State.IsCopy() && s.isCopyOf(t)
+		return followsLocal || t.isComparableWith(s)
 	})
 	if len(replaced) == 0 {
 		return nil, nil
@@ -456,7 +460,8 @@ func (c *comparison) firstDifferingBatch(ctx context.Context, end int64) (int64,
 		first := min(a.FirstOffset, b.FirstOffset)
 		offset = min(a.endOffset(), b.endOffset())
 		isDisjoint := max(a.FirstOffset, b.FirstOffset) >= offset
-		if first < end && (!isDisjoint || !isCompacted) && !c.mask.SameBatch(b.raw, a.raw) {
+		isSkipped := isDisjoint && isCompacted
+		if first < end && !isSkipped && !c.mask.SameBatch(b.raw, a.raw) {
 			return first, nil
 		}
 	}
@@ -553,7 +558,7 @@ func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []D
 		case exists && own.isShare != sourceGroups[group].isShare:
 			found = append(found, differencef(Unsafe,
 				"group %s has another type in this cluster, so its offsets cannot be copied; delete it here", group)...)
-		case ahead != nil && (hasMoved || !ahead.isActive()):
+		case ahead != nil && hasMoved, ahead != nil && !ahead.isActive():
 			found = append(found, differencef(Notice, "group %s has read further in topic %s than in its source",
 				group, ahead.name)...)
 		case ahead != nil:
@@ -620,10 +625,15 @@ func compareOffsets(local, source map[topicPartition]committedOffset, copies map
 		if t == nil {
 			continue
 		}
-		switch got, ok := local[topicPartition{t.name, tp.partition}]; {
-		case ok && got.position() > want.offset && (ahead == nil || t.isActive()):
+		got, ok := local[topicPartition{t.name, tp.partition}]
+		isAhead := ok && got.position() > want.offset
+		isBehind := !ok || got.offset < want.offset
+		replacesAhead := ahead == nil || t.isActive()
+		replacesBehind := behind == nil || t.isActive()
+		switch {
+		case isAhead && replacesAhead:
 			ahead = t
-		case (!ok || got.offset < want.offset) && (behind == nil || t.isActive()):
+		case isBehind && replacesBehind:
 			behind = t
 		}
 	}

@@ -102,7 +102,8 @@ func headerCondition(header string) func(*admin.Record) bool {
 	wantName, wantValue, hasValue := strings.Cut(header, "=")
 	return func(r *admin.Record) bool {
 		for name, value := range r.Headers {
-			if string(name) == wantName && (!hasValue || string(value) == wantValue) {
+			matchesValue := !hasValue || string(value) == wantValue
+			if string(name) == wantName && matchesValue {
 				return true
 			}
 		}
@@ -231,7 +232,8 @@ func jsonChild(doc json.RawMessage, name string) json.RawMessage {
 	open, _ := d.Token() // A nil token is rejected below.
 	index, err := strconv.Atoi(name)
 	isObject := open == json.Delim('{')
-	if !isObject && (open != json.Delim('[') || err != nil) {
+	isArrayIndex := open == json.Delim('[') && err == nil
+	if !isObject && !isArrayIndex {
 		return nil
 	}
 	var value json.RawMessage

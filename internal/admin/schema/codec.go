@@ -78,7 +78,10 @@ type missWindow struct {
 // allows reports whether id may be looked up. Registries issue IDs from 1, while those of random bytes are large,
 // so an ID below all that failed has a second allowance.
 func (w *missWindow) allows(id int) bool {
-	return w.count < maxMisses || id < w.lowestID && w.count < 2*maxMisses
+	if id < w.lowestID {
+		return w.count < 2*maxMisses
+	}
+	return w.count < maxMisses
 }
 
 // Decoder converts keys and values to JSON. It finds a schema by the ID in the record, so a record that was
@@ -167,10 +170,11 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	if header != nil {
 		data = slices.Concat(header, data)
 	}
+	hasIDHeader := len(header) > idBytes && header[0] == magicID
 	switch {
 	case len(header) > uuidBytes && header[0] == magicGUID:
 		key.guid, data = formatUUID(data[1:]), data[1+uuidBytes:]
-	case header != nil && (len(header) <= idBytes || header[0] != magicID):
+	case header != nil && !hasIDHeader:
 		return admin.Decoded{Err: errors.New("invalid schema ID header")}
 	case len(data) > idBytes && data[0] == magicID && int32(binary.BigEndian.Uint32(data[1:])) > 0:
 		key.id, data = int(binary.BigEndian.Uint32(data[1:])), data[1+idBytes:]
@@ -197,7 +201,10 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 
 // decodePrimitive decodes what Kafka's IntegerSerializer and LongSerializer write, and binary UUIDs.
 func decodePrimitive(key []byte) admin.Decoded {
-	isBinary := func(r rune) bool { return r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) }
+	isBinary := func(r rune) bool {
+		isUnprintable := unicode.IsControl(r) && !unicode.IsSpace(r)
+		return r == utf8.RuneError || isUnprintable
+	}
 	switch {
 	case len(key) > uuidBytes || !bytes.ContainsFunc(key, isBinary):
 	case len(key) == 4:
@@ -278,7 +285,10 @@ func (d *Decoder) store(key *schemaKey, entry *cacheEntry) {
 	evict(*key)
 	for other, old := range d.cache {
 		isFull := len(d.cache) >= maxCacheEntries
-		if !isFull && (entry.bytes == 0 || d.cacheBytes+entry.bytes <= d.Registry.budget.limits().cacheBytes) {
+		if !isFull && entry.bytes == 0 {
+			break
+		}
+		if !isFull && d.cacheBytes+entry.bytes <= d.Registry.budget.limits().cacheBytes {
 			break
 		}
 		if isFull || old.bytes > 0 {

@@ -68,8 +68,11 @@ func New(props properties.Properties) (*Client, error) {
 	}
 	if len(ssl) == 0 { // A connection through a proxy would ignore DialTLSContext.
 		transport.Proxy = http.ProxyFromEnvironment
-	} else if transport.DialTLSContext, err = ssl.TLSDialer(); err != nil {
-		return nil, fmt.Errorf("invalid %sssl.* properties: %w", PropertyPrefix, err)
+	} else {
+		transport.DialTLSContext, err = ssl.TLSDialer()
+		if err != nil {
+			return nil, fmt.Errorf("invalid %sssl.* properties: %w", PropertyPrefix, err)
+		}
 	}
 	return newClient(urls, "the schema registry at "+strings.Join(urls, ","), transport, auth...), nil
 }
@@ -124,7 +127,8 @@ func RedactURLs(list string) string {
 func IsSameURL(a, b string) bool {
 	x, _, errA := parseURLs(a)
 	y, _, errB := parseURLs(b)
-	return a == b || errA == nil && errB == nil && slices.Equal(x, y)
+	isEquivalent := errA == nil && errB == nil && slices.Equal(x, y)
+	return a == b || isEquivalent
 }
 
 // parseURLs returns the URLs in a comma-separated list without their credentials, which must be the same in
@@ -132,7 +136,8 @@ func IsSameURL(a, b string) bool {
 func parseURLs(list string) (urls []string, user *url.Userinfo, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		u, err := url.Parse(strings.TrimSpace(text))
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.RawQuery != "" {
+		isHTTP := err == nil && slices.Contains([]string{"http", "https"}, u.Scheme)
+		if !isHTTP || u.Hostname() == "" || u.RawQuery != "" {
 			return nil, nil, errors.New("invalid schema registry URL: must be http://HOST:PORT or https://HOST:PORT")
 		}
 		if len(urls) > 0 && u.User.String() != user.String() {

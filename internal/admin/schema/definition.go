@@ -197,7 +197,9 @@ func (c *Client) ParseNew(
 		return nil, admin.Errorf(admin.ErrRejected, "%v", strictErr)
 	}
 	options, err := c.Options(ctx, subject)
-	if isOn, isSet := options[validateNewSchemas].(bool); err == nil && (isOn || !isSet) {
+	isOn, isSet := options[validateNewSchemas].(bool)
+	validates := isOn || !isSet
+	if err == nil && validates {
 		return nil, admin.Errorf(admin.ErrRejected, "%v; to accept this schema, turn off the config %s: "+
 			"minikafka schema config %s --validate-new-schemas false", strictErr, validateNewSchemas,
 			admin.ShellQuote(subject))

@@ -255,7 +255,8 @@ func (p *Import) configChanges(scope string) fields {
 	for name, value := range p.source.configs[scope] {
 		want, current := canonicalJSON(value), canonicalJSON(p.destination.configs[scope][name])
 		// Some registries return every option that is off.
-		if want != "" && want != current && (want != "false" || current != "" || scope != Global) {
+		isDefaultOff := want == "false" && current == "" && scope == Global
+		if want != "" && want != current && !isDefaultOff {
 			changes[name] = value
 		}
 	}
@@ -315,7 +316,8 @@ func (p *Import) planVersion(ctx context.Context, v, sameID *Version) {
 		}
 		p.create = append(p.create, v)
 	}
-	if v.Deleted && (existing == nil || !existing.Deleted) {
+	isAlreadyDeleted := existing != nil && existing.Deleted
+	if v.Deleted && !isAlreadyDeleted {
 		p.softDelete = append(p.softDelete, v)
 	}
 }
@@ -334,7 +336,10 @@ func (p *Import) isSameSchema(ctx context.Context, a, b *Version) bool {
 	}
 	x, errX := p.source.resolver.Parse(ctx, a)
 	y, errY := p.destination.resolver.Parse(ctx, b)
-	return errX == nil && errY == nil && (x.Key() == y.Key() || x.Normalized() == y.Normalized())
+	if errX != nil || errY != nil {
+		return false
+	}
+	return x.Key() == y.Key() || x.Normalized() == y.Normalized()
 }
 
 // Run executes the plan and then verifies the destination, which is in the mode IMPORT meanwhile.
@@ -449,7 +454,8 @@ func (p *Import) setModes(ctx context.Context, previous, modes map[string]string
 	ctx = context.WithoutCancel(ctx)
 	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(modes))) {
 		mode := modes[scope]
-		if mode == previous[scope] && (!entered[scope] || mode == Importing) {
+		mustLeaveImport := entered[scope] && mode != Importing
+		if mode == previous[scope] && !mustLeaveImport {
 			continue
 		}
 		err := retry(ctx, func(ctx context.Context) error { return p.to.Set(ctx, Mode(), scope, mode, true) })

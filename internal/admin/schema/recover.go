@@ -104,7 +104,10 @@ func (inv *inventory) forRecovery(destination *inventory) *inventory {
 	result.isRecovery, result.configs[Global] = true, nil
 	for _, v := range destination.sorted() {
 		owners[v.contextID()] = v
-		if own := inv.versions[v.Name()]; own != nil && (own.ID != v.ID || v.Deleted && !own.Deleted) {
+		own := inv.versions[v.Name()]
+		hasOtherID := own != nil && own.ID != v.ID
+		isDeletedOnlyThere := own != nil && v.Deleted && !own.Deleted
+		if hasOtherID || isDeletedOnlyThere {
 			hasDiverged[v.Subject] = true
 		}
 	}

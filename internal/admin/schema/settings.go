@@ -66,7 +66,8 @@ func Mode() Setting {
 // Parse returns the valid value that equals text, ignoring case and the difference between '-' and '_'.
 // An Option may also be empty, which makes Set remove it.
 func (s Setting) Parse(text string) (string, error) {
-	if s.Values == nil || s.isOption && text == "" {
+	removesOption := s.isOption && text == ""
+	if s.Values == nil || removesOption {
 		return text, nil
 	}
 	for _, value := range s.Values {
@@ -118,7 +119,8 @@ func (c *Client) readOwn(ctx context.Context, s Setting, scope string) (value st
 // that equals the enclosing scope's counts as inherited.
 func (c *Client) Effective(ctx context.Context, s Setting, scope string) (value string, inherited bool, err error) {
 	value, hasOthers, err := c.readOwn(ctx, s, scope)
-	if err != nil || scope == Global || value != "" && !hasOthers {
+	isOwn := value != "" && !hasOthers
+	if err != nil || scope == Global || isOwn {
 		return value, false, err
 	}
 	if value != "" {

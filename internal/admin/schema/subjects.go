@@ -155,7 +155,8 @@ func (c *Client) addSubjects(ctx context.Context, all map[string]bool, prefix st
 			all[subject] = true
 		}
 		// A registry that ignores the offset repeats the first page.
-		if len(page) < minPagedSubjects || offset > 0 && len(all) == known {
+		isRepeated := offset > 0 && len(all) == known
+		if len(page) < minPagedSubjects || isRepeated {
 			return nil
 		}
 		offset += len(page)

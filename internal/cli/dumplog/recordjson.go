@@ -78,7 +78,8 @@ func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (
 	recordType := uint16(r.readUint(2))
 	keySchema := s.keys[coordinatorRecordType{coordinator, recordType}]
 	valueSchema := s.values[coordinatorRecordType{coordinator, recordType}]
-	if r.err == nil && (keySchema == nil || valueSchema == nil) {
+	isKnownType := keySchema != nil && valueSchema != nil
+	if r.err == nil && !isKnownType {
 		return "", "", fmt.Errorf("%w %d", errUnknownType, recordType)
 	}
 	if r.err != nil {
@@ -349,7 +350,9 @@ func (r *recordReader) readString(f *schemadef.Field) string {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	s := string(r.readBytes(n))
-	r.consumer = r.consumer || f.Name == "protocol_type" && s == "consumer"
+	if f.Name == "protocol_type" && s == "consumer" {
+		r.consumer = true
+	}
 	if err := e.Encode(s); err != nil {
 		r.err = err
 	}

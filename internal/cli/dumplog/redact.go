@@ -40,7 +40,10 @@ func (r *redactor) filter(field, value string) string {
 // hasSecrets reports whether a record value is a metadata record with secrets, which would
 // otherwise be printed as raw bytes when no decoder is selected.
 func (s *recordSchemas) hasSecrets(value []byte) bool {
-	if len(value) < 2 || int16(value[1]) != metadata.KeyConfig && int16(value[1]) != metadata.KeyUserScramCredential {
+	if len(value) < 2 {
+		return false
+	}
+	if key := int16(value[1]); key != metadata.KeyConfig && key != metadata.KeyUserScramCredential {
 		return false
 	}
 	r := recordReader{b: value, redactor: new(redactor)}

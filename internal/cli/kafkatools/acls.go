@@ -91,6 +91,8 @@ func validateACLsFlags(l *commandLine) error {
 		l.rejectConflicts("consumer", "operation", "deny-principal", "deny-host")); err != nil {
 		return err
 	}
+	hasStrayProducerFlag := !l.hasFlag("producer") && l.countFlags("cluster", "transactional-id") > 0
+	fitsConsumer := l.countFlags("topic", "group") >= 2 && !hasStrayProducerFlag
 	switch {
 	case l.hasFlag("principal") && !l.hasFlag("list"):
 		return l.usageErrorf("The --principal option is only available if --list is set")
@@ -98,9 +100,7 @@ func validateACLsFlags(l *commandLine) error {
 		return l.usageErrorf("With --producer you must specify a --topic")
 	case l.hasFlag("idempotent") && !l.hasFlag("producer"):
 		return l.usageErrorf("The --idempotent option is only available if --producer is set")
-	case l.hasFlag("consumer") &&
-		(l.countFlags("topic", "group") < 2 ||
-			!l.hasFlag("producer") && l.countFlags("cluster", "transactional-id") > 0):
+	case l.hasFlag("consumer") && !fitsConsumer:
 		return l.usageErrorf("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
 	return nil
@@ -183,7 +183,8 @@ func (l *commandLine) resourcePatterns() []resourcePattern {
 			list = append(list, resourcePattern{option.kind, strings.TrimSpace(name), pattern})
 		}
 	}
-	if l.hasFlag("idempotent") || l.hasFlag("cluster") && pattern == kmsg.ACLResourcePatternTypeLiteral {
+	namesCluster := l.hasFlag("cluster") && pattern == kmsg.ACLResourcePatternTypeLiteral
+	if l.hasFlag("idempotent") || namesCluster {
 		list = append(list, resourcePattern{
 			kmsg.ACLResourceTypeCluster, clusterResourceName, kmsg.ACLResourcePatternTypeLiteral,
 		})

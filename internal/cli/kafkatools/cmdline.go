@@ -153,7 +153,10 @@ func addOptionalArgFlag(flags *pflag.FlagSet, name, description string) {
 // hasFlag reports whether a flag is set. A boolean flag given as --name=false counts as unset.
 func (l *commandLine) hasFlag(name string) bool {
 	flag := l.flags.Lookup(name)
-	return flag != nil && flag.Changed && (flag.Value.Type() != "bool" || flag.Value.String() == "true")
+	if flag == nil || !flag.Changed {
+		return false
+	}
+	return flag.Value.Type() != "bool" || flag.Value.String() == "true"
 }
 
 // stringFlag returns a flag's value as a string, or its default if the flag is not set.

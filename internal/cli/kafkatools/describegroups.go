@@ -255,7 +255,9 @@ func (g *consumerGroup) printMembers(l *commandLine) {
 			l.printf("\n")
 		}
 		for column, field := range row {
-			if column == 2 && !static || column > 5 && !l.hasFlag("verbose") {
+			omitsInstanceID := column == 2 && !static
+			omitsDetail := column > 5 && !l.hasFlag("verbose")
+			if omitsInstanceID || omitsDetail {
 				continue
 			}
 			l.printf("%-*s ", widths[column], field)

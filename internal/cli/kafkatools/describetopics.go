@@ -59,7 +59,8 @@ func topicsToDescribe(l *commandLine, a *adminClient) ([]string, error) {
 		return nil, err
 	}
 	for _, t := range topics {
-		if formatUUID(t.TopicID) == l.stringFlag("topic-id") && (!t.IsInternal || !l.hasFlag("exclude-internal")) {
+		isExcluded := t.IsInternal && l.hasFlag("exclude-internal")
+		if formatUUID(t.TopicID) == l.stringFlag("topic-id") && !isExcluded {
 			return []string{*t.Topic}, nil
 		}
 	}
@@ -155,7 +156,8 @@ func (d topicDetails) printTopic(l *commandLine, t kmsg.DescribeTopicPartitionsR
 	}
 	filtered := l.countFlags("under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions",
 		"at-min-isr-partitions") > 0
-	if !filtered && (!l.hasFlag("topics-with-overrides") || len(overrides) > 0) {
+	lacksOverrides := l.hasFlag("topics-with-overrides") && len(overrides) == 0
+	if !filtered && !lacksOverrides {
 		l.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
 			*t.Topic, formatUUID(t.TopicID), len(t.Partitions), d.replicationFactor(*t.Topic, t.Partitions[0]),
 			strings.Join(overrides, ","))
@@ -163,12 +165,19 @@ func (d topicDetails) printTopic(l *commandLine, t kmsg.DescribeTopicPartitionsR
 	if l.hasFlag("topics-with-overrides") {
 		return
 	}
+	matchesFilter := func(p kmsg.DescribeTopicPartitionsResponseTopicPartition) bool {
+		isUnderMinISR := p.LeaderID < 0 || len(p.ISR) < minISR
+		switch {
+		case l.hasFlag("under-replicated-partitions") && d.replicationFactor(*t.Topic, p) > len(p.ISR),
+			l.hasFlag("unavailable-partitions") && !slices.Contains(d.liveBrokers, p.LeaderID),
+			l.hasFlag("under-min-isr-partitions") && isUnderMinISR,
+			l.hasFlag("at-min-isr-partitions") && len(p.ISR) == minISR:
+			return true
+		}
+		return false
+	}
 	for _, p := range t.Partitions {
-		if !filtered ||
-			l.hasFlag("under-replicated-partitions") && d.replicationFactor(*t.Topic, p) > len(p.ISR) ||
-			l.hasFlag("unavailable-partitions") && !slices.Contains(d.liveBrokers, p.LeaderID) ||
-			l.hasFlag("under-min-isr-partitions") && (p.LeaderID < 0 || len(p.ISR) < minISR) ||
-			l.hasFlag("at-min-isr-partitions") && len(p.ISR) == minISR {
+		if !filtered || matchesFilter(p) {
 			d.printPartition(l, *t.Topic, p)
 		}
 	}

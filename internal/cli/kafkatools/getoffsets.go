@@ -74,7 +74,8 @@ func getOffsets(l *commandLine) error {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			tp := (topicPartition{*t.Topic, p.Partition})
-			if matches(tp) && (!t.IsInternal || !l.hasFlag("exclude-internal-topics")) {
+			isExcluded := t.IsInternal && l.hasFlag("exclude-internal-topics")
+			if matches(tp) && !isExcluded {
 				partitions = append(partitions, tp)
 			}
 		}
@@ -178,7 +179,8 @@ func partitionFilter(l *commandLine) (func(topicPartition) bool, error) {
 		wanted = append(wanted, int32(n))
 	}
 	return func(p topicPartition) bool {
-		return topics.MatchString(p.topic) && (len(wanted) == 0 || slices.Contains(wanted, p.id))
+		isWanted := len(wanted) == 0 || slices.Contains(wanted, p.id)
+		return topics.MatchString(p.topic) && isWanted
 	}, nil
 }
 

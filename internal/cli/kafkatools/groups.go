@@ -59,13 +59,15 @@ func listAllGroups(l *commandLine, a *adminClient) error {
 	width := 20
 	for _, g := range resp.Groups {
 		kind := strings.ToLower(g.GroupType)
-		isConsumerGroup := kind == "consumer" ||
-			kind == "classic" && (g.ProtocolType == "consumer" || g.ProtocolType == "")
-		if l.hasFlag("group-type") && kind != strings.ToLower(l.stringFlag("group-type")) ||
-			l.hasFlag("protocol") && g.ProtocolType != l.stringFlag("protocol") ||
-			l.hasFlag("consumer") && !isConsumerGroup ||
-			l.hasFlag("share") && kind != "share" ||
-			l.hasFlag("streams") && kind != "streams" {
+		hasConsumerProtocol := g.ProtocolType == "consumer" || g.ProtocolType == ""
+		isClassicConsumerGroup := kind == "classic" && hasConsumerProtocol
+		isConsumerGroup := kind == "consumer" || isClassicConsumerGroup
+		switch {
+		case l.hasFlag("group-type") && kind != strings.ToLower(l.stringFlag("group-type")),
+			l.hasFlag("protocol") && g.ProtocolType != l.stringFlag("protocol"),
+			l.hasFlag("consumer") && !isConsumerGroup,
+			l.hasFlag("share") && kind != "share",
+			l.hasFlag("streams") && kind != "streams":
 			continue
 		}
 		row := []string{g.Group, capitalize(g.GroupType), g.ProtocolType}

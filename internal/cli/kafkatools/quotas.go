@@ -73,7 +73,11 @@ func describeQuotas(l *commandLine, a *adminClient, entities []configEntity) err
 		}
 		l.printf("Quota configs for %s are %s\n", strings.Join(entityLabels, ", "), strings.Join(quotaValues, ", "))
 	}
-	if slices.ContainsFunc(entities, func(e configEntity) bool { return e.kind != "users" || e.name == "" && !e.all }) {
+	lacksCredentials := func(e configEntity) bool {
+		isDefault := e.name == "" && !e.all
+		return e.kind != "users" || isDefault
+	}
+	if slices.ContainsFunc(entities, lacksCredentials) {
 		return nil
 	}
 	return describeScram(l, a, entities[0])

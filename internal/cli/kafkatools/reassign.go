@@ -389,7 +389,8 @@ func (l *commandLine) startLogDirMoves(a *adminClient, targetDirs map[partitionR
 				targetDirs[r], r.topic, r.id, r.broker)
 			delete(targetDirs, r)
 		}
-		if len(targetDirs) > 0 && (time.Now().After(deadline) || !waitBackoff(a.ctx)) {
+		mayRetry := len(targetDirs) > 0 && !time.Now().After(deadline) && waitBackoff(a.ctx)
+		if len(targetDirs) > 0 && !mayRetry {
 			return fmt.Errorf("Timed out before log directory move%s could be started for: %s",
 				pluralSuffix(len(targetDirs)), joinWithCommas(sortedReplicas(targetDirs)))
 		}

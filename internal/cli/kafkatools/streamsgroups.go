@@ -61,6 +61,7 @@ func validateStreamsGroupsFlags(l *commandLine) error {
 		}
 	}
 	topics := l.countFlags("input-topic", "all-input-topics")
+	hasGroupAndTopics := topics > 0 && len(l.stringsFlag("group")) == 1
 	switch {
 	case l.countFlags("list", "describe", "delete", "reset-offsets", "delete-offsets") != 1:
 		return l.usageErrorf("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.")
@@ -71,7 +72,7 @@ func validateStreamsGroupsFlags(l *commandLine) error {
 		return l.usageErrorf("Option [describe] does not take a value for [state]")
 	case l.hasFlag("delete") && topics > 0:
 		return l.usageErrorf("Kafka Streams does not support topic-specific offset deletion from a streams group.")
-	case l.hasFlag("delete-offsets") && (topics == 0 || len(l.stringsFlag("group")) != 1):
+	case l.hasFlag("delete-offsets") && !hasGroupAndTopics:
 		return l.usageErrorf(
 			"Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]")
 	}

@@ -65,7 +65,10 @@ func argparseFlagError(cmd *cobra.Command, err error) error {
 // omitsUsage reports whether cmd belongs to kafka-features, which prints no usage line with its
 // errors.
 func omitsUsage(cmd *cobra.Command) bool {
-	return cmd.Annotations["terse"] != "" || cmd.HasParent() && omitsUsage(cmd.Parent())
+	if cmd.Annotations["terse"] != "" {
+		return true
+	}
+	return cmd.HasParent() && omitsUsage(cmd.Parent())
 }
 
 // argparseUsageError formats a command-line error as argparse4j does.

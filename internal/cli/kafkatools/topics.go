@@ -119,9 +119,12 @@ func validateTopicsFlags(l *commandLine) error {
 
 func createTopic(l *commandLine, a *adminClient) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = l.stringFlag("topic"), int32(l.intFlag("partitions")),
-		int16(l.intFlag("replication-factor"))
-	if n := l.intFlag("replication-factor"); l.hasFlag("replication-factor") && (n < 1 || n > 32767) {
+	factor := l.intFlag("replication-factor")
+	topic.Topic = l.stringFlag("topic")
+	topic.NumPartitions = int32(l.intFlag("partitions"))
+	topic.ReplicationFactor = int16(factor)
+	isValidFactor := factor >= 1 && factor <= 32767
+	if l.hasFlag("replication-factor") && !isValidFactor {
 		return errors.New("The replication factor must be between 1 and 32767 inclusive")
 	}
 	if l.hasFlag("partitions") && l.intFlag("partitions") < 1 {
@@ -231,7 +234,8 @@ func selectedTopics(l *commandLine, a *adminClient, allowEmpty bool) ([]kmsg.Met
 		return nil, err
 	}
 	chosen := slices.DeleteFunc(all, func(t kmsg.MetadataResponseTopic) bool {
-		return !pattern.MatchString(*t.Topic) || t.IsInternal && l.hasFlag("exclude-internal")
+		isExcluded := t.IsInternal && l.hasFlag("exclude-internal")
+		return !pattern.MatchString(*t.Topic) || isExcluded
 	})
 	if len(chosen) == 0 && l.stringFlag("topic") != "" && !allowEmpty {
 		return nil, fmt.Errorf("Topic '%s' does not exist as expected", l.stringFlag("topic"))

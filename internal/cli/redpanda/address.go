@@ -82,7 +82,8 @@ func parseAddress(entry any, defaultPort string) (a address, err error) {
 		return a, securityError(a.name + "://")
 	}
 	_, err = strconv.ParseUint(a.port, 10, 16)
-	if err != nil || strings.Contains(a.host, ":") && net.ParseIP(a.host) == nil {
+	isInvalidIPv6 := strings.Contains(a.host, ":") && net.ParseIP(a.host) == nil
+	if err != nil || isInvalidIPv6 {
 		return a, fmt.Errorf("invalid address %v: must be [name://]host[:port]", entry)
 	}
 	if net.ParseIP(a.host).IsUnspecified() {

@@ -101,16 +101,17 @@ func splitWords(items []string) (words []string) {
 func (r Rpk) Run(ctx context.Context, commandLine []string) error {
 	words := splitWords(commandLine)
 	isBareStart := slices.Equal(words, []string{"start"})
-	for len(words) > 0 && (words[0] == "rpk" || words[0] == "redpanda") {
+	startsWith := func(choices ...string) bool { return len(words) > 0 && slices.Contains(choices, words[0]) }
+	for startsWith("rpk", "redpanda") {
 		words = words[1:]
 	}
 	switch {
 	case isBareStart: // This is also the command of Debezium's image.
 		return r.Start(r.Environ)
-	case len(words) > 0 && (words[0] == "start" || words[0] == "--redpanda-cfg"):
+	case startsWith("start", "--redpanda-cfg"):
 		words = slices.DeleteFunc(words, func(word string) bool { return word == "start" })
 		return r.Start(append(slices.Clone(r.Environ), ArgsEnv+"="+strings.Join(words, "\n")))
-	case len(words) == 1 && (words[0] == "version" || words[0] == "--version"):
+	case len(words) == 1 && startsWith("version", "--version"):
 		_, err := fmt.Fprintln(r.Out, "minikafka", r.Version)
 		return err
 	}
@@ -306,7 +307,8 @@ func clusterHealth(s *session, flags *pflag.FlagSet) func(context.Context, []str
 				previous = current
 				s.printOverview(o)
 			}
-			if o.IsHealthy && (*untilHealthy || !*watch) {
+			stopsIfHealthy := *untilHealthy || !*watch
+			if o.IsHealthy && stopsIfHealthy {
 				return nil
 			}
 			if !*untilHealthy && !*watch {

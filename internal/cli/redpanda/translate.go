@@ -315,8 +315,10 @@ func (n *Node) translateReplication(seeds, internalFactor int) {
 // that the other omits. The only seed may also be a loopback address, which no other node can have.
 func isSameNode(seed, self address, seeds int) bool {
 	a, b := strings.ToLower(seed.host)+".", strings.ToLower(self.host)+"."
-	isLocal := seeds == 1 && (seed.host == "" || seed.isLoopback())
-	return seed.port == self.port && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a) || isLocal)
+	isLocal := seed.host == "" || seed.isLoopback()
+	isOnlyLocalSeed := seeds == 1 && isLocal
+	isSameHost := strings.HasPrefix(a, b) || strings.HasPrefix(b, a) || isOnlyLocalSeed
+	return seed.port == self.port && isSameHost
 }
 
 // formatVoters returns controller.quorum.voters for seeds with consecutive node IDs.

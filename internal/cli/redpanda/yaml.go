@@ -41,7 +41,9 @@ func decodeYAML(text []byte) (value any, _ error) {
 func checkKeys(node *yaml.Node) error {
 	for i, child := range node.Content {
 		isKey := node.Kind == yaml.MappingNode && i%2 == 0
-		isName := child.Kind == yaml.ScalarNode && (child.ShortTag() == "!!str" || child.ShortTag() == "!!merge")
+		isString := child.Kind == yaml.ScalarNode && child.ShortTag() == "!!str"
+		isMerge := child.Kind == yaml.ScalarNode && child.ShortTag() == "!!merge"
+		isName := isString || isMerge
 		if isKey && !isName {
 			return fmt.Errorf("the key on line %d is not a string; replace it with the name of a setting", child.Line)
 		}

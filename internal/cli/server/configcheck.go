@@ -96,7 +96,8 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 func ineffectiveSettings(findings []config.Finding, strict bool) (names []string) {
 	for _, f := range findings {
 		isTypo := f.Support == config.Unknown && config.Suggest(f.Name) != ""
-		if isTypo || strict && f.Support != config.Irrelevant && !f.IsAcknowledged() {
+		failsStrictCheck := strict && f.Support != config.Irrelevant && !f.IsAcknowledged()
+		if isTypo || failsStrictCheck {
 			names = append(names, f.Name)
 		}
 	}

@@ -64,8 +64,9 @@ func fallbackDataDirs() [][]string {
 // it returns the first fallback directory that is formatted or, unless the user also mounted
 // defaultDir, on a volume. Otherwise it returns defaultDir.
 func findFallbackDataDir(defaultDir string, fallbacks [][]string, mounts []mount) (dir string, found bool) {
-	if entries, err := os.ReadDir(defaultDir); err != nil && !errors.Is(err, fs.ErrNotExist) ||
-		slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
+	entries, err := os.ReadDir(defaultDir)
+	isUnreadable := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if isUnreadable || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
 		return defaultDir, false
 	}
 	for _, paths := range fallbacks {

@@ -78,8 +78,11 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 				return err
 			}
 			defer finish()
-		} else if s.inContainer = runsInImage(); s.inContainer && !s.flags.Changed("data-dir") {
-			s.dataDir = containerDataDir
+		} else {
+			s.inContainer = runsInImage()
+			if s.inContainer && !s.flags.Changed("data-dir") {
+				s.dataDir = containerDataDir
+			}
 		}
 		base, err := s.readBaseConfig()
 		if err != nil {

@@ -223,7 +223,8 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 	mux.HandleFunc("POST /nodes/{id}/{action}", func(w http.ResponseWriter, r *http.Request) {
 		id, _ := strconv.Atoi(r.PathValue("id"))
 		action := r.PathValue("action")
-		if id < 1 || id > len(c.nodes) || action != "start" && action != "stop" {
+		isKnownAction := action == "start" || action == "stop"
+		if id < 1 || id > len(c.nodes) || !isKnownAction {
 			http.Error(
 				w,
 				fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c.nodes)),

@@ -54,7 +54,8 @@ func storedNodes(dataDir string) int {
 // chooseLayout completes dataDir, nodes and hasNodeDirs from the existing data. A single node stores its logs
 // in the data directory, and each of several nodes in a subdirectory. It fails if the flags would hide data.
 func (s *devFlags) chooseLayout(base *config.Values) error {
-	if s.flags.Changed("nodes") && (s.nodes < 1 || s.nodes > maxDevNodes) {
+	isValidCount := s.nodes >= 1 && s.nodes <= maxDevNodes
+	if s.flags.Changed("nodes") && !isValidCount {
 		return fmt.Errorf("invalid --nodes %d: must be from 1 to %d", s.nodes, maxDevNodes)
 	}
 	defaults := config.DevDefaults(s.dataDir)
@@ -92,7 +93,8 @@ func (s *devFlags) checkStoredNodes(stored int) error {
   minikafka dev --data-dir %[2]q`, s.dataDir, separate)
 	}
 	changesQuorum := stored > 0 && devVoterCount(stored) != devVoterCount(s.nodes)
-	if isSingle && s.nodes > 1 || changesQuorum || s.nodes < stored {
+	growsSingleNode := isSingle && s.nodes > 1
+	if growsSingleNode || changesQuorum || s.nodes < stored {
 		return fmt.Errorf(`--nodes %[1]d does not fit the %[2]d-node cluster in %[3]s.
 To serve that data, remove --nodes. To start another cluster, add --data-dir %[4]q`,
 			s.nodes, max(stored, 1), s.dataDir, separate)

@@ -196,7 +196,8 @@ func (s *devFlags) reserveHTTPAddresses(ports *portReservations, base *config.Va
 			!s.flags.Changed("schema-registry-port"))
 	}
 	isExplicit := s.flags.Changed("control-port")
-	if err != nil || s.http == "none" && !isExplicit {
+	isDisabled := s.http == "none" && !isExplicit
+	if err != nil || isDisabled {
 		return err
 	}
 	a.control, err = ports.reserveList(localhostAddress(s.controlPort), 0, !isExplicit)

@@ -72,10 +72,12 @@ func (o deploymentOptions) check(kind string) error {
 			"invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority",
 			o.nodes)
 	}
-	if err := checkSecurityFlags(kind); err != nil && (o.tls || o.sasl) {
+	hasSecurityFlag := o.tls || o.sasl
+	if err := checkSecurityFlags(kind); err != nil && hasSecurityFlag {
 		return err
 	}
-	if o.autoscale != "" && (kind != "k8s" || o.nodes == 1) {
+	canAutoscale := kind == "k8s" && o.nodes != 1
+	if o.autoscale != "" && !canAutoscale {
 		return errors.New("--autoscale applies only to k8s with --nodes 3 or 5")
 	}
 	if o.registry && o.sasl && !o.tls {

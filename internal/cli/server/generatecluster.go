@@ -25,7 +25,8 @@ func (f *hostFlags) register(flags *pflag.FlagSet) {
 // render returns the systemd unit or server.properties of a cluster of combined nodes. It returns
 // "" for a single node and for other kinds of file.
 func (f *hostFlags) render(kind string, nodes int) (string, error) {
-	if nodes == 1 || kind != "systemd" && kind != "properties" {
+	isHostFile := kind == "systemd" || kind == "properties"
+	if nodes == 1 || !isHostFile {
 		if len(f.hosts) > 0 || f.nodeID != 1 {
 			return "", fmt.Errorf(
 				"--hosts and --node-id do not apply to %s with --nodes %d: use properties or systemd with --nodes 3 or 5",
@@ -38,7 +39,8 @@ func (f *hostFlags) render(kind string, nodes int) (string, error) {
 		hosts = append(hosts, "kafka"+strconv.Itoa(i))
 	}
 	invalid := func(host string) bool {
-		return host == "" || net.ParseIP(host) == nil && strings.ContainsAny(host, ":/@ \t\r\n")
+		hasInvalidCharacter := net.ParseIP(host) == nil && strings.ContainsAny(host, ":/@ \t\r\n")
+		return host == "" || hasInvalidCharacter
 	}
 	switch distinct := slices.Compact(slices.Sorted(slices.Values(hosts))); {
 	case len(hosts) != nodes || len(distinct) != nodes || slices.ContainsFunc(hosts, invalid):

@@ -248,7 +248,8 @@ func probeListener(ctx context.Context, l config.Listener) error {
 		return nil
 	}
 	// The broker closes the connection after the alert, so the request may fail with a reset instead.
-	if certificateRequested && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+	wasReset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if certificateRequested && wasReset {
 		return nil
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(err, syscall.ECONNREFUSED) {

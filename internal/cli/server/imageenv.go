@@ -212,8 +212,9 @@ func (e *imageEnv) translateDebeziumNode() {
 	}
 	e.setDefault("process.roles", strings.Replace(cmp.Or(role, "combined"), "combined", "broker,controller", 1))
 	e.setDefault("controller.listener.names", "CONTROLLER")
-	if advertised := e.get("advertised.listeners"); len(splitList(advertised)) <= 1 &&
-		(advertised == "" || strings.HasPrefix(advertised, "PLAINTEXT://")) {
+	advertised := e.get("advertised.listeners")
+	isPlaintext := advertised == "" || strings.HasPrefix(advertised, "PLAINTEXT://")
+	if len(splitList(advertised)) <= 1 && isPlaintext {
 		e.setDefault("listeners", map[string]string{
 			"broker,controller": "PLAINTEXT://:9092,CONTROLLER://:9093", "controller": "CONTROLLER://:9093",
 		}[e.get("process.roles")])

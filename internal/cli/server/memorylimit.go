@@ -57,7 +57,9 @@ func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 		// path.
 		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
 			name := path.Join(mountPoint, group, file)
-			if n := readCgroupLimit(root, name); n > 0 && (limit == 0 || n < limit) {
+			n := readCgroupLimit(root, name)
+			isLowest := limit == 0 || n < limit
+			if n > 0 && isLowest {
 				limit, source = n, "/"+name
 			}
 			if group == "/" {

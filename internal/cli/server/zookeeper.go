@@ -94,7 +94,9 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 			if conflicts == zooKeeperConflictPolls {
 				return err
 			}
-		} else if err == nil || conflicts == 0 && !time.Now().Before(deadline) {
+		} else if err == nil {
+			return nil
+		} else if conflicts == 0 && !time.Now().Before(deadline) {
 			return err
 		}
 		if !kclient.Sleep(ctx, zooKeeperPollInterval) {

@@ -140,7 +140,11 @@ func (s *Session) Decode(resp *kmsg.FetchResponse) {
 		return
 	}
 	s.id = resp.SessionID
-	if s.id == 0 || wasIncremental && !s.appendOmitted(resp) {
+	if s.id == 0 {
+		s.Reset()
+		return
+	}
+	if wasIncremental && !s.appendOmitted(resp) {
 		s.Reset()
 		return
 	}

@@ -23,8 +23,8 @@ func (p Properties) MirrorSecret() (*mirrorspec.Secret, error) {
 			p["security.protocol"])
 	}
 	if strings.HasSuffix(protocol, "SSL") {
-		if p["ssl.cipher.suites"] != "" ||
-			p["ssl.enabled.protocols"] != "" && !strings.Contains(p["ssl.enabled.protocols"], "TLSv1.2") {
+		excludesTLS12 := p["ssl.enabled.protocols"] != "" && !strings.Contains(p["ssl.enabled.protocols"], "TLSv1.2")
+		if p["ssl.cipher.suites"] != "" || excludesTLS12 {
 			return nil, errors.New("a mirror uses TLS 1.2 or 1.3 with the default cipher suites; remove ssl.cipher.suites and ssl.enabled.protocols")
 		}
 		v := config.New(p)

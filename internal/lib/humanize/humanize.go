@@ -66,7 +66,9 @@ func JavaFloat(x float64, bits int) string {
 		return "-Infinity"
 	}
 	format := byte('E')
-	if abs := math.Abs(x); abs == 0 || abs >= 1e-3 && abs < 1e7 {
+	abs := math.Abs(x)
+	isInPlainRange := abs >= 1e-3 && abs < 1e7
+	if abs == 0 || isInPlainRange {
 		format = 'f'
 	}
 	mantissa, exponent, hasExponent := strings.Cut(strconv.FormatFloat(x, format, -1, bits), "E")

@@ -38,7 +38,8 @@ func logicalLines(text string) (lines []string) {
 	joined, continued := "", false
 	for natural := range strings.SplitSeq(text, "\n") {
 		natural = strings.TrimLeft(natural, propertyWhitespace)
-		if !continued && (natural == "" || natural[0] == '#' || natural[0] == '!') {
+		isBlankOrComment := natural == "" || natural[0] == '#' || natural[0] == '!'
+		if !continued && isBlankOrComment {
 			continue
 		}
 		trimmed := strings.TrimRight(natural, `\`)
@@ -68,7 +69,7 @@ func splitProperty(line string) (key, value string) {
 	}
 	end = min(end, len(line))
 	rest := strings.TrimLeft(line[end:], propertyWhitespace)
-	if rest != "" && (rest[0] == '=' || rest[0] == ':') {
+	if strings.HasPrefix(rest, "=") || strings.HasPrefix(rest, ":") {
 		rest = strings.TrimLeft(rest[1:], propertyWhitespace)
 	}
 	return line[:end], rest

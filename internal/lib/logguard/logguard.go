@@ -118,8 +118,11 @@ func sanitize(text string, limit int) string {
 // escape sequences, so that the text cannot control a terminal. The characters in keep are retained.
 func Escape(text, keep string) string {
 	unsafe := func(r rune) bool {
-		return r == utf8.RuneError ||
-			(unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(keep, r)
+		if r == utf8.RuneError {
+			return true
+		}
+		isControl := unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
+		return isControl && !strings.ContainsRune(keep, r)
 	}
 	var b strings.Builder
 	for {

@@ -90,5 +90,6 @@ func keepIfOnlyAddress(listen ListenFunc, bound net.Listener, other string, err 
 // IsAddrInUse reports whether err means that another socket holds the address.
 func IsAddrInUse(err error) bool {
 	const wsaeaddrinuse = syscall.Errno(10048) // On Windows, syscall.EADDRINUSE matches no real error.
-	return errors.Is(err, syscall.EADDRINUSE) || runtime.GOOS == "windows" && errors.Is(err, wsaeaddrinuse)
+	isWindowsError := runtime.GOOS == "windows" && errors.Is(err, wsaeaddrinuse)
+	return errors.Is(err, syscall.EADDRINUSE) || isWindowsError
 }

@@ -79,12 +79,13 @@ func (o *Options) timeout(size int64) time.Duration {
 // An error about location wraps ErrInvalidURL. It does not quote location, which may contain a password by mistake.
 func Open(location string, opts Options) (Store, error) {
 	scheme, rest, hasScheme := strings.Cut(location, ":")
+	isKnownScheme := scheme == "s3" || scheme == "file"
 	switch {
 	case location == "":
 		return nil, invalidURL("it is empty")
 	case !hasScheme || filepath.VolumeName(location) != "" || strings.ContainsAny(scheme, `/\`):
 		return openDir(location, opts)
-	case !strings.HasPrefix(rest, "//") || scheme != "s3" && scheme != "file":
+	case !strings.HasPrefix(rest, "//") || !isKnownScheme:
 		return nil, invalidURL("use a directory or s3://BUCKET/PREFIX, with ?endpoint=URL for a server other than AWS")
 	case scheme == "s3" && strings.Contains(rest, "@"):
 		return nil, invalidURL("it must not contain credentials; set " + opts.credentialsHint())
@@ -132,8 +133,11 @@ func isValidKey(key string) bool {
 }
 
 func isInvalidInKey(r rune) bool {
-	isAlphanumeric := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
-	return !isAlphanumeric && r != '-' && r != '_' && r != '.'
+	switch {
+	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
+		return false
+	}
+	return r != '-' && r != '_' && r != '.'
 }
 
 // operationError returns err with the action and the location, or nil.

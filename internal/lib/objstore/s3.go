@@ -71,8 +71,9 @@ func openS3(u *url.URL, opts Options) (Store, error) {
 	s.endpoint = cmp.Or(
 		query.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), awsEndpoint)
 	endpoint, err := url.Parse(strings.TrimSuffix(s.endpoint, "/"))
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" ||
-		endpoint.String() != endpoint.Scheme+"://"+endpoint.Host {
+	isOrigin := err == nil && endpoint.String() == endpoint.Scheme+"://"+endpoint.Host
+	hasOtherScheme := isOrigin && endpoint.Scheme != "http" && endpoint.Scheme != "https"
+	if !isOrigin || hasOtherScheme {
 		return nil, invalidURL("the endpoint must have the form http://HOST:PORT or https://HOST:PORT")
 	}
 	s.encryption, err = parseEncryption(query)

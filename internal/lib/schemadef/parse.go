@@ -59,7 +59,9 @@ func parseHeader(line string) (*Message, error) {
 // parseLayoutLine parses the layout of one version: "request v3+ FIELDS", "v2 FIELDS" or "v2 = v1".
 func parseLayoutLine(m *Message, line string) error {
 	kind := "record"
-	if k, rest, ok := strings.Cut(line, " "); ok && (k == "request" || k == "response") {
+	k, rest, ok := strings.Cut(line, " ")
+	isKind := k == "request" || k == "response"
+	if ok && isKind {
 		kind, line = k, rest
 	}
 	version, fields, _ := strings.Cut(line, " ")
@@ -105,7 +107,9 @@ func (p *parser) consume(prefix string) bool {
 // parseWord consumes and returns an identifier of lowercase letters, digits and underscores.
 func (p *parser) parseWord() string {
 	n := strings.IndexFunc(p.text, func(r rune) bool {
-		return r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z')
+		isDigit := '0' <= r && r <= '9'
+		isLower := 'a' <= r && r <= 'z'
+		return r != '_' && !isDigit && !isLower
 	})
 	if n < 0 {
 		n = len(p.text)
@@ -122,7 +126,13 @@ func (p *parser) parseWord() string {
 // is empty.
 func (p *parser) parseLayout(end string) *Layout {
 	l := &Layout{}
-	for p.err == nil && (end == "" && p.text != "" || end != "" && !p.consume(end)) {
+	consumeEnd := func() bool {
+		if end == "" {
+			return p.text == ""
+		}
+		return p.consume(end)
+	}
+	for p.err == nil && !consumeEnd() {
 		if p.consume("tags(") {
 			l.Flexible = true
 			l.Tags = p.parseTags()

@@ -124,7 +124,10 @@ func (s *Schema) EquivalenceKey() string { return s.equivalence }
 // IsOptionalReference reports whether two schemas with one EquivalenceKey are equivalent although only one has a
 // reference of this name. The key covers the contents of Avro references, and some Protobuf files are built in.
 func IsOptionalReference(typ Type, name string) bool {
-	return typ == Avro || typ == Protobuf && protobuf.IsBuiltIn(name)
+	if typ == Protobuf {
+		return protobuf.IsBuiltIn(name)
+	}
+	return typ == Avro
 }
 
 // MemoryBytes returns an upper estimate of the memory that the schema retains, with its references.
@@ -247,7 +250,8 @@ func CanRead(reader, writer *Schema) []Incompatibility {
 		return []Incompatibility{{Rule: "SCHEMA_TYPE_CHANGED", Message: fmt.Sprintf(
 			"the reader is %s but the writer is %s; use a new subject for a different format", reader.typ, writer.typ)}}
 	}
-	if reader == writer || reader.key == writer.key && reader.standalone && writer.standalone {
+	isEquivalent := reader.key == writer.key && reader.standalone && writer.standalone
+	if reader == writer || isEquivalent {
 		return nil
 	}
 	switch r := reader.parsed.(type) {

@@ -47,7 +47,8 @@ func FailNth(op Op, part string, nth int, sticky bool, err error) FaultRule {
 			return nil
 		}
 		seen++
-		if seen == nth || (sticky && seen > nth) {
+		keepsFailing := sticky && seen > nth
+		if seen == nth || keepsFailing {
 			return err
 		}
 		return nil

@@ -212,7 +212,8 @@ func (m *Mem) Rename(from, to string) error {
 	if n == old {
 		return nil
 	}
-	if old != nil && (old.isDir() != n.isDir() || len(old.entries) > 0) {
+	isReplaceable := old != nil && old.isDir() == n.isDir() && len(old.entries) == 0
+	if old != nil && !isReplaceable {
 		return pathError("rename", to, fs.ErrExist)
 	}
 	if fromDir == toDir {

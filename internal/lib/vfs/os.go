@@ -125,8 +125,8 @@ func (l osLock) acquire() error {
 // on Windows and on directories shared from Windows.
 func IsBusy(err error) bool {
 	const errorSharingViolation = syscall.Errno(32)
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EBUSY) ||
-		runtime.GOOS == "windows" && errors.Is(err, errorSharingViolation)
+	isSharingViolation := runtime.GOOS == "windows" && errors.Is(err, errorSharingViolation)
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EBUSY) || isSharingViolation
 }
 
 // IsDiskFailure reports whether err indicates a device failure or file system corruption.

@@ -59,7 +59,8 @@ func NewQuorum(response kmsg.Response, err error) Quorum {
 	if err == nil && resp != nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	if err == nil && (resp == nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1) {
+	hasOnePartition := resp != nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1
+	if err == nil && !hasOnePartition {
 		return Quorum{Leader: -1, Error: "invalid DescribeQuorum response"}
 	}
 	if err == nil {

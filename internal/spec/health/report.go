@@ -240,9 +240,9 @@ func Evaluate(s *Snapshot) *Report {
 		"%s frozen for a switch-over and read-only")
 
 	for i := range r.Problems {
-		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&
-			p.Node != nil &&
-			s.hasStalledDisk(*p.Node) {
+		p := &r.Problems[i]
+		isNodeDown := p.Code == BrokerDown || p.Code == ControllerDown
+		if isNodeDown && p.Node != nil && s.hasStalledDisk(*p.Node) {
 			p.Remedy = "Its process is running, and it returns when its stalled disk responds."
 		}
 	}

@@ -38,7 +38,9 @@ type RestartOptions struct {
 
 // Accepts reports whether the reason does not make a restart unsafe.
 func (o RestartOptions) Accepts(r RestartReason) bool {
-	return r.Unavoidable && o.AllowUnavoidable || r.TLS && o.AllowTLSProblems
+	isAcceptedUnavoidable := r.Unavoidable && o.AllowUnavoidable
+	isAcceptedTLS := r.TLS && o.AllowTLSProblems
+	return isAcceptedUnavoidable || isAcceptedTLS
 }
 
 // CheckRestart reports whether stopping node would keep the quorum and every partition available.
@@ -81,13 +83,15 @@ func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 	if p.Node != nil && *p.Node == node {
 		// The node's own faults do not matter, unless it is the only source of the metadata or could not
 		// start again.
-		return p.Code == StaleData && len(s.Nodes) == 1 || p.Code == ConfigReloadFailing
+		isOnlySourceStale := p.Code == StaleData && len(s.Nodes) == 1
+		return isOnlySourceStale || p.Code == ConfigReloadFailing
 	}
 	if p.Code == AddressConflict { // The brokers were not queried, but the fix is to restart one.
 		return !SharesAddress(s.SharedAddresses, node)
 	}
 	// The controller has not yet removed these replicas from their ISRs.
-	leaving := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node) || p.Code == DiskStalled
+	isDownButUnfenced := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node)
+	leaving := isDownButUnfenced || p.Code == DiskStalled
 	return p.Code == NoQuorum || p.Severity == Unknown || leaving
 }
 

@@ -58,7 +58,8 @@ func (r *Result) clearIncompleteLag(brokers []*Result) {
 func (r *Result) timesMissedBy(broker *Result) (missed []int64) {
 	for _, t := range r.Times {
 		i, _ := slices.BinarySearch(broker.Times, t)
-		if i > 0 && (i == len(broker.Times) || broker.Times[i] >= t+r.IntervalMs) {
+		hasSample := i < len(broker.Times) && broker.Times[i] < t+r.IntervalMs
+		if i > 0 && !hasSample {
 			missed = append(missed, t)
 		}
 	}

@@ -88,9 +88,10 @@ func (m ProducerIDMask) SameBatch(a, b []byte) bool {
 		ProducerKey(m.Map(producerID(a))) != ProducerKey(producerID(b)) {
 		return false
 	}
-	return isCompacted(a) ||
-		isCompacted(b) ||
-		equal(attributesAt, producerIDAt) && bytes.Equal(a[recordsAt:], b[recordsAt:])
+	if isCompacted(a) || isCompacted(b) {
+		return true
+	}
+	return equal(attributesAt, producerIDAt) && bytes.Equal(a[recordsAt:], b[recordsAt:])
 }
 
 func isCompacted(batch []byte) bool {

@@ -56,7 +56,11 @@ func ParseBrokerKey(key string) (name string, isSecret, ok bool) {
 // ValidateName returns an error unless name has 1 to 64 letters, digits, hyphens and underscores.
 func ValidateName(name string) error {
 	invalid := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '-' && r != '_'
+		switch {
+		case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
+			return false
+		}
+		return r != '-' && r != '_'
 	}
 	if name == "" || len(name) > maxNameBytes || strings.ContainsFunc(name, invalid) {
 		return fmt.Errorf("invalid mirror name %q: use 1 to %d letters, digits, '-' and '_'", name, maxNameBytes)

@@ -67,7 +67,10 @@ func (r *Restore) Remedy(topic string) string {
 }
 
 func (r *Restore) equal(other *Restore) bool {
-	return r == other || r.SameAttempt(other) && r.HasBoundsOf(other) && r.Command == other.Command &&
+	if r == other {
+		return true
+	}
+	return r.SameAttempt(other) && r.HasBoundsOf(other) && r.Command == other.Command &&
 		r.AwaitsOffsets == other.AwaitsOffsets && r.OmitsOffsets == other.OmitsOffsets
 }
 
@@ -117,7 +120,8 @@ func validateRestoreChange(old, next Topic) error {
 		return errors.New("the topic belongs to another restore")
 	case next.State == Stopped && old.Restore.AwaitsOffsets:
 		return errors.New("the offsets of the topic's groups are not restored yet")
-	case next.State == Restoring && (next.Restore.AwaitsOffsets || !old.Restore.HasBoundsOf(next.Restore)):
+	case next.State == Restoring && next.Restore.AwaitsOffsets,
+		next.State == Restoring && !old.Restore.HasBoundsOf(next.Restore):
 		return fmt.Errorf("%s %s", AlreadyInState, old.State)
 	}
 	return nil

@@ -276,11 +276,12 @@ func (m *machine) stepAdd(o *observation) decision {
 	d := decision{status: fmt.Sprintf("scaling up to %d brokers", m.op.Count)}
 	ready := 0
 	for _, b := range o.Brokers {
+		isServing := !b.Fenced && len(b.Dirs) > 0
 		switch isNew := !slices.Contains(m.op.Existing, b.ID); {
 		case isNew && isCordoned(b) && !b.Draining:
 			// The cordon is a dynamic config, which outlives the broker that last had this ID.
 			d.action, d.broker = actionUncordon, b.ID
-		case !isNew || !b.Fenced && len(b.Dirs) > 0:
+		case !isNew || isServing:
 			ready++
 		}
 	}
@@ -363,14 +364,16 @@ func (m *machine) stepRemove(o *observation) decision {
 	id := m.op.Broker
 	b, registered := o.broker(id)
 	d := decision{broker: id, status: fmt.Sprintf("removing broker %d", id)}
+	isRecommissioned := registered && !b.Draining
+	isDrained := !registered || slices.Contains(o.drained, id)
 	switch {
-	case o.hasReplicas(id) || registered && !b.Draining:
+	case o.hasReplicas(id) || isRecommissioned:
 		return m.cancel(o, "it has replicas or is no longer draining")
 	case slices.Contains(o.voters, id):
 		return m.cancel(o, becameVoter)
 	case !m.provisioned && hasKeptStrays(b):
 		return m.cancel(o, "it "+keepsStrays)
-	case !m.provisioned && (!registered || slices.Contains(o.drained, id)):
+	case !m.provisioned && isDrained:
 		d.action = actionScaleDown
 	case !registered:
 		m.enter(operation{}, o.now)

@@ -36,7 +36,9 @@ func (p *Program) run(ctx context.Context, verb string, argument int) error {
 	cmd.Stderr = p.Output
 	cmd.WaitDelay = time.Second
 	// A broker that the program started may keep the output open after a successful exit.
-	if err := cmd.Run(); err != nil && (cmd.ProcessState == nil || !cmd.ProcessState.Success()) {
+	err := cmd.Run()
+	succeeded := cmd.ProcessState != nil && cmd.ProcessState.Success()
+	if err != nil && !succeeded {
 		return fmt.Errorf("failed to run %s %s %d: %w", p.Path, verb, argument, err)
 	}
 	return nil

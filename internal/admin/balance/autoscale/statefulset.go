@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -60,8 +61,9 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 		}
 	}
 	server, err := url.Parse(config.Server)
+	isHTTP := err == nil && slices.Contains([]string{"http", "https"}, server.Scheme)
 	switch {
-	case err != nil || server.Host == "" || server.Scheme != "http" && server.Scheme != "https":
+	case !isHTTP || server.Host == "":
 		return nil, fmt.Errorf("invalid Kubernetes API server %q: must be an http or https URL", config.Server)
 	case server.Scheme == "http" && config.TokenFile+config.CAFile != "":
 		return nil, fmt.Errorf("invalid Kubernetes API server %q: a token or CA file requires https", config.Server)

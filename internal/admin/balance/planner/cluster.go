@@ -142,7 +142,8 @@ func (p *partition) isOffline(b *broker) bool {
 
 // finalLeader returns the leader after the partition's move.
 func (p *partition) finalLeader() int32 {
-	if p.Leader < 0 || !p.elect && slices.Contains(brokerIDs(p.replicas), p.Leader) {
+	keepsLeader := !p.elect && slices.Contains(brokerIDs(p.replicas), p.Leader)
+	if p.Leader < 0 || keepsLeader {
 		return p.Leader
 	}
 	for _, r := range p.replicas {
@@ -276,7 +277,8 @@ func (c *cluster) addRacks() {
 			continue
 		}
 		index, known := racks[b.Rack]
-		if !known || anyRack && b.Rack == "" {
+		isOwnRack := anyRack && b.Rack == ""
+		if !known || isOwnRack {
 			index = c.racks
 			racks[b.Rack] = index
 			c.racks++
@@ -375,7 +377,9 @@ func newBroker(spec Broker) *broker {
 	usable := len(spec.Dirs) == 0
 	for _, dir := range spec.Dirs {
 		d := &logDir{LogDir: dir}
-		usable = usable || !d.Offline && !d.Cordoned
+		if !d.Offline && !d.Cordoned {
+			usable = true
+		}
 		b.hasOfflineDir = b.hasOfflineDir || d.Offline
 		b.dirs = append(b.dirs, d)
 	}
@@ -434,10 +438,11 @@ func (c *cluster) assign(p *partition, replicas []replica, goal Goal, reason str
 	p.replicas = replicas
 	p.balanceable = p.isBalanceable()
 	c.steps++
+	outranksGoal := goal < p.goal && p.goal != GoalReplicationFactor
 	switch {
 	case slices.Equal(replicas, p.original):
 		p.reason, p.subject = "", nil
-	case p.reason == "" || goal < p.goal && p.goal != GoalReplicationFactor:
+	case p.reason == "" || outranksGoal:
 		p.goal, p.reason, p.subject = goal, reason, nil
 	}
 }
@@ -482,7 +487,8 @@ func (c *cluster) placeOn(p *partition, b *broker) (replica, bool) {
 		}
 	}
 	dir := c.chooseDir(p, b)
-	return replica{b, dir}, (dir != nil || len(b.dirs) == 0) && !slices.Contains(p.Excluded, b.ID)
+	hasRoom := dir != nil || len(b.dirs) == 0
+	return replica{b, dir}, hasRoom && !slices.Contains(p.Excluded, b.ID)
 }
 
 // placeIfTiny is like placeOn, but ignores the disk limit if p is tiny compared with the free space.

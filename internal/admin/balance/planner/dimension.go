@@ -136,7 +136,9 @@ func (c *cluster) pressure(p *partition, b *broker, copies float64) (sum float64
 func (c *cluster) computeShares(evacuating bool) {
 	c.computeSharesFor(func(p *partition) (n int) {
 		for _, r := range p.replicas {
-			if r.broker.isActive() || evacuating && (r.broker.isLost() || r.broker.Draining) {
+			mustMove := r.broker.isLost() || r.broker.Draining
+			isEvacuated := evacuating && mustMove
+			if r.broker.isActive() || isEvacuated {
 				n++
 			}
 		}

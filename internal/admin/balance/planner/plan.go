@@ -20,7 +20,8 @@ func Balance(s Snapshot, policy Policy) Plan {
 	c.computeShares(false)
 	imbalance := c.imbalance()
 	waiting := c.waitingReason()
-	balancing := waiting == "" && (policy.Scope == ScopeAll || policy.Scope == ScopeLeaders)
+	scopeBalances := policy.Scope == ScopeAll || policy.Scope == ScopeLeaders
+	balancing := waiting == "" && scopeBalances
 	// A step for one goal can enable a step for another, so repeat until a pass changes nothing.
 	for pass, steps := 0, -1; steps != c.steps && policy.Scope != ScopeLeaders; pass++ {
 		if pass == maxPasses {

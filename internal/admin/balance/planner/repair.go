@@ -77,7 +77,8 @@ func RestoreWrites(s Snapshot, selected func(topic string, partition int32) bool
 		}
 		var leaving []*broker
 		for _, r := range p.replicas {
-			isOffline := slices.Contains(p.Offline, r.broker.ID) && (replaceFenced || !r.broker.Fenced)
+			isReplaceable := replaceFenced || !r.broker.Fenced
+			isOffline := slices.Contains(p.Offline, r.broker.ID) && isReplaceable
 			if isOffline || r.dir.isFull() || p.evacuationReason(r.broker) != "" {
 				leaving = append(leaving, r.broker)
 			}
@@ -231,7 +232,8 @@ func (c *cluster) chooseTarget(p *partition, kept []replica, goal Goal) (best re
 			r, ok = p.placeIfTiny(b)
 			key[1] = 1 // It ranks after the brokers that stay within the limit.
 		}
-		if ok && (!found || slices.Compare(key[:], bestKey[:]) < 0) {
+		isBetter := !found || slices.Compare(key[:], bestKey[:]) < 0
+		if ok && isBetter {
 			best = r
 			bestKey = key
 			found = true

@@ -114,10 +114,14 @@ func (s *search) stepWidestPair(order []*broker, exhausted []bool) bool {
 				continue
 			}
 			underloaded := d.deviation(to) < 0 && d.cost(to, 0) > 0
-			if !overloaded && !underloaded || s.gap(from, to) <= min(d.inner(from), d.inner(to)) {
+			isWithinLimits := !overloaded && !underloaded
+			if isWithinLimits || s.gap(from, to) <= min(d.inner(from), d.inner(to)) {
 				continue
 			}
-			if s.transferBest(from, to) || s.swaps && s.swapBest(from, to) {
+			if s.transferBest(from, to) {
+				return true
+			}
+			if s.swaps && s.swapBest(from, to) {
 				return true
 			}
 			exhausted[pair] = true
@@ -174,11 +178,15 @@ func (s *search) keepsEarlierGoals(from, to *broker, p, partner *partition) bool
 			return false
 		}
 	}
-	if !s.guardTopics || partner != nil && partner.topic == p.topic {
+	swapsWithinTopic := partner != nil && partner.topic == p.topic
+	if !s.guardTopics || swapsWithinTopic {
 		return true
 	}
-	return p.topic.count.costChange(from, to, 1) <= 0 &&
-		(partner == nil || partner.topic.count.costChange(to, from, 1) <= 0)
+	keepsTopicSpread := p.topic.count.costChange(from, to, 1) <= 0
+	if !keepsTopicSpread {
+		return false
+	}
+	return partner == nil || partner.topic.count.costChange(to, from, 1) <= 0
 }
 
 // candidates returns a list that includes all of from's partitions that have weight.

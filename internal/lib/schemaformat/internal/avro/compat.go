@@ -62,7 +62,11 @@ func kindsMatch(reader, writer string) bool {
 	if i := slices.Index(numeric, writer); i >= 0 {
 		return slices.Contains(numeric[i:], reader)
 	}
-	return reader == writer || reader == "string" && writer == "bytes" || reader == "bytes" && writer == "string"
+	switch writer {
+	case "string", "bytes":
+		return reader == "string" || reader == "bytes"
+	}
+	return reader == writer
 }
 
 // namesMatch compares unqualified names, and the reader's aliases with the writer's full name.

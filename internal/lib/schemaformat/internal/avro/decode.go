@@ -152,7 +152,10 @@ func (r *renderer) renderUnion(n *node, value any) {
 		return
 	}
 	kind := kindOfJSON(r.out[start])
-	ambiguous := r.tagged && (n.preferring[kind] > 1 || !branch.prefers(kind))
+	ambiguous := false
+	if r.tagged {
+		ambiguous = n.preferring[kind] > 1 || !branch.prefers(kind)
+	}
 	if members, ok := value.(map[string]any); ok && len(members) == 1 {
 		for key := range members {
 			ambiguous = ambiguous || n.branchByTag(key) != nil
@@ -226,14 +229,16 @@ func (r *renderer) renderInteger(n *node, value int64) {
 }
 
 func (r *renderer) renderFloat(value float64, bits int) {
-	switch abs := math.Abs(value); {
+	abs := math.Abs(value)
+	isInPlainRange := abs >= 1e-6 && abs < 1e21
+	switch {
 	case math.IsNaN(value):
 		r.out = append(r.out, `"NaN"`...)
 	case math.IsInf(value, 1):
 		r.out = append(r.out, `"Infinity"`...)
 	case math.IsInf(value, -1):
 		r.out = append(r.out, `"-Infinity"`...)
-	case abs != 0 && (abs < 1e-6 || abs >= 1e21):
+	case abs != 0 && !isInPlainRange:
 		r.out = strconv.AppendFloat(r.out, value, 'e', -1, bits)
 	default:
 		r.out = strconv.AppendFloat(r.out, value, 'f', -1, bits)

@@ -88,6 +88,7 @@ func typeMismatch(n *node, v *jsontree.Value, path *base.Path) error {
 }
 
 func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+	isInteger := n.kind == "int" || n.kind == "long"
 	switch {
 	case n.kind == "null" && v.Kind == jsontree.Null:
 		return nil, nil
@@ -102,7 +103,7 @@ func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) (
 		return v.Text, nil
 	case n.logical.layout != "" && v.Kind == jsontree.String && !c.standardOnly:
 		return n.logical.parseTime(v, path)
-	case (n.kind == "int" || n.kind == "long") && v.Kind == jsontree.Number:
+	case isInteger && v.Kind == jsontree.Number:
 		return convertInteger(n, v, path)
 	case n.kind == "float" || n.kind == "double":
 		return c.convertFloat(n, v, path)
@@ -116,14 +117,17 @@ func convertInteger(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 		return nil, path.Errorf("expected %s, but got the fraction %s", n, v)
 	}
 	value := number.Unscaled(0, 19)
-	if value == nil || !value.IsInt64() || n.kind == "int" && value.Int64() != int64(int32(value.Int64())) {
+	fitsLong := value != nil && value.IsInt64()
+	overflowsInt := fitsLong && n.kind == "int" && value.Int64() != int64(int32(value.Int64()))
+	if !fitsLong || overflowsInt {
 		return nil, path.Errorf("%s is outside the range of the type %s", v, n)
 	}
 	return value.Int64(), nil
 }
 
 func (c *converter) convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
-	special := v.Kind == jsontree.String && (v.Text == "NaN" || strings.TrimPrefix(v.Text, "-") == "Infinity")
+	isNonFinite := v.Text == "NaN" || strings.TrimPrefix(v.Text, "-") == "Infinity"
+	special := v.Kind == jsontree.String && isNonFinite
 	if v.Kind != jsontree.Number && !special {
 		return nil, typeMismatch(n, v, path)
 	}
@@ -304,10 +308,11 @@ func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) (a
 	for _, candidate := range c.candidates(n, v) {
 		c.loss = before
 		value, err := c.convert(candidate.branch, candidate.value, path)
+		isExactOrNamed := c.loss == before || candidate.value != v
 		switch {
 		case err == nil && candidate.branch.kind == "null":
 			return nil, nil
-		case err == nil && (c.loss == before || candidate.value != v):
+		case err == nil && isExactOrNamed:
 			return map[string]any{candidate.branch.tag(): value}, nil
 		case err == nil && c.loss < bestLoss:
 			best, bestLoss = map[string]any{candidate.branch.tag(): value}, c.loss

@@ -49,7 +49,7 @@ func (g *exampleGenerator) generate(n *node, enclosing []*node) string {
 		return string(jsontree.AppendString(nil, n.symbols[0]))
 	case n.kind == "string" && logical == "uuid":
 		return `"` + formatUUID(make([]byte, 16)) + `"`
-	case n.kind == "fixed" || n.kind == "string" || n.kind == "bytes" && !n.logical.isDecimal():
+	case n.kind == "fixed", n.kind == "string", n.kind == "bytes" && !n.logical.isDecimal():
 		return `"` + strings.Repeat(zeroByte, n.size) + `"`
 	}
 	return cmp.Or(map[string]string{"array": "[]", "map": "{}", "null": "null", "boolean": "false"}[n.kind], "0")
@@ -80,8 +80,9 @@ func (g *exampleGenerator) generateRecord(n *node, enclosing []*node) string {
 // generateUnion selects the first branch that has a value. Null comes last while the example has room.
 func (g *exampleGenerator) generateUnion(n *node, enclosing []*node, hasRoom bool) string {
 	isNullable := n.branchByTag("null") != nil
+	prefersNull := isNullable && !hasRoom
 	for _, branch := range n.branches {
-		if branch.kind != "null" && (hasRoom || !isNullable) {
+		if branch.kind != "null" && !prefersNull {
 			if member := g.generateMember(branch.tag(), branch, enclosing); member != "" {
 				return "{" + member + "}"
 			}

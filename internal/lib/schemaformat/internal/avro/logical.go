@@ -40,7 +40,10 @@ func parseLogicalType(n *node) logicalType {
 			return logicalType{name: name, precision: jsontree.MaxDigits}
 		}
 	case "uuid", "duration":
-		if n.kind == "fixed" && (name == "uuid" && n.size == 16 || name == "duration" && n.size == 12) {
+		isUUID := name == "uuid" && n.size == 16
+		isDuration := name == "duration" && n.size == 12
+		hasRightSize := isUUID || isDuration
+		if n.kind == "fixed" && hasRightSize {
 			return logicalType{name: name}
 		}
 	case "date":
@@ -68,7 +71,8 @@ func parseLogicalType(n *node) logicalType {
 func parseDecimalType(n *node) logicalType {
 	precision, _ := integerMember(n.json, "precision")
 	scale, _ := integerMember(n.json, "scale")
-	fits := n.kind == "bytes" || n.kind == "fixed" && float64(precision) <= float64(8*int64(n.size)-1)*math.Log10(2)
+	fitsFixed := n.kind == "fixed" && float64(precision) <= float64(8*int64(n.size)-1)*math.Log10(2)
+	fits := n.kind == "bytes" || fitsFixed
 	if !fits || precision < 1 || scale < 0 || scale > min(precision, jsontree.MaxDigits) {
 		return logicalType{}
 	}
@@ -85,7 +89,12 @@ func (l logicalType) formatTime(count int64) (string, bool) {
 		t = time.Unix(count/perSecond, count%perSecond*int64(l.unit))
 	}
 	t = t.UTC()
-	if t.Year() < 0 || t.Year() > 9999 || l.layout == timeLayout && (count < 0 || count >= int64(day/l.unit)) {
+	if t.Year() < 0 || t.Year() > 9999 {
+		return "", false
+	}
+	isTimeOfDay := l.layout == timeLayout
+	isWithinDay := isTimeOfDay && count >= 0 && count < int64(day/l.unit)
+	if isTimeOfDay && !isWithinDay {
 		return "", false
 	}
 	return t.Format(l.layout), true

@@ -51,10 +51,12 @@ func (m *measurer) skipValue(n *node, path *base.Path, depth int) error {
 		return m.skipUnion(n, path, depth)
 	}
 	value, err := m.readLong(path)
-	if n.kind == "int" && (value < math.MinInt32 || value > math.MaxInt32) {
+	fitsInt := value >= math.MinInt32 && value <= math.MaxInt32
+	if n.kind == "int" && !fitsInt {
 		return path.Errorf("%d is outside the range of an int", value)
 	}
-	if err == nil && n.kind == "enum" && (value < 0 || value >= int64(len(n.symbols))) {
+	isSymbolIndex := value >= 0 && value < int64(len(n.symbols))
+	if err == nil && n.kind == "enum" && !isSymbolIndex {
 		return path.Errorf("%s has no symbol with the index %d", n, value)
 	}
 	return err

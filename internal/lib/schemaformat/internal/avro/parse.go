@@ -256,7 +256,9 @@ func (p *parser) parseUnion(v *jsontree.Value, namespace string) (*node, error) 
 		n.members[branch.tag()] = i
 		n.branches = append(n.branches, branch)
 	}
-	if _, nullable := n.members["null"]; len(n.branches) > 2 || len(n.branches) == 2 && !nullable {
+	_, nullable := n.members["null"]
+	isOptionalValue := len(n.branches) == 2 && nullable
+	if len(n.branches) >= 2 && !isOptionalValue {
 		p.schema.tagged = true
 	}
 	return n, nil
@@ -313,13 +315,23 @@ func (p *parser) sameDefinition(a, b *node) bool {
 		return x.name == y.name && p.sameType(x.typ, y.typ) && p.sameProperties(x.json, y.json,
 			func(key string) bool { return key != "default" && isFieldAttribute(key) })
 	}
-	return a.kind == b.kind && a.size == b.size && slices.Equal(a.symbols, b.symbols) &&
-		slices.EqualFunc(a.fields, b.fields, sameField) && slices.EqualFunc(a.branches, b.branches, p.sameType) &&
-		(a.element == nil || p.sameType(a.element, b.element)) && p.sameProperties(a.json, b.json, isTypeAttribute)
+	if a.kind != b.kind || a.size != b.size || !slices.Equal(a.symbols, b.symbols) {
+		return false
+	}
+	if !slices.EqualFunc(a.fields, b.fields, sameField) || !slices.EqualFunc(a.branches, b.branches, p.sameType) {
+		return false
+	}
+	if a.element != nil && !p.sameType(a.element, b.element) {
+		return false
+	}
+	return p.sameProperties(a.json, b.json, isTypeAttribute)
 }
 
 func (p *parser) sameType(a, b *node) bool {
-	return a == b || a.name == "" && b.name == "" && p.sameDefinition(a, b)
+	if a == b {
+		return true
+	}
+	return a.name == "" && b.name == "" && p.sameDefinition(a, b)
 }
 
 func (p *parser) sameProperties(a, b *jsontree.Value, isReserved func(key string) bool) bool {
@@ -465,7 +477,8 @@ func (p *parser) parseField(v *jsontree.Value, name, namespace string) (_ *field
 		return nil, err
 	}
 	// Java converts a quoted default of a floating-point field.
-	if text, ok := v.GetString("default"); ok && (f.typ.kind == "float" || f.typ.kind == "double") {
+	isFloatingPoint := f.typ.kind == "float" || f.typ.kind == "double"
+	if text, ok := v.GetString("default"); ok && isFloatingPoint {
 		if number, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(number) && !math.IsInf(number, 0) {
 			f.defaultValue.Kind, f.defaultValue.Text = jsontree.Number, strconv.FormatFloat(number, 'e', -1, 64)
 		}

@@ -140,7 +140,8 @@ func (p *printer) printNamed(n *node, enclosing string) {
 		p.out = strconv.AppendInt(p.out, int64(n.size), 10)
 	}
 	p.printProperties(n.json, func(key string) bool {
-		return isTypeAttribute(key) || key == "default" && n.kind == "enum"
+		isEnumDefault := key == "default" && n.kind == "enum"
+		return isTypeAttribute(key) || isEnumDefault
 	})
 	var aliases []string
 	for _, alias := range n.aliases {
@@ -266,7 +267,9 @@ func javaNumber(literal string) string {
 		}
 		return digits + ".0"
 	}
-	if abs := math.Abs(f); abs == 0 || abs >= 1e-3 && abs < 1e7 {
+	abs := math.Abs(f)
+	isInPlainRange := abs >= 1e-3 && abs < 1e7
+	if abs == 0 || isInPlainRange {
 		return withFraction(strconv.FormatFloat(f, 'f', -1, 64))
 	}
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")

@@ -49,12 +49,19 @@ func (n *node) target() *node {
 
 func (n *node) allowsAnything() bool {
 	n = n.target()
-	return n == nil || n.operator == leaf && n.typ == "" && n.empty && !n.restrictsUnevaluated()
+	if n == nil {
+		return true
+	}
+	return n.operator == leaf && n.typ == "" && n.empty && !n.restrictsUnevaluated()
 }
 
 func (n *node) allowsNothing() bool {
 	n = n.target()
-	return n != nil && (n.operator == never || n.operator == leaf && n.not != nil && n.not.allowsAnything())
+	if n == nil {
+		return false
+	}
+	negatesAnything := n.operator == leaf && n.not != nil && n.not.allowsAnything()
+	return n.operator == never || negatesAnything
 }
 
 func (n *node) isUnion() bool { return n.operator == anyOf || n.operator == oneOf }
@@ -122,7 +129,8 @@ func (c *checker) compareWriterParts(r, w *node, path *base.Path) base.Problems 
 		if len(problems) == 0 {
 			return nil
 		}
-		if closest == nil || part.target().operator == r.operator && len(problems) < len(closest) {
+		isCloser := closest != nil && part.target().operator == r.operator && len(problems) < len(closest)
+		if closest == nil || isCloser {
 			closest = problems
 		}
 	}
@@ -156,7 +164,8 @@ func (c *checker) compareReaderUnion(r, w *node, path *base.Path) base.Problems 
 
 // typesMatch reports whether the type of the leaf r includes all values of the leaf w.
 func (c *checker) typesMatch(r, w *node) bool {
-	if r.typ == "" || r.typ == w.typ || r.typ == "number" && w.typ == "integer" {
+	widensInteger := r.typ == "number" && w.typ == "integer"
+	if r.typ == "" || r.typ == w.typ || widensInteger {
 		return true
 	}
 	return w.enumSet != nil && !slices.ContainsFunc(w.enum, func(v *jsontree.Value) bool {
@@ -174,7 +183,8 @@ func (n *node) mayBe(kind jsontree.Kind) bool {
 func (c *checker) compareLeaves(r, w *node, path *base.Path) base.Problems {
 	if !c.typesMatch(r, w) {
 		rule := "TYPE_CHANGED"
-		if w.typ == "" || w.typ == "number" && r.typ == "integer" {
+		narrowsNumber := w.typ == "number" && r.typ == "integer"
+		if w.typ == "" || narrowsNumber {
 			rule = "TYPE_NARROWED"
 		}
 		return c.Problemf(rule, path, "the writer allows %s, but the reader expects %s; keep the type, "+
@@ -264,8 +274,12 @@ func impliesBound(w *node, keyword boundKeyword, limit *bound) bool {
 		return true
 	}
 	for i, own := range w.bounds {
-		if k := boundKeywords[i]; own != nil && k.kind == keyword.kind && k.sign == keyword.sign &&
-			(keyword.allows(limit.value, own.value) || k.exclusive && own.value == limit.value) {
+		k := boundKeywords[i]
+		if own == nil || k.kind != keyword.kind || k.sign != keyword.sign {
+			continue
+		}
+		excludesLimit := k.exclusive && own.value == limit.value
+		if keyword.allows(limit.value, own.value) || excludesLimit {
 			return true
 		}
 	}
@@ -331,6 +345,8 @@ func (c *checker) impliesContains(r, w *node, path *base.Path) bool {
 	if w.contains == nil || r.minContains > w.minContains || !c.accepts(r.contains, w.contains, path) {
 		return false
 	}
-	return r.maxContains < 0 ||
-		w.maxContains >= 0 && w.maxContains <= r.maxContains && c.accepts(w.contains, r.contains, path)
+	if r.maxContains < 0 {
+		return true
+	}
+	return w.maxContains >= 0 && w.maxContains <= r.maxContains && c.accepts(w.contains, r.contains, path)
 }

@@ -151,8 +151,13 @@ func (c *checker) compareRequired(r, w *node, path *base.Path) base.Problems {
 	for _, name := range r.required {
 		c.Spend(nameSteps(name))
 		property := r.properties.byName[name]
-		if required[name] || property != nil &&
-			(property.json.Get("default") != nil || property.target().json.Get("default") != nil) {
+		if required[name] {
+			continue
+		}
+		hasDefault := func(n *node) bool {
+			return n.json.Get("default") != nil || n.target().json.Get("default") != nil
+		}
+		if property != nil && hasDefault(property) {
 			continue
 		}
 		rule := "REQUIRED_ATTRIBUTE_ADDED"

@@ -10,8 +10,11 @@ import (
 // compareUnevaluated checks the reader's unevaluatedProperties and unevaluatedItems. They apply to
 // what the writer leaves undeclared, and to what only the writer declares.
 func (c *checker) compareUnevaluated(r, w *node, path *base.Path) base.Problems {
+	if !r.restrictsUnevaluated() {
+		return nil
+	}
 	// The branches of a union are compared one by one, unless the union itself has these keywords.
-	if !r.restrictsUnevaluated() || w.isUnion() && !w.restrictsUnevaluated() {
+	if w.isUnion() && !w.restrictsUnevaluated() {
 		return nil
 	}
 	var problems base.Problems

@@ -64,7 +64,13 @@ func (g *exampleGenerator) search(pending, leaves []*node, accept func(*jsontree
 		return with(n.parts...)
 	case n.operator == leaf:
 		leaves = append(slices.Clip(leaves), n)
-		return with() || n.condition != nil && (with(n.condition, n.then) || with(n.otherwise))
+		if with() {
+			return true
+		}
+		if n.condition == nil {
+			return false
+		}
+		return with(n.condition, n.then) || with(n.otherwise)
 	}
 	// Null comes last, because it shows nothing of the schema.
 	return slices.ContainsFunc(n.parts, func(part *node) bool { return part.typ != "null" && with(part) }) ||
@@ -97,9 +103,13 @@ func (g *exampleGenerator) propose(leaves []*node, accept func(*jsontree.Value) 
 	if !isRecursive && len(g.enclosing) < base.MaxExampleDepth {
 		g.enclosing = append(g.enclosing, leaves)
 		defer func() { g.enclosing = g.enclosing[:len(g.enclosing)-1] }()
+		allowsObject := typ == "" || typ == "object"
+		allowsArray := typ == "" || typ == "array"
 		for _, isFull := range []bool{base.MaxExampleCost-g.steps < base.FullExampleCost, false} {
-			if (typ == "" || typ == "object") && accept(g.generateObject(leaves, isFull)) ||
-				(typ == "" || typ == "array") && accept(g.generateArray(leaves, isFull)) {
+			if allowsObject && accept(g.generateObject(leaves, isFull)) {
+				return true
+			}
+			if allowsArray && accept(g.generateArray(leaves, isFull)) {
 				return true
 			}
 		}
@@ -186,7 +196,8 @@ func (g *exampleGenerator) generateArray(leaves []*node, isFull bool) *jsontree.
 			if i < n.minContains {
 				schemas = append(schemas, n.contains)
 			}
-			isWanted = isWanted || i < n.minContains || isFull && i < max(len(n.prefixItems), 1)
+			showsItemSchema := isFull && i < max(len(n.prefixItems), 1)
+			isWanted = isWanted || i < n.minContains || showsItemSchema
 			isUnique = isUnique || n.uniqueItems
 		}
 		if !isWanted {

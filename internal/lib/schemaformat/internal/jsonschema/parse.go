@@ -119,7 +119,8 @@ type builder struct {
 }
 
 func (b *builder) fail(err error) {
-	if b.err == nil && (b.strict || errors.Is(err, base.ErrTooLarge)) {
+	isFatal := b.strict || errors.Is(err, base.ErrTooLarge)
+	if b.err == nil && isFatal {
 		b.err = err
 	}
 }
@@ -315,8 +316,11 @@ func (b *builder) parseEnum(k *keywords) {
 		previous := k.enumSet
 		k.enum, k.enumSet = nil, map[string]bool{}
 		for _, value := range values {
-			if key := canonical(value); b.chargeBytes(len(key)) && (previous == nil || previous[key]) {
-				k.enum, k.enumSet[key] = append(k.enum, value), true
+			key := canonical(value)
+			isAllowed := previous == nil || previous[key]
+			if b.chargeBytes(len(key)) && isAllowed {
+				k.enum = append(k.enum, value)
+				k.enumSet[key] = true
 			}
 		}
 	}
@@ -338,7 +342,8 @@ func (b *builder) parseNumber(name string, since int, isCount bool) *bound {
 		b.fail(base.TooLargef("%q has more than %d digits", name, jsontree.MaxDigits))
 		return nil
 	}
-	if isCount && (value.Negative || !value.IsInteger()) {
+	isWholeNumber := !value.Negative && value.IsInteger()
+	if isCount && !isWholeNumber {
 		b.invalid(v, "a whole number that is not negative")
 		return nil
 	}

@@ -73,8 +73,12 @@ func parsePattern(source string) (*pattern, error) {
 // \p{Alpha}. Confluent's registry accepts it, so such a pattern is an error only when it is used.
 func isJavaSyntax(err error) bool {
 	e, ok := errors.AsType[*syntax.Error](err)
-	return ok && (e.Code == syntax.ErrInvalidRepeatOp && strings.HasSuffix(e.Expr, "+") ||
-		e.Code == syntax.ErrInvalidCharRange && strings.HasPrefix(strings.ToLower(e.Expr), `\p`))
+	if !ok {
+		return false
+	}
+	isPossessive := e.Code == syntax.ErrInvalidRepeatOp && strings.HasSuffix(e.Expr, "+")
+	isJavaClass := e.Code == syntax.ErrInvalidCharRange && strings.HasPrefix(strings.ToLower(e.Expr), `\p`)
+	return isPossessive || isJavaClass
 }
 
 // programSize recurses at most 1000 levels, the limit of package syntax.

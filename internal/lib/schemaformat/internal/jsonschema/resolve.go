@@ -147,7 +147,8 @@ func (c *compiler) indexIdentifiers(v *jsontree.Value, r *resource) (*resource, 
 		id, ok = v.GetString("id")
 	}
 	// Until draft 7, $ref hides its siblings. A document keeps its identity regardless.
-	if ok && (r.draft > draft7 || v.Get("$ref") == nil || v == r.json) {
+	isHidden := r.draft <= draft7 && v.Get("$ref") != nil && v != r.json
+	if ok && !isHidden {
 		uri, fragment, err := c.resolveURI(r.uri, id)
 		if err != nil {
 			return nil, err
@@ -206,7 +207,8 @@ func (c *compiler) resolveRef(reference string, from *resource) (*node, string, 
 			"and add a reference with this name", base.Quote(reference))
 	}
 	target := r.anchors[fragment]
-	if target == nil && (fragment == "" || fragment[0] == '/') {
+	isPointer := fragment == "" || fragment[0] == '/'
+	if target == nil && isPointer {
 		target, r = c.followPointer(fragment, r)
 	}
 	if target == nil {

@@ -126,7 +126,10 @@ var boundKeywords = [...]boundKeyword{
 // allows reports whether value is within the limit.
 func (k boundKeyword) allows(limit, value jsontree.Decimal) bool {
 	order := k.sign * value.Compare(limit)
-	return order < 0 || order == 0 && !k.exclusive
+	if order == 0 {
+		return !k.exclusive
+	}
+	return order < 0
 }
 
 // kindOfType returns the kind of the values of a type, and whether the type exists.
@@ -140,8 +143,13 @@ func kindOfType(typ string) (jsontree.Kind, bool) {
 }
 
 func hasType(v *jsontree.Value, typ string) bool {
-	kind, _ := kindOfType(typ)
-	return typ == "" || kind == v.Kind && (typ != "integer" || jsontree.ParseDecimal(v.Text).IsInteger())
+	if typ == "" {
+		return true
+	}
+	if kind, _ := kindOfType(typ); kind != v.Kind {
+		return false
+	}
+	return typ != "integer" || jsontree.ParseDecimal(v.Text).IsInteger()
 }
 
 // canonical returns a string that is equal for equal JSON values.

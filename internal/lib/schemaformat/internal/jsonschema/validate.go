@@ -128,7 +128,8 @@ func (v *validator) validateAlternatives(n *node, value *jsontree.Value, path *b
 	matches := 0
 	var closest error // of the first alternative that allows the value's type
 	for _, part := range n.parts {
-		if !v.spend(1) || matches > 0 && n.operator == anyOf && seen == nil {
+		isDecided := matches > 0 && n.operator == anyOf && seen == nil
+		if !v.spend(1) || isDecided {
 			break
 		}
 		if part.operator == leaf && !hasType(value, part.typ) {

@@ -52,7 +52,8 @@ func (c *checker) compare(r, w messageDescriptor, _ *base.Path) base.Problems {
 	for i := range r.Fields().Len() {
 		rf := r.Fields().Get(i)
 		wf, fieldPath := w.Fields().ByNumber(rf.Number()), path.Field(string(rf.Name()))
-		if isRequired(rf) && (wf == nil || !isRequired(wf)) {
+		isAlwaysWritten := wf != nil && isRequired(wf)
+		if isRequired(rf) && !isAlwaysWritten {
 			problems.Add(c.Problemf("REQUIRED_FIELD_ADDED", fieldPath, "the reader requires field number %d, "+
 				"but the writer does not always write it; make the field optional", rf.Number()))
 		}
@@ -125,12 +126,14 @@ func (c *checker) checkOneof(oneof protoreflect.OneofDescriptor, w messageDescri
 
 func (c *checker) compareField(r, w fieldDescriptor, path *base.Path) base.Problems {
 	var rule string
+	hasMessage := r.Message() != nil || w.Message() != nil
+	changesMessageKind := hasMessage && r.Kind() != w.Kind()
 	switch {
 	case r.IsMap() && w.IsMap():
 		problems := c.compareField(r.MapKey(), w.MapKey(), path)
 		problems.Add(c.compareField(r.MapValue(), w.MapValue(), path.Items()))
 		return problems
-	case r.IsMap() != w.IsMap() || (r.Message() != nil || w.Message() != nil) && r.Kind() != w.Kind():
+	case r.IsMap() != w.IsMap() || changesMessageKind:
 		rule = "FIELD_KIND_CHANGED"
 	case r.Message() != nil && r.Message().FullName() != w.Message().FullName():
 		rule = "FIELD_NAMED_TYPE_CHANGED"

@@ -29,8 +29,8 @@ func newLayout(original string) *layout {
 		token := rest[:tokenLength(rest)]
 		rest = rest[len(token):]
 		// An unterminated comment is left for the compiler to report.
-		isComment := strings.HasPrefix(token, "//") ||
-			strings.HasPrefix(token, "/*") && strings.HasSuffix(token[2:], "*/")
+		isBlockComment := strings.HasPrefix(token, "/*") && strings.HasSuffix(token[2:], "*/")
+		isComment := strings.HasPrefix(token, "//") || isBlockComment
 		for _, b := range []byte(token) {
 			if b == '\n' {
 				lineStart = len(l.text)

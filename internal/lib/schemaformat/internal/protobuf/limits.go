@@ -102,7 +102,11 @@ func tokenLength(text string) int {
 }
 
 func isWordByte(b byte) bool {
-	return b == '_' || b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z'
+	switch {
+	case 'a' <= b && b <= 'z', 'A' <= b && b <= 'Z', '0' <= b && b <= '9':
+		return true
+	}
+	return b == '_'
 }
 
 // checkSerialized bounds the depth and the memory of a serialized descriptor.

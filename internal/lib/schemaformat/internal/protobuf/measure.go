@@ -67,7 +67,10 @@ func acceptsWireType(field fieldDescriptor, wireType protowire.Type) bool {
 	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
 		want = protowire.Fixed64Type
 	}
-	return wireType == want || field.IsList() && wireType == protowire.BytesType
+	if wireType == want {
+		return true
+	}
+	return field.IsList() && wireType == protowire.BytesType // The list is packed.
 }
 
 // consumeValue returns the content of a length-delimited value or a group, and the value's length.

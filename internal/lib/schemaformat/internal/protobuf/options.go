@@ -260,10 +260,11 @@ func quote(text string, binary bool) string {
 	out := []byte{'"'}
 	for text != "" {
 		r, size := utf8.DecodeRuneInString(text)
+		isBinaryByte := binary && r >= utf8.RuneSelf
 		switch i := strings.IndexRune("\"\\\n\r\t", r); {
 		case i >= 0:
 			out = append(out, '\\', `"\nrt`[i])
-		case unicode.IsPrint(r) && r != utf8.RuneError && (!binary || r < utf8.RuneSelf):
+		case unicode.IsPrint(r) && r != utf8.RuneError && !isBinaryByte:
 			out = append(out, text[:size]...)
 		default:
 			for _, b := range []byte(text[:size]) {

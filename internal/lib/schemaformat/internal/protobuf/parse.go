@@ -302,8 +302,11 @@ func (c *compiler) link(parsed parser.Result, imports linker.Files, textBytes in
 	}
 	if !c.strict {
 		_, err = options.InterpretOptionsLenient(linked)
-	} else if _, err = options.InterpretOptions(linked, handler); err == nil {
-		err = linked.ValidateOptions(handler, &c.symbols)
+	} else {
+		_, err = options.InterpretOptions(linked, handler)
+		if err == nil {
+			err = linked.ValidateOptions(handler, &c.symbols)
+		}
 	}
 	linked.RemoveAST()
 	return linked, err

@@ -290,12 +290,13 @@ func (p *printer) printField(s *scope, field *fieldProto) {
 }
 
 func (p *printer) label(field *fieldProto) string {
+	hasImplicitPresence := p.file.GetSyntax() == "proto3" && !field.GetProto3Optional()
 	switch {
 	case field.GetLabel() == descriptorpb.FieldDescriptorProto_LABEL_REPEATED:
 		return "repeated "
 	case field.GetLabel() == descriptorpb.FieldDescriptorProto_LABEL_REQUIRED:
 		return "required "
-	case inOneof(field) || p.isEdition() || p.file.GetSyntax() == "proto3" && !field.GetProto3Optional():
+	case inOneof(field) || p.isEdition() || hasImplicitPresence:
 		return ""
 	}
 	return "optional "

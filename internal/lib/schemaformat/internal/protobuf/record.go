@@ -61,7 +61,11 @@ func (s *Schema) selectMessage(payload []byte) (messageDescriptor, []byte, error
 	}
 	message, err := s.followIndexes(indexes, true)
 	other, _ := s.followIndexes(indexes, false)
-	if other != nil && other != message && (message == nil || !s.matches(data, message) && s.matches(data, other)) {
+	isAmbiguous := other != nil && other != message
+	if isAmbiguous && message == nil {
+		return other, data, nil
+	}
+	if isAmbiguous && !s.matches(data, message) && s.matches(data, other) {
 		return other, data, nil
 	}
 	return message, data, err
@@ -71,7 +75,8 @@ func (s *Schema) selectMessage(payload []byte) (messageDescriptor, []byte, error
 func (s *Schema) matches(data []byte, message messageDescriptor) bool {
 	m := s.newMeasurer(0)
 	err := m.skipMessage(data, message, nil, 0)
-	return !m.sawUnknown && (err == nil || errors.Is(err, base.ErrTooLarge))
+	isWellFormed := err == nil || errors.Is(err, base.ErrTooLarge)
+	return !m.sawUnknown && isWellFormed
 }
 
 // readIndexes reads Confluent's message indexes: a count and that many indexes of nested messages,

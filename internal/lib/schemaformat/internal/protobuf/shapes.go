@@ -79,9 +79,12 @@ func (s *shapes) inspect(parent declarations, linear bool) error {
 
 func isValidMapEntry(entry messageDescriptor) bool {
 	key, value := entry.Fields().ByNumber(1), entry.Fields().ByNumber(2)
-	return entry.Fields().Len() == 2 && key != nil && value != nil && key.Message() == nil &&
-		key.Cardinality() != protoreflect.Repeated && value.Cardinality() != protoreflect.Repeated &&
-		(value.Message() == nil || !value.Message().IsMapEntry())
+	if entry.Fields().Len() != 2 || key == nil || value == nil {
+		return false
+	}
+	isValidKey := key.Message() == nil && key.Cardinality() != protoreflect.Repeated
+	isNestedMap := value.Message() != nil && value.Message().IsMapEntry()
+	return isValidKey && value.Cardinality() != protoreflect.Repeated && !isNestedMap
 }
 
 // sameShape reports whether a message has exactly the fields of a standard message.
@@ -98,7 +101,8 @@ func sameShape(message, standard messageDescriptor) bool {
 			return false
 		}
 		// An entry must be valid before describeType follows it.
-		if got.IsMap() && !isValidMapEntry(got.Message()) || describeType(got) != describeType(want) {
+		isInvalidMap := got.IsMap() && !isValidMapEntry(got.Message())
+		if isInvalidMap || describeType(got) != describeType(want) {
 			return false
 		}
 	}
