@@ -162,7 +162,8 @@ func (c *Cluster) diagnoseMissingOffsets(
 			if !include(t.Topic, p.Partition) || stats[t.Topic][p.Partition].highWatermark >= 0 {
 				continue
 			}
-			if c.RecordGaps(PartitionGap(readOffsetsAction, p)); p.Leader >= 0 {
+			c.RecordGaps(PartitionGap(readOffsetsAction, p))
+			if p.Leader >= 0 {
 				findings = append(findings, Finding{
 					fmt.Sprintf("%s-%d returns no offsets: produce and fetch requests may fail", t.Topic, p.Partition),
 					fmt.Sprintf("Its leader, broker %d, is unreachable or has lost contact with the controller.",
@@ -282,7 +283,8 @@ func (c *Cluster) diagnoseOpenTransactions(
 	allListed := err == nil && len(gaps) == 0
 	transactions := kadm.DescribedTransactions{}
 	if names := listed.TransactionalIDs(); len(names) > 0 {
-		if transactions, err = c.DescribeTransactions(ctx, names...); ignorePartialFailure(err) != nil {
+		transactions, err = c.DescribeTransactions(ctx, names...)
+		if ignorePartialFailure(err) != nil {
 			return nil, err
 		}
 		allListed = allListed && err == nil

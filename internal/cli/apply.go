@@ -38,7 +38,8 @@ func exportCommand() *cobra.Command {
 	return withSession(addRegistryFlag(cmd), func(s *session, _ []string) error {
 		var kinds []apply.Kind
 		for _, name := range names {
-			if kinds = append(kinds, apply.Kind(name)); !slices.Contains(apply.Kinds(), apply.Kind(name)) {
+			kinds = append(kinds, apply.Kind(name))
+			if !slices.Contains(apply.Kinds(), apply.Kind(name)) {
 				return usageError("invalid --kinds %s: must be topics, acls, quotas, users, brokers, groups or schemas", name)
 			}
 		}
@@ -109,7 +110,8 @@ func diffCommand() *cobra.Command {
 			return annotateApplyError(err)
 		}
 		err = s.printResult(changes, func() {
-			if s.printChanges(changes); len(changes) == 0 {
+			s.printChanges(changes)
+			if len(changes) == 0 {
 				s.printf("No differences.\n")
 			}
 		})
@@ -174,7 +176,8 @@ func applyCommand() *cobra.Command {
 	flags.DurationVar(&interval, "interval", 10*time.Second, "time between the rounds of --watch; default 10s")
 	flags.Lookup("interval").DefValue = "0"
 	return withOutputFlag(cmd, func(s *session, args []string) (err error) {
-		if f.opts.Throttle, err = parseRate("throttle", throttle, minThrottle); err != nil {
+		f.opts.Throttle, err = parseRate("throttle", throttle, minThrottle)
+		if err != nil {
 			return err
 		}
 		if interval <= 0 || flags.Changed("interval") && !watch {
@@ -188,7 +191,8 @@ func applyCommand() *cobra.Command {
 		if principal != "" {
 			f.opts.Caller.Principal = principal
 		}
-		if f.opts.LockClientID = s.lockClientID(); watch {
+		f.opts.LockClientID = s.lockClientID()
+		if watch {
 			f.opts.LockTimeout = apply.WatchLockTimeout
 		}
 		if isTerminal(s.stderr) || watch {
@@ -222,7 +226,8 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 	total := &apply.Result{Applied: []*apply.Change{}}
 	err = reconciler.Complete(ctx, spec, func(round *apply.Result) {
 		if s.output == "table" {
-			if s.printChanges(round.Applied); round.Reassigning && !total.Reassigning {
+			s.printChanges(round.Applied)
+			if round.Reassigning && !total.Reassigning {
 				s.printf("Waiting for the reassignment. If you interrupt this command, run it again to continue.\n")
 			}
 			_ = s.out.Flush() // Write errors are reported by the final flush.

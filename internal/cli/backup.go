@@ -137,7 +137,8 @@ func backupCreateCommand() *cobra.Command {
 	flags.DurationVar(&opts.Timeout, "retry-timeout", 2*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")
 	return transferCommand(cmd, func(s *session, repository *backup.Repository, _ []string) (err error) {
-		if opts.BytesPerSecond, err = parseRate("rate", rate, 1); err != nil {
+		opts.BytesPerSecond, err = parseRate("rate", rate, 1)
+		if err != nil {
 			return err
 		}
 		if opts.Timeout <= 0 || flags.Changed("topic") && len(opts.Only) == 0 {
@@ -230,7 +231,8 @@ func backupVerifyCommand() *cobra.Command {
 	cmd.Flags().StringVar(&rate, "rate", "", rateUsage)
 	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) (err error) {
 		opts := backup.VerifyOptions{OnProgress: s.backupProgressPrinter("verifying", "object")}
-		if opts.BytesPerSecond, err = parseRate("rate", rate, 1); err != nil {
+		opts.BytesPerSecond, err = parseRate("rate", rate, 1)
+		if err != nil {
 			return err
 		}
 		defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))

@@ -154,7 +154,8 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 	}
 	bar := s.newMoveProgress(result)
 	err = b.Decommission(waitCtx, settings, bar.update, ids...)
-	switch bar.finish(); {
+	bar.finish()
+	switch {
 	case err == nil:
 		return s.printDecommissioned(ctx, b, bar, ids)
 	case ctx.Err() != nil:
@@ -188,7 +189,8 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 	}
 	var strays []balance.StrayLog
 	if len(status.Drains) > 0 { // Otherwise the brokers are unregistered, and report nothing.
-		if strays, _, err = balance.ListStrayLogs(ctx, s.client); err != nil {
+		strays, _, err = balance.ListStrayLogs(ctx, s.client)
+		if err != nil {
 			return exitErrorf(exitUnavailable,
 				"the brokers are drained, but listing their stray logs failed: %w\nRun the command again", err)
 		}

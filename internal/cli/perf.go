@@ -185,7 +185,8 @@ func (l *perfRun) runClients(
 		case now := <-tick.C:
 			l.printProgress(now)
 		case err := <-done:
-			if running--; err != nil {
+			running--
+			if err != nil {
 				first = cmp.Or(first, err)
 				cancel()
 			}

@@ -66,12 +66,14 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 	if f.retryTimeout <= 0 {
 		return opts, usageError("invalid --retry-timeout %v: must be positive", f.retryTimeout)
 	}
-	if opts.BytesPerSecond, err = parseRate("rate", f.rate, 1); err != nil {
+	opts.BytesPerSecond, err = parseRate("rate", f.rate, 1)
+	if err != nil {
 		return opts, err
 	}
 	if f.set.Changed("until") {
 		position, _ := parsePosition("@" + strings.TrimPrefix(f.until, "@"))
-		if opts.Until, err = time.Parse(time.RFC3339Nano, position); err != nil {
+		opts.Until, err = time.Parse(time.RFC3339Nano, position)
+		if err != nil {
 			return opts, usageError("invalid --until %s: must be a time such as 2026-03-01T12:00, Unix milliseconds, "+
 				"or an age such as 2h", f.until)
 		}
@@ -135,7 +137,8 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 		_ = s.out.Flush() // Write errors are reported by the final flush.
 	}
 	planned := len(plan.Warnings)
-	if err = plan.Err(); err == nil && !s.DryRun {
+	err = plan.Err()
+	if err == nil && !s.DryRun {
 		err = plan.Run(s.ctx)
 	}
 	stopProgress()

@@ -316,7 +316,8 @@ func (s *session) setReplicationFactor(b *balance.Balancer, topic string, replic
 	defer stop()
 	bar := &moveProgress{s: s, terminal: isTerminal(s.stderr), started: time.Now(), printedAt: time.Now()}
 	err = b.AwaitFactorChanges(ctx, bar.update, requests...)
-	if bar.finish(); ctx.Err() != nil {
+	bar.finish()
+	if ctx.Err() != nil {
 		return errFactorChangeInterrupted
 	}
 	return err

@@ -163,11 +163,13 @@ func (c *collector) collect(ctx context.Context) (o *observation, err error) {
 	var failed []int32
 	for range collectAttempts {
 		if c.source < 0 {
-			if c.source, err = c.chooseSource(ctx, failed); err != nil {
+			c.source, err = c.chooseSource(ctx, failed)
+			if err != nil {
 				continue
 			}
 		}
-		if o, err = c.observe(ctx); err == nil || admin.IsAuthorizationError(err) || ctx.Err() != nil {
+		o, err = c.observe(ctx)
+		if err == nil || admin.IsAuthorizationError(err) || ctx.Err() != nil {
 			break
 		}
 		failed, c.source = append(failed, c.source), -1
@@ -360,7 +362,9 @@ func (c *collector) measureWriteRates(o *observation) {
 					log.size-s.size,
 				)/elapsed.Seconds() - s.rate) * elapsed.Seconds() / s.measured.Seconds()
 			}
-			if s.leader, s.size = p.Leader, log.size; !known {
+			s.leader = p.Leader
+			s.size = log.size
+			if !known {
 				s.size = -1
 			}
 			samples[key] = s

@@ -34,7 +34,8 @@ func (s *devFlags) startFixture(ctx context.Context, stdin io.Reader) (_ context
 	s.defaults = map[string]string{config.HTTPTestAPIEnable.Name(): "true"}
 	stopTimeout := shutdownTimeout
 	if !s.flags.Changed("data-dir") {
-		if s.output.tempDir, err = os.MkdirTemp("", "minikafka-"); err != nil {
+		s.output.tempDir, err = os.MkdirTemp("", "minikafka-")
+		if err != nil {
 			return nil, nil, fmt.Errorf("failed to create a temporary directory: %w; set TMPDIR or --data-dir", err)
 		}
 		_ = s.flags.Set("data-dir", s.output.tempDir) // A string flag accepts any value.
