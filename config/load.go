@@ -123,7 +123,8 @@ func Load(s Sources) (*Values, Warnings, error) {
 	}
 	omitted := s.unneededReferences(providers, all)
 	isPartial := len(omitted) > 0
-	if !isPartial || env[listeners.Name()] == "" && slices.Contains(s.Needed, listeners.Name()) {
+	needsDerivedListeners := env[listeners.Name()] == "" && slices.Contains(s.Needed, listeners.Name())
+	if !isPartial || needsDerivedListeners {
 		if err := deriveListeners(ctx, env, resolver); err != nil {
 			return nil, Warnings{}, err
 		}
@@ -252,7 +253,10 @@ func (s Sources) mayHaveSeveralBrokers(explicit, resolved map[string]string) boo
 	// An explicit factor above 1 shows that the file was written for several brokers.
 	replicates := slices.ContainsFunc(slices.Concat(singleNodeDefaults, []string{DefaultReplicationFactor.Name()}),
 		func(name string) bool { return v.int64Value(name) > 1 })
-	return replicates || !IsOnlyVoterAndBroker(v) && !s.MayLackThirdBroker
+	if replicates {
+		return true
+	}
+	return !IsOnlyVoterAndBroker(v) && !s.MayLackThirdBroker
 }
 
 // IsOnlyVoterAndBroker reports whether the node is a broker and is configured as the only controller.

@@ -186,7 +186,9 @@ const (
 // matchesAny reports whether name is in a set written like supportRule.names.
 func matchesAny(names, name string) bool {
 	for pattern := range strings.SplitSeq(names, " ") {
-		if prefix, ok := strings.CutSuffix(pattern, "*"); pattern == name || ok && strings.HasPrefix(name, prefix) {
+		prefix, isWildcard := strings.CutSuffix(pattern, "*")
+		matchesPrefix := isWildcard && strings.HasPrefix(name, prefix)
+		if pattern == name || matchesPrefix {
 			return true
 		}
 	}

@@ -63,8 +63,8 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a Deny ACL is copied even if the selection leaves its topic out",
 		pkg:    "internal/admin/mirror",
-		old:    "(isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps))",
-		new:    "(s.selectsACL(acl) || overlaps == nil)",
+		old:    "isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps)",
+		new:    "s.selectsACL(acl) || overlaps == nil",
 		test:   "TestModelSavedSeeds/exclusion_drops_deny",
 	},
 	{

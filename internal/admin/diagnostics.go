@@ -232,7 +232,8 @@ func explainIneligibility(p kadm.PartitionDetail, problems []health.Problem) (ca
 		isOnReplica := problem.Node != nil && slices.Contains(p.Replicas, *problem.Node)
 		isListComplete := len(problem.Examples) > 0 && len(problem.Examples) == problem.Partitions
 		isUnrelated := isListComplete && !slices.Contains(problem.Examples, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
-		if problem.Code == health.NoQuorum || isOnReplica && problem.IsStorageFault() && !isUnrelated {
+		isReplicaFault := isOnReplica && problem.IsStorageFault() && !isUnrelated
+		if problem.Code == health.NoQuorum || isReplicaFault {
 			return problem.Message, problem.Remedy
 		} else if problem.Severity == health.Unknown {
 			cause = "the cause is unknown (" + problem.Message + ")"
@@ -261,8 +262,10 @@ func (c *Cluster) diagnoseOpenTransactions(
 		// DeleteRecords can raise the last stable offset above the start of the oldest open transaction.
 		key := partitionKey{p.Topic, p.Partition}
 		oldest, found := blockers[key]
-		if start := p.CurrentTxnStartOffset; start >= 0 && start <= stats[p.Topic][p.Partition].lastStableOffset &&
-			(!found || start < oldest.CurrentTxnStartOffset) {
+		start := p.CurrentTxnStartOffset
+		isBlocking := start >= 0 && start <= stats[p.Topic][p.Partition].lastStableOffset
+		isOldest := !found || start < oldest.CurrentTxnStartOffset
+		if isBlocking && isOldest {
 			blockers[key] = p
 			ids = append(ids, p.ProducerID)
 		}

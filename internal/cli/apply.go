@@ -180,7 +180,8 @@ func applyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if interval <= 0 || flags.Changed("interval") && !watch {
+		lacksWatch := flags.Changed("interval") && !watch
+		if interval <= 0 || lacksWatch {
 			return usageError("invalid --interval %v: must be positive and requires --watch", interval)
 		}
 		sources, err := f.sources(s, args)

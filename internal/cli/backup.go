@@ -105,7 +105,8 @@ const minThrottle = 1000
 // parseRate returns the value of a flag in bytes per second, or 0 if it is empty.
 func parseRate(flag, text string, minimum int64) (int64, error) {
 	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(text, "/s")), 10, 64)
-	if text != "" && (err != nil || rate < minimum) {
+	isValid := err == nil && rate >= minimum
+	if text != "" && !isValid {
 		return 0, usageError("invalid --%s %s: must be at least %s per second, such as 50MB",
 			flag, text, pluralize(minimum, "byte"))
 	}
@@ -141,7 +142,8 @@ func backupCreateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if opts.Timeout <= 0 || flags.Changed("topic") && len(opts.Only) == 0 {
+		hasEmptyTopic := flags.Changed("topic") && len(opts.Only) == 0
+		if opts.Timeout <= 0 || hasEmptyTopic {
 			return usageError("--retry-timeout must be positive, and --topic must not be empty")
 		}
 		// Stopping on a signal saves the progress.

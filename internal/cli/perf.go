@@ -95,16 +95,21 @@ func (l *perfRun) run(s *session, args []string, fn func(context.Context) error)
 		if err := l.createTempTopic(); err != nil {
 			return err
 		}
-	} else if l.topic = args[0]; l.flags.Changed("partitions") {
-		return usageError("--partitions %d applies only to a temporary topic, not to %s", l.partitions, l.topic)
-	} else if _, err := s.lookupTopic(l.topic); err != nil {
-		return err
+	} else {
+		l.topic = args[0]
+		if l.flags.Changed("partitions") {
+			return usageError("--partitions %d applies only to a temporary topic, not to %s", l.partitions, l.topic)
+		}
+		if _, err := s.lookupTopic(l.topic); err != nil {
+			return err
+		}
 	}
 	err := fn(ctx)
 	if l.tempTopic {
 		err = errors.Join(err, l.deleteTempTopic())
 	}
-	if err != nil && (l.total == nil || l.total.Records == 0) {
+	hasResults := l.total != nil && l.total.Records != 0
+	if err != nil && !hasResults {
 		return err
 	}
 	return errors.Join(l.printSummary(), err)

@@ -60,7 +60,8 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 		SkippedGroups: f.skippedGroups, Timeout: f.retryTimeout, Configs: map[string]string{},
 		AllowActiveGroups: f.allowActiveGroups,
 	}
-	if f.replicationFactor < 0 || f.replicationFactor == 0 && f.set.Changed("replication-factor") {
+	isExplicitZero := f.replicationFactor == 0 && f.set.Changed("replication-factor")
+	if f.replicationFactor < 0 || isExplicitZero {
 		return opts, usageError("invalid --replication-factor %d: must be positive", f.replicationFactor)
 	}
 	if f.retryTimeout <= 0 {

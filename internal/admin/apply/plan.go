@@ -287,7 +287,8 @@ func (p *planner) addSetOps(c *Change) {
 	for _, key := range slices.Sorted(maps.Keys(c.spec.settings)) {
 		want := c.spec.settings[key]
 		current, isSet := p.state.settings[c.resource][key]
-		if isSet && (current == want.value || p.opts.KeepExisting) {
+		keepsValue := current == want.value || p.opts.KeepExisting
+		if isSet && keepsValue {
 			continue
 		}
 		c.set[key] = want.value
@@ -315,7 +316,8 @@ func (p *planner) addUnsetOps(c *Change) {
 			continue
 		}
 		// The controller sets the cluster's min.insync.replicas and rejects its removal (KIP-966).
-		if unmanagedReason(c.Kind, key) != "" || c.Kind == Brokers && key == config.MinInsyncReplicas.Name() {
+		isClusterMinISR := c.Kind == Brokers && key == config.MinInsyncReplicas.Name()
+		if unmanagedReason(c.Kind, key) != "" || isClusterMinISR {
 			continue
 		}
 		c.unset = append(c.unset, key)

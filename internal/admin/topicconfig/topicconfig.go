@@ -172,9 +172,11 @@ func (d Defaults) Overrides(
 func (d Defaults) checkCopied(purpose Purpose, key, value string, isOwn bool) error {
 	e := findException(key)
 	r := e.rules[purpose]
-	needsStrength := r == unlessWeaker || r == unlessWeakerAndImplicit && !isOwn
+	appliesToImplicit := r == unlessWeakerAndImplicit && !isOwn
+	needsStrength := r == unlessWeaker || appliesToImplicit
 	isStronger := func(local string) bool { return e.isWeaker(value, local) }
-	if r == never || needsStrength && slices.ContainsFunc(d[key], isStronger) {
+	isTooWeak := needsStrength && slices.ContainsFunc(d[key], isStronger)
+	if r == never || isTooWeak {
 		return errors.New(e.reason)
 	}
 	def := config.Lookup(config.TopicScope, key)
@@ -193,5 +195,8 @@ func (d Defaults) KeepsLocalOverride(key, value string, wanted map[string]string
 		replacements = []string{replacement}
 	}
 	isWeaker := func(replacement string) bool { return e.isWeaker(replacement, value) }
-	return e.rules[Mirror] == never || e.rules[Mirror] == unlessWeaker && slices.ContainsFunc(replacements, isWeaker)
+	if e.rules[Mirror] == unlessWeaker {
+		return slices.ContainsFunc(replacements, isWeaker)
+	}
+	return e.rules[Mirror] == never
 }

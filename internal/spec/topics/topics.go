@@ -178,7 +178,9 @@ func HasProjectPrefix(name string) bool {
 		return false
 	}
 	for i := range len(ProjectPrefix) {
-		if want := ProjectPrefix[i]; name[i] != want && (want != '_' || name[i] != '.') {
+		want := ProjectPrefix[i]
+		collides := want == '_' && name[i] == '.'
+		if name[i] != want && !collides {
 			return false
 		}
 	}
