@@ -175,6 +175,15 @@ func (d *Description) addHealth(problems []health.Problem) {
 	}
 }
 
+func countFailedPartitions(td TopicDescription) (count int) {
+	for _, p := range td.Partitions {
+		if p.ErrorCode != "" {
+			count++
+		}
+	}
+	return count
+}
+
 func newDescription(
 	name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState,
 ) *Description {
@@ -244,11 +253,7 @@ func newDescription(
 		if td.InitialCopy && selector.selectsTopic(t.spec.SourceTopic) {
 			d.InitialCopyTopics = append(d.InitialCopyTopics, t.name)
 		}
-		for _, p := range td.Partitions {
-			if p.ErrorCode != "" {
-				d.FailedPartitions++
-			}
-		}
+		d.FailedPartitions += countFailedPartitions(td)
 	}
 	d.InitialCopyTopics = append(d.InitialCopyTopics, awaitingRecreation(def, topics, reports, state)...)
 	if len(active) == 0 {
