@@ -24,7 +24,7 @@ import (
 // proposes the accumulated records as one batch when the previous batch is committed. Events that
 // arrive during one fdatasync therefore share the next (group commit).
 type activeController struct {
-	o     Options
+	opts  Options
 	queue <-chan *writeEvent
 	// eventsStarted counts the calls of processEvent.
 	eventsStarted *atomic.Int64
@@ -51,7 +51,8 @@ type activeController struct {
 	monotonic   clock.Clock // monotonic clock for sessions and deadlines
 	stalled     func() bool // reports whether the raft goroutine is stalled
 	metrics     *quorumMetrics
-	// Timers for preferred and unclean leader elections, and for removing expired delegation tokens.
+	// Timers for preferred and unclean leader elections, and for removing expired delegation
+	// tokens.
 	balanceTimer, uncleanElectionTimer, tokenExpiryTimer clock.Timer
 
 	proposals chan<- proposal // proposals carries record batches to the raft goroutine.
@@ -61,7 +62,7 @@ type activeController struct {
 }
 
 func (a *activeController) removeExpiredTokens() {
-	if a.o.IsClockTrusted == nil || a.o.IsClockTrusted() {
+	if a.opts.IsClockTrusted == nil || a.opts.IsClockTrusted() {
 		a.processInternalEvent(fsm.RemoveExpiredTokens)
 	}
 }
@@ -87,19 +88,19 @@ func (pending *pendingBatch) isFull() bool {
 func (a *activeController) run(quit <-chan struct{}) {
 	a.expiryTimer = a.monotonic.NewTimer(infiniteDuration)
 	defer a.expiryTimer.Stop()
-	a.balanceTimer = a.o.Clock.NewTimer(a.leaderBalanceInterval())
+	a.balanceTimer = a.opts.Clock.NewTimer(a.leaderBalanceInterval())
 	defer a.balanceTimer.Stop()
-	a.uncleanElectionTimer = a.o.Clock.NewTimer(a.uncleanElectionInterval())
+	a.uncleanElectionTimer = a.opts.Clock.NewTimer(a.uncleanElectionInterval())
 	defer a.uncleanElectionTimer.Stop()
-	a.tokenExpiryTimer = a.o.Clock.NewTimer(a.tokenExpiryInterval())
+	a.tokenExpiryTimer = a.opts.Clock.NewTimer(a.tokenExpiryInterval())
 	defer a.tokenExpiryTimer.Stop()
 
 	a.processInternalEvent(fsm.ReconcilePartitions)
 	for {
 		a.resetExpiryTimer()
 
-		// A nil channel disables its case. There is nothing to propose while the batch is empty, and
-		// events must wait while it is full.
+		// A nil channel disables its case. There is nothing to propose while the batch is empty,
+		// and events must wait while it is full.
 		permit := a.proposalPermit
 		if a.pending.events == 0 {
 			permit = nil
@@ -207,7 +208,7 @@ func (a *activeController) generateRecords(event *writeEvent) (records []metadat
 	defer func() {
 		if r := recover(); r != nil {
 			a.metrics.errors.Add(1)
-			a.o.Logger.Error("panic while processing a controller event", "panic", r, "stack", string(debug.Stack()))
+			a.opts.Logger.Error("panic while processing a controller event", "panic", r, "stack", string(debug.Stack()))
 			records = nil
 			err = kerr.UnknownServerError
 		}
@@ -226,10 +227,10 @@ func (a *activeController) generateRecords(event *writeEvent) (records []metadat
 // records and picks up a reloaded config.
 func (a *activeController) stateMachineView() fsm.View {
 	a.controls = nil
-	if a.o.ReloadedConfig != nil {
-		if latest := a.o.ReloadedConfig(); latest != a.reloaded {
+	if a.opts.ReloadedConfig != nil {
+		if latest := a.opts.ReloadedConfig(); latest != a.reloaded {
 			a.reloaded = latest
-			a.config = fsm.BrokerConfig(latest, a.proposed.Image(), a.o.NodeID)
+			a.config = fsm.BrokerConfig(latest, a.proposed.Image(), a.opts.NodeID)
 		}
 	}
 
@@ -239,7 +240,7 @@ func (a *activeController) stateMachineView() fsm.View {
 		Config:         a.config,
 		Heartbeats:     a.heartbeats,
 		Now:            a.monotonic.Now(),
-		WallTime:       a.o.Clock.Now(),
+		WallTime:       a.opts.Clock.Now(),
 		InheritsLog:    a.inheritsLog,
 		ControlRecords: &a.controls,
 		Memory:         a.newMemoryLimit(),
@@ -248,14 +249,14 @@ func (a *activeController) stateMachineView() fsm.View {
 
 // newMemoryLimit returns the limit for one request, or nil if the node has no memory limit.
 func (a *activeController) newMemoryLimit() *fsm.PartitionMemory {
-	if a.o.Memory == nil {
+	if a.opts.Memory == nil {
 		return nil
 	}
-	partitions := a.o.Memory.Account(membudget.Partitions)
-	other := a.o.Memory.Account(membudget.Metadata)
+	partitions := a.opts.Memory.Account(membudget.Partitions)
+	other := a.opts.Memory.Account(membudget.Metadata)
 	return &fsm.PartitionMemory{
 		Limit:       int(partitions.HolderLimit()),
-		NodeID:      a.o.NodeID,
+		NodeID:      a.opts.NodeID,
 		OnExhausted: func(largestTopic string) { partitions.RecordRejections(1, "topic "+largestTopic) },
 		AdmitsMetadata: func(bytes int) bool {
 			fits := other.Admits(other.Used(), int64(bytes))
@@ -287,11 +288,11 @@ func (a *activeController) fenceExpiredBrokers() {
 		return
 	}
 	if a.heartbeats.RenewAfterStall(a.proposed.Image(), now) {
-		a.o.Logger.Warn("controller stalled; renewing all broker sessions")
+		a.opts.Logger.Warn("controller stalled; renewing all broker sessions")
 		return
 	}
 	for _, b := range a.heartbeats.ExpiredBrokers(a.proposed.Image(), now) {
-		a.o.Logger.Info("proposing to fence broker: heartbeat session expired or process exited",
+		a.opts.Logger.Info("proposing to fence broker: heartbeat session expired or process exited",
 			"broker", b.ID, "brokerEpoch", b.Epoch)
 		a.processInternalEvent(func(v fsm.View) []metadata.Record { return fsm.FenceBroker(v, b) })
 	}
@@ -302,7 +303,8 @@ func (a *activeController) processInternalEvent(generate func(fsm.View) []metada
 	a.processEvent(newInternalEvent(generate))
 }
 
-// newInternalEvent returns an event whose records need not be atomic, and whose function cannot fail.
+// newInternalEvent returns an event whose records need not be atomic, and whose function cannot
+// fail.
 func newInternalEvent(generate func(fsm.View) []metadata.Record) *writeEvent {
 	return &writeEvent{
 		splittable: true,
@@ -312,19 +314,19 @@ func newInternalEvent(generate func(fsm.View) []metadata.Record) *writeEvent {
 }
 
 func (a *activeController) leaderBalanceInterval() time.Duration {
-	return config.Get(a.o.Config, config.LeaderImbalanceCheckIntervalSeconds)
+	return config.Get(a.opts.Config, config.LeaderImbalanceCheckIntervalSeconds)
 }
 
 func (a *activeController) uncleanElectionInterval() time.Duration {
-	return config.Get(a.o.Config, config.UncleanLeaderElectionIntervalMs)
+	return config.Get(a.opts.Config, config.UncleanLeaderElectionIntervalMs)
 }
 
 func (a *activeController) tokenExpiryInterval() time.Duration {
-	return config.Get(a.o.Config, config.DelegationTokenExpiryCheckIntervalMs)
+	return config.Get(a.opts.Config, config.DelegationTokenExpiryCheckIntervalMs)
 }
 
-// appendRecords applies records to the proposed image and adds them to the pending batch. If they do
-// not fit, it first proposes that batch, which may block. An error fails only the current event.
+// appendRecords applies records to the proposed image and adds them to the pending batch. If they
+// do not fit, it first proposes that batch, which may block. An error fails only the current event.
 func (a *activeController) appendRecords(records []metadata.Record) error {
 	if len(records) == 0 {
 		return nil
@@ -342,7 +344,7 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 	}
 	if pending.events == 0 {
 		pending.batch.Reset(protocol.NoProducer())
-		pending.timestamp = a.o.Clock.Now().UnixMilli()
+		pending.timestamp = a.opts.Clock.Now().UnixMilli()
 	}
 
 	position := metadata.Position{
@@ -382,7 +384,7 @@ func (a *activeController) proposeControlRecords(records []metadata.ControlRecor
 
 	a.proposed.ApplyControl(records)
 	a.nextOffset += int64(len(records))
-	return a.enqueueProposal(encodeControlBatch(a.o.Clock.Now().UnixMilli(), records...))
+	return a.enqueueProposal(encodeControlBatch(a.opts.Clock.Now().UnixMilli(), records...))
 }
 
 // flush waits until the previous batch is committed and then proposes the pending batch. It returns
@@ -427,7 +429,7 @@ func (a *activeController) refreshConfig(delta *metadata.Delta) {
 	}
 	for r := range delta.Configs {
 		if r.Type == metadata.ResourceBroker {
-			a.config = fsm.BrokerConfig(a.config, a.proposed.Image(), a.o.NodeID)
+			a.config = fsm.BrokerConfig(a.config, a.proposed.Image(), a.opts.NodeID)
 			return
 		}
 	}

@@ -54,12 +54,12 @@ func (c *Controller) awaitNewVoterCatchUp(
 		if peers == nil || peers.byRaftID(id) == nil {
 			return false
 		}
-		since := c.o.Clock.Now().Add(-c.o.fetchTimeout())
+		since := c.opts.Clock.Now().Add(-c.opts.fetchTimeout())
 		return c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, since)
 	}
 
 	if !caughtUp() {
-		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)
+		c.pollUntil(ctx, c.opts.requestTimeout(), caughtUp)
 	}
 	if caughtUp() {
 		return nil
@@ -91,7 +91,7 @@ func (c *Controller) changeVoters(
 ) (kmsg.Response, error) {
 	var resp kmsg.Response
 	for resp == nil {
-		if c.replica.leader.Load().id != c.o.NodeID {
+		if c.replica.leader.Load().id != c.opts.NodeID {
 			return nil, errNotLeader
 		}
 
@@ -133,12 +133,12 @@ func (c *Controller) awaitRemainingMajority(
 		return nil // The state machine reports the validation error.
 	}
 	remaining := voterSet(image.Voters).without(req.VoterID)
-	requestTime := c.o.Clock.Now()
+	requestTime := c.opts.Clock.Now()
 	start := time.Now()
 	// Require traffic in both directions. An inbound message alone may come from a voter that has
 	// since exited or whose firewall blocks incoming connections.
 	isReachable := func(v metadata.KRaftVoter) bool {
-		if v.VoterID == c.o.NodeID {
+		if v.VoterID == c.opts.NodeID {
 			return true
 		}
 		hasSent := c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime)
@@ -149,7 +149,7 @@ func (c *Controller) awaitRemainingMajority(
 		unreachable = slices.DeleteFunc(slices.Clone(remaining), isReachable)
 		return len(unreachable) <= (len(remaining)-1)/2
 	}
-	c.pollUntil(ctx, c.o.requestTimeout(), hasMajority)
+	c.pollUntil(ctx, c.opts.requestTimeout(), hasMajority)
 	if hasMajority() {
 		return nil
 	}
@@ -164,10 +164,10 @@ func (c *Controller) awaitRemainingMajority(
 }
 
 // isCaughtUp reports whether a node has reached offset end and has made contact after since.
-func (o *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64, since time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	progress := o.lookup(id, directory)
+func (t *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64, since time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	progress := t.lookup(id, directory)
 	return progress.directory == directory && progress.endOffset >= end && progress.lastFetch.After(since)
 }
 
@@ -177,7 +177,7 @@ func (o *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64
 func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg.UpdateRaftVoterResponse {
 	leader := *c.replica.leader.Load()
 	code := c.fetchServer.validateLeaderEpoch(leader, req.CurrentLeaderEpoch)
-	if req.ClusterID != nil && *req.ClusterID != c.o.ClusterID {
+	if req.ClusterID != nil && *req.ClusterID != c.opts.ClusterID {
 		code = kerr.InconsistentClusterID
 	}
 	if code == nil {
@@ -222,7 +222,7 @@ func (c *Controller) maintainMembership() {
 		if c.replica.voter.isRejoining() {
 			interval = tickInterval
 		}
-		timer := c.o.Clock.NewTimer(interval)
+		timer := c.opts.Clock.NewTimer(interval)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
@@ -231,7 +231,7 @@ func (c *Controller) maintainMembership() {
 		}
 
 		if round%supersededCheckRounds == 0 && c.mayBeSuperseded() {
-			peers := c.o.probePeers(ctx, nil)
+			peers := c.opts.probePeers(ctx, nil)
 			c.fail(checkNotSuperseded(c.replica.dir, c.localHandshake(), peers))
 		}
 		c.fail(c.finishRejoin())
@@ -241,7 +241,7 @@ func (c *Controller) maintainMembership() {
 
 // updateMembership sends the request that this controller needs, if any.
 func (c *Controller) updateMembership(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, c.o.commitTimeout())
+	ctx, cancel := context.WithTimeout(ctx, c.opts.commitTimeout())
 	defer cancel()
 	req := c.nextMembershipRequest()
 	if req == nil {
@@ -250,13 +250,13 @@ func (c *Controller) updateMembership(ctx context.Context) {
 
 	resp, err := c.sendToLeader(ctx, req)
 	if err != nil {
-		c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
+		c.opts.Logger.Debug("failed to update this controller's quorum membership", "error", err)
 	}
 
-	// Follow a removal immediately. If the node stopped now and returned with its former disk, the removal
-	// would look like an operator's.
+	// Follow a removal immediately. If the node stopped now and returned with its former disk, the
+	// removal would look like an operator's.
 	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == 0 {
-		isRemoved := func() bool { return c.replica.members.Load().byNodeID(c.o.NodeID) == nil }
+		isRemoved := func() bool { return c.replica.members.Load().byNodeID(c.opts.NodeID) == nil }
 		c.pollUntil(ctx, tickInterval, isRemoved)
 		if isRemoved() {
 			c.updateMembership(ctx)
@@ -276,7 +276,7 @@ func (c *Controller) finishRejoin() error {
 	if !isCommitted {
 		return nil
 	}
-	c.o.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.o.DirectoryID.String())
+	c.opts.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.opts.DirectoryID.String())
 	return r.voter.store(voterNormal)
 }
 
@@ -298,7 +298,7 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 		return c.newUpdateVoterRequest(self)
 	}
 
-	autoJoin := config.Get(c.o.Config, config.QuorumAutoJoin)
+	autoJoin := config.Get(c.opts.Config, config.QuorumAutoJoin)
 	mayJoin := autoJoin || c.replica.voter.isRejoining()
 	if !mayJoin || !c.replica.caughtUp.Load() {
 		return nil
@@ -311,16 +311,16 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 	if !autoJoin && !c.replica.hasVoterAddress(members) {
 		return nil
 	}
-	_, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID))
-	if live {
-		if c.handshake.allowWarning(c.o.Clock.Now()) {
-			c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id",
+	formerAtAddress := members.withStaticAddresses(c.opts.Config).byNodeID(self.VoterID)
+	if _, live := probeVoter(c.replica.peers.ctx, c.opts, formerAtAddress); live {
+		if c.handshake.allowWarning(c.opts.Clock.Now()) {
+			c.opts.Logger.Warn("not joining the quorum: a running voter has the same node.id",
 				"controller", self.VoterID)
 		}
 		return nil
 	}
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.ClusterID = &c.o.ClusterID
+	req.ClusterID = &c.opts.ClusterID
 	req.VoterID = self.VoterID
 	req.VoterDirectoryID = former.VoterDirectoryID
 	return req
@@ -328,7 +328,7 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 
 func (c *Controller) newUpdateVoterRequest(self metadata.KRaftVoter) *kmsg.UpdateRaftVoterRequest {
 	req := kmsg.NewPtrUpdateRaftVoterRequest()
-	req.ClusterID = &c.o.ClusterID
+	req.ClusterID = &c.opts.ClusterID
 	req.CurrentLeaderEpoch = c.replica.leader.Load().epoch
 	req.VoterID = self.VoterID
 	req.VoterDirectoryID = self.VoterDirectoryID
@@ -345,10 +345,10 @@ func (c *Controller) newUpdateVoterRequest(self metadata.KRaftVoter) *kmsg.Updat
 
 func (c *Controller) newAddVoterRequest(self metadata.KRaftVoter) *kmsg.AddRaftVoterRequest {
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.ClusterID = &c.o.ClusterID
+	req.ClusterID = &c.opts.ClusterID
 	req.VoterID = self.VoterID
 	req.VoterDirectoryID = self.VoterDirectoryID
-	req.TimeoutMillis = int32(c.o.commitTimeout().Milliseconds())
+	req.TimeoutMillis = int32(c.opts.commitTimeout().Milliseconds())
 	for _, e := range self.Endpoints {
 		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{
 			Name: e.Name,
@@ -370,9 +370,9 @@ func (c *Controller) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.R
 		return c.HandleLocally(ctx, req)
 	}
 	client := protocol.Client{
-		ID:                strconv.Itoa(int(c.o.NodeID)),
+		ID:                strconv.Itoa(int(c.opts.NodeID)),
 		Address:           address,
-		Dial:              c.o.dialController(),
+		Dial:              c.opts.dialController(),
 		NegotiateVersions: true,
 	}
 	defer client.Close()

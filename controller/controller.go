@@ -25,7 +25,8 @@ import (
 
 // Options holds the configuration and dependencies of a Controller or Observer.
 type Options struct {
-	// Memory limits the partitions, configs and tokens that may be created. If nil, there is no limit.
+	// Memory limits the partitions, configs and tokens that may be created. If nil, there is no
+	// limit.
 	Memory *membudget.Pool
 
 	FS          vfs.FS
@@ -40,10 +41,11 @@ type Options struct {
 	// registration.
 	LogDirectoryIDs []metadata.UUID
 	Config          *config.Values // static config; dynamic broker configs come from the image
-	// ReloadedConfig, if not nil, returns the node's configuration with the latest values from config
-	// providers. Requests use its static configs in place of those of Config.
+	// ReloadedConfig, if not nil, returns the node's configuration with the latest values from
+	// config providers. Requests use its static configs in place of those of Config.
 	ReloadedConfig func() *config.Values
-	// IsClockTrusted reports whether expired delegation tokens may be deleted. If it is nil, they may.
+	// IsClockTrusted reports whether expired delegation tokens may be deleted. If it is nil, they
+	// may.
 	IsClockTrusted func() bool
 	// Standalone makes a new node start its own quorum even if controller.quorum.bootstrap.servers
 	// lists other nodes.
@@ -70,14 +72,14 @@ type Options struct {
 	// Serve is called once when the controller can accept requests. In a multi-voter quorum this
 	// precedes the first election, which needs the listeners.
 	Serve func(*Controller)
-	// OnUpdate, if not nil, is a subscriber that starts with the image of the local snapshot, and so also sees the
-	// records that the node replays at startup.
+	// OnUpdate, if not nil, is a subscriber that starts with the image of the local snapshot, and
+	// so also sees the records that the node replays at startup.
 	OnUpdate metadata.Subscriber
 	// Fatal is called once on an unrecoverable error, such as a failed fsync. The process must then
 	// exit.
 	Fatal func(error)
-	// recoversQuorum is true in RecoverQuorum, which makes this node the sole voter in a new epoch. Its
-	// earlier votes are then irrelevant.
+	// recoversQuorum is true in RecoverQuorum, which makes this node the sole voter in a new epoch.
+	// Its earlier votes are then irrelevant.
 	recoversQuorum bool
 	// syncRequest replaces network requests in simulation, where no goroutines run. It is nil in
 	// production.
@@ -155,7 +157,7 @@ var (
 // through raft, and metadataLoader publishes them. In a multi-voter quorum, activeController exists
 // only while this node is the leader.
 type Controller struct {
-	o            Options
+	opts         Options
 	stateMachine *fsm.Machine
 	// active is the active controller of a single-controller cluster. It is nil in a multi-voter
 	// quorum, where runActive creates one per leader epoch.
@@ -219,8 +221,8 @@ func (c *Controller) run() {
 	cause := c.err
 	c.err = errors.Join(c.err, closeErr)
 	close(c.stopped)
-	if cause != nil && c.o.Fatal != nil {
-		c.o.Fatal(cause)
+	if cause != nil && c.opts.Fatal != nil {
+		c.opts.Fatal(cause)
 	}
 }
 
@@ -232,7 +234,7 @@ func (c *Controller) fail(err error) {
 	}
 	c.failOnce.Do(func() {
 		c.replica.metrics.errors.Add(1)
-		c.o.Logger.Error("fatal error in the metadata quorum", "error", err)
+		c.opts.Logger.Error("fatal error in the metadata quorum", "error", err)
 		c.err = err
 		close(c.failed)
 	})
@@ -257,7 +259,7 @@ func (c *Controller) commit(ctx context.Context, generate func(fsm.View) ([]meta
 func (c *Controller) submit(ctx context.Context, event *writeEvent, timeout time.Duration) error {
 	var expired <-chan time.Time
 	if timeout > 0 {
-		monotonic := clock.WithoutOffset(c.o.Clock)
+		monotonic := clock.WithoutOffset(c.opts.Clock)
 		timer := monotonic.NewTimer(timeout)
 		defer timer.Stop()
 		expired = timer.C()

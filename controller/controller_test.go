@@ -54,7 +54,7 @@ func registerAndUnfence(c *Controller, id int32) (epoch int64, err error) {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID = id
-	req.ClusterID = c.o.ClusterID
+	req.ClusterID = c.opts.ClusterID
 	req.IncarnationID = protocol.NewUUID()
 	req.PreviousBrokerEpoch = -1
 	req.LogDirs = [][16]byte{{7, byte(id)}}

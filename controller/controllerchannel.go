@@ -31,48 +31,48 @@ type controllerChannel struct {
 	idle []*protocol.Client
 }
 
-func newControllerChannel(o Options, connections int) *controllerChannel {
+func newControllerChannel(opts Options, connections int) *controllerChannel {
 	return &controllerChannel{
-		clientID: strconv.Itoa(int(o.NodeID)),
-		dial:     o.dialController(),
+		clientID: strconv.Itoa(int(opts.NodeID)),
+		dial:     opts.dialController(),
 		busy:     make(chan struct{}, connections),
 	}
 }
 
 // acquire returns a connection for the caller's exclusive use.
-func (l *controllerChannel) acquire(ctx context.Context) (*protocol.Client, error) {
+func (c *controllerChannel) acquire(ctx context.Context) (*protocol.Client, error) {
 	select {
-	case l.busy <- struct{}{}:
+	case c.busy <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n := len(l.idle); n > 0 {
-		client := l.idle[n-1]
-		l.idle = l.idle[:n-1]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := len(c.idle); n > 0 {
+		client := c.idle[n-1]
+		c.idle = c.idle[:n-1]
 		return client, nil
 	}
-	return &protocol.Client{ID: l.clientID, NegotiateVersions: true, Dial: l.dial}, nil
+	return &protocol.Client{ID: c.clientID, NegotiateVersions: true, Dial: c.dial}, nil
 }
 
-func (l *controllerChannel) release(client *protocol.Client) {
-	l.mu.Lock()
-	l.idle = append(l.idle, client)
-	l.mu.Unlock()
-	<-l.busy
+func (c *controllerChannel) release(client *protocol.Client) {
+	c.mu.Lock()
+	c.idle = append(c.idle, client)
+	c.mu.Unlock()
+	<-c.busy
 }
 
 // close waits for in-flight requests and closes the connections.
-func (l *controllerChannel) close() {
-	for range cap(l.busy) {
-		l.busy <- struct{}{}
+func (c *controllerChannel) close() {
+	for range cap(c.busy) {
+		c.busy <- struct{}{}
 	}
-	for _, client := range l.idle {
+	for _, client := range c.idle {
 		client.Close()
 	}
-	for range cap(l.busy) {
-		<-l.busy
+	for range cap(c.busy) {
+		<-c.busy
 	}
 }
 
@@ -85,32 +85,32 @@ const maxInflightForwardedRequests = 8
 // never waits behind a topic creation.
 type controllerChannels struct{ heartbeat, isr, forwarding *controllerChannel }
 
-func newControllerChannels(o Options) controllerChannels {
+func newControllerChannels(opts Options) controllerChannels {
 	return controllerChannels{
-		heartbeat:  newControllerChannel(o, 1),
-		isr:        newControllerChannel(o, 1),
-		forwarding: newControllerChannel(o, maxInflightForwardedRequests),
+		heartbeat:  newControllerChannel(opts, 1),
+		isr:        newControllerChannel(opts, 1),
+		forwarding: newControllerChannel(opts, maxInflightForwardedRequests),
 	}
 }
 
-func (l controllerChannels) close() {
-	l.heartbeat.close()
-	l.isr.close()
-	l.forwarding.close()
+func (c controllerChannels) close() {
+	c.heartbeat.close()
+	c.isr.close()
+	c.forwarding.close()
 }
 
 // forAPI returns the channel for an API key. inEnvelope is true for client APIs, which are
 // forwarded in an Envelope.
-func (l controllerChannels) forAPI(key kmsg.Key) (channel *controllerChannel, inEnvelope bool) {
+func (c controllerChannels) forAPI(key kmsg.Key) (channel *controllerChannel, inEnvelope bool) {
 	switch key { //nolint:exhaustive // all other APIs are forwarded client requests
 	case kmsg.BrokerRegistration, kmsg.BrokerHeartbeat:
-		return l.heartbeat, false
+		return c.heartbeat, false
 	case kmsg.AlterPartition, kmsg.AssignReplicasToDirs:
-		return l.isr, false
+		return c.isr, false
 	case kmsg.AllocateProducerIDs:
-		return l.forwarding, false
+		return c.forwarding, false
 	}
-	return l.forwarding, true
+	return c.forwarding, true
 }
 
 // Timeouts for requests to the active controller.
@@ -118,8 +118,9 @@ const (
 	// minForwardTimeout limits one attempt to forward a client request, unless a commit may take
 	// longer. All attempts together get twice as long.
 	minForwardTimeout = 30 * time.Second
-	// channelRetryBackoff is the maximum delay before a controller request is retried. The first delays are
-	// shorter, because a new leader rejects requests until it has committed its first batch.
+	// channelRetryBackoff is the maximum delay before a controller request is retried. The first
+	// delays are shorter, because a new leader rejects requests until it has committed its first
+	// batch.
 	channelRetryBackoff = 50 * time.Millisecond
 	// deposedLeaderGracePeriod is how long a request to the previous leader may continue after a
 	// leader change.
@@ -130,7 +131,7 @@ const (
 
 // forwarder routes a broker's requests to the active controller, local or remote.
 type forwarder struct {
-	o        Options
+	opts     Options
 	leader   *leaderTracker
 	channels controllerChannels
 	applied  *offsetWaiters
@@ -153,15 +154,15 @@ func (f *forwarder) timeouts(req kmsg.Request, inEnvelope bool) (attempt, total 
 	case kmsg.BrokerHeartbeat.Int16():
 		// Only heartbeats get the short timeout. A retried heartbeat does not wait for a commit,
 		// but a retried registration writes a new record and must wait for it.
-		return f.o.heartbeatTimeout(), f.o.heartbeatTimeout()
+		return f.opts.heartbeatTimeout(), f.opts.heartbeatTimeout()
 	case kmsg.BrokerRegistration.Int16():
-		return f.o.commitTimeout(), f.o.commitTimeout()
+		return f.opts.commitTimeout(), f.opts.commitTimeout()
 	}
 
-	attempt = max(minForwardTimeout, f.o.commitTimeout())
+	attempt = max(minForwardTimeout, f.opts.commitTimeout())
 	total = 2 * attempt
 	if !inEnvelope {
-		return f.o.commitTimeout(), total
+		return f.opts.commitTimeout(), total
 	}
 	if timeout := clientTimeout(req); timeout > 0 {
 		total = min(total, timeout)
@@ -169,8 +170,8 @@ func (f *forwarder) timeouts(req kmsg.Request, inEnvelope bool) (attempt, total 
 	return attempt, total
 }
 
-// request implements Request. After a retriable failure, it tries again when the backoff has elapsed
-// or the leader has changed.
+// request implements Request. After a retriable failure, it tries again when the backoff has
+// elapsed or the leader has changed.
 func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	channel, inEnvelope := f.channels.forAPI(kmsg.Key(req.Key()))
 	attemptTimeout, totalTimeout := f.timeouts(req, inEnvelope)
@@ -187,7 +188,7 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 			return resp, err
 		}
 
-		timer := f.o.Clock.NewTimer(backoff)
+		timer := f.opts.Clock.NewTimer(backoff)
 		select {
 		case <-leaderChanged:
 		case <-timer.C():
@@ -210,7 +211,7 @@ func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func
 	case <-attemptCtx.Done():
 		return
 	}
-	if clock.Sleep(attemptCtx, f.o.Clock, deposedLeaderGracePeriod) {
+	if clock.Sleep(attemptCtx, f.opts.Clock, deposedLeaderGracePeriod) {
 		cancel()
 	}
 }
@@ -244,13 +245,13 @@ func (f *forwarder) sendOnce(
 	}
 	// Wait for this broker to apply the change. The connection is back in the pool, so the wait
 	// blocks no other request.
-	f.applied.wait(ctx, f.o.Clock, applied+1, metadataPropagationTimeout)
+	f.applied.wait(ctx, f.opts.Clock, applied+1, metadataPropagationTimeout)
 	return resp, nil
 }
 
 // awaitTopics waits until the local image reflects a CreateTopics or DeleteTopics response, because
-// Apache Kafka's controller does not send privatetag.AppliedOffset. It returns the image's offset, or -1 on
-// timeout or for other requests.
+// Apache Kafka's controller does not send privatetag.AppliedOffset. It returns the image's offset,
+// or -1 on timeout or for other requests.
 func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg.Response) int64 {
 	changesTopics := req.Key() == kmsg.DeleteTopics.Int16()
 	if creation, ok := req.(*kmsg.CreateTopicsRequest); ok {
@@ -260,15 +261,15 @@ func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg
 		return -1
 	}
 
-	deadline := f.o.Clock.Now().Add(metadataPropagationTimeout)
-	for ctx.Err() == nil && f.o.Clock.Now().Before(deadline) {
+	deadline := f.opts.Clock.Now().Add(metadataPropagationTimeout)
+	for ctx.Err() == nil && f.opts.Clock.Now().Before(deadline) {
 		// Read the applied offset before the image, so that the wait below cannot miss an update.
 		end := f.applied.endOffset()
 		image := f.image()
 		if imageReflectsTopics(image, resp) {
 			return image.Offset
 		}
-		f.applied.wait(ctx, f.o.Clock, end+1, deadline.Sub(f.o.Clock.Now()))
+		f.applied.wait(ctx, f.opts.Clock, end+1, deadline.Sub(f.opts.Clock.Now()))
 	}
 	return -1
 }
@@ -297,14 +298,14 @@ const localLeaderAddress = "here"
 
 // send performs one request on a pooled connection. applied is the metadata offset that includes
 // the change, or -1 if unknown.
-func (l *controllerChannel) send(
+func (c *controllerChannel) send(
 	ctx context.Context, address string, req kmsg.Request, inEnvelope bool,
 ) (resp kmsg.Response, applied int64, err error) {
-	client, err := l.acquire(ctx)
+	client, err := c.acquire(ctx)
 	if err != nil {
 		return nil, -1, err
 	}
-	defer l.release(client)
+	defer c.release(client)
 	if client.Address != address {
 		client.Close()
 		client.Address = address
@@ -365,9 +366,9 @@ func parseAppliedOffset(tags *kmsg.Tags) int64 {
 	return -1
 }
 
-// sendInEnvelope forwards a client's request on behalf of principal (KIP-590) and unwraps the response.
-// Its results are those of controllerChannel.send. Of the Envelope's errors, only NOT_CONTROLLER is
-// retriable.
+// sendInEnvelope forwards a client's request on behalf of principal (KIP-590) and unwraps the
+// response. Its results are those of controllerChannel.send. Of the Envelope's errors, only
+// NOT_CONTROLLER is retriable.
 func sendInEnvelope(
 	ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request,
 ) (resp kmsg.Response, applied int64, err error) {

@@ -33,7 +33,7 @@ func TestForwarderWaitsForTopicChangesFromApacheKafkaController(t *testing.T) {
 	// No timeout expires unless the test advances the clock.
 	manualClock := clock.NewManual(time.Unix(1, 0))
 	fwd := *ob.forwarder
-	fwd.o.Clock = manualClock
+	fwd.opts.Clock = manualClock
 
 	// topicAfter returns the topic in the broker's image when the request returns. The change is
 	// committed only after the controller has responded.
@@ -67,7 +67,7 @@ func TestForwarderWaitsForTopicChangesFromApacheKafkaController(t *testing.T) {
 // While a metadata transaction is open, the applied offset is ahead of the image.
 func TestAwaitTopicsDoesNotBusyLoop(t *testing.T) {
 	polls := 0
-	f := &forwarder{o: Options{Clock: clock.Real()}, applied: &offsetWaiters{end: 5}, image: func() *metadata.Image {
+	f := &forwarder{opts: Options{Clock: clock.Real()}, applied: &offsetWaiters{end: 5}, image: func() *metadata.Image {
 		polls++
 		return metadata.Empty("c")
 	}}

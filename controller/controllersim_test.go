@@ -46,7 +46,7 @@ type controllerSim struct {
 type controllerSimNode struct {
 	w                *controllerSim
 	id               int32
-	o                Options
+	opts             Options
 	disk             *vfs.Mem
 	directory        byte
 	driver           *SimDriver
@@ -104,7 +104,7 @@ func (n *controllerSimNode) openController() error {
 		"controller.quorum.fetch.timeout.ms": "500", "controller.quorum.election.timeout.ms": "500",
 	})
 	o.FS, o.syncRequest = vfs.Faulty(n.disk, n.injectCrash), n.w.fetchSnapshot
-	n.o = o
+	n.opts = o
 	c, inspection, err := prepareController(n.w.t.Context(), o)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func (n *controllerSimNode) openController() error {
 }
 
 func (n *controllerSimNode) asVoter() metadata.KRaftVoter {
-	return newVoter(n.id, n.o.DirectoryID, n.o.Endpoints)
+	return newVoter(n.id, n.opts.DirectoryID, n.opts.Endpoints)
 }
 
 func (w *controllerSim) fetchSnapshot(address string, req kmsg.Request) (kmsg.Response, error) {
@@ -245,7 +245,7 @@ func (n *controllerSimNode) changeVoters() error {
 		req = remove
 	} else {
 		add := kmsg.NewPtrAddRaftVoterRequest()
-		add.VoterID, add.VoterDirectoryID = other.id, other.o.DirectoryID
+		add.VoterID, add.VoterDirectoryID = other.id, other.opts.DirectoryID
 		add.Listeners = []kmsg.AddRaftVoterRequestListener{{
 			Name: "CONTROLLER",
 			Host: fmt.Sprintf("n%d", other.id),
@@ -253,9 +253,9 @@ func (n *controllerSimNode) changeVoters() error {
 		}}
 		if !n.driver.fetchServer.replicas.isCaughtUp(
 			other.id,
-			other.o.DirectoryID,
+			other.opts.DirectoryID,
 			n.driver.loader.applied.endOffset(),
-			n.o.Clock.Now().Add(-n.o.fetchTimeout()),
+			n.opts.Clock.Now().Add(-n.opts.fetchTimeout()),
 		) {
 			return nil
 		}
@@ -327,7 +327,7 @@ func (w *controllerSim) step() {
 // hasLostDisk reports whether a voter's directory no longer exists.
 func (w *controllerSim) hasLostDisk(v metadata.KRaftVoter) bool {
 	return !slices.ContainsFunc(w.nodes, func(node *controllerSimNode) bool {
-		return node.o.DirectoryID == v.VoterDirectoryID
+		return node.opts.DirectoryID == v.VoterDirectoryID
 	})
 }
 

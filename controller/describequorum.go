@@ -16,7 +16,7 @@ const observerSessionTimeout = 5 * time.Minute
 
 // describeQuorum reports the replication progress of voters and observers. The request must name
 // exactly the metadata partition; otherwise every partition gets an error.
-func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
+func (s *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	resp.ErrorMessage = new(string)
 	resp.Topics = []kmsg.DescribeQuorumResponseTopic{}
@@ -31,7 +31,7 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 			partitionResp := kmsg.NewDescribeQuorumResponseTopicPartition()
 			partitionResp.Partition = p.Partition
 			if isMetadataLog {
-				f.describeReplicas(&partitionResp)
+				s.describeReplicas(&partitionResp)
 			} else {
 				message := "This server does not host this topic-partition."
 				partitionResp.ErrorCode = kerr.UnknownTopicOrPartition.Code
@@ -43,7 +43,7 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 	}
 
 	if isMetadataLog {
-		for _, v := range f.voters() {
+		for _, v := range s.voters() {
 			node := kmsg.NewDescribeQuorumResponseNode()
 			node.NodeID = v.VoterID
 			for _, e := range v.Endpoints {
@@ -61,11 +61,11 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 
 // voters returns the voter set with statically configured addresses applied. For a single
 // controller it contains only this node.
-func (f *metadataFetchServer) voters() voterSet {
-	if members := f.members.Load(); members != nil {
-		return members.withStaticAddresses(f.config)
+func (s *metadataFetchServer) voters() voterSet {
+	if members := s.members.Load(); members != nil {
+		return members.withStaticAddresses(s.config)
 	}
-	return voterSet{newVoter(f.nodeID, f.directory, f.endpoints)}
+	return voterSet{newVoter(s.nodeID, s.directory, s.endpoints)}
 }
 
 // hasDifferentDirectory reports whether the replica's directory ID is known and differs from v's.
@@ -89,31 +89,31 @@ func (p replicaProgress) describe(id int32) kmsg.DescribeQuorumResponseTopicPart
 }
 
 // describeReplicas fills in the leader, all voters, and the observers that have fetched recently.
-func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuorumResponseTopicPartition) {
-	now := f.clock.Now()
+func (s *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuorumResponseTopicPartition) {
+	now := s.clock.Now()
 	partitionResp.ErrorMessage = new(string)
-	partitionResp.LeaderID = f.nodeID
-	partitionResp.LeaderEpoch = f.leader.Load().epoch
-	partitionResp.HighWatermark, _ = f.committed.get()
+	partitionResp.LeaderID = s.nodeID
+	partitionResp.LeaderEpoch = s.leader.Load().epoch
+	partitionResp.HighWatermark, _ = s.committed.get()
 
-	members := f.voters()
-	f.replicas.mu.Lock()
-	defer f.replicas.mu.Unlock()
+	members := s.voters()
+	s.replicas.mu.Lock()
+	defer s.replicas.mu.Unlock()
 	for _, v := range members {
-		progress := f.replicas.lookup(v.VoterID, v.VoterDirectoryID)
-		if v.VoterID == f.nodeID {
+		progress := s.replicas.lookup(v.VoterID, v.VoterDirectoryID)
+		if v.VoterID == s.nodeID {
 			progress = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now, lastCaughtUp: now}
 		}
 		progress.directory = v.VoterDirectoryID
-		if f.image().KRaftVersion == 0 {
+		if s.image().KRaftVersion == 0 {
 			progress.directory = metadata.UUID{} // kraft.version 0 has no directory IDs.
 		}
 		partitionResp.CurrentVoters = append(partitionResp.CurrentVoters, progress.describe(v.VoterID))
 	}
 
-	for id, progress := range f.replicas.nodes {
+	for id, progress := range s.replicas.nodes {
 		voter := members.byNodeID(id)
-		hasReplacedDisk := voter != nil && id != f.nodeID && progress.hasDifferentDirectory(voter)
+		hasReplacedDisk := voter != nil && id != s.nodeID && progress.hasDifferentDirectory(voter)
 		isObserver := voter == nil || hasReplacedDisk
 		if isObserver && now.Sub(progress.lastFetch) < observerSessionTimeout {
 			partitionResp.Observers = append(partitionResp.Observers, progress.describe(id))

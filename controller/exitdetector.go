@@ -64,7 +64,7 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 
 	b := c.Image().Broker(id)
 	isRegistered := b != nil && b.Epoch == epoch
-	if !isCurrent || !isRegistered || c.replica.leader.Load().id != c.o.NodeID {
+	if !isCurrent || !isRegistered || c.replica.leader.Load().id != c.opts.NodeID {
 		return
 	}
 
@@ -76,7 +76,7 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 		return
 	}
 	if !b.Fenced {
-		c.o.Logger.Info("proposing to fence broker: process exited", "broker", id, "brokerEpoch", epoch)
+		c.opts.Logger.Info("proposing to fence broker: process exited", "broker", id, "brokerEpoch", epoch)
 	}
 	c.submitBrokerDisconnect(id, epoch, true)
 }
@@ -89,7 +89,7 @@ func (c *Controller) submitBrokerDisconnect(id int32, epoch int64, exited bool) 
 	// NOT_CONTROLLER is not logged, because the next active controller will fence the broker if it
 	// has exited.
 	if err != nil && !errors.Is(err, kerr.NotController) {
-		c.o.Logger.Error("failed to fence broker", "broker", id, "error", err)
+		c.opts.Logger.Error("failed to fence broker", "broker", id, "error", err)
 	}
 }
 
@@ -105,7 +105,7 @@ func (c *Controller) brokerExited(b *metadata.Broker) bool { return c.allPortsCl
 // brokers too, which suggests a firewall or DNS problem. Kafka deployments need no route from
 // controllers to brokers; without one, only the session timeout applies.
 func (c *Controller) cannotReachOtherBrokers(suspect *metadata.Broker) bool {
-	if !c.o.NoBroker {
+	if !c.opts.NoBroker {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), portProbeTimeout)
@@ -117,7 +117,7 @@ func (c *Controller) cannotReachOtherBrokers(suspect *metadata.Broker) bool {
 		}
 		others++
 		for _, e := range b.Endpoints {
-			if conn, err := c.o.dial(ctx, hostPort(e)); err == nil {
+			if conn, err := c.opts.dial(ctx, hostPort(e)); err == nil {
 				_ = conn.Close()
 				return false
 			}
@@ -145,7 +145,7 @@ func (c *Controller) allPortsClosed(endpoints []metadata.Endpoint) bool {
 // again. An unknown host counts as closed because a container's DNS name disappears with it.
 func (c *Controller) isPortClosed(ctx context.Context, e metadata.Endpoint) bool {
 	for {
-		conn, err := c.o.dial(ctx, hostPort(e))
+		conn, err := c.opts.dial(ctx, hostPort(e))
 		if err == nil && !closedByPeer(ctx, conn) {
 			return false
 		}

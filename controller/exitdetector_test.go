@@ -74,7 +74,7 @@ func registerBroker2(t *testing.T, c *Controller, incarnation byte) (epoch int64
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
 	req.BrokerID = 2
-	req.ClusterID = c.o.ClusterID
+	req.ClusterID = c.opts.ClusterID
 	req.IncarnationID = [16]byte{incarnation}
 	req.PreviousBrokerEpoch = -1
 	req.LogDirs = [][16]byte{{8}}
@@ -155,7 +155,7 @@ func TestPortProbeDetectsClosingListener(t *testing.T) {
 // returns. This affects about 1% of kills.
 func TestPortProbeRetriesAfterConnectionReset(t *testing.T) {
 	dialErrors := []error{syscall.ECONNRESET, syscall.ECONNREFUSED}
-	c := &Controller{o: Options{Dial: func(context.Context, string, string) (_ net.Conn, err error) {
+	c := &Controller{opts: Options{Dial: func(context.Context, string, string) (_ net.Conn, err error) {
 		err, dialErrors = dialErrors[0], dialErrors[1:]
 		return nil, &net.OpError{Op: "dial", Err: err}
 	}}}
@@ -193,7 +193,7 @@ func TestExitDetectionRequiresAllPortsClosed(t *testing.T) {
 			client, _ := net.Pipe()
 			return client, nil
 		}}
-		require.Equal(t, c.gone, (&Controller{o: o}).brokerExited(second), c.name)
+		require.Equal(t, c.gone, (&Controller{opts: o}).brokerExited(second), c.name)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestExitDetectionIsDisabledWhenNoBrokerIsReachable(t *testing.T) {
 	open := map[string]bool{}
 	c := &Controller{
 		loader: newMetadataLoader(nil, image, 0),
-		o: Options{NodeID: 9, NoBroker: true, Dial: func(_ context.Context, _, address string) (net.Conn, error) {
+		opts: Options{NodeID: 9, NoBroker: true, Dial: func(_ context.Context, _, address string) (net.Conn, error) {
 			if !open[address] {
 				return nil, syscall.ECONNREFUSED
 			}
@@ -223,7 +223,7 @@ func TestExitDetectionIsDisabledWhenNoBrokerIsReachable(t *testing.T) {
 	require.True(t, c.cannotReachOtherBrokers(image.Broker(0)))
 	open["b:3"] = true
 	require.False(t, c.cannotReachOtherBrokers(image.Broker(0)), "another broker is reachable")
-	open["b:3"], c.o.NoBroker = false, false
+	open["b:3"], c.opts.NoBroker = false, false
 	require.False(t, c.cannotReachOtherBrokers(image.Broker(0)), "a combined node must have a route to other brokers")
 }
 

@@ -55,30 +55,30 @@ func (f *foreignBrokers) expireLocked(now time.Time) {
 	maps.DeleteFunc(f.lastFetch, func(_ int32, t time.Time) bool { return now.Sub(t) > foreignBrokerExpiry })
 }
 
-// detectForeignBroker examines the fetch of an unregistered broker. A sole voter starts every epoch of its
-// cluster itself, so a later epoch belongs to another history, as another cluster ID does.
+// detectForeignBroker examines the fetch of an unregistered broker. A sole voter starts every epoch
+// of its cluster itself, so a later epoch belongs to another history, as another cluster ID does.
 func (c *Controller) detectForeignBroker(req *kmsg.FetchRequest) {
 	id := req.ReplicaState.ID
 	leader := c.replica.leader.Load()
-	if id < 0 || leader.id != c.o.NodeID || c.fetchServer.voters().isMultiVoter() {
+	if id < 0 || leader.id != c.opts.NodeID || c.fetchServer.voters().isMultiVoter() {
 		return
 	}
-	isOtherCluster := req.ClusterID != nil && *req.ClusterID != c.o.ClusterID
+	isOtherCluster := req.ClusterID != nil && *req.ClusterID != c.opts.ClusterID
 	isLaterEpoch := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		req.Topics[0].Partitions[0].CurrentLeaderEpoch > leader.epoch
 	if !isOtherCluster && !isLaterEpoch {
 		return
 	}
-	if isNew := c.foreignBrokers.record(id, clock.WithoutOffset(c.o.Clock).Now()); isNew {
-		c.o.Logger.Error("a broker has metadata that the only controller lacks and cannot join; "+
+	if isNew := c.foreignBrokers.record(id, clock.WithoutOffset(c.opts.Clock).Now()); isNew {
+		c.opts.Logger.Error("a broker has metadata that the only controller lacks and cannot join; "+
 			"if this controller has lost its disk, stop it and restore the disk", "broker", id)
 	}
 }
 
-// ForeignBrokers returns the sorted IDs of up to 16 running brokers that cannot join, because they have the
-// metadata of another cluster or of a later epoch. Only a sole voter detects them.
+// ForeignBrokers returns the sorted IDs of up to 16 running brokers that cannot join, because they
+// have the metadata of another cluster or of a later epoch. Only a sole voter detects them.
 func (c *Controller) ForeignBrokers() []int32 {
 	image := c.Image()
-	ids := c.foreignBrokers.list(clock.WithoutOffset(c.o.Clock).Now())
+	ids := c.foreignBrokers.list(clock.WithoutOffset(c.opts.Clock).Now())
 	return slices.DeleteFunc(ids, func(id int32) bool { return image.Broker(id) != nil })
 }

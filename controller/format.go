@@ -42,57 +42,57 @@ func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 }
 
 // Format writes the bootstrap snapshot (end offset 0) to an empty directory, as `storage format`
-// does, and leaves a formatted directory unchanged. With o.Predecessors it takes over their log
+// does, and leaves a formatted directory unchanged. With opts.Predecessors it takes over their log
 // instead.
 //
-// The voter set is o.InitialVoters if given, and otherwise only this node. Unless o.Standalone is
-// set, it is omitted when controller.quorum.voters is configured (kraft.version 0) or the node
-// joins an existing quorum.
-func (f *Inspection) Format(o Options) error {
-	if len(o.Predecessors) > 0 {
-		return f.takeOverMetadataLog(o)
+// The voter set is opts.InitialVoters if given, and otherwise only this node. Unless
+// opts.Standalone is set, it is omitted when controller.quorum.voters is configured (kraft.version
+// 0) or the node joins an existing quorum.
+func (in *Inspection) Format(opts Options) error {
+	if len(opts.Predecessors) > 0 {
+		return in.takeOverMetadataLog(opts)
 	}
-	records, err := f.bootstrapRecords(o)
+	records, err := in.bootstrapRecords(opts)
 	if err != nil {
 		return err
 	}
-	if isFormatted := len(records) > 0 || !f.empty; isFormatted {
+	if isFormatted := len(records) > 0 || !in.empty; isFormatted {
 		return nil
 	}
 
-	records, err = bootstrapFeatures(o.Features)
+	records, err = bootstrapFeatures(opts.Features)
 	if err != nil {
 		return err
 	}
-	for _, c := range o.Credentials {
+	for _, c := range opts.Credentials {
 		records = append(records, c)
 	}
-	now := o.Clock.Now().UnixMilli()
-	s := &snapshot{lastTimestamp: now, records: records, metadataVersion: f.image.MetadataVersion()}
+	now := opts.Clock.Now().UnixMilli()
+	s := &snapshot{lastTimestamp: now, records: records, metadataVersion: in.image.MetadataVersion()}
 	switch {
-	case len(o.InitialVoters) > 0:
-		s.controls = voterSet(o.InitialVoters).controlRecords()
-	case o.Standalone || !o.obtainsVotersFromPeers(f):
-		s.controls = soleVoterSet(o, nil).controlRecords()
+	case len(opts.InitialVoters) > 0:
+		s.controls = voterSet(opts.InitialVoters).controlRecords()
+	case opts.Standalone || !opts.obtainsVotersFromPeers(in):
+		s.controls = soleVoterSet(opts, nil).controlRecords()
 	}
 
 	content, err := s.encode(now)
 	if err != nil {
 		return err
 	}
-	dir, err := makeLogDir(o)
+	dir, err := makeLogDir(opts)
 	if err != nil {
 		return err
 	}
-	if err := logstore.WriteAtomic(o.FS, filepath.Join(dir, s.id.name()+checkpointSuffix), content); err != nil {
+	if err := logstore.WriteAtomic(opts.FS, filepath.Join(dir, s.id.name()+checkpointSuffix), content); err != nil {
 		return err
 	}
 
-	f.visitRecords(records)
-	f.bootstrap = records
-	f.image = f.image.WithQuorum(s.controls)
-	f.history = newVoterSetHistory(0, s.controls)
-	f.state.version = int(f.image.KRaftVersion)
+	in.visitRecords(records)
+	in.bootstrap = records
+	in.image = in.image.WithQuorum(s.controls)
+	in.history = newVoterSetHistory(0, s.controls)
+	in.state.version = int(in.image.KRaftVersion)
 	return nil
 }
 
@@ -103,26 +103,26 @@ func (o Options) obtainsVotersFromPeers(inspection *Inspection) bool {
 }
 
 // makeLogDir durably creates the metadata partition's directory and returns its path.
-func makeLogDir(o Options) (string, error) {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	if err := o.FS.MkdirAll(dir, 0o755); err != nil {
+func makeLogDir(opts Options) (string, error) {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	if err := opts.FS.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	return dir, o.FS.SyncDir(o.Dir)
+	return dir, opts.FS.SyncDir(opts.Dir)
 }
 
 // bootstrapRecords returns the records written by Format, or those in the bootstrap.checkpoint file
 // of Kafka before 4.4.
-func (f *Inspection) bootstrapRecords(o Options) (records []metadata.Record, err error) {
-	if len(f.bootstrap) > 0 {
-		return f.bootstrap, nil
+func (in *Inspection) bootstrapRecords(opts Options) (records []metadata.Record, err error) {
+	if len(in.bootstrap) > 0 {
+		return in.bootstrap, nil
 	}
-	records = slices.AppendSeq(records, f.image.Records())
+	records = slices.AppendSeq(records, in.image.Records())
 	if len(records) > 0 {
 		return records, nil
 	}
 	var s snapshot
-	_, err = readCheckpoint(o.FS, filepath.Join(o.Dir, "bootstrap.checkpoint"), &s)
+	_, err = readCheckpoint(opts.FS, filepath.Join(opts.Dir, "bootstrap.checkpoint"), &s)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -25,26 +25,26 @@ type handshakeState struct {
 // retry their handshake twice a second.
 const handshakeWarnInterval = time.Minute
 
-func (f *handshakeState) allowWarning(now time.Time) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if now.Sub(f.lastWarning) < handshakeWarnInterval {
+func (h *handshakeState) allowWarning(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if now.Sub(h.lastWarning) < handshakeWarnInterval {
 		return false
 	}
-	f.lastWarning = now
+	h.lastWarning = now
 	return true
 }
 
-func (f *handshakeState) set(self peerHandshake) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.self = self
+func (h *handshakeState) set(self peerHandshake) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.self = self
 }
 
-func (f *handshakeState) get() peerHandshake {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.self
+func (h *handshakeState) get() peerHandshake {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.self
 }
 
 // localHandshake returns this node's handshake with the latest voter set in its log.
@@ -70,8 +70,8 @@ func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
 // maxHandshakeBytes limits the size of a handshake. It is enough for 100 voters.
 const maxHandshakeBytes = 64 << 10
 
-// handleHandshake processes a peer's handshake and returns this node's encoded handshake. The sender is
-// one of the following:
+// handleHandshake processes a peer's handshake and returns this node's encoded handshake. The
+// sender is one of the following:
 //
 //   - A probe, which only queries. It also receives the configured addresses.
 //   - A member of a separate quorum with the same cluster ID, which is reported and ignored.
@@ -96,16 +96,16 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 			self.StaticAddresses[v.VoterID] = voterAddress(&v)
 		}
 	case isSameCluster && self.isSeparateQuorum(other):
-		if c.handshake.allowWarning(c.o.Clock.Now()) {
-			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
+		if c.handshake.allowWarning(c.opts.Clock.Now()) {
+			c.opts.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
 				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories",
 				"voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
 		}
 	case isSameCluster && c.replica.knownPeers.Load() != nil:
 		c.replica.warnIfNodeIDInUse(other)
 		c.replica.admitPeer(other)
-	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
-		c.o.Logger.Warn(
+	case c.IsStandalone() && c.handshake.allowWarning(c.opts.Clock.Now()):
+		c.opts.Logger.Warn(
 			"another controller cannot join because this node runs in single-controller mode; list all controllers in "+
 				"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
 	}
@@ -126,25 +126,25 @@ func probeHandshake() peerHandshake {
 // handshakes of those that respond. It stops at the first one for which sufficient, if not nil,
 // returns true.
 func probeControllers(
-	ctx context.Context, o Options, addresses []string, sufficient func(peerHandshake) bool,
+	ctx context.Context, opts Options, addresses []string, sufficient func(peerHandshake) bool,
 ) (responses []peerHandshake) {
-	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
+	ctx, cancel := context.WithTimeout(ctx, opts.requestTimeout())
 	defer cancel()
 
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
 		wg.Add(1)
-		o.runAsync(func() {
+		opts.runAsync(func() {
 			defer wg.Done()
 			client := protocol.Client{
-				ID:      fmt.Sprintf("controller-%d", o.NodeID),
+				ID:      fmt.Sprintf("controller-%d", opts.NodeID),
 				Address: address,
-				Dial:    o.dialController(),
+				Dial:    opts.dialController(),
 			}
 			defer client.Close()
 
-			other, err := o.exchangeHandshake(ctx, &client, probeHandshake())
+			other, err := opts.exchangeHandshake(ctx, &client, probeHandshake())
 			if err != nil {
 				return
 			}
@@ -181,25 +181,26 @@ func (o Options) probePeers(ctx context.Context, voters voterSet) []peerHandshak
 
 // FindClusterID queries the other configured controllers once and returns the cluster ID of the
 // first that responds, or "" if none does.
-func FindClusterID(ctx context.Context, o Options) string {
-	responses := probeControllers(ctx, o, o.peerAddresses(nil), func(peerHandshake) bool { return true })
+func FindClusterID(ctx context.Context, opts Options) string {
+	responses := probeControllers(ctx, opts, opts.peerAddresses(nil), func(peerHandshake) bool { return true })
 	if len(responses) == 0 {
 		return ""
 	}
 	return responses[0].ClusterID
 }
 
-// peerStartWait limits how long a controller without a metadata log waits for peers that start with it.
+// peerStartWait limits how long a controller without a metadata log waits for peers that start with
+// it.
 const peerStartWait = 15 * time.Second
 
-// AwaitPeerLog reports whether another configured controller of cluster o.ClusterID responds within
-// peerStartWait and has a metadata log. A controller with an empty log then joins that quorum and
-// creates no new one.
-func AwaitPeerLog(ctx context.Context, o Options) bool {
-	if len(o.peerAddresses(nil)) == 0 {
+// AwaitPeerLog reports whether another configured controller of cluster opts.ClusterID responds
+// within peerStartWait and has a metadata log. A controller with an empty log then joins that
+// quorum and creates no new one.
+func AwaitPeerLog(ctx context.Context, opts Options) bool {
+	if len(opts.peerAddresses(nil)) == 0 {
 		return false
 	}
-	return awaitPeers(ctx, o, peerStartWait, func(peers []peerHandshake) bool {
+	return awaitPeers(ctx, opts, peerStartWait, func(peers []peerHandshake) bool {
 		return slices.ContainsFunc(peers, func(other peerHandshake) bool { return other.EndOffset > 0 })
 	})
 }

@@ -76,16 +76,16 @@ func (o Options) staticAddress(nodeID int32) string {
 
 // probeVoter reports whether a process with v's identity responds at v's address, and returns its
 // incarnation.
-func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
+func probeVoter(ctx context.Context, opts Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
 	client := protocol.Client{
-		ID:      fmt.Sprintf("controller-%d", o.NodeID),
+		ID:      fmt.Sprintf("controller-%d", opts.NodeID),
 		Address: voterAddress(v),
-		Dial:    o.dialController(),
-		Timeout: o.requestTimeout(),
+		Dial:    opts.dialController(),
+		Timeout: opts.requestTimeout(),
 	}
 	defer client.Close()
-	resp, err := o.exchangeHandshake(ctx, &client, probeHandshake())
-	return resp.Incarnation, err == nil && resp.isFrom(o.ClusterID, v)
+	resp, err := opts.exchangeHandshake(ctx, &client, probeHandshake())
+	return resp.Incarnation, err == nil && resp.isFrom(opts.ClusterID, v)
 }
 
 // duplicateCheckInterval is the interval at which a static voter that has not finished starting
@@ -97,29 +97,30 @@ const duplicateCheckInterval = 2 * time.Second
 // configured address, so startup could never finish. It returns when ctx is done.
 func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fail func(error)) {
 	isDuplicate := func(other peerHandshake) bool {
-		return other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation
+		isSameNode := other.ClusterID == c.opts.ClusterID && other.Node.VoterID == c.opts.NodeID
+		return isSameNode && other.Incarnation != incarnation
 	}
-	if c.o.staticAddress(c.o.NodeID) == "" {
+	if c.opts.staticAddress(c.opts.NodeID) == "" {
 		return
 	}
 	for clock.Sleep(ctx, clock.Real(), duplicateCheckInterval) {
 		for _, address := range c.ownStaticAddresses(ctx) {
-			if slices.ContainsFunc(probeControllers(ctx, c.o, []string{address}, nil), isDuplicate) {
+			if slices.ContainsFunc(probeControllers(ctx, c.opts, []string{address}, nil), isDuplicate) {
 				fail(fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, "+
-					"or give this node an unused node.id and an empty directory", c.o.NodeID, address))
+					"or give this node an unused node.id and an empty directory", c.opts.NodeID, address))
 				return
 			}
 		}
 	}
 }
 
-// ownStaticAddresses returns the addresses of this node's ID in its own controller.quorum.voters and
-// in those of its running peers. It omits the address in the log, which in a cloned quorum belongs to
-// the original.
+// ownStaticAddresses returns the addresses of this node's ID in its own controller.quorum.voters
+// and in those of its running peers. It omits the address in the log, which in a cloned quorum
+// belongs to the original.
 func (c *Controller) ownStaticAddresses(ctx context.Context) []string {
-	addresses := []string{c.o.staticAddress(c.o.NodeID)}
-	for _, peer := range c.o.probePeers(ctx, nil) {
-		if address := peer.StaticAddresses[c.o.NodeID]; address != "" && !slices.Contains(addresses, address) {
+	addresses := []string{c.opts.staticAddress(c.opts.NodeID)}
+	for _, peer := range c.opts.probePeers(ctx, nil) {
+		if address := peer.StaticAddresses[c.opts.NodeID]; address != "" && !slices.Contains(addresses, address) {
 			addresses = append(addresses, address)
 		}
 	}
@@ -129,7 +130,7 @@ func (c *Controller) ownStaticAddresses(ctx context.Context) []string {
 // warnIfNodeIDInUse logs one warning if the sender of a handshake has the node ID of a running
 // voter but another directory. If that voter does not respond, the sender is its replacement.
 func (r *replica) warnIfNodeIDInUse(other peerHandshake) {
-	voter := r.members.Load().withStaticAddresses(r.o.Config).byNodeID(other.Node.VoterID)
+	voter := r.members.Load().withStaticAddresses(r.opts.Config).byNodeID(other.Node.VoterID)
 	if voter == nil || voter.VoterDirectoryID == other.Node.VoterDirectoryID {
 		return
 	}
@@ -137,9 +138,9 @@ func (r *replica) warnIfNodeIDInUse(other peerHandshake) {
 	if checked == other.Incarnation {
 		return
 	}
-	r.o.runAsync(func() {
-		if _, live := probeVoter(r.peers.ctx, r.o, voter); live {
-			r.o.Logger.Warn(
+	r.opts.runAsync(func() {
+		if _, live := probeVoter(r.peers.ctx, r.opts, voter); live {
+			r.opts.Logger.Warn(
 				"a second controller uses the node.id of a running voter and cannot vote; correct its node.id",
 				"controller", voter.VoterID, "voterAddress", voterAddress(voter),
 				"directory.id", other.Node.VoterDirectoryID.String())
@@ -153,12 +154,12 @@ func (r *replica) admitPeer(other peerHandshake) {
 	id := raftID(other.Node.VoterID, other.Node.VoterDirectoryID)
 	known := r.knownPeers.Load().byRaftID(id)
 	hasNewAddress := known != nil && voterAddress(known) != voterAddress(&other.Node)
-	if hasNewAddress && r.o.staticAddress(known.VoterID) == "" {
+	if hasNewAddress && r.opts.staticAddress(known.VoterID) == "" {
 		duplicate, _ := r.identities.duplicatePeers.Load(id)
 		if duplicate == other.Incarnation {
 			return
 		}
-		if incarnation, live := probeVoter(r.peers.ctx, r.o, known); live && incarnation != other.Incarnation {
+		if incarnation, live := probeVoter(r.peers.ctx, r.opts, known); live && incarnation != other.Incarnation {
 			r.recordDuplicatePeer(known, other.Incarnation)
 			return
 		}
@@ -173,7 +174,7 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 	if verified, _ := r.identities.verifiedPeers.Load(id); verified == incarnation || incarnation == "" {
 		return true // The simulator sends no incarnation.
 	}
-	listening, live := probeVoter(r.peers.ctx, r.o, sender)
+	listening, live := probeVoter(r.peers.ctx, r.opts, sender)
 	if !live {
 		return false
 	}
@@ -189,7 +190,7 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 func (r *replica) recordDuplicatePeer(original *metadata.KRaftVoter, incarnation string) {
 	id := raftID(original.VoterID, original.VoterDirectoryID)
 	if previous, _ := r.identities.duplicatePeers.Swap(id, incarnation); previous != incarnation {
-		r.o.Logger.Warn(
+		r.opts.Logger.Warn(
 			"ignoring a duplicate of a running controller; check for a node started from a copy of its disk",
 			"controller", original.VoterID, "address", voterAddress(original))
 	}
@@ -202,8 +203,8 @@ func (c *Controller) confirmBroker(req *kmsg.BrokerHeartbeatRequest) {
 	}
 }
 
-// registerBroker handles a BrokerRegistration request. While mustDeferRegistration is true, the event
-// leaves resp nil and is submitted again after a backoff.
+// registerBroker handles a BrokerRegistration request. While mustDeferRegistration is true, the
+// event leaves resp nil and is submitted again after a backoff.
 func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (kmsg.Response, error) {
 	for {
 		var resp kmsg.Response
@@ -249,7 +250,7 @@ func (c *Controller) mustDeferRegistration(image *metadata.Image, req *kmsg.Brok
 		// Do not wait for the previous incarnation of this node's own broker: its process is gone,
 		// and a single controller never expires its session.
 		isGone := c.IsStandalone() || b.ID == req.BrokerID
-		if b.ID == c.o.NodeID && isGone {
+		if b.ID == c.opts.NodeID && isGone {
 			continue
 		}
 		confirmedEpoch, _ := c.replica.identities.confirmedBrokers.Load(b.ID)

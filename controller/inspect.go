@@ -38,122 +38,124 @@ type Inspection struct {
 	topicNames     map[string]bool   // topics that the snapshot or the log creates, even if deleted later
 }
 
-// Inspect reads the latest snapshot, all later batches and the quorum-state file under o.Dir
+// Inspect reads the latest snapshot, all later batches and the quorum-state file under opts.Dir
 // without modifying them. It decodes every record, and returns an error for an unsupported record
 // or feature level, corruption other than a torn tail, or a voter set that this node cannot join.
-func Inspect(o Options) (*Inspection, error) {
-	f, err := inspectAndCheck(o)
+func Inspect(opts Options) (*Inspection, error) {
+	inspection, err := inspectAndCheck(opts)
 	if err != nil {
 		return nil, err
 	}
-	return f, nil
+	return inspection, nil
 }
 
-// inspectAndCheck is like Inspect, but may return a partial result with an error, as inspect does.
-func inspectAndCheck(o Options) (*Inspection, error) {
-	f, err := inspect(o, filepath.Join(o.Dir, metadataLogName))
+// inspectAndCheck is like Inspect, but may return a partial result with an error, as inspectLogDir
+// does.
+func inspectAndCheck(opts Options) (*Inspection, error) {
+	inspection, err := inspectLogDir(opts, filepath.Join(opts.Dir, metadataLogName))
 	if err == nil {
-		err = f.checkLogEnd(o)
+		err = inspection.checkLogEnd(opts)
 	}
 	if err == nil {
-		err = f.checkMembership(o.NodeID, len(config.QuorumServers(o.Config)) > 0)
+		err = inspection.checkMembership(opts.NodeID, len(config.QuorumServers(opts.Config)) > 0)
 	}
 	if err != nil {
-		return f, fmt.Errorf("reading the metadata log: %w", err)
+		return inspection, fmt.Errorf("reading the metadata log: %w", err)
 	}
-	return f, nil
+	return inspection, nil
 }
 
-// inspect scans the metadata log in dir. If it fails after it has read the snapshot, it also returns a
-// partial result, of which only logPosition may be used.
-func inspect(o Options, dir string) (*Inspection, error) {
-	f := &Inspection{features: map[string]int16{}, topicNames: map[string]bool{}, nodeID: o.NodeID}
-	ids, err := listSnapshots(o.FS, dir)
+// inspectLogDir scans the metadata log in dir. If it fails after it has read the snapshot, it also
+// returns a partial result, of which only logPosition may be used.
+func inspectLogDir(opts Options, dir string) (*Inspection, error) {
+	inspection := &Inspection{features: map[string]int16{}, topicNames: map[string]bool{}, nodeID: opts.NodeID}
+	ids, err := listSnapshots(opts.FS, dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if len(ids) > 0 {
-		if err := f.readLatestSnapshot(o, dir, ids[len(ids)-1]); err != nil {
+		if err := inspection.readLatestSnapshot(opts, dir, ids[len(ids)-1]); err != nil {
 			return nil, err
 		}
 	}
-	if err := f.applySnapshot(o.ClusterID); err != nil {
+	if err := inspection.applySnapshot(opts.ClusterID); err != nil {
 		return nil, err
 	}
 
-	if err := f.readLog(o, dir); err != nil {
-		return f, err
+	if err := inspection.readLog(opts, dir); err != nil {
+		return inspection, err
 	}
-	if err := f.readState(o, dir); err != nil {
-		return f, err
+	if err := inspection.readState(opts, dir); err != nil {
+		return inspection, err
 	}
 
-	f.empty = len(ids) == 0 && f.endOffset == 0
-	if f.endOffset == 0 {
-		records, err := f.bootstrapRecords(o)
+	inspection.empty = len(ids) == 0 && inspection.endOffset == 0
+	if inspection.endOffset == 0 {
+		records, err := inspection.bootstrapRecords(opts)
 		if err != nil {
-			return f, err
+			return inspection, err
 		}
-		f.visitRecords(records)
+		inspection.visitRecords(records)
 	}
-	return f, f.checkFeatures()
+	return inspection, inspection.checkFeatures()
 }
 
-// readLatestSnapshot sets f.snapshot. It accepts a damaged raft index only on a node without peers.
-func (f *Inspection) readLatestSnapshot(o Options, dir string, id snapshotID) error {
-	s, err := readSnapshot(o.FS, dir, id)
+// readLatestSnapshot sets in.snapshot. It accepts a damaged raft index only on a node without
+// peers.
+func (in *Inspection) readLatestSnapshot(opts Options, dir string, id snapshotID) error {
+	s, err := readSnapshot(opts.FS, dir, id)
 	if err != nil {
 		onlyIndexDamaged := s != nil && isDamaged(err)
 		if !onlyIndexDamaged {
 			return err
 		}
 		voters := metadata.Empty("").WithQuorum(s.controls).Voters
-		if len(o.peerAddresses(voters)) > 0 {
+		if len(opts.peerAddresses(voters)) > 0 {
 			return err
 		}
 		// A sole voter may choose any raft index. ensureRaftIndex rewrites the file.
-		o.Logger.Warn("ignoring the damaged raft index of the latest snapshot", "error", err)
+		opts.Logger.Warn("ignoring the damaged raft index of the latest snapshot", "error", err)
 	}
-	f.snapshot = *s
+	in.snapshot = *s
 	return nil
 }
 
-// applySnapshot builds the image and the voter set history from f.snapshot, which is the zero value if
-// the directory has none. It then releases the snapshot's records.
-func (f *Inspection) applySnapshot(clusterID string) error {
-	id := f.snapshot.id
-	records := f.snapshot.records
+// applySnapshot builds the image and the voter set history from in.snapshot, which is the zero
+// value if the directory has none. It then releases the snapshot's records.
+func (in *Inspection) applySnapshot(clusterID string) error {
+	id := in.snapshot.id
+	records := in.snapshot.records
 	if id.EndOffset == 0 { // The first leader appends the bootstrap records to the log.
-		f.bootstrap = records
+		in.bootstrap = records
 		records = nil
 	}
-	position := metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: f.snapshot.lastTimestamp}
+	position := metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: in.snapshot.lastTimestamp}
 	image, _, err := metadata.Apply(metadata.Empty(clusterID), records, position)
 	if err != nil {
 		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
 
-	f.image = image.WithQuorum(f.snapshot.controls)
-	f.history = newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
-	f.visitRecords(f.snapshot.records)
-	f.snapshot.records = nil
+	in.image = image.WithQuorum(in.snapshot.controls)
+	in.history = newVoterSetHistory(in.snapshot.index, in.snapshot.controls)
+	in.visitRecords(in.snapshot.records)
+	in.snapshot.records = nil
 	return nil
 }
 
-// readLog visits the batches after the snapshot and sets f.endOffset. A log that the snapshot has
+// readLog visits the batches after the snapshot and sets in.endOffset. A log that the snapshot has
 // replaced counts as empty, and is marked as stale.
-func (f *Inspection) readLog(o Options, dir string) error {
-	snapshotEnd := f.snapshot.id.EndOffset
-	if f.snapshot.replacesLog {
-		f.staleLog = true
-		f.endOffset = snapshotEnd
+func (in *Inspection) readLog(opts Options, dir string) error {
+	snapshotEnd := in.snapshot.id.EndOffset
+	if in.snapshot.replacesLog {
+		in.staleLog = true
+		in.endOffset = snapshotEnd
 		return nil
 	}
 
-	start, end, torn, err := scanLog(o.FS, dir, snapshotEnd, f.visitBatch)
+	start, end, torn, err := scanLog(opts.FS, dir, snapshotEnd, in.visitBatch)
 	switch {
 	case errors.Is(err, errStaleLog):
-		f.staleLog = true
+		in.staleLog = true
 		end = snapshotEnd
 	case err != nil:
 		return err
@@ -162,73 +164,75 @@ func (f *Inspection) readLog(o Options, dir string) error {
 			"%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d",
 			protocol.ErrCorrupt, start, snapshotEnd)
 	}
-	f.endOffset = end
-	f.torn = torn
+	in.endOffset = end
+	in.torn = torn
 	return nil
 }
 
-// readState sets f.state from the quorum-state file. It accepts a corrupt file only if this node is,
-// or is about to become, the only voter.
-func (f *Inspection) readState(o Options, dir string) (err error) {
-	f.state, err = readQuorumState(o.FS, dir)
+// readState sets in.state from the quorum-state file. It accepts a corrupt file only if this node
+// is, or is about to become, the only voter.
+func (in *Inspection) readState(opts Options, dir string) (err error) {
+	in.state, err = readQuorumState(opts.FS, dir)
 	if err != nil {
 		if !errors.Is(err, protocol.ErrCorrupt) {
 			return err
 		}
-		isSoleVoter := o.recoversQuorum || len(o.peerAddresses(f.image.Voters)) == 0
+		isSoleVoter := opts.recoversQuorum || len(opts.peerAddresses(in.image.Voters)) == 0
 		if !isSoleVoter {
 			return err
 		}
 		// A sole voter cannot have voted for another node. Its next election rewrites the file.
-		o.Logger.Warn("ignoring the corrupt quorum-state file; taking the epoch from the log",
+		opts.Logger.Warn("ignoring the corrupt quorum-state file; taking the epoch from the log",
 			"error", err)
-		f.state = initialQuorumState()
+		in.state = initialQuorumState()
 	}
 
 	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
-	f.state.version = int(f.image.KRaftVersion)
-	if f.state.version == 0 && len(f.state.voters) == 0 {
-		f.state.voters = []int32{o.NodeID}
+	in.state.version = int(in.image.KRaftVersion)
+	if in.state.version == 0 && len(in.state.voters) == 0 {
+		in.state.voters = []int32{opts.NodeID}
 	}
 	return nil
 }
 
 // lastEpoch returns the leader epoch of the last batch.
-func (f *Inspection) lastEpoch() int32 {
-	if n := len(f.entries); n > 0 {
-		return int32(f.entries[n-1].term)
+func (in *Inspection) lastEpoch() int32 {
+	if n := len(in.entries); n > 0 {
+		return int32(in.entries[n-1].term)
 	}
-	return f.snapshot.id.Epoch
+	return in.snapshot.id.Epoch
 }
 
-// logPosition returns a handshake with only the latest voter set and the end of the batches that were read.
-func (f *Inspection) logPosition() peerHandshake {
-	end := f.snapshot.id.EndOffset
-	if n := len(f.entries); n > 0 {
-		end = f.entries[n-1].lastOffset + 1
+// logPosition returns a handshake with only the latest voter set and the end of the batches that
+// were read.
+func (in *Inspection) logPosition() peerHandshake {
+	end := in.snapshot.id.EndOffset
+	if n := len(in.entries); n > 0 {
+		end = in.entries[n-1].lastOffset + 1
 	}
-	return peerHandshake{Voters: f.image.Voters, LastEpoch: f.lastEpoch(), EndOffset: end}
+	return peerHandshake{Voters: in.image.Voters, LastEpoch: in.lastEpoch(), EndOffset: end}
 }
 
-// checkLogEnd returns protocol.ErrCorrupt if the log has lost synced records that the latest snapshot does
-// not cover. A clean shutdown syncs the log and then writes a producer snapshot at its end offset, and a
-// truncation deletes that file first, so no torn write can explain a log that ends below it.
-func (f *Inspection) checkLogEnd(o Options) error {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	entries, err := o.FS.ReadDir(dir)
-	if f.staleLog || errors.Is(err, fs.ErrNotExist) {
+// checkLogEnd returns protocol.ErrCorrupt if the log has lost synced records that the latest
+// snapshot does not cover. A clean shutdown syncs the log and then writes a producer snapshot at
+// its end offset, and a truncation deletes that file first, so no torn write can explain a log that
+// ends below it.
+func (in *Inspection) checkLogEnd(opts Options) error {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	entries, err := opts.FS.ReadDir(dir)
+	if in.staleLog || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("listing %s: %w", dir, err)
 	}
 
-	unsynced, err := readUnsyncedOffset(o.FS, dir)
+	unsynced, err := readUnsyncedOffset(opts.FS, dir)
 	if err != nil {
 		return err
 	}
 
-	end := max(f.endOffset, f.snapshot.id.EndOffset)
+	end := max(in.endOffset, in.snapshot.id.EndOffset)
 	syncedEnd := end
 	var evidence []string
 	for _, e := range entries {
@@ -238,7 +242,7 @@ func (f *Inspection) checkLogEnd(o Options) error {
 			continue
 		}
 		// A segment roll also writes a producer snapshot, and Apache Kafka does so before it syncs.
-		if _, err := o.FS.Stat(segmentPath(dir, offset)); err != nil {
+		if _, err := opts.FS.Stat(segmentPath(dir, offset)); err != nil {
 			syncedEnd = offset
 			evidence = append(evidence, filepath.Join(dir, e.Name()))
 		}
@@ -273,10 +277,10 @@ func (e shrunkLogError) Error() string {
 // snapshot and exited before it truncated its log.
 var errStaleLog = errors.New("the log is older than the snapshot")
 
-// visitBatch decodes the next batch of the log and records it as a raft entry. It returns an error if
-// the leader epoch decreases.
-func (f *Inspection) visitBatch(b protocol.Batch) error {
-	if len(f.entries) == 0 && b.LeaderEpoch() < f.snapshot.id.Epoch {
+// visitBatch decodes the next batch of the log and records it as a raft entry. It returns an error
+// if the leader epoch decreases.
+func (in *Inspection) visitBatch(b protocol.Batch) error {
+	if len(in.entries) == 0 && b.LeaderEpoch() < in.snapshot.id.Epoch {
 		return errStaleLog
 	}
 	if b.IsControl() {
@@ -284,28 +288,28 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 		if err != nil {
 			return err
 		}
-		f.image = f.image.WithQuorum(controls)
-		raftIndex := f.snapshot.index + uint64(len(f.entries)) + 1
-		f.history = f.history.add(raftIndex, controls)
+		in.image = in.image.WithQuorum(controls)
+		raftIndex := in.snapshot.index + uint64(len(in.entries)) + 1
+		in.history = in.history.add(raftIndex, controls)
 	} else {
 		records, err := decodeRecords(b)
 		if err != nil {
 			return err
 		}
-		f.visitRecords(records)
+		in.visitRecords(records)
 	}
 
-	term := uint64(f.snapshot.id.Epoch)
-	if n := len(f.entries); n > 0 {
-		term = f.entries[n-1].term
+	term := uint64(in.snapshot.id.Epoch)
+	if n := len(in.entries); n > 0 {
+		term = in.entries[n-1].term
 	}
 	if uint64(b.LeaderEpoch()) < term {
 		return fmt.Errorf("%w: batch at offset %d has leader epoch %d, lower than the previous epoch %d",
 			protocol.ErrCorrupt, b.BaseOffset(), b.LeaderEpoch(), term)
 	}
 
-	f.bytes += int64(len(b))
-	f.entries = append(f.entries, entryMeta{
+	in.bytes += int64(len(b))
+	in.entries = append(in.entries, entryMeta{
 		term: uint64(b.LeaderEpoch()), baseOffset: b.BaseOffset(), lastOffset: b.LastOffset(),
 	})
 	return nil
@@ -316,9 +320,9 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 //
 // local is this node's configured credential, or nil. It overrides the log, except in a new
 // cluster, where every node must be formatted with the credential.
-func (f *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
-	credentials := f.credentials
-	if local != nil && f.endOffset > 0 {
+func (in *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*metadata.Image, error) {
+	credentials := in.credentials
+	if local != nil && in.endOffset > 0 {
 		credentials = append(credentials, local)
 	}
 	image, _, err := metadata.Apply(metadata.Empty(""), credentials, metadata.Position{})
@@ -328,59 +332,59 @@ func (f *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*me
 	return image, nil
 }
 
-// HasLostTopic reports whether a voter's metadata has lost the creation of a topic that has a log in
-// the directory dirID. A broker creates a log only after the topic's record is in the local metadata, and
-// that record remains until the broker has applied the deletion. There is no evidence if the metadata
-// directory is new, or if dirID had failed and so missed the deletion.
-func (f *Inspection) HasLostTopic(name string, dirID metadata.UUID) bool {
-	wasOnline := len(f.LogDirectories) == 0 || slices.Contains(f.LogDirectories, dirID)
-	return !f.empty && wasOnline && !f.topicNames[name]
+// HasLostTopic reports whether a voter's metadata has lost the creation of a topic that has a log
+// in the directory dirID. A broker creates a log only after the topic's record is in the local
+// metadata, and that record remains until the broker has applied the deletion. There is no evidence
+// if the metadata directory is new, or if dirID had failed and so missed the deletion.
+func (in *Inspection) HasLostTopic(name string, dirID metadata.UUID) bool {
+	wasOnline := len(in.LogDirectories) == 0 || slices.Contains(in.LogDirectories, dirID)
+	return !in.empty && wasOnline && !in.topicNames[name]
 }
 
-func (f *Inspection) visitRecords(records []metadata.Record) {
+func (in *Inspection) visitRecords(records []metadata.Record) {
 	for _, r := range records {
 		switch r := r.(type) {
 		case *metadata.UserScramCredentialRecord, *metadata.RemoveUserScramCredentialRecord,
 			*metadata.DelegationTokenRecord, *metadata.RemoveDelegationTokenRecord:
-			f.credentials = append(f.credentials, r)
+			in.credentials = append(in.credentials, r)
 		case *metadata.TopicRecord:
-			f.topicNames[r.Name] = true
+			in.topicNames[r.Name] = true
 		case *metadata.FeatureLevelRecord:
-			f.features[r.Name] = r.FeatureLevel
+			in.features[r.Name] = r.FeatureLevel
 		case *metadata.RegisterBrokerRecord:
-			if r.BrokerID == f.nodeID {
-				f.LogDirectories = r.LogDirs
+			if r.BrokerID == in.nodeID {
+				in.LogDirectories = r.LogDirs
 			}
 		case *metadata.BrokerRegistrationChangeRecord:
-			if r.BrokerID == f.nodeID && len(r.LogDirs) > 0 {
-				f.LogDirectories = r.LogDirs
+			if r.BrokerID == in.nodeID && len(r.LogDirs) > 0 {
+				in.LogDirectories = r.LogDirs
 			}
 		}
 	}
 }
 
 // checkFeatures returns an error if this server does not support the log's latest feature levels.
-func (f *Inspection) checkFeatures() error {
-	for _, name := range slices.Sorted(maps.Keys(f.features)) {
-		if err := metadata.CheckControllerFeature(name, f.features[name]); err != nil {
+func (in *Inspection) checkFeatures() error {
+	for _, name := range slices.Sorted(maps.Keys(in.features)) {
+		if err := metadata.CheckControllerFeature(name, in.features[name]); err != nil {
 			return err
 		}
 	}
-	return metadata.CheckFeature(metadata.KRaftVersion, f.image.KRaftVersion)
+	return metadata.CheckFeature(metadata.KRaftVersion, in.image.KRaftVersion)
 }
 
-// checkMembership returns an error unless this node is a voter or may join as a learner. mayFollow is
-// true if the config names controllers to follow.
-func (f *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
-	if members := voterSet(f.image.Voters); members != nil {
+// checkMembership returns an error unless this node is a voter or may join as a learner. mayFollow
+// is true if the config names controllers to follow.
+func (in *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
+	if members := voterSet(in.image.Voters); members != nil {
 		if members.byNodeID(nodeID) == nil && !mayFollow {
 			return fmt.Errorf("the voter set %v does not include this node (%d)", members.nodeIDs(), nodeID)
 		}
 		return nil
 	}
-	if len(f.state.voters) > 0 && !slices.Equal(f.state.voters, []int32{nodeID}) {
+	if len(in.state.voters) > 0 && !slices.Equal(in.state.voters, []int32{nodeID}) {
 		return fmt.Errorf("the voter set %v has no directory IDs (kraft.version 0): "+
-			"upgrade kraft.version to 1 with Kafka's kafka-features.sh first", f.state.voters)
+			"upgrade kraft.version to 1 with Kafka's kafka-features.sh first", in.state.voters)
 	}
 	return nil
 }
@@ -389,51 +393,52 @@ func (f *Inspection) checkMembership(nodeID int32, mayFollow bool) error {
 // with a new disk may have replicated only a prefix of the log, in which its old disk is the sole
 // voter. If the directory ID differs, the quorum-state file must show that this node was the last
 // leader or voted for itself.
-func (f *Inspection) isSoleVoter(o Options) bool {
-	members := voterSet(f.image.Voters)
-	if len(members) != 1 || members[0].VoterID != o.NodeID {
+func (in *Inspection) isSoleVoter(opts Options) bool {
+	members := voterSet(in.image.Voters)
+	if len(members) != 1 || members[0].VoterID != opts.NodeID {
 		return false
 	}
-	electedSelf := f.state.leaderID == o.NodeID || f.state.votedID == o.NodeID
-	return electedSelf || members[0].VoterDirectoryID == o.DirectoryID
+	electedSelf := in.state.leaderID == opts.NodeID || in.state.votedID == opts.NodeID
+	return electedSelf || members[0].VoterDirectoryID == opts.DirectoryID
 }
 
 // checkQuorumState returns an error if the quorum-state file is older than the log, because the
 // voter could then vote twice in one epoch.
-func (f *Inspection) checkQuorumState(o Options) error {
-	if epoch := f.lastEpoch(); f.state.leaderEpoch < epoch {
+func (in *Inspection) checkQuorumState(opts Options) error {
+	if epoch := in.lastEpoch(); in.state.leaderEpoch < epoch {
 		return fmt.Errorf(
 			"%s is missing or older than the log (epoch %d, log epoch %d), so this voter could vote twice "+
 				"in the same epoch. Restore the directory to the state in which this node left it",
-			filepath.Join(o.Dir, metadataLogName, quorumStateFileName), f.state.leaderEpoch, epoch)
+			filepath.Join(opts.Dir, metadataLogName, quorumStateFileName), in.state.leaderEpoch, epoch)
 	}
 	return nil
 }
 
 // needsBootstrap reports whether the metadata log is empty and has no voter set.
-func (f *Inspection) needsBootstrap() bool {
-	return f.endOffset == 0 && f.snapshot.id.EndOffset == 0 && f.image.Voters == nil
+func (in *Inspection) needsBootstrap() bool {
+	return in.endOffset == 0 && in.snapshot.id.EndOffset == 0 && in.image.Voters == nil
 }
 
 // writeInitialVoters rewrites the bootstrap snapshot with the voter set of a new cluster.
-func (f *Inspection) writeInitialVoters(o Options, members voterSet) error {
-	records, err := f.bootstrapRecords(o)
+func (in *Inspection) writeInitialVoters(opts Options, members voterSet) error {
+	records, err := in.bootstrapRecords(opts)
 	if err != nil {
 		return err
 	}
-	now := o.Clock.Now().UnixMilli()
+	now := opts.Clock.Now().UnixMilli()
 	s := &snapshot{
 		lastTimestamp:   now,
 		controls:        members.controlRecords(),
 		records:         records,
-		metadataVersion: f.image.MetadataVersion(),
+		metadataVersion: in.image.MetadataVersion(),
 	}
 
 	content, err := s.encode(now)
 	if err != nil {
 		return err
 	}
-	f.image = f.image.WithQuorum(s.controls)
-	f.history = newVoterSetHistory(0, s.controls)
-	return logstore.WriteAtomic(o.FS, filepath.Join(o.Dir, metadataLogName, s.id.name()+checkpointSuffix), content)
+	in.image = in.image.WithQuorum(s.controls)
+	in.history = newVoterSetHistory(0, s.controls)
+	path := filepath.Join(opts.Dir, metadataLogName, s.id.name()+checkpointSuffix)
+	return logstore.WriteAtomic(opts.FS, path, content)
 }

@@ -112,7 +112,7 @@ func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 func (c *Controller) waitForSnapshot(t testing.TB) {
 	t.Helper()
 	time.Sleep(time.Hour + time.Minute)
-	ids, err := listSnapshots(c.o.FS, logDir)
+	ids, err := listSnapshots(c.opts.FS, logDir)
 	require.NoError(t, err)
 	require.Equal(t, c.Image().Offset+1, ids[len(ids)-1].EndOffset)
 }

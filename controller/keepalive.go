@@ -30,33 +30,33 @@ type syncTrackingFS struct {
 	logger       *slog.Logger
 }
 
-func (p *syncTrackingFS) recordProgress() { p.lastProgress.Store(new(p.clock.Now())) }
+func (s *syncTrackingFS) recordProgress() { s.lastProgress.Store(new(s.clock.Now())) }
 
 // recordSync records the completion of an fsync that began at start, and warns if it was slow.
-func (p *syncTrackingFS) recordSync(start time.Time) {
-	p.recordProgress()
-	now := p.clock.Now()
-	last := p.lastWarning.Load()
+func (s *syncTrackingFS) recordSync(start time.Time) {
+	s.recordProgress()
+	now := s.clock.Now()
+	last := s.lastWarning.Load()
 	warnedRecently := last != nil && now.Sub(*last) < slowSyncWarningInterval
 	if now.Sub(start) >= slowSyncThreshold && !warnedRecently {
-		p.lastWarning.Store(new(now))
-		p.logger.Warn("slow metadata fsync; check the disk of the metadata log", "duration", now.Sub(start))
+		s.lastWarning.Store(new(now))
+		s.logger.Warn("slow metadata fsync; check the disk of the metadata log", "duration", now.Sub(start))
 	}
 }
 
 // OpenFile implements vfs.FS.
-func (p *syncTrackingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	file, err := p.FS.OpenFile(name, flag, perm)
+func (s *syncTrackingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	file, err := s.FS.OpenFile(name, flag, perm)
 	if err != nil {
 		return nil, err
 	}
-	return &syncTrackingFile{File: file, fs: p}, nil
+	return &syncTrackingFile{File: file, fs: s}, nil
 }
 
 // SyncDir implements vfs.FS.
-func (p *syncTrackingFS) SyncDir(name string) error {
-	defer p.recordSync(p.clock.Now())
-	return p.FS.SyncDir(name)
+func (s *syncTrackingFS) SyncDir(name string) error {
+	defer s.recordSync(s.clock.Now())
+	return s.FS.SyncDir(name)
 }
 
 // syncTrackingFile reports its completed fsyncs to a syncTrackingFS.
@@ -78,7 +78,7 @@ func (r *replica) stalled() bool {
 		return false
 	}
 	last := r.disk.lastProgress.Load()
-	return last != nil && r.disk.clock.Now().Sub(*last) > r.o.fetchTimeout()
+	return last != nil && r.disk.clock.Now().Sub(*last) > r.opts.fetchTimeout()
 }
 
 // hasMajorityContact reports whether a majority of the voters, counting this node, has accepted a
@@ -90,7 +90,7 @@ func (r *replica) hasMajorityContact() bool {
 		return true
 	}
 	contacted := 0
-	since := time.Now().Add(-r.o.fetchTimeout())
+	since := time.Now().Add(-r.opts.fetchTimeout())
 	for _, id := range members.raftIDs() {
 		if id == r.peers.self || r.peers.ackedSince(id, since) {
 			contacted++
@@ -102,17 +102,17 @@ func (r *replica) hasMajorityContact() bool {
 // startTicker starts the raft clock of a multi-voter quorum. The returned function stops the clock
 // and closes the peer connections.
 //
-// At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout. While
-// the raft goroutine misses ticks, the clock's goroutine sends keepalives on its behalf.
+// At most one tick is queued, so time spent in local disk I/O never counts as a peer's timeout.
+// While the raft goroutine misses ticks, the clock's goroutine sends keepalives on its behalf.
 func (r *replica) startTicker() (stop func()) {
 	if r.raftMember == nil {
 		return func() {}
 	}
 
 	r.disk.recordProgress()
-	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tickInterval)
+	keepaliveTicks := int(min(r.opts.fetchTimeout(), r.opts.electionTimeout()) / 3 / tickInterval)
 	quit := make(chan struct{})
-	timer := r.o.Clock.NewTimer(tickInterval)
+	timer := r.opts.Clock.NewTimer(tickInterval)
 
 	go func() {
 		defer timer.Stop()
@@ -141,8 +141,8 @@ func (r *replica) startTicker() (stop func()) {
 	}
 }
 
-// queueTick queues a raft tick. It returns false if the previous tick is still waiting or the queue is
-// full.
+// queueTick queues a raft tick. It returns false if the previous tick is still waiting or the queue
+// is full.
 func (r *replica) queueTick() bool {
 	if wasQueued := r.tickQueued.Swap(true); wasQueued {
 		return false

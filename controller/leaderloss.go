@@ -27,10 +27,10 @@ type leaderContact struct {
 
 // recordFetch logs the loss and the return of the active controller. served is true if a leader
 // served the fetch. Startup has its own message, so nothing is logged before the first contact.
-func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
+func (l *leaderContact) recordFetch(opts Options, now time.Time, served bool) {
 	if served {
 		if l.lost.Swap(false) {
-			o.Logger.Info("active controller is reachable again", "duration", now.Sub(l.last).Round(time.Second))
+			opts.Logger.Info("active controller is reachable again", "duration", now.Sub(l.last).Round(time.Second))
 		}
 		l.last = now
 		l.lastWarning = time.Time{}
@@ -41,7 +41,7 @@ func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
 	if isLost && now.Sub(l.lastWarning) >= leaderLossLogInterval {
 		l.lost.Store(true)
 		l.lastWarning = now
-		o.Logger.Warn("no active controller is reachable; leaders and metadata cannot change until a majority of the controllers is running",
+		opts.Logger.Warn("no active controller is reachable; leaders and metadata cannot change until a majority of the controllers is running",
 			"duration", now.Sub(l.last).Round(time.Second))
 	}
 }
@@ -68,18 +68,19 @@ func (c *Controller) IsLeaderless() bool {
 // UnresponsiveVoters returns the sorted node IDs of the voters that do not respond to this node
 // before ctx is done.
 func (ob *Observer) UnresponsiveVoters(ctx context.Context) []int32 {
-	return unresponsiveVoters(ctx, ob.o, ob.VoterAddresses())
+	return unresponsiveVoters(ctx, ob.opts, ob.VoterAddresses())
 }
 
 // VoterAddresses returns the host:port of each voter's controller listener, by node ID.
 func (ob *Observer) VoterAddresses() map[int32]string {
-	voters := voterSet(ob.Image().Voters).withStaticAddresses(ob.o.Config)
+	voters := voterSet(ob.Image().Voters).withStaticAddresses(ob.opts.Config)
 	addresses := voters.addressesByID()
 	if len(voters) == 0 { // kraft.version 0 keeps the voters only in the config.
-		// The config was validated at startup. The voters have no endpoints, because this node has no such listener.
-		configured, _ := configuredVoters(ob.o.Config)
+		// The config was validated at startup. The voters have no endpoints, because this node has
+		// no such listener.
+		configured, _ := configuredVoters(ob.opts.Config)
 		for _, v := range configured {
-			addresses[v.VoterID] = ob.o.staticAddress(v.VoterID)
+			addresses[v.VoterID] = ob.opts.staticAddress(v.VoterID)
 		}
 	}
 	return addresses
@@ -87,12 +88,12 @@ func (ob *Observer) VoterAddresses() map[int32]string {
 
 // UnresponsiveVoters is like [Observer.UnresponsiveVoters]. It never includes this node.
 func (c *Controller) UnresponsiveVoters(ctx context.Context) []int32 {
-	return unresponsiveVoters(ctx, c.o, c.VoterAddresses())
+	return unresponsiveVoters(ctx, c.opts, c.VoterAddresses())
 }
 
 // VoterAddresses is like [Observer.VoterAddresses]. It never includes this node.
 func (c *Controller) VoterAddresses() map[int32]string {
-	return c.fetchServer.voters().without(c.o.NodeID).addressesByID()
+	return c.fetchServer.voters().without(c.opts.NodeID).addressesByID()
 }
 
 func (v voterSet) addressesByID() map[int32]string {
@@ -104,15 +105,15 @@ func (v voterSet) addressesByID() map[int32]string {
 }
 
 // unresponsiveVoters sends ApiVersions, which Apache Kafka's controllers also serve, to each voter.
-func unresponsiveVoters(ctx context.Context, o Options, voters map[int32]string) (ids []int32) {
+func unresponsiveVoters(ctx context.Context, opts Options, voters map[int32]string) (ids []int32) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for id, address := range voters {
 		wg.Go(func() {
 			client := protocol.Client{
-				ID:      strconv.Itoa(int(o.NodeID)),
+				ID:      strconv.Itoa(int(opts.NodeID)),
 				Address: address,
-				Dial:    o.dialController(),
+				Dial:    opts.dialController(),
 			}
 			defer client.Close()
 			if _, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {

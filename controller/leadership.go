@@ -20,12 +20,12 @@ import (
 //
 // Winning a raft election does not make a node the active controller. The active controller decides
 // each request against an image that includes its own uncommitted records, and it derives values
-// such as broker epochs from the offsets that those records will have. Its results are valid only if
-// the log consists of exactly that image's records, in that order. A node therefore passes through
-// these states in each epoch that it leads:
+// such as broker epochs from the offsets that those records will have. Its results are valid only
+// if the log consists of exactly that image's records, in that order. A node therefore passes
+// through these states in each epoch that it leads:
 //
-//  1. Elected. The log has every committed entry, but the node does not know which of its entries are
-//     committed. It appends a LeaderChange batch and proposes nothing else.
+//  1. Elected. The log has every committed entry, but the node does not know which of its entries
+//     are committed. It appends a LeaderChange batch and proposes nothing else.
 //  2. Established (replica.processReady). That batch is committed, and with it the entire log. Raft
 //     commits the entries of earlier epochs only in this way. The high watermark is now current and
 //     equal to the log end offset. onLeaderChange records it in an activeEpoch.
@@ -34,28 +34,29 @@ import (
 //  4. Active (activate). A new activeController copies that image. Before it reads a request, it
 //     aborts an open metadata transaction, writes the bootstrap records if the log lacks them, and
 //     completes partition changes that a predecessor left unfinished (fsm.ReconcilePartitions).
-//  5. Deposed (replica.deactivate), by raft or before a leadership transfer. The activeController is
-//     discarded with its uncommitted image, so nothing needs to be undone.
+//  5. Deposed (replica.deactivate), by raft or before a leadership transfer. The activeController
+//     is discarded with its uncommitted image, so nothing needs to be undone.
 //
 // The raft goroutine, the loader and leadershipLoop do not change state together, so an
 // activeController may run for a moment after it is deposed. These invariants make that harmless:
 //
-//   - An epoch has at most one activeController. A node that has resigned does not activate again in
-//     that epoch, even if the transfer fails, because it may have dropped a batch.
+//   - An epoch has at most one activeController. A node that has resigned does not activate again
+//     in that epoch, even if the transfer fails, because it may have dropped a batch.
 //   - A batch enters the log only in the epoch that generated it. replica.propose drops all others.
 //   - At most one proposed batch is uncommitted (proposalPermit). Voter changes (ADR 0008) and
 //     provenCommitIndex depend on this.
 //   - A write succeeds only when the loader has applied a batch of the write's own epoch at its end
-//     offset. Deposal alone does not fail it, because the next leader may still commit the batch. It
-//     fails once a later epoch is applied instead (offsetWaiters).
+//     offset. Deposal alone does not fail it, because the next leader may still commit the batch.
+//     It fails once a later epoch is applied instead (offsetWaiters).
 //   - Subscribers see only committed records.
 //
-// An isolated leader remains active until raft's CheckQuorum deposes it. It cannot commit, but it can
-// complete an event that writes nothing, from an image that may be stale. A heartbeat response renews
-// a broker's lease, so HandleLocally also requires recent contact with a majority for it.
+// An isolated leader remains active until raft's CheckQuorum deposes it. It cannot commit, but it
+// can complete an event that writes nothing, from an image that may be stale. A heartbeat response
+// renews a broker's lease, so HandleLocally also requires recent contact with a majority for it.
 //
-// Broker sessions are not replicated. Each activeController gives every unfenced broker a full session
-// timeout, so a failover fences a broker early only if a probe shows that its process has exited.
+// Broker sessions are not replicated. Each activeController gives every unfenced broker a full
+// session timeout, so a failover fences a broker early only if a probe shows that its process has
+// exited.
 //
 // A single controller passes through states 1 to 4 once, in Open, and is never deposed.
 
@@ -100,13 +101,13 @@ func (c *Controller) runActive(leadership activeEpoch) {
 
 	// A broker that exited before this epoch has no connection here whose closing would reveal it.
 	for b := range c.Image().Brokers() {
-		if !b.Fenced && b.ID != c.o.NodeID {
+		if !b.Fenced && b.ID != c.opts.NodeID {
 			c.fetchServer.replicas.expectBroker(b.ID)
 			go c.fenceIfExited(b)
 		}
 	}
 
-	c.o.Logger.Info("became the active controller", "leaderEpoch", active.epoch, "offset", active.nextOffset)
+	c.opts.Logger.Info("became the active controller", "leaderEpoch", active.epoch, "offset", active.nextOffset)
 	active.run(c.quit)
 }
 
@@ -114,7 +115,7 @@ func (c *Controller) runActive(leadership activeEpoch) {
 func (c *Controller) activate(leadership activeEpoch) *activeController {
 	a := c.newActiveController(leadership.epoch, fsm.NoBroker, leadership.proposalPermit)
 	a.deposed = leadership.deposed
-	a.heartbeats.MarkAllDisconnected(c.o.NodeID)
+	a.heartbeats.MarkAllDisconnected(c.opts.NodeID)
 	c.processActivationEvent(a)
 	return a
 }
@@ -123,7 +124,7 @@ func (c *Controller) activate(leadership activeEpoch) *activeController {
 // heartbeat connection was to another controller, possibly one in the same process.
 func (c *Controller) fenceIfExited(b *metadata.Broker) {
 	if !b.Fenced && c.brokerExited(b) && !c.cannotReachOtherBrokers(b) {
-		c.o.Logger.Info("proposing to fence broker: process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
+		c.opts.Logger.Info("proposing to fence broker: process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
 		c.submitBrokerDisconnect(b.ID, b.Epoch, true)
 	}
 }
@@ -155,10 +156,11 @@ const shutdownLingerTimeout = 2 * time.Second
 // It must be called while the listeners are still open. It first waits briefly for other brokers to
 // clear provisional ELRs and to finish their controlled shutdown, which both need a quorum.
 func (c *Controller) Resign(ctx context.Context) {
-	// This node's shutdown creates such ELRs. If the quorum ends with it, they would block commits until it returns.
+	// This node's shutdown creates such ELRs. If the quorum ends with it, they would block commits
+	// until it returns.
 	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
 		active, _ := c.Leader()
-		return active < 0 || !fsm.HasProvisionalELR(c.Image(), c.o.NodeID)
+		return active < 0 || !fsm.HasProvisionalELR(c.Image(), c.opts.NodeID)
 	})
 	if c.IsStandalone() {
 		return
@@ -166,7 +168,7 @@ func (c *Controller) Resign(ctx context.Context) {
 
 	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
 		for b := range c.Image().Brokers() {
-			if b.ID != c.o.NodeID && b.InControlledShutdown && !b.Fenced {
+			if b.ID != c.opts.NodeID && b.InControlledShutdown && !b.Fenced {
 				return false
 			}
 		}
@@ -181,39 +183,40 @@ func (c *Controller) Resign(ctx context.Context) {
 	// Pending writes succeed or fail when the next leader's first batch is applied. Wait for that
 	// batch now, because closing the listeners would stop replication and then block on those
 	// writes.
-	c.pollUntil(ctx, c.o.electionTimeout(), func() bool {
-		isReplaced := c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites()
+	c.pollUntil(ctx, c.opts.electionTimeout(), func() bool {
+		isReplaced := c.replica.leader.Load().id != c.opts.NodeID && !c.loader.applied.hasPendingWrites()
 		return isReplaced || c.areOtherVotersFenced()
 	})
 	c.loader.applied.expireWrites(math.MaxInt64)
 }
 
-// areOtherVotersFenced reports whether every other voter is also a fenced broker, as when a whole cluster stops.
-// No successor may then remain. Voters that do remain elect one when they detect this node's exit.
+// areOtherVotersFenced reports whether every other voter is also a fenced broker, as when a whole
+// cluster stops. No successor may then remain. Voters that do remain elect one when they detect
+// this node's exit.
 func (c *Controller) areOtherVotersFenced() bool {
 	return !slices.ContainsFunc(c.replica.members.Load().nodeIDs(), func(id int32) bool {
 		b := c.Image().Broker(id)
 		isFenced := b != nil && b.Fenced
-		return id != c.o.NodeID && !isFenced
+		return id != c.opts.NodeID && !isFenced
 	})
 }
 
 // ResignIfDiskHung transfers leadership if a write to the metadata directory has been outstanding
 // for longer than a commit may take, or if the directory is stalled. An idle leader writes nothing,
-// so raft alone would detect the hung disk only when it must commit the failover of its broker.
-// It stays if the disks of so many voters are overdue that they could not elect a successor, because an
-// idle leader still renews the brokers' leases. It must be called periodically on every voter, and does
-// not block.
+// so raft alone would detect the hung disk only when it must commit the failover of its broker. It
+// stays if the disks of so many voters are overdue that they could not elect a successor, because
+// an idle leader still renews the brokers' leases. It must be called periodically on every voter,
+// and does not block.
 func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 	r := c.replica
 	if c.IsStandalone() {
 		return
 	}
 	r.peers.diskOverdue.Store(outstanding > 0)
-	if leaderID, _ := c.Leader(); leaderID != c.o.NodeID || outstanding == 0 {
+	if leaderID, _ := c.Leader(); leaderID != c.opts.NodeID || outstanding == 0 {
 		return
 	}
-	if isHung := stalled || outstanding >= c.o.commitTimeout(); !isHung {
+	if isHung := stalled || outstanding >= c.opts.commitTimeout(); !isHung {
 		return
 	}
 
@@ -231,8 +234,8 @@ func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 		wasActive := r.activeEpoch != nil
 		err := r.transferLeadership()
 		if wasActive && r.activeEpoch == nil {
-			c.o.Logger.Error("metadata disk does not respond; resigning as the active controller",
-				"dir", c.o.Dir, "duration", outstanding)
+			c.opts.Logger.Error("metadata disk does not respond; resigning as the active controller",
+				"dir", c.opts.Dir, "duration", outstanding)
 		}
 		return err
 	})
@@ -251,8 +254,8 @@ func (c *Controller) pipelineProgress() leaderProgress {
 }
 
 // pollUntil polls condition until it holds, the timeout elapses or ctx is canceled. It sums the
-// intervals, so that a pause of the process does not use up the timeout. They grow, because on a busy
-// host the scheduling delays of thousands of short intervals would multiply the timeout.
+// intervals, so that a pause of the process does not use up the timeout. They grow, because on a
+// busy host the scheduling delays of thousands of short intervals would multiply the timeout.
 func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
 	var waited time.Duration
 	for waited < timeout && !condition() {
@@ -294,11 +297,12 @@ func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]
 	return nil, fmt.Errorf("%w: unknown peer message type %d", kerr.InvalidRequest, request[peerHeaderSize-1])
 }
 
-// handleRaftMessages verifies the sender of a peerMsgRaft payload, records the state that it reports,
-// and queues its messages for the raft goroutine. It drops them if that queue is full.
+// handleRaftMessages verifies the sender of a peerMsgRaft payload, records the state that it
+// reports, and queues its messages for the raft goroutine. It drops them if that queue is full.
 func (c *Controller) handleRaftMessages(conn context.Context, content []byte) error {
-	if c.replica.knownPeers.Load() == nil && c.o.syncRequest == nil {
-		// Voters that start together would otherwise drop the first campaign, and wait a tick for the next.
+	if c.replica.knownPeers.Load() == nil && c.opts.syncRequest == nil {
+		// Voters that start together would otherwise drop the first campaign, and wait a tick for
+		// the next.
 		c.pollUntil(conn, tickInterval, func() bool { return c.replica.knownPeers.Load() != nil })
 	}
 	known := c.replica.knownPeers.Load()
@@ -306,7 +310,7 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 		return nil // Raft has not started yet; the sender will retransmit.
 	}
 
-	batch, err := decodeRaftMessages(content, raftID(c.o.NodeID, c.o.DirectoryID), *known)
+	batch, err := decodeRaftMessages(content, raftID(c.opts.NodeID, c.opts.DirectoryID), *known)
 	if err != nil {
 		return err
 	}
@@ -317,7 +321,7 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 	if !c.replica.verifySender(sender, string(batch.GetContext())) {
 		return errUnverifiedSender
 	}
-	c.fetchServer.replicas.recordFetch(sender.VoterID, sender.VoterDirectoryID, applied, c.o.Clock.Now())
+	c.fetchServer.replicas.recordFetch(sender.VoterID, sender.VoterDirectoryID, applied, c.opts.Clock.Now())
 	c.replica.peers.recordDiskOverdue(batch.GetFrom(), batch.GetReject())
 	c.watchVoterConn(conn, sender)
 
@@ -362,7 +366,7 @@ func (c *Controller) watchVoterConn(conn context.Context, v *metadata.KRaftVoter
 
 // fenceColocatedBroker fences the broker that shared a process with an exited controller.
 func (c *Controller) fenceColocatedBroker(id int32) {
-	if b := c.Image().Broker(id); b != nil && c.replica.leader.Load().id == c.o.NodeID {
+	if b := c.Image().Broker(id); b != nil && c.replica.leader.Load().id == c.opts.NodeID {
 		c.fenceIfExited(b)
 	}
 }
@@ -370,9 +374,9 @@ func (c *Controller) fenceColocatedBroker(id int32) {
 // newForwarder returns the forwarder for the broker colocated with c.
 func newForwarder(c *Controller) *forwarder {
 	return &forwarder{
-		o:             c.o,
+		opts:          c.opts,
 		leader:        &leaderTracker{},
-		channels:      newControllerChannels(c.o),
+		channels:      newControllerChannels(c.opts),
 		applied:       &c.loader.applied,
 		image:         c.Image,
 		handleLocally: c.HandleLocally,
@@ -385,7 +389,7 @@ func (f *forwarder) setLeader(leader leaderAndEpoch, known voterSet) {
 	if v := known.byRaftID(leader.raftID); v != nil {
 		address = voterAddress(v)
 	}
-	if leader.id == f.o.NodeID {
+	if leader.id == f.opts.NodeID {
 		address = localLeaderAddress
 	}
 	f.leader.set(leader.id, address)

@@ -39,7 +39,7 @@ func TestVoterChangeDoesNotBlockOnFailedReplica(t *testing.T) {
 		batches := make(chan proposal, 1)
 		batches <- proposal{epoch: 5}
 		a := &activeController{
-			o:              testOptions(t, nil),
+			opts:           testOptions(t, nil),
 			epoch:          6,
 			proposals:      batches,
 			proposalPermit: permit,
@@ -59,7 +59,7 @@ func TestVoterChangeDoesNotBlockOnFailedReplica(t *testing.T) {
 // Another controller has taken over the leader's former address.
 func TestPeerIsUnreachableWhenAnotherNodeHasItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, other := newVoter(2, metadata.UUID{2}, nil), &Controller{o: testOptions(t, nil), replica: &replica{}}
+		leader, other := newVoter(2, metadata.UUID{2}, nil), &Controller{opts: testOptions(t, nil), replica: &replica{}}
 		w := &pipeServer{t: t, envelope: func(r *kmsg.EnvelopeRequest) *kmsg.EnvelopeResponse {
 			resp := kmsg.NewPtrEnvelopeResponse()
 			resp.ResponseData, _ = other.HandlePeerMessage(t.Context(), r.RequestData)
@@ -82,7 +82,7 @@ func TestPeerIsUnreachableWhenAnotherNodeHasItsAddress(t *testing.T) {
 // Peers send to a voter's old directory ID ten times a second, and each error would log a warning.
 func TestControllerIgnoresMessagesForOldDirectoryID(t *testing.T) {
 	o := testOptions(t, nil)
-	c := &Controller{o: o, replica: &replica{}}
+	c := &Controller{opts: o, replica: &replica{}}
 	leader := newVoter(2, metadata.UUID{2}, nil)
 	c.replica.knownPeers.Store(&voterSet{leader})
 	send := func(from, to uint64) error {
@@ -97,7 +97,7 @@ func TestControllerIgnoresMessagesForOldDirectoryID(t *testing.T) {
 // A controller that joins the quorum receives messages before it has identified their senders, and
 // the network layer would log a returned error.
 func TestUnknownPeerIsRejectedInResponse(t *testing.T) {
-	c := &Controller{o: testOptions(t, nil), replica: &replica{}}
+	c := &Controller{opts: testOptions(t, nil), replica: &replica{}}
 	c.replica.knownPeers.Store(&voterSet{})
 	content, err := proto.Marshal(&raftpb.Message{From: new(uint64(2)), To: new(uint64(1))})
 	require.NoError(t, err)
@@ -131,10 +131,10 @@ func TestFollowerRediscoversLeaderAfterAddressChange(t *testing.T) {
 		}
 		id := raftID(2, metadata.UUID{2})
 		r := &replica{
-			o: o, quorum: &quorum{members: voterSet{voterOnPort(1)}},
+			opts: o, quorum: &quorum{members: voterSet{voterOnPort(1)}},
 			raftMember: &raftMember{
 				peers:     newPeerTransport(o, func() int64 { return 0 }),
-				forwarder: &forwarder{o: o, leader: &leaderTracker{}},
+				forwarder: &forwarder{opts: o, leader: &leaderTracker{}},
 				discovery: discoveryState{idleTicks: map[uint64]int{}},
 			},
 		}
@@ -174,7 +174,7 @@ func TestRemoveVoterRequiresTwoWayContactWithMajority(t *testing.T) {
 			other := &peer{}
 			other.lastAcked.Store(new(time.Now())) // The voter was reachable before the request.
 			c := &Controller{
-				o:            o,
+				opts:         o,
 				fetchServer:  &metadataFetchServer{replicas: newReplicaTracker(newWatermark(0))},
 				stateMachine: newStateMachine(o),
 				replica: &replica{raftMember: &raftMember{
@@ -213,20 +213,20 @@ func TestIdleLeaderResignsOnlyIfDiskIsHung(t *testing.T) {
 		time.Sleep(time.Second)
 		c := leader.controller.Load()
 		leader.fsyncLatency.Store(int64(20 * time.Second))
-		c.ResignIfDiskHung(c.o.commitTimeout()-time.Second, false)
+		c.ResignIfDiskHung(c.opts.commitTimeout()-time.Second, false)
 		followers[0].controller.Load().ResignIfDiskHung(time.Hour, true)
 		time.Sleep(10 * time.Second)
 		id, _ := followers[0].controller.Load().Leader()
 		require.Equal(t, leader.options.NodeID, id)
 
-		c.ResignIfDiskHung(c.o.commitTimeout(), false)
+		c.ResignIfDiskHung(c.opts.commitTimeout(), false)
 		time.Sleep(10 * time.Second)
 		id, _ = followers[1].controller.Load().Leader()
 		require.Equal(t, leader.options.NodeID, id, "only one voter has a working disk")
 
 		followers[0].controller.Load().ResignIfDiskHung(0, false)
 		time.Sleep(time.Second)
-		c.ResignIfDiskHung(c.o.commitTimeout(), false)
+		c.ResignIfDiskHung(c.opts.commitTimeout(), false)
 		n.waitForLeader(followers, time.Second)
 		leader.fsyncLatency.Store(0)
 	})

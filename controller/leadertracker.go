@@ -10,26 +10,26 @@ type leaderTracker struct {
 	changed chan struct{}
 }
 
-func (m *leaderTracker) set(id int32, address string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.id == id && m.address == address {
+func (t *leaderTracker) set(id int32, address string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.id == id && t.address == address {
 		return
 	}
-	m.id = id
-	m.address = address
-	if m.changed != nil {
-		close(m.changed)
-		m.changed = nil
+	t.id = id
+	t.address = address
+	if t.changed != nil {
+		close(t.changed)
+		t.changed = nil
 	}
 }
 
 // get returns the leader's address and a channel that is closed when the leader changes.
-func (m *leaderTracker) get() (address string, changed <-chan struct{}) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.changed == nil {
-		m.changed = make(chan struct{})
+func (t *leaderTracker) get() (address string, changed <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.changed == nil {
+		t.changed = make(chan struct{})
 	}
-	return m.address, m.changed
+	return t.address, t.changed
 }

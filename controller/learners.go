@@ -90,7 +90,7 @@ func (r *replica) syncPeers() {
 			all = append(all, v)
 		}
 	}
-	all = all.withStaticAddresses(r.o.Config)
+	all = all.withStaticAddresses(r.opts.Config)
 	r.knownPeers.Store(&all)
 	r.peers.setPeers(all)
 	r.forwarder.setLeader(*r.leader.Load(), all)
@@ -131,7 +131,7 @@ func (r *replica) onVoterSetChange() {
 			voterAddress(&a) == voterAddress(&b)
 	}
 	if !slices.EqualFunc(*previous, members, sameVoter) {
-		r.o.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
+		r.opts.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
 	}
 }
 
@@ -175,7 +175,7 @@ func (r *replica) tickLearners() {
 // recently.
 func (r *replica) maybeDiscoverLeader() {
 	discovery := &r.discovery
-	if r.leader.Load().id == r.o.NodeID {
+	if r.leader.Load().id == r.opts.NodeID {
 		discovery.leaderlessTicks = 0
 		return
 	}
@@ -186,14 +186,14 @@ func (r *replica) maybeDiscoverLeader() {
 	}
 
 	discovery.inProgress = true
-	addresses := config.QuorumServers(r.o.Config)
+	addresses := config.QuorumServers(r.opts.Config)
 	peers := *r.knownPeers.Load()
 	for i := range peers {
 		addresses = append(addresses, voterAddress(&peers[i]))
 	}
 
 	self := r.localHandshake()
-	r.o.runAsync(func() {
+	r.opts.runAsync(func() {
 		r.discoverPeers(self, addresses)
 		r.enqueueReliably(func() error {
 			discovery.inProgress = false
@@ -218,19 +218,19 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 		visited[address] = true
 
 		client := protocol.Client{
-			ID:      fmt.Sprintf("controller-%d", r.o.NodeID),
+			ID:      fmt.Sprintf("controller-%d", r.opts.NodeID),
 			Address: address,
-			Dial:    r.o.dialController(),
+			Dial:    r.opts.dialController(),
 		}
-		ctx, cancel := context.WithTimeout(r.peers.ctx, r.o.requestTimeout())
-		other, err := r.o.exchangeHandshake(ctx, &client, self)
+		ctx, cancel := context.WithTimeout(r.peers.ctx, r.opts.requestTimeout())
+		other, err := r.opts.exchangeHandshake(ctx, &client, self)
 		cancel()
 		client.Close()
 		if err != nil || other.ClusterID != self.ClusterID || self.isSeparateQuorum(other) {
 			continue
 		}
 		r.admitPeer(other)
-		for _, v := range other.Voters.withStaticAddresses(r.o.Config) {
+		for _, v := range other.Voters.withStaticAddresses(r.opts.Config) {
 			addresses = append(addresses, voterAddress(&v))
 		}
 	}

@@ -163,9 +163,9 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 	return position, err
 }
 
-// splitAt copies the batches from offset on into a new segment, unless one starts there, and returns the
-// paths of the earlier segments. The scan must have found corruption below offset. It returns nil if the
-// batch at offset is lost.
+// splitAt copies the batches from offset on into a new segment, unless one starts there, and
+// returns the paths of the earlier segments. The scan must have found corruption below offset. It
+// returns nil if the batch at offset is lost.
 func (s *segmentScan) splitAt(offset int64) (earlier []string, err error) {
 	bases, err := segmentBaseOffsets(s.fsys, s.dir)
 	if err != nil {

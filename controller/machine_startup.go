@@ -23,11 +23,11 @@ import (
 //     address does not start while that identity responds at the old address.
 //  2. One log per cluster. A new multi-voter quorum starts only after every voter has responded and
 //     none has a log. A majority would not do: two wiped voters of three would elect a leader with
-//     an empty log. With controller.quorum.voters, only the lowest node ID creates the voter set, so
-//     concurrent starts cannot create two.
+//     an empty log. With controller.quorum.voters, only the lowest node ID creates the voter set,
+//     so concurrent starts cannot create two.
 //  3. No vote from a voter that is known to have lost state. It recovers: it neither votes nor
-//     campaigns until it has caught up with a leader (voterrecovery.go). A new directory ID needs no
-//     recovery, because it is not a voter until the leader adds it.
+//     campaigns until it has caught up with a leader (voterrecovery.go). A new directory ID needs
+//     no recovery, because it is not a voter until the leader adds it.
 //
 // The steps run in this order:
 //
@@ -44,11 +44,12 @@ import (
 // refuses to start, or a standalone voter set that the node then abandons. Each probes only once,
 // because a voter must be able to move, and a sole voter to start, while the other controllers are
 // down. The clone check is first because verifySoleVoter overwrites the address that it needs. The
-// remaining steps follow startupServe because they may wait for peers that are waiting for this node.
+// remaining steps follow startupServe because they may wait for peers that are waiting for this
+// node.
 //
-// A check that probes only once misses the fault if the relevant peers are down. Later checks
-// cover part of that gap: detectRollback and checkHistory examine the leader's messages, verifySender
-// and failIfDuplicate find duplicates, and a sole voter repeats checkNotSuperseded periodically.
+// A check that probes only once misses the fault if the relevant peers are down. Later checks cover
+// part of that gap: detectRollback and checkHistory examine the leader's messages, verifySender and
+// failIfDuplicate find duplicates, and a sole voter repeats checkNotSuperseded periodically.
 type quorumBootstrap struct {
 	startupState
 	// step consumes the responses to the previous action's probe and returns the next action.
@@ -57,9 +58,9 @@ type quorumBootstrap struct {
 	// peers holds the handshake of each static voter by node ID. A value is nil until that peer
 	// responds.
 	peers map[int32]*peerHandshake
-	// isLearner is true if a quorum of the static voters exists that does not include this directory.
-	// That voter set is neither persisted nor passed on: until it commits something, the nodes may
-	// have to bootstrap again.
+	// isLearner is true if a quorum of the static voters exists that does not include this
+	// directory. That voter set is neither persisted nor passed on: until it commits something, the
+	// nodes may have to bootstrap again.
 	isLearner bool
 	// unverified lists the initial voters that have not yet reported an empty log.
 	unverified voterSet
@@ -71,7 +72,8 @@ type quorumBootstrap struct {
 
 // startupState is what a controller knows from its disk and configuration.
 type startupState struct {
-	// self holds the node's identity and current address, and the voter set and log end on its disk.
+	// self holds the node's identity and current address, and the voter set and log end on its
+	// disk.
 	self peerHandshake
 	// dir and logDir are the metadata log directory and the partition's directory, for errors.
 	dir, logDir string
@@ -149,38 +151,38 @@ func newQuorumBootstrap(state startupState) *quorumBootstrap {
 // decide returns the next action. responses holds the handshakes that the previous action's probe
 // returned; a peer that did not respond is absent. Do not call decide after an action that ends
 // startup.
-func (f *quorumBootstrap) decide(responses []peerHandshake) startupAction {
+func (b *quorumBootstrap) decide(responses []peerHandshake) startupAction {
 	for _, other := range responses {
-		if other.ClusterID == f.self.ClusterID && other.EndOffset > 0 {
-			f.peerHasLog = true
+		if other.ClusterID == b.self.ClusterID && other.EndOffset > 0 {
+			b.peerHasLog = true
 		}
 	}
-	f.writes = startupWrites{}
-	action := f.step(responses)
-	action.voters = f.self.Voters
-	action.rejoining = f.rejoining
-	action.startupWrites = f.writes
+	b.writes = startupWrites{}
+	action := b.step(responses)
+	action.voters = b.self.Voters
+	action.rejoining = b.rejoining
+	action.startupWrites = b.writes
 	return action
 }
 
 // probe returns an action that sends a probe, whose responses go to next.
-func (f *quorumBootstrap) probe(kind probeKind, next func([]peerHandshake) startupAction) startupAction {
-	f.step = next
+func (b *quorumBootstrap) probe(kind probeKind, next func([]peerHandshake) startupAction) startupAction {
+	b.step = next
 	return startupAction{kind: startupProbe, probe: kind}
 }
 
 // serve returns the action that opens the listeners.
-func (f *quorumBootstrap) serve() startupAction {
-	f.step = f.chooseVoterSource
+func (b *quorumBootstrap) serve() startupAction {
+	b.step = b.chooseVoterSource
 	return startupAction{kind: startupServe}
 }
 
 // startRaft returns the action that ends a successful startup.
-func (f *quorumBootstrap) startRaft() startupAction {
+func (b *quorumBootstrap) startRaft() startupAction {
 	switch {
-	case f.recovering:
+	case b.recovering:
 		return startupAction{kind: startupRecover}
-	case f.self.EndOffset == 0 && f.self.isVoter() && !f.peerHasLog:
+	case b.self.EndOffset == 0 && b.self.isVoter() && !b.peerHasLog:
 		return startupAction{kind: startupBootstrap}
 	}
 	return startupAction{kind: startupJoin}
@@ -189,10 +191,10 @@ func (f *quorumBootstrap) startRaft() startupAction {
 func refuseStartup(err error) startupAction { return startupAction{kind: startupRefuse, err: err} }
 
 // requireRecovery suspends the vote of this node, which has lost state as a member of voters.
-func (f *quorumBootstrap) requireRecovery(voters voterSet, reason string) {
-	if !f.recovering && voters.needsRecovery() {
-		f.recovering = true
-		f.writes.recoveryReason = reason
+func (b *quorumBootstrap) requireRecovery(voters voterSet, reason string) {
+	if !b.recovering && voters.needsRecovery() {
+		b.recovering = true
+		b.writes.recoveryReason = reason
 	}
 }
 
@@ -200,83 +202,84 @@ func (f *quorumBootstrap) requireRecovery(voters voterSet, reason string) {
 const reasonEmptyLog = "the local log is empty, but the cluster is not new"
 
 // recoverIfVoter requires recovery if this node, whose log is empty, is a voter of other's log.
-func (f *quorumBootstrap) recoverIfVoter(other peerHandshake) {
-	if other.EndOffset > 0 && other.Voters.byRaftID(f.self.raftID()) != nil {
-		f.requireRecovery(other.Voters, reasonEmptyLog)
+func (b *quorumBootstrap) recoverIfVoter(other peerHandshake) {
+	if other.EndOffset > 0 && other.Voters.byRaftID(b.self.raftID()) != nil {
+		b.requireRecovery(other.Voters, reasonEmptyLog)
 	}
 }
 
 // startCloneCheck probes the address in the voter set if this dynamic voter now has another one.
 // Static voters are exempt: their peers dial only the configured address, so a clone of a whole
 // static quorum is a separate cluster.
-func (f *quorumBootstrap) startCloneCheck([]peerHandshake) startupAction {
-	previous := f.self.Voters.byRaftID(f.self.raftID())
-	if len(f.staticVoters) > 0 || previous == nil || voterAddress(previous) == voterAddress(&f.self.Node) {
-		return f.startSoleVoterCheck()
+func (b *quorumBootstrap) startCloneCheck([]peerHandshake) startupAction {
+	previous := b.self.Voters.byRaftID(b.self.raftID())
+	if len(b.staticVoters) > 0 || previous == nil || voterAddress(previous) == voterAddress(&b.self.Node) {
+		return b.startSoleVoterCheck()
 	}
-	return f.probe(probePreviousAddress, f.checkNotClone)
+	return b.probe(probePreviousAddress, b.checkNotClone)
 }
 
 // checkNotClone refuses to start if a process with this node's identity responded at its previous
 // address. Otherwise the voter has moved.
-func (f *quorumBootstrap) checkNotClone(responses []peerHandshake) startupAction {
-	node := &f.self.Node
+func (b *quorumBootstrap) checkNotClone(responses []peerHandshake) startupAction {
+	node := &b.self.Node
 	for _, other := range responses {
-		if other.isFrom(f.self.ClusterID, node) {
+		if other.isFrom(b.self.ClusterID, node) {
 			return refuseStartup(fmt.Errorf("controller %d with directory ID %s is already running at %s, "+
 				"so %s is a copy of its disk: stop the original first, or list all cloned controllers in "+
 				"controller.quorum.voters to run them as a separate cluster",
-				node.VoterID, node.VoterDirectoryID, voterAddress(f.self.Voters.byRaftID(f.self.raftID())), f.dir))
+				node.VoterID, node.VoterDirectoryID, voterAddress(b.self.Voters.byRaftID(b.self.raftID())), b.dir))
 		}
 	}
-	return f.startSoleVoterCheck()
+	return b.startSoleVoterCheck()
 }
 
-// startSoleVoterCheck probes the configured controllers if this node could elect itself. A recovering
-// voter cannot, because it does not campaign.
-func (f *quorumBootstrap) startSoleVoterCheck() startupAction {
-	if !f.soleVoter || f.recovering {
-		return f.serve()
+// startSoleVoterCheck probes the configured controllers if this node could elect itself. A
+// recovering voter cannot, because it does not campaign.
+func (b *quorumBootstrap) startSoleVoterCheck() startupAction {
+	if !b.soleVoter || b.recovering {
+		return b.serve()
 	}
 	// A sole voter can update its own entry without a vote. It keeps the previous endpoints only if
 	// it has none and no other static voter will dial it.
-	voter := f.self.Node
-	if len(voter.Endpoints) == 0 && len(f.staticVoters) <= 1 {
-		voter.Endpoints = f.self.Voters[0].Endpoints
+	voter := b.self.Node
+	if len(voter.Endpoints) == 0 && len(b.staticVoters) <= 1 {
+		voter.Endpoints = b.self.Voters[0].Endpoints
 	}
-	f.self.Voters = voterSet{voter}
-	return f.probe(probeConfigured, f.verifySoleVoter)
+	b.self.Voters = voterSet{voter}
+	return b.probe(probeConfigured, b.verifySoleVoter)
 }
 
 // verifySoleVoter checks that the quorum has not outgrown the state in which this node is its only
 // voter.
-func (f *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupAction {
-	peers := f.rankPeers(responses)
+func (b *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupAction {
+	peers := b.rankPeers(responses)
 	hasPeerLog := len(peers) > 0 && peers[0].EndOffset > 0 && peers[0].Voters != nil
-	if f.self.EndOffset == 0 && hasPeerLog {
-		// The disk was wiped and formatted again with --standalone. It holds nothing yet, so the node
-		// can still discard its own voter set.
-		f.recoverIfVoter(peers[0])
-		f.self.Voters = peers[0].Voters
-		f.writes.storeVoters = true
-		return f.serve()
+	if b.self.EndOffset == 0 && hasPeerLog {
+		// The disk was wiped and formatted again with --standalone. It holds nothing yet, so the
+		// node can still discard its own voter set.
+		b.recoverIfVoter(peers[0])
+		b.self.Voters = peers[0].Voters
+		b.writes.storeVoters = true
+		return b.serve()
 	}
 
-	if err := checkNotSuperseded(f.logDir, f.self, peers); err != nil {
+	if err := checkNotSuperseded(b.logDir, b.self, peers); err != nil {
 		return refuseStartup(err)
 	}
 	for _, other := range peers {
-		// No other member of this quorum can be ahead of its only voter, so the disk is an old copy.
-		if other.compareLogs(f.self) > 0 && !f.self.isSeparateQuorum(other) {
-			f.requireRecovery(f.self.Voters, "another controller has a more recent metadata log")
+		// No other member of this quorum can be ahead of its only voter, so the disk is an old
+		// copy.
+		if other.compareLogs(b.self) > 0 && !b.self.isSeparateQuorum(other) {
+			b.requireRecovery(b.self.Voters, "another controller has a more recent metadata log")
 		}
 	}
-	return f.serve()
+	return b.serve()
 }
 
-// checkNotSuperseded returns an error if the sole voter self runs beside the cluster's actual quorum,
-// as happens if it starts from an empty or old disk while all other controllers are down. A quorum
-// that replaced another on purpose has the higher epoch.
+// checkNotSuperseded returns an error if the sole voter self runs beside the cluster's actual
+// quorum, as happens if it starts from an empty or old disk while all other controllers are down. A
+// quorum that replaced another on purpose has the higher epoch.
 func checkNotSuperseded(logDir string, self peerHandshake, peers []peerHandshake) error {
 	for _, other := range peers {
 		lostDisk := self.wasReformatted(other) && self.LastEpoch < takeoverEpochGap
@@ -292,71 +295,72 @@ func checkNotSuperseded(logDir string, self peerHandshake, peers []peerHandshake
 }
 
 // chooseVoterSource selects the step that determines or verifies the voter set.
-func (f *quorumBootstrap) chooseVoterSource([]peerHandshake) startupAction {
-	voters := f.self.Voters
+func (b *quorumBootstrap) chooseVoterSource([]peerHandshake) startupAction {
+	voters := b.self.Voters
 	switch {
-	case voters == nil && len(f.staticVoters) > 1:
-		return f.probe(probeStaticVoters, f.bootstrapStatic)
+	case voters == nil && len(b.staticVoters) > 1:
+		return b.probe(probeStaticVoters, b.bootstrapStatic)
 	case voters == nil:
-		return f.probe(probeConfigured, f.joinDynamic)
-	case f.recovering || !voters.isMultiVoter() || !f.self.isVoter():
+		return b.probe(probeConfigured, b.joinDynamic)
+	case b.recovering || !voters.isMultiVoter() || !b.self.isVoter():
 		// The node casts no vote, or verifySoleVoter has checked it.
-		return f.startRaft()
-	case f.self.EndOffset == 0 && f.stateEpoch == 0:
+		return b.startRaft()
+	case b.self.EndOffset == 0 && b.stateEpoch == 0:
 		// An epoch would show that this disk has passed the check before and then run raft.
-		f.unverified = voters.without(f.self.Node.VoterID)
-		return f.probe(probeVoters, f.verifyNewCluster)
-	case f.staleQuorumState:
+		b.unverified = voters.without(b.self.Node.VoterID)
+		return b.probe(probeVoters, b.verifyNewCluster)
+	case b.staleQuorumState:
 		// The file that records votes was lost, so the node could vote twice in one epoch.
-		f.requireRecovery(voters, "the quorum-state file is missing or older than the log")
+		b.requireRecovery(voters, "the quorum-state file is missing or older than the log")
 	}
-	return f.startRaft()
+	return b.startRaft()
 }
 
 // joinDynamic starts a node without a voter set as a learner. It need not wait for a response,
 // because it cannot elect itself and raft's discovery keeps looking for the leader.
-func (f *quorumBootstrap) joinDynamic(responses []peerHandshake) startupAction {
+func (b *quorumBootstrap) joinDynamic(responses []peerHandshake) startupAction {
 	// The most recent log has the most recent voter set.
-	for _, other := range f.rankPeers(responses) {
+	for _, other := range b.rankPeers(responses) {
 		if other.EndOffset > 0 {
-			f.recoverIfVoter(other)
+			b.recoverIfVoter(other)
 			break
 		}
 	}
-	return f.startRaft()
+	return b.startRaft()
 }
 
 // verifyNewCluster blocks an initial voter with an empty log until all other voters have shown
 // that their logs are empty too. If any peer has a log, this node has lost its own and recovers.
-func (f *quorumBootstrap) verifyNewCluster(responses []peerHandshake) startupAction {
-	for _, other := range f.rankPeers(responses) {
+func (b *quorumBootstrap) verifyNewCluster(responses []peerHandshake) startupAction {
+	for _, other := range b.rankPeers(responses) {
 		if other.EndOffset > 0 {
-			f.requireRecovery(other.Voters, reasonEmptyLog)
-			return f.startRaft()
+			b.requireRecovery(other.Voters, reasonEmptyLog)
+			return b.startRaft()
 		}
-		f.unverified = f.unverified.without(other.Node.VoterID)
+		b.unverified = b.unverified.without(other.Node.VoterID)
 	}
-	if len(f.unverified) > 0 {
+	if len(b.unverified) > 0 {
 		return startupAction{
-			kind: startupWait, probe: probeVoters, missing: f.unverified.nodeIDs(),
+			kind: startupWait, probe: probeVoters, missing: b.unverified.nodeIDs(),
 			message: "waiting for all initial controllers, to verify that the cluster is new",
 		}
 	}
-	return f.startRaft()
+	return b.startRaft()
 }
 
 // bootstrapStatic makes the nodes in controller.quorum.voters agree on a voter set without a format
 // step. The config lacks their directory IDs, so they exchange handshakes:
 //   - If a peer's voter set includes this directory, the node adopts that set.
-//   - If a peer's voter set does not, the node is a learner until it has caught up and added itself.
+//   - If a peer's voter set does not, the node is a learner until it has caught up and added
+//     itself.
 //   - If no node has a voter set, the lowest node ID creates it after all peers have responded. The
 //     other nodes keep polling.
 //
 // Only one node creates a voter set, and only while no peer has one. A quorum that has committed
 // anything is known to a majority, so a second quorum cannot form.
-func (f *quorumBootstrap) bootstrapStatic(responses []peerHandshake) startupAction {
+func (b *quorumBootstrap) bootstrapStatic(responses []peerHandshake) startupAction {
 	for _, other := range responses {
-		err := f.recordStaticPeer(other)
+		err := b.recordStaticPeer(other)
 		switch {
 		case err != nil && other.EndOffset > 0:
 			return refuseStartup(&ClusterIDMismatchError{ClusterID: other.ClusterID, cause: err})
@@ -364,64 +368,64 @@ func (f *quorumBootstrap) bootstrapStatic(responses []peerHandshake) startupActi
 			return refuseStartup(err)
 		}
 		// Check every response, because the peer that supplied the voter set may have no log.
-		f.recoverIfVoter(other)
+		b.recoverIfVoter(other)
 	}
 
-	if f.self.Voters == nil && !f.isLearner {
-		f.self.Voters = f.createVoterSet()
+	if b.self.Voters == nil && !b.isLearner {
+		b.self.Voters = b.createVoterSet()
 	}
-	if f.self.Voters == nil && !f.isLearner {
+	if b.self.Voters == nil && !b.isLearner {
 		return startupAction{
-			kind: startupWait, probe: probeStaticVoters, missing: f.missingPeers(),
+			kind: startupWait, probe: probeStaticVoters, missing: b.missingPeers(),
 			message: "waiting for all configured controllers to bootstrap a new quorum",
 		}
 	}
-	f.rejoining = f.isLearner && slices.Contains(f.staticVoters, f.self.Node.VoterID)
-	f.writes.storeVoters = !f.isLearner
-	return f.startRaft()
+	b.rejoining = b.isLearner && slices.Contains(b.staticVoters, b.self.Node.VoterID)
+	b.writes.storeVoters = !b.isLearner
+	return b.startRaft()
 }
 
 // recordStaticPeer records a static voter's handshake and adopts its voter set, if it has one that
 // includes this directory. It returns an error if the peer belongs to another cluster.
-func (f *quorumBootstrap) recordStaticPeer(from peerHandshake) error {
+func (b *quorumBootstrap) recordStaticPeer(from peerHandshake) error {
 	id := from.Node.VoterID
-	if _, ok := f.peers[id]; !ok || f.self.Voters != nil || f.isLearner {
+	if _, ok := b.peers[id]; !ok || b.self.Voters != nil || b.isLearner {
 		return nil
 	}
-	if from.ClusterID != f.self.ClusterID {
+	if from.ClusterID != b.self.ClusterID {
 		return fmt.Errorf("controller %d belongs to cluster %s, but this node (%d) belongs to cluster %s: "+
 			"correct controller.quorum.voters, or empty this node's log directories and give it the same CLUSTER_ID",
-			id, from.ClusterID, f.self.Node.VoterID, f.self.ClusterID)
+			id, from.ClusterID, b.self.Node.VoterID, b.self.ClusterID)
 	}
-	f.peers[id] = &from
+	b.peers[id] = &from
 	if from.Voters == nil {
 		return nil
 	}
-	if from.Voters.byRaftID(raftID(f.self.Node.VoterID, f.self.Node.VoterDirectoryID)) == nil {
-		f.isLearner = true
+	if from.Voters.byRaftID(raftID(b.self.Node.VoterID, b.self.Node.VoterDirectoryID)) == nil {
+		b.isLearner = true
 		return nil
 	}
-	f.self.Voters = from.Voters
+	b.self.Voters = from.Voters
 	return nil
 }
 
-// createVoterSet returns a new voter set if this node has the lowest ID and all peers have responded,
-// and nil otherwise.
-func (f *quorumBootstrap) createVoterSet() voterSet {
-	created := voterSet{f.self.Node}
-	for id, other := range f.peers {
-		if other == nil || id < f.self.Node.VoterID {
+// createVoterSet returns a new voter set if this node has the lowest ID and all peers have
+// responded, and nil otherwise.
+func (b *quorumBootstrap) createVoterSet() voterSet {
+	created := voterSet{b.self.Node}
+	for id, other := range b.peers {
+		if other == nil || id < b.self.Node.VoterID {
 			return nil
 		}
 		created = append(created, other.Node)
 	}
-	slices.SortFunc(created, func(a, b metadata.KRaftVoter) int { return cmp.Compare(a.VoterID, b.VoterID) })
+	slices.SortFunc(created, func(x, y metadata.KRaftVoter) int { return cmp.Compare(x.VoterID, y.VoterID) })
 	return created
 }
 
 // missingPeers returns the sorted IDs of the static voters that have not responded.
-func (f *quorumBootstrap) missingPeers() (ids []int32) {
-	for id, other := range f.peers {
+func (b *quorumBootstrap) missingPeers() (ids []int32) {
+	for id, other := range b.peers {
 		if other == nil {
 			ids = append(ids, id)
 		}
@@ -430,8 +434,8 @@ func (f *quorumBootstrap) missingPeers() (ids []int32) {
 	return ids
 }
 
-func (f *quorumBootstrap) rankPeers(responses []peerHandshake) []peerHandshake {
-	return rankPeers(f.self.ClusterID, f.self.Node.VoterID, responses)
+func (b *quorumBootstrap) rankPeers(responses []peerHandshake) []peerHandshake {
+	return rankPeers(b.self.ClusterID, b.self.Node.VoterID, responses)
 }
 
 // rankPeers returns the responses of the cluster's controllers other than nodeID, with the most
@@ -466,8 +470,8 @@ type peerHandshake struct {
 	EndOffset int64 `json:",omitempty"`
 	// HasLeader is true if the sender knows an active controller.
 	HasLeader bool `json:",omitempty"`
-	// StaticAddresses maps each node ID in the sender's controller.quorum.voters to its host:port. It is set
-	// only in the response to a probe.
+	// StaticAddresses maps each node ID in the sender's controller.quorum.voters to its host:port.
+	// It is set only in the response to a probe.
 	StaticAddresses map[int32]string `json:",omitempty"`
 }
 
@@ -478,32 +482,32 @@ type peerHandshake struct {
 //
 // A voter that was offline while all voters were replaced is indistinguishable and must restart
 // with an empty directory.
-func (i peerHandshake) isSeparateQuorum(other peerHandshake) bool {
-	sharesVoter := slices.ContainsFunc(i.Voters.raftIDs(), func(id uint64) bool {
+func (h peerHandshake) isSeparateQuorum(other peerHandshake) bool {
+	sharesVoter := slices.ContainsFunc(h.Voters.raftIDs(), func(id uint64) bool {
 		return other.Voters.byRaftID(id) != nil
 	})
-	areDisjointVoters := i.isVoter() && other.isVoter() && !sharesVoter
-	return areDisjointVoters || i.wasReformatted(other) || other.wasReformatted(i)
+	areDisjointVoters := h.isVoter() && other.isVoter() && !sharesVoter
+	return areDisjointVoters || h.wasReformatted(other) || other.wasReformatted(h)
 }
 
 // wasReformatted reports whether this node is the sole voter of its quorum while other's voter set
 // lists it with a different directory ID.
-func (i peerHandshake) wasReformatted(other peerHandshake) bool {
-	previous := other.Voters.byNodeID(i.Node.VoterID)
-	isSoleVoter := len(i.Voters) == 1 && i.isVoter()
-	return isSoleVoter && previous != nil && previous.VoterDirectoryID != i.Node.VoterDirectoryID
+func (h peerHandshake) wasReformatted(other peerHandshake) bool {
+	previous := other.Voters.byNodeID(h.Node.VoterID)
+	isSoleVoter := len(h.Voters) == 1 && h.isVoter()
+	return isSoleVoter && previous != nil && previous.VoterDirectoryID != h.Node.VoterDirectoryID
 }
 
-func (i peerHandshake) raftID() uint64 { return raftID(i.Node.VoterID, i.Node.VoterDirectoryID) }
+func (h peerHandshake) raftID() uint64 { return raftID(h.Node.VoterID, h.Node.VoterDirectoryID) }
 
-func (i peerHandshake) isVoter() bool { return i.Voters.byRaftID(i.raftID()) != nil }
+func (h peerHandshake) isVoter() bool { return h.Voters.byRaftID(h.raftID()) != nil }
 
 // isFrom reports whether the sender has the given cluster ID and v's node ID and directory ID.
-func (i peerHandshake) isFrom(clusterID string, v *metadata.KRaftVoter) bool {
-	return i.ClusterID == clusterID && i.Node.VoterID == v.VoterID && i.Node.VoterDirectoryID == v.VoterDirectoryID
+func (h peerHandshake) isFrom(clusterID string, v *metadata.KRaftVoter) bool {
+	return h.ClusterID == clusterID && h.Node.VoterID == v.VoterID && h.Node.VoterDirectoryID == v.VoterDirectoryID
 }
 
 // compareLogs orders two controllers' logs by raft's election rule.
-func (i peerHandshake) compareLogs(other peerHandshake) int {
-	return cmp.Or(cmp.Compare(i.LastEpoch, other.LastEpoch), cmp.Compare(i.EndOffset, other.EndOffset))
+func (h peerHandshake) compareLogs(other peerHandshake) int {
+	return cmp.Or(cmp.Compare(h.LastEpoch, other.LastEpoch), cmp.Compare(h.EndOffset, other.EndOffset))
 }

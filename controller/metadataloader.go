@@ -49,7 +49,8 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 		replay:     metadata.NewReplayer(image),
 		nextOffset: from,
 		sawRecords: from > 0,
-		// If the snapshot covers the entire log, no batch is applied until the next metadata change.
+		// If the snapshot covers the entire log, no batch is applied until the next metadata
+		// change.
 		applied:   offsetWaiters{end: from},
 		committed: newWatermark(0),
 		finished:  make(chan struct{}),
@@ -59,86 +60,86 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 }
 
 // reportReplay implements Options.OnUpdate. It must be called before the loader runs.
-func (a *metadataLoader) reportReplay(onUpdate metadata.Subscriber) {
+func (l *metadataLoader) reportReplay(onUpdate metadata.Subscriber) {
 	if onUpdate != nil {
-		a.publisher.Subscribe("updates", onUpdate)
+		l.publisher.Subscribe("updates", onUpdate)
 	}
 }
 
 // run applies committed batches until finished is closed. It returns an error if the log cannot be
 // read or decoded.
-func (a *metadataLoader) run() error {
-	defer close(a.stopped)
+func (l *metadataLoader) run() error {
+	defer close(l.stopped)
 	for {
-		end, advanced := a.committed.get()
-		if err := a.apply(end); err != nil {
+		end, advanced := l.committed.get()
+		if err := l.apply(end); err != nil {
 			return err
 		}
 		select {
-		case call := <-a.calls:
+		case call := <-l.calls:
 			call()
 		case <-advanced:
-		case <-a.finished:
-			end, _ := a.committed.get()
-			return a.apply(end)
+		case <-l.finished:
+			end, _ := l.committed.get()
+			return l.apply(end)
 		}
 	}
 }
 
 // apply publishes the unapplied batches below offset end.
-func (a *metadataLoader) apply(end int64) error {
-	if end <= a.nextOffset {
+func (l *metadataLoader) apply(end int64) error {
+	if end <= l.nextOffset {
 		return nil
 	}
-	if err := a.log.Batches(a.nextOffset, end, a.applyBatch); err != nil {
-		return fmt.Errorf("applying the metadata log from offset %d: %w", a.nextOffset, err)
+	if err := l.log.Batches(l.nextOffset, end, l.applyBatch); err != nil {
+		return fmt.Errorf("applying the metadata log from offset %d: %w", l.nextOffset, err)
 	}
 	return nil
 }
 
-// applyBatch applies the next batch, publishes the image, and completes the callers that wait for it. A
-// control batch advances the image's offset and may change its voters, but has no delta.
-func (a *metadataLoader) applyBatch(b protocol.Batch) error {
+// applyBatch applies the next batch, publishes the image, and completes the callers that wait for
+// it. A control batch advances the image's offset and may change its voters, but has no delta.
+func (l *metadataLoader) applyBatch(b protocol.Batch) error {
 	batch, err := checkBatch(b)
 	if err != nil {
 		return err
 	}
-	if batch.BaseOffset() > a.nextOffset { // The checksum does not cover the base offset.
-		return fmt.Errorf("%w: offset %d follows offset %d", protocol.ErrCorrupt, batch.BaseOffset(), a.nextOffset-1)
+	if batch.BaseOffset() > l.nextOffset { // The checksum does not cover the base offset.
+		return fmt.Errorf("%w: offset %d follows offset %d", protocol.ErrCorrupt, batch.BaseOffset(), l.nextOffset-1)
 	}
 
 	position := batchPosition(batch)
 	if batch.IsControl() {
-		position.Timestamp = a.replay.Image().Timestamp
+		position.Timestamp = l.replay.Image().Timestamp
 		controls, err := decodeControlRecords(batch)
 		if err != nil {
 			return err
 		}
-		a.replay.ApplyControl(controls)
+		l.replay.ApplyControl(controls)
 	}
 
 	records, err := decodeRecords(batch)
 	if err != nil {
 		return err
 	}
-	image, delta, err := a.replay.ApplyBatch(records, position)
+	image, delta, err := l.replay.ApplyBatch(records, position)
 	if err != nil {
 		return err
 	}
 	if batch.IsControl() {
 		delta = nil
 	} else {
-		a.sawRecords = true
+		l.sawRecords = true
 	}
 
 	if delta != nil {
-		a.lastRecordOffset = position.Offset
+		l.lastRecordOffset = position.Offset
 	}
-	a.publisher.Publish(image, delta)
-	a.nextOffset = position.Offset + 1
-	a.applied.advance(a.nextOffset, position.Epoch)
-	if a.onPublish != nil {
-		a.onPublish()
+	l.publisher.Publish(image, delta)
+	l.nextOffset = position.Offset + 1
+	l.applied.advance(l.nextOffset, position.Epoch)
+	if l.onPublish != nil {
+		l.onPublish()
 	}
 	return nil
 }
@@ -146,27 +147,27 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 // awaitInitialImage waits until the image reaches the offset received from catchUpOffset, the high
 // watermark at first contact with the leader. In a new cluster it also waits for the bootstrap
 // records.
-func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catchUpOffset <-chan int64) error {
+func (l *metadataLoader) awaitInitialImage(ctx context.Context, opts Options, catchUpOffset <-chan int64) error {
 	done := make(chan error, 1)
 	logTicker := time.NewTicker(5 * time.Second)
 	defer logTicker.Stop()
 	for {
 		select {
 		case <-logTicker.C:
-			a.logStartupWait(o.Logger)
+			l.logStartupWait(opts.Logger)
 		case end := <-catchUpOffset:
-			a.applied.add(end, anyEpoch, done)
+			l.applied.add(end, anyEpoch, done)
 		case err := <-done:
 			if err != nil {
 				return err
 			}
 			// Read the offset before the image, so that the next wait cannot miss a batch.
-			end := a.applied.endOffset()
-			if isBootstrapped := len(a.publisher.Image().Features()) > 0; isBootstrapped {
+			end := l.applied.endOffset()
+			if isBootstrapped := len(l.publisher.Image().Features()) > 0; isBootstrapped {
 				return nil
 			}
-			a.applied.add(end+1, anyEpoch, done)
-		case <-a.stopped:
+			l.applied.add(end+1, anyEpoch, done)
+		case <-l.stopped:
 			return ErrClosed
 		case <-ctx.Done():
 			return ctx.Err()
@@ -174,11 +175,11 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 	}
 }
 
-// logStartupWait logs why the initial image is not ready. Committed records that are not yet applied
-// mean that startup is waiting for this node's replay, not for the quorum.
-func (a *metadataLoader) logStartupWait(logger *slog.Logger) {
-	applied := a.applied.endOffset()
-	if committed, _ := a.committed.get(); applied < committed {
+// logStartupWait logs why the initial image is not ready. Committed records that are not yet
+// applied mean that startup is waiting for this node's replay, not for the quorum.
+func (l *metadataLoader) logStartupWait(logger *slog.Logger) {
+	applied := l.applied.endOffset()
+	if committed, _ := l.committed.get(); applied < committed {
 		logger.Info("replaying the metadata log", "appliedOffset", applied, "highWatermark", committed)
 		return
 	}
@@ -188,14 +189,14 @@ func (a *metadataLoader) logStartupWait(logger *slog.Logger) {
 }
 
 // subscribe adds a subscriber and immediately calls it with the current image.
-func (a *metadataLoader) subscribe(name string, s metadata.Subscriber) {
-	a.runExclusive(func() { a.publisher.Subscribe(name, s) })
+func (l *metadataLoader) subscribe(name string, s metadata.Subscriber) {
+	l.runExclusive(func() { l.publisher.Subscribe(name, s) })
 }
 
 // runExclusive runs f while no batch is being applied and waits for it to return. It does nothing
 // if the loader has stopped.
-func (a *metadataLoader) runExclusive(f func()) {
-	if a.synchronous {
+func (l *metadataLoader) runExclusive(f func()) {
+	if l.synchronous {
 		f()
 		return
 	}
@@ -205,28 +206,28 @@ func (a *metadataLoader) runExclusive(f func()) {
 		close(done)
 	}
 	select {
-	case a.calls <- call:
+	case l.calls <- call:
 		<-done
-	case <-a.stopped:
+	case <-l.stopped:
 	}
 }
 
 // loadSnapshot replaces the current image with a snapshot's. It calls truncateLog while the loader
 // is not reading the log.
-func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, truncateLog func() error) error {
+func (l *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, truncateLog func() error) error {
 	err := ErrClosed
-	a.runExclusive(func() {
+	l.runExclusive(func() {
 		err = truncateLog()
 		if err != nil {
 			return
 		}
-		delta := metadata.Diff(a.replay.Image(), image)
+		delta := metadata.Diff(l.replay.Image(), image)
 		delta.SkipsRecords = true
-		a.replay = metadata.NewReplayer(image)
-		a.nextOffset = id.EndOffset
-		a.sawRecords = true
-		a.publisher.Publish(image, delta)
-		a.applied.advanceToSnapshot(a.nextOffset, id.Epoch)
+		l.replay = metadata.NewReplayer(image)
+		l.nextOffset = id.EndOffset
+		l.sawRecords = true
+		l.publisher.Publish(image, delta)
+		l.applied.advanceToSnapshot(l.nextOffset, id.Epoch)
 	})
 	return err
 }
@@ -317,8 +318,8 @@ func (w *offsetWaiters) hasPendingWrites() bool {
 	return slices.ContainsFunc(w.waiters, func(waiter offsetWaiter) bool { return waiter.epoch != anyEpoch })
 }
 
-// advance records that the log is applied up to end, by a batch of the given epoch, and completes the
-// waiters whose result is then known.
+// advance records that the log is applied up to end, by a batch of the given epoch, and completes
+// the waiters whose result is then known.
 func (w *offsetWaiters) advance(end int64, epoch int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -336,9 +337,9 @@ func (w *offsetWaiters) advance(end int64, epoch int32) {
 	w.waiters = remaining
 }
 
-// isDecided reports whether the waiter's result is known at the given applied position. It is if the
-// offset is reached, or if the waiter's leader epoch has ended, because its records can then no longer
-// be committed.
+// isDecided reports whether the waiter's result is known at the given applied position. It is if
+// the offset is reached, or if the waiter's leader epoch has ended, because its records can then no
+// longer be committed.
 func (w offsetWaiter) isDecided(appliedEnd int64, appliedEpoch int32) bool {
 	hasEpochEnded := w.epoch != anyEpoch && w.epoch < appliedEpoch
 	return w.end <= appliedEnd || hasEpochEnded

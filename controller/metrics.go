@@ -89,7 +89,7 @@ func (c *Controller) Metrics() Metrics {
 func (r *replica) recordCommitMetrics(end int64) {
 	if end == r.proposedEnd {
 		r.metrics.commits.Add(1)
-		r.metrics.commitNanos.Add(int64(r.o.Clock.Now().Sub(r.proposedAt)))
+		r.metrics.commitNanos.Add(int64(r.opts.Clock.Now().Sub(r.proposedAt)))
 	}
 	if end <= r.countedOffset {
 		return
@@ -127,7 +127,7 @@ func (r *replica) recordElectionMetrics(s raft.BasicStatus) {
 	state := r.quorum.state
 	switch {
 	case s.RaftState == raft.StateLeader || s.RaftState == raft.StateCandidate:
-		r.metrics.vote.Store(r.o.NodeID)
+		r.metrics.vote.Store(r.opts.NodeID)
 	case state.leaderID >= 0:
 		r.metrics.vote.Store(-1)
 	default:
@@ -136,19 +136,19 @@ func (r *replica) recordElectionMetrics(s raft.BasicStatus) {
 	campaigning := s.RaftState == raft.StateCandidate || s.RaftState == raft.StatePreCandidate
 	switch {
 	case campaigning && r.electionStart.IsZero():
-		r.electionStart = r.o.Clock.Now()
+		r.electionStart = r.opts.Clock.Now()
 	case !campaigning && s.Lead != raft.None && !r.electionStart.IsZero():
-		r.metrics.electionNanos.Store(int64(r.o.Clock.Now().Sub(r.electionStart)))
+		r.metrics.electionNanos.Store(int64(r.opts.Clock.Now().Sub(r.electionStart)))
 		r.electionStart = time.Time{}
 	}
 }
 
 // countUncleanElections counts the unclean leader elections among records.
-func (n *quorumMetrics) countUncleanElections(records []metadata.Record) {
+func (m *quorumMetrics) countUncleanElections(records []metadata.Record) {
 	for _, r := range records {
 		p, ok := r.(*metadata.PartitionChangeRecord)
 		if ok && p.LeaderRecoveryState != nil && *p.LeaderRecoveryState == fsm.LeaderRecovering {
-			n.uncleanElections.Add(1)
+			m.uncleanElections.Add(1)
 		}
 	}
 }

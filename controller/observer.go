@@ -27,7 +27,7 @@ import (
 // fetches committed records and publishes images as a Controller does. It uses Apache Kafka's
 // protocol (KIP-595), so it also works with an Apache Kafka quorum.
 type Observer struct {
-	o         Options
+	opts      Options
 	servers   []string // bootstrap controllers as host:port
 	log       *logstore.Log
 	dir       string
@@ -66,63 +66,63 @@ const (
 // Observe opens the local metadata log and replicates it from the quorum at servers (host:port). It
 // returns when the image has caught up with the leader's high watermark at first contact, because
 // an older image would mark valid logs as stray.
-func Observe(ctx context.Context, o Options, servers []string) (*Observer, error) {
-	o.warnIfTimeoutsRaised()
-	ob, err := newObserver(ctx, o, servers)
+func Observe(ctx context.Context, opts Options, servers []string) (*Observer, error) {
+	opts.warnIfTimeoutsRaised()
+	ob, err := newObserver(ctx, opts, servers)
 	if err != nil {
 		return nil, err
 	}
 	catchUpOffset := ob.catchUpOffset
 	go ob.run(ob.ctx)
-	if err := ob.loader.awaitInitialImage(ctx, o, catchUpOffset); err != nil {
+	if err := ob.loader.awaitInitialImage(ctx, opts, catchUpOffset); err != nil {
 		return nil, errors.Join(fmt.Errorf("finding the active controller at %v: %w", servers, err), ob.Close())
 	}
 	return ob, nil
 }
 
 // newObserver opens the local metadata log without starting to fetch.
-func newObserver(ctx context.Context, o Options, servers []string) (*Observer, error) {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	log, inspection, err := openObserverLog(ctx, o, dir)
+func newObserver(ctx context.Context, opts Options, servers []string) (*Observer, error) {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	log, inspection, err := openObserverLog(ctx, opts, dir)
 	if isDamaged(err) {
 		// The controllers have all the data. Appends are not synced, so a power failure can corrupt
 		// the log at any position.
-		if err := quarantineLog(o, err); err != nil {
+		if err := quarantineLog(opts, err); err != nil {
 			return nil, err
 		}
-		log, inspection, err = openObserverLog(ctx, o, dir)
+		log, inspection, err = openObserverLog(ctx, opts, dir)
 	}
 	if err != nil {
 		return nil, err
 	}
 
 	ob := &Observer{
-		o:       o,
+		opts:    opts,
 		servers: servers,
 		log:     log,
 		dir:     dir,
 		state:   inspection.state,
 		loader:  newMetadataLoader(log, inspection.image, inspection.snapshot.id.EndOffset),
 		client: protocol.Client{
-			ID:                "raft-client-" + strconv.Itoa(int(o.NodeID)),
+			ID:                "raft-client-" + strconv.Itoa(int(opts.NodeID)),
 			NegotiateVersions: true,
-			Dial:              o.dialController(),
+			Dial:              opts.dialController(),
 		},
 		stopped: make(chan struct{}),
 	}
 
-	ob.loader.reportReplay(o.OnUpdate)
+	ob.loader.reportReplay(opts.OnUpdate)
 	ob.forwarder = &forwarder{
-		o:        o,
+		opts:     opts,
 		leader:   &ob.leader,
-		channels: newControllerChannels(o),
+		channels: newControllerChannels(opts),
 		applied:  &ob.loader.applied,
 		image:    ob.Image,
 	}
 	ob.state.version = 1
 	ob.catchUpOffset = make(chan int64, 1)
 	ob.snapshots = &snapshotGenerator{
-		o:                  o,
+		opts:               opts,
 		dir:                dir,
 		log:                log,
 		publisher:          ob.loader.publisher,
@@ -139,16 +139,16 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 }
 
 // openObserverLog inspects and opens an observer's log.
-func openObserverLog(ctx context.Context, o Options, dir string) (*logstore.Log, *Inspection, error) {
-	inspection, err := inspect(o, dir)
+func openObserverLog(ctx context.Context, opts Options, dir string) (*logstore.Log, *Inspection, error) {
+	inspection, err := inspectLogDir(opts, dir)
 	if err != nil {
 		return nil, nil, fmt.Errorf("reading the local metadata log: %w", err)
 	}
-	inspection.image.ClusterID = o.ClusterID
-	if err := errors.Join(o.FS.MkdirAll(dir, 0o755), removePartialFiles(o.FS, dir)); err != nil {
+	inspection.image.ClusterID = opts.ClusterID
+	if err := errors.Join(opts.FS.MkdirAll(dir, 0o755), removePartialFiles(opts.FS, dir)); err != nil {
 		return nil, nil, fmt.Errorf("opening the local metadata log: %w", err)
 	}
-	log, err := openMetadataLog(ctx, o, dir)
+	log, err := openMetadataLog(ctx, opts, dir)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the local metadata log: %w", err)
 	}
@@ -163,8 +163,8 @@ func openObserverLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 // Image returns the latest committed metadata image.
 func (ob *Observer) Image() *metadata.Image { return ob.loader.publisher.Image() }
 
-// Leader returns the node ID and epoch of the active controller. The ID is -1 before the first contact and
-// while [Observer.IsLeaderless] is true.
+// Leader returns the node ID and epoch of the active controller. The ID is -1 before the first
+// contact and while [Observer.IsLeaderless] is true.
 func (ob *Observer) Leader() (id, epoch int32) {
 	l := ob.lastLeader.Load()
 	switch {
@@ -217,11 +217,11 @@ func (ob *Observer) run(ctx context.Context) {
 	}
 	ob.err = errors.Join(cause, closeErr)
 	if cause != nil {
-		ob.o.Logger.Error("metadata log replication failed permanently", "error", cause)
+		ob.opts.Logger.Error("metadata log replication failed permanently", "error", cause)
 	}
 	close(ob.stopped)
-	if cause != nil && ob.o.Fatal != nil {
-		ob.o.Fatal(cause)
+	if cause != nil && ob.opts.Fatal != nil {
+		ob.opts.Fatal(cause)
 	}
 }
 
@@ -245,7 +245,7 @@ func (ob *Observer) fetchLoop(ctx context.Context) error {
 			return err
 		}
 		if backoff > 0 {
-			clock.Sleep(ctx, ob.o.Clock, backoff)
+			clock.Sleep(ctx, ob.opts.Clock, backoff)
 		}
 	}
 	return ob.snapshots.waitForWrite()
@@ -266,16 +266,16 @@ func (ob *Observer) pollSnapshots() error {
 
 // fetch performs one fetch and returns the backoff before the next.
 func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error) {
-	attemptCtx, cancel := context.WithTimeout(ctx, ob.o.observerFetchTimeout())
+	attemptCtx, cancel := context.WithTimeout(ctx, ob.opts.observerFetchTimeout())
 	defer cancel()
 	resp, err := ob.client.Do(attemptCtx, ob.buildFetchRequest())
 	if ctx.Err() == nil {
-		ob.contact.recordFetch(ob.o, time.Now(), err == nil && isServedByLeader(resp))
+		ob.contact.recordFetch(ob.opts, time.Now(), err == nil && isServedByLeader(resp))
 	}
 	backoff, err = ob.handleFetchResponse(ctx, resp, err)
 	if err == nil && backoff == 0 {
 		end, _ := ob.loader.committed.get()
-		ob.loader.applied.wait(ctx, ob.o.Clock, end, observerApplyWait)
+		ob.loader.applied.wait(ctx, ob.opts.Clock, end, observerApplyWait)
 	}
 	return backoff, err
 }
@@ -287,14 +287,14 @@ func (ob *Observer) handleFetchResponse(
 ) (backoff time.Duration, _ error) {
 	if err != nil {
 		if ctx.Err() == nil {
-			ob.o.Logger.Debug("metadata fetch failed", "error", err)
+			ob.opts.Logger.Debug("metadata fetch failed", "error", err)
 		}
 		ob.client.Address = "" // Try the next bootstrap server.
-		return ob.o.retryBackoff(), nil
+		return ob.opts.retryBackoff(), nil
 	}
 	resp := rawResp.(*kmsg.FetchResponse)
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		ob.o.Logger.Warn("controller rejected the metadata fetch",
+		ob.opts.Logger.Warn("controller rejected the metadata fetch",
 			"controller", ob.client.Address, "error", kerr.ErrorForCode(resp.ErrorCode))
 		ob.client.Address = ""
 		return time.Second, nil
@@ -305,8 +305,8 @@ func (ob *Observer) handleFetchResponse(
 func (ob *Observer) buildFetchRequest() *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = 18
-	req.ClusterID = &ob.o.ClusterID
-	req.ReplicaState.ID = ob.o.NodeID
+	req.ClusterID = &ob.opts.ClusterID
+	req.ReplicaState.ID = ob.opts.NodeID
 	req.MaxWaitMillis = int32(observerFetchMaxWait.Milliseconds())
 	req.MinBytes = 0
 	req.MaxBytes = observerFetchMaxBytes
@@ -315,7 +315,7 @@ func (ob *Observer) buildFetchRequest() *kmsg.FetchRequest {
 	p.CurrentLeaderEpoch = ob.state.leaderEpoch
 	p.FetchOffset = ob.log.LogEndOffset()
 	p.LastFetchedEpoch = ob.lastEpoch()
-	p.ReplicaDirectoryID = ob.o.DirectoryID
+	p.ReplicaDirectoryID = ob.opts.DirectoryID
 	p.HighWatermark = -1
 	if hw, _ := ob.loader.committed.get(); hw > 0 {
 		p.HighWatermark = hw
@@ -343,7 +343,7 @@ func (ob *Observer) handlePartitionResponse(
 		return 0, err
 	case p.ErrorCode != 0:
 		ob.client.Address = ""
-		return ob.o.retryBackoff(), nil
+		return ob.opts.retryBackoff(), nil
 	case p.SnapshotID.EndOffset >= 0:
 		return ob.fetchAndInstallSnapshot(ctx, p.SnapshotID)
 	case p.DivergingEpoch.EndOffset >= 0:
@@ -377,7 +377,7 @@ func (ob *Observer) handlePartitionResponse(
 const highWatermarkFile = "high-watermark"
 
 func (ob *Observer) loadHighWatermark() int64 {
-	data, _ := ob.o.FS.ReadFile(filepath.Join(ob.dir, highWatermarkFile))
+	data, _ := ob.opts.FS.ReadFile(filepath.Join(ob.dir, highWatermarkFile))
 	offset, _ := strconv.ParseInt(string(data), 10, 64)
 	return offset
 }
@@ -387,13 +387,13 @@ func (ob *Observer) saveHighWatermark(offset int64) {
 		return
 	}
 	ob.knownCommitted = offset
-	f, err := ob.o.FS.OpenFile(filepath.Join(ob.dir, highWatermarkFile), os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := ob.opts.FS.OpenFile(filepath.Join(ob.dir, highWatermarkFile), os.O_RDWR|os.O_CREATE, 0o644)
 	if err == nil {
 		_, err = f.WriteAt(fmt.Appendf(nil, "%020d", offset), 0)
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
-		ob.o.Logger.Debug("failed to save the metadata high watermark", "error", err)
+		ob.opts.Logger.Debug("failed to save the metadata high watermark", "error", err)
 	}
 }
 
@@ -413,7 +413,7 @@ func (ob *Observer) updateLeader(
 	if i >= 0 {
 		address = net.JoinHostPort(resp.Brokers[i].Host, strconv.Itoa(int(resp.Brokers[i].Port)))
 	}
-	address = cmp.Or(ob.o.staticAddress(leader.LeaderID), address)
+	address = cmp.Or(ob.opts.staticAddress(leader.LeaderID), address)
 	ob.leader.set(leader.LeaderID, address)
 	ob.lastLeader.Store(&leaderAndEpoch{id: leader.LeaderID, epoch: leader.LeaderEpoch})
 
@@ -425,9 +425,9 @@ func (ob *Observer) updateLeader(
 		ob.state.leaderID = leader.LeaderID
 		ob.state.leaderEpoch = leader.LeaderEpoch
 		ob.state.votedID = -1
-		ob.o.Logger.Info("following the active controller",
+		ob.opts.Logger.Info("following the active controller",
 			"controller", leader.LeaderID, "address", address, "leaderEpoch", leader.LeaderEpoch)
-		if err := ob.state.write(ob.o.FS, ob.dir); err != nil {
+		if err := ob.state.write(ob.opts.FS, ob.dir); err != nil {
 			return false, err
 		}
 	}
@@ -440,8 +440,8 @@ func (ob *Observer) updateLeader(
 	return !isKnownLeader && p.ErrorCode != 0, nil
 }
 
-// truncate truncates the log to the offset at which it diverges from the leader's, whose given epoch ends
-// at end. It returns an error rather than remove committed records.
+// truncate truncates the log to the offset at which it diverges from the leader's, whose given
+// epoch ends at end. It returns an error rather than remove committed records.
 func (ob *Observer) truncate(epoch int32, end int64) error {
 	localEpoch, localEnd := ob.log.EndOffsetForEpoch(epoch)
 	if localEpoch == epoch {
@@ -456,7 +456,7 @@ func (ob *Observer) truncate(epoch int32, end int64) error {
 		return historyConflictError(ob.dir, fmt.Sprintf(
 			"the leader's log diverges at offset %d, below the high watermark %d", end, committed))
 	}
-	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
+	ob.opts.Logger.Info("truncating the local metadata log", "offset", end)
 	if err := ob.log.Truncate(end, logstore.Discard); err != nil {
 		return fmt.Errorf("truncating the local metadata log: %w", err)
 	}

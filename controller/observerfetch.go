@@ -58,11 +58,11 @@ func (c *Controller) Fetch(ctx context.Context, req *kmsg.FetchRequest, listener
 	return c.fetchServer.fetch(ctx, req, listener)
 }
 
-// fetch validates the request as a whole, and wraps the result of fetchPartition in a response that also
-// names the leader and its endpoint for listener.
-func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
+// fetch validates the request as a whole, and wraps the result of fetchPartition in a response that
+// also names the leader and its endpoint for listener.
+func (s *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
-	if req.ClusterID != nil && *req.ClusterID != f.clusterID {
+	if req.ClusterID != nil && *req.ClusterID != s.clusterID {
 		resp.ErrorCode = kerr.InconsistentClusterID.Code
 		return resp
 	}
@@ -71,8 +71,8 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 		return resp
 	}
 
-	leader := f.advertisedLeader()
-	if e := f.endpoint(leader.id, listener); e != nil {
+	leader := s.advertisedLeader()
+	if e := s.endpoint(leader.id, listener); e != nil {
 		resp.Brokers = []kmsg.FetchResponseBroker{{NodeID: leader.id, Host: e.Host, Port: int32(e.Port)}}
 	}
 
@@ -81,10 +81,10 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 	partitionResp.HighWatermark = -1
 	partitionResp.LastStableOffset = -1
 	partitionResp.RecordBatches = []byte{}
-	partitionResp.LogStartOffset = f.log.LogStartOffset()
+	partitionResp.LogStartOffset = s.log.LogStartOffset()
 	partitionResp.CurrentLeader.LeaderID = leader.id
 	partitionResp.CurrentLeader.LeaderEpoch = leader.epoch
-	if code := f.fetchPartition(ctx, leader, req, p, &partitionResp); code != nil {
+	if code := s.fetchPartition(ctx, leader, req, p, &partitionResp); code != nil {
 		partitionResp.ErrorCode = code.Code
 	}
 	resp.Topics = []kmsg.FetchResponseTopic{{
@@ -97,23 +97,23 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 // advertisedLeader returns the leader to report to brokers. It reports no leader if the leader is
 // not yet in the local voter set, because Apache Kafka brokers exit when a leader has no endpoint.
 // A stalled controller also reports no leader, so that brokers try another controller.
-func (f *metadataFetchServer) advertisedLeader() leaderAndEpoch {
-	leader := *f.leader.Load()
-	members := f.members.Load()
+func (s *metadataFetchServer) advertisedLeader() leaderAndEpoch {
+	leader := *s.leader.Load()
+	members := s.members.Load()
 	isInVoterSet := members != nil && members.byNodeID(leader.id) != nil
-	hasEndpoint := leader.id == f.nodeID || isInVoterSet
-	if f.stalled() || !hasEndpoint {
+	hasEndpoint := leader.id == s.nodeID || isInVoterSet
+	if s.stalled() || !hasEndpoint {
 		leader.id = -1
 	}
 	return leader
 }
 
 // endpoint returns a controller's endpoint for the named listener, or nil if it is unknown.
-func (f *metadataFetchServer) endpoint(id int32, listener string) *metadata.Endpoint {
-	endpoints := f.endpoints
-	if id != f.nodeID {
+func (s *metadataFetchServer) endpoint(id int32, listener string) *metadata.Endpoint {
+	endpoints := s.endpoints
+	if id != s.nodeID {
 		endpoints = nil
-		if v := f.voters().byNodeID(id); v != nil {
+		if v := s.voters().byNodeID(id); v != nil {
 			endpoints = voterEndpoints(v)
 		}
 	}
@@ -127,26 +127,27 @@ func (f *metadataFetchServer) endpoint(id int32, listener string) *metadata.Endp
 
 // validateLeaderEpoch returns the error for a leader-only request, or nil if this node is the
 // leader of epoch.
-func (f *metadataFetchServer) validateLeaderEpoch(leader leaderAndEpoch, epoch int32) *kerr.Error {
+func (s *metadataFetchServer) validateLeaderEpoch(leader leaderAndEpoch, epoch int32) *kerr.Error {
 	switch {
 	case epoch < leader.epoch:
 		return kerr.FencedLeaderEpoch
 	case epoch > leader.epoch:
 		return kerr.UnknownLeaderEpoch
-	case leader.id != f.nodeID:
+	case leader.id != s.nodeID:
 		return kerr.NotLeaderForPartition
 	}
 	return nil
 }
 
-// fetchPartition fills in partitionResp or returns its error. A valid request to the leader receives the
-// first of these that applies:
+// fetchPartition fills in partitionResp or returns its error. A valid request to the leader
+// receives the first of these that applies:
 //
 //   - Nothing, while the leader's high watermark is not established.
-//   - The ID of a snapshot, if there is one and the broker's log is empty or ends below the log start.
+//   - The ID of a snapshot, if there is one and the broker's log is empty or ends below the log
+//     start.
 //   - The diverging epoch, if the broker must truncate its log.
 //   - The committed batches from the fetch offset on, after a wait if the broker is up to date.
-func (f *metadataFetchServer) fetchPartition(
+func (s *metadataFetchServer) fetchPartition(
 	ctx context.Context,
 	leader leaderAndEpoch,
 	req *kmsg.FetchRequest,
@@ -157,36 +158,36 @@ func (f *metadataFetchServer) fetchPartition(
 	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || !hasValidEpoch {
 		return kerr.InvalidRequest
 	}
-	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
+	if code := s.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
 		return code
 	}
 	// Return an empty response until this leader has committed an entry in its epoch, because the
 	// previous leader may have reported a higher high watermark.
 	if !leader.established {
-		clock.Sleep(ctx, f.clock, newLeaderFetchDelay)
+		clock.Sleep(ctx, s.clock, newLeaderFetchDelay)
 		return nil
 	}
-	if f.image().Broker(req.ReplicaState.ID) != nil {
-		f.replicas.recordFetch(req.ReplicaState.ID, p.ReplicaDirectoryID, p.FetchOffset, f.clock.Now())
+	if s.image().Broker(req.ReplicaState.ID) != nil {
+		s.replicas.recordFetch(req.ReplicaState.ID, p.ReplicaDirectoryID, p.FetchOffset, s.clock.Now())
 	}
 
-	latest := f.snapshot.Load()
+	latest := s.snapshot.Load()
 	hasSnapshot := latest != nil && latest.EndOffset > 0
 	needsSnapshot := p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset
 	if hasSnapshot && needsSnapshot {
 		partitionResp.SnapshotID.EndOffset = latest.EndOffset
 		partitionResp.SnapshotID.Epoch = latest.Epoch
-		partitionResp.HighWatermark, _ = f.committed.get()
+		partitionResp.HighWatermark, _ = s.committed.get()
 		return nil
 	}
-	if p.FetchOffset > 0 && f.checkDivergence(p, partitionResp) {
+	if p.FetchOffset > 0 && s.checkDivergence(p, partitionResp) {
 		return nil
 	}
 
-	end := f.awaitHighWatermark(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond, p)
+	end := s.awaitHighWatermark(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond, p)
 	partitionResp.HighWatermark = end
 	maxBytes := int(min(max(req.MaxBytes, 1), maxBatchBytes))
-	batches, err := f.readBatches(p.FetchOffset, end, maxBytes)
+	batches, err := s.readBatches(p.FetchOffset, end, maxBytes)
 	if err != nil {
 		return kerr.UnknownServerError
 	}
@@ -200,48 +201,48 @@ const newLeaderFetchDelay = 10 * time.Millisecond
 
 // checkDivergence reports whether the broker must truncate its log, and sets the diverging epoch in
 // the response if so.
-func (f *metadataFetchServer) checkDivergence(
+func (s *metadataFetchServer) checkDivergence(
 	p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition,
 ) bool {
-	epoch, end := f.log.EndOffsetForEpoch(p.LastFetchedEpoch)
+	epoch, end := s.log.EndOffsetForEpoch(p.LastFetchedEpoch)
 	isPrefix := epoch == p.LastFetchedEpoch && end >= p.FetchOffset
-	if isPrefix || p.FetchOffset == f.log.LogStartOffset() {
+	if isPrefix || p.FetchOffset == s.log.LogStartOffset() {
 		return false
 	}
 	partitionResp.DivergingEpoch.Epoch = epoch
 	partitionResp.DivergingEpoch.EndOffset = end
-	partitionResp.HighWatermark, _ = f.committed.get()
+	partitionResp.HighWatermark, _ = s.committed.get()
 	return true
 }
 
 // awaitHighWatermark returns the high watermark. If the broker is up to date, it first waits until
 // the high watermark advances or maxWait elapses.
-func (f *metadataFetchServer) awaitHighWatermark(
+func (s *metadataFetchServer) awaitHighWatermark(
 	ctx context.Context, maxWait time.Duration, p *kmsg.FetchRequestTopicPartition,
 ) int64 {
-	end, advanced := f.committed.get()
+	end, advanced := s.committed.get()
 	if end > p.FetchOffset || end > p.HighWatermark || maxWait == 0 {
 		return end
 	}
-	timer := f.clock.NewTimer(maxWait)
+	timer := s.clock.NewTimer(maxWait)
 	defer timer.Stop()
 	select {
 	case <-advanced:
 	case <-timer.C():
 	case <-ctx.Done():
 	}
-	end, _ = f.committed.get()
+	end, _ = s.committed.get()
 	return end
 }
 
 // readBatches returns complete batches in [from, end), up to maxBytes. The first batch is returned
 // even if it is larger.
-func (f *metadataFetchServer) readBatches(from, end int64, maxBytes int) ([]byte, error) {
+func (s *metadataFetchServer) readBatches(from, end int64, maxBytes int) ([]byte, error) {
 	out := []byte{}
 	if from >= end {
 		return out, nil
 	}
-	err := f.log.Batches(from, end, func(b protocol.Batch) error {
+	err := s.log.Batches(from, end, func(b protocol.Batch) error {
 		if len(out) > 0 && len(out)+len(b) > maxBytes {
 			return errSizeLimitReached
 		}
@@ -292,7 +293,7 @@ func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener stri
 }
 
 // readSnapshot fills in partitionResp with the requested chunk of a snapshot, or returns its error.
-func (f *metadataFetchServer) readSnapshot(
+func (s *metadataFetchServer) readSnapshot(
 	leader leaderAndEpoch,
 	topic string,
 	p *kmsg.FetchSnapshotRequestTopicPartition,
@@ -302,13 +303,13 @@ func (f *metadataFetchServer) readSnapshot(
 	if topic != metadataTopicName || p.Partition != 0 {
 		return kerr.UnknownTopicOrPartition
 	}
-	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
+	if code := s.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
 		return code
 	}
 
 	id := snapshotID{EndOffset: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
-	path := filepath.Join(f.dir, id.name()+checkpointSuffix)
-	content, size, err := f.readSnapshotChunk(path, p.Position, min(max(maxBytes, 1), maxBatchBytes))
+	path := filepath.Join(s.dir, id.name()+checkpointSuffix)
+	content, size, err := s.readSnapshotChunk(path, p.Position, min(max(maxBytes, 1), maxBatchBytes))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return kerr.SnapshotNotFound
@@ -330,10 +331,10 @@ var errPositionOutOfRange = errors.New("snapshot position out of range")
 
 // readSnapshotChunk reads up to maxBytes of an immutable snapshot file and also returns the file's
 // size.
-func (f *metadataFetchServer) readSnapshotChunk(
+func (s *metadataFetchServer) readSnapshotChunk(
 	path string, position, maxBytes int64,
 ) (chunk []byte, size int64, err error) {
-	file, err := f.fs.OpenFile(path, os.O_RDONLY, 0)
+	file, err := s.fs.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
 	}
@@ -355,16 +356,16 @@ func (f *metadataFetchServer) readSnapshotChunk(
 
 // awaitBrokers waits until every unfenced broker has applied the current image, which a broker
 // signals with its next fetch. A timeout is not an error because the change is already committed.
-func (f *metadataFetchServer) awaitBrokers(ctx context.Context) {
-	end := f.image().Offset + 1
+func (s *metadataFetchServer) awaitBrokers(ctx context.Context) {
+	end := s.image().Offset + 1
 	var expired <-chan time.Time
 	for {
-		progressed := f.replicas.watchLaggingBrokers(f.image(), end)
+		progressed := s.replicas.watchLaggingBrokers(s.image(), end)
 		if progressed == nil {
 			return
 		}
 		if expired == nil {
-			timer := f.clock.NewTimer(metadataPropagationTimeout)
+			timer := s.clock.NewTimer(metadataPropagationTimeout)
 			defer timer.Stop()
 			expired = timer.C()
 		}
@@ -412,8 +413,8 @@ type replicaProgress struct {
 
 // lookup returns a node's progress with the given or an unknown directory ID, or the zero value.
 // The caller must hold mu.
-func (o *replicaTracker) lookup(id int32, directory metadata.UUID) replicaProgress {
-	for _, progress := range []replicaProgress{o.nodes[id], o.displaced[id]} {
+func (t *replicaTracker) lookup(id int32, directory metadata.UUID) replicaProgress {
+	for _, progress := range []replicaProgress{t.nodes[id], t.displaced[id]} {
 		matches := progress.directory == directory || progress.directory == metadata.UUID{}
 		if matches && !progress.lastFetch.IsZero() {
 			return progress
@@ -423,80 +424,80 @@ func (o *replicaTracker) lookup(id int32, directory metadata.UUID) replicaProgre
 }
 
 // recordFetch records that a replica has reached offset end. The replica is caught up now if it has
-// reached the high watermark, or as of its previous fetch if it has reached the high watermark of that
-// time.
-func (o *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int64, now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	previous := o.lookup(id, directory)
+// reached the high watermark, or as of its previous fetch if it has reached the high watermark of
+// that time.
+func (t *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int64, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	previous := t.lookup(id, directory)
 	next := replicaProgress{directory: directory, endOffset: end, lastFetch: now, lastCaughtUp: previous.lastCaughtUp}
-	next.highWatermark, _ = o.highWatermark.get()
+	next.highWatermark, _ = t.highWatermark.get()
 	if end >= next.highWatermark {
 		next.lastCaughtUp = now
 	} else if end >= previous.highWatermark {
 		next.lastCaughtUp = previous.lastFetch
 	}
 
-	if latest := o.nodes[id]; latest.directory != directory {
-		o.displaced[id] = latest
+	if latest := t.nodes[id]; latest.directory != directory {
+		t.displaced[id] = latest
 	}
-	o.nodes[id] = next
-	if o.progressed != nil {
-		close(o.progressed)
-		o.progressed = nil
+	t.nodes[id] = next
+	if t.progressed != nil {
+		close(t.progressed)
+		t.progressed = nil
 	}
 }
 
 // expectBroker makes awaitBrokers wait for a broker that has not yet contacted a new leader.
-func (o *replicaTracker) expectBroker(id int32) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if _, known := o.nodes[id]; !known {
-		o.nodes[id] = replicaProgress{}
+func (t *replicaTracker) expectBroker(id int32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, known := t.nodes[id]; !known {
+		t.nodes[id] = replicaProgress{}
 	}
 }
 
 // watchLaggingBrokers returns nil if all tracked, unfenced brokers have reached offset end.
 // Otherwise it returns a channel that is closed on the next fetch.
-func (o *replicaTracker) watchLaggingBrokers(image *metadata.Image, end int64) <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for id, progress := range o.nodes {
+func (t *replicaTracker) watchLaggingBrokers(image *metadata.Image, end int64) <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, progress := range t.nodes {
 		if b := image.Broker(id); b == nil || b.Fenced || progress.endOffset >= end {
 			continue
 		}
-		if o.progressed == nil {
-			o.progressed = make(chan struct{})
+		if t.progressed == nil {
+			t.progressed = make(chan struct{})
 		}
-		return o.progressed
+		return t.progressed
 	}
 	return nil
 }
 
 // endOffset returns a replica's last reported log end offset, or 0 if it has never fetched.
-func (o *replicaTracker) endOffset(id int32) int64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.nodes[id].endOffset
+func (t *replicaTracker) endOffset(id int32) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.nodes[id].endOffset
 }
 
-func newMetadataFetchServer(o Options, r *replica) *metadataFetchServer {
+func newMetadataFetchServer(opts Options, r *replica) *metadataFetchServer {
 	return &metadataFetchServer{
-		config:    o.Config,
-		clusterID: o.ClusterID,
-		nodeID:    o.NodeID,
+		config:    opts.Config,
+		clusterID: opts.ClusterID,
+		nodeID:    opts.NodeID,
 		leader:    &r.leader,
 		members:   &r.members,
 		stalled:   r.stalled,
-		fs:        o.FS,
+		fs:        opts.FS,
 		dir:       r.dir,
 		log:       r.log,
-		clock:     o.Clock,
+		clock:     opts.Clock,
 		committed: r.loader.committed,
 		image:     r.loader.publisher.Image,
 		snapshot:  &r.snapshots.latest,
-		endpoints: o.Endpoints,
-		directory: o.DirectoryID,
+		endpoints: opts.Endpoints,
+		directory: opts.DirectoryID,
 		replicas:  newReplicaTracker(r.loader.committed),
 	}
 }

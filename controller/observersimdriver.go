@@ -22,10 +22,10 @@ type ObserverSimDriver struct {
 // OpenObserverSimDriver opens a broker's metadata log. The image is stale until CaughtUp returns
 // true. syncRequest performs FetchSnapshot requests.
 func OpenObserverSimDriver(
-	o Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
+	opts Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
 ) (*ObserverSimDriver, error) {
-	o.syncRequest = syncRequest
-	ob, err := newObserver(context.Background(), o, servers)
+	opts.syncRequest = syncRequest
+	ob, err := newObserver(context.Background(), opts, servers)
 	if err != nil {
 		return nil, err
 	}

@@ -22,19 +22,19 @@ func (ob *Observer) fetchAndInstallSnapshot(
 	ctx context.Context, wanted kmsg.FetchResponseTopicPartitionSnapshotID,
 ) (backoff time.Duration, _ error) {
 	id := snapshotID{EndOffset: wanted.EndOffset, Epoch: wanted.Epoch}
-	content, err := fetchSnapshot(ctx, &ob.client, ob.o, ob.state.leaderEpoch, id)
+	content, err := fetchSnapshot(ctx, &ob.client, ob.opts, ob.state.leaderEpoch, id)
 	if err != nil {
-		ob.o.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", err)
+		ob.opts.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", err)
 		if errors.Is(err, protocol.ErrCorrupt) {
 			return corruptSnapshotBackoff, nil
 		}
-		return ob.o.retryBackoff(), nil
+		return ob.opts.retryBackoff(), nil
 	}
 
-	if err := logstore.WriteAtomic(ob.o.FS, filepath.Join(ob.dir, id.name()+checkpointSuffix), content); err != nil {
+	if err := logstore.WriteAtomic(ob.opts.FS, filepath.Join(ob.dir, id.name()+checkpointSuffix), content); err != nil {
 		return 0, err
 	}
-	return ob.o.retryBackoff(), errors.Join(ob.snapshots.waitForWrite(), ob.snapshots.install(ob.loader, id))
+	return ob.opts.retryBackoff(), errors.Join(ob.snapshots.waitForWrite(), ob.snapshots.install(ob.loader, id))
 }
 
 // corruptSnapshotBackoff is the retry delay after downloading a corrupt snapshot, which gives the
@@ -43,12 +43,12 @@ const corruptSnapshotBackoff = 5 * time.Second
 
 // install replaces the log and the image with a snapshot that is already on disk.
 func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error {
-	content, err := readSnapshot(s.o.FS, s.dir, id)
+	content, err := readSnapshot(s.opts.FS, s.dir, id)
 	if err != nil {
 		return err
 	}
 
-	image, _, err := metadata.Apply(metadata.Empty(s.o.ClusterID), content.records,
+	image, _, err := metadata.Apply(metadata.Empty(s.opts.ClusterID), content.records,
 		metadata.Position{Offset: id.EndOffset - 1, Epoch: id.Epoch, Timestamp: content.lastTimestamp})
 	if err != nil {
 		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
@@ -58,16 +58,16 @@ func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error
 		return fmt.Errorf("resetting the metadata log to the snapshot's end offset: %w", err)
 	}
 	s.latest.Store(&id)
-	return removeSnapshotsBelow(s.o.FS, s.dir, id)
+	return removeSnapshotsBelow(s.opts.FS, s.dir, id)
 }
 
 // fetchSnapshot downloads a snapshot from the leader of epoch and validates it, so that a corrupt
 // snapshot never replaces intact local data.
 func fetchSnapshot(
-	ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID,
+	ctx context.Context, client *protocol.Client, opts Options, epoch int32, id snapshotID,
 ) (content []byte, err error) {
 	for {
-		chunk, size, err := fetchSnapshotChunk(ctx, client, o, epoch, id, int64(len(content)))
+		chunk, size, err := fetchSnapshotChunk(ctx, client, opts, epoch, id, int64(len(content)))
 		if err != nil {
 			return nil, err
 		}
@@ -88,23 +88,23 @@ func fetchSnapshot(
 	}
 }
 
-// fetchSnapshotChunk sends one FetchSnapshot request. It returns the non-empty chunk at position and the
-// size of the entire snapshot in bytes.
+// fetchSnapshotChunk sends one FetchSnapshot request. It returns the non-empty chunk at position
+// and the size of the entire snapshot in bytes.
 func fetchSnapshotChunk(
-	ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID, position int64,
+	ctx context.Context, client *protocol.Client, opts Options, epoch int32, id snapshotID, position int64,
 ) (chunk []byte, size int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
+	ctx, cancel := context.WithTimeout(ctx, opts.requestTimeout())
 	defer cancel()
 
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.Version = 1
-	req.ClusterID = &o.ClusterID
-	req.ReplicaID = o.NodeID
+	req.ClusterID = &opts.ClusterID
+	req.ReplicaID = opts.NodeID
 	req.MaxBytes = observerFetchMaxBytes
 	p := kmsg.NewFetchSnapshotRequestTopicPartition()
 	p.CurrentLeaderEpoch = epoch
 	p.Position = position
-	p.ReplicaDirectoryID = o.DirectoryID
+	p.ReplicaDirectoryID = opts.DirectoryID
 	p.SnapshotID.EndOffset = id.EndOffset
 	p.SnapshotID.Epoch = id.Epoch
 	req.Topics = []kmsg.FetchSnapshotRequestTopic{{
@@ -112,7 +112,7 @@ func fetchSnapshotChunk(
 		Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p},
 	}}
 
-	rawResp, err := o.sendRequest(ctx, client, req)
+	rawResp, err := opts.sendRequest(ctx, client, req)
 	if err != nil {
 		return nil, 0, err
 	}

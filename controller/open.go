@@ -28,8 +28,8 @@ var metadataTopicID = metadata.UUID{15: 1} //nolint:gochecknoglobals // never mo
 // committed records. A single voter elects itself immediately; otherwise Open waits for a leader.
 // If the directory fails validation, Open returns an error without modifying it. Damage that only
 // opening the log reveals is handled as in InspectOrReplace.
-func Open(ctx context.Context, o Options) (*Controller, error) {
-	c, inspection, err := prepareOrReplace(ctx, o)
+func Open(ctx context.Context, opts Options) (*Controller, error) {
+	c, inspection, err := prepareOrReplace(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -39,8 +39,8 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 	}
 
 	c.handshake.set(peerHandshake{
-		ClusterID: o.ClusterID,
-		Node:      newVoter(o.NodeID, o.DirectoryID, o.Endpoints),
+		ClusterID: opts.ClusterID,
+		Node:      newVoter(opts.NodeID, opts.DirectoryID, opts.Endpoints),
 		Voters:    inspection.image.Voters,
 	})
 	if err := c.becomeSoleLeader(inspection); err != nil {
@@ -58,81 +58,81 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.Close())
 	}
 
-	if o.Serve != nil {
-		o.Serve(c)
+	if opts.Serve != nil {
+		opts.Serve(c)
 	}
 	return c, nil
 }
 
-// prepareController inspects, formats and opens the log, checks the configured voters, and builds the
-// controller. It does not start raft, which needs the voter set. If the inspected log fails to open, it
-// returns the inspection with the error.
-func prepareController(ctx context.Context, o Options) (c *Controller, inspection *Inspection, err error) {
-	inspection = o.Inspected
+// prepareController inspects, formats and opens the log, checks the configured voters, and builds
+// the controller. It does not start raft, which needs the voter set. If the inspected log fails to
+// open, it returns the inspection with the error.
+func prepareController(ctx context.Context, opts Options) (c *Controller, inspection *Inspection, err error) {
+	inspection = opts.Inspected
 	if inspection == nil {
-		inspection, err = Inspect(o)
+		inspection, err = Inspect(opts)
 		if err != nil {
 			return nil, nil, err
 		}
 	}
-	inspection.image.ClusterID = o.ClusterID
-	o.warnIfTimeoutsRaised()
+	inspection.image.ClusterID = opts.ClusterID
+	opts.warnIfTimeoutsRaised()
 
-	disk := &syncTrackingFS{FS: o.FS, clock: clock.WithoutOffset(o.Clock), logger: o.Logger}
-	o.FS = disk
-	dir, err := makeLogDir(o)
+	disk := &syncTrackingFS{FS: opts.FS, clock: clock.WithoutOffset(opts.Clock), logger: opts.Logger}
+	opts.FS = disk
+	dir, err := makeLogDir(opts)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	if err := removePartialFiles(o.FS, dir); err != nil {
+	if err := removePartialFiles(opts.FS, dir); err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	if err := inspection.Format(o); err != nil {
+	if err := inspection.Format(opts); err != nil {
 		return nil, nil, fmt.Errorf("formatting the metadata log: %w", err)
 	}
 
-	log, err := inspection.openLog(ctx, o, dir)
+	log, err := inspection.openLog(ctx, opts, dir)
 	if err != nil {
 		return nil, inspection, fmt.Errorf("opening the metadata log: %w", err)
 	}
-	bootstrap, err := inspection.bootstrapRecords(o)
+	bootstrap, err := inspection.bootstrapRecords(opts)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
 
-	configured, err := configuredVoters(o.Config)
+	configured, err := configuredVoters(opts.Config)
 	if err == nil {
-		err = checkStaticVoters(o, inspection, configured)
+		err = checkStaticVoters(opts, inspection, configured)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), log.Close())
 	}
-	expectsPeers := configured.isMultiVoter() || o.joinsExistingQuorum(inspection)
+	expectsPeers := configured.isMultiVoter() || opts.joinsExistingQuorum(inspection)
 	if inspection.needsBootstrap() && expectsPeers {
 		// Bootstrapping or joining a quorum implies kraft.version 1.
 		inspection.image.KRaftVersion = 1
 	}
 
-	c = newController(o, dir, inspection, log)
+	c = newController(opts, dir, inspection, log)
 	c.staticVoters = configured
 	c.replica.disk = disk
 	if err := c.replica.voter.load(disk, dir); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
-	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
+	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(opts.Config, config.MinInsyncReplicas))
 	return c, inspection, nil
 }
 
 // openLog opens a controller's inspected log and aligns it with the snapshot.
-func (f *Inspection) openLog(ctx context.Context, o Options, dir string) (*logstore.Log, error) {
-	if err := f.ensureRaftIndex(ctx, o, dir); err != nil {
+func (in *Inspection) openLog(ctx context.Context, opts Options, dir string) (*logstore.Log, error) {
+	if err := in.ensureRaftIndex(ctx, opts, dir); err != nil {
 		return nil, err
 	}
-	log, err := openMetadataLog(ctx, o, dir)
+	log, err := openMetadataLog(ctx, opts, dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := alignLogWithSnapshot(o, log, f); err != nil {
+	if err := alignLogWithSnapshot(opts, log, in); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	return log, nil
@@ -140,20 +140,20 @@ func (f *Inspection) openLog(ctx context.Context, o Options, dir string) (*logst
 
 // checkStaticVoters returns an error if controller.quorum.voters conflicts with the directory. A
 // node that continued as a single voter would form a cluster separate from its configured peers.
-func checkStaticVoters(o Options, inspection *Inspection, configured voterSet) error {
+func checkStaticVoters(opts Options, inspection *Inspection, configured voterSet) error {
 	switch {
 	case inspection.image.Voters != nil:
 		return nil // As in Kafka, the voter set in the log takes precedence.
 	case !inspection.needsBootstrap() && configured.isMultiVoter():
 		return fmt.Errorf("%s belongs to a single-controller cluster, but controller.quorum.voters lists %v: "+
-			"list only this node", o.Dir, configured.nodeIDs())
+			"list only this node", opts.Dir, configured.nodeIDs())
 	}
 	return nil
 }
 
 // alignLogWithSnapshot restarts the log at the snapshot's end offset if a crash interrupted the
 // snapshot's installation.
-func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) error {
+func alignLogWithSnapshot(opts Options, log metadataLog, inspection *Inspection) error {
 	id := inspection.snapshot.id
 	if inspection.staleLog {
 		if err := log.TruncateFullyAndStartAt(id.EndOffset); err != nil {
@@ -164,7 +164,8 @@ func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) er
 		}
 		// Clear ReplacesLog in the raft index file, or the next startup would discard newly
 		// appended records.
-		return raftIndexFile{Index: inspection.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), id)
+		indexFile := raftIndexFile{Index: inspection.snapshot.index}
+		return indexFile.write(opts.FS, filepath.Join(opts.Dir, metadataLogName), id)
 	}
 
 	end := log.LogEndOffset()
@@ -179,26 +180,26 @@ func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) er
 }
 
 // newController wires up a controller's components without starting them.
-func newController(o Options, dir string, inspection *Inspection, log metadataLog) *Controller {
+func newController(opts Options, dir string, inspection *Inspection, log metadataLog) *Controller {
 	image := inspection.image
 	if len(inspection.history) > 1 {
 		// Voter sets in the log are published only once they are known to be committed.
 		image = image.WithQuorum(inspection.history[0].controlRecords())
 	}
 	c := &Controller{
-		o:             o,
-		stateMachine:  newStateMachine(o),
+		opts:          opts,
+		stateMachine:  newStateMachine(opts),
 		loader:        newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
-		clientChanges: loggers.NewLimiter(o.Logger.With(loggers.Key, loggers.StateChange), o.Clock),
+		clientChanges: loggers.NewLimiter(opts.Logger.With(loggers.Key, loggers.StateChange), opts.Clock),
 		queue:         make(chan *writeEvent, eventQueueSize),
 		quit:          make(chan struct{}),
 		failed:        make(chan struct{}),
 		stopped:       make(chan struct{}),
 	}
-	c.loader.reportReplay(o.OnUpdate)
+	c.loader.reportReplay(opts.OnUpdate)
 
 	r := &replica{
-		o:              o,
+		opts:           opts,
 		dir:            dir,
 		log:            log,
 		loader:         c.loader,
@@ -208,7 +209,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 	}
 
 	store := &raftStore{
-		fs:        o.FS,
+		fs:        opts.FS,
 		dir:       dir,
 		log:       log,
 		snapIndex: inspection.snapshot.index,
@@ -218,7 +219,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 	}
 
 	r.snapshots = &snapshotGenerator{
-		o:         o,
+		opts:      opts,
 		dir:       dir,
 		log:       log,
 		publisher: c.loader.publisher,
@@ -231,7 +232,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 	r.store = store
 	r.leader.Store(&leaderAndEpoch{id: -1, epoch: inspection.state.leaderEpoch})
 	c.replica = r
-	c.fetchServer = newMetadataFetchServer(o, r)
+	c.fetchServer = newMetadataFetchServer(opts, r)
 	return c
 }
 
@@ -241,7 +242,7 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 	// Count the existing log toward the snapshot size threshold. A multi-voter quorum instead
 	// counts these bytes when raft commits the entries again.
 	r.snapshots.bytesSinceSnapshot = inspection.bytes
-	r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, nil, r)
+	r.quorum, err = newQuorum(c.opts, r.dir, r.store, inspection.state, nil, r)
 	if err != nil {
 		return err
 	}
@@ -258,8 +259,8 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 		return err
 	}
 	r.releaseProposalPermit()
-	self := c.o.NodeID
-	if c.o.NoBroker {
+	self := c.opts.NodeID
+	if c.opts.NoBroker {
 		self = fsm.NoBroker
 	}
 	c.active = c.newActiveController(r.quorum.epoch(), self, r.proposalPermit)
@@ -271,19 +272,19 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 // must not run concurrently.
 func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct{}) *activeController {
 	proposed := *c.loader.replay
-	monotonic := clock.WithoutOffset(c.o.Clock)
+	monotonic := clock.WithoutOffset(c.opts.Clock)
 	heartbeats := fsm.NewHeartbeatManager(
-		proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now(),
+		proposed.Image(), self, config.Get(c.opts.Config, config.BrokerSessionTimeoutMs), monotonic.Now(),
 	)
 	heartbeats.LastRecordOffset = c.loader.lastRecordOffset
 	heartbeats.FetchOffset = func(id int32) int64 {
-		if id == c.o.NodeID {
+		if id == c.opts.NodeID {
 			return c.loader.applied.endOffset()
 		}
 		return c.fetchServer.replicas.endOffset(id)
 	}
 	return &activeController{
-		o:              c.o,
+		opts:           c.opts,
 		queue:          c.queue,
 		eventsStarted:  &c.eventsStarted,
 		applied:        &c.loader.applied,
@@ -291,7 +292,7 @@ func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct
 		epoch:          epoch,
 		inheritsLog:    c.loader.sawRecords,
 		proposed:       &proposed,
-		config:         fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID),
+		config:         fsm.BrokerConfig(c.opts.Config, proposed.Image(), c.opts.NodeID),
 		nextOffset:     c.loader.nextOffset,
 		proposals:      c.replica.proposals,
 		proposalPermit: permit,
@@ -328,27 +329,27 @@ func (c *Controller) activationRecords() []metadata.Record {
 	return nil
 }
 
-// openMetadataLog opens the log in dir with recovery and without retention. If a crash interrupted a bulk
-// append, it first truncates the invalid batches and afterwards syncs the remaining ones.
-func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log, error) {
-	interrupted, err := truncateUnsyncedTail(o.FS, dir)
+// openMetadataLog opens the log in dir with recovery and without retention. If a crash interrupted
+// a bulk append, it first truncates the invalid batches and afterwards syncs the remaining ones.
+func openMetadataLog(ctx context.Context, opts Options, dir string) (*logstore.Log, error) {
+	interrupted, err := truncateUnsyncedTail(opts.FS, dir)
 	if err != nil {
 		return nil, err
 	}
 
 	log, err := logstore.OpenLog(ctx, logstore.LogOptions{
-		FS:             o.FS,
-		Clock:          o.Clock,
-		Logger:         o.Logger,
+		FS:             opts.FS,
+		Clock:          opts.Clock,
+		Logger:         opts.Logger,
 		Dir:            dir,
 		Recover:        true,
 		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName},
 		TopicID:        metadataTopicID,
 		Config: logstore.Config{
-			SegmentBytes:       config.Get(o.Config, config.MetadataLogSegmentBytes),
+			SegmentBytes:       config.Get(opts.Config, config.MetadataLogSegmentBytes),
 			SegmentIndexBytes:  10 << 20,
 			IndexIntervalBytes: 4096,
-			SegmentMs:          config.Get(o.Config, config.MetadataLogSegmentMs),
+			SegmentMs:          config.Get(opts.Config, config.MetadataLogSegmentMs),
 			RetentionBytes:     -1,
 			RetentionMs:        -1,
 			FlushMessages:      math.MaxInt64,
@@ -361,7 +362,7 @@ func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 	}
 
 	if interrupted {
-		if err := finishBulkAppend(o.FS, dir, log); err != nil {
+		if err := finishBulkAppend(opts.FS, dir, log); err != nil {
 			return nil, errors.Join(err, log.Close())
 		}
 	}

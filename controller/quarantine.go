@@ -19,8 +19,8 @@ import (
 // does so only if the other voters are known to have every committed record (ADR 0031).
 
 const (
-	// replacementWait limits how long a damaged controller waits for its peers, which may be starting
-	// at the same time.
+	// replacementWait limits how long a damaged controller waits for its peers, which may be
+	// starting at the same time.
 	replacementWait          = time.Minute
 	replacementRetryInterval = 200 * time.Millisecond
 
@@ -36,32 +36,32 @@ const (
 //   - The only controller's damaged files, if they are redundant.
 //
 // Otherwise it changes nothing.
-func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspection, error) {
-	inspection, err := inspectAndCheck(o)
+func InspectOrReplace(ctx context.Context, opts Options, clusterID string) (*Inspection, error) {
+	inspection, err := inspectAndCheck(opts)
 	if err == nil {
-		if len(o.peerAddresses(nil)) == 0 {
+		if len(opts.peerAddresses(nil)) == 0 {
 			return inspection, nil
 		}
-		err = inspection.checkHasSegment(o)
+		err = inspection.checkHasSegment(opts)
 	}
 
-	probe := o
+	probe := opts
 	probe.ClusterID = clusterID
 	probe.Inspected = inspection
 	if isDamaged(err) {
 		if err := quarantineIfReplaceable(ctx, probe, err); err != nil {
 			return nil, err
 		}
-		return Inspect(o)
+		return Inspect(opts)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if !inspection.lacksRaftIndex(o) {
+	if !inspection.lacksRaftIndex(opts) {
 		return inspection, nil
 	}
 
-	o.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
+	opts.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
 		"snapshot", inspection.snapshot.id.name(), "timeout", replacementWait,
 		"fix", "start the other voters; if all directories come from Apache Kafka, "+
 			"use `minikafka migrate controller`")
@@ -71,45 +71,46 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 		}
 		return inspection, nil // ensureRaftIndex decides whether the node can start.
 	}
-	if err := quarantineLog(o, errors.New("the raft index of the latest snapshot is missing")); err != nil {
+	if err := quarantineLog(opts, errors.New("the raft index of the latest snapshot is missing")); err != nil {
 		return nil, err
 	}
-	return Inspect(o)
+	return Inspect(opts)
 }
 
-// prepareOrReplace is like prepareController, but treats damage as InspectOrReplace does. Opening the
-// log reads files that the inspection skips, such as the segments that the snapshot covers.
-func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection, error) {
-	c, inspection, err := prepareController(ctx, o)
+// prepareOrReplace is like prepareController, but treats damage as InspectOrReplace does. Opening
+// the log reads files that the inspection skips, such as the segments that the snapshot covers.
+func prepareOrReplace(ctx context.Context, opts Options) (*Controller, *Inspection, error) {
+	c, inspection, err := prepareController(ctx, opts)
 	if !isDamaged(err) {
 		return c, inspection, err
 	}
-	isReplaceable := inspection != nil && !inspection.isSoleVoter(o)
-	if !isReplaceable && len(o.peerAddresses(nil)) > 0 {
+	isReplaceable := inspection != nil && !inspection.isSoleVoter(opts)
+	if !isReplaceable && len(opts.peerAddresses(nil)) > 0 {
 		return c, inspection, err
 	}
 
-	if err := quarantineIfReplaceable(ctx, o, err); err != nil {
+	if err := quarantineIfReplaceable(ctx, opts, err); err != nil {
 		return nil, nil, err
 	}
-	o.Inspected = nil
-	return prepareController(ctx, o)
+	opts.Inspected = nil
+	return prepareController(ctx, opts)
 }
 
-// quarantineIfReplaceable quarantines a damaged log once another controller can replace it. If none can
-// within replacementWait, it returns damage and changes nothing. Without peers, it calls quarantineRedundantFiles.
-func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error {
-	if len(o.peerAddresses(nil)) == 0 {
-		return quarantineRedundantFiles(o, damage)
+// quarantineIfReplaceable quarantines a damaged log once another controller can replace it. If none
+// can within replacementWait, it returns damage and changes nothing. Without peers, it calls
+// quarantineRedundantFiles.
+func quarantineIfReplaceable(ctx context.Context, opts Options, damage error) error {
+	if len(opts.peerAddresses(nil)) == 0 {
+		return quarantineRedundantFiles(opts, damage)
 	}
 	cause := damage
 	if shrunk, ok := errors.AsType[shrunkLogError](damage); ok {
 		cause = shrunk.error // The remedy discards metadata, so it applies only if the log cannot be replaced.
 	}
-	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
+	opts.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
 		"error", cause)
-	if awaitReplacement(ctx, o) {
-		return quarantineLog(o, cause)
+	if awaitReplacement(ctx, opts) {
+		return quarantineLog(opts, cause)
 	}
 	if err := ctx.Err(); err != nil {
 		return errors.Join(damage, err)
@@ -124,44 +125,46 @@ func isDamaged(err error) bool {
 	return failedRecovery || errors.Is(err, protocol.ErrCorrupt) || vfs.IsUnreadable(err)
 }
 
-// checkHasSegment returns protocol.ErrCorrupt if the log that continues the snapshot is missing. It may
-// have held entries that this node has acknowledged.
-func (f *Inspection) checkHasSegment(o Options) error {
-	if f.staleLog || f.snapshot.id.EndOffset == 0 {
+// checkHasSegment returns protocol.ErrCorrupt if the log that continues the snapshot is missing. It
+// may have held entries that this node has acknowledged.
+func (in *Inspection) checkHasSegment(opts Options) error {
+	if in.staleLog || in.snapshot.id.EndOffset == 0 {
 		return nil
 	}
-	bases, err := segmentBaseOffsets(o.FS, filepath.Join(o.Dir, metadataLogName))
+	bases, err := segmentBaseOffsets(opts.FS, filepath.Join(opts.Dir, metadataLogName))
 	if err == nil && len(bases) == 0 {
-		err = fmt.Errorf("%w: no log segment follows snapshot %s", protocol.ErrCorrupt, f.snapshot.id.name())
+		err = fmt.Errorf("%w: no log segment follows snapshot %s", protocol.ErrCorrupt, in.snapshot.id.name())
 	}
 	return err
 }
 
 // lacksRaftIndex reports whether this node is one of several voters and cannot number its entries.
-func (f *Inspection) lacksRaftIndex(o Options) bool {
-	members := voterSet(f.image.Voters)
-	isOneOfSeveral := members.isMultiVoter() && members.byNodeID(o.NodeID) != nil
-	return isOneOfSeveral && !f.snapshot.hasRaftIndex && f.snapshot.id.EndOffset > 0
+func (in *Inspection) lacksRaftIndex(opts Options) bool {
+	members := voterSet(in.image.Voters)
+	isOneOfSeveral := members.isMultiVoter() && members.byNodeID(opts.NodeID) != nil
+	return isOneOfSeveral && !in.snapshot.hasRaftIndex && in.snapshot.id.EndOffset > 0
 }
 
 // awaitReplacement probes the other controllers until one can replace the local log, at least once
 // and for up to replacementWait.
-func awaitReplacement(ctx context.Context, o Options) bool {
+func awaitReplacement(ctx context.Context, opts Options) bool {
 	var local peerHandshake
-	if o.Inspected != nil {
-		local = o.Inspected.logPosition()
+	if opts.Inspected != nil {
+		local = opts.Inspected.logPosition()
 	}
-	return awaitPeers(ctx, o, replacementWait, func(peers []peerHandshake) bool {
-		return canReplaceLog(local, peers, o.votesWithEmptyLog())
+	return awaitPeers(ctx, opts, replacementWait, func(peers []peerHandshake) bool {
+		return canReplaceLog(local, peers, opts.votesWithEmptyLog())
 	})
 }
 
-// awaitPeers probes the other controllers until isSufficient accepts their responses, at least once and
-// for up to timeout. It reports whether it did.
-func awaitPeers(ctx context.Context, o Options, timeout time.Duration, isSufficient func([]peerHandshake) bool) bool {
+// awaitPeers probes the other controllers until isSufficient accepts their responses, at least once
+// and for up to timeout. It reports whether it did.
+func awaitPeers(
+	ctx context.Context, opts Options, timeout time.Duration, isSufficient func([]peerHandshake) bool,
+) bool {
 	deadline := time.Now().Add(timeout)
 	for {
-		if isSufficient(o.probePeers(ctx, nil)) {
+		if isSufficient(opts.probePeers(ctx, nil)) {
 			return true
 		}
 		if !time.Now().Before(deadline) {
@@ -173,15 +176,16 @@ func awaitPeers(ctx context.Context, o Options, timeout time.Duration, isSuffici
 	}
 }
 
-// canReplaceLog reports whether the peers' handshakes show that the quorum has every committed record
-// without this node. local describes the readable part of the local log.
+// canReplaceLog reports whether the peers' handshakes show that the quorum has every committed
+// record without this node. local describes the readable part of the local log.
 //
-// They do if a voter knows a leader. They also do if a peer is one of two voters and so in every majority.
-// That peer needs this node's vote to become leader, so it counts only if votesWithEmptyLog is set, and
-// only if there is no evidence that its voter set is not the committed one:
+// They do if a voter knows a leader. They also do if a peer is one of two voters and so in every
+// majority. That peer needs this node's vote to become leader, so it counts only if
+// votesWithEmptyLog is set, and only if there is no evidence that its voter set is not the
+// committed one:
 //   - A more recent log has other voters, so the peer has missed a change.
-//   - The local log lists a voter that the peer does not. Its removal may be uncommitted, and the damaged part
-//     of the local log may have held records that were committed with that voter.
+//   - The local log lists a voter that the peer does not. Its removal may be uncommitted, and the
+//     damaged part of the local log may have held records that were committed with that voter.
 func canReplaceLog(local peerHandshake, peers []peerHandshake, votesWithEmptyLog bool) bool {
 	logs := append([]peerHandshake{local}, peers...)
 	isInEveryMajority := func(peer peerHandshake) bool {
@@ -203,16 +207,16 @@ func canReplaceLog(local peerHandshake, peers []peerHandshake, votesWithEmptyLog
 }
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.
-func quarantineLog(o Options, cause error) error {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	quarantineDir := newQuarantinePath(o)
-	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
+func quarantineLog(opts Options, cause error) error {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	quarantineDir := newQuarantinePath(opts)
+	opts.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
 		"quarantineDir", quarantineDir, "error", cause)
-	return errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir))
+	return errors.Join(opts.FS.Rename(dir, quarantineDir), opts.FS.SyncDir(opts.Dir))
 }
 
-func newQuarantinePath(o Options) string {
-	return filepath.Join(o.Dir, fmt.Sprintf("%s.%d.damaged", metadataLogName, o.Clock.Now().UnixMilli()))
+func newQuarantinePath(opts Options) string {
+	return filepath.Join(opts.Dir, fmt.Sprintf("%s.%d.damaged", metadataLogName, opts.Clock.Now().UnixMilli()))
 }
 
 // quarantineRedundantFiles moves corrupt files of the only controller aside in two cases:
@@ -221,30 +225,31 @@ func newQuarantinePath(o Options) string {
 //   - The latest snapshot is intact, and the segments that it covers are corrupt.
 //
 // Otherwise it returns damage and changes nothing.
-func quarantineRedundantFiles(o Options, damage error) error {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	quarantineDir := newQuarantinePath(o)
-	ids, err := listSnapshots(o.FS, dir)
+func quarantineRedundantFiles(opts Options, damage error) error {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	quarantineDir := newQuarantinePath(opts)
+	ids, err := listSnapshots(opts.FS, dir)
 	if len(ids) == 0 || ids[len(ids)-1].EndOffset == 0 || vfs.IsUnreadable(damage) {
 		return errors.Join(damage, err)
 	}
 
 	id := ids[len(ids)-1]
 	var coveredBatches uint64
-	scan := segmentScan{fsys: o.FS, dir: dir, visit: func(b protocol.Batch) error {
+	scan := segmentScan{fsys: opts.FS, dir: dir, visit: func(b protocol.Batch) error {
 		if b.LastOffset() < id.EndOffset {
 			coveredBatches++
 		}
 		return nil
 	}}
 	start, scanErr := scan.run()
-	// Voters that the config does not name may have joined, so a replay must not change the raft indexes.
-	indexFile, _ := readRaftIndex(o.FS, dir, id)
+	// Voters that the config does not name may have joined, so a replay must not change the raft
+	// indexes.
+	indexFile, _ := readRaftIndex(opts.FS, dir, id)
 	hasAllRecords := scanErr == nil && start == 0 && scan.end >= id.EndOffset
 	canReplay := hasAllRecords && indexFile.Index == coveredBatches
 	isCorruptBelowSnapshot := errors.Is(scanErr, protocol.ErrCorrupt) && scan.end < id.EndOffset
 
-	latest, _ := readSnapshot(o.FS, dir, id) // nil unless the snapshot is intact
+	latest, _ := readSnapshot(opts.FS, dir, id) // nil unless the snapshot is intact
 	var paths []string
 	switch {
 	case latest == nil && canReplay:
@@ -257,11 +262,11 @@ func quarantineRedundantFiles(o Options, damage error) error {
 		return errors.Join(damage, err)
 	}
 
-	o.Logger.Warn("metadata files are corrupt; quarantining them and continuing, because other files have their "+
+	opts.Logger.Warn("metadata files are corrupt; quarantining them and continuing, because other files have their "+
 		"records. Check the disk", "files", paths, "quarantineDir", quarantineDir)
-	err = errors.Join(o.FS.MkdirAll(quarantineDir, 0o755), o.FS.SyncDir(o.Dir))
+	err = errors.Join(opts.FS.MkdirAll(quarantineDir, 0o755), opts.FS.SyncDir(opts.Dir))
 	for _, path := range paths {
-		err = errors.Join(err, o.FS.Rename(path, filepath.Join(quarantineDir, filepath.Base(path))))
+		err = errors.Join(err, opts.FS.Rename(path, filepath.Join(quarantineDir, filepath.Base(path))))
 	}
-	return errors.Join(err, o.FS.SyncDir(quarantineDir), o.FS.SyncDir(dir))
+	return errors.Join(err, opts.FS.SyncDir(quarantineDir), opts.FS.SyncDir(dir))
 }

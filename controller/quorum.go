@@ -74,22 +74,22 @@ type quorumListener interface {
 // newQuorum starts raft with the given voter set. If members is nil, this node is the only voter,
 // regardless of the log.
 func newQuorum(
-	o Options, dir string, store *raftStore, state quorumState, members voterSet, listener quorumListener,
+	opts Options, dir string, store *raftStore, state quorumState, members voterSet, listener quorumListener,
 ) (*quorum, error) {
 	q := &quorum{
-		fs:          o.FS,
-		clock:       o.Clock,
+		fs:          opts.FS,
+		clock:       opts.Clock,
 		dir:         dir,
-		nodeID:      o.NodeID,
-		id:          raftID(o.NodeID, o.DirectoryID),
-		directoryID: o.DirectoryID,
+		nodeID:      opts.NodeID,
+		id:          raftID(opts.NodeID, opts.DirectoryID),
+		directoryID: opts.DirectoryID,
 		members:     members,
 		store:       store,
 		state:       state,
 		listener:    listener,
 	}
 	if members == nil {
-		q.members = soleVoterSet(o, store.history.last().voters)
+		q.members = soleVoterSet(opts, store.history.last().voters)
 	} else if err := store.log.Flush(); err != nil {
 		// A killed process may have left unsynced entries that raft would now acknowledge as
 		// durable.
@@ -104,7 +104,7 @@ func newQuorum(
 
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:                        q.id,
-		ElectionTick:              int(o.fetchTimeout() / tickInterval),
+		ElectionTick:              int(opts.fetchTimeout() / tickInterval),
 		HeartbeatTick:             heartbeatTicks,
 		Storage:                   store,
 		Applied:                   store.hardState.GetCommit(),
@@ -115,7 +115,7 @@ func newQuorum(
 		CheckQuorum:               true,
 		PreVote:                   true,
 		DisableProposalForwarding: true,
-		Logger:                    raftLogger{o.Logger, q.lookupController},
+		Logger:                    raftLogger{opts.Logger, q.lookupController},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting raft: %w", err)
@@ -311,8 +311,8 @@ func (q *quorum) processReady() error {
 	return nil
 }
 
-// saveState writes the quorum-state file if the term, vote or leader changed. Kafka's format holds either
-// a vote or a leader: a new epoch clears both, and a known leader replaces the vote.
+// saveState writes the quorum-state file if the term, vote or leader changed. Kafka's format holds
+// either a vote or a leader: a new epoch clears both, and a known leader replaces the vote.
 func (q *quorum) saveState(rd raft.Ready) error {
 	next := q.state
 	if !raft.IsEmptyHardState(rd.HardState) {
@@ -399,8 +399,8 @@ type raftLogger struct {
 	lookup func(raftID uint64) *metadata.KRaftVoter
 }
 
-// raftNumber is an argument of a raft log message. Raft formats only raft IDs with %x, and operators
-// know controllers by their node IDs.
+// raftNumber is an argument of a raft log message. Raft formats only raft IDs with %x, and
+// operators know controllers by their node IDs.
 type raftNumber struct {
 	value  uint64
 	lookup func(raftID uint64) *metadata.KRaftVoter

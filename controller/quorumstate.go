@@ -20,8 +20,8 @@ import (
 const quorumStateFileName = "quorum-state"
 
 // checksumField starts the last field of the file, which covers the bytes before it. Without it, a
-// flipped digit would change the epoch or the vote. Apache Kafka ignores the field, and omits it when it
-// writes the file.
+// flipped digit would change the epoch or the vote. Apache Kafka ignores the field, and omits it
+// when it writes the file.
 const checksumField = `,"crc32":`
 
 func checksumOf(fields []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fields)) }
@@ -113,6 +113,8 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	return s, nil
 }
 
+// write atomically replaces the quorum-state file in dir, in the format of s.version and with a
+// checksum.
 func (s quorumState) write(fsys vfs.FS, dir string) error {
 	var v any
 	if s.version == 0 {

@@ -41,7 +41,8 @@ type raftMember struct {
 	// keepaliveStatus is the raft status as of the start of the current disk write.
 	keepaliveStatus atomic.Pointer[raft.BasicStatus]
 
-	// voterEpoch is the last epoch in the log at startup if that log listed this node as a voter, and otherwise 0.
+	// voterEpoch is the last epoch in the log at startup if that log listed this node as a voter,
+	// and otherwise 0.
 	voterEpoch int32
 	// hasWithheldVote is true once mustWithholdVote has applied, which is logged only once.
 	hasWithheldVote bool
@@ -98,8 +99,8 @@ func (m *raftMember) enqueue(f func() error) bool {
 	}
 }
 
-// enqueueReliably queues f for the raft goroutine, and retries while the queue is full. It drops f only
-// at shutdown.
+// enqueueReliably queues f for the raft goroutine, and retries while the queue is full. It drops f
+// only at shutdown.
 func (m *raftMember) enqueueReliably(f func() error) {
 	for m.peers.ctx.Err() == nil && !m.enqueue(f) {
 		time.Sleep(time.Millisecond)
@@ -114,11 +115,12 @@ func (r *replica) eventQueue() <-chan func() error {
 	return r.events
 }
 
-// tick advances raft's clock by one tickInterval, and runs the periodic tasks of a multi-voter quorum.
+// tick advances raft's clock by one tickInterval, and runs the periodic tasks of a multi-voter
+// quorum.
 func (r *replica) tick() error {
 	r.tickQueued.Store(false)
 	r.disk.recordProgress()
-	for range r.electionTimer.raftTicks(r.o, *r.leader.Load(), r.quorum.stateWriteLatency) {
+	for range r.electionTimer.raftTicks(r.opts, *r.leader.Load(), r.quorum.stateWriteLatency) {
 		if !r.voter.isRecovering() { // A follower's clock serves only to start elections.
 			r.quorum.node.Tick()
 		}
@@ -150,18 +152,18 @@ func (r *replica) resignIfBlocked() error {
 
 	progress := r.pipelineProgress()
 	for _, v := range r.quorum.members {
-		if v.VoterID != r.o.NodeID {
+		if v.VoterID != r.opts.NodeID {
 			progress.peerApplied = max(progress.peerApplied, r.appliedOffset(v.VoterID))
 		}
 	}
 
-	limit := max(minLeaderStall, r.o.commitTimeout())
-	if !r.watchdog.observe(progress, limit) || !r.o.selfRepairEnabled(r.loader.publisher.Image()) {
+	limit := max(minLeaderStall, r.opts.commitTimeout())
+	if !r.watchdog.observe(progress, limit) || !r.opts.selfRepairEnabled(r.loader.publisher.Image()) {
 		return r.processReady()
 	}
 	err := r.transferLeadership()
 	if r.activeEpoch == nil {
-		r.o.Logger.Error("metadata processing is blocked; resigning as the active controller",
+		r.opts.Logger.Error("metadata processing is blocked; resigning as the active controller",
 			"appliedOffset", progress.applied, "duration", limit)
 	}
 	return err
@@ -177,10 +179,10 @@ func (r *replica) stepMessages(messages []*raftpb.Message) error {
 	return nil
 }
 
-// stepMessage passes one message of a peer to raft and processes raft's output. It first drops messages
-// that are invalid or that a recovering voter must ignore. Three kinds do not reach raft here: a
-// ReadIndex response, a snapshot, which must be downloaded first, and a request for a withheld vote.
-// An error is fatal.
+// stepMessage passes one message of a peer to raft and processes raft's output. It first drops
+// messages that are invalid or that a recovering voter must ignore. Three kinds do not reach raft
+// here: a ReadIndex response, a snapshot, which must be downloaded first, and a request for a
+// withheld vote. An error is fatal.
 func (r *replica) stepMessage(m *raftpb.Message) error {
 	if r.quorum.lookupController(m.GetFrom()) == nil {
 		return nil // The sender was removed after the message was queued.
@@ -190,7 +192,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		return err
 	}
 	if !r.isValidMessage(m) {
-		r.o.Logger.Warn("dropping an invalid raft message",
+		r.opts.Logger.Warn("dropping an invalid raft message",
 			"type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
 		return nil
 	}
@@ -209,7 +211,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		return nil
 	case r.mustWithholdVote(m):
 		if !r.hasWithheldVote {
-			r.o.Logger.Warn("not voting until an active controller has replicated the metadata: "+
+			r.opts.Logger.Warn("not voting until an active controller has replicated the metadata: "+
 				"the local log is empty and may have lost acknowledged entries",
 				"fix", "start the other controllers; if they elect no active controller, "+
 					"see `minikafka storage recover-quorum` in docs/operations/recovery.md")
@@ -219,7 +221,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 	}
 
 	if err := r.quorum.node.Step(m); err != nil {
-		r.o.Logger.Debug("raft rejected a peer message", "error", err)
+		r.opts.Logger.Debug("raft rejected a peer message", "error", err)
 	}
 	r.quorum.resetProgressIfRolledBack(m)
 	// Persist the raft state after each message, because the next message may change the epoch.
@@ -242,11 +244,11 @@ func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
 		return false
 	}
-	return !r.o.votesWithEmptyLog()
+	return !r.opts.votesWithEmptyLog()
 }
 
-// votesWithEmptyLog reports whether this node is an automatically bootstrapped voter. Its replacement disk
-// never reuses the directory ID.
+// votesWithEmptyLog reports whether this node is an automatically bootstrapped voter. Its
+// replacement disk never reuses the directory ID.
 func (o Options) votesWithEmptyLog() bool {
 	return len(o.InitialVoters) == 0 && config.HasStaticVoters(o.Config)
 }
@@ -280,7 +282,7 @@ func (r *replica) onVoterExit(id uint64) error {
 	if r.quorum.node.BasicStatus().Lead != id || leader == nil {
 		return nil
 	}
-	r.o.Logger.Info("active controller exited; starting an election", "controller", leader.VoterID)
+	r.opts.Logger.Info("active controller exited; starting an election", "controller", leader.VoterID)
 	if err := r.quorum.node.ForgetLeader(); err != nil {
 		return fmt.Errorf("clearing the raft leader: %w", err)
 	}
@@ -308,8 +310,8 @@ func (r *replica) campaignStaggered() {
 	}
 }
 
-// processReady processes raft's pending output and publishes the current leader. In a multi-voter quorum
-// it then reacts to a leader change, and to the end of the catch-up at startup.
+// processReady processes raft's pending output and publishes the current leader. In a multi-voter
+// quorum it then reacts to a leader change, and to the end of the catch-up at startup.
 func (r *replica) processReady() error {
 	if r.raftMember != nil {
 		r.keepaliveStatus.Store(new(r.quorum.node.BasicStatus()))
@@ -349,9 +351,9 @@ func (r *replica) leaderFromStatus(s raft.BasicStatus) leaderAndEpoch {
 	if leader == nil {
 		return current
 	}
-	// Ignore a leader with this node's ID but another directory ID. Code that compares only node IDs
-	// would take this node for the leader.
-	if leader.VoterID == r.o.NodeID && s.Lead != r.quorum.id {
+	// Ignore a leader with this node's ID but another directory ID. Code that compares only node
+	// IDs would take this node for the leader.
+	if leader.VoterID == r.opts.NodeID && s.Lead != r.quorum.id {
 		return current
 	}
 	current.id = leader.VoterID
@@ -365,7 +367,7 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 	r.forwarder.setLeader(current, *r.knownPeers.Load())
 	if current.id >= 0 && current.id != previous.id {
 		r.exitedLeader = raft.None
-		r.o.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
+		r.opts.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
 		if r.catchUpOffset != nil && r.readIndex == 0 { // Raft has dropped the requests without a leader.
 			r.enqueue(func() error {
 				r.requestStartupReadIndex()
@@ -475,17 +477,17 @@ func (r *replica) startSnapshotFetch(m *raftpb.Message) {
 		return
 	}
 	r.fetchingSnapshot = true
-	r.o.runAsync(func() {
+	r.opts.runAsync(func() {
 		client := protocol.Client{
 			ID:                "raft-client",
 			Address:           voterAddress(leader),
-			Dial:              r.o.dialController(),
+			Dial:              r.opts.dialController(),
 			NegotiateVersions: true,
 		}
 		defer client.Close()
 		// Each chunk has its own timeout, so a large snapshot may take as long as it needs.
-		content, err := fetchSnapshot(r.peers.ctx, &client, r.o, int32(m.GetTerm()), id)
-		if errors.Is(err, protocol.ErrCorrupt) && r.o.syncRequest == nil {
+		content, err := fetchSnapshot(r.peers.ctx, &client, r.opts, int32(m.GetTerm()), id)
+		if errors.Is(err, protocol.ErrCorrupt) && r.opts.syncRequest == nil {
 			select {
 			case <-time.After(corruptSnapshotBackoff):
 			case <-r.peers.ctx.Done():
@@ -503,7 +505,7 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	case r.voter.isRecovering() && !r.admitDuringRecovery(m):
 		return nil // Recovery started during the download.
 	case cause != nil:
-		r.o.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", cause)
+		r.opts.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", cause)
 		return nil // The leader will send another MsgSnap.
 	case index <= r.quorum.node.BasicStatus().GetCommit():
 		return nil // The log caught up during the download.
@@ -518,14 +520,14 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	return r.processReady()
 }
 
-// restoreSnapshot implements quorumListener. The raft index file has ReplacesLog set until the log is
-// truncated, so that a restart after a crash in between ignores the old log.
+// restoreSnapshot implements quorumListener. The raft index file has ReplacesLog set until the log
+// is truncated, so that a restart after a crash in between ignores the old log.
 func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 	id, _ := parseSnapshotName(string(s.GetData()), "")
 	index := s.GetMetadata().GetIndex()
 	term := s.GetMetadata().GetTerm()
 	indexFile := raftIndexFile{Index: index, ReplacesLog: true}
-	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, indexFile, r.fetchedSnapshot))
+	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.opts.FS, r.dir, id, indexFile, r.fetchedSnapshot))
 	if err != nil {
 		return err
 	}
@@ -533,7 +535,7 @@ func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 		return err
 	}
 	indexFile.ReplacesLog = false
-	if err := indexFile.write(r.o.FS, r.dir, id); err != nil {
+	if err := indexFile.write(r.opts.FS, r.dir, id); err != nil {
 		return err
 	}
 

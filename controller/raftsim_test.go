@@ -44,7 +44,7 @@ type raftSim struct {
 // raftSimNode is one node of a raftSim. It implements quorumListener.
 type raftSimNode struct {
 	w            *raftSim
-	o            Options
+	opts         Options
 	disk         *vfs.Mem
 	directory    byte
 	q            *quorum
@@ -88,7 +88,7 @@ func (w *raftSim) start(id int32) {
 		}
 		return nil
 	})
-	n.o = o
+	n.opts = o
 	inspection, err := Inspect(o)
 	require.NoError(w.t, err, "node %d", id)
 	require.NoError(w.t, inspection.Format(o))
@@ -122,7 +122,7 @@ func (w *raftSim) start(id int32) {
 }
 
 func (n *raftSimNode) asVoter() metadata.KRaftVoter {
-	return newVoter(n.o.NodeID, metadata.UUID{byte(n.o.NodeID), n.directory}, nil)
+	return newVoter(n.opts.NodeID, metadata.UUID{byte(n.opts.NodeID), n.directory}, nil)
 }
 
 // registerPeers makes all other nodes known to n.
@@ -147,7 +147,7 @@ func (w *raftSim) runAndCheck(n *raftSimNode, action func()) {
 	err := n.q.processReady()
 	if n.crashed {
 		w.crashes++
-		w.start(n.o.NodeID)
+		w.start(n.opts.NodeID)
 		return
 	}
 	require.NoError(w.t, err)
@@ -172,7 +172,7 @@ func (w *raftSim) checkCommitted(n *raftSimNode, commit uint64) {
 		sum := crc32.ChecksumIEEE(e.GetData())
 		known, exists := w.committed[e.GetIndex()]
 		require.True(w.t, !exists || known == sum, "entry %d on node %d differs from the committed entry", e.GetIndex(),
-			n.o.NodeID)
+			n.opts.NodeID)
 		if w.committed[e.GetIndex()] = sum; !exists && protocol.Batch(e.GetData()).IsControl() {
 			w.changes++
 		}
@@ -209,7 +209,7 @@ func (w *raftSim) changeVoters(n *raftSimNode) {
 	status := n.q.node.Status()
 	if w.rand.IntN(2) == 0 && len(members) > 1 {
 		i := w.rand.IntN(len(members))
-		if members[i].VoterID == n.o.NodeID {
+		if members[i].VoterID == n.opts.NodeID {
 			return // A leader never removes itself.
 		}
 		members = slices.Delete(members, i, i+1)
@@ -264,7 +264,7 @@ func (w *raftSim) step(faultFree bool) {
 			return other.q.members.byRaftID(n.q.id) != nil
 		}); !voted {
 			n.disk, n.directory = newDataDir(w.t), n.directory+1
-			w.start(n.o.NodeID)
+			w.start(n.opts.NodeID)
 		}
 	}
 }
@@ -323,10 +323,10 @@ func TestQuorumSurvivesLeaderCrashDuringVoterRemoval(t *testing.T) {
 		}
 	}
 	members := leader.q.members
-	removed := w.nodes[members.without(leader.o.NodeID)[0].VoterID-1]
+	removed := w.nodes[members.without(leader.opts.NodeID)[0].VoterID-1]
 	w.runAndCheck(leader, func() {
 		require.NoError(t, leader.q.propose(encodeControlBatch(0, &metadata.VotersRecord{
-			Voters: members.without(removed.o.NodeID),
+			Voters: members.without(removed.opts.NodeID),
 		})))
 	})
 	w.inflight = slices.DeleteFunc(w.inflight, func(m *raftpb.Message) bool { return m.GetTo() != removed.q.id })

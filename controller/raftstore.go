@@ -119,8 +119,8 @@ func (s *raftStore) entry(i uint64, data []byte) *raftpb.Entry {
 	return &raftpb.Entry{Term: new(s.entryMeta(i).term), Index: new(i), Data: data}
 }
 
-// cachedEntries returns entries in [lo, hi) from the cache of unapplied entries. As raft requires, the
-// first entry may exceed maxSize.
+// cachedEntries returns entries in [lo, hi) from the cache of unapplied entries. As raft requires,
+// the first entry may exceed maxSize.
 func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) {
 	size := uint64(0)
 	for i := lo; i < hi; i++ {
@@ -139,7 +139,8 @@ func (s *raftStore) cachedEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry) 
 
 var errSizeLimitReached = errors.New("metadata log read reached its byte limit")
 
-// readEntries reads entries in [lo, hi) from the log in a single scan. The first entry may exceed maxSize.
+// readEntries reads entries in [lo, hi) from the log in a single scan. The first entry may exceed
+// maxSize.
 func (s *raftStore) readEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry, err error) {
 	size := uint64(0)
 	index := lo
@@ -207,8 +208,9 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 	return nil
 }
 
-// appendEntry writes e's batch at the end of the log, and records any voter set in it. An entry without
-// data is this node's first as leader, and is stored as a LeaderChange batch of the given epoch.
+// appendEntry writes e's batch at the end of the log, and records any voter set in it. An entry
+// without data is this node's first as leader, and is stored as a LeaderChange batch of the given
+// epoch.
 func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 	next := s.log.LogEndOffset()
 	data := protocol.Batch(e.GetData())

@@ -30,7 +30,8 @@ type RecoveryPlan struct {
 	// Unreplicated lists the partitions whose replicas are all on removed voters, and OutOfSync
 	// those whose other replicas are in neither the ISR nor the ELR. Both are sorted.
 	Unreplicated, OutOfSync []string
-	// Damage describes each defect of the survivor's metadata files that the recovery accepts, as a sentence.
+	// Damage describes each defect of the survivor's metadata files that the recovery accepts, as a
+	// sentence.
 	Damage []string
 	// Needed is false if the survivor already is a functioning sole voter.
 	Needed bool
@@ -40,9 +41,9 @@ type RecoveryPlan struct {
 // stopped controller whose metadata log is in one of dirs. It changes nothing unless apply is set;
 // it then makes that controller the only voter. It returns an error if the controller is running,
 // or if another controller responds that has a leader or a more recent log.
-func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*RecoveryPlan, error) {
+func RecoverQuorum(ctx context.Context, opts Options, dirs []string, apply bool) (*RecoveryPlan, error) {
 	i := slices.IndexFunc(dirs, func(dir string) bool {
-		_, err := o.FS.Stat(filepath.Join(dir, metadataLogName))
+		_, err := opts.FS.Stat(filepath.Join(dir, metadataLogName))
 		return err == nil
 	})
 	if i < 0 {
@@ -50,43 +51,44 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 			metadataLogName, dirs)
 	}
 
-	o.Dir = dirs[i]
-	lock, err := lockPredecessorDir(o.FS, o.Dir)
+	opts.Dir = dirs[i]
+	lock, err := lockPredecessorDir(opts.FS, opts.Dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = lock.Close() }() // The lock file is never written.
 
-	clusterID, nodeID, directory, err := logstore.ReadDirIdentity(o.FS, o.Dir)
+	clusterID, nodeID, directory, err := logstore.ReadDirIdentity(opts.FS, opts.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("reading the identity of %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("reading the identity of %s: %w", opts.Dir, err)
 	}
-	if nodeID != o.NodeID {
-		return nil, fmt.Errorf("%s belongs to node %d, but node.id is %d", o.Dir, nodeID, o.NodeID)
+	if nodeID != opts.NodeID {
+		return nil, fmt.Errorf("%s belongs to node %d, but node.id is %d", opts.Dir, nodeID, opts.NodeID)
 	}
 
-	o.ClusterID = clusterID
-	o.DirectoryID = metadata.UUID(directory)
-	if len(o.Endpoints) == 0 {
-		o.Endpoints, err = configuredEndpoints(o.Config)
+	opts.ClusterID = clusterID
+	opts.DirectoryID = metadata.UUID(directory)
+	if len(opts.Endpoints) == 0 {
+		opts.Endpoints, err = configuredEndpoints(opts.Config)
 		if err != nil {
 			return nil, err
 		}
 	}
-	return recoverQuorum(ctx, o, apply)
+	return recoverLockedDir(ctx, opts, apply)
 }
 
-// recoverQuorum implements RecoverQuorum for the locked directory o.Dir, whose identity is in o. It
-// replays the log and builds the plan. If a recovery is needed, the peers do not object and apply is
-// set, it appends the records that fence the other voters' brokers and make this node the only voter.
-func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, error) {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	o.recoversQuorum = true
-	inspection, replay, err := replayLog(o, dir)
+// recoverLockedDir implements RecoverQuorum for the locked directory opts.Dir, whose identity is in
+// opts. It replays the log and builds the plan. If a recovery is needed, the peers do not object
+// and apply is set, it appends the records that fence the other voters' brokers and make this node
+// the only voter.
+func recoverLockedDir(ctx context.Context, opts Options, apply bool) (*RecoveryPlan, error) {
+	dir := filepath.Join(opts.Dir, metadataLogName)
+	opts.recoversQuorum = true
+	inspection, replay, err := replayLog(opts, dir)
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
 	}
-	damage, err := inspection.acceptDamage(o, dir)
+	damage, err := inspection.acceptDamage(opts, dir)
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
 	}
@@ -98,20 +100,20 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 			dir)
 	}
 	var state voterState
-	if err := state.load(o.FS, dir); err != nil {
+	if err := state.load(opts.FS, dir); err != nil {
 		return nil, err
 	}
 
-	isIntactSoleVoter := inspection.isSoleVoter(o) && len(damage) == 0
+	isIntactSoleVoter := inspection.isSoleVoter(opts) && len(damage) == 0
 	needsNewVoterSet := voters != nil && !isIntactSoleVoter
 	plan := &RecoveryPlan{
-		Dir:           o.Dir,
-		ClusterID:     o.ClusterID,
-		NodeID:        o.NodeID,
+		Dir:           opts.Dir,
+		ClusterID:     opts.ClusterID,
+		NodeID:        opts.NodeID,
 		EndOffset:     image.Offset + 1,
 		Epoch:         image.Epoch,
 		LastChange:    time.UnixMilli(image.Timestamp),
-		RemovedVoters: voters.without(o.NodeID).nodeIDs(),
+		RemovedVoters: voters.without(opts.NodeID).nodeIDs(),
 		Damage:        damage,
 		Needed:        needsNewVoterSet || state.isRecovering(),
 	}
@@ -120,54 +122,56 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		return plan, nil
 	}
 
-	if err := plan.checkPeers(o.probePeers(ctx, voters)); err != nil {
+	if err := plan.checkPeers(opts.probePeers(ctx, voters)); err != nil {
 		return plan, err
 	}
 	if !apply {
 		return plan, nil
 	}
 
-	batches, err := fenceRemovedVoters(o, replay, plan.RemovedVoters)
+	batches, err := fenceRemovedVoters(opts, replay, plan.RemovedVoters)
 	if err != nil {
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
 	}
 	epoch := max(inspection.state.leaderEpoch, plan.Epoch) + takeoverEpochGap
-	if err := appendSoleVoterSet(o, dir, inspection, epoch, batches...); err != nil {
+	if err := appendSoleVoterSet(opts, dir, inspection, epoch, batches...); err != nil {
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
 	}
 	return plan, state.store(voterNormal)
 }
 
-// acceptDamage returns the damage that prevents a normal start but not a recovery, for RecoveryPlan.Damage.
-// If no segment is left, it marks the log as stale, so that it restarts at the end of the snapshot.
-func (f *Inspection) acceptDamage(o Options, dir string) (damage []string, err error) {
-	if _, err := readQuorumState(o.FS, dir); errors.Is(err, protocol.ErrCorrupt) {
+// acceptDamage returns the damage that prevents a normal start but not a recovery, for
+// RecoveryPlan.Damage. If no segment is left, it marks the log as stale, so that it restarts at the
+// end of the snapshot.
+func (in *Inspection) acceptDamage(opts Options, dir string) (damage []string, err error) {
+	if _, err := readQuorumState(opts.FS, dir); errors.Is(err, protocol.ErrCorrupt) {
 		damage = append(damage, "The quorum-state file is corrupt. The recovery rewrites it.")
 	}
-	if f.lacksRaftIndex(o) {
-		// The survivor chooses a new raft index, so the entries of an intact log would not match its own.
+	if in.lacksRaftIndex(opts) {
+		// The survivor chooses a new raft index, so the entries of an intact log would not match
+		// its own.
 		damage = append(damage, fmt.Sprintf("The snapshot has no %s file. If you choose this controller, "+
 			"move %s out of the log directory of every other controller before you start it.",
 			raftIndexSuffix, metadataLogName))
 	}
-	err = f.checkHasSegment(o)
+	err = in.checkHasSegment(opts)
 	if errors.Is(err, protocol.ErrCorrupt) {
-		f.staleLog = true
+		in.staleLog = true
 		return append(damage, fmt.Sprintf("No log segment follows the snapshot, so the metadata from offset %d on "+
-			"is lost unless another controller or a backup has it.", f.snapshot.id.EndOffset)), nil
+			"is lost unless another controller or a backup has it.", in.snapshot.id.EndOffset)), nil
 	}
 	return damage, err
 }
 
 // replayLog applies the entire log in dir, including any uncommitted batch.
-func replayLog(o Options, dir string) (*Inspection, *metadata.Replayer, error) {
-	inspection, err := inspect(o, dir)
+func replayLog(opts Options, dir string) (*Inspection, *metadata.Replayer, error) {
+	inspection, err := inspectLogDir(opts, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	loader := newMetadataLoader(nil, inspection.image, inspection.snapshot.id.EndOffset)
 	if len(inspection.entries) > 0 {
-		_, _, _, err = scanLog(o.FS, dir, loader.nextOffset, loader.applyBatch)
+		_, _, _, err = scanLog(opts.FS, dir, loader.nextOffset, loader.applyBatch)
 	}
 	return inspection, loader.replay, err
 }
@@ -209,7 +213,9 @@ func (p *RecoveryPlan) checkPeers(peers []peerHandshake) error {
 // fenceRemovedVoters returns the batches that fence the brokers of the removed voters. Otherwise
 // the survivor's broker would leave each ISR first, when it restarts, and only lost replicas would
 // remain eligible to lead. The batches also raise all leader epochs.
-func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (batches []protocol.Batch, err error) {
+func fenceRemovedVoters(
+	opts Options, replay *metadata.Replayer, removed []int32,
+) (batches []protocol.Batch, err error) {
 	var all []metadata.Record
 	add := func(records []metadata.Record) error {
 		all = append(all, records...)
@@ -231,7 +237,7 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 		if b == nil || b.Fenced {
 			continue
 		}
-		view := fsm.View{Image: image, Config: fsm.BrokerConfig(o.Config, image, o.NodeID)}
+		view := fsm.View{Image: image, Config: fsm.BrokerConfig(opts.Config, image, opts.NodeID)}
 		if err := add(fsm.FenceBroker(view, b)); err != nil {
 			return nil, err
 		}
@@ -241,7 +247,7 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 	}
 
 	for records := range slices.Chunk(all, maxRecordsPerBatch) {
-		batch, err := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
+		batch, err := encodeRecords(records, replay.Image().MetadataVersion(), opts.Clock.Now().UnixMilli())
 		if err != nil {
 			return nil, err
 		}
@@ -250,8 +256,9 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 	return batches, nil
 }
 
-// raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that the survivor has
-// not received. Replicas could not detect that their records from such an epoch differ (ADR 0046).
+// raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that
+// the survivor has not received. Replicas could not detect that their records from such an epoch
+// differ (ADR 0046).
 func raiseLeaderEpochs(image *metadata.Image) (records []metadata.Record) {
 	for t := range image.Topics() {
 		for i := range t.Partitions {

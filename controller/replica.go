@@ -14,7 +14,7 @@ import (
 // replica manages this node's copy of the metadata log: raft, log segments and snapshots. Its
 // goroutine, the raft goroutine, blocks only on disk I/O.
 type replica struct {
-	o      Options
+	opts   Options
 	dir    string // directory of the metadata partition
 	disk   *syncTrackingFS
 	log    metadataLog
@@ -109,7 +109,7 @@ func (r *replica) propose(p proposal) error {
 		return err
 	}
 	r.proposedEnd = protocol.Batch(p.batch).NextOffset()
-	r.proposedAt = r.o.Clock.Now()
+	r.proposedAt = r.opts.Clock.Now()
 	return r.processReady()
 }
 

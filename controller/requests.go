@@ -34,11 +34,12 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 		return nil, errNotLeader
 	}
 
-	// Some APIs need more than their rule. The heartbeat and a valid UpdateRaftVoter continue below.
+	// Some APIs need more than their rule. The heartbeat and a valid UpdateRaftVoter continue
+	// below.
 	switch q := req.(type) {
 	case *kmsg.DescribeQuorumRequest:
 		// DescribeQuorum reads only raft state and bypasses the event queue.
-		if c.replica.leader.Load().id != c.o.NodeID {
+		if c.replica.leader.Load().id != c.opts.NodeID {
 			return nil, errNotLeader
 		}
 		return c.fetchServer.describeQuorum(q), nil
@@ -87,8 +88,8 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	return resp, nil
 }
 
-// logStalledBroker logs if a heartbeat has fenced a broker that did not ask for it. before is the image
-// from before the request.
+// logStalledBroker logs if a heartbeat has fenced a broker that did not ask for it. before is the
+// image from before the request.
 func (c *Controller) logStalledBroker(before *metadata.Image, req kmsg.Request, resp kmsg.Response) {
 	heartbeat, _ := req.(*kmsg.BrokerHeartbeatRequest)
 	result, _ := resp.(*kmsg.BrokerHeartbeatResponse)
@@ -100,7 +101,7 @@ func (c *Controller) logStalledBroker(before *metadata.Image, req kmsg.Request, 
 		return
 	}
 	if b := before.Broker(heartbeat.BrokerID); b != nil && !b.Fenced {
-		c.o.Logger.Warn("fenced a broker that has stopped applying metadata",
+		c.opts.Logger.Warn("fenced a broker that has stopped applying metadata",
 			"broker", b.ID, "metadataOffset", heartbeat.CurrentMetadataOffset)
 	}
 }
@@ -146,7 +147,7 @@ func (c *Controller) findTokenID(req kmsg.Request) string {
 	default:
 		return ""
 	}
-	token := c.Image().TokenByHMAC(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac)
+	token := c.Image().TokenByHMAC(string(config.Get(c.opts.Config, config.DelegationTokenSecretKey)), mac)
 	if token != nil {
 		return token.TokenID
 	}

@@ -34,8 +34,8 @@ type pendingRequest struct {
 
 // OpenSimDriver opens a single controller for simulation. The state machine's randomness comes from
 // rng.
-func OpenSimDriver(o Options, rng *rand.Rand) (*SimDriver, error) {
-	c, inspection, err := prepareController(context.Background(), o)
+func OpenSimDriver(opts Options, rng *rand.Rand) (*SimDriver, error) {
+	c, inspection, err := prepareController(context.Background(), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -51,16 +51,16 @@ func OpenSimDriver(o Options, rng *rand.Rand) (*SimDriver, error) {
 // JoinSimDriver opens a controller of a multi-voter quorum for simulation. Call Start next.
 // syncRequest performs FetchSnapshot requests and the Envelope requests that carry handshakes.
 func JoinSimDriver(
-	o Options, rng *rand.Rand, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
+	opts Options, rng *rand.Rand, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
 ) (*SimDriver, error) {
-	o.syncRequest = syncRequest
-	c, inspection, err := prepareController(context.Background(), o)
+	opts.syncRequest = syncRequest
+	c, inspection, err := prepareController(context.Background(), opts)
 	if err != nil {
 		return nil, err
 	}
 	// Startup would recover from a stale quorum-state file. No simulated fault separates that file
 	// from its log, so here it shows that the controller wrote them in the wrong order.
-	if err := inspection.checkQuorumState(c.o); err != nil {
+	if err := inspection.checkQuorumState(c.opts); err != nil {
 		return nil, err
 	}
 	c.multiVoter = true
@@ -91,7 +91,7 @@ func (s *SimDriver) seedStateMachine(rng *rand.Rand) {
 		}
 		return id
 	}
-	s.stateMachine = fsm.New(s.o.NodeID, metadata.VoterSet(soleVoterSet(s.o, nil)), newID, rng)
+	s.stateMachine = fsm.New(s.opts.NodeID, metadata.VoterSet(soleVoterSet(s.opts, nil)), newID, rng)
 }
 
 // MembershipRequest returns the RemoveRaftVoter or AddRaftVoter request with which a controller
@@ -104,8 +104,8 @@ func (s *SimDriver) MembershipRequest() (kmsg.Request, error) {
 }
 
 // ChangeVoters processes a request from MembershipRequest and discards the response. It drops the
-// request unless this controller is active and idle, because a voter change blocks until all earlier
-// batches are committed. It omits the reachability checks of [Controller.HandleLocally].
+// request unless this controller is active and idle, because a voter change blocks until all
+// earlier batches are committed. It omits the reachability checks of [Controller.HandleLocally].
 func (s *SimDriver) ChangeVoters(req kmsg.Request) error {
 	if s.active == nil || s.active.pending.events > 0 || len(s.active.proposalPermit) == 0 {
 		return nil
@@ -119,11 +119,11 @@ func (s *SimDriver) ChangeVoters(req kmsg.Request) error {
 	return s.Advance()
 }
 
-// Tick advances the raft clock of a multi-voter controller. Call it once per TickInterval.
+// Tick advances the raft clock of a multi-voter controller. Call it once per SimTickInterval.
 func (s *SimDriver) Tick() error { return errors.Join(s.replica.tick(), s.Advance()) }
 
-// TickInterval is the duration of one raft tick.
-const TickInterval = tickInterval
+// SimTickInterval is the duration of one raft tick.
+const SimTickInterval = tickInterval
 
 // PeerMessage is an encoded batch of raft messages for another controller.
 type PeerMessage struct {
@@ -339,7 +339,7 @@ func (s *SimDriver) FenceExpiredBrokers() (next time.Time) {
 		return next
 	}
 	next = s.active.heartbeats.NextExpiry(s.active.proposed.Image())
-	if next.IsZero() || next.After(s.o.Clock.Now()) {
+	if next.IsZero() || next.After(s.opts.Clock.Now()) {
 		return next
 	}
 	s.active.fenceExpiredBrokers()

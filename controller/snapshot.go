@@ -81,8 +81,8 @@ type snapshot struct {
 	hasRaftIndex bool // hasRaftIndex is true if index was read from the snapshot's .raft file.
 }
 
-// readSnapshot reads and validates a snapshot and its raft index. If only the raft index is damaged, it returns
-// the snapshot with the error.
+// readSnapshot reads and validates a snapshot and its raft index. If only the raft index is
+// damaged, it returns the snapshot with the error.
 func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	s := &snapshot{id: id}
 	complete, err := readCheckpoint(fsys, filepath.Join(dir, id.name()+checkpointSuffix), s)
@@ -119,8 +119,8 @@ func readCheckpoint(fsys vfs.FS, path string, s *snapshot) (complete bool, err e
 	return s.decode(path, data)
 }
 
-// decode parses snapshot data into s. complete reports whether both header and footer are present. path
-// is used only in error messages.
+// decode parses snapshot data into s. complete reports whether both header and footer are present.
+// path is used only in error messages.
 func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 	var hasHeader, hasFooter bool
 	for len(data) > 0 {
@@ -213,8 +213,8 @@ type raftIndexFile struct {
 	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
 	// While it is set, startup ignores any remains of the old log.
 	ReplacesLog bool `json:"takes_over,omitempty"`
-	// Check is the bitwise complement of Index. A wrong index would make this voter's entries appear
-	// to conflict with the leader's.
+	// Check is the bitwise complement of Index. A wrong index would make this voter's entries
+	// appear to conflict with the leader's.
 	Check uint64 `json:"check"`
 }
 

@@ -13,7 +13,7 @@ import (
 // snapshot covers, like Kafka's SnapshotGenerator. Images are immutable, so snapshots are written
 // in the background, one at a time. Only the goroutine that owns the log may call its methods.
 type snapshotGenerator struct {
-	o         Options
+	opts      Options
 	dir       string // directory of the metadata partition
 	log       metadataLog
 	publisher *metadata.Publisher
@@ -38,13 +38,13 @@ type snapshotResult struct {
 
 // startTimer starts the snapshot interval timer and returns a function that stops it.
 func (s *snapshotGenerator) startTimer() (stop func()) {
-	s.timer = s.o.Clock.NewTimer(s.interval())
+	s.timer = s.opts.Clock.NewTimer(s.interval())
 	return func() { s.timer.Stop() }
 }
 
 // interval returns the maximum time between snapshots.
 func (s *snapshotGenerator) interval() time.Duration {
-	if d := config.Get(s.o.Config, config.MetadataLogMaxSnapshotIntervalMs); d > 0 {
+	if d := config.Get(s.opts.Config, config.MetadataLogMaxSnapshotIntervalMs); d > 0 {
 		return d
 	}
 	return infiniteDuration
@@ -56,7 +56,7 @@ func (s *snapshotGenerator) onTimer() {
 }
 
 func (s *snapshotGenerator) maybeSnapshotBySize() {
-	if s.bytesSinceSnapshot >= config.Get(s.o.Config, config.MetadataLogMaxRecordBytesBetweenSnapshots) {
+	if s.bytesSinceSnapshot >= config.Get(s.opts.Config, config.MetadataLogMaxRecordBytesBetweenSnapshots) {
 		s.startSnapshot()
 	}
 }
@@ -79,12 +79,12 @@ func (s *snapshotGenerator) startSnapshot() {
 	}
 	s.writing = true
 	s.bytesSinceSnapshot = 0
-	now := s.o.Clock.Now().UnixMilli()
-	s.o.runAsync(func() {
+	now := s.opts.Clock.Now().UnixMilli()
+	s.opts.runAsync(func() {
 		for r := range image.Records() {
 			next.records = append(next.records, r)
 		}
-		s.written <- snapshotResult{next.id, next.index, next.write(s.o.FS, s.dir, now)}
+		s.written <- snapshotResult{next.id, next.index, next.write(s.opts.FS, s.dir, now)}
 	})
 }
 
@@ -99,8 +99,8 @@ func (s *snapshotGenerator) onWritten(result snapshotResult) error {
 	if err := s.log.IncrementLogStartOffset(result.id.EndOffset); err != nil {
 		return err
 	}
-	s.o.Logger.Info("metadata snapshot written", "snapshot", result.id.name())
-	return removeSnapshotsBelow(s.o.FS, s.dir, result.id)
+	s.opts.Logger.Info("metadata snapshot written", "snapshot", result.id.name())
+	return removeSnapshotsBelow(s.opts.FS, s.dir, result.id)
 }
 
 // waitForWrite waits for the snapshot in progress, if any, and completes it.

@@ -15,7 +15,8 @@ import (
 // decisions and explains them.
 
 const (
-	// bootstrapRetryInterval is the maximum delay between handshake rounds while startup waits for peers.
+	// bootstrapRetryInterval is the maximum delay between handshake rounds while startup waits for
+	// peers.
 	bootstrapRetryInterval = 20 * time.Millisecond
 	// bootstrapLogInterval is the interval at which a waiting node logs the missing peers.
 	bootstrapLogInterval = 5 * time.Second
@@ -24,9 +25,9 @@ const (
 // isMultiVoter reports whether the quorum has other voters or is configured to accept them.
 func (c *Controller) isMultiVoter(inspection *Inspection) bool {
 	members := voterSet(inspection.image.Voters)
-	hasOtherSoleVoter := len(members) == 1 && members.byNodeID(c.o.NodeID) == nil
+	hasOtherSoleVoter := len(members) == 1 && members.byNodeID(c.opts.NodeID) == nil
 	hasOtherVoters := members.isMultiVoter() || hasOtherSoleVoter || c.staticVoters.isMultiVoter()
-	acceptsVoters := inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
+	acceptsVoters := inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.opts.Config)
 	return hasOtherVoters || acceptsVoters
 }
 
@@ -47,7 +48,7 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 
 	catchUpCtx, stopCatchUp := context.WithCancelCause(ctx)
 	go c.failIfDuplicate(catchUpCtx, incarnation, stopCatchUp)
-	err = c.loader.awaitInitialImage(catchUpCtx, c.o, catchUpOffset)
+	err = c.loader.awaitInitialImage(catchUpCtx, c.opts, catchUpOffset)
 	foundDuplicate := ctx.Err() == nil && catchUpCtx.Err() != nil
 	if err != nil && foundDuplicate {
 		err = context.Cause(catchUpCtx)
@@ -59,11 +60,11 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 
 	// Regain the vote before the node reports ready, or a rolling replacement could move on to the
 	// next node too early.
-	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.voter.isRejoining() })
+	c.pollUntil(ctx, 2*c.opts.commitTimeout(), func() bool { return !c.replica.voter.isRejoining() })
 	if members := *c.replica.members.Load(); members.byRaftID(c.replica.peers.self) == nil {
-		c.o.Logger.Warn(
+		c.opts.Logger.Warn(
 			"this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
-			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
+			"controller", c.opts.NodeID, "directory.id", c.opts.DirectoryID.String(), "voters", members.nodeIDs())
 	}
 	return nil
 }
@@ -81,37 +82,40 @@ type quorumStartup struct {
 	staticPeers []*protocol.Client
 }
 
+// newQuorumStartup builds this node's handshake, a client for each other static voter, and the
+// state machine, which starts from the inspected disk. It performs no I/O.
 func (c *Controller) newQuorumStartup(inspection *Inspection, incarnation string) *quorumStartup {
-	o := c.o
+	opts := c.opts
 	r := c.replica
 	s := &quorumStartup{c: c, inspection: inspection}
 	s.self = peerHandshake{
-		ClusterID:   o.ClusterID,
-		Node:        newVoter(o.NodeID, o.DirectoryID, o.Endpoints),
+		ClusterID:   opts.ClusterID,
+		Node:        newVoter(opts.NodeID, opts.DirectoryID, opts.Endpoints),
 		Voters:      inspection.image.Voters,
 		Incarnation: incarnation,
 	}
 	for _, v := range c.staticVoters {
-		if v.VoterID == o.NodeID {
-			// Advertise the address from controller.quorum.voters, which the other controllers dial.
+		if v.VoterID == opts.NodeID {
+			// Advertise the address from controller.quorum.voters, which the other controllers
+			// dial.
 			s.self.Node.Endpoints = v.Endpoints
 			continue
 		}
 		s.staticPeers = append(s.staticPeers, &protocol.Client{
-			ID:      fmt.Sprintf("controller-%d", o.NodeID),
+			ID:      fmt.Sprintf("controller-%d", opts.NodeID),
 			Address: voterAddress(&v),
-			Dial:    o.dialController(),
+			Dial:    opts.dialController(),
 		})
 	}
 
 	s.machine = newQuorumBootstrap(startupState{
 		self:             r.withLogPosition(s.self),
-		dir:              o.Dir,
+		dir:              opts.Dir,
 		logDir:           r.dir,
 		staticVoters:     c.staticVoters.nodeIDs(),
-		soleVoter:        inspection.isSoleVoter(o),
+		soleVoter:        inspection.isSoleVoter(opts),
 		stateEpoch:       inspection.state.leaderEpoch,
-		staleQuorumState: inspection.checkQuorumState(o) != nil,
+		staleQuorumState: inspection.checkQuorumState(opts) != nil,
 		recovering:       r.voter.isRecovering(),
 		rejoining:        r.voter.isRejoining(),
 	})
@@ -134,7 +138,7 @@ func (s *quorumStartup) run(ctx context.Context) (voterSet, error) {
 		}
 		if time.Since(lastLog) > bootstrapLogInterval {
 			lastLog = time.Now()
-			s.c.o.Logger.Info(s.action.message, "missing", s.action.missing)
+			s.c.opts.Logger.Info(s.action.message, "missing", s.action.missing)
 		}
 		select {
 		case <-time.After(backoff):
@@ -181,7 +185,7 @@ func (s *quorumStartup) wrapError(err error) error {
 
 // sendProbe sends the latest action's probe, if any, and returns the responses.
 func (s *quorumStartup) sendProbe(ctx context.Context) ([]peerHandshake, error) {
-	o := s.c.o
+	opts := s.c.opts
 	var addresses []string
 	switch s.action.probe {
 	case probeNone:
@@ -191,19 +195,19 @@ func (s *quorumStartup) sendProbe(ctx context.Context) ([]peerHandshake, error) 
 	case probePreviousAddress:
 		addresses = []string{voterAddress(s.action.voters.byRaftID(s.self.raftID()))}
 	case probeConfigured:
-		addresses = o.peerAddresses(nil)
+		addresses = opts.peerAddresses(nil)
 	case probeVoters:
-		addresses = o.peerAddresses(s.action.voters)
+		addresses = opts.peerAddresses(s.action.voters)
 	}
-	return probeControllers(ctx, o, addresses, nil), nil
+	return probeControllers(ctx, opts, addresses, nil), nil
 }
 
 // exchangeWithStaticVoters sends this node's handshake to each other static voter and returns the
 // responses. It fails only if ctx is done.
 func (s *quorumStartup) exchangeWithStaticVoters(ctx context.Context) (responses []peerHandshake, err error) {
 	for _, client := range s.staticPeers {
-		attemptCtx, cancel := context.WithTimeout(ctx, s.c.o.requestTimeout())
-		other, err := s.c.o.exchangeHandshake(attemptCtx, client, s.self)
+		attemptCtx, cancel := context.WithTimeout(ctx, s.c.opts.requestTimeout())
+		other, err := s.c.opts.exchangeHandshake(attemptCtx, client, s.self)
 		cancel()
 		if err == nil {
 			responses = append(responses, other)
@@ -215,24 +219,24 @@ func (s *quorumStartup) exchangeWithStaticVoters(ctx context.Context) (responses
 	return responses, nil
 }
 
-// warnIfUnexpectedNodeID logs a warning if the controller that responded at a static voter's address
-// is not that voter. Startup keeps waiting, because a stale DNS record has the same effect.
+// warnIfUnexpectedNodeID logs a warning if the controller that responded at a static voter's
+// address is not that voter. Startup keeps waiting, because a stale DNS record has the same effect.
 func (s *quorumStartup) warnIfUnexpectedNodeID(address string, id int32) {
-	o := s.c.o
-	if o.staticAddress(id) != address && s.c.handshake.allowWarning(o.Clock.Now()) {
-		o.Logger.Warn("a configured controller has an unexpected node.id, so the quorum may not form; "+
+	opts := s.c.opts
+	if opts.staticAddress(id) != address && s.c.handshake.allowWarning(opts.Clock.Now()) {
+		opts.Logger.Warn("a configured controller has an unexpected node.id, so the quorum may not form; "+
 			"correct its node.id or controller.quorum.voters",
 			"address", address, "controller", id, "voters", s.c.staticVoters.nodeIDs())
 	}
 }
 
-// persist makes the latest action's writes durable. The voterState precedes the voter set, because a node
-// that restarts with a stored voter set does not repeat the step that requested them.
+// persist makes the latest action's writes durable. The voterState precedes the voter set, because
+// a node that restarts with a stored voter set does not repeat the step that requested them.
 func (s *quorumStartup) persist() error {
 	r := s.c.replica
 	action := s.action
 	if action.storeVoters && action.kind == startupServe {
-		r.o.Logger.Warn("joining the existing quorum instead of creating a standalone one",
+		r.opts.Logger.Warn("joining the existing quorum instead of creating a standalone one",
 			"voters", action.voters.nodeIDs())
 	}
 
@@ -254,7 +258,7 @@ func (s *quorumStartup) persist() error {
 	if !action.storeVoters {
 		return nil
 	}
-	return s.inspection.writeInitialVoters(r.o, action.voters)
+	return s.inspection.writeInitialVoters(r.opts, action.voters)
 }
 
 // publishHandshake makes peers see the latest action's voter set. It must follow persist, because a
@@ -268,8 +272,8 @@ func (s *quorumStartup) publishHandshake() {
 func (s *quorumStartup) serve() {
 	s.serving = true
 	s.publishHandshake()
-	if s.c.o.Serve != nil {
-		s.c.o.Serve(s.c)
+	if s.c.opts.Serve != nil {
+		s.c.opts.Serve(s.c)
 	}
 	if s.self.Voters == nil {
 		// Any voter set that this node creates or learns has directory IDs (kraft.version 1).
@@ -289,7 +293,7 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		events:           make(chan func() error, 1024),
 		activations:      make(chan activeEpoch, 1),
 		catchUpOffset:    offsets,
-		peers:            newPeerTransport(c.o, c.loader.applied.endOffset),
+		peers:            newPeerTransport(c.opts, c.loader.applied.endOffset),
 		localHandshake:   c.localHandshake,
 		pipelineProgress: c.pipelineProgress,
 		appliedOffset:    c.fetchServer.replicas.endOffset,
@@ -301,11 +305,11 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 	if members == nil {
 		members = voterSet{}
 	}
-	if members.byRaftID(raftID(c.o.NodeID, c.o.DirectoryID)) != nil {
+	if members.byRaftID(raftID(c.opts.NodeID, c.opts.DirectoryID)) != nil {
 		r.voterEpoch = inspection.lastEpoch()
 	}
 	r.store.history = inspection.history
-	r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r)
+	r.quorum, err = newQuorum(c.opts, r.dir, r.store, inspection.state, members, r)
 	if err != nil {
 		r.peers.close()
 		return nil, err
@@ -335,6 +339,6 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 // mayBeSuperseded reports whether this node leads alone although other controllers are configured.
 func (c *Controller) mayBeSuperseded() bool {
 	return len(*c.replica.members.Load()) == 1 &&
-		c.replica.leader.Load().id == c.o.NodeID &&
-		len(config.QuorumServers(c.o.Config)) > 1
+		c.replica.leader.Load().id == c.opts.NodeID &&
+		len(config.QuorumServers(c.opts.Config)) > 1
 }

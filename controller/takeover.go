@@ -38,14 +38,14 @@ func (p *predecessorDir) hasLaterLogThan(other *predecessorDir) bool {
 // directory and makes this node the sole voter, which others can join. Running brokers continue,
 // because all offsets are preserved and the new epoch exceeds any that they have seen. The old
 // directories are not modified.
-func (f *Inspection) takeOverMetadataLog(o Options) error {
-	if !f.empty {
+func (in *Inspection) takeOverMetadataLog(opts Options) error {
+	if !in.empty {
 		return fmt.Errorf("%s already contains metadata: the new controller needs an empty directory",
-			filepath.Join(o.Dir, metadataLogName))
+			filepath.Join(opts.Dir, metadataLogName))
 	}
 
-	for _, path := range o.Predecessors {
-		lock, err := lockPredecessorDir(o.FS, path)
+	for _, path := range opts.Predecessors {
+		lock, err := lockPredecessorDir(opts.FS, path)
 		if err != nil {
 			return err
 		}
@@ -53,41 +53,41 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		defer func() { _ = lock.Close() }()
 	}
 
-	from, epoch, err := selectLatestLog(o)
+	from, epoch, err := selectLatestLog(opts)
 	if err != nil {
 		return err
 	}
-	if len(o.Endpoints) == 0 {
-		o.Endpoints, err = configuredEndpoints(o.Config)
+	if len(opts.Endpoints) == 0 {
+		opts.Endpoints, err = configuredEndpoints(opts.Config)
 		if err != nil {
 			return err
 		}
 	}
 	err = errors.Join(
-		checkBrokerCompatibility(o, from.inspection),
-		checkPredecessorsStopped(o, from.inspection.image.Voters),
+		checkBrokerCompatibility(opts, from.inspection),
+		checkPredecessorsStopped(opts, from.inspection.image.Voters),
 	)
 	if err != nil {
 		return err
 	}
 
-	dir, err := makeLogDir(o)
+	dir, err := makeLogDir(opts)
 	if err != nil {
 		return err
 	}
-	if err := copyMetadataLog(o.FS, filepath.Join(from.path, metadataLogName), dir); err != nil {
+	if err := copyMetadataLog(opts.FS, filepath.Join(from.path, metadataLogName), dir); err != nil {
 		return fmt.Errorf("copying the metadata log: %w", err)
 	}
-	if err := appendSoleVoterSet(o, dir, from.inspection, epoch); err != nil {
+	if err := appendSoleVoterSet(opts, dir, from.inspection, epoch); err != nil {
 		return fmt.Errorf("writing the new voter set: %w", err)
 	}
 
-	next, err := inspect(o, dir)
+	next, err := inspectLogDir(opts, dir)
 	if err != nil {
 		return fmt.Errorf("reading the copy of the metadata log: %w", err)
 	}
-	*f = *next
-	o.Logger.Info("took over the metadata log",
+	*in = *next
+	opts.Logger.Info("took over the metadata log",
 		"from", from.path, "offset", from.inspection.endOffset, "leaderEpoch", epoch)
 	return nil
 }
@@ -117,14 +117,14 @@ func lockPredecessorDir(fsys vfs.FS, path string) (io.Closer, error) {
 // checkBrokerCompatibility verifies that running brokers will accept this controller. Without the
 // expected listener name they could fetch metadata but not send heartbeats, and would all be
 // fenced. A broker with the same node.id would exit.
-func checkBrokerCompatibility(o Options, old *Inspection) error {
+func checkBrokerCompatibility(opts Options, old *Inspection) error {
 	if len(old.LogDirectories) > 0 {
 		return fmt.Errorf(
 			"node.id %d is or was used by a broker, which would exit: give the new controller an unused node.id",
-			o.NodeID)
+			opts.NodeID)
 	}
 	for _, name := range voterSet(old.image.Voters).commonListeners() {
-		if !slices.ContainsFunc(o.Endpoints, func(local metadata.Endpoint) bool { return local.Name == name }) {
+		if !slices.ContainsFunc(opts.Endpoints, func(local metadata.Endpoint) bool { return local.Name == name }) {
 			return fmt.Errorf("the brokers expect the controller listener %s, which the new controller lacks: add it to listeners and "+
 				"controller.listener.names", name)
 		}
@@ -135,10 +135,10 @@ func checkBrokerCompatibility(o Options, old *Inspection) error {
 // checkPredecessorsStopped returns an error if an old controller's address accepts connections. A
 // copied directory has no lock, and a second takeover would create a second quorum. It sends no
 // request, because an old controller may not accept this node's credentials.
-func checkPredecessorsStopped(o Options, old voterSet) error {
+func checkPredecessorsStopped(opts Options, old voterSet) error {
 	for i := range old {
-		ctx, cancel := context.WithTimeout(context.Background(), o.requestTimeout())
-		conn, err := o.dial(ctx, voterAddress(&old[i]))
+		ctx, cancel := context.WithTimeout(context.Background(), opts.requestTimeout())
+		conn, err := opts.dial(ctx, voterAddress(&old[i]))
 		cancel()
 		if err == nil {
 			_ = conn.Close()
@@ -153,10 +153,10 @@ func checkPredecessorsStopped(o Options, old voterSet) error {
 // selectLatestLog picks the log that contains all committed records by raft's election rule:
 // highest epoch, then highest offset, among a majority of the voters. The returned epoch exceeds
 // every epoch that those voters have recorded.
-func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error) {
+func selectLatestLog(opts Options) (newest *predecessorDir, epoch int32, err error) {
 	var all voterSet
-	for _, path := range o.Predecessors {
-		candidate, err := inspectPredecessor(o, path)
+	for _, path := range opts.Predecessors {
+		candidate, err := inspectPredecessor(opts, path)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -193,19 +193,20 @@ func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error)
 // controller is likely to reach. Brokers follow the highest epoch that they have seen.
 const takeoverEpochGap = 1000
 
-// inspectPredecessor reads the directory of an old controller. It returns an error unless the directory
-// belongs to the same cluster as the first predecessor, and has a complete log and quorum-state file.
-func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
-	clusterID, node, directory, err := logstore.ReadDirIdentity(o.FS, path)
+// inspectPredecessor reads the directory of an old controller. It returns an error unless the
+// directory belongs to the same cluster as the first predecessor, and has a complete log and
+// quorum-state file.
+func inspectPredecessor(opts Options, path string) (*predecessorDir, error) {
+	clusterID, node, directory, err := logstore.ReadDirIdentity(opts.FS, path)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not the log directory of a controller: %w", path, err)
 	}
-	if first, _, _, err := logstore.ReadDirIdentity(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
+	if first, _, _, err := logstore.ReadDirIdentity(opts.FS, opts.Predecessors[0]); err != nil || first != clusterID {
 		return nil, errors.Join(err, fmt.Errorf("cluster ID mismatch: %s belongs to cluster %s, and %s to cluster %s",
-			o.Predecessors[0], first, path, clusterID))
+			opts.Predecessors[0], first, path, clusterID))
 	}
 
-	inspection, err := inspect(o, filepath.Join(path, metadataLogName))
+	inspection, err := inspectLogDir(opts, filepath.Join(path, metadataLogName))
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log in %s: %w", path, err)
 	}
@@ -217,8 +218,8 @@ func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 			"the metadata log in %s ends with an incomplete batch: copy it again. If the original is also incomplete, "+
 				"start and stop the old controller so that it recovers its log", path)
 	}
-	o.Dir = path
-	if err := inspection.checkQuorumState(o); err != nil {
+	opts.Dir = path
+	if err := inspection.checkQuorumState(opts); err != nil {
 		return nil, err
 	}
 	return &predecessorDir{path, newVoter(node, metadata.UUID(directory), nil), inspection}, nil
@@ -276,20 +277,22 @@ func copyFile(fsys vfs.FS, from, to string) error {
 
 // appendSoleVoterSet persists epoch, which the next election will exceed, and appends the given
 // batches and a voter set containing only this node.
-func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int32, batches ...protocol.Batch) error {
+func appendSoleVoterSet(
+	opts Options, dir string, inspection *Inspection, epoch int32, batches ...protocol.Batch,
+) error {
 	state := quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}
-	if err := state.write(o.FS, dir); err != nil {
+	if err := state.write(opts.FS, dir); err != nil {
 		return err
 	}
-	log, err := openMetadataLog(context.Background(), o, dir)
+	log, err := openMetadataLog(context.Background(), opts, dir)
 	if err != nil {
 		return err
 	}
 
-	if err := alignLogWithSnapshot(o, log, inspection); err != nil {
+	if err := alignLogWithSnapshot(opts, log, inspection); err != nil {
 		return errors.Join(err, log.Close())
 	}
-	voters := encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
+	voters := encodeControlBatch(opts.Clock.Now().UnixMilli(), soleVoterSet(opts, nil).controlRecords()...)
 	for _, batch := range append(batches, voters) {
 		if err := appendSyncedBatch(log, batch, epoch); err != nil {
 			return errors.Join(err, log.Close())

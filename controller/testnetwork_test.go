@@ -210,7 +210,7 @@ func (h *testHost) dialedAt(site string) (addresses []string) {
 // registrationAt returns the registration request of a new broker process on the given host.
 func registrationAt(c *Controller, id int32, host string) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.LogDirs = 4, id, c.o.ClusterID, [][16]byte{{1, byte(id)}}
+	req.Version, req.BrokerID, req.ClusterID, req.LogDirs = 4, id, c.opts.ClusterID, [][16]byte{{1, byte(id)}}
 	copy(req.IncarnationID[:], host)
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: host, Port: 9092}}
 	for _, f := range metadata.SupportedFeatures() {

@@ -75,7 +75,7 @@ type electionTimer struct {
 
 // raftTicks returns the number of raft ticks that correspond to one tick interval. voteLatency is
 // the expected time for another voter to persist its vote.
-func (e *electionTimer) raftTicks(o Options, leader leaderAndEpoch, voteLatency time.Duration) int {
+func (e *electionTimer) raftTicks(opts Options, leader leaderAndEpoch, voteLatency time.Duration) int {
 	if leader.id >= 0 {
 		*e = electionTimer{epoch: leader.epoch}
 		return 1
@@ -85,11 +85,11 @@ func (e *electionTimer) raftTicks(o Options, leader leaderAndEpoch, voteLatency 
 		e.elections++
 	}
 	backoffShift := min(max(e.elections-1, 0), maxElectionBackoffShift)
-	timeout := o.electionTimeout() << backoffShift
+	timeout := opts.electionTimeout() << backoffShift
 	// Allow time for other voters to persist their votes. A vote takes two fsyncs, so cap that time
 	// at two fetch timeouts.
-	timeout += min(voteLatency, 2*o.fetchTimeout())
-	e.remainder += float64(o.fetchTimeout()) / float64(timeout)
+	timeout += min(voteLatency, 2*opts.fetchTimeout())
+	e.remainder += float64(opts.fetchTimeout()) / float64(timeout)
 	ticks := int(e.remainder)
 	e.remainder -= float64(ticks)
 	return ticks

@@ -45,7 +45,7 @@ func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					for _, h := range followers {
 						gotID, gotEpoch := h.controller.Load().Leader()
-						require.Equal(t, []int32{c.o.NodeID, epoch}, []int32{gotID, gotEpoch})
+						require.Equal(t, []int32{c.opts.NodeID, epoch}, []int32{gotID, gotEpoch})
 					}
 				})
 			})
@@ -71,7 +71,7 @@ func TestLeaderIsStableWhileItsOnlyFollowerCatchesUp(t *testing.T) {
 		followers[1].kill()
 		time.Sleep(30 * time.Second)
 		gotID, gotEpoch := c.Leader()
-		require.Equal(t, []int32{c.o.NodeID, epoch}, []int32{gotID, gotEpoch})
+		require.Equal(t, []int32{c.opts.NodeID, epoch}, []int32{gotID, gotEpoch})
 	})
 }
 
@@ -118,12 +118,12 @@ func TestIsolatedLeaderStopsAcknowledgingHeartbeatsAfterFetchTimeout(t *testing.
 		req.BrokerID, req.BrokerEpoch = 10, requireRegistered(t, c, 10, "broker")
 
 		followers[0].isolated.Store(true)
-		time.Sleep(c.o.fetchTimeout() + 3*tickInterval)
+		time.Sleep(c.opts.fetchTimeout() + 3*tickInterval)
 		_, err := c.HandleLocally(t.Context(), req)
 		require.NoError(t, err, "the leader and one follower are a majority")
 
 		followers[1].isolated.Store(true)
-		time.Sleep(c.o.fetchTimeout() + tickInterval)
+		time.Sleep(c.opts.fetchTimeout() + tickInterval)
 		_, err = c.HandleLocally(t.Context(), req)
 		require.ErrorIs(t, err, kerr.NotController)
 	})

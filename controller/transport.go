@@ -28,9 +28,9 @@ const (
 	// peerMsgHandshake carries a JSON peerHandshake in both the request and the response.
 	peerMsgHandshake = 1
 	// peerMsgRaft carries a raftpb.Message used as a container: Responses holds the raft messages,
-	// Index the sender's applied offset and Context its incarnation. Reject is set if a write to the
-	// sender's metadata disk is overdue. The response is empty unless the recipient is wrong or the
-	// sender is unverified or not known yet.
+	// Index the sender's applied offset and Context its incarnation. Reject is set if a write to
+	// the sender's metadata disk is overdue. The response is empty unless the recipient is wrong or
+	// the sender is unverified or not known yet.
 	peerMsgRaft = 2
 
 	peerHeaderSize = 3
@@ -99,7 +99,7 @@ func (o Options) exchangeHandshake(
 // peerTransport sends raft messages to the other controllers over one connection each. A slow peer
 // never blocks the caller.
 type peerTransport struct {
-	o    Options
+	opts Options
 	self uint64 // this node's raft ID
 	// incarnation is this process's random ID, which is sent with every batch of raft messages.
 	incarnation string
@@ -133,11 +133,11 @@ type peer struct {
 }
 
 // newPeerTransport returns a transport without peers.
-func newPeerTransport(o Options, applied func() int64) *peerTransport {
+func newPeerTransport(opts Options, applied func() int64) *peerTransport {
 	ctx, stop := context.WithCancel(context.Background())
 	return &peerTransport{
-		o:       o,
-		self:    raftID(o.NodeID, o.DirectoryID),
+		opts:    opts,
+		self:    raftID(opts.NodeID, opts.DirectoryID),
 		byID:    map[uint64]*peer{},
 		applied: applied,
 		ctx:     ctx,
@@ -146,46 +146,46 @@ func newPeerTransport(o Options, applied func() int64) *peerTransport {
 }
 
 // setPeers replaces the set of peers and reconnects to those whose address changed.
-func (p *peerTransport) setPeers(all voterSet) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for id, remote := range p.byID {
+func (t *peerTransport) setPeers(all voterSet) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, remote := range t.byID {
 		if v := all.byRaftID(id); v == nil || voterAddress(v) != remote.client.Address {
 			remote.stop()
-			delete(p.byID, id)
+			delete(t.byID, id)
 		}
 	}
 
 	for i := range all {
 		id := raftID(all[i].VoterID, all[i].VoterDirectoryID)
-		if id == p.self || p.byID[id] != nil {
+		if id == t.self || t.byID[id] != nil {
 			continue
 		}
 		remote := &peer{id: id, wakeup: make(chan struct{}, 1), client: protocol.Client{
-			ID:      fmt.Sprintf("controller-%d", p.o.NodeID),
+			ID:      fmt.Sprintf("controller-%d", t.opts.NodeID),
 			Address: voterAddress(&all[i]),
-			Dial:    p.o.dialController(),
-			Timeout: p.o.requestTimeout(),
+			Dial:    t.opts.dialController(),
+			Timeout: t.opts.requestTimeout(),
 		}}
-		ctx, stop := context.WithCancel(p.ctx)
+		ctx, stop := context.WithCancel(t.ctx)
 		remote.stop = stop
-		p.byID[id] = remote
-		if p.o.syncRequest == nil {
-			p.senders.Go(func() { p.sendLoop(ctx, remote) })
+		t.byID[id] = remote
+		if t.opts.syncRequest == nil {
+			t.senders.Go(func() { t.sendLoop(ctx, remote) })
 		}
 	}
 }
 
-func (p *peerTransport) get(id uint64) *peer {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.byID[id]
+func (t *peerTransport) get(id uint64) *peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byID[id]
 }
 
 // send queues messages for their recipients without blocking.
-func (p *peerTransport) send(messages []*raftpb.Message) {
+func (t *peerTransport) send(messages []*raftpb.Message) {
 	for _, m := range messages {
-		to := p.get(m.GetTo())
+		to := t.get(m.GetTo())
 		if to == nil {
 			continue // The recipient is this node or was just removed.
 		}
@@ -201,14 +201,14 @@ func (p *peerTransport) send(messages []*raftpb.Message) {
 
 // isReachable reports whether the peer accepted the last request. A peer that sends messages but is
 // unreachable may have changed its address.
-func (p *peerTransport) isReachable(id uint64) bool {
-	to := p.get(id)
+func (t *peerTransport) isReachable(id uint64) bool {
+	to := t.get(id)
 	return to != nil && !to.unreachable.Load()
 }
 
 // ackedSince reports whether the peer has accepted a request sent after the given time.
-func (p *peerTransport) ackedSince(id uint64, since time.Time) bool {
-	to := p.get(id)
+func (t *peerTransport) ackedSince(id uint64, since time.Time) bool {
+	to := t.get(id)
 	if to == nil {
 		return false
 	}
@@ -217,22 +217,23 @@ func (p *peerTransport) ackedSince(id uint64, since time.Time) bool {
 }
 
 // reportAppliedOffset triggers a request that sends this node's applied offset to a peer.
-func (p *peerTransport) reportAppliedOffset(id uint64) {
-	if to := p.get(id); to != nil {
+func (t *peerTransport) reportAppliedOffset(id uint64) {
+	if to := t.get(id); to != nil {
 		to.wake()
 	}
 }
 
-func (to *peer) wake() {
+func (p *peer) wake() {
 	select {
-	case to.wakeup <- struct{}{}:
+	case p.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-// sendLoop sends the queued messages each time the peer is woken, until ctx is canceled. The messages of
-// a failed request are lost; raft retransmits them. It warns once per outage of the peer.
-func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
+// sendLoop sends the queued messages each time the peer is woken, until ctx is canceled. The
+// messages of a failed request are lost; raft retransmits them. It warns once per outage of the
+// peer.
+func (t *peerTransport) sendLoop(ctx context.Context, to *peer) {
 	defer to.client.Close()
 	lastContact := time.Now()
 	warned := false
@@ -243,7 +244,7 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 			return
 		}
 
-		err := p.sendQueuedMessages(ctx, to)
+		err := t.sendQueuedMessages(ctx, to)
 		if err == nil {
 			lastContact = time.Now()
 			warned = false
@@ -251,23 +252,23 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 		}
 		if !warned && time.Since(lastContact) > unreachableWarnDelay && ctx.Err() == nil {
 			warned = true
-			p.o.Logger.Warn("peer controller is unreachable", "address", to.client.Address, "error", err)
+			t.opts.Logger.Warn("peer controller is unreachable", "address", to.client.Address, "error", err)
 		}
-		if !clock.Sleep(ctx, clock.Real(), p.o.retryBackoff()) {
+		if !clock.Sleep(ctx, clock.Real(), t.opts.retryBackoff()) {
 			return
 		}
 	}
 }
 
-// sendQueuedMessages sends one request with the peer's queued messages, and records whether the peer
-// accepted it. A non-empty response is a rejection, but not an error.
-func (p *peerTransport) sendQueuedMessages(ctx context.Context, to *peer) error {
-	content, err := p.encodeQueuedMessages(to)
+// sendQueuedMessages sends one request with the peer's queued messages, and records whether the
+// peer accepted it. A non-empty response is a rejection, but not an error.
+func (t *peerTransport) sendQueuedMessages(ctx context.Context, to *peer) error {
+	content, err := t.encodeQueuedMessages(to)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	resp, err := p.o.sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
+	resp, err := t.opts.sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
 	isRejected := len(resp) > 0
 	accepted := err == nil && !isRejected
 	to.unreachable.Store(!accepted)
@@ -278,46 +279,46 @@ func (p *peerTransport) sendQueuedMessages(ctx context.Context, to *peer) error 
 }
 
 // encodeQueuedMessages drains a peer's send queue and returns the payload of the next request.
-func (p *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
+func (t *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
 	to.mu.Lock()
 	messages := to.queue
 	to.queue = nil
 	to.queuedBytes = 0
 	to.mu.Unlock()
 	return proto.Marshal(&raftpb.Message{
-		From:      new(p.self),
+		From:      new(t.self),
 		To:        new(to.id),
-		Index:     new(uint64(p.applied())),
-		Context:   []byte(p.incarnation),
-		Reject:    new(p.diskOverdue.Load()),
+		Index:     new(uint64(t.applied())),
+		Context:   []byte(t.incarnation),
+		Reject:    new(t.diskOverdue.Load()),
 		Responses: messages,
 	})
 }
 
 // recordDiskOverdue records the state of a peer's metadata disk.
-func (p *peerTransport) recordDiskOverdue(id uint64, overdue bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if from := p.byID[id]; from != nil {
+func (t *peerTransport) recordDiskOverdue(id uint64, overdue bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if from := t.byID[id]; from != nil {
 		from.diskOverdue.Store(overdue)
 	}
 }
 
 // countDisksOverdue returns the number of peers among ids that have reported an overdue write.
-func (p *peerTransport) countDisksOverdue(ids []uint64) (n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *peerTransport) countDisksOverdue(ids []uint64) (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, id := range ids {
-		if other := p.byID[id]; other != nil && other.diskOverdue.Load() {
+		if other := t.byID[id]; other != nil && other.diskOverdue.Load() {
 			n++
 		}
 	}
 	return n
 }
 
-func (p *peerTransport) close() {
-	p.stop()
-	p.senders.Wait()
+func (t *peerTransport) close() {
+	t.stop()
+	t.senders.Wait()
 }
 
 var (
@@ -333,8 +334,8 @@ var (
 const maxRaftElements = 100_000
 
 // countRaftElements counts the messages and entries in an encoded raftpb.Message without decoding
-// them. Malformed input is left for the decoder to reject. depth is 0 for the container; only that may
-// hold other messages, so deeper nesting counts as exceeding maxRaftElements.
+// them. Malformed input is left for the decoder to reject. depth is 0 for the container; only that
+// may hold other messages, so deeper nesting counts as exceeding maxRaftElements.
 func countRaftElements(content []byte, depth int) (count int) {
 	const entries, snapshot, responses = 7, 9, 14 // protobuf field numbers
 	for len(content) > 0 && count <= maxRaftElements {
@@ -364,8 +365,8 @@ func countRaftElements(content []byte, depth int) (count int) {
 	return count
 }
 
-// decodeRaftMessages decodes a peerMsgRaft payload and validates its sender and recipient. If the sender
-// is not in known, it returns errUnknownPeer.
+// decodeRaftMessages decodes a peerMsgRaft payload and validates its sender and recipient. If the
+// sender is not in known, it returns errUnknownPeer.
 func decodeRaftMessages(content []byte, self uint64, known voterSet) (*raftpb.Message, error) {
 	if countRaftElements(content, 0) > maxRaftElements {
 		return nil, fmt.Errorf("decoding raft messages: %w: more than %d messages and entries",

@@ -24,8 +24,9 @@ import (
 //     that excludes it. It could otherwise help a deposed leader to commit.
 //  2. It replicates the log up to that index. Only then does it vote or campaign again.
 
-// voterStateFile exists in the metadata partition's directory until a controller has regained its vote. It
-// holds rejoiningContent in the state voterRejoining. Any other content means voterRecovering, the safe state.
+// voterStateFile exists in the metadata partition's directory until a controller has regained its
+// vote. It holds rejoiningContent in the state voterRejoining. Any other content means
+// voterRecovering, the safe state.
 const (
 	voterStateFile   = "voter-recovering"
 	rejoiningContent = "rejoining\n"
@@ -92,7 +93,7 @@ func (v voterSet) needsRecovery() bool { return len(v) != 2 }
 
 // suspendVote starts recovery, which lasts until this node has caught up with a leader.
 func (r *replica) suspendVote(reason string) error {
-	r.o.Logger.Info("not voting until the metadata log has caught up with the active controller", "reason", reason)
+	r.opts.Logger.Info("not voting until the metadata log has caught up with the active controller", "reason", reason)
 	if r.raftMember != nil {
 		r.readIndex = 0 // This node's own acknowledgment may have confirmed it.
 	}
@@ -191,8 +192,9 @@ const phantomRaftID = 1 << 63
 //
 // It must run after raft steps m, and before raft's output is sent:
 //
-//   - Raft confirms the request with heartbeats. They must carry the commit index from before the reset,
-//     because detectRollback has no other evidence if the peer learned of the leader from an append.
+//   - Raft confirms the request with heartbeats. They must carry the commit index from before the
+//     reset, because detectRollback has no other evidence if the peer learned of the leader from an
+//     append.
 //   - A recovering peer accepts entries only after the response to m, so the leader then probes its
 //     log from a progress that is already reset.
 //
@@ -230,7 +232,8 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 		q.applyConfChange(raftpb.ConfChangeAddLearnerNode, peer)
 		return
 	}
-	// Raft may queue messages for the phantom. The transport drops them, because it has no such peer.
+	// Raft may queue messages for the phantom. The transport drops them, because it has no such
+	// peer.
 	q.applyConfChange(raftpb.ConfChangeAddNode, phantomRaftID)
 	q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
 	q.applyConfChange(raftpb.ConfChangeAddNode, peer)
@@ -250,7 +253,7 @@ func (r *replica) finishCatchUp() error {
 		next = voterRejoining
 	}
 	if r.voter.isRecovering() {
-		r.o.Logger.Info("metadata log caught up; voting is no longer suspended", "offset", r.log.LogEndOffset())
+		r.opts.Logger.Info("metadata log caught up; voting is no longer suspended", "offset", r.log.LogEndOffset())
 	}
 	err := r.voter.store(next)
 	r.caughtUp.Store(err == nil)
@@ -260,13 +263,14 @@ func (r *replica) finishCatchUp() error {
 // hasVoterAddress reports whether the voter with this node's ID has this node's address. If the
 // leader replicates to this process at that address, the voter's former disk is no longer there.
 func (r *replica) hasVoterAddress(members voterSet) bool {
-	voter := members.withStaticAddresses(r.o.Config).byNodeID(r.o.NodeID)
+	voter := members.withStaticAddresses(r.opts.Config).byNodeID(r.opts.NodeID)
 	self := r.localHandshake().Node
 	return voter != nil && voterAddress(voter) == voterAddress(&self)
 }
 
-// wasForcedOut reports whether RecoverQuorum removed this node. Only that removes several voters at once
-// or leaves a gap in the epochs. If a snapshot hides the removal, any gap since this node was a voter counts.
+// wasForcedOut reports whether RecoverQuorum removed this node. Only that removes several voters at
+// once or leaves a gap in the epochs. If a snapshot hides the removal, any gap since this node was
+// a voter counts.
 func (r *replica) wasForcedOut() bool {
 	followsGap := func(epoch int32) bool { return r.voterEpoch > 0 && epoch-r.voterEpoch >= takeoverEpochGap }
 	history := r.store.history

@@ -203,7 +203,7 @@ func (h *testHost) recoverQuorum(
 ) (*RecoveryPlan, error) {
 	o := h.options
 	o.FS, o.Dial = disk, n.newHost("tool", o.NodeID, disk, nil).options.Dial
-	return recoverQuorum(ctx, o, apply)
+	return recoverLockedDir(ctx, o, apply)
 }
 
 func TestWipedMajorityWaitsForRecoverQuorum(t *testing.T) {

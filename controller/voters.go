@@ -167,9 +167,9 @@ func voterEndpoints(v *metadata.KRaftVoter) []metadata.Endpoint {
 
 // soleVoterSet returns a voter set containing only this node. A node without endpoints keeps those
 // from the previous set.
-func soleVoterSet(o Options, previous voterSet) voterSet {
-	self := newVoter(o.NodeID, o.DirectoryID, o.Endpoints)
-	if v := previous.byNodeID(o.NodeID); v != nil && len(self.Endpoints) == 0 {
+func soleVoterSet(opts Options, previous voterSet) voterSet {
+	self := newVoter(opts.NodeID, opts.DirectoryID, opts.Endpoints)
+	if v := previous.byNodeID(opts.NodeID); v != nil && len(self.Endpoints) == 0 {
 		self.Endpoints = v.Endpoints
 	}
 	return voterSet{self}

@@ -14,7 +14,7 @@ import (
 // votersInLog returns the voter set of each VotersRecord in the metadata log.
 func votersInLog(t *testing.T, o Options) (records [][]metadata.KRaftVoter) {
 	t.Helper()
-	inspection, err := inspect(o, logDir)
+	inspection, err := inspectLogDir(o, logDir)
 	require.NoError(t, err)
 	_, _, _, err = scanLog(o.FS, logDir, 0, func(b protocol.Batch) error {
 		if !b.IsControl() {

@@ -23,16 +23,16 @@ func newVoterSetHistory(index uint64, controls []metadata.ControlRecord) voterSe
 	return voterSetHistory{voterSetEntry{index: index}.withRecords(controls)}
 }
 
-func (n voterSetEntry) withRecords(controls []metadata.ControlRecord) voterSetEntry {
+func (e voterSetEntry) withRecords(controls []metadata.ControlRecord) voterSetEntry {
 	for _, c := range controls {
 		switch r := c.(type) {
 		case *metadata.KRaftVersionRecord:
-			n.version = r.KRaftVersion
+			e.version = r.KRaftVersion
 		case *metadata.VotersRecord:
-			n.voters = r.Voters
+			e.voters = r.Voters
 		}
 	}
-	return n
+	return e
 }
 
 func (h voterSetHistory) last() voterSetEntry { return h[len(h)-1] }
@@ -71,9 +71,9 @@ func (h voterSetHistory) compact(index uint64) voterSetHistory {
 }
 
 // controlRecords returns the KRaftVersion and Voters records for this entry.
-func (n voterSetEntry) controlRecords() []metadata.ControlRecord {
+func (e voterSetEntry) controlRecords() []metadata.ControlRecord {
 	return []metadata.ControlRecord{
-		&metadata.KRaftVersionRecord{KRaftVersion: n.version},
-		&metadata.VotersRecord{Voters: n.voters},
+		&metadata.KRaftVersionRecord{KRaftVersion: e.version},
+		&metadata.VotersRecord{Voters: e.voters},
 	}
 }

@@ -14,19 +14,19 @@ func newWatermark(value int64) *watermark {
 }
 
 // advance sets the watermark to value if that is higher.
-func (m *watermark) advance(value int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if value > m.value {
-		m.value = value
-		close(m.advanced)
-		m.advanced = make(chan struct{})
+func (w *watermark) advance(value int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if value > w.value {
+		w.value = value
+		close(w.advanced)
+		w.advanced = make(chan struct{})
 	}
 }
 
 // get returns the watermark and a channel that is closed when it advances.
-func (m *watermark) get() (value int64, advanced <-chan struct{}) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.value, m.advanced
+func (w *watermark) get() (value int64, advanced <-chan struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.value, w.advanced
 }

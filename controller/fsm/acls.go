@@ -61,8 +61,8 @@ func (m *Machine) createACLs(
 	return records, resp
 }
 
-// existingACLs returns the set of current ACLs on the resource names in creations. Their IDs are zeroed,
-// so that equal ACLs have equal keys.
+// existingACLs returns the set of current ACLs on the resource names in creations. Their IDs are
+// zeroed, so that equal ACLs have equal keys.
 func existingACLs(
 	image *metadata.Image, creations []kmsg.CreateACLsRequestCreation,
 ) map[metadata.AccessControlEntryRecord]bool {
@@ -214,8 +214,8 @@ func (m *Machine) deleteACLs(
 	return records, resp
 }
 
-// indexACLsByName returns the ACLs of each resource name in filters. A request may have a thousand filters,
-// which must not each scan all ACLs.
+// indexACLsByName returns the ACLs of each resource name in filters. A request may have a thousand
+// filters, which must not each scan all ACLs.
 func indexACLsByName(
 	image *metadata.Image, filters []kmsg.DeleteACLsRequestFilter,
 ) map[string][]*metadata.AccessControlEntryRecord {

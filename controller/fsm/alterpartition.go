@@ -18,16 +18,17 @@ import (
 //   - The leader epoch and the sender prove that the request comes from the current leader.
 //   - The partition epoch makes the change a compare-and-swap. Every change of the partition
 //     increments it, so a delayed or repeated request cannot undo a removal by the controller.
-//   - Each member must be on an active broker, in the incarnation that the leader saw (KIP-903), and
-//     an added member must be available. The partition epoch does not cover this, because fencing a
-//     broker outside the ISR does not change the partition.
+//   - Each member must be on an active broker, in the incarnation that the leader saw (KIP-903),
+//     and an added member must be available. The partition epoch does not cover this, because
+//     fencing a broker outside the ISR does not change the partition.
 //
 // The order of the checks matters. INELIGIBLE_REPLICA tells the leader that its proposal was not
-// applied, and the leader then stops waiting for the added replica. So the epochs are checked first:
-// the retry of a request that was applied must fail with INVALID_UPDATE_VERSION instead.
+// applied, and the leader then stops waiting for the added replica. So the epochs are checked
+// first: the retry of a request that was applied must fail with INVALID_UPDATE_VERSION instead.
 //
 // An accepted ISR goes through partitionChange like any other change. One record thus also updates
-// the ELR, completes a reassignment that waited for the added replica, and moves leadership if needed.
+// the ELR, completes a reassignment that waited for the added replica, and moves leadership if
+// needed.
 
 // alterPartition handles the ISR changes that partition leaders propose (KIP-497). The response has
 // each partition's new state or an error code.
@@ -58,8 +59,9 @@ func (m *Machine) alterPartition(
 	return records, resp
 }
 
-// alterOnePartition handles one entry of an AlterPartition request, which either raises the leader epoch
-// (ADR 0046) or changes the ISR. record is nil if nothing changes. It may accompany an error; see alterISR.
+// alterOnePartition handles one entry of an AlterPartition request, which either raises the leader
+// epoch (ADR 0046) or changes the ISR. record is nil if nothing changes. It may accompany an error;
+// see alterISR.
 func alterOnePartition(
 	v View, t *metadata.Topic, p *kmsg.AlterPartitionRequestTopicPartition, req *kmsg.AlterPartitionRequest,
 ) (record metadata.Record, result kmsg.AlterPartitionResponseTopicPartition) {
@@ -189,7 +191,8 @@ func validateISRChange(
 	return nil
 }
 
-// isWellFormedISR reports whether newISR consists of distinct replicas of p and includes its leader.
+// isWellFormedISR reports whether newISR consists of distinct replicas of p and includes its
+// leader.
 func isWellFormedISR(p *metadata.Partition, newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 	hasLeader := false
 	for _, member := range newISR {

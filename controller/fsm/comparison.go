@@ -12,18 +12,19 @@ import (
 // confirmation, no replica is provably complete. The controller then compares the logs of the
 // replicas before any of them truncates (ADR 0031):
 //
-//  1. It empties the ISR and ELR and makes the leader the last known leader. The partition now needs unclean
-//     recovery, so every replica reports its log, and no log can shrink.
-//  2. recoverLeader elects the longest log that extends the leader's. As after a power loss, it waits for every
-//     replica that may have a log. If the topic or an operator asks for an unclean election, it waits only for
-//     the running brokers, and at most for comparisonTimeout.
+//  1. It empties the ISR and ELR and makes the leader the last known leader. The partition now
+//     needs unclean recovery, so every replica reports its log, and no log can shrink.
+//  2. recoverLeader elects the longest log that extends the leader's. As after a power loss, it
+//     waits for every replica that may have a log. If the topic or an operator asks for an unclean
+//     election, it waits only for the running brokers, and at most for comparisonTimeout.
 //
-// An unclean election in a partition without a leader takes the same steps. The replica that Apache Kafka would
-// elect then takes the place of the leader.
+// An unclean election in a partition without a leader takes the same steps. The replica that Apache
+// Kafka would elect then takes the place of the leader.
 //
-// For an unclean election, step 1 also makes the partition LeaderRecovering, by which a new active controller
-// recognizes the request. The only other way into that state is an unclean shutdown of an uncleanly elected
-// leader that has not recovered yet. No other replica has been in sync with it, so the shorter wait suits it too.
+// For an unclean election, step 1 also makes the partition LeaderRecovering, by which a new active
+// controller recognizes the request. The only other way into that state is an unclean shutdown of
+// an uncleanly elected leader that has not recovered yet. No other replica has been in sync with
+// it, so the shorter wait suits it too.
 
 // comparisonTimeout limits the wait for a running broker that does not report its log.
 const comparisonTimeout = 10 * time.Second
@@ -32,11 +33,13 @@ const comparisonTimeout = 10 * time.Second
 type logComparison struct {
 	leaderEpoch int32 // The epoch in which the partition has no leader.
 	deadline    time.Time
-	// isResumed is true if a previous controller began it. A fenced broker may then run without a session.
+	// isResumed is true if a previous controller began it. A fenced broker may then run without a
+	// session.
 	isResumed bool
 }
 
-// resumeComparisons gives each unclean election in image that awaits a comparison a full comparisonTimeout.
+// resumeComparisons gives each unclean election in image that awaits a comparison a full
+// comparisonTimeout.
 func (h *HeartbeatManager) resumeComparisons(image *metadata.Image, now time.Time) {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
@@ -49,8 +52,8 @@ func (h *HeartbeatManager) resumeComparisons(image *metadata.Image, now time.Tim
 	}
 }
 
-// leaderAwaitsPeer reports whether a partition's leader does not serve, because its log may be incomplete.
-// To an operator, such a partition has no leader.
+// leaderAwaitsPeer reports whether a partition's leader does not serve, because its log may be
+// incomplete. To an operator, such a partition has no leader.
 func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
 	p := &t.Partitions[partition]
 	if p.LeaderRecoveryState == LeaderRecovering && len(p.ELR) == 0 {
@@ -60,9 +63,10 @@ func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
 	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1
 }
 
-// dropsAwaitedReplica reports whether the change removes a replica from the ELR whose fetch the leader may be
-// waiting for. The leader epoch must then end. Otherwise a leader that has not applied the change yet would accept
-// the fetch of that replica's shortened or replaced log as a confirmation.
+// dropsAwaitedReplica reports whether the change removes a replica from the ELR whose fetch the
+// leader may be waiting for. The leader epoch must then end. Otherwise a leader that has not
+// applied the change yet would accept the fetch of that replica's shortened or replaced log as a
+// confirmation.
 func (c *partitionChange) dropsAwaitedReplica(old *metadata.Partition) bool {
 	if c.evidence == nil || len(old.ISR) != 1 || !slices.Equal(old.ISR, c.target.ISR) {
 		return false
@@ -70,9 +74,9 @@ func (c *partitionChange) dropsAwaitedReplica(old *metadata.Partition) bool {
 	return slices.ContainsFunc(c.uncleanShutdown, func(id int32) bool { return slices.Contains(old.ELR, id) })
 }
 
-// unneededPeers returns the stopped ELR members that must leave the ELR with a leader that has yielded to a running
-// one. Two logs have then been compared, and the successor would otherwise wait for a third. An ELR that is no
-// larger than Apache Kafka's is left as it is.
+// unneededPeers returns the stopped ELR members that must leave the ELR with a leader that has
+// yielded to a running one. Two logs have then been compared, and the successor would otherwise
+// wait for a third. An ELR that is no larger than Apache Kafka's is left as it is.
 func (c *partitionChange) unneededPeers() []int32 {
 	p := &c.topic.Partitions[c.partition]
 	hasYielded := len(p.ISR) == 1 && len(c.target.ISR) == 0
@@ -86,8 +90,9 @@ func (c *partitionChange) unneededPeers() []int32 {
 	return slices.DeleteFunc(slices.Clone(p.ELR), c.isRunning)
 }
 
-// carryOverWait keeps the report of a waiting leader valid in leaderEpoch, which it is about to lead as well.
-// The wait continues there, and an operator must be able to end it before the leader reports again.
+// carryOverWait keeps the report of a waiting leader valid in leaderEpoch, which it is about to
+// lead as well. The wait continues there, and an operator must be able to end it before the leader
+// reports again.
 func (e *evidence) carryOverWait(t *metadata.Topic, partition, leaderEpoch int32) {
 	if e.leaderAwaitsPeer(t, partition) {
 		logs := e.report(t.Partitions[partition].Leader).logs
@@ -98,8 +103,8 @@ func (e *evidence) carryOverWait(t *metadata.Topic, partition, leaderEpoch int32
 	}
 }
 
-// mustCompareLogs reports whether a leader waits although no replica can confirm its log, or although its
-// topic prefers availability.
+// mustCompareLogs reports whether a leader waits although no replica can confirm its log, or
+// although its topic prefers availability.
 func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) bool {
 	if !e.leaderAwaitsPeer(t, partition) {
 		return false
@@ -107,16 +112,17 @@ func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) b
 	return len(t.Partitions[partition].ELR) == 0 || uncleanElectionEnabled(v, t.Name)
 }
 
-// isLastUnconfirmedReplica reports whether broker id is a waiting leader whose ELR is empty. If it stops, it must not
-// enter the ELR: a restart ends its wait, and it would be elected and serve without a comparison.
+// isLastUnconfirmedReplica reports whether broker id is a waiting leader whose ELR is empty. If it
+// stops, it must not enter the ELR: a restart ends its wait, and it would be elected and serve
+// without a comparison.
 func (e *evidence) isLastUnconfirmedReplica(t *metadata.Topic, partition, id int32) bool {
 	p := &t.Partitions[partition]
 	return p.Leader == id && len(p.ELR) == 0 && e.leaderAwaitsPeer(t, partition)
 }
 
-// startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is true.
-// Normally that is step 1 above. Without the ELR feature, or in an unclean election without another
-// running replica, nothing is compared and the leader is elected uncleanly.
+// startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is
+// true. Normally that is step 1 above. Without the ELR feature, or in an unclean election without
+// another running replica, nothing is compared and the leader is elected uncleanly.
 func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 	p := &c.topic.Partitions[c.partition]
 	isUnclean := c.election == electUnclean
@@ -142,8 +148,9 @@ func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 	return r
 }
 
-// deferUncleanElection replaces an unclean election that has ignored the logs with a comparison, if another
-// replica runs and all running replicas can report. It reports whether it did. The leader epoch must then end.
+// deferUncleanElection replaces an unclean election that has ignored the logs with a comparison, if
+// another replica runs and all running replicas can report. It reports whether it did. The leader
+// epoch must then end.
 func (c *partitionChange) deferUncleanElection(old *metadata.Partition) bool {
 	if c.evidence == nil || !c.elrEnabled {
 		return false
@@ -197,8 +204,9 @@ func (e *evidence) comparison(t *metadata.Topic, partition int32) (comparison lo
 	return comparison, found && comparison.leaderEpoch == t.Partitions[partition].LeaderEpoch
 }
 
-// isRunning reports whether a replica's broker is active after this change, whatever the state of its directory,
-// or is fenced but has a session. The registration that empties the ELR precedes the unfencing of its broker.
+// isRunning reports whether a replica's broker is active after this change, whatever the state of
+// its directory, or is fenced but has a session. The registration that empties the ELR precedes the
+// unfencing of its broker.
 func (c *partitionChange) isRunning(id int32) bool {
 	image := c.evidence.image
 	if b := image.Broker(id); b != nil && b.Fenced && c.evidence.heartbeats.isAlive(b, c.evidence.now) {
@@ -216,8 +224,8 @@ func (h *HeartbeatManager) isAlive(b *metadata.Broker, now time.Time) bool {
 	return h.hasValidSession(b.ID, b.Epoch, now) && !h.brokers[b.ID].exited
 }
 
-// delaysComparison reports whether a running replica has yet to report its log, to be unfenced, or to revert the
-// directory assignment with which it resigned or reported that log as lost.
+// delaysComparison reports whether a running replica has yet to report its log, to be unfenced, or
+// to revert the directory assignment with which it resigned or reported that log as lost.
 func (c *partitionChange) delaysComparison(id int32) bool {
 	if !c.isRunning(id) {
 		return false

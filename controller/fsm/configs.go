@@ -167,8 +167,8 @@ func configScope(resourceType int8) config.Scope {
 }
 
 // alterResourceConfigs validates a resource's complete new config set and returns the records that
-// apply it. It reserves memory only after the checks, so their order matters. Touched broker configs
-// are written even if unchanged, which makes the broker reload its keystores. A change of
+// apply it. It reserves memory only after the checks, so their order matters. Touched broker
+// configs are written even if unchanged, which makes the broker reload its keystores. A change of
 // min.insync.replicas clears the affected ELRs; see preserveELR.
 func alterResourceConfigs(
 	v View, resource metadata.Resource, next map[string]string, touched []string,
@@ -336,8 +336,8 @@ func checkResourceExists(v View, r metadata.Resource) *apiError {
 	return nil
 }
 
-// isKnownNode reports whether id is a registered broker or a voter (KIP-919). With kraft.version 0 the
-// image has no voters, and the active controller is the only one.
+// isKnownNode reports whether id is a registered broker or a voter (KIP-919). With kraft.version 0
+// the image has no voters, and the active controller is the only one.
 func isKnownNode(v View, id int32) bool {
 	return v.Image.Broker(id) != nil ||
 		metadata.VoterSet(v.Image.Voters).ByNodeID(id) != nil ||

@@ -34,8 +34,8 @@ func (m *Machine) createPartitions(
 	return records, resp
 }
 
-// addPartitions returns the records that grow one topic to t.Count partitions. limit is the number of
-// partitions that the request may still add.
+// addPartitions returns the records that grow one topic to t.Count partitions. limit is the number
+// of partitions that the request may still add.
 func (m *Machine) addPartitions(
 	v View, t *kmsg.CreatePartitionsRequestTopic, limit int,
 ) ([]metadata.Record, *apiError) {

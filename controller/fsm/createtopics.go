@@ -72,8 +72,9 @@ func checkPartitionLimit(v View, topics []kmsg.CreateTopicsRequestTopic) *apiErr
 	return nil
 }
 
-// createTopic validates one topic, places its replicas, and charges the memory limit and the mutation
-// quota. On success it fills in result and returns the topic's, configs' and partitions' records.
+// createTopic validates one topic, places its replicas, and charges the memory limit and the
+// mutation quota. On success it fills in result and returns the topic's, configs' and partitions'
+// records.
 func (m *Machine) createTopic(
 	v View, t *kmsg.CreateTopicsRequestTopic, result *kmsg.CreateTopicsResponseTopic, describer *topicConfigDescriber,
 ) ([]metadata.Record, *apiError) {
@@ -261,8 +262,8 @@ func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas in
 	return assignments, nil
 }
 
-// parseManualAssignment returns the requested replicas, indexed by partition. The partitions must be
-// numbered from 0 without gaps and have the same replication factor.
+// parseManualAssignment returns the requested replicas, indexed by partition. The partitions must
+// be numbered from 0 without gaps and have the same replication factor.
 func parseManualAssignment(
 	image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment,
 ) ([][]int32, *apiError) {

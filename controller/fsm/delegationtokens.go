@@ -145,7 +145,8 @@ func (*Machine) expireDelegationToken(
 	return setTokenExpiry(token, addMillis(v.WallTime.UnixMilli(), req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
 }
 
-// addMillis returns a Unix timestamp plus a period, both non-negative, or math.MaxInt64 if the sum overflows.
+// addMillis returns a Unix timestamp plus a period, both non-negative, or math.MaxInt64 if the sum
+// overflows.
 func addMillis(timestamp, period int64) int64 {
 	return timestamp + min(period, math.MaxInt64-timestamp)
 }

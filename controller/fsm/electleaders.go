@@ -61,9 +61,9 @@ func allPartitions(t *metadata.Topic) []int32 {
 	return all
 }
 
-// electLeader runs one requested election. t is nil if the topic is unknown. A preferred election is
-// needed unless the first replica leads. An unclean election is needed if there is no leader, or if the
-// leader does not serve because it awaits a peer; it then starts a comparison of the logs.
+// electLeader runs one requested election. t is nil if the topic is unknown. A preferred election
+// is needed unless the first replica leads. An unclean election is needed if there is no leader, or
+// if the leader does not serve because it awaits a peer; it then starts a comparison of the logs.
 func electLeader(
 	v View, name string, t *metadata.Topic, partition int32, unclean bool,
 ) (*metadata.PartitionChangeRecord, *apiError) {
@@ -130,8 +130,8 @@ func BalanceLeaders(v View) []metadata.Record {
 // ElectOfflineLeaders is like [BalanceLeaders], but changes only partitions that have no leader.
 func ElectOfflineLeaders(v View) []metadata.Record { return electPeriodically(v, false) }
 
-// electPeriodically returns up to maxElectionsPerBalance leader changes: for partitions without a leader
-// and, if preferred is true, for partitions that their first replica does not lead.
+// electPeriodically returns up to maxElectionsPerBalance leader changes: for partitions without a
+// leader and, if preferred is true, for partitions that their first replica does not lead.
 func electPeriodically(v View, preferred bool) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {

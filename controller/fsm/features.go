@@ -146,7 +146,8 @@ func unsupportedFeatureReason(
 
 // downgradeChangesRecordFormat reports whether any metadata.version in (to, from] changed the
 // metadata record format. Changes below MinWriteLevel need no entry: no controller starts at those
-// levels, so from is never one of them, and the entry for MinWriteLevel rejects every downgrade to them.
+// levels, so from is never one of them, and the entry for MinWriteLevel rejects every downgrade to
+// them.
 func downgradeChangesRecordFormat(to, from int16) bool {
 	changes := []int16{metadata.MinWriteLevel, 23, 30, 32, 33}
 	return slices.ContainsFunc(changes, func(level int16) bool { return to < level && level <= from })

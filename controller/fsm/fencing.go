@@ -10,15 +10,16 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// brokerHeartbeat handles BrokerHeartbeat. It renews the session, records changes of the log directories
-// and the replica report, and then moves the broker through these states:
+// brokerHeartbeat handles BrokerHeartbeat. It renews the session, records changes of the log
+// directories and the replica report, and then moves the broker through these states:
 //
-//   - A fenced broker is unfenced once it has replayed its registration, unless it must stay fenced.
+//   - A fenced broker is unfenced once it has replayed its registration, unless it must stay
+//     fenced.
 //   - An active broker is fenced if mustFence says so.
-//   - An active broker that asks to shut down and leads partitions enters controlled shutdown, which
-//     moves them. It may stop once it leads none and the other brokers have that change.
-//   - A broker that asks to shut down may stop immediately if it is fenced, is being fenced, or leads
-//     nothing.
+//   - An active broker that asks to shut down and leads partitions enters controlled shutdown,
+//     which moves them. It may stop once it leads none and the other brokers have that change.
+//   - A broker that asks to shut down may stop immediately if it is fenced, is being fenced, or
+//     leads nothing.
 //
 // If an active broker's state does not change, its report may trigger elections.
 func (m *Machine) brokerHeartbeat(
@@ -185,7 +186,8 @@ func leadsAnyPartition(image *metadata.Image, id int32) bool {
 	return anyPartition(image, func(_ string, p metadata.Partition) bool { return p.Leader == id })
 }
 
-// HasProvisionalELR reports whether a leader other than except cannot commit until its ELR is cleared (ADR 0055).
+// HasProvisionalELR reports whether a leader other than except cannot commit until its ELR is
+// cleared (ADR 0055).
 func HasProvisionalELR(image *metadata.Image, except int32) bool {
 	return anyPartition(image, func(topic string, p metadata.Partition) bool {
 		hasOtherLeader := p.Leader != metadata.NoLeader && p.Leader != except

@@ -132,7 +132,8 @@ func (h *HeartbeatManager) blocksRegistration(old, next *metadata.Broker, previo
 	if session == nil || session.epoch != old.Epoch {
 		return false
 	}
-	// An expired session counts until the broker is fenced, because the controller may have stalled.
+	// An expired session counts until the broker is fenced, because the controller may have
+	// stalled.
 	if old.Fenced && !h.hasValidSession(old.ID, old.Epoch, now) {
 		return false
 	}

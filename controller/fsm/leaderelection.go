@@ -28,35 +28,37 @@ const (
 // KIP-966) and leader. All leader elections go through it.
 //
 // Followers truncate their logs to match a new leader, so a leader that lacks a committed record
-// erases it everywhere. The controller does not know the replicas' logs. It relies on these invariants:
+// erases it everywhere. The controller does not know the replicas' logs. It relies on these
+// invariants:
 //
 //   - Every ISR member has all committed records. The leader advances the high watermark only when
 //     the whole ISR has the records, and proposes a new member only when it has caught up.
-//   - Every ELR member has all committed records. A replica enters the ELR only from the ISR, and only if
-//     the high watermark then stops: because the ISR is below min.insync.replicas (Partition.EffectiveMinISR),
-//     or because the leader first has the ELR cleared (ADR 0055). Any AlterPartition with that many members does.
+//   - Every ELR member has all committed records. A replica enters the ELR only from the ISR, and
+//     only if the high watermark then stops: because the ISR is below min.insync.replicas
+//     (Partition.EffectiveMinISR), or because the leader first has the ELR cleared (ADR 0055). Any
+//     AlterPartition with that many members does.
 //   - A broker that may have lost unflushed records leaves both sets when it registers again.
-//   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds the
-//     last leader, unless revokeLastKnownLeader has found that broker's log to be lost.
+//   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds
+//     the last leader, unless revokeLastKnownLeader has found that broker's log to be lost.
 //
 // chooseLeader tries the available replicas in order of decreasing safety:
 //
 //  1. An ISR member.
 //  2. An ELR member, if the ISR is empty. It is out of sync, so it may lack records above the high
 //     watermark that the ISR has, such as those acknowledged with acks=1.
-//  3. The last known leader, if the ISR and ELR are both empty. No replica is then certain to have the
-//     committed records, and that replica had the most recent log. This election is unclean but does
-//     not need unclean.leader.election.enable, as in Kafka. If the brokers report the ends of their
-//     logs, recoverLeader elects the longest log instead.
-//  4. Any replica, if the topic or the operator allows an unclean election. If several replicas run,
-//     deferUncleanElection has their logs compared first.
+//  3. The last known leader, if the ISR and ELR are both empty. No replica is then certain to have
+//     the committed records, and that replica had the most recent log. This election is unclean but
+//     does not need unclean.leader.election.enable, as in Kafka. If the brokers report the ends of
+//     their logs, recoverLeader elects the longest log instead.
+//  4. Any replica, if the topic or the operator allows an unclean election. If several replicas
+//     run, deferUncleanElection has their logs compared first.
 //
-// Within 1 and 2 every candidate is safe, so other goals decide. A healthy replica precedes a degraded
-// one. Then a preferred election takes the first replica; otherwise the current leader stays, which
-// spares clients a leader change; otherwise replica order decides.
+// Within 1 and 2 every candidate is safe, so other goals decide. A healthy replica precedes a
+// degraded one. Then a preferred election takes the first replica; otherwise the current leader
+// stays, which spares clients a leader change; otherwise replica order decides.
 //
-// An unclean leader's log redefines what is committed, so it becomes the only ISR member, the ELR is
-// cleared, and the partition is LeaderRecovering.
+// An unclean leader's log redefines what is committed, so it becomes the only ISR member, the ELR
+// is cleared, and the partition is LeaderRecovering.
 //
 // Without the ELR feature, no new ELR or last known leader is recorded. The ISR never becomes empty
 // instead: its last members stay in it while they are unavailable, and lead again when they return.
@@ -69,10 +71,12 @@ type partitionChange struct {
 	// isAvailable reports whether a replica's broker is active and its log directory is online.
 	isAvailable func(id int32) bool
 	election    electionType
-	// uncleanShutdown lists brokers that must leave the ELR, normally because they may have lost records.
+	// uncleanShutdown lists brokers that must leave the ELR, normally because they may have lost
+	// records.
 	uncleanShutdown []int32
-	// provisionalELR lists the replicas that may be in the ELR even if the ISR is large enough. The remaining
-	// ISR members may have stopped as well, and only a request from the leader shows that they have not.
+	// provisionalELR lists the replicas that may be in the ELR even if the ISR is large enough. The
+	// remaining ISR members may have stopped as well, and only a request from the leader shows that
+	// they have not.
 	provisionalELR []int32
 	evidence       *evidence
 
@@ -129,8 +133,9 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	return c.diff(old, isDeferred)
 }
 
-// diff returns the record that turns old into the target, or nil if there is no change. A record that
-// names a leader starts a new leader epoch, even if the leader is the same. endsEpoch forces that.
+// diff returns the record that turns old into the target, or nil if there is no change. A record
+// that names a leader starts a new leader epoch, even if the leader is the same. endsEpoch forces
+// that.
 func (c *partitionChange) diff(old *metadata.Partition, endsEpoch bool) *metadata.PartitionChangeRecord {
 	r := &metadata.PartitionChangeRecord{TopicID: c.topic.ID, PartitionID: c.partition}
 	changed := false
@@ -214,14 +219,16 @@ func replicaDirectories(p metadata.Partition, replicas []int32) []metadata.UUID 
 	return dirs
 }
 
-// updateELR moves replicas that leave the ISR into the ELR if the high watermark cannot advance without them,
-// so that they still have all committed records. There are three cases:
+// updateELR moves replicas that leave the ISR into the ELR if the high watermark cannot advance
+// without them, so that they still have all committed records. There are three cases:
 //
 //   - The feature is disabled: a remaining ELR is cleared, unless the ISR was empty.
 //   - The new ISR is below min.insync.replicas: all former ISR and ELR members are candidates.
-//   - Otherwise only provisionalELR members are, and only if the leader has the ELR cleared before it commits.
+//   - Otherwise only provisionalELR members are, and only if the leader has the ELR cleared before
+//     it commits.
 //
-// A candidate becomes eligible if it is still a replica, is outside the ISR, and has not lost records.
+// A candidate becomes eligible if it is still a replica, is outside the ISR, and has not lost
+// records.
 func (c *partitionChange) updateELR(old *metadata.Partition) {
 	if !c.elrEnabled {
 		if len(old.ISR) > 0 {
@@ -250,8 +257,9 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 	c.target.ELR = eligible
 }
 
-// leaderClearsELR reports whether each possible leader in the target ISR commits nothing until it has had the ELR
-// cleared. During a reassignment, an ELR would instead make it reject writes (Partition.ExemptReplicas).
+// leaderClearsELR reports whether each possible leader in the target ISR commits nothing until it
+// has had the ELR cleared. During a reassignment, an ELR would instead make it reject writes
+// (Partition.ExemptReplicas).
 func (c *partitionChange) leaderClearsELR() bool {
 	ignoresELR := func(id int32) bool { return !c.evidence.image.Broker(id).ClearsELR() }
 	return c.evidence != nil && len(c.target.Adding) == 0 && !slices.ContainsFunc(c.target.ISR, ignoresELR)
@@ -272,7 +280,8 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 	case !slices.Contains(c.target.ISR, leader): // the leader was elected from the ELR
 		c.target.ISR = []int32{leader}
 		c.target.ELR = slices.DeleteFunc(slices.Clone(c.target.ELR), func(id int32) bool { return id == leader })
-		// The previous leader no longer has the most recent log, so it must not win a later election.
+		// The previous leader no longer has the most recent log, so it must not win a later
+		// election.
 		c.target.LastKnownELR = nil
 		if !c.keepsELRAfterElection() {
 			c.target.ELR = nil
@@ -280,8 +289,8 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 	}
 }
 
-// keepsELRAfterElection reports whether the other ELR members stay eligible after one of them has become
-// the only ISR member. They do only while the high watermark cannot advance.
+// keepsELRAfterElection reports whether the other ELR members stay eligible after one of them has
+// become the only ISR member. They do only while the high watermark cannot advance.
 func (c *partitionChange) keepsELRAfterElection() bool {
 	if !c.elrEnabled {
 		return false
@@ -292,12 +301,13 @@ func (c *partitionChange) keepsELRAfterElection() bool {
 	if !c.leaderClearsELR() {
 		return false
 	}
-	// A killed leader waits for one of them. If it may commit alone, it must not depend on one stopped broker.
+	// A killed leader waits for one of them. If it may commit alone, it must not depend on one
+	// stopped broker.
 	return len(c.target.ELR) > 1 || slices.ContainsFunc(c.target.ELR, c.isRunning)
 }
 
-// safeReplicas returns the replicas from which a clean election chooses: the ISR, or the ELR if the ISR
-// is empty.
+// safeReplicas returns the replicas from which a clean election chooses: the ISR, or the ELR if the
+// ISR is empty.
 func (c *partitionChange) safeReplicas() []int32 {
 	if len(c.target.ISR) > 0 {
 		return c.target.ISR
@@ -309,8 +319,8 @@ func (c *partitionChange) safeReplicas() []int32 {
 // with AlterPartition once it has recovered (KIP-704).
 const LeaderRecovering int8 = 1
 
-// chooseLeader returns the new leader, or NoLeader, by the four steps in the comment on partitionChange.
-// It sets c.uncleanLeader if the new leader may lack committed records.
+// chooseLeader returns the new leader, or NoLeader, by the four steps in the comment on
+// partitionChange. It sets c.uncleanLeader if the new leader may lack committed records.
 func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 	complete := func(id int32) bool { return c.isAvailable(id) && slices.Contains(c.safeReplicas(), id) }
 	// A degraded replica leads only if no healthy replica can.

@@ -47,11 +47,11 @@ func (m *Machine) assignReplicasToDirs(
 // assignDirectory records the directory of b's replica of one partition. Three sentinel directories
 // report a fault instead:
 //
-//   - ResignedDirectory takes the replica out of the ISR. If the partition cannot spare it, it becomes
-//     degraded instead.
+//   - ResignedDirectory takes the replica out of the ISR. If the partition cannot spare it, it
+//     becomes degraded instead.
 //   - DegradedDirectory takes it out only if the partition can spare it.
-//   - LostDirectory, like any offline directory, always takes it out. It also leaves the ELR if another
-//     replica has the records.
+//   - LostDirectory, like any offline directory, always takes it out. It also leaves the ELR if
+//     another replica has the records.
 func assignDirectory(
 	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32,
 ) (*metadata.PartitionChangeRecord, *kerr.Error) {
@@ -118,15 +118,16 @@ func withoutOfflineDirs(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *m
 }
 
 // logDirChangeRecords returns the records for the offline and cordoned log directories in a
-// heartbeat. updated is the result of withoutOfflineDirs. Replicas in a failed directory lose leadership
-// and leave the ISR.
+// heartbeat. updated is the result of withoutOfflineDirs. Replicas in a failed directory lose
+// leadership and leave the ISR.
 func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) []metadata.Record {
 	change := metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	changed := updated != b
 	if changed {
 		change.LogDirs = updated.Directories
 	}
-	// An older record version omits the field, so only this controller's image would have the cordon.
+	// An older record version omits the field, so only this controller's image would have the
+	// cordon.
 	if req.CordonedLogDirs != nil && v.Image.SupportsCordonedDirs() {
 		cordoned := make([]metadata.UUID, len(req.CordonedLogDirs))
 		for i, d := range req.CordonedLogDirs {

@@ -10,8 +10,9 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// raiseLeaderEpoch handles an AlterPartition entry whose tags have privatetag.LostLeaderEpoch. Any replica
-// may send one (ADR 0046). It returns FENCED_LEADER_EPOCH if another replica has already had the epoch raised.
+// raiseLeaderEpoch handles an AlterPartition entry whose tags have privatetag.LostLeaderEpoch. Any
+// replica may send one (ADR 0046). It returns FENCED_LEADER_EPOCH if another replica has already
+// had the epoch raised.
 func raiseLeaderEpoch(
 	t *metadata.Topic, partition, broker int32, tags *kmsg.Tags,
 ) (*metadata.PartitionRecord, *kerr.Error) {

@@ -62,8 +62,9 @@ func mirrorConfigs(r metadata.Resource, configs map[string]string) map[string]st
 	return selected
 }
 
-// retainMirrorConfigs adds a resource's mirror configs to next, the configs of a legacy AlterConfigs
-// request. Its sender cannot see them in DescribeConfigs and would otherwise delete them.
+// retainMirrorConfigs adds a resource's mirror configs to next, the configs of a legacy
+// AlterConfigs request. Its sender cannot see them in DescribeConfigs and would otherwise delete
+// them.
 func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string) *apiError {
 	current := mirrorConfigs(r, image.Configs(r))
 	for _, name := range slices.Sorted(maps.Keys(mirrorConfigs(r, next))) {
@@ -79,8 +80,8 @@ func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[st
 	return nil
 }
 
-// alterMirrorConfigs validates the changes to the mirror configs of an existing resource. It returns
-// the records that must be in the same batch as the ConfigRecords.
+// alterMirrorConfigs validates the changes to the mirror configs of an existing resource. It
+// returns the records that must be in the same batch as the ConfigRecords.
 func alterMirrorConfigs(
 	image *metadata.Image, r metadata.Resource, next map[string]string, touched []string,
 ) ([]metadata.Record, *apiError) {
@@ -103,13 +104,14 @@ func alterMirrorConfigs(
 	return nil, nil
 }
 
-// validateMirrors validates the mirror definitions and secrets that differ between current and next.
-// touched lists the keys in the request. Every value must parse, and a secret needs a definition. A
-// definition must also pass one check:
+// validateMirrors validates the mirror definitions and secrets that differ between current and
+// next. touched lists the keys in the request. Every value must parse, and a secret needs a
+// definition. A definition must also pass one check:
 //
 //   - If it is deleted, no topic may still be a copy of that mirror.
 //   - If it is new, all brokers must support mirroring.
-//   - If it changes while the request leaves a stored secret untouched, its address must stay the same.
+//   - If it changes while the request leaves a stored secret untouched, its address must stay the
+//     same.
 func validateMirrors(image *metadata.Image, current, next map[string]string, touched []string) *apiError {
 	for _, record := range diffConfigs(metadata.Resource{}, current, next) {
 		change := record.(*metadata.ConfigRecord)
@@ -197,7 +199,8 @@ func changeMirrorState(
 		return nil, apiErr
 	}
 
-	// Any valid state may replace a state that cannot be parsed; there is no other way to repair it.
+	// Any valid state may replace a state that cannot be parsed; there is no other way to repair
+	// it.
 	from, err := mirrorspec.ParseTopic(current)
 	if err == nil {
 		if from.Equal(to) {
@@ -230,7 +233,8 @@ func validateNewMirrorState(image *metadata.Image, topic string, configs map[str
 	return checkMirrorPrerequisites(image, mirrorspec.Topic{}, t)
 }
 
-// validateRestoredPartitions checks that a new topic's restore, if any, has offsets for exactly its partitions.
+// validateRestoredPartitions checks that a new topic's restore, if any, has offsets for exactly its
+// partitions.
 func validateRestoredPartitions(topic string, configs map[string]string, partitions int) *apiError {
 	if t, _ := mirrorspec.ParseTopic(configs); t.Restore != nil && len(t.Restore.Ends) != partitions {
 		return protocol.NewAPIError(kerr.InvalidConfig, "The restore of topic %s has offsets for %d of %d partitions.",
@@ -239,7 +243,8 @@ func validateRestoredPartitions(topic string, configs map[string]string, partiti
 	return nil
 }
 
-// initialLeaderEpoch returns the leader epoch of the partitions of a new topic with the given valid configs.
+// initialLeaderEpoch returns the leader epoch of the partitions of a new topic with the given valid
+// configs.
 func initialLeaderEpoch(configs map[string]string) int32 {
 	if t, _ := mirrorspec.ParseTopic(configs); t.Restore != nil {
 		return t.Restore.InitialLeaderEpoch
@@ -288,8 +293,8 @@ func supportsMirroring(b *metadata.Broker) bool {
 }
 
 // checkBrokersSupportMirroring returns POLICY_VIOLATION if a registered broker would ignore mirror
-// states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be unfenced
-// without registering again.
+// states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be
+// unfenced without registering again.
 func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 	var unsupported []int32
 	for b := range image.Brokers() {

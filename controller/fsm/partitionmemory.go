@@ -17,8 +17,8 @@ const (
 	localReplicaBytes      = 7 << 10
 )
 
-// Estimated memory in bytes of the configs of one resource, and of an ACL, quota, user or token, without
-// their strings.
+// Estimated memory in bytes of the configs of one resource, and of an ACL, quota, user or token,
+// without their strings.
 const (
 	configResourceBytes = 800
 	configBytes         = 64
@@ -32,8 +32,9 @@ const (
 type PartitionMemory struct {
 	Limit  int // Bytes; 0 means no limit.
 	NodeID int32
-	// OnExhausted, if not nil, is called with the largest topic when partitions are rejected because the
-	// existing ones leave little memory, as opposed to a request that is merely too large.
+	// OnExhausted, if not nil, is called with the largest topic when partitions are rejected
+	// because the existing ones leave little memory, as opposed to a request that is merely too
+	// large.
 	OnExhausted func(largestTopic string)
 	// AdmitsMetadata, if not nil, reports whether configs and tokens may grow by that many bytes.
 	AdmitsMetadata func(bytes int) bool
@@ -60,8 +61,8 @@ func (m *PartitionMemory) Measure(image *metadata.Image) (bytes int) {
 }
 
 // reservePartitions returns POLICY_VIOLATION if new partitions of a topic, with the given replicas,
-// exceed the limit. existing is the topic's partition count before the request. An internal topic may
-// exceed the limit as long as it has at most topics.Topic.ExemptPartitions partitions.
+// exceed the limit. existing is the topic's partition count before the request. An internal topic
+// may exceed the limit as long as it has at most topics.Topic.ExemptPartitions partitions.
 func (v View) reservePartitions(topic string, existing int, assignments [][]int32) *apiError {
 	m := v.Memory
 	if m == nil || m.Limit == 0 {
@@ -110,8 +111,8 @@ func MeasureKeyedRecords(image *metadata.Image) (bytes int) {
 	return bytes
 }
 
-// MeasureConfigs returns the estimated bytes of a resource's configs. It omits mirror states, so that a
-// failover is never rejected.
+// MeasureConfigs returns the estimated bytes of a resource's configs. It omits mirror states, so
+// that a failover is never rejected.
 func MeasureConfigs(r metadata.Resource, configs map[string]string) (bytes int) {
 	if len(configs) == 0 {
 		return 0
@@ -124,8 +125,9 @@ func MeasureConfigs(r metadata.Resource, configs map[string]string) (bytes int) 
 	return configResourceBytes + len(r.Name) + bytes
 }
 
-// reserveConfigs returns POLICY_VIOLATION if the node has no memory for a resource's next configs. Only
-// groups and topics are limited: other resources need a cluster ACL, and administration must keep working.
+// reserveConfigs returns POLICY_VIOLATION if the node has no memory for a resource's next configs.
+// Only groups and topics are limited: other resources need a cluster ACL, and administration must
+// keep working.
 func (v View) reserveConfigs(r metadata.Resource, next map[string]string) *apiError {
 	bytes := MeasureConfigs(r, next)
 	isLargeTopic := r.Type == metadata.ResourceTopic && bytes > freeTopicConfigBytes

@@ -32,14 +32,15 @@ func (m *Machine) allocateProducerIDs(
 	}}, resp
 }
 
-// maxProducerIDFloor keeps issued IDs within the range of mirrorspec.IsIssuableProducerID. It is reached in 2057.
+// maxProducerIDFloor keeps issued IDs within the range of mirrorspec.IsIssuableProducerID. It is
+// reached in 2057.
 const maxProducerIDFloor = 1_000_000_000_000
 
 // ClockFloor returns the number of milliseconds since 2026, or 0 if that is out of range.
 //
-// An inherited log may have lost allocations, and a leader drops the batches of a reused producer ID as duplicates.
-// The floor exceeds the lost IDs as long as the clock is correct and the cluster uses fewer than 1,000 IDs per second
-// on average (ADR 0047).
+// An inherited log may have lost allocations, and a leader drops the batches of a reused producer
+// ID as duplicates. The floor exceeds the lost IDs as long as the clock is correct and the cluster
+// uses fewer than 1,000 IDs per second on average (ADR 0047).
 func ClockFloor(now time.Time) int64 {
 	floor := now.Sub(time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)).Milliseconds()
 	if floor < 0 || floor > maxProducerIDFloor {

@@ -13,9 +13,9 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// This file judges brokers by their progress instead of their heartbeats (ADR 0032). The evidence is
-// the metadata offset and the metadata.ReplicaReport of each broker's latest heartbeat. It lives in
-// the sessions and is not replicated. Missing evidence never causes an action.
+// This file judges brokers by their progress instead of their heartbeats (ADR 0032). The evidence
+// is the metadata offset and the metadata.ReplicaReport of each broker's latest heartbeat. It lives
+// in the sessions and is not replicated. Missing evidence never causes an action.
 
 // reportSupport is whether a broker sends replica reports.
 type reportSupport int8
@@ -90,7 +90,8 @@ func (e *evidence) report(id int32) brokerReport {
 	return brokerReport{}
 }
 
-// maxELRAge is how long after its removal from the ISR a replica may replace a leader that is still running.
+// maxELRAge is how long after its removal from the ISR a replica may replace a leader that is still
+// running.
 const maxELRAge = time.Minute
 
 // recordISRChange notes the replicas of p that its leader removes by proposing isr.
@@ -108,8 +109,8 @@ func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.
 	}
 }
 
-// leftISRRecently reports whether leader has removed broker id from an ISR within maxELRAge and within
-// the broker's current session.
+// leftISRRecently reports whether leader has removed broker id from an ISR within maxELRAge and
+// within the broker's current session.
 func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
 	session := e.heartbeats.brokers[id]
 	if session == nil {
@@ -119,8 +120,8 @@ func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
 	return ok && now.Sub(left) <= maxELRAge
 }
 
-// electFromReports returns the records that replace unreachable leaders, start comparisons of logs and end
-// unclean recoveries.
+// electFromReports returns the records that replace unreachable leaders, start comparisons of logs
+// and end unclean recoveries.
 func electFromReports(v View) (records []metadata.Record) {
 	e := newEvidence(v)
 	for t := range sortedTopics(v.Image) {
@@ -177,8 +178,8 @@ func (c *partitionChange) isUnreachable(id int32) bool {
 }
 
 // isReachable reports whether id is available and no witness suspects it. A witness that is itself
-// unreachable suspects every broker if the fault affects both directions, so it counts only if there
-// is no other.
+// unreachable suspects every broker if the fault affects both directions, so it counts only if
+// there is no other.
 func (c *partitionChange) isReachable(id int32) bool {
 	witnesses := c.witnesses(id)
 	if reliable := slices.DeleteFunc(slices.Clone(witnesses), c.isUnreachable); len(reliable) > 0 {
@@ -191,9 +192,9 @@ func (c *partitionChange) isReachable(id int32) bool {
 
 // chooseLeaderFromEvidence is chooseLeader, refined by the brokers' reports.
 //
-// If some safe candidate is reachable, then no suspected replica becomes the leader, and the current
-// leader stays unless it is unreachable. Otherwise a change would gain nothing, and the reports are
-// ignored.
+// If some safe candidate is reachable, then no suspected replica becomes the leader, and the
+// current leader stays unless it is unreachable. Otherwise a change would gain nothing, and the
+// reports are ignored.
 func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int32 {
 	if c.evidence == nil {
 		return c.chooseLeader(old)
@@ -220,17 +221,19 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 	return restricted.chooseLeader(old) // A safe candidate remains, so the election is clean.
 }
 
-// recoverLeader implements unclean recovery (KIP-966). Before the power loss, the last known leader had
-// every committed record. A log that does not extend what remains of that one has fewer of them, even
-// if its last record has a higher epoch: a leader also commits the records of earlier epochs (figure 8
-// of the Raft paper). Among the logs that do, the highest last epoch and then end offset wins. The result
-// therefore keeps every record that Apache Kafka's election of the last known leader keeps.
+// recoverLeader implements unclean recovery (KIP-966). Before the power loss, the last known leader
+// had every committed record. A log that does not extend what remains of that one has fewer of
+// them, even if its last record has a higher epoch: a leader also commits the records of earlier
+// epochs (figure 8 of the Raft paper). Among the logs that do, the highest last epoch and then end
+// offset wins. The result therefore keeps every record that Apache Kafka's election of the last
+// known leader keeps.
 //
-// It waits for every replica that may have a log. One that left the ISR early is no exception: it may
-// have flushed records that the others lost. It does not wait in an unclean election, or if the last
-// known leader flushed every record. comparison.go describes when it also waits briefly for the running
-// replicas. If a broker cannot report, chooseLeader decides as Apache Kafka does. It also does if the last
-// known leader has no usable log, except in an unclean election, in which that log counts as empty.
+// It waits for every replica that may have a log. One that left the ISR early is no exception: it
+// may have flushed records that the others lost. It does not wait in an unclean election, or if the
+// last known leader flushed every record. comparison.go describes when it also waits briefly for
+// the running replicas. If a broker cannot report, chooseLeader decides as Apache Kafka does. It
+// also does if the last known leader has no usable log, except in an unclean election, in which
+// that log counts as empty.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
 	logs, complete, canReport := c.reportedLogs(old.LeaderEpoch)
@@ -279,13 +282,14 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 		return metadata.NoLeader
 	}
 	c.uncleanLeader = true
-	// Without the last known leader's log, deferUncleanElection must wait for the other running replicas.
+	// Without the last known leader's log, deferUncleanElection must wait for the other running
+	// replicas.
 	c.hasComparedLogs = !isLost || !slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
 	return leader
 }
 
-// isComparisonPending reports whether a comparison is before its deadline and still expects a report.
-// complete is the result of reportedLogs.
+// isComparisonPending reports whether a comparison is before its deadline and still expects a
+// report. complete is the result of reportedLogs.
 func (c *partitionChange) isComparisonPending(comparison logComparison, complete bool) bool {
 	if !c.evidence.now.Before(comparison.deadline) {
 		return false
@@ -296,11 +300,12 @@ func (c *partitionChange) isComparisonPending(comparison logComparison, complete
 	return slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
 }
 
-// recoverWithoutLastLeader elects the longest log of a partition whose last leader has returned with an older
-// disk. That log may end in records that were since replaced, so the others need not extend it.
+// recoverWithoutLastLeader elects the longest log of a partition whose last leader has returned
+// with an older disk. That log may end in records that were since replaced, so the others need not
+// extend it.
 //
-// It waits until all brokers are active. A returning broker reports its directories before it is unfenced,
-// and until then its replicas seem to have no log.
+// It waits until all brokers are active. A returning broker reports its directories before it is
+// unfenced, and until then its replicas seem to have no log.
 func (c *partitionChange) recoverWithoutLastLeader(old *metadata.Partition) int32 {
 	isInactive := func(id int32) bool {
 		b := c.evidence.image.Broker(id)
@@ -320,8 +325,9 @@ func (c *partitionChange) recoverWithoutLastLeader(old *metadata.Partition) int3
 	return leader
 }
 
-// chooseLeaderWithLog is chooseLeader, but passes over the replicas that lack a usable log. One of those leads
-// only if no other replica can and none has reported a usable log (see recovery.LastCopyCorrupt).
+// chooseLeaderWithLog is chooseLeader, but passes over the replicas that lack a usable log. One of
+// those leads only if no other replica can and none has reported a usable log (see
+// recovery.LastCopyCorrupt).
 func (c *partitionChange) chooseLeaderWithLog(old *metadata.Partition, isLogReported bool) int32 {
 	restricted := *c
 	restricted.isAvailable = func(id int32) bool { return c.isAvailable(id) && !c.lacksLog(id) }
@@ -333,8 +339,8 @@ func (c *partitionChange) chooseLeaderWithLog(old *metadata.Partition, isLogRepo
 	return leader
 }
 
-// longestLog returns the candidate with the highest last epoch and then end offset. Among equal logs, an
-// available replica comes first, and then the last known leader.
+// longestLog returns the candidate with the highest last epoch and then end offset. Among equal
+// logs, an available replica comes first, and then the last known leader.
 func (c *partitionChange) longestLog(candidates []int32, logs map[int32]metadata.LogPosition) int32 {
 	preference := func(id int32) int {
 		switch {
@@ -354,8 +360,9 @@ func (c *partitionChange) longestLog(candidates []int32, logs map[int32]metadata
 	})
 }
 
-// reportedLogs returns the usable logs that the replicas have reported in leaderEpoch. complete is false
-// if a replica that may have a log has not reported. ok is false if a broker sends no reports.
+// reportedLogs returns the usable logs that the replicas have reported in leaderEpoch. complete is
+// false if a replica that may have a log has not reported. ok is false if a broker sends no
+// reports.
 func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metadata.LogPosition, complete, ok bool) {
 	logs = map[int32]metadata.LogPosition{}
 	complete = true
@@ -377,14 +384,16 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 	return logs, complete, true
 }
 
-// lacksLog reports whether a replica cannot have a log, or has reported an unusable one in this leader epoch.
+// lacksLog reports whether a replica cannot have a log, or has reported an unusable one in this
+// leader epoch.
 func (c *partitionChange) lacksLog(id int32) bool {
 	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
 	isReportedUnusable := reported && position.LeaderEpoch == c.target.LeaderEpoch && position.EndOffset < 0
 	return isReportedUnusable || !c.mayHaveLog(id)
 }
 
-// mayHaveLog is false if a replica's broker was unregistered, or its directory has failed or is lost.
+// mayHaveLog is false if a replica's broker was unregistered, or its directory has failed or is
+// lost.
 func (c *partitionChange) mayHaveLog(id int32) bool {
 	b := c.evidence.image.Broker(id)
 	if b == nil {
@@ -393,12 +402,12 @@ func (c *partitionChange) mayHaveLog(id int32) bool {
 	return c.target.IsReplicaDirOnline(b) || c.target.HasResigned(id)
 }
 
-// minMetadataStall is the minimum time for which a broker must apply no metadata before it is fenced.
-// One large metadata change can take many seconds to apply.
+// minMetadataStall is the minimum time for which a broker must apply no metadata before it is
+// fenced. One large metadata change can take many seconds to apply.
 const minMetadataStall = 30 * time.Second
 
-// mustFence reports whether a broker must be or stay fenced, given the WantFence field of its heartbeat.
-// It must be called once for each heartbeat.
+// mustFence reports whether a broker must be or stay fenced, given the WantFence field of its
+// heartbeat. It must be called once for each heartbeat.
 //
 // Fencing a broker that cannot apply metadata helps only if the new leaders can. Its own request is
 // therefore granted only if at least half of the brokers do not have the fault.
@@ -411,8 +420,9 @@ func (h *HeartbeatManager) mustFence(v View, b *metadata.Broker, wantFence bool)
 	return h.hasStoppedApplying(v, b.ID) || wantFence
 }
 
-// areHalfBetter reports whether at least half of the unfenced brokers, counting id, are peers of id that
-// satisfy isBetter. The in-process broker always does, because it sends no periodic heartbeats.
+// areHalfBetter reports whether at least half of the unfenced brokers, counting id, are peers of id
+// that satisfy isBetter. The in-process broker always does, because it sends no periodic
+// heartbeats.
 func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBetter func(*brokerSession) bool) bool {
 	better := 0
 	total := 1
@@ -429,9 +439,9 @@ func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBett
 }
 
 // hasStoppedApplying reports whether a broker's metadata offset has not advanced for three session
-// timeouts, during which at least half of the brokers were ahead of it and applying. A stall that all
-// brokers share fences none, even if they stop at different offsets. An Apache Kafka broker is exempt,
-// because its offset also stands still while it creates many logs.
+// timeouts, during which at least half of the brokers were ahead of it and applying. A stall that
+// all brokers share fences none, even if they stop at different offsets. An Apache Kafka broker is
+// exempt, because its offset also stands still while it creates many logs.
 func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
 	session := h.brokers[id]
 	limit := max(minMetadataStall, 3*h.timeout)

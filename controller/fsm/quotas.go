@@ -30,7 +30,8 @@ var (
 )
 
 // alterClientQuotas handles AlterClientQuotas. Each entity succeeds or fails independently. If an
-// entity is repeated, only its first entry is applied, but its one response entry reports the duplicate.
+// entity is repeated, only its first entry is applied, but its one response entry reports the
+// duplicate.
 func (*Machine) alterClientQuotas(
 	v View, req *kmsg.AlterClientQuotasRequest,
 ) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {

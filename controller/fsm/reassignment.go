@@ -51,9 +51,9 @@ func (m *Machine) alterPartitionReassignments(
 	return records, resp
 }
 
-// reassignPartition starts a reassignment, or cancels it if req.Replicas is nil. While it is in progress,
-// the replicas are the requested ones followed by those to be removed. The record is nil if nothing
-// changes.
+// reassignPartition starts a reassignment, or cancels it if req.Replicas is nil. While it is in
+// progress, the replicas are the requested ones followed by those to be removed. The record is nil
+// if nothing changes.
 func reassignPartition(
 	v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowFactorChange bool,
 ) (*metadata.PartitionChangeRecord, *apiError) {

@@ -135,8 +135,8 @@ func CheckBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequ
 // UnassignedDirectory.
 const reservedDirectoryIDs = 100
 
-// validateLogDirs checks that a broker has log directories, and that their IDs are distinct, not reserved,
-// and not registered by another broker. Requests before v2 have none.
+// validateLogDirs checks that a broker has log directories, and that their IDs are distinct, not
+// reserved, and not registered by another broker. Requests before v2 have none.
 func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.Version < 2 {
 		return nil

@@ -94,7 +94,8 @@ type rackList struct {
 	rng             *rand.Rand
 }
 
-// newRackList groups the brokers that may receive replicas by rack, and picks random starting positions.
+// newRackList groups the brokers that may receive replicas by rack, and picks random starting
+// positions.
 func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
 	l := &rackList{rng: rng}
 	byName := map[string]*rack{}
@@ -153,7 +154,8 @@ func (l *rackList) placePartition(replicas int) []int32 {
 	}
 	l.offset %= len(l.racks)
 
-	// The leader comes from the first rack, starting at the offset, that has an unfenced broker left.
+	// The leader comes from the first rack, starting at the offset, that has an unfenced broker
+	// left.
 	leaderRack := l.offset
 	leader := l.racks[leaderRack].unfenced.next(l.round)
 	for leader < 0 {

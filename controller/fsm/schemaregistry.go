@@ -13,12 +13,12 @@ import (
 	"minikafka/protocol"
 )
 
-// This file protects the topic of the schema registry while the registry is enabled, and validates the
-// record of the IDs that it has issued (ADR 0039).
+// This file protects the topic of the schema registry while the registry is enabled, and validates
+// the record of the IDs that it has issued (ADR 0039).
 
-// isRegistryTopic reports whether the enabled registry keeps its state in t. It cannot use a topic with
-// several partitions. An implicit registry owns t only once it has recorded IDs for it, because t may belong to
-// another registry until then.
+// isRegistryTopic reports whether the enabled registry keeps its state in t. It cannot use a topic
+// with several partitions. An implicit registry owns t only once it has recorded IDs for it,
+// because t may belong to another registry until then.
 func isRegistryTopic(image *metadata.Image, t *metadata.Topic) bool {
 	if t == nil || t.Name != topics.Schemas || len(t.Partitions) != 1 {
 		return false
@@ -37,7 +37,8 @@ func registryTopicError(image *metadata.Image, change string) *apiError {
 		topics.Schemas, change, humanize.IDSeries(image.SchemaRegistryBrokers()), config.SchemaRegistryListeners.Name())
 }
 
-// checkSchemasPartitions returns POLICY_VIOLATION if t holds the schemas of the enabled schema registry.
+// checkSchemasPartitions returns POLICY_VIOLATION if t holds the schemas of the enabled schema
+// registry.
 func checkSchemasPartitions(image *metadata.Image, t *metadata.Topic) *apiError {
 	if isRegistryTopic(image, t) {
 		return registryTopicError(image, "given more partitions")
@@ -45,8 +46,8 @@ func checkSchemasPartitions(image *metadata.Image, t *metadata.Topic) *apiError 
 	return nil
 }
 
-// CheckSchemasDeletion returns POLICY_VIOLATION if t holds the schemas of the enabled schema registry. The
-// copy of a mirror or a restore may be deleted, because its source has the schemas.
+// CheckSchemasDeletion returns POLICY_VIOLATION if t holds the schemas of the enabled schema
+// registry. The copy of a mirror or a restore may be deleted, because its source has the schemas.
 func CheckSchemasDeletion(image *metadata.Image, t *metadata.Topic) *protocol.APIError {
 	if !isRegistryTopic(image, t) {
 		return nil
@@ -63,8 +64,8 @@ func IsCompactOnly(defaults *config.Values, overrides map[string]string) bool {
 	return slices.Equal(config.Get(defaults.Topic(overrides), config.CleanupPolicy), []string{"compact"})
 }
 
-// retainIssuedSchemaIDs adds the stored config.SchemaRegistryIDsKey to next, the configs of a legacy
-// AlterConfigs request, whose sender cannot see it.
+// retainIssuedSchemaIDs adds the stored config.SchemaRegistryIDsKey to next, the configs of a
+// legacy AlterConfigs request, whose sender cannot see it.
 func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) *apiError {
 	if value, ok := image.Configs(r)[config.SchemaRegistryIDsKey]; ok && isClusterDefault(r) {
 		next[config.SchemaRegistryIDsKey] = value
@@ -94,8 +95,8 @@ func validateRegistryConfigs(v View, r metadata.Resource, next map[string]string
 	return validateIssuedSchemaIDs(v.Image, current[key], value)
 }
 
-// validateIssuedSchemaIDs accepts a change only from the current leader of the registry's topic. A new leader
-// therefore loads a value that covers every ID that its predecessors have returned.
+// validateIssuedSchemaIDs accepts a change only from the current leader of the registry's topic. A
+// new leader therefore loads a value that covers every ID that its predecessors have returned.
 func validateIssuedSchemaIDs(image *metadata.Image, current, next string) *apiError {
 	from, _ := metadata.ParseIssuedSchemaIDs(current) // An invalid value may be replaced.
 	to, err := metadata.ParseIssuedSchemaIDs(next)

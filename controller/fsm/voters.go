@@ -79,6 +79,9 @@ func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoter
 	return nil
 }
 
+// addRaftVoter handles AddRaftVoter. The new voter set is a control record, which it returns
+// through View.ControlRecords. It copies the listeners' strings, which belong to the request's
+// buffer.
 func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadata.Record, *kmsg.AddRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
 	if apiErr := m.ValidateAddVoter(v.Image, req); apiErr != nil {

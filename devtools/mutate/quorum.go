@@ -76,15 +76,15 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "exactly one node creates the initial voter set",
 		pkg:    "controller",
-		old:    "if other == nil || id < f.self.Node.VoterID {",
+		old:    "if other == nil || id < b.self.Node.VoterID {",
 		new:    "if other == nil || id < 0 {",
 		test:   "TestBootstrapFormsSingleQuorumInEveryInterleaving",
 	},
 	{
 		breaks: "a voter that lost its disk does not rejoin under its old identity",
 		pkg:    "controller",
-		old:    "if from.Voters.byRaftID(raftID(f.self.Node.VoterID, f.self.Node.VoterDirectoryID)) == nil {",
-		new:    "if from.Voters.byNodeID(f.self.Node.VoterID) == nil {",
+		old:    "if from.Voters.byRaftID(raftID(b.self.Node.VoterID, b.self.Node.VoterDirectoryID)) == nil {",
+		new:    "if from.Voters.byNodeID(b.self.Node.VoterID) == nil {",
 		test:   "TestBootstrapFormsSingleQuorumInEveryInterleaving",
 	},
 	{
@@ -125,8 +125,8 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a node of a new cluster waits for the bootstrap records at startup",
 		pkg:    "controller",
-		old:    "len(a.publisher.Image().Features()) > 0",
-		new:    "len(a.publisher.Image().Features()) >= 0",
+		old:    "len(l.publisher.Image().Features()) > 0",
+		new:    "len(l.publisher.Image().Features()) >= 0",
 		test:   "TestInitialImageWaitsForBootstrapRecords",
 	},
 }

@@ -127,7 +127,7 @@ func (c *controllerNode) continueStartup() {
 			return
 		}
 		if !started {
-			c.scenario.after(controller.TickInterval, c.continueStartup)
+			c.scenario.after(controller.SimTickInterval, c.continueStartup)
 			return
 		}
 	}
@@ -137,7 +137,7 @@ func (c *controllerNode) continueStartup() {
 	c.scenario.tracef("controller %d started at metadata offset %d", c.id, c.driver.Image().Offset)
 	p.execute(func() {})
 	if c.scenario.isMultiVoter() {
-		p.schedule(c.scenario.randomDuration(0, controller.TickInterval), c.tick)
+		p.schedule(c.scenario.randomDuration(0, controller.SimTickInterval), c.tick)
 	}
 }
 
@@ -148,7 +148,7 @@ func (c *controllerNode) tick() {
 		c.handleStepError(c.driver.Tick())
 	}
 	if c.process != nil {
-		c.process.schedule(time.Duration(float64(controller.TickInterval)/c.clock.rate), c.tick)
+		c.process.schedule(time.Duration(float64(controller.SimTickInterval)/c.clock.rate), c.tick)
 		c.maintainMembership()
 	}
 }
