@@ -154,12 +154,9 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 		return match, nil
 	}
 
-	match := RegexMatch{Version: topics.Version()}
 	regex, err := ParsePattern(pattern)
 	if err != nil {
-		match.Err = err
-		p.put(pattern, match)
-		return match, nil //nolint:nilerr // the error is part of the cached result
+		return p.putInvalid(pattern, topics.Version(), err), nil
 	}
 
 	release, err := regex.AcquirePermit(ctx, host)
@@ -172,6 +169,7 @@ func (p *regexCache) resolve(ctx context.Context, host, pattern string, topics T
 		return cached, nil
 	}
 
+	match := RegexMatch{Version: topics.Version()}
 	match.Topics, match.Err = regex.matchingTopics(topics)
 	p.put(pattern, match)
 	return match, nil
@@ -183,6 +181,13 @@ func (p *regexCache) get(pattern string, version int64) (RegexMatch, bool) {
 	defer p.mu.Unlock()
 	match, known := p.entries[pattern]
 	return match, known && p.version == version
+}
+
+// putInvalid caches and returns the resolution of a regex that ParsePattern has rejected with err.
+func (p *regexCache) putInvalid(pattern string, version int64, err error) RegexMatch {
+	match := RegexMatch{Version: version, Err: err}
+	p.put(pattern, match)
+	return match
 }
 
 // put caches a resolution. It first empties a cache that is full or has another Topics version.
