@@ -100,6 +100,8 @@ type ReadResult struct {
 	Aborted []AbortedTxn
 
 	segment *segment // The segment that Records refers to.
+	// emptyBatchEnd is the offset after the first batch if that batch has no records, and otherwise 0.
+	emptyBatchEnd int64
 }
 
 // Verification selects the batches whose checksums and offsets a read verifies. The read returns the batches
@@ -122,6 +124,10 @@ type ReadOptions struct {
 	MinOneBatch bool
 	// Committed adds the aborted transactions that overlap the records.
 	Committed bool
+	// SkipEmpty starts the read after the batches without records, which compaction, salvage and
+	// restores leave. KafkaJS and kafka-go never advance past a response that has only such batches.
+	// The last batch below UpTo is not skipped, because other clients need it to reach that offset.
+	SkipEmpty bool
 	// Tailing is for a reader that follows the end of the log. With VerifyLoaded, it may get recently appended
 	// batches from the tail cache, without accessing the file.
 	Tailing bool
@@ -135,7 +141,7 @@ func (l *Log) Read(w ReadOptions) (ReadResult, error) {
 		l.hasTailReader.Store(true)
 	}
 	for {
-		r, err := l.readOrVerify(w)
+		r, err := l.readSkippingEmpty(w)
 		if err != nil || r.Records == nil || !w.Committed {
 			return r, err
 		}
@@ -146,6 +152,22 @@ func (l *Log) Read(w ReadOptions) (ReadResult, error) {
 		if !errors.Is(err, errSegmentRemoved) {
 			return ReadResult{}, err
 		}
+	}
+}
+
+// maxSkippedBatches limits the work of one read for ReadOptions.SkipEmpty.
+const maxSkippedBatches = 1000
+
+// readSkippingEmpty implements ReadOptions.SkipEmpty.
+func (l *Log) readSkippingEmpty(w ReadOptions) (ReadResult, error) {
+	for skipped := 0; ; skipped++ {
+		r, err := l.readOrVerify(w)
+		canSkip := r.emptyBatchEnd > 0 && r.emptyBatchEnd < min(w.UpTo, l.leo.Load())
+		if err != nil || !w.SkipEmpty || !canSkip || skipped == maxSkippedBatches {
+			return r, err
+		}
+		r.Records.Release()
+		w.Offset = r.emptyBatchEnd
 	}
 }
 
@@ -269,6 +291,9 @@ func (l *Log) readSegment(s *segment, w ReadOptions, belowLimit bool) (r ReadRes
 		records.f = nil
 	}
 	r.Records, r.segment = records, s
+	if first.isEmpty() {
+		r.emptyBatchEnd = first.lastOffset + 1
+	}
 	return r, true, nil
 }
 
@@ -342,7 +367,7 @@ func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, foun
 }
 
 // findBatchToRead is like findBatch, but first searches the tail cache if useTailCache is set. If cached
-// is true, h has only the batch's offsets, position and size.
+// is true, h has only the batch's offsets, position, size and magic.
 func (s *segment) findBatchToRead(
 	f vfs.File, offset, size int64, useTailCache bool,
 ) (h batchHeader, found, cached bool, err error) {

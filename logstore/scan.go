@@ -45,6 +45,9 @@ type batchHeader struct {
 
 func (h *batchHeader) endPosition() int64 { return h.position + h.size }
 
+// isEmpty reports whether the batch has no records.
+func (h *batchHeader) isEmpty() bool { return h.magic == 2 && h.size == headerSize }
+
 // parseHeader parses the batch header in b, which was read at position. b must contain at least
 // headerSize bytes or extend to the end of the file.
 func parseHeader(b []byte, position int64) (batchHeader, error) {

@@ -107,7 +107,8 @@ func (c *tailCache) findBatch(s *segment, offset, size int64) (h batchHeader, fo
 	if e == nil || offset < e.baseOffset || offset > e.lastOffset || e.position+e.size > size {
 		return h, false
 	}
-	return batchHeader{position: e.position, size: e.size, baseOffset: e.baseOffset, lastOffset: e.lastOffset}, true
+	h = batchHeader{position: e.position, size: e.size, baseOffset: e.baseOffset, lastOffset: e.lastOffset, magic: 2}
+	return h, true
 }
 
 // read fills b with the bytes of s at position, and reports whether all of them were cached.

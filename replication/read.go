@@ -155,6 +155,7 @@ func (p *Partition) readLog(r *ReadRequest, end int64) (logstore.ReadResult, err
 	o := logstore.ReadOptions{
 		Offset: r.Offset, UpTo: end, MaxBytes: r.MaxBytes, MinOneBatch: r.MinOneBatch,
 		Committed: r.Isolation == ReadCommitted, Tailing: r.Tailing,
+		SkipEmpty: r.Isolation != ReadLogEnd, // A follower copies every batch.
 	}
 	if r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset) {
 		o.Verify = logstore.VerifyForReplica
