@@ -126,11 +126,22 @@ func (r lossReports) reportEnd(offset int64, cause error) (path string) {
 // reportRange durably records that the offsets [start, end) are lost.
 func (r lossReports) reportRange(start, end int64, cause error) {
 	r.logger.Error("records are lost; continuing without them", "offset", start, "endOffset", end, "error", cause)
+	r.write(start, r.describeRange(start, end), cause)
+}
+
+// reportReusedRange durably records that the offsets [start, end) are lost, and that the log now ends at start.
+func (r lossReports) reportReusedRange(start, end int64, cause error) {
+	r.logger.Error("records are lost; continuing without them and reusing their offsets",
+		"offset", start, "endOffset", end, "error", cause)
+	r.write(start, r.describeRange(start, end)+", and reuses these offsets", cause)
+}
+
+func (r lossReports) describeRange(start, end int64) string {
 	loss := fmt.Sprintf("has lost the offsets %d to %d", start, end-1)
 	if !r.dir.hadCleanShutdown {
 		loss += ", or more" // The evidence of the log's end can be a few seconds old.
 	}
-	r.write(start, loss, cause)
+	return loss
 }
 
 // write writes a loss report that starts at offset. loss completes the sentence "The partition ...". It

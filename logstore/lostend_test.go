@@ -121,7 +121,7 @@ func (w *integrityLog) requireWithheld() {
 	w.redundancy.MaySalvage = true
 	w.restart()
 	require.Equal(w.t, w.all[:11*w.batchSize], w.intactBatches())
-	require.GreaterOrEqual(w.t, w.l.LogEndOffset(), int64(24))
+	require.EqualValues(w.t, 22, w.l.LogEndOffset())
 	require.Len(w.t, w.setAsideBytes(), w.batchSize)
 }
 

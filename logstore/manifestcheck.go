@@ -110,7 +110,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	if l.env.standalone {
 		return nil
 	}
-	if r := l.replicas; r.MaySalvage && !r.IsCopy && max(end, l.checkpoint.logStart) < l.assignedEnd() {
+	if r := l.replicas; r.MaySalvage && !r.IsCopy && l.hasLostEnd(end) {
 		return &CorruptError{Offset: end, Cause: errEndMissing} // The next steps would erase the evidence.
 	}
 	l.notePowerLoss(end)

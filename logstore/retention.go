@@ -173,7 +173,7 @@ func (l *Log) isSegmentOlderThan(s *segment, limit time.Time) (bool, error) {
 	}
 	if ts < 0 && s.size.Load() == headerSize && !l.config.Load().CleanupCompact {
 		if h, err := s.headerAt(s.base); err == nil && h.magic == 2 {
-			return true, nil // It only fills a hole (salvage.go), and must not delay the deletion of later segments.
+			return true, nil // It has only a filler (salvage.go), and must not delay the deletion of later segments.
 		}
 	}
 	if ts < 0 {

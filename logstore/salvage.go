@@ -1,44 +1,52 @@
 package logstore
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
 
-// A damaged log of which no better copy exists is made valid while it is loaded (ADR 0052). Its segments are split at
-// their corrupt bytes, which are set aside. Each range of lost offsets, or hole, is then reported and filled with a
-// batch without records, as compaction leaves them. Consumers, coordinators and followers therefore need no special
-// case, and no offset is reused. The manifest is deleted last, so that an interrupted salvage is repeated.
+// A damaged log of which no better copy exists is made valid while it is loaded (ADR 0052). Its
+// segments are split at their corrupt bytes, which are set aside. Intact records keep their offsets,
+// and each range of lost offsets is reported. The position of a range decides the rest:
+//
+//   - Before the first segment: the log start offset advances, as after retention.
+//   - Before an intact batch: a filler (protocol.AppendFiller) covers the range, so that recovery,
+//     the scrubber and followers find no offset gap. Consumers skip it (ReadOptions.SkipEmpty).
+//   - After the last intact batch: the log ends there and reuses the offsets, as in Apache Kafka.
+//     Some clients never reach the end of a log that ends with a gap, and others fail on a filler.
+//   - The entire log: it restarts, empty, after the range.
+//
+// salvagetxn.go handles the transactions that are open at a lost range. The manifest is deleted
+// last, so that an interrupted salvage is repeated.
 
 var errNoIntactRecords = errors.New("no segment has intact records with these offsets, and no other replica has them")
 
 // salvage holds the state of one salvage.
 type salvage struct {
 	*logLoader
-	failure      *CorruptError // The error of the load, or nil.
-	damage       []Corruption
-	end, holeEnd int64 // The end offsets of the log and of the last hole that was filled.
-	// final is the producer state at the end of the log, from the newest snapshot and the intact batches after it.
-	final *producerState
-	// knowsAborts is true while the transaction indexes on disk are known to list every aborted transaction.
-	knowsAborts bool
-	// markerOwners holds the producer IDs in the headers of corrupt markers, by offset.
-	markerOwners map[int64]int64
+	failure *CorruptError // The error of the load, or nil.
+	damage  []Corruption
+	// assignedEnd is the offset up to which offsets are known to have been assigned.
+	assignedEnd int64
+	// hasLostRange is true once a lost range after the log start offset has been found.
+	hasLostRange bool
+	txns         txnEvidence
 }
 
-// assignedEnd returns the offset up to which the files of the log show that offsets were assigned.
-func (l *logLoader) assignedEnd() int64 {
+// recordedEnd returns the offset up to which the files of the log, other than its batches, show that
+// offsets were assigned.
+func (l *logLoader) recordedEnd() int64 {
 	c := l.checkpoint
 	end := max(c.highWatermark, c.recoveryPoint)
-	if lower := min(c.highWatermark, c.recoveryPoint); c.cleanShutdown && lower > 0 && l.replicas.IsSoleReplica {
+	lower := min(c.highWatermark, c.recoveryPoint)
+	if c.cleanShutdown && l.replicas.IsSoleReplica && lower > 0 {
 		end = lower // They were equal, and have no checksum.
 	}
 	if m := l.expected; m != nil {
@@ -47,40 +55,79 @@ func (l *logLoader) assignedEnd() int64 {
 	return slices.Max(slices.Concat(l.onDisk.snapshots, l.orphanedIndexBases, []int64{end}))
 }
 
-// salvage repairs a log whose load has found corrupt ranges, or has failed with loadErr because of its contents.
-// The log must then be loaded again with l.checkpoint. It returns ErrDiskFull if there is no space for a split.
+// hasLostEnd reports whether the log, which recovery has found to end at end, has lost its last
+// records. That includes a loss that an earlier version has covered with a filler, after which it
+// started a new segment.
+func (l *logLoader) hasLostEnd(end int64) bool {
+	if max(end, l.checkpoint.logStart) < l.recordedEnd() {
+		return true
+	}
+	if len(l.loaded) == 1 || l.loaded.active().size.Load() > 0 || end <= l.checkpoint.logStart {
+		return false
+	}
+	previous := l.loaded[len(l.loaded)-2]
+	last, err := previous.headerAt(end - 1)
+	return err == nil && previous.isFiller(&last)
+}
+
+// isFiller reports whether the batch with the header h is readable and is a filler.
+func (s *segment) isFiller(h *batchHeader) bool {
+	if !h.isEmpty() {
+		return false
+	}
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return false
+	}
+	defer s.log.release()
+	header := make(protocol.Batch, headerSize)
+	return readFull(f, header, h.position) == nil && header.IsFiller()
+}
+
+// salvage repairs a log whose load has found corrupt ranges, or has failed with loadErr because of
+// its contents. The log must then be loaded again with l.checkpoint. It returns ErrDiskFull if there
+// is no space for a split.
 func (l *logLoader) salvage(loadErr error) error {
-	s := &salvage{logLoader: l, knowsAborts: l.lostNoWrites(), markerOwners: map[int64]int64{}}
-	_, epochStart := l.EpochStartAt(math.MaxInt64)
-	s.end = max(l.assignedEnd(), epochStart)
+	s := &salvage{
+		logLoader:   l,
+		assignedEnd: max(l.recordedEnd(), l.loaded.active().base),
+		txns:        txnEvidence{knowsAborts: l.lostNoWrites(), markerOwners: map[int64]int64{}},
+	}
 	l.segmentList.Store(&l.loaded)
 	first, err := s.locateDamage(loadErr)
-	for i := len(l.loaded) - 1; i >= first && err == nil; i-- {
-		s.knowsAborts = s.knowsAborts && l.onDisk.indexed[l.loaded[i].base]
-		err = s.splitSegment(i)
-	}
 	if err != nil {
 		return err
 	}
-	isEmpty := l.SizeBytes() == 0
-	if err := s.recoverFrom(first); err != nil {
+	first, last, err := s.splitSegments(first)
+	if err != nil {
 		return err
 	}
-	l.checkpoint.hasFinalLogStart = false // The log starts after lost first segments.
-	if l.checkpoint.cleanShutdown, l.checkpoint.recoveryPoint = true, s.end; isEmpty {
-		l.checkpoint.logStart = s.end
+	if l.replicas.IsCopy {
+		s.assignedEnd = l.loaded.active().base // A mirror copies its end again.
 	}
-	_ = writeCorruptionFile(l.fs, l.path().get(), nil) // It need not exist.
-	return errors.Join(l.fs.SyncDir(l.path().get()), l.removeManifest())
+	if l.SizeBytes() == 0 {
+		if err := s.restartEmpty(); err != nil {
+			return err
+		}
+	}
+	end, err := s.recoverFrom(first, last)
+	if err != nil {
+		return err
+	}
+	s.reportStaleState()
+	return s.finish(end)
 }
 
-// locateDamage returns the index of the first segment that is damaged or not flushed. It reports lost first segments.
+// locateDamage returns the index of the first segment that is damaged or not flushed. It reports lost
+// first segments.
 func (s *salvage) locateDamage(loadErr error) (first int, err error) {
-	from, base := int64(math.MaxInt64), s.loaded[0].base
+	base := s.loaded[0].base
 	if m := s.expected; m != nil && m.LogStart < base {
 		s.lossReports().reportRange(m.LogStart, base, errNoIntactRecords)
 	}
 	s.logStart.Store(max(s.checkpoint.logStart, base))
+
+	from := int64(math.MaxInt64)
 	if errors.As(loadErr, &s.failure) {
 		from = s.failure.Offset
 	} else if loadErr != nil {
@@ -89,218 +136,413 @@ func (s *salvage) locateDamage(loadErr error) (first int, err error) {
 	if !s.checkpoint.cleanShutdown {
 		from = min(from, s.checkpoint.recoveryPoint)
 	}
-	err = s.checkSegments() // A failed load may have ended before this step.
+	// A failed load may have ended before this step.
+	if err := s.checkSegments(); err != nil {
+		return 0, err
+	}
 	for _, c := range s.corruption.list() {
 		if c.EndOffset > base {
-			s.damage, from = append(s.damage, c), min(from, c.Offset)
+			s.damage = append(s.damage, c)
+			from = min(from, c.Offset)
 		}
 	}
-	return s.loaded.floor(from), err
+	return s.loaded.floor(from), nil
 }
 
-// splitSegment removes the corrupt ranges of segment i. The batches after each of them become a new segment.
+// splitSegments removes the corrupt ranges from segment damaged onward, and the fillers that no
+// intact batch follows. It returns the index of the first segment that it has examined, and that of
+// the last segment with a batch. Both are 0 if the log is empty.
+func (s *salvage) splitSegments(damaged int) (first, last int, err error) {
+	first = len(s.loaded)
+	for last = len(s.loaded) - 1; ; last-- {
+		// Split at least segment last, which may become the end of the log.
+		for first > min(damaged, last) {
+			first--
+			count := len(s.loaded)
+			if err := s.splitSegment(first); err != nil {
+				return 0, 0, err
+			}
+			last += len(s.loaded) - count
+		}
+		if err := s.loaded[last].removeTrailingFillers(); err != nil {
+			return 0, 0, err
+		}
+		if last == 0 || s.loaded[last].size.Load() > 0 {
+			return first, last, nil
+		}
+	}
+}
+
+// splitSegment removes the corrupt ranges of segment i. The batches after each of them become a new
+// segment.
 func (s *salvage) splitSegment(i int) error {
-	seg, isLast := s.loaded[i], i == len(s.loaded)-1
+	seg := s.loaded[i]
 	f, err := seg.log.acquire(false)
 	if err != nil {
 		return err
 	}
 	defer seg.log.release()
-	v := segmentVerifier{segment: seg, endOffset: seg.base + math.MaxInt32 + 1}
-	if !isLast {
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	seg.size.Store(size) // A failed recovery may have changed it.
+
+	isActive := seg == s.loaded.active()
+	v := segmentVerifier{segment: seg, size: size, endOffset: seg.base + math.MaxInt32 + 1}
+	if !isActive {
 		v.endOffset = s.loaded[i+1].base
 	}
-	if v.size, err = f.Size(); err != nil {
+	r, err := v.verify(seg.base, math.MaxInt64)
+	if err != nil {
 		return err
 	}
-	seg.size.Store(v.size) // A failed recovery may have changed it.
-	r, err := v.verify(seg.base, math.MaxInt64)
-	if e := s.failure; e != nil && e.Offset == r.gapStart && e.Position == r.last.position { // See verifyLogEnd.
-		c := Corruption{Position: e.Position, endPosition: v.size, Offset: e.Offset, EndOffset: v.endOffset}
+	// Only verifyLogEnd can tell that the base offset of the last batch was raised.
+	if e := s.failure; e != nil && e.Offset == r.gapStart && e.Position == r.last.position {
+		c := Corruption{Position: e.Position, endPosition: size, Offset: e.Offset, EndOffset: v.endOffset}
 		r.corrupt = append(r.corrupt, c)
 	}
+
+	isIndexed := s.onDisk.indexed[seg.base]
+	s.txns.knowsAborts = s.txns.knowsAborts && isIndexed
 	for _, c := range slices.Backward(r.corrupt) {
+		endsFile := c.endPosition == size
 		// A file that ends within a batch may be an earlier version, like its transaction index.
-		isCut := c.endPosition == v.size && errors.Is(c.Cause, errPartialBatch)
-		s.onDisk.indexed[c.Offset] = s.onDisk.indexed[seg.base] && !isCut
-		if err == nil {
-			err = s.removeRange(f, i, c, isLast && c.endPosition == v.size)
+		isTruncated := endsFile && errors.Is(c.Cause, errPartialBatch)
+		s.onDisk.indexed[c.Offset] = isIndexed && !isTruncated
+		s.txns.noteCorruptBatch(f, c)
+		hadData, err := s.removeRange(f, i, c)
+		if err != nil {
+			return err
+		}
+		if hadData && endsFile && isActive {
+			s.assignedEnd = max(s.assignedEnd, c.Offset+1)
 		}
 	}
-	return cmp.Or(err, s.restoreEpochs(f, seg))
+	return s.restoreEpochs(f, seg)
 }
 
-// restoreEpochs gives the batches of seg that have only a corrupt leader epoch the checkpointed one.
-func (s *salvage) restoreEpochs(f vfs.File, seg *segment) error {
-	hasEpoch := func(c Corruption) bool { return c.segment == seg && errors.Is(c.Cause, errEpoch) }
-	if !slices.ContainsFunc(s.damage, hasEpoch) {
-		return nil
-	}
-	seg.synced.Store(0)
-	return seg.eachHeader(func(h *batchHeader) (err error) {
-		if epoch := s.EpochAt(h.baseOffset); h.magic == 2 && epoch >= 0 && epoch != h.epoch {
-			_, err = f.WriteAt(binary.BigEndian.AppendUint32(nil, uint32(epoch)), h.position+logOverhead)
-		}
-		return err
-	})
-}
-
-// removeRange truncates segment i, whose file is f, at c. isTail is true if c ends the log.
-func (s *salvage) removeRange(f vfs.File, i int, c Corruption, isTail bool) error {
+// removeRange truncates segment i, whose file is f, at c. It first moves the batches after c to a new
+// segment, and sets the bytes of c aside. hadData is false if they were all zero.
+func (s *salvage) removeRange(f vfs.File, i int, c Corruption) (hadData bool, err error) {
 	seg := s.loaded[i]
-	s.salvageBytes = seg.size.Load() - c.Position
-	if header := make(protocol.Batch, headerSize); readFull(f, header, c.Position) == nil && header.IsControl() {
-		s.markerOwners[c.Offset] = header.ProducerID()
-	}
-	if size := seg.size.Load(); c.endPosition < size {
-		rest := newSegment(s.files, s.path(), c.EndOffset, s.clock.Now(), s.config.Load())
-		rest.size.Store(size - c.endPosition)
-		path := rest.filePath(logSuffix)
-		if err := s.copyAside(f, c.endPosition, size, path+cleanedSuffix); err != nil {
-			return err
-		}
-		if err := errors.Join(s.fs.Rename(path+cleanedSuffix, path), s.fs.SyncDir(s.path().get())); err != nil {
-			return err
+	size := seg.size.Load()
+	s.salvageBytes = size - c.Position
+	if c.endPosition < size {
+		rest, err := s.copyToSegment(f, c.endPosition, size, c.EndOffset)
+		if err != nil {
+			return false, err
 		}
 		s.loaded = slices.Insert(s.loaded, i+1, rest)
 	}
 	isZero, err := isZeroFilled(f, c.Position, c.endPosition)
-	if err == nil && !isZero {
-		if isTail && s.end <= c.Offset { // Only the batch itself shows how many offsets it had.
-			h, _ := readHeaderAt(f, c.Position)
-			s.end = c.Offset + max(h.lastOffset-h.baseOffset, 0) + 1
-		}
-		var path string
-		if path, err = s.setAsidePath(c.Offset, setAsideSuffix, f.Name(), c.Position); err == nil {
-			err = s.copyAside(f, c.Position, c.endPosition, path)
-		}
-	}
 	if err != nil {
-		return err
+		return false, err
+	}
+	if !isZero {
+		path, err := s.setAsidePath(c.Offset, setAsideSuffix, f.Name(), c.Position)
+		if err != nil {
+			return false, err
+		}
+		if err := s.copyAside(f, c.Position, c.endPosition, path); err != nil {
+			return false, err
+		}
 	}
 	s.damage = append(s.damage, c)
-	seg.size.Store(c.Position)
+	return !isZero, seg.truncateFile(c.Position)
+}
+
+// copyToSegment durably creates a segment at base with the bytes [from, to) of f.
+func (s *salvage) copyToSegment(f vfs.File, from, to, base int64) (*segment, error) {
+	seg := newSegment(s.files, s.path(), base, s.clock.Now(), s.config.Load())
+	seg.size.Store(to - from)
+	path := seg.filePath(logSuffix)
+	if err := s.copyAside(f, from, to, path+cleanedSuffix); err != nil {
+		return nil, err
+	}
+	if err := s.fs.Rename(path+cleanedSuffix, path); err != nil {
+		return nil, err
+	}
+	return seg, s.fs.SyncDir(s.path().get())
+}
+
+// truncateFile durably truncates the .log file to size bytes. The segment must then be recovered.
+func (s *segment) truncateFile(size int64) error {
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	s.size.Store(size)
+	s.synced.Store(0)
+	return errors.Join(f.Truncate(size), f.Sync())
+}
+
+// removeTrailingFillers truncates the segment after its last batch that is no filler.
+func (s *segment) removeTrailingFillers() error {
+	size := int64(0)
+	err := s.eachHeader(func(h *batchHeader) error {
+		if !s.isFiller(h) {
+			size = h.endPosition()
+		}
+		return nil
+	})
+	if err != nil || size == s.size.Load() {
+		return err
+	}
+	return s.truncateFile(size)
+}
+
+// restoreEpochs gives the batches of seg that have only a corrupt leader epoch the checkpointed one.
+func (s *salvage) restoreEpochs(f vfs.File, seg *segment) error {
+	isCorruptEpoch := func(c Corruption) bool { return c.segment == seg && errors.Is(c.Cause, errEpoch) }
+	if !slices.ContainsFunc(s.damage, isCorruptEpoch) {
+		return nil
+	}
 	seg.synced.Store(0)
-	return errors.Join(f.Truncate(c.Position), f.Sync())
+	return seg.eachHeader(func(h *batchHeader) error {
+		epoch := s.EpochAt(h.baseOffset)
+		if h.magic != 2 || epoch < 0 || epoch == h.epoch {
+			return nil
+		}
+		_, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, uint32(epoch)), h.position+logOverhead)
+		return err
+	})
 }
 
-// recoverFrom fills the holes from segment first onward, and durably rebuilds all derived state.
-func (s *salvage) recoverFrom(first int) (err error) {
-	if s.replicas.IsCopy {
-		s.end = 0 // A mirror copies its end again.
+// restartEmpty replaces the segments of a log without batches with one at s.assignedEnd.
+func (s *salvage) restartEmpty() error {
+	if start := s.logStart.Load(); start < s.assignedEnd {
+		s.lossReports().reportRange(start, s.assignedEnd, errNoIntactRecords)
 	}
-	s.final, err = s.producersAt(math.MaxInt64)
-	// An epoch that starts within a hole would make a follower diverge at the batch that fills it.
-	err = cmp.Or(err, s.epochs.truncateFromEnd(s.loaded[first].base))
-	s.producerStateOffset = -1
-	for i := first; i < len(s.loaded) && err == nil; i++ {
-		err = s.recoverAndFill(i)
-	}
-	if err != nil {
+	if err := s.ensureActiveSegmentAt(s.assignedEnd); err != nil {
 		return err
 	}
-	if c := s.corruption.first(); s.holeEnd == 0 && c != nil && c.kind == staleState && !errors.Is(c.Cause, errEpoch) {
-		loss := fmt.Sprintf("may have outdated records or wrong offsets from offset %d to %d", c.Offset, c.EndOffset-1)
-		s.lossReports().write(c.Offset, loss, c.Cause)
-	}
-	isRebuilt := func(offset int64) bool { return offset <= s.loaded.active().base }
-	return errors.Join(s.snapshots().remove(s.onDisk.snapshots, isRebuilt), s.epochs.persist(s.end))
+	active := len(s.loaded) - 1
+	removed := s.loaded[:active]
+	s.loaded = s.loaded[active:]
+	s.hasLostRange = true
+	s.checkpoint.logStart = max(s.checkpoint.logStart, s.assignedEnd)
+	s.logStart.Store(s.checkpoint.logStart)
+	return s.deleteSegments(removed)
 }
 
-// recoverAndFill recovers segment i, and fills the hole after it. For the last segment, it sets s.end.
-func (s *salvage) recoverAndFill(i int) error {
-	seg := s.loaded[i]
-	if err := s.recoverProducersTo(seg.base); err != nil {
-		return err
-	}
-	start, _, err := s.recoverSegment(i)
-	if err != nil {
-		return err
-	}
-	isGapLoss := !s.checkpoint.compacted && !s.config.Load().CleanupCompact
-	if seg == s.loaded.active() && start < s.end {
-		next, err := s.createSegment(s.end)
-		if err != nil {
+// deleteSegments durably deletes segments. Unlike Log.removeSegments, it leaves no background work
+// that could race with the next load.
+func (s *salvage) deleteSegments(segments segmentList) error {
+	for _, seg := range segments {
+		if err := seg.renameDeleted(); err != nil {
 			return err
 		}
-		s.loaded, isGapLoss = append(s.loaded, next), true
-	}
-	var batches []byte
-	if seg != s.loaded.active() {
-		end := s.loaded[i+1].base
-		overlaps := func(c Corruption) bool { return c.Offset < end && c.EndOffset > start }
-		if s.producerStateOffset = end; start < end && (isGapLoss || slices.ContainsFunc(s.damage, overlaps)) {
-			batches = s.fillHole(start, end, seg.base+math.MaxInt32)
+		if err := seg.remove(s.fs); err != nil {
+			return err
 		}
-	} else if s.end = start; !s.replicas.IsCopy {
-		batches, s.end = s.endTransactions(start, math.MaxInt64) // Those for which their hole was too small.
 	}
+	return s.fs.SyncDir(s.path().get())
+}
+
+// ensureActiveSegmentAt durably creates an empty segment at base, unless the last segment starts there.
+func (s *salvage) ensureActiveSegmentAt(base int64) error {
+	if s.loaded.active().base == base {
+		return nil
+	}
+	seg, err := s.createSegment(base)
+	if err != nil {
+		return err
+	}
+	s.loaded = append(s.loaded, seg)
+	return s.fs.SyncDir(s.path().get())
+}
+
+// recoverFrom handles the lost ranges from segment first onward, and durably rebuilds the indexes,
+// producer state and leader epochs. Segment last has the last batch. It returns the log end offset.
+func (s *salvage) recoverFrom(first, last int) (end int64, err error) {
+	s.txns.final, err = s.producersAt(math.MaxInt64)
+	if err != nil {
+		return 0, err
+	}
+	// An epoch that starts within a lost range would make a follower diverge at its filler.
+	if err := s.epochs.truncateFromEnd(s.loaded[first].base); err != nil {
+		return 0, err
+	}
+	s.producerStateOffset = -1
+	for i := first; i < len(s.loaded); i++ { // The handling of a lost end replaces the segments after i.
+		seg := s.loaded[i]
+		if err := s.recoverProducersTo(seg.base); err != nil {
+			return 0, err
+		}
+		end, _, err = s.recoverSegment(i)
+		if err != nil {
+			return 0, err
+		}
+		isLostEnd := i == last && end < s.assignedEnd
+		switch {
+		case isLostEnd && s.tp.Topic == topics.Locks:
+			err = s.preserveEnd(i, end)
+		case isLostEnd:
+			err = s.truncateEnd(i, end)
+		case s.isLostGap(i, end):
+			err = s.fillGap(i, end)
+		}
+		if err != nil {
+			return 0, err
+		}
+		if err := seg.finalize(true); err != nil {
+			return 0, err
+		}
+		if i+1 < len(s.loaded) {
+			s.producerStateOffset = s.loaded[i+1].base
+		}
+	}
+	return end, nil
+}
+
+// isLostGap reports whether segment i, which ends at start, is followed by an offset gap that
+// compaction does not explain.
+func (s *salvage) isLostGap(i int, start int64) bool {
+	if i+1 == len(s.loaded) || start >= s.loaded[i+1].base {
+		return false
+	}
+	end := s.loaded[i+1].base
+	mayBeCompacted := s.checkpoint.compacted || s.config.Load().CleanupCompact
+	overlapsGap := func(c Corruption) bool { return c.Offset < end && c.EndOffset > start }
+	return !mayBeCompacted || slices.ContainsFunc(s.damage, overlapsGap)
+}
+
+// fillGap reports the offsets from start, where segment i ends, up to the next segment as lost. It
+// covers them with transaction markers and a filler.
+func (s *salvage) fillGap(i int, start int64) error {
+	seg := s.loaded[i]
+	end := s.loaded[i+1].base
+	if logStart := s.logStart.Load(); end > logStart {
+		s.lossReports().reportRange(max(start, logStart), end, errNoIntactRecords)
+	}
+	markers := s.replaceLostMarkers(OffsetRange{start, end}, false)
+	markers = markers[:min(int64(len(markers)), end-start)]
+	batches, next := s.assignOffsets(markers, start)
+	// The offsets of a segment must fit 32 bits.
+	if count := min(end, seg.base+protocol.MaxFillerOffsets) - next; count > 0 {
+		batches = protocol.AppendFiller(batches, next, count, s.leaderEpoch())
+	}
+	return s.appendAtLostRange(seg, batches)
+}
+
+// truncateEnd reports the offsets from start, where segment i ends, as lost. It appends transaction
+// markers if any are needed, and replaces the later segments, which are empty, with one that
+// continues the log.
+func (s *salvage) truncateEnd(i int, start int64) error {
+	var markers []protocol.Batch
+	if !s.replicas.IsCopy {
+		if firstLost := max(start, s.logStart.Load()); firstLost < s.assignedEnd {
+			s.lossReports().reportReusedRange(firstLost, s.assignedEnd, errNoIntactRecords)
+		}
+		markers = s.replaceLostMarkers(OffsetRange{start, s.assignedEnd}, true)
+	}
+	// The later segments are deleted first, because the markers may overlap them.
+	if err := s.deleteSegments(s.loaded[i+1:]); err != nil {
+		return err
+	}
+	s.loaded = s.loaded[:i+1]
+	batches, end := s.assignOffsets(markers, start)
+	if err := s.appendAtLostRange(s.loaded[i], batches); err != nil {
+		return err
+	}
+	return s.ensureActiveSegmentAt(end)
+}
+
+// preserveEnd replaces truncateEnd for the lock topic, whose offsets are fencing tokens and must not
+// be reused. It appends a record that names no lock after the lost offsets, and fills the gap.
+func (s *salvage) preserveEnd(i int, start int64) error {
+	if err := s.ensureActiveSegmentAt(s.assignedEnd); err != nil {
+		return err
+	}
+	var builder protocol.Builder
+	builder.Reset(protocol.NoProducer())
+	builder.Append(s.clock.Now().UnixMilli(), []byte{}, []byte{}, nil)
+	batch, err := builder.AppendTo(nil)
+	if err != nil {
+		return err
+	}
+	batch, _ = s.assignOffsets([]protocol.Batch{batch}, s.assignedEnd)
+	active := s.loaded.active()
+	if err := active.write(batch, false); err != nil {
+		return err
+	}
+	active.size.Store(int64(len(batch)))
+	return s.fillGap(i, start)
+}
+
+// leaderEpoch returns the epoch of the batches that the salvage writes: that of the last intact batch.
+func (s *salvage) leaderEpoch() int32 { return max(s.LatestEpoch(), 0) }
+
+// assignOffsets gives batches of one record each consecutive offsets from start. It returns their
+// concatenation and the offset after them.
+func (s *salvage) assignOffsets(batches []protocol.Batch, start int64) (data []byte, next int64) {
+	next = start
+	for _, b := range batches {
+		b.SetBaseOffset(next)
+		b.SetLeaderEpoch(s.leaderEpoch())
+		data = append(data, b...)
+		next++
+	}
+	return data, next
+}
+
+// appendAtLostRange appends batches, which may be empty, to the recovered segment that precedes a lost
+// range.
+func (s *salvage) appendAtLostRange(seg *segment, batches []byte) error {
+	s.hasLostRange = true
 	if err := seg.write(batches, false); err != nil {
 		return err
 	}
-	err = errors.Join(seg.indexAppended(batches, s.config.Load().IndexIntervalBytes), s.updateProducers(seg, batches))
+	if err := seg.indexAppended(batches, s.config.Load().IndexIntervalBytes); err != nil {
+		return err
+	}
+	if err := s.updateProducers(seg, batches); err != nil {
+		return err
+	}
 	seg.size.Add(int64(len(batches)))
-	// The hole may have had a producer's latest sequence numbers. An unknown producer can continue with any.
-	s.producers.removeEntries(func(p *producerEntry) bool { return start < s.holeEnd && p.TxnFirstOffset < 0 })
-	return errors.Join(err, s.epochs.assignFrom(batches), seg.finalize(true))
+	// The range may have had a producer's latest sequence numbers. An unknown producer can continue
+	// with any. A producer with an open transaction is kept, so that it gets an error for a lost batch.
+	s.producers.removeEntries(func(p *producerEntry) bool { return p.TxnFirstOffset < 0 })
+	return s.epochs.assignFrom(batches)
 }
 
-// fillHole reports the offsets [start, end) as lost, and returns the batches that replace them up to maxOffset.
-func (s *salvage) fillHole(start, end, maxOffset int64) []byte {
-	if end > s.logStart.Load() {
-		s.lossReports().reportRange(max(start, s.logStart.Load()), end, errNoIntactRecords)
+// reportStaleState reports damage that has cost no offsets, but whose effect is unknown.
+func (s *salvage) reportStaleState() {
+	c := s.corruption.first()
+	if s.hasLostRange || c == nil || c.kind != staleState || errors.Is(c.Cause, errEpoch) {
+		return
 	}
-	s.holeEnd, s.knowsAborts = end, s.knowsAborts && s.onDisk.indexed[start]
-	batches, next := s.endTransactions(start, end)
-	if last := min(end-1, maxOffset); next <= last {
-		o := protocol.NoProducer()
-		o.BaseOffset, o.LeaderEpoch = next, max(s.LatestEpoch(), 0)
-		var builder protocol.Builder
-		builder.Reset(o)
-		empty, _ := builder.AppendTo(nil) // An uncompressed header cannot fail.
-		binary.BigEndian.PutUint32(empty[lastOffsetDeltaPosition:], uint32(last-next))
-		protocol.Batch(empty).SetCRC()
-		batches = append(batches, empty...)
-	}
-	return batches
+	loss := fmt.Sprintf("may have outdated records or wrong offsets from offset %d to %d", c.Offset, c.EndOffset-1)
+	s.lossReports().write(c.Offset, loss, c.Cause)
 }
 
-// endTransactions returns markers with offsets in [start, end) for the transactions whose own marker may be lost, and
-// the offset after them. Such a transaction would otherwise hang, or share the outcome of its producer's next one. It
-// is committed only if it is known to have ended without an abort.
-func (s *salvage) endTransactions(start, end int64) (batches []byte, next int64) {
-	var aborted, ended, others []protocol.Batch // Ordered by evidence, because the hole may be too small for all.
-	owner, hasOwner := s.markerOwners[start]
-	// Only a snapshot at the end of the hole shows whether a transaction has ended in it.
-	atEnd := newProducerState(s.config.Load().ProducerIDExpiration)
-	snapshot, err := s.rebuildProducerState(atEnd, s.segments(), s.onDisk.snapshots, end)
-	aborts := slices.Concat(slices.Collect(maps.Values(s.onDisk.txns))...)
-	hasLaterSnapshot := slices.ContainsFunc(s.onDisk.snapshots, func(offset int64) bool { return offset >= s.holeEnd })
-	for _, txn := range s.producers.open {
-		// A transaction that starts later is the producer's next one. An earlier hole can hide the real start.
-		isSame := func(t txnMetadata) bool { return t.ProducerID == txn.ProducerID && t.FirstOffset <= txn.FirstOffset }
-		staysOpen, isOpenAtEnd := slices.ContainsFunc(s.final.open, isSame), slices.ContainsFunc(atEnd.open, isSame)
-		abort := slices.IndexFunc(aborts, func(e txnIndexEntry) bool {
-			return e.ProducerID == txn.ProducerID && e.FirstOffset < start && e.LastOffset > txn.FirstOffset
-		})
-		hasEnded := hasOwner && owner == txn.ProducerID || err == nil && !isOpenAtEnd
-		p, m := s.producers.byID[txn.ProducerID], protocol.Marker{Commit: s.knowsAborts && abort < 0 && !staysOpen}
-		switch marker := protocol.AppendMarker(nil, p.ProducerID, p.Epoch, m, p.LastTimestamp); {
-		case txn.FirstOffset >= s.holeEnd, staysOpen && hasLaterSnapshot: // The coordinator ends it.
-		case isOpenAtEnd && snapshot == end && err == nil: // Its marker follows the hole.
-		case abort < 0 && hasEnded:
-			ended = append(ended, marker)
-		case abort < 0:
-			others = append(others, marker)
-		case aborts[abort].LastOffset < end:
-			aborted = append(aborted, marker)
+// finish durably removes all evidence of the damage and of offsets beyond end, the log end offset.
+// It prepares s.checkpoint for the next load.
+func (s *salvage) finish(end int64) error {
+	isRebuilt := func(offset int64) bool { return offset <= s.loaded.active().base }
+	if err := s.snapshots().remove(s.onDisk.snapshots, isRebuilt); err != nil {
+		return err
+	}
+	if err := s.epochs.persist(end); err != nil {
+		return err
+	}
+	for _, name := range []string{highWatermarkFile, recoveryPointFile, cleanerFile} {
+		if err := s.logDir().lowerCheckpointEntry(name, s.tp, end); err != nil {
+			return err
 		}
 	}
-	markers := slices.Concat(aborted, ended, others)
-	for next = start; next < end && len(markers) > 0; next, markers = next+1, markers[1:] {
-		markers[0].SetBaseOffset(next)
-		markers[0].SetLeaderEpoch(max(s.LatestEpoch(), 0))
-		batches = append(batches, markers[0]...)
+	c := &s.checkpoint
+	c.cleanShutdown = true
+	c.hasFinalLogStart = false // The log starts after lost first segments.
+	c.recoveryPoint = end
+	c.highWatermark = min(c.highWatermark, end)
+	c.cleanedTo = min(c.cleanedTo, end)
+
+	_ = writeCorruptionFile(s.fs, s.path().get(), nil) // It need not exist.
+	if err := s.fs.SyncDir(s.path().get()); err != nil {
+		return err
 	}
-	return batches, next
+	return s.removeManifest()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
@@ -22,12 +23,13 @@ func (w *integrityLog) intactBatches() (batches []byte) {
 	w.t.Helper()
 	next := w.l.LogStartOffset()
 	require.NoError(w.t, w.l.Batches(next, w.l.LogEndOffset(), func(b protocol.Batch) error {
-		if next = b.NextOffset(); b.Count() > 0 {
+		if b.Count() > 0 {
+			next = b.NextOffset()
 			batches = append(batches, b...)
 		}
 		return nil
 	}))
-	require.Equal(w.t, w.l.LogEndOffset(), next, "a consumer must reach the end")
+	require.Equal(w.t, w.l.LogEndOffset(), next, "the log must end with a record")
 	return batches
 }
 
@@ -101,7 +103,7 @@ func segmentDamages() map[string]segmentDamage {
 	return damages
 }
 
-func TestSalvageKeepsEveryIntactRecordAndReusesNoOffset(t *testing.T) {
+func TestSalvageKeepsEveryIntactRecordAtItsOffset(t *testing.T) {
 	for name, d := range segmentDamages() {
 		for variant := range 12 {
 			segment, isKilled, compact := variant%3, variant/3%2 == 1, variant/6 == 1
@@ -115,13 +117,17 @@ func TestSalvageKeepsEveryIntactRecordAndReusesNoOffset(t *testing.T) {
 				d.apply(w, int64(8*segment))
 				w.salvageAfterRead()
 				want := slices.Concat(w.all[:(4*segment+d.from)*w.batchSize], w.all[(4*segment+d.to)*w.batchSize:])
+				wantEnd := 24
+				if segment == 2 && d.to == 4 { // The log reuses the offsets of a lost end.
+					wantEnd = 16 + 2*d.from
+				}
 				files := w.s.SetAsideFiles()
 				require.Equal(t, d.from < d.to, slices.ContainsFunc(files, IsLossFile), files)
 				for _, next := range []func(){func() { w.kill(); w.open() }, w.restart, func() {}} {
 					w.scrub()
 					require.Nil(t, w.l.Condition().Corruption)
 					require.Equal(t, want, w.intactBatches())
-					require.EqualValues(t, 24, w.l.LogEndOffset())
+					require.EqualValues(t, wantEnd, w.l.LogEndOffset())
 					require.Equal(t, files, w.s.SetAsideFiles())
 					next()
 				}
@@ -152,7 +158,10 @@ func TestSalvageSetsAsideCorruptBytesAndSurvivesPowerFailures(t *testing.T) {
 	for _, w.fs = range clones {
 		w.salvageAfterRead()
 		require.Equal(t, slices.Concat(w.all[:5*w.batchSize], w.all[6*w.batchSize:8*w.batchSize]), w.intactBatches())
-		require.EqualValues(t, 24, w.l.LogEndOffset())
+		require.EqualValues(t, 16, w.l.LogEndOffset())
+		require.True(t, slices.ContainsFunc(w.s.SetAsideFiles(), func(path string) bool {
+			return IsLossFile(path) && strings.Contains(path, "00016.")
+		}))
 		require.Equal(t, corrupt, w.setAsideBytes()[:w.batchSize])
 	}
 }
@@ -427,4 +436,90 @@ func TestProducerContinuesAfterItsLastBatchesAreLost(t *testing.T) {
 	w.salvageAfterRead()
 	w.restart()
 	require.NoError(t, produce(2))
+}
+
+// replaceWithFiller leaves a stopped log as earlier versions did after they had lost the segment at base.
+func (w *integrityLog) replaceWithFiller(base int64) {
+	w.edit(segmentFileName(base, logSuffix), func([]byte) []byte { return protocol.AppendFiller(nil, base, 8, 3) })
+	w.removeFiles(base, indexSuffix, timeIndexSuffix)
+	_ = w.fs.Remove("/d/crash-0/" + manifestFile) // An earlier call may have removed it.
+}
+
+func TestReadSkipsEmptyBatchesUnlessTheyEndTheRange(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.replaceWithFiller(0)
+	w.replaceWithFiller(8)
+	w.open()
+	for _, c := range []struct {
+		options ReadOptions
+		want    int64
+	}{
+		{ReadOptions{Offset: 0, UpTo: 24, SkipEmpty: true}, 16},
+		{ReadOptions{Offset: 11, UpTo: 24, SkipEmpty: true, Committed: true}, 16},
+		{ReadOptions{Offset: 0, UpTo: 16, SkipEmpty: true}, 8},
+		{ReadOptions{Offset: 0, UpTo: 24}, 0},
+	} {
+		c.options.MinOneBatch = true
+		r, err := w.l.Read(c.options)
+		require.NoError(t, err)
+		r.Records.Release()
+		require.Equal(t, c.want, r.FirstOffset, "%+v", c.options)
+	}
+}
+
+func TestFillersAtTheEndOfSalvagedLogAreRemoved(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.replaceWithFiller(8)
+	w.replaceWithFiller(16)
+	writeTestFile(t, w.fs, "/d/crash-0/"+segmentFileName(24, logSuffix), nil)
+	w.salvageAfterRead()
+	require.Equal(t, w.all[:4*w.batchSize], w.intactBatches())
+	require.Len(t, w.s.SetAsideFiles(), 1)
+}
+
+// The checkpoints from before the loss must not make the new records look lost or compacted.
+func TestReusedOffsetsSurviveKill(t *testing.T) {
+	w := newIntegrityLog(t, Config{CleanupCompact: true})
+	require.NoError(t, w.l.Flush())
+	w.l.cleanedTo.Store(16)
+	require.NoError(t, w.s.checkpointAll(cleanerFile))
+	w.stop(false)
+	deleteSegmentFiles(w, 8)
+	deleteSegmentFiles(w, 16)
+	w.salvageAfterRead()
+	reports := w.s.SetAsideFiles()
+	_, err := w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
+	require.NoError(t, err)
+	w.kill()
+	w.salvageAfterRead()
+	require.Equal(t, reports, w.s.SetAsideFiles())
+	require.EqualValues(t, 10, w.l.LogEndOffset())
+	require.EqualValues(t, 8, w.l.cleanedTo.Load())
+	_, epochEnd := w.l.EndOffsetForEpoch(3)
+	require.EqualValues(t, 8, epochEnd, "a consumer must detect the truncation")
+}
+
+func TestPowerFailureLeavesOpenTransactionToItsCoordinator(t *testing.T) {
+	w := salvageScript(t, "a/b", true, func(w *integrityLog, base int64) {
+		w.edit(segmentFileName(base, logSuffix), func([]byte) []byte { return nil })
+		w.removeFiles(base, snapshotSuffix)
+		require.NoError(t, w.fs.Remove("/d/"+runningMarkerFile))
+	})
+	require.EqualValues(t, 25, w.l.LogEndOffset())
+	require.EqualValues(t, 24, w.l.LastStableOffset())
+}
+
+func TestSalvageReusesNoFencingToken(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.removeFiles(16, logSuffix)
+	locks := TopicPartition{topics.Locks, 0}
+	require.NoError(t, w.fs.Rename("/d/crash-0", "/d/"+locks.dirName()))
+	for range 2 {
+		w.open()
+		w.l = w.s.LoadReplica(locks, w.config, salvaging())
+		require.NoError(t, w.l.CheckOnline())
+		require.EqualValues(t, 25, w.l.LogEndOffset())
+		require.Equal(t, w.all[:8*w.batchSize], w.intactBatches()[:8*w.batchSize])
+		require.NoError(t, w.s.Close(1))
+	}
 }

@@ -83,6 +83,23 @@ func (d *logDir) checkpointedOffset(name string, tp TopicPartition) int64 {
 	return d.checkpoints[name][tp]
 }
 
+// lowerCheckpointEntry durably lowers the offset of tp in the named checkpoint file to at most limit.
+// It is for a log that is being loaded, whose entries Store.writeCheckpoint only copies.
+func (d *logDir) lowerCheckpointEntry(name string, tp TopicPartition, limit int64) error {
+	d.checkpointMu.Lock()
+	defer d.checkpointMu.Unlock()
+	if d.checkpoints[name][tp] <= limit {
+		return nil
+	}
+	offsets := maps.Clone(d.checkpoints[name])
+	offsets[tp] = limit
+	if err := writeOffsets(d.fs, filepath.Join(d.path, name), offsets); err != nil {
+		return err
+	}
+	d.checkpoints[name] = offsets
+	return nil
+}
+
 // addCheckpointEntry adds the log's offset for the named checkpoint to offsets. A corrupt log keeps
 // the values it was loaded with.
 func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) {

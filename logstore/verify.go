@@ -18,8 +18,8 @@ import (
 // leader epoch. A wrong length fails the checksum, a wrong offset overlaps an adjacent batch or
 // segment, and a wrong epoch contradicts the leader epoch cache. See ADR 0014.
 
-// Positions of the checksum of a v2 batch, of the first byte that it covers, and of the last offset delta.
-const crcPosition, crcDataPosition, lastOffsetDeltaPosition = 17, 21, 23
+// Positions of the checksum of a v2 batch and of the first byte that it covers.
+const crcPosition, crcDataPosition = 17, 21
 
 const verifyBufferSize = 128 << 10
 

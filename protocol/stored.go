@@ -28,6 +28,12 @@ func AppendFiller(dst []byte, baseOffset, count int64, leaderEpoch int32) []byte
 	return dst
 }
 
+// IsFiller reports whether b, of which only the header is needed, is a batch of AppendFiller. A batch
+// that compaction has emptied keeps its producer ID and maximum timestamp.
+func (b Batch) IsFiller() bool {
+	return b.Magic() == magicV2 && b.Count() == 0 && !b.HasProducerID() && b.MaxTimestamp() == NoTimestamp
+}
+
 // ValidateStored checks the checksum, header and records of a v2 batch from an untrusted copy of a log. Unlike
 // Validate, it applies no topic config, because the log accepted the batch under the configs of its time.
 // maxRecordBytes can only raise the limit MaxDecompressedBytes. budget, if not nil, is charged but rejects

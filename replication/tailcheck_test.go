@@ -539,7 +539,7 @@ func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *test
 		election := electionRecord(1, 1)
 		election.Directories = []metadata.UUID{directory, {}, {}}
 		n.apply(election)
-		require.EqualValues(t, 4, mustAppend(t, n.Partition("t", 0), 1).FirstOffset, "no offset is reused")
+		require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset, "the lost offsets are reused")
 		require.Len(t, n.store.SetAsideFiles(), 1+min(partialBytes, 1))
 		require.True(t, slices.ContainsFunc(n.store.SetAsideFiles(), logstore.IsLossFile))
 		require.NoError(t, n.fetch(3, 2))

@@ -178,7 +178,11 @@ func TestSoleReplicaContinuesAfterLoss(t *testing.T) {
 			for topic, d := range damages {
 				r := &kgo.Record{Topic: topic, Value: []byte("new")}
 				require.NoError(t, s.client.ProduceSync(t.Context(), r).FirstErr(), topic)
-				require.EqualValues(t, 6, r.Offset, topic)
+				wantOffset := 6
+				if strings.HasPrefix(topic, "last") { // The offsets of a lost end are reused.
+					wantOffset = len(strings.Fields(d.want))
+				}
+				require.EqualValues(t, wantOffset, r.Offset, topic)
 				s.requireRecords(topic, strings.TrimSpace(d.want+" new"))
 			}
 			s.awaitOnlyLosses()
