@@ -109,6 +109,11 @@ func (l *testLog) gap(offsets int64) *testLog {
 	return l
 }
 
+func (l *testLog) filler(offsets int64) *testLog {
+	l.data = protocol.AppendFiller(l.data, l.next, offsets, 0)
+	return l.gap(offsets)
+}
+
 // trim advances the log start offset.
 func (l *testLog) trim(offsets int64) *testLog {
 	l.start += offsets

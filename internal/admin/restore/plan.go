@@ -446,7 +446,9 @@ func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) er
 			plan.truncate(max(plan.Start, min(end, b.BaseOffset())))
 			return false
 		}
-		end = b.NextOffset()
+		if b.Count() > 0 { // Some clients fail on a log that ends with a batch without records.
+			end = b.NextOffset()
+		}
 		return true
 	})
 }

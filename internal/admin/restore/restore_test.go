@@ -329,7 +329,7 @@ func TestUntilEndsBeforeTheFirstLaterBatch(t *testing.T) {
 	l := newTestLog(10).plain(3, 300).batch(1, true, protocol.CodecNone, 2, 5000).plain(1, 5000)
 	until, end := time.UnixMilli(l.timestamp), l.next
 	want := &testLog{start: l.start, visible: l.want(end)} // The transaction commits too late.
-	l.gap(5).plain(1, 1).marker(1, true)
+	l.filler(2).gap(3).plain(1, 1).marker(1, true)
 	l.timestamp -= 1000
 	l.plain(1, 1)
 	newer := newTestLog(40)
@@ -496,6 +496,12 @@ func TestFencingTokensContinueAboveTheSource(t *testing.T) {
 	}
 	p := s.restore(source, Options{})
 	require.Greater(t, p.FencingToken, source.LockOffset+time.Hour.Milliseconds())
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(s.addrs...), kgo.ConsumeTopics(lock.Topic))
+	require.NoError(t, err)
+	defer consumer.Close()
+	records := consumer.PollFetches(s.ctx).Records()
+	require.Len(t, records, 1)
+	require.Equal(t, p.FencingToken-1, records[0].Offset, "the log must end with a record")
 	first := acquire()
 	require.Equal(t, p.FencingToken, first)
 	s.restore(source, Options{})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/internal/admin"
@@ -352,8 +353,8 @@ func (p *Plan) advanceFencingTokens(ctx context.Context) error {
 		}
 		return err
 	})
-	for logEnd := int64(0); err == nil && logEnd < p.FencingToken; {
-		logEnd, err = locks.send(ctx, 0, &chunk{from: p.FencingToken})
+	if err == nil {
+		err = locks.advanceTo(ctx, p.FencingToken)
 	}
 	if admin.IsAuthorizationError(err) && p.contents.LockOffset == 0 { // Most such clusters never use locks.
 		p.FencingToken = 0
@@ -365,4 +366,27 @@ func (p *Plan) advanceFencingTokens(ctx context.Context) error {
 		return admin.Errorf(err, "the principal needs the Create and Write ACLs on it; or select topics with --topic")
 	}
 	return err
+}
+
+// advanceTo raises the log end offset of the lock topic to at least end. Fillers cover all offsets but
+// the last, which gets a record that names no lock: some clients fail on a log that ends with a filler.
+func (t *target) advanceTo(ctx context.Context, end int64) error {
+	for logEnd := int64(0); logEnd < end-1; {
+		var err error
+		logEnd, err = t.send(ctx, 0, &chunk{from: end - 1})
+		if err != nil {
+			return err
+		}
+	}
+	isRetry := false
+	return t.cluster.retry(ctx, func(ctx context.Context) error {
+		leader, err := t.leader(ctx, 0, isRetry)
+		isRetry = true
+		if err != nil {
+			return err
+		}
+		record := kmsg.Record{Key: []byte{}, Value: []byte{}}
+		_, err = systemtopic.Append(ctx, t.cluster.client.Broker(int(leader)), t.name, t.id, commitTimeout, record)
+		return err
+	})
 }
