@@ -53,7 +53,7 @@ func (p *heartbeatProxy) serve() {
 			continue
 		}
 		var versions sync.Map // API versions of in-flight heartbeats, by correlation ID.
-		go p.forwardFrames(client, broker, func(frame []byte) []byte {
+		go forwardFrames(client, broker, func(frame []byte) []byte {
 			if binary.BigEndian.Uint16(frame) == heartbeatKey {
 				versions.Store(binary.BigEndian.Uint32(frame[4:]), int16(binary.BigEndian.Uint16(frame[2:])))
 				p.mu.Lock()
@@ -62,7 +62,7 @@ func (p *heartbeatProxy) serve() {
 			}
 			return frame
 		})
-		go p.forwardFrames(broker, client, func(frame []byte) []byte {
+		go forwardFrames(broker, client, func(frame []byte) []byte {
 			version, ok := versions.LoadAndDelete(binary.BigEndian.Uint32(frame))
 			if !ok {
 				return frame
@@ -87,7 +87,7 @@ func (p *heartbeatProxy) rewriteInterval(frame []byte, version int16) []byte {
 }
 
 // forwardFrames copies frames, transformed by change, until either connection closes.
-func (p *heartbeatProxy) forwardFrames(from, to net.Conn, change func([]byte) []byte) {
+func forwardFrames(from, to net.Conn, change func([]byte) []byte) {
 	defer from.Close()
 	defer to.Close()
 	var size [4]byte

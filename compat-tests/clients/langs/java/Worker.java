@@ -48,9 +48,29 @@ public final class Worker {
             case "copy" -> copy();
             case "write" -> write();
             case "read" -> read();
+            case "scan" -> scan();
             default -> throw new IllegalArgumentException(argv[0]);
         }
         emit("left");
+    }
+
+    static void scan() {
+        Map<String, KafkaConsumer<byte[], byte[]>> consumers = new HashMap<>();
+        for (String level : List.of("read_uncommitted", "read_committed")) {
+            String group = args.get("client") + "." + level;
+            KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(config("group.id", group, "client.id", group,
+                "isolation.level", level, "auto.offset.reset", "earliest", "enable.auto.commit", false));
+            consumer.subscribe(List.of(args.get("topics").split(",")));
+            consumers.put(level, consumer);
+        }
+        while (!stopping) {
+            consumers.forEach((level, consumer) -> {
+                for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(100))) {
+                    emit("record", level, record.topic(), record.offset());
+                }
+            });
+        }
+        consumers.values().forEach(KafkaConsumer::close);
     }
 
     static void watchStdin() {

@@ -352,7 +352,21 @@ async function authenticate() {
   emit('wrote', baseOffset)
 }
 
-const roles = { roundtrip, member, copy, admin, authenticate, write, read }
+async function scan() {
+  const consumers = await Promise.all(['read_uncommitted', 'read_committed'].map(async (level) => {
+    const groupId = `${args.client}.${level}`
+    const client = new Kafka({ clientId: groupId, brokers: [args.bootstrap], logLevel: logLevel.WARN })
+    const consumer = client.consumer({ groupId, readUncommitted: level === 'read_uncommitted', maxWaitTimeInMs: 500 })
+    await consumer.connect()
+    await consumer.subscribe({ topics: args.topics.split(','), fromBeginning: true })
+    await consumer.run({ eachMessage: async ({ topic, message }) => emit('record', level, topic, message.offset) })
+    return consumer
+  }))
+  await stopRequested
+  await Promise.all(consumers.map((consumer) => consumer.disconnect()))
+}
+
+const roles = { roundtrip, member, copy, admin, authenticate, write, read, scan }
 roles[role]().then(() => {
   emit('left')
   process.exit(0)

@@ -5,7 +5,7 @@ import time
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka import TIMESTAMP_CREATE_TIME, AcknowledgeType, ShareConsumer
 
-from worker import PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
+from worker import ISOLATION_LEVELS, PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
 
 # After rebootstrapping because all brokers were down, librdkafka 2.16.0 waits for a broker that it
 # has removed. It then never sends TxnOffsetCommit after a successful AddOffsetsToTxn.
@@ -237,5 +237,23 @@ def share(w):
                 emit(kind.name.lower(), value)
 
 
+def scan(w):
+    def consume(level):
+        group = f"{w.client}.{level}"
+        consumer = Consumer({"bootstrap.servers": w.bootstrap, "group.id": group, "client.id": group,
+                             "isolation.level": level, "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        consumer.subscribe(w.topics.split(","))
+        while not w.stopping.is_set():
+            for m in consumer.consume(100, 0.2):
+                if m.error():
+                    emit("error", m.error())
+                else:
+                    emit("record", level, m.topic(), m.offset())
+        consumer.close()
+
+    run_concurrently(consume, ISOLATION_LEVELS)
+
+
 if __name__ == "__main__":
-    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read, "share": share})
+    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read, "share": share,
+                          "scan": scan})

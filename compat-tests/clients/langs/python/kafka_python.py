@@ -10,7 +10,7 @@ from kafka.errors import CommitFailedError, KafkaConnectionError, KafkaError, Ka
 from kafka.net.sasl.oauth import AbstractTokenProvider
 from kafka.structs import OffsetAndMetadata
 
-from worker import PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
+from worker import ISOLATION_LEVELS, PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
 
 # kafka-python 3.0.12 permanently loses its assignment if a poll times out just as the SyncGroup
 # response arrives. Use a long timeout; polls still return as soon as records are available.
@@ -220,5 +220,21 @@ def authenticate(w):
     producer.close()
 
 
+def scan(w):
+    def consume(level):
+        group = f"{w.client}.{level}"
+        consumer = KafkaConsumer(bootstrap_servers=w.bootstrap, group_id=group, client_id=group, isolation_level=level,
+                                 auto_offset_reset="earliest", enable_auto_commit=False)
+        consumer.assign([TopicPartition(topic, 0) for topic in w.topics.split(",")])  # See POLL_MS.
+        while not w.stopping.is_set():
+            for partition, messages in consumer.poll(POLL_MS).items():
+                for m in messages:
+                    emit("record", level, partition.topic, m.offset)
+        consumer.close()
+
+    run_concurrently(consume, ISOLATION_LEVELS)
+
+
 if __name__ == "__main__":
-    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read})
+    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read,
+                          "scan": scan})

@@ -38,6 +38,9 @@ def run_concurrently(work, items):
         list(pool.map(work, items))
 
 
+ISOLATION_LEVELS = ("read_uncommitted", "read_committed")
+
+
 def emit(*fields):
     sys.stdout.write(" ".join(str(w) for w in fields) + "\n")
     sys.stdout.flush()
