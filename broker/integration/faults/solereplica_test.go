@@ -179,7 +179,8 @@ func TestSoleReplicaContinuesAfterLoss(t *testing.T) {
 				r := &kgo.Record{Topic: topic, Value: []byte("new")}
 				require.NoError(t, s.client.ProduceSync(t.Context(), r).FirstErr(), topic)
 				wantOffset := 6
-				if strings.HasPrefix(topic, "last") { // The offsets of a lost end are reused.
+				// The offsets of a lost end are reused. After a clean stop, only a read finds a corrupt batch.
+				if topic == "last" || (topic == "last-batch" && mode == "killed") {
 					wantOffset = len(strings.Fields(d.want))
 				}
 				require.EqualValues(t, wantOffset, r.Offset, topic)
