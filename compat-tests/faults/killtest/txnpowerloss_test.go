@@ -394,8 +394,8 @@ func (p *txnPowerLossTest) verify() {
 				interrupted++
 				continue
 			case txn.isSynced:
-				require.True(p.t, isWhole, "transaction %v, which started after restart %d and was committed after "+
-					"restart %d, has %d of %d records", key, txn.startedIn, txn.ackedIn, len(records), len(txn.partitions))
+				require.True(p.t, isWhole, "transaction %v (restarts %d to %d) has %d of %d records",
+					key, txn.startedIn, txn.ackedIn, len(records), len(txn.partitions))
 				synced++
 			case !isWhole:
 				incomplete++

@@ -181,8 +181,9 @@ func TestPlanConfinesDamageToAffectedTransactions(t *testing.T) {
 		require.Len(t, plan.records[0], len(c.wantRecords), name)
 		for i, want := range c.wantRecords {
 			got := plan.records[0][i]
-			require.Equal(t, []any{want.state, want.epoch, want.partitions}, []any{got.state, got.epoch, got.partitions},
-				name)
+			require.Equal(t, want.state, got.state, name)
+			require.Equal(t, want.epoch, got.epoch, name)
+			require.Equal(t, want.partitions, got.partitions, name)
 		}
 	}
 }
