@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"math"
+	"slices"
 
 	"minikafka/protocol"
 )
@@ -49,6 +50,17 @@ func (p *producerEntry) pinMarkerHistory() {
 	}
 }
 
+// recordTxnBatch prepares the history for transactional batch b. It must run before b changes the
+// other fields.
+func (p *producerEntry) recordTxnBatch(b protocol.Batch) {
+	p.pinMarkerHistory()
+	wasForgotten := p.Epoch == protocol.NoProducerEpoch && b.BaseSequence() > 0
+	if wasForgotten {
+		p.markers.LastMs = UnknownMarkerTime
+		p.markers.LastAbortMs = UnknownMarkerTime
+	}
+}
+
 // recordMarker adds marker b to the history. It must run before b changes the other fields.
 func (p *producerEntry) recordMarker(b protocol.Batch, isCommit bool) {
 	p.pinMarkerHistory()
@@ -74,16 +86,20 @@ type TxnProducer struct {
 }
 
 // TxnProducers returns the producers that have an open transaction or a marker, in no particular
-// order.
+// order. It may read the log from the start of the oldest open transaction's segment, and blocks
+// appends meanwhile.
 func (l *Log) TxnProducers() []TxnProducer {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
+	replayed := l.replayOpenTxns()
 	var list []TxnProducer
 	for _, p := range l.producers.byID {
 		if p.TxnFirstOffset < 0 && p.CoordinatorEpoch < 0 {
 			continue
 		}
 		markers := p.markerHistory()
+		if other := replayed[p.ProducerID]; other != nil && markers.LastMs == UnknownMarkerTime {
+			markers = other.markerHistory()
+		}
 		if markers.LastMs == protocol.NoTimestamp && l.logStart.Load() > 0 {
 			// The producer state may have been rebuilt without the deleted markers.
 			markers.LastMs = UnknownMarkerTime
@@ -98,6 +114,31 @@ func (l *Log) TxnProducers() []TxnProducer {
 		})
 	}
 	return list
+}
+
+// replayOpenTxns rebuilds the producer state from before the open transactions that were restored from
+// a snapshot, which lacks their marker history. It returns nil if there are none, or if their markers
+// cannot be read. The caller must hold flushMu and appendMu.
+func (l *Log) replayOpenTxns() map[int64]*producerEntry {
+	oldest := slices.IndexFunc(l.producers.open, func(t txnMetadata) bool {
+		return l.producers.byID[t.ProducerID].markerHistory().LastMs == UnknownMarkerTime
+	})
+	if oldest < 0 || l.checkOnline() != nil {
+		return nil
+	}
+	snapshots, err := l.snapshots().list()
+	if err != nil {
+		return nil
+	}
+	firstOffset := l.producers.open[oldest].FirstOffset
+	snapshots = slices.DeleteFunc(snapshots, func(offset int64) bool { return offset > firstOffset })
+	state := newProducerState(l.producers.expiration)
+	snapshot, err := l.rebuildProducerState(state, l.segments(), snapshots, l.leo.Load())
+	mayLackMarkers := max(snapshot, 0) < l.cleanedTo.Load()
+	if err != nil || mayLackMarkers {
+		return nil
+	}
+	return state.byID
 }
 
 // HasOpenTxn reports whether a transaction is open in the log. It does not block.

@@ -17,9 +17,12 @@ func TestMarkerHistoryBoundsWhatASnapshotOmits(t *testing.T) {
 		offset++
 		state.apply(b)
 	}
+	sequence := int32(0)
 	write := func(epoch int16) {
 		var builder protocol.Builder
-		builder.Reset(protocol.BuilderOptions{ProducerID: 7, ProducerEpoch: epoch, Transactional: true})
+		builder.Reset(protocol.BuilderOptions{
+			ProducerID: 7, ProducerEpoch: epoch, BaseSequence: sequence, Transactional: true,
+		})
 		builder.Append(1, nil, nil, nil) // Clients choose this timestamp, so it is no evidence.
 		b, err := builder.AppendTo(nil)
 		require.NoError(t, err)
@@ -49,4 +52,9 @@ func TestMarkerHistoryBoundsWhatASnapshotOmits(t *testing.T) {
 	requireHistory(MarkerHistory{LastMs: UnknownMarkerTime, LastAbortMs: UnknownMarkerTime, CommittedEpoch: -1})
 	end(1, true, 30)
 	requireHistory(MarkerHistory{LastMs: 30, LastAbortMs: 30, CommittedEpoch: 0})
+
+	state.reset() // The partition forgets the producer, which continues with its next sequence number.
+	sequence = 4
+	write(1)
+	requireHistory(MarkerHistory{LastMs: UnknownMarkerTime, LastAbortMs: UnknownMarkerTime, CommittedEpoch: -1})
 }

@@ -310,7 +310,7 @@ func (s *producerState) apply(b protocol.Batch) *txnMetadata {
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
 	if b.IsTransactional() {
-		p.pinMarkerHistory()
+		p.recordTxnBatch(b)
 	}
 	p.setEpoch(b.ProducerEpoch())
 	p.addBatch(batchMetadata{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})

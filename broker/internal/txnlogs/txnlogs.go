@@ -22,16 +22,28 @@ func (l *Logs) AreLoaded() bool {
 	return opened == total
 }
 
-// HasOpenTxn implements txncoord.LocalLogs.
-func (l *Logs) HasOpenTxn(tp txncoord.TopicPartition) bool {
+// OpenTxns implements txncoord.LocalLogs.
+func (l *Logs) OpenTxns(tp txncoord.TopicPartition) map[int64]int64 {
 	p, _ := l.Partitions.Lookup(tp.Topic, tp.Partition)
-	return p != nil && !p.NeedsLogOpen() && p.Log() != nil && p.Log().HasOpenTxn()
+	if p == nil || p.NeedsLogOpen() || p.Log() == nil || !p.Log().HasOpenTxn() {
+		return nil
+	}
+	if mirror, _ := replication.MirrorState(l.Image(), tp.Topic); mirror != nil {
+		return nil
+	}
+	firstOffsets := map[int64]int64{}
+	for _, producer := range p.Log().ActiveProducers() {
+		if producer.CurrentTxnStartOffset >= 0 {
+			firstOffsets[producer.ProducerID] = producer.CurrentTxnStartOffset
+		}
+	}
+	return firstOffsets
 }
 
 // Inspect implements txncoord.LocalLogs.
 func (l *Logs) Inspect(tp txncoord.TopicPartition) (txncoord.LogState, bool) {
 	if mirror, _ := replication.MirrorState(l.Image(), tp.Topic); mirror != nil {
-		// The topic has no writes of this cluster's producers to lose.
+		// A copy has no writes of this cluster's producers to lose.
 		return txncoord.LogState{IsDurable: mirror.State.IsCopy()}, false
 	}
 	p := l.Partitions.Partition(tp.Topic, tp.Partition)

@@ -37,8 +37,9 @@ var errNewLoss = errors.New("another loss was reported while the logs were inspe
 type LocalLogs interface {
 	// AreLoaded reports whether all logs that existed at startup are loaded.
 	AreLoaded() bool
-	// HasOpenTxn reports whether the loaded log of tp has an open transaction. It does not block.
-	HasOpenTxn(tp TopicPartition) bool
+	// OpenTxns returns the first offset of each open transaction by producer ID. It reads no file, and
+	// returns nil if the log is not loaded or its topic is read-only.
+	OpenTxns(tp TopicPartition) map[int64]int64
 	// Inspect loads a log and returns its state. It returns false if this broker does not lead tp, if the
 	// log is offline, or if its topic is read-only, as during mirroring or a restore.
 	Inspect(tp TopicPartition) (LogState, bool)
@@ -537,7 +538,12 @@ func (r *recovery) deferUninspected(image *metadata.Image, evidence *recoveryEvi
 // reportOrphans reports a loss in each partition of image that has an open transaction for which no
 // shard will write a marker. It returns false if a partition of Topic is not loaded.
 func (r *recovery) reportOrphans(ctx context.Context, image *metadata.Image) bool {
-	candidates := r.openTransactions(r.soleReplicas(image))
+	candidates := map[producerPartition]int64{}
+	for _, tp := range r.soleReplicas(image) {
+		for producerID, firstOffset := range r.o.Logs.OpenTxns(tp) {
+			candidates[producerPartition{producerID, tp}] = firstOffset
+		}
+	}
 	if len(candidates) == 0 {
 		return true
 	}
@@ -550,29 +556,12 @@ func (r *recovery) reportOrphans(ctx context.Context, image *metadata.Image) boo
 	}
 	for key, firstOffset := range candidates {
 		// The transaction may have completed before its shard was asked.
-		current, isOpen := r.openTransactions([]TopicPartition{key.partition})[key]
+		current, isOpen := r.o.Logs.OpenTxns(key.partition)[key.producerID]
 		if isOpen && current == firstOffset {
 			r.o.Losses.ReportLoss(key.partition, unknownLossOffset)
 		}
 	}
 	return true
-}
-
-// openTransactions returns the first offset of each transaction that is open in partitions.
-func (r *recovery) openTransactions(partitions []TopicPartition) map[producerPartition]int64 {
-	open := map[producerPartition]int64{}
-	for _, tp := range partitions {
-		if !r.o.Logs.HasOpenTxn(tp) {
-			continue
-		}
-		state, _ := r.o.Logs.Inspect(tp)
-		for _, p := range state.Producers {
-			if p.hasOpenTxn() {
-				open[producerPartition{p.ProducerID, tp}] = p.TxnFirstOffset
-			}
-		}
-	}
-	return open
 }
 
 // trackedTransactions returns the transactions of all partitions of Topic, or false if one of them has
