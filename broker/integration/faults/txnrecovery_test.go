@@ -221,8 +221,10 @@ type txnRecoveryTest struct {
 
 func startTxnRecoveryTest(t *testing.T, isV2 bool, properties ...string) *txnRecoveryTest {
 	s := &txnRecoveryTest{txnProducer: &txnProducer{t: t, isV2: isV2}}
-	s.properties = append(properties, "log.dirs=/data", "transaction.state.log.num.partitions=1",
-		"offsets.topic.num.partitions=1", "replica.high.watermark.checkpoint.interval.ms=3600000")
+	s.properties = append([]string{
+		"log.dirs=/data", "transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1",
+		"replica.high.watermark.checkpoint.interval.ms=3600000",
+	}, properties...)
 	s.start(vfs.NewMem())
 	testclient.CreateTopic(t, s.client, "a", 1)
 	testclient.CreateTopic(t, s.client, "b", 1)
@@ -262,6 +264,18 @@ func (s *txnRecoveryTest) sync(topics ...string) {
 }
 
 func (s *txnRecoveryTest) failPower() { s.start(s.disk.CrashClone(vfs.CrashOptions{})) }
+
+// awaitCheckpoint waits until the high watermark checkpoint will reveal any loss in the topics a and b.
+func (s *txnRecoveryTest) awaitCheckpoint() {
+	ends, err := kadm.NewClient(s.client).ListEndOffsets(s.t.Context(), "a", "b")
+	require.NoError(s.t, err)
+	ends.Each(func(end kadm.ListedOffset) {
+		require.Eventually(s.t, func() bool {
+			text, _ := s.disk.CrashClone(vfs.CrashOptions{}).ReadFile("/data/replication-offset-checkpoint")
+			return strings.Contains(string(text), fmt.Sprintf("\n%s 0 %d\n", end.Topic, end.Offset))
+		}, time.Minute, 5*time.Millisecond)
+	})
+}
 
 func (s *txnRecoveryTest) kill() { s.start(s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})) }
 
@@ -333,18 +347,27 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 			s.sync(txnLog, "a")
 		}},
 	} {
-		forBothTxnVersions(t, name, func(t *testing.T, isV2 bool) {
-			s := startTxnRecoveryTest(t, isV2)
-			s.sendBoth("1")
-			s.finish(true)
-			s.sync(txnLog, "a", "b")
-			c.run(s)
-			s.failPower()
-			require.Error(t, s.produce("b", "late"), "a record must not join a transaction that may be incomplete")
-			require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-			require.NoError(t, s.end(false))
-			s.requireCommitted(c.a, c.b)
-		})
+		for _, isReported := range []bool{false, true} {
+			forBothTxnVersions(t, fmt.Sprintf("%s/reported=%t", name, isReported), func(t *testing.T, isV2 bool) {
+				var properties []string
+				if isReported {
+					properties = append(properties, "replica.high.watermark.checkpoint.interval.ms=10")
+				}
+				s := startTxnRecoveryTest(t, isV2, properties...)
+				s.sendBoth("1")
+				s.finish(true)
+				s.sync(txnLog, "a", "b")
+				c.run(s)
+				if isReported {
+					s.awaitCheckpoint()
+				}
+				s.failPower()
+				require.Error(t, s.produce("b", "late"), "a record must not join an incomplete transaction")
+				require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+				require.NoError(t, s.end(false))
+				s.requireCommitted(c.a, c.b)
+			})
+		}
 	}
 }
 
