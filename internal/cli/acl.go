@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 func aclCommand() *cobra.Command {
@@ -153,7 +154,7 @@ func aclDeleteCommand() *cobra.Command {
 		if len(acls) == 0 {
 			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s", args[0])
 		}
-		s.printDryRun("Would delete %s:", pluralize(len(acls), "ACL"))
+		s.printDryRun("Would delete %s:", humanize.Count(len(acls), "ACL"))
 		return s.printACLs(acls)
 	}), (*session).userNames)
 }

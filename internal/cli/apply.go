@@ -16,6 +16,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/admin/balance"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -119,7 +120,7 @@ func diffCommand() *cobra.Command {
 			s.printNotice("apply would set the password of user %s; passwords cannot be compared", name)
 		}
 		if err == nil && len(changes) > 0 {
-			return exitErrorf(exitMismatch, "found %s", pluralize(len(changes), "difference"))
+			return exitErrorf(exitMismatch, "found %s", humanize.Count(len(changes), "difference"))
 		}
 		return err
 	})
@@ -246,13 +247,13 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 		s.printChanges(total.Deferred)
 		switch {
 		case len(total.Applied) > 0:
-			s.printf("Applied %s.\n", pluralize(len(total.Applied), "change"))
+			s.printf("Applied %s.\n", humanize.Count(len(total.Applied), "change"))
 		case err == nil:
 			s.printf("No changes.\n")
 		}
 		if total.PasswordsWritten > 0 {
 			s.printf("Wrote the password of %s, because passwords cannot be compared.\n",
-				pluralize(total.PasswordsWritten, "existing user"))
+				humanize.Count(total.PasswordsWritten, "existing user"))
 		}
 	})
 	switch {
@@ -262,7 +263,7 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 		return &exitError{exitMismatch, err}
 	case err == nil && len(total.Deferred) > 0:
 		return exitErrorf(exitMismatch, "deferred %s; run the command again later",
-			pluralize(len(total.Deferred), "change"))
+			humanize.Count(len(total.Deferred), "change"))
 	}
 	return errors.Join(err, printErr)
 }
@@ -288,7 +289,7 @@ func (s *session) watchState(
 		} else if round.Reassigning {
 			status = "waiting for the reassignment"
 		} else if len(round.Deferred) > 0 {
-			status = fmt.Sprintf("deferred %s, such as %s: %s", pluralize(len(round.Deferred), "change"),
+			status = fmt.Sprintf("deferred %s, such as %s: %s", humanize.Count(len(round.Deferred), "change"),
 				round.Deferred[0], round.Deferred[0].Deferred)
 		}
 		if s.output == "table" {

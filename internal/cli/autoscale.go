@@ -145,7 +145,7 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 			[]string{"replication factor", fmt.Sprint(d.ReplicationFactor), "-", fmt.Sprint(d.ReplicationFactor)},
 		)
 		s.printf("\nThe cluster has %s and needs %d (limits %d to %d).\n",
-			pluralize(d.Brokers, "broker"), d.Desired, c.opts.Min, c.opts.Max)
+			humanize.Count(d.Brokers, "broker"), d.Desired, c.opts.Min, c.opts.Max)
 	})
 }
 

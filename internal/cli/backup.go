@@ -17,6 +17,7 @@ import (
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/admin/backup"
 	"minikafka/internal/admin/restore"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/objstore"
 )
 
@@ -108,7 +109,7 @@ func parseRate(flag, text string, minimum int64) (int64, error) {
 	isValid := err == nil && rate >= minimum
 	if text != "" && !isValid {
 		return 0, usageError("invalid --%s %s: must be at least %s per second, such as 50MB",
-			flag, text, pluralize(minimum, "byte"))
+			flag, text, humanize.Count(minimum, "byte"))
 	}
 	return rate, nil
 }
@@ -253,7 +254,8 @@ func backupVerifyCommand() *cobra.Command {
 		if v.Unmarked != "" {
 			fix = "make the next backup with --full, because it could otherwise reuse them (" + v.Unmarked + ")"
 		}
-		return exitErrorf(exitMismatch, "backup %s has %s; %s", v.ID, pluralize(len(v.Damaged), "damaged object"), fix)
+		return exitErrorf(exitMismatch, "backup %s has %s; %s",
+			v.ID, humanize.Count(len(v.Damaged), "damaged object"), fix)
 	})
 }
 

@@ -24,7 +24,7 @@ func (s *session) backupProgressPrinter(verb, noun string) func(backup.Progress)
 	return func(p backup.Progress) {
 		line := "reading the store and the cluster"
 		if p.Total > 0 {
-			line = fmt.Sprintf("%s: %s, %d of %s", verb, humanize.Bytes(p.Bytes), p.Done, pluralize(p.Total, noun))
+			line = fmt.Sprintf("%s: %s, %d of %s", verb, humanize.Bytes(p.Bytes), p.Done, humanize.Count(p.Total, noun))
 		}
 		if p.ReusedBytes > 0 {
 			line += fmt.Sprintf(", %s reused", humanize.Bytes(p.ReusedBytes))
@@ -57,8 +57,8 @@ func (s *session) printOmissions(d *backup.Details) {
 
 func (s *session) printCreatedBackup(d *backup.Details) {
 	s.printf("Created backup %s: %s (%s, of which %s were copied) and the offsets of %s.\n", d.ID,
-		pluralize(d.TopicCount, "topic"), humanize.Bytes(d.Bytes), humanize.Bytes(d.CopiedBytes),
-		pluralize(d.GroupCount, "group"))
+		humanize.Count(d.TopicCount, "topic"), humanize.Bytes(d.Bytes), humanize.Bytes(d.CopiedBytes),
+		humanize.Count(d.GroupCount, "group"))
 	s.printOmissions(d)
 }
 
@@ -118,7 +118,7 @@ func (s *session) printBackup(d *backup.Details) {
 		[]string{"Cluster:", d.ClusterID},
 		[]string{"Started:", formatBackupTime(d.Start)},
 		[]string{"Duration:", (time.Duration(d.DurationMs) * time.Millisecond).String()},
-		[]string{"Size:", fmt.Sprintf("%s in %s", humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"))},
+		[]string{"Size:", fmt.Sprintf("%s in %s", humanize.Bytes(d.Bytes), humanize.Count(d.Objects, "object"))},
 		[]string{"Contents:", strings.Join(resources, ", ")},
 	)
 	rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "SIZE"}}
@@ -160,10 +160,10 @@ func (s *session) printVerification(v *backup.Verification) {
 	}
 	if len(v.Damaged) == 0 && len(v.Gaps) > 0 {
 		s.printf("Backup %s has gaps, and no damage: verified %s (%s).\n",
-			v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
+			v.ID, humanize.Count(v.Objects, "object"), humanize.Bytes(v.Bytes))
 	} else if len(v.Damaged) == 0 {
 		s.printf("Backup %s is intact: verified %s (%s).\n",
-			v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
+			v.ID, humanize.Count(v.Objects, "object"), humanize.Bytes(v.Bytes))
 	}
 }
 
@@ -172,7 +172,8 @@ func (s *session) printDeletion(d *backup.Deletion) {
 		s.printf("%s backup %s.\n", s.outcome("Deleted", "Would delete"), id)
 	}
 	s.printf("%s %s in %s. Complete backups left: %d.\n",
-		s.outcome("Freed", "Dry run: would free"), humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"), d.Remaining)
+		s.outcome("Freed", "Dry run: would free"), humanize.Bytes(d.Bytes),
+		humanize.Count(d.Objects, "object"), d.Remaining)
 }
 
 // printRestoredBackup names the backup of a restore, and what the operator must recreate.

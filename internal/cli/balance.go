@@ -19,6 +19,7 @@ import (
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/admin/task"
+	"minikafka/internal/lib/humanize"
 )
 
 // balanceTimeout bounds the balancer's commands that wait for no data. It covers the expiry of a
@@ -171,7 +172,7 @@ func (c *balanceCmd) run(s *session) error {
 			s.printf("%sThe cluster is balanced.\n", bar.summary())
 		} else {
 			s.printf("%sNo move is left, but the cluster has %s; see minikafka cluster health.\n",
-				bar.summary(), pluralize(plan.OfflineReplicas, "offline replica"))
+				bar.summary(), humanize.Count(plan.OfflineReplicas, "offline replica"))
 		}
 		s.printNotes(plan.Notes)
 	})

@@ -96,7 +96,7 @@ func (s *session) printPlan(plan planResult, details bool) {
 		return
 	}
 	s.printf("Plan: %s, %s to copy, about %s at %s/s per broker.\n",
-		pluralize(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds),
+		humanize.Count(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds),
 		humanize.Bytes(plan.Rate))
 }
 
@@ -185,7 +185,7 @@ func (p *moveProgress) summary() string {
 	if t.Bytes > 0 { // Each round plans again, and may choose empty partitions instead of the estimated ones.
 		copied = " and copied " + humanize.Bytes(t.Bytes)
 	}
-	return fmt.Sprintf("Completed %s%s in %s. ", pluralize(t.Moves, "move"), copied, formatSeconds(t.Seconds))
+	return fmt.Sprintf("Completed %s%s in %s. ", humanize.Count(t.Moves, "move"), copied, formatSeconds(t.Seconds))
 }
 
 // formatProgress returns one line about the moves, or "" if there is nothing to report.
@@ -253,7 +253,7 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 		case d.Replicas < 0:
 			s.printf("Broker %d is waiting to be drained.\n", d.Broker)
 		default:
-			s.printf("Broker %d is draining and has %s left.\n", d.Broker, pluralize(d.Replicas, "replica"))
+			s.printf("Broker %d is draining and has %s left.\n", d.Broker, humanize.Count(d.Replicas, "replica"))
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(status.FactorChanges)) {

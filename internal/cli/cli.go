@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/lib/humanize"
 )
 
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
@@ -295,9 +294,4 @@ func (s *session) topicNames() (names []string) {
 func (s *session) groupNames() []string {
 	groups, _ := s.ListGroups(s.ctx)
 	return groups.Groups()
-}
-
-// pluralize formats a count and a noun, such as "1 topic" or "2 topics".
-func pluralize[N int | int16 | int32 | int64](n N, noun string) string {
-	return humanize.Count(n, noun)
 }

@@ -62,7 +62,8 @@ func (s *session) printOverview(o *admin.Overview) {
 		}
 	}
 	s.printf("Cluster %s has %s, %s and %s.\n\n",
-		o.ID, pluralize(brokerCount, "broker"), pluralize(o.Topics, "topic"), pluralize(o.Partitions, "partition"))
+		o.ID, humanize.Count(brokerCount, "broker"), humanize.Count(o.Topics, "topic"),
+		humanize.Count(o.Partitions, "partition"))
 	s.printTable(rows...)
 	if o.Health.Status != health.Healthy {
 		s.printf("\nThe cluster is %s: %s.\n", describeStatus(o.Health.Status), o.Health.Summary)
@@ -185,7 +186,7 @@ func (s *session) printChecks(results []checkResult) error {
 		}
 	})
 	if err == nil && failures > 0 {
-		return exitErrorf(exitFailure, "%s found", pluralize(failures, "problem"))
+		return exitErrorf(exitFailure, "%s found", humanize.Count(failures, "problem"))
 	}
 	return err
 }

@@ -361,7 +361,7 @@ func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int6
 
 func errNoPartition(t kadm.TopicDetail, p int32) error {
 	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0",
-		t.Topic, p, pluralize(len(t.Partitions), "partition"))
+		t.Topic, p, humanize.Count(len(t.Partitions), "partition"))
 }
 
 // seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
@@ -383,7 +383,7 @@ func (c *consumeCmd) seekToCommitted() error {
 	}
 	if len(g.Members) > 0 {
 		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers",
-			c.group, pluralize(len(g.Members), "member"))
+			c.group, humanize.Count(len(g.Members), "member"))
 	}
 	for _, o := range g.Offsets {
 		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.IsUnavailable() {

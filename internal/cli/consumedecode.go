@@ -13,6 +13,7 @@ import (
 	"minikafka/internal/admin/recordfilter"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -148,10 +149,10 @@ func (c *consumeCmd) decodingResult() error {
 	d := &c.decoding
 	if d.isRequested && d.lookupErr != nil {
 		return annotateRegistryError(
-			fmt.Errorf("failed to decode %s: %w", pluralize(d.failures, "record"), d.lookupErr))
+			fmt.Errorf("failed to decode %s: %w", humanize.Count(d.failures, "record"), d.lookupErr))
 	}
 	if d.failures > len(d.warned) {
-		_, _ = fmt.Fprintf(c.stderr, "warning: failed to decode %s in total\n", pluralize(d.failures, "record"))
+		_, _ = fmt.Fprintf(c.stderr, "warning: failed to decode %s in total\n", humanize.Count(d.failures, "record"))
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		return checkResult{true, "durable mode is on" + scope, ""}
 	}
 	return checkResult{true, fmt.Sprintf("durable mode is on, but %s turns it off for %s: %s",
-		topicFlushKey, pluralize(len(names), "topic"), admin.ListNames(names, maxExamples)),
+		topicFlushKey, humanize.Count(len(names), "topic"), admin.ListNames(names, maxExamples)),
 		"A power failure can lose their acknowledged records. Unless that is intended, run: " +
 			"minikafka topic alter TOPIC -c flush.messages=1"}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/lock"
 )
 
@@ -67,7 +68,7 @@ func groupShowCommand() *cobra.Command {
 		}
 		return s.printResult(groupDescription{g, findings}, func() {
 			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n",
-				g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
+				g.Name, g.State, humanize.Count(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
 			s.printTable(offsetRows(g)...)
 			if g.Type == admin.StreamsGroupType && len(g.Members) > 0 {
 				s.printf("\n")
@@ -260,7 +261,7 @@ func groupDeleteCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				s.printDryRun("Would delete group %s and its %s.", name, pluralize(len(g.Offsets), "offset"))
+				s.printDryRun("Would delete group %s and its %s.", name, humanize.Count(len(g.Offsets), "offset"))
 			}
 			return s.suggestIfNotFound(err, "group", name, s.groupNames)
 		})

@@ -97,7 +97,7 @@ func (s *session) printHealth(r *health.Report) {
 		s.printf("Brokers down: %s\n", humanize.IDs(r.DownBrokers, ", "))
 	}
 	if r.Reassigning > 0 {
-		s.printf("Reassigning: %s\n", pluralize(r.Reassigning, "partition"))
+		s.printf("Reassigning: %s\n", humanize.Count(r.Reassigning, "partition"))
 	}
 }
 

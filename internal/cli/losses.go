@@ -53,7 +53,7 @@ was listed, and never a later loss. See docs/operations/runbook.md#kafkarecordsl
 			s.printLosses(result.Acknowledged)
 			s.printf("%s: %d.\n", s.outcome("Acknowledged", "Would acknowledge"), len(result.Acknowledged))
 			if len(result.Kept) > 0 {
-				s.printf("Keeping %s with removed data; see --delete-data.\n", pluralize(len(result.Kept), "file"))
+				s.printf("Keeping %s with removed data; see --delete-data.\n", humanize.Count(len(result.Kept), "file"))
 			}
 		})
 	})

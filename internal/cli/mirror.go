@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 	"minikafka/internal/spec/mirrorspec"
 )
@@ -306,7 +307,7 @@ func mirrorToggleCommand(
 		if err != nil {
 			return err
 		}
-		return s.printChange(result, fmt.Sprintf(message, pluralize(len(result.Topics), "topic"), result.Name))
+		return s.printChange(result, fmt.Sprintf(message, humanize.Count(len(result.Topics), "topic"), result.Name))
 	})
 }
 
@@ -318,7 +319,7 @@ func mirrorDeleteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		kept := pluralize(len(result.Topics), "topic")
+		kept := humanize.Count(len(result.Topics), "topic")
 		s.printDryRun("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.",
 			result.Name, kept)
 		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s. A failback is no longer possible; "+

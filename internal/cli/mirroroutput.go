@@ -79,7 +79,7 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	}
 	add("Idle groups:", "offsets of "+d.IdleGroupsTime.UTC().Format(time.RFC3339), !d.IdleGroupsTime.IsZero())
 	add("Waiting for:", d.BlockedBy, d.BlockedBy != "")
-	add("Lag:", pluralize(d.Lag, "offset")+" as of the last fetch", d.Lag >= 0)
+	add("Lag:", humanize.Count(d.Lag, "offset")+" as of the last fetch", d.Lag >= 0)
 	add("Topics:", d.TopicPattern, d.TopicPattern != "")
 	add("Exclude:", d.ExcludePattern, d.ExcludePattern != "")
 	add("Prefix:", d.Prefix, d.Prefix != "")
@@ -150,7 +150,7 @@ func partitionStatus(p mirror.PartitionDescription) string {
 		words = append(words, "unverified")
 	}
 	if p.SkippedOffsets > 0 {
-		words = append(words, "skipped "+pluralize(p.SkippedOffsets, "offset"))
+		words = append(words, "skipped "+humanize.Count(p.SkippedOffsets, "offset"))
 	}
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), ", ")
 }
@@ -176,7 +176,7 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 			s.printf("The offsets of idle groups were last read at %s.\n", r.IdleGroupsTime.UTC().Format(time.RFC3339))
 		}
 		s.printWarnings(r.Warnings)
-		if n := pluralize(len(r.Topics), "topic"); r.DryRun {
+		if n := humanize.Count(len(r.Topics), "topic"); r.DryRun {
 			s.printf("Dry run: %s would become writable. Nothing was changed.\n", n)
 		} else {
 			s.printf("%s %s of mirror %s. Restart the producers and consumers with this cluster's address.\n",
@@ -214,12 +214,12 @@ func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
 		s.printf("\n")
 	}
 	s.printWarnings(r.Warnings)
-	records := pluralize(r.DivergedRecords, "diverged record")
+	records := humanize.Count(r.DivergedRecords, "diverged record")
 	if uncommitted > 0 {
-		records += " and " + pluralize(uncommitted, "uncommitted record")
+		records += " and " + humanize.Count(uncommitted, "uncommitted record")
 	}
 	if deleted > 0 {
-		records += " and " + pluralize(deleted, "earlier record") + " that the source has deleted"
+		records += " and " + humanize.Count(deleted, "earlier record") + " that the source has deleted"
 	}
 	switch {
 	case r.DryRun:

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin/mirror"
+	"minikafka/internal/lib/humanize"
 )
 
 // addWaitFlag adds --wait, which withMirrorAdmin reads.
@@ -35,8 +36,9 @@ func mirrorVerifyCommand() *cobra.Command {
 			for _, d := range result.Differences {
 				s.printf("%s: %s\n", d.Severity, d.Message)
 			}
-			s.printf("Compared %s of mirror %s and found %s.\n", pluralize(result.TopicCount, "topic"), result.Name,
-				pluralize(len(result.Differences), "difference"))
+			s.printf("Compared %s of mirror %s and found %s.\n",
+				humanize.Count(result.TopicCount, "topic"), result.Name,
+				humanize.Count(len(result.Differences), "difference"))
 		})
 		if unsafe := result.Check(); err == nil && unsafe != nil {
 			return &exitError{exitMismatch, unsafe}
@@ -204,7 +206,7 @@ func unfreezeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		count := pluralize(len(result.Topics), "topic")
+		count := humanize.Count(len(result.Topics), "topic")
 		s.printDryRun("Dry run: %s would be unfrozen.", count)
 		return s.printChange(result, "Unfroze "+count+".\n")
 	})

@@ -212,7 +212,7 @@ func (l *perfRun) printProgress(now time.Time) {
 		}
 	}
 	if l.failures > 0 {
-		text += fmt.Sprintf(", %s failed", pluralize(l.failures, "record"))
+		text += fmt.Sprintf(", %s failed", humanize.Count(l.failures, "record"))
 	}
 	l.printHint("%s", text)
 	l.interval = kafkatools.NewMeter()
@@ -257,7 +257,7 @@ func (l *perfRun) printSummary() error {
 	m := newPerfResult(l.total, l.lastSample)
 	m.Errors = l.failures
 	return l.printResult(m, func() {
-		l.printf("%s (%s) in %.2f s\n\n", pluralize(m.Records, "record"), humanize.Bytes(m.Bytes), m.Seconds)
+		l.printf("%s (%s) in %.2f s\n\n", humanize.Count(m.Records, "record"), humanize.Bytes(m.Bytes), m.Seconds)
 		head := []string{"RECORDS/S", "BYTES/S"}
 		row := []string{fmt.Sprintf("%.0f", m.RecordsPerSecond), humanize.Bytes(int64(m.BytesPerSecond))}
 		for _, name := range percentileNames() {

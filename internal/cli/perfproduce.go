@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/cli/kafkatools"
+	"minikafka/internal/lib/humanize"
 )
 
 // maxBatchOverhead is an upper bound on the size of a single-record batch, excluding the record's
@@ -91,7 +92,8 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 		_, _ = fmt.Fprintln(w.stderr, "Stopped early after using half of a broker's free disk space. For longer runs, use a topic with retention.bytes: perf produce TOPIC")
 	}
 	if err == nil && w.failures > 0 {
-		err = fmt.Errorf("failed to produce %s to topic %s: %w", pluralize(w.failures, "record"), w.topic, w.firstErr)
+		err = fmt.Errorf("failed to produce %s to topic %s: %w",
+			humanize.Count(w.failures, "record"), w.topic, w.firstErr)
 	}
 	return err
 }

@@ -194,7 +194,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	if err != nil {
 		return p.explainFailure(parent, s, topic, err)
 	}
-	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
+	s.printHint("%s written to %s", humanize.Count(sent, "record"), topic)
 	return nil
 }
 
@@ -319,7 +319,7 @@ func (p *produceCmd) failOnStall(
 				checkedAt = time.Now()
 			}
 			if cause != nil {
-				err := fmt.Errorf("failed to produce after %s: %w", pluralize(count, "record"), cause)
+				err := fmt.Errorf("failed to produce after %s: %w", humanize.Count(count, "record"), cause)
 				firstErr.CompareAndSwap(nil, &err)
 				return
 			}
@@ -405,7 +405,7 @@ func (p *produceCmd) setPartition(r *kgo.Record) error {
 		return errors.New(`--keep-partitions needs a "partition" field that is not negative`)
 	case r.Partition >= p.partitionCount:
 		return fmt.Errorf("it belongs to partition %d, but the topic has %s; add more with minikafka topic alter -p",
-			r.Partition, pluralize(p.partitionCount, "partition"))
+			r.Partition, humanize.Count(p.partitionCount, "partition"))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/topics"
 )
@@ -132,7 +133,7 @@ func checkMinISR(topics kadm.TopicDetails, minISR map[string]int) []checkResult 
 	return []checkResult{{
 		true,
 		fmt.Sprintf("min.insync.replicas is 1 for %s (such as %s), so acknowledged records may be on only one node",
-			pluralize(len(names), "replicated topic"), strings.Join(names[:min(len(names), maxExamples)], ", ")),
+			humanize.Count(len(names), "replicated topic"), strings.Join(names[:min(len(names), maxExamples)], ", ")),
 		"Run minikafka config set min.insync.replicas=2; the cluster-wide value overrides the properties files. " +
 			"For a topic with its own value, run minikafka topic alter TOPIC -c min.insync.replicas=2.",
 	}}
@@ -181,7 +182,7 @@ func (a *affectedPartitions) describe(effect string) []string {
 		return nil
 	}
 	examples := strings.Join(a.examples, ", ")
-	return []string{fmt.Sprintf("%s would %s (such as %s)", pluralize(a.count, "partition"), effect, examples)}
+	return []string{fmt.Sprintf("%s would %s (such as %s)", humanize.Count(a.count, "partition"), effect, examples)}
 }
 
 // failureEffects describes what stops without the given nodes. Dedicated controllers report no rack, so

@@ -200,17 +200,17 @@ func (s *session) printRestoreSummary(r *restore.Report) {
 		count[t.Action]++
 	}
 	verb := s.outcome("Restored", "Dry run: would restore")
-	groups := " and the offsets of " + pluralize(len(r.Groups), "group")
+	groups := " and the offsets of " + humanize.Count(len(r.Groups), "group")
 	if count[restore.Resume] > 0 && len(r.Groups) == 0 {
 		groups = "; group offsets were handled by the first run"
 	}
-	s.printf("%s %s (%s)%s.\n", verb, pluralize(count[restore.Create]+count[restore.Resume], "topic"),
+	s.printf("%s %s (%s)%s.\n", verb, humanize.Count(count[restore.Create]+count[restore.Resume], "topic"),
 		humanize.Bytes(r.Bytes), groups)
 	if n := count[restore.Complete]; n > 0 {
-		s.printf("Left %s unchanged that an earlier run has restored.\n", pluralize(n, "topic"))
+		s.printf("Left %s unchanged that an earlier run has restored.\n", humanize.Count(n, "topic"))
 	}
 	if n := count[restore.Skip]; n > 0 {
-		s.printf("Skipped %s.\n", pluralize(n, "existing topic"))
+		s.printf("Skipped %s.\n", humanize.Count(n, "existing topic"))
 	}
 }
 
@@ -243,10 +243,10 @@ func formatRestoreProgress(p *restore.Progress) (line string) {
 	}
 	switch p.Phase {
 	case restore.Creating:
-		line = fmt.Sprintf("creating: %d of %s", p.Partitions, pluralize(p.TotalPartitions, "partition"))
+		line = fmt.Sprintf("creating: %d of %s", p.Partitions, humanize.Count(p.TotalPartitions, "partition"))
 	case restore.Scanning, restore.Copying:
 		line = fmt.Sprintf("%s: %s of %s, %d of %s", p.Phase, humanize.Bytes(p.Bytes), humanize.Bytes(p.TotalBytes),
-			p.Partitions, pluralize(p.TotalPartitions, "partition"))
+			p.Partitions, humanize.Count(p.TotalPartitions, "partition"))
 	}
 	if p.Retrying != nil {
 		line = strings.TrimPrefix(line+"; retrying: "+admin.ErrorMessage(p.Retrying), "; ")

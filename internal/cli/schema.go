@@ -393,7 +393,7 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 		verb = s.outcome("Permanently deleted", "Would permanently delete")
 	}
 	return s.printResult(result, func() {
-		s.printf("%s %s of %s: %s.\n", verb, pluralize(len(names), "version"), subject, strings.Join(names, ", "))
+		s.printf("%s %s of %s: %s.\n", verb, humanize.Count(len(names), "version"), subject, strings.Join(names, ", "))
 	})
 }
 

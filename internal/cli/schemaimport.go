@@ -14,6 +14,7 @@ import (
 
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -159,8 +160,8 @@ func (c *schemaImportCmd) printSummary(s *session, plan *schema.Import) {
 	if s.DryRun {
 		format = "Would copy %d of the source's %s, soft-delete %d and set %s. There are no conflicts.\n"
 	}
-	s.printf(format, plan.Created, pluralize(plan.Versions, "version"), plan.Deleted,
-		pluralize(plan.Configs, "config"))
+	s.printf(format, plan.Created, humanize.Count(plan.Versions, "version"), plan.Deleted,
+		humanize.Count(plan.Configs, "config"))
 	for _, subject := range plan.Renamed {
 		s.printf("Subject %s has other versions, so its schemas go to %s; with ACLs, consumers need Describe on that.\n",
 			logguard.Escape(strings.TrimSuffix(subject, schema.RecoveredSuffix), ""), logguard.Escape(subject, ""))

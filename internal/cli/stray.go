@@ -186,5 +186,5 @@ func describeStrayLogs(logs []balance.StrayLog) string {
 	for i := range logs {
 		bytes += logs[i].Bytes
 	}
-	return fmt.Sprintf("%s of %s", pluralize(len(logs), "stray log"), humanize.Bytes(bytes))
+	return fmt.Sprintf("%s of %s", humanize.Count(len(logs), "stray log"), humanize.Bytes(bytes))
 }

@@ -56,7 +56,7 @@ func formatTopicHealth(t *admin.Topic) string {
 	var problems []string
 	add := func(partitions int, state string) {
 		if partitions > 0 {
-			problems = append(problems, pluralize(partitions, "partition")+" "+state)
+			problems = append(problems, humanize.Count(partitions, "partition")+" "+state)
 		}
 	}
 	if t.Restoring {
@@ -124,7 +124,7 @@ func topicCreateCommand() *cobra.Command {
 		return cmp.Or(s.printResult(done, func() {
 			for _, t := range done {
 				s.printf("Created topic %s with %s and %s.\n",
-					t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
+					t.Name, humanize.Count(t.Partitions, "partition"), humanize.Count(t.ReplicationFactor, "replica"))
 			}
 		}), errors.Join(errs...))
 	}))
@@ -151,7 +151,7 @@ func topicShowCommand() *cobra.Command {
 			return err
 		}
 		return s.printResult(topicDescription{t, findings}, func() {
-			s.printf("Topic %s has %s (id %s).\n", t.Name, pluralize(len(t.Partitions), "partition"), t.ID)
+			s.printf("Topic %s has %s (id %s).\n", t.Name, humanize.Count(len(t.Partitions), "partition"), t.ID)
 			for _, c := range t.Configs {
 				if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
 					s.printf("%s=%s\n", c.Name, *c.Value)
@@ -242,7 +242,8 @@ func topicAlterCommand() *cobra.Command {
 		}
 		if replicas != 0 {
 			if err := s.setReplicationFactor(b, args[0], replicas, partitions, rate); err != nil {
-				err = fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
+				err = fmt.Errorf("failed to alter topic %s to %s: %w",
+					args[0], humanize.Count(replicas, "replica"), err)
 				return annotateBalanceError(err)
 			}
 		}
@@ -279,7 +280,7 @@ func (s *session) alterTopic(topic string, configs, effective admin.ConfigChange
 	}
 	if partitions > 0 {
 		if err := s.GrowTopic(s.ctx, topic, partitions); err != nil {
-			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
+			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, humanize.Count(partitions, "partition"), err)
 		}
 		s.printDryRun("Would grow topic %s to %d partitions. That is permanent, and maps keys to other partitions.",
 			topic, partitions)
@@ -341,7 +342,7 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 		if minISR, _ := strconv.Atoi(*c.Value); minISR > replicas {
 			_, _ = fmt.Fprintf(s.stderr,
 				"warning: min.insync.replicas=%d exceeds the new replication factor of topic %s. It is capped, "+
-					"so acks=all then succeeds with %s.\n", minISR, topic, pluralize(replicas, "replica"))
+					"so acks=all then succeeds with %s.\n", minISR, topic, humanize.Count(replicas, "replica"))
 		}
 	}
 }
@@ -349,7 +350,7 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, replicas int) error {
 	_, plan, err := b.CheckReplicationFactor(s.ctx, topic, replicas)
 	if err != nil {
-		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
+		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, humanize.Count(replicas, "replica"), err)
 	}
 	s.warnAboutReplicationFactor(topic, replicas, plan)
 	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
@@ -363,7 +364,7 @@ func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, re
 		}
 		s.printTable(rows...)
 		s.printf("\nWould change %s and copy %s.\n",
-			pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
+			humanize.Count(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
 	})
 }
 
@@ -443,7 +444,7 @@ func (s *session) previewRecordLoss(action, topic string) error {
 	for _, t := range matches {
 		if t.Name == topic {
 			s.printDryRun("Would %s topic %s: up to %s records (%s) in %s.", action, topic,
-				formatCount(t.ApproxRecordCount), humanize.Bytes(t.Bytes), pluralize(t.Partitions, "partition"))
+				formatCount(t.ApproxRecordCount), humanize.Bytes(t.Bytes), humanize.Count(t.Partitions, "partition"))
 		}
 	}
 	return err
@@ -499,7 +500,7 @@ func (s *session) planTrim(topic string, partitions []int32, before string) ([]a
 	}
 	if len(partitions) == 0 && len(plan) > 1 {
 		return nil, usageError("--before %d needs --partition, because topic %s has %s",
-			offset, topic, pluralize(len(plan), "partition"))
+			offset, topic, humanize.Count(len(plan), "partition"))
 	}
 	for _, change := range plan {
 		if change.To < offset {
