@@ -368,6 +368,3 @@ func newDirs(o *Options, directFS vfs.FS) (dirs dirList) {
 	}
 	return dirs
 }
-
-// HasSpace reports whether no directory is full.
-func (s *Store) HasSpace() bool { return !s.dirs.anyFull() }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -34,14 +33,6 @@ func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, er
 	}
 	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
 	return append(c.diagnoseReadOnly(ctx, t), findings...), err
-}
-
-// IncompleteRestores returns the states of those topics that are being restored, by name. It omits the topics whose
-// configs the principal may not describe; the cluster's health reports those too.
-func (c *Cluster) IncompleteRestores(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
-	states, err := c.readOnlyTopics(ctx, topics)
-	maps.DeleteFunc(states, func(_ string, spec mirrorspec.Topic) bool { return spec.State != mirrorspec.Restoring })
-	return states, err
 }
 
 // readOnlyTopics returns the states of the topics that a mirror or a restore makes read-only, by name. It omits
