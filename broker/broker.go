@@ -138,7 +138,8 @@ func New(o Options) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{opts: o, nodeID: config.Get(o.Config, config.NodeID), storeOpened: make(chan struct{}), finalEpoch: -1}
-	if b.authorizer, err = security.NewAuthorizer(o.Config); err != nil {
+	b.authorizer, err = security.NewAuthorizer(o.Config)
+	if err != nil {
 		return nil, err
 	}
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
@@ -242,10 +243,12 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.network.Bind(); err != nil { // Detect port conflicts before writing to disk.
 		return err
 	}
-	if err = b.startHTTP(); err != nil {
+	err = b.startHTTP()
+	if err != nil {
 		return err
 	}
-	if err = b.initDialers(); err != nil {
+	err = b.initDialers()
+	if err != nil {
 		return err
 	}
 	b.progress.SetPhase(nodehealth.PhaseOpeningLogDirs)
@@ -448,7 +451,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.health.AddCheck(h.CheckHealth)
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
-	b.handlers, h.Telemetry = h, b.telemetry
+	b.handlers = h
+	h.Telemetry = b.telemetry
 	if b.registry != nil {
 		b.registry.Start()
 	}
@@ -644,7 +648,8 @@ func (b *Broker) stop(ctx context.Context) error {
 		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		// No other broker could take over, so a timeout on a slow disk does not fail the shutdown.
-		if b.finalEpoch, err = b.controlledShutdown(shutdownCtx); errors.Is(err, context.DeadlineExceeded) {
+		b.finalEpoch, err = b.controlledShutdown(shutdownCtx)
+		if errors.Is(err, context.DeadlineExceeded) {
 			b.opts.Logger.Warn("controlled shutdown timed out; continuing to stop")
 		} else {
 			errs = append(errs, err)

@@ -25,7 +25,8 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		// A broker-only node just replicates the metadata log and does not format it.
 		formatter = nil
 		if clusterID == "" {
-			if clusterID, err = b.clusterID.Fetch(ctx, config.QuorumServers(v)); err != nil {
+			clusterID, err = b.clusterID.Fetch(ctx, config.QuorumServers(v))
+			if err != nil {
 				return err
 			}
 		}

@@ -157,12 +157,14 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 
 // initDialers creates the dialers for the inter-broker and controller listeners of other nodes.
 func (b *Broker) initDialers() (err error) {
-	if b.interBrokerListener, err = config.InterBrokerListener(b.opts.Config); err != nil {
+	b.interBrokerListener, err = config.InterBrokerListener(b.opts.Config)
+	if err != nil {
 		return err
 	}
 	b.dialBroker = b.opts.Dial
 	if config.IsBroker(b.opts.Config) {
-		if b.dialBroker, err = b.network.NewDialer(b.interBrokerListener); err != nil {
+		b.dialBroker, err = b.network.NewDialer(b.interBrokerListener)
+		if err != nil {
 			return err
 		}
 	}
@@ -175,7 +177,8 @@ func (b *Broker) initDialers() (err error) {
 func (b *Broker) initControllerDialer() (err error) {
 	b.dialController = b.opts.Dial
 	if name := config.ControllerListener(b.opts.Config); name != "" && !b.isSoleController() {
-		if b.dialController, err = b.network.NewDialer(name); err != nil {
+		b.dialController, err = b.network.NewDialer(name)
+		if err != nil {
 			return err
 		}
 	}

@@ -171,7 +171,8 @@ func (o Options) validate() (Options, error) {
 				"remove controller.quorum.voters and list the controllers in controller.quorum.bootstrap.servers")
 	}
 	var err error
-	if o.initialVoters, err = controller.InitialVoters(o.InitialControllers, o.Config); err != nil {
+	o.initialVoters, err = controller.InitialVoters(o.InitialControllers, o.Config)
+	if err != nil {
 		return o, fmt.Errorf("broker: %w", err)
 	}
 	if o.Clock == nil {

@@ -78,7 +78,8 @@ func consoleHandler(
 
 // consoleRegistry returns the console's external schema registry, or nil if it uses the built-in one.
 func consoleRegistry(v *config.Values) (*schema.Client, error) {
-	url, file := config.Get(v, config.HTTPConsoleRegistryURL), config.Get(v, config.HTTPConsoleRegistryConfig)
+	url := config.Get(v, config.HTTPConsoleRegistryURL)
+	file := config.Get(v, config.HTTPConsoleRegistryConfig)
 	userInfo := string(config.Get(v, config.HTTPConsoleRegistryUserInfo))
 	switch name := config.HTTPConsoleRegistryURL.Name(); {
 	case url == "" && file+userInfo != "":
@@ -122,7 +123,8 @@ func consoleDialer(b *broker.Broker, l config.Listener) func(context.Context, st
 		tlsConfig, err := consoleTLSConfig(b, l, host)
 		if err == nil {
 			tlsConn := tls.Client(nc, tlsConfig)
-			if err = tlsConn.HandshakeContext(ctx); err == nil {
+			err = tlsConn.HandshakeContext(ctx)
+			if err == nil {
 				return tlsConn, nil
 			}
 		}
@@ -220,7 +222,8 @@ func requireClientCertificate(v *config.Values, b *broker.Broker, listeners []co
 	required := listeners[:1]
 	interBroker, _ := config.InterBrokerListener(v)
 	bound, ok := b.BoundAddress(required[0].Name).(*net.TCPAddr)
-	if required[0].Name == interBroker || ok && bound.IP.IsLoopback() {
+	isLoopback := ok && bound.IP.IsLoopback()
+	if required[0].Name == interBroker || isLoopback {
 		// Remote Kafka clients may be unable to reach the login listener, so the requirements of
 		// the other listeners apply too.
 		required, _ = config.Listeners(v)
@@ -349,7 +352,8 @@ type consoleNode interface {
 // WarnIfExposed logs the HTTP addresses on which the console admits other hosts without a login.
 // b is a started *broker.Broker, and o holds its options.
 func WarnIfExposed(log *slog.Logger, o *broker.Options, b consoleNode) {
-	v, report := o.Config, log.Warn
+	v := o.Config
+	report := log.Warn
 	if o.IsOpenByChoice {
 		report = log.Info
 	}
@@ -390,7 +394,8 @@ func admitsRemoteClients(secured bool, listener net.Addr, localIP net.IP) bool {
 	if secured || !ok || bound.IP.IsLoopback() {
 		return false
 	}
-	return bound.IP.IsUnspecified() || localIP != nil && localIP.Equal(bound.IP)
+	isBoundToLocalIP := localIP != nil && localIP.Equal(bound.IP)
+	return bound.IP.IsUnspecified() || isBoundToLocalIP
 }
 
 // advertisedEndpoint returns the endpoint that the node advertises for a listener, or nil if there

@@ -191,7 +191,8 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 	deferred := ""
 	if len(result.Deferred) > 0 {
 		first := result.Deferred[0]
-		if deferred = first.String(); deferred != t.lastDeferred {
+		deferred = first.String()
+		if deferred != t.lastDeferred {
 			env.Logger.Warn("deferred changes of the state file",
 				"count", len(result.Deferred), "change", deferred, "reason", first.Deferred)
 		}
@@ -202,7 +203,8 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 		// One directory suffices, because the others may have failed.
 		for _, path := range applyStatusPaths(t.config) {
 			//nolint:gosec // the health check may run as another user
-			if err = os.WriteFile(path, []byte(applyDone), 0o644); err == nil {
+			err = os.WriteFile(path, []byte(applyDone), 0o644)
+			if err == nil {
 				env.Logger.Info("applied the state file", "source", t.sources.Names)
 				break
 			}

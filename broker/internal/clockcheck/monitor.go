@@ -91,7 +91,8 @@ func (m *Monitor) IsTrusted() bool {
 	if s != nil && s.hasMoved(m.read()) {
 		s = m.check(false)
 	}
-	return s != nil && s.isTrusted() || !m.opts.Enabled()
+	isTrusted := s != nil && s.isTrusted()
+	return isTrusted || !m.opts.Enabled()
 }
 
 // Skew returns the amount by which the local clock is ahead of the other brokers', or 0 if it is within
@@ -188,7 +189,9 @@ func (m *Monitor) askPeers(ctx context.Context, peers Peers) (c comparison) {
 			if found {
 				c.offsets = append(c.offsets, offset)
 			}
-			c.unsupported = c.unsupported || err == nil && !found
+			if err == nil && !found {
+				c.unsupported = true
+			}
 		})
 	}
 	requests.Wait()

@@ -103,13 +103,15 @@ func (r *Resolver) Fetch(ctx context.Context, servers []string) (id string, err 
 			client.Timeout = max(fetchClusterIDAttemptTimeout, config.Get(o.Config, config.QuorumRequestTimeoutMs))
 		}
 		req := kmsg.NewPtrDescribeClusterRequest()
-		req.Version, req.EndpointType = 1, 2
+		req.Version = 1
+		req.EndpointType = 2
 		var resp kmsg.Response
 		resp, err = client.Do(ctx, req)
 		client.Close()
 		if err == nil {
 			described := resp.(*kmsg.DescribeClusterResponse)
-			if err = kerr.ErrorForCode(described.ErrorCode); err == nil {
+			err = kerr.ErrorForCode(described.ErrorCode)
+			if err == nil {
 				return described.ClusterID, nil
 			}
 		}

@@ -233,12 +233,14 @@ func (r *Reloader) recordResult(restartRequired []string, err error) {
 		status.err = err.Error()
 		// Ephemeral ports and timestamps differ between occurrences of the same error.
 		text := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
-		if r.failures++; r.failures == 1 {
+		r.failures++
+		if r.failures == 1 {
 			status.FailingSince = now
 		} else if text == r.lastError && now.Sub(r.lastErrorLog) < reloadErrorLogInterval {
 			return
 		}
-		r.lastErrorLog, r.lastError = now, text
+		r.lastErrorLog = now
+		r.lastError = text
 		log.Error("failed to reload config providers; keeping the last good configuration",
 			"error", err, "failures", r.failures)
 		return

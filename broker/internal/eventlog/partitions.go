@@ -80,7 +80,8 @@ func (c *partitionChanges) add(event partitionEvent, t *metadata.Topic, partitio
 		c.byEvent[event] = g
 		c.groups = append(c.groups, g)
 	}
-	if g.count++; g.count <= loggers.MaxExamples {
+	g.count++
+	if g.count <= loggers.MaxExamples {
 		g.examples = append(g.examples, t.Name+"-"+strconv.Itoa(partition))
 	}
 }
@@ -120,14 +121,18 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 }
 
 func (c *partitionChanges) isShuttingDown(id int32) bool {
-	before, after := c.previous.Broker(id), c.image.Broker(id)
-	return before != nil && before.InControlledShutdown || after != nil && after.InControlledShutdown
+	before := c.previous.Broker(id)
+	after := c.image.Broker(id)
+	wasShuttingDown := before != nil && before.InControlledShutdown
+	isShuttingDown := after != nil && after.InControlledShutdown
+	return wasShuttingDown || isShuttingDown
 }
 
 // isOnlyBrokerRestarting reports whether the cluster's only broker has registered again, which after a crash ends
 // its previous leaderships.
 func (c *partitionChanges) isOnlyBrokerRestarting(id int32) bool {
-	before, after := c.previous.Broker(id), c.image.Broker(id)
+	before := c.previous.Broker(id)
+	after := c.image.Broker(id)
 	return c.image.BrokerCount() == 1 && before != nil && after != nil && before.Epoch != after.Epoch
 }
 

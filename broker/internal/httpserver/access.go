@@ -103,13 +103,19 @@ func (p *accessPolicy) writeTokenRequired(w http.ResponseWriter, resources strin
 }
 
 func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
-	return p.mayMonitor(r) || p.metricsToken == "" && IsLocalRequest(r)
+	if p.mayMonitor(r) {
+		return true
+	}
+	return p.metricsToken == "" && IsLocalRequest(r)
 }
 
 // mayProfile reports whether a local request may read a profile. The heap profile has only function names and
 // sizes, so it reveals less than the metrics. Others reveal the command line or slow down the node.
 func (p *accessPolicy) mayProfile(r *http.Request) bool {
-	return p.mayMonitor(r) || r.URL.Path == "/debug/pprof/heap" && p.mayReadMetrics(r)
+	if p.mayMonitor(r) {
+		return true
+	}
+	return r.URL.Path == "/debug/pprof/heap" && p.mayReadMetrics(r)
 }
 
 // mayMonitor reports whether r has the metrics token or needs none, regardless of the client's address.
@@ -165,10 +171,13 @@ func (p *accessPolicy) resolveClient(r *http.Request) (*http.Request, error) {
 	// Each proxy appends its peer, so the entries before the last untrusted address may be forged.
 	client := peer.Addr()
 	for i := len(hops) - 1; i >= 0 && p.isTrustedProxy(client); i-- {
-		var err error
-		if withPort, portErr := netip.ParseAddrPort(hops[i]); portErr == nil {
+		if withPort, err := netip.ParseAddrPort(hops[i]); err == nil {
 			client = withPort.Addr()
-		} else if client, err = netip.ParseAddr(hops[i]); err != nil {
+			continue
+		}
+		var err error
+		client, err = netip.ParseAddr(hops[i])
+		if err != nil {
 			return nil, fmt.Errorf("invalid X-Forwarded-For header: %w", err)
 		}
 	}

@@ -57,7 +57,8 @@ func (l *connLimiter) add(c *trackedConn) {
 		if other.host != c.host {
 			continue
 		}
-		if fromHost++; idlestOfHost == nil || other.lastActive.Load() < idlestOfHost.lastActive.Load() {
+		fromHost++
+		if idlestOfHost == nil || other.lastActive.Load() < idlestOfHost.lastActive.Load() {
 			idlestOfHost = other
 		}
 	}
@@ -95,7 +96,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := &trackedConn{Conn: nc, limiter: l.limiter}
-	if c.host, _, err = net.SplitHostPort(nc.RemoteAddr().String()); err != nil {
+	c.host, _, err = net.SplitHostPort(nc.RemoteAddr().String())
+	if err != nil {
 		c.host = nc.RemoteAddr().String()
 	}
 	c.recordActivity(1)

@@ -104,7 +104,8 @@ func IsLocalRequest(r *http.Request) bool {
 func isLoopback(address string) bool {
 	host := hostname(address)
 	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
+	isLoopbackIP := err == nil && ip.Unmap().IsLoopback()
+	return strings.EqualFold(host, "localhost") || isLoopbackIP
 }
 
 // hostname returns address without its port and IPv6 brackets.

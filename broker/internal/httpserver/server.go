@@ -195,7 +195,9 @@ func checkPortIsFree(address string, bound []config.Listener) (config.Listener, 
 func bindsHost(host, other string) bool {
 	host = canonicalBindHost(host)
 	other = canonicalBindHost(other)
-	return host == "" || host == other || host == loopback.Host && (other == "127.0.0.1" || other == "::1")
+	isOtherLoopback := other == "127.0.0.1" || other == "::1"
+	sharesLoopback := host == loopback.Host && isOtherLoopback
+	return host == "" || host == other || sharesLoopback
 }
 
 // canonicalBindHost returns one spelling for each address, and "" for a wildcard.
@@ -232,11 +234,13 @@ func bind(opts Options, address string, limiter *connLimiter) (sockets []net.Lis
 	hostPort, useTLS := splitScheme(address)
 	var tlsConfig *tls.Config
 	if useTLS {
-		if tlsConfig, err = opts.TLS(); err != nil {
+		tlsConfig, err = opts.TLS()
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", address, err)
 		}
 	}
-	if sockets, err = loopback.Listen(opts.Listen, hostPort); err != nil {
+	sockets, err = loopback.Listen(opts.Listen, hostPort)
+	if err != nil {
 		return nil, err
 	}
 	for i := range sockets {

@@ -20,7 +20,9 @@ func LogDifferences(log *slog.Logger, image *metadata.Image, users, known []stri
 	if len(users) == 0 || len(image.Features()) == 0 { // A new cluster may not have committed its first records.
 		return
 	}
-	missing, changed, unlisted := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	missing := map[string]bool{}
+	changed := map[string]bool{}
+	unlisted := map[string]bool{}
 	if len(known) > 0 {
 		for stored := range image.ScramCredentials() {
 			if !slices.Contains(known, stored.Name) {

@@ -147,8 +147,8 @@ func sendAddPartitionsBatch(
 	sent := map[string]*pendingAddPartitions{}
 	partitions := 0
 	for _, pending := range queued {
-		if sent[pending.TransactionalID] != nil ||
-			len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest {
+		exceedsLimit := len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest
+		if sent[pending.TransactionalID] != nil || exceedsLimit {
 			remaining = append(remaining, pending)
 			continue
 		}

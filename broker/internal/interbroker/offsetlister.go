@@ -50,7 +50,8 @@ type offsetLookup struct {
 }
 
 func (o *offsetLookup) complete(offset int64, err *kerr.Error) {
-	o.offset, o.err = offset, err
+	o.offset = offset
+	o.err = err
 	close(o.done)
 }
 
@@ -153,7 +154,8 @@ func sendOffsetLookups(roundTrip roundTripFunc, queued []*offsetLookup) (remaini
 	var partitions []txncoord.TopicPartition
 	sent := map[txncoord.TopicPartition][]*offsetLookup{}
 	for _, o := range queued {
-		if o.timestamp != queued[0].timestamp || sent[o.partition] == nil && len(sent) == maxPartitionsPerRequest {
+		exceedsLimit := sent[o.partition] == nil && len(sent) == maxPartitionsPerRequest
+		if o.timestamp != queued[0].timestamp || exceedsLimit {
 			remaining = append(remaining, o)
 			continue
 		}
@@ -163,7 +165,8 @@ func sendOffsetLookups(roundTrip roundTripFunc, queued []*offsetLookup) (remaini
 		sent[o.partition] = append(sent[o.partition], o)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = 7, -1
+	req.Version = 7
+	req.ReplicaID = -1
 	for topic, numbers := range groupByTopic(partitions) {
 		entry := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {

@@ -123,7 +123,8 @@ func (c *RegistryClient) acquire(id int32, mayReuse bool) (*registryConn, error)
 		conn.Close()
 	}
 	conn := &registryConn{brokerEpoch: broker.Epoch}
-	conn.ID, conn.Address = "schema-registry-forwarder-"+strconv.Itoa(int(c.opts.NodeID)), address
+	conn.ID = "schema-registry-forwarder-" + strconv.Itoa(int(c.opts.NodeID))
+	conn.Address = address
 	conn.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := c.opts.Dial(ctx, network, address)
 		conn.isConnected = conn.isConnected || err == nil
@@ -136,7 +137,8 @@ func (c *RegistryClient) popIdle() (conn *registryConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last := len(c.idle) - 1; last >= 0 {
-		conn, c.idle = c.idle[last], c.idle[:last]
+		conn = c.idle[last]
+		c.idle = c.idle[:last]
 	}
 	return conn
 }

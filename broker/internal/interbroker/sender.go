@@ -145,7 +145,8 @@ func (s *batchSender[T]) Apply(image *metadata.Image, delta *metadata.Delta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range delta.Brokers {
-		q, broker := s.queues[id], image.Broker(id)
+		q := s.queues[id]
+		broker := image.Broker(id)
 		if q != nil && (broker == nil || broker.Fenced || broker.Epoch != q.epoch) {
 			s.removeQueue(id, q)
 		}

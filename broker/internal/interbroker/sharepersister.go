@@ -256,11 +256,7 @@ func sendShareStateBatch(roundTrip roundTripFunc, queued []*shareStateCall) (rem
 		switch {
 		case c.isCanceled():
 			c.complete(sharecoord.ErrorResponse(kerr.CoordinatorNotAvailable))
-		case len(requests) > 0 && (c.Operation != requests[0].Operation || c.Key.Group != requests[0].Key.Group ||
-			sent[c.Key] != nil ||
-			elements+size > maxPartitionsPerRequest ||
-			c.Operation == sharecoord.Write && len(requests) >= maxShareWritesPerRequest ||
-			(len(requests)+1)*len(c.Key.Group) > sharecoord.MaxRequestKeyBytes):
+		case sent[c.Key] != nil, !fitsInShareStateBatch(requests, &c.Request, elements+size):
 			remaining = append(remaining, c)
 		default:
 			sent[c.Key] = c
@@ -289,4 +285,17 @@ func sendShareStateBatch(roundTrip roundTripFunc, queued []*shareStateCall) (rem
 		c.complete(sharecoord.Response{Err: missing})
 	}
 	return remaining
+}
+
+// fitsInShareStateBatch reports whether next can be sent together with requests. elements is the
+// number of array elements that they would have in total. The first request always fits.
+func fitsInShareStateBatch(requests []sharecoord.Request, next *sharecoord.Request, elements int) bool {
+	if len(requests) == 0 {
+		return true
+	}
+	isCompatible := next.Operation == requests[0].Operation && next.Key.Group == requests[0].Key.Group
+	hasTooManyWrites := next.Operation == sharecoord.Write && len(requests) >= maxShareWritesPerRequest
+	keyBytes := (len(requests) + 1) * len(next.Key.Group)
+	isTooLarge := elements > maxPartitionsPerRequest || keyBytes > sharecoord.MaxRequestKeyBytes
+	return isCompatible && !hasTooManyWrites && !isTooLarge
 }

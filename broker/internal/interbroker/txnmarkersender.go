@@ -159,7 +159,8 @@ type markerKey struct {
 func sendMarkerBatch(roundTrip roundTripFunc, queued []*pendingMarkers) (remaining []*pendingMarkers) {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2
-	n, partitions := 0, 0
+	n := 0
+	partitions := 0
 	for ; n < len(queued) && (n == 0 || partitions+len(queued[n].partitions) <= maxPartitionsPerRequest); n++ {
 		if !queued[n].completed.Load() {
 			req.Markers = append(req.Markers, queued[n].requestEntry())

@@ -178,7 +178,8 @@ func (m *AssignmentsManager) requeue(batch []replication.DirAssignment) {
 
 // logAvailability logs the replicas of a successful request that a periodic check has resigned or returned.
 func (m *AssignmentsManager) logAvailability(batch []replication.DirAssignment) {
-	resigned, returned := 0, 0
+	resigned := 0
+	returned := 0
 	unavailable := []metadata.UUID{metadata.ResignedDirectory, metadata.DegradedDirectory, metadata.LostDirectory}
 	for _, a := range batch {
 		switch {

@@ -92,9 +92,11 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 			if m.opts.SelfRepair() {
 				m.handleStalledDirs(stalledChecks)
 			}
-			if dir := m.reportDirStates(); dir == "" {
+			dir := m.reportDirStates()
+			unreported += interval
+			if dir == "" {
 				unreported = 0
-			} else if unreported += interval; unreported > timeout {
+			} else if unreported > timeout {
 				m.opts.Fatal(fmt.Errorf("failed to report offline log directory %s to the controller within %s=%d",
 					dir, config.LogDirFailureTimeoutMs.Name(), timeout.Milliseconds()))
 			}
@@ -137,7 +139,8 @@ func (m *monitor) handleStalledDirs(stalledChecks map[string]int) {
 		}
 		// A request that is blocked on the disk also blocks its connection, and librdkafka waits 60 s
 		// before it refreshes its metadata. By the second check, the leaderships have moved.
-		if stalledChecks[d.Path]++; stalledChecks[d.Path] == 2 && m.hasOtherUnfencedBroker() {
+		stalledChecks[d.Path]++
+		if stalledChecks[d.Path] == 2 && m.hasOtherUnfencedBroker() {
 			if n := m.opts.CloseConnections(); n > 0 {
 				m.opts.Logger.Warn("closed client connections because a directory is stalled",
 					"dir", d.Path, "connections", n)
@@ -166,7 +169,8 @@ func (m *monitor) reportDirStates() (unreported string) {
 	registration := m.opts.Image().Broker(m.opts.NodeID)
 	for _, d := range m.opts.Store.DirStatuses() {
 		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
-			blocked := d.WriteOverdue > 0 || m.opts.Controller != nil && d.Overdue >= logstore.OverdueWarning
+			isControllerBlocked := m.opts.Controller != nil && d.Overdue >= logstore.OverdueWarning
+			blocked := d.WriteOverdue > 0 || isControllerBlocked
 			m.wantsFence.Store(m.cannotApplyMetadata(d) && m.opts.SelfRepair())
 			l.SetMetadataStalled(blocked, m.wantsFence.Load())
 		}

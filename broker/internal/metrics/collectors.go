@@ -352,7 +352,8 @@ func groupTopicSumCollector(value func(*scrape, groupcoord.Position) (int64, boo
 				flush()
 				current = labels
 				sum = 0
-				hasTerm, lacksTerm = false, false
+				hasTerm = false
+				lacksTerm = false
 			}
 			if n, ok := value(s, p); ok {
 				sum += n

@@ -34,7 +34,8 @@ func (s *sampleWindow) baseline(now *counterSample) counterSample {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.takenAt.Sub(s.next.takenAt) >= minSampleAge {
-		s.last, s.next = s.next, *now
+		s.last = s.next
+		s.next = *now
 	}
 	return s.last
 }

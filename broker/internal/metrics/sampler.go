@@ -132,7 +132,8 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 	var all, uncommitted []txncoord.TopicPartition
 	forEachPosition(summary, src.Image,
 		func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
-			if all = append(all, tp); p.Offset < 0 {
+			all = append(all, tp)
+			if p.Offset < 0 {
 				uncommitted = append(uncommitted, tp)
 			}
 		})
@@ -165,7 +166,9 @@ func lacksCoordinator(summary *groupcoord.Summary, src *Sources) bool {
 	t := src.Image.TopicByName(topics.ConsumerOffsets)
 	for i := 0; t != nil && i < len(t.Partitions); i++ {
 		_, isCovered := slices.BinarySearch(summary.Partitions, int32(i))
-		if leader := t.Partitions[i].Leader; leader < 0 || leader == src.NodeID && !isCovered {
+		leader := t.Partitions[i].Leader
+		isMissingLocally := leader == src.NodeID && !isCovered
+		if leader < 0 || isMissingLocally {
 			return true
 		}
 	}

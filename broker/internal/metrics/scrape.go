@@ -130,7 +130,8 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	}
 	partitions := s.Partitions.Partitions()
 	s.totals, s.topics = s.Partitions.Stats()
-	if s.detailed = len(partitions) <= maxCardinality; !s.detailed {
+	s.detailed = len(partitions) <= maxCardinality
+	if !s.detailed {
 		e.warnTooManyPartitions.Do(func() {
 			e.log.Warn("too many partitions; omitting per-topic and per-partition metrics",
 				"partitions", len(partitions), "limit", maxCardinality)
@@ -182,7 +183,8 @@ func (s *scrape) gatherLeaderOffsets(ctx context.Context) {
 			if s.inSyncReplica(tp.Topic, tp.Partition) != nil {
 				return
 			}
-			if remote = append(remote, tp); p.Offset < 0 {
+			remote = append(remote, tp)
+			if p.Offset < 0 {
 				uncommitted = append(uncommitted, tp)
 			}
 		})

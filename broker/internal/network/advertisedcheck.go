@@ -80,7 +80,8 @@ func (t *advertisedListenerCheck) recordMetadataResponse(host, client, address s
 	if h == nil || h.done {
 		return
 	}
-	if h.metadataRequests++; h.metadataRequests > 1 {
+	h.metadataRequests++
+	if h.metadataRequests > 1 {
 		return
 	}
 	time.AfterFunc(advertisedConnectTimeout, func() {
@@ -125,6 +126,7 @@ func (c *conn) checkAdvertisedAddress(req kmsg.Request, response kmsg.Response) 
 func (c *conn) connectedVia(address string) bool {
 	local := c.nc.LocalAddr().String()
 	host, port, err := net.SplitHostPort(local)
-	return address == local ||
-		err == nil && net.ParseIP(host).IsLoopback() && address == net.JoinHostPort("localhost", port)
+	isLoopback := err == nil && net.ParseIP(host).IsLoopback()
+	isViaLocalhost := isLoopback && address == net.JoinHostPort("localhost", port)
+	return address == local || isViaLocalhost
 }

@@ -58,7 +58,8 @@ func newAutoAdvertiser(
 		a := advertisedAddress(nodeID, nc, network)
 		// Rootless engines relay a published port from inside the container, so local clients get this address too.
 		if isPublished && a != nil && (a.Host == "127.0.0.1" || a.Host == "localhost") {
-			a.Host, a.Port = published.Host, published.Port
+			a.Host = published.Host
+			a.Port = published.Port
 		}
 		return a
 	}

@@ -128,17 +128,20 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	if !requested && !sec.rejected {
 		return
 	}
-	sec.files, sec.rejected = files, false
+	sec.files = files
+	sec.rejected = false
 	next, err := sec.loadStores(v)
 	if err != nil {
-		if sec.rejected = true; requested {
+		sec.rejected = true
+		if requested {
 			sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
 		}
 		sec.recordUnusedFiles(err)
 		return
 	}
 	if err := sec.checkReplacement(next); err != nil {
-		if sec.rejected = true; requested {
+		sec.rejected = true
+		if requested {
 			sec.log.Warn("rejected new TLS keystore and truststore; keeping the current ones", "reason", err)
 		}
 		sec.recordUnusedFiles(err)

@@ -119,7 +119,8 @@ func (c *conn) run() {
 	c.trackMemory()
 	defer c.memory.moveTo(nil)
 	err := c.catchPanic(func() {
-		if reason = c.authenticate(); reason == nil {
+		reason = c.authenticate()
+		if reason == nil {
 			if c.security != nil {
 				c.security.counts.succeeded.Add(1)
 				c.markEstablished()
@@ -156,8 +157,9 @@ func (c *conn) run() {
 	}
 	reason = c.recordMemoryLimit(reason)
 	c.countAuthClose(reason)
+	isRevokedAfterLogin := errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError))
 	switch {
-	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
+	case c.revoked.Load() || isRevokedAfterLogin:
 		c.group.audit.LogEvent(
 			c.auditClient(), "Connection closed", "listener", c.listener, "reason", errCredentialRevoked.Error(),
 		)
@@ -386,7 +388,8 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 			memory.sizeHint = elements * minResponseEntryBytes
 		}
 		var err error
-		if memory.request, err = c.reserveMemory(bytes, policy.request); err != nil {
+		memory.request, err = c.reserveMemory(bytes, policy.request)
+		if err != nil {
 			return handlers.Result{}, err
 		}
 	}

@@ -71,7 +71,8 @@ func (q *connectionQuotas) acquire(ctx context.Context, ip string, clusterIntern
 func (q *connectionQuotas) release(ip string) {
 	q.mu.Lock()
 	q.open--
-	if q.perIP[ip]--; q.perIP[ip] <= 0 {
+	q.perIP[ip]--
+	if q.perIP[ip] <= 0 {
 		delete(q.perIP, ip)
 	}
 	q.mu.Unlock()

@@ -190,7 +190,8 @@ func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
 		largest.conns = largest.conns[:len(largest.conns)-1]
 		largest.bytes = largest.bytes - victim.size
 		missing = missing - victim.size
-		if owners = owners[:len(owners)-1]; len(largest.conns) > 0 {
+		owners = owners[:len(owners)-1]
+		if len(largest.conns) > 0 {
 			i, _ := slices.BinarySearchFunc(owners, largest, compareOwners)
 			owners = slices.Insert(owners, i, largest)
 		}
@@ -211,7 +212,8 @@ func (b *connBudget) usageByOwner(now time.Time) []*ownerUsage {
 	byOwner := map[connOwner]*ownerUsage{}
 	for m := range b.conns {
 		m.mu.Lock()
-		size, evicted := m.bytes, m.evicted
+		size := m.bytes
+		evicted := m.evicted
 		m.mu.Unlock()
 		if evicted {
 			continue

@@ -31,7 +31,8 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 	}
 	p := secureDialer{server: s, listener: listener, protocol: protocol}
 	if protocol != config.SASLPlaintext {
-		if _, err = s.ClientTLSConfig(listener, ""); err != nil {
+		_, err = s.ClientTLSConfig(listener, "")
+		if err != nil {
 			return nil, fmt.Errorf("invalid TLS client configuration for listener %s: %w", listener, err)
 		}
 	}
@@ -40,7 +41,8 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 		if listener == config.ControllerListener(s.opts.StaticConfig) {
 			p.mechanism = config.Get(s.opts.StaticConfig, config.SaslMechanismControllerProtocol)
 		}
-		if p.jaas, err = security.FindJAASEntry(s.opts.StaticConfig, listener, p.mechanism); err == nil {
+		p.jaas, err = security.FindJAASEntry(s.opts.StaticConfig, listener, p.mechanism)
+		if err == nil {
 			_, err = security.NewSASLClient(p.mechanism, p.jaas)
 		}
 		if err != nil {
@@ -95,7 +97,8 @@ func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mi
 	if tlsConfig != nil {
 		tlsConfig.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address.
 		tlsConn := tls.Client(nc, tlsConfig)
-		if ready, err = tlsConn, tlsConn.HandshakeContext(ctx); err != nil {
+		ready, err = tlsConn, tlsConn.HandshakeContext(ctx)
+		if err != nil {
 			err = fmt.Errorf("SSL handshake failed: %w", err)
 		}
 	}
@@ -150,7 +153,8 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	for challenge := []byte(nil); ; {
 		req := kmsg.NewPtrSASLAuthenticateRequest()
 		req.Version = 2
-		if req.SASLAuthBytes, err = next(challenge); err != nil {
+		req.SASLAuthBytes, err = next(challenge)
+		if err != nil {
 			return nil, err
 		}
 		if len(req.SASLAuthBytes) == 0 { // The server's final message has been verified.

@@ -55,7 +55,9 @@ func (t *diskWaitTracker) recordRead(elapsed time.Duration, ioWaits, bytes int) 
 		return
 	}
 	t.remainingCounts.Store(yieldsPerDiskWait)
-	if ioWaits == 0 || ioWaits > 0 && threadIOWaits() != ioWaits { // An unknown count is 0.
+	isCountUnknown := ioWaits == 0
+	hasWaitedForDisk := ioWaits > 0 && threadIOWaits() != ioWaits
+	if isCountUnknown || hasWaitedForDisk {
 		t.remainingYields.Store(yieldsPerDiskWait)
 	}
 }

@@ -121,7 +121,8 @@ func (f *frameReader) next(beforeWait func() error) ([]byte, error) {
 			return nil, err
 		}
 		if need > 0 && f.w-f.r >= need {
-			f.frameLen, f.waited = need, 0
+			f.frameLen = need
+			f.waited = 0
 			f.permit.stopTimer()
 			return f.buf[f.r+frameSizeBytes : f.r+need], nil
 		}
@@ -199,7 +200,8 @@ func (f *frameReader) release() {
 	}
 	f.permit.release()
 	f.permit = frameLimiterSlot{}
-	f.r, f.w = 0, 0
+	f.r = 0
+	f.w = 0
 }
 
 // peekFrameLength returns the length of the next frame including its size prefix, or 0 if too few
@@ -274,7 +276,8 @@ func (f *frameReader) fill(need int) error {
 // idleConnBytes, and the memory pools account for the largest.
 func (f *frameReader) chargeBuffer() {
 	bytes := 0
-	if len(f.buf) == mediumBufferBytes || f.unauthenticated && len(f.buf) > mediumBufferBytes {
+	isOutsidePool := f.unauthenticated && len(f.buf) > mediumBufferBytes
+	if len(f.buf) == mediumBufferBytes || isOutsidePool {
 		bytes = len(f.buf)
 	}
 	f.memory.resize(&f.bufferBytes, bytes)

@@ -94,8 +94,12 @@ func (a *HTTPAuthenticator) Authenticate(r *http.Request) (security.Client, erro
 	var err error
 	if r.Header.Get("Authorization") != "" && slices.ContainsFunc(all, (*listener).usesSASL) {
 		client.Principal, err = a.verifyHeader(r, c, reachable)
-	} else if client.Principal, err = a.verifyCertificate(c, reachable); client.Principal == "" && err == nil {
-		client.Principal, err = security.Anonymous, a.checkAnonymous(c, all, reachable)
+		return client, err
+	}
+	client.Principal, err = a.verifyCertificate(c, reachable)
+	if client.Principal == "" && err == nil {
+		client.Principal = security.Anonymous
+		err = a.checkAnonymous(c, all, reachable)
 	}
 	return client, err
 }
@@ -122,7 +126,8 @@ func (a *HTTPAuthenticator) reachableListeners(all []*listener, r *http.Request,
 	received, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	reachable := slices.DeleteFunc(slices.Clone(all), func(l *listener) bool {
 		ip := l.boundIP()
-		return ip.IsLoopback() || !ip.IsUnspecified() && (received == nil || !received.IP.Equal(ip))
+		acceptsAddress := ip.IsUnspecified() || (received != nil && received.IP.Equal(ip))
+		return ip.IsLoopback() || !acceptsAddress
 	})
 	if len(reachable) > 1 && slices.ContainsFunc(all, (*listener).requiresAuthentication) {
 		reachable = slices.DeleteFunc(reachable, a.isInterBroker)
@@ -163,7 +168,8 @@ func (a *HTTPAuthenticator) verifyCertificate(c httpClient, reachable []*listene
 			continue
 		}
 		var name string
-		if err = l.verifyChain(c.chain); err == nil {
+		err = l.verifyChain(c.chain)
+		if err == nil {
 			name, err = l.security.principalRules.Username(security.DistinguishedName(c.chain[0]))
 		}
 		if err == nil {
@@ -186,7 +192,10 @@ func (a *HTTPAuthenticator) verifyHeader(r *http.Request, c httpClient, reachabl
 			config.SchemaRegistryListeners.Name(), config.HTTPTrustedProxies.Name())
 	}
 	listeners := slices.DeleteFunc(slices.Clone(reachable), func(l *listener) bool {
-		return !l.usesSASL() || l.requiresClientCertificate() && l.verifyChain(c.chain) != nil
+		if !l.usesSASL() {
+			return true
+		}
+		return l.requiresClientCertificate() && l.verifyChain(c.chain) != nil
 	})
 	if len(listeners) == 0 {
 		return "", errors.New("no SASL listener accepts this client; it may need a client certificate")
@@ -197,7 +206,8 @@ func (a *HTTPAuthenticator) verifyHeader(r *http.Request, c httpClient, reachabl
 	found := a.findLogin(listeners, hash)
 	if found.identity == nil {
 		var err error
-		if found, err = a.logIn(r, c, listeners, hash); err != nil {
+		found, err = a.logIn(r, c, listeners, hash)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -246,7 +256,8 @@ func (a *HTTPAuthenticator) logIn(
 		if isBasic {
 			found.identity, found.mechanism = l.security.mechanisms.VerifyPassword(user, password)
 		} else if strings.EqualFold(scheme, "Bearer") {
-			found.identity, found.mechanism = l.security.mechanisms.VerifyToken(token), security.OAuthBearer
+			found.identity = l.security.mechanisms.VerifyToken(token)
+			found.mechanism = security.OAuthBearer
 		}
 		if found.identity != nil && found.identity.Name != "*" { // That name is the ACL wildcard.
 			audit.LogLogin(

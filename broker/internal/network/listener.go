@@ -138,10 +138,12 @@ func (l *listener) admitConn(nc net.Conn) {
 		return
 	}
 	l.buffers.apply(nc, l.group.fallbacks)
-	sec, principal := l.security, security.Anonymous
+	sec := l.security
+	principal := security.Anonymous
 	if l.group.trustedPrincipal != nil {
 		if trusted := l.group.trustedPrincipal(nc); trusted != "" {
-			sec, principal = nil, trusted
+			sec = nil
+			principal = trusted
 		}
 	}
 	c := newConn(context.Background(), l.group, l.name, sec, nc)

@@ -182,7 +182,8 @@ func (g *ListenerGroup) ResumeListening() error {
 func (g *ListenerGroup) Serve(dispatch Dispatch) {
 	g.lifecycleMu.Lock()
 	defer g.lifecycleMu.Unlock()
-	g.dispatch, g.serving = dispatch, true
+	g.dispatch = dispatch
+	g.serving = true
 	for _, l := range g.snapshot() {
 		l.start()
 	}

@@ -41,9 +41,11 @@ func (s *Server) newListenerLimits(name string) *listenerLimits {
 // rate.
 func (m *listenerLimits) recordAccept(now time.Time) time.Duration {
 	if now.Sub(m.windowStart) >= time.Second {
-		m.windowStart, m.accepted = now, 0
+		m.windowStart = now
+		m.accepted = 0
 	}
-	if m.accepted++; m.accepted <= m.rate() {
+	m.accepted++
+	if m.accepted <= m.rate() {
 		return 0
 	}
 	m.windowStart = m.windowStart.Add(time.Second)

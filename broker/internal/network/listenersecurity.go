@@ -150,7 +150,10 @@ func allowsUnauthenticatedRemoteAccess(
 	l config.Listener, sec *listenerSecurity, ln net.Listener, clientAuth string,
 ) bool {
 	address, ok := ln.Addr().(*net.TCPAddr)
-	return ok && !address.IP.IsLoopback() &&
-		(l.Protocol == config.Plaintext || l.Protocol == config.SSL && clientAuth != "required" ||
-			sec != nil && sec.mechanisms != nil && sec.mechanisms.AcceptsUnsignedTokens())
+	if !ok || address.IP.IsLoopback() {
+		return false
+	}
+	isTLSWithoutLogin := l.Protocol == config.SSL && clientAuth != "required"
+	acceptsUnsignedTokens := sec != nil && sec.mechanisms != nil && sec.mechanisms.AcceptsUnsignedTokens()
+	return l.Protocol == config.Plaintext || isTLSWithoutLogin || acceptsUnsignedTokens
 }

@@ -214,7 +214,8 @@ func (p *memoryPool) grantWaiters() {
 	}
 	for i := 0; i < len(p.waiters); i++ {
 		if res := p.waiters[i].reservation; res.overcommitted || (res.bytes > 0 && !p.overcommitted) {
-			res.overcommitted, p.overcommitted = true, true
+			res.overcommitted = true
+			p.overcommitted = true
 			p.grantWaiter(i)
 			return
 		}
@@ -249,7 +250,8 @@ func (p *memoryPool) addLocked(res *reservation, extraBytes int) {
 func (p *memoryPool) setIdle(res *reservation, t time.Time, lag time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	res.idleSince, res.lag = t, lag
+	res.idleSince = t
+	res.lag = lag
 }
 
 // scheduleEvictionScan schedules evictStalled if there are waiters. The caller must hold mu.
@@ -297,7 +299,8 @@ func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
 	slices.SortFunc(idle, func(x, y *reservation) int { return x.idleSince.Compare(y.idleSince) })
 	slices.SortFunc(slow, func(x, y *reservation) int { return y.createdAt.Compare(x.createdAt) })
 	if oldest := len(slow) - 1; oldest >= 0 && p.exempt == nil && p.bytesToFree() > 0 {
-		p.exempt, slow = slow[oldest], slow[:oldest]
+		p.exempt = slow[oldest]
+		slow = slow[:oldest]
 		p.subtractLocked(p.exempt)
 		p.grantWaiters()
 	}

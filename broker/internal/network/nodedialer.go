@@ -108,7 +108,8 @@ func (d *NodeDialer) dialWithFallback(ctx context.Context, network, host, port s
 				})
 			}
 		case r := <-fallback:
-			if fallbackErr = r.err; r.err == nil {
+			fallbackErr = r.err
+			if r.err == nil {
 				d.logFallback(host, r.conn, errors.New("lookup "+host+": no response within "+resolverWait.String()))
 				return r
 			}
@@ -118,7 +119,8 @@ func (d *NodeDialer) dialWithFallback(ctx context.Context, network, host, port s
 				return r
 			}
 			if fallbackErr == nil {
-				if r.conn, fallbackErr = d.dialAfterLookupError(ctx, network, known, port, dnsErr); fallbackErr == nil {
+				r.conn, fallbackErr = d.dialAfterLookupError(ctx, network, known, port, dnsErr)
+				if fallbackErr == nil {
 					d.logFallback(host, r.conn, dnsErr)
 					return dialResult{conn: r.conn}
 				}
@@ -186,7 +188,8 @@ func (d *NodeDialer) Prefetch(host string) {
 		defer cancel()
 		addresses, err := d.lookup(ctx, host)
 		d.updateHost(host, func(h *knownHost) {
-			if h.refreshing = false; err == nil {
+			h.refreshing = false
+			if err == nil {
 				h.addresses = addresses
 			}
 		})
@@ -219,7 +222,8 @@ func (d *NodeDialer) updateHost(host string, update func(*knownHost)) {
 func (d *NodeDialer) logFallback(host string, conn net.Conn, cause error) {
 	due := false
 	d.updateHost(host, func(h *knownHost) {
-		if due = time.Since(h.lastLogged) >= fallbackLogInterval; due {
+		due = time.Since(h.lastLogged) >= fallbackLogInterval
+		if due {
 			h.lastLogged = time.Now()
 		}
 	})

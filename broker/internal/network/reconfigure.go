@@ -253,7 +253,8 @@ func (s *Server) probePeers(ctx context.Context, next *config.Values, listener s
 // Reconfigure opens and closes broker listeners to match the current configuration, and reloads
 // keystores and truststores. It returns an error for each listener that it could not open.
 func (s *Server) Reconfigure() (failed []error) {
-	v, g := s.opts.Config(), s.Broker
+	v := s.opts.Config()
+	g := s.Broker
 	configured, err := config.Listeners(v)
 	if err != nil {
 		return []error{err}
@@ -288,7 +289,8 @@ func (s *Server) Reconfigure() (failed []error) {
 			continue
 		}
 		l.log.Info("opened listener", "address", l.addr().String(), "protocol", c.Protocol.String())
-		if open = append(open, l); g.serving {
+		open = append(open, l)
+		if g.serving {
 			l.start()
 		}
 	}

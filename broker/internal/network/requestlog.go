@@ -115,9 +115,12 @@ func appendStruct(dst []byte, v reflect.Value) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	for i := range v.NumField() {
-		f, value := v.Type().Field(i), v.Field(i)
+		f := v.Type().Field(i)
+		value := v.Field(i)
 		isNumber := value.CanInt() || value.CanUint() || value.CanFloat()
-		if !f.IsExported() || f.Name == "Version" || f.Name == "UnknownTags" || !isNumber && value.IsZero() {
+		isHidden := !f.IsExported() || f.Name == "Version" || f.Name == "UnknownTags"
+		isEmpty := !isNumber && value.IsZero()
+		if isHidden || isEmpty {
 			continue
 		}
 		if len(dst) > start {

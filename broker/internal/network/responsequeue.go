@@ -367,7 +367,8 @@ func (q *responseQueue) push(w *pendingResponse) error {
 		w.release()
 		return errClosed
 	}
-	w.heldBytes, q.heldBytes = q.heldBytes, 0
+	w.heldBytes = q.heldBytes
+	q.heldBytes = 0
 	q.queue = append(q.queue, w)
 	q.mu.Unlock()
 	if w.ready {

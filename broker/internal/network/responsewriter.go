@@ -136,7 +136,8 @@ func (w *responseWriter) send(b []byte, more bool) error {
 		if b[0] != 0 {
 			return errResponseTooLargeAfterProbe
 		}
-		w.probeSent, b = false, b[1:]
+		w.probeSent = false
+		b = b[1:]
 	}
 	if len(b) == 0 {
 		return nil
@@ -180,7 +181,8 @@ func (w *responseWriter) sendRecordsChunked(src protocol.RecordSource, offset in
 }
 
 func (w *responseWriter) writePending(socket syscall.RawConn) error {
-	w.err, w.progress = nil, 0
+	w.err = nil
+	w.progress = 0
 	err := socket.Write(w.write)
 	w.bytes = nil // An idle connection must not keep the buffer alive.
 	if err != nil {

@@ -193,6 +193,7 @@ func (s *Server) WatchUser(mechanism, user string) (revoked func() bool) {
 	return func() bool {
 		now, ok := s.scramCredential(mechanism, user)
 		// The credential may have reached this node only during the login.
-		return !ok || before.StoredKey != nil && !bytes.Equal(before.StoredKey, now.StoredKey)
+		hasChanged := ok && before.StoredKey != nil && !bytes.Equal(before.StoredKey, now.StoredKey)
+		return !ok || hasChanged
 	}
 }

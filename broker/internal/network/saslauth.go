@@ -249,7 +249,8 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	lifetime := config.Get(c.security.config().Listener(c.listener, auth.mechanism), config.ConnectionsMaxReauthMs)
 	// An OAuth token's expiry is in real time. Convert it to the broker's clock, which the test API
 	// may have advanced.
-	if auth.expires = identity.Expires; !identity.TokenAuthenticated && !identity.Expires.IsZero() {
+	auth.expires = identity.Expires
+	if !identity.TokenAuthenticated && !identity.Expires.IsZero() {
 		auth.expires = auth.expires.Add(clock.Offset(c.group.clock))
 	}
 	// As in Apache Kafka, the session starts when the exchange completes. Otherwise a slow exchange
@@ -349,7 +350,8 @@ type cachedDecoys struct {
 
 // scramDecoys returns the decoys for the current metadata image.
 func (s *Server) scramDecoys() *security.ScramDecoys {
-	image, cached := s.opts.Image(), s.decoys.Load()
+	image := s.opts.Image()
+	cached := s.decoys.Load()
 	if cached == nil || cached.image.Value() != image {
 		cached = &cachedDecoys{weak.Make(image), security.NewScramDecoys(image)}
 		s.decoys.Store(cached)
@@ -363,7 +365,8 @@ func (c *conn) auditClient() *security.Client {
 
 // auditFailedLogin logs a TLS or SASL authentication failure in the audit log.
 func (c *conn) auditFailedLogin() {
-	mechanism, user := "SSL", ""
+	mechanism := "SSL"
+	user := ""
 	if c.sasl != nil {
 		mechanism = c.sasl.mechanism
 		user = security.ClaimedUser(c.sasl.exchange)

@@ -101,10 +101,12 @@ func (s *Server) Bind() error {
 		return err
 	}
 	s.connQuotas = s.configuredConnectionQuotas()
-	if err = s.bindGroup(configured, s.Broker); err != nil || !config.IsController(s.opts.StaticConfig) {
+	err = s.bindGroup(configured, s.Broker)
+	if err != nil || !config.IsController(s.opts.StaticConfig) {
 		return err
 	}
-	if configured, err = config.ControllerListeners(s.opts.StaticConfig); err != nil {
+	configured, err = config.ControllerListeners(s.opts.StaticConfig)
+	if err != nil {
 		return err
 	}
 	return s.bindGroup(configured, s.Controller)
@@ -161,7 +163,8 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 	acceptor.security = sec
 	acceptor.autoAdvertise = newAutoAdvertiser(l, s.opts.NodeID, s.opts.Published[l.Name])
 	acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
-	acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(brokerListeners) > 1
+	isOnlyForBrokers := l.Name == interBrokerListener && len(brokerListeners) > 1
+	acceptor.clusterInternal = group == s.Controller || isOnlyForBrokers
 	if l.Port != 0 && group == s.Broker && s.opts.DelayListening && !group.resumed {
 		// A refused connection makes clients try another broker instead of waiting, and lets the
 		// controller move this broker's partition leaderships.
@@ -194,7 +197,8 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup) e
 			return err
 		}
 		bound = append(bound, acceptor)
-		host, port := l.AdvertisedHost, l.AdvertisedPort
+		host := l.AdvertisedHost
+		port := l.AdvertisedPort
 		if !l.Advertised {
 			if group != s.Controller {
 				continue

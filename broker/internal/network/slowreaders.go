@@ -87,7 +87,8 @@ func (t *slowReaderTracker) add(a *trackedWrite) (evicted []*trackedWrite) {
 func (t *slowReaderTracker) selectWriteToEvict(now time.Time) (victim int) {
 	for i, a := range t.writes {
 		if progress := a.sent.Load() - a.sentAtStart; progress > a.progress {
-			a.progress, a.lastProgress = progress, now
+			a.progress = progress
+			a.lastProgress = now
 		}
 		switch {
 		case now.Sub(a.lastProgress) > readerStallTimeout:

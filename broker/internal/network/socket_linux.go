@@ -49,7 +49,8 @@ func refuseConnections(ln net.Listener, fallbacks *vfs.FallbackLog) (resume func
 	call := func(reuse int, f func(fd int) error) error {
 		var failed error
 		return errors.Join(raw.Control(func(fd uintptr) {
-			if failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); failed == nil {
+			failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse)
+			if failed == nil {
 				failed = f(int(fd))
 			}
 		}), failed)

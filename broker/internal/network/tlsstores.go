@@ -27,10 +27,11 @@ type tlsStores struct {
 // loadStores reads the keystore and truststore that v configures for the listener.
 func (sec *listenerSecurity) loadStores(v *config.Values) (_ *tlsStores, err error) {
 	s := &tlsStores{view: v.Listener(sec.listener.Name, ""), files: map[string][]byte{}}
-	if s.client, err = security.ClientTLS(s.view, "", func(name string) (_ []byte, err error) {
+	s.client, err = security.ClientTLS(s.view, "", func(name string) (_ []byte, err error) {
 		s.files[name], err = readRegularFile(name)
 		return s.files[name], err
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	if config.Get(s.view, config.SSLTruststorePassword) == "" {

@@ -41,7 +41,8 @@ func newTransport(nc net.Conn) transport {
 	s := &streamTransport{nc: nc, socketInspector: noopSocketInspector{}}
 	if inner, ok := nc.(interface{ NetConn() net.Conn }); ok { // Unwrap a TLS connection.
 		underlying := inner.NetConn()
-		if s.batcher, ok = underlying.(*tlsRecordBatcher); ok {
+		s.batcher, ok = underlying.(*tlsRecordBatcher)
+		if ok {
 			underlying = s.batcher.Conn
 		}
 		if raw := rawTCPConn(underlying); raw != nil {
@@ -56,7 +57,8 @@ type socketTransport struct{ raw syscall.RawConn }
 
 // read holds a buffer only when data is available, so idle connections need none.
 func (t *socketTransport) read(f *frameReader) (int, error) {
-	f.readN, f.readErr = 0, nil
+	f.readN = 0
+	f.readErr = nil
 	if err := t.raw.Read(f.read); err != nil {
 		return 0, err
 	}
@@ -67,7 +69,8 @@ func (t *socketTransport) send(s *responseWriter, b []byte, more bool) error {
 	if err := s.setDeadline(); err != nil {
 		return err
 	}
-	s.bytes, s.more = b, more
+	s.bytes = b
+	s.more = more
 	return s.writePending(t.raw)
 }
 
@@ -192,7 +195,8 @@ var errTLSMessageTooLarge = errors.New("TLS handshake message is too large")
 // Read implements net.Conn. It limits and accounts for the input that crypto/tls buffers.
 func (b *tlsRecordBatcher) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
-	if b.undecrypted += n; b.undecrypted > maxUndecryptedBytes {
+	b.undecrypted += n
+	if b.undecrypted > maxUndecryptedBytes {
 		return 0, errTLSMessageTooLarge
 	}
 	// The buffers grow by doubling.

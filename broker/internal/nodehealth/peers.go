@@ -114,7 +114,8 @@ func (m *Monitor) queryController(ctx context.Context, id int32, address string)
 	client := protocol.Client{ID: strconv.Itoa(int(m.opts.NodeID)), Address: address, Dial: m.node.dialController}
 	defer client.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.Version, req.EndpointType = 1, 2
+	req.Version = 1
+	req.EndpointType = 2
 	privatetag.ControllerHealth.Request().Set(&req.UnknownTags, health.LocalSnapshot)
 	response, err := client.Do(ctx, req)
 	if err != nil {

@@ -77,7 +77,8 @@ func (m *Monitor) probeQuorum(ctx context.Context) *quorumProbe {
 		m.running = &quorumProbe{done: make(chan struct{})}
 		go m.runQuorumProbe(context.WithoutCancel(ctx), m.running)
 	}
-	probe, last := m.running, m.last
+	probe := m.running
+	last := m.last
 	m.mu.Unlock()
 	select {
 	case <-probe.done:
@@ -124,7 +125,8 @@ func (m *Monitor) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 	p.finished = time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.running, m.last = nil, p
+	m.running = nil
+	m.last = p
 	close(p.done)
 }
 
@@ -328,7 +330,8 @@ func findReplicaShortages(v *config.Values, image *metadata.Image) (shortages []
 				health.ReplicaShortage{Topic: topic, Replicas: replicas, Config: key, Factor: int(factor)})
 		}
 	}
-	offsets, transactions := config.OffsetsTopicReplicationFactor, config.TransactionStateLogReplicationFactor
+	offsets := config.OffsetsTopicReplicationFactor
+	transactions := config.TransactionStateLogReplicationFactor
 	check(topics.ConsumerOffsets, offsets.Name(), config.Get(v, offsets))
 	check(topics.TransactionState, transactions.Name(), config.Get(v, transactions))
 	check(topics.ShareGroupState, "share.coordinator.state.topic.replication.factor",

@@ -163,7 +163,8 @@ func (f *Faults) Wrap(serve ServeFunc, node int32, image func() *metadata.Image)
 				resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
 				return handlers.Result{Response: resp}
 			}
-			fetch.SessionID, fetch.SessionEpoch = 0, -1
+			fetch.SessionID = 0
+			fetch.SessionEpoch = -1
 		}
 		hit := f.matchFault(node, r, body, topicName)
 		if hit == nil {
@@ -180,14 +181,17 @@ func (f *Faults) matchFault(
 ) *Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.rules) == 0 || r.ClientID != "" && r.ClientID == f.ExemptClientID {
+	isExempt := r.ClientID != "" && r.ClientID == f.ExemptClientID
+	if len(f.rules) == 0 || isExempt {
 		return nil
 	}
 	resources := extractResources(body, topicName)
 	for _, rule := range f.rules {
-		if rule.Times > 0 && rule.Fired == rule.Times ||
-			!rule.matches(node, r, resources) ||
-			rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
+		isUsedUp := rule.Times > 0 && rule.Fired == rule.Times
+		if isUsedUp || !rule.matches(node, r, resources) {
+			continue
+		}
+		if rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
 			continue
 		}
 		rule.Fired++
@@ -237,8 +241,9 @@ func (f *Fault) overrideLeader(resp *kmsg.MetadataResponse) {
 	for t := range resp.Topics {
 		topic := &resp.Topics[t]
 		for p := range topic.Partitions {
-			if (f.Topic == "" || topic.Topic != nil && *topic.Topic == f.Topic) &&
-				(f.Partition == nil || topic.Partitions[p].Partition == *f.Partition) {
+			matchesTopic := f.Topic == "" || (topic.Topic != nil && *topic.Topic == f.Topic)
+			matchesPartition := f.Partition == nil || topic.Partitions[p].Partition == *f.Partition
+			if matchesTopic && matchesPartition {
 				topic.Partitions[p].Leader = *f.Leader
 			}
 		}

@@ -22,7 +22,8 @@ type requestResources struct {
 }
 
 func (n requestResources) contains(topic string, partition *int32) bool {
-	if topic == "" && partition == nil || n.allTopics {
+	selectsAll := topic == "" && partition == nil
+	if selectsAll || n.allTopics {
 		return true
 	}
 	for name, partitions := range n.topics {

@@ -109,7 +109,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 		return nil, err
 	}
 	// Read offsets before records, so that no offset is beyond the copied log end.
-	if s.offsets, err = a.committedOffsets(ctx); err != nil {
+	s.offsets, err = a.committedOffsets(ctx)
+	if err != nil {
 		return nil, err
 	}
 	for i := range s.offsets {
@@ -117,7 +118,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 	}
 	// The registry may take over a topic that it does not protect yet, so the snapshot then has both forms.
 	if a.node.Registry != nil && image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
-		if s.schemas, err = a.node.Registry.Export(ctx); err != nil {
+		s.schemas, err = a.node.Registry.Export(ctx)
+		if err != nil {
 			return nil, fmt.Errorf("copying the schemas: %w", err)
 		}
 		s.bytes += int64(len(s.schemas))
@@ -133,7 +135,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 			s.bytes, maxBytes))
 	}
 	for i, p := range partitions {
-		if s.logs[p.TopicPartition()], err = p.Log().Contents(lastStableOffsets[i]); err != nil {
+		s.logs[p.TopicPartition()], err = p.Log().Contents(lastStableOffsets[i])
+		if err != nil {
 			return nil, fmt.Errorf("copying %s: %w", p.TopicPartition(), err)
 		}
 	}
