@@ -61,7 +61,8 @@ func (c *Call) finish(resp any, err error) {
 		c.onDone(resp, kafkaError(err))
 		return
 	}
-	c.resp, c.err = resp, err
+	c.resp = resp
+	c.err = err
 	close(c.done)
 }
 
@@ -97,7 +98,8 @@ const briefWaitTimeout = time.Millisecond
 // WaitBriefly is like Poll but waits up to 1 ms, which is cheaper than starting a goroutine to wait
 // for a fast call.
 func (c *Call) WaitBriefly() (resp any, err error, ready bool) {
-	if resp, err, ready = c.Poll(); ready {
+	resp, err, ready = c.Poll()
+	if ready {
 		return resp, err, true
 	}
 	timer := time.NewTimer(briefWaitTimeout)

@@ -74,7 +74,8 @@ func (t *Deadlines[K]) Fire(now time.Time, find func(key K) (*Deadline, func()))
 		if d == nil || !d.armed.Equal(r.at) {
 			continue // Stale entry: the key was reused, or an earlier entry superseded it.
 		}
-		d.armed, d.nextArmed = d.nextArmed, time.Time{}
+		d.armed = d.nextArmed
+		d.nextArmed = time.Time{}
 		switch {
 		case d.at.IsZero():
 		case d.at.After(now):

@@ -22,7 +22,11 @@ func (s *Shard[M]) load() error {
 			s.o.Logger.Info("loading coordinator partition that is not writable", "error", err)
 		}
 	}
-	s.machine, s.waiting, s.deferred, s.actions, s.producer = s.o.NewMachine(), map[Token]*Call{}, nil, nil, nil
+	s.machine = s.o.NewMachine()
+	s.waiting = map[Token]*Call{}
+	s.deferred = nil
+	s.actions = nil
+	s.producer = nil
 	s.builder.Reset(protocol.NoProducer())
 	start := s.o.Log.LogStartOffset()
 	end := s.o.Log.LogEndOffset()

@@ -154,8 +154,9 @@ func (m *MemoryMeter) Update(now time.Time, measure func() int, compact func()) 
 		return
 	}
 	hasGrown := m.reserved > max(maxUnmeasuredBytes, m.measured/8)
+	isDue := !m.due.IsZero() && (hasGrown || !now.Before(m.due))
 	// Loaded state is measured immediately, so that no growth is admitted in its place.
-	if !m.hasMeasured || !m.due.IsZero() && (hasGrown || !now.Before(m.due)) {
+	if !m.hasMeasured || isDue {
 		m.measureNow(measure, compact)
 	}
 	// The records of this step are applied later, so even a measurement just now has missed them.

@@ -218,9 +218,9 @@ func (s *Shard[M]) enqueue(o queuedRequest[M]) error {
 	if o.mustDeliver && errors.Is(err, ErrLoading) {
 		err = nil
 	}
-	if err == nil &&
-		!o.mustDeliver &&
-		(len(s.queue) >= maxQueued || o.items > maxSmallRequestItems && s.queuedItems >= maxQueued) {
+	exceedsItemLimit := o.items > maxSmallRequestItems && s.queuedItems >= maxQueued
+	isQueueFull := len(s.queue) >= maxQueued || exceedsItemLimit
+	if err == nil && !o.mustDeliver && isQueueFull {
 		err = ErrBusy
 	}
 	if err != nil {
@@ -306,7 +306,8 @@ func (s *Shard[M]) processQueue() (retry bool, err error) {
 	s.spare = nil
 	s.mu.Unlock()
 	startTime := clock.WithoutOffset(s.o.Clock).Now()
-	if retry, err = s.runRound(ops); err != nil {
+	retry, err = s.runRound(ops)
+	if err != nil {
 		return false, err
 	}
 	s.detectStall(startTime)
@@ -330,7 +331,8 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	tick := deadlineReached(s.machine.NextDeadline(), now)
 	var writableErr error
 	if len(ops) > 0 || tick {
-		if writableErr = s.o.Log.CheckWritable(); writableErr != nil {
+		writableErr = s.o.Log.CheckWritable()
+		if writableErr != nil {
 			s.graceStart = now
 		}
 	}
@@ -403,7 +405,8 @@ func (s *Shard[M]) applyResult(o Result, now time.Time) error {
 // stageRecords replays records and adds them to the pending batch. They are split only if they
 // exceed the log's maximum batch size.
 func (s *Shard[M]) stageRecords(records []Record, timestampMs int64) error {
-	size, limit := 0, s.o.Log.MaxBatchBytes()
+	size := 0
+	limit := s.o.Log.MaxBatchBytes()
 	for _, r := range records {
 		size += RecordSize(r)
 	}
@@ -450,7 +453,8 @@ func (s *Shard[M]) flush() error {
 		return nil
 	}
 	var err error
-	if s.batch, err = s.builder.AppendTo(s.batch[:0]); err != nil {
+	s.batch, err = s.builder.AppendTo(s.batch[:0])
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}
 	s.builder.Reset(s.batchOptions())
@@ -559,13 +563,15 @@ func (s *Shard[M]) setStateError(err error) {
 
 // rejectAll fails all pending calls and makes new requests fail too.
 func (s *Shard[M]) rejectAll(err error) {
-	if err == nil || !errors.Is(err, ErrNotCoordinator) && !errors.Is(err, ErrFailed) {
+	isShardError := errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrFailed)
+	if !isShardError {
 		err = fmt.Errorf("%w: %w", ErrNotCoordinator, err)
 	}
 	s.mu.Lock()
 	s.stateErr = err
 	queue := s.queue
-	s.queue, s.queuedItems = nil, 0
+	s.queue = nil
+	s.queuedItems = 0
 	s.mu.Unlock()
 	for _, o := range append(queue, s.remaining...) {
 		o.call.finish(nil, err)

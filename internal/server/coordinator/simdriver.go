@@ -43,7 +43,8 @@ func (l *simLoop[M]) Log() Log     { return l.s.o.Log }
 func (l *simLoop[M]) Loaded() bool { return l.loaded }
 
 func (l *simLoop[M]) HasWork() (now bool, next time.Time) {
-	return l.s.stopped() || !l.failed && len(l.s.wake) > 0 || deadlineReached(l.next, l.s.o.Clock.Now()), l.next
+	isWoken := !l.failed && len(l.s.wake) > 0
+	return l.s.stopped() || isWoken || deadlineReached(l.next, l.s.o.Clock.Now()), l.next
 }
 
 func (l *simLoop[M]) Step() bool {

@@ -53,10 +53,14 @@ func (s *Shard[M]) runTransactional(o queuedRequest[M], now time.Time) error {
 	var rejected error
 	if o.marker != nil {
 		var err error
-		if rejected, err = s.appendMarker(o, now); err != nil {
+		rejected, err = s.appendMarker(o, now)
+		if err != nil {
 			return err
 		}
-	} else if rejected = s.checkProducer(o.producer); rejected == nil {
+	} else {
+		rejected = s.checkProducer(o.producer)
+	}
+	if o.marker == nil && rejected == nil {
 		s.producer = o.producer
 		s.builder.Reset(s.batchOptions())
 		err := s.applyResult(o.step(s.machine, now, s.lastToken), now)

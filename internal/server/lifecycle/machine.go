@@ -104,7 +104,8 @@ func (m *Machine) SetReadyToUnfence() { m.ready, m.dirty = true, true }
 
 // BeginControlledShutdown makes subsequent heartbeats request controlled shutdown.
 func (m *Machine) BeginControlledShutdown() {
-	m.stopping, m.dirty = true, true
+	m.stopping = true
+	m.dirty = true
 	if m.epoch < 0 || m.unregistered {
 		m.state = BrokerShuttingDown // An unregistered broker has no leaderships to move.
 	}
@@ -171,20 +172,23 @@ func (m *Machine) ApplyImage(image *metadata.Image) {
 	m.offset = image.Offset
 	if supported := image.SupportsCordonedDirs(); supported != m.supportsCordons {
 		// The controller has ignored the cordon so far, and an in-process broker sends no periodic heartbeats.
-		m.supportsCordons, m.dirty = supported, m.dirty || len(m.cordoned) > 0
+		m.supportsCordons = supported
+		m.dirty = m.dirty || len(m.cordoned) > 0
 	}
 	if m.epoch < 0 || image.Offset < m.epoch {
 		return
 	}
 	b := image.Broker(m.registration.BrokerID)
 	if b != nil && b.Epoch > m.epoch && b.IncarnationID != m.registration.IncarnationID {
-		m.replaced, m.state = true, BrokerShuttingDown
+		m.replaced = true
+		m.state = BrokerShuttingDown
 		return
 	}
 	m.unfencedInImage = b != nil && !b.Fenced
 	switch {
 	case b == nil:
-		if m.unregistered = true; m.stopping {
+		m.unregistered = true
+		if m.stopping {
 			m.state = BrokerShuttingDown
 		}
 	case len(b.Directories) == 0:
@@ -207,7 +211,8 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req.BrokerID = m.registration.BrokerID
 	req.BrokerEpoch = m.epoch
 	req.CurrentMetadataOffset = m.offset
-	req.WantFence = !m.ready && !m.stopping || m.metadataStalled
+	isStarting := !m.ready && !m.stopping
+	req.WantFence = isStarting || m.metadataStalled
 	req.WantShutdown = m.stopping
 	privatetag.ReplicaReport.Set(&req.UnknownTags, m.report.Encode())
 	for _, d := range m.offline {
@@ -215,7 +220,8 @@ func (m *Machine) NextRequest() kmsg.Request {
 	}
 	// The heartbeat that unfences the broker can precede the first response with IsCaughtUp. It must
 	// carry the cordon, or the broker would accept new replicas until the next heartbeat.
-	if m.caughtUp || m.ready && len(m.cordoned) > 0 {
+	unfencesWithCordon := m.ready && len(m.cordoned) > 0
+	if m.caughtUp || unfencesWithCordon {
 		req.CordonedLogDirs = append([][16]byte{}, m.cordoned...)
 	}
 	return req

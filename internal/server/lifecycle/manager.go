@@ -107,7 +107,9 @@ func (mgr *Manager) SetReport(r metadata.ReplicaReport) {
 		m.SetReport(r)
 		// The controller acts on reported logs only in a heartbeat, and a config change can make a comparison due
 		// without changing the report. A standalone broker sends no periodic heartbeats.
-		m.dirty = m.dirty || mgr.opts.Standalone && len(r.Logs) > 0
+		if mgr.opts.Standalone && len(r.Logs) > 0 {
+			m.dirty = true
+		}
 	})
 }
 
@@ -187,7 +189,8 @@ func (mgr *Manager) run(ctx context.Context) {
 			mgr.opts.OnRegistered(r.BrokerEpoch)
 		}
 		mgr.updateMachine(func(m *Machine) {
-			if mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err); mgr.err == nil {
+			mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err)
+			if mgr.err == nil {
 				mgr.acknowledged = mgr.sent
 				mgr.acknowledgedOffset = controller.AppliedOffset(resp)
 				mgr.lease.addRenewal(leaseRenewal{sentAt, mgr.acknowledgedOffset}, mgr.opts.Controller.Image().Offset)

@@ -27,7 +27,8 @@ func (c *call) getConfig(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var fields map[string]json.RawMessage
-	scope, inherit := c.subject, c.flag("defaultToGlobal")
+	scope := c.subject
+	inherit := c.flag("defaultToGlobal")
 	err := c.read(ctx, func(m *Machine) error {
 		if m.configs[scope] == nil && scope != globalScope && !inherit {
 			return newError(codeNoSubjectConfig,
@@ -160,9 +161,11 @@ func (c *call) getMode(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var resp modeValue
-	scope, inherit := c.subject, c.flag("defaultToGlobal") || c.subject == globalScope
+	scope := c.subject
+	inherit := c.flag("defaultToGlobal") || c.subject == globalScope
 	err := c.read(ctx, func(m *Machine) error {
-		if resp.Mode = m.modes[scope]; inherit {
+		resp.Mode = m.modes[scope]
+		if inherit {
 			resp.Mode = m.settingsOf(scope).mode
 		}
 		if resp.Mode == "" {
@@ -182,7 +185,9 @@ func (c *call) getMode(ctx context.Context) (any, error) {
 func (c *call) setMode(ctx context.Context) (any, error) {
 	var r modeValue
 	decodeErr := c.decodeBody(&r)
-	scope, mode, force := c.subject, strings.ToUpper(r.Mode), c.flag("force")
+	scope := c.subject
+	mode := strings.ToUpper(r.Mode)
+	force := c.flag("force")
 	aclScope := scope
 	if mode == modeImport { // It lets the subject's writers choose IDs, which all subjects of the context share.
 		aclScope = globalScope

@@ -27,7 +27,8 @@ type foundSchema struct {
 
 // readSchema returns the schema of the versions that find selects, if the caller may read one of them.
 func (c *call) readSchema(ctx context.Context, needsAll bool, find func(*Machine) []*version) (*foundSchema, error) {
-	found, l := new(foundSchema), c.leadership
+	found := new(foundSchema)
+	l := c.leadership
 	err := c.read(ctx, func(m *Machine) error {
 		versions := find(m)
 		if len(versions) == 0 {
@@ -64,7 +65,9 @@ func (c *call) schemaNotFound(l *leadership, m *Machine) error {
 		return newError(codeStorage, "The schema is not in the topic %s, but mirror %s may not have copied it yet.",
 			topics.Schemas, l.mirror.Mirror)
 	}
-	if c.guid == "" && m.mayBeMissing(key) || c.guid != "" && m.requiredClaim().Floor > 0 {
+	mayLackID := c.guid == "" && m.mayBeMissing(key)
+	mayLackGUID := c.guid != "" && m.requiredClaim().Floor > 0
+	if mayLackID || mayLackGUID {
 		return newError(codeStorage, "Schema %s may have been lost, or not copied from another cluster. %s",
 			cmp.Or(c.guid, strconv.Itoa(int(c.id))), recoveryAdvice(l != nil))
 	}
@@ -151,7 +154,8 @@ func (c *call) listVersionsOfID(ctx context.Context) (any, error) {
 
 func (c *call) listSchemas(ctx context.Context) (any, error) {
 	var versions []*version
-	prefix, latestOnly := c.subjectParameter("subjectPrefix"), c.flag("latestOnly")
+	prefix := c.subjectParameter("subjectPrefix")
+	latestOnly := c.flag("latestOnly")
 	includeDeleted := c.flag("deleted") || c.flag("deletedOnly")
 	err := c.read(ctx, func(m *Machine) error {
 		for subject, all := range m.subjects {
@@ -178,7 +182,8 @@ func (c *call) listSchemas(ctx context.Context) (any, error) {
 // encodeVersions returns a JSON array. It fails instead of truncating a list that is too large.
 func (c *call) encodeVersions(ctx context.Context, versions []*version) ([]byte, error) {
 	const entryOverhead = 128
-	s, size := c.service, 0
+	s := c.service
+	size := 0
 	entries := []versionResponse{}
 	for _, v := range versions {
 		entry, err := c.renderVersion(ctx, v)
@@ -187,7 +192,8 @@ func (c *call) encodeVersions(ctx context.Context, versions []*version) ([]byte,
 		}
 		size += entryOverhead + len(v.subject) + len(entry.Text) + len(v.schema.references) +
 			len(entry.Metadata) + len(entry.RuleSet)
-		if entries = append(entries, entry); size > s.limits.list && len(entries) > 1 {
+		entries = append(entries, entry)
+		if size > s.limits.list && len(entries) > 1 {
 			return nil, newError(codeTooLarge, "The list of %d schemas exceeds %s. Request it with offset and limit.",
 				len(versions), humanize.Bytes(int64(s.limits.list)))
 		}

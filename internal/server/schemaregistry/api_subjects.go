@@ -32,13 +32,20 @@ func (c *call) describeVersion(ctx context.Context, v *version) (any, error) {
 
 // deletedFilter returns the predicate of the parameters "deleted" and "deletedOnly".
 func (c *call) deletedFilter() func(isDeleted bool) bool {
-	include, only := c.flag("deleted"), c.flag("deletedOnly")
-	return func(isDeleted bool) bool { return isDeleted && (include || only) || !isDeleted && !only }
+	include := c.flag("deleted")
+	only := c.flag("deletedOnly")
+	return func(isDeleted bool) bool {
+		if isDeleted {
+			return include || only
+		}
+		return !only
+	}
 }
 
 func (c *call) listSubjects(ctx context.Context) (any, error) {
 	var subjects []string
-	prefix, isSelected := c.subjectParameter("subjectPrefix"), c.deletedFilter()
+	prefix := c.subjectParameter("subjectPrefix")
+	isSelected := c.deletedFilter()
 	err := c.read(ctx, func(m *Machine) error {
 		for subject, versions := range m.subjects {
 			if hasSubjectPrefix(subject, prefix) && isSelected(latestVersion(versions, false) == nil) {
@@ -61,9 +68,11 @@ func (c *call) readVersions(ctx context.Context) ([]*version, error) {
 		return nil, err
 	}
 	var versions []*version
-	subject, includeDeleted := c.subject, c.flag("deleted") || c.flag("deletedOnly")
+	subject := c.subject
+	includeDeleted := c.flag("deleted") || c.flag("deletedOnly")
 	err := c.read(ctx, func(m *Machine) error {
-		if versions = filterVersions(m.subjects[subject], includeDeleted); len(versions) == 0 {
+		versions = filterVersions(m.subjects[subject], includeDeleted)
+		if len(versions) == 0 {
 			return subjectNotFound(subject)
 		}
 		return nil
@@ -99,7 +108,8 @@ func (c *call) getVersionByMetadata(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, values := c.query["key"], c.query["value"]
+	keys := c.query["key"]
+	values := c.query["value"]
 	if len(keys) != len(values) {
 		return nil, newError(codeBadRequest, "Each parameter key needs one parameter value.")
 	}
@@ -115,7 +125,8 @@ func (c *call) getVersionByMetadata(ctx context.Context) (any, error) {
 // readVersion returns a version of the authorized subject.
 func (c *call) readVersion(ctx context.Context, number int32) (*version, error) {
 	var v *version
-	key, includeDeleted := versionKey{c.subject, number}, c.flag("deleted")
+	key := versionKey{c.subject, number}
+	includeDeleted := c.flag("deleted")
 	err := c.read(ctx, func(m *Machine) (err error) {
 		v, err = m.findVersion(key, includeDeleted)
 		return err
@@ -131,7 +142,8 @@ func (c *call) readVersion(ctx context.Context, number int32) (*version, error) 
 func (c *call) readRequestedVersion(ctx context.Context) (*version, error) {
 	if !c.mayRead(c.subject) {
 		var referenced *version
-		key, includeDeleted := versionKey{c.subject, c.number}, c.flag("deleted")
+		key := versionKey{c.subject, c.number}
+		includeDeleted := c.flag("deleted")
 		err := c.read(ctx, func(m *Machine) error {
 			v, _ := m.findVersion(key, includeDeleted) // A caller without the ACL must not learn why it is absent.
 			if v != nil && m.findReadableSubject([]*version{v}, c.mayRead) != "" {
@@ -174,7 +186,8 @@ func (c *call) listReferrers(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var referrers []*version
-	key, includeDeleted := versionKey{c.subject, c.number}, c.flag("deleted")
+	key := versionKey{c.subject, c.number}
+	includeDeleted := c.flag("deleted")
 	err := c.read(ctx, func(m *Machine) error {
 		v, err := m.findVersion(key, includeDeleted || key.number != latestNumber)
 		if err == nil {
@@ -200,7 +213,8 @@ func (c *call) deleteSubject(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var deleted []*version
-	subject, permanent := c.subject, c.flag("permanent")
+	subject := c.subject
+	permanent := c.flag("permanent")
 	err := c.update(ctx, 0, func(m *Machine) (records []coordinator.Record, err error) {
 		deleted, records, err = m.deleteSubject(subject, permanent)
 		return records, err
@@ -217,7 +231,8 @@ func (c *call) deleteVersion(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var number int32
-	key, permanent := versionKey{c.subject, c.number}, c.flag("permanent")
+	key := versionKey{c.subject, c.number}
+	permanent := c.flag("permanent")
 	err := c.update(ctx, 0, func(m *Machine) (records []coordinator.Record, err error) {
 		number, records, err = m.deleteVersion(key, permanent)
 		return records, err

@@ -58,7 +58,8 @@ func (c *call) update(ctx context.Context, growth int, f func(*Machine) ([]coord
 	l := c.leadership
 	if l == nil {
 		records, err := f(c.service.emptyMachine())
-		if c.needsTopic = err == nil && len(records) > 0; c.needsTopic {
+		c.needsTopic = err == nil && len(records) > 0
+		if c.needsTopic {
 			return retriableError(codeStorage, "The registry's topic does not exist yet.")
 		}
 		return err
@@ -115,7 +116,8 @@ func paginate[T any](c *call, all []T) ([]T, error) {
 	for i, name := range []string{"offset", "limit"} {
 		if text := c.query.Get(name); text != "" {
 			var err error
-			if bounds[i], err = strconv.Atoi(text); err != nil {
+			bounds[i], err = strconv.Atoi(text)
+			if err != nil {
 				return nil, newError(codeBadRequest, "The parameter %s must be an integer, not %q.", name, text)
 			}
 		}
@@ -187,11 +189,13 @@ func (c *call) authorizeSubject(ctx context.Context, op kmsg.ACLOperation) error
 	if err := c.authorize(op, c.subject); err != nil {
 		return err
 	}
-	target, requested := "", c.subject
+	target := ""
+	requested := c.subject
 	if err := c.read(ctx, func(m *Machine) error { target = m.resolveAlias(requested); return nil }); err != nil {
 		return err
 	}
-	if c.subject = target; target == requested {
+	c.subject = target
+	if target == requested {
 		return nil
 	}
 	if !isSubject(target) {

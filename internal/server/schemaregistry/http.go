@@ -89,7 +89,8 @@ func (s *Service) omitNewMembers(req *registryspec.Request, resp *registryspec.R
 		var v versionResponse
 		_ = json.Unmarshal(resp.Body, &v)
 		v.GUID = ""
-		if body = marshal(map[string]int32{"id": v.ID}); v.Metadata != nil || v.RuleSet != nil {
+		body = marshal(map[string]int32{"id": v.ID})
+		if v.Metadata != nil || v.RuleSet != nil {
 			body = marshal(v)
 		}
 	default:
@@ -134,7 +135,8 @@ func (s *Service) readBody(r *http.Request) (_ []byte, release func(), err error
 		return nil, nil, bodyTooLarge()
 	}
 	var body bytes.Buffer
-	if _, err = body.ReadFrom(io.LimitReader(r.Body, smallBodyBytes+1)); err == nil && body.Len() > smallBodyBytes {
+	_, err = body.ReadFrom(io.LimitReader(r.Body, smallBodyBytes+1))
+	if err == nil && body.Len() > smallBodyBytes {
 		size := r.ContentLength
 		if size < 0 {
 			size = registryspec.MaxBodyBytes

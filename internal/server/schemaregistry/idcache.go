@@ -36,7 +36,8 @@ type cachedSchema struct {
 // requestedID returns the cache key of a request for a schema by ID.
 func (c *call) requestedID() cachedID {
 	key := cachedID{id: c.id, format: c.format()}
-	if key.context, key.subject = splitSubject(c.subjectParameter("subject")); key.context != "" {
+	key.context, key.subject = splitSubject(c.subjectParameter("subject"))
+	if key.context != "" {
 		key.subject = ""
 	}
 	return key
@@ -54,14 +55,17 @@ func (s *Service) updateCache(c *call, resp *registryspec.Response) {
 	if found == nil {
 		return
 	}
-	key, body := cachedID{context: found.Context, id: found.ID, format: c.format()}, resp.Body
+	key := cachedID{context: found.Context, id: found.ID, format: c.format()}
+	body := resp.Body
 	bySubject := c.requestedID()
 	if c.route.cached == notCached { // The response describes a version of found.Subject, with further fields.
 		var decoded schemaBody
 		if json.Unmarshal(body, &decoded) != nil {
 			return
 		}
-		if body, bySubject = marshal(decoded), key; found.Context == "" {
+		body = marshal(decoded)
+		bySubject = key
+		if found.Context == "" {
 			bySubject.subject = found.Subject
 		}
 	}
@@ -99,7 +103,8 @@ func (s *Service) findCached(c *call) cachedSchema {
 	}
 	// Some clients ask for this format whatever the type. Only Protobuf has it.
 	key.format = ""
-	if entry = s.ids.get(key); bytes.HasPrefix(entry.body, []byte(`{"schemaType":"`+schemaformat.Protobuf)) {
+	entry = s.ids.get(key)
+	if bytes.HasPrefix(entry.body, []byte(`{"schemaType":"`+schemaformat.Protobuf)) {
 		return cachedSchema{}
 	}
 	return entry

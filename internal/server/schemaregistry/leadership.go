@@ -215,8 +215,11 @@ func (l *leadership) read(ctx context.Context, f func(*Machine) error) error {
 // A copy must also have caught up with its source, because the order of the log is not that of the IDs.
 func (l *leadership) confirmAbsence(r *route, resp *registryspec.Response) *registryspec.Response {
 	isAbsence := resp.Status == http.StatusNotFound || string(resp.Body) == "[]"
-	if l.mirror.State.IsCopy() && (isAbsence || r.isList && resp.Status == http.StatusOK) {
-		if lag := l.copyLag(); lag > 0 || lag < 0 && isAbsence {
+	isListing := r.isList && resp.Status == http.StatusOK
+	if l.mirror.State.IsCopy() && (isAbsence || isListing) {
+		lag := l.copyLag()
+		isAbsenceUncertain := lag < 0 && isAbsence
+		if lag > 0 || isAbsenceUncertain {
 			return errorResponse(retriableError(codeStorage,
 				"Mirror %s has not copied all schemas yet.", l.mirror.Mirror))
 		}
@@ -321,7 +324,8 @@ func (l *leadership) checkOwnership(ctx context.Context) (ownership, error) {
 		return *o, &readOnlyError{codeNotPermitted, "another registry is a member of the group " + foreignGroup,
 			"Stop the other registry to let this one take over, or disable this one."}
 	}
-	if o.lookupErr = err; o.hasClaim && err == nil {
+	o.lookupErr = err
+	if o.hasClaim && err == nil {
 		l.isOwner.Store(true)
 	}
 	return *o, nil
@@ -416,8 +420,12 @@ func (l *leadership) recordIssuedIDs(ctx context.Context) error {
 		next.LeaderEpoch = l.epoch
 		return nil
 	})
-	if err != nil || hasLostIDs && !isClaimed || next.HighestID == 0 || l.isRecorded(next.HighestID, next.Offset) {
+	if err != nil {
 		return err
+	}
+	isLossUnclaimed := hasLostIDs && !isClaimed
+	if isLossUnclaimed || next.HighestID == 0 || l.isRecorded(next.HighestID, next.Offset) {
+		return nil
 	}
 	err = l.service.setConfig(ctx, kmsg.ConfigResourceTypeBroker, "", config.SchemaRegistryIDsKey, next.Encode())
 	if err != nil {

@@ -100,8 +100,8 @@ func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 		return nil
 	}
 	// Skipping a record that assigns an ID would allow that ID to be issued again.
-	mayAssignID := key.Type == keySchema || key.Type == keyNoop ||
-		key.Type == "" && bytes.Contains(r.Value, []byte(`"id"`))
+	isUntypedWithID := key.Type == "" && bytes.Contains(r.Value, []byte(`"id"`))
+	mayAssignID := key.Type == keySchema || key.Type == keyNoop || isUntypedWithID
 	if mayAssignID && r.Value != nil {
 		m.unreadable[string(r.Key)] = offset
 		m.memBytes += scopeOverhead + len(r.Key)
@@ -179,7 +179,8 @@ func (m *Machine) setKeyForms(key recordKey, forms []string) {
 	for _, form := range forms {
 		m.memBytes += scopeOverhead + len(form)
 	}
-	if m.keyForms[key] = forms; len(forms) == 0 {
+	m.keyForms[key] = forms
+	if len(forms) == 0 {
 		delete(m.keyForms, key)
 	}
 }
@@ -199,7 +200,9 @@ func (m *Machine) applySchema(offset int64, key storedKey, value []byte) error {
 	// A copy of the topic may have other offsets, so a wrong Seq counts only if the record also conflicts.
 	if key.Seq != nil && *key.Seq != offset {
 		users := m.versionsWithID(contextOf(v.subject), v.id)
-		if old != nil && old.id != v.id || len(users) > 0 && users[0].schema.textIdentity != v.schema.textIdentity {
+		changesID := old != nil && old.id != v.id
+		reusesID := len(users) > 0 && users[0].schema.textIdentity != v.schema.textIdentity
+		if changesID || reusesID {
 			return nil
 		}
 	}
@@ -210,7 +213,8 @@ func (m *Machine) applySchema(offset int64, key storedKey, value []byte) error {
 func (m *Machine) applyConfig(_ int64, key storedKey, value []byte) (err error) {
 	var next *scopeConfig
 	if value != nil {
-		if next, err = decodeConfig(value); err != nil {
+		next, err = decodeConfig(value)
+		if err != nil {
 			return err
 		}
 	}
@@ -258,7 +262,8 @@ func (m *Machine) applyDeleteSubject(_ int64, key storedKey, value []byte) error
 	}
 	setScopeEntry(m, m.deletedSubjects, key.Subject, value != nil)
 	for _, v := range filterVersions(m.subjects[key.Subject], false) {
-		if v.number <= upTo.Version || value != nil && upTo.Version == 0 { // Redpanda omits the version.
+		deletesAll := value != nil && upTo.Version == 0 // Redpanda omits the version.
+		if v.number <= upTo.Version || deletesAll {
 			deleted := *v
 			deleted.deleted = true
 			m.replaceVersion(v, &deleted)
@@ -314,7 +319,8 @@ func (m *Machine) replaceVersion(old, v *version) {
 	if !sharesSchema(users, v) {
 		m.memBytes += v.schema.memoryBytes()
 	}
-	if space.versions[v.id] = append(users, v); len(users) == 0 {
+	space.versions[v.id] = append(users, v)
+	if len(users) == 0 {
 		space.index(v)
 	}
 	m.byGUID[v.schema.GUID] = append(m.byGUID[v.schema.GUID], v)
@@ -430,10 +436,12 @@ func (m *Machine) checkReadable() error {
 	if len(m.unreadable) == 0 {
 		return nil
 	}
-	firstKey, firstOffset := "", m.nextOffset
+	firstKey := ""
+	firstOffset := m.nextOffset
 	for key, offset := range m.unreadable {
 		if offset < firstOffset {
-			firstKey, firstOffset = key, offset
+			firstKey = key
+			firstOffset = offset
 		}
 	}
 	return fmt.Errorf("%w, at offset %d with the key %.200q", errUnreadable, firstOffset, firstKey)

@@ -118,7 +118,8 @@ func (m *Machine) applyNoop(offset int64, subject string, value []byte) error {
 		return m.applyDeletedID(name, value)
 	}
 	context, isHighestID := strings.CutPrefix(subject, highestIDPrefix)
-	if value == nil || !isHighestID && subject != claimSubject {
+	isReservedSubject := isHighestID || subject == claimSubject
+	if value == nil || !isReservedSubject {
 		return nil
 	}
 	var decoded struct {
@@ -157,15 +158,21 @@ func (m *Machine) issuedIDs() metadata.IssuedSchemaIDs {
 // hasLostIDs reports whether this cluster may have issued IDs that the log lacks.
 func (m *Machine) hasLostIDs() bool {
 	recorded := m.origin.issued.TopicID
-	return recorded != "" && recorded != m.origin.topicID || m.lacksRecords()
+	isTopicReplaced := recorded != "" && recorded != m.origin.topicID
+	return isTopicReplaced || m.lacksRecords()
 }
 
 // lacksRecords reports whether the log falls short of the cluster metadata. A restored topic has another ID,
 // but does not.
 func (m *Machine) lacksRecords() bool {
-	recorded, stored := m.origin.issued, m.issuedIDs()
-	return recorded.TopicID != "" && (stored.HighestID < recorded.HighestID || stored.Total < recorded.Total ||
-		stored.TopicID == recorded.TopicID && stored.Offset < recorded.Offset)
+	recorded := m.origin.issued
+	stored := m.issuedIDs()
+	if recorded.TopicID == "" {
+		return false
+	}
+	hasFewerIDs := stored.HighestID < recorded.HighestID || stored.Total < recorded.Total
+	hasShorterLog := stored.TopicID == recorded.TopicID && stored.Offset < recorded.Offset
+	return hasFewerIDs || hasShorterLog
 }
 
 // hasLostSchemas reports whether the log has lost schemas that were neither imported again nor acknowledged.
@@ -223,22 +230,27 @@ func (m *Machine) trackAmbiguity(v *version) {
 // isUnclaimedCopy reports whether the log is a copy to which the registry has not written yet. A claim of
 // another topic reveals a copy that has no mirror state, such as one by MirrorMaker.
 func (m *Machine) isUnclaimedCopy() bool {
-	return m.origin.stoppedMs != 0 && m.claim.StoppedMs != m.origin.stoppedMs ||
-		m.claim.TopicID != "" && m.claim.TopicID != m.origin.topicID
+	isStopUnclaimed := m.origin.stoppedMs != 0 && m.claim.StoppedMs != m.origin.stoppedMs
+	isClaimOfOtherTopic := m.claim.TopicID != "" && m.claim.TopicID != m.origin.topicID
+	return isStopUnclaimed || isClaimOfOtherTopic
 }
 
 // requiredClaim returns the claim that the log must have before the next write.
 func (m *Machine) requiredClaim() claim {
-	c, recorded := m.claim, m.origin.issued
-	c.TopicID, c.StoppedMs = m.origin.topicID, m.origin.stoppedMs
+	c := m.claim
+	recorded := m.origin.issued
+	c.TopicID = m.origin.topicID
+	c.StoppedMs = m.origin.stoppedMs
 	if m.hasLostIDs() {
 		c.Floor = max(c.Floor, recorded.HighestID)
 	}
 	if m.lacksRecords() && (recorded.HighestID > c.LostUpTo || recorded.Total > c.LostTotal) {
-		c.LostUpTo, c.LostTotal = max(c.LostUpTo, recorded.HighestID), max(c.LostTotal, recorded.Total)
+		c.LostUpTo = max(c.LostUpTo, recorded.HighestID)
+		c.LostTotal = max(c.LostTotal, recorded.Total)
 		c.IsLossAccepted = false
 	}
-	if m.isUnclaimedCopy() || m.origin.hasCopiedTopics && m.highestID == 0 {
+	hasTopicsWithoutSchemas := m.origin.hasCopiedTopics && m.highestID == 0
+	if m.isUnclaimedCopy() || hasTopicsWithoutSchemas {
 		seed := newDigest(c.TopicID, strconv.FormatInt(c.StoppedMs, 10))
 		gap := minGap + int32(binary.BigEndian.Uint32(seed[:])%gapSpread)
 		base := max(c.Floor, m.highestID, m.origin.issued.HighestID)

@@ -41,7 +41,7 @@ func (m *Machine) findVersion(key versionKey, includeDeleted bool) (*version, er
 		return nil, subjectNotFound(key.subject)
 	case key.number == latestNumber:
 		return latest, nil
-	case v == nil || v.deleted && !includeDeleted:
+	case v == nil, v.deleted && !includeDeleted:
 		return nil, versionNotFound(key.number)
 	default:
 		return v, nil
@@ -71,13 +71,16 @@ func (m *Machine) findContextID(subject string, id int32) []*version {
 	context, name := splitSubject(subject)
 	found := m.versionsWithID(context, id)
 	hasName := func(v *version) bool { return v.subject == joinSubject(contextOf(v.subject), name) }
-	if context != "" || name == "" || len(m.contexts) == 1 && len(found) > 0 || slices.ContainsFunc(found, hasName) {
+	searchesOtherContexts := context == "" && name != ""
+	isInOnlyContext := len(m.contexts) == 1 && len(found) > 0
+	if !searchesOtherContexts || isInOnlyContext || slices.ContainsFunc(found, hasName) {
 		return found
 	}
 	chosen := "" // The first of the contexts in which the subject has the ID.
 	for other, space := range m.contexts {
 		if (chosen == "" || other < chosen) && slices.ContainsFunc(space.versions[id], hasName) {
-			chosen, found = other, space.versions[id]
+			chosen = other
+			found = space.versions[id]
 		}
 	}
 	return found
@@ -114,7 +117,8 @@ func (m *Machine) unindexedVersions(context string, t schemaformat.Type, limit i
 		return nil
 	}
 	for id := range space.unindexed[t] {
-		if versions = append(versions, space.versions[id][0]); len(versions) == limit {
+		versions = append(versions, space.versions[id][0])
+		if len(versions) == limit {
 			break
 		}
 	}
@@ -184,7 +188,8 @@ func (m *Machine) settingsOf(scope string) settings {
 	scopes := enclosingScopes(scope)
 	for _, scope := range slices.Backward(scopes[:]) {
 		if s.mode != modeReadOnlyOverride && m.modes[scope] != "" {
-			s.mode, s.modeScope = m.modes[scope], scope
+			s.mode = m.modes[scope]
+			s.modeScope = scope
 		}
 		if c := m.configs[scope]; c != nil {
 			s.level = cmp.Or(c.Level, s.level)
@@ -247,7 +252,8 @@ func (r sourceResolver) resolve(subject string, b *schemaBody) (_ *schemaformat.
 			return nil, newError(codeTooLarge, "The schema references more than %d schemas.", maxReferences)
 		default:
 			r.sources[key] = nil
-			if target, err = r.resolve(key.subject, &v.schema.schemaBody); err != nil {
+			target, err = r.resolve(key.subject, &v.schema.schemaBody)
+			if err != nil {
 				return nil, err
 			}
 			r.sources[key] = target

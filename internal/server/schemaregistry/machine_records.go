@@ -48,7 +48,8 @@ func (k recordKey) encode() []byte {
 		Magic   int     `json:"magic"`
 	}{Type: k.Type, Subject: nullableScope(k.Subject)}
 	if k.Type == keySchema {
-		encoded.Version, encoded.Magic = &k.Version, 1
+		encoded.Version = &k.Version
+		encoded.Magic = 1
 	}
 	return marshal(encoded)
 }

@@ -90,7 +90,8 @@ func (m *Machine) assignID(r *registration, v *version) (err error) {
 		return newError(codeInvalidSchema, "Version %d is not the next version, which is %d.", r.number, v.number)
 	}
 	if equal := m.findEqualSchema(contextOf(r.subject), r.schema); equal != nil {
-		v.id, v.schema = equal.id, equal.schema
+		v.id = equal.id
+		v.schema = equal.schema
 		return nil
 	}
 	v.id, err = m.nextID(contextOf(r.subject))
@@ -99,7 +100,8 @@ func (m *Machine) assignID(r *registration, v *version) (err error) {
 
 // importID gives v the requested ID and version, unless either stands for another schema.
 func (m *Machine) importID(r *registration, v *version) error {
-	if v.id = r.id; r.number != 0 {
+	v.id = r.id
+	if r.number != 0 {
 		v.number = r.number
 	}
 	if users := m.versionsWithID(contextOf(r.subject), r.id); len(users) > 0 {
@@ -124,7 +126,8 @@ func (m *Machine) importID(r *registration, v *version) error {
 // deleteVersion returns the number of the deleted version, and the records.
 func (m *Machine) deleteVersion(key versionKey, permanent bool) (int32, []coordinator.Record, error) {
 	live := filterVersions(m.subjects[key.subject], false)
-	v, err := m.findVersion(key, key.number != latestNumber || len(live) == 0 && permanent)
+	purgesDeletedSubject := len(live) == 0 && permanent
+	v, err := m.findVersion(key, key.number != latestNumber || purgesDeletedSubject)
 	switch {
 	case err != nil:
 		return 0, nil, err

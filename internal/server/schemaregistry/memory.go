@@ -191,5 +191,6 @@ func (c *cache[K, V]) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	charge(c.account, -c.used)
-	c.entries, c.used = nil, 0
+	c.entries = nil
+	c.used = 0
 }

@@ -81,7 +81,8 @@ func hasSubjectPrefix(subject, prefix string) bool {
 func validateScope(scope string) error {
 	context, name := splitSubject(scope)
 	isInvalidInContext := func(r rune) bool {
-		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-", r)
+		isNameCharacter := unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("._-", r)
+		return r > unicode.MaxASCII || !isNameCharacter
 	}
 	var problem string
 	switch {

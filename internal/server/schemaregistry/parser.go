@@ -83,7 +83,8 @@ func (c *call) resolveSource(ctx context.Context, subject string, body schemaBod
 
 // parseStored returns the parsed schema of v, and sets its keys unless the error is temporary.
 func (c *call) parseStored(ctx context.Context, v *version) (parsed *schemaformat.Schema, err error) {
-	if parsed = c.service.parsed.get(v.schema); parsed != nil {
+	parsed = c.service.parsed.get(v.schema)
+	if parsed != nil {
 		return parsed, nil
 	}
 	source, err := c.resolveSource(ctx, v.subject, v.schema.schemaBody)
@@ -120,7 +121,8 @@ func (c *call) parsedKeysOf(ctx context.Context, v *version) (*parsedKeys, error
 func (c *call) indexContext(ctx context.Context, name string, s *schema) error {
 	var batch []*version
 	for deadline := time.Now().Add(indexTime); ; {
-		parsed, next := batch, []*version(nil)
+		parsed := batch
+		next := []*version(nil)
 		err := c.read(ctx, func(m *Machine) error {
 			if m.indexParsed(name, parsed); m.findEqualSchema(name, s) == nil {
 				next = m.unindexedVersions(name, s.Type, indexBatch)
@@ -146,7 +148,8 @@ func (c *call) indexContext(ctx context.Context, name string, s *schema) error {
 func (c *call) render(ctx context.Context, v *version) (schemaBody, error) {
 	body := v.schema.schemaBody
 	name := c.format()
-	if name == "" || name == serializedFormat && body.Type != schemaformat.Protobuf {
+	lacksSerializedForm := name == serializedFormat && body.Type != schemaformat.Protobuf
+	if name == "" || lacksSerializedForm {
 		return body, nil
 	}
 	parsed, err := c.parseStored(ctx, v)

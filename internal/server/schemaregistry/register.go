@@ -51,11 +51,13 @@ func (c *call) decodeSchemaRequest() (*schemaRequest, error) {
 	if err := c.decodeBody(r); err != nil {
 		return nil, err
 	}
-	if r.GUID = strings.ToLower(r.GUID); len(r.GUID) != guidLength {
+	r.GUID = strings.ToLower(r.GUID)
+	if len(r.GUID) != guidLength {
 		r.GUID = ""
 	}
 	if c.route.api != apiRegister {
-		r.ID, r.Version = nil, 0
+		r.ID = nil
+		r.Version = 0
 	}
 	if r.ID != nil && *r.ID < 0 {
 		r.ID = nil
@@ -84,7 +86,8 @@ func (c *call) decodeSchemaRequest() (*schemaRequest, error) {
 // readBasis returns the basis of a request, after checking that the caller may read its references.
 func (c *call) readBasis(ctx context.Context, r *schemaRequest) (*basis, error) {
 	var b *basis
-	subject, unreadable := c.subject, ""
+	subject := c.subject
+	unreadable := ""
 	err := c.read(ctx, func(m *Machine) error {
 		b = m.basisOf(subject, r.References)
 		isReadable := map[*version]bool{} // Each search can visit many referrers, so none is repeated.
@@ -156,9 +159,11 @@ func (c *call) parseCandidate(ctx context.Context, n *candidate, body *schemaBod
 	if err != nil {
 		return err
 	}
-	if n.parsed, err = c.parse(ctx, source, schemaformat.Parse); hasCode(err, codeInvalidSchema) {
+	n.parsed, err = c.parse(ctx, source, schemaformat.Parse)
+	if hasCode(err, codeInvalidSchema) {
 		n.strictErr = err
-		if n.parsed, err = c.parse(ctx, source, schemaformat.ParseStored); isUnparsable(err) {
+		n.parsed, err = c.parse(ctx, source, schemaformat.ParseStored)
+		if isUnparsable(err) {
 			err = n.strictErr
 		}
 	}
@@ -203,8 +208,10 @@ func (c *call) findParsed(ctx context.Context, n *candidate, versions []*version
 	requested := n.schema.keys.Load()
 	for _, v := range slices.Backward(versions) {
 		hasSameReferences := v.schema.references == n.schema.references
-		if !n.request.hasAttributesOf(n.schema, v.schema) ||
-			!hasSameReferences && !hasEquivalentReferences(n.schema, v.schema) {
+		if !n.request.hasAttributesOf(n.schema, v.schema) {
+			continue
+		}
+		if !hasSameReferences && !hasEquivalentReferences(n.schema, v.schema) {
 			continue
 		}
 		if hasSameReferences && v.schema.Text == n.schema.Text {
@@ -215,7 +222,8 @@ func (c *call) findParsed(ctx context.Context, n *candidate, versions []*version
 			return nil, err
 		}
 		isEquivalent := stored.equivalent == requested.equivalent
-		if hasSameReferences && (stored.equal == requested.equal || isEquivalent && n.normalize) {
+		hasSameText := stored.equal == requested.equal || (isEquivalent && n.normalize)
+		if hasSameReferences && hasSameText {
 			return v, nil
 		}
 		if isEquivalent && equivalent == nil && n.request.ID == nil { // An import reproduces its source exactly.
@@ -250,7 +258,9 @@ func (r *schemaRequest) selectVersions(b *basis, includeDeleted bool) []*version
 		versions = r.visible
 	}
 	return slices.DeleteFunc(filterVersions(versions, includeDeleted), func(v *version) bool {
-		return r.ID != nil && v.id != *r.ID || r.Version > 0 && v.number != r.Version
+		hasOtherID := r.ID != nil && v.id != *r.ID
+		hasOtherNumber := r.Version > 0 && v.number != r.Version
+		return hasOtherID || hasOtherNumber
 	})
 }
 
@@ -425,7 +435,8 @@ func (n *candidate) checkValid(subject string) error {
 
 // checkMode returns an error unless the subject's mode accepts the request.
 func (n *candidate) checkMode(subject string) error {
-	mode, id := n.basis.mode, n.request.ID
+	mode := n.basis.mode
+	id := n.request.ID
 	if err := n.basis.checkMutable(subject); err != nil {
 		return err
 	}
@@ -452,7 +463,8 @@ func (n *candidate) checkMode(subject string) error {
 // readable for the readers of n, so it is not sufficient to reach them through a reference of another subject.
 // A target that the subject already references is readable for those readers.
 func (c *call) checkTargets(ctx context.Context, n *candidate) error {
-	isReferenced, subject := map[*version]bool{}, c.subject
+	isReferenced := map[*version]bool{}
+	subject := c.subject
 	isOwnSubject := func(name string) bool { return name == subject }
 	err := c.read(ctx, func(m *Machine) error {
 		for _, target := range n.basis.targets {
@@ -563,7 +575,8 @@ func (c *call) testCompatibility(ctx context.Context) (any, error) {
 	n, err := c.prepare(ctx, r)
 	if err == nil && n.strictErr != nil { // A stored schema stays usable.
 		var stored *version
-		if stored, err = c.findParsed(ctx, n, n.basis.versions); err == nil && stored == nil {
+		stored, err = c.findParsed(ctx, n, n.basis.versions)
+		if err == nil && stored == nil {
 			err = n.checkValid(c.subject)
 		}
 	}

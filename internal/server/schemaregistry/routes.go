@@ -110,7 +110,8 @@ var routes = sync.OnceValue(func() []route {
 	}
 	for i := range table {
 		r := &table[i]
-		if r.segments = splitPath(r.path); r.api == "" {
+		r.segments = splitPath(r.path)
+		if r.api == "" {
 			r.api = apiDescribe
 		}
 	}
@@ -142,21 +143,25 @@ func (s *Service) newCall(req *registryspec.Request) (_ *call, err error) {
 	c := &call{service: s, request: req, client: security.Client{Principal: req.Principal, Host: req.Host}}
 	path, query, _ := strings.Cut(req.URI, "?")
 	if query != "" {
-		if c.query, err = url.ParseQuery(query); err != nil {
+		c.query, err = url.ParseQuery(query)
+		if err != nil {
 			return nil, newError(codeBadRequest, "Invalid query: %v", err)
 		}
 	}
 	segments := splitPath(path)
 	for i := range segments {
-		if segments[i], err = url.PathUnescape(segments[i]); err != nil {
+		segments[i], err = url.PathUnescape(segments[i])
+		if err != nil {
 			return nil, newError(codeBadRequest, "Invalid path: %v", err)
 		}
 	}
 	if len(segments) > 2 && segments[0] == "contexts" {
 		c.context = contextOf(":." + strings.TrimPrefix(strings.Trim(segments[1], ":"), ".") + ":")
-		c.requestedSubject, segments = joinSubject(c.context, ""), segments[2:]
+		c.requestedSubject = joinSubject(c.context, "")
+		segments = segments[2:]
 	}
-	if c.route, err = findRoute(req, segments); err != nil {
+	c.route, err = findRoute(req, segments)
+	if err != nil {
 		return nil, err
 	}
 	for i, name := range c.route.segments {
@@ -172,7 +177,8 @@ func bodyTooLarge() error {
 }
 
 func findRoute(req *registryspec.Request, segments []string) (*route, error) {
-	method, hasPath := req.Method, false
+	method := req.Method
+	hasPath := false
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
@@ -196,26 +202,32 @@ func findRoute(req *registryspec.Request, segments []string) (*route, error) {
 func (c *call) setPathParameter(name, value string) error {
 	switch name {
 	case "{scope}":
-		if c.requestedSubject = qualify(c.context, value); c.requestedSubject == ":.__GLOBAL:" {
+		c.requestedSubject = qualify(c.context, value)
+		if c.requestedSubject == ":.__GLOBAL:" {
 			c.requestedSubject = globalScope
 		}
 	case "{subject}":
-		if c.requestedSubject = qualify(c.context, value); !isSubject(c.requestedSubject) {
+		c.requestedSubject = qualify(c.context, value)
+		if !isSubject(c.requestedSubject) {
 			return newError(codeInvalidSubject,
 				"The specified subject %q is not valid: it names only a context.", value)
 		}
 	case "{version}":
 		n, err := strconv.ParseInt(value, 10, 32)
 		if strings.EqualFold(value, "latest") {
-			n, err = latestNumber, nil
+			n = latestNumber
+			err = nil
 		}
-		if c.number = int32(n); err != nil || n <= 0 && n != latestNumber {
+		c.number = int32(n)
+		isValid := n > 0 || n == latestNumber
+		if err != nil || !isValid {
 			return newError(codeInvalidVersion, "The specified version '%s' is not a valid version id. "+
 				`Allowed values are between [1, 2^31-1] and the string "latest"`, value)
 		}
 	case "{id}":
 		n, err := strconv.ParseInt(value, 10, 32)
-		if c.id = int32(n); err != nil {
+		c.id = int32(n)
+		if err != nil {
 			return newError(codeUnknownRoute, "HTTP 404 Not Found")
 		}
 	case "{guid}":

@@ -76,8 +76,10 @@ func NewService(o registryapi.Options) *Service {
 	slots := max(2, runtime.GOMAXPROCS(0)/2)
 	s.cpu = limit.NewKeyed(slots, slots-1)
 	account := o.Memory.Account(membudget.Schemas)
-	s.parsed.account, s.parsed.limit = account, s.limits.cache
-	s.ids.account, s.ids.limit = account, s.limits.cache
+	s.parsed.account = account
+	s.parsed.limit = s.limits.cache
+	s.ids.account = account
+	s.ids.limit = s.limits.cache
 	s.requests = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.responses = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.lists = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
@@ -279,7 +281,8 @@ func (s *Service) executeWithoutTopic(ctx context.Context, c *call) *registryspe
 		return errorResponse(retriableError(codeNoLeader,
 			"Broker %d cannot reach the controller to find the topic %s.", s.o.NodeID, topics.Schemas))
 	}
-	c.leadership, c.needsTopic = nil, false
+	c.leadership = nil
+	c.needsTopic = false
 	if resp := c.execute(ctx); !c.needsTopic {
 		return c.doubtAbsence(ctx, resp)
 	}
@@ -319,9 +322,11 @@ func (c *call) doubtAbsence(ctx context.Context, resp *registryspec.Response) *r
 
 // isSoftDeleted reports whether a soft deletion explains that the requested subject or version was not found.
 func (c *call) isSoftDeleted(ctx context.Context) bool {
-	key, isDeleted := versionKey{c.subject, c.number}, false
+	key := versionKey{c.subject, c.number}
+	isDeleted := false
 	err := c.read(ctx, func(m *Machine) error {
-		if isDeleted = m.version(key) != nil; key.number <= 0 {
+		isDeleted = m.version(key) != nil
+		if key.number <= 0 {
 			isDeleted = len(m.subjects[key.subject]) > 0
 		}
 		return nil
@@ -380,7 +385,9 @@ func (c *call) execute(ctx context.Context) (resp *registryspec.Response) {
 			resp = errorResponse(newError(codeStorage, "Internal error; see the log of broker %d.", c.service.o.NodeID))
 		}
 	}()
-	c.subject, c.cacheable, c.mayHaveWritten = c.requestedSubject, nil, false
+	c.subject = c.requestedSubject
+	c.cacheable = nil
+	c.mayHaveWritten = false
 	if c.route.isList && c.leadership != nil {
 		bytes := c.leadership.listBytes()
 		if err := c.service.lists.acquire(ctx, bytes); err != nil {
@@ -395,7 +402,8 @@ func (c *call) execute(ctx context.Context) (resp *registryspec.Response) {
 		return resp
 	}
 	resp = &registryspec.Response{Status: http.StatusOK, Cacheable: c.cacheable}
-	if resp.Body, _ = result.([]byte); resp.Body == nil {
+	resp.Body, _ = result.([]byte)
+	if resp.Body == nil {
 		resp.Body = marshal(result)
 	}
 	return resp

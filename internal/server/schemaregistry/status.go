@@ -112,8 +112,11 @@ type forwardFailure struct {
 // noteForwardFailure records if resp, the final response to c, is a forwardFailure. A change that times out after
 // it was sent may only be slow.
 func (s *Service) noteForwardFailure(ctx context.Context, c *call, resp *registryspec.Response) {
-	if resp.Status < http.StatusInternalServerError || ctx.Err() != nil ||
-		resp.MayHaveWritten && c.route.method != http.MethodGet || !hasCode(responseError(resp), codeForwarding) {
+	if resp.Status < http.StatusInternalServerError || ctx.Err() != nil {
+		return
+	}
+	mayOnlyBeSlow := resp.MayHaveWritten && c.route.method != http.MethodGet
+	if mayOnlyBeSlow || !hasCode(responseError(resp), codeForwarding) {
 		return
 	}
 	if t := s.o.Image().TopicByName(topics.Schemas); t != nil {

@@ -309,7 +309,8 @@ func (a *ACLIndex) allowsAnyResource(c *Client, op kmsg.ACLOperation, resourceTy
 	denied := make([]bool, len(t.prefixed))
 	for i, p := range t.prefixed {
 		f := matchPattern(p.acls)
-		denied[i] = f.deny != nil || p.parent >= 0 && denied[p.parent]
+		isParentDenied := p.parent >= 0 && denied[p.parent]
+		denied[i] = f.deny != nil || isParentDenied
 		if f.allow != nil && !denied[i] {
 			return true
 		}

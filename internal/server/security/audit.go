@@ -163,8 +163,9 @@ func (a *AuditLogger) admit(c Client, event any, limit int) bool {
 		a.clients[c] = counts
 	}
 	_, duplicate := a.logged[hash]
+	isOverLimit := limit != noAuditLimit && counts.limited >= limit
 	switch {
-	case duplicate || limit != noAuditLimit && counts.limited >= limit:
+	case duplicate || isOverLimit:
 		counts.suppressed++
 		if !a.flushScheduled {
 			a.flushScheduled = true

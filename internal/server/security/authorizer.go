@@ -43,7 +43,8 @@ func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 	a.allowIfNoACL = strings.EqualFold(strings.TrimSpace(everyone), "true")
 	users, _ := v.Static(config.SuperUsers)
 	for user := range strings.SplitSeq(users, ";") {
-		if user = strings.TrimSpace(user); user == "" {
+		user = strings.TrimSpace(user)
+		if user == "" {
 			continue
 		}
 		if !strings.Contains(user, ":") {
@@ -89,7 +90,8 @@ func (a *Authorizer) Authorize(
 	if f.deny != nil {
 		return Decision{Entry: f.deny}
 	}
-	d := Decision{Allowed: f.allow != nil || a.allowIfNoACL && !f.resourceHasACLs, Entry: f.allow}
+	isAllowedByDefault := a.allowIfNoACL && !f.resourceHasACLs
+	d := Decision{Allowed: f.allow != nil || isAllowedByDefault, Entry: f.allow}
 	if d.Allowed && changesInternalState(op, resourceType, name) {
 		return a.restrictInternalState(c, &f, d)
 	}
@@ -120,7 +122,8 @@ func (a *Authorizer) GainsByHost(image *metadata.Image, c *Client, otherHost str
 		return acl.Host == host || newACLEntry(acl).network.Contains(ip)
 	}
 	for acl := range image.ACLs() {
-		if acl.Host == WildcardHost || acl.Principal != c.Principal && acl.Principal != WildcardPrincipal {
+		matchesPrincipal := acl.Principal == c.Principal || acl.Principal == WildcardPrincipal
+		if acl.Host == WildcardHost || !matchesPrincipal {
 			continue
 		}
 		own := matches(acl, c.Host)
@@ -163,7 +166,8 @@ func FormatACLHost(address string) string {
 	if err != nil {
 		return address
 	}
-	if ip = ip.WithZone("").Unmap(); ip.Is4() {
+	ip = ip.WithZone("").Unmap()
+	if ip.Is4() {
 		return ip.String()
 	}
 	var text strings.Builder

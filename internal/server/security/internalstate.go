@@ -32,9 +32,9 @@ func changesInternalState(op kmsg.ACLOperation, resourceType kmsg.ACLResourceTyp
 	if !isInternalState(resourceType, name) {
 		return false
 	}
-	readOnly := op == kmsg.ACLOperationDescribe || op == kmsg.ACLOperationDescribeConfigs ||
-		op == kmsg.ACLOperationRead && resourceType == kmsg.ACLResourceTypeTopic
-	return !readOnly
+	describes := op == kmsg.ACLOperationDescribe || op == kmsg.ACLOperationDescribeConfigs
+	readsTopic := op == kmsg.ACLOperationRead && resourceType == kmsg.ACLResourceTypeTopic
+	return !describes && !readsTopic
 }
 
 // restrictInternalState returns the decision for a change of internal state that Kafka's rules

@@ -158,7 +158,8 @@ func tokenizeJAAS(text, word string) (tokens []jaasToken, err error) {
 			_, text, _ = strings.Cut(text[2:], "*/")
 		case text[0] == '"', text[0] == '\'':
 			var value string
-			if value, text, err = unquoteJAAS(text[1:], text[0]); err != nil {
+			value, text, err = unquoteJAAS(text[1:], text[0])
+			if err != nil {
 				return nil, err
 			}
 			tokens = append(tokens, jaasToken{value, true})

@@ -80,7 +80,8 @@ func (r *jwksCache) findKeys(id, algorithm string, now time.Time) ([]any, error)
 		timeout = jwksRefreshWaitTimeout
 	}
 	set, err := r.refresh(set, now, timeout)
-	if found = set.matchingKeys(id, algorithm); len(found) > 0 {
+	found = set.matchingKeys(id, algorithm)
+	if len(found) > 0 {
 		return found, nil
 	}
 	if err == nil {

@@ -110,7 +110,8 @@ func (s *signedJWTValidator) validate(text string, now time.Time) (*Identity, er
 	var registered jwt.Claims
 	allClaims := jwtClaims{}
 	for _, key := range keys {
-		if err = token.Claims(key, &registered, &allClaims); err == nil {
+		err = token.Claims(key, &registered, &allClaims)
+		if err == nil {
 			break
 		}
 	}
@@ -135,7 +136,8 @@ func (s *signedJWTValidator) validate(text string, now time.Time) (*Identity, er
 		return nil, err
 	}
 	name, _ := allClaims[s.subjectClaim].(string)
-	if name = strings.TrimSpace(name); name == "" {
+	name = strings.TrimSpace(name)
+	if name == "" {
 		return nil, newTokenError("missing or blank principal claim %s", s.subjectClaim)
 	}
 	return &Identity{Name: name, Expires: registered.Expiry.Time()}, nil
@@ -146,7 +148,8 @@ func (s *signedJWTValidator) validate(text string, now time.Time) (*Identity, er
 func checkScopes(claim any) error {
 	seen := map[string]bool{}
 	for _, scope := range parseScopes(claim) {
-		if scope = strings.TrimSpace(scope); scope == "" || seen[scope] {
+		scope = strings.TrimSpace(scope)
+		if scope == "" || seen[scope] {
 			return newTokenError("empty or duplicate scope")
 		}
 		seen[scope] = true

@@ -157,7 +157,8 @@ func pemKeyPair(text []byte, keyPassword string) ([]tls.Certificate, error) {
 	var keys []any
 	for rest := text; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		var key any
@@ -190,7 +191,8 @@ func pemKeyPair(text []byte, keyPassword string) ([]tls.Certificate, error) {
 func pemCertificates(text []byte) (certificates []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
+		block, text = pem.Decode(text)
+		if block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {
@@ -256,7 +258,8 @@ func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certifica
 	case isJKS(file):
 		certificates, err = jksCertificates(file, password)
 	default:
-		if certificates, err = pkcs12Certificates(file, password); err != nil && password == "" {
+		certificates, err = pkcs12Certificates(file, password)
+		if err != nil && password == "" {
 			certificates, err = unencryptedPKCS12Certificates(file)
 		}
 	}
@@ -283,8 +286,8 @@ func pkcs12Certificates(file []byte, password string) ([]*x509.Certificate, erro
 	for _, block := range blocks {
 		// A chain certificate has no alias, or its distinguished name as the alias.
 		alias := block.Headers["friendlyName"]
-		if block.Type != "CERTIFICATE" ||
-			block.Headers["localKeyId"] == "" && (alias == "" || strings.Contains(alias, "=")) {
+		isChainCertificate := block.Headers["localKeyId"] == "" && (alias == "" || strings.Contains(alias, "="))
+		if block.Type != "CERTIFICATE" || isChainCertificate {
 			continue
 		}
 		c, err := x509.ParseCertificate(block.Bytes)

@@ -68,7 +68,8 @@ func parsePBES2Key(der []byte, password string) (key any, err error) {
 			key, err = nil, fmt.Errorf("encrypted private key is malformed: %v", r)
 		}
 	}()
-	if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(password)); err != nil {
+	key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(password))
+	if err != nil {
 		return nil, fmt.Errorf("%w; check ssl.key.password, and that the key uses PBES2 or PBE-SHA1-3DES", err)
 	}
 	return key, nil

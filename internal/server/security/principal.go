@@ -113,10 +113,12 @@ func ParseMappingRules(text string) (rules MappingRules, err error) {
 		rest = strings.TrimLeft(rest[len(m[0]):], ruleWhitespace)
 		rule := mappingRule{replacement: m[3]}
 		if m[1] == "" {
-			if rule.pattern, err = regexp.Compile(m[2]); err != nil {
+			rule.pattern, err = regexp.Compile(m[2])
+			if err != nil {
 				return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s: %w (lookahead and backreferences are not supported)", m[0], err)
 			}
-			if rule.anchored, err = regexp.Compile(`^(?:` + m[2] + `)$`); err != nil {
+			rule.anchored, err = regexp.Compile(`^(?:` + m[2] + `)$`)
+			if err != nil {
 				return nil, fmt.Errorf(`ssl.principal.mapping.rules: Invalid rule: %s: %w (\Q must be closed by \E)`,
 					m[0], err)
 			}
@@ -179,7 +181,8 @@ func (r mappingRule) expand(b *strings.Builder, dn string, match []int) {
 			b.WriteByte(r.replacement[i])
 			continue
 		}
-		group, digits := 0, 0
+		group := 0
+		digits := 0
 		for c == '$' && i+digits+1 < len(r.replacement) {
 			d := r.replacement[i+digits+1]
 			if d < '0' || d > '9' || group*10+int(d-'0') > groups {

@@ -178,7 +178,8 @@ func (s *ClientQuota) TryRecord(amount float64, now time.Time) (throttle time.Du
 		if amount > s.MaxInWindow() {
 			pending = 0
 		}
-		if throttle = s.throttleTime(r, pending, now); throttle > 0 {
+		throttle = s.throttleTime(r, pending, now)
+		if throttle > 0 {
 			return
 		}
 		r.add(amount, now, s.manager.window)

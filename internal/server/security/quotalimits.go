@@ -99,7 +99,8 @@ func (l *quotaLimits) lookupClient(principal, clientID string) (entity quotaEnti
 		var configured quotaEntity
 		configured.user, entity.user = entityComponentsForQuotaLevel(level.user, user)
 		configured.client, entity.client = entityComponentsForQuotaLevel(level.client, clientID)
-		if limit, ok = (*all)[configured]; ok {
+		limit, ok = (*all)[configured]
+		if ok {
 			return entity, limit, true
 		}
 	}
@@ -114,7 +115,8 @@ func (l *quotaLimits) lookupAddress(address string) (entity quotaEntity, limit f
 		return entity, 0, false
 	}
 	entity.address = entityComponent{componentNamed, canonicalAddress(address)}
-	if limit, ok = (*all)[entity]; !ok {
+	limit, ok = (*all)[entity]
+	if !ok {
 		limit, ok = (*all)[quotaEntity{address: entityComponent{kind: componentDefault}}]
 	}
 	return entity, limit, ok

@@ -179,7 +179,8 @@ func (m *MutationQuota) Spend(partitions int) (allowed bool) {
 		capacity := m.limit * m.buckets.burstWindow.Seconds()
 		b.refill(now)
 		b.rate = m.limit
-		if allowed = !m.strict || b.deficit <= capacity; allowed {
+		allowed = !m.strict || b.deficit <= capacity
+		if allowed {
 			b.deficit += float64(partitions)
 		}
 		if !allowed || !m.strict {

@@ -145,9 +145,11 @@ func newSASLServerFactory(
 ) (func() SASLServer, error) {
 	handler := mechanismConfigName(listener, name, config.SaslServerCallbackHandlerClass.Name())
 	class, _ := v.Raw(handler)
-	isDefault := class == "" ||
-		name == Plain && class == config.PlainCallbackHandler ||
-		name != Plain && class == config.ScramCallbackHandler
+	defaultClass := config.ScramCallbackHandler
+	if name == Plain {
+		defaultClass = config.PlainCallbackHandler
+	}
+	isDefault := class == "" || class == defaultClass
 	if !isDefault && name != OAuthBearer {
 		return nil, fmt.Errorf(
 			"%s: custom callback handler %s is not supported; remove the config to use the built-in authentication",

@@ -149,9 +149,12 @@ func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
 func (s *scramServer) lookup(name string) (scram.StoredCredentials, error) {
 	if s.credential == nil {
 		s.credential = new(ScramCredential)
-		if !s.tokenAuth {
+		if s.tokenAuth {
+			*s.credential, s.tokenOwner = s.tokens(name)
+		} else {
 			*s.credential = s.users(name)
-		} else if *s.credential, s.tokenOwner = s.tokens(name); s.tokenOwner == nil {
+		}
+		if s.tokenAuth && s.tokenOwner == nil {
 			// Like an existing token, an unknown token gets a new salt in each exchange.
 			key := []byte(rand.Text())
 			*s.credential = ScramCredential{

@@ -98,7 +98,8 @@ func (d *ScramDecoys) credential(mechanism, user string) ScramCredential {
 	userKey := hmacSHA256(d.secret, user)
 	for _, f := range d.formats[mechanism] {
 		if score := hmacSHA256(userKey, fmt.Sprint(f)); bytes.Compare(score, best) > 0 {
-			format, best = f, score
+			format = f
+			best = score
 		}
 	}
 	key := []byte(rand.Text())

@@ -66,7 +66,8 @@ func parseScramUser(
 		salt = []byte(rand.Text())
 	}
 	if stored != nil {
-		salt, iterations = stored.Salt, int64(stored.Iterations)
+		salt = stored.Salt
+		iterations = int64(stored.Iterations)
 	}
 	password := options["password"]
 	saltedBase64 := options["saltedpassword"]

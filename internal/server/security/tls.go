@@ -156,15 +156,18 @@ type trustStore struct {
 // is not an error, because a listener may never need it.
 func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, trust trustStore, err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.Certificates, err = loadKeyStore(v, read); err != nil {
+	c.Certificates, err = loadKeyStore(v, read)
+	if err != nil {
 		return nil, trust, err
 	}
-	if trust.roots, err = loadTrustStore(v, read); errors.Is(err, ErrTrustStoreLocked) {
+	trust.roots, err = loadTrustStore(v, read)
+	if errors.Is(err, ErrTrustStoreLocked) {
 		trust.locked = err
 	} else if err != nil {
 		return nil, trust, err
 	}
-	if err = setTLSVersions(c, config.Get(v, config.SSLEnabledProtocols)); err != nil {
+	err = setTLSVersions(c, config.Get(v, config.SSLEnabledProtocols))
+	if err != nil {
 		return nil, trust, err
 	}
 	return c, trust, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
@@ -240,7 +243,8 @@ func setCipherSuites(c *tls.Config, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	tls12Suites, has13 := []uint16{}, false
+	tls12Suites := []uint16{}
+	has13 := false
 	for _, name := range names {
 		switch suite := cipherSuite(name); {
 		case suite == nil:

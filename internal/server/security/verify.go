@@ -35,7 +35,8 @@ func (m *Mechanisms) VerifyPassword(user, password string) (_ *Identity, mechani
 func runExchange(client SASLClient, server SASLServer) (identity *Identity) {
 	for message := []byte(nil); identity == nil; {
 		var err error
-		if message, err = client(message); err == nil {
+		message, err = client(message)
+		if err == nil {
 			message, identity, err = server.Next(message)
 		}
 		if err != nil {

@@ -23,7 +23,8 @@ func mergeBatches(a, b []StateBatch, start int64) []StateBatch {
 	for next := max(start, 0); ; {
 		a = skipBatchesBelow(a, next)
 		b = skipBatchesBelow(b, next)
-		if len(a) == 0 || len(b) > 0 && takesPrecedence(b[0], a[0], next) {
+		continuesWithB := len(a) == 0 || (len(b) > 0 && takesPrecedence(b[0], a[0], next))
+		if continuesWithB {
 			a, b = b, a
 		}
 		if len(a) == 0 {
@@ -37,7 +38,8 @@ func mergeBatches(a, b []StateBatch, start int64) []StateBatch {
 			run.LastOffset = min(run.LastOffset, b[0].LastOffset)
 		}
 		merged = AppendBatch(merged, run)
-		if next = run.LastOffset + 1; next < 0 { // The run ends at the maximum offset.
+		next = run.LastOffset + 1
+		if next < 0 { // The run ends at the maximum offset.
 			return merged
 		}
 	}

@@ -123,9 +123,11 @@ func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Requ
 	responses := make([]Response, len(requests))
 	image := m.settings.Image()
 	for i := range requests {
-		r, resp := &requests[i], &responses[i]
+		r := &requests[i]
+		resp := &responses[i]
 		p := m.partitions[r.Key]
-		if *resp = validateRequest(r, p, image); resp.Err != nil {
+		*resp = validateRequest(r, p, image)
+		if resp.Err != nil {
 			continue
 		}
 		var record coordinator.Record
@@ -151,7 +153,8 @@ func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Requ
 				record.Key = encodeKey(keySnapshot, r.Key)
 			}
 		case ReadSummary:
-			if resp.State = Uninitialized(); p != nil {
+			resp.State = Uninitialized()
+			if p != nil {
 				resp.State = p.State
 				resp.State.Batches = nil
 			}
@@ -252,14 +255,17 @@ func (s *State) truncate(end int64) {
 	var kept []StateBatch
 	var complete int64
 	for _, b := range s.Batches {
-		if b.LastOffset = min(b.LastOffset, end-1); b.LastOffset < b.FirstOffset {
+		b.LastOffset = min(b.LastOffset, end-1)
+		if b.LastOffset < b.FirstOffset {
 			break
 		}
-		if kept = append(kept, b); b.State == Acknowledged || b.State == Archived {
+		kept = append(kept, b)
+		if b.State == Acknowledged || b.State == Archived {
 			complete += b.LastOffset - b.FirstOffset + 1
 		}
 	}
-	s.StartOffset, s.Batches = min(s.StartOffset, end), kept
+	s.StartOffset = min(s.StartOffset, end)
+	s.Batches = kept
 	s.DeliveryCompleteCount = int32(min(complete, math.MaxInt32))
 }
 

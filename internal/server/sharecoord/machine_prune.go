@@ -48,7 +48,9 @@ func (m *Machine) replayCheck(offset, writtenAt int64) {
 	}
 	m.finishReplayedCheck()
 	if elapsed := writtenAt - s.replayedAt; max(elapsed, -elapsed) >= pruneInterval.Milliseconds() {
-		s.replayedAt, s.checkedEnd, s.isReplayingCheck = writtenAt, offset, true
+		s.replayedAt = writtenAt
+		s.checkedEnd = offset
+		s.isReplayingCheck = true
 	}
 }
 
@@ -58,7 +60,8 @@ func (m *Machine) finishReplayedCheck() {
 	if !s.isReplayingCheck {
 		return
 	}
-	s.isReplayingCheck, s.redundant = false, m.logEndOffset
+	s.isReplayingCheck = false
+	s.redundant = m.logEndOffset
 	for _, p := range m.partitions {
 		s.redundant = min(s.redundant, p.snapshotOffset)
 	}

@@ -130,10 +130,12 @@ func (s *Service) Handle(requests []Request) (wait func(context.Context) ([]Requ
 	}
 	// Round n holds the nth request for each key, because one step needs distinct keys.
 	var rounds [][]Request
-	counts, indexes := map[Key]int{}, map[Key]int{}
+	counts := map[Key]int{}
+	indexes := map[Key]int{}
 	for _, r := range requests {
 		n := counts[r.Key]
-		if counts[r.Key]++; n == len(rounds) {
+		counts[r.Key]++
+		if n == len(rounds) {
 			rounds = append(rounds, nil)
 		}
 		if n == 0 {

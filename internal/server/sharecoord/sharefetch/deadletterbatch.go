@@ -107,15 +107,18 @@ func (b *deadLetterBuilder) add(key, value []byte) {
 		size += len(h.Key) + len(h.Value)
 	}
 	if protocol.BatchHeaderSize+size+len(key)+len(value) > b.maxBytes {
-		key, value = nil, nil
+		key = nil
+		value = nil
 	}
 	if b.builder.Count() > 0 && b.builder.Size()+size+len(key)+len(value) > min(b.maxBytes, maxDeadLetterBatchBytes) {
 		b.full = true
 		return
 	}
 	b.builder.Append(b.timestampMs, key, value, headers)
-	if b.next++; b.next > letter.last {
-		if b.index++; b.index < len(b.letters) {
+	b.next++
+	if b.next > letter.last {
+		b.index++
+		if b.index < len(b.letters) {
 			b.next = b.letters[b.index].first
 		}
 	}

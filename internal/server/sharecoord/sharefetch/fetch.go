@@ -41,7 +41,11 @@ func (p *Partition) Loaded(s *Session) bool {
 
 // Ready reports whether Fetch may return records or an error. It takes no locks.
 func (p *Partition) Ready(s *Session) bool {
-	return p.failed() || s.owner.session <= p.admitted.Load() && p.hasRecords()
+	if p.failed() {
+		return true
+	}
+	isAdmitted := s.owner.session <= p.admitted.Load()
+	return isAdmitted && p.hasRecords()
 }
 
 func (p *Partition) failed() bool { return p.dropped.Load() || !p.replica.HasLedSince(p.leaderEpoch) }
@@ -139,14 +143,16 @@ func (p *Partition) fetchOnce(
 }
 
 func (p *Partition) planRead(params AcquireParams, logStart int64) (m *machine, plan offsetRange, ok bool) {
-	if m = p.lockMachine(); m != nil && m.fetchOffset() < logStart {
+	m = p.lockMachine()
+	if m != nil && m.fetchOffset() < logStart {
 		m.advanceLogStart(logStart)
 		defer p.unlockMachine()
 	} else {
 		defer p.mu.Unlock() // The machine does not change.
 	}
 	if m != nil {
-		if plan, ok = m.planRead(params); plan.first == notFetchable {
+		plan, ok = m.planRead(params)
+		if plan.first == notFetchable {
 			p.fetchOffset.Store(notFetchable) // The limit of in-flight records was lowered.
 		}
 	}
@@ -156,7 +162,8 @@ func (p *Partition) planRead(params AcquireParams, logStart int64) (m *machine, 
 // scanBatches returns the headers of the batches that cover plan, and of further batches if the
 // last ones are aborted. The result is valid until fetchMu is released.
 func (p *Partition) scanBatches(read *replication.ReadResult, plan offsetRange) ([]logBatch, error) {
-	batches, next := p.batches[:0], plan.first
+	batches := p.batches[:0]
+	next := plan.first
 	filter := newAbortFilter(read.Aborted)
 	err := read.Records.ScanBatches(func(b logstore.BatchInfo) bool {
 		batch := logBatch{

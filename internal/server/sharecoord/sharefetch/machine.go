@@ -157,7 +157,8 @@ func newBatchRun(first, last int64) run {
 }
 
 func (m *machine) appendRun(r run) {
-	m.runs, m.end = append(m.runs, r), r.last+1
+	m.runs = append(m.runs, r)
+	m.end = r.last + 1
 }
 
 // finalEnd returns the offset that follows the last one that will not be delivered again.

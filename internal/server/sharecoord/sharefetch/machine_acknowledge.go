@@ -67,7 +67,8 @@ func (m *machine) acknowledge(member string, acks []Ack, now time.Duration) (awa
 
 // checkAcks returns Kafka's error for the first of acks that member may not apply.
 func (m *machine) checkAcks(member string, acks []Ack) error {
-	runs, previous := m.runs, int64(math.MinInt64)
+	runs := m.runs
+	previous := int64(math.MinInt64)
 	for _, a := range acks {
 		first := max(a.First, m.start)
 		switch {
@@ -189,7 +190,8 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 	complete := int64(0)
 	for i := range m.runs {
 		r := &m.runs[i]
-		if isFinal(r.state) || r.write == writeQueued && isFinal(r.next) {
+		becomesFinal := r.write == writeQueued && isFinal(r.next)
+		if isFinal(r.state) || becomesFinal {
 			complete += r.size()
 		}
 		if r.write != writeQueued {
@@ -221,8 +223,10 @@ func (m *machine) finishWrite(succeeded bool, now time.Duration) {
 		}
 		next := r.next
 		if !succeeded && r.state == acquired {
-			if r.rejected = false; r.deadline > now {
-				r.next, r.write = 0, noWrite
+			r.rejected = false
+			if r.deadline > now {
+				r.next = 0
+				r.write = noWrite
 				continue
 			}
 			next = m.stateAfterRelease(r)

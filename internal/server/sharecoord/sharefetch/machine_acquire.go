@@ -78,7 +78,8 @@ func (m *machine) planRead(p AcquireParams) (read offsetRange, ok bool) {
 		}
 		n := min(remaining, r.size())
 		read.last = r.first + n - 1
-		if remaining -= n; remaining == 0 {
+		remaining -= n
+		if remaining == 0 {
 			if !p.RecordLimit && r.deliveries > 0 {
 				read.last = max(read.last, r.batchFirst+int64(r.batchSize)-1)
 			}
@@ -170,7 +171,8 @@ func (m *machine) skipEmptyRange(r offsetRange) {
 func (m *machine) selectInFlight(a *acquisition, read offsetRange) (ranges []offsetRange, throttled bool) {
 	limit := m.limits.deliveryLimit
 	threshold := max(2, (limit+1)/2)
-	batch, quota := int64(-1), int64(math.MaxInt64)
+	batch := int64(-1)
+	quota := int64(math.MaxInt64)
 	for i := range m.runs {
 		r := &m.runs[i]
 		first := max(r.first, read.first)
@@ -180,15 +182,19 @@ func (m *machine) selectInFlight(a *acquisition, read offsetRange) (ranges []off
 		}
 		newBatch := r.batchFirst != batch
 		lastAttempt := limit > 2 && r.deliveries >= limit-1
-		if a.remaining <= 0 && (a.RecordLimit || newBatch) || throttled && (newBatch || quota == 0) {
+		reachedMaxRecords := a.remaining <= 0 && (a.RecordLimit || newBatch)
+		reachedQuota := throttled && (newBatch || quota == 0)
+		if reachedMaxRecords || reachedQuota {
 			break
 		}
-		if len(ranges) > 0 && (lastAttempt || newBatch && r.deliveries >= threshold) {
+		needsOwnFetch := lastAttempt || (newBatch && r.deliveries >= threshold)
+		if len(ranges) > 0 && needsOwnFetch {
 			return ranges, true
 		}
 		switch {
 		case lastAttempt:
-			throttled, quota = true, 1
+			throttled = true
+			quota = 1
 		case r.deliveries >= threshold && !throttled:
 			throttled = true
 			quota = max(1, int64(r.batchSize)>>(r.deliveries-threshold+1))
@@ -245,7 +251,8 @@ func (m *machine) acquireNew(a *acquisition, batches []logBatch) {
 			unit = len(m.runs)
 			m.appendRun(r)
 		}
-		if unlocked.first = r.last + 1; unlocked.first <= unlocked.last {
+		unlocked.first = r.last + 1
+		if unlocked.first <= unlocked.last {
 			unlocked.batchFirst = m.runs[unit].batchFirst
 			unlocked.batchSize = m.runs[unit].batchSize
 			m.appendRun(unlocked)

@@ -129,7 +129,8 @@ func (m *Manager) now() time.Duration { return m.opts.Clock.Now().Sub(m.origin) 
 
 // groupConfig returns g's current configs.
 func (m *Manager) groupConfig(g *group) *groupConfig {
-	image, values := m.opts.Image(), m.opts.Config()
+	image := m.opts.Image()
+	values := m.opts.Config()
 	c := g.config.Load()
 	if c == nil || c.imageOffset != image.Offset || c.values != values {
 		overrides := image.Configs(metadata.Resource{Type: groupResourceType, Name: g.name})
@@ -218,7 +219,8 @@ func (m *Manager) AwaitSessionCapacity(
 // It requires mu to be held.
 func (m *Manager) hasSessionCapacity(groupID, member string) bool {
 	g := m.groups[groupID]
-	return g != nil && g.sessions[member] != nil || m.sessions < m.opts.Config().MaxShareSessions()
+	hasSession := g != nil && g.sessions[member] != nil
+	return hasSession || m.sessions < m.opts.Config().MaxShareSessions()
 }
 
 // OpenSession creates a share session, replacing the member's previous one. The session ends when

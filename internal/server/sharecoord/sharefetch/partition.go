@@ -209,7 +209,8 @@ func (p *Partition) armTimer(deadline time.Duration) {
 func (p *Partition) expireLocks() {
 	m := p.lockMachine()
 	defer p.unlockMachine()
-	if p.timerDeadline = noDeadline; m != nil {
+	p.timerDeadline = noDeadline
+	if m != nil {
 		m.expireLocks(p.manager.now())
 	}
 }
@@ -236,7 +237,8 @@ func (p *Partition) acknowledge(s *Session, acks []Ack, done func(error)) (pendi
 	case !p.reserveRuns(s.client, min(2*len(acks), int(m.end-m.start))):
 		return false, kerr.UnknownServerError
 	}
-	if pending, err = m.acknowledge(s.owner.member, acks, p.manager.now()); pending {
+	pending, err = m.acknowledge(s.owner.member, acks, p.manager.now())
+	if pending {
 		p.queuedAcks = append(p.queuedAcks, done)
 	}
 	return pending, err
@@ -252,7 +254,8 @@ func (p *Partition) startWrite(m *machine) {
 		return
 	}
 	acks := p.queuedAcks
-	p.writing, p.queuedAcks = true, nil
+	p.writing = true
+	p.queuedAcks = nil
 	update.StateEpoch = p.stateEpoch
 	update.LeaderEpoch = p.leaderEpoch
 	update.EpochLimit = p.epochLimit
@@ -263,7 +266,8 @@ func (p *Partition) startWrite(m *machine) {
 func (p *Partition) finishWrite(m *machine, acks []func(error), err error) {
 	// The machine differs if the state was reloaded or the partition was dropped meanwhile.
 	current := p.lockMachine() == m
-	if p.writing = false; current && err != nil && !errors.Is(err, kerr.FencedStateEpoch) {
+	p.writing = false
+	if current && err != nil && !errors.Is(err, kerr.FencedStateEpoch) {
 		p.recordFault(sharestats.StateWriteFailed)
 	}
 	if current && (errors.Is(err, kerr.FencedStateEpoch) || errors.Is(err, kerr.InvalidRequest)) {

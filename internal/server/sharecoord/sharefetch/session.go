@@ -141,7 +141,8 @@ func (s *Session) markClosed() bool {
 	}
 	s.stopWatchingConn()
 	s.manager.releaseMemory(s.bytes)
-	s.partitions, s.index = nil, nil
+	s.partitions = nil
+	s.index = nil
 	return true
 }
 
@@ -159,7 +160,8 @@ func (s *Session) OpenPartition(p *SessionPartition, replica *replication.Partit
 	share := p.share.Load()
 	if share == nil || share.dropIfLeadershipLost() {
 		var err error
-		if share, err = s.manager.openPartition(s, p.TopicPartition, replica); err != nil {
+		share, err = s.manager.openPartition(s, p.TopicPartition, replica)
+		if err != nil {
 			return nil, err
 		}
 		p.share.Store(share)

@@ -95,7 +95,8 @@ func (p *Partition) stats() (s sharestats.Partition, ok bool) {
 	if m == nil {
 		return s, false
 	}
-	counts, e := m.countInFlight(), &p.events
+	counts := m.countInFlight()
+	e := &p.events
 	s = sharestats.Partition{
 		Topic:              p.replica.TopicPartition().Topic,
 		Partition:          p.key.Partition,
