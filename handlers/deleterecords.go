@@ -45,8 +45,8 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 				continue
 			}
 
-			d := pendingDeleteRecords{partition: h.Partitions.Partition(name, requested.Partition), resp: entry}
-			if err := d.deleteOnLeader(name, requested.Offset, isOldRelease); err != nil {
+			d := pendingDeleteRecords{resp: entry}
+			if err := d.deleteOnLeader(h, name, requested.Offset, isOldRelease); err != nil {
 				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
 				continue
 			}
@@ -76,13 +76,15 @@ type pendingDeleteRecords struct {
 
 // deleteOnLeader advances the local log start offset to offset, if the topic and the client allow
 // it.
-func (d *pendingDeleteRecords) deleteOnLeader(topic string, offset int64, isOldRelease bool) (err error) {
+func (d *pendingDeleteRecords) deleteOnLeader(h *Handlers, topic string, offset int64, isOldRelease bool) (err error) {
 	switch {
 	case topics.Lookup(topic).KafkaInternal:
 		return ErrInternalTopic
 	case isOldRelease:
 		return replication.ErrPolicyViolation
-	case d.partition == nil:
+	}
+	d.partition = h.Partitions.Partition(topic, d.resp.Partition) // This may open the log.
+	if d.partition == nil {
 		return replication.ErrNotLeader
 	}
 	d.logStart, err = d.partition.DeleteRecords(offset)

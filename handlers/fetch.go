@@ -432,7 +432,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
 
-	t.preferred = c.preferredReplica(t) // Always -1 for a broker, which has no rack in its request.
+	t.preferred = c.preferredReplica(t) // Always -1 for a broker, whose rack is ignored.
 	isThrottled := fromBroker && t.partition.ShouldThrottleFollower(c.replica)
 	if t.preferred >= 0 || isThrottled {
 		read := t.read

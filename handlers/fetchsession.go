@@ -157,13 +157,16 @@ func (s *fetchSession) moveToBack(c *cachedPartition) {
 func (s *fetchSession) applyRequest(req *kmsg.FetchRequest, limit int) bool {
 	isValid := true
 	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
-		exceedsLimit := len(s.partitions) >= limit && s.partitions[k] == nil
-		if exceedsLimit || k.topicNameTooLong() {
+		// The length is checked first, because a lookup hashes the name.
+		if !isValid || k.topicNameTooLong() {
 			isValid = false
+			return
 		}
-		if isValid {
-			s.setPartition(k, p)
+		if len(s.partitions) >= limit && s.partitions[k] == nil {
+			isValid = false
+			return
 		}
+		s.setPartition(k, p)
 	})
 	for i := range req.ForgottenTopics {
 		t := &req.ForgottenTopics[i]
