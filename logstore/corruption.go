@@ -184,8 +184,8 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 func (l *Log) recordDeletedSegments() bool {
 	segments := l.segments()
 	if !l.env.standalone {
-		for i, s := range segments[:len(segments)-1] {
-			l.recordIfDeleted(s, segments[i+1].base)
+		for i := range len(segments) - 1 {
+			l.recordIfDeleted(segments[i], segments[i+1].base)
 		}
 	}
 	return slices.ContainsFunc(l.corruption.list(), func(c Corruption) bool { return c.IsMissing() })
