@@ -285,7 +285,8 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 //   - A directory that is not full restores the ballast and the reserve files, if any is missing.
 //   - Otherwise it writes one byte.
 //
-// A lack of space marks the directory as full, and any other I/O error takes it offline.
+// A lack of space marks the directory as full, and a lack of file descriptors changes nothing. Any
+// other I/O error takes it offline.
 func (d *logDir) probe() {
 	defer d.health.probing.Store(false)
 	h := &d.health

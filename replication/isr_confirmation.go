@@ -30,7 +30,8 @@ func (s *isrTracker) confirmedByFollowers(now time.Time) bool {
 	return len(s.committed) > 1 && s.mayCommit() && !slices.ContainsFunc(s.followers, mayHaveBeenElected)
 }
 
-// confirmsLeader reports whether the follower's last contact is recent, and was not its first.
+// confirmsLeader reports whether the follower's last contact is recent, and came at least
+// confirmationDelay after the contact began.
 func (f *followerState) confirmsLeader(now time.Time) bool {
 	isRecent := now.Sub(f.lastContact) <= confirmationWindow
 	return isRecent && f.lastContact.Sub(f.inContactSince) >= confirmationDelay
