@@ -371,6 +371,20 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 	}
 }
 
+func TestOpenTransactionInRecreatedTopicIsAbortedAfterPowerFailure(t *testing.T) {
+	t.Parallel()
+	s := startTxnRecoveryTest(t, false)
+	s.sendBoth("1")
+	s.finish(true)
+	testclient.DeleteTopic(t, s.client, "b")
+	testclient.CreateTopic(t, s.client, "b", 1)
+	delete(s.sequences, "b")
+	s.sendBoth("2")
+	s.sync(txnLog, "a", "b")
+	s.failPower()
+	s.requireCommitted("1", "")
+}
+
 func TestTransactionOfLostIDIsAbortedWithItsOffsets(t *testing.T) {
 	t.Parallel()
 	s := startTxnRecoveryTest(t, false)

@@ -134,8 +134,6 @@ type txnEvidence struct {
 	// followsHole is true if the log has lost records before the transaction's last record.
 	followsHole bool
 	history     *idHistory // Nil if no coordinator knows the producer.
-	// expiredBeforeMs is the time before which a partition may have forgotten an idle producer.
-	expiredBeforeMs int64
 }
 
 // decide returns the outcome of the transaction. It commits only with proof that the application
@@ -190,7 +188,9 @@ func (e *txnEvidence) belongsTo(t *transaction) bool {
 	if t.producerID != open.ProducerID || t.epoch != open.Epoch || !t.hasPartition(e.partition) {
 		return false
 	}
-	mayHaveForgottenMarker := open.LastMarkerMs == NoMarker && t.updatedMs <= e.expiredBeforeMs
+	// A partition forgets markers if its topic is recreated or its producer state is removed. A missing
+	// marker is therefore proof only if no record shows that t has completed.
+	mayHaveForgottenMarker := open.LastMarkerMs == NoMarker && t != e.history.latest
 	if mayHaveForgottenMarker || open.LastMarkerMs >= t.updatedMs {
 		return false
 	}
@@ -226,9 +226,8 @@ type recoveryEvidence struct {
 	// lost has the first lost offset of each log that may have lost writes, or unknownLossOffset.
 	lost map[TopicPartition]int64
 	// knowsAllIDs is true on a single node if histories is complete.
-	knowsAllIDs     bool
-	exists          func(TopicPartition) bool
-	expiredBeforeMs int64 // See txnEvidence.
+	knowsAllIDs bool
+	exists      func(TopicPartition) bool
 }
 
 // recoveryPlan holds the writes of a recovery, in the order in which they must be made.
@@ -342,11 +341,10 @@ func (e *recoveryEvidence) planMarker(
 ) plannedMarker {
 	_, isIntact := intact[tp]
 	evidence := txnEvidence{
-		partition:       tp,
-		producers:       intact,
-		followsHole:     !isIntact,
-		history:         history,
-		expiredBeforeMs: e.expiredBeforeMs,
+		partition:   tp,
+		producers:   intact,
+		followsHole: !isIntact,
+		history:     history,
 	}
 	marker := plannedMarker{partition: tp, producer: p, verdict: evidence.decide()}
 	if history != nil {

@@ -48,12 +48,11 @@ func TestDecideCommitsOnlyWithProof(t *testing.T) {
 	}
 	// In each case, partition a has open records of epoch 3.
 	for name, c := range map[string]struct {
-		log             []transaction
-		lastMarkerMs    int64 // In partition a.
-		other           *ProducerState
-		followsHole     bool
-		expiredBeforeMs int64
-		want            verdict
+		log          []transaction
+		lastMarkerMs int64 // In partition a.
+		other        *ProducerState
+		followsHole  bool
+		want         verdict
 	}{
 		"unknown producer": {want: abortUndecided},
 		"idle ID":          {log: []transaction{initialized}, want: abortUndecided},
@@ -80,8 +79,10 @@ func TestDecideCommitsOnlyWithProof(t *testing.T) {
 		"v1 first commit": {
 			log: []transaction{initialized, commit}, lastMarkerMs: NoMarker, want: commitByCoordinator,
 		},
-		"v1 commit whose marker may have expired": {
-			log: []transaction{initialized, commit}, lastMarkerMs: NoMarker, expiredBeforeMs: 200, want: abortUndecided,
+		"v1 commit whose marker may be forgotten": {
+			log:          []transaction{initialized, commit, stateAt(CompleteCommit, 3, 0, 101)},
+			lastMarkerMs: NoMarker,
+			want:         abortUndecided,
 		},
 		"v1 commit of an earlier transaction": {
 			log: []transaction{initialized, commit}, lastMarkerMs: 100, want: abortUndecided,
@@ -122,11 +123,10 @@ func TestDecideCommitsOnlyWithProof(t *testing.T) {
 	} {
 		open := ProducerState{ProducerID: 7, Epoch: 3, LastMarkerMs: c.lastMarkerMs, CommittedEpoch: -1}
 		e := txnEvidence{
-			partition:       a,
-			producers:       map[TopicPartition]ProducerState{a: open},
-			followsHole:     c.followsHole,
-			history:         historyOf(c.log...),
-			expiredBeforeMs: c.expiredBeforeMs,
+			partition:   a,
+			producers:   map[TopicPartition]ProducerState{a: open},
+			followsHole: c.followsHole,
+			history:     historyOf(c.log...),
 		}
 		if c.other != nil {
 			e.producers[b] = *c.other

@@ -330,13 +330,11 @@ func (r *recovery) recoverSoleReplicas(ctx context.Context, pending losses) erro
 // inspectLogs returns the evidence of the partitions' logs. A power failure counts as a loss in all of
 // them, unless all are durable.
 func (r *recovery) inspectLogs(ctx context.Context, image *metadata.Image, pending losses) (*recoveryEvidence, error) {
-	expiration := config.Get(r.o.Config, config.ProducerIDExpirationMs)
 	evidence := &recoveryEvidence{
-		histories:       map[int32]map[string]*idHistory{},
-		producers:       map[TopicPartition][]ProducerState{},
-		lost:            map[TopicPartition]int64{},
-		exists:          func(tp TopicPartition) bool { return findPartition(image, tp) != nil },
-		expiredBeforeMs: r.o.Clock.Now().Add(-expiration).UnixMilli(),
+		histories: map[int32]map[string]*idHistory{},
+		producers: map[TopicPartition][]ProducerState{},
+		lost:      map[TopicPartition]int64{},
+		exists:    func(tp TopicPartition) bool { return findPartition(image, tp) != nil },
 	}
 	partitions := r.soleReplicas(image)
 	areAllDurable := true
