@@ -130,6 +130,9 @@ func (s *Store) loadLog(
 			r.MaySalvage = false
 			lacksSpace := err != nil && l.salvageBytes > d.space.forSetAside.Load()
 			l = s.loadLog(d, tp, name, loader.checkpoint, config, r)
+			if l != nil && err == nil {
+				l.producers.inheritMarkerHistories(loader.producers)
+			}
 			if l != nil && lacksSpace {
 				l.salvageBytes = loader.salvageBytes
 			}

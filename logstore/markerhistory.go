@@ -75,6 +75,16 @@ func (p *producerEntry) recordMarker(b protocol.Batch, isCommit bool) {
 	}
 }
 
+// inheritMarkerHistories takes the histories from salvaged, the state of the same log at the same offset.
+// A salvaged log is reloaded from a producer snapshot, which lacks them.
+func (s *producerState) inheritMarkerHistories(salvaged *producerState) {
+	for id, p := range s.byID {
+		if earlier := salvaged.byID[id]; earlier != nil {
+			p.markers = earlier.markers
+		}
+	}
+}
+
 // TxnProducer is the state of a producer that has an open transaction or a marker in a log.
 type TxnProducer struct {
 	ProducerID       int64

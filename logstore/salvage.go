@@ -504,7 +504,11 @@ func (s *salvage) appendAtLostRange(seg *segment, batches []byte) error {
 	seg.size.Add(int64(len(batches)))
 	// The range may have had a producer's latest sequence numbers. An unknown producer can continue
 	// with any. A producer with an open transaction is kept, so that it gets an error for a lost batch.
-	s.producers.removeEntries(func(p *producerEntry) bool { return p.TxnFirstOffset < 0 })
+	// After a power failure, a producer with a marker is kept too, because that can prove a commit.
+	s.producers.removeEntries(func(p *producerEntry) bool {
+		isEvidence := p.CoordinatorEpoch >= 0 && !s.lostNoWrites()
+		return p.TxnFirstOffset < 0 && !isEvidence
+	})
 	return s.epochs.assignFrom(batches)
 }
 

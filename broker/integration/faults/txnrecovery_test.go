@@ -279,6 +279,13 @@ func (s *txnRecoveryTest) awaitCheckpoint() {
 
 func (s *txnRecoveryTest) kill() { s.start(s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})) }
 
+// checkpointBeyondEnd makes the logs of the topics a and b report a lost end after a power failure. They
+// are then salvaged, as is usual for a log that had writes more than 5 s before the failure.
+func (s *txnRecoveryTest) checkpointBeyondEnd() {
+	checkpoint := []byte("0\n2\na 0 100\nb 0 100\n")
+	require.NoError(s.t, logstore.WriteAtomic(s.disk, "/data/replication-offset-checkpoint", checkpoint))
+}
+
 // requireCommitted commits one more transaction with a new producer, and checks that the topics a and
 // b have the given values before it.
 func (s *txnRecoveryTest) requireCommitted(a, b string) {
@@ -337,6 +344,20 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 			s.sync(txnLog, "b")
 			s.finish(true)
 			s.sync("a")
+		}},
+		"salvaged partition has lost the commit marker": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync("b")
+			s.finish(true)
+			s.sync(txnLog, "a")
+			s.checkpointBeyondEnd()
+		}},
+		"only one salvaged partition has the commit": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+			s.sendBoth("2")
+			s.sync(txnLog, "b")
+			s.finish(true)
+			s.sync("a")
+			s.checkpointBeyondEnd()
 		}},
 		"partition has lost an abort marker before a commit": {a: "1 3", b: "1", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
