@@ -81,6 +81,7 @@ type Broker struct {
 	groups           *groupcoord.Service
 	transactions     *txncoord.Service
 	txnLosses        *txncoord.LossTracker
+	groupLosses      atomic.Pointer[grouploss.Monitor]
 	handlers         *handlers.Handlers
 	shareFetch       *sharefetch.Manager
 	lifecycle        atomic.Pointer[lifecycle.Manager]
@@ -396,6 +397,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Peers: peers, Store: b.store, Partitions: b.partitions, Groups: b.groups,
 		Logger: b.logger(loggers.GroupCoordinator),
 	})
+	b.groupLosses.Store(groupLosses)
 	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}

@@ -156,6 +156,21 @@ func TestConsumerThatCommitsItsOldPositionIsReported(t *testing.T) {
 	s.awaitLosses(0)
 }
 
+// After a clean stop, only a read finds a corrupt last batch, so the log loses its end while the broker runs.
+func TestGroupIsReportedIfRunningBrokerSalvagesLogEnd(t *testing.T) {
+	s := startGroupLossTest(t, 1)
+	testclient.ProduceValues(t, s.client, "t", "the last record")
+	s.commit("g", 31)
+	segment := s.segmentPath()
+	s.StopNode(1)
+	corruptText(t, segment, "the last record")
+	s.StartNode(1)
+	s.requireNoLoss()
+
+	testclient.ConsumeValues(t, s.Cluster, "t", 30)
+	s.awaitFinding("g", "t-0: the group will skip the new records at offsets 30 to 30")
+}
+
 func TestFutureOffsetIsNoLossAfterKillOrCleanRestart(t *testing.T) {
 	s := startGroupLossTest(t, 1)
 	s.commit("g", 100)

@@ -16,7 +16,6 @@ import (
 
 	"minikafka/broker/internal/interbroker"
 	"minikafka/groupcoord"
-	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/groupoffset"
@@ -25,8 +24,8 @@ import (
 )
 
 const (
-	// The interval between checks grows with the uptime, from minInterval to maxInterval. The first checks must
-	// precede the consumers' next commits, which overwrite the evidence.
+	// The interval between checks grows with the time since the last recovery, from minInterval to maxInterval.
+	// The first checks must precede the consumers' next commits, which overwrite the evidence.
 	minInterval = 20 * time.Millisecond
 	maxInterval = 2 * time.Second
 	// maxWait limits the wait for a partition's leadership and for the coordinators.
@@ -52,11 +51,17 @@ func keyOf(group, topic string, partition int32) groupPartition {
 	return groupPartition{group, logstore.TopicPartition{Topic: topic, Partition: partition}}
 }
 
+// recovery is the broker's start, or a later loss in one log.
+type recovery struct {
+	time time.Time
+	// lastEpoch is the last leader epoch that the earlier records can have.
+	lastEpoch int32
+}
+
 // replica is a local replica whose log may have lost its end.
 type replica struct {
 	*replication.Partition
-	// lastEpoch is the last leader epoch that the records from before the start can have.
-	lastEpoch int32
+	recovery
 }
 
 // Monitor writes and deletes the reports of one broker.
@@ -64,6 +69,9 @@ type Monitor struct {
 	opts    Options
 	started time.Time
 	reports atomic.Pointer[map[groupPartition][]diskusage.GroupLoss] // As of the last check.
+	// losses maps a logstore.TopicPartition to its recovery, from OnLoss until addLosses.
+	losses sync.Map
+	wake   chan struct{} // Signals a new entry in losses.
 
 	// The remaining fields are owned by the goroutine of Start.
 	finder  *interbroker.OffsetFinder
@@ -77,6 +85,7 @@ func NewMonitor(opts Options) *Monitor {
 	m := &Monitor{
 		opts:     opts,
 		started:  opts.Peers.Clock.Now(),
+		wake:     make(chan struct{}, 1),
 		finder:   interbroker.NewOffsetFinder(opts.Peers, opts.Groups.FindOffsets),
 		pending:  map[logstore.TopicPartition]replica{},
 		reported: map[groupPartition]bool{},
@@ -86,7 +95,7 @@ func NewMonitor(opts Options) *Monitor {
 }
 
 // Start starts the checks in the background, and returns a function that stops them. It must be called as soon
-// as the broker is unfenced. The checks end by themselves once nothing is left to report or to resolve.
+// as the broker is unfenced. The checks pause while nothing is left to report or to resolve.
 func (m *Monitor) Start() (stop func()) {
 	image := m.opts.Peers.Image()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -94,15 +103,45 @@ func (m *Monitor) Start() (stop func()) {
 	running.Go(func() {
 		defer m.finder.Close()
 		m.addReplicas(image)
-		for m.check(ctx) {
-			if !clock.Sleep(ctx, clock.Real(), min(max(m.uptime()/10, minInterval), maxInterval)) {
-				return
-			}
-		}
+		m.run(ctx)
 	})
 	return func() {
 		cancel()
 		running.Wait()
+	}
+}
+
+// run repeats the checks until ctx is done.
+func (m *Monitor) run(ctx context.Context) {
+	lastRecovery := m.started
+	for {
+		m.addLosses()
+		var nextCheck <-chan time.Time
+		if m.check(ctx) {
+			nextCheck = time.After(min(max(m.since(lastRecovery)/10, minInterval), maxInterval))
+		}
+		select {
+		case <-nextCheck:
+		case <-m.wake:
+			lastRecovery = m.opts.Peers.Clock.Now()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// OnLoss schedules a check of a log that is reporting a loss, because a running broker can salvage a log too. The
+// replica has then given up its leadership, so its next records have a later leader epoch. OnLoss is safe for
+// concurrent use, and does not block.
+func (m *Monitor) OnLoss(tp logstore.TopicPartition) {
+	t := m.opts.Peers.Image().TopicByName(tp.Topic)
+	if t == nil || int(tp.Partition) >= len(t.Partitions) {
+		return
+	}
+	m.losses.Store(tp, recovery{m.opts.Peers.Clock.Now(), t.Partitions[tp.Partition].LeaderEpoch})
+	select {
+	case m.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -113,11 +152,11 @@ func (m *Monitor) OnCommit(group, topic string, partition int32, offset int64) {
 	m.resolveReports((*m.reports.Load())[keyOf(group, topic, partition)], offset)
 }
 
-// uptime returns the time since NewMonitor by the monotonic clock or the system clock, whichever is longer. The
-// age of a commit follows the system clock, so a jump of that clock cannot date a new commit before the start.
-func (m *Monitor) uptime() time.Duration {
+// since returns the time since t by the monotonic clock or the system clock, whichever is longer. The age of a
+// commit follows the system clock, so a jump of that clock cannot date a new commit before t.
+func (m *Monitor) since(t time.Time) time.Duration {
 	now := m.opts.Peers.Clock.Now()
-	return max(now.Sub(m.started), now.Round(0).Sub(m.started)) // Round drops the monotonic part.
+	return max(now.Sub(t), now.Round(0).Sub(t)) // Round drops the monotonic part.
 }
 
 // addReplicas makes all local replicas pending. image must be the first in which the broker is unfenced, or a
@@ -135,9 +174,24 @@ func (m *Monitor) addReplicas(image *metadata.Image) {
 				lastEpoch-- // A broker registers as fenced, so this epoch has begun since then.
 			}
 			if lastEpoch >= 0 {
-				m.pending[p.TopicPartition()] = replica{p, lastEpoch}
+				m.pending[p.TopicPartition()] = replica{p, recovery{m.started, lastEpoch}}
 			}
 		}
+	}
+}
+
+// addLosses makes the replicas from OnLoss pending. A replica that is pending already has not been opened again,
+// and keeps its earlier recovery.
+func (m *Monitor) addLosses() {
+	for key := range m.losses.Range {
+		value, _ := m.losses.LoadAndDelete(key)
+		tp := key.(logstore.TopicPartition)
+		p, _ := m.opts.Partitions.Lookup(tp.Topic, tp.Partition)
+		if p == nil || p == m.pending[tp].Partition {
+			continue
+		}
+		m.pending[tp] = replica{p, value.(recovery)}
+		maps.DeleteFunc(m.reported, func(k groupPartition, _ bool) bool { return k.tp == tp })
 	}
 }
 
@@ -178,8 +232,8 @@ func (m *Monitor) check(ctx context.Context) bool {
 	if len(m.reported) > reportedBefore {
 		m.loadReports()
 	}
-	if found.IsComplete && m.uptime() >= watchPeriod {
-		for tp := range recoveredEnds {
+	for tp := range recoveredEnds {
+		if found.IsComplete && m.since(m.pending[tp].time) >= watchPeriod {
 			delete(m.pending, tp)
 		}
 	}
@@ -200,9 +254,6 @@ func (m *Monitor) loadReports() map[groupPartition][]diskusage.GroupLoss {
 // findRecoveredEnds returns the recovered end offsets of the pending replicas that serve as leaders. It removes
 // the replicas that need no check from m.pending.
 func (m *Monitor) findRecoveredEnds() map[logstore.TopicPartition]int64 {
-	if m.uptime() >= maxWait {
-		clear(m.pending)
-	}
 	image := m.opts.Peers.Image()
 	maps.DeleteFunc(m.pending, func(_ logstore.TopicPartition, r replica) bool { return !m.needsCheck(image, r) })
 	ends := map[logstore.TopicPartition]int64{}
@@ -221,6 +272,9 @@ func (m *Monitor) findRecoveredEnds() map[logstore.TopicPartition]int64 {
 // needsCheck reports whether r may have lost records, or if that is not known yet.
 func (m *Monitor) needsCheck(image *metadata.Image, r replica) bool {
 	tp := r.TopicPartition()
+	if m.since(r.time) >= maxWait {
+		return false
+	}
 	if r.NeedsLogOpen() {
 		return true
 	}
@@ -238,7 +292,7 @@ func (m *Monitor) needsCheck(image *metadata.Image, r replica) bool {
 // maybeReport writes a report if a commit shows a loss and no earlier report covers it.
 func (m *Monitor) maybeReport(key groupPartition, c groupoffset.Commit, recoveredEnd int64) {
 	r := m.pending[key.tp]
-	if !showsLoss(c, logEnds{recovered: recoveredEnd, current: r.Log().LogEndOffset()}, m.uptime()) {
+	if !showsLoss(c, logEnds{recovered: recoveredEnd, current: r.Log().LogEndOffset()}, m.since(r.time)) {
 		return
 	}
 	m.reported[key] = true // A failed write is not retried, so that it is logged only once.
