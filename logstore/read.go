@@ -100,8 +100,8 @@ type ReadResult struct {
 	Aborted []AbortedTxn
 
 	segment *segment // The segment that Records refers to.
-	// emptyBatchEnd is the offset after the first batch if that batch has no records, and otherwise 0.
-	emptyBatchEnd int64
+	// startsEmpty is true if the first batch has no records.
+	startsEmpty bool
 }
 
 // Verification selects the batches whose checksums and offsets a read verifies. The read returns the batches
@@ -155,20 +155,39 @@ func (l *Log) Read(w ReadOptions) (ReadResult, error) {
 	}
 }
 
-// maxSkippedBatches limits the work of one read for ReadOptions.SkipEmpty.
-const maxSkippedBatches = 1000
+// maxSkippedReads limits the work of one read for ReadOptions.SkipEmpty.
+const maxSkippedReads = 1000
 
 // readSkippingEmpty implements ReadOptions.SkipEmpty.
 func (l *Log) readSkippingEmpty(w ReadOptions) (ReadResult, error) {
 	for skipped := 0; ; skipped++ {
 		r, err := l.readOrVerify(w)
-		canSkip := r.emptyBatchEnd > 0 && r.emptyBatchEnd < min(w.UpTo, l.leo.Load())
-		if err != nil || !w.SkipEmpty || !canSkip || skipped == maxSkippedBatches {
+		if err != nil || !w.SkipEmpty || !r.startsEmpty || skipped == maxSkippedReads {
 			return r, err
 		}
+		// Skip as many batches as possible at once, because each read may verify or copy MaxBytes.
+		next := r.Records.skipEmptyBatches(w.Offset, min(w.UpTo, l.leo.Load()))
+		if next == w.Offset {
+			return r, nil
+		}
 		r.Records.Release()
-		w.Offset = r.emptyBatchEnd
+		w.Offset = next
 	}
+}
+
+// skipEmptyBatches returns the offset after the leading batches without records, but stops before
+// a batch that reaches limit. It returns offset, at which s was read, if it skips no batch.
+func (s *Slice) skipEmptyBatches(offset, limit int64) int64 {
+	// An error only ends the search. The next read of these bytes reports it.
+	_ = s.ScanBatches(func(b BatchInfo) bool {
+		isEmpty := b.BaseOffset >= 0 && b.Size == headerSize
+		if !isEmpty || b.LastOffset+1 >= limit {
+			return false
+		}
+		offset = b.LastOffset + 1
+		return true
+	})
+	return offset
 }
 
 // readOrVerify reads, and repeats the read with verification if it meets corrupt or unverified bytes.
@@ -291,9 +310,7 @@ func (l *Log) readSegment(s *segment, w ReadOptions, belowLimit bool) (r ReadRes
 		records.f = nil
 	}
 	r.Records, r.segment = records, s
-	if first.isEmpty() {
-		r.emptyBatchEnd = first.lastOffset + 1
-	}
+	r.startsEmpty = first.isEmpty()
 	return r, true, nil
 }
 

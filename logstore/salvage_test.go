@@ -467,6 +467,29 @@ func TestReadSkipsEmptyBatchesUnlessTheyEndTheRange(t *testing.T) {
 	}
 }
 
+// After a restart, each read verifies all the bytes that it returns.
+func TestReadSkipsManyEmptyBatchesWithFewFileReads(t *testing.T) {
+	const emptyBatches = 200
+	recorder := newOpRecorder(vfs.NewMem())
+	s, logs := openCountedLogs(t, recorder)
+	for range emptyBatches {
+		_, err := logs[0].Append(protocol.AppendFiller(nil, 0, 1, 0), 0, OriginCoordinator, -1)
+		require.NoError(t, err)
+	}
+	for range emptyBatches {
+		appendToEach(t, logs[:1], "v")
+	}
+	require.NoError(t, s.Close(1))
+	_, logs = openCountedLogs(t, recorder)
+
+	recorder.reset()
+	r, err := logs[0].Read(ReadOptions{UpTo: math.MaxInt64, MaxBytes: 8 << 10, MinOneBatch: true, SkipEmpty: true})
+	require.NoError(t, err)
+	r.Records.Release()
+	require.EqualValues(t, emptyBatches, r.FirstOffset)
+	require.Less(t, recorder.count(logSuffix, vfs.OpRead), emptyBatches/4)
+}
+
 func TestFillersAtTheEndOfSalvagedLogAreRemoved(t *testing.T) {
 	w := newStoppedLog(t, Config{})
 	w.replaceWithFiller(8)
