@@ -76,7 +76,8 @@ var privateFiles = []privateFile{
 	},
 	{
 		"lossSuffix", "*.lost",
-		"A text that reports lost offsets",
+		"A text that reports lost offsets. In `*.group.lost`, the last line is JSON and names " +
+			"[a group](../adr/0065-groups-beyond-the-log-end.md)",
 		"", "", "An operator; a repair", "Ignores it",
 	},
 	{
