@@ -217,6 +217,9 @@ type txnRecoveryTest struct {
 	disk       *vfs.Mem
 	node       *broker.Broker
 	properties []string
+	// isSalvaged makes the logs of the topics a and b report a lost end after a power failure. They are
+	// then salvaged, as is usual for a log that had writes more than 5 s before the failure.
+	isSalvaged bool
 }
 
 func startTxnRecoveryTest(t *testing.T, isV2 bool, properties ...string) *txnRecoveryTest {
@@ -263,7 +266,14 @@ func (s *txnRecoveryTest) sync(topics ...string) {
 	require.NoError(s.t, s.disk.SyncDir("/data"))
 }
 
-func (s *txnRecoveryTest) failPower() { s.start(s.disk.CrashClone(vfs.CrashOptions{})) }
+func (s *txnRecoveryTest) failPower() {
+	disk := s.disk.CrashClone(vfs.CrashOptions{})
+	if s.isSalvaged {
+		checkpoint := []byte("0\n2\na 0 100\nb 0 100\n")
+		require.NoError(s.t, logstore.WriteAtomic(disk, "/data/replication-offset-checkpoint", checkpoint))
+	}
+	s.start(disk)
+}
 
 // awaitCheckpoint waits until the high watermark checkpoint will reveal any loss in the topics a and b.
 func (s *txnRecoveryTest) awaitCheckpoint() {
@@ -278,13 +288,6 @@ func (s *txnRecoveryTest) awaitCheckpoint() {
 }
 
 func (s *txnRecoveryTest) kill() { s.start(s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})) }
-
-// checkpointBeyondEnd makes the logs of the topics a and b report a lost end after a power failure. They
-// are then salvaged, as is usual for a log that had writes more than 5 s before the failure.
-func (s *txnRecoveryTest) checkpointBeyondEnd() {
-	checkpoint := []byte("0\n2\na 0 100\nb 0 100\n")
-	require.NoError(s.t, logstore.WriteAtomic(s.disk, "/data/replication-offset-checkpoint", checkpoint))
-}
 
 // requireCommitted commits one more transaction with a new producer, and checks that the topics a and
 // b have the given values before it.
@@ -350,14 +353,14 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 			s.sync("b")
 			s.finish(true)
 			s.sync(txnLog, "a")
-			s.checkpointBeyondEnd()
+			s.isSalvaged = true
 		}},
 		"only one salvaged partition has the commit": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
 			s.sync(txnLog, "b")
 			s.finish(true)
 			s.sync("a")
-			s.checkpointBeyondEnd()
+			s.isSalvaged = true
 		}},
 		"partition has lost an abort marker before a commit": {a: "1 3", b: "1", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
