@@ -555,6 +555,13 @@ func logRemedies() []remedyCase {
 			steps:   []string{"minikafka cluster losses", "minikafka cluster losses acknowledge"},
 		},
 		{
+			name: "group beyond the log end", code: health.RecordsSetAside,
+			produce: (*remedyTest).loseConsumedRecord,
+			steps: []string{
+				"minikafka group show billing", "minikafka group reset billing --topic orders --partition 0 --to 100",
+			},
+		},
+		{
 			name: "redundant stray log", code: health.StrayLogsFound,
 			produce: func(s *remedyTest) { s.addStrayLog("t", redundantMark) },
 			steps:   []string{"minikafka broker stray list", "minikafka broker stray delete"},
@@ -567,6 +574,25 @@ func logRemedies() []remedyCase {
 			},
 		},
 	}
+}
+
+// loseConsumedRecord removes the last record of a sole replica after the group billing has committed it.
+func (s *remedyTest) loseConsumedRecord() {
+	s.createSoleTopic(nil)
+	segment := s.firstSegment(1, "sole")
+	kept, err := os.Stat(segment)
+	require.NoError(s.t, err)
+	testclient.ProduceValues(s.t, s.client, "sole", "third")
+	s.run("group reset billing --create --topic sole --to latest")
+
+	s.StopNode(1)
+	require.NoError(s.t, os.Truncate(segment, kept.Size()))
+	s.StartNode(1)
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		output, _ := runCommand(ctx, s.Addrs()[0], "cluster losses")
+		require.Contains(c, output, "minikafka group reset billing --topic sole --partition 0 --to 2")
+	})
+	s.arguments = []string{"orders", "sole", "--to 100", "--to 2"}
 }
 
 // failCompaction compacts a topic whose first batch has a valid checksum, but claims to be compressed with gzip.
