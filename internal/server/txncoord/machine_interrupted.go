@@ -46,13 +46,13 @@ func (t *transaction) isInterruptedProducer(producerID int64, epoch int16) bool 
 }
 
 // interruptedAddError returns the error with which an interrupted producer fails to add partitions.
-// UNKNOWN_PRODUCER_ID makes a client abort and call InitProducerId (KIP-360). Clients would retry that
-// code in a Produce response, which therefore has the code of a transaction timeout.
+// INVALID_PRODUCER_ID_MAPPING is Kafka's code for an expired transactional ID: a client either aborts
+// and calls InitProducerId (KIP-360), or fails. A Produce response has the code of a transaction timeout.
 func interruptedAddError(r AddPartitionsRequest) *kerr.Error {
 	if r.VerifyOnly || r.Version >= transactionV2 {
 		return kerr.ProducerFenced
 	}
-	return kerr.UnknownProducerID
+	return kerr.InvalidProducerIDMapping
 }
 
 // endInterruptedTxn handles the EndTxn of an interrupted producer. In version 2, an abort assigns the

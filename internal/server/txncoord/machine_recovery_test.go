@@ -329,7 +329,7 @@ func TestInterruptedProducerCannotContinueItsTransaction(t *testing.T) {
 	b := newInterruptedHarness(t)
 	for _, epoch := range []int16{2, 9, exhaustedEpoch} {
 		add := AddPartitionsRequest{TransactionalID: "t", Epoch: epoch, Partitions: testPartitions}
-		require.Equal(t, AddPartitionsResult{Code: kerr.UnknownProducerID}, b.addPartitions(add))
+		require.Equal(t, AddPartitionsResult{Code: kerr.InvalidProducerIDMapping}, b.addPartitions(add))
 		add.Version = transactionV2
 		require.Equal(t, AddPartitionsResult{Code: kerr.ProducerFenced}, b.addPartitions(add))
 		for _, isV2 := range []bool{false, true} {
