@@ -611,8 +611,11 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 		if c.ctx.Err() != nil {
 			break
 		}
-		if err := fetches.Err(); err != nil {
-			return err
+		for _, e := range fetches.Errors() {
+			if !kclient.IsLogTruncation(e.Err) {
+				return e.Err
+			}
+			c.printNotice("warning: %v", e.Err)
 		}
 		records := fetches.Records()
 		if _, err := c.printRecords(records); err != nil {

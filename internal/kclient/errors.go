@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Error is an error code of a response together with the broker's message, which replaces the code's
@@ -63,4 +64,11 @@ func AnyError(errs map[int32]error) error {
 
 func isAny(err error, targets []error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+// IsLogTruncation reports whether a fetch error only says that the log has lost records that the consumer
+// had read (KIP-320). The client has then gone back to the first lost offset, and continues there.
+func IsLogTruncation(err error) bool {
+	_, ok := errors.AsType[*kgo.ErrDataLoss](err)
+	return ok
 }

@@ -1,11 +1,14 @@
 package faults
 
 import (
+	"bufio"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -13,6 +16,7 @@ import (
 
 	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/admin"
+	"minikafka/internal/cli"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -140,6 +144,31 @@ func TestGroupBeyondRecoveredLogEndIsReportedUntilItGoesBack(t *testing.T) {
 			s.awaitFinding("acknowledged", "No active consumers: lag is 5")
 		})
 	}
+}
+
+func TestConsumeCommandContinuesAfterLostEnd(t *testing.T) {
+	s := startGroupLossTest(t, 1)
+	reader, writer := io.Pipe()
+	root := &cobra.Command{Use: "minikafka"}
+	cli.AddCommands(root)
+	root.SetOut(writer)
+	root.SetErr(io.Discard)
+	root.SetContext(t.Context())
+	args := []string{"consume", "t", "--from-beginning", "--follow", "-n", "35", "-o", "value", "-b", s.Addrs()[0]}
+	go func() { writer.CloseWithError(cli.Execute(root, args)) }()
+	lines := bufio.NewScanner(reader)
+	requireLines := func(n int) {
+		for range n {
+			require.True(t, lines.Scan(), "the command has ended: %v", lines.Err())
+		}
+	}
+
+	requireLines(30)
+	s.failPower()
+	testclient.ProduceRange(t, s.client, "t", 30, 35) // These reuse the offsets 10 to 14.
+	requireLines(5)
+	require.False(t, lines.Scan())
+	require.NoError(t, lines.Err())
 }
 
 func TestConsumerThatCommitsItsOldPositionIsReported(t *testing.T) {

@@ -241,7 +241,8 @@ func printRecords(ctx context.Context, l *commandLine, client *kgo.Client, forma
 		timedOut := errors.Is(pollCtx.Err(), context.DeadlineExceeded)
 		cancel()
 		for _, e := range fetches.Errors() {
-			if !errors.Is(e.Err, context.DeadlineExceeded) && !errors.Is(e.Err, context.Canceled) {
+			isPollOver := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled)
+			if !isPollOver && !kclient.IsLogTruncation(e.Err) {
 				l.printErrf("Error processing message, terminating consumer process: %v\n", e.Err)
 				return count // Kafka's tool also exits with status 0 here.
 			}
