@@ -179,7 +179,8 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 				fmt.Sprintf(
 					"The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).",
 					o.LogStartOffset),
-				"Consumers resume according to auto.offset.reset. Increase retention or consume faster.",
+				"Consumers resume according to auto.offset.reset. Increase retention or consume faster, " +
+					"unless minikafka cluster losses shows that the records were lost.",
 			})
 		}
 	}

@@ -167,7 +167,7 @@ func diagnoseNegativeLag(g *GroupDetail, o *GroupOffset) Finding {
 		problem,
 		fmt.Sprintf("The lag is %d: the log has lost records, or the group has committed a future offset. "+
 			"Its consumers can skip the next records.", o.HighWatermark-o.Committed),
-		"If minikafka cluster losses lists the partition, reset the group to the first lost offset. " +
-			"Otherwise stop the group's consumers, and run: " + reset,
+		"To receive the records that were written since a loss, reset the group to its time, as in --to @2h. " +
+			"To receive only the next records, stop the group's consumers and run: " + reset,
 	}
 }
