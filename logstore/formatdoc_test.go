@@ -76,9 +76,13 @@ var privateFiles = []privateFile{
 	},
 	{
 		"lossSuffix", "*.lost",
-		"A text that reports lost offsets. In `*.group.lost`, the last line is JSON and names " +
-			"[a group](../adr/0065-groups-beyond-the-log-end.md)",
+		"A text that reports lost offsets",
 		"", "", "An operator; a repair", "Ignores it",
+	},
+	{
+		"groupLossSuffix", "*.group.lost",
+		"A loss report whose last line is JSON and names [a group](../adr/0065-groups-beyond-the-log-end.md)",
+		"", "", "An operator; a reset of the group", "Ignores it",
 	},
 	{
 		"reassignedDirSuffix", "*0000a5519ed00000-stray/",
