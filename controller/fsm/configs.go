@@ -101,9 +101,7 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 func replaceResourceConfigs(
 	v View, resource metadata.Resource, next map[string]string, touched []string,
 ) ([]metadata.Record, *apiError) {
-	if r := retainIssuedSchemaIDs(v.Image, resource, next); r != nil {
-		return nil, r
-	}
+	retainIssuedSchemaIDs(v.Image, resource, next)
 	if r := retainMirrorConfigs(v.Image, resource, next); r != nil {
 		return nil, r
 	}

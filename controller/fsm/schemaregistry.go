@@ -66,11 +66,10 @@ func IsCompactOnly(defaults *config.Values, overrides map[string]string) bool {
 
 // retainIssuedSchemaIDs adds the stored config.SchemaRegistryIDsKey to next, the configs of a
 // legacy AlterConfigs request, whose sender cannot see it.
-func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) *apiError {
+func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) {
 	if value, ok := image.Configs(r)[config.SchemaRegistryIDsKey]; ok && isClusterDefault(r) {
 		next[config.SchemaRegistryIDsKey] = value
 	}
-	return nil
 }
 
 // validateRegistryConfigs validates the complete new configs of an existing resource.

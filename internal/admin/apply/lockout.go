@@ -69,10 +69,9 @@ func matchACLs(acls []admin.ACL, principal string, p permission) (m aclMatch) {
 		if !matchesPrincipal || !p.matchesOperation(acl) {
 			continue
 		}
-		switch {
-		case acl.PermissionType == "allow":
+		if acl.PermissionType == "allow" {
 			m.allow = append(m.allow, acl)
-		default:
+		} else {
 			m.deny = append(m.deny, acl)
 		}
 	}

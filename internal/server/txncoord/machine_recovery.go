@@ -21,8 +21,9 @@ const (
 	// fencingEpoch is above every epoch that a client receives. It fences a producer even if the
 	// records with its latest epoch are lost.
 	fencingEpoch int16 = math.MaxInt16
-	// NoMarker and UnknownMarker are special timestamps in a ProducerState.
-	NoMarker      int64 = -1
+	// NoMarker is the timestamp in a ProducerState if the log has no such marker.
+	NoMarker int64 = -1
+	// UnknownMarker is the timestamp in a ProducerState if the log may have a marker of unknown time.
 	UnknownMarker int64 = math.MaxInt64
 )
 
