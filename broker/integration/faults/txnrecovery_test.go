@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,9 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/broker"
+	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )
@@ -496,6 +499,47 @@ func TestOrphanIsAbortedWithoutEvidenceOfLoss(t *testing.T) {
 	s.start(disk)
 	require.Empty(t, committedValues(t, s.addr(), "a"))
 	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+}
+
+func TestOpenTransactionInMirroredTopicSurvivesPowerFailure(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	source := starter().Start(t)
+	testclient.CreateTopic(t, testclient.New(t, source.Addr), "a", 1)
+	producer, err := kgo.NewClient(kgo.SeedBrokers(source.Addr), kgo.TransactionalID("source"),
+		kgo.TransactionTimeout(10*time.Minute))
+	require.NoError(t, err)
+	t.Cleanup(producer.Close)
+	require.NoError(t, producer.BeginTransaction())
+	testclient.ProduceValues(t, producer, "a", "1")
+
+	destination := starter().StartWithSingleController(t, 1, "min.insync.replicas=1",
+		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
+		"transaction.state.log.min.isr=1")
+	mirror := mirrortest.Start(t, "dr", []string{source.Addr}, destination.Addrs())
+	local := &txnProducer{t: t}
+	local.connect(destination.Addrs()[0])
+	local.init()
+	awaitOpenTransaction := func() {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			producers, err := kadm.NewClient(local.client).DescribeProducers(t.Context(), kadm.TopicsSet{"a": {0: {}}})
+			require.NoError(c, err)
+			require.Len(c, producers.SortedProducers(), 1)
+			require.Zero(c, producers.SortedProducers()[0].CurrentTxnStartOffset)
+		}, time.Minute, 20*time.Millisecond)
+	}
+	awaitOpenTransaction()
+
+	dir := destination.Node(1).Dir
+	destination.KillNode(1)
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, ".running")))
+	destination.StartNode(1)
+	require.ErrorIs(t, local.end(true), kerr.ProducerFenced) // The recovery is complete.
+	awaitOpenTransaction()
+
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	mirror.Promote()
+	require.Equal(t, "1", committedValues(t, destination.Addrs()[0], "a"))
 }
 
 func TestCoordinatorAbortsTransactionAfterPowerFailureOfAnotherBroker(t *testing.T) {
