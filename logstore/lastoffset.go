@@ -15,7 +15,8 @@ import (
 // offset. It returns a *CorruptError if the batch must not be served at its offset.
 // A batch that follows an offset gap is rejected in these cases:
 //
-//   - A complete peer can replace it, and its offset was raised or is suspect.
+//   - A complete peer can replace it, and its offset was raised. A suspect offset suffices if the
+//     log has lost no writes.
 //   - The log is replicated and has lost no writes, and the offset was raised.
 //   - The log is a sole replica and the offset was raised, unless a mirror's truncation can explain it.
 //   - The log is a sole replica that neither compaction nor a mirror can have given a gap.

@@ -46,7 +46,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	for _, e := range entries {
 		path := filepath.Join(d.path, e.Name())
 		if !e.IsDir() || e.Name() == metadataLogDir || !isDataEntry(e) {
-			s.env.aside.add(path)
+			s.env.aside.add(path) // It ignores all but set-aside records and loss reports.
 			continue
 		}
 		tp, suffix, err := parseDirName(e.Name())
@@ -238,6 +238,7 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 	}
 	removed.path = filepath.Join(removed.logDir.path, tp.suffixedDirName(suffix))
 	if len(s.dirs) > 1 {
+		// The rename must be durable before the partition is created in another directory.
 		defer removed.logDir.trackRename(tp)
 	}
 	if l != nil {

@@ -105,6 +105,8 @@ func (w *restoreWriter) localize() error {
 	mask := mirrorspec.NewProducerIDMask(w.spec.SourceTopicID, mirrorspec.TopicID(w.p.topicID))
 	maxRecordBytes := w.p.config.Load().log.MaxDecompressedMessageBytes
 	next := w.From
+	// filled counts the offsets that need fillers. Recovery takes a gap for a loss, unless compaction
+	// explains it, and a log can reach its final offset only through a batch.
 	filled := int64(0)
 	for rest := w.Batches; len(rest) > 0; {
 		if w.Decompression.Exhausted() { // The client sends the other batches again, with a new budget.
