@@ -277,7 +277,7 @@ func (b *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupActi
 	return b.serve()
 }
 
-// checkNotSuperseded returns an error if the sole voter self runs beside the cluster's actual
+// checkNotSuperseded returns an error if the sole voter self runs outside the cluster's actual
 // quorum, as happens if it starts from an empty or old disk while all other controllers are down. A
 // quorum that replaced another on purpose has the higher epoch.
 func checkNotSuperseded(logDir string, self peerHandshake, peers []peerHandshake) error {

@@ -441,7 +441,7 @@ func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBett
 // hasStoppedApplying reports whether a broker's metadata offset has not advanced for three session
 // timeouts, during which at least half of the brokers were ahead of it and applying. A stall that
 // all brokers share fences none, even if they stop at different offsets. An Apache Kafka broker is
-// exempt, because its offset also stands still while it creates many logs.
+// exempt, because its offset also stalls while it creates many logs.
 func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
 	session := h.brokers[id]
 	limit := max(minMetadataStall, 3*h.timeout)

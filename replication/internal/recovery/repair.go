@@ -43,7 +43,7 @@ func (r repairFailure) applies(leaderEpoch int32, now time.Time) bool {
 	return !r.since.IsZero() && r.leaderEpoch == leaderEpoch && now.Sub(r.since) < repairRetryInterval
 }
 
-// applyTo decides whether the repair goes on. The first case wins:
+// applyTo decides whether the repair continues. The first case wins:
 //
 //  1. It makes progress, and the disk has space: it continues.
 //  2. It is impossible, but the replica is in the ISR: it keeps its log online, because the leader
