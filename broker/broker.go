@@ -105,7 +105,6 @@ type Broker struct {
 	http *httpserver.Server
 	// registryHTTP is nil unless this broker serves the schema registry's REST API.
 	registryHTTP *httpserver.Server
-	testAPI      *testapi.API // Nil unless the test API is enabled.
 	progress     nodehealth.Progress
 	health       *nodehealth.Monitor
 	tasks        *tasks.Runner
@@ -211,14 +210,12 @@ func New(o Options) (*Broker, error) {
 		b.registry = b.newSchemaRegistry()
 		b.health.AddCheck(b.registry.CheckHealth)
 	}
-	if config.Get(o.Config, config.HTTPTestAPIEnable) {
-		if !o.IsTestFixture {
-			o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
-				"config", config.HTTPTestAPIEnable.Name())
-		}
-		b.testAPI = b.newTestAPI()
-	} else if o.Faults != nil && b.activity != nil {
-		b.newTestAPI() // ReadFindings then includes this broker. The endpoints remain disabled.
+	if config.Get(o.Config, config.HTTPTestAPIEnable) && !o.IsTestFixture {
+		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
+			"config", config.HTTPTestAPIEnable.Name())
+	}
+	if o.TestKit != nil {
+		b.registerWithTestKit()
 	}
 	return b, nil
 }
@@ -472,7 +469,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.registry.Start()
 	}
 	b.network.Broker.Serve(network.Dispatch{
-		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
+		Lookup: handlers.Lookup, Serve: testapi.Wrap(b.opts.TestKit, h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,
 		ConnectionClosed: b.groups.ConnectionClosed, Rejections: h.Rejections,
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"sync"
-	"time"
 
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/httpserver"
@@ -29,7 +28,11 @@ func (b *Broker) startHTTP() (err error) {
 		metricsHandler = b.opts.Metrics(b.opts.Logger, b.metricSources)
 	}
 	mux.Handle("GET /metrics", metricsHandler)
-	b.testAPI.Mount(mux)
+	var servedKit *TestKit // Nil mounts the endpoints as disabled.
+	if config.Get(b.opts.Config, config.HTTPTestAPIEnable) {
+		servedKit = b.opts.TestKit
+	}
+	servedKit.Mount(mux)
 	if b.opts.HTTP != nil {
 		// Build the handler on first use: most brokers never need it, and it would slow startup.
 		fallback := sync.OnceValue(func() http.Handler { return b.opts.HTTP(b) })
@@ -117,27 +120,20 @@ func (b *Broker) metricSources() metrics.Sources {
 	return s
 }
 
-// ReadFindings returns the text that a test fixture prints under a failed test: the probable mistakes
-// of the clients, and their latest actions. It covers the brokers that have faults as Options.Faults,
-// including the stopped ones, from the later of since and the last reset. It applies no ACLs.
-// It fails if none of them has minikafka.activity.enable=true.
-func ReadFindings(faults *Faults, since time.Time) (string, error) {
-	return testapi.Report(faults, since)
-}
-
-func (b *Broker) newTestAPI() *testapi.API {
-	return testapi.New(testapi.Options{
-		NodeID:              b.nodeID,
-		Faults:              b.opts.Faults,
+// registerWithTestKit lets the operations of Options.TestKit reach this node.
+func (b *Broker) registerWithTestKit() {
+	testapi.Register(b.opts.TestKit, testapi.NodeOptions{
+		ID:                  b.nodeID,
+		Logger:              b.opts.Logger,
 		Clock:               b.opts.Clock,
 		Activity:            b.activity,
 		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
 		CreateInitialTopics: b.CreateTopics,
-		Node: func() (testapi.Node, error) {
+		Lookup: func() (testapi.Components, error) {
 			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {
-				return testapi.Node{}, errors.New("node is in phase " + current.String())
+				return testapi.Components{}, errors.New("node is in phase " + current.String())
 			}
-			return testapi.Node{
+			return testapi.Components{
 				Cluster:    b.cluster,
 				Partitions: b.partitions,
 				Groups:     b.groups,

@@ -112,9 +112,10 @@ type Options struct {
 	// brokertasks.New returns the hook for minikafka.apply.source, minikafka.balance.mode, backups and mirrors;
 	// a hook with other tasks should include its result.
 	Tasks TaskHook
-	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
-	// the rules, including those that are added over HTTP, and a reset waits for all of them.
-	Faults *Faults
+	// TestKit, if not nil, lets a test control this node together with the others that share it. They
+	// must belong to one cluster and share their Clock. The HTTP port serves its operations only with
+	// minikafka.http.test.api.enable=true, which also creates a missing TestKit.
+	TestKit *TestKit
 	// IsTestFixture means that the node exists only for a test, so that the test API needs no warning.
 	IsTestFixture bool
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
@@ -143,8 +144,9 @@ type MetricsFunc func(*slog.Logger, func() metrics.Sources) http.Handler
 // Topic describes a topic that the broker creates at startup if it does not exist.
 type Topic = initialtopics.Topic
 
-// Faults is a set of fault injection rules. The zero value is empty.
-type Faults = testapi.Faults
+// TestKit holds the fault injection rules of a cluster in one process, and implements the operations
+// of docs/reference/test-kit.md. The zero value is ready to use. Tests should use package brokertest.
+type TestKit = testapi.Kit
 
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = testapi.Fault
@@ -184,8 +186,8 @@ func (o Options) validate() (Options, error) {
 			o.Clock = clock.NewOffsetClock()
 		}
 	}
-	if o.Faults == nil && config.Get(o.Config, config.HTTPTestAPIEnable) {
-		o.Faults = new(Faults)
+	if o.TestKit == nil && config.Get(o.Config, config.HTTPTestAPIEnable) {
+		o.TestKit = new(TestKit)
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

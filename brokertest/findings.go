@@ -20,7 +20,7 @@ func readFindings(setup testcluster.Fixtures, since time.Time) string {
 	const unavailable = "The findings are not available: "
 	result := make(chan string, 1)
 	go func() { // A stalled disk can hold the lock of a partition.
-		report, err := setup.Findings(since)
+		report, err := setup.Kit.Findings(since)
 		if err != nil {
 			report = unavailable + err.Error()
 		}

@@ -94,7 +94,6 @@ type Faults struct {
 	lastID int // ID of the most recently added fault.
 	rules  []*Fault
 	used   atomic.Bool // Set by the first rule, or if the HTTP endpoints are enabled.
-	apis   sync.Map    // Maps a node ID to the *API of the latest broker that uses the rules.
 }
 
 // Add validates and adds a rule, and returns it with its ID.
@@ -138,12 +137,13 @@ func (f *Faults) List() []Fault {
 // ServeFunc handles a decoded Kafka request.
 type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
 
-// Wrap returns serve with the faults applied, or serve itself if f is nil. It uses image to resolve
+// Wrap returns serve with the faults of k applied, or serve itself if k is nil. It uses image to resolve
 // topic IDs. Fetches from followers are never affected.
-func (f *Faults) Wrap(serve ServeFunc, node int32, image func() *metadata.Image) ServeFunc {
-	if f == nil {
+func Wrap(k *Kit, serve ServeFunc, node int32, image func() *metadata.Image) ServeFunc {
+	if k == nil {
 		return serve
 	}
+	f := &k.Faults
 	topicName := func(id [16]byte) string {
 		if t := image().TopicByID(id); t != nil {
 			return t.Name
@@ -276,15 +276,15 @@ func awaitResponse(ctx context.Context, a handlers.Result) kmsg.Response {
 }
 
 // serveFaults implements /faults: GET lists the faults, POST adds one and DELETE removes all.
-func (a *API) serveFaults(w http.ResponseWriter, r *http.Request) {
+func (k *Kit) serveFaults(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodGet:
-		httpserver.WriteJSON(w, http.StatusOK, a.opts.Faults.List())
+		httpserver.WriteJSON(w, http.StatusOK, k.Faults.List())
 	case http.MethodPost:
 		var rule Fault
-		err := readJSON(w, r, &rule)
+		_, err := readRequest(w, r, &rule)
 		if err == nil {
-			rule, err = a.opts.Faults.Add(rule)
+			rule, err = k.Faults.Add(rule)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -292,7 +292,7 @@ func (a *API) serveFaults(w http.ResponseWriter, r *http.Request) {
 		}
 		httpserver.WriteJSON(w, http.StatusCreated, rule)
 	case http.MethodDelete:
-		a.opts.Faults.clear()
+		k.Faults.clear()
 		w.WriteHeader(http.StatusNoContent)
 	default:
 		http.Error(w, "method must be GET, POST or DELETE", http.StatusMethodNotAllowed)
@@ -300,8 +300,8 @@ func (a *API) serveFaults(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveRemoveFault implements DELETE /faults/{id}.
-func (a *API) serveRemoveFault(w http.ResponseWriter, r *http.Request) {
-	if id, _ := strconv.Atoi(r.PathValue("id")); !a.opts.Faults.Remove(id) {
+func (k *Kit) serveRemoveFault(w http.ResponseWriter, r *http.Request) {
+	if id, _ := strconv.Atoi(r.PathValue("id")); !k.Faults.Remove(id) {
 		http.Error(w, fmt.Sprintf("fault %q does not exist", r.PathValue("id")), http.StatusNotFound)
 		return
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 // serveFindings implements GET /findings. The query parameter "since" is an RFC 3339 time on the host's
-// clock, and "format" is json (the default) or text, which is the result of Report.
-func (a *API) serveFindings(w http.ResponseWriter, r *http.Request) {
+// clock, and "format" is json (the default) or text, which is the result of Findings.
+func (k *Kit) serveFindings(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
 		http.Error(w, "method must be GET", http.StatusMethodNotAllowed)
 		return
@@ -26,7 +26,7 @@ func (a *API) serveFindings(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	analysis, selector, err := analyze(a.opts.Faults, since)
+	analysis, selector, err := k.analyze(since)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
@@ -66,21 +66,21 @@ func parseFindingsQuery(r *http.Request) (since time.Time, isText bool, err erro
 	return since, isText, nil
 }
 
-// Report returns explain.Analysis.Report for the brokers that share f, from the later of since and
+// Findings returns explain.Analysis.Report for the brokers of k, from the later of since and
 // the last reset or restore. It applies no ACLs. It fails if none of the brokers records activity.
-func Report(f *Faults, since time.Time) (string, error) {
-	analysis, selector, err := analyze(f, since)
+func (k *Kit) Findings(since time.Time) (string, error) {
+	analysis, selector, err := k.analyze(since)
 	if err != nil {
 		return "", err
 	}
 	return analysis.Report(selector), nil
 }
 
-// analyze returns the analysis of the brokers that share f, and the selector for the time from since.
+// analyze returns the analysis of the brokers of k, and the selector for the time from since.
 //
 // The events before since remain as evidence, such as the start of a consumer that several tests share.
-func analyze(f *Faults, since time.Time) (*explain.Analysis, explain.Selector, error) {
-	snapshots, missing := readActivity(f, since)
+func (k *Kit) analyze(since time.Time) (*explain.Analysis, explain.Selector, error) {
+	snapshots, missing := k.readActivity(since)
 	if len(snapshots) == 0 {
 		return nil, explain.Selector{}, errors.New("no broker records what its clients do; set " +
 			config.ActivityEnable.Name() + "=true")
@@ -90,35 +90,34 @@ func analyze(f *Faults, since time.Time) (*explain.Analysis, explain.Selector, e
 	return explain.Analyze(merged), explain.Selector{Since: since}, nil
 }
 
-// readActivity returns the snapshot of each broker that shares f, and a sentence for each broker whose
+// readActivity returns the snapshot of each broker of k, and a sentence for each broker whose
 // events from since on are incomplete. It uses no connection, so it needs no credentials and meets no
 // injected fault. The cases are:
 //   - A running broker has its events and the state of the topics.
 //   - A stopped broker still has its events.
 //   - A restarted broker has only the events since its start.
 //   - A broker of another process, or one that does not record, has none.
-func readActivity(f *Faults, since time.Time) (snapshots []*activity.Snapshot, missing []string) {
+func (k *Kit) readActivity(since time.Time) (snapshots []*activity.Snapshot, missing []string) {
 	recorded := map[int32]bool{}
 	var registered []int32
-	for _, value := range f.apis.Range {
-		api := value.(*API)
-		if api.opts.Activity == nil {
+	for _, r := range k.allNodes() {
+		if r.Activity == nil {
 			continue
 		}
 		var s *activity.Snapshot
-		if node, err := api.opts.Node(); err == nil {
+		if node, err := r.Lookup(); err == nil {
 			s = node.Handlers.ActivitySnapshot()
 			for b := range node.Cluster.Image().Brokers() {
 				registered = append(registered, b.ID)
 			}
 		} else {
-			s = api.opts.Activity.Snapshot()
+			s = r.Activity.Snapshot()
 		}
 		snapshots = append(snapshots, s)
-		recorded[api.opts.NodeID] = true
-		if api.isRestarted.Load() && s.Since.After(since) {
+		recorded[r.ID] = true
+		if r.isRestarted.Load() && s.Since.After(since) {
 			missing = append(missing, fmt.Sprintf(
-				"The activity on broker %d before its restart is missing.", api.opts.NodeID))
+				"The activity on broker %d before its restart is missing.", r.ID))
 		}
 	}
 	for _, id := range registered {

@@ -33,11 +33,6 @@ type snapshot struct {
 	bytes        int64
 }
 
-// conflictError is a failed precondition of a test API request. It is reported as 409 Conflict.
-type conflictError string
-
-func (r conflictError) Error() string { return string(r) }
-
 const (
 	// openTxnTimeout is how long a snapshot waits for open transactions. Markers are written after
 	// the commit has been acknowledged to the client.
@@ -55,61 +50,91 @@ const (
 	maxRestoreAttempts = 100
 )
 
+// SnapshotRequest names a snapshot. The name may be empty.
+type SnapshotRequest struct {
+	Name string `json:"name"`
+}
+
+// SnapshotSummary describes what a snapshot holds.
+type SnapshotSummary struct {
+	Bytes   int64  `json:"bytes"`
+	Name    string `json:"name"`
+	Offsets int    `json:"offsets"`
+	Topics  int    `json:"topics"`
+}
+
 // serveSnapshot implements /snapshot: POST takes a named snapshot and DELETE removes all snapshots.
-func (a *API) serveSnapshot(w http.ResponseWriter, r *http.Request) {
+func (k *Kit) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodDelete {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.snapshots = nil
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.snapshots = nil
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	a.serveExclusive(w, r, func(ctx context.Context, name string) (any, error) {
+	var summary SnapshotSummary
+	succeeded := runOperation(k, w, r, func(ctx context.Context, req SnapshotRequest) (err error) {
+		summary, err = k.Snapshot(ctx, req)
+		return err
+	})
+	if succeeded {
+		httpserver.WriteJSON(w, http.StatusCreated, summary)
+	}
+}
+
+// Snapshot copies the topics, committed offsets and schemas of a single broker to memory.
+func (k *Kit) Snapshot(ctx context.Context, req SnapshotRequest) (summary SnapshotSummary, err error) {
+	if len(req.Name) > snapshotOverheadBytes {
+		return summary, invalidError(fmt.Sprintf("name must have at most %d bytes", snapshotOverheadBytes))
+	}
+	err = k.runExclusive(ctx, func(ctx context.Context, n node) error {
 		usedBytes := int64(0)
-		for other, s := range a.snapshots {
-			if other != name {
+		for other, s := range k.snapshots {
+			if other != req.Name {
 				usedBytes += s.bytes
 			}
 		}
-		s, err := a.takeSnapshot(ctx, a.opts.MaxSnapshotBytes-usedBytes)
+		s, err := n.takeSnapshot(ctx, n.MaxSnapshotBytes-usedBytes)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if a.snapshots == nil {
-			a.snapshots = map[string]*snapshot{}
+		if k.snapshots == nil {
+			k.snapshots = map[string]*snapshot{}
 		}
-		a.snapshots[name] = s
-		return map[string]any{"name": name, "topics": len(s.topics), "offsets": len(s.offsets), "bytes": s.bytes}, nil
+		k.snapshots[req.Name] = s
+		summary = SnapshotSummary{Name: req.Name, Topics: len(s.topics), Offsets: len(s.offsets), Bytes: s.bytes}
+		return nil
 	})
+	return summary, err
 }
 
-// serveRestore implements /restore, which resets the broker to a named snapshot.
-func (a *API) serveRestore(w http.ResponseWriter, r *http.Request) {
-	a.serveExclusive(w, r, func(ctx context.Context, name string) (any, error) {
-		s := a.snapshots[name]
+// Restore returns to a snapshot. It replaces all topics and groups, so clients must be created again.
+func (k *Kit) Restore(ctx context.Context, req SnapshotRequest) error {
+	return k.runExclusive(ctx, func(ctx context.Context, n node) error {
+		s := k.snapshots[req.Name]
 		if s == nil {
-			return nil, conflictError(fmt.Sprintf("snapshot %q not found; create it with POST /snapshot", name))
+			return conflictError(fmt.Sprintf("snapshot %q not found; create it with POST /snapshot", req.Name))
 		}
-		return nil, a.restore(ctx, s)
+		return k.restore(ctx, n, s)
 	})
 }
 
 // takeSnapshot copies all topics and committed offsets. It fails if they exceed maxBytes.
-func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, error) {
-	image := a.node.Cluster.Image()
-	if err := a.checkSingleBroker(image); err != nil {
+func (n node) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, error) {
+	image := n.Cluster.Image()
+	if err := n.checkSingleBroker(image); err != nil {
 		return nil, err
 	}
 	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Contents{}, bytes: snapshotOverheadBytes}
-	if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
+	if offsetClock, ok := n.Clock.(*clock.OffsetClock); ok {
 		s.clockHistory = offsetClock.History()
 	}
-	partitions, err := a.collectTopics(ctx, image, s)
+	partitions, err := n.collectTopics(ctx, image, s)
 	if err != nil {
 		return nil, err
 	}
 	// Read offsets before records, so that no offset is beyond the copied log end.
-	s.offsets, err = a.committedOffsets(ctx)
+	s.offsets, err = n.committedOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -117,8 +142,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 		s.bytes += int64(s.offsets[i].Size())
 	}
 	// The registry may take over a topic that it does not protect yet, so the snapshot then has both forms.
-	if a.node.Registry != nil && image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
-		s.schemas, err = a.node.Registry.Export(ctx)
+	if n.Registry != nil && image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
+		s.schemas, err = n.Registry.Export(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("copying the schemas: %w", err)
 		}
@@ -144,11 +169,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 }
 
 // checkSingleBroker returns an error unless this node is the only broker, and so hosts every log.
-func (a *API) checkSingleBroker(image *metadata.Image) error {
-	switch {
-	case a.node.Partitions == nil:
-		return conflictError("snapshots are not supported on a dedicated controller")
-	case image.BrokerCount() != 1:
+func (n node) checkSingleBroker(image *metadata.Image) error {
+	if image.BrokerCount() != 1 {
 		return conflictError(fmt.Sprintf("snapshots require a single-broker cluster; this cluster has %d brokers",
 			image.BrokerCount()))
 	}
@@ -158,7 +180,7 @@ func (a *API) checkSingleBroker(image *metadata.Image) error {
 // collectTopics adds the topic definitions to s, waits for open transactions and returns the
 // partitions to copy. It excludes the coordinators' internal topics, whose group members and
 // transactions would be stale after a restore.
-func (a *API) collectTopics(
+func (n node) collectTopics(
 	ctx context.Context, image *metadata.Image, s *snapshot,
 ) (list []*replication.Partition, err error) {
 	ctx, cancel := context.WithTimeout(ctx, openTxnTimeout)
@@ -183,10 +205,10 @@ func (a *API) collectTopics(
 		}
 		s.topics = append(s.topics, topic)
 		for i := range t.Partitions {
-			if _, isNew := a.node.Partitions.Lookup(t.Name, int32(i)); isNew {
+			if _, isNew := n.Partitions.Lookup(t.Name, int32(i)); isNew {
 				continue
 			}
-			p := a.node.Partitions.Partition(t.Name, int32(i))
+			p := n.Partitions.Partition(t.Name, int32(i))
 			if p == nil || p.Log() == nil || p.CheckEpoch(-1) != nil {
 				return nil, fmt.Errorf("partition %d of topic %s is not readable", i, t.Name)
 			}
@@ -224,9 +246,9 @@ func awaitNoOpenTransactions(ctx context.Context, p *replication.Partition) erro
 }
 
 // committedOffsets returns the offsets of all groups, retrying while the coordinator is loading.
-func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffset, error) {
+func (n node) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffset, error) {
 	for {
-		all, failure := a.node.Groups.CommittedOffsets(ctx)
+		all, failure := n.Groups.CommittedOffsets(ctx)
 		if failure == nil {
 			return all, nil
 		}
@@ -255,35 +277,35 @@ func (s *snapshot) initialLogs(now time.Time) (map[logstore.TopicPartition]*logs
 }
 
 // restore deletes all topics and recreates them from s. The restored topics have new topic IDs.
-func (a *API) restore(ctx context.Context, s *snapshot) error {
-	if err := a.checkSingleBroker(a.node.Cluster.Image()); err != nil {
+func (k *Kit) restore(ctx context.Context, n node, s *snapshot) error {
+	if err := n.checkSingleBroker(n.Cluster.Image()); err != nil {
 		return err
 	}
-	copies, err := s.initialLogs(a.opts.Clock.Now())
+	copies, err := s.initialLogs(n.Clock.Now())
 	if err != nil {
 		return err
 	}
 	created := slices.Clone(s.topics)
 	isSchemas := func(t kmsg.CreateTopicsRequestTopic) bool { return t.Topic == topics.Schemas }
-	a.opts.Faults.clear()
-	defer a.clearActivity()
-	defer a.node.Partitions.SetInitialLogs(nil)
+	k.Faults.clear()
+	defer k.clearActivity()
+	defer n.Partitions.SetInitialLogs(nil)
 	for attempt := 1; ; attempt++ {
-		a.node.Partitions.SetInitialLogs(nil)
-		if err := a.deleteAllTopics(ctx); err != nil {
+		n.Partitions.SetInitialLogs(nil)
+		if err := k.deleteAllTopics(ctx, n); err != nil {
 			return err
 		}
-		if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
+		if offsetClock, ok := n.Clock.(*clock.OffsetClock); ok {
 			offsetClock.RestoreHistory(s.clockHistory)
 		}
-		if hasRegistryTopic(a.node.Cluster.Image()) { // It was not deleted.
+		if hasRegistryTopic(n.Cluster.Image()) { // It was not deleted.
 			created = slices.DeleteFunc(created, isSchemas)
 			maps.DeleteFunc(copies, func(tp logstore.TopicPartition, _ *logstore.Contents) bool {
 				return tp.Topic == topics.Schemas
 			})
 		}
-		a.node.Partitions.SetInitialLogs(copies)
-		err := a.createTopics(ctx, created)
+		n.Partitions.SetInitialLogs(copies)
+		err := n.createTopics(ctx, created)
 		if err == nil {
 			break
 		}
@@ -293,22 +315,22 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 		}
 	}
 	for tp := range copies {
-		if p := a.node.Partitions.Partition(tp.Topic, tp.Partition); p == nil || p.CheckEpoch(-1) != nil {
+		if p := n.Partitions.Partition(tp.Topic, tp.Partition); p == nil || p.CheckEpoch(-1) != nil {
 			return fmt.Errorf("failed to restore partition %s; see the broker log", tp)
 		}
 	}
 	// A recreated topic already has the schemas, and replacing them would take it over from another registry.
-	if _, err := a.committedOffsets(ctx); err != nil || slices.ContainsFunc(created, isSchemas) {
+	if _, err := n.committedOffsets(ctx); err != nil || slices.ContainsFunc(created, isSchemas) {
 		return err
 	}
-	return a.replaceSchemas(ctx, s.schemas)
+	return n.replaceSchemas(ctx, s.schemas)
 }
 
 // createTopics creates the given topics. On error, some of them may have been created.
-func (a *API) createTopics(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic) error {
+func (n node) createTopics(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.Topics = 7, int32(controllerTimeout.Milliseconds()), topics
-	resp, err := a.node.Cluster.Request(ctx, req)
+	resp, err := n.Cluster.Request(ctx, req)
 	if err != nil {
 		return fmt.Errorf("creating topics: %w", err)
 	}

@@ -216,7 +216,7 @@ func (s *devFlags) newCluster(
 	if err != nil {
 		return nil, err
 	}
-	faults, testClock := new(broker.Faults), clock.NewOffsetClock()
+	kit, testClock := new(broker.TestKit), clock.NewOffsetClock()
 	clusterID := protocol.NewUUID()
 	for id := 1; id <= s.nodes; id++ {
 		node := s.nodeFlags(id, addresses)
@@ -239,7 +239,8 @@ func (s *devFlags) newCluster(
 			o.Logger = o.Logger.With("node", id)
 		}
 		if config.Get(values, config.HTTPTestAPIEnable) {
-			o.Faults, o.Clock, o.IsTestFixture = faults, testClock, s.fixture
+			c.kit = kit
+			o.TestKit, o.Clock, o.IsTestFixture = kit, testClock, s.fixture
 		}
 		if c.isTemporary {
 			// Without an ID, the voters first search for an existing cluster until a timeout.

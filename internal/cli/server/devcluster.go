@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -89,6 +87,8 @@ func (n *devNode) stop(ctx context.Context) error {
 // separate processes.
 type devCluster struct {
 	nodes []*devNode
+	// kit is nil unless the control API includes the test API.
+	kit *broker.TestKit
 	// passwords maps user names to the SCRAM passwords that Start stores.
 	passwords map[string]string
 	// isTemporary is true if the data is removed after Stop, which therefore needs no controlled shutdown.
@@ -210,9 +210,7 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
 	}
 	mux := http.NewServeMux()
-	for _, path := range []string{"/faults", "/faults/", "/clock", "/reset", "/snapshot", "/restore", "/findings"} {
-		mux.HandleFunc(path, c.forwardToRunningNode)
-	}
+	c.kit.Mount(mux)
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		var all []status
 		for _, n := range c.nodes {
@@ -245,22 +243,6 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		}
 		mux.ServeHTTP(w, r)
 	}))
-}
-
-// forwardToRunningNode gives the test API an address that remains valid while some nodes are stopped.
-func (c *devCluster) forwardToRunningNode(w http.ResponseWriter, r *http.Request) {
-	for _, n := range c.nodes {
-		n.mu.Lock()
-		b, isRunning := n.broker, n.currentState() == "running"
-		n.mu.Unlock()
-		if isRunning && b.HTTPAddress() != "" {
-			target := &url.URL{Scheme: "http", Host: b.HTTPAddress()}
-			proxy := httputil.ReverseProxy{Rewrite: func(out *httputil.ProxyRequest) { out.SetURL(target) }}
-			proxy.ServeHTTP(w, r)
-			return
-		}
-	}
-	http.Error(w, "the test API needs a running node with an HTTP listener", http.StatusServiceUnavailable)
 }
 
 // control starts or stops the node and returns the HTTP status of the result.

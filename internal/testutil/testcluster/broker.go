@@ -182,7 +182,7 @@ func (s Starter) tryStart(
 			return nil, err
 		}
 	}
-	o.Config, o.SchemaRegistry, o.Metrics, o.Faults = values, s.SchemaRegistry, s.Metrics, f.faults
+	o.Config, o.SchemaRegistry, o.Metrics, o.TestKit = values, s.SchemaRegistry, s.Metrics, f.Kit
 	if s.Customize != nil {
 		s.Customize(&o)
 	}

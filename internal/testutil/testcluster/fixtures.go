@@ -29,14 +29,15 @@ const SetupClientID = activity.SetupClientID
 // Fixtures provides the test setup methods of both Broker and Cluster.
 type Fixtures struct {
 	T       testing.TB // The test that fails on error.
+	Kit     *broker.TestKit
 	timeout time.Duration
 	addrs   func() []string
-	faults  *broker.Faults
 	dialer  *trustedDialer // Nil without Starter.IsBrokertest.
 }
 
 func (s Starter) newFixtures(t testing.TB) Fixtures {
-	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), faults: &broker.Faults{ExemptClientID: SetupClientID}}
+	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), Kit: new(broker.TestKit)}
+	f.Kit.Faults.ExemptClientID = SetupClientID
 	if s.IsBrokertest {
 		f.dialer = &trustedDialer{pending: map[string]string{}}
 	}
@@ -172,14 +173,9 @@ type Fault = broker.Fault
 // InjectFault implements brokertest.Cluster.InjectFault.
 func (f Fixtures) InjectFault(fault Fault) (remove func()) {
 	f.T.Helper()
-	added, err := f.faults.Add(fault)
+	added, err := f.Kit.Faults.Add(fault)
 	if err != nil {
 		f.T.Fatalf("brokertest: invalid fault: %v", err)
 	}
-	return func() { f.faults.Remove(added.ID) }
-}
-
-// Findings returns the result of broker.ReadFindings for all nodes.
-func (f Fixtures) Findings(since time.Time) (string, error) {
-	return broker.ReadFindings(f.faults, since)
+	return func() { f.Kit.Faults.Remove(added.ID) }
 }

@@ -1,0 +1,145 @@
+package testapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"minikafka/broker/internal/httpserver"
+	"minikafka/config"
+)
+
+// operations returns the endpoints of k by their http.ServeMux patterns.
+func (k *Kit) operations() map[string]http.HandlerFunc {
+	return map[string]http.HandlerFunc{
+		// Share a broker between tests.
+		"/reset":    serveAction(k, func(ctx context.Context, _ struct{}) error { return k.Reset(ctx) }),
+		"/snapshot": k.serveSnapshot,
+		"/restore":  serveAction(k, k.Restore),
+
+		// Arrange and observe records.
+
+		// Observe and disturb groups.
+
+		// Disturb requests, partitions and the clock.
+		"/faults":             k.serveFaults,
+		"DELETE /faults/{id}": k.serveRemoveFault,
+		"/clock":              k.serveClock,
+
+		// Describe the brokers and their clients.
+		"/findings": k.serveFindings,
+	}
+}
+
+// Mount registers the endpoints of k on mux. If k is nil, they respond with 403 Forbidden.
+func (k *Kit) Mount(mux *http.ServeMux) {
+	if k != nil {
+		k.Faults.used.Store(true)
+	}
+	for pattern, serve := range k.operations() {
+		if k == nil {
+			serve = serveDisabled
+		}
+		mux.HandleFunc(pattern, serve)
+	}
+}
+
+func serveDisabled(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it",
+		http.StatusForbidden)
+}
+
+const (
+	// defaultTimeout limits an operation whose request has no timeoutMs.
+	defaultTimeout = 30 * time.Second
+	maxTimeout     = time.Hour
+	maxBodyBytes   = 64 << 20
+)
+
+// serveQuery returns the endpoint of an operation with a result.
+func serveQuery[Request, Response any](k *Kit, do func(context.Context, Request) (Response, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var response Response
+		succeeded := runOperation(k, w, r, func(ctx context.Context, req Request) (err error) {
+			response, err = do(ctx, req)
+			return err
+		})
+		if succeeded {
+			httpserver.WriteJSON(w, http.StatusOK, response)
+		}
+	}
+}
+
+// serveAction returns the endpoint of an operation without a result.
+func serveAction[Request any](k *Kit, do func(context.Context, Request) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if runOperation(k, w, r, do) {
+			w.WriteHeader(http.StatusNoContent)
+		}
+	}
+}
+
+// runOperation calls do with the decoded body of a POST request, and reports whether it succeeded. If not,
+// it has written the error, with the findings after a timeout.
+func runOperation[Request any](
+	k *Kit, w http.ResponseWriter, r *http.Request, do func(context.Context, Request) error,
+) bool {
+	if r.Method != http.MethodPost {
+		http.Error(w, "method must be POST", http.StatusMethodNotAllowed)
+		return false
+	}
+	var req Request
+	timeout, err := readRequest(w, r, &req)
+	if err != nil {
+		http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	err = do(ctx, req)
+	if err == nil {
+		return true
+	}
+
+	message := err.Error()
+	if errors.As(err, new(timeoutError)) {
+		if report, err := k.Findings(time.Time{}); err == nil {
+			message += "\n\n" + report
+		}
+	}
+	http.Error(w, message, httpStatus(err))
+	return false
+}
+
+// readRequest decodes a body that is empty or a JSON object, and returns its field timeoutMs or the
+// default. It rejects unknown fields, so that a typo cannot make a test pass.
+func readRequest(w http.ResponseWriter, r *http.Request, into any) (timeout time.Duration, err error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	if err != nil || len(bytes.TrimSpace(body)) == 0 {
+		return defaultTimeout, err
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(body, &fields); err != nil {
+		return 0, fmt.Errorf("the body must be a JSON object: %w", err)
+	}
+
+	var timeoutMs int64
+	if raw, ok := fields["timeoutMs"]; ok {
+		err := json.Unmarshal(raw, &timeoutMs)
+		isInRange := timeoutMs > 0 && timeoutMs <= maxTimeout.Milliseconds()
+		if err != nil || (!isInRange && string(raw) != "null") {
+			return 0, fmt.Errorf("timeoutMs must be an integer from 1 to %d", maxTimeout.Milliseconds())
+		}
+		delete(fields, "timeoutMs")
+		body, _ = json.Marshal(fields) // The values are valid JSON.
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	return cmp.Or(time.Duration(timeoutMs)*time.Millisecond, defaultTimeout), decoder.Decode(into)
+}
