@@ -40,6 +40,15 @@ func (f fixtures) forTest(t testing.TB) fixtures {
 	return f
 }
 
+// fields is the JSON object of a request to the test kit; see docs/reference/test-kit.md.
+type fields = testcluster.Fields
+
+// call runs an operation of the test kit, and decodes its result into response, which may be nil.
+func (f fixtures) call(path string, request fields, response any) {
+	f.t.Helper()
+	f.setup.Call(path, request, response)
+}
+
 // Client returns a client for any other setup, which is closed when the test finishes. It is a super user
 // without TLS and SASL, so opts must not configure those. Unlike the setup methods, it meets injected faults.
 func (f fixtures) Client(opts ...kgo.Opt) *kgo.Client {

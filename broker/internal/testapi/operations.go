@@ -50,6 +50,15 @@ func (k *Kit) Mount(mux *http.ServeMux) {
 	}
 }
 
+// Handler returns the endpoints of k for a caller in the same process. It checks no access.
+func (k *Kit) Handler() http.Handler {
+	mux := http.NewServeMux()
+	for pattern, serve := range k.operations() {
+		mux.HandleFunc(pattern, serve)
+	}
+	return mux
+}
+
 func serveDisabled(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it",
 		http.StatusForbidden)

@@ -30,6 +30,7 @@ const SetupClientID = activity.SetupClientID
 type Fixtures struct {
 	T       testing.TB // The test that fails on error.
 	Kit     *broker.TestKit
+	api     testAPI
 	timeout time.Duration
 	addrs   func() []string
 	dialer  *trustedDialer // Nil without Starter.IsBrokertest.
@@ -37,6 +38,7 @@ type Fixtures struct {
 
 func (s Starter) newFixtures(t testing.TB) Fixtures {
 	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), Kit: new(broker.TestKit)}
+	f.api = newLocalTestAPI(f.Kit)
 	f.Kit.Faults.ExemptClientID = SetupClientID
 	if s.IsBrokertest {
 		f.dialer = &trustedDialer{pending: map[string]string{}}
