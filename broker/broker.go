@@ -454,6 +454,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 			SchemaRegistryURL: b.registryHTTP.URL,
 		},
 	}
+	if b.opts.TestKit != nil {
+		h.EndAtReset = testapi.EndAtReset(b.opts.TestKit)
+	}
 	h.SetMemory(b.memory)
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)

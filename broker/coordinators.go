@@ -95,7 +95,7 @@ func (b *Broker) onLoss(tp logstore.TopicPartition, offset int64) {
 func (b *Broker) newSchemaRegistry() registryapi.Service {
 	return b.opts.SchemaRegistry(registryapi.Options{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Authorizer: b.authorizer, Audit: b.audit,
-		Memory: b.memory, Config: b.currentConfig.Load,
+		Memory: b.memory, Config: b.currentConfig.Load, HasTestKit: b.opts.TestKit != nil,
 		Image:           func() *metadata.Image { return b.cluster.Image() },
 		ConfirmMetadata: func() bool { return b.lifecycle.Load().ConfirmMetadata() },
 		OpenLog: func(leaderEpoch int32) coordinator.Log {

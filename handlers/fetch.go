@@ -408,6 +408,7 @@ func (c *fetchCall) readPartitionUpTo(t *fetchTarget, limit int, minOne bool) (s
 //   - A follower fetches: its progress is reported first, once per request.
 //   - The consumer has a preferred replica, or the follower is throttled: only offsets are
 //     returned.
+//   - A consumer's offset is out of range because a test has reset the broker: it reads the next record.
 //   - A consumer's offset is out of range, but another broker may have it: the consumer is
 //     redirected.
 //   - Otherwise the result of the read is returned as it is.
@@ -450,11 +451,32 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	}
 
 	result, err := t.partition.Read(t.read)
-	if !fromBroker && errors.Is(err, logstore.ErrOffsetOutOfRange) && c.mayHaveOffsetElsewhere(t) {
-		// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
+	if fromBroker || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
+		return result, err
+	}
+	// OFFSET_OUT_OF_RANGE makes the consumer reset its position.
+	if c.skipResetRecords(t) {
+		return c.readTarget(t)
+	}
+	if c.mayHaveOffsetElsewhere(t) {
 		return none, replication.ErrNotLeader
 	}
 	return result, err
+}
+
+// skipResetRecords moves the offset of t past the records that the test kit's reset has deleted, and
+// reports whether it has changed. The consumer then sees a gap, as after compaction.
+func (c *fetchCall) skipResetRecords(t *fetchTarget) bool {
+	if c.h.EndAtReset == nil || t.read.Offset < 0 {
+		return false
+	}
+	end := c.h.EndAtReset(t.partition.TopicID(), t.partition.TopicPartition().Partition)
+	if t.read.Offset >= end {
+		return false
+	}
+	t.read.Offset = end
+	t.read.LastFetchedEpoch = -1
+	return true
 }
 
 // mayHaveOffsetElsewhere reports whether another broker may have a consumer's offset, which is out

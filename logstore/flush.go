@@ -96,16 +96,16 @@ func (l *Log) flushLogStart() error {
 	if !l.StartNeedsFlush() {
 		return nil
 	}
-	err := l.env.retry.do(l.path().get(), isExhaustion, l.saveLogStart)
+	err := l.env.retry.do(l.path().get(), isExhaustion, l.SaveLogStart)
 	if isExhaustion(err) && l.checkOnline() == nil {
 		return nil // The store is starting or closing, or the log is being deleted. flushedStart is unchanged.
 	}
 	return err
 }
 
-// saveLogStart writes the log start offset to both files that loading reads it from. The manifest takes
+// SaveLogStart writes the log start offset to both files that loading reads it from. The manifest takes
 // precedence, but a power failure can lose or tear it.
-func (l *Log) saveLogStart() error {
+func (l *Log) SaveLogStart() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	if err := l.checkOnline(); err != nil {

@@ -5,12 +5,21 @@ import "minikafka/logstore"
 // DeleteRecords advances the log start offset to offset, or to the high watermark if offset is -1.
 // The deletion is complete once LowWatermark reaches the returned offset.
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
+	return p.deleteRecords(offset, p.config.Load().deletable)
+}
+
+// DeleteRecordsOfAnyPolicy is like DeleteRecords, but also accepts cleanup.policy=compact.
+func (p *Partition) DeleteRecordsOfAnyPolicy(offset int64) (logStart int64, err error) {
+	return p.deleteRecords(offset, true /* isAllowed */)
+}
+
+func (p *Partition) deleteRecords(offset int64, isAllowed bool) (logStart int64, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
 	if err := p.admit(opDeleteRecords, p.role.Load(), -1 /* leaderEpoch */); err != nil {
 		return -1, err
 	}
-	if !p.config.Load().deletable {
+	if !isAllowed {
 		return -1, ErrPolicyViolation
 	}
 	highWatermark := p.log.HighWatermark()

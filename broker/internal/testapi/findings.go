@@ -80,6 +80,9 @@ func (k *Kit) Findings(since time.Time) (string, error) {
 //
 // The events before since remain as evidence, such as the start of a consumer that several tests share.
 func (k *Kit) analyze(since time.Time) (*explain.Analysis, explain.Selector, error) {
+	if clearedAt := k.clearedAt.Load(); clearedAt != nil && clearedAt.After(since) {
+		since = *clearedAt
+	}
 	snapshots, missing := k.readActivity(since)
 	if len(snapshots) == 0 {
 		return nil, explain.Selector{}, errors.New("no broker records what its clients do; set " +

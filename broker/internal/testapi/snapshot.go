@@ -14,6 +14,7 @@ import (
 
 	"minikafka/broker/internal/httpserver"
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
@@ -34,6 +35,8 @@ type snapshot struct {
 }
 
 const (
+	// controllerTimeout is the timeout of CreateTopics and DeleteTopics requests.
+	controllerTimeout = 10 * time.Second
 	// openTxnTimeout is how long a snapshot waits for open transactions. Markers are written after
 	// the commit has been acknowledged to the client.
 	openTxnTimeout = 5 * time.Second
@@ -87,7 +90,11 @@ func (k *Kit) Snapshot(ctx context.Context, req SnapshotRequest) (summary Snapsh
 	if len(req.Name) > snapshotOverheadBytes {
 		return summary, invalidError(fmt.Sprintf("name must have at most %d bytes", snapshotOverheadBytes))
 	}
-	err = k.runExclusive(ctx, func(ctx context.Context, n node) error {
+	err = k.runExclusive(ctx, func(ctx context.Context) error {
+		n, err := k.anyBroker()
+		if err != nil {
+			return err
+		}
 		usedBytes := int64(0)
 		for other, s := range k.snapshots {
 			if other != req.Name {
@@ -110,10 +117,17 @@ func (k *Kit) Snapshot(ctx context.Context, req SnapshotRequest) (summary Snapsh
 
 // Restore returns to a snapshot. It replaces all topics and groups, so clients must be created again.
 func (k *Kit) Restore(ctx context.Context, req SnapshotRequest) error {
-	return k.runExclusive(ctx, func(ctx context.Context, n node) error {
+	return k.runExclusive(ctx, func(ctx context.Context) error {
 		s := k.snapshots[req.Name]
 		if s == nil {
 			return conflictError(fmt.Sprintf("snapshot %q not found; create it with POST /snapshot", req.Name))
+		}
+		if err := k.startStoppedNodes(ctx); err != nil {
+			return err
+		}
+		n, err := k.anyBroker()
+		if err != nil {
+			return err
 		}
 		return k.restore(ctx, n, s)
 	})
@@ -339,5 +353,66 @@ func (n node) createTopics(ctx context.Context, topics []kmsg.CreateTopicsReques
 			return fmt.Errorf("creating topic %s: %w", t.Topic, err)
 		}
 	}
+	return nil
+}
+
+// hasRegistryTopic reports whether the schema registry is enabled and protects its topic. The test API then changes
+// the schemas through the registry, which never issues an ID again: clients cache them between tests.
+func hasRegistryTopic(image *metadata.Image) bool {
+	return fsm.CheckSchemasDeletion(image, image.TopicByName(topics.Schemas)) != nil
+}
+
+// replaceSchemas replaces the registry's contents by a result of schemaregistry.Service.Export, or by nothing.
+func (n node) replaceSchemas(ctx context.Context, state []byte) error {
+	switch {
+	case !hasRegistryTopic(n.Cluster.Image()) && state == nil:
+		return nil
+	case n.Registry == nil:
+		return conflictError("this broker does not link the schema registry; send the request to another broker")
+	}
+	if err := n.Registry.Replace(ctx, state); err != nil {
+		return fmt.Errorf("replacing the schemas: %w", err)
+	}
+	return nil
+}
+
+// deleteAllTopics deletes every topic but the registry's, and clears the handlers' record of recently deleted topics.
+func (k *Kit) deleteAllTopics(ctx context.Context, n node) error {
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.Version, req.TimeoutMillis = 6, int32(controllerTimeout.Milliseconds())
+	image := n.Cluster.Image()
+	for t := range image.Topics() {
+		if t.Name == topics.Schemas && hasRegistryTopic(image) {
+			continue
+		}
+		topic := kmsg.NewDeleteTopicsRequestTopic()
+		topic.TopicID = t.ID
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := n.Cluster.Request(ctx, req)
+	if err != nil {
+		return fmt.Errorf("deleting all topics: %w", err)
+	}
+	for _, t := range resp.(*kmsg.DeleteTopicsResponse).Topics {
+		// The topic may have been deleted concurrently.
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicID) {
+			return fmt.Errorf("deleting topic %s: %w", metadata.UUID(t.TopicID), err)
+		}
+	}
+	for _, node := range k.runningNodes() {
+		isKnown := func(t kmsg.DeleteTopicsRequestTopic) bool {
+			return node.Cluster.Image().TopicByID(t.TopicID) != nil
+		}
+		for slices.ContainsFunc(req.Topics, isKnown) {
+			if ctx.Err() != nil {
+				return fmt.Errorf("node %d still has the deleted topics: %w", node.ID, ctx.Err())
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if node.Handlers != nil {
+			node.Handlers.ClearDeletedTopics()
+		}
+	}
+	k.deletedAt = time.Now()
 	return nil
 }

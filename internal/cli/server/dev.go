@@ -179,6 +179,9 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	}
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
+	if c.kit != nil {
+		c.kit.StartStoppedNodes = func(ctx context.Context) error { return c.startStoppedNodes(controlCtx, ctx) }
+	}
 	isReady := false
 	err = s.createNodeDirs()
 	if err == nil {

@@ -173,6 +173,27 @@ func (c *devCluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// startStoppedNodes implements broker.TestKit.StartStoppedNodes. The nodes start together, because each needs
+// a majority of the controllers. They are not started after lifetime is done.
+func (c *devCluster) startStoppedNodes(lifetime, ctx context.Context) error {
+	results := make(chan error, len(c.nodes))
+	for _, n := range c.nodes {
+		wait := n.start(lifetime)
+		go func() { results <- wait() }()
+	}
+	for range c.nodes {
+		select {
+		case err := <-results:
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // brokers returns the started nodes. It must be called before serveControl, which may replace them.
 func (c *devCluster) brokers() (all []*broker.Broker) {
 	for _, n := range c.nodes {

@@ -34,6 +34,7 @@ type Service interface {
 	Stats() *Stats
 	Export(context.Context) (state []byte, err error)
 	Replace(ctx context.Context, state []byte) error
+	DeleteSubjects(context.Context) error
 }
 
 // Authenticator returns the client of an HTTP request, or an error that is safe to send to it.
@@ -77,6 +78,8 @@ type Options struct {
 	// IsImplicit is true if the registry is enabled by a default instead of by the operator. It then leaves
 	// a topic of another registry writable until a client changes something through this one.
 	IsImplicit bool
+	// HasTestKit allows Export, Replace and DeleteSubjects on this broker.
+	HasTestKit bool
 	// OnRejection is called for each rejected request of the REST API. It may be nil.
 	OnRejection func(*Rejection)
 }

@@ -12,9 +12,10 @@ import (
 
 // The methods of the requests that brokers send on their own behalf.
 const (
-	methodForeignGroup = "FOREIGN-GROUP"
-	methodExport       = "EXPORT"
-	methodReplace      = "REPLACE"
+	methodForeignGroup   = "FOREIGN-GROUP"
+	methodExport         = "EXPORT"
+	methodReplace        = "REPLACE"
+	methodDeleteSubjects = "DELETE-SUBJECTS"
 )
 
 // describeForeignGroup runs on the coordinator of foreignGroup, and responds with whether it has members.
@@ -35,6 +36,13 @@ func (s *Service) Replace(ctx context.Context, state []byte) error {
 	return err
 }
 
+// DeleteSubjects soft-deletes all subjects, and deletes all configs and modes. Schema IDs remain valid,
+// because serializers cache them. The leader must have the test API enabled.
+func (s *Service) DeleteSubjects(ctx context.Context) error {
+	_, err := s.serveInternal(ctx, methodDeleteSubjects, nil)
+	return err
+}
+
 func (s *Service) serveInternal(ctx context.Context, method string, body []byte) ([]byte, error) {
 	c, err := s.newCall(&registryspec.Request{Method: method, URI: "/"})
 	if err != nil {
@@ -49,7 +57,7 @@ func (s *Service) serveInternal(ctx context.Context, method string, body []byte)
 }
 
 func (c *call) checkTestAPI() error {
-	if !config.Get(c.service.o.Config(), config.HTTPTestAPIEnable) {
+	if !c.service.o.HasTestKit {
 		return newError(codeForbidden, "%s is false on broker %d.", config.HTTPTestAPIEnable.Name(), c.service.o.NodeID)
 	}
 	return nil
@@ -78,5 +86,14 @@ func (c *call) replaceState(ctx context.Context) (any, error) {
 	}
 	return struct{}{}, c.update(ctx, 0, func(m *Machine) ([]coordinator.Record, error) {
 		return append(m.resetRecords(), records...), nil
+	})
+}
+
+func (c *call) deleteAllSubjects(ctx context.Context) (any, error) {
+	if err := c.checkTestAPI(); err != nil {
+		return nil, err
+	}
+	return struct{}{}, c.update(ctx, 0, func(m *Machine) ([]coordinator.Record, error) {
+		return m.softResetRecords(), nil
 	})
 }

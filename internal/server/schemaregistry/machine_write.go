@@ -173,10 +173,15 @@ func (m *Machine) deleteSubject(subject string, permanent bool) ([]*version, []c
 	if permanent {
 		return doomed, append(m.purgeRecords(doomed), m.settingsTombstones(subject)...), nil
 	}
-	// The record replaces any earlier one, so it must also cover the versions that are already deleted.
-	value := deleteSubjectValue{subject, all[len(all)-1].number}
-	record := recordKey{Type: keyDeleteSubject, Subject: subject}.record(value)
-	return doomed, append([]coordinator.Record{record}, m.settingsTombstones(subject)...), nil
+	return doomed, append([]coordinator.Record{m.softDeletionRecord(subject)}, m.settingsTombstones(subject)...), nil
+}
+
+// softDeletionRecord returns the record that soft-deletes an existing subject. It replaces any earlier one,
+// so it also covers the versions that are already deleted.
+func (m *Machine) softDeletionRecord(subject string) coordinator.Record {
+	versions := m.subjects[subject]
+	value := deleteSubjectValue{subject, versions[len(versions)-1].number}
+	return recordKey{Type: keyDeleteSubject, Subject: subject}.record(value)
 }
 
 // checkDeletable returns an error if the versions, which have one subject and are sorted, are read-only or
@@ -281,6 +286,20 @@ func (m *Machine) resetRecords() (records []coordinator.Record) {
 	for _, id := range slices.SortedFunc(maps.Keys(m.deletedIDs), compareContextIDs) {
 		records = append(records, coordinator.Record{Key: id.deletedKey().encode()})
 	}
+	return append(records, m.allSettingsTombstones()...)
+}
+
+// softResetRecords returns records that soft-delete all subjects, and delete all configs and modes.
+func (m *Machine) softResetRecords() (records []coordinator.Record) {
+	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
+		if latestVersion(m.subjects[subject], false) != nil {
+			records = append(records, m.softDeletionRecord(subject))
+		}
+	}
+	return append(records, m.allSettingsTombstones()...)
+}
+
+func (m *Machine) allSettingsTombstones() (records []coordinator.Record) {
 	for _, scope := range slices.Sorted(maps.Keys(m.configs)) {
 		records = append(records, m.tombstones(recordKey{Type: keyConfig, Subject: scope})...)
 	}
