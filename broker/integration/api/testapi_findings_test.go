@@ -46,7 +46,7 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 	require.Equal(t, "timestamp-in-seconds", result.Findings[0].Rule)
 
 	for _, path := range []string{"/reset", "/restore"} {
-		produceInSeconds("payments")
+		produceInSeconds("before-" + path[1:])
 		mustPost(t, b, path, "")
 		require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[]}`, get("?since="+since), path)
 	}
@@ -59,15 +59,15 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 	require.Equal(t, http.StatusMethodNotAllowed, status)
 }
 
-// The second group has the name, offsets and client ID of the first, which would look like a redelivery.
+// The second group has the name and client ID of the first, but none of its offsets.
 func TestFindingsIgnoreEvidenceFromBeforeReset(t *testing.T) {
 	t.Parallel()
 	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI,
 		"minikafka.activity.enable=true", "offsets.topic.num.partitions=1")
+	testclient.CreateTopic(t, testclient.New(t, b.Endpoints()[0].Address()), "orders", 1)
 	for range 2 {
 		mustPost(t, b, "/reset", "")
 		producer := testclient.New(t, b.Endpoints()[0].Address())
-		testclient.CreateTopic(t, producer, "orders", 1)
 		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 		producer.Close()
 		consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoints()[0].Address()),
@@ -78,6 +78,7 @@ func TestFindingsIgnoreEvidenceFromBeforeReset(t *testing.T) {
 		consumer.Close()
 	}
 	_, report := callTestAPI(t, b, http.MethodGet, "/findings?format=text", "")
-	require.Contains(t, report, "fetched orders-0 0\n")
-	require.NotContains(t, report, "delivered to billing")
+	require.Contains(t, report, "fetched orders-0 1\n")
+	require.NotContains(t, report, "orders-0 0")
+	require.NotContains(t, report, "Cause:")
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
 	"minikafka/internal/testutil/testclient"
@@ -44,44 +43,20 @@ func TestClockEndpointAdvancesBrokerTime(t *testing.T) {
 	require.Equal(t, http.StatusMethodNotAllowed, status)
 }
 
-func TestResetEndpointRestoresInitialState(t *testing.T) {
+func TestResetEndpointRemovesFaultsAndRecreatesInitialTopics(t *testing.T) {
 	t.Parallel()
-	b := startHTTPBroker(t, broker.Options{Topics: []broker.Topic{{
-		Name:       "initial",
-		Partitions: 2,
-		Replicas:   1,
-	}}}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
-	addr := b.Endpoints()[0].Address()
-	for round := range 3 { // Every round must start from the same state.
-		// Check before the consumer group creates __consumer_offsets.
-		require.Equal(t, map[string]int{"initial": 2}, testclient.PartitionCounts(t, testclient.New(t, addr)))
-		c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t", "initial"),
-			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.MetadataMinAge(10*time.Millisecond))
-		require.NoError(t, err)
-		testclient.CreateTopic(t, c, "t", 1)
-		for _, topic := range []string{"t", "initial"} {
-			require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte("v")}).FirstErr())
-		}
-		for read := 0; read < 2; {
-			fetches := c.PollFetches(t.Context())
-			require.NoError(t, fetches.Err())
-			fetches.EachRecord(func(r *kgo.Record) {
-				require.Zero(t, r.Offset)
-				read++
-			})
-		}
-		require.NoError(t, c.CommitUncommittedOffsets(t.Context()))
-		c.Close()
-		_, response := callTestAPI(t, b, http.MethodPost, "/faults", `{"api":"Metadata","disconnect":"before"}`)
-		require.Contains(t, response, `"disconnect"`)
-		startedAt := time.Now()
-		status, response := callTestAPI(t, b, http.MethodPost, "/reset", "")
-		require.Equal(t, http.StatusNoContent, status, response)
-		t.Logf("round %d: reset in %s", round, time.Since(startedAt))
-		groups, err := kadm.NewClient(testclient.New(t, addr)).ListGroups(t.Context())
-		require.NoError(t, err)
-		require.Empty(t, groups)
-	}
+	initial := broker.Topic{Name: "initial", Partitions: 2, Replicas: 1}
+	b := startHTTPBroker(t, broker.Options{Topics: []broker.Topic{initial}},
+		"minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	client := testclient.New(t, b.Endpoints()[0].Address())
+	testclient.CreateTopic(t, client, "created", 1)
+	_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "initial")
+	require.NoError(t, err)
+	mustPost(t, b, "/faults", `{"api":"Metadata","disconnect":"before"}`)
+
+	mustPost(t, b, "/reset", "")
+	partitions := testclient.PartitionCounts(t, testclient.New(t, b.Endpoints()[0].Address()))
+	require.Equal(t, map[string]int{"initial": 2, "created": 1}, partitions)
 }
 
 func TestTestAPIIsDisabledByDefault(t *testing.T) {

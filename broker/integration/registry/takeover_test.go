@@ -441,7 +441,11 @@ func TestTestAPIReplacesSchemasButNotIDs(t *testing.T) {
 	n := startNode(t, enabled, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
 	api := client{t: t, url: "http://" + n.HTTPAddress(), http: n.http}
 	call := func(path, name string) {
-		r := api.try("POST "+path, `{"name":"`+name+`"}`)
+		body := `{"name":"` + name + `"}`
+		if path == "/reset" {
+			body = ""
+		}
+		r := api.try("POST "+path, body)
 		require.Contains(t, []int{http.StatusCreated, http.StatusNoContent}, r.status, r.body)
 	}
 	call("/snapshot", "empty")
@@ -458,9 +462,11 @@ func TestTestAPIReplacesSchemasButNotIDs(t *testing.T) {
 	require.Equal(t, 1, n.register("s", numbered(1)))
 	require.Equal(t, 3, n.register("s", numbered(3)))
 	call("/reset", "")
-	n.expect("GET /subjects?deleted=true", "", `[]`)
+	n.expect("GET /subjects", "", `[]`)
+	n.ok("GET /schemas/ids/3", "")
 	n.fails(40408, "GET /config/s", "")
-	require.Equal(t, 4, n.register("s", numbered(1)))
+	require.Equal(t, 1, n.register("s", numbered(1)))
+	require.Equal(t, 4, n.register("other", numbered(4)))
 	call("/restore", "empty")
 	n.fails(40403, "GET /schemas/ids/4", "")
 	require.Equal(t, 5, n.register("s", numbered(1)))

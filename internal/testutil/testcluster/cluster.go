@@ -123,6 +123,7 @@ func (s Starter) newCluster(t testing.TB, controller int, properties []string) *
 		reservations: map[string]func(){},
 	}
 	c.Fixtures = s.newFixtures(t)
+	c.Kit.StartStoppedNodes = c.startStoppedNodes
 	c.addrs = c.Addrs
 	if s.IsBrokertest { // Without an ID, the voters first search for an existing cluster until a timeout.
 		c.id = base64.RawURLEncoding.EncodeToString(new(protocol.NewUUID())[:])
@@ -257,6 +258,18 @@ func (c *Cluster) TryStartNodes(ids ...int) []error {
 		}
 	}
 	return errs
+}
+
+// startStoppedNodes implements broker.TestKit.StartStoppedNodes. A node can start only if it reaches the others.
+func (c *Cluster) startStoppedNodes(context.Context) error {
+	c.HealNetwork()
+	var stopped []int
+	for id := range c.ports {
+		if c.nodes[id] == nil {
+			stopped = append(stopped, id)
+		}
+	}
+	return errors.Join(c.TryStartNodes(stopped...)...)
 }
 
 // assignPorts reserves the node's client port on first use and registers its controller address
