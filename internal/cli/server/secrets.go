@@ -1,17 +1,10 @@
 package server
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -162,54 +156,11 @@ func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
 // newCertificate returns a PEM node certificate with its private key, and the CA certificate that
 // signed it. The CA key is discarded, so no further trusted certificate can be issued.
 func newCertificate(hosts []string) (node, caPEM string, err error) {
-	now := time.Now()
-	signer := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Mini Kafka CA for " + hosts[0]},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(certValidityYears, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2),
-		Subject:      pkix.Name{CommonName: hosts[0]},
-		NotBefore:    signer.NotBefore,
-		NotAfter:     signer.NotAfter,
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			leaf.IPAddresses = append(leaf.IPAddresses, ip)
-		} else {
-			leaf.DNSNames = append(leaf.DNSNames, host)
-		}
-	}
-	signerKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	notAfter := time.Now().AddDate(certValidityYears, 0, 0)
+	ca, err := certs.NewAuthority("Mini Kafka CA for "+hosts[0], notAfter)
 	if err != nil {
 		return "", "", err
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return "", "", err
-	}
-	signerDER, err := x509.CreateCertificate(rand.Reader, signer, signer, &signerKey.PublicKey, signerKey)
-	if err != nil {
-		return "", "", err
-	}
-	// Parsing fills in the CA's subject key ID, which the leaf references.
-	signer, err = x509.ParseCertificate(signerDER)
-	if err != nil {
-		return "", "", err
-	}
-	der, err := x509.CreateCertificate(rand.Reader, leaf, signer, &key.PublicKey, signerKey)
-	if err != nil {
-		return "", "", err
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return "", "", err
-	}
-	block := func(kind string, der []byte) string {
-		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
-	}
-	return block("PRIVATE KEY", keyDER) + block("CERTIFICATE", der), block("CERTIFICATE", signerDER), nil
+	pair, err := ca.Issue(hosts, notAfter)
+	return pair.Key + pair.Certificate, ca.Certificate, err
 }
