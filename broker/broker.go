@@ -254,6 +254,9 @@ func (b *Broker) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if b.opts.TestKit != nil {
+		b.reportAddressesToTestKit()
+	}
 	err = b.initDialers()
 	if err != nil {
 		return err

@@ -3,7 +3,10 @@ package broker
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 
 	"minikafka/broker/internal/components"
@@ -65,6 +68,22 @@ func (b *Broker) SchemaRegistryURL() string { return b.registryHTTP.URL("localho
 // HTTPAddress returns the host:port of the first HTTP listener, or "" if there is none. It is valid
 // after Start.
 func (b *Broker) HTTPAddress() string { return b.http.Address() }
+
+// HTTPURL returns the base URL of the first HTTP listener, or "" if there is none. It is valid after Start.
+func (b *Broker) HTTPURL() string { return b.httpURL("127.0.0.1") }
+
+// httpURL returns the URL of the first HTTP listener's bound address. wildcardHost replaces a wildcard address.
+func (b *Broker) httpURL(wildcardHost string) string {
+	host, port, err := net.SplitHostPort(b.HTTPAddress())
+	if err != nil {
+		return ""
+	}
+	if net.ParseIP(host).IsUnspecified() {
+		host = wildcardHost
+	}
+	scheme, _, _ := strings.Cut(b.http.URL(""), "://")
+	return scheme + "://" + net.JoinHostPort(host, port)
+}
 
 // IsSecured reports whether the node has an authorizer or a TLS or SASL listener, either in its
 // static configuration or after dynamic changes. See config.IsSecured.
@@ -142,4 +161,26 @@ func (b *Broker) registerWithTestKit() {
 			}, nil
 		},
 	})
+}
+
+// reportAddressesToTestKit passes the bound addresses to Options.TestKit, for GET /info.
+func (b *Broker) reportAddressesToTestKit() {
+	addresses := testapi.NodeAddresses{
+		ID:                b.nodeID,
+		ConsoleURL:        b.httpURL(""),
+		SchemaRegistryURL: b.registryHTTP.URL(""),
+	}
+	listeners, _ := config.Listeners(b.opts.Config) // They have been bound.
+	for _, e := range b.Endpoints() {
+		l := listeners[slices.IndexFunc(listeners, func(l config.Listener) bool { return l.Name == e.Listener })]
+		if published, ok := b.opts.Published[l.Name]; ok {
+			e.Host = published.Host
+			e.Port = published.Port
+		} else if l.AutoAdvertise {
+			e.Host = ""
+		}
+		addresses.Listeners = append(addresses.Listeners,
+			testapi.Listener{Node: b.nodeID, Name: l.Name, Protocol: l.Protocol.String(), Address: e.Address()})
+	}
+	testapi.SetAddresses(b.opts.TestKit, addresses)
 }

@@ -148,6 +148,9 @@ type Topic = initialtopics.Topic
 // of docs/reference/test-kit.md. The zero value is ready to use. Tests should use package brokertest.
 type TestKit = testapi.Kit
 
+// TestKitInfo holds the addresses and the client settings of a TestKit's nodes.
+type TestKitInfo = testapi.Info
+
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = testapi.Fault
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/internal/testutil/testcluster"
 )
@@ -22,6 +23,9 @@ type fixtures struct {
 	setup    testcluster.Fixtures
 	reporter *failureReporter
 	since    time.Time // The start of t's findings; zero if t has started the brokers.
+
+	usesTLS bool       // Options.TLS
+	login   plain.Auth // The user of ClientOptions; zero without Options.Users.
 }
 
 // newFixtures returns the fixtures of brokers that t has just started.

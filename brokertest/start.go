@@ -42,6 +42,12 @@ type Options struct {
 	HTTP func(*config.Values, *slog.Logger) (func(*broker.Broker) http.Handler, error)
 	// Tasks is brokertasks.New to run state files, balancing, backups and mirrors.
 	Tasks func(context.Context, *config.Values) (broker.TaskHook, error)
+	// TLS makes all clients use TLS, with a generated certificate. They connect with Broker.ClientOptions or
+	// Broker.TLSConfig. The schema registry and the console keep HTTP.
+	TLS bool
+	// Users maps user names to passwords. If it is not empty, all clients must log in, with PLAIN, SCRAM-SHA-256
+	// or SCRAM-SHA-512. The security protocol is then SASL_SSL with TLS, and otherwise SASL_PLAINTEXT.
+	Users map[string]string
 	// Fsync makes the brokers flush files to disk. Only a power failure of the test's host needs that;
 	// Cluster.KillNode loses no data without it.
 	Fsync bool
@@ -75,7 +81,9 @@ func Start(t testing.TB, properties ...string) *Broker {
 // Start is like the function [Start].
 func (o Options) Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
-	return newBroker(t, o.starter().Start(t, properties...))
+	b := newBroker(t, o.securedStarter(t, properties).Start(t, properties...))
+	b.applySecurity(o)
+	return b
 }
 
 // StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
@@ -88,7 +96,9 @@ func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 // StartIn is like the function [StartIn].
 func (o Options) StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
-	return newBroker(t, o.starter().StartIn(t, dir, properties...))
+	b := newBroker(t, o.securedStarter(t, properties).StartIn(t, dir, properties...))
+	b.applySecurity(o)
+	return b
 }
 
 // StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
@@ -103,7 +113,9 @@ func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 // StartCluster is like the function [StartCluster].
 func (o Options) StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, o.starter().StartCluster(t, n, properties...))
+	c := newCluster(t, o.securedStarter(t, properties).StartCluster(t, n, properties...))
+	c.applySecurity(o)
+	return c
 }
 
 // StartWithSingleController starts n brokers, of which node 1 is also the only controller. No

@@ -108,7 +108,7 @@ func consoleRegistry(v *config.Values) (*schema.Client, error) {
 }
 
 // consoleDialer returns a dial function for listener l on this broker or on other brokers. It
-// performs the TLS handshake for SASL_SSL listeners.
+// performs the TLS handshake for SSL and SASL_SSL listeners.
 func consoleDialer(b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
@@ -117,7 +117,7 @@ func consoleDialer(b *broker.Broker, l config.Listener) func(context.Context, st
 			address = boundAddress(b, l)
 		}
 		nc, err := new(net.Dialer).DialContext(ctx, network, address)
-		if err != nil || l.Protocol != config.SASLSSL {
+		if err != nil || !l.Protocol.UsesTLS() {
 			return nc, err
 		}
 		tlsConfig, err := consoleTLSConfig(b, l, host)
@@ -140,9 +140,13 @@ func consoleTLSConfig(b *broker.Broker, l config.Listener, host string) (*tls.Co
 	if err != nil {
 		return nil, err
 	}
+	own := c.Certificates
+	if l.Protocol == config.SSL {
+		c.Certificates = nil // An anonymous user must not get the broker's principal.
+	}
 	verify := c.VerifyConnection
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		if slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool {
+		if slices.ContainsFunc(own, func(cert tls.Certificate) bool {
 			return cert.Leaf.Equal(state.PeerCertificates[0])
 		}) {
 			return nil
@@ -268,8 +272,9 @@ func consoleConnections(b *broker.Broker) []web.Connection {
 	return all
 }
 
-// consoleListener returns the PLAINTEXT listener used for anonymous console access. It prefers the
-// inter-broker listener, because the other brokers are known to be reachable on it.
+// consoleListener returns the listener used for anonymous console access: a PLAINTEXT listener, or else
+// an SSL listener that needs no client certificate. It prefers the inter-broker listener, because the
+// other brokers are known to be reachable on it.
 func consoleListener(v *config.Values) (config.Listener, error) {
 	all, err := config.Listeners(v)
 	if err != nil {
@@ -282,13 +287,21 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 	if err != nil {
 		return config.Listener{}, err
 	}
-	plaintext := slices.DeleteFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
-	if len(plaintext) == 0 {
+	anonymous := slices.DeleteFunc(slices.Clone(all), func(l config.Listener) bool {
+		return l.Protocol != config.Plaintext
+	})
+	if len(anonymous) == 0 {
+		anonymous = slices.DeleteFunc(all, func(l config.Listener) bool {
+			clientAuth, _ := v.Listener(l.Name, "").Raw("ssl.client.auth")
+			return l.Protocol != config.SSL || strings.EqualFold(clientAuth, "required")
+		})
+	}
+	if len(anonymous) == 0 {
 		return config.Listener{}, errors.New("this broker has no PLAINTEXT listener: log in, or add one on 127.0.0.1 " +
 			"and set " + config.HTTPAnonymousConsoleEnable.Name() +
 			"=true to allow anonymous access from the broker host")
 	}
-	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool {
+	return anonymous[max(0, slices.IndexFunc(anonymous, func(l config.Listener) bool {
 		return l.Name == interBroker
 	}))], nil
 }

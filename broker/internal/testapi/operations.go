@@ -34,6 +34,7 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 
 		// Describe the brokers and their clients.
 		"/findings": k.serveFindings,
+		"/info":     k.serveInfo,
 	}
 }
 

@@ -27,11 +27,14 @@ import (
 type Kit struct {
 	// Faults holds the fault injection rules of all nodes.
 	Faults Faults
+	// Security holds the settings of Info that the listeners do not show. Set it before a node starts.
+	Security Security
 	// StartStoppedNodes, if not nil, starts the nodes that a test has stopped or killed, and returns when
 	// they run. It must be set before the first use.
 	StartStoppedNodes func(context.Context) error
 
 	registrations sync.Map // Maps a node ID to the *registration of its latest start.
+	addresses     sync.Map // Maps a node ID to the NodeAddresses that it has last bound.
 	resetEnds     sync.Map // Maps a partitionID to the offset below which Reset has deleted its records.
 	// clearedAt is the time of the last reset or restore, if any.
 	clearedAt atomic.Pointer[time.Time]

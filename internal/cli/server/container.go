@@ -68,6 +68,9 @@ func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []strin
 		return err
 	}
 	s.applyContainerDefaults()
+	if err := s.readTLSVariable(); err != nil {
+		return err
+	}
 	mountInfo, _ := os.ReadFile("/proc/self/mountinfo")
 	s.mounts = parseMounts(string(mountInfo))
 	if err := s.prepareRedpanda(); err != nil {
@@ -125,7 +128,8 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
 		sources.File = nil // The image's placeholder file must not disable the image's defaults.
 	}
-	if isDevelopmentContainer(sources) {
+	s.isDevContainer = isDevelopmentContainer(sources)
+	if s.isDevContainer {
 		sources.Defaults[config.ActivityEnable.Name()] = "true"
 	}
 	return nil

@@ -7,8 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"minikafka/broker"
 	"minikafka/broker/brokerconsole"
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
@@ -53,6 +50,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
 	own.StringArrayVar(&s.topics, "topic", nil, "create a missing topic, as NAME or NAME:PARTITIONS (repeatable)")
 	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in (repeatable)")
+	own.BoolVar(&s.useTLS, "tls", false, "make all clients use TLS, with a CA that is generated in the data directory")
 	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
 		"port of the schema registry; implies --schema-registry; further nodes add 100")
@@ -84,6 +82,11 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 				s.dataDir = containerDataDir
 			}
 		}
+		if s.inContainer {
+			if err := s.readTLSVariable(); err != nil {
+				return err
+			}
+		}
 		base, err := s.readBaseConfig()
 		if err != nil {
 			return err
@@ -101,6 +104,9 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		})
 		if err != nil {
 			return err
+		}
+		if s.useTLS {
+			return errTLSOfConfiguredServer
 		}
 		if !s.flags.Changed("log-level") {
 			s.logLevel = "info"
@@ -172,6 +178,14 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err != nil {
 		return err
 	}
+	if s.useTLS {
+		if err := s.checkTLSConflicts(base); err != nil {
+			return err
+		}
+		if err := s.openAuthority(s.dataDir, log); err != nil {
+			return err
+		}
+	}
 	applyCgroupMemoryLimit(log)
 	c, err := s.newCluster(ctx, base, addresses, &ports, log)
 	if err != nil {
@@ -191,7 +205,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 			c.serveControl(controlCtx, &ports, addresses.control, log)
 			isReady = true
 			if s.fixture {
-				s.printReadyLine(brokers, addresses.control)
+				s.printReadyLine(c.nodes[0].options.TestKit, addresses.control)
 			} else {
 				s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
 			}
@@ -215,11 +229,12 @@ func (s *devFlags) newCluster(
 		return nil, err
 	}
 	c := &devCluster{isTemporary: slices.Equal(config.Get(base, config.LogDirs), []string{s.output.tempDir})}
+	c.authority = s.authority
 	c.passwords, err = s.requireLogin(base)
 	if err != nil {
 		return nil, err
 	}
-	kit, testClock := new(broker.TestKit), clock.NewOffsetClock()
+	kit, testClock := s.newTestKit(), clock.NewOffsetClock()
 	clusterID := protocol.NewUUID()
 	for id := 1; id <= s.nodes; id++ {
 		node := s.nodeFlags(id, addresses)
@@ -244,6 +259,9 @@ func (s *devFlags) newCluster(
 		if config.Get(values, config.HTTPTestAPIEnable) {
 			c.kit = kit
 			o.TestKit, o.Clock, o.IsTestFixture = kit, testClock, s.fixture
+		}
+		if s.fixture { // The ready line needs the kit, even if the test API is disabled.
+			o.TestKit, o.Clock = kit, testClock
 		}
 		if c.isTemporary {
 			// Without an ID, the voters first search for an existing cluster until a timeout.
@@ -288,7 +306,10 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 	return &node
 }
 
-const protocolMapConfig = "listener.security.protocol.map"
+const (
+	protocolMapConfig = "listener.security.protocol.map"
+	plainLoginModule  = "org.apache.kafka.common.security.plain.PlainLoginModule"
+)
 
 // requireLogin applies --user: the listener requires SASL, and the nodes authenticate to each other as the
 // first user. It returns the passwords, by user name, that must be stored after the start.
@@ -299,8 +320,8 @@ func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) 
 	if base.IsSet(protocolMapConfig) {
 		return nil, fmt.Errorf("--user cannot be combined with %s; use --add-scram instead", protocolMapConfig)
 	}
-	const jaasPackage = "org.apache.kafka.common.security."
-	plain := security.JAASEntry{Module: jaasPackage + "plain.PlainLoginModule", Options: map[string]string{}}
+	s.loginName, _, _ = strings.Cut(s.logins[0], ":")
+	plain := security.JAASEntry{Module: plainLoginModule, Options: map[string]string{}}
 	passwords := map[string]string{}
 	for _, login := range slices.Backward(s.logins) {
 		name, password, _ := strings.Cut(login, ":")
@@ -327,74 +348,4 @@ func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) 
 	maps.Copy(defaults, s.defaults)
 	s.defaults = defaults
 	return passwords, nil
-}
-
-// printDevBanner adds the login and the control API to the banner. dirs holds the first node's log directories.
-func (s *devFlags) printDevBanner(brokers []*broker.Broker, dirs []string, control string) {
-	loginFlags := ""
-	if len(s.logins) > 0 {
-		name, _, _ := strings.Cut(s.logins[0], ":")
-		s.notes = append(s.notes, "Log in as "+name+
-			". Clients use SASL_PLAINTEXT with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.")
-		loginFlags = " -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=" + name +
-			" -X sasl.password=PASSWORD"
-	}
-	if control != "" {
-		curl := "curl -X POST http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
-		if s.inContainer { // The control API listens only on the container's loopback interface.
-			curl = "docker exec CONTAINER " + curl
-		}
-		s.notes = append(s.notes, "To simulate an outage: "+curl+"/nodes/1/stop (or start)")
-	}
-	if s.hasNodeDirs {
-		dirs = []string{s.dataDir}
-	}
-	s.printBanner(brokers, dirs, s.notes, loginFlags)
-}
-
-// printBanner prints the addresses of the started nodes, the notes, and commands to try with clientFlags.
-func (s *serverFlags) printBanner(brokers []*broker.Broker, dirs, notes []string, clientFlags string) {
-	var bootstrap, nodeLines []string
-	for i, b := range brokers {
-		address := "localhost:9092"
-		if e := b.Endpoints(); len(e) > 0 {
-			address = e[0].Address()
-		}
-		bootstrap = append(bootstrap, address)
-		nodeLines = append(nodeLines, fmt.Sprintf("  node %d is listening on %s%s", i+1, address, httpURLs(b)))
-	}
-	servers := strings.Join(bootstrap, ",")
-	lines := []string{"Mini Kafka is listening on " + servers + ", data in " + strings.Join(dirs, ", ")}
-	if len(brokers) == 1 {
-		lines[0] += httpURLs(brokers[0])
-	} else {
-		lines = append(lines, nodeLines...)
-	}
-	if servers != "localhost:9092" { // The CLI connects there by default.
-		clientFlags = " -b " + servers + clientFlags
-	}
-	s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
-	_, _ = fmt.Fprintf(s.output.stdout, `
-%[1]s
-
-Try in another terminal:
-  echo hello | %[2]s produce greetings%[3]s
-  %[2]s consume greetings%[3]s
-
-Press Ctrl-C to stop.
-`, strings.Join(append(lines, notes...), "\n"), os.Args[0], clientFlags)
-}
-
-// httpURLs returns the part of the banner that names a node's schema registry and console.
-func httpURLs(b *broker.Broker) (text string) {
-	if url := b.SchemaRegistryURL(); url != "" {
-		text = ", schema registry on " + url
-	}
-	if host, port, err := net.SplitHostPort(b.HTTPAddress()); err == nil {
-		if net.ParseIP(host).IsUnspecified() {
-			host = "127.0.0.1"
-		}
-		text += ", console on http://" + net.JoinHostPort(host, port)
-	}
-	return text
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -91,6 +92,8 @@ type devCluster struct {
 	kit *broker.TestKit
 	// passwords maps user names to the SCRAM passwords that Start stores.
 	passwords map[string]string
+	// authority is nil without --tls.
+	authority *devAuthority
 	// isTemporary is true if the data is removed after Stop, which therefore needs no controlled shutdown.
 	isTemporary bool
 }
@@ -128,7 +131,12 @@ func (c *devCluster) storePasswords(ctx context.Context) error {
 		// The advertised address may be unreachable from here.
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 			address := c.nodes[0].broker.BoundAddress("PLAINTEXT").String()
-			return new(net.Dialer).DialContext(ctx, network, address)
+			if c.authority == nil {
+				return new(net.Dialer).DialContext(ctx, network, address)
+			}
+			dialer := tls.Dialer{Config: c.authority.ClientConfig()}
+			dialer.Config.ServerName = loopback.Host
+			return dialer.DialContext(ctx, network, address)
 		}
 		client, err := kgo.NewClient(kgo.Dialer(dial), kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism()))
 		if err == nil {

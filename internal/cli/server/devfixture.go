@@ -99,20 +99,18 @@ func watchParent(ctx context.Context, parent int, stop func(error)) {
 	stop(errors.New("the parent process has exited"))
 }
 
-// printReadyLine prints the addresses of the started nodes and of the control API, if any, as one line of JSON.
-func (s *devFlags) printReadyLine(brokers []*broker.Broker, control string) {
-	var addresses []string
-	for _, b := range brokers {
-		addresses = append(addresses, b.Endpoints()[0].Address())
+// printReadyLine prints the addresses of the started nodes and of the control API, if any, and the clients'
+// settings as one line of JSON.
+func (s *devFlags) printReadyLine(kit *broker.TestKit, control string) {
+	line := struct {
+		broker.TestKitInfo
+		DataDir string `json:"dataDir"`
+	}{kit.Info("127.0.0.1"), s.dataDir}
+	if control != "" {
+		line.ControlURL = "http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
 	}
-	line := map[string]string{"bootstrapServers": strings.Join(addresses, ","), "dataDir": s.dataDir}
-	for name, address := range map[string]string{"controlUrl": control, "consoleUrl": brokers[0].HTTPAddress()} {
-		if address != "" {
-			line[name] = "http://" + strings.Replace(address, "localhost", "127.0.0.1", 1)
-		}
-	}
-	if url := brokers[0].SchemaRegistryURL(); url != "" {
-		line["schemaRegistryUrl"] = url
+	if len(s.logins) > 0 {
+		_, line.Security.Password, _ = strings.Cut(s.logins[0], ":")
 	}
 	s.output.stderr.Flush(fatalFlushTimeout)          // A test that fails immediately can then show the log.
 	_ = json.NewEncoder(s.output.stdout).Encode(line) // The queue never fails.

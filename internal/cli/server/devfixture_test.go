@@ -14,11 +14,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker"
 )
 
 // The tests in compat-tests/clients/fixtures cover signals and the death of the parent process.
 
-type readyLine struct{ BootstrapServers, ControlURL, ConsoleURL, SchemaRegistryURL, DataDir string }
+type readyLine struct {
+	broker.TestKitInfo
+	DataDir string
+}
 
 // useEmptyTempDir returns the directory in which --fixture creates its own.
 func useEmptyTempDir(t *testing.T) string {

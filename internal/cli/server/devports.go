@@ -35,7 +35,7 @@ type portReservations struct {
 // bind is like net.Listen, and rejects the addresses that a fixture must not use.
 func (r *portReservations) bind(network, address string) (net.Listener, error) {
 	host, _, _ := net.SplitHostPort(address)
-	if r.isFixture && !strings.EqualFold(host, loopback.Host) && !net.ParseIP(host).IsLoopback() {
+	if r.isFixture && !isLoopbackHost(host) {
 		return nil, fmt.Errorf("invalid address %q: --fixture listens only on loopback; use 127.0.0.1", address)
 	}
 	return net.Listen(network, address)

@@ -79,6 +79,9 @@ func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error 
 	if err != nil {
 		return err
 	}
+	if s.useTLS { // v lacks the configs that are derived for the generated certificate.
+		l.Protocol = config.SSL
+	}
 	for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 		err = probeListener(cmd.Context(), l)
 		// In the development mode, v lacks the directories and the security configs that the mode derives.
@@ -149,6 +152,7 @@ func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) 
 	s.describesDevMode = args == nil
 	if s.describesDevMode {
 		args, flags.ParseErrorsAllowlist.UnknownFlags = found[0].args, true
+		s.useTLS = slices.Contains(args, "--tls") || slices.Contains(args, "--tls=true")
 	}
 	if err := flags.Parse(args); err != nil {
 		return err

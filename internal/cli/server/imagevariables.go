@@ -19,6 +19,7 @@ const (
 	schemaRegistryEnv = "MINIKAFKA_SCHEMA_REGISTRY"
 	hostPortEnv       = "MINIKAFKA_HOST_PORT"
 	gatewayPortEnv    = "MINIKAFKA_GATEWAY_PORT"
+	tlsEnv            = "MINIKAFKA_TLS"
 	expireMembersEnv  = "MINIKAFKA_EXPIRE_DISCONNECTED_MEMBERS"
 )
 
@@ -37,6 +38,7 @@ func ownVariables() map[string]string {
 		consoleWriteEnv:   config.HTTPAnonymousWriteEnable.Name(),
 		schemaRegistryEnv: config.SchemaRegistryListeners.Name(),
 		expireMembersEnv:  config.GroupDisconnectTimeoutMs.Name(),
+		tlsEnv:            config.SSLKeystoreLocation.Name(),
 		hostPortEnv:       "advertised.listeners",
 		gatewayPortEnv:    "advertised.listeners",
 	}

@@ -79,6 +79,12 @@ type serverFlags struct {
 	published  map[string]broker.PublishedAddress // See broker.Options.Published.
 	// describesDevMode is true if inheritContainerConfig has copied the flags of the development mode.
 	describesDevMode bool
+	// isDevContainer is true if the image runs one node with the development defaults. Set by readConfig.
+	isDevContainer bool
+
+	useTLS    bool          // Set by --tls or MINIKAFKA_TLS.
+	authority *devAuthority // The CA for useTLS; nil until the node is about to start.
+	loginName string        // The first --user, or "".
 
 	output serverOutput // Set by startOutput.
 }
@@ -112,6 +118,11 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	if err != nil {
 		return err
 	}
+	if s.useTLS {
+		if err := s.startContainerTLS(log); err != nil {
+			return err
+		}
+	}
 	values, err := s.loadConfig(log)
 	if err != nil {
 		return err
@@ -126,6 +137,9 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 		return err
 	}
 	options.Announce = s.output.stdout
+	if config.Get(values, config.HTTPTestAPIEnable) {
+		options.TestKit = s.newTestKit()
+	}
 	releaseZooKeeper, err := guardZooKeeper(ctx, values, log, s.output.exitWithMessage)
 	if err != nil {
 		return err
@@ -135,8 +149,8 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		brokerconsole.WarnIfExposed(log, &options, b)
-		if withBanner {
-			s.printBanner([]*broker.Broker{b}, dirs, nil, "")
+		if withBanner || s.useTLS {
+			s.printBanner([]*broker.Broker{b}, dirs, nil)
 		}
 	})
 	return withErrorHint(dirs, err)
@@ -445,7 +459,14 @@ func (s *serverFlags) readConfig(
 	if err != nil {
 		return nil, warnings, err
 	}
-	if len(users) > 0 {
+	if s.authority != nil {
+		overrides, err := s.tlsOverrides(values)
+		if err != nil {
+			return nil, warnings, err
+		}
+		sources.Overrides = slices.Concat(sources.Overrides, overrides)
+	}
+	if len(users) > 0 || s.authority != nil {
 		maps.Copy(sources.Defaults, users)
 		values, warnings, err = config.Load(sources)
 		if err != nil {

@@ -20,8 +20,10 @@ import (
 	"minikafka/internal/spec/activity"
 )
 
-// setupPrincipal is the principal of the setup client with Starter.IsBrokertest.
-const setupPrincipal = "User:brokertest-setup"
+// SetupUser is the user of the setup client with Starter.IsBrokertest. It is a super user.
+const SetupUser = "brokertest-setup"
+
+const setupPrincipal = "User:" + SetupUser
 
 // SetupClientID is the client ID of the setup methods. Injected faults do not apply to it.
 const SetupClientID = activity.SetupClientID
@@ -81,6 +83,9 @@ func addSetupSuperUser(v *config.Values, defaults map[string]string, properties 
 	v, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	return v, err
 }
+
+// Addrs returns the host:port of each running broker.
+func (f Fixtures) Addrs() []string { return f.addrs() }
 
 // NewClient returns a setup client, which the caller must close.
 func (f Fixtures) NewClient(opts ...kgo.Opt) *kgo.Client {
