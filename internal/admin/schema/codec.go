@@ -19,18 +19,10 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/registryspec"
 )
 
-// Confluent's framing. A payload starts with magicID and a big-endian 4-byte schema ID. Alternatively, a
-// header holds that prefix, or magicGUID and a 16-byte GUID. Protobuf's message indexes follow either.
-const (
-	magicID     = 0
-	magicGUID   = 1
-	idBytes     = 4
-	uuidBytes   = 16
-	keyHeader   = "__key_schema_id"
-	valueHeader = "__value_schema_id"
-)
+const uuidBytes = 16
 
 const (
 	// lookupTimeout bounds the time for which one schema delays a record.
@@ -124,9 +116,9 @@ func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 func schemaHeaders(r *admin.Record) (keyPrefix, valuePrefix []byte) {
 	for name, value := range r.Headers {
 		switch string(name) {
-		case keyHeader:
+		case registryspec.KeySchemaHeader:
 			keyPrefix = value
-		case valueHeader:
+		case registryspec.ValueSchemaHeader:
 			valuePrefix = value
 		}
 	}
@@ -145,18 +137,15 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 	if old.JSON == nil {
 		return nil, cmp.Or(old.Err, admin.Errorf(admin.ErrInvalidArgument, "the original has no schema"))
 	}
-	framed, prefixBytes := slices.Concat(header, data), 1+idBytes
-	key.id = old.SchemaID
-	key.guid = old.SchemaGUID
-	if key.guid != "" {
-		prefixBytes = 1 + uuidBytes
-	}
+	framed, _, _ := registryspec.ParseFramed(header, data) // decodeFramed has accepted it.
+	key.id = framed.ID
+	key.guid = framed.GUID
 	parsed := d.cache[key].schema
-	d.Registry.budget.run(func() { data, err = parsed.Encode(text, parsed.MessageName(framed[prefixBytes:])) })
+	d.Registry.budget.run(func() { data, err = parsed.Encode(text, parsed.MessageName(framed.Payload)) })
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", &key, err)
 	}
-	if data, ok := bytes.CutPrefix(slices.Concat(framed[:prefixBytes], data), header); ok {
+	if data, ok := bytes.CutPrefix(slices.Concat(framed.Prefix, data), header); ok {
 		return data, nil
 	}
 	return nil, admin.Errorf(admin.ErrInvalidArgument, "the header has nonstandard message indexes; select a subject")
@@ -164,23 +153,11 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 
 // decodeFramed decodes data. header is the value of its schema ID header, or nil.
 func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
-	if data == nil {
-		return admin.Decoded{}
+	framed, ok, err := registryspec.ParseFramed(header, data)
+	if !ok {
+		return admin.Decoded{Err: err}
 	}
-	if header != nil {
-		data = slices.Concat(header, data)
-	}
-	hasIDHeader := len(header) > idBytes && header[0] == magicID
-	switch {
-	case len(header) > uuidBytes && header[0] == magicGUID:
-		key.guid, data = formatUUID(data[1:]), data[1+uuidBytes:]
-	case header != nil && !hasIDHeader:
-		return admin.Decoded{Err: errors.New("invalid schema ID header")}
-	case len(data) > idBytes && data[0] == magicID && int32(binary.BigEndian.Uint32(data[1:])) > 0:
-		key.id, data = int(binary.BigEndian.Uint32(data[1:])), data[1+idBytes:]
-	default:
-		return admin.Decoded{}
-	}
+	key.id, key.guid, data = framed.ID, framed.GUID, framed.Payload
 	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
 	entry := d.lookup(ctx, &key)
 	decoded.Err = entry.err
@@ -188,7 +165,6 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 		return decoded
 	}
 	var text []byte
-	var err error
 	budget := d.Registry.budget
 	budget.run(func() { text, err = entry.schema.Decode(data, min(d.MaxBytes, budget.limits().jsonBytes)) })
 	if err != nil {
@@ -212,13 +188,9 @@ func decodePrimitive(key []byte) admin.Decoded {
 	case len(key) == 8:
 		return admin.Decoded{Format: "INT64", JSON: fmt.Append(nil, int64(binary.BigEndian.Uint64(key)))}
 	case len(key) == uuidBytes:
-		return admin.Decoded{Format: "UUID", JSON: strconv.AppendQuote(nil, formatUUID(key))}
+		return admin.Decoded{Format: "UUID", JSON: strconv.AppendQuote(nil, registryspec.FormatUUID(key))}
 	}
 	return admin.Decoded{}
-}
-
-func formatUUID(b []byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:uuidBytes])
 }
 
 // lookup returns the schema for key or the reason why there is none.
@@ -402,12 +374,7 @@ func (c *Client) findID(ctx context.Context, id int, subject string) (*Version, 
 }
 
 // TopicSubject returns the subject that serializers use by default for the keys or values of a topic.
-func TopicSubject(topic string, isKey bool) string {
-	if isKey {
-		return topic + "-key"
-	}
-	return topic + "-value"
-}
+func TopicSubject(topic string, isKey bool) string { return registryspec.TopicSubject(topic, isKey) }
 
 // Encoder converts JSON to framed keys or values with one schema. It is safe for concurrent use.
 type Encoder struct {
@@ -439,8 +406,7 @@ func (e *Encoder) Encode(text []byte) (_ []byte, err error) {
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", e.Name(), err)
 	}
-	framed := append(make([]byte, 0, 1+idBytes+len(payload)), magicID)
-	return append(binary.BigEndian.AppendUint32(framed, uint32(e.ID)), payload...), nil
+	return registryspec.Frame(e.ID, payload), nil
 }
 
 // Example returns JSON for Encode; see schemaformat.Schema.Example.

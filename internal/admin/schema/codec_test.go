@@ -32,6 +32,8 @@ type stubRegistry struct {
 	requests int
 }
 
+const valueHeader = "__value_schema_id"
+
 func (s *stubRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +93,7 @@ func newStubDecoder(t *testing.T) (_ *Decoder, _ *stubRegistry, now *time.Time) 
 }
 
 func frame(id uint32, payload string) []byte {
-	return append(binary.BigEndian.AppendUint32([]byte{magicID}, id), payload...)
+	return append(binary.BigEndian.AppendUint32([]byte{0}, id), payload...)
 }
 
 func decode(t *testing.T, d *Decoder, key, value []byte, headers ...string) *admin.Record {

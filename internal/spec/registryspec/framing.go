@@ -1,0 +1,72 @@
+package registryspec
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Confluent's framing. A payload starts with magicID and a big-endian 4-byte schema ID. Alternatively, a
+// header holds that prefix, or magicGUID and a 16-byte GUID. Protobuf's message indexes follow either.
+const (
+	magicID   = 0
+	magicGUID = 1
+	idBytes   = 4
+	guidBytes = 16
+
+	// KeySchemaHeader and ValueSchemaHeader name the record headers that can hold the prefix.
+	KeySchemaHeader   = "__key_schema_id"
+	ValueSchemaHeader = "__value_schema_id"
+)
+
+// Framed is a key or a value in Confluent's wire format.
+type Framed struct {
+	ID      int // Zero if GUID is set.
+	GUID    string
+	Prefix  []byte // The magic byte, and the ID or GUID.
+	Payload []byte
+}
+
+// Frame returns payload with the prefix for a schema ID.
+func Frame(id int, payload []byte) []byte {
+	framed := append(make([]byte, 0, 1+idBytes+len(payload)), magicID)
+	return append(binary.BigEndian.AppendUint32(framed, uint32(id)), payload...)
+}
+
+// ParseFramed splits a key or a value. header is the value of its schema ID header, or nil. ok is false
+// if data is null or not framed. The error reports an invalid header.
+func ParseFramed(header, data []byte) (f Framed, ok bool, err error) {
+	if data == nil {
+		return f, false, nil
+	}
+	if header != nil {
+		data = slices.Concat(header, data)
+	}
+	hasIDHeader := len(header) > idBytes && header[0] == magicID
+	switch {
+	case len(header) > guidBytes && header[0] == magicGUID:
+		f = Framed{GUID: FormatUUID(data[1:]), Prefix: data[:1+guidBytes]}
+	case header != nil && !hasIDHeader:
+		return f, false, errors.New("invalid schema ID header")
+	case len(data) > idBytes && data[0] == magicID && int32(binary.BigEndian.Uint32(data[1:])) > 0:
+		f = Framed{ID: int(binary.BigEndian.Uint32(data[1:])), Prefix: data[:1+idBytes]}
+	default:
+		return f, false, nil
+	}
+	f.Payload = data[len(f.Prefix):]
+	return f, true, nil
+}
+
+// FormatUUID returns the first 16 bytes of b in the standard text form of a UUID.
+func FormatUUID(b []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:guidBytes])
+}
+
+// TopicSubject returns the subject that serializers use by default for the keys or values of a topic.
+func TopicSubject(topic string, isKey bool) string {
+	if isKey {
+		return topic + "-key"
+	}
+	return topic + "-value"
+}
