@@ -106,7 +106,9 @@ func (k *cleaner) stop() {
 	if k == nil {
 		return
 	}
+	k.mu.Lock() // acquireLog must not add to wg during the wait.
 	close(k.quit)
+	k.mu.Unlock()
 	k.wg.Wait()
 }
 
