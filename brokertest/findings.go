@@ -11,6 +11,9 @@ import (
 	"minikafka/internal/testutil/testcluster"
 )
 
+// explainTimeout limits the time for reading the findings.
+const explainTimeout = 5 * time.Second
+
 // Findings returns the probable mistakes of the clients, and their latest actions, as text. It covers
 // the time from the start of the brokers, or from the test's first call of For. A failed test logs it
 // automatically. If it is not available, the result is one line with the reason.

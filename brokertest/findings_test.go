@@ -105,7 +105,7 @@ func TestFindingsIgnoreReadsOfAwaitMethods(t *testing.T) {
 	offsets := kadm.Offsets{"orders": {0: {Topic: "orders", At: 1, LeaderEpoch: -1}}}
 	require.NoError(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "billing", offsets))
 	for range 3 {
-		b.AwaitGroup("billing", "orders")
+		b.AwaitCaughtUp("billing", "orders")
 	}
 	require.NotContains(t, b.Findings(), "Cause:")
 	require.NotContains(t, b.Findings(), "fetched")

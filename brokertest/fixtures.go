@@ -62,12 +62,6 @@ func (f fixtures) Client(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// CreateTopic creates a topic with the default replication factor. Each config has the form "name=value".
-func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) {
-	f.t.Helper()
-	f.setup.CreateTopic(name, partitions, configs...)
-}
-
 // CreateUser sets the password of a user for SCRAM-SHA-256 and SCRAM-SHA-512.
 func (f fixtures) CreateUser(name, password string) {
 	f.t.Helper()
@@ -110,31 +104,6 @@ func awaitMetadata(ctx context.Context, client *kgo.Client) error {
 		}
 	}
 	return nil
-}
-
-// Seed produces one record without a key for each value. See SeedRecords.
-func (f fixtures) Seed(topic string, values ...string) {
-	f.t.Helper()
-	f.setup.Seed(topic, values...)
-}
-
-// SeedRecords produces records with acks=all and sets their Partition and Offset. They are
-// partitioned by key, as by the Java client. A missing topic is created.
-func (f fixtures) SeedRecords(records ...*kgo.Record) {
-	f.t.Helper()
-	f.setup.SeedRecords(records...)
-}
-
-// SeedPartition is like Seed, but produces to one partition.
-func (f fixtures) SeedPartition(topic string, partition int32, values ...string) {
-	f.t.Helper()
-	var records []*kgo.Record
-	for _, v := range values {
-		records = append(records, &kgo.Record{Topic: topic, Partition: partition, Value: []byte(v)})
-	}
-	f.setup.WithClient(fmt.Sprintf("seeding %s-%d", topic, partition), func(ctx context.Context, c *kgo.Client) error {
-		return c.ProduceSync(ctx, records...).FirstErr()
-	}, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation())
 }
 
 // InjectFault adds a rule to every node, or only to fault.Node, and returns a function that removes

@@ -99,7 +99,7 @@ func TestAwaitMethodsIgnoreMarkersAndAbortedRecords(t *testing.T) {
 	require.Len(t, b.AwaitRecords("orders", 1), 1)
 	offsets := kadm.Offsets{"orders": {0: {Topic: "orders", At: 1, LeaderEpoch: -1}}}
 	require.NoError(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "billing", offsets))
-	b.AwaitGroup("billing", "orders")
+	b.AwaitCaughtUp("billing", "orders")
 }
 
 func TestAwaitMethodsExplainTimeout(t *testing.T) {
@@ -117,16 +117,17 @@ func TestAwaitMethodsExplainTimeout(t *testing.T) {
 
 	go b.AwaitRecords("orders", 3)
 	message := <-r.message
-	require.Contains(t, message, "awaiting 3 records in orders: timed out after 1s; read ")
-	require.Contains(t, message, "orders-1: high watermark 2, last stable offset 2")
+	require.Contains(t, message, "waiting for 3 records in orders: it has 2 records")
+	require.Contains(t, message, "orders-1: log start offset 0, high watermark 2")
 
-	go b.AwaitGroup("billing", "orders")
+	go b.AwaitCaughtUp("billing", "orders")
 	message = <-r.message
-	require.Contains(t, message, `group billing: state "Empty", 0 members`)
-	require.Contains(t, message, "orders-1: committed offset 1, assigned to no member")
+	require.Contains(t, message, "the group is Empty with 0 members")
+	require.Contains(t, message, "orders-1: committed offset 1, next record at offset 1, end offset 2, assigned to no")
+	require.NotContains(t, message, "orders-0")
 
 	go b.AwaitRecords("typo", 1)
-	require.Contains(t, <-r.message, "UNKNOWN_TOPIC_OR_PARTITION")
+	require.Contains(t, <-r.message, `topic "typo" does not exist`)
 }
 
 type runFunc func() int

@@ -141,7 +141,7 @@ func restrictedLibraries() map[string]packageSet {
 		"go.yaml.in/yaml/v3":                 "internal/admin/apply internal/cli/...",
 		"github.com/HdrHistogram/":           "internal/cli/kafkatools",
 		"github.com/minio/":                  "internal/lib/objstore",
-		"github.com/twmb/franz-go/pkg/kgo":   kafkaClients,
+		"github.com/twmb/franz-go/pkg/kgo":   kafkaClients + " broker/internal/testapi",
 		"github.com/twmb/franz-go/pkg/kadm":  kafkaClients,
 		"github.com/twmb/franz-go/pkg/kfake": "",
 		// Prevents the linker from removing unused methods, which adds 4 MB.

@@ -46,7 +46,7 @@ func TestOrderIsBilled(t *testing.T) {
 	if got := string(b.AwaitRecords("invoices", 1)[0].Value); got != "tea" {
 		t.Errorf("billed %q, want tea", got)
 	}
-	b.AwaitGroup("billing", "orders")
+	b.AwaitCaughtUp("billing", "orders")
 }
 
 func TestSharedBroker(t *testing.T) {
@@ -67,5 +67,5 @@ func TestBillingAuthenticates(t *testing.T) {
 	b.Seed("orders", "tea")
 
 	startBilling(t, b.Addrs(), kgo.SASL(scram.Auth{User: "billing", Pass: "secret"}.AsSha512Mechanism()))
-	b.AwaitGroup("billing", "orders")
+	b.AwaitCaughtUp("billing", "orders")
 }

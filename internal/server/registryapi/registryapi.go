@@ -35,7 +35,24 @@ type Service interface {
 	Export(context.Context) (state []byte, err error)
 	Replace(ctx context.Context, state []byte) error
 	DeleteSubjects(context.Context) error
+	FindSchema(context.Context, SchemaQuery) (id int, _ Schema, _ error)
 }
+
+// SchemaQuery selects a schema by its GUID, else by its ID, and else as the latest version of Subject.
+// With an ID, Subject only selects the context.
+type SchemaQuery struct {
+	Subject, GUID string
+	ID            int
+}
+
+// Schema converts between JSON and payloads. schemaformat.Schema implements and documents the methods.
+type Schema interface {
+	Encode(json []byte, message string) (payload []byte, err error)
+	Decode(payload []byte, maxBytes int) (json []byte, err error)
+}
+
+// ErrNoSchema means that the registry has no usable schema for a SchemaQuery.
+var ErrNoSchema = errors.New("the registry has no such schema")
 
 // Authenticator returns the client of an HTTP request, or an error that is safe to send to it.
 type Authenticator func(*http.Request) (security.Client, error)

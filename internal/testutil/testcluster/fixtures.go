@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
 	"minikafka/config"
@@ -116,62 +113,6 @@ func (f Fixtures) WithClient(action string, fn func(context.Context, *kgo.Client
 	if err := fn(ctx, client); err != nil {
 		f.T.Fatalf("brokertest: %s: %v", action, err)
 	}
-}
-
-// CreateTopic implements brokertest.Cluster.CreateTopic.
-func (f Fixtures) CreateTopic(name string, partitions int32, configs ...string) {
-	f.T.Helper()
-	values := map[string]*string{}
-	for _, c := range configs {
-		key, value, ok := strings.Cut(c, "=")
-		if !ok {
-			f.T.Fatalf("brokertest: topic config %q is not of the form name=value", c)
-		}
-		values[key] = &value
-	}
-	f.WithClient("creating topic "+name, func(ctx context.Context, client *kgo.Client) error {
-		created, err := kadm.NewClient(client).CreateTopic(ctx, partitions, -1, values, name)
-		if created.ErrMessage != "" {
-			return fmt.Errorf("%w: %s", err, created.ErrMessage)
-		}
-		// Wait until the topic is visible, whichever broker a client asks first.
-		for _, b := range client.SeedBrokers() {
-			for err == nil {
-				req := kmsg.NewPtrMetadataRequest()
-				req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-				var resp kmsg.Response
-				resp, err = b.Request(ctx, req)
-				if err == nil && resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode == 0 {
-					break
-				}
-				time.Sleep(time.Millisecond)
-			}
-		}
-		return err
-	})
-}
-
-// Seed implements brokertest.Cluster.Seed.
-func (f Fixtures) Seed(topic string, values ...string) {
-	f.T.Helper()
-	records := make([]*kgo.Record, len(values))
-	for i, v := range values {
-		records[i] = &kgo.Record{Topic: topic, Value: []byte(v)}
-	}
-	f.SeedRecords(records...)
-}
-
-// SeedRecords implements brokertest.Cluster.SeedRecords.
-func (f Fixtures) SeedRecords(records ...*kgo.Record) {
-	f.T.Helper()
-	f.WithClient("seeding records", func(ctx context.Context, client *kgo.Client) error {
-		for _, result := range client.ProduceSync(ctx, records...) {
-			if result.Err != nil {
-				return fmt.Errorf("topic %q: %w", result.Record.Topic, result.Err)
-			}
-		}
-		return nil
-	}, kgo.AllowAutoTopicCreation())
 }
 
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.

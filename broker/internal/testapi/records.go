@@ -1,0 +1,307 @@
+package testapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/server/metadata"
+	"minikafka/replication"
+)
+
+const (
+	// maxRecords and maxRecordsBytes limit a response. The JSON of the decoded keys and values may take
+	// another maxRecordsBytes.
+	maxRecords      = 200_000
+	maxRecordsBytes = 64 << 20
+	// readBytes is the size of one read from a log.
+	readBytes = 64 << 10
+)
+
+// Record is a record in a log.
+type Record struct {
+	Topic       string   `json:"topic"`
+	Partition   int32    `json:"partition"`
+	Offset      int64    `json:"offset"`
+	TimestampMs int64    `json:"timestampMs"`
+	Key         *Data    `json:"key"`
+	Value       *Data    `json:"value"`
+	Headers     []Header `json:"headers"`
+}
+
+// Header is a record header.
+type Header struct {
+	Key   string `json:"key"`
+	Value *Data  `json:"value"`
+}
+
+// size returns an upper bound of the bytes that r needs in a batch.
+func (r *Record) size() int {
+	size := recordOverheadBytes + len(r.Key.bytes()) + len(r.Value.bytes())
+	for _, h := range r.Headers {
+		size += recordOverheadBytes + len(h.Key) + len(h.Value.bytes())
+	}
+	return size
+}
+
+// RecordList is the result of the operations that return records.
+type RecordList struct {
+	Records []Record `json:"records"`
+}
+
+// TopicRequest names a topic.
+type TopicRequest struct {
+	Topic string `json:"topic"`
+}
+
+// AwaitRecordsRequest names a topic and the minimum number of its records.
+type AwaitRecordsRequest struct {
+	Topic string `json:"topic"`
+	Count *int   `json:"count"`
+}
+
+// Records returns what a read_committed consumer can read from a topic now, by partition and then by offset.
+// It fails if the topic does not exist, or exceeds maxRecords or maxRecordsBytes.
+func (k *Kit) Records(ctx context.Context, req TopicRequest) (RecordList, error) {
+	return k.readTopic(ctx, req.Topic, 0, "the records of "+req.Topic, func(err error) error { return err })
+}
+
+// AwaitRecords is like Records, but waits until the topic exists and has at least req.Count records.
+func (k *Kit) AwaitRecords(ctx context.Context, req AwaitRecordsRequest) (RecordList, error) {
+	if req.Count == nil || *req.Count < 0 || *req.Count > maxRecords {
+		return RecordList{}, invalidError(fmt.Sprintf("count must be an integer from 0 to %d", maxRecords))
+	}
+	goal := humanize.Count(*req.Count, "record") + " in " + req.Topic
+	return k.readTopic(ctx, req.Topic, *req.Count, goal, awaitMissingTopic)
+}
+
+// readTopic returns the decoded records of a topic once there are at least count. mapLookupError decides
+// whether a missing topic ends the wait.
+func (k *Kit) readTopic(
+	ctx context.Context, name string, count int, goal string, mapLookupError func(error) error,
+) (RecordList, error) {
+	if name == "" {
+		return RecordList{}, errNoTopic
+	}
+	records := []Record{}
+	var read []committedRange // The ranges that records holds.
+	err := await(ctx, goal, func() error {
+		topic, err := k.latestTopic(name)
+		if err != nil {
+			return mapLookupError(err)
+		}
+		ranges, err := k.committedRanges(ctx, topic)
+		if err != nil {
+			return err
+		}
+		if !slices.EqualFunc(ranges, read, committedRange.hasSameRecords) {
+			all, err := collectRecords(ctx, ranges)
+			if err != nil {
+				return err
+			}
+			records, read = all, ranges
+		}
+		if len(records) < count {
+			return unavailableError("it has " + humanize.Count(len(records), "record") + describeRanges(ranges))
+		}
+		return nil
+	})
+	if err != nil {
+		return RecordList{}, err
+	}
+	return RecordList{records}, k.newSchemaCodec().decode(ctx, records)
+}
+
+func collectRecords(ctx context.Context, ranges []committedRange) ([]Record, error) {
+	records, size := []Record{}, 0
+	for _, r := range ranges {
+		err := r.scan(ctx, r.start, func(read *kgo.Record) bool {
+			record := Record{
+				Topic: read.Topic, Partition: read.Partition, Offset: read.Offset,
+				TimestampMs: read.Timestamp.UnixMilli(),
+				Key:         newData(slices.Clone(read.Key)), Value: newData(slices.Clone(read.Value)), Headers: []Header{},
+			}
+			for _, h := range read.Headers {
+				record.Headers = append(record.Headers, Header{Key: h.Key, Value: newData(slices.Clone(h.Value))})
+			}
+			records = append(records, record)
+			size += record.size()
+			return len(records) <= maxRecords && size <= maxRecordsBytes
+		})
+		if err != nil {
+			return nil, err
+		}
+		if len(records) > maxRecords || size > maxRecordsBytes {
+			return nil, tooManyRecordsError(r.leader.TopicPartition().Topic)
+		}
+	}
+	return records, nil
+}
+
+func tooManyRecordsError(topic string) error {
+	return conflictError(fmt.Sprintf("topic %q has more than %d records or %s; read it with a consumer",
+		topic, maxRecords, humanize.Bytes(maxRecordsBytes)))
+}
+
+// committedRange holds the offsets of a partition that a read_committed consumer can read.
+type committedRange struct {
+	leader        replica
+	start, end    int64 // The log start offset and the last stable offset.
+	highWatermark int64 // It exceeds end while a transaction is open.
+}
+
+func (r committedRange) hasSameRecords(other committedRange) bool {
+	return r.leader.Partition == other.leader.Partition && r.start == other.start && r.end == other.end
+}
+
+// maxDescribedPartitions limits the lines of a timeout's message.
+const maxDescribedPartitions = 20
+
+// indentLines returns the first lines, each after a line break and an indentation.
+func indentLines(lines []string) string {
+	if omitted := len(lines) - maxDescribedPartitions; omitted > 0 {
+		lines = append(slices.Clip(lines[:maxDescribedPartitions]), fmt.Sprintf("and %d more", omitted))
+	}
+	return strings.Join(append([]string{""}, lines...), "\n  ")
+}
+
+func describeRanges(ranges []committedRange) string {
+	var lines []string
+	for _, r := range ranges {
+		line := fmt.Sprintf("%s: log start offset %d, high watermark %d", r.leader.TopicPartition(), r.start, r.highWatermark)
+		if r.end < r.highWatermark {
+			line += fmt.Sprintf(", open transaction at offset %d", r.end)
+		}
+		lines = append(lines, line)
+	}
+	return indentLines(lines)
+}
+
+// committedRanges returns the range of each partition of topic. The ranges include every write and every
+// transaction that a client has seen succeed before the call.
+func (k *Kit) committedRanges(ctx context.Context, topic *metadata.Topic) ([]committedRange, error) {
+	ranges := make([]committedRange, len(topic.Partitions))
+	for i := range ranges {
+		leader, err := k.leaderReplica(topic, int32(i))
+		if err != nil {
+			return nil, err
+		}
+		if err := k.checkMarkersWritten(ctx, leader.openTransactions()); err != nil {
+			return nil, err
+		}
+		// This fails until a new leader has reached the previous leader's high watermark (KIP-207).
+		stable, err := leader.ListOffset(replication.ListOffsetsRequest{
+			Timestamp: replication.TimestampLatest, Isolation: replication.ReadCommitted, CurrentLeaderEpoch: -1,
+		})
+		if err != nil {
+			return nil, leader.readError(err)
+		}
+		start, highWatermark, _, _ := leader.Offsets()
+		ranges[i] = committedRange{leader: leader, start: start, end: stable.Offset, highWatermark: highWatermark}
+	}
+	return ranges, nil
+}
+
+// openTransactions returns the IDs of the producers whose transaction has no marker in r yet.
+func (r replica) openTransactions() (producerIDs []int64) {
+	if !r.Log().HasOpenTxn() {
+		return nil
+	}
+	for _, p := range r.Log().ActiveProducers() {
+		if p.CurrentTxnStartOffset >= 0 {
+			producerIDs = append(producerIDs, p.ProducerID)
+		}
+	}
+	return producerIDs
+}
+
+// checkMarkersWritten returns an unavailableError if one of the producers has ended a transaction whose
+// markers are not all written. A coordinator responds to EndTxn before it writes them.
+func (k *Kit) checkMarkersWritten(ctx context.Context, producerIDs []int64) error {
+	if len(producerIDs) == 0 {
+		return nil
+	}
+	for _, n := range k.runningNodes() {
+		if !n.isBroker() {
+			continue
+		}
+		req := kmsg.NewPtrListTransactionsRequest()
+		req.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
+		req.ProducerIDFilters = producerIDs
+		resp, err := req.RequestWith(ctx, n.client())
+		if err != nil {
+			return err
+		}
+		if err := responseError("failed to list the transactions", resp.ErrorCode, nil); err != nil {
+			return err
+		}
+		if pending := resp.TransactionStates; len(pending) > 0 {
+			return unavailableError(fmt.Sprintf("the markers of transaction %q are not written yet",
+				pending[0].TransactionalID))
+		}
+	}
+	return nil
+}
+
+func (r replica) readError(err error) error {
+	return unavailableError(fmt.Sprintf("failed to read %s on broker %d: %v", r.TopicPartition(), r.broker.ID, err))
+}
+
+// scan calls visit for each committed record of r from an offset on, until visit returns false. It skips
+// transaction markers and aborted records.
+func (r committedRange) scan(ctx context.Context, offset int64, visit func(*kgo.Record) bool) error {
+	for offset < r.end {
+		if err := ctx.Err(); err != nil {
+			return r.leader.readError(err)
+		}
+		records, next, err := r.leader.readCommitted(offset)
+		if err != nil {
+			return r.leader.readError(err)
+		}
+		for _, record := range records {
+			if record.Offset >= r.end || !visit(record) {
+				return nil
+			}
+		}
+		if next <= offset { // Compaction has left no batch in the rest of the range.
+			return nil
+		}
+		offset = next
+	}
+	return nil
+}
+
+// readCommitted returns the committed records of some batches from an offset on, and the offset after them.
+func (r replica) readCommitted(offset int64) (records []*kgo.Record, next int64, err error) {
+	result, err := r.Read(replication.ReadRequest{
+		Offset: offset, MaxBytes: readBytes, MinOneBatch: true, Isolation: replication.ReadCommitted,
+		CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
+	})
+	if err != nil || result.Records == nil {
+		return nil, offset, err
+	}
+	defer result.Records.Release()
+
+	fetched := kmsg.NewFetchResponseTopicPartition()
+	fetched.RecordBatches, err = result.Records.AppendTo(nil)
+	if err != nil {
+		return nil, offset, err
+	}
+	for _, aborted := range result.Aborted {
+		fetched.AbortedTransactions = append(fetched.AbortedTransactions,
+			kmsg.FetchResponseTopicPartitionAbortedTransaction{
+				ProducerID: aborted.ProducerID, FirstOffset: aborted.FirstOffset,
+			})
+	}
+	tp := r.TopicPartition()
+	fetched.Partition = tp.Partition
+	parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
+		Topic: tp.Topic, Partition: tp.Partition, Offset: offset, IsolationLevel: kgo.ReadCommitted(),
+	}, &fetched, kgo.DefaultDecompressor(), nil)
+	return parsed.Records, next, parsed.Err
+}

@@ -1,0 +1,399 @@
+package testapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/activity"
+	"minikafka/internal/spec/topics"
+	"minikafka/protocol"
+)
+
+// SeedRequest holds the records to produce to a topic.
+type SeedRequest struct {
+	Topic   string       `json:"topic"`
+	Records []SeedRecord `json:"records"`
+	// Transaction is "commit", "abort", or empty for no transaction.
+	Transaction string `json:"transaction"`
+}
+
+// SeedRecord is a record to produce. All fields are optional.
+type SeedRecord struct {
+	Key     *Data    `json:"key"`
+	Value   *Data    `json:"value"`
+	Headers []Header `json:"headers"`
+	// Partition defaults to the Java client's partition for the key, and without a key to 0.
+	Partition *int32 `json:"partition"`
+	// TimestampMs defaults to the host's time, which a real producer would use too.
+	TimestampMs *int64 `json:"timestampMs"`
+}
+
+const (
+	commitTransaction = "commit"
+	abortTransaction  = "abort"
+
+	// maxSeedBatchBytes limits a batch of several records, if max.message.bytes is not lower.
+	maxSeedBatchBytes = 512 << 10
+	// recordOverheadBytes exceeds what a batch needs for a record or header besides its key and value.
+	recordOverheadBytes = 32
+	// produceTimeout is the time after which a batch is sent again, possibly to a new leader.
+	produceTimeout = time.Second
+	// abortTimeout limits the cleanup after a failed transaction.
+	abortTimeout = time.Second
+)
+
+// Seed produces records with acks=all, and returns them in the same order with their partitions and
+// offsets. It creates a missing topic with num.partitions, or with as many as the records need. After an
+// error, some of the records may have been written, unless they are part of a transaction.
+func (k *Kit) Seed(ctx context.Context, req SeedRequest) (RecordList, error) {
+	if err := req.validate(); err != nil {
+		return RecordList{}, err
+	}
+	records, err := k.encodeRecords(ctx, req)
+	if err != nil {
+		return RecordList{}, err
+	}
+	topic, err := k.ensureSeededTopic(ctx, req)
+	if err != nil {
+		return RecordList{}, err
+	}
+	byPartition, err := assignPartitions(topic, req.Records, records)
+	if err != nil {
+		return RecordList{}, err
+	}
+
+	// A new producer for each call has no state that a reset or restore could invalidate.
+	p := &seedProducer{kit: k, topic: req.Topic}
+	if req.Transaction == "" {
+		err = p.produceAll(ctx, byPartition)
+	} else {
+		err = p.produceInTransaction(ctx, byPartition, req.Transaction == commitTransaction)
+	}
+	return RecordList{records}, err
+}
+
+func (r *SeedRequest) validate() error {
+	switch {
+	case r.Topic == "":
+		return errNoTopic
+	case topics.Lookup(r.Topic).KafkaInternal:
+		return invalidError(fmt.Sprintf("cannot seed the internal topic %s", r.Topic))
+	case !slices.Contains([]string{"", commitTransaction, abortTransaction}, r.Transaction):
+		return invalidError(fmt.Sprintf("invalid transaction %q: must be commit or abort", r.Transaction))
+	case len(r.Records) == 0 && r.Transaction != "":
+		return invalidError("a transaction needs at least one record")
+	}
+	for i, record := range r.Records {
+		if p := record.Partition; p != nil && (*p < 0 || *p == math.MaxInt32) {
+			return invalidError(fmt.Sprintf("record %d: invalid partition %d", i, *p))
+		}
+		if t := record.TimestampMs; t != nil && *t < 0 {
+			return invalidError(fmt.Sprintf("record %d: timestampMs must not be negative", i))
+		}
+	}
+	return nil
+}
+
+// encodeRecords returns the records of req without partitions and offsets.
+func (k *Kit) encodeRecords(ctx context.Context, req SeedRequest) ([]Record, error) {
+	codec := k.newSchemaCodec()
+	now := time.Now().UnixMilli()
+	records := make([]Record, len(req.Records))
+	for i, requested := range req.Records {
+		r := &records[i]
+		*r = Record{
+			Topic: req.Topic, TimestampMs: *cmp.Or(requested.TimestampMs, &now),
+			Key: requested.Key, Value: requested.Value, Headers: append([]Header{}, requested.Headers...),
+		}
+		fields := []**Data{&r.Key, &r.Value}
+		for j := range r.Headers {
+			fields = append(fields, &r.Headers[j].Value)
+		}
+		for _, field := range fields {
+			encoded, err := codec.encode(ctx, *field)
+			if err != nil {
+				return nil, fmt.Errorf("record %d: %w", i, err)
+			}
+			*field = encoded
+		}
+	}
+	return records, nil
+}
+
+func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata.Topic, error) {
+	partitions := int32(brokerDefault)
+	if n, err := k.anyBroker(); err == nil {
+		defaultCount := config.Get(n.Handlers.Config(), config.NumPartitions)
+		for _, r := range req.Records {
+			if r.Partition != nil && *r.Partition >= max(partitions, defaultCount) {
+				partitions = *r.Partition + 1
+			}
+		}
+	}
+	image, err := k.ensureTopic(ctx, req.Topic, partitions, nil)
+	if err != nil {
+		return nil, err
+	}
+	return image.TopicByName(req.Topic), nil
+}
+
+// assignPartitions sets the partition of each record as the requested record at the same index says, and
+// returns the records of each partition in order.
+func assignPartitions(topic *metadata.Topic, requested []SeedRecord, records []Record) (map[int32][]*Record, error) {
+	count := len(topic.Partitions)
+	javaPartitioner := kgo.StickyKeyPartitioner(nil).ForTopic(topic.Name)
+	byPartition := map[int32][]*Record{}
+	for i := range records {
+		r := &records[i]
+		switch {
+		case requested[i].Partition != nil:
+			r.Partition = *requested[i].Partition
+		case r.Key != nil:
+			r.Partition = int32(javaPartitioner.Partition(&kgo.Record{Key: r.Key.Bytes}, count))
+		}
+		if int(r.Partition) >= count {
+			return nil, conflictError(fmt.Sprintf("record %d: partition %d does not exist; topic %q has %s",
+				i, r.Partition, topic.Name, humanize.Count(count, "partition")))
+		}
+		byPartition[r.Partition] = append(byPartition[r.Partition], r)
+	}
+	return byPartition, nil
+}
+
+// seedProducer is an idempotent producer for one call of Seed, so that a retry after a leader change
+// writes no duplicate. It uses the request versions from before KIP-890, which every
+// transaction.version accepts.
+type seedProducer struct {
+	kit             *Kit
+	topic           string
+	transactionalID *string // Nil without a transaction.
+	id              int64
+	epoch           int16
+}
+
+// produceAll writes the records outside a transaction, and sets their offsets.
+func (p *seedProducer) produceAll(ctx context.Context, byPartition map[int32][]*Record) error {
+	if err := await(ctx, "a producer ID", func() error { return p.initProducerID(ctx) }); err != nil {
+		return err
+	}
+	return p.producePartitions(ctx, byPartition)
+}
+
+// produceInTransaction is like produceAll for one transaction. It returns once the markers are written.
+func (p *seedProducer) produceInTransaction(ctx context.Context, byPartition map[int32][]*Record, commit bool) error {
+	p.transactionalID = new(activity.SetupClientID + "-" + rand.Text()[:8])
+	if err := await(ctx, "a producer ID", func() error { return p.initProducerID(ctx) }); err != nil {
+		return err
+	}
+	partitions := slices.Sorted(maps.Keys(byPartition))
+	err := await(ctx, "the start of the transaction", func() error { return p.addPartitions(ctx, partitions) })
+	if err == nil {
+		err = p.producePartitions(ctx, byPartition)
+	}
+	if err != nil {
+		// An open transaction would block read_committed consumers until it expires.
+		abortCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		_ = p.endTransaction(abortCtx, false /* commit */) // The first error says more.
+		return err
+	}
+	return p.endTransaction(ctx, commit)
+}
+
+// coordinator returns the transaction coordinator, or any broker for a producer without a transaction.
+func (p *seedProducer) coordinator(ctx context.Context) (node, error) {
+	n, err := p.kit.latestBroker()
+	if err != nil || p.transactionalID == nil {
+		return n, err
+	}
+	if n.Cluster.Image().TopicByName(topics.TransactionState) == nil {
+		req := kmsg.NewPtrFindCoordinatorRequest() // It creates the topic.
+		req.Version = 3
+		req.CoordinatorType = 1 // A transaction.
+		req.CoordinatorKey = *p.transactionalID
+		if _, err := req.RequestWith(ctx, n.client()); err != nil {
+			return node{}, err
+		}
+	}
+	n, err = p.kit.coordinatorOf(topics.TransactionState, func(n node) int32 {
+		return n.Handlers.Transactions.PartitionFor(*p.transactionalID)
+	})
+	return n, awaitMissingTopic(err)
+}
+
+func (p *seedProducer) initProducerID(ctx context.Context) error {
+	n, err := p.coordinator(ctx)
+	if err != nil {
+		return err
+	}
+	timeout := min(time.Minute, config.Get(n.Handlers.Config(), config.TransactionMaxTimeoutMs))
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.Version = 4
+	req.TransactionalID = p.transactionalID
+	req.TransactionTimeoutMillis = int32(timeout.Milliseconds())
+	resp, err := req.RequestWith(ctx, n.client())
+	if err != nil {
+		return err
+	}
+	p.id = resp.ProducerID
+	p.epoch = resp.ProducerEpoch
+	return responseError("failed to get a producer ID", resp.ErrorCode, nil, kerr.ConcurrentTransactions)
+}
+
+func (p *seedProducer) addPartitions(ctx context.Context, partitions []int32) error {
+	n, err := p.coordinator(ctx)
+	if err != nil {
+		return err
+	}
+	req := &kmsg.AddPartitionsToTxnRequest{
+		Version: 3, TransactionalID: *p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: p.topic, Partitions: partitions}},
+	}
+	resp, err := req.RequestWith(ctx, n.client())
+	if err != nil {
+		return err
+	}
+	for _, result := range resp.Topics[0].Partitions {
+		err = cmp.Or(err, responseError("failed to start the transaction", result.ErrorCode, nil,
+			kerr.ConcurrentTransactions, kerr.OperationNotAttempted))
+	}
+	return err
+}
+
+// endTransaction commits or aborts, and waits for the markers.
+func (p *seedProducer) endTransaction(ctx context.Context, commit bool) error {
+	err := await(ctx, "the end of the transaction", func() error {
+		n, err := p.coordinator(ctx)
+		if err != nil {
+			return err
+		}
+		req := &kmsg.EndTxnRequest{
+			Version: 3, TransactionalID: *p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit,
+		}
+		resp, err := req.RequestWith(ctx, n.client())
+		if err != nil {
+			return err
+		}
+		return responseError("failed to end the transaction", resp.ErrorCode, nil, kerr.ConcurrentTransactions)
+	})
+	if err != nil {
+		return err
+	}
+	return await(ctx, "the transaction markers", func() error { return p.kit.checkMarkersWritten(ctx, []int64{p.id}) })
+}
+
+func (p *seedProducer) producePartitions(ctx context.Context, byPartition map[int32][]*Record) error {
+	for _, partition := range slices.Sorted(maps.Keys(byPartition)) {
+		records := byPartition[partition]
+		goal := fmt.Sprintf("the write to %s-%d", p.topic, partition)
+		for written := 0; written < len(records); {
+			count := 0
+			err := await(ctx, goal, func() error {
+				leader, err := p.findLeader(partition)
+				if err != nil {
+					return err
+				}
+				if count == 0 { // A retry must repeat the same batch.
+					count = countBatchRecords(records[written:], int(leader.MaxMessageBytes()))
+				}
+				return p.produceBatch(ctx, leader, records[written:][:count], int32(written))
+			})
+			if err != nil {
+				return err
+			}
+			written += count
+		}
+	}
+	return nil
+}
+
+func (p *seedProducer) findLeader(partition int32) (replica, error) {
+	topic, err := p.kit.latestTopic(p.topic)
+	if err != nil {
+		return replica{}, err
+	}
+	if int(partition) >= len(topic.Partitions) {
+		return replica{}, conflictError(fmt.Sprintf("topic %q was replaced while it was being seeded", p.topic))
+	}
+	return p.kit.leaderReplica(topic, partition)
+}
+
+// countBatchRecords returns how many of the first records fit in a batch. The result is at least 1.
+func countBatchRecords(records []*Record, maxMessageBytes int) int {
+	size := protocol.BatchHeaderSize
+	for i, r := range records {
+		size += r.size()
+		if i > 0 && size > min(maxMessageBytes, maxSeedBatchBytes) {
+			return i
+		}
+	}
+	return len(records)
+}
+
+// produceBatch sends one batch, and sets the offsets of its records.
+func (p *seedProducer) produceBatch(ctx context.Context, leader replica, records []*Record, sequence int32) error {
+	batch, err := p.buildBatch(records, sequence)
+	if err != nil {
+		return err
+	}
+	req := &kmsg.ProduceRequest{
+		Version: 11, TransactionID: p.transactionalID, Acks: -1, TimeoutMillis: int32(produceTimeout.Milliseconds()),
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      p.topic,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: records[0].Partition, Records: batch}},
+		}},
+	}
+	resp, err := req.RequestWith(ctx, leader.broker.client())
+	if err != nil {
+		return err
+	}
+
+	result := resp.Topics[0].Partitions[0]
+	message := result.ErrorMessage
+	if len(result.ErrorRecords) > 0 {
+		message = cmp.Or(result.ErrorRecords[0].ErrorMessage, message)
+	}
+	err = responseError(fmt.Sprintf("failed to write to %s", leader.TopicPartition()), result.ErrorCode, message)
+	if errors.Is(kerr.ErrorForCode(result.ErrorCode), kerr.CorruptMessage) { // The same batch would fail again.
+		return conflictError(err.Error())
+	}
+	if err != nil {
+		return err
+	}
+	for i, r := range records {
+		r.Offset = result.BaseOffset + int64(i)
+		if result.LogAppendTime > 0 {
+			r.TimestampMs = result.LogAppendTime
+		}
+	}
+	return nil
+}
+
+func (p *seedProducer) buildBatch(records []*Record, sequence int32) ([]byte, error) {
+	var builder protocol.Builder
+	builder.Reset(protocol.BuilderOptions{
+		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: sequence, Transactional: p.transactionalID != nil,
+	})
+	for _, r := range records {
+		var headers []protocol.RecordHeader
+		for _, h := range r.Headers {
+			headers = append(headers, protocol.RecordHeader{Key: h.Key, Value: h.Value.bytes()})
+		}
+		builder.Append(r.TimestampMs, r.Key.bytes(), r.Value.bytes(), headers)
+	}
+	return builder.AppendTo(nil)
+}

@@ -1,0 +1,61 @@
+package brokertest_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/broker/brokerregistry"
+	"minikafka/brokertest"
+)
+
+func TestSeedEncodesAndRecordsDecodeWithSchemas(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
+	for _, c := range []struct{ subject, registration, payload string }{
+		{
+			"avro",
+			`{"schema": "{\"type\":\"record\",\"name\":\"O\",\"fields\":[{\"name\":\"item\",\"type\":\"string\"}]}"}`,
+			"\x00\x00\x00\x00\x01\x06tea",
+		},
+		{
+			"protobuf",
+			`{"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message O { string item = 1; }"}`,
+			"\x00\x00\x00\x00\x02\x00\x0a\x03tea",
+		},
+		{
+			"json",
+			`{"schemaType": "JSON", "schema": "{\"type\":\"object\",\"required\":[\"item\"]}"}`,
+			"\x00\x00\x00\x00\x03" + `{"item":"tea"}`,
+		},
+	} {
+		resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/"+c.subject+"/versions", "application/json",
+			strings.NewReader(c.registration))
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+
+		b.Reset() // It soft-deletes the subject.
+		const unknownID = "\x00\x00\x00\x00\x63"
+		b.SeedEncoded("", c.subject, keyed("orders", unknownID, `{"item": "tea"}`))
+		record := b.DecodedRecords("orders")[0]
+		require.Equal(t, c.payload, string(record.Value))
+		require.JSONEq(t, `{"item": "tea"}`, string(record.ValueJSON))
+		require.Nil(t, record.KeyJSON)
+	}
+
+	b.SeedRecords(&kgo.Record{
+		Topic: "headers", Value: []byte("\x06tea"),
+		Headers: []kgo.RecordHeader{{Key: "__value_schema_id", Value: []byte{0, 0, 0, 0, 1}}},
+	})
+	require.JSONEq(t, `{"item": "tea"}`, string(b.DecodedRecords("headers")[0].ValueJSON))
+
+	seed := func(subject string) string {
+		return fatalMessageOf(t, func(t testing.TB) { b.For(t).SeedEncoded("", subject, keyed("orders", "", "{}")) })
+	}
+	require.Contains(t, seed("avro"), "item")
+	require.Contains(t, seed("typo"), "the registry has no such schema")
+}
