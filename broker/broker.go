@@ -498,6 +498,9 @@ func (b *Broker) reconfigure() {
 func (b *Broker) logger(name string) *slog.Logger { return b.opts.Logger.With(loggers.Key, name) }
 
 func (b *Broker) handleFatalError(err error) {
+	if b.opts.killSwitch.IsKilled() { // Kill makes the disk fail.
+		return
+	}
 	b.fatalOnce.Do(func() {
 		b.opts.Logger.Error("fatal error; stopping broker", "error", err)
 		if b.opts.Fatal != nil {
@@ -651,6 +654,27 @@ func (b *Broker) CreateTopics(ctx context.Context) error {
 func (b *Broker) Stop(ctx context.Context) error {
 	b.stopOnce.Do(func() { b.stopErr = b.stop(ctx) })
 	return b.stopErr
+}
+
+// Kill ends the node like kill -9, but leaves the process running: its sockets close at once, it performs
+// no controlled shutdown, and it writes and logs nothing more. The next start recovers the logs, and finds
+// all that was written. Kill returns when the node has released its ports and files. It is valid after Start,
+// and fails only without Options.IsKillable.
+func (b *Broker) Kill() error {
+	if b.opts.killSwitch == nil {
+		return errors.New("broker: Kill needs Options.IsKillable")
+	}
+	b.progress.SetPhase(nodehealth.PhaseStopping)
+	b.opts.killSwitch.Kill(func() {
+		b.network.Broker.Abort()
+		b.network.Controller.Abort()
+		b.registryHTTP.Abort()
+		b.http.Abort()
+	})
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = b.Stop(canceled) // It reports the disk errors that the kill causes.
+	return nil
 }
 
 // stop performs the controlled shutdown before draining connections, so that clients can still

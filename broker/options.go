@@ -13,6 +13,7 @@ import (
 
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/initialtopics"
+	"minikafka/broker/internal/killswitch"
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/testapi"
@@ -118,6 +119,8 @@ type Options struct {
 	TestKit *TestKit
 	// IsTestFixture means that the node exists only for a test, so that the test API needs no warning.
 	IsTestFixture bool
+	// IsKillable enables Broker.Kill. It adds a check to each write to a file.
+	IsKillable bool
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
 	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
 	// the broker logs the error and stops.
@@ -125,6 +128,8 @@ type Options struct {
 
 	// credentials holds the SCRAM credentials parsed from Users.
 	credentials []*metadata.UserScramCredentialRecord
+	// killSwitch is nil unless IsKillable is true.
+	killSwitch *killswitch.Switch
 	// loggers holds the run-time log levels.
 	loggers *loggers.Registry
 	// nodeDialer implements the default Dial. It is nil if the caller has set Dial.
@@ -195,6 +200,10 @@ func (o Options) validate() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	if o.IsKillable {
+		o.killSwitch = new(killswitch.Switch)
+		o.Logger = o.killSwitch.WrapLogger(o.Logger)
+	}
 	o.loggers, o.Logger = loggers.New(logguard.Wrap(o.Logger), o.LogLevel)
 	if o.LogsAllRejections {
 		o.loggers.SetLevel(loggers.Rejections, slog.LevelInfo)
@@ -211,6 +220,10 @@ func (o Options) validate() (Options, error) {
 	if o.Dial == nil {
 		o.nodeDialer = network.NewNodeDialer(o.Logger)
 		o.Dial = o.nodeDialer.Dial
+	}
+	if o.IsKillable {
+		o.FS = o.killSwitch.WrapFS(o.FS)
+		o.Dial = o.killSwitch.WrapDial(o.Dial)
 	}
 	if o.Announce == nil {
 		o.Announce = io.Discard

@@ -111,7 +111,7 @@ func (b *Broker) controlledShutdown(ctx context.Context) (epoch int64, err error
 		return -1, nil
 	}
 	epoch = l.Epoch()
-	if !config.Get(b.opts.Config, config.ControlledShutdownEnable) {
+	if b.opts.killSwitch.IsKilled() || !config.Get(b.opts.Config, config.ControlledShutdownEnable) {
 		l.Stop()
 		return epoch, nil
 	}

@@ -279,6 +279,13 @@ func (s *Server) Close() error {
 	return nil
 }
 
+// Abort closes the listeners and the connections without waiting for active requests. s may be nil.
+func (s *Server) Abort() {
+	if s != nil {
+		_ = s.server.Close()
+	}
+}
+
 // Address returns the host:port of the first listener, or "" if s is nil.
 func (s *Server) Address() string {
 	if s == nil {

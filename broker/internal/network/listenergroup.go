@@ -208,6 +208,18 @@ func (g *ListenerGroup) Shutdown(ctx context.Context) {
 	g.rejections.lines.Flush()
 }
 
+// Abort closes the listeners and their connections without waiting for requests, as the exit of a process
+// does. Shutdown must still be called.
+func (g *ListenerGroup) Abort() {
+	g.lifecycleMu.Lock()
+	g.closed = true
+	g.lifecycleMu.Unlock()
+	for _, l := range g.snapshot() {
+		l.stopAccepting()
+	}
+	g.CloseConnections()
+}
+
 // CloseConnections closes the open connections without waiting for their requests, and returns
 // their number. The listeners continue to accept connections.
 func (g *ListenerGroup) CloseConnections() (n int) {
