@@ -54,7 +54,8 @@ func (h *Handlers) Rejections(r *Request, resp kmsg.Response) (rejections []Reje
 		_, ok := rejectionLevel(api, code)
 		return ok || r.dropsRecords
 	}
-	if r.origin != fromClient && r.origin != fromDryRun {
+	isFromClient := r.origin == fromClient || r.origin == fromDryRun
+	if !isFromClient || r.HasInjectedError {
 		return nil
 	}
 	// Most responses have no error to report, and need no search by reflection.

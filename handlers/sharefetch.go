@@ -277,6 +277,9 @@ func (d *delayedShareFetch) collectTargets(r *Request, partitions []*sharefetch.
 	for _, p := range partitions {
 		t := shareFetchTarget{SessionPartition: p}
 		topic, err := topics.authorizedPartition(p.TopicPartition)
+		if err == nil && r.InjectPartitionError != nil {
+			err = r.InjectPartitionError(topic.Name, p.Partition)
+		}
 		t.err = err
 		if err == nil && d.params.MaxRecords > 0 && d.maxBytes > 0 {
 			switch replica := d.h.Partitions.Partition(topic.Name, p.Partition); {

@@ -28,8 +28,10 @@ type Request struct {
 	forwarded       bool          // The request arrived in an Envelope.
 	dropsRecords    bool          // A Produce request with acks=0 has failed.
 	origin          requestOrigin // Set by Serve.
-	auth            *authContext  // Set by Serve; nil if there is no authorizer.
-	Software        *ClientSoftware
+	// HasInjectedError is true if a test has put errors into the response. They are not the client's mistakes.
+	HasInjectedError bool
+	auth             *authContext // Set by Serve; nil if there is no authorizer.
+	Software         *ClientSoftware
 	// GroupConnection is the group coordinator's state for the request's connection. It may be nil.
 	GroupConnection *groupcoord.Connection
 	// PendingRetries belongs to the request's connection. It may be nil.
@@ -40,6 +42,9 @@ type Request struct {
 	// them after responding. If nil, they complete asynchronously.
 	Actions *replication.ActionQueue
 	Size    int // Request size in bytes.
+	// InjectPartitionError, if not nil, returns the error with which a test fails a partition of a share
+	// session, or nil. It is called only while ShareFetch's handler runs.
+	InjectPartitionError func(topic string, partition int32) error
 	// NetworkTime is the time that the connection has spent encoding and sending the responses to
 	// earlier requests with Result.Metered, and that has not been charged to the request quota yet.
 	NetworkTime time.Duration

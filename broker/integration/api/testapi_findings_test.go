@@ -48,7 +48,7 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 	for _, path := range []string{"/reset", "/restore"} {
 		produceInSeconds("before-" + path[1:])
 		mustPost(t, b, path, "")
-		require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[]}`, get("?since="+since), path)
+		require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[],"warnings":[]}`, get("?since="+since), path)
 	}
 
 	for _, query := range []string{"since=yesterday", "format=xml", "snice=" + since} {

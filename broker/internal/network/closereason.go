@@ -19,6 +19,9 @@ const closedConnectionMessage = "connection closed"
 // errUnacknowledgedProduce closes the connection of a Produce request with acks=0 that has failed.
 var errUnacknowledgedProduce = errors.New("a Produce request with acks=0 failed")
 
+// ErrInjectedDisconnect closes a connection because a fault rule says so. It is not the client's mistake.
+var ErrInjectedDisconnect = errors.New("disconnect injected by the test API")
+
 // logClose logs why the connection closed:
 //   - a panic at ERROR;
 //   - a failed authentication or other client misbehavior at WARN, as a rejection;
@@ -34,6 +37,8 @@ func (c *conn) logClose(reason error) {
 		c.reportClose("authentication", reason)
 	case errors.As(reason, &panicked):
 		log.Error("connection closed: a handler panicked", "stack", string(panicked.stack))
+	case errors.Is(reason, ErrInjectedDisconnect):
+		log.Debug(closedConnectionMessage)
 	case errors.Is(reason, errUnacknowledgedProduce):
 		c.group.counts.Rejected.Add(1)
 		log.Debug(closedConnectionMessage)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"minikafka/broker/internal/httpserver"
+	"minikafka/config"
 	"minikafka/internal/lib/clock"
 )
 
@@ -15,7 +16,13 @@ const maxClockOffset = 100 * 365 * 24 * time.Hour
 // serveClock implements /clock: GET returns the broker's time and POST advances it. The nodes of
 // a kit share their clock.
 func (k *Kit) serveClock(w http.ResponseWriter, r *http.Request) {
-	offsetClock, ok := k.allNodes()[0].Clock.(*clock.OffsetClock)
+	nodeClock := k.allNodes()[0].Clock
+	if nodeClock == clock.Real() {
+		http.Error(w, "this broker uses the system clock; to advance its clock, restart it with --override "+
+			config.HTTPTestAPIEnable.Name()+"=true", http.StatusConflict)
+		return
+	}
+	offsetClock, ok := nodeClock.(*clock.OffsetClock)
 	if !ok {
 		http.Error(w, "cannot advance a custom clock supplied by the embedding program", http.StatusNotImplemented)
 		return

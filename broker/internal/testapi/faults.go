@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -19,8 +18,6 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
-	"minikafka/internal/lib/clock"
-	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 
@@ -36,21 +33,26 @@ type Fault struct {
 	Group     string `json:"group,omitempty"`
 	Node      *int32 `json:"node,omitempty"` // ID of the node that receives the request.
 
-	// DelayMs delays the request before the fault's error, disconnect or leader override applies.
-	DelayMs int    `json:"delayMs,omitempty"`
-	Error   string `json:"error,omitempty"` // Error to return instead of handling the request.
-	// Disconnect "before" or "after" handling the request.
+	// DelayMs delays the whole request. With After, it delays the response.
+	DelayMs int `json:"delayMs,omitempty"`
+	// Error is the name of the error for the selected topics, partitions and groups, which are not
+	// processed. The rest of the request is served normally.
+	Error string `json:"error,omitempty"`
+	// After processes the request first, and then sets Error on the selected entries that have
+	// succeeded. The rule fires only if there is such an entry.
+	After bool `json:"after,omitempty"`
+	// Disconnect closes the connection "before" or "after" handling the whole request.
 	Disconnect string `json:"disconnect,omitempty"`
 	Leader     *int32 `json:"leader,omitempty"` // Leader ID to report in Metadata responses.
 
-	// Maximum number of times to fire; 0 means unlimited.
-	Times       int     `json:"times,omitempty"`
+	// Times is the maximum number of requests for which the rule fires; 0 means unlimited.
+	Times int `json:"times,omitempty"`
+	// Probability is the chance that the rule fires for a matching request; 0 means always.
 	Probability float64 `json:"probability,omitempty"`
-	Seed        uint64  `json:"seed,omitempty"`
-	Fired       int     `json:"fired"`
 
-	code int16 // Numeric error code of Error.
-	rng  *rand.Rand
+	// The broker sets these fields. Warning explains why a rule without a Probability has never fired.
+	Fired   int    `json:"fired"`
+	Warning string `json:"warning,omitempty"`
 }
 
 const (
@@ -58,29 +60,84 @@ const (
 	maxFaults                         = 1000
 )
 
-func (f *Fault) validate() error {
+// The names of the events that are rules.
+const (
+	eventLoseAck = "loseAck"
+	eventReject  = "reject"
+)
+
+// faultRule is a Fault that has been added. Faults.mu guards Fired and nearMiss; the other fields
+// do not change.
+type faultRule struct {
+	Fault
+	code    int16         // The numeric value of Error.
+	event   string        // The event that has added the rule, or "".
+	removed chan struct{} // It is closed when the rule is removed, which ends its delays.
+	// nearMiss says why the rule has not fired for the latest request that it has selected.
+	nearMiss string
+}
+
+// newFaultRule validates a fault.
+func newFaultRule(f Fault, event string) (*faultRule, error) {
 	metadata := protocol.APIName(kmsg.Metadata.Int16())
 	if f.Leader != nil {
 		f.API = cmp.Or(f.API, metadata)
 	}
-	known := slices.ContainsFunc(handlers.Table, func(a handlers.API) bool { return protocol.APIName(a.Key) == f.API })
-	for f.code = -1; f.code < network.ErrorCodeSlots && protocol.ErrorName(f.code) != f.Error; f.code++ {
-	}
+	isKnownAPI := slices.ContainsFunc(handlers.Table, func(a handlers.API) bool {
+		return protocol.APIName(a.Key) == f.API
+	})
+	code := errorCodeByName(f.Error)
 	switch {
-	case f.API != "" && !known:
-		return fmt.Errorf("unknown API %q; use a name such as Produce or OffsetCommit", f.API)
-	case f.Error != "" && (f.code == 0 || f.code == network.ErrorCodeSlots):
-		return fmt.Errorf("unknown error name %q", f.Error)
+	case f.API != "" && !isKnownAPI:
+		return nil, fmt.Errorf("unknown API %q; use a name such as Produce or OffsetCommit", f.API)
+	case f.Error != "" && code == 0:
+		return nil, fmt.Errorf("unknown error name %q", f.Error)
 	case f.Disconnect != "" && f.Disconnect != disconnectBefore && f.Disconnect != disconnectAfter:
-		return fmt.Errorf("disconnect must be %q or %q", disconnectBefore, disconnectAfter)
+		return nil, fmt.Errorf("disconnect must be %q or %q", disconnectBefore, disconnectAfter)
 	case f.Leader != nil && f.API != metadata:
-		return errors.New("leader applies only to the Metadata API")
+		return nil, errors.New("leader applies only to the Metadata API")
+	case f.After && (f.Error == "" || f.Disconnect != ""):
+		return nil, errors.New(`after needs an error and no disconnect; to drop a response, set disconnect to "after"`)
 	case f.DelayMs <= 0 && f.Error == "" && f.Disconnect == "" && f.Leader == nil:
-		return errors.New("fault has no effect: set delayMs, error, disconnect or leader")
+		return nil, errors.New("fault has no effect: set delayMs, error, disconnect or leader")
+	case f.Partition != nil && *f.Partition < 0:
+		return nil, fmt.Errorf("invalid partition %d: must not be negative", *f.Partition)
 	case f.Times < 0 || f.Probability < 0 || f.Probability > 1:
-		return errors.New("times must not be negative, and probability must be between 0 and 1")
+		return nil, errors.New("times must not be negative, and probability must be between 0 and 1")
 	}
-	return nil
+	f.Fired = 0
+	f.Warning = ""
+	return &faultRule{Fault: f, code: code, event: event, removed: make(chan struct{})}, nil
+}
+
+// errorCodeByName returns the code of an error such as "INVALID_RECORD", or 0 if there is none.
+func errorCodeByName(name string) int16 {
+	for code := int16(-1); code < network.ErrorCodeSlots; code++ {
+		if protocol.ErrorName(code) == name {
+			return code
+		}
+	}
+	return 0
+}
+
+func (r *faultRule) isUsedUp() bool { return r.Times > 0 && r.Fired >= r.Times }
+
+// needsSuccess reports whether the rule fires only after a selected entry has succeeded.
+func (r *faultRule) needsSuccess() bool { return r.After || r.event == eventLoseAck }
+
+// selectsRequest reports whether the selectors that concern a whole request match.
+func (r *faultRule) selectsRequest(node int32, req *handlers.Request) bool {
+	return (r.API == "" || r.API == protocol.APIName(req.Key)) &&
+		(r.ClientID == "" || r.ClientID == req.ClientID) &&
+		(r.Node == nil || *r.Node == node)
+}
+
+// selectsEntry reports whether e lies within the group, topic and partition of the rule. A rule for
+// a partition does not select its topic as a whole.
+func (r *faultRule) selectsEntry(e entry) bool {
+	return (r.Group == "" || r.Group == e.group) &&
+		(r.Topic == "" || r.Topic == e.topic) &&
+		(r.Partition == nil || *r.Partition == e.partition)
 }
 
 // Faults holds the fault injection rules of one or more brokers in a process. The zero value has no
@@ -90,196 +147,198 @@ type Faults struct {
 	// use.
 	ExemptClientID string
 
+	canFire atomic.Bool // Some rule is not used up. Without one, a request takes no lock.
+	// delays counts the delays of requests that have not been served or dropped yet. It grows only
+	// under mu.
+	delays atomic.Int64
+
 	mu     sync.Mutex
 	lastID int // ID of the most recently added fault.
-	rules  []*Fault
-	used   atomic.Bool // Set by the first rule, or if the HTTP endpoints are enabled.
+	rules  []*faultRule
 }
 
 // Add validates and adds a rule, and returns it with its ID.
-func (f *Faults) Add(rule Fault) (Fault, error) {
-	if err := rule.validate(); err != nil {
-		return rule, err
+func (f *Faults) Add(fault Fault) (Fault, error) { return f.add(fault, "") }
+
+func (f *Faults) add(fault Fault, event string) (Fault, error) {
+	rule, err := newFaultRule(fault, event)
+	if err != nil {
+		return fault, invalidError(err.Error())
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.rules) == maxFaults {
-		return rule, fmt.Errorf("too many faults (limit %d)", maxFaults)
+		return fault, invalidError(fmt.Sprintf("too many faults (limit %d); remove some", maxFaults))
 	}
 	f.lastID++
-	//nolint:gosec // Faults must be reproducible from the seed.
-	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0))
-	f.rules = append(f.rules, new(rule))
-	f.used.Store(true)
-	return rule, nil
+	rule.ID = f.lastID
+	f.rules = append(f.rules, rule)
+	f.canFire.Store(true)
+	return rule.Fault, nil
 }
 
-// Remove removes the rule with the given ID and reports whether it existed.
+// Remove removes the rule with the given ID, ends its running delays and reports whether it existed.
 func (f *Faults) Remove(id int) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	n := len(f.rules)
-	f.rules = slices.DeleteFunc(f.rules, func(rule *Fault) bool { return rule.ID == id })
-	return len(f.rules) < n
+	return f.removeIf(func(rule *faultRule) bool { return rule.ID == id })
 }
 
-// List returns copies of the rules, oldest first.
-func (f *Faults) List() []Fault {
+func (f *Faults) removeIf(matches func(*faultRule) bool) (hasRemoved bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	list := make([]Fault, len(f.rules))
-	for i, rule := range f.rules {
-		list[i] = *rule
+	f.rules = slices.DeleteFunc(f.rules, func(rule *faultRule) bool {
+		if !matches(rule) {
+			return false
+		}
+		close(rule.removed)
+		hasRemoved = true
+		return true
+	})
+	f.updateCanFire()
+	return hasRemoved
+}
+
+// updateCanFire must be called with mu held.
+func (f *Faults) updateCanFire() {
+	f.canFire.Store(slices.ContainsFunc(f.rules, func(rule *faultRule) bool { return !rule.isUsedUp() }))
+}
+
+// delayedRequestTimeout limits the wait of clear for a request that is blocked for another reason,
+// such as a missing quorum.
+const delayedRequestTimeout = 10 * time.Second
+
+// clear removes all rules. It returns once the requests that they have delayed are served or dropped,
+// so that such a write cannot follow a reset.
+func (f *Faults) clear() {
+	f.removeIf(func(*faultRule) bool { return true })
+	deadline := time.Now().Add(delayedRequestTimeout)
+	for f.delays.Load() > 0 && time.Now().Before(deadline) {
+		time.Sleep(pollInterval)
+	}
+}
+
+// List returns copies of the rules, oldest first, without their warnings.
+func (f *Faults) List() []Fault {
+	list := []Fault{}
+	for _, rule := range f.copyRules() {
+		list = append(list, rule.Fault)
 	}
 	return list
 }
 
-// ServeFunc handles a decoded Kafka request.
-type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
-
-// Wrap returns serve with the faults of k applied, or serve itself if k is nil. It uses image to resolve
-// topic IDs. Fetches from followers are never affected.
-func Wrap(k *Kit, serve ServeFunc, node int32, image func() *metadata.Image) ServeFunc {
-	if k == nil {
-		return serve
-	}
-	f := &k.Faults
-	topicName := func(id [16]byte) string {
-		if t := image().TopicByID(id); t != nil {
-			return t.Name
-		}
-		return ""
-	}
-	return func(ctx context.Context, api handlers.API, r *handlers.Request, body kmsg.Request) handlers.Result {
-		if !f.used.Load() {
-			return serve(ctx, api, r, body)
-		}
-		if fetch, ok := body.(*kmsg.FetchRequest); ok {
-			if max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
-				return serve(ctx, api, r, body)
-			}
-			// Decline new fetch sessions and expire older ones, so that every Fetch lists its topics.
-			if fetch.SessionEpoch > 0 {
-				resp := fetch.ResponseKind().(*kmsg.FetchResponse)
-				resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
-				return handlers.Result{Response: resp}
-			}
-			fetch.SessionID = 0
-			fetch.SessionEpoch = -1
-		}
-		hit := f.matchFault(node, r, body, topicName)
-		if hit == nil {
-			return serve(ctx, api, r, body)
-		}
-		clock.Sleep(ctx, clock.Real(), time.Duration(hit.DelayMs)*time.Millisecond)
-		return hit.inject(ctx, api, body, func() handlers.Result { return serve(ctx, api, r, body) })
-	}
-}
-
-// matchFault returns the first fault that fires for the request, or nil.
-func (f *Faults) matchFault(
-	node int32, r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string,
-) *Fault {
+func (f *Faults) copyRules() []faultRule {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	isExempt := r.ClientID != "" && r.ClientID == f.ExemptClientID
-	if len(f.rules) == 0 || isExempt {
+	rules := make([]faultRule, len(f.rules))
+	for i, rule := range f.rules {
+		rules[i] = *rule
+	}
+	return rules
+}
+
+// rulesFor returns the rules that can fire for some entry of a request, oldest first.
+func (f *Faults) rulesFor(node int32, r *handlers.Request) (rules []*faultRule) {
+	if r.ClientID != "" && r.ClientID == f.ExemptClientID {
 		return nil
 	}
-	resources := extractResources(body, topicName)
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	for _, rule := range f.rules {
-		isUsedUp := rule.Times > 0 && rule.Fired == rule.Times
-		if isUsedUp || !rule.matches(node, r, resources) {
-			continue
+		if !rule.isUsedUp() && rule.selectsRequest(node, r) {
+			rules = append(rules, rule)
 		}
-		if rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
-			continue
-		}
-		rule.Fired++
-		return rule
 	}
-	return nil
+	return rules
 }
 
-func (f *Fault) matches(node int32, r *handlers.Request, resources requestResources) bool {
-	return (f.API == "" || f.API == protocol.APIName(r.Key)) && (f.ClientID == "" || f.ClientID == r.ClientID) &&
-		(f.Group == "" || slices.Contains(resources.groups, f.Group)) &&
-		resources.contains(f.Topic, f.Partition) &&
-		(f.Node == nil || *f.Node == node)
+// fire counts a firing and returns the new count, or 0 if the rule has been used up or removed. If a rule
+// with a delay fires, the caller must decrement delays once it has served or dropped the request.
+func (f *Faults) fire(rule *faultRule) (count int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if rule.isUsedUp() || !slices.Contains(f.rules, rule) {
+		return 0
+	}
+	rule.Fired++
+	if rule.DelayMs > 0 {
+		f.delays.Add(1)
+	}
+	f.updateCanFire()
+	return rule.Fired
 }
 
-// inject applies the fault's error, disconnect or leader override and returns the result.
-func (f *Fault) inject(
-	ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result,
-) handlers.Result {
-	produce, ok := body.(*kmsg.ProduceRequest)
-	acksZero := ok && produce.Acks == 0
-	switch {
-	case f.Disconnect == disconnectBefore, f.Error != "" && acksZero:
-		return handlers.Result{CloseErr: errInjectedDisconnect}
-	case f.Error != "":
-		return handlers.Result{Response: buildErrorResponse(api, body, f.code)}
-	}
-	result := serve()
-	if f.Disconnect == disconnectAfter {
-		if resp := awaitResponse(ctx, result); resp != nil {
-			// Encode the discarded response, because that releases the log segments that a Fetch
-			// references.
-			resp.AppendTo(nil)
-		}
-		return handlers.Result{CloseErr: errInjectedDisconnect}
-	}
-	if resp, ok := result.Response.(*kmsg.MetadataResponse); ok && f.Leader != nil {
-		f.overrideLeader(resp)
-	}
-	return result
+func (f *Faults) recordNearMiss(rule *faultRule, reason string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	rule.nearMiss = reason
 }
 
-var errInjectedDisconnect = errors.New("disconnect injected by the test API")
-
-// overrideLeader replaces the leader of the matching partitions in resp.
-func (f *Fault) overrideLeader(resp *kmsg.MetadataResponse) {
-	for t := range resp.Topics {
-		topic := &resp.Topics[t]
-		for p := range topic.Partitions {
-			matchesTopic := f.Topic == "" || (topic.Topic != nil && *topic.Topic == f.Topic)
-			matchesPartition := f.Partition == nil || topic.Partitions[p].Partition == *f.Partition
-			if matchesTopic && matchesPartition {
-				topic.Partitions[p].Leader = *f.Leader
-			}
-		}
-	}
+// WriteFaultRequest selects the writes for LoseAck and Reject.
+type WriteFaultRequest struct {
+	Topic     string `json:"topic"`
+	Partition *int32 `json:"partition"` // Nil selects all partitions.
+	// Times is the number of Produce requests to affect. Nil means 1, and 0 means unlimited.
+	Times *int `json:"times"`
 }
 
-// awaitResponse blocks until a handler's result is complete. It returns nil if the request has no
-// response, and may return nil if the connection has closed.
-func awaitResponse(ctx context.Context, a handlers.Result) kmsg.Response {
-	switch {
-	case a.Async != nil:
-		return a.Async(ctx)
-	case a.Delayed == nil:
-		return a.Response
+// LoseAck adds a rule that stores the next write to a topic, and then closes the connection instead
+// of responding. A write with acks=0 and a write that fails do not count. The retry of an idempotent
+// producer does, although the broker does not store it again.
+func (k *Kit) LoseAck(_ context.Context, req WriteFaultRequest) (Fault, error) {
+	return k.addWriteFault(req, eventLoseAck, Fault{Disconnect: disconnectAfter})
+}
+
+// Reject adds a rule that fails the next batch for a topic with INVALID_RECORD. Clients neither retry
+// nor split such a batch, as they would after MESSAGE_TOO_LARGE.
+func (k *Kit) Reject(_ context.Context, req WriteFaultRequest) (Fault, error) {
+	return k.addWriteFault(req, eventReject, Fault{Error: kerr.InvalidRecord.Message})
+}
+
+func (k *Kit) addWriteFault(req WriteFaultRequest, event string, fault Fault) (Fault, error) {
+	if req.Topic == "" {
+		return Fault{}, invalidError("topic is required")
 	}
-	completed := make(chan kmsg.Response, 1)
-	a.Delayed.Start(func(tryComplete func() kmsg.Response) {
-		if resp := tryComplete(); resp != nil {
-			completed <- resp
+	fault.API = protocol.APIName(kmsg.Produce.Int16())
+	fault.Topic = req.Topic
+	fault.Partition = req.Partition
+	fault.Times = 1
+	if req.Times != nil {
+		fault.Times = *req.Times
+	}
+	return k.Faults.add(fault, event)
+}
+
+// AwaitFaultRequest names a rule.
+type AwaitFaultRequest struct {
+	ID int `json:"id"`
+}
+
+// AwaitFault returns a rule once it has fired Times times, or once if it is unlimited. It fails if the
+// rule does not exist or is removed.
+func (k *Kit) AwaitFault(ctx context.Context, req AwaitFaultRequest) (Fault, error) {
+	var rule faultRule
+	err := await(ctx, fmt.Sprintf("fault rule %d to fire", req.ID), func() error {
+		rules := k.Faults.copyRules()
+		i := slices.IndexFunc(rules, func(rule faultRule) bool { return rule.ID == req.ID })
+		if i < 0 {
+			return conflictError(fmt.Sprintf("fault rule %d does not exist; a reset removes all rules", req.ID))
 		}
+		rule = rules[i]
+		if wanted := max(rule.Times, 1); rule.Fired < wanted {
+			return unavailableError(fmt.Sprintf("it has fired %d of %d times", rule.Fired, wanted))
+		}
+		return nil
 	})
-	select {
-	case resp := <-completed:
-		return resp
-	case <-ctx.Done():
-		a.Delayed.ForceComplete()
-		return <-completed
+	if errors.As(err, new(timeoutError)) && rule.Fired == 0 {
+		err = fmt.Errorf("%w: %s", err, k.explainUnfired(context.WithoutCancel(ctx), &rule))
 	}
+	return rule.Fault, err
 }
 
 // serveFaults implements /faults: GET lists the faults, POST adds one and DELETE removes all.
 func (k *Kit) serveFaults(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodGet:
-		httpserver.WriteJSON(w, http.StatusOK, k.Faults.List())
+		httpserver.WriteJSON(w, http.StatusOK, k.listFaults(r.Context()))
 	case http.MethodPost:
 		var rule Fault
 		_, err := readRequest(w, r, &rule)
@@ -306,10 +365,4 @@ func (k *Kit) serveRemoveFault(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
-}
-
-func (f *Faults) clear() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.rules = nil
 }

@@ -1,11 +1,13 @@
 package testapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"minikafka/broker/internal/httpserver"
@@ -36,13 +38,14 @@ func (k *Kit) serveFindings(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff") // The report has text from clients.
 		w.Header().Set("Cache-Control", "no-store")
-		_, _ = io.WriteString(w, analysis.Report(selector)+"\n") // The client may have disconnected.
+		_, _ = io.WriteString(w, k.report(r.Context(), analysis, selector)+"\n") // The client may have disconnected.
 		return
 	}
 	httpserver.WriteJSON(w, http.StatusOK, map[string]any{
 		"findings": analysis.Findings(selector),
 		"timeline": analysis.Timeline(selector),
 		"gaps":     append([]string{}, analysis.Gaps(selector)...),
+		"warnings": k.faultWarnings(r.Context()),
 	})
 }
 
@@ -73,7 +76,16 @@ func (k *Kit) Findings(since time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return analysis.Report(selector), nil
+	return k.report(context.Background(), analysis, selector), nil
+}
+
+// report returns the text of an analysis, followed by the warnings of the rules that never fired.
+func (k *Kit) report(ctx context.Context, analysis *explain.Analysis, selector explain.Selector) string {
+	text := analysis.Report(selector)
+	if warnings := k.faultWarnings(ctx); len(warnings) > 0 {
+		text += "\n\nUnused fault rules:\n  " + strings.Join(warnings, "\n  ")
+	}
+	return text
 }
 
 // analyze returns the analysis of the brokers of k, and the selector for the time from since.

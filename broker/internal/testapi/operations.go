@@ -35,6 +35,10 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 		// Disturb requests, partitions and the clock.
 		"/faults":             k.serveFaults,
 		"DELETE /faults/{id}": k.serveRemoveFault,
+		"/lose-ack":           serveQuery(k, k.LoseAck),
+		"/reject":             serveQuery(k, k.Reject),
+		"/await-fault":        serveQuery(k, k.AwaitFault),
+		"/move-leader":        serveQuery(k, k.MoveLeader),
 		"/clock":              k.serveClock,
 
 		// Describe the brokers and their clients.
@@ -45,9 +49,6 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 
 // Mount registers the endpoints of k on mux. If k is nil, they respond with 403 Forbidden.
 func (k *Kit) Mount(mux *http.ServeMux) {
-	if k != nil {
-		k.Faults.used.Store(true)
-	}
 	for pattern, serve := range k.operations() {
 		if k == nil {
 			serve = serveDisabled
@@ -66,8 +67,10 @@ func (k *Kit) Handler() http.Handler {
 }
 
 func serveDisabled(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it",
-		http.StatusForbidden)
+	http.Error(w, "test API is disabled on this port; restart the broker with --override "+
+		config.HTTPTestAPIEnable.Name()+"=true (in a container: -e KAFKA_MINIKAFKA_HTTP_TEST_API_ENABLE=true). "+
+		"Without that, only minikafka dev serves it: on its control port (8079 by default), "+
+		"unless it is secured or runs in a container", http.StatusForbidden)
 }
 
 const (
