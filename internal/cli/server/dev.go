@@ -55,7 +55,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
 		"port of the schema registry; implies --schema-registry; further nodes add 100")
 	own.IntVar(&s.controlPort, "control-port", defaultControlPort,
-		"port on localhost of the HTTP API that stops and starts nodes")
+		"port on localhost of the HTTP API for minikafka inject and for tests")
 	own.BoolVar(&s.expireMembers, "expire-disconnected-members", false,
 		"remove a group member one second after its connection closes, so that a restarted consumer resumes at once")
 	own.BoolVar(&s.fixture, "fixture", false,
@@ -259,7 +259,13 @@ func (s *devFlags) newCluster(
 		if config.Get(values, config.HTTPTestAPIEnable) {
 			c.kit = kit
 			o.TestKit, o.Clock, o.IsTestFixture = kit, testClock, s.fixture
+		} else if addresses.control != "" && s.servesTestAPIByDefault(values) {
+			// The node keeps the system clock, because one that can be advanced takes a lock for each read.
+			o.TestKit = kit
+			c.kit = kit
+			c.hasDefaultTestAPI = true
 		}
+		o.IsKillable = addresses.control != ""
 		if s.fixture { // The ready line needs the kit, even if the test API is disabled.
 			o.TestKit, o.Clock = kit, testClock
 		}
@@ -270,6 +276,12 @@ func (s *devFlags) newCluster(
 		c.nodes = append(c.nodes, &devNode{id: id, options: o})
 	}
 	return c, nil
+}
+
+// servesTestAPIByDefault reports whether the control port serves the test API although no config says so.
+// Any local program can already delete the topics of a node that is not secured.
+func (s *devFlags) servesTestAPIByDefault(v *config.Values) bool {
+	return !v.IsSet(config.HTTPTestAPIEnable.Name()) && !s.inContainer && !config.IsSecured(v)
 }
 
 // nodeFlags returns the flags with which `minikafka server` would run a node.

@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +29,8 @@ type devNode struct {
 	id      int
 	options broker.Options
 	state   atomic.Pointer[string] // "stopped", "starting", "running" or "stopping".
+	// latest is the broker of the latest start. Unlike the field broker, it can be read while the node stops.
+	latest atomic.Pointer[broker.Broker]
 
 	mu      sync.Mutex // Guards the fields below, and is held while the node stops.
 	broker  *broker.Broker
@@ -56,6 +60,7 @@ func (n *devNode) start(ctx context.Context) (wait func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	n.state.Store(new("starting"))
 	n.broker, n.cancel = b, cancel
+	n.latest.Store(b)
 	n.started = sync.OnceValue(func() error {
 		if err := b.Start(ctx); err != nil {
 			n.state.Store(nil)
@@ -70,6 +75,13 @@ func (n *devNode) start(ctx context.Context) (wait func() error) {
 
 // stop shuts the node down, or interrupts its start.
 func (n *devNode) stop(ctx context.Context) error {
+	return n.end(func(b *broker.Broker) error { return b.Stop(ctx) })
+}
+
+// kill ends the node like kill -9, or interrupts its start.
+func (n *devNode) kill() error { return n.end((*broker.Broker).Kill) }
+
+func (n *devNode) end(stopBroker func(*broker.Broker) error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.currentState() == "starting" {
@@ -81,7 +93,7 @@ func (n *devNode) stop(ctx context.Context) error {
 	defer n.cancel()
 	n.state.Store(new("stopping"))
 	defer n.state.Store(nil)
-	return n.broker.Stop(ctx)
+	return stopBroker(n.broker)
 }
 
 // devCluster is a set of nodes in one process. They replicate and elect leaders over TCP like
@@ -90,6 +102,8 @@ type devCluster struct {
 	nodes []*devNode
 	// kit is nil unless the control API includes the test API.
 	kit *broker.TestKit
+	// hasDefaultTestAPI is true if no config has enabled the test API, which then needs unsecured nodes.
+	hasDefaultTestAPI bool
 	// passwords maps user names to the SCRAM passwords that Start stores.
 	passwords map[string]string
 	// authority is nil without --tls.
@@ -226,8 +240,8 @@ func (c *devCluster) serveControl(ctx context.Context, ports *portReservations, 
 // nodeStartWait is how long a start request waits before it responds that the node is starting.
 const nodeStartWait = 10 * time.Second
 
-// controlHandler serves GET /nodes, POST /nodes/{id}/start and /stop, and the test API to programs on this host.
-// Nodes are not started after ctx is done.
+// controlHandler serves GET /nodes, POST /nodes/{id}/start, /stop and /kill, and the test API to programs on
+// this host. Nodes are not started after ctx is done.
 func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.Handler {
 	type status struct {
 		ID    int    `json:"id"`
@@ -239,7 +253,6 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
 	}
 	mux := http.NewServeMux()
-	c.kit.Mount(mux)
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		var all []status
 		for _, n := range c.nodes {
@@ -250,13 +263,10 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 	mux.HandleFunc("POST /nodes/{id}/{action}", func(w http.ResponseWriter, r *http.Request) {
 		id, _ := strconv.Atoi(r.PathValue("id"))
 		action := r.PathValue("action")
-		isKnownAction := action == "start" || action == "stop"
+		isKnownAction := action == "start" || action == "stop" || action == "kill"
 		if id < 1 || id > len(c.nodes) || !isKnownAction {
-			http.Error(
-				w,
-				fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c.nodes)),
-				http.StatusNotFound,
-			)
+			http.Error(w, fmt.Sprintf("path must be /nodes/ID/start, /nodes/ID/stop or /nodes/ID/kill, "+
+				"with an ID from 1 to %d", len(c.nodes)), http.StatusNotFound)
 			return
 		}
 		if code, err := c.nodes[id-1].control(ctx, action, log); err != nil {
@@ -265,24 +275,58 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 			respond(w, code, status{id, c.nodes[id-1].currentState()})
 		}
 	})
-	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	testAPI := c.testAPIHandler()
+	protection := http.NewCrossOriginProtection()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		checked := r.WithContext(r.Context()) // Make a shallow copy.
+		checked.Method = http.MethodPost      // CrossOriginProtection always allows GET.
+		if err := protection.Check(checked); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
 		if !broker.IsLocalRequest(r) {
 			http.Error(w, "nodes can be controlled only from this host, via localhost", http.StatusForbidden)
 			return
 		}
-		mux.ServeHTTP(w, r)
-	}))
+		if strings.HasPrefix(r.URL.Path, "/nodes") {
+			mux.ServeHTTP(w, r)
+			return
+		}
+		testAPI.ServeHTTP(w, r)
+	})
 }
 
-// control starts or stops the node and returns the HTTP status of the result.
+// testAPIHandler serves the test API, or the 403 that says how to enable it. A dynamic config can secure a
+// node at any time, so each request checks that.
+func (c *devCluster) testAPIHandler() http.Handler {
+	enabled, disabled := http.NewServeMux(), http.NewServeMux()
+	c.kit.Mount(enabled)
+	(*broker.TestKit)(nil).Mount(disabled)
+	isSecured := func(n *devNode) bool {
+		b := n.latest.Load()
+		return b != nil && b.IsSecured()
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c.hasDefaultTestAPI && slices.ContainsFunc(c.nodes, isSecured) {
+			disabled.ServeHTTP(w, r)
+			return
+		}
+		enabled.ServeHTTP(w, r)
+	})
+}
+
+// control starts, stops or kills the node and returns the HTTP status of the result.
 func (n *devNode) control(ctx context.Context, action string, log *slog.Logger) (int, error) {
-	log.Warn("received request to "+action+" node", "node", n.id)
+	log.Info("received request to "+action+" node", "node", n.id)
 	done := make(chan error, 1)
-	if action == "stop" {
+	switch action {
+	case "kill":
+		done <- n.kill()
+	case "stop":
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
 		done <- n.stop(stopCtx)
-	} else {
+	default:
 		wait := n.start(ctx)
 		go func() {
 			err := wait()
