@@ -132,6 +132,7 @@ const (
 	CauseReplaced       Cause = "replaced"       // Another client has the same instance or transactional ID.
 	CauseTimeout        Cause = "timeout"        // The transaction has timed out.
 	CauseAborted        Cause = "aborted"        // See Fetched.
+	CauseTest           Cause = "test"           // A test has asked for it through the test kit.
 	// CauseLoaded marks a Subscribed or Assigned event that repeats the state that the coordinator has
 	// loaded from its log.
 	CauseLoaded Cause = "loaded"

@@ -160,6 +160,7 @@ func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to
 
 // Clear restarts the history after all topics and groups were deleted at the given time. It keeps
 // only the later events of groups: a running consumer may have joined again, and does not repeat them.
+// It also keeps the later Waiting events, which a consumer repeats only when its long poll has ended.
 func (s *Store) Clear(deletedAt time.Time) {
 	if s == nil {
 		return
@@ -175,7 +176,8 @@ func (s *Store) Clear(deletedAt time.Time) {
 
 	for _, old := range previous {
 		for _, e := range old.rare.events {
-			if e.Kind.isGroupEvent() && e.Time.After(deletedAt) {
+			isKept := e.Kind.isGroupEvent() || e.Kind == Waiting
+			if isKept && e.Time.After(deletedAt) {
 				c := s.findOrAddClient(&old.client, s.since)
 				c.lastActive = old.lastActive
 				c.add(e)

@@ -226,8 +226,10 @@ func (a *Analysis) departures(g *group, cause activity.Cause) (members []*member
 }
 
 // lastTimeout returns the time of the group's latest poll or session timeout that has a finding, or zero.
+// An eviction by a test counts as a session timeout.
 func (a *Analysis) lastTimeout(g *group) (t time.Time) {
-	for _, cause := range []activity.Cause{activity.CausePollTimeout, activity.CauseSessionTimeout} {
+	causes := []activity.Cause{activity.CausePollTimeout, activity.CauseSessionTimeout, activity.CauseTest}
+	for _, cause := range causes {
 		if m := lastOf(a.departures(g, cause)); m != nil {
 			t = later(t, m.left.Time)
 		}
@@ -237,6 +239,23 @@ func (a *Analysis) lastTimeout(g *group) (t time.Time) {
 		t = later(t, f.Time)
 	}
 	return t
+}
+
+// followsTestEvent reports whether e is the rejection of a member that a test has evicted, or whose group
+// it has rebalanced. The request can arrive until the member's session would have expired.
+func (a *Analysis) followsTestEvent(e *activity.Event) bool {
+	const maxDelay = 45 * time.Second
+	memberErrors := []string{"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "FENCED_MEMBER_EPOCH"}
+	g := a.groups[e.Group]
+	if g == nil || !slices.Contains(memberErrors, e.Error) {
+		return false
+	}
+	isCause := func(event *activity.Event) bool {
+		isRecent := event != nil && !event.Time.After(e.Last) && e.Last.Sub(event.Time) <= maxDelay
+		return isRecent && event.Cause == activity.CauseTest
+	}
+	return slices.ContainsFunc(g.rebalances, isCause) ||
+		slices.ContainsFunc(g.members, func(m *member) bool { return isCause(m.left) })
 }
 
 func findPollTimeouts(a *Analysis) []Finding {
@@ -401,7 +420,10 @@ func (g *group) countRestarts(from, until time.Time) (count int) {
 			count++
 			isRepeated = isRepeated || m.joined.Time.After(firstDepartureOfReplacement)
 		}
-		if m.left == nil || m.left.Time.Before(from) || m.left.Cause == activity.CauseReplaced {
+		if m.left == nil || m.left.Time.Before(from) {
+			continue
+		}
+		if m.left.Cause == activity.CauseReplaced || m.left.Cause == activity.CauseTest {
 			continue
 		}
 		firstDeparture = earlier(firstDeparture, m.left.Time)

@@ -33,6 +33,9 @@ func findRejections(a *Analysis) (findings []Finding) {
 			continue
 		}
 		seen[k] = true
+		if a.followsTestEvent(e) {
+			continue
+		}
 		f := Finding{
 			Problem: "The broker has rejected " + humanize.Count(e.Count, "request") + " of " + clientName(e.Client),
 			Cause:   strings.TrimSuffix(describeRejection(e), ".") + ".",

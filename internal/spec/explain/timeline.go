@@ -274,6 +274,7 @@ func describeCause(e *activity.Event) string {
 		activity.CauseSubscription:   "a subscription changed",
 		activity.CauseTopics:         "the subscribed topics changed",
 		activity.CauseAdmin:          "an administrator removed a member",
+		activity.CauseTest:           "the test asked for it",
 		activity.CauseSessionTimeout: "a member's session expired",
 		activity.CausePollTimeout:    "a member did not poll in time",
 		activity.CauseDisconnect:     "a member disconnected without leaving",
@@ -293,6 +294,8 @@ func describeDeparture(e *activity.Event) string {
 		return removed + ": it had disconnected without leaving"
 	case activity.CauseReplaced:
 		return removed + ": another member has its group.instance.id"
+	case activity.CauseTest:
+		return removed + " by the test" + parenthesized(e.Reason)
 	case activity.CauseAdmin:
 		return removed + " by an administrator" + parenthesized(e.Reason)
 	}
