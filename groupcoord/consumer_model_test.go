@@ -235,6 +235,9 @@ func (m *consumerModel) randomOperation() {
 		m.changeTopics()
 	case n < 765:
 		m.interval = time.Duration(m.rand.IntN(2)) * time.Second
+	case n < 775:
+		m.token++
+		m.apply(m.m.Rebalance(m.now, m.token, c.group))
 	default:
 		m.advanceClock(time.Duration(m.rand.IntN(3000)) * time.Millisecond)
 	}

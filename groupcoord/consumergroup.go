@@ -77,6 +77,9 @@ type memberTimers struct {
 	// join and sync are the JoinGroup and SyncGroup deadlines of a classic protocol member.
 	join, sync coordinator.Deadline
 	connection memberConnection
+	// hasUnsentRevocation is true if the member may not know that it must revoke all its partitions,
+	// because that was not decided during its heartbeat; see revokeAllPartitions.
+	hasUnsentRevocation bool
 }
 
 func newConsumerMember(id string) *consumerMember {

@@ -34,5 +34,7 @@
 //     machine_recordsize.go.
 //   - A member's connection is tracked for diagnostics and for the optional disconnect timeout; see
 //     machine_disconnect.go.
+//   - The test kit can rebalance a group, evict its members and rewind its offsets; see
+//     machine_disturb.go.
 //   - Deadlines share one lazily updated heap, so extending a session needs no heap operation.
 package groupcoord

@@ -105,6 +105,7 @@ func (m *Machine) dropGroup(id string) {
 		m.appendRecord(r)
 	}
 	delete(m.groups, id)
+	delete(m.commitFences, id)
 }
 
 func (m *Machine) logEvent(g group, message string, args ...any) {

@@ -69,6 +69,8 @@ type Machine struct {
 	// connections lists the disconnect timers of the members that have used each open connection.
 	// Some of these members may have left or moved to another connection.
 	connections map[ConnectionID][]timerKey
+	// commitFences holds the fences of Redeliver by group. It is nil until the first one.
+	commitFences map[string]commitFence
 
 	nextExpiryScan time.Time // time of the next offset expiry scan
 	scan           offsetExpiryScan

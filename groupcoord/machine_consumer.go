@@ -193,11 +193,17 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	member.timers.join.Clear()
 	member.timers.sync.Clear()
 
+	mustSendRevocation := member.timers.hasUnsentRevocation && member.state == memberUnrevoked
+	member.timers.hasUnsentRevocation = false
+	if mustSendRevocation && member.timers.rebalance.At().IsZero() {
+		m.scheduleRebalanceTimeout(g, member)
+	}
+
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID = &member.id
 	resp.MemberEpoch = member.epoch
 	resp.HeartbeatIntervalMillis = int32(m.heartbeatInterval(g, &config).Milliseconds())
-	if hb.isFull() || !member.assigned.samePartitions(update.old.assigned) {
+	if hb.isFull() || mustSendRevocation || !member.assigned.samePartitions(update.old.assigned) {
 		resp.Assignment = member.assigned.toResponse()
 	}
 	return resp, nil

@@ -28,6 +28,7 @@ func (g *consumerGroup) restartTimers(m *Machine) {
 		m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
 		if c.state == memberUnrevoked && c.classic == nil {
 			m.scheduleRebalanceTimeout(g, c)
+			c.timers.hasUnsentRevocation = len(c.assigned) == 0
 		}
 	}
 }

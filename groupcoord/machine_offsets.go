@@ -88,6 +88,8 @@ func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 	switch {
 	case g != nil && c.IsRestore && g.storesOffsets():
 		return nil
+	case g != nil && m.isFencedCommit(g, c):
+		return kerr.UnknownMemberID
 	case g != nil:
 		return g.validateOffsetCommit(m, c)
 	case c.Generation < 0:

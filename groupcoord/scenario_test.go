@@ -249,6 +249,11 @@ func formatAdminResponse(a any) string {
 				g.ProtocolType, g.Protocol, strings.Join(members, "; ")))
 		}
 		return strings.Join(parts, ", ")
+	case Disturbance:
+		if r.Err != nil {
+			return r.Err.Error()
+		}
+		return fmt.Sprint("evicted ", r.Evicted)
 	case []groupmember.Disconnected:
 		return fmt.Sprintf("%+v", r)
 	case []kmsg.DeleteGroupsResponseGroup:
@@ -418,7 +423,9 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 	group := a.stringArg("group", "g")
 	switch d.Cmd {
 	case "commit":
-		return s.m.OffsetCommit(s.now, s.token, NewCommit(commitRequest(a)))
+		commit := NewCommit(commitRequest(a))
+		commit.Client = a.client()
+		return s.m.OffsetCommit(s.now, s.token, commit)
 	case "fetch":
 		f := &Fetch{
 			Group:       group,
@@ -445,6 +452,14 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 	case "delete-topic":
 		deleted := map[string]UUID{a.stringArg("topic", "t"): {byte(a.intArg("id", 9))}}
 		return s.m.TopicsDeleted(s.now, s.token, deleted)
+	case "rebalance":
+		return s.m.Rebalance(s.now, s.token, group)
+	case "evict":
+		return s.m.Evict(s.now, s.token, group, a.stringArg("member", ""))
+	case "redeliver":
+		offset := int64(a.intArg("offset", 0))
+		rewind := &Rewind{Topic: a.stringArg("topic", "t"), LogStarts: []int64{0, 0}, Offsets: []int64{offset, offset}}
+		return s.m.Redeliver(s.now, s.token, group, rewind)
 	case "list":
 		split := func(name string) []string {
 			if v := a.stringArg(name, ""); v != "" {

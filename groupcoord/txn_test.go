@@ -129,3 +129,15 @@ func TestPendingTxnOffsetsSurviveReload(t *testing.T) {
 		fx.s.Close()
 	})
 }
+
+func TestPendingTxnOffsetDoesNotUndoRedelivery(t *testing.T) {
+	fx := newTxnFixture(t)
+	require.Nil(t, fx.commit(t, fx.group, "t", 5))
+	require.Zero(t, fx.commitInTxn(7, 9, "", -1))
+	rewind := &Rewind{Topic: "t", LogStarts: []int64{0}, Offsets: []int64{8}}
+	result, e := Wait[Disturbance](t.Context(), fx.s.Redeliver(fx.group, rewind))
+	require.Nil(t, e)
+	require.NoError(t, result.Err)
+	fx.endTxn(7, true)
+	require.EqualValues(t, 5, fx.committedOffset())
+}

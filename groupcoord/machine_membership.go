@@ -1,0 +1,144 @@
+package groupcoord
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
+)
+
+// Membership describes the members and the committed offsets of a group of any type.
+type Membership struct {
+	Group       string
+	Type, State string // As in ListGroups.
+	// IsStable is true if the group has members, and each has been sent its final assignment.
+	IsStable bool
+	// IsEager is true if the members drop their positions in each rebalance.
+	IsEager bool
+	// IsOpaque is true for a classic group of other clients than consumers. It has no Topics and no
+	// assigned partitions.
+	IsOpaque  bool
+	Topics    []string // The sorted names of the subscribed topics.
+	Members   []Member // Sorted by ID, without pending members.
+	Committed map[Partition]int64
+}
+
+// IsShare reports whether the group is a share group.
+func (g *Membership) IsShare() bool { return g.Type == shareGroupType }
+
+// Partition identifies a partition by the name of its topic.
+type Partition struct {
+	Topic string
+	Index int32
+}
+
+// Member is a member of a group of any type.
+type Member struct {
+	ID, ClientID, Host string
+	InstanceID         string // Empty for a dynamic member.
+	IsDisconnected     bool   // The client has closed the member's connection.
+	Assigned           []Partition
+}
+
+// cooperativeProtocol is the name of the incremental assignor in all clients that have one (KIP-429).
+const cooperativeProtocol = "cooperative-sticky"
+
+// DescribeMembership replies with a *Membership, which is nil if the group does not exist.
+func (m *Machine) DescribeMembership(now time.Time, from coordinator.Token, groupID string) coordinator.Result {
+	return m.runEvent(now, func() { m.reply(from, m.describeMembership(groupID)) })
+}
+
+func (m *Machine) describeMembership(groupID string) *Membership {
+	g := m.groups[groupID]
+	if g == nil {
+		return nil
+	}
+	result := &Membership{
+		Group:     groupID,
+		Type:      g.typeName(),
+		State:     g.stateName(),
+		IsStable:  g.stateName() == Stable.String(),
+		Members:   m.listMembers(g),
+		Committed: map[Partition]int64{},
+	}
+	for _, t := range m.fetchOffsets(&Fetch{Group: groupID, All: true}) {
+		for _, p := range t.Partitions {
+			if p.Offset >= 0 {
+				result.Committed[Partition{t.Topic, p.Partition}] = p.Offset
+			}
+		}
+	}
+
+	switch g := g.(type) {
+	case *classicGroup:
+		awaitsSync := slices.ContainsFunc(g.members, func(member *classicMember) bool { return member.awaitingSync })
+		result.IsStable = result.IsStable && !awaitsSync
+		result.IsEager = optionalText(g.protocol) != cooperativeProtocol
+		result.IsOpaque = g.protocolType != consumerProtocolType
+		result.Topics = slices.Sorted(maps.Keys(g.subscribed))
+	case *consumerGroup:
+		for _, member := range g.members {
+			// A classic member gets its assignment with the response to its SyncGroup.
+			result.IsStable = result.IsStable && member.timers.sync.At().IsZero()
+		}
+		result.Topics = slices.Sorted(maps.Keys(g.subscribedTopics()))
+	case *streamsGroup:
+		if g.topology != nil {
+			result.Topics = slices.Sorted(maps.Keys(g.topology.readers))
+		}
+	case *shareGroup:
+		for _, member := range g.members {
+			result.IsStable = result.IsStable && member.epoch == g.epoch
+		}
+		result.Topics = slices.Sorted(maps.Keys(g.subscribers))
+	}
+	return result
+}
+
+// listMembers returns the members of g, which may be nil, sorted by ID.
+func (m *Machine) listMembers(g group) (list []Member) {
+	add := func(identity memberIdentity, instanceID *string, assigned []namedPartitions) {
+		member := Member{
+			ID:             identity.id,
+			ClientID:       identity.clientID,
+			Host:           identity.host,
+			InstanceID:     optionalText(instanceID),
+			IsDisconnected: g.findSession(identity.id).connection.isClosed,
+		}
+		for _, t := range assigned {
+			for _, index := range t.partitions {
+				member.Assigned = append(member.Assigned, Partition{t.topic, index})
+			}
+		}
+		list = append(list, member)
+	}
+
+	switch g := g.(type) {
+	case *classicGroup:
+		for _, member := range g.members {
+			assigned, _, ok := parseAssignment(member.assignment)
+			if !ok || g.protocolType != consumerProtocolType {
+				assigned = nil
+			}
+			add(member.identity(), member.instanceID, assigned)
+		}
+	case *consumerGroup:
+		for _, member := range g.members {
+			add(member.identity(), member.instanceID, m.withTopicNames(member.assigned.toAssignment()))
+		}
+	case *streamsGroup:
+		for _, member := range g.members {
+			assigned := g.inputPartitions(m.topics, member.current.Assigned[streams.Active])
+			add(member.identity(), member.metadata.InstanceID, assigned)
+		}
+	case *shareGroup:
+		for _, member := range g.members {
+			add(member.identity(), nil /* instanceID */, m.withTopicNames(member.assigned))
+		}
+	}
+	slices.SortFunc(list, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
+	return list
+}
