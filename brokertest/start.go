@@ -57,7 +57,8 @@ type Options struct {
 
 func (o Options) starter() testcluster.Starter {
 	const freePort = "127.0.0.1:0"
-	defaults := map[string]string{config.ActivityEnable.Name(): "true"}
+	defaults := config.FixtureDefaults()
+	defaults[config.ActivityEnable.Name()] = "true"
 	if o.SchemaRegistry != nil {
 		defaults[config.SchemaRegistryListeners.Name()] = freePort
 	}
@@ -71,8 +72,8 @@ func (o Options) starter() testcluster.Starter {
 }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
-// properties, each "name=value", override the development defaults (config.DevDefaults). It fails
-// the test if the broker cannot start or a property name is unknown.
+// properties, each "name=value", override the development defaults (config.DevDefaults and
+// config.FixtureDefaults). It fails the test if the broker cannot start or a property name is unknown.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return Options{}.Start(t, properties...)

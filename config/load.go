@@ -68,6 +68,21 @@ func DevDefaults(dataDir string) map[string]string {
 	}
 }
 
+// FixtureDefaults returns the properties that the test fixtures add to DevDefaults. With them, the
+// members of a consumer or share group learn of a test's event within about 100 ms. The heartbeat
+// interval of streams groups is unchanged, because Kafka Streams waits only two intervals for its topics.
+func FixtureDefaults() map[string]string {
+	return map[string]string{
+		"group.consumer.heartbeat.interval.ms":     "100",
+		"group.consumer.min.heartbeat.interval.ms": "100",
+		"group.consumer.assignment.interval.ms":    "0",
+		"group.share.heartbeat.interval.ms":        "100",
+		"group.share.min.heartbeat.interval.ms":    "100",
+		"group.share.assignment.interval.ms":       "0",
+		"group.streams.assignment.interval.ms":     "0",
+	}
+}
+
 // DevReplication returns the properties that give all topics of a development cluster up to three
 // replicas, so that a cluster of three or more brokers survives the loss of one.
 func DevReplication(brokers int) map[string]string {

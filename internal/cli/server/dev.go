@@ -295,6 +295,9 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 		maps.Copy(node.defaults, s.defaults)
 	}
 	defaults := map[string]string{config.ActivityEnable.Name(): "true"}
+	if s.fixture {
+		maps.Copy(defaults, config.FixtureDefaults())
+	}
 	maps.Copy(defaults, node.defaults)
 	node.defaults = defaults
 	if id < s.nodes { // One node is enough to apply a state file.
