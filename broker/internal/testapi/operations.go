@@ -31,6 +31,10 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 		"/compact":       serveAction(k, k.Compact),
 
 		// Observe and disturb groups.
+		"/await-assigned": serveAction(k, k.AwaitAssigned),
+		"/rebalance":      serveAction(k, k.Rebalance),
+		"/evict":          serveQuery(k, k.Evict),
+		"/redeliver":      serveAction(k, k.Redeliver),
 
 		// Disturb requests, partitions and the clock.
 		"/faults":             k.serveFaults,
