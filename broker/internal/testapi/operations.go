@@ -24,11 +24,12 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 		"/restore":  serveAction(k, k.Restore),
 
 		// Arrange and observe records.
-		"/create-topic":  serveAction(k, k.CreateTopic),
-		"/seed":          serveQuery(k, k.Seed),
-		"/records":       serveQuery(k, k.Records),
-		"/await-records": serveQuery(k, k.AwaitRecords),
-		"/compact":       serveAction(k, k.Compact),
+		"/create-topic":    serveAction(k, k.CreateTopic),
+		"/seed":            serveQuery(k, k.Seed),
+		"/records":         serveQuery(k, k.Records),
+		"/await-records":   serveQuery(k, k.AwaitRecords),
+		"/await-caught-up": serveAction(k, k.AwaitCaughtUp),
+		"/compact":         serveAction(k, k.Compact),
 
 		// Observe and disturb groups.
 		"/await-assigned": serveAction(k, k.AwaitAssigned),

@@ -1,0 +1,179 @@
+package testapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/groupcoord"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/server/metadata"
+)
+
+// AwaitCaughtUpRequest names a group, and optionally one of its topics.
+type AwaitCaughtUpRequest struct {
+	Group string `json:"group"`
+	// Topic defaults to the topics that the group subscribes to or has offsets for.
+	Topic string `json:"topic"`
+}
+
+// AwaitCaughtUp waits until a group is not rebalancing, and a read_committed consumer that starts at its
+// committed offsets would get no record. Markers, aborted records, records below the log start offset and
+// everything from an open transaction on are therefore not lag.
+func (k *Kit) AwaitCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error {
+	if req.Group == "" {
+		return errNoGroup
+	}
+	goal := fmt.Sprintf("group %s to catch up", req.Group)
+	if req.Topic != "" {
+		goal += " with " + req.Topic
+	}
+	return await(ctx, goal, func() error { return k.checkCaughtUp(ctx, req) })
+}
+
+// checkCaughtUp reads the logs after the offsets. It therefore sees the records that the group has written
+// to its own input, such as a repartition topic, before its commit.
+func (k *Kit) checkCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error {
+	group, err := k.readProgress(ctx, req.Group)
+	if err != nil {
+		return err
+	}
+	names := []string{req.Topic}
+	if req.Topic == "" {
+		names = group.inputTopics()
+	}
+
+	var lagging []string
+	hasTopic := false
+	for _, name := range names {
+		topic, err := k.latestTopic(name)
+		if req.Topic == "" && errors.As(err, new(missingTopicError)) { // A subscription may name any topic.
+			continue
+		}
+		if err != nil {
+			return awaitMissingTopic(err)
+		}
+		hasTopic = true
+		lines, err := k.describeLag(ctx, group, topic)
+		if err != nil {
+			return err
+		}
+		lagging = append(lagging, lines...)
+	}
+
+	isRebalancing := len(group.Members) > 0 && !group.IsStable
+	switch {
+	case !hasTopic:
+		return unavailableError(group.describeState() + ", and no existing topic is known for it")
+	case isRebalancing || len(lagging) > 0:
+		return unavailableError(group.describeState() + indentLines(lagging))
+	}
+	return nil
+}
+
+// groupProgress is a group's state and positions. Its Membership is empty if the group does not exist.
+type groupProgress struct {
+	*groupcoord.Membership
+	// acknowledged holds the partitions for which a share group reports no lag.
+	acknowledged map[groupcoord.Partition]bool
+}
+
+// readProgress describes a group. A share group's start offsets take the place of committed offsets.
+func (k *Kit) readProgress(ctx context.Context, id string) (groupProgress, error) {
+	membership, err := k.describeMembership(ctx, id)
+	group := groupProgress{Membership: cmp.Or(membership, new(groupcoord.Membership))}
+	if err != nil || !group.IsShare() {
+		return group, err
+	}
+
+	n, err := k.coordinatorOf(groupcoord.Topic, func(n node) int32 { return n.Groups.PartitionFor(id) })
+	if err != nil {
+		return group, awaitMissingTopic(err)
+	}
+	req := &kmsg.DescribeShareGroupOffsetsRequest{
+		Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}},
+	}
+	resp, err := req.RequestWith(ctx, n.client())
+	if err != nil {
+		return group, err
+	}
+	const subject = "failed to read the offsets of the share group"
+	err = responseError(subject, resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+	group.acknowledged = map[groupcoord.Partition]bool{}
+	for _, t := range resp.Groups[0].Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, responseError(subject, p.ErrorCode, p.ErrorMessage))
+			if p.StartOffset >= 0 {
+				key := groupcoord.Partition{Topic: t.Topic, Index: p.Partition}
+				group.Committed[key] = p.StartOffset
+				group.acknowledged[key] = p.Lag == 0 // The stored start offset can be older.
+			}
+		}
+	}
+	return group, err
+}
+
+// inputTopics returns the sorted topics that g subscribes to or has offsets for.
+func (g groupProgress) inputTopics() []string {
+	names := slices.Clone(g.Topics)
+	for p := range g.Committed {
+		names = append(names, p.Topic)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (g groupProgress) describeState() string {
+	if g.State == "" {
+		return "the group does not exist"
+	}
+	return fmt.Sprintf("the group is %s with %s", g.State, humanize.Count(len(g.Members), "member"))
+}
+
+// describeLag returns a line for each partition of topic that has a record that the group has not committed.
+func (k *Kit) describeLag(ctx context.Context, g groupProgress, topic *metadata.Topic) (lines []string, err error) {
+	ranges, err := k.committedRanges(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	for i, r := range ranges {
+		partition := groupcoord.Partition{Topic: topic.Name, Index: int32(i)}
+		if g.acknowledged[partition] {
+			continue
+		}
+		committed, hasCommitted := g.Committed[partition]
+		var first *kgo.Record
+		err := r.scan(ctx, max(committed, r.start), func(record *kgo.Record) bool {
+			first = record
+			return false
+		})
+		if err != nil {
+			return nil, err
+		}
+		if first == nil {
+			continue
+		}
+
+		position := "no committed offset"
+		if hasCommitted {
+			position = fmt.Sprint("committed offset ", committed)
+		}
+		lines = append(lines, fmt.Sprintf("%s: %s, next record at offset %d, end offset %d, assigned to %s",
+			r.leader.TopicPartition(), position, first.Offset, r.end, g.describeOwner(partition)))
+	}
+	return lines, nil
+}
+
+func (g groupProgress) describeOwner(partition groupcoord.Partition) string {
+	for _, m := range g.Members {
+		if slices.Contains(m.Assigned, partition) {
+			return describeMember(m)
+		}
+	}
+	return "no member"
+}
