@@ -2,6 +2,8 @@ package brokertest_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +126,54 @@ func TestOperationRecords(t *testing.T) {
 	require.Contains(t, fatalMessageOf(t, func(t testing.TB) { b.For(t).Records("typo") }), "does not exist")
 }
 
+func TestRecordsRejectsTopicAboveLimit(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	producer := b.Client(kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	value := make([]byte, 900<<10)
+	for range 80 {
+		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: value}).FirstErr())
+	}
+	require.Contains(t, fatalMessageOf(t, func(t testing.TB) { b.For(t).Records("orders") }), "read it with a consumer")
+}
+
+func TestFindingsDoNotBlameSeeding(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	for range 12 {
+		b.Seed("orders", "tea")
+		b.SeedCommitted(keyed("orders", "key", "tea"))
+		b.SeedAborted(keyed("orders", "key", "tea"))
+	}
+	require.NotContains(t, b.Findings(), "Cause:")
+}
+
+func TestSeedAcceptsOnlyDocumentedJSON(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
+	seed := func(record string) (status int, body string) {
+		resp, err := http.Post("http://"+b.HTTPAddress()+"/seed", "application/json",
+			strings.NewReader(`{"topic": "orders", "records": [`+record+`]}`))
+		require.NoError(t, err)
+		defer func() { _ = resp.Body.Close() }()
+		text, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return resp.StatusCode, string(text)
+	}
+	_, body := seed(`{"key": "", "value": null, "headers": [{"key": "h", "value": "é"}], "timestampMs": 5}`)
+	require.JSONEq(t, `{"records": [{"topic": "orders", "partition": 0, "offset": 0, "timestampMs": 5,
+		"key": {"base64": ""}, "value": null, "headers": [{"key": "h", "value": {"base64": "w6k="}}]}]}`, body)
+	for _, invalid := range []string{
+		`{"value": 1}`, `{"value": {"item": "tea"}}`, `{"value": {}}`, `{"value": {"json": 1}}`,
+		`{"value": {"subject": "s"}}`, `{"partition": -1}`, `{"offset": 1}`,
+	} {
+		status, _ := seed(invalid)
+		require.Equal(t, http.StatusBadRequest, status, invalid)
+	}
+}
+
 func TestOperationAwaitRecords(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
@@ -164,6 +214,20 @@ func TestCompactWaitsForOpenTransaction(t *testing.T) {
 	time.AfterFunc(100*time.Millisecond, func() { _ = producer.EndTransaction(t.Context(), kgo.TryCommit) })
 	b.Compact("orders")
 	require.Equal(t, []string{"1:new"}, offsetsAndValues(b.Records("orders")))
+}
+
+// The coordinator responds to EndTxn before the marker is written and replicated.
+func TestRecordsIncludesTransactionThatHasJustCommitted(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, 2, "transaction.state.log.num.partitions=1")
+	c.CreateTopic("orders", 1)
+	producer := c.Client(kgo.TransactionalID("till"))
+	for i := range 20 {
+		require.NoError(t, producer.BeginTransaction())
+		require.NoError(t, producer.ProduceSync(t.Context(), keyed("orders", "key", "tea")).FirstErr())
+		require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+		require.Len(t, c.Records("orders"), i+1)
+	}
 }
 
 func TestRecordOperationsFollowLeaderChanges(t *testing.T) {

@@ -128,7 +128,8 @@ func (k *Kit) replicaOn(broker int32, topic *metadata.Topic, partition int32) (r
 	}
 	p := n.Partitions.Partition(topic.Name, partition)
 	if p == nil || p.TopicID() != topic.ID || p.NeedsLogOpen() || p.Log() == nil {
-		return replica{}, unavailableError(fmt.Sprintf("%s-%d is not online on broker %d", topic.Name, partition, broker))
+		return replica{}, unavailableError(fmt.Sprintf("%s-%d is not online on broker %d",
+			topic.Name, partition, broker))
 	}
 	return replica{p, n}, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
+	"minikafka/protocol"
 	"minikafka/replication"
 )
 
@@ -18,7 +19,7 @@ const (
 	// maxRecords and maxRecordsBytes limit a response. The JSON of the decoded keys and values may take
 	// another maxRecordsBytes.
 	maxRecords      = 200_000
-	maxRecordsBytes = 64 << 20
+	maxRecordsBytes = 64_000_000
 	// readBytes is the size of one read from a log.
 	readBytes = 64 << 10
 )
@@ -121,14 +122,7 @@ func collectRecords(ctx context.Context, ranges []committedRange) ([]Record, err
 	records, size := []Record{}, 0
 	for _, r := range ranges {
 		err := r.scan(ctx, r.start, func(read *kgo.Record) bool {
-			record := Record{
-				Topic: read.Topic, Partition: read.Partition, Offset: read.Offset,
-				TimestampMs: read.Timestamp.UnixMilli(),
-				Key:         newData(slices.Clone(read.Key)), Value: newData(slices.Clone(read.Value)), Headers: []Header{},
-			}
-			for _, h := range read.Headers {
-				record.Headers = append(record.Headers, Header{Key: h.Key, Value: newData(slices.Clone(h.Value))})
-			}
+			record := copyRecord(read)
 			records = append(records, record)
 			size += record.size()
 			return len(records) <= maxRecords && size <= maxRecordsBytes
@@ -141,6 +135,18 @@ func collectRecords(ctx context.Context, ranges []committedRange) ([]Record, err
 		}
 	}
 	return records, nil
+}
+
+// copyRecord returns a record that does not retain the batches around r.
+func copyRecord(r *kgo.Record) Record {
+	record := Record{
+		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TimestampMs: r.Timestamp.UnixMilli(),
+		Key: newData(slices.Clone(r.Key)), Value: newData(slices.Clone(r.Value)), Headers: []Header{},
+	}
+	for _, h := range r.Headers {
+		record.Headers = append(record.Headers, Header{Key: h.Key, Value: newData(slices.Clone(h.Value))})
+	}
+	return record
 }
 
 func tooManyRecordsError(topic string) error {
@@ -173,7 +179,8 @@ func indentLines(lines []string) string {
 func describeRanges(ranges []committedRange) string {
 	var lines []string
 	for _, r := range ranges {
-		line := fmt.Sprintf("%s: log start offset %d, high watermark %d", r.leader.TopicPartition(), r.start, r.highWatermark)
+		line := fmt.Sprintf("%s: log start offset %d, high watermark %d",
+			r.leader.TopicPartition(), r.start, r.highWatermark)
 		if r.end < r.highWatermark {
 			line += fmt.Sprintf(", open transaction at offset %d", r.end)
 		}
@@ -191,29 +198,50 @@ func (k *Kit) committedRanges(ctx context.Context, topic *metadata.Topic) ([]com
 		if err != nil {
 			return nil, err
 		}
-		if err := k.checkMarkersWritten(ctx, leader.openTransactions()); err != nil {
+		ranges[i], err = k.readRange(ctx, leader)
+		if err != nil {
 			return nil, err
 		}
-		// This fails until a new leader has reached the previous leader's high watermark (KIP-207).
-		stable, err := leader.ListOffset(replication.ListOffsetsRequest{
-			Timestamp: replication.TimestampLatest, Isolation: replication.ReadCommitted, CurrentLeaderEpoch: -1,
-		})
-		if err != nil {
-			return nil, leader.readError(err)
-		}
-		start, highWatermark, _, _ := leader.Offsets()
-		ranges[i] = committedRange{leader: leader, start: start, end: stable.Offset, highWatermark: highWatermark}
 	}
 	return ranges, nil
 }
 
-// openTransactions returns the IDs of the producers whose transaction has no marker in r yet.
-func (r replica) openTransactions() (producerIDs []int64) {
-	if !r.Log().HasOpenTxn() {
-		return nil
+// readRange returns the range of a leader. If the last stable offset is below the high watermark, the
+// transaction at that offset is in one of these states, and only the first is no error:
+//   - It is open.
+//   - Its producer has ended it, and the coordinator has yet to write the marker.
+//   - Its marker is written, but not replicated.
+func (k *Kit) readRange(ctx context.Context, leader replica) (committedRange, error) {
+	_, highWatermark, _, _ := leader.Offsets()
+	// This fails until a new leader has reached the previous leader's high watermark (KIP-207).
+	stable, err := leader.ListOffset(replication.ListOffsetsRequest{
+		Timestamp: replication.TimestampLatest, Isolation: replication.ReadCommitted, CurrentLeaderEpoch: -1,
+	})
+	if err != nil {
+		return committedRange{}, leader.readError(err)
 	}
+	start, _, _, _ := leader.Offsets()
+	r := committedRange{leader, start, stable.Offset, max(highWatermark, stable.Offset)}
+	if r.end == r.highWatermark {
+		return r, nil
+	}
+
+	// The log is read again after the coordinators, because they may complete the transaction meanwhile.
+	if err := k.checkMarkersWritten(ctx, leader.transactionsOpenAt(r.end)); err != nil {
+		return r, err
+	}
+	if len(leader.transactionsOpenAt(r.end)) == 0 {
+		return r, unavailableError(fmt.Sprintf("a transaction marker in %s is not replicated yet",
+			leader.TopicPartition()))
+	}
+	return r, nil
+}
+
+// transactionsOpenAt returns the IDs of the producers whose transaction starts at or before offset, and
+// has no marker in r yet.
+func (r replica) transactionsOpenAt(offset int64) (producerIDs []int64) {
 	for _, p := range r.Log().ActiveProducers() {
-		if p.CurrentTxnStartOffset >= 0 {
+		if p.CurrentTxnStartOffset >= 0 && p.CurrentTxnStartOffset <= offset {
 			producerIDs = append(producerIDs, p.ProducerID)
 		}
 	}
@@ -261,7 +289,7 @@ func (r committedRange) scan(ctx context.Context, offset int64, visit func(*kgo.
 		}
 		records, next, err := r.leader.readCommitted(offset)
 		if err != nil {
-			return r.leader.readError(err)
+			return err
 		}
 		for _, record := range records {
 			if record.Offset >= r.end || !visit(record) {
@@ -282,15 +310,18 @@ func (r replica) readCommitted(offset int64) (records []*kgo.Record, next int64,
 		Offset: offset, MaxBytes: readBytes, MinOneBatch: true, Isolation: replication.ReadCommitted,
 		CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
 	})
-	if err != nil || result.Records == nil {
-		return nil, offset, err
+	if err != nil {
+		return nil, offset, r.readError(err)
+	}
+	if result.Records == nil {
+		return nil, offset, nil
 	}
 	defer result.Records.Release()
 
 	fetched := kmsg.NewFetchResponseTopicPartition()
 	fetched.RecordBatches, err = result.Records.AppendTo(nil)
 	if err != nil {
-		return nil, offset, err
+		return nil, offset, r.readError(err)
 	}
 	for _, aborted := range result.Aborted {
 		fetched.AbortedTransactions = append(fetched.AbortedTransactions,
@@ -302,6 +333,21 @@ func (r replica) readCommitted(offset int64) (records []*kgo.Record, next int64,
 	fetched.Partition = tp.Partition
 	parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Topic: tp.Topic, Partition: tp.Partition, Offset: offset, IsolationLevel: kgo.ReadCommitted(),
-	}, &fetched, kgo.DefaultDecompressor(), nil)
-	return parsed.Records, next, parsed.Err
+	}, &fetched, &limitedDecompressor{remainingBytes: maxRecordsBytes}, nil)
+	if parsed.Err != nil {
+		return nil, offset, conflictError(fmt.Sprintf("failed to decode %s from offset %d: %v", tp, offset, parsed.Err))
+	}
+	return parsed.Records, next, nil
+}
+
+// limitedDecompressor is a kgo.Decompressor with a limit on its total output.
+type limitedDecompressor struct{ remainingBytes int }
+
+func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	out, err := protocol.Decompress(protocol.Codec(codec), src, max(d.remainingBytes, 1))
+	d.remainingBytes -= len(out)
+	if err != nil {
+		return nil, fmt.Errorf("a batch is corrupt, or the records exceed %s: %w", humanize.Bytes(maxRecordsBytes), err)
+	}
+	return out, nil
 }

@@ -27,7 +27,7 @@ type ClientKey struct{ ID, Host string }
 // Key returns the client's ID and host.
 func (c Client) Key() ClientKey { return ClientKey{c.ID, c.Host} }
 
-// SetupClientID is the client ID with which the Go test fixture prepares and awaits a test's data.
+// SetupClientID is the client ID with which the test kit and brokertest prepare and await a test's data.
 const SetupClientID = "brokertest-setup"
 
 // IsOwnClient reports whether a client ID is that of the console, a background task or a fixture's
