@@ -66,6 +66,7 @@
 //   - Before truncating a segment, the log checkpoints a lower recovery point, durably removes
 //     later segments, and syncs earlier ones. Otherwise a power failure could leave a gap followed
 //     by valid batches, which recovery rejects.
+//     Many truncations can share those checkpoint writes (announce.go).
 //   - A recreated partition must not inherit the checkpoints of the deleted log
 //     (Store.clearStaleCheckpoints).
 //   - The batch CRC does not cover the base offset or leader epoch, so a valid batch with a

@@ -216,7 +216,9 @@ func (s *Store) preserveCheckpointEntries(d *logDir, name string, offsets map[To
 		u := s.unloaded[tp]
 		isUnloadedFuture := f != nil && f.logDir == d && f.log == nil
 		isUnloaded := u != nil && u.logDir == d
-		if isUnloadedFuture || isUnloaded || s.missing[tp] == d {
+		missing := s.missing[tp]
+		isMissing := missing.logDir == d && !missing.isReleased
+		if isUnloadedFuture || isUnloaded || isMissing {
 			offsets[tp] = offset
 		}
 	}

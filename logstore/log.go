@@ -67,6 +67,8 @@ type Log struct {
 	truncationSeq atomic.Int64
 	// resetting is set while the only segment is being replaced. The high watermark is then checkpointed as 0.
 	resetting atomic.Bool
+	// announced is nil unless a truncation has been announced (see AnnounceTruncation).
+	announced atomic.Pointer[announcedTruncation]
 
 	lastLookup atomic.Pointer[cachedLookup] // Result of the last timestamp lookup.
 

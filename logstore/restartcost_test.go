@@ -221,6 +221,40 @@ func TestTruncationRewritesRecoveryPointCheckpointOnlyIfItRemovesCheckpointedRec
 	}
 }
 
+// The first truncation also lowers the entries of logs that a crash then leaves untruncated.
+func TestAnnouncedLogsKeepTheirRecordsAfterCrash(t *testing.T) {
+	mem := vfs.NewMem()
+	s, logs := openCountedLogs(t, mem)
+	appendToEach(t, logs, "v")
+	for _, l := range logs {
+		require.NoError(t, l.roll(l.LogEndOffset()))
+	}
+	appendToEach(t, logs, "v")
+	for _, l := range logs {
+		l.SetHighWatermark(4)
+	}
+	require.NoError(t, s.Close(1))
+
+	_, logs = openCountedLogs(t, mem)
+	logs[0].AnnounceReset()
+	logs[1].AnnounceReset()
+	logs[2].AnnounceTruncation(1)
+	logs[3].cleanedTo.Store(0) // A compaction has begun.
+	logs[3].AnnounceTruncation(1)
+	require.NoError(t, logs[0].TruncateFullyAndStartAt(10))
+	for _, unsynced := range []vfs.CrashOptions{{Unsynced: vfs.KeepNone}, {Unsynced: vfs.KeepAll}} {
+		crashed := mem.CrashClone(unsynced)
+		points, err := layout.ReadOffsets(crashed, filepath.Join("/d", layout.RecoveryPointFile))
+		require.NoError(t, err)
+		_, recovered := openCountedLogs(t, crashed)
+		for i, want := range map[int]int64{1: 0, 2: 0, 3: 2} {
+			require.Equal(t, want, points[logs[i].tp], "log %d", i)
+			require.EqualValues(t, 4, recovered[i].LogEndOffset(), "log %d", i)
+			require.Nil(t, recovered[i].Condition().Corruption, "log %d", i)
+		}
+	}
+}
+
 type lockWithoutSyncFS struct{ vfs.Lock }
 
 func (lockWithoutSyncFS) HasSyncFS() bool { return false }

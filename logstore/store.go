@@ -186,7 +186,7 @@ type Store struct {
 	futures       map[TopicPartition]*futureLog
 	// Logs not loaded yet. A partition is never in both logs and unloaded.
 	unloaded map[TopicPartition]*unloadedLog
-	missing  map[TopicPartition]*logDir // Last known directory of each missing log.
+	missing  map[TopicPartition]missingLog // Checkpointed logs that had no directory at startup.
 }
 
 // Open locks the directories, formats empty ones, and loads and recovers every log, unless
@@ -212,7 +212,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		creating:        map[TopicPartition]*logDir{},
 		preferredDirs:   map[TopicPartition]*logDir{},
 		strays:          newStrayLogs(&o, directFS),
-		missing:         map[TopicPartition]*logDir{},
+		missing:         map[TopicPartition]missingLog{},
 	}
 	s.dirs = newDirs(&o, directFS)
 	s.logDirs = s.dirs[:len(o.Dirs)]

@@ -108,11 +108,11 @@ func (d *logDir) lowerCheckpointEntry(name string, tp TopicPartition, limit int6
 func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) {
 	switch name {
 	case layout.RecoveryPointFile:
-		offsets[l.tp] = l.recoveryPoint.Load()
+		offsets[l.tp] = min(l.recoveryPoint.Load(), l.recoveryPointLimit())
 	case layout.HighWatermarkFile:
 		// A reset briefly leaves no segment, which looks like a loss unless this entry is 0.
 		offsets[l.tp] = 0
-		if !l.resetting.Load() {
+		if !l.resetting.Load() && !l.isResetAnnounced() {
 			offsets[l.tp] = l.highWatermark.Load()
 		}
 	case layout.CleanerFile:

@@ -260,15 +260,24 @@ func (s *StrayLogs) largestStray(strays []strayLog, topicID UUID) (best *strayLo
 	return best, nil
 }
 
+// missingLog describes a log that was checkpointed but had no directory at startup.
+type missingLog struct {
+	logDir *logDir
+	end    int64 // The greater of the checkpointed high watermark and recovery point.
+	// isReleased is set once checkpoint writes drop the log's entries (see ReleaseMissingLogs).
+	isReleased bool
+}
+
 // detectMissingLogs finds logs that are in the high watermark checkpoint but not on disk. A crash
 // cannot cause this: a log's directory is durable before it is checkpointed, and a deleted log's
 // directory remains until its checkpoint entry is removed.
 func (s *Store) detectMissingLogs() {
 	for _, d := range s.logDirs {
-		for tp := range d.checkpoints[layout.HighWatermarkFile] {
+		for tp, highWatermark := range d.checkpoints[layout.HighWatermarkFile] {
 			hasDirectory := s.unloaded[tp] != nil || s.futures[tp] != nil || d.deletedOrStray[tp]
 			if !hasDirectory && d.checkOnline() == nil {
-				s.missing[tp] = d
+				end := max(highWatermark, d.checkpoints[layout.RecoveryPointFile][tp])
+				s.missing[tp] = missingLog{logDir: d, end: end}
 			}
 		}
 	}
@@ -285,16 +294,42 @@ func (s *Store) MissingLogs() []TopicPartition {
 // offset. That is 0 if it is unknown, and -1 if the log is known to have had no offsets.
 func (s *Store) MissingLog(tp TopicPartition) (path string, end int64) {
 	s.mu.RLock()
-	d := s.missing[tp]
+	missing := s.missing[tp]
 	s.mu.RUnlock()
+	d := missing.logDir
 	if d == nil {
 		return "", 0
 	}
-	end = max(d.checkpointedOffset(layout.HighWatermarkFile, tp), d.checkpointedOffset(layout.RecoveryPointFile, tp))
+	end = missing.end
 	if end == 0 && d.hadCleanShutdown {
 		end = -1
 	}
 	return filepath.Join(d.path, tp.DirName()), end
+}
+
+// ReleaseMissingLogs prepares for the replacement of the missing log tp. Its creation rewrites the
+// checkpoint files, which then also drop the entries of each missing log that mayReplace accepts.
+// Replacing n logs thus takes one write of each file instead of n. It does nothing if tp is not
+// missing or has been released. MissingLog still reports a released log until the store is closed.
+//
+// Invariant: mayReplace must accept only logs that the caller may replace with an empty one now.
+// After a crash, a released log is created empty, as if the caller had replaced it before.
+func (s *Store) ReleaseMissingLogs(tp TopicPartition, mayReplace func(TopicPartition) bool) {
+	s.mu.RLock()
+	first, isMissing := s.missing[tp]
+	s.mu.RUnlock()
+	if !isMissing || first.isReleased {
+		return
+	}
+	released := slices.DeleteFunc(s.MissingLogs(), func(other TopicPartition) bool { return !mayReplace(other) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, other := range released {
+		if missing, ok := s.missing[other]; ok {
+			missing.isReleased = true
+			s.missing[other] = missing
+		}
+	}
 }
 
 // ClearMissing stops tracking a missing log, for example because its partition was deleted.

@@ -44,6 +44,7 @@ type fetcher struct {
 	connFailure failureState                   // Written only by the fetcher goroutine.
 	interrupt   context.CancelFunc
 	wake        chan struct{} // Wakes the fetch loop; capacity 1.
+	lastAdded   time.Time     // Time at which addPartition last added a partition or leader epoch.
 
 	// The remaining fields are owned by the fetcher goroutine.
 	session     struct{ id, epoch int32 }
@@ -122,6 +123,15 @@ const (
 	flushPollInterval = 10 * time.Millisecond
 )
 
+// An interrupted fetch loses its session, and the next fetch lists all partitions. Creating topics
+// one after another would then take quadratic time. For shortPollPeriod after a partition was added,
+// a large session therefore waits only for shortPollWait, and is not interrupted.
+const (
+	largeSessionPartitions = 1000
+	shortPollPeriod        = 5 * time.Second
+	shortPollWait          = 10 * time.Millisecond
+)
+
 func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 	f := &fetcher{
 		o:           o,
@@ -168,6 +178,7 @@ func (f *fetcher) addPartition(p *Partition, leaderEpoch int32) {
 		partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch, maxBackoff: f.o.config.maxBackoff},
 	}
 	f.partitions[key] = next
+	f.lastAdded = f.o.clock.Now()
 	f.markDirty(next)
 	f.interruptFetch()
 }
@@ -378,6 +389,10 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
+	if len(f.inSession) > largeSessionPartitions && now.Sub(f.lastAdded) < shortPollPeriod {
+		b.req.MaxWaitMillis = min(b.req.MaxWaitMillis, int32(shortPollWait.Milliseconds()))
+		interrupt = nil
+	}
 	b.req.MaxBytes = f.sizer.responseLimit(&f.o.config)
 	b.req.SessionID = f.session.id
 	b.req.SessionEpoch = f.session.epoch
@@ -495,18 +510,14 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 		f.resetSession()
 		return nil
 	}
+	defer withdrawAnnouncements(f.announceDivergences(resp))
 	bytes := 0
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
 			partResp := &t.Partitions[j]
-			key := partitionKey{t.TopicID, partResp.Partition}
-			f.mu.Lock()
-			p := f.partitions[key]
-			// The response is stale if the request was for another entry, as in an older epoch.
-			stale := f.inSession[key] != p
-			f.mu.Unlock()
-			if p == nil || stale {
+			p := f.requestedPartition(partitionKey{t.TopicID, partResp.Partition})
+			if p == nil {
 				continue
 			}
 			if n := len(partResp.RecordBatches); n > 0 && !p.p.hasThrottledReplicas() {
@@ -531,6 +542,18 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 		f.resetSession()
 	}
 	return outOfRange
+}
+
+// requestedPartition returns the entry that a partition response refers to. It returns nil if the
+// response is stale, because the request was for another entry, as in an older epoch.
+func (f *fetcher) requestedPartition(key partitionKey) *fetcherPartition {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p := f.partitions[key]
+	if f.inSession[key] != p {
+		return nil
+	}
+	return p
 }
 
 // applyPartitionResponse repairs the log, or carries out the action of partitionFetchState. It then

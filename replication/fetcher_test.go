@@ -124,6 +124,39 @@ func TestFetcherProgressesDespiteRepeatedInterrupts(t *testing.T) {
 	require.Equal(t, []bool{false, true, false, true}, completed)
 }
 
+// An interrupt ends the fetch session, so the next request would list all partitions again.
+func TestLargeFetchSessionSurvivesConsecutiveAdditions(t *testing.T) {
+	const additions = 5
+	n := newTestNode(t)
+	n.apply(topicLedByBroker2(largeSessionPartitions + 1 + additions)...)
+	f := n.fetcherFrom(2)
+	clk := clock.NewManual(time.Now())
+	f.o.clock = clk
+	f.connected = true
+	add := func() { f.addPartition(n.Partition("t", int32(len(f.partitions))), 0) }
+	for range largeSessionPartitions + 1 {
+		add()
+	}
+	interrupts := 0
+	req, _ := f.buildRequest(func() { interrupts++ })
+	for range additions {
+		require.EqualValues(t, shortPollWait.Milliseconds(), req.MaxWaitMillis)
+		clk.Advance(shortPollPeriod / 2)
+		add()
+		require.Zero(t, interrupts)
+		f.handleResponse(fetchResponseFor(req, 0), nil, false)
+		req, _ = f.buildRequest(func() { interrupts++ })
+		require.Len(t, req.Topics[0].Partitions, 1)
+	}
+
+	f.handleResponse(fetchResponseFor(req, 0), nil, false)
+	clk.Advance(shortPollPeriod)
+	req, _ = f.buildRequest(func() { interrupts++ })
+	require.EqualValues(t, f.o.config.maxWait.Milliseconds(), req.MaxWaitMillis, "an idle session must poll slowly")
+	f.addPartition(n.Partition("t", 0), 1)
+	require.Equal(t, 1, interrupts)
+}
+
 func TestFetcherBacksOffAfterAppendErrors(t *testing.T) {
 	f, p := newTestFetcher(t)
 	f.addPartition(p, 0)

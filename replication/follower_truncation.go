@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/logstore"
 )
 
@@ -47,6 +49,34 @@ func (f *partitionFetchState) resolveOutOfRange(log logView, leaderStart, leader
 		return actionTruncateFully, leaderStart
 	}
 	return actionAppend, 0
+}
+
+// announceDivergences announces the truncations that resp requires, so that they share their
+// checkpoint writes. It returns the logs for withdrawAnnouncements.
+func (f *fetcher) announceDivergences(resp *kmsg.FetchResponse) (logs []*logstore.Log) {
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			partResp := &t.Partitions[j]
+			diverging := &partResp.DivergingEpoch
+			if diverging.Epoch < 0 || partResp.ErrorCode != 0 {
+				continue
+			}
+			p := f.requestedPartition(partitionKey{t.TopicID, partResp.Partition})
+			if p == nil || p.position.repair {
+				continue
+			}
+			p.p.log.AnnounceTruncation(p.truncationOffset(p.p.localLogView(), diverging.Epoch, diverging.EndOffset))
+			logs = append(logs, p.p.log)
+		}
+	}
+	return logs
+}
+
+func withdrawAnnouncements(logs []*logstore.Log) {
+	for _, log := range logs {
+		log.WithdrawAnnouncement()
+	}
 }
 
 // truncate truncates p's log and warns if that removes committed records. The log itself reports

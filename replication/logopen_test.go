@@ -24,9 +24,17 @@ func (n *testNode) restart() {
 
 func (n *testNode) startLazily(fs vfs.FS, dirs ...string) {
 	n.t.Helper()
-	store, err := logstore.Open(context.Background(), logstore.Options{
-		FS: fs, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Dirs: dirs, NodeID: 1, Lazy: true,
-	})
+	n.startWithStoreOptions(logstore.Options{FS: fs, Dirs: dirs})
+}
+
+// startWithStoreOptions is like startLazily for a store with further options.
+func (n *testNode) startWithStoreOptions(o logstore.Options) {
+	n.t.Helper()
+	o.Clock = clock.Real()
+	o.Logger = slog.New(slog.DiscardHandler)
+	o.NodeID = 1
+	o.Lazy = true
+	store, err := logstore.Open(context.Background(), o)
 	require.NoError(n.t, err)
 	n.store = store
 	n.Manager = NewManager(Options{

@@ -47,6 +47,17 @@ func (p *Partition) openLog(u *pendingOpen, attempt *recovery.Opened) (*logstore
 	return opener.result, err
 }
 
+// mayReplaceLog reports whether an attempt to open tp would now replace a missing log with an empty
+// one that the leader fills.
+func (m *Manager) mayReplaceLog(tp logstore.TopicPartition) bool {
+	p := m.findPartition(tp.Topic, tp.Partition)
+	if p == nil {
+		return false
+	}
+	facts := p.facts(p.state.Load(), nil /* log */, nil /* change */)
+	return recovery.BeginOpen(recovery.Opened{}, facts).MayReplace
+}
+
 // logOpener carries out the steps of one attempt to open a log.
 type logOpener struct {
 	p          *Partition
@@ -136,6 +147,7 @@ func (o *logOpener) execute(step recovery.OpenStep, log *logstore.Log) error {
 	case recovery.RefetchLog:
 		p.manager.o.Logger.Warn("log is missing; replicating it again from the leader",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", o.facts.Partition.Leader)
+		o.store.ReleaseMissingLogs(p.tp, p.manager.mayReplaceLog)
 		return o.create(step)
 	case recovery.CreateLog, recovery.StartAfterLoss:
 		return o.create(step)

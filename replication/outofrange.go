@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/logstore"
 )
 
 // outOfRangePartitions recovers partitions whose fetch failed with OFFSET_OUT_OF_RANGE. Two
@@ -75,6 +77,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 	if timestamp == TimestampEarliest {
 		return true
 	}
+	defer withdrawAnnouncements(l.announceTruncations())
 	for _, p := range l.partitions {
 		e := l.offsets[p]
 		if e.code != 0 {
@@ -94,6 +97,25 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 		l.f.requeuePartition(p, err)
 	}
 	return false
+}
+
+// announceTruncations announces the truncations that the leader's offsets require, so that they
+// share their checkpoint writes. It returns the logs for withdrawAnnouncements.
+func (l *outOfRangePartitions) announceTruncations() (logs []*logstore.Log) {
+	for _, p := range l.partitions {
+		e := l.offsets[p]
+		if e.code != 0 {
+			continue
+		}
+		action, offset := p.resolveOutOfRange(p.p.localLogView(), e.start, e.end)
+		if action == actionTruncateFully {
+			p.p.log.AnnounceReset()
+		} else if action == actionTruncate {
+			p.p.log.AnnounceTruncation(offset)
+		}
+		logs = append(logs, p.p.log)
+	}
+	return logs
 }
 
 // retry fetches p again after a backoff, because its ListOffsets request failed with err.
