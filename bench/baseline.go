@@ -8,13 +8,9 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/twmb/franz-go/pkg/kfake"
 )
 
 // The stream baseline measures the minimum cost of bulk transfers on this host. It implements only
@@ -157,24 +153,4 @@ func (b *streamBaselineServer) handleFetch(c *net.TCPConn, request []byte) error
 		return true
 	})
 	return errors.Join(err, sendErr)
-}
-
-// serveKfake runs kfake, franz-go's fake broker, with its data on disk until SIGTERM.
-func serveKfake(args []string) error {
-	if len(args) != 2 {
-		return errors.New("usage: bench kfake PORT DIR")
-	}
-	var port int
-	if _, err := fmt.Sscan(args[0], &port); err != nil {
-		return err
-	}
-	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(port), kfake.DataDir(args[1]))
-	if err != nil {
-		return err
-	}
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGTERM)
-	<-stop
-	c.Close()
-	return nil
 }

@@ -7,8 +7,8 @@
 //	bench -page                measure and rewrite the tables of docs/performance.md
 //	bench report FILE.json     regenerate the table and charts from stored results
 //
-// The internal subcommands "bound", "loop" and "kfake" run the two baseline servers and kfake, and
-// "read" runs the backlog reader.
+// The internal subcommands "bound" and "loop" run the two baseline servers, and "read" runs the
+// backlog reader.
 package main
 
 import (
@@ -38,8 +38,6 @@ func run(args []string) error {
 			return serveStreamBaseline(args[1:])
 		case "loop":
 			return serveRequestBaseline(args[1:])
-		case "kfake":
-			return serveKfake(args[1:])
 		case "read":
 			return readBacklog(args[1:])
 		case "report":
@@ -118,8 +116,7 @@ func parseFlags(args []string) (options, error) {
 		"with -cluster, round-trip time that a proxy adds to replication connections")
 	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
 	targets := f.String("targets", "minikafka,kafka",
-		"comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default),\n"+
-			"or NAME=PATH for another Mini Kafka executable")
+		"comma-separated brokers to measure: minikafka, kafka, or NAME=PATH for another Mini Kafka executable")
 	f.BoolVar(&o.page, "page", false, "measure and rewrite the tables of docs/performance.md; resumes a previous run")
 	f.BoolVar(&o.smoke, "smoke", false, "like -page with tiny runs, on any host, and without changing the page")
 	f.Float64Var(&o.scale, "scale", 1, "factor for the bytes and requests of a run")
@@ -150,9 +147,6 @@ func parseFlags(args []string) (options, error) {
 	}
 	isSet := map[string]bool{}
 	f.Visit(func(set *flag.Flag) { isSet[set.Name] = true })
-	if o.full && !isSet["targets"] {
-		o.targets = append(o.targets, "kfake")
-	}
 	if o.profile != "" {
 		o.targets = []string{minikafkaTarget}
 	}

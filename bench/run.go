@@ -178,8 +178,8 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 		n = min(n, c.maxRuns)
 	}
 	targets := slices.DeleteFunc(slices.Concat(list, e.baselines), func(b *target) bool {
-		return b.isBaseline() && b.name != c.baseline || b.name == "kfake" && !c.kfake ||
-			slices.Contains(result.SaturatedEarlier, b.name)
+		isOtherBaseline := b.isBaseline() && b.name != c.baseline
+		return isOtherBaseline || slices.Contains(result.SaturatedEarlier, b.name)
 	})
 	var failed error
 	for pair := range n {

@@ -32,7 +32,6 @@ func scalingWorkloads() []workload {
 			name:     fmt.Sprintf("connections: %d, Metadata", n),
 			fullOnly: true,
 			maxRuns:  3,
-			kfake:    true,
 			run:      measureMetadataRequests(n, max(30_000, 20*n)),
 		})
 	}
@@ -41,7 +40,6 @@ func scalingWorkloads() []workload {
 			name:     fmt.Sprintf("consumers of one partition: %d", n),
 			fullOnly: true,
 			maxRuns:  3,
-			kfake:    true,
 			bytes:    gb / 2,
 			run:      measureConsumerFanOut(n),
 		})
@@ -52,7 +50,6 @@ func scalingWorkloads() []workload {
 			name:     fmt.Sprintf("record size: %d B", n),
 			fullOnly: true,
 			maxRuns:  3,
-			kfake:    true,
 			bytes:    int64(n * count),
 			run:      franzProduce(n, count),
 		})
@@ -62,7 +59,6 @@ func scalingWorkloads() []workload {
 			name:     "compression: " + codec + ", 1 KB",
 			fullOnly: true,
 			maxRuns:  3,
-			kfake:    true,
 			bytes:    gb / 2,
 			run:      franzProduce(1024, 400_000, producerCompressionOption(codec)),
 		})

@@ -71,7 +71,7 @@ replica.fetch.response.max.bytes=33554432
 
 // ports maps each target to its client port; its controller listens on port+1. Fixed ports are safe
 // in the private network namespace.
-var ports = map[string]int{"minikafka": 9092, "kafka": 9192, "kfake": 9292, streamBaseline: 9392, requestBaseline: 9492}
+var ports = map[string]int{"minikafka": 9092, "kafka": 9192, streamBaseline: 9392, requestBaseline: 9492}
 
 // firstBinaryPort is the start of the ports of the targets that are given as NAME=PATH.
 const firstBinaryPort = 2092
@@ -112,7 +112,7 @@ func newTarget(name string, o options) (*target, error) {
 			return nil
 		}
 		c.command = func(_, file string, _ int) *exec.Cmd { return kafkaJavaCommand(o, "kafka.Kafka", file) }
-	case "kfake", streamBaseline, requestBaseline:
+	case streamBaseline, requestBaseline:
 		self, err := os.Executable()
 		if err != nil {
 			return nil, err
@@ -121,7 +121,7 @@ func newTarget(name string, o options) (*target, error) {
 			return exec.Command(self, name, strconv.Itoa(port), filepath.Join(dir, "data"))
 		}
 	default:
-		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka, kfake or NAME=PATH", name)
+		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka or NAME=PATH", name)
 	}
 	return c, nil
 }

@@ -62,7 +62,6 @@ type workload struct {
 	// baseline names the minimal server to compare with (streamBaseline or requestBaseline), if
 	// any.
 	baseline string
-	kfake    bool // kfake is true if franz-go's fake broker supports the workload.
 	// rdkafka is true if the workload needs the librdkafka client built from rdkafka/client.c.
 	rdkafka bool
 	goals   []performanceGoal
@@ -114,7 +113,6 @@ func throughputWorkloads() []workload {
 			name:     "raw produce, 1 MB batches",
 			bytes:    2 * gb,
 			baseline: streamBaseline,
-			kfake:    true,
 			run:      rawProduce(1000, 1024, 2*gb, 5),
 			goals:    []performanceGoal{{cpuPerGB, 0.5, 0.55, 1.8}, {throughput, 1.5, 1400, 0}},
 		},
@@ -122,16 +120,14 @@ func throughputWorkloads() []workload {
 			name:     "raw produce, 16 KB batches",
 			bytes:    6 * gb / 10,
 			baseline: requestBaseline,
-			kfake:    true,
 			run:      rawProduce(16, 1000, 6*gb/10, 5),
 			goals:    []performanceGoal{{cpuPerRequest, 0.25, 25, 0}},
 		},
-		{name: "raw fetch, 4 MB", bytes: gb, baseline: streamBaseline, kfake: true, run: rawFetch(4*mib, 4*gb),
+		{name: "raw fetch, 4 MB", bytes: gb, baseline: streamBaseline, run: rawFetch(4*mib, 4*gb),
 			goals: []performanceGoal{{cpuPerGB, 0.5, 0.13, 1.5}, {throughput, 2, 4500, 0}}},
 		{
 			name:  "franz-go produce 1 KB, acks=all, idempotent",
 			bytes: 12 * gb / 10,
-			kfake: true,
 			run:   franzProduce(1024, 1_200_000),
 			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0.6, 0}, {throughput, 1.8, 0, 0}},
 		},
@@ -141,7 +137,7 @@ func throughputWorkloads() []workload {
 			bytes:   gb / 2,
 			run:     franzProduce(100, 4_000_000),
 		},
-		{name: "franz-go consume 1 KB", bytes: gb, kfake: true, run: franzConsume(1024, 1_000_000),
+		{name: "franz-go consume 1 KB", bytes: gb, run: franzConsume(1024, 1_000_000),
 			goals: []performanceGoal{{cpuPerGB, 0.5, 0, 0}}},
 		{
 			name:    "librdkafka produce 1 KB, acks=all, idempotent",
@@ -186,7 +182,6 @@ func requestWorkloads() []workload {
 			name:     "one-record produce, 64 connections",
 			bytes:    50_000_000,
 			baseline: requestBaseline,
-			kfake:    true,
 			run:      singleRecordProduce(64, 128_000, nil),
 			goals:    []performanceGoal{{cpuPerRequest, 0.5, 12, 0}},
 		},
