@@ -466,18 +466,28 @@ func zstdWindow(h *zstd.Header) uint64 {
 // decodeOneShot decodes the entire body, using the output as the window. Large-window frames are
 // rare, so the decoder is not pooled.
 func (d *zstdDecoder) decodeOneShot(body []byte) error {
+	// The capacity of the output is the only limit on its size. WithDecoderMaxMemory would also
+	// limit the window, which a streaming producer declares whatever the size of its batch.
 	dec, err := zstd.NewReader(
 		nil,
 		zstd.WithDecoderConcurrency(1),
 		zstd.WithDecoderMaxWindow(128<<20),
-		zstd.WithDecoderMaxMemory(zstdMaxOneShotBytes),
+		zstd.WithDecodeAllCapLimit(true),
 	)
 	if err != nil {
 		return err
 	}
 
 	defer dec.Close()
-	out, err := dec.DecodeAll(body, nil)
+	// Each attempt has four times the capacity, so the failed ones add at most a third to the last
+	// one's memory. The first has 96 KiB.
+	var out []byte
+	for size := zstdMaxOneShotBytes >> 8; size <= zstdMaxOneShotBytes; size *= 4 {
+		out, err = dec.DecodeAll(body, make([]byte, 0, size))
+		if !errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+			break
+		}
+	}
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
 		return fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, zstdMaxOneShotBytes)
 	}

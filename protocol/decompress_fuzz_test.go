@@ -32,7 +32,9 @@ func readCompressedBodies(t testing.TB) (bodies []compressedBody) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/compressed-bodies.txt")
 	require.NoError(t, err)
-	verdicts := map[string]error{"ok": nil, "invalid-record": ErrInvalidRecord, "undecodable": ErrUndecodable}
+	verdicts := map[string]error{
+		"ok": nil, "invalid-record": ErrInvalidRecord, "undecodable": ErrUndecodable, "too-large": ErrTooLarge,
+	}
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "#") {
 			continue
@@ -130,13 +132,10 @@ func FuzzCompressedBody(f *testing.F) {
 		runtime.ReadMemStats(&before)
 		err := validateBody(codec, count, body)
 		runtime.ReadMemStats(&after)
-		memory := decoderMemoryBytes(codec, body)
-		// The output of a large zstd window grows in steps, whose sum exceeds the memory in use.
-		if codec != CodecZstd || memory < maxDecoderBytes {
-			const batchCopies = 2
-			limit := max(memory, maxUnreservedDecoderBytes) + maxUnreservedDecoderBytes + batchCopies*len(body)
-			require.LessOrEqual(t, int(after.TotalAlloc-before.TotalAlloc), limit)
-		}
+		const batchCopies = 2
+		reserved := max(decoderMemoryBytes(codec, body), maxUnreservedDecoderBytes)
+		limit := reserved + maxUnreservedDecoderBytes + batchCopies*len(body)
+		require.LessOrEqual(t, int(after.TotalAlloc-before.TotalAlloc), limit)
 		if err != nil {
 			return
 		}
