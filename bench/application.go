@@ -186,7 +186,7 @@ func (t traffic) measure(
 	}
 	defer consumer.Close()
 
-	r := &trafficRun{traffic: t, start: time.Now(), values: jsonValues(), fail: fail}
+	r := &trafficRun{traffic: t, values: jsonValues(), start: time.Now(), fail: fail}
 	var consuming, producing sync.WaitGroup
 	consuming.Go(func() { r.consume(ctx, consumer) })
 	var stop atomic.Bool
@@ -241,10 +241,13 @@ func primePartitions(c *target, topic string, partitions int) (map[int32]kgo.Off
 // A value starts with duePrefix and the scheduled send time as 16 hexadecimal digits.
 const duePrefix, dueDigits = `{"due":"`, 16
 
-// jsonValues returns order events of about 500 bytes, which compress like real ones.
-func jsonValues() [][]byte {
+// jsonValues returns order events of about 500 bytes, which compress like real ones. There are so
+// many that a batch rarely has one twice.
+var jsonValues = sync.OnceValue(generateJSONValues)
+
+func generateJSONValues() [][]byte {
 	rng := rand.New(rand.NewPCG(1, 2))
-	values := make([][]byte, 1024)
+	values := make([][]byte, 1<<15)
 	for i := range values {
 		b := fmt.Appendf(nil, `%s%0*d","order":"%016x","customer":%d,"status":"confirmed","currency":"EUR","items":[`,
 			duePrefix, dueDigits, 0, rng.Uint64(), rng.IntN(1e7))

@@ -16,21 +16,22 @@ import (
 
 // The names of the tables. They appear in the page's markers and are the prefixes of the workload names.
 const (
-	singleNodeTable = "single-node"
-	perfTestTable   = "perf-test"
-	footprintTable  = "footprint"
-	latencyTable    = "latency"
-	threeNodesTable = "three-nodes"
-	durabilityTable = "durability"
-	buildsTable     = "builds"
+	singleNodeTable  = "single-node"
+	perfTestTable    = "perf-test"
+	footprintTable   = "footprint"
+	compressionTable = "compression"
+	latencyTable     = "latency"
+	threeNodesTable  = "three-nodes"
+	durabilityTable  = "durability"
+	buildsTable      = "builds"
 )
 
 // pageSection is a set of brokers and the rows that are measured on it. The brokers start and warm up once.
 type pageSection struct {
 	cluster    bool
 	fsyncDelay time.Duration
-	// versus names the target that Mini Kafka is compared with. If it is empty, all NAME=PATH targets are.
-	versus string
+	// versus names the targets that Mini Kafka is compared with. If it is empty, all NAME=PATH targets are.
+	versus []string
 	// warmup holds short forms of the rows' workloads.
 	warmup []runFunc
 	rows   []pageRow
@@ -68,14 +69,15 @@ const pageFsyncDelay = 2 * time.Millisecond
 // pageSections returns the contents of the page. Rows are measured in this order.
 func pageSections() []pageSection {
 	return []pageSection{
-		singleNodeSection(), clusterSection(), durabilitySection(0), durabilitySection(pageFsyncDelay), buildsSection(),
+		singleNodeSection(), compressionSection(), clusterSection(),
+		durabilitySection(0), durabilitySection(pageFsyncDelay), buildsSection(),
 	}
 }
 
 func singleNodeSection() pageSection {
 	perfTest := workload{bytes: 2 * gb, run: javaProducerPerfTest(1024, 2_000_000)}
 	return pageSection{
-		versus: kafkaTarget,
+		versus: []string{kafkaTarget},
 		warmup: []runFunc{
 			rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), singleRecordProduce(1, 10_000, nil),
 			javaProducerPerfTest(1024, 100_000),
@@ -88,6 +90,15 @@ func singleNodeSection() pageSection {
 			{footprintTable, idleLabel, namedWorkload("resident when idle"), []string{startupMs, memoryRSS}},
 		},
 	}
+}
+
+func compressionSection() pageSection {
+	s := pageSection{versus: []string{kafkaTarget, beforeTarget}, warmup: []runFunc{warmUpCodecs}}
+	for _, codec := range codecs {
+		metrics := []string{cpuPerRecord, recordRate}
+		s.rows = append(s.rows, pageRow{compressionTable, codec, compressionWorkload(codec), metrics})
+	}
+	return s
 }
 
 // latencyRates holds the records per second of the latency plot.
@@ -112,7 +123,7 @@ func latencyRow(rate int, durable bool) pageRow {
 func clusterSection() pageSection {
 	s := pageSection{
 		cluster: true,
-		versus:  kafkaTarget,
+		versus:  []string{kafkaTarget},
 		warmup: []runFunc{
 			// The first two have the highest request rates, so they trigger the compilation of the request path.
 			singleRecordProduce(1, 5_000, nil), produceLatency(5000),
@@ -153,7 +164,7 @@ func durabilitySection(fsyncDelay time.Duration) pageSection {
 	s := pageSection{
 		cluster:    true,
 		fsyncDelay: fsyncDelay,
-		versus:     beforeTarget,
+		versus:     []string{beforeTarget},
 		warmup:     []runFunc{durableRow(1, fsyncDelay).workload.run},
 		rows:       []pageRow{durableRow(1, fsyncDelay), durableRow(100, fsyncDelay), durableRow(1000, fsyncDelay)},
 	}
@@ -198,7 +209,10 @@ func (s pageSection) options(o options) (options, error) {
 		o.warmup /= 2 // One JVM has the CPUs to itself.
 	}
 	o.targets = slices.DeleteFunc(slices.Clone(o.targets), func(name string) bool {
-		isCompared := name == s.versus || s.versus == "" && o.binaries[name] != ""
+		isCompared := slices.Contains(s.versus, name)
+		if len(s.versus) == 0 {
+			isCompared = o.binaries[name] != ""
+		}
 		return name != minikafkaTarget && !isCompared
 	})
 	var builds []string
@@ -212,7 +226,7 @@ func (s pageSection) options(o options) (options, error) {
 		}
 	}
 	o.setup.Builds = strings.Join(builds, ", ")
-	if s.versus != kafkaTarget {
+	if !slices.Contains(s.versus, kafkaTarget) {
 		o.setup.Java = ""
 	}
 	return o, nil

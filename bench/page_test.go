@@ -53,6 +53,7 @@ func TestSectionsStartOnlyTheTargetsThatTheyCompare(t *testing.T) {
 	}
 	for want, s := range map[string]pageSection{
 		"minikafka kafka":        clusterSection(),
+		"minikafka kafka before": compressionSection(),
 		"minikafka before":       durabilitySection(0),
 		"minikafka before older": buildsSection(),
 	} {
@@ -176,6 +177,19 @@ func TestGoalsAndSummaryUseRowsOfThePage(t *testing.T) {
 	}
 	if text := r.goalTable() + r.summaryTable(false); strings.Contains(text, notMeasured) {
 		t.Errorf("a value is missing:\n%s", text)
+	}
+}
+
+func TestSummaryMarksRowsOfOtherCommits(t *testing.T) {
+	r := &report{}
+	for name, commit := range map[string]string{"footprint/" + idleLabel: "aaa", "compression/gzip": "bbb"} {
+		r.setResult(&workloadResult{Workload: name, Setup: runSetup{Commit: commit}})
+	}
+	got := r.summaryTable(false)
+	for _, want := range []string{"memory, MiB |", "gzip<sup>1</sup> |", "Commit `aaa`, `bbb`<sup>1</sup>"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the summary lacks %q:\n%s", want, got)
+		}
 	}
 }
 

@@ -326,6 +326,14 @@ var summaryRows = []summaryRow{
 		"`kafka-producer-perf-test`, 1 KiB records, thousands per second", "`kafka-producer-perf-test`（1 KiB 记录），千条/秒",
 	},
 	{
+		compressionTable, "lz4", cpuPerRecord,
+		"CPU µs per JSON record produced and consumed, lz4", "每生产并消费一条 JSON 记录的 CPU 微秒数（lz4）",
+	},
+	{
+		compressionTable, "gzip", cpuPerRecord,
+		"CPU µs per JSON record produced and consumed, gzip", "每生产并消费一条 JSON 记录的 CPU 微秒数（gzip）",
+	},
+	{
 		threeNodesTable, rawProduceLabel, cpuPerGB,
 		"CPU seconds per GB produced, three replicas, `acks=all`", "每生产 1 GB 的 CPU 秒数（三副本，`acks=all`）",
 	},
@@ -339,7 +347,8 @@ var summaryRows = []summaryRow{
 	},
 }
 
-// summaryTable returns the table of the READMEs, followed by the commits of its rows.
+// summaryTable returns the table of the READMEs, followed by the commits of its rows. A row that
+// does not have the first commit refers to its own by number.
 func (r *report) summaryTable(chinese bool) string {
 	var b strings.Builder
 	var commits []string
@@ -350,14 +359,18 @@ func (r *report) summaryTable(chinese bool) string {
 			label = s.chinese
 		}
 		w := r.completeResult(s.table + "/" + s.label)
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", label, w.cell(minikafkaTarget, s.metric), w.cell(kafkaTarget, s.metric))
 		if w != nil {
 			note := "`" + w.Setup.Commit + "`"
 			if slices.ContainsFunc(w.Warmups, func(u warmupResult) bool { return !u.Level }) {
 				note += " (**warm-up not level**)"
 			}
 			commits = appendDistinct(commits, note)
+			label += footnoteMark(slices.Index(commits, note))
 		}
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", label, w.cell(minikafkaTarget, s.metric), w.cell(kafkaTarget, s.metric))
+	}
+	for i := range commits {
+		commits[i] += footnoteMark(i)
 	}
 	if len(commits) > 0 {
 		fmt.Fprintf(&b, "\n<sub>Commit %s</sub>\n", strings.Join(commits, ", "))
@@ -369,6 +382,14 @@ func (r *report) summaryTable(chinese bool) string {
 		"Median (range)", "中位数（范围）", notMeasured, "未测量", "saturated", "已饱和", "Commit", "提交",
 		"warm-up not level", "预热后结果仍未稳定",
 	).Replace(b.String())
+}
+
+// footnoteMark returns the superscript number of a note, or "" for the default note 0.
+func footnoteMark(note int) string {
+	if note == 0 {
+		return ""
+	}
+	return fmt.Sprintf("<sup>%d</sup>", note)
 }
 
 // pageGoal is a limit for the ratio of Mini Kafka's result in a row to the result of a reference.

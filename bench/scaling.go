@@ -54,15 +54,7 @@ func scalingWorkloads() []workload {
 			run:      franzProduce(n, count),
 		})
 	}
-	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
-		list = append(list, workload{
-			name:     "compression: " + codec + ", 1 KB",
-			fullOnly: true,
-			maxRuns:  3,
-			bytes:    gb / 2,
-			run:      franzProduce(1024, 400_000, producerCompressionOption(codec)),
-		})
-	}
+	list = append(list, compressionWorkloads()...)
 	for _, n := range []int{1, 100, 1000} {
 		list = append(list, workload{
 			name:     fmt.Sprintf("groups: %d, commits of 4 partitions on 32 connections", n),
@@ -82,17 +74,6 @@ func scalingWorkloads() []workload {
 		})
 	}
 	return list
-}
-
-func producerCompressionOption(name string) kgo.Opt {
-	codecs := map[string]kgo.CompressionCodec{
-		noCompression: kgo.NoCompression(),
-		"gzip":        kgo.GzipCompression(),
-		"snappy":      kgo.SnappyCompression(),
-		"lz4":         kgo.Lz4Compression(),
-		"zstd":        kgo.ZstdCompression(),
-	}
-	return kgo.ProducerBatchCompression(codecs[name])
 }
 
 const (
