@@ -251,8 +251,8 @@ func requireSecureTransport(r *http.Request) error {
 	return errors.New(
 		"login over unencrypted HTTP would expose your password: add an https:// address to minikafka.http.listeners, " +
 			"use an HTTPS proxy that is listed in minikafka.http.trusted.proxies and sets X-Forwarded-For and X-Forwarded-Proto, " +
-			"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
-			"as remote, even from localhost: start it with --network host")
+			"or run ssh -L 9580:127.0.0.1:8080 and open http://localhost:9580; a containerized broker treats connections through docker run -p " +
+			"as remote, even from localhost: start it with --network host, or add --tls to minikafka dev")
 }
 
 func consoleConnections(b *broker.Broker) []web.Connection {
@@ -325,7 +325,7 @@ func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r
 	}
 	if !admitsRemoteClients(secured, listenerAddr, localIP) {
 		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
-			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
+			"log in, or connect from the broker host via localhost (for example with ssh -L 9580:127.0.0.1:8080)")
 	}
 	return nil
 }

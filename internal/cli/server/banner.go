@@ -3,13 +3,16 @@ package server
 import (
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"minikafka/broker"
+	"minikafka/config"
 	"minikafka/internal/server/security"
 )
 
@@ -17,8 +20,8 @@ import (
 // whereas SCRAM fails with librdkafka before 2.6.1.
 const loginMechanism = security.Plain
 
-// printDevBanner adds the control API to the banner. dirs holds the first node's log directories.
-func (s *devFlags) printDevBanner(brokers []*broker.Broker, dirs []string, control string) {
+// printDevBanner adds the control API to the banner. v holds the first node's configs.
+func (s *devFlags) printDevBanner(brokers []*broker.Broker, v *config.Values, control string) {
 	if control != "" {
 		curl := "curl -X POST http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
 		if s.inContainer { // The control API listens only on the container's loopback interface.
@@ -26,26 +29,34 @@ func (s *devFlags) printDevBanner(brokers []*broker.Broker, dirs []string, contr
 		}
 		s.notes = append(s.notes, "To simulate an outage: "+curl+"/nodes/1/stop (or start)")
 	}
+	dirs := config.Get(v, config.LogDirs)
 	if s.hasNodeDirs {
 		dirs = []string{s.dataDir}
 	}
-	s.printBanner(brokers, dirs, s.notes)
+	s.printBanner(brokers, v, dirs, s.notes)
 }
 
 // printBanner prints the addresses of the started nodes, the notes, the clients' settings and commands to try.
-func (s *serverFlags) printBanner(brokers []*broker.Broker, dirs, notes []string) {
-	var bootstrap, nodeLines []string
+// v holds the first node's configs.
+func (s *serverFlags) printBanner(brokers []*broker.Broker, v *config.Values, dirs, notes []string) {
+	var nodes []bannerNode
+	var bootstrap, nodeLines, mappings []string
 	for i, b := range brokers {
-		address := s.clientAddress(b)
-		bootstrap = append(bootstrap, address)
-		nodeLines = append(nodeLines, fmt.Sprintf("  node %d is listening on %s%s", i+1, address, s.httpURLs(b)))
+		n := s.describeNode(b, v, i)
+		nodes = append(nodes, n)
+		bootstrap = append(bootstrap, n.address)
+		nodeLines = append(nodeLines, fmt.Sprintf("  node %d is listening on %s%s", i+1, n.address, n.urls))
+		mappings = append(mappings, n.mappings...)
 	}
 	servers := strings.Join(bootstrap, ",")
 	lines := []string{"Mini Kafka is listening on " + servers + ", data in " + strings.Join(dirs, ", ")}
-	if len(brokers) == 1 {
-		lines[0] += s.httpURLs(brokers[0])
+	if len(nodes) == 1 {
+		lines[0] += nodes[0].urls
 	} else {
 		lines = append(lines, nodeLines...)
+	}
+	if len(mappings) > 0 { // A container cannot see which of its ports are published.
+		lines = append(lines, "On the container's host, these addresses need "+strings.Join(mappings, " "))
 	}
 	lines = append(lines, notes...)
 	lines = append(lines, s.securityNotes(servers)...)
@@ -59,6 +70,10 @@ func (s *serverFlags) printBanner(brokers []*broker.Broker, dirs, notes []string
 		caFile = s.authority.file
 	}
 	flags += s.clientFlags(caFile)
+	program := os.Args[0]
+	if s.inContainer {
+		program = "docker exec -i " + s.containerName() + " minikafka"
+	}
 	s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
 	_, _ = fmt.Fprintf(s.output.stdout, `
 %[1]s
@@ -68,27 +83,63 @@ Try in another terminal:
   %[2]s consume greetings%[3]s
 
 Press Ctrl-C to stop.
-`, strings.Join(lines, "\n"), os.Args[0], flags)
+`, strings.Join(lines, "\n"), program, flags)
 }
 
-// clientAddress returns the host:port of a node's first listener.
-func (s *serverFlags) clientAddress(b *broker.Broker) string {
-	endpoints := b.Endpoints()
-	if len(endpoints) == 0 {
-		return "localhost:9092"
-	}
-	return net.JoinHostPort(endpoints[0].Host, strconv.Itoa(int(endpoints[0].Port)))
+// bannerNode holds the addresses of a node. In a container, they are those for the container's host.
+type bannerNode struct {
+	address  string   // The host:port of the first listener.
+	urls     string   // The text that names the schema registry and the console.
+	mappings []string // The -p options of docker run that the addresses need.
 }
 
-// httpURLs returns the part of the banner that names a node's schema registry and console.
-func (s *serverFlags) httpURLs(b *broker.Broker) (text string) {
-	if url := b.SchemaRegistryURL(); url != "" {
-		text = ", schema registry on " + url
+// describeNode returns the addresses of the node at a zero-based index. v holds the first node's configs.
+func (s *serverFlags) describeNode(b *broker.Broker, v *config.Values, index int) bannerNode {
+	n := bannerNode{address: "localhost:9092"}
+	publish := func(hostPort, containerPort int) {
+		n.mappings = append(n.mappings, fmt.Sprintf("-p 127.0.0.1:%d:%d", hostPort, containerPort))
 	}
-	if url := b.HTTPURL(); url != "" {
-		text += ", console on " + url
+	if endpoints := b.Endpoints(); len(endpoints) > 0 {
+		e := endpoints[0]
+		host, port := e.Host, int(e.Port)
+		listeners, _ := config.Listeners(v) // The node has bound them.
+		isAutomatic := func(l config.Listener) bool { return l.Name == e.Listener && l.AutoAdvertise }
+		if s.inContainer && slices.ContainsFunc(listeners, isAutomatic) {
+			host, port = s.publishedAddress(e.Listener, port)
+		}
+		n.address = net.JoinHostPort(host, strconv.Itoa(port))
+		bound, isTCP := b.BoundAddress(e.Listener).(*net.TCPAddr)
+		if s.inContainer && isTCP && isLoopbackHost(host) {
+			publish(port, bound.Port)
+		}
 	}
-	return text
+
+	addURL := func(name, address string) {
+		u, err := url.Parse(address)
+		if address == "" || err != nil {
+			return
+		}
+		if s.inContainer {
+			port, _ := strconv.Atoi(u.Port())
+			hostPort := port
+			if port == containerConsolePort+index*httpPortStep {
+				hostPort = consolePort + index*httpPortStep
+			}
+			publish(hostPort, port)
+			u.Host = net.JoinHostPort("127.0.0.1", strconv.Itoa(hostPort))
+		}
+		n.urls += ", " + name + " on " + u.String()
+	}
+	// A request through a published port counts as remote, because another host could have sent it.
+	needsTLS := s.loginName != "" && s.authority == nil
+	needsLogin := s.loginName == "" && s.authority != nil
+	if !s.inContainer || !needsTLS {
+		addURL("schema registry", b.SchemaRegistryURL())
+	}
+	if !s.inContainer || (!needsTLS && !needsLogin) {
+		addURL("console", b.HTTPURL())
+	}
+	return n
 }
 
 // containerName returns the container's ID, which Docker and Podman use as the default host name, or a placeholder.
@@ -135,6 +186,15 @@ func (s *serverFlags) securityNotes(servers string) (lines []string) {
 	if s.loginName != "" {
 		lines = append(lines, "Log in as "+s.loginName+", with its password in place of PASSWORD. Clients use "+
 			s.clientProtocol()+" with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.")
+	}
+	switch protocol := s.clientProtocol(); {
+	case protocol == "SASL_PLAINTEXT" && s.inContainer:
+		lines = append(lines, "To log in to the console and the schema registry from the container's host, add --tls.")
+	case protocol == "SSL" && s.inContainer:
+		lines = append(lines,
+			"To use the console from the container's host, run minikafka dev --tls --user NAME:PASSWORD.")
+	case s.loginName != "":
+		lines = append(lines, "The console and the schema registry take the same name and password.")
 	}
 	if s.authority == nil {
 		return lines

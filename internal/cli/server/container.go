@@ -29,6 +29,9 @@ const (
 	bashPath            = "/usr/lib/minikafka/bash" // Bash emulates sh when argv[0] is "sh".
 )
 
+// containerConsolePort is the HTTP port inside the container. The documentation publishes it as consolePort.
+const containerConsolePort = 8080
+
 // containerClusterID is the default cluster ID of the apache/kafka image.
 const containerClusterID = "5L6g3nShT-eMCtK--X86sw"
 
@@ -172,7 +175,7 @@ func (s *serverFlags) applyContainerDefaults() {
 	// With advertised.listeners unset, the broker advertises a reachable address to each client.
 	s.defaults = map[string]string{"listeners": "PLAINTEXT://:9092"}
 	s.defaultClusterID = containerClusterID
-	s.defaultHTTP = ":8080"
+	s.defaultHTTP = ":" + strconv.Itoa(containerConsolePort)
 }
 
 // lookupEnv returns the value of name in environ, or "" if it is unset. The last assignment wins,

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -103,12 +104,13 @@ KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required u
 type startupLogWatcher struct {
 	text string
 	f    func()
+	once sync.Once // The banner follows that line.
 }
 
 func (r *startupLogWatcher) Write(p []byte) (int, error) {
 	r.text += string(p)
 	if strings.Contains(r.text, "[KafkaServer id=7] started") {
-		r.f()
+		r.once.Do(r.f)
 	}
 	return len(p), nil
 }

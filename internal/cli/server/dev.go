@@ -136,7 +136,9 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 	base.defaults = map[string]string{"listeners": "PLAINTEXT://localhost:9092"} // Leaves advertised.listeners unset.
 	if s.inContainer {
 		// A published port does not reach the container's loopback interface.
-		base.defaults = map[string]string{"listeners": "PLAINTEXT://:9092", config.HTTPListeners.Name(): ":8080"}
+		base.defaults = map[string]string{
+			"listeners": "PLAINTEXT://:9092", config.HTTPListeners.Name(): ":" + strconv.Itoa(containerConsolePort),
+		}
 	} else if s.fixture {
 		// These addresses need no name resolution, which is slow or wrong on some CI hosts.
 		base.defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
@@ -207,7 +209,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 			if s.fixture {
 				s.printReadyLine(c.nodes[0].options.TestKit, addresses.control)
 			} else {
-				s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
+				s.printDevBanner(brokers, c.nodes[0].options.Config, addresses.control)
 			}
 		})
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"minikafka/config"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/loggers"
 	"minikafka/internal/lib/vfs"
@@ -305,7 +306,7 @@ func TestDevBannerInContainerUsesDockerExec(t *testing.T) {
 	var out strings.Builder
 	s := devFlags{serverFlags: serverFlags{inContainer: true}}
 	s.startOutput(&out)
-	s.printDevBanner(nil, nil, "localhost:8079")
+	s.printDevBanner(nil, config.New(nil), "localhost:8079")
 	s.output.flush(time.Minute)
 	require.Contains(t, out.String(), "docker exec CONTAINER curl -X POST http://127.0.0.1:8079/nodes/1/stop")
 }

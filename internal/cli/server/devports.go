@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// defaultConsoleAddress has a port that IANA has not assigned and that common frameworks do not use.
+	// consolePort is a port that IANA has not assigned and that common frameworks do not use.
+	consolePort           = 9580
 	defaultConsoleAddress = "localhost:9580"
 	defaultControlPort    = 8079
 	// firstControllerPort is used by node 1, if it is free.

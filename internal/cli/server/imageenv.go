@@ -316,3 +316,17 @@ func log4jLevel(environ []string) (string, error) {
 		"invalid log level %q in KAFKA_LOG4J_ROOT_LOGLEVEL or KAFKA_LOG4J_LOGGERS: must be TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF",
 		level)
 }
+
+// jmxVariables returns the sorted names of the variables with which other images enable JMX or its exporter.
+func jmxVariables(environ []string) (names []string) {
+	pattern := regexp.MustCompile(
+		`^((KAFKA_)?JMX_(PORT|OPTS|HOSTNAME)=.|JMX(PORT|HOST)=.|(KAFKA_OPTS|EXTRA_ARGS)=.*jmx(remote|_prometheus))`)
+	for _, kv := range environ {
+		if pattern.MatchString(kv) {
+			name, _, _ := strings.Cut(kv, "=")
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -157,3 +157,10 @@ func TestLog4jVariablesSetLogLevel(t *testing.T) {
 	_, err := log4jLevel([]string{"KAFKA_LOG4J_ROOT_LOGLEVEL=loud"})
 	require.ErrorContains(t, err, "loud")
 }
+
+func TestJMXVariablesExcludeEmptyAndUnrelatedOnes(t *testing.T) {
+	require.Equal(t, []string{"EXTRA_ARGS", "JMX_PORT", "KAFKA_JMX_PORT"}, jmxVariables([]string{
+		"KAFKA_JMX_PORT=9101", "JMX_PORT=9999", "EXTRA_ARGS=-javaagent:/jmx_prometheus_javaagent.jar=1234:/k.yml",
+		"KAFKA_JMX_OPTS=", "KAFKA_OPTS=-Xmx1g", "APP_JMX_PORT=1",
+	}))
+}

@@ -120,7 +120,7 @@ func expireMembersDefaults() map[string]string {
 // host.docker.internal need their own, because they arrive from the same address as those on the host.
 func (e *imageEnv) translatePublishedPorts() error {
 	const defaultPort = 9092
-	usedPorts := []uint64{8080, 8081, defaultPort}
+	usedPorts := []uint64{containerConsolePort, 8081, defaultPort}
 	listeners, protocols := "PLAINTEXT://:9092", "PLAINTEXT:PLAINTEXT"
 	for _, p := range []struct{ variable, listener, host string }{
 		{hostPortEnv, "HOST", "127.0.0.1"}, {gatewayPortEnv, "GATEWAY", "host.docker.internal"},

@@ -149,8 +149,10 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		brokerconsole.WarnIfExposed(log, &options, b)
-		if withBanner || s.useTLS {
-			s.printBanner([]*broker.Broker{b}, dirs, nil)
+		// The banner cannot give the client settings for security that the user has configured.
+		isOpenDevContainer := s.isDevContainer && !b.IsSecured() && s.logFormat == "text"
+		if withBanner || isOpenDevContainer || s.useTLS {
+			s.printBanner([]*broker.Broker{b}, values, dirs, nil)
 		}
 	})
 	return withErrorHint(dirs, err)
@@ -389,6 +391,10 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	if s.redpanda != nil {
 		s.redpanda.Log(log)
+	}
+	if names := jmxVariables(s.environ); s.inContainer && len(names) > 0 {
+		log.Warn("ignoring JMX variables, because there is no JMX; Prometheus can read /metrics on the HTTP port",
+			"variables", strings.Join(names, ","))
 	}
 	values, warnings, err := s.readConfig(func(err error, remaining time.Duration) {
 		log.Warn("failed to read a config provider; retrying", "error", err, "remaining", remaining.Round(time.Second))
