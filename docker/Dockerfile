@@ -52,5 +52,6 @@ USER 1000
 WORKDIR /home/appuser
 EXPOSE 9092
 VOLUME /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["minikafka", "health", "--allow-no-broker"]
+# The script lengthens the interval after the start. With --start-period, Docker would delay the first check by 5 s.
+HEALTHCHECK --interval=1s --timeout=35s CMD ["/usr/lib/minikafka/healthcheck"]
 CMD ["/etc/kafka/docker/run"]

@@ -87,6 +87,8 @@ for name in run.sh usr/bin/start-kafka.sh; do ln -s /opt/bitnami/scripts/kafka/r
 # Strimzi's image runs in /opt/kafka and Debezium's in /kafka, so their users call bin/kafka-*.sh.
 for dir in "$home" "$user/kafka"; do ln -s /opt/kafka/bin /opt/kafka/config "$dir/"; done
 
+install -m 755 "$here/scripts/healthcheck" "$root/usr/lib/minikafka/"
+
 # The image has no entry point, so `docker run IMAGE --help` looks for a program named --help.
 install -m 755 "$here/scripts/help" "$root/usr/bin/"
 for name in --help -h --version; do ln -s help "$root/usr/bin/$name"; done

@@ -48,6 +48,9 @@ such as --config describes the local broker. "minikafka doctor" also looks for r
 		Example: "minikafka health --wait 10s\nminikafka health --bootstrap-server other:9092",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if allowNoBroker && !expectsBroker(procDir) {
+				wait = 0
+			}
 			err := s.checkHealth(cmd, wait)
 			if err != nil && allowNoBroker && !expectsBroker(procDir) {
 				cmd.Println("this container runs no broker")
