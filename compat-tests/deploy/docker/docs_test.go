@@ -47,6 +47,8 @@ func runDocumentedCommands(t *testing.T, e *engine) {
 			e.runBlock(t, b.commands)
 		})
 	}
+	t.Run("README clients", func(t *testing.T) { e.checkReadmeClients(t, blocks[0]) })
+	t.Run("TLS banner", func(t *testing.T) { e.checkTLSBanner(t, blocks) })
 	if !e.isDocker {
 		return // podman does not relay IPv6 to a container that has only IPv4, and has no BuildKit.
 	}
@@ -68,6 +70,72 @@ func runDocumentedCommands(t *testing.T, e *engine) {
 		e.checkLayout(t)
 		e.runBlock(t, blocks[0].commands[1:])
 	})
+}
+
+// checkReadmeClients runs the README's kcat commands against `make run` and against the container that
+// dockerBlock starts, on a host with and without IPv6.
+func (e *engine) checkReadmeClients(t *testing.T, dockerBlock block) {
+	const rounds = 4 // kcat picks one of a name's addresses at random.
+	kcatBlock := func(page string) string {
+		text, err := os.ReadFile(filepath.Join(repository, page))
+		require.NoError(t, err)
+		match := regexp.MustCompile("(?s)```sh\n([^`]*kcat [^`]*)```").FindSubmatch(text)
+		require.NotNil(t, match, "%s has no kcat commands", page)
+		return string(match[1])
+	}
+	commands := kcatBlock("README.md")
+	require.Equal(t, commands, kcatBlock("README.zh.md"))
+	i := slices.IndexFunc(dockerBlock.commands, func(c string) bool { return classify(c) == startsBroker })
+
+	e.writeFile(t, "hosts", "127.0.0.1 localhost "+e.run(t, "hostname")+"\n::1 localhost\n")
+	e.run(t, "mount --bind hosts /etc/hosts")
+	defer e.run(t, "umount /etc/hosts")
+	defer e.setIPv6(t, false)
+	for _, hasIPv6 := range []bool{false, true} {
+		e.setIPv6(t, hasIPv6)
+		for _, broker := range []string{"make run", "container"} {
+			t.Run(fmt.Sprintf("%s, IPv6=%t", broker, hasIPv6), func(t *testing.T) {
+				if broker == "container" {
+					defer e.removeContainers(t)
+					e.awaitBanner(t, e.run(t, dockerBlock.commands[i]))
+				} else {
+					e.startHostBroker(t, "minikafka --data-dir '"+t.TempDir()+"'")
+					e.run(t, "minikafka health --wait 120s")
+				}
+				for round := 1; round <= rounds; round++ {
+					require.Equal(t, round, strings.Count(e.run(t, commands), "hello"))
+				}
+			})
+		}
+	}
+}
+
+// checkTLSBanner starts the documented container with --tls and --user, and follows its banner.
+func (e *engine) checkTLSBanner(t *testing.T, blocks []block) {
+	defer e.removeContainers(t)
+	i := slices.IndexFunc(blocks, func(b block) bool { return strings.Contains(b.commands[0], "--tls --user") })
+	require.GreaterOrEqual(t, i, 0)
+	start := strings.Replace(blocks[i].commands[0], "docker run", "docker run -e KAFKA_JMX_PORT=9101", 1)
+	id := e.run(t, start)
+	banner := strings.ReplaceAll(e.awaitBanner(t, id), "PASSWORD", "secret")
+	require.Contains(t, e.run(t, "docker logs "+id+" 2>&1"), "variables=KAFKA_JMX_PORT")
+
+	commands := regexp.MustCompile(`(?m)^  (docker|kcat|echo) .*$`).FindAllString(banner, -1)
+	require.Len(t, commands, 4)
+	require.Contains(t, e.run(t, "rm -f tls-ca.pem\n"+strings.Join(commands, "\n")), `"value":"hello"`)
+
+	console := regexp.MustCompile(`console on (https://\S+)`).FindStringSubmatch(banner)
+	require.NotNil(t, console, banner)
+	const curl = "curl -fsS --cacert tls-ca.pem -b cookies -c cookies "
+	e.run(t, curl+`-H 'Content-Type: application/json' -d '{"user":"alice","password":"secret"}' `+
+		console[1]+"/api/v1/session")
+	require.Contains(t, e.run(t, curl+console[1]+"/api/v1/topics"), "greetings")
+}
+
+// awaitBanner returns the standard output of a container, once it has the banner.
+func (e *engine) awaitBanner(t *testing.T, id string) string {
+	return e.run(t, "for _ in $(seq 1200); do out=$(docker logs "+id+" 2>/dev/null); "+
+		`if [[ $out = *Ctrl-C* ]]; then echo "$out"; exit; fi; sleep 0.1; done; exit 1`)
 }
 
 // checkGatewayPortIsNeeded verifies the guide's reasons for a separate port for host.docker.internal.
@@ -163,15 +231,19 @@ func (e *engine) checkBroker(t *testing.T, id, command string) {
 
 	mappings := portMapping.FindAllStringSubmatch(command, -1)
 	require.NotEmpty(t, mappings)
+	banner := e.awaitBanner(t, id)
 	for _, m := range mappings {
 		host, address := m[1], m[1]+":"+m[2]
 		require.Contains(t, []string{"127.0.0.1", "[::1]", "172.17.0.1"}, host, "a port is open to other hosts")
 		switch {
 		case m[4] == "8080":
+			require.Equal(t, "9580", m[2], "the console's port differs from that of make run")
+			require.Contains(t, banner, "console on http://"+address)
 			postJSON(t, "http://"+address+"/api/v1/topics", `{"name":"console"}`)
 			postJSON(t, "http://"+address+"/api/v1/topics/console/messages", `{"value":"from the console"}`)
 			require.Contains(t, e.run(t, "docker exec "+id+" minikafka consume console"), "from the console")
 		case m[4] == "8081":
+			require.Contains(t, banner, "schema registry on http://"+address)
 			postJSON(t, "http://"+address+"/subjects/s/versions", `{"schema":"\"string\""}`)
 		case host != "172.17.0.1": // The block's own commands use the port for host.docker.internal.
 			checkFromHost(t, host, m[2], m[3])

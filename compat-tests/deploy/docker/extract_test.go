@@ -48,8 +48,10 @@ func classify(command string) commandKind {
 		{`^minikafka --.* &$`, startsHostBroker},
 		// This broker has one fixed advertised address, which the rest of its block uses.
 		{`^docker run -d .*-p ` + lanAddress + `:.* ` + image + `$`, plain},
-		// This broker requires a login, which the rest of its block uses.
-		{`^docker run -d .*` + image + ` minikafka dev --user \S+$`, plain},
+		// These brokers require a login or TLS, which the rest of their blocks use.
+		{`^docker run -d .*` + image + ` minikafka dev (--tls )?--user \S+( --schema-registry)?$`, plain},
+		{`^docker run -d .*-e MINIKAFKA_TLS=true .*` + image + `$`, plain},
+		{`^(docker cp|curl -f --cacert) `, plain},
 		{`^docker run -d .*` + image + `( minikafka dev .*)?$`, startsBroker},
 		{`^docker run --rm ` + image + ` --help$`, printsHelp},
 		{`^(docker (exec|run --rm) .* consume |kcat .* -C )`, consumes},
