@@ -2,6 +2,8 @@ package brokertest_test
 
 import (
 	"crypto/tls"
+	"io"
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"minikafka/broker/brokerconsole"
 	"minikafka/brokertest"
 )
 
@@ -50,4 +53,25 @@ func TestOperationTLS(t *testing.T) {
 		require.NoError(t, logIn("secret"))
 		require.ErrorIs(t, logIn("wrong"), kerr.SaslAuthenticationFailed)
 	})
+}
+
+func TestAnonymousConsoleOnSSLListenerLacksBrokersPrincipal(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Options{TLS: true, HTTP: brokerconsole.New}.Start(t,
+		"ssl.client.auth=requested",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:CN=localhost")
+	b.CreateTopic("public", 1)
+	b.CreateTopic("private", 1)
+	b.Allow("User:ANONYMOUS", "public")
+
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, b.HTTPURL()+"/api/v1/topics", http.NoBody)
+	require.NoError(t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	require.Contains(t, string(body), `"public"`)
+	require.NotContains(t, string(body), `"private"`)
 }
