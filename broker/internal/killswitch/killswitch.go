@@ -22,18 +22,19 @@ type Switch struct {
 	conns map[*conn]struct{} // The open outbound connections.
 }
 
-// Kill discards all further log records, closes the outbound connections, calls closeInbound, and then
-// makes all changes to the disk fail. In this order, no peer can see a disk error.
+// Kill discards all further log records, calls closeInbound, closes the outbound connections, and then
+// makes all changes to the disk fail. In this order, a controller that loses the node's heartbeats finds its
+// ports closed, and no peer can see a disk error.
 func (s *Switch) Kill(closeInbound func()) {
 	s.mu.Lock()
 	s.isKilled.Store(true)
 	conns := s.conns
 	s.conns = nil
 	s.mu.Unlock()
+	closeInbound()
 	for c := range conns {
 		_ = c.Conn.Close()
 	}
-	closeInbound()
 	s.isDiskFailed.Store(true)
 }
 

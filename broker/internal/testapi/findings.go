@@ -144,3 +144,22 @@ func (k *Kit) readActivity(since time.Time) (snapshots []*activity.Snapshot, mis
 	slices.Sort(missing)
 	return snapshots, slices.Compact(missing)
 }
+
+// RecordEvent adds what a test has done to a node, such as "the test killed node 2", to the trace. It does
+// nothing if k is nil.
+func (k *Kit) RecordEvent(clause string) {
+	if k != nil {
+		k.recordEvent("", clause)
+	}
+}
+
+// recordEvent uses the history of a running broker if there is one, because a restart discards it. topic may
+// be empty.
+func (k *Kit) recordEvent(topic, clause string) {
+	event := activity.Event{Kind: activity.Injected, Topic: topic, Partition: noPartition, Reason: clause}
+	if n, err := k.anyBroker(); err == nil {
+		n.Activity.Record(event)
+	} else if all := k.allNodes(); len(all) > 0 {
+		all[0].Activity.Record(event)
+	}
+}

@@ -3,7 +3,6 @@ package testapi
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/activity"
 )
 
 // ServeFunc handles a decoded Kafka request.
@@ -207,13 +207,27 @@ func (in *injection) fire(c *candidate) bool {
 	if c.Error != "" {
 		in.request.HasInjectedError = true
 	}
-	level := slog.LevelInfo
-	if c.Times == 0 && count > 1 { // An unlimited rule may fire for every request.
-		level = slog.LevelDebug
+	if count <= maxReportedFirings {
+		in.report(c)
 	}
-	in.node.Logger.Log(context.Background(), level, "test kit: fault rule fired",
-		"rule", c.ID, "selects", c.describe(), "effect", c.describeEffect(), "clientId", in.request.ClientID)
 	return true
+}
+
+// maxReportedFirings limits the lines in the log and the trace, because a rule may fire for every request.
+const maxReportedFirings = 10
+
+func (in *injection) report(c *candidate) {
+	r := in.request
+	in.node.Logger.Info("fault rule fired", "rule", c.ID, "selects", c.describe(), "effect", c.describeEffect(),
+		"clientId", activity.CleanText(r.ClientID, activity.MaxNameBytes))
+	in.node.Activity.Record(activity.Event{
+		Kind:      activity.Injected,
+		Client:    activity.Client{ID: r.ClientID, Host: r.ClientHost},
+		Topic:     c.Topic,
+		Group:     c.Group,
+		Partition: noPartition,
+		Reason:    fmt.Sprintf("met the test's fault rule %d (%s): %s", c.ID, c.describe(), c.describeEffect()),
+	})
 }
 
 // describeEffect returns the main effect of the rule, such as "fail with INVALID_RECORD".

@@ -63,9 +63,11 @@ func (k *Kit) MoveLeader(ctx context.Context, req MoveLeaderRequest) (MoveLeader
 	var resp MoveLeaderResponse
 	for _, move := range moves {
 		resp.Leaders = append(resp.Leaders, move.LeaderMove)
+		k.recordEvent(req.Topic, fmt.Sprintf("the test moved the leader of %s-%d from broker %d to %d",
+			req.Topic, move.Partition, move.From, move.To))
 	}
 	if n, err := k.anyBroker(); err == nil {
-		n.Logger.Info("test kit: moved partition leaders", "topic", req.Topic, "moves", fmt.Sprintf("%+v", resp.Leaders))
+		n.Logger.Info("moved partition leaders for a test", "topic", req.Topic, "moves", resp.Leaders)
 	}
 	return resp, nil
 }

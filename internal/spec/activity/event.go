@@ -115,6 +115,10 @@ const (
 	AbortedTransaction Kind = "abortedTransaction"
 )
 
+// Injected is something that a test has done through the test kit, as a clause in Reason. It sets the Topic
+// or Group that it concerns, if any. Client is the client whose request has met a fault rule, or empty.
+const Injected Kind = "injected"
+
 // Cause is the broker's classification of the reason for an event.
 type Cause string
 

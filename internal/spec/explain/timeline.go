@@ -162,6 +162,8 @@ func (a *Analysis) describe(e *activity.Event) string {
 		return "committed " + humanize.Count(e.Count, "transaction") + " of " + e.TransactionalID
 	case activity.AbortedTransaction:
 		return describeAbort(e)
+	case activity.Injected:
+		return cmp.Or(e.Reason, "was disturbed by a test")
 	}
 	return string(e.Kind) // From a newer broker.
 }
