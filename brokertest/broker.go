@@ -47,6 +47,44 @@ func (b *Broker) For(t testing.TB) *Broker {
 // Addrs returns Addr as a list, like [Cluster.Addrs].
 func (b *Broker) Addrs() []string { return []string{b.Addr} }
 
+// StopNode shuts the broker down. For a node of a cluster, use [Cluster.StopNode].
+func (b *Broker) StopNode() {
+	b.t.Helper()
+	b.controlNode("stopped", b.node.StopNode)
+}
+
+// KillNode simulates kill -9: the broker closes its connections at once and writes nothing more to disk.
+// For a node of a cluster, use [Cluster.KillNode].
+func (b *Broker) KillNode() {
+	b.t.Helper()
+	b.controlNode("killed", b.node.KillNode)
+}
+
+// StartNode starts a stopped or killed broker with the same data and ports, and replaces b.Broker.
+func (b *Broker) StartNode() {
+	b.t.Helper()
+	b.controlNode("started", b.node.TryStartNode)
+	b.Broker = b.node.Broker
+}
+
+// Reset prepares the broker for the next test, like [Cluster.Reset]. If it starts the broker, it replaces b.Broker.
+func (b *Broker) Reset() {
+	b.t.Helper()
+	b.fixtures.Reset()
+	b.Broker = b.node.Broker
+}
+
+func (b *Broker) controlNode(participle string, do func() error) {
+	b.t.Helper()
+	if !b.node.IsSingle() {
+		b.t.Fatalf("brokertest: a node of a cluster must be %s through the Cluster", participle)
+	}
+	if err := do(); err != nil {
+		b.t.Fatalf("brokertest: the broker could not be %s: %v", participle, err)
+	}
+	b.setup.Kit.RecordEvent("the test " + participle + " the broker")
+}
+
 // Clock returns the broker's clock.
 func (b *Broker) Clock() *Clock { return &Clock{b.node.Clock()} }
 

@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"fmt"
 	"testing"
 
 	"minikafka/internal/testutil/testcluster"
@@ -59,6 +60,7 @@ func (c *Cluster) StartNodes(ids ...int) {
 		if errs[i] != nil {
 			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
 		}
+		c.setup.Kit.RecordEvent(fmt.Sprint("the test started node ", id))
 	}
 }
 
@@ -67,6 +69,7 @@ func (c *Cluster) StartNodes(ids ...int) {
 func (c *Cluster) StopNode(id int) {
 	c.t.Helper()
 	c.cluster.StopNode(id)
+	c.setup.Kit.RecordEvent(fmt.Sprint("the test stopped node ", id))
 }
 
 // StopAll stops all nodes concurrently, like `docker compose down`.
@@ -77,7 +80,10 @@ func (c *Cluster) StopAll() {
 
 // KillNode simulates kill -9: the node performs no controlled shutdown and writes nothing more to
 // disk.
-func (c *Cluster) KillNode(id int) { c.cluster.KillNode(id) }
+func (c *Cluster) KillNode(id int) {
+	c.cluster.KillNode(id)
+	c.setup.Kit.RecordEvent(fmt.Sprint("the test killed node ", id))
+}
 
 // StallDisk blocks all disk operations of a node except reads until resume is called. The caller
 // must call resume before the node is stopped or killed.

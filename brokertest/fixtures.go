@@ -22,6 +22,7 @@ type fixtures struct {
 	t        testing.TB
 	setup    testcluster.Fixtures
 	reporter *failureReporter
+	rules    *activeRules
 	since    time.Time // The start of t's findings; zero if t has started the brokers.
 
 	usesTLS bool       // Options.TLS
@@ -32,7 +33,8 @@ type fixtures struct {
 func newFixtures(t testing.TB, setup testcluster.Fixtures) fixtures {
 	t.Helper()
 	reporter := newFailureReporter(setup)
-	return fixtures{t: t, setup: setup, reporter: reporter, since: reporter.watch(t, time.Time{})}
+	since := reporter.watch(t, time.Time{})
+	return fixtures{t: t, setup: setup, reporter: reporter, rules: new(activeRules), since: since}
 }
 
 // forTest returns the same fixtures for a test that begins to use the brokers now.
@@ -104,11 +106,4 @@ func awaitMetadata(ctx context.Context, client *kgo.Client) error {
 		}
 	}
 	return nil
-}
-
-// InjectFault adds a rule to every node, or only to fault.Node, and returns a function that removes
-// it. Its Times are counted across all nodes. It fails the test if the rule is invalid.
-func (f fixtures) InjectFault(fault Fault) (remove func()) {
-	f.t.Helper()
-	return f.setup.InjectFault(fault)
 }

@@ -52,7 +52,7 @@ func TestSeededRecordsAreConsumedAndFaultsReachOpenFetchSessions(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 	require.Equal(t, "tea", string(client.PollFetches(t.Context()).Records()[0].Value))
-	b.InjectFault(brokertest.Fault{API: "Fetch", Topic: "orders", Error: "TOPIC_AUTHORIZATION_FAILED"})
+	b.AddFault(brokertest.Fault{API: "Fetch", Topic: "orders", Error: "TOPIC_AUTHORIZATION_FAILED"})
 	for err == nil {
 		err = client.PollFetches(t.Context()).Err()
 	}
@@ -73,12 +73,12 @@ func TestFaultsApplyToAllNodesAndAreRemovedIndividually(t *testing.T) {
 		}
 		return codes
 	}
-	removeFirst := c.InjectFault(brokertest.Fault{API: "ListGroups", Node: new(int32(2)), Error: "INVALID_REQUEST"})
-	removeSecond := c.InjectFault(brokertest.Fault{API: "ListGroups", Error: "POLICY_VIOLATION"})
+	first := c.AddFault(brokertest.Fault{API: "ListGroups", Node: new(int32(2)), Error: "INVALID_REQUEST"})
+	second := c.AddFault(brokertest.Fault{API: "ListGroups", Error: "POLICY_VIOLATION"})
 	require.Equal(t, [2]int16{44, 42}, codes())
-	removeFirst()
+	first.Remove()
 	require.Equal(t, [2]int16{44, 44}, codes())
-	removeSecond()
+	second.Remove()
 	require.Equal(t, [2]int16{}, codes())
 }
 

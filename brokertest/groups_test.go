@@ -83,7 +83,7 @@ func TestOperationAwaitAssigned(t *testing.T) {
 		// Another group fetches with the same client ID while this one takes long to find its position.
 		startGroupMember(t, b, protocol, kgo.ConsumerGroup("audit"))
 		b.AwaitAssigned("audit")
-		removeDelay := b.InjectFault(brokertest.Fault{API: "ListOffsets", DelayMs: 200})
+		removeDelay := b.AddFault(brokertest.Fault{API: "ListOffsets", DelayMs: 200}).Remove
 		defer removeDelay()
 		m := startGroupMember(t, b, protocol, kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 

@@ -52,6 +52,7 @@ func (t *mainTB) Cleanup(f func())                  { t.cleanups = append(t.clea
 func (t *mainTB) Name() string                      { return "TestMain" }
 func (t *mainTB) Fail()                             { t.failed.Store(true) }
 func (t *mainTB) Failed() bool                      { return t.failed.Load() }
+func (t *mainTB) Skipped() bool                     { return false }
 func (t *mainTB) FailNow()                          { t.Fatal("brokertest: FailNow was called in TestMain") }
 func (t *mainTB) Log(args ...any)                   { _, _ = fmt.Fprintln(os.Stderr, formatLine(args)) }
 func (t *mainTB) Logf(format string, args ...any)   { t.Log(fmt.Sprintf(format, args...)) }

@@ -7,6 +7,7 @@ package brokertest
 // It does not end [Cluster.StallDisk] and [Cluster.FillDisk]; defer the functions that those return.
 func (f fixtures) Reset() {
 	f.t.Helper()
+	f.removeRules()
 	f.call("/reset", nil, nil)
 }
 
@@ -19,5 +20,6 @@ func (f fixtures) Snapshot(name string) {
 // Restore returns to a snapshot. It replaces all topics and groups, so create new clients afterwards.
 func (f fixtures) Restore(name string) {
 	f.t.Helper()
+	f.removeRules()
 	f.call("/restore", fields{"name": name}, nil)
 }

@@ -162,8 +162,8 @@ func TestMainSetupLogsAndFails(t *testing.T) {
 func TestSetupMethodsLeaveFaultsToApplication(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
-	b.InjectFault(brokertest.Fault{API: "Produce", Error: "INVALID_RECORD", Times: 1})
-	b.InjectFault(brokertest.Fault{API: "Fetch", Error: "TOPIC_AUTHORIZATION_FAILED", Times: 1})
+	b.AddFault(brokertest.Fault{API: "Produce", Error: "INVALID_RECORD", Times: 1})
+	b.AddFault(brokertest.Fault{API: "Fetch", Error: "TOPIC_AUTHORIZATION_FAILED", Times: 1})
 	b.Seed("orders", "tea")
 	b.AwaitRecords("orders", 1)
 

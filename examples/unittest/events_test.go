@@ -37,7 +37,7 @@ func TestPublishPreservesOrder(t *testing.T) {
 func TestLostResponseCausesNoDuplicate(t *testing.T) {
 	b := brokertest.Start(t)
 	client := connect(t, 1, b.Addr)
-	b.InjectFault(brokertest.Fault{API: "Produce", Topic: events, Disconnect: "after", Times: 1})
+	b.LoseAck(events)
 
 	requireNoError(t, publish(t.Context(), client, "open"))
 	requireNoError(t, publish(t.Context(), client, "close"))

@@ -77,7 +77,8 @@ type Broker struct {
 	Dir  string // data directory
 
 	Fixtures
-	clock *Clock
+	clock  *Clock
+	single *singleNode // Nil for a node of a Cluster.
 }
 
 // Clock implements brokertest.Broker.Clock.
@@ -100,12 +101,22 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	if s.SkipFsync {
 		options.FS = nosync.OS()
 	}
-	b, err := s.tryStart(s.newFixtures(t), defaults, properties, options)
+	single, fixtures := new(singleNode), s.newFixtures(t)
+	options.Listen = single.listen
+	options.IsKillable = s.IsBrokertest
+	single.start = func() (*Broker, error) { return s.tryStart(fixtures, defaults, properties, options) }
+	b, err := single.start()
 	if err != nil {
 		t.Fatalf("brokertest: %v", err)
 	}
 	b.Dir, b.clock = dir, clock
-	t.Cleanup(func() { stopBroker(t, b, "the broker") })
+	b.single = single
+	b.Kit.StartStoppedNodes = b.startIfStopped
+	t.Cleanup(func() {
+		if !single.isStopped {
+			stopBroker(t, b, "the broker")
+		}
+	})
 	return b
 }
 

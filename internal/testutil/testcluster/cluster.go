@@ -301,6 +301,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		Standalone: c.dynamicQuorum && id == 1,
 		FS:         p.fileSystem(c.starter.SkipFsync),
 		Listen:     p.listen,
+		IsKillable: true,
 		Dial:       c.network.dialer(id, p.connected),
 	})
 	if err != nil {

@@ -118,7 +118,7 @@ func (f Fixtures) WithClient(action string, fn func(context.Context, *kgo.Client
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = broker.Fault
 
-// InjectFault implements brokertest.Cluster.InjectFault.
+// InjectFault adds a rule, and returns a function that removes it. Unlike with brokertest, it need not fire.
 func (f Fixtures) InjectFault(fault Fault) (remove func()) {
 	f.T.Helper()
 	added, err := f.Kit.Faults.Add(fault)

@@ -17,7 +17,7 @@ import (
 )
 
 // process is one incarnation of a node. It wraps the node's disk and network access so that a test
-// can simulate killing an operating system process.
+// can inject faults into them.
 type process struct {
 	*Broker
 	network *network
@@ -28,36 +28,23 @@ type process struct {
 	reservations map[string]func()
 
 	disconnected atomic.Bool  // set by kill; disables network access and logging
-	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
 	diskFull     atomic.Bool  // makes the disk report no free space
 	stall        sync.RWMutex // holding the write lock blocks all disk writes
 	delay        atomic.Pointer[activeDelay]
 	failedPath   atomic.Pointer[string] // see Cluster.FailDisk
-
-	mu      sync.Mutex
-	closers []interface{ Close() error } // listeners and accepted connections
 }
 
-// kill disables the node's network and disk before stopping it, so that its shutdown has no visible
-// effect.
+// kill ends the node like kill -9. Its connections also close if their link is partitioned.
 func (p *process) kill() {
 	p.disconnected.Store(true)
-	p.mu.Lock()
-	for _, o := range p.closers {
-		_ = o.Close()
-	}
-	p.mu.Unlock()
+	_ = p.Kill() // It fails only without Options.IsKillable.
 	p.network.closeNodeConns(p.id)
-	p.diskDisabled.Store(true)
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = p.Stop(canceled) // Stop is expected to report disk errors.
 }
 
 func (p *process) connected() bool { return !p.disconnected.Load() }
 
-// fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
-// fail after kill.
+// fileSystem returns the operating system's file system, wrapped so that operations can stall and
+// fail.
 func (p *process) fileSystem(skipFsync bool) vfs.FS {
 	disk := vfs.OS()
 	if skipFsync {
@@ -69,7 +56,7 @@ func (p *process) fileSystem(skipFsync bool) vfs.FS {
 		}
 		p.stall.RLock()
 		defer p.stall.RUnlock()
-		if p.diskDisabled.Load() || p.hasFailed(name) {
+		if p.hasFailed(name) {
 			return syscall.EIO
 		}
 		return nil
@@ -107,40 +94,16 @@ func (f fillableFS) Space(name string) (total, usable int64, err error) {
 	return total, usable, err
 }
 
+// listen hides the type of the listener, so that a starting node does not make it refuse connections.
 func (p *process) listen(network, address string) (net.Listener, error) {
 	l, err := p.bind(network, address)
 	if err != nil {
 		return nil, err
 	}
-	p.closeOnKill(l)
-	return &trackingListener{l, p}, nil
+	return struct{ net.Listener }{l}, nil
 }
 
-func (p *process) closeOnKill(o interface{ Close() error }) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.closers = append(p.closers, o)
-	if p.disconnected.Load() {
-		_ = o.Close()
-	}
-}
-
-// trackingListener records accepted connections so that kill can close them. It does not wrap them,
-// because the broker needs the raw sockets.
-type trackingListener struct {
-	net.Listener
-	process *process
-}
-
-func (l *trackingListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err == nil {
-		l.process.closeOnKill(c)
-	}
-	return c, err
-}
-
-// muteAfterKill wraps h to discard the log records of a killed process.
+// muteAfterKill wraps h to discard the log records of a process that is about to be killed with all others.
 func (p *process) muteAfterKill(h slog.Handler) slog.Handler { return &mutedHandler{h, p} }
 
 type mutedHandler struct {
