@@ -121,6 +121,10 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 		"is a client or a broker": {
 			"", "consume", "container", "dev", "lock run", "perf consume", "perf produce", "produce", "server",
 		},
+		"disturbs a development broker on purpose": {
+			"inject evict", "inject kill-node", "inject lose-ack", "inject move-leader", "inject rebalance",
+			"inject redeliver", "inject reject", "inject start-node", "inject stop-node",
+		},
 		"only adds": {
 			"acl allow", "acl deny", "backup create", "migrate controller", "schema register", "secrets",
 			"topic create",

@@ -64,6 +64,18 @@ const (
 	failOver     = createMirror + "minikafka mirror failover dr\n"
 )
 
+// startDev returns a script that runs the development mode with topic orders, and its control port at $EAST.
+func startDev(nodes int) string {
+	return fmt.Sprintf(`minikafka dev --fixture --nodes %d --topic orders --control-port ${EAST#*:} >ready 2>dev.log &
+until [ -s ready ]; do kill -0 $!; sleep 0.02; done
+export MINIKAFKA_BROKERS=$(sed -E 's/.*"bootstrapServers":"([^"]*)".*/\1/' ready)
+`, nodes)
+}
+
+const consumeAsBilling = `minikafka produce orders tea; minikafka consume orders --group billing -n 1
+minikafka consume orders --group billing >consumer.log 2>&1 &
+until minikafka group show billing | grep Stable; do sleep 0.05; done`
+
 const createBackups = "for i in 1 2 3; do minikafka backup create --url backups; done\n"
 
 var exampleContexts = []exampleContext{
@@ -93,6 +105,9 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
 	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
+	{pattern: `^minikafka inject (evict|rebalance|redeliver)`, script: startDev(1) + consumeAsBilling},
+	{pattern: `^minikafka inject move-leader`, script: startDev(2)},
+	{pattern: `^minikafka inject`, script: startDev(1)},
 	{pattern: `^minikafka lock (break|check|show nightly)`, script: holdLock},
 	{
 		pattern: `^minikafka lock show .*--follow`,
@@ -283,6 +298,9 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	}
 	if strings.HasPrefix(command, "minikafka broker decommission") { // The host's disk may be nearly full.
 		command += " --max-disk 100"
+	}
+	if strings.HasPrefix(command, "minikafka inject ") {
+		command += " --control-url http://$EAST"
 	}
 	if c.until != "" {
 		command = "exec " + command

@@ -1,7 +1,7 @@
 // Package cli implements the minikafka client commands, such as topic, produce, consume and group
-// (see docs/reference/cli.md). They use only the Kafka protocol and work with any broker. Client
-// configuration is shared with package kafkatools, and administrative operations are in package
-// admin.
+// (see docs/reference/cli.md). Except for inject, they use only the Kafka protocol and work with any
+// broker. Client configuration is shared with package kafkatools, and administrative operations are in
+// package admin.
 package cli
 
 import (
@@ -24,7 +24,7 @@ import (
 //
 //nolint:gochecknoglobals // Read-only table.
 var helpGroups = [][2]string{
-	{"Everyday commands:", "dev topic produce consume group trace schema health"},
+	{"Everyday commands:", "dev topic produce consume group trace inject schema health"},
 	{"Inspect and operate a cluster:", "cluster broker config doctor log-level transaction lock perf"},
 	{"Connections and access:", "profile user acl quota"},
 	{"Copy and restore:", "export diff apply backup mirror"},
@@ -51,7 +51,8 @@ func AddCommands(root *cobra.Command) {
 	root.AddCommand(topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(),
 		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
-		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand())
+		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
+		injectCommand())
 	for _, group := range helpGroups {
 		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
 		for _, c := range root.Commands() {

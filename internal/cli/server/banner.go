@@ -23,11 +23,15 @@ const loginMechanism = security.Plain
 // printDevBanner adds the control API to the banner. v holds the first node's configs.
 func (s *devFlags) printDevBanner(brokers []*broker.Broker, v *config.Values, control string) {
 	if control != "" {
-		curl := "curl -X POST http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
+		program := os.Args[0]
 		if s.inContainer { // The control API listens only on the container's loopback interface.
-			curl = "docker exec " + s.containerName() + " " + curl
+			program = "docker exec " + s.containerName() + " minikafka"
 		}
-		s.notes = append(s.notes, "To simulate an outage: "+curl+"/nodes/1/stop (or start)")
+		command := program + " inject kill-node 1"
+		if control != localhostAddress(defaultControlPort) {
+			command += " --control-url http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
+		}
+		s.notes = append(s.notes, "To simulate an outage: "+command+" (see inject --help for more events)")
 	}
 	dirs := config.Get(v, config.LogDirs)
 	if s.hasNodeDirs {

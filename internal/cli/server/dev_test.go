@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -92,6 +93,11 @@ func (r *devRun) find(pattern string) string {
 	return match[1]
 }
 
+// controlURL returns the URL of the control port, which the banner omits if it is the default.
+func (r *devRun) controlURL() string {
+	return "http://127.0.0.1:" + cmp.Or(r.find(`inject kill-node 1(?: --control-url \S+:(\d+))?`), "8079")
+}
+
 func (r *devRun) client(opts ...kgo.Opt) *kgo.Client {
 	seeds := strings.Split(r.find(`Mini Kafka is listening on (\S+), `), ",")
 	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(10*time.Millisecond))...)
@@ -131,7 +137,7 @@ func TestDevClusterSurvivesStoppingAnyNodeAndRestartingOnOtherPorts(t *testing.T
 	r := startDev(t, dir, "--nodes=3", "--listen=0.0.0.0:0", "--topic=orders", "--schema-registry-port=0")
 	require.Regexp(t, `node 3 is listening on 127.0.0.1:\d+, schema registry on http`, r.banner)
 	c := r.client(kgo.UnknownTopicRetries(-1))
-	nodes := r.find(`(http://127.0.0.1:\d+/nodes)`)
+	nodes := r.controlURL() + "/nodes"
 	require.Regexp(t, "^403", r.call("POST", nodes+"/1/stop", "https://example.com"))
 	require.Regexp(t, "^404", r.call("POST", nodes+"/4/stop", ""))
 	for id := 1; id <= 3; id++ {
@@ -308,7 +314,7 @@ func TestDevBannerInContainerUsesDockerExec(t *testing.T) {
 	s.startOutput(&out)
 	s.printDevBanner(nil, config.New(nil), "localhost:8079")
 	s.output.flush(time.Minute)
-	require.Contains(t, out.String(), "docker exec CONTAINER curl -X POST http://127.0.0.1:8079/nodes/1/stop")
+	require.Contains(t, out.String(), "docker exec CONTAINER minikafka inject kill-node 1")
 }
 
 func TestDevNamesFlagForLockedDataDir(t *testing.T) {

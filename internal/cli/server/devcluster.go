@@ -263,15 +263,20 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 	mux.HandleFunc("POST /nodes/{id}/{action}", func(w http.ResponseWriter, r *http.Request) {
 		id, _ := strconv.Atoi(r.PathValue("id"))
 		action := r.PathValue("action")
-		isKnownAction := action == "start" || action == "stop" || action == "kill"
-		if id < 1 || id > len(c.nodes) || !isKnownAction {
-			http.Error(w, fmt.Sprintf("path must be /nodes/ID/start, /nodes/ID/stop or /nodes/ID/kill, "+
-				"with an ID from 1 to %d", len(c.nodes)), http.StatusNotFound)
+		done, isKnownAction := map[string]string{"start": "started", "stop": "stopped", "kill": "killed"}[action]
+		if !isKnownAction {
+			http.Error(w, "path must be /nodes/ID/start, /nodes/ID/stop or /nodes/ID/kill", http.StatusNotFound)
+			return
+		}
+		if id < 1 || id > len(c.nodes) {
+			http.Error(w, fmt.Sprintf("node %s does not exist; use an ID from 1 to %d", r.PathValue("id"), len(c.nodes)),
+				http.StatusNotFound)
 			return
 		}
 		if code, err := c.nodes[id-1].control(ctx, action, log); err != nil {
 			http.Error(w, err.Error(), code)
 		} else {
+			c.kit.RecordEvent(fmt.Sprintf("the test %s node %d", done, id))
 			respond(w, code, status{id, c.nodes[id-1].currentState()})
 		}
 	})
