@@ -1,10 +1,21 @@
+from __future__ import annotations
+
 import platform
 import sys
 from pathlib import Path
 
 
 class MiniKafkaError(RuntimeError):
-    """The broker failed to start, or rejected a request."""
+    """The broker failed to start, or an operation failed.
+
+    Attributes:
+        status: The HTTP status if the broker responded: 400 for an invalid argument, 409 for an operation that is
+            impossible in the current state, and 504 for a timeout. Otherwise it is None.
+    """
+
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
 
 
 def binary_path() -> Path:
@@ -13,9 +24,9 @@ def binary_path() -> Path:
     machine = platform.machine().lower()
     arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
     system = "windows" if sys.platform == "win32" else sys.platform
-    # Python for amd64 also runs on Windows for arm64, whose machine name it may report.
-    for candidate in [arch, "amd64"] if system == "windows" else [arch]:
-        name = "minikafka.exe" if system == "windows" else "minikafka"
+    name = "minikafka.exe" if system == "windows" else "minikafka"
+    # macOS and Windows on arm64 also run programs for amd64, and Python may report either architecture there.
+    for candidate in [arch, "arm64", "amd64"] if system in ("darwin", "windows") else [arch]:
         path = Path(__file__).with_name(f"{system}-{candidate}") / name
         if path.exists():
             return path

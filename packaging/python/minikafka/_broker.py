@@ -1,27 +1,29 @@
 from __future__ import annotations
 
 import json
+import math
 import os
-import subprocess
 import sys
 import threading
-import time
-from collections import deque
-from collections.abc import Iterable, Mapping
+import warnings
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import IO, Any, Literal
+from typing import Any, Literal, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from ._binary import MiniKafkaError, binary_path
+from ._binary import MiniKafkaError
+from ._process import BrokerProcess
+from ._records import Data, Encoded, NewRecord, Record, decode_records, encode_record
 
-_MAX_LOG_LINES = 1000
-# This limit only detects hangs. It exceeds the broker's own limits for a request and for a shutdown.
+_DEFAULT_ATTACH_URL = "http://127.0.0.1:8079"
+_DEFAULT_WAIT_SECONDS = 30
+# This limit only detects hangs. It exceeds the broker's own limit for a request, and is added to that of a wait.
 _TIMEOUT_SECONDS = 90
-# A broker that hangs must not delay the report of a failed test for long.
-_FINDINGS_TIMEOUT_SECONDS = 5
+# A broker that hangs must not delay the report of a test for long.
+_REPORT_TIMEOUT_SECONDS = 5
 
-# The pytest plugin reports on these brokers after a failure. It removes those that a test has stopped.
+# The pytest plugin reports on these brokers after a test. It removes those that a test has stopped.
 started_brokers: set[MiniKafka] = set()
 
 
@@ -29,18 +31,55 @@ def _is_in_pytest() -> bool:
     return "PYTEST_CURRENT_TEST" in os.environ
 
 
+def _format_config(value: object) -> str:
+    return json.dumps(value) if isinstance(value, bool) else str(value)
+
+
+def _omit_none(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
+class UnfiredFaultWarning(UserWarning):
+    """A fault has matched no request, so the test has not met the failure that it was written for."""
+
+
+class Listener(NamedTuple):
+    """A listener of a node. protocol is a security protocol such as SASL_SSL, and address is host:port."""
+
+    node: int
+    name: str
+    protocol: str
+    address: str
+
+
+class LeaderChange(NamedTuple):
+    """The node IDs of a partition's leader before and after move_leader()."""
+
+    partition: int
+    from_node: int
+    to_node: int
+
+
 class MiniKafka:
     """A broker or cluster on free loopback ports, with its data in a temporary directory.
 
     Use it as a context manager, or call start() and stop(). It also stops when this process dies.
+
+    Every operation blocks its thread, raises MiniKafkaError with the broker's explanation, and may be called from
+    several threads. If the application runs in the test's event loop, wait with
+    ``await asyncio.to_thread(kafka.await_records, "bills", 1)``. Timeouts are in seconds.
 
     Args:
         topics: Topics to create, as names or as a mapping from name to partition count.
         config: Broker configs, such as {"auto.create.topics.enable": False}.
         nodes: The number of nodes. With three, topics have three replicas.
         schema_registry: Whether to serve the schema registry.
-        args: Further flags of ``minikafka dev``, such as ["--user", "alice:secret"].
-        start_timeout: The time in seconds after which start() fails.
+        tls: Whether clients connect with TLS. The broker generates the certificates.
+        users: SASL users, as a mapping from name to password. The client settings log in as the first.
+        args: Further flags of ``minikafka dev``.
+        start_timeout: The time after which start() fails.
+        attach: The URL of a running broker to use instead of starting one. See attach(), also for allow_reset and
+            bootstrap_servers.
     """
 
     def __init__(
@@ -50,24 +89,59 @@ class MiniKafka:
         config: Mapping[str, str | int | float | bool] | None = None,
         nodes: int = 1,
         schema_registry: bool = False,
+        tls: bool = False,
+        users: Mapping[str, str] | None = None,
         args: Iterable[str] = (),
         start_timeout: float = 60,
+        attach: str | None = None,
+        allow_reset: bool = False,
+        bootstrap_servers: str | None = None,
     ) -> None:
         if isinstance(topics, Mapping):
             topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
         elif isinstance(topics, str):
             topics = [topics]
-        self._args = ["dev", "--fixture", f"--nodes={nodes}", *(f"--topic={topic}" for topic in topics)]
-        for name, value in (config or {}).items():
-            self._args.append(f"--override={name}={json.dumps(value) if isinstance(value, bool) else value}")
-        if schema_registry:
-            self._args.append("--schema-registry")
-        self._args += args
+        self._args = [
+            *([f"--nodes={nodes}"] if nodes != 1 else []),
+            *(f"--topic={topic}" for topic in topics),
+            *(f"--override={name}={_format_config(value)}" for name, value in (config or {}).items()),
+            *(["--schema-registry"] if schema_registry else []),
+            *(["--tls"] if tls else []),
+            *(f"--user={name}:{password}" for name, password in (users or {}).items()),
+            *args,
+        ]
+        if attach is None and bootstrap_servers is not None:
+            raise ValueError("bootstrap_servers requires attach")
+        if attach is not None and self._args:
+            raise ValueError(f"attach cannot configure the running broker with {self._args[0].split('=')[0]}")
+        if attach is not None and not attach.startswith(("http://", "https://")):
+            raise ValueError(f"invalid attach URL {attach!r}; use the broker's HTTP port, as in {_DEFAULT_ATTACH_URL}")
         self._start_timeout = start_timeout
-        self._process: subprocess.Popen[bytes] | None = None
-        self._addresses: dict[str, Any] = {}
-        self._log: deque[tuple[float, str]] = deque(maxlen=_MAX_LOG_LINES)
+        self._attach_url = attach and attach.rstrip("/")
+        self._allow_reset = allow_reset or attach is None
+        self._bootstrap_servers = bootstrap_servers
+        self._lifecycle_lock = threading.Lock()  # Serializes start() and stop().
+        self._owner_pid = os.getpid()
+        self._process: BrokerProcess | None = None  # It remains after stop(), for its log.
+        self._info: dict[str, Any] = {}  # The ready line. It is empty unless the broker is running.
         self._findings_at_exit: str | None = None  # Set if an exception has ended the with statement.
+        self._faults_lock = threading.Lock()
+        self._fault_ids: set[int] = set()  # The faults that this object has added and not removed.
+        # The file and line that added each of them, by ID, while it may still cause a warning.
+        self._unchecked_faults: dict[int, tuple[str, int]] = {}
+
+    @classmethod
+    def attach(
+        cls, url: str = _DEFAULT_ATTACH_URL, *, allow_reset: bool = False, bootstrap_servers: str | None = None
+    ) -> MiniKafka:
+        """Connects to a running broker. stop() leaves it running, and removes the faults that this object added.
+
+        Args:
+            url: The control port of ``minikafka dev``, or the HTTP port of a node with the test API enabled.
+            allow_reset: Whether reset() and restore() may delete the broker's data.
+            bootstrap_servers: Replaces the addresses that the broker reports, such as for a container's mapped port.
+        """
+        return cls(attach=url, allow_reset=allow_reset, bootstrap_servers=bootstrap_servers).start()
 
     def start(self) -> MiniKafka:
         """Starts the broker unless it is running. Returns once all nodes and topics are ready.
@@ -75,57 +149,34 @@ class MiniKafka:
         Raises:
             MiniKafkaError: The start failed. The error contains the broker's message.
         """
-        if self._process:
-            return self
-        self._log.clear()
-        self._findings_at_exit = None
-        self._owner_pid = os.getpid()
-        # In its own session, the broker remains available to the teardown that follows Ctrl-C.
-        process = self._process = subprocess.Popen(
-            [str(binary_path()), *self._args],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            start_new_session=True,
-        )
-        assert process.stdout
-        self._log_reader = threading.Thread(target=self._read_log, args=(process.stderr,), daemon=True)
-        self._log_reader.start()
-        started_brokers.add(self)
-        timer = threading.Timer(self._start_timeout, process.terminate)
-        timer.daemon = True
-        timer.start()
-        try:
-            with process.stdout:
-                self._addresses = json.loads(process.stdout.readline() or "{}")
-        finally:
-            timed_out = timer.finished.is_set()
-            timer.cancel()
-            if not self._addresses:
-                self.stop()
-        if not self._addresses:
-            reason = f"not ready after {self._start_timeout} s" if timed_out else f"exit status {process.returncode}"
-            message = "".join(line for _, line in self._log if " level=INFO " not in line)
-            raise MiniKafkaError(f"failed to start Mini Kafka ({reason}):\n{message.rstrip()}")
+        with self._lifecycle_lock:
+            if self._info:
+                return self
+            self._findings_at_exit = None
+            self._owner_pid = os.getpid()
+            if self._attach_url:
+                info = json.loads(_send_http("GET", self._attach_url + "/info", None, self._start_timeout))
+                overrides = {"controlUrl": self._attach_url, "bootstrapServers": self._bootstrap_servers}
+                self._info = {**info, **_omit_none(overrides)}
+            else:
+                self._process = BrokerProcess(self._args)
+                self._info = self._process.read_ready_line(self._start_timeout)
+            started_brokers.add(self)
         return self
 
     def stop(self) -> None:
         """Stops the broker if it is running, and waits until its temporary directory is removed."""
-        process, self._process, self._addresses = self._process, None, {}
-        if not process or self._owner_pid != os.getpid():  # A forked child must not stop its parent's broker.
+        if self._owner_pid != os.getpid():  # A forked child must not stop its parent's broker.
             return
-        if not _is_in_pytest():
-            started_brokers.discard(self)
-        assert process.stdin
-        process.stdin.close()
-        if sys.platform != "win32":  # A forked child may keep the pipe open.
-            process.terminate()
-        try:
-            process.wait(_TIMEOUT_SECONDS)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-        self._log_reader.join(5)  # A child that another thread forked during the start may hold the pipe.
+        with self._lifecycle_lock:
+            if not self._info:
+                return
+            if not _is_in_pytest():
+                started_brokers.discard(self)
+            try:
+                self._warn_of_unfired_faults()  # It raises if warnings are errors.
+            finally:
+                self._release_broker()
 
     def __enter__(self) -> MiniKafka:
         return self.start()
@@ -141,10 +192,52 @@ class MiniKafka:
         if has_failed and not _is_in_pytest():
             print(f"Mini Kafka log:\n{self.log}\nMini Kafka findings:\n{self._findings_at_exit}", file=sys.stderr)
 
+    def __repr__(self) -> str:
+        return f"<MiniKafka {self._info.get('bootstrapServers', 'not running')}>"
+
+    # Addresses and client settings
+
     @property
     def bootstrap_servers(self) -> str:
         """The comma-separated host:port of every node, for a client's bootstrap.servers."""
         return self._address("bootstrapServers")
+
+    @property
+    def listeners(self) -> list[Listener]:
+        """Every listener of every node."""
+        return [Listener(*(entry[name] for name in Listener._fields)) for entry in self._require_info()["listeners"]]
+
+    @property
+    def client_config(self) -> dict[str, Any]:
+        """The addresses and security settings for confluent-kafka, as in Producer(kafka.client_config)."""
+        security = self._require_info().get("security", {})
+        return _omit_none(
+            {
+                "bootstrap.servers": self.bootstrap_servers,
+                "security.protocol": security.get("protocol"),
+                "ssl.ca.pem": security.get("caPem"),  # The file of an attached broker may be in a container.
+                "sasl.mechanism": security.get("saslMechanism"),
+                "sasl.username": security.get("username"),
+                "sasl.password": security.get("password"),
+            }
+        )
+
+    @property
+    def kafka_python_config(self) -> dict[str, Any]:
+        """The same for kafka-python and aiokafka, as in KafkaProducer(**kafka.kafka_python_config)."""
+        import ssl  # Importing it late shortens the start of every pytest run.
+
+        security = self._require_info().get("security", {})
+        return _omit_none(
+            {
+                "bootstrap_servers": self.bootstrap_servers.split(","),
+                "security_protocol": security.get("protocol"),
+                "ssl_context": ssl.create_default_context(cadata=security["caPem"]) if "caPem" in security else None,
+                "sasl_mechanism": security.get("saslMechanism"),
+                "sasl_plain_username": security.get("username"),
+                "sasl_plain_password": security.get("password"),
+            }
+        )
 
     @property
     def schema_registry_url(self) -> str:
@@ -156,20 +249,100 @@ class MiniKafka:
         """The URL of the first node's web console, which also serves /metrics."""
         return self._address("consoleUrl")
 
-    @property
-    def log(self) -> str:
-        """The last 1,000 lines of the broker's log. They remain available after stop()."""
-        return self._log_since(float("-inf"))
+    # Topics and records
 
-    def findings(self, since: datetime | None = None) -> str:
-        """Returns the probable mistakes of the clients, and their latest actions, as text. A failed test shows it.
+    def create_topic(
+        self, topic: str, partitions: int = 1, *, config: Mapping[str, str | int | float | bool] | None = None
+    ) -> None:
+        """Creates a topic. It also succeeds if the topic exists with these partitions and configs."""
+        configs = {name: _format_config(value) for name, value in (config or {}).items()}
+        self._post("/create-topic", topic=topic, partitions=partitions, config=configs)
 
-        It starts at the later of since and the last reset() or restore(). advance_clock() does not affect since.
+    def seed(
+        self,
+        topic: str,
+        records: Iterable[NewRecord | Data] | NewRecord | str | bytes | Encoded,
+        *,
+        transaction: Literal["commit", "abort"] | None = None,
+    ) -> list[Record]:
+        """Writes records, as in seed("orders", ["a pen", {"key": "2", "value": "a book"}]), and returns them.
+
+        It creates a missing topic. Without a partition, a key is hashed as by the Java client, and records without a
+        key go to one partition. With transaction, the records are written in a transaction with that outcome.
         """
-        query = {"format": "text"}
-        if since:
-            query["since"] = since.astimezone(timezone.utc).isoformat()
-        return self._send("GET", "/findings?" + urlencode(query), None, _FINDINGS_TIMEOUT_SECONDS).rstrip()
+        batch: Any = [records] if isinstance(records, (str, bytes, Mapping, Encoded)) else records
+        encoded = [encode_record(record) for record in batch]
+        return decode_records(self._post("/seed", topic=topic, records=encoded, transaction=transaction))
+
+    def records(self, topic: str) -> list[Record]:
+        """Returns the topic's committed records, ordered by partition and offset."""
+        return decode_records(self._post("/records", topic=topic))
+
+    def compact(self, topic: str) -> None:
+        """Compacts all records of a topic with cleanup.policy=compact, including the latest."""
+        self._post("/compact", topic=topic)
+
+    # Waits
+
+    def await_records(self, topic: str, count: int, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> list[Record]:
+        """Waits until the topic has at least count committed records, and returns all of them."""
+        __tracebackhide__ = True
+        return decode_records(self._wait("/await-records", timeout, topic=topic, count=count))
+
+    def await_assigned(self, group: str, topic: str | None = None, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> None:
+        """Waits until each partition that the group subscribes to has a consumer that knows its starting position."""
+        __tracebackhide__ = True
+        self._wait("/await-assigned", timeout, group=group, topic=topic)
+
+    def await_caught_up(self, group: str, topic: str | None = None, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> None:
+        """Waits until the group has committed past the last record, by default of all its topics."""
+        __tracebackhide__ = True
+        self._wait("/await-caught-up", timeout, group=group, topic=topic)
+
+    # Events. Each returns once the broker's state has changed, and does not wait for the clients.
+
+    def rebalance(self, group: str) -> None:
+        """Starts a rebalance of a group, as if a member had joined."""
+        self._post("/rebalance", group=group)
+
+    def evict(self, group: str, member: str | None = None) -> list[str]:
+        """Removes members as if their sessions had expired, and returns their member IDs.
+
+        member is a member ID, an instance ID or a client ID. By default, all members are removed.
+        """
+        return list(self._post("/evict", group=group, member=member)["members"])
+
+    def redeliver(self, group: str, topic: str, *, last: int | None = None) -> None:
+        """Fences a group's members and rewinds its offsets, as after a crash before the commit.
+
+        The group receives the last committed records of each partition again; by default all of them.
+        """
+        self._post("/redeliver", group=group, topic=topic, last=last)
+
+    def lose_ack(self, topic: str, *, partition: int | None = None, times: int = 1) -> Fault:
+        """Stores the next writes to a topic, but loses their acknowledgements."""
+        return self._track_fault(self._post("/lose-ack", topic=topic, partition=partition, times=times))
+
+    def reject(self, topic: str, *, partition: int | None = None, times: int = 1) -> Fault:
+        """Rejects the next batches for a topic with an error that producers do not retry."""
+        return self._track_fault(self._post("/reject", topic=topic, partition=partition, times=times))
+
+    def move_leader(self, topic: str, partition: int | None = None) -> list[LeaderChange]:
+        """Elects another leader for a partition, by default for each partition. Requires several nodes."""
+        leaders = self._post("/move-leader", topic=topic, partition=partition)["leaders"]
+        return [LeaderChange(leader["partition"], leader["from"], leader["to"]) for leader in leaders]
+
+    def kill_node(self, node: int) -> None:
+        """Stops a node without a controlled shutdown, as in a crash. Node IDs start at 1."""
+        self._request("POST", f"/nodes/{node}/kill")
+
+    def stop_node(self, node: int) -> None:
+        """Shuts a node down. Node IDs start at 1."""
+        self._request("POST", f"/nodes/{node}/stop")
+
+    def start_node(self, node: int) -> None:
+        """Restarts a stopped or killed node. Without a majority of the controllers, it returns after 10 s."""
+        self._request("POST", f"/nodes/{node}/start")
 
     def add_fault(
         self,
@@ -181,102 +354,187 @@ class MiniKafka:
         group: str | None = None,
         node: int | None = None,
         error: str | None = None,
+        after: bool = False,
         disconnect: Literal["before", "after"] | None = None,
         leader: int | None = None,
         delay_ms: int | None = None,
         times: int | None = None,
         probability: float | None = None,
-        seed: int | None = None,
     ) -> Fault:
         """Injects a fault into requests, as in add_fault(api="Produce", error="NOT_LEADER_OR_FOLLOWER", times=1).
 
         api, topic, partition, client_id, group and node select the requests. error, disconnect, leader and delay_ms
-        are the effects. times, probability and seed limit how often the fault fires.
+        are the effects; with after, the broker processes a request before it returns the error. times and
+        probability limit how often the fault fires. A fault that never fires causes an UnfiredFaultWarning.
         """
         selectors = dict(api=api, topic=topic, partition=partition, clientId=client_id, group=group, node=node)
-        effects = dict(error=error, disconnect=disconnect, leader=leader, delayMs=delay_ms)
-        limits = dict(times=times, probability=probability, seed=seed)
-        return Fault(self._request("POST", "/faults", {**selectors, **effects, **limits})["id"], self)
+        effects = dict(error=error, after=after or None, disconnect=disconnect, leader=leader, delayMs=delay_ms)
+        return self._track_fault(self._post("/faults", **selectors, **effects, times=times, probability=probability))
 
     def clear_faults(self) -> None:
         """Removes all faults."""
         self._request("DELETE", "/faults")
+        self._forget_faults()
 
     def advance_clock(self, duration: timedelta) -> None:
         """Advances the clock of retention, group sessions and transaction timeouts on all nodes."""
-        self._request("POST", "/clock", {"advanceMs": duration // timedelta(milliseconds=1)})
+        self._post("/clock", advanceMs=duration // timedelta(milliseconds=1))
+
+    # State
 
     def reset(self) -> None:
-        """Deletes all topics, groups, transactions, schemas and faults, and recreates the initial topics."""
-        self._request("POST", "/reset")
+        """Empties all topics, removes all faults and starts all nodes. Running clients continue, and so do offsets."""
+        self._discard_state("reset")
 
     def snapshot(self, name: str = "") -> None:
         """Saves the topics, committed offsets and schemas of a single node for restore()."""
-        self._request("POST", "/snapshot", {"name": name})
+        self._post("/snapshot", name=name)
 
     def restore(self, name: str = "") -> None:
-        """Returns to a snapshot."""
-        self._request("POST", "/restore", {"name": name})
+        """Returns to a snapshot. It replaces the topics, so create new clients afterwards."""
+        self._discard_state("restore", name=name)
 
-    def stop_node(self, node: int) -> None:
-        """Shuts a node down. Node IDs start at 1."""
-        self._request("POST", f"/nodes/{node}/stop")
+    @property
+    def log(self) -> str:
+        """The last 1,000 lines of the broker's log, also after stop(). It is empty for an attached broker."""
+        return self._log_since(-math.inf)
 
-    def start_node(self, node: int) -> None:
-        """Restarts a stopped node. Without a majority of the controllers, it returns after 10 s."""
-        self._request("POST", f"/nodes/{node}/start")
+    def findings(self, since: datetime | None = None) -> str:
+        """Returns the probable mistakes of the clients, and their latest actions, as text. A failed test shows it.
+
+        It starts at the later of since and the last reset() or restore(). advance_clock() does not affect since.
+        """
+        query = {"format": "text"}
+        if since:
+            query["since"] = since.astimezone(timezone.utc).isoformat()
+        url = self._address("controlUrl") + "/findings?" + urlencode(query)
+        return _send_http("GET", url, None, _REPORT_TIMEOUT_SECONDS).rstrip()
+
+    def _release_broker(self) -> None:
+        """Stops the process, or removes this object's faults from an attached broker."""
+        fault_ids = self._forget_faults()
+        try:
+            if self._attach_url:
+                for fault_id in fault_ids:
+                    self._remove_fault_if_present(fault_id)
+        finally:
+            self._info = {}
+            if self._process:
+                self._process.stop()
+
+    def _discard_state(self, operation: str, **arguments: object) -> None:
+        if not self._allow_reset:
+            raise MiniKafkaError(f"{operation} would delete the data of an attached broker; pass allow_reset=True")
+        self._warn_of_unfired_faults()
+        self._post("/" + operation, **arguments)
+
+    def _track_fault(self, rule: Mapping[str, Any]) -> Fault:
+        caller = sys._getframe(2)  # The frame that called the public method.
+        with self._faults_lock:
+            self._fault_ids.add(rule["id"])
+            self._unchecked_faults[rule["id"]] = caller.f_code.co_filename, caller.f_lineno
+        return Fault(rule["id"], self)
+
+    def _forget_faults(self, ids: Collection[int] | None = None) -> set[int]:
+        """Stops tracking the given faults, by default all, and returns their IDs."""
+        with self._faults_lock:
+            forgotten = set(self._fault_ids if ids is None else ids)
+            self._fault_ids -= forgotten
+            for fault_id in forgotten:
+                self._unchecked_faults.pop(fault_id, None)
+        return forgotten
+
+    def _remove_fault_if_present(self, fault_id: int) -> None:
+        try:
+            self._request("DELETE", f"/faults/{fault_id}")
+        except MiniKafkaError as error:
+            if error.status != 404:  # A reset or another client may have removed it.
+                raise
+
+    def _list_fault_ids(self) -> set[int]:
+        with self._faults_lock:
+            return set(self._fault_ids)
+
+    def _warn_of_unfired_faults(self, exempt: Collection[int] = ()) -> None:
+        """Warns once of each fault that this object has added and that has not fired, except those in exempt."""
+        with self._faults_lock:
+            ids = self._unchecked_faults.keys() - exempt
+            origins = {fault_id: self._unchecked_faults.pop(fault_id) for fault_id in ids}
+        if not origins:
+            return
+        try:
+            rules = self._request("GET", "/faults", timeout=_REPORT_TIMEOUT_SECONDS)
+        except Exception:  # The broker may have exited, or sockets may be blocked. That must not fail the test.
+            return
+        for rule in rules:
+            if rule["id"] in origins and "warning" in rule:
+                warnings.warn_explicit(rule["warning"], UnfiredFaultWarning, *origins[rule["id"]])
+
+    def _require_info(self) -> dict[str, Any]:
+        info = self._info
+        if not info:
+            raise MiniKafkaError("Mini Kafka is not running; call start() or use a with statement")
+        return info
 
     def _address(self, name: str, fix: str = "remove --http none") -> str:
-        if not self._addresses:
-            raise MiniKafkaError("Mini Kafka is not running; call start() or use a with statement")
-        if name not in self._addresses:
+        info = self._require_info()
+        if name not in info:
             raise MiniKafkaError(f"Mini Kafka has no {name}; {fix}")
-        return str(self._addresses[name])
+        return str(info[name])
 
     def _describe_failure(self, since: datetime | None) -> str:
         """Returns the findings, or one line that says why they are not available."""
         if self._findings_at_exit:
             return self._findings_at_exit
-        if not self._addresses:
+        if not self._info:
             return "The findings are not available: the broker had stopped before the failure"
         try:
             return self.findings(since)
         except Exception as error:  # A test may have replaced or blocked sockets. Its own failure matters more.
             return f"The findings are not available: {error}"
 
-    def _request(self, method: str, path: str, body: object = None) -> Any:
-        text = self._send(method, path, body, _TIMEOUT_SECONDS)
+    def _log_since(self, start: float) -> str:
+        return self._process.log_since(start) if self._process else ""
+
+    def _post(self, path: str, **arguments: object) -> Any:
+        __tracebackhide__ = True
+        return self._request("POST", path, _omit_none(arguments))
+
+    def _wait(self, path: str, timeout: float, **arguments: object) -> Any:
+        __tracebackhide__ = True
+        arguments["timeoutMs"] = max(1, math.ceil(timeout * 1000))  # The broker needs a positive integer.
+        return self._request("POST", path, _omit_none(arguments), timeout + _TIMEOUT_SECONDS)
+
+    def _request(self, method: str, path: str, body: object = None, timeout: float = _TIMEOUT_SECONDS) -> Any:
+        __tracebackhide__ = True
+        text = _send_http(method, self._address("controlUrl") + path, body, timeout)
         return json.loads(text) if text else None
 
-    def _send(self, method: str, path: str, body: object, timeout: float) -> str:
-        # Unlike urllib, http.client ignores proxy variables. Importing it late shortens the start of every pytest run.
-        from http.client import HTTPConnection
 
-        connection = HTTPConnection(urlsplit(self._address("controlUrl")).netloc, timeout=timeout)
-        try:
-            connection.request(method, path, None if body is None else json.dumps(body))
-            response = connection.getresponse()
-            text = response.read().decode()
-        except OSError as error:
-            raise MiniKafkaError(f"{method} {path} failed: {error}") from error
-        finally:
-            connection.close()
-        if response.status >= 300:
-            raise MiniKafkaError(f"{method} {path} failed: {text.strip()}")
-        return text
+def _send_http(method: str, url: str, body: object, timeout: float) -> str:
+    """Returns the body of the response. Each call has its own connection, so threads share nothing."""
+    __tracebackhide__ = True  # pytest then shows the line of the test, and the broker's explanation.
+    # Unlike urllib, http.client ignores proxy variables. Importing it late shortens the start of every pytest run.
+    from http import client
 
-    def _read_log(self, pipe: IO[bytes]) -> None:
-        with pipe:
-            for line in pipe:
-                self._log.append((time.monotonic(), line.decode(errors="replace")))
-
-    def _log_since(self, start: float) -> str:
-        return "".join(line for logged, line in self._log.copy() if logged >= start)
+    scheme, host, path, query, _ = urlsplit(url)
+    connection = (client.HTTPSConnection if scheme == "https" else client.HTTPConnection)(host, timeout=timeout)
+    try:
+        connection.request(method, f"{path}?{query}" if query else path, None if body is None else json.dumps(body))
+        response = connection.getresponse()
+        text = response.read().decode(errors="replace")
+    except (OSError, client.HTTPException) as error:
+        raise MiniKafkaError(f"{method} {url} failed: {error}") from error
+    finally:
+        connection.close()
+    if response.status >= 300:
+        raise MiniKafkaError(text.rstrip(), response.status)
+    return text
 
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault that MiniKafka.add_fault has added."""
+    """A fault from add_fault(), lose_ack() or reject()."""
 
     id: int
     _broker: MiniKafka = field(repr=False)
@@ -289,6 +547,12 @@ class Fault:
                 return int(rule["fired"])
         raise MiniKafkaError(f"fault {self.id} was removed")
 
+    def await_fired(self, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> int:
+        """Waits until the fault has fired as often as its limit allows, or once if it has none. Returns the count."""
+        __tracebackhide__ = True
+        return int(self._broker._wait("/await-fault", timeout, id=self.id)["fired"])
+
     def remove(self) -> None:
         """Removes the fault."""
         self._broker._request("DELETE", f"/faults/{self.id}")
+        self._broker._forget_faults([self.id])

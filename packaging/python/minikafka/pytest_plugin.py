@@ -1,14 +1,17 @@
-"""The pytest plugin: the fixture and marker ``minikafka``, and the log and findings under a failed test."""
+"""The pytest plugin: the fixtures, the marker ``minikafka``, and the log and findings under a failed test."""
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Generator, Iterator
+from contextlib import ExitStack
 from datetime import datetime, timezone
 from typing import Any
 
 import pytest
 
+from ._binary import MiniKafkaError
 from ._broker import MiniKafka, started_brokers
 
 _SETUP_TIME = pytest.StashKey[float]()
@@ -16,28 +19,67 @@ _SETUP_DATETIME = pytest.StashKey[datetime]()
 
 
 @pytest.fixture
-def minikafka(request: pytest.FixtureRequest) -> Iterator[MiniKafka]:
+def minikafka(request: pytest.FixtureRequest, _minikafka_test_cleanup: ExitStack) -> MiniKafka:
     """A new broker for this test. @pytest.mark.minikafka(...) passes arguments to MiniKafka."""
     options: dict[str, Any] = {}
     for marker in reversed(list(request.node.iter_markers("minikafka"))):  # The closest marker wins.
         if marker.args:
             raise TypeError("the minikafka marker takes only keyword arguments, such as topics=['orders']")
         options.update(marker.kwargs)
-    with MiniKafka(**options) as broker:
-        yield broker
+    return _minikafka_test_cleanup.enter_context(MiniKafka(**options))
+
+
+@pytest.fixture(scope="session")
+def minikafka_session_options() -> dict[str, Any]:
+    """The arguments of MiniKafka for minikafka_session. Override this fixture in the top conftest.py."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def minikafka_session(minikafka_session_options: dict[str, Any], _minikafka_session_cleanup: ExitStack) -> MiniKafka:
+    """One broker for the session, or for each worker of pytest-xdist. Use it in your application's session fixture."""
+    return _minikafka_session_cleanup.enter_context(MiniKafka(**minikafka_session_options))
+
+
+@pytest.fixture
+def minikafka_shared(minikafka_session: MiniKafka) -> MiniKafka:
+    """The broker of minikafka_session, after a reset for this test."""
+    has_other_workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1)) > 1
+    if minikafka_session._attach_url and has_other_workers:
+        raise MiniKafkaError("parallel workers would reset the attached broker during each other's tests; remove -n")
+    minikafka_session.reset()
+    return minikafka_session
+
+
+# pytest sets up a plugin's autouse fixtures first in their scope, and so tears them down last. A broker that these two
+# stop therefore outlives even the fixtures that do not depend on it.
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _minikafka_session_cleanup() -> Iterator[ExitStack]:
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture(autouse=True)
+def _minikafka_test_cleanup() -> Iterator[ExitStack]:
+    # A fault that a fixture of a wider scope has added may be meant for a later test.
+    earlier_faults = {broker: broker._list_fault_ids() for broker in list(started_brokers)}
+    with ExitStack() as stack:
+        yield stack
+    for broker in list(started_brokers):
+        broker._warn_of_unfired_faults(exempt=earlier_faults.get(broker, ()))
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line(
-        "markers", "minikafka(topics, config, nodes, schema_registry, args): configure the minikafka fixture"
-    )
+    config.addinivalue_line("markers", "minikafka(**options): pass arguments to the MiniKafka of the fixture minikafka")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[_SETUP_TIME] = time.monotonic()
     item.stash[_SETUP_DATETIME] = datetime.now(timezone.utc)
-    started_brokers.difference_update([broker for broker in started_brokers if not broker._process])
+    started_brokers.difference_update([broker for broker in started_brokers if not broker._info])
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -1,0 +1,131 @@
+"""Records, and their conversion to and from the JSON of the test API (docs/reference/test-kit.md)."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Optional, TypedDict, Union
+
+
+@dataclass(frozen=True)
+class Encoded:
+    """A key or value that seed() encodes with the subject's latest schema, in Confluent's wire format."""
+
+    subject: str
+    json: Any
+
+
+Data = Optional[Union[str, bytes, Encoded]]
+
+
+class NewRecord(TypedDict, total=False):
+    """A record for seed(). Every field is optional. timestamp is a datetime, or milliseconds since the epoch."""
+
+    key: Data
+    value: Data
+    headers: Mapping[str, Data] | Iterable[tuple[str, Data]]
+    partition: int
+    timestamp: int | datetime
+
+
+@dataclass(frozen=True, repr=False)
+class Record:
+    """A stored record. timestamp is in milliseconds since the epoch."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: bytes | None
+    value: bytes | None
+    headers: list[tuple[str, bytes | None]]
+    _response: Mapping[str, Any] = field(default_factory=dict, compare=False)
+
+    @property
+    def text(self) -> str | None:
+        """The value as UTF-8, with invalid bytes replaced."""
+        return None if self.value is None else self.value.decode(errors="replace")
+
+    @property
+    def key_text(self) -> str | None:
+        """The key as UTF-8, with invalid bytes replaced."""
+        return None if self.key is None else self.key.decode(errors="replace")
+
+    @property
+    def schema_id(self) -> int | None:
+        """The ID of the value's schema, or None if the schema registry cannot decode the value."""
+        return (self._response.get("value") or {}).get("schemaId")
+
+    def json(self) -> Any:
+        """Returns the value decoded with its schema, or else parsed as JSON. Raises ValueError if it is neither."""
+        return _parse_json(self._response.get("value"), self.value)
+
+    def key_json(self) -> Any:
+        """Returns the key as json() returns the value."""
+        return _parse_json(self._response.get("key"), self.key)
+
+    def __repr__(self) -> str:
+        fields = [f"{self.topic}-{self.partition}@{self.offset}"]
+        if self.key is not None:
+            fields.append(f"key={self.key!r}")
+        fields.append(f"value={self.value!r}" if self.schema_id is None else f"json={self.json()!r}")
+        if self.headers:
+            fields.append(f"headers={self.headers!r}")
+        return f"<Record {' '.join(fields)}>"
+
+
+def encode_record(record: NewRecord | Data) -> dict[str, Any]:
+    if not isinstance(record, Mapping):
+        return {"value": _encode_data(record)}
+    for name in record:
+        if name not in NewRecord.__annotations__:
+            raise TypeError(f"unknown record field {name!r}; use key, value, headers, partition or timestamp")
+    headers = record.get("headers") or ()
+    pairs = headers.items() if isinstance(headers, Mapping) else headers
+    timestamp = record.get("timestamp")
+    return {
+        "key": _encode_data(record.get("key")),
+        "value": _encode_data(record.get("value")),
+        "headers": [{"key": key, "value": _encode_data(value)} for key, value in pairs],
+        "partition": record.get("partition"),
+        "timestampMs": round(timestamp.timestamp() * 1000) if isinstance(timestamp, datetime) else timestamp,
+    }
+
+
+def decode_records(response: Mapping[str, Any]) -> list[Record]:
+    return [
+        Record(
+            topic=record["topic"],
+            partition=record["partition"],
+            offset=record["offset"],
+            timestamp=record["timestampMs"],
+            key=_decode_data(record.get("key")),
+            value=_decode_data(record.get("value")),
+            headers=[(header["key"], _decode_data(header.get("value"))) for header in record.get("headers") or ()],
+            _response=record,
+        )
+        for record in response["records"]
+    ]
+
+
+def _encode_data(data: object) -> object:
+    if data is None or isinstance(data, str):
+        return data
+    if isinstance(data, (bytes, bytearray, memoryview)):
+        return {"base64": b64encode(data).decode()}
+    if isinstance(data, Encoded):
+        return {"subject": data.subject, "json": data.json}
+    raise TypeError(f"invalid key or value {data!r}; use str, bytes, None or Encoded, or call json.dumps() first")
+
+
+def _decode_data(data: Mapping[str, Any] | None) -> bytes | None:
+    return None if data is None else b64decode(data["base64"])
+
+
+def _parse_json(data: Mapping[str, Any] | None, raw: bytes | None) -> Any:
+    if data and "schemaId" in data:
+        return data.get("json")
+    return None if raw is None else json.loads(raw)
