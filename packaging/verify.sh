@@ -95,15 +95,17 @@ check_maven_repository() {
 }
 
 check_npm_package() {
-  local package=$work/files/package dependency
+  local package=$work/files/package binary binaries archives
   unpack "$file"
   expect "the version of $file" "$(jq -r .version "$package/package.json")" "$version"
-  [[ $file = *_npm.tgz ]] || { check_embedded "$package"/minikafka* "$package"; return; }
   check_notices "$package"
   check_readme "$package"
-  for dependency in $(jq -r '.optionalDependencies[]' "$package/package.json"); do
-    [[ $dependency = file:* && -e $dist/${dependency#file:} ]] || die "$file depends on the missing $dependency"
-  done
+  expect "the dependencies and scripts of $file" \
+    "$(jq -r 'keys[] | select(test("ependencies$|^scripts$"))' "$package/package.json")" ""
+  binaries=("$package"/*-*/minikafka*)
+  archives=("$dist/minikafka_$version"_{linux,darwin}_*.tar.gz "$dist/minikafka_$version"_windows_*.zip)
+  expect "the number of binaries in $file" "${#binaries[@]}" "${#archives[@]}"
+  for binary in "${binaries[@]}"; do check_embedded "$binary" "${binary%/*}"; done
 }
 
 check_image() {
@@ -173,7 +175,7 @@ for file in "$dist"/minikafka*; do
     unpack "$file"
     check_embedded "$work"/files/minikafka/*-*/minikafka* "$work"/files/*.dist-info/licenses
     ;;
-  *_npm.tgz | *_npm_*.tgz) check_npm_package ;;
+  *_npm.tgz) check_npm_package ;;
   *_maven.tar) check_maven_repository ;;
   *.tgz)
     unpack "$file"

@@ -3,7 +3,7 @@
 
 const { spawn } = require('node:child_process')
 const { constants } = require('node:os')
-const { binaryPath } = require('./index.js')
+const { binaryPath } = require('./launcher.js')
 
 function fail(error) {
   console.error(error.message)

@@ -2,130 +2,109 @@
 
 // index.d.ts documents the API.
 
-const { spawn } = require('node:child_process')
-const { createInterface } = require('node:readline')
-// A test may replace the global timers with fakes.
-const { clearInterval, clearTimeout, setInterval, setTimeout } = require('node:timers')
+const { ControlClient, MiniKafkaError, REPORT_TIMEOUT_MS, controlClients } = require('./control.js')
+const { BrokerProcess, binaryPath } = require('./launcher.js')
+const { decodeRecords, encodeRecord } = require('./records.js')
 
-const MAX_LOG_LINES = 1000
-// This limit only detects hangs. It exceeds the broker's own limits for a request and for a shutdown.
-const TIMEOUT_MS = 90_000
-// A broker that hangs must not delay the report of a failed test for long.
-const FINDINGS_TIMEOUT_MS = 5000
-const RUNNER_POLL_MS = 200
+const DEFAULT_ATTACH_URL = 'http://127.0.0.1:8079'
 
-// The workers of node --test, Jest and Vitest are child processes that continue after their runner is killed.
-const { NODE_TEST_CONTEXT, JEST_WORKER_ID, VITEST } = process.env
-const isTestWorker = Boolean(NODE_TEST_CONTEXT || ((JEST_WORKER_ID || VITEST) && process.connected))
-const runnerPid = process.ppid
-
-// Kills this worker if its runner has exited, so that its brokers clean up. Stopping only the brokers would leave
-// their clients retrying forever.
-function exitIfOrphaned() {
-  let hasExited = process.ppid !== runnerPid
-  try {
-    process.kill(runnerPid, 0) // On Windows and in Jest, process.ppid never changes.
-  } catch (error) {
-    hasExited ||= error.code === 'ESRCH'
-  }
-  if (hasExited) process.kill(process.pid, 'SIGKILL') // Jest and Vitest replace process.exit.
-}
-
-function binaryPath() {
-  const platform = `${process.platform}-${process.arch}`
-  if (!/^(linux|darwin|win32)-(x64|arm64)$/.test(platform)) {
-    throw new Error(`Mini Kafka does not support ${platform}; it runs on Linux, macOS and Windows on x64 and arm64`)
-  }
-  try {
-    return require.resolve(`@minikafka/${platform}/minikafka${process.platform === 'win32' ? '.exe' : ''}`)
-  } catch (cause) {
-    throw new Error(
-      `Mini Kafka's binary for ${platform} is not installed. Install minikafka again without --omit=optional, ` +
-        'and keep the archive for this platform in the same directory as the archive of minikafka',
-      { cause },
-    )
-  }
-}
-
-function toArgs({ topics = [], config = {}, nodes = 1, schemaRegistry = false, args = [], ...unknown }) {
+function toArgs({ topics = [], config = {}, nodes = 1, schemaRegistry, tls, users = {}, args = [], ...unknown }) {
   for (const name of Object.keys(unknown)) {
-    throw new TypeError(`unknown option ${name}; use topics, config, nodes, schemaRegistry, args or startTimeoutMs`)
+    throw new TypeError(
+      `unknown option ${name}; use topics, config, nodes, schemaRegistry, tls, users, args, startTimeoutMs, ` +
+        'attach, allowReset or bootstrapServers',
+    )
   }
   const isList = Array.isArray(topics) || typeof topics === 'string'
   const names = isList ? [topics].flat() : Object.entries(topics).map((entry) => entry.join(':'))
   return [
-    'dev',
-    '--fixture',
-    `--nodes=${nodes}`,
+    ...(nodes === 1 ? [] : [`--nodes=${nodes}`]),
     ...names.map((name) => `--topic=${name}`),
     ...Object.entries(config).map(([name, value]) => `--override=${name}=${value}`),
     ...(schemaRegistry ? ['--schema-registry'] : []),
+    ...(tls ? ['--tls'] : []),
+    ...Object.entries(users).map(([name, password]) => `--user=${name}:${password}`),
     ...args,
   ]
+}
+
+// Returns the body of a request. The broker rejects a misspelled option, but a positional argument in the place of
+// the options would be lost.
+function withOptions(fields, options = {}) {
+  if (typeof options !== 'object') throw new TypeError(`invalid options ${options}; pass an object`)
+  return { ...options, ...fields }
 }
 
 class MiniKafka {
   #args
   #startTimeoutMs
-  #child
+  #attachUrl
+  #allowReset
+  #bootstrapServers
+  #process // It remains after stop(), for its log.
   #started // Settles when the broker is ready or has failed; undefined while it is stopped.
-  #exited // Resolves to the reason of the exit, once the log is complete.
-  #addresses
-  #log = []
+  #stopped // Settles when the last stop() has finished.
+  #info // The ready line; undefined unless the broker is running.
 
-  constructor({ startTimeoutMs = 60_000, ...options } = {}) {
+  constructor({ startTimeoutMs = 60_000, attach, allowReset = false, bootstrapServers, ...options } = {}) {
     this.#args = toArgs(options)
+    if (attach === undefined) {
+      if (bootstrapServers !== undefined) throw new TypeError('bootstrapServers requires attach')
+    } else if (this.#args.length > 0) {
+      throw new TypeError(`attach cannot configure the running broker with ${this.#args[0].split('=')[0]}`)
+    } else if (!/^https?:\/\//.test(attach)) {
+      throw new TypeError(`invalid attach URL ${attach}; use the broker's HTTP port, as in ${DEFAULT_ATTACH_URL}`)
+    }
     this.#startTimeoutMs = startTimeoutMs
+    this.#attachUrl = attach?.replace(/\/+$/, '')
+    this.#allowReset = allowReset || attach === undefined
+    this.#bootstrapServers = bootstrapServers
   }
 
   start() {
-    return (this.#started ??= this.#launch())
+    if (this.#started) return this.#started
+    const started = (this.#attachUrl ? this.#readInfo() : this.#launch()).then(
+      (info) => {
+        if (this.#started !== started) throw new Error('failed to start Mini Kafka (stop() was called)')
+        this.#info = info
+        if (info.controlUrl) controlClients.set(this, new ControlClient(info.controlUrl))
+        return this
+      },
+      (error) => {
+        if (this.#started === started) this.#started = undefined
+        throw error
+      },
+    )
+    this.#started = started
+    return started
   }
 
   async #launch() {
-    // A detached broker remains available to the teardown after Ctrl-C. On Windows, Node.js would otherwise kill it
-    // on exit, before it has removed its directory.
-    const child = (this.#child = spawn(binaryPath(), this.#args, { detached: true, windowsHide: true }))
-    this.#log = []
-    createInterface({ input: child.stderr }).on('line', (line) => {
-      if (this.#log.push(line) > MAX_LOG_LINES) this.#log.shift()
-    })
-    child.stdin.on('error', () => {}) // The broker has exited, which the next promise reports.
-    const exited = (this.#exited = new Promise((resolve) => {
-      child.on('error', (error) => resolve(error.message))
-      child.on('close', (code, signal) => resolve(signal ?? `exit status ${code}`))
-    }))
-    if (isTestWorker) {
-      const poll = setInterval(exitIfOrphaned, RUNNER_POLL_MS).unref()
-      exited.then(() => clearInterval(poll))
-    }
-    let timer
-    const result = await Promise.race([
-      new Promise((resolve) => createInterface({ input: child.stdout }).once('line', (line) => resolve({ line }))),
-      new Promise((resolve) => {
-        timer = setTimeout(resolve, this.#startTimeoutMs, `not ready after ${this.#startTimeoutMs} ms`)
-      }),
-      exited,
-    ])
-    clearTimeout(timer)
-    if (result.line === undefined || this.#child !== child) {
-      if (this.#child === child) await this.stop()
-      const message = this.#log.filter((line) => !line.includes(' level=INFO ')).join('\n')
-      throw new Error(`failed to start Mini Kafka (${result.line ? 'stop() was called' : result}):\n${message}`)
-    }
-    this.#addresses = JSON.parse(result.line)
-    // A broker that nobody stops must not keep this process alive. It exits when this process does.
-    for (const handle of [child, child.stdin, child.stdout, child.stderr]) handle.unref()
-    return this
+    this.#process = new BrokerProcess(this.#args)
+    return this.#process.readReadyLine(this.#startTimeoutMs)
+  }
+
+  async #readInfo() {
+    const info = await new ControlClient(this.#attachUrl).request('GET', '/info', { timeoutMs: this.#startTimeoutMs })
+    return { ...info, controlUrl: this.#attachUrl, bootstrapServers: this.#bootstrapServers ?? info.bootstrapServers }
   }
 
   async stop() {
-    const child = this.#child
-    this.#child = this.#started = this.#addresses = undefined
-    child?.stdin.end()
-    const timer = setTimeout(() => child?.kill('SIGKILL'), TIMEOUT_MS) // It also keeps this process alive.
-    await this.#exited
-    clearTimeout(timer)
+    if (this.#started) this.#stopped = this.#release(controlClients.get(this), this.#process)
+    await this.#stopped
+  }
+
+  async #release(control, brokerProcess) {
+    this.#started = undefined
+    this.#info = undefined
+    controlClients.delete(this)
+    if (control) {
+      for (const wait of control.pendingWaits) {
+        control.cancelWait(wait, wait.isAbandoned ? undefined : new MiniKafkaError('stop() was called during a wait'))
+      }
+      await control.warnOfUnfiredFaults()
+    }
+    await (this.#attachUrl ? control?.removeFaults() : brokerProcess?.stop())
   }
 
   [Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')]() {
@@ -133,91 +112,185 @@ class MiniKafka {
   }
 
   get bootstrapServers() {
-    return this.#address('bootstrapServers')
+    return this.#field('bootstrapServers')
   }
 
   get brokers() {
     return this.bootstrapServers.split(',')
   }
 
+  get listeners() {
+    return this.#field('listeners').map((listener) => ({ ...listener }))
+  }
+
+  get clientConfig() {
+    const config = { brokers: this.brokers }
+    const { protocol, caPem, saslMechanism, username, password } = this.#info.security ?? {}
+    if (protocol?.endsWith('SSL')) config.ssl = caPem ? { ca: [caPem] } : true
+    if (saslMechanism) config.sasl = { mechanism: saslMechanism.toLowerCase(), username, password }
+    return config
+  }
+
   get schemaRegistryUrl() {
-    return this.#address('schemaRegistryUrl', 'pass schemaRegistry: true')
+    return this.#field('schemaRegistryUrl', 'pass schemaRegistry: true')
   }
 
   get consoleUrl() {
-    return this.#address('consoleUrl')
+    return this.#field('consoleUrl')
   }
 
   get log() {
-    return this.#log.join('\n')
+    return this.#process?.log.join('\n') ?? ''
+  }
+
+  async createTopic(topic, options) {
+    const body = withOptions({ topic }, options)
+    body.config &&= Object.fromEntries(Object.entries(body.config).map(([name, value]) => [name, String(value)]))
+    await this.#post('/create-topic', body)
+  }
+
+  async seed(topic, records, options) {
+    const body = withOptions({ topic, records: [records].flat().map(encodeRecord) }, options)
+    return decodeRecords(await this.#post('/seed', body))
+  }
+
+  async records(topic) {
+    return decodeRecords(await this.#post('/records', { topic }))
+  }
+
+  async compact(topic) {
+    await this.#post('/compact', { topic })
+  }
+
+  awaitRecords(topic, count, options) {
+    return this.#wait('/await-records', { topic, count }, options, decodeRecords)
+  }
+
+  awaitAssigned(group, options) {
+    return this.#wait('/await-assigned', { group }, options)
+  }
+
+  awaitCaughtUp(group, options) {
+    return this.#wait('/await-caught-up', { group }, options)
+  }
+
+  async rebalance(group) {
+    await this.#post('/rebalance', { group })
+  }
+
+  async evict(group, options) {
+    return (await this.#post('/evict', withOptions({ group }, options))).members
+  }
+
+  async redeliver(group, topic, options) {
+    await this.#post('/redeliver', withOptions({ group, topic }, options))
+  }
+
+  async loseAck(topic, options) {
+    return this.#addFault('/lose-ack', withOptions({ topic }, options))
+  }
+
+  async reject(topic, options) {
+    return this.#addFault('/reject', withOptions({ topic }, options))
+  }
+
+  async moveLeader(topic, options) {
+    return (await this.#post('/move-leader', withOptions({ topic }, options))).leaders
+  }
+
+  async killNode(id) {
+    await this.#post(`/nodes/${id}/kill`)
+  }
+
+  async stopNode(id) {
+    await this.#post(`/nodes/${id}/stop`)
+  }
+
+  async startNode(id) {
+    await this.#post(`/nodes/${id}/start`)
+  }
+
+  async addFault(rule) {
+    return this.#addFault('/faults', rule)
+  }
+
+  async clearFaults() {
+    const control = this.#control
+    await control.send('DELETE', '/faults')
+    control.forgetFaults()
+  }
+
+  async advanceClock(ms) {
+    await this.#post('/clock', { advanceMs: ms })
+  }
+
+  async reset() {
+    await this.#discardState('reset', {})
+  }
+
+  async snapshot(name) {
+    await this.#post('/snapshot', { name })
+  }
+
+  async restore(name) {
+    await this.#discardState('restore', { name })
   }
 
   async findings(since) {
     const query = since === undefined ? '' : `&since=${since.toISOString()}`
-    return (await this.#send('GET', `/findings?format=text${query}`, undefined, FINDINGS_TIMEOUT_MS)).trimEnd()
+    const text = await this.#control.send('GET', `/findings?format=text${query}`, { timeoutMs: REPORT_TIMEOUT_MS })
+    return text.trimEnd()
   }
 
-  async addFault(rule) {
-    const { id } = await this.#request('POST', '/faults', rule)
-    const fired = async () => {
-      const current = (await this.#request('GET', '/faults')).find((other) => other.id === id)
-      if (!current) throw new Error(`fault ${id} was removed`)
-      return current.fired
+  async #addFault(path, body) {
+    const control = this.#control
+    const { id } = await control.request('POST', path, { body })
+    control.trackFault(id)
+    return {
+      id,
+      fired: async () => {
+        const rule = (await this.#control.request('GET', '/faults')).find((other) => other.id === id)
+        if (!rule) throw new MiniKafkaError(`fault ${id} was removed`)
+        return rule.fired
+      },
+      awaitFired: (options) => this.#wait('/await-fault', { id }, options, (rule) => rule.fired),
+      remove: async () => {
+        await this.#control.send('DELETE', `/faults/${id}`)
+        control.forgetFaults([id])
+      },
     }
-    return { id, fired, remove: () => this.#request('DELETE', `/faults/${id}`) }
   }
 
-  async clearFaults() {
-    await this.#request('DELETE', '/faults')
+  async #discardState(operation, body) {
+    if (!this.#allowReset) {
+      throw new MiniKafkaError(`${operation} would delete the data of an attached broker; pass allowReset: true`)
+    }
+    await this.#control.warnOfUnfiredFaults()
+    await this.#post(`/${operation}`, body)
   }
 
-  async advanceClock(ms) {
-    await this.#request('POST', '/clock', { advanceMs: ms })
+  #post(path, body) {
+    return this.#control.request('POST', path, { body })
   }
 
-  async reset() {
-    await this.#request('POST', '/reset')
+  // This method and its callers are not async, because they must return the promise of ControlClient.wait itself.
+  #wait(path, fields, options, convert = () => {}) {
+    try {
+      return this.#control.wait(path, withOptions(fields, options), convert)
+    } catch (error) {
+      return Promise.reject(error)
+    }
   }
 
-  async snapshot(name) {
-    await this.#request('POST', '/snapshot', { name })
+  get #control() {
+    this.#field('controlUrl')
+    return controlClients.get(this)
   }
 
-  async restore(name) {
-    await this.#request('POST', '/restore', { name })
-  }
-
-  async stopNode(id) {
-    await this.#request('POST', `/nodes/${id}/stop`)
-  }
-
-  async startNode(id) {
-    await this.#request('POST', `/nodes/${id}/start`)
-  }
-
-  #address(name, fix = 'remove --http none') {
-    if (!this.#addresses) throw new Error('Mini Kafka is not running; use it in a test, or after "await kafka.start()"')
-    if (!this.#addresses[name]) throw new Error(`Mini Kafka has no ${name}; ${fix}`)
-    return this.#addresses[name]
-  }
-
-  async #request(method, path, body) {
-    const text = await this.#send(method, path, body, TIMEOUT_MS)
-    return text ? JSON.parse(text) : undefined
-  }
-
-  // Tests often mock fetch, and its idle connections would delay the exit of the runner.
-  async #send(method, path, body, timeout) {
-    const url = this.#address('controlUrl') + path
-    const response = await new Promise((resolve, reject) => {
-      const request = require('node:http').request(url, { method, agent: false, timeout }, resolve)
-      request.on('timeout', () => request.destroy(new Error(`${method} ${path} timed out`)))
-      request.on('error', reject).end(JSON.stringify(body))
-    })
-    let text = ''
-    for await (const chunk of response.setEncoding('utf8')) text += chunk
-    if (response.statusCode >= 300) throw new Error(`${method} ${path} failed: ${text.trim()}`)
-    return text
+  #field(name, fix = 'remove --http none') {
+    if (!this.#info) throw new Error('Mini Kafka is not running; use it in a test, or after "await kafka.start()"')
+    if (!this.#info[name]) throw new Error(`Mini Kafka has no ${name}; ${fix}`)
+    return this.#info[name]
   }
 }
 
@@ -225,4 +298,8 @@ async function startKafka(options) {
   return new MiniKafka(options).start()
 }
 
-module.exports = { MiniKafka, binaryPath, startKafka }
+async function attach(url = DEFAULT_ATTACH_URL, options) {
+  return startKafka(withOptions({ attach: url }, options))
+}
+
+module.exports = { MiniKafka, MiniKafkaError, attach, binaryPath, startKafka }

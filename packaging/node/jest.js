@@ -1,22 +1,44 @@
 'use strict'
 
-const { HOOK_TIMEOUT_MS, beginTest, bindToSuite, formatReport } = require('./runner.js')
+const { HOOK_TIMEOUT_MS, Suite } = require('./runner.js')
 
-// Jest tells only a custom environment whether a test has failed, so this reads the state of its runner, jest-circus.
-function hasFailed() {
+// Returns the state of Jest's runner, jest-circus. Its public API offers the result of a test and the end of a file
+// only to a custom environment.
+function getCircusState() {
   const symbol = Object.getOwnPropertySymbols(globalThis).find((s) => s.description === 'JEST_STATE_SYMBOL')
-  return globalThis[symbol]?.currentlyRunningTest?.errors.length > 0
+  return globalThis[symbol]
+}
+
+// Makes the hook that was registered last the final hook of the file. Jest runs afterAll hooks in the order of their
+// registration, and accepts none once the tests have started.
+function keepHookLast({ currentDescribeBlock, rootDescribeBlock }) {
+  const hook = currentDescribeBlock.hooks.pop()
+  const { hooks } = rootDescribeBlock
+  const append = (entry) => Array.prototype.push.call(hooks, entry)
+  const push = hooks.push.bind(hooks) // An earlier useKafka may have replaced it.
+  append(hook)
+  hooks.push = (added) => {
+    hooks.splice(hooks.indexOf(hook), 1)
+    push(added)
+    return append(hook)
+  }
 }
 
 exports.useKafka = (options) => {
   const { afterAll, afterEach, beforeAll, beforeEach } = require('@jest/globals') // Jest provides this module itself.
-  const kafka = bindToSuite(options, beforeAll, afterAll)
-  let since // Jest runs these hooks for one test at a time.
+  const suite = new Suite(options)
+  const state = getCircusState()
+  let test // Jest runs these hooks for one test at a time.
+  beforeAll(() => suite.start(), HOOK_TIMEOUT_MS)
   beforeEach(() => {
-    since = beginTest(kafka)
+    test = suite.beginTest()
   })
   afterEach(async () => {
-    if (hasFailed()) console.error(await formatReport(kafka, since))
+    const errors = state?.currentlyRunningTest?.errors.map((entry) => [entry].flat()[0]) ?? []
+    const report = await suite.endTest(test, errors)
+    if (report) console.error(report)
   }, HOOK_TIMEOUT_MS)
-  return kafka
+  afterAll(() => suite.stop(), HOOK_TIMEOUT_MS)
+  if (state) keepHookLast(state)
+  return suite.kafka
 }

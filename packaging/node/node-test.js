@@ -1,17 +1,35 @@
 'use strict'
 
+const { AsyncResource } = require('node:async_hooks')
 const { after, afterEach, before, beforeEach } = require('node:test')
-const { beginTest, bindToSuite, formatReport } = require('./runner.js')
+const { Suite } = require('./runner.js')
+
+// node:test adds a hook to the test of the current async resource. In a resource of our own, it adds it to the file.
+const afterFile = AsyncResource.bind((hook) => after(hook))
 
 exports.useKafka = (options) => {
-  const kafka = bindToSuite(options, (hook) => before(hook), (hook) => after(hook))
-  const starts = new WeakMap() // Tests may be nested or concurrent.
+  const suite = new Suite(options)
+  const tests = new WeakMap()
+  let isStopRegistered = false
+  // The hooks run in the order of their registration, and the file has registered its own once a test begins or the
+  // suite ends. If this hook is too late to run, the broker stops with the process.
+  const registerStop = () => {
+    if (!isStopRegistered) afterFile(() => suite.stop())
+    isStopRegistered = true
+  }
+  before(() => suite.start())
   beforeEach((t) => {
-    starts.set(t, beginTest(kafka))
+    registerStop()
+    tests.set(t, suite.beginTest())
   })
   afterEach(async (t) => {
-    if (t.passed) return
-    for (const line of (await formatReport(kafka, starts.get(t))).split('\n')) t.diagnostic(line)
+    const report = await suite.endTest(tests.get(t), t.passed || !t.error ? [] : [t.error])
+    if (report) for (const line of report.split('\n')) t.diagnostic(line)
   })
-  return kafka
+  after(async () => {
+    if (isStopRegistered) return
+    registerStop()
+    await suite.reportLeftovers() // No test has run. A before hook may have timed out during a wait.
+  })
+  return suite.kafka
 }

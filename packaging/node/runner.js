@@ -1,38 +1,106 @@
 'use strict'
 
+// The part of useKafka that all test runners share.
+
 const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
+const { controlClients } = require('./control.js')
 const { MiniKafka } = require('./index.js')
 
 // The broker has its own limits for a start and a stop. Jest's default of 5 s is too short for a busy CI host.
 const HOOK_TIMEOUT_MS = 120_000
 // A suite's tests share the broker, so the end of its log belongs to the test that has just failed.
 const REPORTED_LOG_LINES = 100
+// Matches the errors with which node --test, Jest and Vitest end a test or hook that takes too long.
+const RUNNER_TIMEOUT = /(test|hook) timed out|Exceeded timeout of/i
 
-// Returns a broker that the given hooks of a test runner start and stop.
-function bindToSuite(options, beforeAll, afterAll) {
-  const kafka = new MiniKafka(options)
-  beforeAll(async () => void (await kafka.start()), HOOK_TIMEOUT_MS)
-  afterAll(() => kafka.stop(), HOOK_TIMEOUT_MS)
-  return kafka
+const formatWaits = (errors) =>
+  errors.map(({ message }) => `Mini Kafka was still waiting, and checked once more:\n${message}`).join('\n')
+
+// A broker, and the steps that a runner's hooks perform for it.
+class Suite {
+  #hasBegunTest = false
+  #runningTests = new Set() // Tests may be nested or concurrent.
+  #earlierFaultIds // The faults that existed before the running tests. They may be meant for a later test.
+
+  constructor(options) {
+    this.kafka = new MiniKafka(options)
+  }
+
+  // The ControlClient; undefined unless the broker is running.
+  get #control() {
+    return controlClients.get(this.kafka)
+  }
+
+  async start() {
+    await this.kafka.start()
+  }
+
+  // Returns the value to pass to endTest.
+  beginTest() {
+    // The findings of the first test include the suite's setup. Fake timers replace Date.now.
+    const test = { since: this.#hasBegunTest ? new Date(performance.timeOrigin + performance.now()) : undefined }
+    this.#hasBegunTest = true
+    if (this.#runningTests.size === 0) this.#earlierFaultIds = this.#control?.faultIds
+    this.#runningTests.add(test)
+    return test
+  }
+
+  // Resolves to the text to show under a test that has failed with errors, and otherwise to ''. It never rejects,
+  // which would hide the test's own failure. test is undefined if an earlier hook has failed.
+  //
+  // A wait that the test has left pending has these cases:
+  //   - Another test is running: the wait may be that test's, and continues.
+  //   - The test has passed: the wait continues, and reportLeftovers shows it unless it finishes.
+  //   - The test has timed out: it is probably awaiting the wait, which fails so that its finally blocks run.
+  //   - The test has failed otherwise: nothing awaits the wait, which ends silently.
+  async endTest(test, errors) {
+    this.#runningTests.delete(test)
+    const isLastRunning = this.#runningTests.size === 0
+    const control = this.#control
+    const waits = control?.pendingWaits.filter((wait) => !wait.isAbandoned) ?? []
+    if (isLastRunning) {
+      for (const wait of waits) control.abandonWait(wait)
+      await control?.warnOfUnfiredFaults(this.#earlierFaultIds)
+    }
+    if (errors.length === 0) return ''
+
+    const explanations = await Promise.all(waits.map((wait) => control.explainWait(wait)))
+    if (isLastRunning) {
+      const hasTimedOut = errors.some((error) => RUNNER_TIMEOUT.test(error?.message ?? error))
+      waits.forEach((wait, i) => control.cancelWait(wait, hasTimedOut ? explanations[i] : undefined))
+    }
+    const details = formatWaits(explanations) || (await this.#formatFindings(test?.since)) // A wait includes them.
+    await new Promise((resolve) => setImmediate(resolve)) // The last lines may still be in the pipe.
+    const log = this.kafka.log.split('\n').slice(-REPORTED_LOG_LINES).join('\n')
+    return log ? `Mini Kafka log:\n${log}\n${details}` : details
+  }
+
+  // Reports and ends the waits that no test has reported, such as that of a hook that has timed out, or a call without
+  // await. It also reports the remaining faults.
+  async reportLeftovers() {
+    const control = this.#control
+    if (!control) return
+    const waits = control.pendingWaits
+    for (const wait of waits) control.cancelWait(wait)
+    const explanations = await Promise.all(waits.map((wait) => control.explainWait(wait)))
+    if (explanations.length > 0) console.error(formatWaits(explanations))
+    await control.warnOfUnfiredFaults()
+  }
+
+  async removeFaults() {
+    await this.#control?.removeFaults()
+  }
+
+  async stop() {
+    await this.reportLeftovers()
+    await this.kafka.stop()
+  }
+
+  async #formatFindings(since) {
+    const describeError = (error) => `The findings are not available: ${error.message}`
+    return `Mini Kafka findings:\n${await this.kafka.findings(since).catch(describeError)}`
+  }
 }
 
-const usedBrokers = new WeakSet()
-
-// Marks the start of a test, and returns the time from which its findings start. That is undefined for the broker's
-// first test, whose setup includes the suite's.
-function beginTest(kafka) {
-  const isFirst = !usedBrokers.has(kafka)
-  usedBrokers.add(kafka)
-  return isFirst ? undefined : new Date(performance.timeOrigin + performance.now()) // Fake timers replace Date.now.
-}
-
-// Returns the text to show under a failed test. It never rejects, which would hide the test's own failure.
-async function formatReport(kafka, since) {
-  const findings = await kafka.findings(since).catch((error) => `The findings are not available: ${error.message}`)
-  await new Promise((resolve) => setImmediate(resolve)) // The last lines may still be in the pipe.
-  const log = kafka.log.split('\n').slice(-REPORTED_LOG_LINES).join('\n')
-  return `Mini Kafka log:\n${log}\nMini Kafka findings:\n${findings}`
-}
-
-module.exports = { HOOK_TIMEOUT_MS, beginTest, bindToSuite, formatReport }
+module.exports = { HOOK_TIMEOUT_MS, Suite }

@@ -1,11 +1,42 @@
+import { clearInterval, setInterval } from 'node:timers'
 import { afterAll, beforeAll, beforeEach } from 'vitest'
-import { HOOK_TIMEOUT_MS, beginTest, bindToSuite, formatReport } from './runner.js'
+import { HOOK_TIMEOUT_MS, Suite } from './runner.js'
+
+const FILE_POLL_MS = 50
+
+// No hook of Vitest is sure to run last, so none stops the broker. It exits with the file's worker. A worker that
+// continues with another file, as with --no-isolate, stops it here.
+function stopAfterFile(suite, file) {
+  const poll = setInterval(() => {
+    if (file.result?.duration === undefined) return
+    clearInterval(poll)
+    suite.kafka.stop().catch(() => {}) // The file has been reported, so the error would fail another one.
+  }, FILE_POLL_MS).unref()
+}
 
 export function useKafka(options) {
-  const kafka = bindToSuite(options, beforeAll, afterAll)
-  beforeEach(({ onTestFailed }) => {
-    const since = beginTest(kafka)
-    onTestFailed(async () => console.error(await formatReport(kafka, since)), HOOK_TIMEOUT_MS)
+  const suite = new Suite(options)
+  let isStopScheduled = false
+  const finish = async () => {
+    await suite.reportLeftovers()
+    if (options?.attach) await suite.removeFaults() // The worker may exit before the poll.
+  }
+  beforeAll(async () => {
+    await suite.start()
+    return finish // Vitest calls it after the suite's afterAll hooks, whose waits it would otherwise end.
+  }, HOOK_TIMEOUT_MS)
+  beforeEach(({ task, onTestFinished }) => {
+    if (!isStopScheduled) stopAfterFile(suite, task.file)
+    isStopScheduled = true
+    const test = suite.beginTest()
+    onTestFinished(async () => {
+      const report = await suite.endTest(test, task.result?.state === 'fail' ? (task.result.errors ?? []) : [])
+      if (report) console.error(report)
+    }, HOOK_TIMEOUT_MS)
   })
-  return kafka
+  afterAll(async () => {
+    // If a later beforeAll hook fails, such as during a wait, Vitest runs no test and no function that a hook returned.
+    if (!isStopScheduled) await finish()
+  }, HOOK_TIMEOUT_MS)
+  return suite.kafka
 }
