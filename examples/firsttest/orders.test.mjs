@@ -13,14 +13,10 @@ async function placeOrder(client, item) {
 
 const kafka = useKafka({ topics: ['orders'] })
 
-test('an order is published', { timeout: 60_000 }, async (t) => {
+test('an order is published', async () => {
   const client = new Kafka({ brokers: kafka.brokers, logLevel: logLevel.WARN })
   await placeOrder(client, 'tea')
 
-  const consumer = client.consumer({ groupId: 'test', maxWaitTimeInMs: 100 })
-  t.after(() => consumer.disconnect())
-  await consumer.connect()
-  await consumer.subscribe({ topic: 'orders', fromBeginning: true })
-  const { message } = await new Promise((resolve) => consumer.run({ eachMessage: resolve }))
-  assert.equal(message.value.toString(), 'tea')
+  const [record] = await kafka.awaitRecords('orders', 1)
+  assert.equal(record.text, 'tea')
 })

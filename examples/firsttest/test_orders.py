@@ -1,5 +1,5 @@
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Producer
 
 
 def place_order(servers, item):
@@ -13,12 +13,5 @@ def place_order(servers, item):
 def test_order_is_published(minikafka):
     place_order(minikafka.bootstrap_servers, "tea")
 
-    consumer = Consumer({
-        "bootstrap.servers": minikafka.bootstrap_servers,
-        "group.id": "test",
-        "auto.offset.reset": "earliest",
-    })
-    consumer.subscribe(["orders"])
-    records = consumer.consume(1, timeout=60)
-    consumer.close()
-    assert [record.value() for record in records] == [b"tea"]
+    records = minikafka.await_records("orders", 1)
+    assert [record.value for record in records] == [b"tea"]

@@ -6,8 +6,9 @@ import { useKafka } from 'minikafka/node-test' // Vitest and Jest: minikafka/vit
 const kafka = useKafka({ topics: { orders: 1 } })
 beforeEach(() => kafka.reset())
 
-const client = () => new Kafka({ brokers: kafka.brokers, logLevel: logLevel.NOTHING })
+const client = () => new Kafka({ ...kafka.clientConfig, logLevel: logLevel.NOTHING })
 const order = (value) => ({ topic: 'orders', messages: [{ value }] })
+const texts = (records) => records.map((record) => record.text)
 
 async function connectProducer(t, options) {
   const producer = client().producer({ createPartitioner: Partitioners.DefaultPartitioner, ...options })
@@ -16,30 +17,32 @@ async function connectProducer(t, options) {
   return producer
 }
 
-// Reads and commits records of the topic orders as a member of the group billing.
-async function consume(count) {
-  const consumer = client().consumer({ groupId: 'billing', maxWaitTimeInMs: 100 })
-  const values = []
-  try {
-    await consumer.subscribe({ topic: 'orders', fromBeginning: true })
-    await new Promise((resolve, reject) => {
-      const eachMessage = async ({ message }) => {
-        if (values.push(message.value.toString()) === count) resolve()
-      }
-      consumer.run({ eachMessage }).catch(reject)
-    })
-  } finally {
-    await consumer.disconnect()
-  }
-  return values
+// The application under test. It bills each order once, and recognizes an order by its key.
+async function startBilling(t) {
+  const producer = await connectProducer(t)
+  const consumer = client().consumer({ groupId: 'billing', heartbeatInterval: 100, maxWaitTimeInMs: 100 })
+  t.after(() => consumer.disconnect())
+  const billed = new Set() // A real service keeps these keys in its database.
+  await consumer.subscribe({ topic: 'orders', fromBeginning: true })
+  await consumer.run({
+    eachMessage: async ({ message: { key, value } }) => {
+      if (billed.has(key.toString())) return
+      await producer.send({ topic: 'bills', messages: [{ key, value }] })
+      billed.add(key.toString())
+    },
+  })
 }
 
-test('a group resumes at its committed offset', async (t) => {
-  const producer = await connectProducer(t)
-  await producer.send(order('a pen'))
-  assert.deepEqual(await consume(1), ['a pen'])
-  await producer.send(order('a book'))
-  assert.deepEqual(await consume(1), ['a book'])
+test('a redelivered order is billed once', async (t) => {
+  await kafka.createTopic('bills')
+  await startBilling(t)
+  await kafka.seed('orders', [{ key: '1', value: 'a pen' }])
+  await kafka.awaitCaughtUp('billing')
+
+  await kafka.redeliver('billing', 'orders')
+  await kafka.awaitCaughtUp('billing')
+
+  assert.deepEqual(texts(await kafka.records('bills')), ['a pen'])
 })
 
 test('an aborted transaction is invisible', async (t) => {
@@ -51,7 +54,7 @@ test('an aborted transaction is invisible', async (t) => {
   await committed.send(order('a pen'))
   await committed.commit()
 
-  assert.deepEqual(await consume(1), ['a pen'])
+  assert.deepEqual(texts(await kafka.awaitRecords('orders', 1)), ['a pen'])
 })
 
 test('a producer retries after a leader change', async (t) => {
@@ -60,5 +63,5 @@ test('a producer retries after a leader change', async (t) => {
   await producer.send(order('a pen'))
 
   assert.equal(await fault.fired(), 1)
-  assert.deepEqual(await consume(1), ['a pen'])
+  assert.deepEqual(texts(await kafka.records('orders')), ['a pen'])
 })

@@ -1,27 +1,35 @@
-"""The tests share one broker, which is reset before each test."""
+"""The tests share one broker and one running application. The broker is reset before each test."""
 
 import pytest
-from confluent_kafka import Producer
+from billing import BillingService
 
 from minikafka import MiniKafka
 
 
 @pytest.fixture(scope="session")
-def shared_broker():
-    with MiniKafka(topics=["orders"]) as broker:
-        yield broker
+def minikafka_session_options():
+    return {"topics": ["orders", "bills"]}
 
 
-@pytest.fixture
-def kafka(shared_broker):
-    shared_broker.reset()
-    return shared_broker
+@pytest.fixture(scope="session", autouse=True)
+def billing_service(minikafka_session):
+    service = BillingService(minikafka_session.client_config)
+    service.start()
+    yield service
+    service.stop()
 
 
-@pytest.mark.parametrize("item", ["a pen", "a book"])
-def test_topic_starts_empty(kafka: MiniKafka, item: str) -> None:
-    offsets = []
-    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
-    producer.produce("orders", item, on_delivery=lambda error, record: offsets.append(record.offset()))
-    producer.flush(60)
-    assert offsets == [0]
+def test_order_is_billed(minikafka_shared: MiniKafka) -> None:
+    minikafka_shared.seed("orders", [{"key": "1", "value": "a pen"}])
+
+    assert [bill.text for bill in minikafka_shared.await_records("bills", 1)] == ["a pen"]
+
+
+def test_redelivered_order_is_billed_once(minikafka_shared: MiniKafka) -> None:
+    minikafka_shared.seed("orders", [{"key": "2", "value": "a book"}])
+    minikafka_shared.await_caught_up("billing")
+
+    minikafka_shared.redeliver("billing", "orders")
+    minikafka_shared.await_caught_up("billing")
+
+    assert [bill.text for bill in minikafka_shared.records("bills")] == ["a book"]
