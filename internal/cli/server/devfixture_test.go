@@ -81,6 +81,7 @@ func TestFixtureTestAPIActsOnAllNodes(t *testing.T) {
 		defer client.Close()
 		_, err = kadm.NewClient(client).CreateTopic(t.Context(), 1, 3, nil, "extra")
 		require.NoError(t, err)
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "extra"}).FirstErr())
 
 		require.Equal(t, "204 ", r.call(http.MethodPost, l.ControlURL+"/reset", ""))
 		for id := 1; id <= 3; id++ {
@@ -92,8 +93,11 @@ func TestFixtureTestAPIActsOnAllNodes(t *testing.T) {
 					names = append(names, name)
 				}
 			}
-			require.Equal(t, []string{"orders"}, names, "node %d", id)
+			require.ElementsMatch(t, []string{"extra", "orders"}, names, "node %d", id)
 		}
+		starts, err := kadm.NewClient(client).ListStartOffsets(t.Context(), "extra")
+		require.NoError(t, err)
+		require.EqualValues(t, 1, starts["extra"][0].Offset, "the record must be deleted")
 
 		require.Contains(t, r.call(http.MethodPost, l.ControlURL+"/nodes/1/stop", ""), "stopped")
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, l.ControlURL+"/clock",
