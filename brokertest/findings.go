@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"bytes"
+	"net/http"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -23,11 +24,12 @@ func readFindings(setup testcluster.Fixtures, since time.Time) string {
 	const unavailable = "The findings are not available: "
 	result := make(chan string, 1)
 	go func() { // A stalled disk can hold the lock of a partition.
-		report, err := setup.Kit.Findings(since)
-		if err != nil {
+		var report string
+		path := "/findings?format=text&since=" + since.UTC().Format(time.RFC3339Nano)
+		if err := setup.Send(http.MethodGet, path, nil, &report); err != nil {
 			report = unavailable + err.Error()
 		}
-		result <- report
+		result <- strings.TrimSuffix(report, "\n")
 	}()
 	select {
 	case report := <-result:

@@ -3,6 +3,7 @@ package brokertest
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"slices"
 	"testing"
@@ -25,8 +26,9 @@ type fixtures struct {
 	rules    *activeRules
 	since    time.Time // The start of t's findings; zero if t has started the brokers.
 
-	usesTLS bool       // Options.TLS
-	login   plain.Auth // The user of ClientOptions; zero without Options.Users.
+	tlsConfig    *tls.Config // Nil without TLS.
+	login        plain.Auth  // The user of ClientOptions; zero without SASL.
+	forbidsReset bool        // See AttachOptions.AllowReset.
 }
 
 // newFixtures returns the fixtures of brokers that t has just started.
@@ -62,6 +64,12 @@ func (f fixtures) Client(opts ...kgo.Opt) *kgo.Client {
 	client := f.setup.NewClient(opts...)
 	f.t.Cleanup(client.Close)
 	return client
+}
+
+// AdvanceClock moves the brokers' clock forward by d, in whole milliseconds. See [Clock].
+func (f fixtures) AdvanceClock(d time.Duration) {
+	f.t.Helper()
+	f.call("/clock", fields{"advanceMs": d.Milliseconds()}, nil)
 }
 
 // CreateUser sets the password of a user for SCRAM-SHA-256 and SCRAM-SHA-512.

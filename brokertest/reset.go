@@ -7,6 +7,7 @@ package brokertest
 // It does not end [Cluster.StallDisk] and [Cluster.FillDisk]; defer the functions that those return.
 func (f fixtures) Reset() {
 	f.t.Helper()
+	f.requireResetAllowed("Reset")
 	f.removeRules()
 	f.call("/reset", nil, nil)
 }
@@ -20,6 +21,7 @@ func (f fixtures) Snapshot(name string) {
 // Restore returns to a snapshot. It replaces all topics and groups, so create new clients afterwards.
 func (f fixtures) Restore(name string) {
 	f.t.Helper()
+	f.requireResetAllowed("Restore")
 	f.removeRules()
 	f.call("/restore", fields{"name": name}, nil)
 }

@@ -107,7 +107,10 @@ func plainLogin(users map[string]string) (string, error) {
 // applySecurity records o for ClientOptions, and stores the SCRAM credentials of its users.
 func (f *fixtures) applySecurity(o Options) {
 	f.t.Helper()
-	f.usesTLS = o.TLS
+	if o.TLS {
+		ca, _ := authority() // The start has reported an error.
+		f.tlsConfig = ca.ClientConfig()
+	}
 	for i, name := range slices.Sorted(maps.Keys(o.Users)) {
 		if i == 0 {
 			f.login = plain.Auth{User: name, Pass: o.Users[name]}
@@ -117,13 +120,7 @@ func (f *fixtures) applySecurity(o Options) {
 }
 
 // TLSConfig returns a new client configuration that trusts the brokers, or nil without Options.TLS.
-func (f fixtures) TLSConfig() *tls.Config {
-	if !f.usesTLS {
-		return nil
-	}
-	ca, _ := authority() // The start has reported an error.
-	return ca.ClientConfig()
-}
+func (f fixtures) TLSConfig() *tls.Config { return f.tlsConfig.Clone() }
 
 // ClientOptions returns the options with which an application's franz-go client connects: the addresses of the
 // running brokers, Options.TLS, and a SASL/PLAIN login as the alphabetically first of Options.Users.
@@ -131,7 +128,7 @@ func (f fixtures) TLSConfig() *tls.Config {
 //	client, err := kgo.NewClient(append(b.ClientOptions(), kgo.ConsumeTopics("orders"))...)
 func (f fixtures) ClientOptions() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(f.setup.Addrs()...)}
-	if f.usesTLS {
+	if f.tlsConfig != nil {
 		opts = append(opts, kgo.DialTLSConfig(f.TLSConfig()))
 	}
 	if f.login.User != "" {

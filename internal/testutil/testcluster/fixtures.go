@@ -27,8 +27,11 @@ const SetupClientID = activity.SetupClientID
 
 // Fixtures provides the test setup methods of both Broker and Cluster.
 type Fixtures struct {
-	T       testing.TB // The test that fails on error.
-	Kit     *broker.TestKit
+	T   testing.TB      // The test that fails on error.
+	Kit *broker.TestKit // Nil after Attach.
+	// ClientOptions holds the TLS and SASL settings of the setup client for an attached broker.
+	ClientOptions []kgo.Opt
+
 	api     testAPI
 	timeout time.Duration
 	addrs   func() []string
@@ -36,7 +39,7 @@ type Fixtures struct {
 }
 
 func (s Starter) newFixtures(t testing.TB) Fixtures {
-	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), Kit: new(broker.TestKit)}
+	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, defaultTimeout), Kit: new(broker.TestKit)}
 	f.api = newLocalTestAPI(f.Kit)
 	f.Kit.Faults.ExemptClientID = SetupClientID
 	if s.IsBrokertest {
@@ -84,6 +87,9 @@ func addSetupSuperUser(v *config.Values, defaults map[string]string, properties 
 // Addrs returns the host:port of each running broker.
 func (f Fixtures) Addrs() []string { return f.addrs() }
 
+// SetAddrs sets the result of Addrs for an attached broker.
+func (f *Fixtures) SetAddrs(addrs []string) { f.addrs = func() []string { return slices.Clone(addrs) } }
+
 // NewClient returns a setup client, which the caller must close.
 func (f Fixtures) NewClient(opts ...kgo.Opt) *kgo.Client {
 	f.T.Helper()
@@ -94,7 +100,7 @@ func (f Fixtures) NewClient(opts ...kgo.Opt) *kgo.Client {
 	if f.dialer != nil {
 		defaults = append(defaults, kgo.Dialer(f.dialer.dial))
 	}
-	client, err := kgo.NewClient(append(defaults, opts...)...)
+	client, err := kgo.NewClient(slices.Concat(defaults, f.ClientOptions, opts)...)
 	if err != nil {
 		f.T.Fatalf("brokertest: invalid client options: %v", err)
 	}

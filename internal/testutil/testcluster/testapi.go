@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,12 +13,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"minikafka/broker"
 )
 
 const (
+	defaultTimeout = time.Minute
 	// maxOperationTimeout is the highest timeoutMs that the test API accepts.
 	maxOperationTimeout = time.Hour
 	// responseGrace is the time that the test API gets to report its own timeout.
@@ -41,6 +44,14 @@ func newLocalTestAPI(kit *broker.TestKit) testAPI {
 		handler().ServeHTTP(recorder, r)
 		return recorder.Result(), nil
 	}}
+}
+
+// Attach returns the fixtures of the test API at a base URL. A timeout of 0 means the default.
+func Attach(t testing.TB, url string, timeout time.Duration) Fixtures {
+	// The broker may stop before the process, and a proxy would not count as a local client.
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	api := testAPI{url: strings.TrimSuffix(url, "/"), send: client.Do}
+	return Fixtures{T: t, api: api, timeout: cmp.Or(timeout, defaultTimeout)}
 }
 
 // Call runs the operation POST path of the test kit within the fixtures' timeout, and decodes its result
