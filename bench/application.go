@@ -152,6 +152,7 @@ type trafficRun struct {
 	start          time.Time
 	values         [][]byte
 	sent, received atomic.Int64
+	acknowledged   atomic.Int64
 	deliveries     []delivery // Owned by consume until it returns.
 	sends          []delivery // The time of each Produce call. Owned by produceAtRate until it returns.
 	fail           context.CancelCauseFunc
@@ -168,8 +169,12 @@ func (t traffic) measure(
 	defer fail(nil)
 	producers := make([]*kgo.Client, t.producers)
 	for i := range producers {
+		codec := t.codec
+		if codec == everyCodec {
+			codec = codecs[i]
+		}
 		cl, err := newClient(c, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(t.linger),
-			producerCompressionOption(t.codec))
+			producerCompressionOption(codec))
 		if err != nil {
 			return nil, resourceUsage{}, err
 		}
@@ -199,7 +204,9 @@ func (t traffic) measure(
 	}
 	time.Sleep(trafficWarmup(e.duration))
 	from := time.Since(r.start)
+	acknowledgedBefore := r.acknowledged.Load()
 	u, err := measureUsage(c, during)
+	acknowledged := r.acknowledged.Load() - acknowledgedBefore
 	to := time.Since(r.start)
 	stop.Store(true)
 	timeout := time.AfterFunc(drainTimeout, func() {
@@ -216,7 +223,7 @@ func (t traffic) measure(
 	if err != nil {
 		return nil, u, err
 	}
-	return r.summarize(from, to, u), u, nil
+	return r.summarize(from, to, acknowledged, u), u, nil
 }
 
 // primePartitions appends a record to each partition, so that all replicas are open before the run,
@@ -270,6 +277,7 @@ func (r *trafficRun) produce(ctx context.Context, cl *kgo.Client, due time.Durat
 		if err != nil {
 			r.fail(fmt.Errorf("producing: %w", err))
 		}
+		r.acknowledged.Add(1)
 	})
 }
 
@@ -316,8 +324,9 @@ func (r *trafficRun) consume(ctx context.Context, cl *kgo.Client) {
 	}
 }
 
-// summarize returns the metrics of the measured period [from, to).
-func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricValues {
+// summarize returns the metrics of the measured period [from, to), in which the producers have
+// received the given number of acknowledgments.
+func (r *trafficRun) summarize(from, to time.Duration, acknowledged int64, u resourceUsage) metricValues {
 	latenciesMs := delaysMs(r.deliveries, from, to)
 	received := 0
 	for _, d := range r.deliveries {
@@ -328,8 +337,9 @@ func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricVa
 	v := metricValues{}
 	switch {
 	case r.rate == unthrottled:
-		v[recordRate] = float64(received) / u.seconds / 1e3
-		v[cpuPerRecord] = u.brokerCPU / float64(max(received, 1)) * 1e6
+		// One fetch response can hold seconds of compressed records, so the received count is too coarse.
+		v[recordRate] = float64(acknowledged) / u.seconds / 1e3
+		v[cpuPerRecord] = u.brokerCPU / float64(max(acknowledged, 1)) * 1e6
 	case len(latenciesMs) > 0:
 		v = latencyValues(latenciesMs, u)
 		v[senderP99] = latencyValues(delaysMs(r.sends, from, to), u)[p99]

@@ -93,7 +93,7 @@ func singleNodeSection() pageSection {
 }
 
 func compressionSection() pageSection {
-	s := pageSection{versus: []string{kafkaTarget, beforeTarget}, warmup: []runFunc{warmUpCodecs}}
+	s := pageSection{versus: []string{kafkaTarget, beforeTarget}, warmup: []runFunc{compressionWarmup().run}}
 	for _, codec := range codecs {
 		metrics := []string{cpuPerRecord, recordRate}
 		s.rows = append(s.rows, pageRow{compressionTable, codec, compressionWorkload(codec), metrics})

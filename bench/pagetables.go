@@ -327,11 +327,11 @@ var summaryRows = []summaryRow{
 	},
 	{
 		compressionTable, "lz4", cpuPerRecord,
-		"CPU µs per JSON record produced and consumed, lz4", "每生产并消费一条 JSON 记录的 CPU 微秒数（lz4）",
+		"CPU µs per JSON record from four producers, lz4", "每条 JSON 记录的 CPU 微秒数（四个生产者，lz4）",
 	},
 	{
 		compressionTable, "gzip", cpuPerRecord,
-		"CPU µs per JSON record produced and consumed, gzip", "每生产并消费一条 JSON 记录的 CPU 微秒数（gzip）",
+		"CPU µs per JSON record from four producers, gzip", "每条 JSON 记录的 CPU 微秒数（四个生产者，gzip）",
 	},
 	{
 		threeNodesTable, rawProduceLabel, cpuPerGB,
