@@ -18,8 +18,9 @@ type AwaitAssignedRequest struct {
 	Topic string `json:"topic"` // If it is empty, all topics that the group subscribes to are awaited.
 }
 
-// AwaitAssigned waits until a group is stable, and each partition that it subscribes to has a consumer whose
-// starting position is fixed. A later record then reaches the group even with auto.offset.reset=latest.
+// AwaitAssigned waits until a group is stable, and each partition that it subscribes to has a
+// consumer whose starting position is fixed. A later record then reaches the group even with
+// auto.offset.reset=latest.
 func (k *Kit) AwaitAssigned(ctx context.Context, req AwaitAssignedRequest) error {
 	if req.Group == "" {
 		return errNoGroup
@@ -75,7 +76,8 @@ func (k *Kit) checkAssigned(ctx context.Context, req AwaitAssignedRequest) error
 	return k.checkPositions(ctx, g, partitions, owners)
 }
 
-// listAwaitedPartitions returns the partitions of topic or, if that is empty, of all subscribed topics.
+// listAwaitedPartitions returns the partitions of topic or, if that is empty, of all subscribed
+// topics.
 func (k *Kit) listAwaitedPartitions(g *groupcoord.Membership, topic string) ([]groupcoord.Partition, error) {
 	names := g.Topics
 	switch {
@@ -104,8 +106,8 @@ func (k *Kit) listAwaitedPartitions(g *groupcoord.Membership, topic string) ([]g
 	return partitions, nil
 }
 
-// checkSharePositions returns an error unless a leader has loaded each share partition. It does that for the
-// first ShareFetch request, and then applies share.auto.offset.reset.
+// checkSharePositions returns an error unless a leader has loaded each share partition. It does
+// that for the first ShareFetch request, and then applies share.auto.offset.reset.
 func (k *Kit) checkSharePositions(group string, partitions []groupcoord.Partition) error {
 	isLoaded := map[groupcoord.Partition]bool{}
 	for _, n := range k.runningNodes() {
@@ -125,7 +127,8 @@ func (k *Kit) checkSharePositions(group string, partitions []groupcoord.Partitio
 	return nil
 }
 
-// checkPositions returns an error unless the activity shows that the owner of each partition has a position.
+// checkPositions returns an error unless the activity shows that the owner of each partition has a
+// position.
 func (k *Kit) checkPositions(
 	ctx context.Context, g *groupcoord.Membership, partitions []groupcoord.Partition,
 	owners map[groupcoord.Partition]groupcoord.Member,
@@ -138,7 +141,8 @@ func (k *Kit) checkPositions(
 	}
 	if len(snapshots) == 0 {
 		return conflictError(fmt.Sprintf("group %s has no committed offset for %s-%d, and no broker records what "+
-			"its clients do; set %s=true", g.Group, partitions[0].Topic, partitions[0].Index, config.ActivityEnable.Name()))
+			"its clients do; set %s=true",
+			g.Group, partitions[0].Topic, partitions[0].Index, config.ActivityEnable.Name()))
 	}
 	snapshot := activity.Merge(snapshots...)
 	history := indexReads(snapshot, g.Group)
@@ -174,7 +178,8 @@ func (k *Kit) checkPositions(
 	return nil
 }
 
-// readKey identifies the reads of one partition by one client, which may have consumers in several groups.
+// readKey identifies the reads of one partition by one client, which may have consumers in several
+// groups.
 type readKey struct {
 	client    activity.ClientKey
 	partition groupcoord.Partition
@@ -239,8 +244,8 @@ func indexReads(s *activity.Snapshot, group string) readHistory {
 	return h
 }
 
-// findAssignmentTime returns the time since which a member has owned p without revoking it, or zero if that
-// precedes the history.
+// findAssignmentTime returns the time since which a member has owned p without revoking it, or zero
+// if that precedes the history.
 func findAssignmentTime(assignments []*activity.Event, p groupcoord.Partition, isEager bool) (since time.Time) {
 	hasPartition := func(t activity.TopicPartitions) bool {
 		return t.Topic == p.Topic && slices.Contains(t.Partitions, p.Index)
@@ -257,14 +262,20 @@ func findAssignmentTime(assignments []*activity.Event, p groupcoord.Partition, i
 	return since
 }
 
-// settleTime is how long a consumer gets to send its next request before a weaker sign counts.
-const settleTime = time.Second
+const (
+	// settleTime is how long a consumer gets to send its next request before a weaker sign counts.
+	settleTime = time.Second
+	// pauseTime is how long a consumer that has listed an offset gets to fetch before it counts as
+	// paused.
+	pauseTime = 3 * time.Second
+)
 
-// positionEvidence holds what is known about the consumer of one partition without a committed offset.
+// positionEvidence holds what is known about the consumer of one partition without a committed
+// offset.
 //
-// Fetch and ListOffsets name no group, and most libraries have one default client ID. A request may therefore
-// be that of another group, of a consumer without a group, or of an evicted member that does not know it yet.
-// Only OffsetFetch names the group.
+// Fetch and ListOffsets name no group, and most libraries have one default client ID. A request may
+// therefore be that of another group, of a consumer without a group, or of an evicted member that
+// does not know it yet. Only OffsetFetch names the group.
 type positionEvidence struct {
 	group      string
 	readers    []string          // The groups, including this one, in which the client has the partition.
@@ -275,53 +286,54 @@ type positionEvidence struct {
 
 // hasPosition reports whether the consumer's starting position is fixed. The cases are:
 //   - The assignment precedes the history, which a reset clears, and the client has fetched since.
-//   - It has asked for the committed offset and then listed an offset, as auto.offset.reset requires.
-//     Each other group of the client that is doing the same accounts for one listing.
-//   - It has fetched without these requests, because the application seeks. That counts after settleTime,
-//     and only if no other group can have sent the fetch.
+//   - It has asked for the committed offset, listed an offset as auto.offset.reset requires, and
+//     fetched. If a further listing may follow, that counts after settleTime. Without the fetch, it
+//     counts after pauseTime.
+//   - It has fetched without listing an offset, because the application seeks. That counts after
+//     settleTime, and only if no other group can have sent the fetch.
 func (e *positionEvidence) hasPosition() bool {
-	fetchKinds := []activity.Kind{activity.Fetched, activity.Waiting}
-	if e.assignedAt.Before(e.since) && e.countSince(e.assignedAt, fetchKinds...) > 0 {
+	if e.assignedAt.Before(e.since) && e.hasFetchedSince(e.assignedAt) {
 		return true
 	}
-
-	var askedAt time.Time
-	for _, read := range e.reads {
-		if askedAt.IsZero() && read.Kind == activity.ReadCommit && read.Group == e.group {
-			askedAt = firstActionSince(read, e.assignedAt)
-		}
+	askedAt := e.findFirst(e.assignedAt, activity.ReadCommit, e.group)
+	if askedAt.IsZero() {
+		return e.hasSought(e.assignedAt)
 	}
-	if !askedAt.IsZero() && e.countSince(askedAt, activity.ListedOffset) > 0 {
-		return e.haveAllReadersListed() || e.now.Sub(askedAt) >= settleTime
+	listedAt := e.findFirst(askedAt, activity.ListedOffset, "" /* group */)
+	switch {
+	case listedAt.IsZero():
+		return e.hasSought(askedAt)
+	case e.hasFetchedSince(listedAt):
+		return !e.expectsListing() || e.now.Sub(listedAt) >= settleTime
 	}
-
-	since := e.assignedAt
-	if !askedAt.IsZero() {
-		since = askedAt
-	}
-	return len(e.readers) <= 1 && e.now.Sub(since) >= settleTime && e.countSince(since, fetchKinds...) > 0
+	return e.now.Sub(listedAt) >= pauseTime
 }
 
-// haveAllReadersListed reports whether there is a listing for each group that has found no committed offset.
-func (e *positionEvidence) haveAllReadersListed() bool {
-	askedAt := map[string]time.Time{}
-	for _, read := range e.reads {
-		if read.Kind == activity.ReadCommit && read.Offset < 0 && slices.Contains(e.readers, read.Group) {
-			askedAt[read.Group] = read.Last
+func (e *positionEvidence) hasSought(since time.Time) bool {
+	return len(e.readers) <= 1 && e.now.Sub(since) >= settleTime && e.hasFetchedSince(since)
+}
+
+func (e *positionEvidence) hasFetchedSince(t time.Time) bool {
+	return e.countSince(t, activity.Fetched, activity.Waiting) > 0
+}
+
+// expectsListing reports whether fewer listings than requests without a result have followed one of
+// those requests. Each group of the client sends one. KafkaJS sends one for each broker, and uses
+// the last listing.
+func (e *positionEvidence) expectsListing() bool {
+	var requests int64
+	for _, read := range slices.Backward(e.reads) {
+		isEmptyResult := read.Kind == activity.ReadCommit && read.Offset < 0
+		isCurrent := read.Group != e.group || !read.Last.Before(e.assignedAt)
+		if !isEmptyResult || !isCurrent || !slices.Contains(e.readers, read.Group) {
+			continue
+		}
+		requests += read.Count
+		if e.countSince(read.Time, activity.ListedOffset) < requests {
+			return true
 		}
 	}
-	for _, since := range askedAt {
-		var waiting int64
-		for _, other := range askedAt {
-			if !other.Before(since) {
-				waiting++
-			}
-		}
-		if e.countSince(since, activity.ListedOffset) < waiting {
-			return false
-		}
-	}
-	return true
+	return false
 }
 
 // countSince returns a lower bound of the number of reads of the given kinds at or after t.
@@ -338,13 +350,16 @@ func (e *positionEvidence) countSince(t time.Time, kinds ...activity.Kind) (coun
 	return count
 }
 
-// firstActionSince returns the first known time at or after t of the actions that e merges, or zero.
-func firstActionSince(e *activity.Event, t time.Time) time.Time {
-	switch {
-	case !e.Time.Before(t):
-		return e.Time
-	case !e.Last.Before(t):
-		return e.Last
+// findFirst returns the first known time at or after t of a read with a kind and a group, or zero.
+func (e *positionEvidence) findFirst(t time.Time, kind activity.Kind, group string) time.Time {
+	for _, read := range e.reads {
+		switch {
+		case read.Kind != kind || read.Group != group:
+		case !read.Time.Before(t):
+			return read.Time
+		case !read.Last.Before(t): // The event merges several reads.
+			return read.Last
+		}
 	}
 	return time.Time{}
 }

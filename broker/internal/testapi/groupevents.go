@@ -20,8 +20,9 @@ type RebalanceRequest struct {
 	Group string `json:"group"`
 }
 
-// Rebalance starts a rebalance, and does not wait for the members. A classic group gets a new generation.
-// The members of a consumer group (KIP-848) revoke all their partitions and then get them again.
+// Rebalance starts a rebalance, and does not wait for the members. A classic group gets a new
+// generation. The members of a consumer group (KIP-848) revoke all their partitions and then get
+// them again.
 func (k *Kit) Rebalance(ctx context.Context, req RebalanceRequest) error {
 	n, _, err := k.disturbGroup(ctx, "rebalance", req.Group, func(s *groupcoord.Service) *groupcoord.Call {
 		return s.Rebalance(req.Group)
@@ -36,7 +37,8 @@ func (k *Kit) Rebalance(ctx context.Context, req RebalanceRequest) error {
 // EvictRequest is the request of Evict.
 type EvictRequest struct {
 	Group string `json:"group"`
-	// Member is a member ID, an instance ID or a client ID. If it is empty, all members are evicted.
+	// Member is a member ID, an instance ID or a client ID. If it is empty, all members are
+	// evicted.
 	Member string `json:"member"`
 }
 
@@ -61,12 +63,14 @@ func (k *Kit) Evict(ctx context.Context, req EvictRequest) (EvictResponse, error
 type RedeliverRequest struct {
 	Group string `json:"group"`
 	Topic string `json:"topic"`
-	// Last is the number of committed records at the end of each partition to deliver again, or nil for all.
+	// Last is the number of committed records at the end of each partition to deliver again, or nil
+	// for all.
 	Last *int `json:"last"`
 }
 
-// Redeliver evicts all members of a group and rewinds its offsets of a topic, as after a crash before the
-// commit. It moves no offset forward, and a partition without one is delivered from its start.
+// Redeliver evicts all members of a group and rewinds its offsets of a topic, as after a crash
+// before the commit. It moves no offset forward, and a partition without one is delivered from its
+// start.
 func (k *Kit) Redeliver(ctx context.Context, req RedeliverRequest) error {
 	switch {
 	case req.Group == "":
@@ -124,8 +128,9 @@ func (k *Kit) planRewind(ctx context.Context, req RedeliverRequest) (*groupcoord
 	return rewind, nil
 }
 
-// findLastRecords returns the offset of the first of the last n committed records, or r.start if there are
-// fewer. Markers, aborted records and compaction leave gaps, so it doubles the scanned range until it has n.
+// findLastRecords returns the offset of the first of the last n committed records, or r.start if
+// there are fewer. Markers, aborted records and compaction leave gaps, so it doubles the scanned
+// range until it has n.
 func (r committedRange) findLastRecords(ctx context.Context, n int) (int64, error) {
 	for span := int64(n); ; span *= 2 {
 		from := max(r.start, r.end-span)
@@ -147,8 +152,8 @@ func (r committedRange) findLastRecords(ctx context.Context, n int) (int64, erro
 
 const errNoGroup = invalidError("group is required")
 
-// disturbGroup submits an event to the coordinator of a group, and returns that node and the evicted members
-// when the event's records are committed.
+// disturbGroup submits an event to the coordinator of a group, and returns that node and the
+// evicted members when the event's records are committed.
 func (k *Kit) disturbGroup(
 	ctx context.Context, event, group string, submit func(*groupcoord.Service) *groupcoord.Call,
 ) (n node, evicted []string, err error) {
@@ -201,8 +206,8 @@ func describeMember(m groupcoord.Member) string {
 	return fmt.Sprintf("%s (client ID %s)", m.ID, m.ClientID)
 }
 
-// callCoordinator submits a call to the coordinator of a group, and returns that node and the response. The
-// error is a missingTopicError if no group has ever existed.
+// callCoordinator submits a call to the coordinator of a group, and returns that node and the
+// response. The error is a missingTopicError if no group has ever existed.
 func callCoordinator[T any](
 	ctx context.Context, k *Kit, group string, submit func(*groupcoord.Service) *groupcoord.Call,
 ) (n node, response T, err error) {
@@ -228,7 +233,8 @@ func (k *Kit) describeMembership(ctx context.Context, group string) (*groupcoord
 	return g, err
 }
 
-// listGroups returns the sorted IDs of the groups whose coordinators run in this process, without locks.
+// listGroups returns the sorted IDs of the groups whose coordinators run in this process, without
+// locks.
 func (k *Kit) listGroups(ctx context.Context) (ids []string, err error) {
 	for _, n := range k.runningNodes() {
 		if !n.isBroker() {
