@@ -50,7 +50,8 @@ func (m *groupMember) requireCallbacks(t *testing.T, names ...string) {
 	}
 }
 
-// pollValues is like requirePolled, but ignores errors, because franz-go reports an eviction as one.
+// pollValues is like requirePolled, but ignores errors, because franz-go reports an eviction as
+// one.
 func (m *groupMember) pollValues(t *testing.T, n int) (values []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -62,7 +63,8 @@ func (m *groupMember) pollValues(t *testing.T, n int) (values []string) {
 	return values
 }
 
-// forEachGroupProtocol runs test with a broker that has "orders", and the option that selects the protocol.
+// forEachGroupProtocol runs test with a broker that has "orders", and the option that selects the
+// protocol.
 func forEachGroupProtocol(t *testing.T, test func(*testing.T, *brokertest.Broker, kgo.Opt)) {
 	t.Helper()
 	for name, protocol := range map[string]kgo.Opt{
@@ -80,7 +82,8 @@ func forEachGroupProtocol(t *testing.T, test func(*testing.T, *brokertest.Broker
 func TestOperationAwaitAssigned(t *testing.T) {
 	t.Parallel()
 	forEachGroupProtocol(t, func(t *testing.T, b *brokertest.Broker, protocol kgo.Opt) {
-		// Another group fetches with the same client ID while this one takes long to find its position.
+		// Another group fetches with the same client ID while this one takes long to find its
+		// position.
 		startGroupMember(t, b, protocol, kgo.ConsumerGroup("audit"))
 		b.AwaitAssigned("audit")
 		removeDelay := b.AddFault(brokertest.Fault{API: "ListOffsets", DelayMs: 200}).Remove

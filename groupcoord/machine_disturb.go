@@ -29,7 +29,8 @@ type Disturbance struct {
 	Err     error    // One of the errors above. If it is set, nothing has changed.
 }
 
-// Rebalance starts a rebalance of a classic or consumer group, as if another member had joined and left.
+// Rebalance starts a rebalance of a classic or consumer group, as if another member had joined and
+// left.
 func (m *Machine) Rebalance(now time.Time, from coordinator.Token, groupID string) coordinator.Result {
 	return m.runEvent(now, func() { m.reply(from, Disturbance{Err: m.forceRebalance(groupID)}) })
 }
@@ -53,9 +54,10 @@ func (m *Machine) forceRebalance(groupID string) error {
 }
 
 // revokeAllPartitions makes each member revoke its partitions. It does not change the target
-// assignment, so ordinary reconciliation returns the partitions when the member has acknowledged, and
-// no further step is pending that a failover could lose. The cases are:
-//   - A member has no partitions, or is a static one that has left temporarily: it only gets the new epoch.
+// assignment, so ordinary reconciliation returns the partitions when the member has acknowledged,
+// and no further step is pending that a failover could lose. The cases are:
+//   - A member has no partitions, or is a static one that has left temporarily: it only gets the
+//     new epoch.
 //   - Any other member becomes memberUnrevoked. It is fenced if it does not acknowledge within its
 //     rebalance timeout, which starts when it is told.
 func (m *Machine) revokeAllPartitions(g *consumerGroup, t trigger) {
@@ -63,7 +65,8 @@ func (m *Machine) revokeAllPartitions(g *consumerGroup, t trigger) {
 	isTargetCurrent := g.assignmentEpoch >= g.epoch
 	m.saveGroupEpoch(g, g.epoch+1, g.hash)
 	if isTargetCurrent {
-		// The assignor's input is unchanged, so the members need not wait for the assignment interval.
+		// The assignor's input is unchanged, so the members need not wait for the assignment
+		// interval.
 		m.saveAssignmentEpoch(g, g.epoch, g.assignedAt)
 	}
 
@@ -86,8 +89,8 @@ func (m *Machine) revokeAllPartitions(g *consumerGroup, t trigger) {
 	}
 }
 
-// Evict removes members of a group of any type, as if their sessions had expired. selector is a member
-// ID, an instance ID or a client ID, or empty for all members.
+// Evict removes members of a group of any type, as if their sessions had expired. selector is a
+// member ID, an instance ID or a client ID, or empty for all members.
 func (m *Machine) Evict(now time.Time, from coordinator.Token, groupID, selector string) coordinator.Result {
 	return m.runEvent(now, func() {
 		members := m.listMembers(m.groups[groupID])
@@ -107,8 +110,8 @@ func (m *Machine) Evict(now time.Time, from coordinator.Token, groupID, selector
 	})
 }
 
-// evictMembers removes members in one step, so that none of them is assigned the partitions of another
-// and the group is not converted in between. It returns their IDs.
+// evictMembers removes members in one step, so that none of them is assigned the partitions of
+// another and the group is not converted in between. It returns their IDs.
 func (m *Machine) evictMembers(g group, members []Member, reason string) (ids []string) {
 	departures := convertAll(members, func(member Member) trigger {
 		identity := memberIdentity{member.ID, member.ClientID, member.Host}
@@ -155,9 +158,9 @@ func (m *Machine) evictMembers(g group, members []Member, reason string) (ids []
 type Rewind struct {
 	Topic   string
 	TopicID UUID
-	// LogStarts and Offsets have an entry for each partition. A committed offset above that in Offsets
-	// is lowered to it. A partition without one gets its log start offset, because the position of its
-	// consumer is unknown and any other offset could skip records.
+	// LogStarts and Offsets have an entry for each partition. A committed offset above that in
+	// Offsets is lowered to it. A partition without one gets its log start offset, because the
+	// position of its consumer is unknown and any other offset could skip records.
 	LogStarts, Offsets []int64
 }
 
@@ -222,13 +225,14 @@ func (m *Machine) checkRewind(groupID, topic string) error {
 	return nil
 }
 
-// commitFenceTimeout is the default session timeout. For that long after a real crash, the group is not
-// empty, and therefore rejects commits without a generation.
+// commitFenceTimeout is the default session timeout. For that long after a real crash, the group is
+// not empty, and therefore rejects commits without a generation.
 const commitFenceTimeout = 45 * time.Second
 
-// commitFence rejects the late commits of the members that Redeliver has evicted. When aiokafka learns
-// of its eviction, it resets its generation to -1 and then commits its positions, which an empty group
-// would accept. The fence ends when a member joins or the group is deleted. It is not persisted.
+// commitFence rejects the late commits of the members that Redeliver has evicted. When aiokafka
+// learns of its eviction, it resets its generation to -1 and then commits its positions, which an
+// empty group would accept. The fence ends when a member joins or the group is deleted. It is not
+// persisted.
 type commitFence struct {
 	clients map[activity.ClientKey]bool
 	epoch   int32 // The groupEpoch of the empty group.

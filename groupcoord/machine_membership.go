@@ -43,7 +43,8 @@ type Member struct {
 	Assigned           []Partition
 }
 
-// cooperativeProtocol is the name of the incremental assignor in all clients that have one (KIP-429).
+// cooperativeProtocol is the name of the incremental assignor in all clients that have one
+// (KIP-429).
 const cooperativeProtocol = "cooperative-sticky"
 
 // DescribeMembership replies with a *Membership, which is nil if the group does not exist.

@@ -264,3 +264,24 @@ func TestStreamsHeartbeatRejectsTooManyTasks(t *testing.T) {
 	require.Empty(t, s.log)
 	require.Empty(t, s.machine.groups)
 }
+
+func TestStreamsGroupIsAssignedAgainAfterEviction(t *testing.T) {
+	s := newStreamsModel(t, 0)
+	c := &streamsClient{id: "m", process: "p", instance: new("static")}
+	for range 2 {
+		for range 4 {
+			s.heartbeat(c, false /* lost */)
+			c.reconcile()
+			s.advance(time.Second)
+		}
+		g := s.apply(s.machine.DescribeMembership(s.now, 1, "g")).(*Membership)
+		require.True(t, g.IsStable)
+		require.Equal(t, []string{"in", "rep"}, g.Topics)
+		require.Len(t, g.Members[0].Assigned, 4+3)
+
+		require.Equal(t, Disturbance{Err: ErrGroupType}, s.apply(s.machine.Rebalance(s.now, 1, "g")))
+		require.Equal(t, Disturbance{Evicted: []string{"m"}}, s.apply(s.machine.Evict(s.now, 1, "g", "static")))
+		s.machine = s.load()
+		require.Empty(t, s.describe(s.machine).Members)
+	}
+}
