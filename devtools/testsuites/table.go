@@ -180,6 +180,7 @@ func clientSuites() []suite {
 				goClients + ` ./clients/groups ./clients/shopifysarama`,
 		},
 		{name: "mistakes", packages: "./clients/mistakes", needs: "kcat langs"},
+		{name: "events", packages: "./clients/events", needs: "langs"},
 		{name: "schemas", packages: "./clients/schemas", needs: "schemas"},
 		{name: "fixtures", packages: "./clients/fixtures", needs: "fixtures"},
 		{name: "kcat", command: `start_broker && compat-tests/clients/kcat/run.sh $broker; stop_broker`, needs: "kcat"},
