@@ -1,14 +1,10 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.time.Duration;
-import java.util.List;
 import java.util.Map;
 import minikafka.junit.MiniKafka;
 import minikafka.junit.MiniKafkaExtension;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -29,15 +25,8 @@ class OrdersTest {
     void orderIsPublished() throws Exception {
         placeOrder(kafka.bootstrapServers(), "tea");
 
-        Map<String, Object> config = Map.of(
-            "bootstrap.servers", kafka.bootstrapServers(),
-            "group.id", "test",
-            "auto.offset.reset", "earliest");
-        try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of("orders"));
-            var records = consumer.poll(Duration.ofMinutes(1));
-            assertEquals(1, records.count());
-            assertEquals("tea", records.iterator().next().value());
-        }
+        var records = kafka.records("orders");
+        assertEquals(1, records.size());
+        assertEquals("tea", records.get(0).value());
     }
 }

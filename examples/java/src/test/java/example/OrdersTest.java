@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import minikafka.junit.Fault;
+import minikafka.junit.KafkaRecord;
 import minikafka.junit.MiniKafka;
 import minikafka.junit.MiniKafkaExtension;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -25,56 +26,40 @@ class OrdersTest {
     final MiniKafkaExtension kafka = MiniKafka.builder().topic("orders", 1).extension();
 
     @Test
-    void groupResumesAtItsCommittedOffset() throws Exception {
-        try (var producer = newProducer(Map.of("bootstrap.servers", kafka.bootstrapServers()))) {
-            producer.send(order("a pen")).get();
-            assertEquals(List.of("a pen"), consume(1));
-            producer.send(order("a book")).get();
-            assertEquals(List.of("a book"), consume(1));
-        }
+    void groupResumesAtItsCommittedOffset() {
+        kafka.seed("orders", "a pen");
+        assertEquals(List.of("a pen"), consume(1));
+        kafka.seed("orders", "a book");
+        assertEquals(List.of("a book"), consume(1));
     }
 
     @Test
-    void abortedTransactionIsInvisible() throws Exception {
-        try (var producer = newProducer(
-                Map.of("bootstrap.servers", kafka.bootstrapServers(), "transactional.id", "shop"))) {
-            producer.initTransactions();
-            producer.beginTransaction();
-            producer.send(order("a mistake")).get();
-            producer.abortTransaction();
-            producer.beginTransaction();
-            producer.send(order("a pen"));
-            producer.commitTransaction();
-        }
+    void abortedTransactionIsInvisible() {
+        kafka.seed("orders", MiniKafka.Transaction.ABORT, KafkaRecord.of("a mistake"));
+        kafka.seed("orders", MiniKafka.Transaction.COMMIT, KafkaRecord.of("a pen"));
         assertEquals(List.of("a pen"), consume(1));
     }
 
     @Test
     void lostResponseCausesNoDuplicate() throws Exception {
         var fault = kafka.addFault(Fault.on("Produce").topic("orders").disconnectAfter().times(1));
-        try (var producer = newProducer(Map.of("bootstrap.servers", kafka.bootstrapServers()))) {
-            producer.send(order("a pen")).get();
-            producer.send(order("a book")).get();
+        try (var producer = newProducer()) {
+            producer.send(new ProducerRecord<>("orders", "a pen")).get();
         }
         assertEquals(1, fault.fired());
-        assertEquals(List.of("a pen", "a book"), consume(2));
+        assertEquals(List.of("a pen"), kafka.records("orders").stream().map(KafkaRecord::value).toList());
     }
 
-    private static ProducerRecord<String, String> order(String value) {
-        return new ProducerRecord<>("orders", value);
-    }
-
-    private static KafkaProducer<String, String> newProducer(Map<String, Object> config) {
-        return new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+    private KafkaProducer<String, String> newProducer() {
+        return new KafkaProducer<>(kafka.clientProperties(), new StringSerializer(), new StringSerializer());
     }
 
     /** Reads and commits records of the topic orders as a member of the group billing. */
     private List<String> consume(int count) {
-        Map<String, Object> config = Map.of(
-            "bootstrap.servers", kafka.bootstrapServers(),
-            "group.id", "billing",
-            "auto.offset.reset", "earliest",
-            "isolation.level", "read_committed");
+        Map<String, Object> config = kafka.clientProperties();
+        config.put("group.id", "billing");
+        config.put("auto.offset.reset", "earliest");
+        config.put("isolation.level", "read_committed");
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of("orders"));
             var values = new ArrayList<String>();

@@ -3,7 +3,6 @@ package minikafka.junit;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
-import java.util.stream.Collectors;
 
 /**
  * A rule for {@link MiniKafka#addFault}, such as {@code Fault.on("Produce").error("NOT_LEADER_OR_FOLLOWER").times(1)}.
@@ -26,6 +25,8 @@ public final class Fault {
 
     /** Returns an error, such as "NOT_LEADER_OR_FOLLOWER", instead of handling the request. */
     public Fault error(String name) { return set("error", name); }
+    /** Handles the request before it returns the {@link #error}, so that a failed write is stored. */
+    public Fault after() { return set("after", true); }
     /** Closes the connection instead of handling the request. */
     public Fault disconnectBefore() { return set("disconnect", "before"); }
     /** Handles the request, and closes the connection instead of responding. */
@@ -36,45 +37,41 @@ public final class Fault {
 
     /** Limits the number of times that the fault fires. */
     public Fault times(int limit) { return set("times", limit); }
-    /** Fires with a probability from 0 to 1. The seed must not be negative, and makes a run reproducible. */
-    public Fault probability(double value, long seed) { return set("probability", value).set("seed", seed); }
+    /** Fires with a probability from 0 to 1. The requests that it affects differ between runs. */
+    public Fault probability(double value) { return set("probability", value); }
 
     private Fault set(String name, Object value) {
-        fields.put(name, value instanceof String ? quote((String) value) : value);
+        fields.put(name, value);
         return this;
     }
 
     /** Returns the rule as JSON. */
     @Override
-    public String toString() {
-        return fields.entrySet().stream().map(field -> quote(field.getKey()) + ":" + field.getValue())
-            .collect(Collectors.joining(",", "{", "}"));
-    }
-
-    static String quote(String text) {
-        return '"' + text.replace("\\", "\\\\").replace("\"", "\\\"") + '"';
-    }
+    public String toString() { return Json.format(fields); }
 
     /** A fault that a broker has accepted. */
     public static final class Handle {
         private final MiniKafka broker;
-        private final String id;
+        private final int id;
 
-        Handle(MiniKafka broker, String id) {
+        Handle(MiniKafka broker, int id) {
             this.broker = broker;
             this.id = id;
         }
 
         /** Returns the number of requests that the fault has affected. */
         public int fired() {
-            String rules = broker.request("GET", "/faults", null);
-            String count = MiniKafka.find("\\{\"id\":" + id + ",.*?\"fired\":(\\d+)", rules);
-            if (count == null) {
-                throw new IllegalStateException("fault " + id + " was removed");
+            for (Map<?, ?> rule : broker.listFaults()) {
+                if (Json.intField(rule, "id") == id) {
+                    return Json.intField(rule, "fired");
+                }
             }
-            return Integer.parseInt(count);
+            throw new IllegalStateException("fault " + id + " was removed");
         }
 
-        public void remove() { broker.request("DELETE", "/faults/" + id, null); }
+        public void awaitFired() { awaitFired(null); }
+        /** Waits until the fault has fired as often as its limit allows, or once if it has no limit. */
+        public void awaitFired(Duration timeout) { broker.await("/await-fault", timeout, "id", id); }
+        public void remove() { broker.removeFault(id); }
     }
 }

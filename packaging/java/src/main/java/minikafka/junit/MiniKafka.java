@@ -2,65 +2,80 @@ package minikafka.junit;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStream;
-import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.net.HttpURLConnection;
 import java.net.Proxy;
 import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Deque;
+import java.util.Arrays;
+import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
-import java.util.function.Consumer;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
+import java.util.Locale;
+import java.util.Map;
+import java.util.NavigableSet;
+import java.util.Set;
+import java.util.concurrent.ConcurrentSkipListSet;
+import java.util.function.Function;
 import java.util.stream.Collectors;
 
 /**
  * A Kafka-compatible broker or cluster on free loopback ports, with its data in a temporary directory. It runs in a
- * child process, which also stops when this JVM dies. For JUnit 5, see {@link MiniKafkaExtension}.
+ * child process, which also stops when this JVM dies. For JUnit, see {@link MiniKafkaExtension}, and for Spring,
+ * {@code minikafka.spring.EmbeddedMiniKafka}.
  *
  * <pre>
  * try (MiniKafka kafka = MiniKafka.builder().topic("orders", 3).start()) {
- *     properties.put("bootstrap.servers", kafka.bootstrapServers());
+ *     startBillingService(kafka.clientProperties());
+ *     kafka.seed("orders", "a pen");
+ *     assertEquals("bill for a pen", kafka.awaitRecords("bills", 1).get(0).value());
  * }
  * </pre>
  *
- * A failed start or a rejected request throws an {@link IllegalStateException} with the broker's message.
+ * A failed start or operation throws an {@link IllegalStateException} with the broker's message. An operation times
+ * out after 30 seconds by default, and the message then has the state and the findings. An event, such as
+ * {@link #evict}, returns once the broker's state has changed, and does not wait for the clients. All methods are safe
+ * for concurrent use.
  */
 public class MiniKafka implements AutoCloseable {
-    private static final int MAX_LOG_LINES = 1000;
-    /** This limit only detects hangs. It exceeds the broker's own limits for a request and for a shutdown. */
-    private static final int TIMEOUT_MS = 90_000;
+    /** The control port of {@code minikafka dev}. */
+    public static final String DEFAULT_URL = "http://127.0.0.1:8079";
+
+    /** A socket waits this much longer than an operation's timeout, and than the default one. It only detects hangs. */
+    private static final Duration SOCKET_TIMEOUT = Duration.ofSeconds(90);
     /** A broker that hangs must not delay the report of a failed test for long. */
-    private static final int FINDINGS_TIMEOUT_MS = 5000;
+    private static final Duration REPORT_TIMEOUT = Duration.ofSeconds(5);
 
-    private final List<String> args;
-    private final Duration startTimeout;
-    private final Deque<String> log = new ArrayDeque<>();
-    private Process process;
-    private CompletableFuture<Void> logComplete;
-    /** The JSON line with the addresses, or null unless the broker is running. */
-    private String readyLine;
+    private final Builder settings;
+    /** The IDs of the fault rules that this object has added and not removed. */
+    private final NavigableSet<Integer> ownFaults = new ConcurrentSkipListSet<>();
+    /** The subset of ownFaults for which no warning has been considered yet. */
+    private final NavigableSet<Integer> uncheckedFaults = new ConcurrentSkipListSet<>();
+    /** The latest process, which keeps its log after it has stopped. It is null for an attached broker. */
+    private volatile BrokerProcess process;
+    /** The ready line or the response of /info. It is null unless the broker is running. */
+    private Map<?, ?> info;
+    /** Whether a test has begun since the broker has started. */
+    private boolean isUsed;
 
-    MiniKafka(Builder builder) {
-        args = List.copyOf(builder.args);
-        startTimeout = builder.startTimeout;
-    }
+    MiniKafka(Builder builder) { settings = builder.validatedCopy(); }
 
     public static Builder builder() { return new Builder(); }
 
+    /** Uses a running broker, without permission to reset it. See {@link Builder#attach(String)}. */
+    public static MiniKafka attach(String url) { return builder().attach(url).start(); }
+
     /** Collects the settings of a broker. */
     public static final class Builder {
-        private final List<String> args = new ArrayList<>(List.of("dev", "--fixture"));
+        private final List<String> flags = new ArrayList<>();
+        private final Map<String, String> passwords = new LinkedHashMap<>();
         private Duration startTimeout = Duration.ofMinutes(1);
+        private String attachUrl;
+        private String bootstrapServers;
+        private boolean allowsReset;
 
         private Builder() {}
 
@@ -72,10 +87,21 @@ public class MiniKafka implements AutoCloseable {
         /** Sets the number of nodes. With three, topics have three replicas. */
         public Builder nodes(int count) { return args("--nodes=" + count); }
         public Builder schemaRegistry() { return args("--schema-registry"); }
+        /** Requires TLS, with generated certificates that {@link MiniKafka#clientProperties} trusts. */
+        public Builder tls() { return args("--tls"); }
 
-        /** Adds flags of {@code minikafka dev}, such as "--user", "alice:secret". */
+        /**
+         * Adds a user and requires SASL. {@link MiniKafka#clientProperties} logs in as the first user. With
+         * {@link #attach}, the user must exist.
+         */
+        public Builder user(String name, String password) {
+            passwords.put(name, password);
+            return this;
+        }
+
+        /** Adds flags of {@code minikafka dev}, such as "--log-level", "debug". */
         public Builder args(String... flags) {
-            args.addAll(List.of(flags));
+            this.flags.addAll(List.of(flags));
             return this;
         }
 
@@ -85,20 +111,108 @@ public class MiniKafka implements AutoCloseable {
             return this;
         }
 
+        /** Attaches to {@link #DEFAULT_URL}. */
+        public Builder attach() { return attach(DEFAULT_URL); }
+
+        /**
+         * Uses a running broker instead of starting one. The URL is the control port of {@code minikafka dev}, or the
+         * HTTP port of a node with minikafka.http.test.api.enable=true. {@link MiniKafka#close} leaves that broker
+         * running, and removes the fault rules that were added through this attachment.
+         */
+        public Builder attach(String url) {
+            if (!url.startsWith("http://") && !url.startsWith("https://")) {
+                throw new IllegalArgumentException("invalid URL " + url + ": expected one such as " + DEFAULT_URL);
+            }
+            attachUrl = url.endsWith("/") ? url.substring(0, url.length() - 1) : url;
+            return this;
+        }
+
+        /** Lets {@link MiniKafka#reset} and {@link MiniKafka#restore} delete the data of an attached broker. */
+        public Builder allowReset() {
+            allowsReset = true;
+            return this;
+        }
+
+        /** Replaces the addresses that an attached broker reports, as needed for a container's mapped port. */
+        public Builder bootstrapServers(String servers) {
+            bootstrapServers = servers;
+            return this;
+        }
+
         /** Starts a broker, and returns once all nodes and topics are ready. The caller must close it. */
         public MiniKafka start() { return new MiniKafka(this).start(); }
         /** Returns an extension for a field with {@code @RegisterExtension}. */
-        public MiniKafkaExtension extension() { return new MiniKafkaExtension(this); }
+        public MiniKafkaExtension extension() { return new MiniKafkaExtension(this, false); }
+        /** Is like {@link #extension}, but the broker runs until the JVM exits, so that test classes can share it. */
+        public MiniKafkaExtension sharedExtension() { return new MiniKafkaExtension(this, true); }
+
+        private Builder validatedCopy() {
+            if (attachUrl != null && !flags.isEmpty()) {
+                throw new IllegalArgumentException("attach uses a running broker, so it cannot apply " + flags);
+            }
+            if (attachUrl == null && bootstrapServers != null) {
+                throw new IllegalArgumentException("bootstrapServers applies only with attach");
+            }
+            Builder copy = new Builder();
+            copy.flags.addAll(flags);
+            copy.passwords.putAll(passwords);
+            copy.startTimeout = startTimeout;
+            copy.attachUrl = attachUrl;
+            copy.bootstrapServers = bootstrapServers;
+            copy.allowsReset = allowsReset;
+            return copy;
+        }
     }
 
+    /** The outcome of the transaction in which {@link #seed(String, Transaction, KafkaRecord...)} writes. */
+    public enum Transaction { COMMIT, ABORT }
+
+    // Addresses and diagnostics.
+
     /** Returns the comma-separated host:port of every node, for a client's bootstrap.servers. */
-    public String bootstrapServers() { return address("bootstrapServers", ""); }
+    public String bootstrapServers() {
+        boolean isOverridden = settings.bootstrapServers != null;
+        return isOverridden ? settings.bootstrapServers : address("bootstrapServers", "set bootstrapServers");
+    }
+
     /** Returns the URL of the first node's schema registry. Requires {@link Builder#schemaRegistry}. */
     public String schemaRegistryUrl() { return address("schemaRegistryUrl", "call schemaRegistry() on the builder"); }
     /** Returns the URL of the first node's web console, which also serves /metrics. */
     public String consoleUrl() { return address("consoleUrl", "remove --http none"); }
+
+    /** Returns the URL of the test API, to which another process can attach. */
+    public String controlUrl() {
+        return isAttached() ? settings.attachUrl : address("controlUrl", "remove --http none");
+    }
+
+    /** Returns the listeners of all nodes. */
+    public List<Listener> listeners() { return convert(info().get("listeners"), Listener::new); }
+
+    /**
+     * Returns a new, modifiable map with the settings that a Java client needs to connect: bootstrap.servers, and those
+     * for TLS and SASL if the broker requires them. The values are strings.
+     */
+    public Map<String, Object> clientProperties() {
+        Map<String, Object> properties = Json.object("bootstrap.servers", bootstrapServers());
+        Map<?, ?> security = (Map<?, ?>) info().get("security");
+        if (security == null) {
+            return properties;
+        }
+        properties.put("security.protocol", security.get("protocol"));
+        if (security.get("caPem") != null) {
+            properties.put("ssl.truststore.type", "PEM");
+            properties.put("ssl.truststore.certificates", security.get("caPem"));
+        }
+        String mechanism = (String) security.get("saslMechanism");
+        if (mechanism != null) {
+            properties.put("sasl.mechanism", mechanism);
+            properties.put("sasl.jaas.config", jaasConfig(mechanism, security));
+        }
+        return properties;
+    }
+
     /** Returns the last 1,000 lines of the broker's log. They remain available after {@link #close}. */
-    public String log() { return lastLogLines(MAX_LOG_LINES); }
+    public String log() { return lastLogLines(BrokerProcess.MAX_LOG_LINES); }
 
     /**
      * Returns the probable mistakes of the clients, and their latest actions, as text. It starts at the last
@@ -108,148 +222,365 @@ public class MiniKafka implements AutoCloseable {
 
     /** Is like {@link #findings()}, but starts no earlier than since, which {@link #advanceClock} does not affect. */
     public String findings(Instant since) {
-        return request("GET", "/findings?format=text&since=" + since, null, FINDINGS_TIMEOUT_MS).stripTrailing();
+        return request("GET", "/findings?format=text&since=" + since, null, REPORT_TIMEOUT).stripTrailing();
+    }
+
+    /** Starts the report of a test. Only the integration with a test framework needs to call it. */
+    public synchronized TestReport beginTest() {
+        // The first test's findings include the setup of its class, such as the start of a Spring application.
+        // Those of an attached broker would also include the clients of earlier runs.
+        Instant since = isUsed || isAttached() ? Instant.now() : Instant.EPOCH;
+        isUsed = true;
+        Integer lastFaultId = ownFaults.floor(Integer.MAX_VALUE);
+        return new TestReport(this, since, lastFaultId == null ? 0 : lastFaultId);
+    }
+
+    // Topics and records.
+
+    public void createTopic(String topic) { createTopic(topic, 1); }
+    public void createTopic(String topic, int partitions) { createTopic(topic, partitions, Map.of()); }
+
+    /** Creates a topic. It also succeeds if the topic exists with these partitions and configs. */
+    public void createTopic(String topic, int partitions, Map<String, ?> config) {
+        Map<String, Object> strings = new LinkedHashMap<>();
+        config.forEach((name, value) -> strings.put(name, value.toString()));
+        post("/create-topic", "topic", topic, "partitions", partitions, "config", strings);
+    }
+
+    /** Writes a record without a key for each value, to one partition. */
+    public List<KafkaRecord> seed(String topic, String... values) {
+        return seed(topic, Arrays.stream(values).map(KafkaRecord::of).collect(Collectors.toList()));
+    }
+
+    public List<KafkaRecord> seed(String topic, KafkaRecord... records) { return seed(topic, List.of(records)); }
+    /** Writes records, and returns them with their partitions and offsets. It creates a missing topic. */
+    public List<KafkaRecord> seed(String topic, List<KafkaRecord> records) { return seed(topic, null, records); }
+
+    public List<KafkaRecord> seed(String topic, Transaction transaction, KafkaRecord... records) {
+        return seed(topic, transaction, List.of(records));
+    }
+
+    /** Writes records in a transaction, whose marker leaves a gap in the offsets. It uses none for null. */
+    public List<KafkaRecord> seed(String topic, Transaction transaction, List<KafkaRecord> records) {
+        String outcome = transaction == null ? null : transaction.name().toLowerCase(Locale.ROOT);
+        List<?> requests = records.stream().map(KafkaRecord::toRequest).collect(Collectors.toList());
+        return recordsOf(post("/seed", "topic", topic, "records", requests, "transaction", outcome));
+    }
+
+    /** Returns all committed records, by partition and then offset. It fails if the topic does not exist. */
+    public List<KafkaRecord> records(String topic) { return recordsOf(post("/records", "topic", topic)); }
+    public List<KafkaRecord> awaitRecords(String topic, int count) { return awaitRecords(topic, count, null); }
+
+    /** Is like {@link #records}, but waits until the topic exists and has at least count committed records. */
+    public List<KafkaRecord> awaitRecords(String topic, int count, Duration timeout) {
+        return recordsOf(await("/await-records", timeout, "topic", topic, "count", count));
+    }
+
+    /** Compacts all records of a topic, including those of the active segment. */
+    public void compact(String topic) { post("/compact", "topic", topic); }
+
+    // Groups.
+
+    public void awaitAssigned(String group) { awaitAssigned(group, null, null); }
+    public void awaitAssigned(String group, String topic) { awaitAssigned(group, topic, null); }
+    public void awaitAssigned(String group, Duration timeout) { awaitAssigned(group, null, timeout); }
+
+    /**
+     * Waits until the group is stable, and each partition has a consumer that knows its starting position, so that a
+     * later record reaches it. A null topic selects all topics that the group subscribes to.
+     */
+    public void awaitAssigned(String group, String topic, Duration timeout) {
+        await("/await-assigned", timeout, "group", group, "topic", topic);
+    }
+
+    public void awaitCaughtUp(String group) { awaitCaughtUp(group, null, null); }
+    public void awaitCaughtUp(String group, String topic) { awaitCaughtUp(group, topic, null); }
+    public void awaitCaughtUp(String group, Duration timeout) { awaitCaughtUp(group, null, timeout); }
+
+    /**
+     * Waits until the group has committed past the last record, and no rebalance is in progress. A null topic selects
+     * all topics that the group subscribes to or has offsets for.
+     */
+    public void awaitCaughtUp(String group, String topic, Duration timeout) {
+        await("/await-caught-up", timeout, "group", group, "topic", topic);
+    }
+
+    /** Starts a rebalance. It fails if the group has no members. */
+    public void rebalance(String group) { post("/rebalance", "group", group); }
+    /** Removes all members as if their sessions had expired, and returns their member IDs. */
+    public List<String> evict(String group) { return evict(group, null); }
+
+    /** Is like {@link #evict(String)}, for the members with a member ID, instance ID or client ID. */
+    public List<String> evict(String group, String member) {
+        List<?> members = (List<?>) post("/evict", "group", group, "member", member).get("members");
+        return members.stream().map(String.class::cast).collect(Collectors.toList());
+    }
+
+    /** Fences the members and rewinds the group to the topic's first record, as after a crash before the commit. */
+    public void redeliver(String group, String topic) { post("/redeliver", "group", group, "topic", topic); }
+
+    /** Is like {@link #redeliver(String, String)}, for only the last committed records of each partition. */
+    public void redeliver(String group, String topic, int last) {
+        post("/redeliver", "group", group, "topic", topic, "last", last);
+    }
+
+    // Faults. A rule that never fired causes a warning on System.err, unless it was removed.
+
+    /** Stores the next write to the topic, but closes the connection instead of responding. */
+    public Fault.Handle loseAck(String topic) { return loseAck(topic, null, 1); }
+    public Fault.Handle loseAck(String topic, int partition) { return loseAck(topic, partition, 1); }
+
+    /** Is like {@link #loseAck(String)}, for a number of writes. A null partition matches all partitions. */
+    public Fault.Handle loseAck(String topic, Integer partition, int times) {
+        return trackFault(post("/lose-ack", "topic", topic, "partition", partition, "times", times));
+    }
+
+    /** Rejects the next batch for the topic with an error that a producer does not retry. */
+    public Fault.Handle reject(String topic) { return reject(topic, null, 1); }
+    public Fault.Handle reject(String topic, int partition) { return reject(topic, partition, 1); }
+
+    /** Is like {@link #reject(String)}, for a number of writes. A null partition matches all partitions. */
+    public Fault.Handle reject(String topic, Integer partition, int times) {
+        return trackFault(post("/reject", "topic", topic, "partition", partition, "times", times));
     }
 
     public Fault.Handle addFault(Fault fault) {
-        return new Fault.Handle(this, find("\"id\":(\\d+)", request("POST", "/faults", fault.toString())));
+        return trackFault((Map<?, ?>) Json.parse(request("POST", "/faults", fault.toString(), SOCKET_TIMEOUT)));
     }
 
-    public void clearFaults() { request("DELETE", "/faults", null); }
-    /** Advances the clock of retention, group sessions and transaction timeouts on all nodes. */
-    public void advanceClock(Duration time) { request("POST", "/clock", "{\"advanceMs\":" + time.toMillis() + "}"); }
-    /** Deletes all topics, groups, transactions, schemas and faults, and recreates the initial topics. */
-    public void reset() { request("POST", "/reset", null); }
-    /** Saves the topics, committed offsets and schemas of a single node for {@link #restore}. */
-    public void snapshot(String name) { request("POST", "/snapshot", "{\"name\":" + Fault.quote(name) + "}"); }
-    public void restore(String name) { request("POST", "/restore", "{\"name\":" + Fault.quote(name) + "}"); }
-    /** Shuts a node down. Node IDs start at 1. */
-    public void stopNode(int id) { request("POST", "/nodes/" + id + "/stop", null); }
-    /** Restarts a stopped node. Without a majority of the controllers, it returns after 10 s. */
-    public void startNode(int id) { request("POST", "/nodes/" + id + "/start", null); }
+    /** Removes all fault rules, including those of other users of the broker. */
+    public void clearFaults() {
+        request("DELETE", "/faults", null, SOCKET_TIMEOUT);
+        forgetFaults();
+    }
 
-    /** Stops the broker if it is running, and waits until its temporary directory is removed. */
+    // Nodes and state.
+
+    /** Moves the leadership of each partition to another in-sync replica. It needs several nodes. */
+    public List<LeaderChange> moveLeader(String topic) { return leadersOf(post("/move-leader", "topic", topic)); }
+
+    public List<LeaderChange> moveLeader(String topic, int partition) {
+        return leadersOf(post("/move-leader", "topic", topic, "partition", partition));
+    }
+
+    /** Ends a node without a controlled shutdown, as in a crash. Node IDs start at 1. */
+    public void killNode(int id) { post("/nodes/" + id + "/kill"); }
+    /** Shuts a node down. Node IDs start at 1. */
+    public void stopNode(int id) { post("/nodes/" + id + "/stop"); }
+    /** Restarts a stopped or killed node. Without a majority of the controllers, it returns after 10 s. */
+    public void startNode(int id) { post("/nodes/" + id + "/start"); }
+    /** Advances the clock of retention, group sessions and transaction timeouts on all nodes. */
+    public void advanceClock(Duration time) { post("/clock", "advanceMs", time.toMillis()); }
+
+    /**
+     * Empties all topics, removes all fault rules and starts all nodes. Running clients continue: topics, groups with
+     * members, producer IDs and schema IDs remain, and offsets do not restart at 0.
+     */
+    public void reset() { discardState("reset"); }
+    /** Saves the topics, committed offsets and schemas of a single node for {@link #restore}. */
+    public void snapshot(String name) { post("/snapshot", "name", name); }
+    /** Returns to a snapshot. It replaces the topics, so it needs new clients. */
+    public void restore(String name) { discardState("restore", "name", name); }
+
+    /**
+     * Stops the broker if it is running, and waits until its temporary directory is removed. An attached broker
+     * continues, without the fault rules that this object has added.
+     */
     @Override
     public synchronized void close() {
-        if (process == null) {
+        if (info == null) {
             return;
         }
-        try {
-            process.getOutputStream().close();
-        } catch (IOException e) {
-            process.destroy();
+        releaseFaults();
+        info = null;
+        isUsed = false;
+        if (process != null) {
+            process.stop();
         }
-        // Unlike waitFor, join also works in a thread that a test's timeout has interrupted.
-        if (process.onExit().completeOnTimeout(null, TIMEOUT_MS, TimeUnit.MILLISECONDS).join() == null) {
-            process.destroyForcibly();
-        }
-        logComplete.join();
-        process = null;
-        readyLine = null;
     }
 
     synchronized MiniKafka start() {
-        if (process != null) {
+        if (info != null) {
             return this;
         }
-        List<String> command = new ArrayList<>(args);
-        try {
-            command.add(0, Binary.path().toString());
-            process = new ProcessBuilder(command).start();
-        } catch (IOException e) {
-            throw new UncheckedIOException("failed to run Mini Kafka; java.io.tmpdir must allow executables", e);
-        }
-        synchronized (log) {
-            log.clear();
-        }
-        logComplete = readLines(process.getErrorStream(), this::appendToLog);
-        CompletableFuture<String> firstLine = new CompletableFuture<>();
-        readLines(process.getInputStream(), firstLine::complete).thenRun(() -> firstLine.complete(""));
-        readyLine = firstLine.completeOnTimeout(null, startTimeout.toMillis(), TimeUnit.MILLISECONDS).join();
-        if (readyLine != null && !readyLine.isEmpty()) {
+        if (isAttached()) {
+            info = (Map<?, ?>) Json.parse(request("GET", "/info", null, settings.startTimeout));
             return this;
         }
-        String reason = readyLine == null ? " within " + startTimeout.toMillis() + " ms" : "";
-        close();
-        String message = log().lines().filter(line -> !line.contains(" level=INFO ")).collect(Collectors.joining("\n"));
-        throw new IllegalStateException("failed to start Mini Kafka" + reason + ":\n" + message);
+        List<String> flags = new ArrayList<>(settings.flags);
+        for (Map.Entry<String, String> user : settings.passwords.entrySet()) {
+            flags.add("--user=" + user.getKey() + ":" + user.getValue());
+        }
+        process = new BrokerProcess(flags);
+        info = (Map<?, ?>) Json.parse(process.awaitReadyLine(settings.startTimeout));
+        return this;
     }
 
-    synchronized boolean isRunning() { return readyLine != null; }
+    synchronized boolean isRunning() { return info != null; }
 
-    synchronized String address(String name, String fix) {
-        if (readyLine == null) {
+    synchronized Map<?, ?> info() {
+        if (info == null) {
             throw new IllegalStateException("Mini Kafka is not running");
         }
-        String value = find("\"" + name + "\":\"([^\"]*)\"", readyLine);
+        return info;
+    }
+
+    String lastLogLines(int count) {
+        if (isAttached()) {
+            return "The log is not available: see the output of the broker at " + settings.attachUrl;
+        }
+        return process == null ? "" : process.lastLogLines(count);
+    }
+
+    /** Returns the fault rules of the broker. */
+    List<Map<?, ?>> listFaults() { return listFaults(SOCKET_TIMEOUT); }
+
+    void removeFault(int id) {
+        ownFaults.remove(id);
+        uncheckedFaults.remove(id);
+        request("DELETE", "/faults/" + id, null, SOCKET_TIMEOUT);
+    }
+
+    /** Prints the broker's warnings for this object's rules with IDs above afterId, at most once for each rule. */
+    void warnOfUnfiredFaults(int afterId) {
+        Set<Integer> candidates = uncheckedFaults.tailSet(afterId, false);
+        if (candidates.isEmpty()) {
+            return;
+        }
+        try {
+            for (Map<?, ?> rule : listFaults(REPORT_TIMEOUT)) {
+                boolean isCandidate = candidates.remove(Json.intField(rule, "id"));
+                if (isCandidate && rule.get("warning") != null) {
+                    warn(rule.get("warning"));
+                }
+            }
+        } catch (IllegalStateException | UncheckedIOException e) { // It must not hide the test's own result.
+            warn("failed to check whether the fault rules have fired: " + e.getMessage());
+        }
+        candidates.clear();
+    }
+
+    /** Warns of this object's rules that never fired, and removes all its rules from an attached broker. */
+    void releaseFaults() {
+        warnOfUnfiredFaults(0);
+        if (isAttached() && !ownFaults.isEmpty()) {
+            try {
+                // Another user of the broker may have removed some.
+                listFaults(REPORT_TIMEOUT).stream().map(rule -> Json.intField(rule, "id"))
+                    .filter(ownFaults::contains).forEach(this::removeFault);
+            } catch (IllegalStateException | UncheckedIOException e) {
+                warn("failed to remove the fault rules: " + e.getMessage());
+            }
+        }
+        forgetFaults();
+    }
+
+    /** Is like {@link #post}, with the operation's timeout. The broker applies its default for null. */
+    Map<?, ?> await(String path, Duration timeout, Object... fields) {
+        Map<String, Object> body = Json.object(fields);
+        Duration socketTimeout = SOCKET_TIMEOUT;
+        if (timeout != null) {
+            body.put("timeoutMs", timeout.toMillis());
+            socketTimeout = socketTimeout.plus(timeout.abs());
+        }
+        String response = request("POST", path, Json.format(body), socketTimeout);
+        return response.isEmpty() ? Map.of() : (Map<?, ?>) Json.parse(response);
+    }
+
+    /** Runs an operation of the test API. The names and values of the request's fields alternate. */
+    private Map<?, ?> post(String path, Object... fields) { return await(path, null, fields); }
+
+    private boolean isAttached() { return settings.attachUrl != null; }
+
+    private String address(String name, String fix) {
+        String value = (String) info().get(name);
         if (value == null) {
             throw new IllegalStateException("Mini Kafka has no " + name + "; " + fix);
         }
         return value;
     }
 
-    /** Sends a request to the control API and returns the response body. json is null if there is no body. */
-    String request(String method, String path, String json) { return request(method, path, json, TIMEOUT_MS); }
+    private String jaasConfig(String mechanism, Map<?, ?> security) {
+        Object name = security.get("username");
+        Object password = security.get("password");
+        if (password == null) { // An attached broker does not report passwords.
+            if (settings.passwords.isEmpty()) {
+                throw new IllegalStateException("the broker requires a login; set a user and its password");
+            }
+            name = settings.passwords.keySet().iterator().next();
+            password = settings.passwords.get(name);
+        }
+        String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+        // JAAS escapes quotes and backslashes as JSON does.
+        return "org.apache.kafka.common.security." + module + " required username=" + Json.format(name)
+            + " password=" + Json.format(password) + ";";
+    }
 
-    private String request(String method, String path, String json, int timeoutMs) {
+    private void discardState(String operation, Object... fields) {
+        if (isAttached() && !settings.allowsReset) {
+            throw new IllegalStateException(operation + " would delete the data of the broker at " + settings.attachUrl
+                + "; set allowReset to permit that");
+        }
+        warnOfUnfiredFaults(0);
+        post("/" + operation, fields);
+    }
+
+    private Fault.Handle trackFault(Map<?, ?> rule) {
+        int id = Json.intField(rule, "id");
+        ownFaults.add(id);
+        uncheckedFaults.add(id);
+        return new Fault.Handle(this, id);
+    }
+
+    private void forgetFaults() {
+        ownFaults.clear();
+        uncheckedFaults.clear();
+    }
+
+    private List<Map<?, ?>> listFaults(Duration timeout) {
+        return Json.objects(Json.parse(request("GET", "/faults", null, timeout)));
+    }
+
+    private static void warn(Object message) { System.err.println("Mini Kafka warning: " + message); }
+
+    private static List<KafkaRecord> recordsOf(Map<?, ?> response) {
+        return convert(response.get("records"), KafkaRecord::new);
+    }
+
+    private static List<LeaderChange> leadersOf(Map<?, ?> response) {
+        return convert(response.get("leaders"), LeaderChange::new);
+    }
+
+    private static <T> List<T> convert(Object array, Function<Map<?, ?>, T> constructor) {
+        return Json.objects(array).stream().map(constructor).collect(Collectors.toUnmodifiableList());
+    }
+
+    /** Sends a request to the test API and returns the response body. json is null if there is no body. */
+    private String request(String method, String path, String json, Duration timeout) {
+        String url = controlUrl() + path;
         try {
-            URI uri = URI.create(address("controlUrl", "remove --http none") + path);
-            HttpURLConnection connection = (HttpURLConnection) uri.toURL().openConnection(Proxy.NO_PROXY);
+            // Unlike HttpClient, this class starts no threads and does not initialize TLS.
+            HttpURLConnection connection = (HttpURLConnection) URI.create(url).toURL().openConnection(Proxy.NO_PROXY);
+            int timeoutMs = (int) Math.min(timeout.toMillis(), Integer.MAX_VALUE);
             connection.setRequestMethod(method);
             connection.setConnectTimeout(timeoutMs);
             connection.setReadTimeout(timeoutMs);
             if (json != null) {
+                connection.setRequestProperty("Content-Type", "application/json");
                 connection.setDoOutput(true);
                 connection.getOutputStream().write(json.getBytes(UTF_8));
             }
-            boolean failed = connection.getResponseCode() >= 400;
+            int status = connection.getResponseCode();
+            boolean failed = status >= 400;
             try (InputStream body = failed ? connection.getErrorStream() : connection.getInputStream()) {
                 String text = body == null ? "" : new String(body.readAllBytes(), UTF_8);
                 if (failed) {
-                    throw new IllegalStateException(method + " " + path + " failed: " + text.strip());
+                    throw new IllegalStateException(text.isBlank() ? url + " returned " + status : text.strip());
                 }
                 return text;
             }
         } catch (IOException e) {
-            throw new UncheckedIOException(method + " " + path + " failed", e);
+            throw new UncheckedIOException(method + " " + url + " failed: " + e.getMessage(), e);
         }
-    }
-
-    /** Returns the first group of the first match, or null. It replaces a dependency on a JSON library. */
-    static String find(String pattern, String text) {
-        Matcher matcher = Pattern.compile(pattern).matcher(text);
-        return matcher.find() ? matcher.group(1) : null;
-    }
-
-    String lastLogLines(int count) {
-        synchronized (log) {
-            return log.stream().skip(Math.max(log.size() - count, 0)).collect(Collectors.joining("\n"));
-        }
-    }
-
-    private void appendToLog(String line) {
-        synchronized (log) {
-            log.add(line);
-            if (log.size() > MAX_LOG_LINES) {
-                log.remove();
-            }
-        }
-    }
-
-    /** Passes each line of a pipe to the consumer in a daemon thread. The result completes at the end of the pipe. */
-    private static CompletableFuture<Void> readLines(InputStream pipe, Consumer<String> consumer) {
-        CompletableFuture<Void> done = new CompletableFuture<>();
-        Thread thread = new Thread(() -> {
-            try (BufferedReader reader = new BufferedReader(new InputStreamReader(pipe, UTF_8))) {
-                reader.lines().forEach(consumer);
-            } catch (IOException | UncheckedIOException e) {
-                // Destroying the process closes the pipe.
-            } finally {
-                done.complete(null);
-            }
-        }, "minikafka-output");
-        thread.setDaemon(true);
-        thread.start();
-        return done;
     }
 }

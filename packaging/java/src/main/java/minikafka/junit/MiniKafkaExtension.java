@@ -1,6 +1,6 @@
 package minikafka.junit;
 
-import java.time.Instant;
+import java.util.Map;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
@@ -8,114 +8,88 @@ import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 
 /**
- * A JUnit 5 extension that runs a broker, and attaches its log and findings to the exception of a failed test. In a
- * static field, the tests of the class share one broker. In an instance field, each test has its own.
+ * A JUnit Jupiter extension that runs a broker, and attaches its log and findings to the exception of a failed test.
+ * In a static field, the tests of the class share one broker. In an instance field, each test has its own. The broker
+ * stops after the test's {@code @AfterEach} or {@code @AfterAll} methods.
  *
  * <pre>
  * &#64;RegisterExtension
  * static final MiniKafkaExtension kafka = MiniKafka.builder().topic("orders", 3).extension();
  * </pre>
+ *
+ * To share a broker between classes, put {@link MiniKafka.Builder#sharedExtension} in a static field of their
+ * superclass.
  */
 public final class MiniKafkaExtension extends MiniKafka
         implements BeforeAllCallback, BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback {
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(MiniKafka.class);
-    /** Tests may share the broker, so the end of its log belongs to the test that has just failed. */
-    private static final int REPORTED_LOG_LINES = 100;
 
+    /** Whether the broker runs until the JVM exits. Clients in static fields and cached contexts live that long. */
+    private final boolean isShared;
     /** The number of running classes and tests that use the broker. They may be nested or concurrent. */
     private int leases;
-    /** Whether a test has begun since the broker has started. */
-    private boolean isUsed;
 
-    MiniKafkaExtension(Builder builder) { super(builder); }
+    MiniKafkaExtension(Builder builder, boolean isShared) {
+        super(builder);
+        this.isShared = isShared;
+    }
 
     @Override
     public void beforeAll(ExtensionContext context) { acquire(context); }
 
     @Override
-    public synchronized void beforeEach(ExtensionContext context) {
+    public void beforeEach(ExtensionContext context) {
         acquire(context);
-        // The setup of the first test includes that of its class, such as the start of a Spring application.
-        context.getStore(NAMESPACE).put(this, new TestReport(isUsed ? Instant.now() : Instant.EPOCH));
-        isUsed = true;
+        context.getStore(NAMESPACE).put(this, beginTest());
     }
 
-    /** Reads the findings before the test's own {@code @AfterEach} methods, which may reset the broker. */
     @Override
     public void afterTestExecution(ExtensionContext context) {
         if (context.getExecutionException().isPresent()) {
-            reportOf(context).findings();
+            reportOf(context).captureFindings();
         }
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        context.getExecutionException().ifPresent(failure -> {
-            Exception report = new Exception("Mini Kafka log:\n" + lastLogLines(REPORTED_LOG_LINES)
-                + "\nMini Kafka findings:\n" + reportOf(context).findings());
-            report.setStackTrace(new StackTraceElement[0]);
-            failure.addSuppressed(report);
-        });
+        reportOf(context).finish(context.getExecutionException().orElse(null));
     }
 
     /** Starts the broker on first use, because field initializers and Spring may need it before any callback. */
     @Override
-    synchronized String address(String name, String fix) {
+    synchronized Map<?, ?> info() {
         start();
-        return super.address(name, fix);
+        return super.info();
     }
 
     private synchronized void acquire(ExtensionContext context) {
         start();
+        if (isShared && leases > 0) {
+            return;
+        }
         leases++;
         // JUnit closes the store after all callbacks, so other extensions can still close their clients.
-        context.getStore(NAMESPACE).put(new Object(), new Lease());
+        (isShared ? context.getRoot() : context).getStore(NAMESPACE).put(new Object(), new Lease());
+    }
+
+    private synchronized void release() {
+        leases--;
+        if (isShared) {
+            releaseFaults();
+        } else if (leases == 0) {
+            close();
+        }
     }
 
     /** Returns the test's report. It has none yet if an earlier extension has failed before {@link #beforeEach}. */
     private TestReport reportOf(ExtensionContext context) {
         TestReport report = context.getStore(NAMESPACE).get(this, TestReport.class);
-        return report == null ? new TestReport(Instant.now()) : report;
-    }
-
-    /** Reads the findings of one test at most once. */
-    private final class TestReport {
-        private static final String UNAVAILABLE = "The findings are not available: ";
-
-        private final Instant since;
-        private String findings;
-
-        TestReport(Instant since) { this.since = since; }
-
-        String findings() {
-            if (findings == null) {
-                findings = read();
-            }
-            return findings;
-        }
-
-        private String read() {
-            if (!isRunning()) { // A request would start it again.
-                return UNAVAILABLE + "the broker had stopped before the failure";
-            }
-            try {
-                return MiniKafkaExtension.this.findings(since);
-            } catch (RuntimeException e) { // It must not hide the test's own failure.
-                return UNAVAILABLE + e.getMessage();
-            }
-        }
+        return report == null ? beginTest() : report;
     }
 
     @SuppressWarnings("deprecation") // JUnit before 5.13 closes only a CloseableResource.
     private final class Lease implements ExtensionContext.Store.CloseableResource, AutoCloseable {
         @Override
-        public void close() {
-            synchronized (MiniKafkaExtension.this) {
-                if (--leases == 0) {
-                    MiniKafkaExtension.this.close();
-                    isUsed = false;
-                }
-            }
-        }
+        public void close() { release(); }
     }
 }

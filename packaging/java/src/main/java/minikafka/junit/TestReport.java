@@ -1,0 +1,59 @@
+package minikafka.junit;
+
+import java.time.Instant;
+
+/**
+ * Reports what one test did to a broker. The JUnit and Spring integrations use it, and so can that of another
+ * framework: call {@link MiniKafka#beginTest} before the test's setup, and {@link #finish} after its teardown.
+ */
+public final class TestReport {
+    /** Tests may share the broker, so the end of its log belongs to the test that has just failed. */
+    private static final int REPORTED_LOG_LINES = 100;
+    private static final String UNAVAILABLE = "The findings are not available: ";
+
+    private final MiniKafka broker;
+    private final Instant since;
+    /** The fault rules with higher IDs belong to this test. */
+    private final int lastEarlierFaultId;
+    private String findings;
+
+    TestReport(MiniKafka broker, Instant since, int lastEarlierFaultId) {
+        this.broker = broker;
+        this.since = since;
+        this.lastEarlierFaultId = lastEarlierFaultId;
+    }
+
+    /** Reads the findings of a failed test before its teardown, which may reset the broker. Later calls do nothing. */
+    public void captureFindings() {
+        if (findings == null) {
+            findings = readFindings();
+        }
+    }
+
+    /**
+     * Warns of the test's fault rules that never fired. Unless failure is null, it also adds the broker's log and
+     * findings to it as a suppressed exception.
+     */
+    public void finish(Throwable failure) {
+        broker.warnOfUnfiredFaults(lastEarlierFaultId);
+        if (failure == null) {
+            return;
+        }
+        captureFindings();
+        Exception report = new Exception("Mini Kafka log:\n" + broker.lastLogLines(REPORTED_LOG_LINES)
+            + "\nMini Kafka findings:\n" + findings);
+        report.setStackTrace(new StackTraceElement[0]);
+        failure.addSuppressed(report);
+    }
+
+    private String readFindings() {
+        if (!broker.isRunning()) { // A request would start an extension's broker again.
+            return UNAVAILABLE + "the broker had stopped before the failure";
+        }
+        try {
+            return broker.findings(since);
+        } catch (RuntimeException e) { // It must not hide the test's own failure.
+            return UNAVAILABLE + e.getMessage();
+        }
+    }
+}
