@@ -36,7 +36,7 @@ export SOURCE_DATE_EPOCH PACKAGE_VERSION=$version PROJECT_URL=${PROJECT_URL:-} T
 export DEBIAN_CACHE=${DEBIAN_CACHE:-$PWD/bin/debian}
 # The caller's environment must not change the generated code or the archive formats.
 export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
-unset GOOS GOARCH GOEXPERIMENT MAKEFLAGS GZIP ZIP ZIPOPT TAR_OPTIONS JUNIT_CLASSPATH
+unset GOOS GOARCH GOEXPERIMENT MAKEFLAGS GZIP ZIP ZIPOPT TAR_OPTIONS COMPILE_CLASSPATH
 
 # conda_tool PROGRAM PACKAGE=VERSION installs a conda-forge package once and prints the program's path.
 conda_tool() {

@@ -16,6 +16,8 @@ const (
 	mavenGroup    = "localhost.minikafka"
 	mavenGroupDir = "maven/localhost/minikafka"
 	javaSourceDir = "packaging/java/src/main/java"
+	// javaResourceDir holds the files that go into the jar unchanged.
+	javaResourceDir = "packaging/java/src/main/resources"
 
 	binaryPOM = `<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -49,7 +51,7 @@ const (
 
 // buildJava returns a Maven repository with minikafka-junit, and an artifact with the binary of each program.
 func buildJava(version string, programs []program) (files, error) {
-	sources, err := readFiles(javaSourceDir, "minikafka/junit/*.java")
+	sources, err := readFiles(javaSourceDir, "minikafka/*/*.java")
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +63,11 @@ func buildJava(version string, programs []program) (files, error) {
 	if err != nil {
 		return nil, err
 	}
+	resources, err := readFiles(javaResourceDir, "META-INF/*")
+	if err != nil {
+		return nil, err
+	}
+	classes.add("", resources)
 	repository := files{}
 	// addArtifact adds a jar for each key of jars, which is a suffix of the file name.
 	addArtifact := func(artifact, pom string, licenses files, jars map[string]files) (err error) {
@@ -110,23 +117,26 @@ func compileJava(sources files) (files, error) {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	classPath, err := junitClassPath(work)
+	classPath, err := compileClassPath(work)
 	if err != nil {
 		return nil, err
 	}
-	args := []string{"--release", "11", "-g", "-parameters", "-proc:none", "-cp", classPath, "-d", work}
+	args := []string{
+		"--release", "11", "-g", "-parameters", "-proc:none", "-cp", classPath, "-d", work,
+	}
 	for _, name := range sources.names() {
 		args = append(args, filepath.Join(javaSourceDir, name))
 	}
 	if err := runTool("javac", args...); err != nil {
 		return nil, err
 	}
-	return readFiles(work, "minikafka/junit/*.class")
+	return readFiles(work, "minikafka/*/*.class")
 }
 
-// junitClassPath returns $JUNIT_CLASSPATH, or else downloads JUnit's API with Maven. It writes a file in work.
-func junitClassPath(work string) (string, error) {
-	if classPath := os.Getenv("JUNIT_CLASSPATH"); classPath != "" {
+// compileClassPath returns $COMPILE_CLASSPATH, or else downloads the dependencies in the POM with Maven. It writes a
+// file in work.
+func compileClassPath(work string) (string, error) {
+	if classPath := os.Getenv("COMPILE_CLASSPATH"); classPath != "" {
 		return classPath, nil
 	}
 	file := filepath.Join(work, "classpath")

@@ -2,48 +2,31 @@ package example;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
-import java.time.Duration;
-import java.util.List;
-import minikafka.junit.Fault;
+import java.util.stream.IntStream;
+import minikafka.junit.KafkaRecord;
 import minikafka.junit.MiniKafka;
-import minikafka.junit.MiniKafkaExtension;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.RegisterExtension;
+import minikafka.spring.EmbeddedMiniKafka;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
-import org.springframework.kafka.core.ConsumerFactory;
-import org.springframework.kafka.core.KafkaTemplate;
-import org.springframework.test.annotation.DirtiesContext;
-import org.springframework.test.context.DynamicPropertyRegistry;
-import org.springframework.test.context.DynamicPropertySource;
 
 @SpringBootTest
-@DirtiesContext // Closes the application's clients before the broker stops.
+@EmbeddedMiniKafka(topics = {"orders", "bills"}, resetBeforeEachTest = true)
 class BillingApplicationTest {
-    // This field and the next method replace @EmbeddedKafka(topics = {"orders", "bills"}).
-    @RegisterExtension
-    static final MiniKafkaExtension kafka = MiniKafka.builder().topic("orders").topic("bills").extension();
+    @Autowired MiniKafka kafka;
 
-    @DynamicPropertySource
-    static void kafkaProperties(DynamicPropertyRegistry registry) {
-        registry.add("spring.kafka.bootstrap-servers", kafka::bootstrapServers);
+    /** The application keeps running, and each run starts with empty topics. Try mvn test -Drepetitions=200. */
+    static IntStream orderNumbers() {
+        return IntStream.rangeClosed(1, Integer.getInteger("repetitions", 3));
     }
 
-    @Autowired KafkaTemplate<String, String> template;
-    @Autowired ConsumerFactory<String, String> consumers;
+    @ParameterizedTest
+    @MethodSource("orderNumbers")
+    void billsAnOrder(int number) {
+        kafka.seed("orders", "order " + number);
 
-    @Test
-    void billsAnOrderDespiteALeaderChange() {
-        var fault = kafka.addFault(Fault.on("Produce").topic("bills").error("NOT_LEADER_OR_FOLLOWER").times(1));
-
-        template.executeInTransaction(transaction -> transaction.send("orders", "a pen"));
-
-        try (var consumer = consumers.createConsumer("test", null)) {
-            consumer.subscribe(List.of("bills"));
-            assertThat(consumer.poll(Duration.ofMinutes(1)))
-                .extracting(ConsumerRecord::value).containsExactly("bill for a pen");
-        }
-        assertThat(fault.fired()).isEqualTo(1);
+        assertThat(kafka.awaitRecords("bills", 1))
+            .extracting(KafkaRecord::value).containsExactly("bill for order " + number);
     }
 }

@@ -1,0 +1,45 @@
+package minikafka.spring;
+
+import minikafka.junit.MiniKafka;
+import minikafka.junit.TestReport;
+import org.springframework.test.context.TestContext;
+import org.springframework.test.context.TestExecutionListener;
+
+/**
+ * Resets the broker of {@link EmbeddedMiniKafka} if requested, and reports on each test. It is a default listener, so
+ * only a class whose {@code @TestExecutionListeners} replace the defaults must name it.
+ *
+ * <p>It has the lowest precedence, so its report precedes the closing of a context by {@code @DirtiesContext}.
+ */
+public final class MiniKafkaTestExecutionListener implements TestExecutionListener {
+    private static final String REPORT = TestReport.class.getName();
+
+    @Override
+    public void beforeTestMethod(TestContext test) {
+        EmbeddedMiniKafka annotation = MiniKafkaContextCustomizerFactory.findAnnotation(test.getTestClass());
+        if (annotation == null) {
+            return;
+        }
+        MiniKafka broker = test.getApplicationContext().getBean(MiniKafkaContextCustomizer.BEAN_NAME, MiniKafka.class);
+        test.setAttribute(REPORT, broker.beginTest());
+        if (annotation.resetBeforeEachTest()) {
+            broker.reset();
+        }
+    }
+
+    @Override
+    public void afterTestExecution(TestContext test) {
+        TestReport report = (TestReport) test.getAttribute(REPORT);
+        if (report != null && test.getTestException() != null) {
+            report.captureFindings();
+        }
+    }
+
+    @Override
+    public void afterTestMethod(TestContext test) {
+        TestReport report = (TestReport) test.removeAttribute(REPORT);
+        if (report != null) {
+            report.finish(test.getTestException());
+        }
+    }
+}
