@@ -1,9 +1,12 @@
 package main
 
 import (
+	"archive/zip"
+	"bytes"
 	"crypto/sha1" //nolint:gosec // Maven verifies SHA-1 by default.
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"os"
 	"os/exec"
@@ -78,7 +81,7 @@ func buildJava(version string, programs []program) (files, error) {
 		for suffix, jar := range jars {
 			jar.add("META-INF/", licenses)
 			jar["META-INF/MANIFEST.MF"] = []byte("Manifest-Version: 1.0\n")
-			if repository[prefix+suffix], err = jar.toZip(); err != nil {
+			if repository[prefix+suffix], err = jar.toJar(); err != nil {
 				return err
 			}
 		}
@@ -110,6 +113,33 @@ func buildJava(version string, programs []program) (files, error) {
 	return repository, err
 }
 
+// toJar returns an archive without compression, because each JVM extracts the binary, and inflating it would take
+// longer than all the rest of a broker's start.
+func (f files) toJar() ([]byte, error) {
+	const zipVersion = 20 // 2.0, as in CreateHeader.
+	var buffer bytes.Buffer
+	archive := zip.NewWriter(&buffer)
+	for _, name := range f.names() {
+		size := uint64(len(f[name]))
+		header := &zip.FileHeader{
+			Name: name, Method: zip.Store, CreatorVersion: zipVersion, ReaderVersion: zipVersion,
+			CRC32: crc32.ChecksumIEEE(f[name]), CompressedSize64: size, UncompressedSize64: size,
+		}
+		header.SetModTime(entryTime()) //nolint:staticcheck // CreateRaw ignores the field Modified.
+		header.SetMode(entryMode(name))
+		// CreateHeader would put the size after the content, which Java's ZipInputStream rejects for a stored entry.
+		entry, err := archive.CreateRaw(header)
+		if err == nil {
+			_, err = entry.Write(f[name])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	err := archive.Close()
+	return buffer.Bytes(), err
+}
+
 // compileJava returns the class files of the sources.
 func compileJava(sources files) (files, error) {
 	work, err := os.MkdirTemp("", "minikafka-java-")
@@ -123,6 +153,7 @@ func compileJava(sources files) (files, error) {
 	}
 	args := []string{
 		"--release", "11", "-g", "-parameters", "-proc:none", "-cp", classPath, "-d", work,
+		"-XDstringConcat=inline", // By default, the JVM generates classes for each concatenation when it first runs.
 	}
 	for _, name := range sources.names() {
 		args = append(args, filepath.Join(javaSourceDir, name))

@@ -1,13 +1,20 @@
 package minikafka.junit;
 
+import static java.nio.file.attribute.PosixFilePermissions.asFileAttribute;
+
 import java.io.File;
+import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.OutputStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.List;
 import java.util.Locale;
+import java.util.concurrent.ThreadLocalRandom;
 
-/** Extracts the broker's executable from its jar, once for each JVM. */
+/** Extracts the broker's executable from its jar, once for each JVM. The jar stores it without compression. */
 final class Binary {
     private static Path extracted;
     /** Removes the executable when its stdin ends, which also follows SIGKILL. This reference keeps the pipe open. */
@@ -19,11 +26,10 @@ final class Binary {
         if (extracted != null && Files.exists(extracted)) {
             return extracted;
         }
-        String os = System.getProperty("os.name").toLowerCase(Locale.ROOT)
-            .replaceFirst("^windows.*", "windows").replaceFirst("^mac.*", "darwin");
+        String os = operatingSystem();
         String arch = System.getProperty("os.arch").replace("x86_64", "amd64").replace("aarch64", "arm64");
         String platform = os + "-" + arch;
-        if (!platform.matches("(linux|darwin|windows)-(amd64|arm64)")) {
+        if (!List.of("linux", "darwin", "windows").contains(os) || !List.of("amd64", "arm64").contains(arch)) {
             throw new IllegalStateException("Mini Kafka does not support " + platform
                 + "; it runs on Linux, macOS and Windows on amd64 and arm64");
         }
@@ -36,10 +42,29 @@ final class Binary {
             }
             Path file = createDirectory(isWindows).resolve(name);
             file.toFile().deleteOnExit();
-            Files.copy(content, file);
+            copy(content, file);
             file.toFile().setExecutable(true);
             extracted = file;
             return file;
+        }
+    }
+
+    /** Returns the name that Go has for the operating system. */
+    private static String operatingSystem() {
+        String name = System.getProperty("os.name").toLowerCase(Locale.ROOT);
+        if (name.startsWith("windows")) {
+            return "windows";
+        }
+        return name.startsWith("mac") ? "darwin" : name;
+    }
+
+    /** Is like Files.copy, whose small buffer would need thousands of calls in a JVM that still interprets them. */
+    private static void copy(InputStream content, Path file) throws IOException {
+        byte[] buffer = new byte[256 << 10];
+        try (OutputStream out = new FileOutputStream(file.toFile())) {
+            for (int length = content.read(buffer); length >= 0; length = content.read(buffer)) {
+                out.write(buffer, 0, length);
+            }
         }
     }
 
@@ -53,8 +78,16 @@ final class Binary {
         File parent = new File(System.getProperty("java.io.tmpdir")).getAbsoluteFile();
         cleaner = builder.directory(parent).redirectErrorStream(true)
             .redirectOutput(ProcessBuilder.Redirect.DISCARD).start();
-        Path directory = Files.createTempDirectory(parent.toPath(), "minikafka-bin-");
-        cleaner.getOutputStream().write(directory.getFileName().toString().concat(System.lineSeparator()).getBytes());
+        // Files.createTempDirectory would initialize SecureRandom, which is slow. The name need not be secret, because
+        // the creation fails if another user has put anything at that path.
+        String name = "minikafka-bin-" + Long.toHexString(ThreadLocalRandom.current().nextLong());
+        Path directory = parent.toPath().resolve(name);
+        if (isWindows) { // Each user has a private temporary directory.
+            Files.createDirectory(directory);
+        } else {
+            Files.createDirectory(directory, asFileAttribute(PosixFilePermissions.fromString("rwx------")));
+        }
+        cleaner.getOutputStream().write(name.concat(System.lineSeparator()).getBytes());
         cleaner.getOutputStream().flush();
         directory.toFile().deleteOnExit();
         return directory;
