@@ -339,7 +339,9 @@ func (in *injection) splitRequest() (rest kmsg.Request, failed kmsg.Response) {
 // endsFetchWait reports whether c fails a partition with an error that completes a Fetch immediately. Kafka
 // finds the other errors before it reads, and still waits for the remaining partitions (KafkaApis).
 func (c *candidate) endsFetchWait() bool {
-	beforeRead := []int16{kerr.TopicAuthorizationFailed.Code, kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code}
+	beforeRead := []int16{
+		kerr.TopicAuthorizationFailed.Code, kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code,
+	}
 	return c.failsUnprocessed() && !slices.Contains(beforeRead, c.code)
 }
 
@@ -410,8 +412,8 @@ func (in *injection) dependsOnResponse() bool {
 	}, kmsg.Key(in.body.Key()))
 	return slices.ContainsFunc(in.candidates, func(c *candidate) bool {
 		namesTopics := c.Topic != "" || c.Partition != nil || c.Leader != nil
-		closesAfter := c.state == fired && c.Disconnect == disconnectAfter
-		return c.state == awaitsSuccess || closesAfter || (mayListMore && namesTopics)
+		discardsResponse := c.state == fired && c.Disconnect != ""
+		return c.state == awaitsSuccess || discardsResponse || (mayListMore && namesTopics)
 	})
 }
 

@@ -258,7 +258,8 @@ func TestFailedPartitionEndsFetchWaitOnlyAsInKafka(t *testing.T) {
 }
 
 func TestFetchSessionsAreDeclinedOnlyWhileRuleCanMatch(t *testing.T) {
-	n := newFakeNode(t, Fault{API: "Produce", DelayMs: 1}, Fault{Group: "g", DelayMs: 1}, Fault{ClientID: "c", DelayMs: 1})
+	n := newFakeNode(t,
+		Fault{API: "Produce", DelayMs: 1}, Fault{Group: "g", DelayMs: 1}, Fault{ClientID: "c", DelayMs: 1})
 	isDeclined := func() bool {
 		n.send(t.Context(), sampleFetch(t))
 		return n.served[len(n.served)-1].(*kmsg.FetchRequest).SessionEpoch == -1

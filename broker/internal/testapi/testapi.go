@@ -1,6 +1,6 @@
 // Package testapi implements the test kit: the operations with which a test arranges, observes and
 // disturbs the brokers of one process. Package brokertest calls them directly. Tests in other languages
-// use the HTTP endpoints, which are disabled by default; see docs/reference/test-kit.md.
+// use the HTTP endpoints, which only the development mode serves by default; see docs/reference/test-kit.md.
 package testapi
 
 import (
