@@ -151,7 +151,8 @@ func injectMoveLeaderCommand() *cobra.Command {
 		err := api.post("/move-leader", topicRequest(args[0]), &response)
 		var moves []string
 		for _, move := range response.Leaders {
-			moves = append(moves, fmt.Sprintf("%s-%d from broker %d to %d", args[0], move.Partition, move.From, move.To))
+			moves = append(moves,
+				fmt.Sprintf("%s-%d from broker %d to %d", args[0], move.Partition, move.From, move.To))
 		}
 		return "Moved the leader of " + strings.Join(moves, ", ") + ".", err
 	})

@@ -2,11 +2,12 @@ package cli
 
 import (
 	"encoding/json"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testcluster"
 )
 
 func (t testCLI) runPerf(args ...string) (m perfResult) {
@@ -63,14 +64,12 @@ func TestPerfRejectsCountExceedingFreeDiskSpace(t *testing.T) {
 
 func TestPerfCountsProduceErrors(t *testing.T) {
 	t.Parallel()
-	b := startBroker(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
+	b := startBroker(t)
 	s := newTestCLI(t, b.Addr)
 	s.run("", "topic", "create", "load")
-	// With this seed, the first Produce request succeeds and the second fails.
-	fault := `{"api":"Produce","error":"TOPIC_AUTHORIZATION_FAILED","probability":0.5,"seed":3}`
-	resp, err := http.Post("http://"+b.HTTPAddress()+"/faults", "application/json", strings.NewReader(fault))
-	require.NoError(t, err)
-	require.NoError(t, resp.Body.Close())
+	// The older rule lets the first Produce request succeed.
+	b.InjectFault(testcluster.Fault{API: "Produce", DelayMs: 1, Times: 1})
+	b.InjectFault(testcluster.Fault{API: "Produce", Error: "TOPIC_AUTHORIZATION_FAILED"})
 	require.Regexp(t, `(?s)"records": 1,.*"errors": 9\n}\nfailed to produce 9 records to topic load: TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow.*status 1`,
 		s.run("", "perf", "produce", "load", "-n", "10", "--linger", "1m", "-o", "json"))
 }

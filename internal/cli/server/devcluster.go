@@ -269,8 +269,8 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 			return
 		}
 		if id < 1 || id > len(c.nodes) {
-			http.Error(w, fmt.Sprintf("node %s does not exist; use an ID from 1 to %d", r.PathValue("id"), len(c.nodes)),
-				http.StatusNotFound)
+			message := fmt.Sprintf("node %s does not exist; use an ID from 1 to %d", r.PathValue("id"), len(c.nodes))
+			http.Error(w, message, http.StatusNotFound)
 			return
 		}
 		if code, err := c.nodes[id-1].control(ctx, action, log); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
 )
 
 func TestDevServesTestAPIOnlyOnControlPortByDefault(t *testing.T) {
@@ -46,7 +48,8 @@ func TestDevServesTestAPIOnlyOnControlPortByDefault(t *testing.T) {
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.SessionEpoch = 0
 	fetch.Topics = []kmsg.FetchRequestTopic{{
-		TopicID: topics["orders"].ID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()},
+		TopicID:    topics["orders"].ID,
+		Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()},
 	}}
 	fetched, err := fetch.RequestWith(t.Context(), client.Broker(1))
 	require.NoError(t, err)
@@ -69,6 +72,16 @@ func TestSecuredDevServesTestAPIOnlyOnRequest(t *testing.T) {
 		require.Regexp(t, "^200", r.call(http.MethodGet, r.controlURL()+"/nodes", ""), flags)
 		r.stop()
 	}
+}
+
+func TestImageDoesNotServeTestAPIByDefault(t *testing.T) {
+	t.Parallel()
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("data")})
+	require.NoError(t, err)
+	var s devFlags
+	require.True(t, s.servesTestAPIByDefault(values))
+	s.inContainer = true
+	require.False(t, s.servesTestAPIByDefault(values))
 }
 
 func TestKilledDevNodeSkipsShutdownAndRecovers(t *testing.T) {

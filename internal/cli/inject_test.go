@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestHelpExamplesRun in cmd/minikafka runs each inject command against the development mode.
+
+func TestInjectAddsRuleToBroker(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
+	s := newTestCLI(t, b.Addr)
+	inject := func(line string) string {
+		return s.run("", strings.Fields("inject "+line+" --control-url http://"+b.HTTPAddress())...)
+	}
+	s.run("", "topic", "create", "orders")
+
+	require.Equal(t, "The next write to partition 0 of topic orders will fail with INVALID_RECORD (fault rule 1).\n",
+		inject("reject orders -p 0"))
+	require.Contains(t, s.run("", "produce", "orders", "lost"), "status 1")
+	require.Equal(t, "The next 2 writes to topic orders will be stored without an acknowledgement (fault rule 2).\n",
+		inject("lose-ack orders --times 2"))
+	require.Equal(t, 2, b.Kit.Faults.List()[1].Times)
+
+	require.Regexp(t, "start three nodes: minikafka dev --nodes 3.*\nstatus 1\n$", inject("move-leader orders"))
+	require.Regexp(t, "(?s)^unexpected response .* control port .*status 1\n$", inject("kill-node 1"))
+	require.Contains(t, inject("kill-node one"), "status 2")
+	require.Contains(t, inject("reject orders --times 0"), "status 2")
+}
+
+func TestInjectExplainsWhyItCannotReachTestAPI(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "minikafka.http.listeners=127.0.0.1:0")
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer other.Close()
+	for url, want := range map[string]string{
+		"http://127.0.0.1:1":        "Start a development broker with: minikafka\nOr set --control-url .*\nstatus 3\n$",
+		"http://" + b.HTTPAddress(): "--override minikafka.http.test.api.enable=true.*\nstatus 1\n$",
+		other.URL:                   "^unexpected response .*: 200 OK\nSet --control-url .*\nstatus 1\n$",
+		"localhost:8079":            "^invalid --control-url .*\nstatus 2\n$",
+	} {
+		require.Regexp(t, want, newTestCLI(t, b.Addr).run("", "inject", "rebalance", "billing", "--control-url", url))
+	}
+}
