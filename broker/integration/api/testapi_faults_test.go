@@ -49,7 +49,7 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	doc, err := os.ReadFile("../../../docs/guides/fault-injection.md")
 	require.NoError(t, err)
 	// The last group is the output, if the guide shows it.
-	examples := regexp.MustCompile(`(?m)^curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:9580(/[\w/]+)\n`+
+	examples := regexp.MustCompile(`(?m)^curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8079(/[\w/]+)\n`+
 		"(?:```\n\n```text\n(.*\n))?").FindAllStringSubmatch(string(doc), -1)
 	require.Len(t, examples, 12)
 	clock := regexp.MustCompile(`"now":"[-\dT:.]+Z"`)
@@ -121,6 +121,7 @@ func TestFaultMatchingAndValidation(t *testing.T) {
 	for _, bad := range []string{
 		`{"api":"Prodoose","error":"NOT_COORDINATOR"}`, `{"error":"NONE"}`, `{"error":"OH_DEAR"}`,
 		`{"disconnect":"never"}`, `{"api":"Fetch","leader":1}`,
+		`{"delayMs":1,"after":true}`, `{"delayMs":1,"seed":7}`, `{"delayMs":1,"partition":-1}`,
 		`{"api":"Fetch"}`, `{"delayMs":1,"probability":2}`, `{"delayMs":1,"often":2}`, `{`,
 	} {
 		status, response := callFaultsAPI(t, b.Broker, http.MethodPost, bad)

@@ -56,7 +56,7 @@ func classify(command string) commandKind {
 		{`^docker run --rm ` + image + ` --help$`, printsHelp},
 		{`^(docker (exec|run --rm) .* consume |kcat .* -C )`, consumes},
 		{`^echo hello \| (docker (exec|run --rm) -i .* produce |kcat .* -P$)`, plain},
-		{`^docker (tag|rm|network create|exec \S+ (minikafka health|kafka-topics\.sh|curl -f)) `, plain},
+		{`^docker (tag|rm|network create|exec \S+ (minikafka (health|inject)|kafka-topics\.sh|curl -f)) `, plain},
 		{`^(minikafka health|echo hello \| minikafka produce) `, plain},
 		{`^minikafka generate compose .*>compose\.yaml$`, plain},
 	} {
