@@ -42,6 +42,7 @@ type decompressStream struct {
 	r, w         int   // buf[r:w] holds decompressed, unread bytes.
 	remaining    int64 // Bytes remaining under the output limit.
 	decompressed int64 // Total bytes decompressed.
+	oneShotBytes int64 // Bytes allocated to decode a large-window zstd body, however few are read.
 	items        int64 // Number of records and headers read.
 	maxItems     int64 // Limit on records and headers; 0 means unlimited.
 	err          error // Decoder error, returned once the buffer is drained.
@@ -71,6 +72,7 @@ func openDecompressStream(codec Codec, body []byte, limit int64) (*decompressStr
 	s.w = 0
 	s.remaining = limit
 	s.decompressed = 0
+	s.oneShotBytes = 0
 	s.items = 0
 	s.maxItems = 0
 	s.err = nil
@@ -108,6 +110,9 @@ func (s *decompressStream) close() {
 
 // fill decompresses more data into buf[w:], which must not be empty.
 func (s *decompressStream) fill() error {
+	if d, ok := s.dec.(*zstdDecoder); ok && d.pending != nil {
+		s.oneShotBytes, s.err = d.decodeOneShot(s.remaining)
+	}
 	for tries := 0; s.err == nil; tries++ {
 		free := s.buf[s.w:]
 		if s.remaining+1 < int64(len(free)) {
@@ -416,10 +421,13 @@ type zstdDecoder struct {
 	window  uint64        // Maximum window size that stream is configured for.
 	decoded bytes.Reader  // Fully decoded output of a large-window frame.
 	oneShot bool
+	// pending holds a large-window body until the stream's first read, when its output limit is final.
+	pending []byte
 }
 
 func (d *zstdDecoder) reset(body []byte) error {
 	d.oneShot = false
+	d.pending = nil
 	d.decoded.Reset(nil)
 	if body == nil {
 		if d.stream != nil {
@@ -437,7 +445,9 @@ func (d *zstdDecoder) reset(body []byte) error {
 	// decoderMemoryBytes does not inspect.
 	window := max(zstdWindow(&h), maxUnreservedDecoderBytes)
 	if window > zstdMaxStreamWindow {
-		return d.decodeOneShot(body)
+		d.oneShot = true
+		d.pending = body
+		return nil
 	}
 	if d.stream == nil {
 		stream, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))
@@ -463,9 +473,12 @@ func zstdWindow(h *zstd.Header) uint64 {
 	return h.WindowSize
 }
 
-// decodeOneShot decodes the entire body, using the output as the window. Large-window frames are
-// rare, so the decoder is not pooled.
-func (d *zstdDecoder) decodeOneShot(body []byte) error {
+// decodeOneShot decodes the entire pending body, using the output as the window. It returns the
+// bytes that it has allocated for the output, even with an error, and ErrTooLarge if the output
+// exceeds limit. Large-window frames are rare, so the decoder is not pooled.
+func (d *zstdDecoder) decodeOneShot(limit int64) (allocated int64, err error) {
+	body := d.pending
+	d.pending = nil
 	// The capacity of the output is the only limit on its size. WithDecoderMaxMemory would also
 	// limit the window, which a streaming producer declares whatever the size of its batch.
 	dec, err := zstd.NewReader(
@@ -475,29 +488,28 @@ func (d *zstdDecoder) decodeOneShot(body []byte) error {
 		zstd.WithDecodeAllCapLimit(true),
 	)
 	if err != nil {
-		return err
+		return 0, err
 	}
 
 	defer dec.Close()
-	// Each attempt has four times the capacity, so the failed ones add at most a third to the last
-	// one's memory. The first has 96 KiB.
-	var out []byte
-	for size := zstdMaxOneShotBytes >> 8; size <= zstdMaxOneShotBytes; size *= 4 {
-		out, err = dec.DecodeAll(body, make([]byte, 0, size))
-		if !errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-			break
+	// Each attempt has four times the capacity, so all of them together fit in maxDecoderBytes. The
+	// first has 96 KiB.
+	limit = min(limit, zstdMaxOneShotBytes)
+	for size := int64(zstdMaxOneShotBytes >> 8); ; size *= 4 {
+		capacity := min(size, limit)
+		allocated += capacity
+		out, err := dec.DecodeAll(body, make([]byte, 0, capacity))
+		switch {
+		case err == nil:
+			d.decoded.Reset(out)
+			return allocated, nil
+		case !errors.Is(err, zstd.ErrDecoderSizeExceeded):
+			// The cause is not wrapped, because callers take an EOF for the end of the records.
+			return allocated, errors.New("zstd: " + err.Error())
+		case capacity == limit:
+			return allocated, fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, limit)
 		}
 	}
-	if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-		return fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, zstdMaxOneShotBytes)
-	}
-	if err != nil {
-		return err
-	}
-
-	d.oneShot = true
-	d.decoded.Reset(out)
-	return nil
 }
 
 func (d *zstdDecoder) Read(p []byte) (int, error) {

@@ -52,14 +52,27 @@ func readCompressedBodies(t testing.TB) (bodies []compressedBody) {
 	return bodies
 }
 
-// validateBody validates a batch with a valid header and the given body.
-func validateBody(codec Codec, count uint16, body []byte) error {
+// batchWithBody returns a batch with a valid header and the given body.
+func batchWithBody(codec Codec, count uint16, body []byte) Batch {
 	b := Batch(slices.Concat(make([]byte, BatchHeaderSize), body))
 	b[magicPos] = magicV2
 	binary.BigEndian.PutUint32(b[lastOffsetDeltaPos:], uint32(count)-1)
 	b.updateCompactedHeader(uint16(codec), 0, 0, int32(count))
-	_, err := Validate(b, defaultValidateOptions())
+	return b
+}
+
+func validateBody(codec Codec, count uint16, body []byte) error {
+	_, err := Validate(batchWithBody(codec, count, body), defaultValidateOptions())
 	return err
+}
+
+// measureAllocatedBytes returns the bytes that the process allocates while f runs.
+func measureAllocatedBytes(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
 // An upgrade of a compression library must not change a verdict unnoticed.
@@ -128,14 +141,12 @@ func FuzzCompressedBody(f *testing.F) {
 	f.Fuzz(func(t *testing.T, codecIndex uint8, count uint16, body []byte) {
 		codec := CodecGzip + Codec(codecIndex%uint8(CodecZstd))
 		streamPools[codec].Get() // Discard the pooled decoder, whose buffers would not be counted.
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		err := validateBody(codec, count, body)
-		runtime.ReadMemStats(&after)
+		var err error
+		allocated := measureAllocatedBytes(func() { err = validateBody(codec, count, body) })
 		const batchCopies = 2
 		reserved := max(decoderMemoryBytes(codec, body), maxUnreservedDecoderBytes)
 		limit := reserved + maxUnreservedDecoderBytes + batchCopies*len(body)
-		require.LessOrEqual(t, int(after.TotalAlloc-before.TotalAlloc), limit)
+		require.LessOrEqual(t, allocated, limit)
 		if err != nil {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -118,4 +119,36 @@ func TestZstdWindowLimitAppliesToLaterFrames(t *testing.T) {
 	defer s.close()
 	require.Zero(t, decoderMemoryBytes(CodecZstd, body.Bytes())/maxUnreservedDecoderBytes)
 	require.ErrorIs(t, s.skip(2<<10+1), zstd.ErrWindowSizeExceeded)
+}
+
+// A frame with a large window is decoded before its first record is read, whether or not that is valid.
+func TestLargeWindowZstdIsChargedToDecompressionBudget(t *testing.T) {
+	const (
+		header     = "\x28\xb5\x2f\xfd\x00\x78" // A window of 32 MiB.
+		zerosBlock = "\x02\x00\x10\x00"         // 128 KiB.
+		lastBlock  = "\x01\x00\x00"
+	)
+	for name, body := range map[string]string{
+		"declared size":  "\x28\xb5\x2f\xfd\x80\x78\x00\x00\x00\x10" + lastBlock,
+		"invalid record": header + strings.Repeat(zerosBlock, 100) + lastBlock,
+		"truncated":      header + strings.Repeat(zerosBlock, 100),
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := batchWithBody(CodecZstd, 1, []byte(body))
+			o := defaultValidateOptions()
+			o.Decompression = &DecompressionBudget{remaining: 10 << 20}
+			_, err := Validate(b, o)
+			require.Error(t, err)
+			require.True(t, o.Decompression.Exhausted())
+
+			allocated := measureAllocatedBytes(func() { _, err = Validate(b, o) })
+			require.ErrorIs(t, err, ErrTooLarge)
+			require.Less(t, allocated, maxUnreservedDecoderBytes)
+
+			// Decompress reserves no decoder memory, so its limit must also bound the decoder.
+			allocated = measureAllocatedBytes(func() { _, err = Decompress(CodecZstd, b.Body(), 500_000) })
+			require.ErrorIs(t, err, ErrTooLarge)
+			require.Less(t, allocated, maxUnreservedDecoderBytes)
+		})
+	}
 }

@@ -198,7 +198,7 @@ func (it *RecordIterator) Close() {
 	}
 	if it.stream != nil {
 		if it.budget != nil {
-			it.budget.remaining -= it.stream.decompressed + it.stream.items*itemCostBytes
+			it.budget.remaining -= max(it.stream.decompressed, it.stream.oneShotBytes) + it.stream.items*itemCostBytes
 		}
 		it.stream.close()
 		it.stream = nil
