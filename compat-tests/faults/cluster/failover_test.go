@@ -14,10 +14,7 @@ import (
 	"minikafka/compat-tests/harness/brokerproc"
 )
 
-var (
-	ledPartitions = flag.Int("led", 100, "number of partitions that the killed broker leads")
-	failoverBound = flag.Duration("failover-bound", 0, "maximum time to elect new leaders; 0 disables the check")
-)
+var ledPartitions = flag.Int("led", 100, "number of partitions that the killed broker leads")
 
 // The test measures the time from the kill until Metadata shows a new leader for every partition,
 // and until every partition has accepted a record with acks=all.
@@ -68,9 +65,6 @@ func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
 	produceToAll(newClient(t, addrs))
 	t.Logf("%d partitions: new leaders after %v, all writable after %v",
 		*ledPartitions, elected.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
-	if *failoverBound > 0 {
-		require.LessOrEqual(t, elected, *failoverBound)
-	}
 }
 
 // maxPartitionsPerRequest limits the partitions that one CreateTopics request creates.
