@@ -38,6 +38,7 @@ const (
 	ConfigCenters Name = "configcenters"
 	Fixtures      Name = "fixtures"
 	KafkaTests    Name = "kafkatests"
+	PublishedBugs Name = "publishedbugs"
 	Schemas       Name = "schemas"
 )
 
