@@ -73,7 +73,7 @@ export MINIKAFKA_BROKERS=$(sed -E 's/.*"bootstrapServers":"([^"]*)".*/\1/' ready
 }
 
 const consumeAsBilling = `minikafka produce orders tea; minikafka consume orders --group billing -n 1
-minikafka consume orders --group billing >consumer.log 2>&1 &
+minikafka consume orders --group billing --follow >consumer.log 2>&1 &
 until minikafka group show billing | grep Stable; do sleep 0.05; done`
 
 const createBackups = "for i in 1 2 3; do minikafka backup create --url backups; done\n"
