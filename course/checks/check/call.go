@@ -30,6 +30,11 @@ type trace struct {
 // String 按先后顺序返回最近的几次调用。
 func (t *trace) String() string { return strings.Join(t.calls[max(0, len(t.calls)-3):], "") }
 
+// singleCall returns the trace of a failure whose call is known.
+//
+// singleCall 用于已经知道是哪次调用出错的情况。
+func singleCall(call string) *trace { return &trace{calls: []string{"call/调用: " + call + "\n"}} }
+
 func (t *trace) add(name, text string, at frame) {
 	t.name = name
 	t.calls = slices.Compact(append(t.calls, fmt.Sprintf("call/调用: %.160s (%s)\n", text, at.position())))

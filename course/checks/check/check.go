@@ -26,7 +26,7 @@ type Want string
 // True 在 ok 为 false 时让测试失败，details 作为实际结果打印出来。
 func True(t testing.TB, ok bool, en, zh string, details ...any) {
 	t.Helper()
-	progress.Add(1)
+	beginAssertion(t)
 	if ok {
 		return
 	}
@@ -109,7 +109,7 @@ func Is(t testing.TB, err, want error, en, zh string) {
 // OK 在 err 不为 nil 时让测试失败，并指出返回 err 的调用及其后果。
 func OK(t testing.TB, err error) {
 	t.Helper()
-	progress.Add(1)
+	beginAssertion(t)
 	if err == nil {
 		return
 	}
@@ -130,12 +130,14 @@ func Eventually(t testing.TB, condition func() bool, en, zh string) {
 	}
 }
 
-// Context returns a context that is done after Limit or at the end of the test.
+// Context returns a context that is done after Limit, after an exit (see WatchExit), or at the end of
+// the test.
 //
-// Context 返回的 context 在 Limit 之后或测试结束时取消。
+// Context 返回的 context 在 Limit 之后、有程序退出时（见 WatchExit）或测试结束时取消。
 func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), Limit())
 	t.Cleanup(cancel)
+	context.AfterFunc(exitSignalOf(t).exited, cancel)
 	return ctx
 }
 

@@ -109,7 +109,16 @@ func (c *Cluster) Restart(id int32) {
 	c.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- c.run(ctx, o) }()
+	reportExit := check.WatchExit(c.t, fmt.Sprint("Run of node ", id))
+	go func() {
+		err := c.run(ctx, o)
+		if ctx.Err() == nil {
+			reportExit(err)
+			o.Kafka.Close() // Waiting clients fail at once; 让等待中的客户端立即失败
+			o.Internal.Close()
+		}
+		done <- err
+	}()
 	wait := sync.OnceValue(func() error { return <-done })
 	c.stop[id] = func() {
 		cancel()

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,8 +102,10 @@ func (p *programs) address(id int) string { return fmt.Sprint("127.0.0.1:", p.po
 //
 // process 是运行中的命令。
 type process struct {
-	cmd   *exec.Cmd
-	stdin io.WriteCloser
+	cmd    *exec.Cmd
+	stdin  io.WriteCloser
+	killed atomic.Bool
+	done   chan struct{} // closed after the exit; 进程退出后关闭
 
 	mu     sync.Mutex
 	output bytes.Buffer
@@ -128,14 +131,18 @@ func (p *process) lines() []string {
 //
 // kill 就是 kill -9。
 func (p *process) kill() {
+	p.killed.Store(true)
 	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
+	<-p.done
 }
 
+// start runs a command that must keep running until it is killed.
+//
+// start 启动一个命令，它应一直运行到被杀掉。
 func (p *programs) start(commandLine string) *process {
 	p.t.Log(commandLine)
 	args := strings.Fields(commandLine)
-	proc := &process{cmd: exec.Command(filepath.Join(bin, args[0]), args[1:]...)}
+	proc := &process{cmd: exec.Command(filepath.Join(bin, args[0]), args[1:]...), done: make(chan struct{})}
 	proc.cmd.Dir = p.dir
 	proc.cmd.Stdout = proc
 	proc.cmd.Stderr = p.t.Output()
@@ -143,6 +150,14 @@ func (p *programs) start(commandLine string) *process {
 	proc.stdin, err = proc.cmd.StdinPipe()
 	check.OK(p.t, err)
 	check.OK(p.t, proc.cmd.Start())
+	reportExit := check.WatchExit(p.t, commandLine)
+	go func() {
+		defer close(proc.done)
+		err := proc.cmd.Wait()
+		if !proc.killed.Load() {
+			reportExit(err)
+		}
+	}()
 	p.t.Cleanup(proc.kill)
 	return proc
 }

@@ -34,7 +34,15 @@ func Listen(t testing.TB) net.Listener {
 func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- wire.Serve(ctx, listener, dispatch) }()
+	reportExit := check.WatchExit(t, "wire.Serve")
+	go func() {
+		err := wire.Serve(ctx, listener, dispatch)
+		if ctx.Err() == nil {
+			reportExit(err)
+			listener.Close() // Waiting clients fail at once; 让等待中的客户端立即失败
+		}
+		done <- err
+	}()
 	shutDown := func() {
 		cancel()
 		select {

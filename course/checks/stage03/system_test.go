@@ -31,13 +31,23 @@ func TestRecoveryAfterKill(t *testing.T) {
 		check.OK(t, err)
 		check.OK(t, child.Start())
 		var acknowledged int64
-		for lines, n := bufio.NewScanner(stdout), 0; lines.Scan(); n++ {
-			_, _ = fmt.Sscanf(lines.Text(), "acknowledged %d", &acknowledged)
-			if n == 24 {
+		const appendsBeforeKill = 25
+		appends := 0
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			if _, err := fmt.Sscanf(lines.Text(), "acknowledged %d", &acknowledged); err != nil {
+				t.Log(lines.Text()) // The child's own failure; 子进程自己的失败信息
+				continue
+			}
+			appends++
+			if appends == appendsBeforeKill {
 				check.OK(t, child.Process.Kill())
 			}
 		}
-		_ = child.Wait() // It reports the kill; 返回的错误只是说进程被杀了
+		err = child.Wait()
+		if appends < appendsBeforeKill {
+			check.WatchExit(t, "Open and Append in a child process")(err)
+			t.FailNow()
+		}
 		log := open(t, dir)
 		_, end := log.Offsets()
 		check.True(t, acknowledged > 0 && end >= acknowledged,
