@@ -121,6 +121,7 @@ func NewMemberID() string { return "member-" + rand.Text()[:12] }
 //     second Join or Sync while the first waits, the first also gets that error.
 //   - As soon as all members have a waiting Join, the generation increases by 1, the group enters
 //     CompletingRebalance, and all get results with the same leader and a protocol that all support.
+//     The leader is the longest-serving member, and the protocol is the first such one in its list.
 //   - A known member's request replaces its protocols and timeouts. The generation never starts over.
 //
 // Join 添加或更新成员，并发起 Rebalance（已处于 PreparingRebalance 则不必重新发起）。
@@ -129,7 +130,7 @@ func NewMemberID() string { return "member-" + rand.Text()[:12] }
 //   - 发起 Rebalance 时，所有挂起的 Sync 以 ErrRebalanceInProgress 结束。同一成员重复发送 Join 或 Sync 时，
 //     先前挂起的那个也以此错误结束。
 //   - 所有成员的 Join 一到齐，Generation 加 1，进入 CompletingRebalance，并给每个成员返回结果：
-//     Leader 相同，Protocol 是大家都支持的一种。
+//     Leader 相同，Protocol 是大家都支持的一种。Leader 是最早加入的成员，Protocol 取它的列表里第一个符合条件的。
 //   - 已有成员的请求会替换它原来的 Protocols 和超时时间。Generation 永远不会从头计数。
 //
 //course:task

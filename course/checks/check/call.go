@@ -66,7 +66,7 @@ func traceCalls(frames []frame) *trace {
 }
 
 func isAssertion(name string) bool {
-	return slices.Contains([]string{"True", "Equal", "Is", "OK", "Eventually"}, name)
+	return slices.Contains([]string{"True", "Equal", "Is", "OK", "Step", "Eventually"}, name)
 }
 
 // parse returns the file of a frame, and collects the helpers of its package.

@@ -104,6 +104,21 @@ func Is(t testing.TB, err, want error, en, zh string) {
 	True(t, errors.Is(err, want), en, zh, "got/实际:", err, "want/期望:", want)
 }
 
+// Step prints the expected and the actual state after one call of a worked example, and fails the test
+// if they differ. go test shows the steps of a test that fails, and with -v of all tests.
+//
+// Step 打印示例中某次调用之后期望的状态和实际的状态，两者不同则测试失败。
+// go test 会显示失败的测试走过的每一步；加上 -v，则通过的测试也显示。
+func Step(t testing.TB, call, got, want, en, zh string) {
+	t.Helper()
+	beginAssertion(t)
+	states := "want/期望: " + want + "\n got/实际: " + got + "\n"
+	if got != want {
+		fail(t, explain(en, zh, singleCall(call), states))
+	}
+	t.Log(call + "\n" + strings.TrimSuffix(states, "\n"))
+}
+
 // OK fails the test if err is not nil. It names the call that returned err, and the consequence.
 //
 // OK 在 err 不为 nil 时让测试失败，并指出返回 err 的调用及其后果。

@@ -97,6 +97,45 @@ func TestBroker(t *testing.T) {
 	}
 }
 
+func TestSend(t *testing.T) {
+	broker := queue.NewMemoryBroker()
+	check.OK(t, broker.CreateTopic("orders", 3))
+	producer := queue.NewProducer(broker, &queue.KeyHash{})
+	_, _, err := producer.Send(t.Context(), "missing", queue.Message{})
+	check.Is(t, err, queue.ErrUnknownTopicOrPartition, "A message to an unknown topic would be lost silently.",
+		"发往不存在的 Topic 的消息会悄悄丢失。")
+
+	key := []byte("alice")
+	tp := queue.TopicPartition{Topic: "orders", Partition: (&queue.KeyHash{}).Partition(key, 3)}
+	changed := broker.Changed()
+	for i, timestamp := range []int64{0, 1} {
+		partition, offset, err := producer.Send(t.Context(), "orders", queue.Message{Key: key, Timestamp: timestamp})
+		check.OK(t, err)
+		check.Equal(t, fmt.Sprint(partition, offset), fmt.Sprint(tp.Partition, i),
+			"Send must use the partitioner and return the partition and offset, or a key loses its order "+
+				"and the caller its position.", "Send 应使用分区器，并返回分区号和 offset，否则同一个 key 无法保序，调用方也不知道消息在哪。")
+	}
+	stored, err := broker.Read(tp, 0, 2)
+	check.OK(t, err)
+	check.Equal(t, len(stored), 2, "Send must store each message, or it is lost silently.", "Send 应保存每条消息，否则它会悄悄丢失。")
+	check.True(t, time.Since(time.UnixMilli(stored[0].Timestamp)).Abs() < time.Hour && stored[1].Timestamp == 1,
+		"Send must replace only a zero Timestamp, with Unix milliseconds, or retention uses a wrong time.",
+		"Send 只应把为 0 的 Timestamp 换成当前的毫秒时间戳，否则保留策略会用错时间。",
+		check.Want("the current time, then 1 / 当前时间，然后是 1"), stored[0].Timestamp, stored[1].Timestamp)
+	select {
+	case <-changed:
+	default:
+		check.True(t, false, "Send must write with Broker.Append, or waiting consumers are not woken.",
+			"Send 应通过 Broker.Append 写入，否则等待中的消费者不会被唤醒。")
+	}
+}
+
+func TestSendReportsFailedAppend(t *testing.T) {
+	_, _, err := queue.NewProducer(check.BrokenOrders(t), &queue.KeyHash{}).Send(t.Context(), "orders", queue.Message{})
+	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the log's error, or the message is lost silently.",
+		"Send 应返回日志的错误，否则消息会悄悄丢失。")
+}
+
 func TestClients(t *testing.T) {
 	broker := queue.NewMemoryBroker()
 	check.OK(t, broker.CreateTopic("orders", 3))
@@ -134,12 +173,6 @@ func TestClientsDoNotMissWakeup(t *testing.T) {
 				"It is not delivered until the next one arrives.", "消息恰好在“读完”和“开始等待”之间到达，消费者错过了唤醒。这条消息要等下一条到来才会被投递。",
 			check.Want("no wait and no error / 不等待，也不报错"), "waited/等待了", time.Since(start), "error/错误:", err)
 	})
-}
-
-func TestClientsReportFailedAppend(t *testing.T) {
-	_, _, err := queue.NewProducer(check.BrokenOrders(t), &queue.KeyHash{}).Send(t.Context(), "orders", queue.Message{})
-	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the log's error, or the message is lost silently.",
-		"Send 应返回日志的错误，否则消息会悄悄丢失。")
 }
 
 func TestPartitionersUnderLoad(t *testing.T) {

@@ -488,21 +488,22 @@ func TestHandlersFetchDoesNotMissWakeup(t *testing.T) {
 	})
 }
 
-func TestClients(t *testing.T) {
-	s := nettest.Start(t, nettest.Orders(t))
-	_, err := nettest.Client(t, s.Address).Produce(
-		check.Context(t), queue.TopicPartition{Topic: "x"}, check.Messages("a"),
-	)
-	check.Is(t, err, queue.ErrUnknownTopicOrPartition,
-		"A rejected write was reported as successful. The message is lost silently.",
-		"被 Broker 拒绝的写入被当成了成功。消息会悄悄丢失。")
-	check.ClientContract(t, client.NewProducer(nettest.Client(t, s.Address), &queue.KeyHash{}),
-		func(tp queue.TopicPartition) queue.Consumer {
-			return client.NewConsumer(nettest.Client(t, s.Address), tp)
-		})
+func TestProduceAndFetch(t *testing.T) {
+	c := client.New(nettest.NewDirect(nettest.Orders(t)))
+	for _, want := range []int64{0, 2} {
+		base, err := c.Produce(t.Context(), orders, check.Messages("a", "b"))
+		check.OK(t, err)
+		check.Equal(t, base, want, "Produce must return the first offset, or producers report wrong positions.",
+			"Produce 应返回第一条消息的 offset，否则生产者拿到的位置是错的。")
+	}
+	messages, err := c.Fetch(t.Context(), orders, 2, 0)
+	check.OK(t, err)
+	check.Equal(t, check.Entries(messages), "[2:a 3:b]",
+		"Fetch must return the messages from the offset on, or consumers skip or repeat messages.",
+		"Fetch 应返回从该 offset 开始的消息，否则消费者会漏读或重复读。")
 }
 
-func TestClientsSkipStartOfBatch(t *testing.T) {
+func TestFetchSkipsStartOfBatch(t *testing.T) {
 	router := wire.NewRouter()
 	wire.Handle(router, 4, 4, func(context.Context, *kmsg.FetchRequest) (kmsg.Response, error) {
 		partitions := []kmsg.FetchResponseTopicPartition{{
@@ -528,7 +529,7 @@ func (f fixedResponse) RoundTrip(context.Context, kmsg.Request) (kmsg.Response, 
 	return f.resp, f.err
 }
 
-func TestClientsReportErrors(t *testing.T) {
+func TestProduceAndFetchReportErrors(t *testing.T) {
 	fetched := func(partitions ...kmsg.FetchResponseTopicPartition) fixedResponse {
 		topics := []kmsg.FetchResponseTopic{{Topic: "orders", Partitions: partitions}}
 		return fixedResponse{resp: &kmsg.FetchResponse{Topics: topics}}
@@ -562,7 +563,23 @@ func TestClientsReportErrors(t *testing.T) {
 		check.Is(t, err, want, "Produce must fail without an acknowledgment, or the message is lost silently.",
 			"没有得到确认时 Produce 应当报错，否则消息会悄悄丢失。")
 	}
-	check.ClearArguments()
+}
+
+func TestClients(t *testing.T) {
+	s := nettest.Start(t, nettest.Orders(t))
+	_, err := nettest.Client(t, s.Address).Produce(
+		check.Context(t), queue.TopicPartition{Topic: "x"}, check.Messages("a"),
+	)
+	check.Is(t, err, queue.ErrUnknownTopicOrPartition,
+		"A rejected write was reported as successful. The message is lost silently.",
+		"被 Broker 拒绝的写入被当成了成功。消息会悄悄丢失。")
+	check.ClientContract(t, client.NewProducer(nettest.Client(t, s.Address), &queue.KeyHash{}),
+		func(tp queue.TopicPartition) queue.Consumer {
+			return client.NewConsumer(nettest.Client(t, s.Address), tp)
+		})
+}
+
+func TestClientsReportFailedAppend(t *testing.T) {
 	producer := client.NewProducer(client.New(nettest.NewDirect(check.BrokenOrders(t))), &queue.KeyHash{})
 	_, _, err := producer.Send(t.Context(), "orders", queue.Message{})
 	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the broker's error, or the message is lost silently.",

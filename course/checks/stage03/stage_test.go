@@ -106,11 +106,62 @@ func TestIndex(t *testing.T) {
 		"索引可以为空。此时 Lookup 应返回 0，否则新的段读不了。")
 }
 
-func TestLogContract(t *testing.T) {
-	log, err := disklog.Open(t.TempDir()+"/orders-0", disklog.Config{SegmentBytes: 8 << 10, IndexIntervalBytes: 256})
-	check.OK(t, err)
-	defer log.Close()
-	check.LogContract(t, log)
+// writeSegments returns a directory with full segments at the bases, except that the one at 40 ends at
+// offset 49. It needs no Append.
+//
+// writeSegments 不用 Append，直接写出以 bases 开头的各段：除了 40 那一段只到 offset 49，其余都是满的。
+func writeSegments(t *testing.T, bases ...int64) string {
+	dir := t.TempDir()
+	for _, base := range bases {
+		var data []byte
+		for offset := base; offset < min(base+20, 50); offset += 2 {
+			data = append(data, batch.Encode(offset, pair(offset, 1))...)
+		}
+		check.OK(t, os.WriteFile(disklog.SegmentPath(dir, base, ".log"), data, 0o644))
+	}
+	return dir
+}
+
+func TestOpenExample(t *testing.T) {
+	expect := func(files, dir, want, en, zh string) {
+		t.Helper()
+		log, err := disklog.Open(dir, config)
+		got := "ErrCorruptMessage"
+		if !errors.Is(err, queue.ErrCorruptMessage) {
+			check.OK(t, err)
+			start, end := log.Offsets()
+			got = fmt.Sprintf("Offsets = %d, %d", start, end)
+			check.OK(t, log.Close())
+		}
+		check.Step(t, "Open with "+files, got, want, en, zh)
+		expectNoOpenFiles(t, dir)
+	}
+	expect("no directory", filepath.Join(writeSegments(t), "orders-0"), "Offsets = 0, 0",
+		"Open creates a missing directory and an empty segment, or no topic can be created.",
+		"Open 应创建不存在的目录和一个空段，否则建不了 Topic。")
+	expect("20.log and 40.log", writeSegments(t, 20, 40), "Offsets = 20, 50",
+		"The log starts at its first segment and ends after its last batch. Otherwise offsets are reused.",
+		"日志从第一段开始，到最后一个批次之后结束，否则 offset 会被重复使用。")
+
+	dir := writeSegments(t, 0, 20, 40)
+	intact := readFile(t, dir, 40, ".log")
+	check.OK(t, os.WriteFile(disklog.SegmentPath(dir, 40, ".log"), slices.Concat(intact, intact[:30]), 0o644))
+	expect("30 stray bytes in 40.log", dir, "Offsets = 0, 50",
+		"Open keeps the valid batches of the last segment and succeeds, or the broker cannot start after a crash.",
+		"Open 应保留最后一段里的有效批次，并成功返回，否则崩溃之后 Broker 无法启动。")
+	check.Equal(t, len(readFile(t, dir, 40, ".log")), len(intact),
+		"Open must truncate the file. The invalid bytes would corrupt a closed segment.",
+		"Open 应截断文件，否则等这一段滚动之后，无效字节就成了旧段里的损坏。")
+
+	dir = writeSegments(t, 0, 20, 40)
+	data := readFile(t, dir, 20, ".log")
+	data[len(data)-2] ^= 1
+	check.OK(t, os.WriteFile(disklog.SegmentPath(dir, 20, ".log"), data, 0o644))
+	expect("a bad CRC in 20.log", dir, "ErrCorruptMessage",
+		"A crash cannot corrupt an old segment, so report it. Otherwise messages are lost silently.",
+		"崩溃不会损坏旧段，这种情况应当报错，否则消息会悄悄丢失。")
+	expect("0.log and 40.log", writeSegments(t, 0, 40), "ErrCorruptMessage",
+		"Consumers would silently skip the missing segment.", "缺了一段却不报错，消费者会悄悄漏消息。")
 }
 
 func TestLogFiles(t *testing.T) {
@@ -135,6 +186,13 @@ func TestLogFiles(t *testing.T) {
 				"the wrong place.", "索引项应是某个批次的最后一个 offset 和它的起始位置，否则读取会从错误的位置开始。",
 			check.Want("the last offset and position of a batch / 某个批次的最后一个 offset 和起始位置"), entry, err)
 	}
+}
+
+func TestLogContract(t *testing.T) {
+	log, err := disklog.Open(t.TempDir()+"/orders-0", disklog.Config{SegmentBytes: 8 << 10, IndexIntervalBytes: 256})
+	check.OK(t, err)
+	defer log.Close()
+	check.LogContract(t, log)
 }
 
 func TestLogLocate(t *testing.T) {

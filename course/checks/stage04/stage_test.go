@@ -155,6 +155,16 @@ func TestPlan(t *testing.T) {
 		"不需要迁移的副本不应重新复制，否则迁移会浪费网络和磁盘。")
 }
 
+func TestModulo(t *testing.T) {
+	for i := range 1000 {
+		key := fmt.Sprint("orders-", i)
+		check.Arguments(t, "key=%s ids=%v", key, ids)
+		check.Equal(t, placement.Modulo(key, ids), ids[placement.Hash(key)%7],
+			"Modulo must return a broker ID, or keys go to brokers that do not exist.",
+			"Modulo 应返回 Broker ID，而不是下标，否则 key 会被分给不存在的 Broker。")
+	}
+}
+
 func TestHashing(t *testing.T) {
 	const keys = 10000
 	before := placement.NewRing([]int32{1, 2, 3, 4}, 200)
@@ -163,10 +173,7 @@ func TestHashing(t *testing.T) {
 	counts := make([]int, 5)
 	for i := range keys {
 		key := fmt.Sprint("orders-", i)
-		check.Arguments(t, "key=%s ids=%v", key, ids)
-		check.Equal(t, placement.Modulo(key, ids), ids[placement.Hash(key)%7],
-			"Modulo must return a broker ID, or keys go to brokers that do not exist.",
-			"Modulo 应返回 Broker ID，而不是下标，否则 key 会被分给不存在的 Broker。")
+		check.Arguments(t, "key=%s", key)
 		owner := after.Owner(key)
 		check.True(t, owner == before.Owner(key) || owner == 5,
 			"A key moved between two old brokers, which consistent hashing exists to avoid. "+

@@ -29,12 +29,37 @@ func produce(t *testing.T, broker *queue.Broker, p int32, values ...string) {
 	check.OK(t, err)
 }
 
-func TestAssignRange(t *testing.T) {
-	check.Equal(t, group.AssignRange([]string{"c", "a", "b"}, 8), "map[a:[0 1 2] b:[3 4 5] c:[6 7]]",
-		"Each partition needs exactly one owner, or it is consumed twice or never.", "每个分区恰好属于一个成员，否则会重复消费或无人消费。")
-	few := group.AssignRange([]string{"a", "b"}, 1)
-	check.Equal(t, fmt.Sprint(few["a"], few["b"]), "[0] []",
-		"Surplus members stay idle. Otherwise a partition is consumed twice.", "多出来的成员分不到分区，否则同一个分区会被重复消费。")
+func TestOffsetStoreExample(t *testing.T) {
+	path := offsetsFile(t)
+	store, err := group.OpenOffsetStore(path)
+	check.OK(t, err)
+	const committed = "map[a:map[orders-0:5 orders-1:2] b:map[orders-0:7]]"
+	for _, c := range []struct {
+		group   string
+		offsets group.Offsets
+		want    string
+	}{
+		{"a", group.Offsets{orders(0): 9, orders(1): 2}, "map[a:map[orders-0:9 orders-1:2]]"},
+		{"b", group.Offsets{orders(0): 7}, "map[a:map[orders-0:9 orders-1:2] b:map[orders-0:7]]"},
+		{"a", group.Offsets{orders(0): 5}, committed},
+	} {
+		check.OK(t, store.Commit(c.group, c.offsets))
+		check.Step(t, fmt.Sprintf("Commit(%s, %v), then All()", c.group, c.offsets), fmt.Sprint(store.All()), c.want,
+			"Commit replaces only the offsets that it names, even with lower ones. "+
+				"Otherwise a group resumes at a wrong offset.",
+			"Commit 只替换它提到的那些 offset，新值更小也一样，否则组会从错误的 offset 继续。")
+	}
+	check.OK(t, store.Commit("a", group.Offsets{orders(0): 100, orders(1): 100}))
+	check.OK(t, store.Close())
+	info, err := os.Stat(path)
+	check.OK(t, err)
+	check.OK(t, os.Truncate(path, max(0, info.Size()-2)))
+	store, err = group.OpenOffsetStore(path)
+	check.OK(t, err)
+	defer store.Close()
+	check.Step(t, "OpenOffsetStore after a crash in record 4, then All()", fmt.Sprint(store.All()), committed,
+		"OpenOffsetStore must replay the complete records and nothing else, or groups skip or repeat messages.",
+		"OpenOffsetStore 应重放所有完整的记录，残缺的那条整个作废，否则各个组会漏掉或重复消息。")
 }
 
 func TestOffsetStore(t *testing.T) {
@@ -144,6 +169,44 @@ func poll(t *testing.T, c *group.Consumer, n int, want string, en, zh string) (l
 	}
 	check.Equal(t, check.Entries(messages), want, en, zh)
 	return last
+}
+
+func TestConsumerExample(t *testing.T) {
+	broker := nettest.Orders(t)
+	produce(t, broker, 1, "a", "b", "c", "d", "e")
+	transport, coordinator := grouptest.Direct(t, broker)
+	session := assignedSession(transport, 1)
+	c := group.NewConsumer(session)
+	committed := func() string { return fmt.Sprint("committed ", coordinator.Committed()["billing"]) }
+	pollTwo := func(call, want, en, zh string) (b group.Batch) {
+		t.Helper()
+		var messages []queue.Message
+		for range 2 { // Poll may return one message at a time; Poll 可以一次只返回一条
+			if len(messages) < 2 {
+				var err error
+				b, err = c.Poll(check.Context(t), 2-len(messages))
+				check.OK(t, err)
+				messages = append(messages, b.Messages...)
+			}
+		}
+		check.Step(t, call, fmt.Sprint(check.Entries(messages), "; ", committed()), want, en, zh)
+		return b
+	}
+	b := pollTwo("Poll(2)", "[0:a 1:b]; committed map[]",
+		"Poll returns at most limit messages from the start, and commits nothing. Otherwise a crash loses messages.",
+		"Poll 从头返回至多 limit 条消息，而且不提交，否则崩溃会丢消息。")
+	check.OK(t, c.Ack(check.Context(t), b))
+	check.Step(t, "Ack", committed(), "committed map[orders-1:2]",
+		"Ack commits the offset of the batch's last message plus 1, or a restart repeats or skips messages.",
+		"Ack 提交的是这一批最后一条消息的 offset 加 1，否则重启之后会重复或漏掉消息。")
+	pollTwo("Poll(2)", "[2:c 3:d]; committed map[orders-1:2]",
+		"Poll continues after the last message that it returned, and commits nothing. "+
+			"Otherwise messages are skipped or repeated.",
+		"Poll 从上次返回的最后一条之后继续，而且不提交，否则消息会被漏掉或重复。")
+	check.OK(t, session.Leave(check.Context(t)))
+	pollTwo("Poll(2) after a rebalance", "[2:c 3:d]; committed map[orders-1:2]",
+		"After a join, Poll returns to the committed offset, or unacknowledged messages are lost.",
+		"重新加入之后，Poll 应回到已提交的 offset，否则未确认的消息会丢失。")
 }
 
 func TestConsumerResumesAfterRestart(t *testing.T) {

@@ -139,6 +139,40 @@ func partitionOn(im *cluster.Image, id int32) (found cluster.Partition) {
 	return found
 }
 
+func TestCreateTopic(t *testing.T) {
+	log, err := cluster.OpenLocalLog(&queue.MemoryLog{}, true)
+	check.OK(t, err)
+	c := cluster.NewController(log, cluster.FirstReplica, 10*time.Second)
+	check.OK(t, c.Update(t.Context(), func(*cluster.Image) ([]cluster.Record, error) {
+		return []cluster.Record{broker(1, false), broker(2, false), broker(3, true)}, nil
+	}))
+	image := func() *cluster.Image { return new(cluster.Image).Apply(log.Read(0)...) }
+	check.OK(t, c.CreateTopic(t.Context(), "a", 2, 1))
+	leaders := []int32{image().Partitions[tp("a", 0)].Leader, image().Partitions[tp("a", 1)].Leader}
+	check.Equal(t, slices.Sorted(slices.Values(leaders)), "[1 2]",
+		"Each live broker should lead one partition, or a partition is unavailable or the load is uneven.",
+		"每个存活的 Broker 应各担任一个分区的 Leader，否则有分区不可用，或者负载不均。")
+	check.Is(t, c.CreateTopic(t.Context(), "b", 1, 3), queue.ErrInvalidReplicationFactor,
+		"Broker 3 is fenced. Without an error, the topic lacks a copy from the start.",
+		"Broker 3 已被隔离。不报错的话，Topic 一开始就缺副本。")
+	check.Is(t, c.CreateTopic(t.Context(), "..", 1, 1), queue.ErrInvalidTopic,
+		"The name is invalid. It could escape the data directory.", "名称不合法。它能逃出数据目录。")
+
+	check.OK(t, c.CreateTopic(t.Context(), "one", 1, 2))
+	p := image().Partitions[tp("one", 0)]
+	check.True(t, len(p.Replicas) == 2 && slices.Equal(p.ISR, p.Replicas) && p.Leader == p.Replicas[0],
+		"All replicas start in the ISR and the first leads. With a smaller ISR, the new topic rejects writes.",
+		"所有副本一开始都在 ISR 里，第一个是 Leader。ISR 不全的话，新 Topic 会拒绝写入。",
+		check.Want("2 replicas in the ISR, led by the first / 2 个副本都在 ISR 里，第一个是 Leader"), p)
+	p.ISR = p.ISR[:1]
+	check.Equal(t, image().Apply(cluster.Record{Partition: &p}).Describe().Topics["one"],
+		[]api.PartitionMetadata{{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR}},
+		"Describe must tell Replicas from the ISR, or a lagging replica looks healthy.",
+		"Describe 要区分 Replicas 和 ISR，否则落后的副本看起来也是健康的。")
+	check.Is(t, c.CreateTopic(t.Context(), "one", 1, 1), queue.ErrTopicAlreadyExists,
+		"The topic's partition would move to a broker that lacks its messages.", "这个 Topic 的分区会被换到没有它的消息的 Broker 上。")
+}
+
 func TestControllerSessions(t *testing.T) {
 	ctx := t.Context()
 	c, _, image := newController(t)
@@ -173,8 +207,6 @@ func TestControllerSessions(t *testing.T) {
 		"The topic would be replaced.",
 		"已有的 Topic 会被覆盖。",
 	)
-	check.Is(t, c.CreateTopic(ctx, "..", 1, 1), queue.ErrInvalidTopic,
-		"The name is invalid. It could escape the data directory.", "名称不合法。它能逃出数据目录。")
 
 	for _, id := range []int32{2, 1} { // Broker 1 restarts before its session expires; Broker 1 在会话过期之前就重启了
 		check.Arguments(t, "id=%d", id)
@@ -231,23 +263,6 @@ func TestControllerFencesOnce(t *testing.T) {
 	check.Equal(t, image().Version, fenced.Version,
 		"A fenced broker needs no further record, or the log grows forever.",
 		"已被隔离的 Broker 不需要再写记录，否则日志会无限增长。")
-}
-
-func TestControllerCreatesTopic(t *testing.T) {
-	c, _, image := newController(t)
-	check.OK(t, c.CreateTopic(t.Context(), "one", 1, 2))
-	p := image().Partitions[tp("one", 0)]
-	check.True(t, len(p.Replicas) == 2 && slices.Equal(p.ISR, p.Replicas) && p.Leader == p.Replicas[0],
-		"All replicas start in the ISR and the first leads. With a smaller ISR, the new topic rejects writes.",
-		"所有副本一开始都在 ISR 里，第一个是 Leader。ISR 不全的话，新 Topic 会拒绝写入。",
-		check.Want("2 replicas in the ISR, led by the first / 2 个副本都在 ISR 里，第一个是 Leader"), p)
-	p.ISR = p.ISR[:1]
-	check.Equal(t, image().Apply(cluster.Record{Partition: &p}).Describe().Topics["one"],
-		[]api.PartitionMetadata{{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR}},
-		"Describe must tell Replicas from the ISR, or a lagging replica looks healthy.",
-		"Describe 要区分 Replicas 和 ISR，否则落后的副本看起来也是健康的。")
-	check.Is(t, c.CreateTopic(t.Context(), "one", 1, 1), queue.ErrTopicAlreadyExists,
-		"The topic's partition would move to a broker that lacks its messages.", "这个 Topic 的分区会被换到没有它的消息的 Broker 上。")
 }
 
 func TestControllerThatIsNotActive(t *testing.T) {

@@ -213,47 +213,425 @@ func (s *scenario) proposal() string {
 
 func (s *scenario) entries(id int32) []string { return check.Entries(check.ReadAll(s.t, s.logs[id])) }
 
-func TestReplicaHighWatermark(t *testing.T) {
+// progress returns the log end offsets and the high watermarks of replicas 1, 2 and 3.
+//
+// progress 返回副本 1、2、3 的 LEO 和高水位。
+func (s *scenario) progress() string {
+	var ends, highWatermarks []int64
+	for _, r := range s.r[1:] {
+		ends = append(ends, r.LogEnd())
+		highWatermarks = append(highWatermarks, r.HighWatermark())
+	}
+	return fmt.Sprint("LEO ", ends, ", HW ", highWatermarks)
+}
+
+// replayFetch performs one fetch, and compares the state after each of its two calls. The explanation
+// is that of HandleFetch.
+//
+// replayFetch 执行一次拉取，并比较其中两次调用之后的状态。en 和 zh 是对 HandleFetch 的说明。
+func (s *scenario) replayFetch(id int32, wantHandled, wantApplied, en, zh string) {
+	s.t.Helper()
+	req, resp := s.request(id)
+	var batches [][]string
+	for _, messages := range resp.Batches {
+		batches = append(batches, check.Entries(messages))
+	}
+	response := fmt.Sprint("Batches ", batches, ", HighWatermark ", resp.HighWatermark)
+	if resp.Diverging != nil {
+		response = fmt.Sprint("Diverging ", *resp.Diverging)
+	}
+	call := fmt.Sprintf("HandleFetch(Follower %d, Offset %d, LastEpoch %d)", id, req.Offset, req.LastEpoch)
+	check.Step(s.t, call, response+"; "+s.progress(), wantHandled, en, zh)
+
+	en = "ApplyFetch appends the batches, and raises the high watermark to the leader's even without batches. " +
+		"Otherwise this replica lacks or hides committed messages when it is elected."
+	zh = "ApplyFetch 应追加各个批次，并把高水位推进到 Leader 的高水位，没有批次时也一样。否则这个副本当选时，已提交的消息会缺失或不可见。"
+	if resp.Diverging != nil {
+		en = "ApplyFetch truncates to where the epoch ends in both logs, or the follower keeps wrong messages."
+		zh = "ApplyFetch 应截断到该 epoch 在两份日志中较早的结束位置，否则 Follower 会留着错误的消息。"
+	}
+	check.OK(s.t, s.r[id].ApplyFetch(req, resp))
+	check.Step(s.t, fmt.Sprintf("ApplyFetch(%s) on %d", response, id), s.progress(), wantApplied, en, zh)
+}
+
+// replayClients compares the results of Committed(1, 2) and Read(0, 10) on the leader.
+//
+// replayClients 比较 Leader 上 Committed(1, 2) 和 Read(0, 10) 的结果。
+func (s *scenario) replayClients(wantCommitted, wantRead string) {
+	s.t.Helper()
+	suffix := fmt.Sprint(" at HW ", s.leader().HighWatermark())
+	committed, err := s.leader().Committed(1, 2)
+	check.OK(s.t, err)
+	check.Step(s.t, "Committed(1, 2)"+suffix, fmt.Sprint(committed), wantCommitted,
+		"Committed reports whether the high watermark is at least end. Otherwise producers wait forever, "+
+			"or are acknowledged for messages that can be lost.",
+		"Committed 判断的是高水位是否不小于 end，否则生产者会永远等下去，或者可能丢失的消息会得到确认。")
+	messages, err := s.leader().Read(0, 10)
+	check.OK(s.t, err)
+	check.Step(s.t, "Read(0, 10)"+suffix, fmt.Sprint(check.Entries(messages)), wantRead,
+		"Read returns exactly the messages below the high watermark. One at or above it can still be lost.",
+		"Read 恰好返回 offset 小于高水位的消息。等于或大于高水位的消息仍可能丢失。")
+}
+
+func TestReplicaStateFollowsVersion(t *testing.T) {
+	r := newScenario(t, 1, 2, 3).r[1]
+	setState := func(version, leader int32, want, en, zh string) {
+		t.Helper()
+		ids := []int32{1, 2, 3}
+		p := cluster.Partition{Replicas: ids, ISR: ids, Leader: leader, LeaderEpoch: version, Version: version}
+		r.SetState(time.Unix(1000, 0), p)
+		got := fmt.Sprint("Version ", r.State().Version, ", Leader ", r.State().Leader)
+		check.Step(t, fmt.Sprintf("SetState(Version %d, Leader %d)", version, leader), got, want, en, zh)
+	}
+	setState(3, 2, "Version 3, Leader 2", "SetState adopts a larger Version, or the replica never learns its role.",
+		"SetState 应采用更大的 Version，否则副本不知道自己的角色。")
+	for _, version := range []int32{2, 3} {
+		setState(version, 3, "Version 3, Leader 2",
+			"SetState ignores a Version that is not larger, or the replica follows a deposed leader.",
+			"SetState 应忽略不比现有的更大的 Version，否则副本会去跟随已被罢免的 Leader。")
+	}
+}
+
+func TestReplicaStateCommitsNothingUnconfirmed(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
-	_, err := s.r[2].Append(check.Messages("x"))
-	check.Is(t, err, queue.ErrNotLeader,
-		"Only the leader accepts writes. Otherwise the logs diverge.", "只有 Leader 能接受写入，否则各份日志会分叉。")
+	for id := 1; id <= 3; id++ {
+		check.Append(t, s.logs[id], "a", "b")
+	}
+	s.publish(2, 3)
+	check.Step(t, "SetState(Leader 2, ISR [2 3])", s.progress(), "LEO [2 2 2], HW [0 0 0]",
+		"Only the leader computes the high watermark, and in a new epoch SetState marks the progress of every "+
+			"follower as unknown. Otherwise messages are committed that a follower may lack.",
+		"只有 Leader 计算高水位，而且进入新的 epoch 时，SetState 应把每个 Follower 的进度记为未知，否则会提交 Follower 可能没有的消息。")
+	s.publish(2)
+	check.Step(t, "SetState(Leader 2, ISR [2])", s.progress(), "LEO [2 2 2], HW [0 0 0]",
+		"SetState must not advance the high watermark while the ISR is smaller than MinISR, "+
+			"or one failure loses an acknowledged message.",
+		"ISR 小于 MinISR 时，SetState 不能推进高水位，否则一次故障就会丢掉已确认的消息。")
+}
+
+func TestReplicaClientsAppend(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	appendTo := func(id int32, want, en, zh string) {
+		t.Helper()
+		base, err := s.r[id].Append(check.Messages("a", "b"))
+		result := fmt.Sprint("base ", base)
+		if err != nil {
+			result = queue.ErrorFor(queue.Code(err)).Error()
+		}
+		var epochs []int32
+		for _, m := range check.ReadAll(t, s.logs[id]) {
+			epochs = append(epochs, m.LeaderEpoch)
+		}
+		call := fmt.Sprintf("Append(a, b) on %d, Leader %d, ISR %v", id, s.state.Leader, s.state.ISR)
+		check.Step(t, call, fmt.Sprint(result, "; epochs in the log ", epochs), want, en, zh)
+	}
+	appendTo(2, queue.ErrNotLeader.Error()+"; epochs in the log []",
+		"Append on a follower fails and writes nothing. Otherwise the logs diverge.",
+		"Follower 上的 Append 应当报错，且不写入，否则各份日志会分叉。")
+	for _, want := range []string{"base 0; epochs in the log [1 1]", "base 2; epochs in the log [1 1 1 1]"} {
+		appendTo(1, want,
+			"Append sets LeaderEpoch on each message in the slice, and returns the first offset. "+
+				"Without the epochs, replicas cannot detect that their logs diverge.",
+			"Append 应给切片里的每条消息设置 LeaderEpoch，并返回第一个 offset。没有 epoch，副本就发现不了日志分叉。")
+	}
+	s.publish(1)
+	appendTo(1, queue.ErrNotEnoughReplicas.Error()+"; epochs in the log [1 1 1 1]",
+		"With an ISR smaller than MinISR, Append fails and writes nothing. One failure would lose the only copy.",
+		"ISR 小于 MinISR 时，Append 应当报错，且不写入。消息只有一份的话，一次故障就会丢掉它。")
+}
+
+func TestReplicaClientsSeeNothingUncommitted(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a", "b")
+	s.replayClients("false", "[]")
+	committed, err := s.leader().Committed(1, 0)
+	check.Equal(t, []any{committed, err}, "[true <nil>]",
+		"Committed is true if the high watermark equals end, which is exclusive. "+
+			"Otherwise the last write is never acknowledged.",
+		"高水位等于 end 时 Committed 就应返回 true，因为 end 本身不包含在内，否则最后一次写入永远得不到确认。")
+	_, err = s.leader().Read(5, 1)
+	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer beyond the log end offset would wait forever.",
+		"位置超过 LEO 的消费者会永远等下去。")
 	_, err = s.r[2].Read(0, 1)
 	check.Is(t, err, queue.ErrNotLeader,
 		"Only the leader serves consumers. Otherwise they read outdated data.", "只有 Leader 能供消费者读取，否则消费者会读到过时的数据。")
+	s.publish(2, 1)
+	_, err = s.r[1].Committed(1, 2)
+	check.Is(t, err, queue.ErrNotLeader,
+		"Committed must fail once the epoch is over, because those offsets may hold other messages by now.",
+		"任期结束之后 Committed 应当报错，因为这些 offset 上可能已是别的消息。")
+}
+
+func TestReplicaFetchExample(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
 	s.append("a", "b")
-	s.fetch(2, 2, 3) // The leader learns what a follower has only from its next fetch; Leader 要到下一次拉取才知道 Follower 的进度
-	visible := func() string {
-		messages, err := s.leader().Read(0, 10)
-		committed, commitErr := s.leader().Committed(1, 2)
-		return fmt.Sprint(check.Entries(messages), err, committed, commitErr)
-	}
-	check.Equal(t, visible(), "[] <nil> false <nil>",
-		"Broker 3 has not confirmed these messages. If it is elected, they can be lost after being read or acknowledged.",
-		"Broker 3 还没确认收到这些消息。它一旦当选，已被读到或已确认的消息就可能丢失。")
-	s.fetch(3)
+	const (
+		sendsEnglish = "HandleFetch returns the batches above the high watermark too. The follower's progress is " +
+			"req.Offset, not what it is sent. Otherwise a lost response commits messages that it lacks."
+		sendsChinese = "HandleFetch 也要返回高水位之后的批次。Follower 的进度是 req.Offset，而不是发给它的内容，" +
+			"否则响应一丢，它没有的消息就被提交了。"
+	)
+	s.replayFetch(2, "Batches [[0:a 1:b]], HighWatermark 0; LEO [2 0 0], HW [0 0 0]", "LEO [2 2 0], HW [0 0 0]",
+		sendsEnglish, sendsChinese)
+	s.replayFetch(3, "Batches [[0:a 1:b]], HighWatermark 0; LEO [2 2 0], HW [0 0 0]", "LEO [2 2 2], HW [0 0 0]",
+		sendsEnglish, sendsChinese)
+	s.replayFetch(2, "Batches [], HighWatermark 0; LEO [2 2 2], HW [0 0 0]", "LEO [2 2 2], HW [0 0 0]",
+		"The high watermark is the lowest progress in the ISR, and broker 3 has not reported offset 2 yet. "+
+			"Otherwise its election can lose acknowledged messages.",
+		"高水位是 ISR 中最小的进度，而 Broker 3 还没报告 offset 2。不等它的话，它一旦当选就可能丢掉已确认的消息。")
+	s.replayClients("false", "[]")
+	s.replayFetch(3, "Batches [], HighWatermark 2; LEO [2 2 2], HW [2 0 0]", "LEO [2 2 2], HW [2 0 2]",
+		"HandleFetch records the progress, updates the high watermark and then returns it. "+
+			"Otherwise producers and consumers wait forever.",
+		"HandleFetch 应先记下进度、更新高水位，再把高水位放进响应，否则生产者和消费者会永远等下去。")
 	s.append("c")
-	check.Equal(t, visible(), "[0:a 1:b] <nil> true <nil>",
-		"The whole ISR has the first batch. Unless it is committed, producers and consumers wait forever.",
-		"ISR 全体都有第一个批次了。不提交它，生产者和消费者会永远等下去。")
-	check.Equal(t, s.r[3].HighWatermark(), 2,
-		"Followers track the high watermark. Otherwise committed messages are hidden after an election.",
-		"Follower 也要跟进高水位，否则选举之后，已提交的消息会暂时不可见。")
+	s.replayClients("true", "[0:a 1:b]")
+}
+
+func TestReplicaFetchWithShrinkingISR(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a", "b", "c")
 	s.fetch(2, 2)
 	s.publish(1, 2)
-	check.Equal(
-		t, s.leader().HighWatermark(), 3,
-		"The leader must stop waiting for a removed follower, or writes are never acknowledged.",
-		"不应再等待已被移出 ISR 的副本，否则写入永远得不到确认。",
-	)
+	check.Equal(t, s.leader().HighWatermark(), 3,
+		"SetState also updates the high watermark, and a follower outside the ISR does not count (task 4). "+
+			"Otherwise writes are never acknowledged.",
+		"SetState 也要更新高水位，而且不在 ISR 里的 Follower 不计入（任务 4），否则写入永远得不到确认。")
 	s.append("d")
 	s.publish(1)
-	_, err = s.leader().Append(check.Messages("e"))
-	check.Is(t, err, queue.ErrNotEnoughReplicas,
-		"The message would have only one copy. One failure would lose it.", "这条消息只会有一份。一次故障就会丢掉它。")
 	check.Equal(t, s.leader().HighWatermark(), 3,
 		"Message d has only one copy. If it counts as committed, one failure loses an acknowledged message.",
 		"消息 d 只有一份，不能算已提交，否则一次故障就会丢掉已确认的消息。")
+}
+
+func TestReplicaFetchRepairExample(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2)
+	s.append("x", "y")
+	s.publish(2, 1)
+	s.append("b", "c")
+	s.replayFetch(1, "Diverging {1 1}; LEO [3 3 0], HW [0 0 0]", "LEO [1 3 0], HW [0 0 0]",
+		"Epoch 1 ends before req.Offset, so HandleFetch responds with Diverging and records no progress. "+
+			"Otherwise the logs keep different messages at the same offsets.",
+		"epoch 1 在 req.Offset 之前就结束了，HandleFetch 应返回 Diverging，且不记录进度，否则两份日志在相同的 offset 上会是不同的消息。")
+	const (
+		agreeEnglish = "The logs agree up to req.Offset, so HandleFetch records that progress and returns the rest. " +
+			"Otherwise the follower never catches up."
+		agreeChinese = "两份日志在 req.Offset 之前一致，HandleFetch 应记下这个进度，并返回其余的消息，否则 Follower 永远追不上。"
+	)
+	s.replayFetch(1, "Batches [[1:b 2:c]], HighWatermark 1; LEO [1 3 0], HW [0 1 0]", "LEO [3 3 0], HW [1 1 0]",
+		agreeEnglish, agreeChinese)
+	s.replayFetch(1, "Batches [], HighWatermark 3; LEO [3 3 0], HW [1 3 0]", "LEO [3 3 0], HW [3 3 0]",
+		agreeEnglish, agreeChinese)
+}
+
+func TestReplicaFetchRejectsWrongRoles(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	req, _ := s.request(3)
+	_, err := s.r[2].HandleFetch(s.now, req)
+	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves fetches, or followers copy an outdated log.",
+		"只有 Leader 能处理拉取，否则 Follower 会复制过时的日志。")
+	req.Follower = 9
+	_, err = s.leader().HandleFetch(s.now, req)
+	check.Is(t, err, queue.ErrNotLeader,
+		"A broker outside Replicas must be rejected. One fetches after a reassignment. "+
+			"It would keep copying a partition that it has lost.",
+		"应拒绝不在 Replicas 里的 Broker，副本迁走之后它还可能来拉取。不拒绝的话，它会继续复制已不属于它的分区。")
+}
+
+func TestReplicaFetchDivergence(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2, 3)
+	s.append("lost", "too")
+	staleReq, staleResp := s.request(3)
+	s.publish(2, 3)
+	check.OK(t, s.r[3].ApplyFetch(staleReq, staleResp))
+	check.Equal(t, s.entries(3), "[0:a]",
+		"A late response from the old leader was applied. The log now differs from the new leader's.",
+		"旧 Leader 迟到的响应被写入了日志。这份日志从此与新 Leader 不一致。")
+	_, err := s.leader().HandleFetch(s.now, staleReq)
+	check.Is(t, err, queue.ErrFencedLeaderEpoch,
+		"The request is from another epoch. Counting it could commit messages that the follower lacks.",
+		"这个请求来自别的任期。采信它，可能会提交 Follower 没有的消息。")
+	s.append("b", "c")
+	s.fetch(3, 3, 1, 1, 1)
+	check.Equal(t, s.entries(1), "[0:a 1:b 2:c]",
+		"The logs have the same length but different messages. The old leader must truncate. "+
+			"Otherwise consumers see other messages after an election.",
+		"两份日志长度相同、内容却不同，旧 Leader 必须截断，否则选举之后消费者会读到不同的消息。")
+	batches, err := s.logs[1].ReadBatches(0, 1<<20)
+	check.True(t, err == nil && len(batches) == 2,
+		"Batch boundaries must be the leader's, or a later truncation removes committed messages.",
+		"批次边界应与 Leader 一致，否则之后的截断会删掉已提交的消息。",
+		check.Want("2 batches / 2 个批次"), len(batches), err)
+	committed, err := s.r[1].Committed(1, 3)
+	check.True(t, !committed && queue.Code(err) == queue.Code(queue.ErrNotLeader),
+		"The old leader acknowledged messages that it has truncated.", "旧 Leader 确认了已被自己截断的消息。",
+		check.Want("false and ErrNotLeader / false 和 ErrNotLeader"), committed, err)
+}
+
+func TestReplicaFetchDivergenceAcrossEpochs(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2, 3)
+	s.append("b") // Only on broker 1, in epoch 1; 只在 Broker 1 上，epoch 为 1
+	s.publish(2, 1, 3)
+	s.append("x") // Only on broker 2, in epoch 2; 只在 Broker 2 上，epoch 为 2
+	s.publish(1, 2, 3)
+	s.append("c")
+	s.fetch(2, 2, 2)
+	check.Equal(t, s.entries(2), "[0:a 1:b 2:c]",
+		"The leader never saw the follower's last epoch. Both ends of the common epoch matter. "+
+			"Otherwise the follower keeps a wrong message.",
+		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑，否则 Follower 会留着错误的消息。")
+}
+
+func TestReplicaFetchOfDivergedFollowerConfirmsNothing(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("lost")
+	s.publish(2, 1)
+	s.append("a")
+	s.request(1)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"A diverged follower has other messages at these offsets. Message a would be acknowledged with one copy.",
+		"分叉的 Follower 在这些 offset 上存的是别的消息。消息 a 只有一份，却会被确认。")
+}
+
+func TestReplicaFetchAfterReelection(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("lost")
+	s.fetch(2, 2)
+	old := s.state
+	s.publish(3, 1, 2)
+	s.fetch(1, 2) // Both truncate; 两个副本都会截断
+	s.publish(1, 2, 3)
+	s.append("a")
+	s.fetch(3, 3)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"Broker 2 lacks message a. Its progress from an earlier leader epoch is void, because it has truncated since.",
+		"Broker 2 没有消息 a。它后来截断过日志，之前的 leader epoch 里记下的进度已经作废。")
+	s.fetch(2, 2)
+	_, err := s.leader().Committed(old.LeaderEpoch, 1)
+	check.Is(t, err, queue.ErrNotLeader,
+		"Broker 1 leads again, but offset 0 now holds another message. The lost one would be acknowledged.",
+		"Broker 1 又成了 Leader，但 offset 0 上已是另一条消息，丢失的那条会被确认。")
+
+	s.r[2].SetState(s.now, old)
+	check.Equal(t, s.r[2].State().Version, s.state.Version,
+		"An older state would make the replica follow a deposed leader.", "采用更旧的状态，副本会去跟随已被罢免的 Leader。")
+}
+
+func TestReplicaFetchOfLaggingFollower(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.append("b")
+	s.fetch(2, 2)
+	req, resp := s.request(3)
+	resp.Batches = resp.Batches[:1] // As if the response had reached its size limit; 模拟响应达到了大小上限
+	check.OK(t, s.r[3].ApplyFetch(req, resp))
+	check.Equal(t, s.r[3].HighWatermark(), 1,
+		"A high watermark beyond the log end offset marks messages as committed that this replica lacks.",
+		"高水位超过了自己的 LEO，等于把自己还没有的消息算作已提交。")
+}
+
+func TestReplicaFetchSize(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	for range 3 {
+		s.append(strings.Repeat("x", 400<<10))
+	}
+	_, resp := s.request(2)
+	check.Equal(t, len(resp.Batches), 2,
+		"A response has the batches that fit in 1 MiB. With fewer a follower is slow, and with more it times out.",
+		"响应应包含 1 MiB 放得下的批次。再少 Follower 会追得很慢，再多请求会超时。")
+}
+
+func TestReplicaFetchKeepsHighWatermark(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.fetch(2, 2)
+	req, resp := s.request(2)
+	resp.HighWatermark = 0 // As from a leader that has just restarted; 模拟刚重启的 Leader
+	check.OK(t, s.r[2].ApplyFetch(req, resp))
+	check.Equal(t, s.r[2].HighWatermark(), 1, "The high watermark only advances, or committed messages disappear.",
+		"高水位只能前进，否则已提交的消息又会变得不可见。")
+}
+
+func TestReplicaFetchReportsDiskErrors(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2)
+	for range 3 {
+		s.append(strings.Repeat("x", 2000))
+	}
+	req, resp := s.request(2)
+	corrupt := func(id int32, bytesFromEnd int) {
+		path := disklog.SegmentPath(s.dirs[id], 0, ".log")
+		data, err := os.ReadFile(path)
+		check.OK(t, err)
+		data[len(data)-bytesFromEnd] ^= 1
+		check.OK(t, os.WriteFile(path, data, 0o644))
+	}
+	for _, bytesFromEnd := range []int{3000, 2} { // A middle batch, then the last; 先是中间的批次，再是最后一个
+		check.Arguments(t, "bytesFromEnd=%d", bytesFromEnd)
+		corrupt(1, bytesFromEnd)
+		_, err := s.leader().HandleFetch(s.now, req)
+		check.Is(t, err, queue.ErrCorruptMessage,
+			"A leader that cannot read must say so, or followers truncate or stall.",
+			"Leader 读不了日志时应当报错，否则 Follower 会误截断或停滞。")
+	}
+	check.ClearArguments()
+	corrupt(2, 2)
+	err := s.r[2].ApplyFetch(req, replica.FetchResponse{Diverging: &replica.EpochEnd{Epoch: 1, Offset: 1}})
+	check.Is(t, err, queue.ErrCorruptMessage, "A follower that cannot read its log must not guess where to truncate.",
+		"Follower 读不了自己的日志时应当报错，不能猜一个位置去截断。")
+	check.OK(t, s.logs[2].Close())
+	if _, err := s.logs[2].Append(check.Messages("a")); err != nil {
+		check.True(t, s.r[2].ApplyFetch(req, resp) != nil,
+			"A failed append must be reported, or no one sees why it lags.",
+			"追加失败时应当报错，否则没人知道这个副本为什么落后。")
+	}
+}
+
+func TestReplicaISRDropsSilentFollower(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	check.Step(t, "ProposeISR at 0 s", s.proposal(), "none",
+		"ProposeISR has nothing to change: in a new epoch, SetState sets caughtUp to now (task 4). "+
+			"Otherwise every election shrinks the ISR.",
+		"ProposeISR 此时不应有提案：进入新的 epoch 时，SetState 把 caughtUp 设为 now（任务 4），否则每次选举都会收缩 ISR。")
+	s.now = s.now.Add(4 * time.Second)
+	s.fetch(2)
+	check.Step(t, "ProposeISR at 4 s, after 2 has fetched at the LEO", s.proposal(), "[1 2]",
+		"ProposeISR removes the silent broker 3, which blocks all writes. It keeps the leader, and broker 2, "+
+			"whose caughtUp HandleFetch has just set to now (task 6).",
+		"ProposeISR 应移出一直没来拉取的 Broker 3，它会挡住所有写入。Leader 要留下；Broker 2 也要留下，"+
+			"HandleFetch 刚把它的 caughtUp 设为 now（任务 6）。")
+	s.publish(1, 2)
+	check.Step(t, "SetState(ISR [1 2]), then ProposeISR", s.proposal(), "none",
+		"SetState must end the pending proposal (task 4), or the leader repeats it forever and the ISR never changes.",
+		"SetState 应结束未决的提案（任务 4），否则 Leader 会永远重复它，ISR 再也无法改变。")
+}
+
+func TestReplicaISRExample(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	advance := func() {
+		s.now = s.now.Add(time.Second)
+		s.append("m")
+		s.fetch(2)
+	}
+	for second := 1; second <= 3; second++ {
+		advance()
+		check.Step(t, fmt.Sprintf("ProposeISR at %d s", second), s.proposal(), "none",
+			"ProposeISR removes a member only after more than MaxLag, or a short delay shrinks the ISR.",
+			"ProposeISR 只移出超过 MaxLag 仍未追上的成员，否则短暂的延迟就会收缩 ISR。")
+	}
+	advance()
+	check.Step(t, "ProposeISR at 4 s", s.proposal(), "[1 2]",
+		"Broker 2 always reaches the LEO of its previous fetch, so HandleFetch must set its caughtUp to the time "+
+			"of that fetch (task 6). Otherwise steady writes remove every follower. Only broker 3 is out.",
+		"Broker 2 每次都达到了上一次拉取时的 LEO，HandleFetch 应把它的 caughtUp 设为上一次拉取的时间（任务 6），"+
+			"否则持续的写入会把所有 Follower 都移出 ISR。只有 Broker 3 应被移出。")
 }
 
 func TestReplicaISR(t *testing.T) {
@@ -302,7 +680,7 @@ func TestReplicaISR(t *testing.T) {
 		"被移出的副本要重新拉取之后才能回来，否则已宕机的 Broker 会回到 ISR 并挡住写入。")
 }
 
-func TestReplicaNewLeader(t *testing.T) {
+func TestReplicaISROfNewLeader(t *testing.T) {
 	s := newScenario(t, 1, 2)
 	s.append("a")
 	s.fetch(2, 3, 2)
@@ -320,124 +698,15 @@ func TestReplicaNewLeader(t *testing.T) {
 		"新 Leader 的高水位可能偏低：Broker 3 其实还缺已提交的消息 b。它一旦当选，b 就丢了。")
 }
 
-func TestReplicaDivergence(t *testing.T) {
-	s := newScenario(t, 1, 2, 3)
-	s.append("a")
-	s.fetch(2, 3)
-	s.append("lost", "too")
-	staleReq, staleResp := s.request(3)
-	s.publish(2, 3)
-	check.OK(t, s.r[3].ApplyFetch(staleReq, staleResp))
-	check.Equal(t, s.entries(3), "[0:a]",
-		"A late response from the old leader was applied. The log now differs from the new leader's.",
-		"旧 Leader 迟到的响应被写入了日志。这份日志从此与新 Leader 不一致。")
-	_, err := s.leader().HandleFetch(s.now, staleReq)
-	check.Is(t, err, queue.ErrFencedLeaderEpoch,
-		"The request is from another epoch. Counting it could commit messages that the follower lacks.",
-		"这个请求来自别的任期。采信它，可能会提交 Follower 没有的消息。")
-	s.append("b", "c")
-	s.fetch(3, 3, 1, 1, 1)
-	check.Equal(t, s.entries(1), "[0:a 1:b 2:c]",
-		"The logs have the same length but different messages. The old leader must truncate. "+
-			"Otherwise consumers see other messages after an election.",
-		"两份日志长度相同、内容却不同，旧 Leader 必须截断，否则选举之后消费者会读到不同的消息。")
-	batches, err := s.logs[1].ReadBatches(0, 1<<20)
-	check.True(t, err == nil && len(batches) == 2,
-		"Batch boundaries must be the leader's, or a later truncation removes committed messages.",
-		"批次边界应与 Leader 一致，否则之后的截断会删掉已提交的消息。",
-		check.Want("2 batches / 2 个批次"), len(batches), err)
-	committed, err := s.r[1].Committed(1, 3)
-	check.True(t, !committed && queue.Code(err) == queue.Code(queue.ErrNotLeader),
-		"The old leader acknowledged messages that it has truncated.", "旧 Leader 确认了已被自己截断的消息。",
-		check.Want("false and ErrNotLeader / false 和 ErrNotLeader"), committed, err)
-}
-
-func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
-	s := newScenario(t, 1, 2, 3)
-	s.append("a")
-	s.fetch(2, 3)
-	s.append("b") // Only on broker 1, in epoch 1; 只在 Broker 1 上，epoch 为 1
-	s.publish(2, 1, 3)
-	s.append("x") // Only on broker 2, in epoch 2; 只在 Broker 2 上，epoch 为 2
-	s.publish(1, 2, 3)
-	s.append("c")
-	s.fetch(2, 2, 2)
-	check.Equal(t, s.entries(2), "[0:a 1:b 2:c]",
-		"The leader never saw the follower's last epoch. Both ends of the common epoch matter. "+
-			"Otherwise the follower keeps a wrong message.",
-		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑，否则 Follower 会留着错误的消息。")
-}
-
-func TestReplicaDivergedFollowerConfirmsNothing(t *testing.T) {
-	s := newScenario(t, 1, 2)
-	s.append("lost")
-	s.publish(2, 1)
-	s.append("a")
-	s.request(1)
-	check.Equal(t, s.leader().HighWatermark(), 0,
-		"A diverged follower has other messages at these offsets. Message a would be acknowledged with one copy.",
-		"分叉的 Follower 在这些 offset 上存的是别的消息。消息 a 只有一份，却会被确认。")
-}
-
-func TestReplicaHighWatermarkAfterReelection(t *testing.T) {
-	s := newScenario(t, 1, 2, 3)
-	s.append("lost")
-	s.fetch(2, 2)
-	old := s.state
-	s.publish(3, 1, 2)
-	s.fetch(1, 2) // Both truncate; 两个副本都会截断
-	s.publish(1, 2, 3)
-	s.append("a")
-	s.fetch(3, 3)
-	check.Equal(t, s.leader().HighWatermark(), 0,
-		"Broker 2 lacks message a. Its progress from an earlier leader epoch is void, because it has truncated since.",
-		"Broker 2 没有消息 a。它后来截断过日志，之前的 leader epoch 里记下的进度已经作废。")
-	s.fetch(2, 2)
-	_, err := s.leader().Committed(old.LeaderEpoch, 1)
-	check.Is(t, err, queue.ErrNotLeader,
-		"Broker 1 leads again, but offset 0 now holds another message. The lost one would be acknowledged.",
-		"Broker 1 又成了 Leader，但 offset 0 上已是另一条消息，丢失的那条会被确认。")
-
-	s.r[2].SetState(s.now, old)
-	check.Equal(t, s.r[2].State().Version, s.state.Version,
-		"An older state would make the replica follow a deposed leader.", "采用更旧的状态，副本会去跟随已被罢免的 Leader。")
-}
-
-func TestReplicaHighWatermarkOfLaggingFollower(t *testing.T) {
-	s := newScenario(t, 1, 2)
-	s.append("a")
-	s.append("b")
-	s.fetch(2, 2)
-	req, resp := s.request(3)
-	resp.Batches = resp.Batches[:1] // As if the response had reached its size limit; 模拟响应达到了大小上限
-	check.OK(t, s.r[3].ApplyFetch(req, resp))
-	check.Equal(t, s.r[3].HighWatermark(), 1,
-		"A high watermark beyond the log end offset marks messages as committed that this replica lacks.",
-		"高水位超过了自己的 LEO，等于把自己还没有的消息算作已提交。")
-}
-
-func TestReplicaRoles(t *testing.T) {
+func TestReplicaISRProposals(t *testing.T) {
 	s := newScenario(t, 1, 2)
 	check.Equal(t, s.proposal(), "none",
 		"A follower that has never fetched must not join, even if the log is empty. "+
 			"If it is unreachable, it blocks writes.",
 		"即使日志为空，从没来拉取过的 Follower 也不能加入 ISR，它可能根本连不上。那样它会挡住写入。")
-	req, _ := s.request(3)
-	_, err := s.r[2].HandleFetch(s.now, req)
-	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves fetches, or followers copy an outdated log.",
-		"只有 Leader 能处理拉取，否则 Follower 会复制过时的日志。")
-	req.Follower = 9
-	_, err = s.leader().HandleFetch(s.now, req)
-	check.Is(t, err, queue.ErrNotLeader,
-		"A broker outside Replicas must be rejected. One fetches after a reassignment. "+
-			"It would keep copying a partition that it has lost.",
-		"应拒绝不在 Replicas 里的 Broker，副本迁走之后它还可能来拉取。不拒绝的话，它会继续复制已不属于它的分区。")
 	_, ok := s.r[2].ProposeISR(s.now.Add(time.Hour), aliveOnly(1, 2, 3))
 	check.Equal(t, ok, false, "A follower must propose nothing, or it removes the leader from the ISR.",
 		"Follower 不能发起提案，否则会把 Leader 移出 ISR。")
-	_, err = s.leader().Read(5, 1)
-	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer beyond the log end offset would wait forever.",
-		"位置超过 LEO 的消费者会永远等下去。")
 
 	s.fetch(3)
 	s.publish(1, 2)
@@ -450,7 +719,7 @@ func TestReplicaRoles(t *testing.T) {
 		"未决的提案不能改变。Controller 可能已经接受了它，其中的成员仍要计入高水位。漏掉一个就可能丢失已确认的消息。")
 }
 
-func TestReplicaLag(t *testing.T) {
+func TestReplicaISRLag(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
 	s.append("a")
 	s.fetch(2)
@@ -475,62 +744,4 @@ func TestReplicaLag(t *testing.T) {
 	check.Equal(t, s.proposal(), "[1 2]",
 		"A fetch at the end has caught up now, and one that makes no progress has not. Broker 3 blocks all writes.",
 		"在末尾的拉取算作此刻已追上，没有进展的拉取则不算。Broker 3 会挡住所有写入。")
-}
-
-func TestReplicaFetchSize(t *testing.T) {
-	s := newScenario(t, 1, 2)
-	for range 3 {
-		s.append(strings.Repeat("x", 400<<10))
-	}
-	_, resp := s.request(2)
-	check.Equal(t, len(resp.Batches), 2,
-		"A response has the batches that fit in 1 MiB. With fewer a follower is slow, and with more it times out.",
-		"响应应包含 1 MiB 放得下的批次。再少 Follower 会追得很慢，再多请求会超时。")
-}
-
-func TestReplicaFollowerKeepsHighWatermark(t *testing.T) {
-	s := newScenario(t, 1, 2)
-	s.append("a")
-	s.fetch(2, 2)
-	req, resp := s.request(2)
-	resp.HighWatermark = 0 // As from a leader that has just restarted; 模拟刚重启的 Leader
-	check.OK(t, s.r[2].ApplyFetch(req, resp))
-	check.Equal(t, s.r[2].HighWatermark(), 1, "The high watermark only advances, or committed messages disappear.",
-		"高水位只能前进，否则已提交的消息又会变得不可见。")
-}
-
-func TestReplicaReportsDiskErrors(t *testing.T) {
-	s := newScenario(t, 1, 2, 3)
-	s.append("a")
-	s.fetch(2)
-	for range 3 {
-		s.append(strings.Repeat("x", 2000))
-	}
-	req, resp := s.request(2)
-	corrupt := func(id int32, bytesFromEnd int) {
-		path := disklog.SegmentPath(s.dirs[id], 0, ".log")
-		data, err := os.ReadFile(path)
-		check.OK(t, err)
-		data[len(data)-bytesFromEnd] ^= 1
-		check.OK(t, os.WriteFile(path, data, 0o644))
-	}
-	for _, bytesFromEnd := range []int{3000, 2} { // A middle batch, then the last; 先是中间的批次，再是最后一个
-		check.Arguments(t, "bytesFromEnd=%d", bytesFromEnd)
-		corrupt(1, bytesFromEnd)
-		_, err := s.leader().HandleFetch(s.now, req)
-		check.Is(t, err, queue.ErrCorruptMessage,
-			"A leader that cannot read must say so, or followers truncate or stall.",
-			"Leader 读不了日志时应当报错，否则 Follower 会误截断或停滞。")
-	}
-	check.ClearArguments()
-	corrupt(2, 2)
-	err := s.r[2].ApplyFetch(req, replica.FetchResponse{Diverging: &replica.EpochEnd{Epoch: 1, Offset: 1}})
-	check.Is(t, err, queue.ErrCorruptMessage, "A follower that cannot read its log must not guess where to truncate.",
-		"Follower 读不了自己的日志时应当报错，不能猜一个位置去截断。")
-	check.OK(t, s.logs[2].Close())
-	if _, err := s.logs[2].Append(check.Messages("a")); err != nil {
-		check.True(t, s.r[2].ApplyFetch(req, resp) != nil,
-			"A failed append must be reported, or no one sees why it lags.",
-			"追加失败时应当报错，否则没人知道这个副本为什么落后。")
-	}
 }

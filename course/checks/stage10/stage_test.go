@@ -236,13 +236,6 @@ func TestMirrorCopy(t *testing.T) {
 	)
 	check.Equal(t, fmt.Sprintf("%s", copies[3].Headers),
 		"[{source-offset 4}]", "The header is wrong. Offsets would be translated wrongly.", "消息头不对。offset 会被换算错。")
-	for committed, want := range map[int64]int64{0: 0, 3: 1, 4: 3, 9: 4} {
-		check.Arguments(t, "committed=%d", committed)
-		got, err := mirror.Translate(ctx, committed)
-		check.OK(t, err)
-		check.Equal(t, got, want, "After a failover, the group would skip or repeat messages.", "故障转移之后，这个组会漏掉或重复消费消息。")
-	}
-	check.ClearArguments()
 	mirror.Source = connect(t, nettest.Start(t, trimmedBroker(t, 6, "-", "-", "-", "-", "-", "-", "e")))
 	check.Is(
 		t,
@@ -275,6 +268,31 @@ func TestMirrorCopiesWholeMessage(t *testing.T) {
 		"alice 7 [{source-offset 50} {source-offset 0}]",
 		"After a failover, consumers need the original key, timestamp and headers, or they process different data.",
 		"故障转移之后，消费者仍然需要原来的 key、时间戳和消息头，否则它们处理的数据就变了。")
+}
+
+func TestMirrorTranslate(t *testing.T) {
+	ctx := check.Context(t)
+	east := nettest.Start(t, trimmedBroker(t, 2, "-", "-", "a", "b"))
+	west := nettest.Start(t, nettest.Orders(t))
+	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
+	check.OK(t, mirror.Copy(ctx))
+	produce(t, west, check.Messages("local")...)
+	produce(t, east, check.Messages("c")...)
+	check.OK(t, mirror.Copy(ctx))
+	for committed, want := range map[int64]int64{0: 0, 3: 1, 4: 3, 9: 4} {
+		check.Arguments(t, "committed=%d", committed)
+		got, err := mirror.Translate(ctx, committed)
+		check.OK(t, err)
+		check.Equal(t, got, want, "After a failover, the group would skip or repeat messages.", "故障转移之后，这个组会漏掉或重复消费消息。")
+	}
+}
+
+func TestMirrorTranslatesLastHeader(t *testing.T) {
+	ctx := check.Context(t)
+	east := nettest.Start(t, nettest.Orders(t))
+	produce(t, east, queue.Message{Headers: []queue.Header{{Key: coord.SourceOffsetHeader, Value: []byte("50")}}})
+	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, nettest.Start(t, nettest.Orders(t)))}
+	check.OK(t, mirror.Copy(ctx))
 	resume, err := mirror.Translate(ctx, 1)
 	check.OK(t, err)
 	check.Equal(t, resume, 1,
