@@ -101,6 +101,17 @@ func TestEveryTaskIsSpecifiedInBothLanguages(t *testing.T) {
 	}
 }
 
+// The comments and the checks say 分区, so the texts do too. README.md maps the word to Partition.
+func TestChineseTextsUseOneWordForPartition(t *testing.T) {
+	codeOrLink := regexp.MustCompile("(?s)```.*?```|`[^`]*`|\\]\\([^)]*\\)")
+	english := regexp.MustCompile(`(?i).*\bpartitions?\b.*`)
+	for name, text := range contents(t, os.DirFS("../../docs/learn/course/zh")) {
+		if name != "README.md" {
+			assert.Empty(t, english.FindAllString(codeOrLink.ReplaceAllString(text, ""), -1), name)
+		}
+	}
+}
+
 func TestGenerateKeepsLearnersWork(t *testing.T) {
 	dir := generated(t, 1)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "queue/broker.go"), []byte("mine"), 0o600))
