@@ -146,7 +146,8 @@ func TestCheckOfTaskNeedsNoLaterTask(t *testing.T) {
 				for _, function := range task.functions {
 					out, err := runCheck(task.pattern, append(slices.Clone(later), function)...)
 					assert.Error(t, err, "the check of task %d passes without %s", i+1, function)
-					explained := `(?s)This task is not written yet.*` + regexp.QuoteMeta(stubMessage(s, function)) + `\b`
+					stub := regexp.QuoteMeta(stubMessage(s, function))
+					explained := `(?s)This task is not written yet.*` + stub + `\b`
 					assert.Regexp(t, explained, out, "the check of task %d does not name %s", i+1, function)
 				}
 				later = append(later, task.functions...)

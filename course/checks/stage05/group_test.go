@@ -204,6 +204,10 @@ func TestGroupSyncIsInterrupted(t *testing.T) {
 	r.expect("PreparingRebalance, generation 2, members 3; A: ErrRebalanceInProgress; C waits",
 		"In PreparingRebalance, Sync rejects the leader's assignment. It omits C, which would get no partitions.",
 		"PreparingRebalance 时，Sync 应拒绝 Leader 的分配方案。里面没有 C，接受它，C 就分不到分区。")
+	r.join("B", "range")
+	r.expect("PreparingRebalance, generation 2, members 3; B waits; C waits",
+		"Join waits for every member (step 5 of task 2). A has not joined, so it would get no partitions.",
+		"Join 要等所有成员到齐（任务 2 的第 5 步）。A 还没加入，不等它，它就分不到分区。")
 }
 
 func TestGroupSyncOfLeaderAssignsOnce(t *testing.T) {

@@ -381,9 +381,10 @@ func TestReplicaFetchExample(t *testing.T) {
 		"高水位是 ISR 中最小的进度，而 Broker 3 还没报告 offset 2。不等它的话，它一旦当选就可能丢掉已确认的消息。")
 	s.replayClients("false", "[]")
 	s.replayFetch(3, "Batches [], HighWatermark 2; LEO [2 2 2], HW [2 0 0]", "LEO [2 2 2], HW [2 0 2]",
-		"HandleFetch records the progress, updates the high watermark and then returns it. "+
-			"Otherwise producers and consumers wait forever.",
-		"HandleFetch 应先记下进度、更新高水位，再把高水位放进响应，否则生产者和消费者会永远等下去。")
+		"HandleFetch records the progress, updates the high watermark and then returns it. The leader counts with "+
+			"its LEO, so SetState gives it no follower entry. Otherwise producers and consumers wait forever.",
+		"HandleFetch 应先记下进度、更新高水位，再把高水位放进响应。Leader 自己按 LEO 计入，SetState 不应为它建 follower 记录。"+
+			"否则生产者和消费者会永远等下去。")
 	s.append("c")
 	s.replayClients("true", "[0:a 1:b]")
 }
@@ -594,12 +595,20 @@ func TestReplicaFetchReportsDiskErrors(t *testing.T) {
 	}
 }
 
-func TestReplicaISRDropsSilentFollower(t *testing.T) {
-	s := newScenario(t, 1, 2, 3)
-	check.Step(t, "ProposeISR at 0 s", s.proposal(), "none",
+func TestReplicaISRStartsUnchanged(t *testing.T) {
+	check.Step(t, "SetState(ISR [1 2 3]), then ProposeISR", newScenario(t, 1, 2, 3).proposal(), "none",
 		"ProposeISR has nothing to change: in a new epoch, SetState sets caughtUp to now (task 4). "+
 			"Otherwise every election shrinks the ISR.",
 		"ProposeISR 此时不应有提案：进入新的 epoch 时，SetState 把 caughtUp 设为 now（任务 4），否则每次选举都会收缩 ISR。")
+	check.Step(t, "SetState(ISR [1 2]), then ProposeISR", newScenario(t, 1, 2).proposal(), "none",
+		"Broker 3 has never fetched: SetState sets its logEnd to -1 (task 4), and ProposeISR must not add it, "+
+			"even if the log is empty. If it is unreachable, it blocks writes.",
+		"Broker 3 从没来拉取过：SetState 把它的 logEnd 设为 -1（任务 4），即使日志为空，ProposeISR 也不能让它加入。"+
+			"它可能根本连不上，那样会挡住写入。")
+}
+
+func TestReplicaISRDropsSilentFollower(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
 	s.now = s.now.Add(4 * time.Second)
 	s.fetch(2)
 	check.Step(t, "ProposeISR at 4 s, after 2 has fetched at the LEO", s.proposal(), "[1 2]",
@@ -668,10 +677,14 @@ func TestReplicaISR(t *testing.T) {
 		"Broker 3 已经追上。不让它回到 ISR，分区能承受的故障就更少。")
 	s.append("n")
 	s.fetch(2, 2)
+	check.Equal(t, s.leader().HighWatermark(), 5,
+		"The high watermark also waits for the members of the pending proposal (task 4). "+
+			"The controller may already have added broker 3 and could elect it without message n.",
+		"高水位也要等未决提案里的成员（任务 4）。Controller 可能已经把 Broker 3 加入 ISR，它缺着消息 n 也可能当选。")
 	s.leader().SetState(s.now, s.state) // The same Version again changes nothing; Version 相同，不应有任何效果
 	check.Equal(t, fmt.Sprint(s.leader().HighWatermark(), " ", s.proposal()), "5 [1 2 3]",
-		"The controller may already have added broker 3 and could elect it without message n.",
-		"Controller 可能已经把 Broker 3 加入 ISR，它缺着消息 n 也可能当选。")
+		"SetState with the same Version must keep the pending proposal, or broker 3 can be elected without message n.",
+		"Version 相同时，SetState 应保留未决的提案，否则 Broker 3 缺着消息 n 也可能当选。")
 	s.publish(1, 2, 3)
 	s.fetch(3, 3)
 	s.publish(1, 2)
@@ -694,16 +707,14 @@ func TestReplicaISROfNewLeader(t *testing.T) {
 	check.Equal(t, s.leader().HighWatermark(), 1,
 		"The high watermark never decreases. Otherwise committed messages disappear.", "高水位不能回退，否则已提交的消息又会变得不可见。")
 	check.Equal(t, s.proposal(), "none",
-		"A new leader's high watermark may be stale: broker 3 lacks committed message b. Its election would lose b.",
-		"新 Leader 的高水位可能偏低：Broker 3 其实还缺已提交的消息 b。它一旦当选，b 就丢了。")
+		"A new leader's high watermark may be stale, so ProposeISR also requires epochStart, which SetState notes "+
+			"(task 4). Broker 3 lacks committed message b. Its election would lose b.",
+		"新 Leader 的高水位可能偏低，所以 ProposeISR 还要求达到 SetState 记下的 epochStart（任务 4）。"+
+			"Broker 3 还缺已提交的消息 b，它一旦当选，b 就丢了。")
 }
 
 func TestReplicaISRProposals(t *testing.T) {
 	s := newScenario(t, 1, 2)
-	check.Equal(t, s.proposal(), "none",
-		"A follower that has never fetched must not join, even if the log is empty. "+
-			"If it is unreachable, it blocks writes.",
-		"即使日志为空，从没来拉取过的 Follower 也不能加入 ISR，它可能根本连不上。那样它会挡住写入。")
 	_, ok := s.r[2].ProposeISR(s.now.Add(time.Hour), aliveOnly(1, 2, 3))
 	check.Equal(t, ok, false, "A follower must propose nothing, or it removes the leader from the ISR.",
 		"Follower 不能发起提案，否则会把 Leader 移出 ISR。")
