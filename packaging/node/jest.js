@@ -9,10 +9,12 @@ function getCircusState() {
   return globalThis[symbol]
 }
 
-// Makes the hook that was registered last the final hook of the file. Jest runs afterAll hooks in the order of their
+// Makes the hook with the function fn the final hook of the file. Jest runs afterAll hooks in the order of their
 // registration, and accepts none once the tests have started.
-function keepHookLast({ currentDescribeBlock, rootDescribeBlock }) {
-  const hook = currentDescribeBlock.hooks.pop()
+function keepHookLast({ currentDescribeBlock, rootDescribeBlock }, fn) {
+  // The hook of an earlier useKafka may follow it.
+  const index = currentDescribeBlock.hooks.findIndex((entry) => entry.fn === fn)
+  const [hook] = currentDescribeBlock.hooks.splice(index, 1)
   const { hooks } = rootDescribeBlock
   const append = (entry) => Array.prototype.push.call(hooks, entry)
   const push = hooks.push.bind(hooks) // An earlier useKafka may have replaced it.
@@ -38,7 +40,8 @@ exports.useKafka = (options) => {
     const report = await suite.endTest(test, errors)
     if (report) console.error(report)
   }, HOOK_TIMEOUT_MS)
-  afterAll(() => suite.stop(), HOOK_TIMEOUT_MS)
-  if (state) keepHookLast(state)
+  const stop = () => suite.stop()
+  afterAll(stop, HOOK_TIMEOUT_MS)
+  if (state) keepHookLast(state, stop)
   return suite.kafka
 }
