@@ -4,8 +4,9 @@
 
 const { inspect } = require('node:util')
 
-const isEncoded = (data) => typeof data === 'object' && 'subject' in data && 'json' in data
-const isData = (data) => data == null || typeof data !== 'object' || ArrayBuffer.isView(data) || isEncoded(data)
+// It excludes a Promise, a Map and the like, which would appear to have no fields. Jest breaks instanceof.
+const isPlainObject = (value) => Object.prototype.toString.call(value) === '[object Object]'
+const isEncoded = (data) => isPlainObject(data) && 'subject' in data && 'json' in data
 
 function encodeData(data) {
   if (data == null || typeof data === 'string') return data
@@ -20,11 +21,12 @@ function encodeData(data) {
 }
 
 function encodeRecord(record) {
-  if (isData(record)) return { value: encodeData(record) }
+  if (!isPlainObject(record) || isEncoded(record)) return { value: encodeData(record) }
   const { key, value, headers, partition, timestamp, ...unknown } = record
   for (const name of Object.keys(unknown)) {
     throw new TypeError(`unknown record field ${name}; use key, value, headers, partition or timestamp`)
   }
+  if (!isPlainObject(headers ?? {})) throw new TypeError(`invalid headers ${inspect(headers)}; use a plain object`)
   const timestampMs = timestamp == null ? undefined : Number(timestamp)
   if (Number.isNaN(timestampMs)) throw new TypeError(`invalid timestamp ${timestamp}; use a Date or milliseconds`)
   return {
