@@ -148,7 +148,8 @@ public class MiniKafka implements AutoCloseable {
 
         private Builder validatedCopy() {
             if (attachUrl != null && !flags.isEmpty()) {
-                throw new IllegalArgumentException("attach uses a running broker, so it cannot apply " + flags);
+                String name = flags.get(0).split("=", 2)[0]; // The value may be a password.
+                throw new IllegalArgumentException("attach cannot configure the running broker with " + name);
             }
             if (attachUrl == null && bootstrapServers != null) {
                 throw new IllegalArgumentException("bootstrapServers applies only with attach");
