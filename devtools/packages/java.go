@@ -183,7 +183,7 @@ func compileClassPath(work string) (string, error) {
 func runTool(name string, args ...string) error {
 	output, err := exec.Command(name, args...).CombinedOutput() //nolint:gosec // The names are constants.
 	if err != nil {
-		return fmt.Errorf("%s failed; the package needs a JDK and Maven: %w\n%s", name, err, output)
+		return fmt.Errorf("%s failed; the package needs JDK 17 or later and Maven: %w\n%s", name, err, output)
 	}
 	return nil
 }

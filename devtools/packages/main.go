@@ -6,7 +6,7 @@
 //
 // Each PROGRAM_DIR holds the binary of one platform and the output of `packaging/licenses.sh program`. The result
 // depends only on these files, the sources, and the versions of Go and javac. Only the Java package needs other tools:
-// a JDK, and Maven unless the variable COMPILE_CLASSPATH lists the dependencies in packaging/java/pom.xml.
+// JDK 17, and Maven unless the variable COMPILE_CLASSPATH lists the dependencies in packaging/java/pom.xml.
 package main
 
 import (
@@ -59,7 +59,7 @@ func run(version, out, languages string, programDirs []string) error {
 		previous string
 	}{
 		"python": {buildPython, "minikafka-*.whl"},
-		"node":   {buildNode, "minikafka_*_npm*.tgz"},
+		"node":   {buildNode, "minikafka_*_npm.tgz"},
 		"java":   {buildJava, mavenGroupDir},
 	}
 	for language := range strings.SplitSeq(languages, ",") {
