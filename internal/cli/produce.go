@@ -47,6 +47,8 @@ type produceCmd struct {
 
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
+	// isDefaultPartitioner is true if no flag has chosen the partition or the partitioner.
+	isDefaultPartitioner bool
 }
 
 func produceCommand() *cobra.Command {
@@ -126,6 +128,7 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error
 	case isManual:
 		p.partitioner = kgo.ManualPartitioner()
 	default:
+		p.isDefaultPartitioner = !f.Changed("partitioner")
 		p.partitioner, err = newPartitioner(name)
 	}
 	return err
@@ -195,6 +198,11 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		return p.explainFailure(parent, s, topic, err)
 	}
 	s.printHint("%s written to %s", humanize.Count(sent, "record"), topic)
+	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
+	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && sent > 0 {
+		s.printNotice("note: used Java's partitioner, murmur2; if kcat or another librdkafka client wrote the key, " +
+			"repeat with --partitioner crc32")
+	}
 	return nil
 }
 

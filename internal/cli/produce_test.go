@@ -111,3 +111,19 @@ func TestProduceNamesTheErrorThatItRetries(t *testing.T) {
 	require.Len(t, notices, 1)
 	require.Regexp(t, `^retrying after KAFKA_STORAGE_ERROR: Disk error .*\n$`, notices[0])
 }
+
+func TestTombstoneNamesPartitionerThatItAssumes(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create prices -p 3")
+	s.runLine("topic create single -p 1")
+	require.Regexp(t, `murmur2.*--partitioner crc32`, s.runLine("produce prices --key tea --tombstone"))
+	for _, line := range []string{
+		"produce prices --key tea --tombstone --partitioner murmur2",
+		"produce prices --key tea --tombstone -p 1",
+		"produce single --key tea --tombstone",
+		"produce prices --key tea 3",
+	} {
+		require.Empty(t, s.runLine(line), line)
+	}
+}

@@ -24,8 +24,13 @@ import (
 // maxCopiedHeaders limits the headers of a source record. Each needs 20 times its stored size in memory.
 const maxCopiedHeaders = 10_000
 
+// noPartition marks a record whose partition has not been chosen.
+const noPartition = -1
+
 type produceRequest struct {
-	Partition *int32 `json:"partition"` // If nil, the key selects the partition.
+	// If Partition is nil, a copy with the topic and the key of Source goes to its partition. Otherwise the key
+	// selects one.
+	Partition *int32 `json:"partition"`
 	// Source, if not nil, is the record that supplies the key, the value and the headers if they are absent.
 	Source  *sourceRecord `json:"source"`
 	Key     bytesInput    `json:"key"`
@@ -127,7 +132,8 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 	return record, cmp.Or(err, buildErr)
 }
 
-// editRecord returns a copy of source with the key, the value and the headers that m sets.
+// editRecord returns a copy of source with the key, the value and the headers that m sets. The copy has the
+// partition of m.Source if its key is the same, and otherwise noPartition.
 func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, source *admin.Record) (*kgo.Record, error) {
 	encode := func(isKey bool, original []byte, input bytesInput, choice *schemaChoice) ([]byte, error) {
 		switch {
@@ -146,10 +152,14 @@ func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, sourc
 		return encoder.Encode(input.data)
 	}
 	var err error
-	record := new(kgo.Record)
+	record := &kgo.Record{Partition: noPartition}
 	record.Key, err = encode(true, source.Key, m.Key, m.KeySchema)
 	if err != nil {
 		return nil, fmt.Errorf("key: %w", err)
+	}
+	hasSameKey := bytes.Equal(record.Key, source.Key) && (record.Key == nil) == (source.Key == nil)
+	if m.Source != nil && hasSameKey {
+		record.Partition = m.Source.Partition
 	}
 	record.Value, err = encode(false, source.Value, m.Value, m.ValueSchema)
 	if err != nil {
@@ -190,10 +200,12 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 		return nil, err
 	}
 	record.Topic = t.Topic
-	if m.Partition == nil {
-		record.Partition = choosePartition(t, record)
-	} else {
+	// Clients hash keys differently, so only the source tells which partition holds the records of its key.
+	keepsPartition := record.Partition != noPartition && m.Source.Topic == t.Topic
+	if m.Partition != nil {
 		record.Partition = *m.Partition
+	} else if !keepsPartition {
+		record.Partition = choosePartition(t, record)
 	}
 	if p, ok := t.Partitions[record.Partition]; !ok {
 		return nil, httpErrorf(http.StatusNotFound, "topic %s has no partition %d", t.Topic, record.Partition)

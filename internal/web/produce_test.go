@@ -102,3 +102,26 @@ func TestResendEncodesEditedValueWithOriginalSchema(t *testing.T) {
 		s.request(http.MethodPost, "/api/v1/topics/to/messages",
 			`{"source":{"topic":"from"},"value":"{\"added\":true}","valueSchema":{}}`))
 }
+
+func TestResendKeepsPartitionUnlessKeyOrTopicChanges(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("prices", 7)
+	s.createTopic("copies", 7)
+	// murmur2 maps the key a to partition 5 and b to 6. librdkafka maps both to 4.
+	s.requireResponse("200 ", http.MethodPost, "/api/v1/topics/prices/messages", `{"key":"a","value":"1","partition":4}`)
+	for _, c := range []struct {
+		topic, members string
+		want           int
+	}{
+		{"prices", `"value":null`, 4},
+		{"prices", `"key":"a","value":"2"`, 4},
+		{"prices", `"key":"b"`, 6},
+		{"prices", `"partition":1`, 1},
+		{"copies", `"value":"2"`, 5},
+	} {
+		body := `{"source":{"topic":"prices","partition":4,"offset":0},` + c.members + `}`
+		require.Contains(t, s.request(http.MethodPost, "/api/v1/topics/"+c.topic+"/messages", body),
+			fmt.Sprintf(`200 {"partition":%d,`, c.want), body)
+	}
+}

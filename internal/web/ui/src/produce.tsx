@@ -271,30 +271,36 @@ function HeaderFields({
   )
 }
 
-type Target = { topic: string; partition: string } // An empty partition selects one by the key.
+type Target = { topic: string; partition: string } // The broker fills in an empty partition.
 
 const PartitionSelect = (props: {
   count: number
   value: string
+  original?: number // The partition that the record keeps by default.
   onChange: (p: string) => void
 }) => (
   <Select
     label="Partition"
     value={props.value}
     onInput={e => props.onChange(e.currentTarget.value)}
-    options={[['', 'By key'], ...Array.from({ length: props.count }, (_, i) => String(i))]}
+    options={[
+      ['', props.original === undefined ? 'By key' : `Same as the original (${props.original})`],
+      ...Array.from({ length: props.count }, (_, i) => String(i)),
+    ]}
   />
 )
 
-// TargetFields selects where a copy of source goes. Only in its own topic does it keep its partition.
+// TargetFields selects where a copy of source goes. It keeps its partition unless its topic or key changes.
 function TargetFields({
   of: t,
   source,
+  hasSameKey,
   target,
   onChange,
 }: {
   of: TopicDetail
   source: Message
+  hasSameKey: boolean
   target: Target
   onChange: (target: Target) => void
 }) {
@@ -309,16 +315,14 @@ function TargetFields({
         required
         list={id}
         value={target.topic}
-        onInput={e => {
-          const topic = e.currentTarget.value.trim()
-          onChange({ topic, partition: topic === t.name ? String(source.partition) : '' })
-        }}
+        onInput={e => onChange({ topic: e.currentTarget.value.trim(), partition: '' })}
       />
       <datalist id={id}>
         <Options of={topics?.map(o => o.name) ?? []} />
       </datalist>
       <PartitionSelect
         count={count ?? 0}
+        original={hasSameKey && target.topic === t.name ? source.partition : undefined}
         value={target.partition}
         onChange={partition => onChange({ ...target, partition })}
       />
@@ -376,10 +380,7 @@ export function ProduceDialog({
   onClose: () => void
 }) {
   const subjects = useSubjects(t.name)
-  const [target, setTarget] = useState({
-    topic: t.name,
-    partition: String(source?.partition ?? ''),
-  })
+  const [target, setTarget] = useState({ topic: t.name, partition: '' })
   const [drafts, setDrafts] = useState<Record<FieldName, FieldDraft>>(() =>
     source
       ? { key: initialDraft(source, 'key'), value: initialDraft(source, 'value') }
@@ -437,7 +438,13 @@ export function ProduceDialog({
             Sends a copy of partition {source.partition}, offset {source.offset}, with the current
             time as its timestamp. Whatever you do not edit keeps its bytes.
           </p>
-          <TargetFields of={t} source={source} target={target} onChange={setTarget} />
+          <TargetFields
+            of={t}
+            source={source}
+            hasSameKey={!isEdited(resolve('key', []), initialDraft(source, 'key'))}
+            target={target}
+            onChange={setTarget}
+          />
         </>
       )}
       {subjects.error && <p class="notice">Failed to list the schemas: {subjects.error}</p>}

@@ -77,7 +77,7 @@ export default async function (t) {
   await t.openDialog(page, 'Edit and send again', { 'Header 3 value': 'new', Key: '00 f' })
   assert.match(await t.submit(page), /^key: enter pairs/)
   await t.fill(dialog, { Key: '00 fe' })
-  await send([Buffer.from([0, 0xfe]), json, ...headers.with(2, ['b', 'new'])])
+  await send([Buffer.from([0, 0xfe]), json, ...headers.with(2, ['b', 'new'])], /drafts/)
 
   await t.press(page, 'Columns')
   await t.fill(page, { 'Other field': '2' })
@@ -95,7 +95,7 @@ export default async function (t) {
   await show([Buffer.from([0, 0, 0, 7]), 'a\r\nb\nc\r\nd'])
   await t.openDialog(page, 'Edit and send again', { Key: '-2' })
   await replace('Value', 'a\n', 'a\nadded\n')
-  await send([Buffer.from([0xff, 0xff, 0xff, 0xfe]), 'a\r\nadded\nb\nc\r\nd'])
+  await send([Buffer.from([0xff, 0xff, 0xff, 0xfe]), 'a\r\nadded\nb\nc\r\nd'], /drafts/)
 
   for (const record of [
     ['', null],
@@ -106,13 +106,21 @@ export default async function (t) {
     await send(record)
   }
 
+  // Of two partitions, murmur2 maps the key "a" to 0. Only a new key is hashed.
+  await show(['a', '1'])
+  await t.openDialog(page, 'Edit and send again', { 'Value encoding': 'null' })
+  await send(['a', null])
+  await show(['other', '1'])
+  await t.openDialog(page, 'Edit and send again', { Key: 'a' })
+  await send(['a', '1'], /drafts, partition 0/)
+
   // The list truncates this value.
   const long = `{"first":1,"text":"${'x'.repeat(5000)}","last":2}`
   await show([null, long], '&columns=first,last')
   assert.deepEqual((await page.locator('.record td').allInnerTexts()).slice(4, 6), ['1', '…'])
   assert.equal(await clipboard('value'), long)
   await t.openDialog(page, 'Edit and send again', { Key: 'k' })
-  await send(['k', long])
+  await send(['k', long], /drafts/)
 
   // Without the editor's chunk, the fields are text areas.
   await page.route('**/editor.js', route => route.abort())
