@@ -110,10 +110,7 @@ func (k *Kit) listAwaitedPartitions(g *groupcoord.Membership, topic string) ([]g
 // that for the first ShareFetch request, and then applies share.auto.offset.reset.
 func (k *Kit) checkSharePositions(group string, partitions []groupcoord.Partition) error {
 	isLoaded := map[groupcoord.Partition]bool{}
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
+	for _, n := range k.runningBrokers() {
 		for _, stats := range n.Handlers.ShareFetch.GroupStats(group) {
 			isLoaded[groupcoord.Partition{Topic: stats.Topic, Index: stats.Partition.Partition}] = true
 		}
@@ -193,13 +190,13 @@ func clientKeyOf(m groupcoord.Member) activity.ClientKey {
 
 // listReadingGroups returns the groups in which each client is assigned each partition.
 func (k *Kit) listReadingGroups(ctx context.Context) (map[readKey][]string, error) {
-	ids, err := k.listGroups(ctx)
+	groups, err := k.listGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	readers := map[readKey][]string{}
-	for _, id := range ids {
-		g, err := k.describeMembership(ctx, id)
+	for _, listed := range groups {
+		g, err := k.describeMembership(ctx, listed.Group)
 		if err != nil {
 			return nil, err
 		}
@@ -212,7 +209,7 @@ func (k *Kit) listReadingGroups(ctx context.Context) (map[readKey][]string, erro
 			}
 			for _, p := range m.Assigned {
 				key := readKey{clientKeyOf(m), p}
-				readers[key] = append(readers[key], activity.CleanText(id, activity.MaxNameBytes))
+				readers[key] = append(readers[key], activity.CleanText(g.Group, activity.MaxNameBytes))
 			}
 		}
 	}

@@ -295,7 +295,7 @@ func (k *Kit) Reject(_ context.Context, req WriteFaultRequest) (Fault, error) {
 
 func (k *Kit) addWriteFault(req WriteFaultRequest, event string, fault Fault) (Fault, error) {
 	if req.Topic == "" {
-		return Fault{}, invalidError("topic is required")
+		return Fault{}, errNoTopic
 	}
 	fault.API = protocol.APIName(kmsg.Produce.Int16())
 	fault.Topic = req.Topic

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/internal/server/coordinator"
 )
 
 // listFaults returns the rules, oldest first. A rule that should have fired and has not has a Warning.
@@ -72,7 +70,7 @@ func (k *Kit) explainUnfired(ctx context.Context, rule *faultRule) string {
 
 // explainMissingTarget names the topic, partition or node of a rule if it does not exist, or returns "".
 func (k *Kit) explainMissingTarget(rule *faultRule) string {
-	n, err := k.anyBroker()
+	n, err := k.latestBroker()
 	if err != nil {
 		return err.Error()
 	}
@@ -115,7 +113,7 @@ func (k *Kit) explainGroupMismatch(ctx context.Context, rule *faultRule) string 
 	if rule.Group == "" && !isMembershipAPI {
 		return ""
 	}
-	groups, ok := k.listGroupTypes(ctx)
+	groups, ok := k.listAllGroups(ctx)
 	if !ok {
 		return ""
 	}
@@ -136,25 +134,19 @@ func (k *Kit) explainGroupMismatch(ctx context.Context, rule *faultRule) string 
 // groupListTimeout limits the wait for the coordinators when a warning is worded.
 const groupListTimeout = time.Second
 
-// listGroupTypes returns the groups of all brokers, sorted by name. ok is false if some may be missing.
-func (k *Kit) listGroupTypes(ctx context.Context) (groups []kmsg.ListGroupsResponseGroup, ok bool) {
+// listAllGroups is like listGroups for the whole cluster. ok is false if some may be missing.
+func (k *Kit) listAllGroups(ctx context.Context) (groups []kmsg.ListGroupsResponseGroup, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, groupListTimeout)
 	defer cancel()
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
-		for b := range n.Cluster.Image().Brokers() {
-			if _, isLocal := k.registrations.Load(b.ID); !isLocal {
-				return nil, false
-			}
-		}
-		listed, err := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, n.Groups.List(nil, nil))
-		if err != nil {
+	n, err := k.latestBroker()
+	if err != nil {
+		return nil, false
+	}
+	for b := range n.Cluster.Image().Brokers() {
+		if _, isLocal := k.registrations.Load(b.ID); !isLocal {
 			return nil, false
 		}
-		groups = append(groups, listed...)
 	}
-	slices.SortFunc(groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
-	return groups, true
+	groups, err = k.listGroups(ctx)
+	return groups, err == nil
 }

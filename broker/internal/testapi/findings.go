@@ -157,7 +157,7 @@ func (k *Kit) RecordEvent(clause string) {
 // be empty.
 func (k *Kit) recordEvent(topic, clause string) {
 	event := activity.Event{Kind: activity.Injected, Topic: topic, Partition: noPartition, Reason: clause}
-	if n, err := k.anyBroker(); err == nil {
+	if n, err := k.latestBroker(); err == nil {
 		n.Activity.Record(event)
 	} else if all := k.allNodes(); len(all) > 0 {
 		all[0].Activity.Record(event)

@@ -233,31 +233,31 @@ func (k *Kit) describeMembership(ctx context.Context, group string) (*groupcoord
 	return g, err
 }
 
-// listGroups returns the sorted IDs of the groups whose coordinators run in this process, without
-// locks.
-func (k *Kit) listGroups(ctx context.Context) (ids []string, err error) {
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
+// listGroups returns the groups whose coordinators run in this process, sorted by ID and without locks.
+func (k *Kit) listGroups(ctx context.Context) (all []kmsg.ListGroupsResponseGroup, err error) {
+	for _, n := range k.runningBrokers() {
 		groups, apiErr := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, n.Groups.List(nil, nil))
 		if apiErr != nil {
 			return nil, unavailableError(fmt.Sprintf("broker %d cannot list its groups: %s", n.ID, apiErr.Message))
 		}
 		for _, g := range groups {
 			if !strings.HasPrefix(g.Group, topics.LockGroupPrefix) {
-				ids = append(ids, g.Group)
+				all = append(all, g)
 			}
 		}
 	}
-	slices.Sort(ids)
-	return ids, nil
+	slices.SortFunc(all, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
+	return all, nil
 }
 
 // listGroupNames returns a clause that names the existing groups.
 func (k *Kit) listGroupNames(ctx context.Context) string {
 	const maxNames = 20
-	ids, err := k.listGroups(ctx)
+	groups, err := k.listGroups(ctx)
+	var ids []string
+	for _, g := range groups {
+		ids = append(ids, g.Group)
+	}
 	switch {
 	case err != nil:
 		return err.Error()

@@ -42,7 +42,7 @@ type plannedMove struct {
 // MoveLeader returns when every running node knows the new leaders, and these serve their partitions.
 func (k *Kit) MoveLeader(ctx context.Context, req MoveLeaderRequest) (MoveLeaderResponse, error) {
 	if req.Topic == "" {
-		return MoveLeaderResponse{}, invalidError("topic is required")
+		return MoveLeaderResponse{}, errNoTopic
 	}
 	goal := "new leaders of topic " + req.Topic
 	var moves []plannedMove
@@ -66,7 +66,7 @@ func (k *Kit) MoveLeader(ctx context.Context, req MoveLeaderRequest) (MoveLeader
 		k.recordEvent(req.Topic, fmt.Sprintf("the test moved the leader of %s-%d from broker %d to %d",
 			req.Topic, move.Partition, move.From, move.To))
 	}
-	if n, err := k.anyBroker(); err == nil {
+	if n, err := k.latestBroker(); err == nil {
 		n.Logger.Info("moved partition leaders for a test", "topic", req.Topic, "moves", resp.Leaders)
 	}
 	return resp, nil

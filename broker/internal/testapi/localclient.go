@@ -62,21 +62,6 @@ func responseError(subject string, code int16, message *string, retriable ...err
 	return conflictError(subject + ": " + err.Error())
 }
 
-// latestBroker returns the running broker with the most recent metadata. Another one may be cut off
-// from the controller, and name former leaders.
-func (k *Kit) latestBroker() (node, error) {
-	latest, err := k.anyBroker()
-	if err != nil {
-		return node{}, err
-	}
-	for _, n := range k.runningNodes() {
-		if n.isBroker() && n.Cluster.Image().Offset > latest.Cluster.Image().Offset {
-			latest = n
-		}
-	}
-	return latest, nil
-}
-
 // missingTopicError names a topic that does not exist.
 type missingTopicError string
 

@@ -65,9 +65,7 @@ func (k *Kit) Mount(mux *http.ServeMux) {
 // Handler returns the endpoints of k for a caller in the same process. It checks no access.
 func (k *Kit) Handler() http.Handler {
 	mux := http.NewServeMux()
-	for pattern, serve := range k.operations() {
-		mux.HandleFunc(pattern, serve)
-	}
+	k.Mount(mux)
 	return mux
 }
 

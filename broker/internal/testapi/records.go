@@ -254,10 +254,7 @@ func (k *Kit) checkMarkersWritten(ctx context.Context, producerIDs []int64) erro
 	if len(producerIDs) == 0 {
 		return nil
 	}
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
+	for _, n := range k.runningBrokers() {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
 		req.ProducerIDFilters = producerIDs

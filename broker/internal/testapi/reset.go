@@ -40,7 +40,7 @@ func (k *Kit) Reset(ctx context.Context) error {
 		if err := k.removeFaults(ctx); err != nil {
 			return err
 		}
-		n, err := k.anyBroker()
+		n, err := k.latestBroker()
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (k *Kit) removeFaults(ctx context.Context) error {
 		return err
 	}
 	return await(ctx, "all replicas to be in sync", func() error {
-		if _, err := k.anyBroker(); err != nil {
+		if _, err := k.latestBroker(); err != nil {
 			return err
 		}
 		for _, n := range k.runningNodes() {
@@ -175,12 +175,13 @@ func (k *Kit) onLeader(
 	ctx context.Context, tp logstore.TopicPartition, do func(node, *replication.Partition) error,
 ) error {
 	attempt := func() error {
-		n, err := k.anyBroker()
-		if err != nil {
+		t, err := k.latestTopic(tp.Topic)
+		switch {
+		case errors.As(err, new(missingTopicError)):
+			return nil
+		case err != nil:
 			return err
-		}
-		t := n.Cluster.Image().TopicByName(tp.Topic)
-		if t == nil || int(tp.Partition) >= len(t.Partitions) {
+		case int(tp.Partition) >= len(t.Partitions):
 			return nil
 		}
 		leader, err := k.broker(t.Partitions[tp.Partition].Leader)
@@ -255,10 +256,7 @@ func (k *Kit) emptyPartition(ctx context.Context, p *replication.Partition) (isC
 func (k *Kit) saveLogStart(_ node, leader *replication.Partition) error {
 	tp := leader.TopicPartition()
 	end := EndAtReset(k)(leader.TopicID(), tp.Partition)
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
+	for _, n := range k.runningBrokers() {
 		p := n.Partitions.Partition(tp.Topic, tp.Partition)
 		if p == nil || p.Log() == nil {
 			continue
@@ -274,10 +272,7 @@ func (k *Kit) saveLogStart(_ node, leader *replication.Partition) error {
 }
 
 func (k *Kit) removeAbandonedGroups(ctx context.Context) error {
-	for _, n := range k.runningNodes() {
-		if !n.isBroker() {
-			continue
-		}
+	for _, n := range k.runningBrokers() {
 		if err := n.Groups.RemoveAbandoned(ctx); err != nil {
 			return unavailableError(fmt.Sprintf("broker %d: %v", n.ID, err))
 		}

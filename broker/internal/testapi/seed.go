@@ -136,7 +136,7 @@ func (k *Kit) encodeRecords(ctx context.Context, req SeedRequest) ([]Record, err
 
 func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata.Topic, error) {
 	partitions := int32(brokerDefault)
-	if n, err := k.anyBroker(); err == nil {
+	if n, err := k.latestBroker(); err == nil {
 		defaultCount := config.Get(n.Handlers.Config(), config.NumPartitions)
 		for _, r := range req.Records {
 			if r.Partition != nil && *r.Partition >= max(partitions, defaultCount) {

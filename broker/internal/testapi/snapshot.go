@@ -91,7 +91,7 @@ func (k *Kit) Snapshot(ctx context.Context, req SnapshotRequest) (summary Snapsh
 		return summary, invalidError(fmt.Sprintf("name must have at most %d bytes", snapshotOverheadBytes))
 	}
 	err = k.runExclusive(ctx, func(ctx context.Context) error {
-		n, err := k.anyBroker()
+		n, err := k.latestBroker()
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (k *Kit) Restore(ctx context.Context, req SnapshotRequest) error {
 		if err := k.startStoppedNodes(ctx); err != nil {
 			return err
 		}
-		n, err := k.anyBroker()
+		n, err := k.latestBroker()
 		if err != nil {
 			return err
 		}
@@ -260,16 +260,16 @@ func awaitNoOpenTransactions(ctx context.Context, p *replication.Partition) erro
 }
 
 // committedOffsets returns the offsets of all groups, retrying while the coordinator is loading.
-func (n node) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffset, error) {
-	for {
-		all, failure := n.Groups.CommittedOffsets(ctx)
-		if failure == nil {
-			return all, nil
+func (n node) committedOffsets(ctx context.Context) (all []groupcoord.CommittedOffset, err error) {
+	err = await(ctx, "the committed offsets", func() error {
+		offsets, failure := n.Groups.CommittedOffsets(ctx)
+		if failure != nil {
+			return unavailableError(failure.Error())
 		}
-		if !clock.Sleep(ctx, clock.Real(), time.Millisecond) {
-			return nil, fmt.Errorf("failed to read committed offsets: %w", failure)
-		}
-	}
+		all = offsets
+		return nil
+	})
+	return all, err
 }
 
 // initialLogs returns the logs of the restored partitions, including those with the committed offsets.
@@ -403,11 +403,14 @@ func (k *Kit) deleteAllTopics(ctx context.Context, n node) error {
 		isKnown := func(t kmsg.DeleteTopicsRequestTopic) bool {
 			return node.Cluster.Image().TopicByID(t.TopicID) != nil
 		}
-		for slices.ContainsFunc(req.Topics, isKnown) {
-			if ctx.Err() != nil {
-				return fmt.Errorf("node %d still has the deleted topics: %w", node.ID, ctx.Err())
+		err := await(ctx, "the deletion of all topics", func() error {
+			if slices.ContainsFunc(req.Topics, isKnown) {
+				return unavailableError(fmt.Sprintf("node %d still has some of them", node.ID))
 			}
-			time.Sleep(time.Millisecond)
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 		if node.Handlers != nil {
 			node.Handlers.ClearDeletedTopics()

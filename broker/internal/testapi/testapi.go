@@ -1,6 +1,6 @@
 // Package testapi implements the test kit: the operations with which a test arranges, observes and
-// disturbs the brokers of one process. Package brokertest calls them directly. Tests in other languages
-// use the HTTP endpoints, which only the development mode serves by default; see docs/reference/test-kit.md.
+// disturbs the brokers of one process. All languages use them as HTTP endpoints, which only the development
+// mode serves on a port by default; see docs/reference/test-kit.md.
 package testapi
 
 import (
@@ -114,14 +114,21 @@ func (k *Kit) runningNodes() (running []node) {
 	return running
 }
 
-// anyBroker returns the running broker with the lowest ID.
-func (k *Kit) anyBroker() (node, error) {
-	for _, n := range k.runningNodes() {
-		if n.isBroker() {
-			return n, nil
-		}
+// runningBrokers is like runningNodes without the dedicated controllers.
+func (k *Kit) runningBrokers() []node {
+	return slices.DeleteFunc(k.runningNodes(), func(n node) bool { return !n.isBroker() })
+}
+
+// latestBroker returns the running broker with the most recent metadata, and of those the lowest ID. Another
+// one may be cut off from the controller, and name former leaders.
+func (k *Kit) latestBroker() (node, error) {
+	brokers := k.runningBrokers()
+	if len(brokers) == 0 {
+		return node{}, unavailableError("no broker is running in this process")
 	}
-	return node{}, unavailableError("no broker is running in this process")
+	return slices.MaxFunc(brokers, func(a, b node) int {
+		return cmp.Compare(a.Cluster.Image().Offset, b.Cluster.Image().Offset)
+	}), nil
 }
 
 // broker returns the running broker with an ID. The error is a conflictError if it belongs to another
