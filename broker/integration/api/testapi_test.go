@@ -2,6 +2,8 @@ package api
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,4 +75,17 @@ func TestTestAPIIsDisabledByDefault(t *testing.T) {
 	}
 	require.Zero(t, time.Until(b.Clock().Now()).Truncate(time.Second))
 	testclient.ProduceRange(t, c, "t", 0, 1)
+}
+
+func TestResetEndpointExplainsItsTimeout(t *testing.T) {
+	t.Parallel()
+	kit := new(broker.TestKit)
+	b := startHTTPBroker(t, broker.Options{TestKit: kit})
+	require.NoError(t, b.Stop(t.Context()))
+
+	response := httptest.NewRecorder()
+	kit.Handler().ServeHTTP(response,
+		httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/reset", strings.NewReader(`{"timeoutMs":100}`)))
+	require.Equal(t, http.StatusGatewayTimeout, response.Code)
+	require.NotContains(t, response.Body.String(), "after 1m", "timeoutMs must apply")
 }

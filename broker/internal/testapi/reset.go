@@ -13,19 +13,14 @@ import (
 	"minikafka/replication"
 )
 
-// exclusiveTimeout is a generous limit for a reset, snapshot or restore.
-const exclusiveTimeout = time.Minute
-
-// runExclusive runs a reset, snapshot or restore, one at a time and to completion. It skips the
-// operation if ctx has ended while it waited, since the caller may have started another test.
+// runExclusive runs a reset, snapshot or restore, one at a time. It skips the operation if ctx has
+// ended while it waited, since the caller may have started another test.
 func (k *Kit) runExclusive(ctx context.Context, do func(context.Context) error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err := ctx.Err(); err != nil {
-		return err
+	if ctx.Err() != nil {
+		return timeoutError("timed out waiting for another reset, snapshot or restore")
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exclusiveTimeout)
-	defer cancel()
 	return do(ctx)
 }
 
@@ -34,7 +29,7 @@ func (k *Kit) runExclusive(ctx context.Context, do func(context.Context) error) 
 // removes the members and groups whose clients are gone.
 //
 // It invalidates nothing that a live client holds: topic IDs, offsets, group membership, producer IDs
-// and epochs, and schema IDs. Each step is idempotent.
+// and epochs, and schema IDs. Each step is idempotent, so the next reset completes one that ctx has ended.
 func (k *Kit) Reset(ctx context.Context) error {
 	return k.runExclusive(ctx, func(ctx context.Context) error {
 		if err := k.removeFaults(ctx); err != nil {

@@ -37,6 +37,8 @@ type snapshot struct {
 const (
 	// controllerTimeout is the timeout of CreateTopics and DeleteTopics requests.
 	controllerTimeout = 10 * time.Second
+	// restoreTimeout is a generous limit for a restore.
+	restoreTimeout = time.Minute
 	// openTxnTimeout is how long a snapshot waits for open transactions. Markers are written after
 	// the commit has been acknowledged to the client.
 	openTxnTimeout = 5 * time.Second
@@ -116,8 +118,11 @@ func (k *Kit) Snapshot(ctx context.Context, req SnapshotRequest) (summary Snapsh
 }
 
 // Restore returns to a snapshot. It replaces all topics and groups, so clients must be created again.
+// Once it has started, it ignores the end of ctx, which would leave the broker without its topics.
 func (k *Kit) Restore(ctx context.Context, req SnapshotRequest) error {
 	return k.runExclusive(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoreTimeout)
+		defer cancel()
 		s := k.snapshots[req.Name]
 		if s == nil {
 			return conflictError(fmt.Sprintf("snapshot %q not found; create it with POST /snapshot", req.Name))
