@@ -89,3 +89,11 @@ func TestResetEndpointExplainsItsTimeout(t *testing.T) {
 	require.Equal(t, http.StatusGatewayTimeout, response.Code)
 	require.NotContains(t, response.Body.String(), "after 1m", "timeoutMs must apply")
 }
+
+func TestNodeActionOnOwnHTTPPortNamesControlPort(t *testing.T) {
+	t.Parallel()
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	status, response := callTestAPI(t, b, http.MethodPost, "/nodes/1/stop", "")
+	require.Equal(t, http.StatusConflict, status)
+	require.Contains(t, response, "use the control port of minikafka dev")
+}

@@ -60,6 +60,14 @@ func (k *Kit) Mount(mux *http.ServeMux) {
 		}
 		mux.HandleFunc(pattern, serve)
 	}
+	mux.HandleFunc("POST /nodes/{id}/{action}", rejectNodeAction)
+}
+
+// rejectNodeAction responds where nothing could start a node again. The development mode serves the path
+// itself.
+func rejectNodeAction(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "a node cannot be killed, stopped or started through its own HTTP port; "+
+		"use the control port of minikafka dev (8079 by default)", http.StatusConflict)
 }
 
 // Handler returns the endpoints of k for a caller in the same process. It checks no access.
