@@ -89,6 +89,20 @@ func TestMirrorSwitchOverResumesGroupAtCommittedOffset(t *testing.T) {
 	}
 }
 
+func TestResetKeepsRecordsOfMirrorTopic(t *testing.T) {
+	t.Parallel()
+	east := withTasks.StartCluster(t, 1, "offsets.topic.num.partitions=1")
+	west := withTasks.StartCluster(t, 1, "offsets.topic.num.partitions=1")
+	east.Seed("orders", "mirrored")
+	mirrortest.Start(t, "dr", east.Addrs(), west.Addrs())
+	west.AwaitRecords("orders", 1)
+	west.Seed("bills", "local")
+
+	west.Reset()
+	require.Empty(t, west.Records("bills"))
+	require.Len(t, west.Records("orders"), 1)
+}
+
 func TestStartReturnsOnceStateFileIsApplied(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "state.yaml")

@@ -134,7 +134,11 @@ func EndAtReset(k *Kit) func(topic metadata.UUID, partition int32) int64 {
 // offsets. It returns when no replica would serve a deleted record, even after it is killed.
 func (k *Kit) deleteAllRecords(ctx context.Context, n node) error {
 	var emptied []logstore.TopicPartition
-	for t := range n.Cluster.Image().Topics() {
+	image := n.Cluster.Image()
+	for t := range image.Topics() {
+		if mirror, _ := replication.MirrorState(image, t.Name); mirror != nil {
+			continue // It is read-only, and must keep the records of the other cluster.
+		}
 		isUserTopic := topics.Lookup(t.Name).Name == ""
 		if !isUserTopic && t.Name != topics.ConsumerOffsets {
 			continue
