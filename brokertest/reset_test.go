@@ -108,6 +108,27 @@ func TestResetLetsLaggingConsumerContinueAtNextRecord(t *testing.T) {
 	require.NotContains(t, b.Findings(), "Cause:")
 }
 
+// Kafka Streams restores a store until the consumer's position has reached the end offset.
+func TestResetLetsLaggingConsumerReachEndOffsetWithoutNextRecord(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.Seed("changelog", "read", "unread", "unread")
+	b.Reset()
+
+	lagging := newApplicationClient(t, b.Addrs(), kgo.KeepControlRecords(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"changelog": {0: kgo.NewOffset().At(1)}}))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	fetches := lagging.PollFetches(ctx)
+	require.NoError(t, fetches.Err())
+	require.Len(t, fetches.Records(), 1)
+	require.True(t, fetches.Records()[0].Attrs.IsControl())
+	require.EqualValues(t, 2, fetches.Records()[0].Offset)
+
+	b.Seed("changelog", "next")
+	require.Equal(t, []string{"next"}, requirePolled(t, lagging, 1))
+}
+
 func TestResetLeavesOffsetsThatDeleteRecordsHasRemovedOutOfRange(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)

@@ -41,6 +41,7 @@ type fetchTarget struct {
 	// request has reported the progress, which may expand the ISR.
 	wasIdle          bool
 	isDelivered      bool  // The response has records of the partition.
+	needsResetMarker bool  // The consumer must learn that it has skipped records; see resetMarker.
 	followerLogStart int64 // The log start offset sent by a follower.
 	followerRetained int32 // See replication.FollowerFetch.Retained.
 
@@ -462,21 +463,6 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, replication.ErrNotLeader
 	}
 	return result, err
-}
-
-// skipResetRecords moves the offset of t past the records that the test kit's reset has deleted, and
-// reports whether it has changed. The consumer then sees a gap, as after compaction.
-func (c *fetchCall) skipResetRecords(t *fetchTarget) bool {
-	if c.h.EndAtReset == nil || t.read.Offset < 0 {
-		return false
-	}
-	end := c.h.EndAtReset(t.partition.TopicID(), t.partition.TopicPartition().Partition)
-	if t.read.Offset >= end {
-		return false
-	}
-	t.read.Offset = end
-	t.read.LastFetchedEpoch = -1
-	return true
 }
 
 // mayHaveOffsetElsewhere reports whether another broker may have a consumer's offset, which is out

@@ -90,9 +90,16 @@ func (c *fetchCall) addPartitionResponse(storage *fetchResponseStorage, index in
 	entry.LogStartOffset = -1
 	entry.PreferredReadReplica = -1
 	c.fillPartitionResponse(&entry, t)
+	// Sources has one element per entry. Without records, it must be a nil interface, not a typed
+	// nil pointer.
+	var source protocol.RecordSource
 	size := 0
 	if t.result.Records != nil {
+		source = t.result.Records
 		size = t.result.Records.Size()
+	} else if t.needsResetMarker && t.err == nil {
+		source = c.newResetMarker(t)
+		size = source.Size()
 	}
 
 	if t.cached != nil {
@@ -121,11 +128,7 @@ func (c *fetchCall) addPartitionResponse(storage *fetchResponseStorage, index in
 
 	topic.Partitions = append(topic.Partitions, entry)
 
-	// Sources has one element per entry. Without records, it must be a nil interface, not a typed
-	// nil pointer.
-	var source protocol.RecordSource
 	if t.result.Records != nil {
-		source = t.result.Records
 		t.isDelivered = true
 		if c.replica >= 0 {
 			t.partition.RecordReplicationBytesOut(size)
