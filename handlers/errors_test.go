@@ -71,6 +71,8 @@ var internalErrs = map[string]string{
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
 	"security.ErrTrustStoreLocked":    "occurs only while loading a truststore",
 
+	"logstore.ErrCompactionPostponed": "occurs only when the test kit compacts a log",
+
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",
 
 	"protocol.ErrNoCommonVersion": "occurs only on outgoing inter-node requests",
