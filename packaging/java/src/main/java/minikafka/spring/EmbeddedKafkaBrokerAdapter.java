@@ -1,5 +1,6 @@
 package minikafka.spring;
 
+import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -9,6 +10,8 @@ import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.concurrent.ExecutionException;
 import minikafka.junit.MiniKafka;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.CreateTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -16,11 +19,20 @@ import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.config.SingletonBeanRegistry;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.util.ClassUtils;
 
-/** Presents a running broker as spring-kafka-test's bean. No other class may refer to that optional library. */
-final class EmbeddedKafkaBrokerAdapter implements EmbeddedKafkaBroker {
+/**
+ * Presents a running broker as spring-kafka-test's bean. No other class may refer to that optional library.
+ *
+ * <p>EmbeddedKafkaBroker is a class before version 3.1 and an interface since, so no compiled subtype fits both. The
+ * bean is therefore a proxy, which calls the public method of this class that has the same name and parameters.
+ */
+final class EmbeddedKafkaBrokerAdapter implements MethodInterceptor {
     private static final Duration ASSIGNMENT_TIMEOUT = Duration.ofMinutes(1);
 
     private final MiniKafka broker;
@@ -37,39 +49,47 @@ final class EmbeddedKafkaBrokerAdapter implements EmbeddedKafkaBroker {
 
     static void register(
             SingletonBeanRegistry beans, MiniKafka broker, List<String> topics, EmbeddedMiniKafka annotation) {
-        beans.registerSingleton(BEAN_NAME, new EmbeddedKafkaBrokerAdapter(broker, topics, annotation));
+        ProxyFactory factory = new ProxyFactory();
+        factory.setTargetClass(EmbeddedKafkaBroker.class);
+        factory.addAdvice(new EmbeddedKafkaBrokerAdapter(broker, topics, annotation));
+        beans.registerSingleton(EmbeddedKafkaBroker.BEAN_NAME, factory.getProxy());
     }
 
     @Override
+    public Object invoke(MethodInvocation call) throws Throwable {
+        Method called = call.getMethod();
+        Method target = ClassUtils.getMethodIfAvailable(getClass(), called.getName(), called.getParameterTypes());
+        if (target == null) {
+            throw new UnsupportedOperationException(
+                "Mini Kafka does not support EmbeddedKafkaBroker." + called.getName() + "; inject MiniKafka instead");
+        }
+        Object result = AopUtils.invokeJoinpointUsingReflection(this, target, call.getArguments());
+        boolean isFluent = called.getReturnType() == EmbeddedKafkaBroker.class;
+        return isFluent ? ((ProxyMethodInvocation) call).getProxy() : result;
+    }
+
+    /** Does nothing, because the broker starts before the context. */
+    public void afterPropertiesSet() {}
+
+    /** Does nothing, because the broker stops with the context. */
+    public void destroy() {}
+
     public String getBrokersAsString() { return broker.bootstrapServers(); }
 
-    @Override
     public Set<String> getTopics() { return Set.copyOf(topics); }
 
-    @Override
     public int getPartitionsPerTopic() { return partitions; }
 
-    @Override
-    public EmbeddedKafkaBroker adminTimeout(int seconds) {
-        adminTimeout = Duration.ofSeconds(seconds);
-        return this;
-    }
+    public void adminTimeout(int seconds) { adminTimeout = Duration.ofSeconds(seconds); }
 
-    @Override
-    public EmbeddedKafkaBroker kafkaPorts(int... ports) { throw alreadyStarted("ports"); }
+    public void kafkaPorts(int... ports) { throw alreadyStarted("ports"); }
 
-    @Override
-    public EmbeddedKafkaBroker brokerProperties(Map<String, String> configs) {
-        throw alreadyStarted("brokerProperties");
-    }
+    public void brokerProperties(Map<String, String> configs) { throw alreadyStarted("brokerProperties"); }
 
-    @Override
-    public EmbeddedKafkaBroker brokerListProperty(String name) { throw alreadyStarted("bootstrapServersProperty"); }
+    public void brokerListProperty(String name) { throw alreadyStarted("bootstrapServersProperty"); }
 
-    @Override
     public void addTopics(String... names) { addTopics(newTopics(names)); }
 
-    @Override
     public void addTopics(NewTopic... newTopics) {
         addTopicsWithResults(newTopics).forEach((name, failure) -> {
             if (failure != null) {
@@ -78,13 +98,11 @@ final class EmbeddedKafkaBrokerAdapter implements EmbeddedKafkaBroker {
         });
     }
 
-    @Override
     public Map<String, Exception> addTopicsWithResults(String... names) {
         return addTopicsWithResults(newTopics(names));
     }
 
     /** Returns the failure for each topic, or null for a topic that it has created. */
-    @Override
     public Map<String, Exception> addTopicsWithResults(NewTopic... newTopics) {
         Map<String, Exception> failures = new HashMap<>();
         CreateTopicsOptions options = new CreateTopicsOptions().timeoutMs((int) adminTimeout.toMillis());
@@ -96,31 +114,25 @@ final class EmbeddedKafkaBrokerAdapter implements EmbeddedKafkaBroker {
         return failures;
     }
 
-    @Override
     public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer) { consumeFromAllEmbeddedTopics(consumer, false); }
 
-    @Override
     public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd) {
         consumeFromEmbeddedTopics(consumer, seekToEnd, topics.toArray(new String[0]));
     }
 
-    @Override
     public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, String topic) {
         consumeFromEmbeddedTopics(consumer, false, topic);
     }
 
-    @Override
     public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, boolean seekToEnd, String topic) {
         consumeFromEmbeddedTopics(consumer, seekToEnd, topic);
     }
 
-    @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, String... names) {
         consumeFromEmbeddedTopics(consumer, false, names);
     }
 
     /** Subscribes, and returns once the consumer is positioned at the start or the end of its partitions. */
-    @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd, String... names) {
         if (!topics.containsAll(List.of(names))) {
             throw new IllegalStateException("cannot consume from " + List.of(names) + ": the topics are " + topics);

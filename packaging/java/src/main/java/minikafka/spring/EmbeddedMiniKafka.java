@@ -25,7 +25,7 @@ import org.springframework.test.context.junit.jupiter.SpringExtension;
  * The broker starts before the context's beans and stops after them. Test classes with equal annotations and the same
  * configuration share the cached context and its broker. A failed test shows the broker's log and findings.
  *
- * <p>The context has a {@link MiniKafka} bean. If spring-kafka-test 3.1 or later is on the class path, it also has an
+ * <p>The context has a {@link MiniKafka} bean. If spring-kafka-test is on the class path, it also has an
  * {@code EmbeddedKafkaBroker} bean for {@code KafkaTestUtils}. A JUnit Jupiter method can take either as a parameter.
  *
  * <p>The environment has spring.kafka.bootstrap-servers and spring.embedded.kafka.brokers and, under

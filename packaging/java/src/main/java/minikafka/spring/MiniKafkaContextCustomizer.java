@@ -35,7 +35,7 @@ final class MiniKafkaContextCustomizer implements ContextCustomizer {
         // Spring destroys beans in the reverse order of their registration, so the broker outlives all clients.
         ((DefaultSingletonBeanRegistry) beans).registerDisposableBean(BEAN_NAME, broker::close);
         addProperties(context.getEnvironment(), broker);
-        if (hasSpringBrokerInterface()) {
+        if (ClassUtils.isPresent(SPRING_BROKER_TYPE, getClass().getClassLoader())) {
             EmbeddedKafkaBrokerAdapter.register(beans, broker, settings.topics(), annotation);
         }
     }
@@ -63,13 +63,6 @@ final class MiniKafkaContextCustomizer implements ContextCustomizer {
         } else {
             sources.addFirst(source);
         }
-    }
-
-    /** Reports whether spring-kafka-test is present. Before its version 3.1, the type was a class. */
-    private static boolean hasSpringBrokerInterface() {
-        ClassLoader loader = MiniKafkaContextCustomizer.class.getClassLoader();
-        return ClassUtils.isPresent(SPRING_BROKER_TYPE, loader)
-            && ClassUtils.resolveClassName(SPRING_BROKER_TYPE, loader).isInterface();
     }
 
     @Override
