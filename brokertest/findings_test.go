@@ -134,8 +134,8 @@ func TestFindingsCoverAllNodesOfSecuredCluster(t *testing.T) {
 	c.KillNode(2)
 	findings := c.Node(1).Findings()
 	require.Contains(t, findings, secondsFinding)
-	require.Contains(t, findings, "brokertest-setup  produced orders-0")
-	require.Contains(t, findings, "brokertest-setup  produced orders-1")
+	require.Contains(t, findings, "test-kit  produced orders-0")
+	require.Contains(t, findings, "test-kit  produced orders-1")
 	require.NotContains(t, findings, "missing")
 }
 

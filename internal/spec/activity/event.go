@@ -28,7 +28,7 @@ type ClientKey struct{ ID, Host string }
 func (c Client) Key() ClientKey { return ClientKey{c.ID, c.Host} }
 
 // SetupClientID is the client ID with which the test kit and brokertest prepare and await a test's data.
-const SetupClientID = "brokertest-setup"
+const SetupClientID = "test-kit"
 
 // IsOwnClient reports whether a client ID is that of the console, a background task or a fixture's
 // setup client. They poll offsets and records like a consumer, so their reads are not recorded.

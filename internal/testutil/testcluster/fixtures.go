@@ -18,7 +18,7 @@ import (
 )
 
 // SetupUser is the user of the setup client with Starter.IsBrokertest. It is a super user.
-const SetupUser = "brokertest-setup"
+const SetupUser = "test-kit"
 
 const setupPrincipal = "User:" + SetupUser
 
