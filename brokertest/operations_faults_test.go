@@ -91,6 +91,18 @@ func TestOperationLoseAck(t *testing.T) {
 	require.NotContains(t, b.Findings(), "rejected")
 }
 
+func TestFindingsShowFaultAndDeduplicatedRetry(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	b.AddFault(brokertest.Fault{API: "Produce", Disconnect: "after", Times: 1})
+	client := newApplicationClient(t, b.Addrs(), retryAtOnce())
+
+	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	require.Regexp(t, `(?s)fault rule 1 \(Produce\) for orders: process, then close.*resent orders-0 0 `, b.Findings())
+	require.NotContains(t, b.Findings(), "Cause:")
+}
+
 func TestOperationReject(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)

@@ -34,7 +34,7 @@ func (h *Handlers) recordPartitionEvent(e *activity.Event) {
 	}
 }
 
-// recordProduced records an append.
+// recordProduced records an append, or a retry that the log has recognized as a duplicate.
 func (c *produceCall) recordProduced(
 	p *replication.Partition, batch protocol.Batch, transactionalID *string, result *replication.AppendResult,
 ) {
@@ -49,6 +49,9 @@ func (c *produceCall) recordProduced(
 		Records:   result.LastOffset + 1 - result.FirstOffset,
 		Bytes:     int64(batch.Size()),
 		Timestamp: batch.MaxTimestamp(),
+	}
+	if result.Duplicate {
+		e.Kind = activity.Deduplicated
 	}
 	if result.LogAppendTime >= 0 {
 		e.Timestamp = result.LogAppendTime

@@ -43,7 +43,7 @@ func buildBatch(t testing.TB, o protocol.BuilderOptions, valueBytes int) []byte 
 	return batch
 }
 
-func TestProduceRecordsOnlyAppendedBatches(t *testing.T) {
+func TestProduceRecordsAppendsAndDuplicates(t *testing.T) {
 	n := newTestBroker(t)
 	n.enableActivity()
 	for range 2 { // The second batch is a duplicate.
@@ -52,7 +52,7 @@ func TestProduceRecordsOnlyAppendedBatches(t *testing.T) {
 	}
 	n.handleProduce(t.Context(), &Request{}, produceRequest(9, 0, "t", 0, newTestBatch(t, false)))
 	require.NotZero(t, n.produceOne(produceRequest(9, 1, "t", 0, []byte("corrupt"))).ErrorCode)
-	require.Equal(t, []string{"produced t-0 0..4"}, n.recordedEvents())
+	require.Equal(t, []string{"produced t-0 0..4", "deduplicated t-0 0..3"}, n.recordedEvents())
 	require.EqualValues(t, 4, n.Activity.Snapshot().Events[0].Records)
 }
 

@@ -265,7 +265,7 @@ func (c *produceCall) appendToPartition(
 		return err
 	}
 
-	if c.h.Activity != nil && !result.Duplicate {
+	if c.h.Activity != nil {
 		c.recordProduced(partition, batch, transactionalID, &result)
 	}
 

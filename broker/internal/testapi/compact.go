@@ -43,6 +43,7 @@ func (k *Kit) Compact(ctx context.Context, req TopicRequest) error {
 			}
 		}
 	}
+	k.recordEvent(req.Topic, "the test compacted "+req.Topic)
 	return nil
 }
 

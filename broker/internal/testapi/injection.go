@@ -15,6 +15,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/activity"
+	"minikafka/protocol"
 )
 
 // ServeFunc handles a decoded Kafka request.
@@ -96,7 +97,8 @@ type injection struct {
 type candidate struct {
 	*faultRule
 	state     candidateState
-	isDelayed bool // The rule's delay has elapsed.
+	isDelayed bool  // The rule's delay has elapsed.
+	trigger   entry // The last entry that the rule has selected before it fired.
 }
 
 type candidateState int
@@ -169,6 +171,9 @@ func (in *injection) ruleFor(e entry) *candidate {
 		if !c.selectsEntry(e) {
 			continue
 		}
+		if c.state != fired {
+			c.trigger = e
+		}
 		if c.state == undecided {
 			in.decide(c)
 		}
@@ -207,26 +212,36 @@ func (in *injection) fire(c *candidate) bool {
 	if c.Error != "" {
 		in.request.HasInjectedError = true
 	}
-	if count <= maxReportedFirings {
-		in.report(c)
+	if count <= maxLoggedFirings {
+		in.node.Logger.Info("fault rule fired", "rule", c.ID, "selects", c.describe(), "effect", c.describeEffect(),
+			"clientId", activity.CleanText(in.request.ClientID, activity.MaxNameBytes))
 	}
+	in.recordFiring(c)
 	return true
 }
 
-// maxReportedFirings limits the lines in the log and the trace, because a rule may fire for every request.
-const maxReportedFirings = 10
+// maxLoggedFirings limits the lines in the log, because a rule may fire for every request.
+const maxLoggedFirings = 10
 
-func (in *injection) report(c *candidate) {
+// recordFiring adds a firing to the trace, with the request's API and topic if the rule does not name them.
+func (in *injection) recordFiring(c *candidate) {
 	r := in.request
-	in.node.Logger.Info("fault rule fired", "rule", c.ID, "selects", c.describe(), "effect", c.describeEffect(),
-		"clientId", activity.CleanText(r.ClientID, activity.MaxNameBytes))
+	api := protocol.APIName(r.Key)
+	clause := fmt.Sprintf("met the test's fault rule %d (%s)", c.ID, c.describe())
+	if c.API == "" {
+		clause += " in " + api
+	}
+	if c.Topic == "" && c.trigger.topic != "" {
+		clause += " for " + c.trigger.topic
+	}
 	in.node.Activity.Record(activity.Event{
 		Kind:      activity.Injected,
 		Client:    activity.Client{ID: r.ClientID, Host: r.ClientHost},
-		Topic:     c.Topic,
+		API:       api,
+		Topic:     c.trigger.topic,
 		Group:     c.Group,
 		Partition: noPartition,
-		Reason:    fmt.Sprintf("met the test's fault rule %d (%s): %s", c.ID, c.describe(), c.describeEffect()),
+		Reason:    clause + ": " + c.describeEffect(),
 	})
 }
 

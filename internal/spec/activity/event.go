@@ -71,6 +71,9 @@ const (
 	// exclusive. Other producers have written within that range if it is larger than Records.
 	// Timestamp is the maximum timestamp of the last batch. TransactionalID is set in a transaction.
 	Produced Kind = "produced"
+	// Deduplicated is an idempotent producer's retry of the batch from Offset up to End, which the broker
+	// has acknowledged without appending it again. It has the fields of Produced.
+	Deduplicated Kind = "deduplicated"
 	// Fetched is the delivery of Bytes bytes from Offset up to End, which is exclusive: ReadCommitted.
 	// Group and Member are set only for a share group, because Fetch names no group.
 	// Cause is CauseAborted if the range has records of an aborted transaction that the client cannot
@@ -116,7 +119,8 @@ const (
 )
 
 // Injected is something that a test has done through the test kit, as a clause in Reason. It sets the Topic
-// or Group that it concerns, if any. Client is the client whose request has met a fault rule, or empty.
+// or Group that it concerns, if any. For a fault rule, it also sets Client and API to those of the Count
+// requests that have met the rule.
 const Injected Kind = "injected"
 
 // Cause is the broker's classification of the reason for an event.
@@ -201,7 +205,7 @@ type Event struct {
 // isTraffic reports whether a healthy client repeats events of this kind for as long as it runs.
 func (k Kind) isTraffic() bool {
 	switch k { //nolint:exhaustive // all other kinds are rare
-	case Connected, Produced, Fetched, Committed, CommittedTransaction, AbortedTransaction:
+	case Connected, Produced, Deduplicated, Fetched, Committed, CommittedTransaction, AbortedTransaction:
 		return true
 	case ListedOffset, ReadCommit: // Some clients poll their lag.
 		return true

@@ -97,7 +97,8 @@ type mergeKey struct {
 	// rank is the number of newer events whose keys differ only in rank. The ranks in use have no
 	// gaps, because the oldest event is evicted first.
 	rank int32
-	// detail is the timestamp of ListedOffset, or a hash of the reason of Rejected without its digits.
+	// detail is the timestamp of ListedOffset, a hash of the reason of Rejected without its digits, or a
+	// hash of the reason of Injected.
 	detail int64
 }
 
@@ -105,6 +106,9 @@ func (e *Event) mergeKey() mergeKey {
 	key := mergeKey{e.Kind, e.Group, e.Topic, e.TransactionalID, e.API, e.Error, e.Partition, 0, 0}
 	if e.Kind == Rejected {
 		key.detail = int64(crc32.ChecksumIEEE([]byte(WithoutDigits(e.Reason))))
+	}
+	if e.Kind == Injected {
+		key.detail = int64(crc32.ChecksumIEEE([]byte(e.Reason)))
 	}
 	if e.Kind == ListedOffset {
 		key.detail = e.Timestamp
@@ -216,6 +220,11 @@ func (e *Event) merge(next *Event, now time.Time) bool {
 		canMerge = isSameOffset && gap <= repeatGap
 	case Rejected, FoundCoordinator:
 		canMerge = gap <= repeatGap
+	case Deduplicated:
+		canMerge = isInWindow && isSameOffset
+	case Injected:
+		// A fault rule may fire for every request. The test's other actions keep their order.
+		canMerge = isInWindow && e.API != ""
 	case Waiting:
 		canMerge = true
 	case Connected, CommittedTransaction, AbortedTransaction:
@@ -339,16 +348,24 @@ func (c *clientHistory) addMergeable(e *Event) {
 	}
 }
 
+// endMerging keeps later actions from extending the existing events, so that they appear after the next
+// one. It exempts the kinds that a client can repeat without making progress.
+func (c *clientHistory) endMerging() {
+	for key := range c.mergeable {
+		if key.kind != Rejected && key.kind != Waiting && key.kind != Injected {
+			delete(c.mergeable, key)
+		}
+	}
+}
+
 // add appends a new event, and evicts those that then exceed a limit.
 func (c *clientHistory) add(e *Event) {
 	switch e.Kind { //nolint:exhaustive // the other kinds are mergeable
 	case Joined, Subscribed, Rebalanced, Assigned, Left, InitializedProducer, CreatedTopic:
-		// Later actions must appear after this event, so they may not extend an earlier one.
-		for key := range c.mergeable {
-			if key.kind != Rejected && key.kind != Waiting {
-				delete(c.mergeable, key)
-			}
-		}
+		c.endMerging()
+	case Injected:
+		c.endMerging()
+		c.addMergeable(e)
 	default:
 		c.addMergeable(e)
 	}

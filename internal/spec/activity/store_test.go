@@ -309,3 +309,30 @@ func TestFilterRemovesWhatTheReaderMayNotDescribe(t *testing.T) {
 	assert.True(t, snapshot.Events[1].IsPartial)
 	assert.Len(t, s.Snapshot().Events[5].Topics, 2, "the store is unchanged")
 }
+
+func TestStoreKeepsOrderAroundInjectedEvents(t *testing.T) {
+	t.Parallel()
+	s := newTestStore()
+	for _, e := range []Event{
+		{Kind: Produced, End: 1},
+		{Kind: Injected, API: "Produce", Reason: "rule 1"},
+		{Kind: Deduplicated, End: 1},
+		{Kind: Injected, API: "Produce", Reason: "rule 1"},
+		{Kind: Deduplicated, End: 1},
+		{Kind: Produced, Offset: 1, End: 2},
+		{Kind: Injected, API: "Produce", Reason: "rule 2"},
+		{Kind: Injected, Reason: "kill"},
+		{Kind: Injected, Reason: "start"},
+		{Kind: Injected, Reason: "kill"},
+	} {
+		s.recordAfter(time.Millisecond, e)
+	}
+	var events []string
+	for _, e := range s.Snapshot().Events {
+		events = append(events, fmt.Sprintf("%s(%s) x%d", e.Kind, e.Reason, e.Count))
+	}
+	assert.Equal(t, []string{
+		"produced() x1", "injected(rule 1) x2", "deduplicated() x2", "produced() x1", "injected(rule 2) x1",
+		"injected(kill) x1", "injected(start) x1", "injected(kill) x1",
+	}, events)
+}

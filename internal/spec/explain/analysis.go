@@ -41,6 +41,8 @@ type Analysis struct {
 	starts map[*activity.Event]*start
 	// repeated holds the Fetched events that probably deliver an offset to a group again.
 	repeated map[*activity.Event]bool
+	// faults holds the Injected events of fault rules, in the snapshot's order.
+	faults []*activity.Event
 
 	// selector is that of the current call of Findings, which works on a copy of the Analysis.
 	selector Selector
@@ -197,6 +199,9 @@ func analyzeMembers(s *activity.Snapshot) *Analysis {
 	for i := range s.Events {
 		e := &s.Events[i]
 		a.byClient[e.Client.Key()] = append(a.byClient[e.Client.Key()], e)
+		if e.Kind == activity.Injected && e.API != "" {
+			a.faults = append(a.faults, e)
+		}
 		switch e.Kind { //nolint:exhaustive // the other kinds do not change a group's members
 		case activity.Rebalanced:
 			g := a.groupNamed(e.Group)

@@ -49,6 +49,8 @@ type Rule struct {
 	IsOftenIntended bool
 
 	find func(*Analysis) []Finding
+	// faults holds the APIs in which a test's fault rule can give a correct application the finding.
+	faults apiSet
 }
 
 // Rules lists the rules, in the order in which their findings are shown.
@@ -81,7 +83,7 @@ var Rules = []Rule{
 		Evidence: "Its members start at committed offsets, which are the ends of the logs, and receive nothing.",
 	},
 	{
-		Name: "empty-topic", find: findEmptyTopics, IsOftenIntended: true,
+		Name: "empty-topic", find: findEmptyTopics, faults: produceAPIs, IsOftenIntended: true,
 		Mistake:  "The producer uses another topic or broker, or exits before it has sent its records.",
 		Evidence: "A consumer waits for a topic that has never had a record, and has received nothing from others.",
 	},
@@ -91,23 +93,23 @@ var Rules = []Rule{
 		Evidence: "Other partitions of its topic have records that it has not asked for.",
 	},
 	{
-		Name: "left-before-fetching", find: findEarlyDepartures,
+		Name: "left-before-fetching", find: findEarlyDepartures, faults: readAPIs | membershipAPIs,
 		Mistake:  "The application stops polling before its consumer has joined the group.",
 		Evidence: "The only member of a group has left without fetching, although its topic has records.",
 	},
 	{
-		Name: "repeated-offset", find: findRepeatedOffsets,
+		Name: "repeated-offset", find: findRepeatedOffsets, faults: readAPIs | commitAPIs | membershipAPIs,
 		Mistake:  "A consumer fails on one record, and retries it forever.",
 		Evidence: "A group has fetched one offset three times, and has not committed past it since.",
 	},
 	{
-		Name: "stalled-commit", find: findStalledCommits,
+		Name: "stalled-commit", find: findStalledCommits, faults: readAPIs | commitAPIs,
 		Mistake: "A handler is blocked, or fails on one record without fetching it again.",
 		Evidence: "A member that still runs has not committed past a record for 10 seconds, and for three times as " +
 			"long as its group's recent commits took. One that sends only heartbeats is reported after 50 seconds.",
 	},
 	{
-		Name: "commit-last-offset", find: findCommitsOfLastOffset,
+		Name: "commit-last-offset", find: findCommitsOfLastOffset, faults: commitAPIs,
 		Mistake: "A consumer commits the offset of the last record instead of the next.",
 		Evidence: "The committed offset stays at the last record that was delivered for 7 seconds, and for three " +
 			"times as long as the group's recent commits took.",
@@ -118,7 +120,7 @@ var Rules = []Rule{
 		Evidence: "A member has committed an offset beyond the records that were delivered to its group.",
 	},
 	{
-		Name: "never-commits", find: findMissingCommits,
+		Name: "never-commits", find: findMissingCommits, faults: readAPIs | commitAPIs,
 		Mistake:  "A consumer has disabled automatic commits and does not commit, or exits before the first one.",
 		Evidence: "A group has received records, and has committed nothing after 7 seconds or when it left.",
 	},
@@ -133,33 +135,33 @@ var Rules = []Rule{
 		Evidence: "The members of a group subscribe to different topics.",
 	},
 	{
-		Name: "blocked-rebalance", find: findBlockedRebalances,
+		Name: "blocked-rebalance", find: findBlockedRebalances, faults: membershipAPIs,
 		Mistake:  "A member is busy or was killed, and a new member waits for it.",
 		Evidence: "A new member has had no assignment for longer than the others need to send a heartbeat.",
 	},
 	{
-		Name: "poll-timeout", find: findPollTimeouts,
+		Name: "poll-timeout", find: findPollTimeouts, faults: membershipAPIs,
 		Mistake:  "Processing takes longer than the maximum poll interval.",
 		Evidence: "A member has left or was removed for that reason, or has left and rejoined on the same connection.",
 		WarnsIf:  "the reason is certain, and it has happened three times in 15 minutes",
 	},
 	{
-		Name: "session-timeout", find: findSessionTimeouts,
+		Name: "session-timeout", find: findSessionTimeouts, faults: membershipAPIs,
 		Mistake:  "A handler blocks the heartbeats, or the process is paused.",
 		Evidence: "A member's session has expired while it was connected.",
 	},
 	{
-		Name: "not-closed", find: findUnclosedConsumers,
+		Name: "not-closed", find: findUnclosedConsumers, faults: membershipAPIs,
 		Mistake:  "The application exits without closing its consumer.",
 		Evidence: "A member was removed after its connection had closed.",
 	},
 	{
-		Name: "frequent-rebalances", find: findFrequentRebalances,
+		Name: "frequent-rebalances", find: findFrequentRebalances, faults: membershipAPIs | commitAPIs,
 		Mistake:  "The application creates a consumer or resubscribes for each request, or keeps restarting.",
 		Evidence: "Members have restarted or resubscribed five times within a minute, other than in one deployment.",
 	},
 	{
-		Name: "client-per-record", find: findShortLivedProducers,
+		Name: "client-per-record", find: findShortLivedProducers, faults: produceAPIs,
 		Mistake:  "The application creates a producer for each record.",
 		Evidence: "Within a minute, a producer has opened 20 connections, and sent at most two batches on each.",
 	},
@@ -174,12 +176,12 @@ var Rules = []Rule{
 		Evidence: "A producer is fenced after another one has initialized its ID.",
 	},
 	{
-		Name: "open-transaction", find: findOpenTransactions,
+		Name: "open-transaction", find: findOpenTransactions, faults: produceAPIs | transactionAPIs,
 		Mistake:  "A producer neither commits nor aborts its transaction.",
 		Evidence: "A read_committed consumer has waited at the start of an open transaction for 2 seconds.",
 	},
 	{
-		Name: "transaction-timeout", find: findTransactionTimeouts,
+		Name: "transaction-timeout", find: findTransactionTimeouts, faults: produceAPIs | transactionAPIs,
 		Mistake:  "A transaction takes longer than its timeout.",
 		Evidence: "The coordinator has aborted it.",
 	},
@@ -228,6 +230,7 @@ func (a *Analysis) applyRule(rule *Rule) []Finding {
 	for i := range findings {
 		findings[i].Rule = rule.Name
 		findings[i].Severity = cmp.Or(findings[i].Severity, Note)
+		a.attributeToFault(&findings[i], rule.faults)
 	}
 	return findings
 }

@@ -51,6 +51,7 @@ func findRejections(a *Analysis) (findings []Finding) {
 			f.Problem = clientName(e.Client) + " probably cannot reach the broker's advertised address"
 			f.Remedy = "Set advertised.listeners to an address that the client can reach; see docs/guides/addresses.md."
 		}
+		a.attributeToFault(&f, faultsBehindError(e.Error))
 		findings = append(findings, f)
 	}
 	return findings

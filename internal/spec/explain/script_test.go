@@ -124,6 +124,7 @@ func (p scriptParser) parseEvent(words []string) {
 	e.Timestamp = int64(p.number(cmp.Or(options["timestamp"], "0")))
 	e.Cause = activity.Cause(options["cause"])
 	e.API = options["api"]
+	e.Reason = strings.ReplaceAll(options["reason"], "_", " ")
 	e.Error = options["error"]
 	e.TransactionalID = options["txn"]
 	e.ReadCommitted = options["isolation"] == "committed"

@@ -136,6 +136,9 @@ func (a *Analysis) describe(e *activity.Event) string {
 		return "created " + e.Topic + " automatically, by asking for it"
 	case activity.Produced:
 		return describeProduced(e)
+	case activity.Deduplicated:
+		return "resent " + partition + " " + offsetRange(e.Offset, e.End) + repetitions(e) +
+			" (the broker did not store the duplicate)"
 	case activity.Fetched:
 		return "fetched " + partition + " " + offsetRange(e.Offset, e.End) + parenthesized(a.qualifyFetch(e))
 	case activity.Waiting:
@@ -163,7 +166,7 @@ func (a *Analysis) describe(e *activity.Event) string {
 	case activity.AbortedTransaction:
 		return describeAbort(e)
 	case activity.Injected:
-		return cmp.Or(e.Reason, "was disturbed by a test")
+		return cmp.Or(e.Reason, "was disturbed by a test") + parenthesized(strings.TrimSpace(repetitions(e)))
 	}
 	return string(e.Kind) // From a newer broker.
 }
