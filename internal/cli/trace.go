@@ -84,8 +84,9 @@ func (s *session) printTrace(analysis *explain.Analysis, selector explain.Select
 			since := slices.MaxFunc([]time.Time{analysis.Since, selector.Since}, time.Time.Compare)
 			s.printf("No matching activity since %s.\n", since.Local().Format(time.DateTime))
 		}
-		for i := range result.Events {
-			s.printf("%s\n", &result.Events[i])
+		lines := explain.CollapseRepeats(result.Events)
+		for i := range lines {
+			s.printf("%s\n", &lines[i])
 		}
 		s.printFindings(result.Findings)
 	})

@@ -274,6 +274,7 @@ func (a *Analysis) Report(s Selector) string {
 	entries := slices.DeleteFunc(a.Timeline(s), func(e Entry) bool {
 		return e.Kind == activity.Connected || (activity.IsOwnClient(e.Client.ID) && e.Kind != activity.Produced)
 	})
+	entries = CollapseRepeats(entries)
 	switch {
 	case len(entries) == 0:
 		lines = append(lines, "No client has produced, fetched or joined a group.")
@@ -291,5 +292,5 @@ func (a *Analysis) Report(s Selector) string {
 
 // String formats the entry as one line with the local time.
 func (e *Entry) String() string {
-	return fmt.Sprintf("%s  %s  %s", e.Time.Local().Format("15:04:05.000"), e.Subject(), e.Text)
+	return fmt.Sprintf("%s  %s  %s", timeOfDay(e.Time), e.Subject(), e.Text)
 }

@@ -101,3 +101,6 @@ func timeout(e *activity.Event) string {
 func (a *Analysis) elapsed(t time.Time) time.Duration { return a.Now.Sub(t).Round(time.Second) }
 
 func (a *Analysis) ago(t time.Time) string { return a.elapsed(t).String() + " ago" }
+
+// timeOfDay formats t as a local time with milliseconds.
+func timeOfDay(t time.Time) string { return t.Local().Format("15:04:05.000") }

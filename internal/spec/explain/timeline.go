@@ -65,6 +65,42 @@ func (a *Analysis) Timeline(s Selector) []Entry {
 	return entries
 }
 
+// CollapseRepeats returns a timeline in which a client's loop takes a few lines. An entry with the same
+// group and text as an earlier one of its client is counted in the text of that one, unless the client has
+// since done something for the first time. The first pass through a loop of several entries thus keeps its
+// order.
+func CollapseRepeats(entries []Entry) (collapsed []Entry) {
+	type lineKey struct {
+		client      activity.ClientKey
+		group, text string
+	}
+	var counts []int                          // By index in collapsed.
+	lastCopy := map[lineKey]int{}             // The index of each line's last copy.
+	lastFirst := map[activity.ClientKey]int{} // The index of each client's last line without an earlier copy.
+	for i := range entries {
+		e := &entries[i]
+		key := lineKey{e.Client.Key(), e.Group, e.Text}
+		index, isRepeat := lastCopy[key]
+		if isRepeat && index >= lastFirst[key.client] {
+			counts[index]++
+			collapsed[index].Last = later(collapsed[index].Last, e.Last)
+			continue
+		}
+		if !isRepeat {
+			lastFirst[key.client] = len(collapsed)
+		}
+		lastCopy[key] = len(collapsed)
+		collapsed = append(collapsed, *e)
+		counts = append(counts, 1)
+	}
+	for i, count := range counts {
+		if count > 1 {
+			collapsed[i].Text += fmt.Sprintf(" [%d times, until %s]", count, timeOfDay(collapsed[i].Last))
+		}
+	}
+	return collapsed
+}
+
 // Remainder returns an entry for the actions that were merged into e since an earlier snapshot, in
 // which its entry was previous. It has the time of the last action.
 func (a *Analysis) Remainder(e, previous *Entry) Entry {

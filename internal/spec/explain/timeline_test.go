@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"minikafka/internal/spec/activity"
 )
 
 func formatTimeline(a *Analysis, s Selector) string {
@@ -87,4 +89,34 @@ func TestGapsNameWhatIsMissing(t *testing.T) {
 		"The topics, groups and transactional IDs that you may not describe are omitted.",
 	}, a.Gaps(Selector{Group: "g"}))
 	assert.Len(t, a.Gaps(Selector{Client: "p"}), 2)
+}
+
+func TestReportCollapsesLoop(t *testing.T) {
+	report := Analyze(parseScript(t, received+repeat(80, "{i}0 c fetched t-0 2..5"))).Report(Selector{})
+	assert.Contains(t, report, "What the clients did:")
+	assert.Contains(t, report, "p  produced t-0 0-4")
+	assert.Equal(t, 1, strings.Count(report, "fetched t-0 2-4"))
+	assert.Contains(t, report, "before) [80 times, until "+timeOfDay(scriptTime(800))+"]")
+}
+
+func TestCollapseRepeatsKeepsOrderOfNewLines(t *testing.T) {
+	// Each word is an entry with a client and a text of one letter each.
+	for timeline, want := range map[string]string{
+		"cA cA cA":             "cA*3",
+		"cA cB cA":             "cA cB cA",
+		"cA cB cA cB cA cB":    "cA cB*3 cA*2",
+		"cA dA cA dB cA dC":    "cA*3 dA dB dC",
+		"cA cA cB cA cA cC cA": "cA*2 cB cA*2 cC cA",
+	} {
+		var entries []Entry
+		for word := range strings.FieldsSeq(timeline) {
+			entries = append(entries, Entry{Event: activity.Event{Client: scriptClient(word[:1])}, Text: word[1:]})
+		}
+		var words []string
+		for _, e := range CollapseRepeats(entries) {
+			text, _, _ := strings.Cut(e.Text, " times")
+			words = append(words, e.Client.ID+strings.Replace(text, " [", "*", 1))
+		}
+		assert.Equal(t, want, strings.Join(words, " "), timeline)
+	}
 }
