@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/brokertest"
@@ -149,4 +150,32 @@ func TestFindingsReportMissingActivity(t *testing.T) {
 	require.Equal(t,
 		"The findings are not available: no broker records what its clients do; set minikafka.activity.enable=true",
 		brokertest.Start(t, "minikafka.activity.enable=false").Findings())
+}
+
+func TestFindingsDoNotNameCompactedRecord(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "offsets.topic.num.partitions=1")
+	b.CreateTopic("prices", 1, "cleanup.policy=compact")
+	producer := b.Client()
+	for _, key := range []string{"ink", "ink", "pen"} {
+		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "prices", Key: []byte(key)}).FirstErr())
+	}
+	b.Compact("prices")
+
+	// The history relates the fetches to the group whose offset their client has asked for.
+	start := map[string]map[int32]kgo.Offset{"prices": {0: kgo.NewOffset().At(0)}}
+	offsets := kadm.Offsets{"prices": {0: {Topic: "prices", At: 0, LeaderEpoch: -1}}}
+	require.NoError(t, kadm.NewClient(producer).CommitAllOffsets(t.Context(), "shop", offsets))
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Group = "shop"
+	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "prices", Partitions: []int32{0}}}
+	_, err := req.RequestWith(t.Context(), producer)
+	require.NoError(t, err)
+	for range 3 {
+		consumer := b.Client(kgo.ConsumePartitions(start))
+		require.NoError(t, consumer.PollFetches(t.Context()).Err())
+		consumer.Close()
+	}
+	require.Contains(t, b.Findings(), "the test compacted prices")
+	require.Contains(t, b.Findings(), "The topic is compacted, so that offset may have no record.")
 }

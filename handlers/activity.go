@@ -86,7 +86,10 @@ func (h *Handlers) ledLogs(topic string, partitions int32) map[int32]activity.Lo
 		_, _, isLeader := p.Leader()
 		start, highWatermark, lastStable, _ := p.Offsets()
 		if isLeader && highWatermark >= 0 {
-			logs[id] = activity.Log{Start: start, LastStable: lastStable, HighWatermark: highWatermark}
+			logs[id] = activity.Log{
+				Start: start, LastStable: lastStable, HighWatermark: highWatermark,
+				IsCompacted: p.Log().Config().CleanupCompact,
+			}
 		}
 	}
 	return logs

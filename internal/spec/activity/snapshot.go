@@ -49,6 +49,8 @@ type Log struct {
 	Start         int64 `json:"start"`
 	LastStable    int64 `json:"lastStable"`
 	HighWatermark int64 `json:"highWatermark"`
+	// IsCompacted is true if cleanup.policy includes compact, so that an offset may have lost its record.
+	IsCompacted bool `json:"isCompacted,omitempty"`
 }
 
 // Visibility reports whether a reader may describe a resource.

@@ -92,6 +92,13 @@ func (l *logHistory) hasRecord(first, end int64) bool {
 	})
 }
 
+// mayBeCompacted reports whether compaction may have removed the record at offset. The last record of a
+// log has no newer one with its key.
+func (a *Analysis) mayBeCompacted(key partitionKey, offset int64) bool {
+	log, _ := a.logOf(key)
+	return log.IsCompacted && offset < log.HighWatermark-1
+}
+
 // mayBeEmpty reports whether a delivery may have only a transaction marker or aborted records. Some
 // libraries do not commit past those, and so receive them at each start.
 func (l *logHistory) mayBeEmpty(d *activity.Event) bool {
@@ -469,6 +476,15 @@ func (a *Analysis) suggestInspection(key partitionKey, offset int64) string {
 		Command("consume", key.topic, fmt.Sprintf("--partition %d --offset %d -n 1", key.partition, offset)))
 }
 
+// remedyForCompactedOffset is for a consumer that does not advance past an offset that may have no record.
+const remedyForCompactedOffset = "The topic is compacted, so that offset may have no record. " +
+	"If it has none, the client library may fail to skip it: try a newer version. " +
+	"If it has one, check how the application processes it."
+
+// findRepeatedOffsets names a record only if one is known to be at the offset. The cases are:
+//   - Compaction may have removed it.
+//   - The history lacks its write, or retention has deleted it since.
+//   - It exists.
 func findRepeatedOffsets(a *Analysis) []Finding {
 	return a.findPerTopic(func(c *consumption) *Finding {
 		count := a.countRetries(c)
@@ -476,13 +492,24 @@ func findRepeatedOffsets(a *Analysis) []Finding {
 			return nil
 		}
 		last := c.latestDelivery()
-		return &Finding{
+		f := &Finding{
 			Problem: fmt.Sprintf("%s is probably stuck at offset %d of %s", c.group.name, last.Offset, c.key),
-			Cause:   fmt.Sprintf("It has fetched that record %d times.", count),
-			Remedy: "Look for an error in its deserializer or handler. Skip such records, or move them to another " +
-				"topic. " + a.suggestInspection(c.key, last.Offset),
-			Client: last.Client.ID, Time: last.Last,
+			Cause:   fmt.Sprintf("It has fetched from that offset %d times.", count),
+			Client:  last.Client.ID, Time: last.Last,
 		}
+		log, _ := a.logOf(c.key)
+		switch {
+		case a.mayBeCompacted(c.key, last.Offset):
+			f.Remedy = remedyForCompactedOffset
+		case last.Offset < log.Start || !c.log.hasRecord(last.Offset, last.Offset+1):
+			f.Remedy = "Look for an error in its log. If that offset has a record, check how the application " +
+				"processes it."
+		default:
+			f.Cause = fmt.Sprintf("It has fetched that record %d times.", count)
+			f.Remedy = "Look for an error in its deserializer or handler. Skip such records, or move them to another " +
+				"topic. " + a.suggestInspection(c.key, last.Offset)
+		}
+		return f
 	})
 }
 
@@ -511,13 +538,18 @@ func findStalledCommits(a *Analysis) []Finding {
 		if a.commitsLastOffset(c) || a.countRetries(c) >= minRetries { // These have their own findings.
 			return nil
 		}
-		return &Finding{
+		f := &Finding{
 			Problem: fmt.Sprintf("%s has not committed past offset %d of %s", c.group.name, commit.Offset, c.key),
 			Cause:   "It received that record " + a.ago(d.Last) + ". " + mayBeSlow,
 			Remedy: "Otherwise, check whether its deserializer fails, or its handler fails or is blocked. " +
 				a.suggestInspection(c.key, commit.Offset),
 			Client: m.client.ID, Time: a.Now,
 		}
+		if a.mayBeCompacted(c.key, commit.Offset) {
+			f.Cause = "It fetched that offset " + a.ago(d.Last) + ". " + mayBeSlow
+			f.Remedy = remedyForCompactedOffset
+		}
+		return f
 	})
 }
 
@@ -554,7 +586,8 @@ func (a *Analysis) commitsLastOffset(c *consumption) bool {
 	// A consumer that fetches the record again without a new assignment is retrying it.
 	n := len(c.deliveries)
 	isRetry := a.repeated[last] && c.deliveries[n-1].owner == c.deliveries[n-2].owner
-	if !isCommittedAfterDelivery || isRetry || !c.log.hasRecord(commit.Offset, last.End) {
+	hasRecord := c.log.hasRecord(commit.Offset, last.End) && !a.mayBeCompacted(c.key, commit.Offset)
+	if !isCommittedAfterDelivery || isRetry || !hasRecord {
 		return false
 	}
 	return a.hasCommittedAgain(c) || a.isSettled(c, last.Client, later(last.Last, advancedAt(commit)))

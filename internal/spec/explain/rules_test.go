@@ -323,6 +323,36 @@ func TestNotesThatRestOnTimeGiveLegitimateReading(t *testing.T) {
 	}
 }
 
+func TestFindingsNameOnlyRecordsThatExist(t *testing.T) {
+	const (
+		compacted = "; compacted t-0"
+		retries   = "1 c joins t; 1 c assigned t-0; 2 c committed t-0 2;" +
+			"3 c fetched t-0 2..4; 4 c fetched t-0 2..4; 5 c fetched t-0 2..4"
+		endOfBatch = assigned + "2 c fetched t-0 0..3; 3 c committed t-0 2; now 60"
+	)
+	for _, c := range []struct {
+		script, rule string
+		namesRecord  bool
+	}{
+		{written + retries, "repeated-offset", true},
+		{written + retries + compacted, "repeated-offset", false},
+		{"log t-0 5..5;" + retries, "repeated-offset", false},
+		{scriptOf(t, "seek back to the last record") + compacted, "repeated-offset", true},
+		{scriptOf(t, "blocked handler"), "stalled-commit", true},
+		{scriptOf(t, "blocked handler") + compacted, "stalled-commit", false},
+		{endOfBatch, "commit-last-offset", true},
+		{endOfBatch + compacted, "stalled-commit", false},
+	} {
+		findings := Analyze(parseScript(t, c.script)).Findings(Selector{})
+		require.Equal(t, c.rule, ruleNames(findings), c.script)
+		text := strings.ToLower(findings[0].String())
+		assert.Equal(t, c.namesRecord, strings.Contains(text, "that record"), text)
+		if !c.namesRecord {
+			assert.NotRegexp(t, "inspect|deserializer", text)
+		}
+	}
+}
+
 func TestRemedyForSASLNamesSecuritySettings(t *testing.T) {
 	a := Analyze(parseScript(t, "1 p rejected api=SaslHandshake error=ILLEGAL_SASL_STATE"))
 	assert.Contains(t, a.Findings(Selector{})[0].Remedy, "security protocol")

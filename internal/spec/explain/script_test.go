@@ -30,6 +30,7 @@ func scriptTime(seconds float64) time.Time {
 //
 //	now SECOND
 //	log TOPIC-PARTITION LAST_STABLE..HIGH_WATERMARK   The default is the end of the last write.
+//	compacted TOPIC-PARTITION                         It must follow the writes.
 //	deleted TOPIC
 //	truncated CLIENT SECOND
 //	filtered, missing
@@ -87,6 +88,11 @@ func (p scriptParser) parseStatement(words []string) {
 		key := p.partition(words[1])
 		stable, end := p.offsets(words[2])
 		p.s.Topics[key.topic].Logs[key.partition] = activity.Log{LastStable: stable, HighWatermark: end}
+	case "compacted":
+		key := p.partition(words[1])
+		log := p.s.Topics[key.topic].Logs[key.partition]
+		log.IsCompacted = true
+		p.s.Topics[key.topic].Logs[key.partition] = log
 	case "deleted":
 		delete(p.s.Topics, words[1])
 	case "truncated":
