@@ -24,6 +24,7 @@ class ControlClient {
   #faultIds = new Set() // The faults that this client has added and not removed.
   #uncheckedFaultIds = new Set() // Those of them that may still cause a warning.
   #waits = new Set()
+  #lastTimeout // The message of the last operation that has timed out.
 
   constructor(url) {
     this.#url = url
@@ -48,6 +49,7 @@ class ControlClient {
     } catch (cause) {
       throw new MiniKafkaError(`${method} ${url} failed: ${cause.message || cause.code}`, { cause })
     }
+    if (response.statusCode === 504) this.#lastTimeout = text.trimEnd()
     if (response.statusCode >= 300) throw new MiniKafkaError(text.trimEnd(), { status: response.statusCode })
     return text
   }
@@ -76,6 +78,11 @@ class ControlClient {
     })
     this.#waits.add(wait)
     return wait.promise
+  }
+
+  // Reports whether an error has the message of a timeout, which ends with the findings.
+  hasFindings(error) {
+    return this.#lastTimeout !== undefined && String(error?.message).includes(this.#lastTimeout)
   }
 
   // Returns the waits that have not finished. A wait has the flag isAbandoned once its test has ended.

@@ -65,12 +65,14 @@ class Suite {
     }
     if (errors.length === 0) return ''
 
+    const hasFindings = errors.some((error) => control?.hasFindings(error))
     const explanations = await Promise.all(waits.map((wait) => control.explainWait(wait)))
     if (isLastRunning) {
       const hasTimedOut = errors.some((error) => RUNNER_TIMEOUT.test(error?.message ?? error))
       waits.forEach((wait, i) => control.cancelWait(wait, hasTimedOut ? explanations[i] : undefined))
     }
-    const details = formatWaits(explanations) || (await this.#formatFindings(test?.since)) // A wait includes them.
+    let details = formatWaits(explanations) // A wait includes the findings.
+    if (!details && !hasFindings) details = await this.#formatFindings(test?.since)
     await new Promise((resolve) => setImmediate(resolve)) // The last lines may still be in the pipe.
     const log = this.kafka.log.split('\n').slice(-REPORTED_LOG_LINES).join('\n')
     return log ? `Mini Kafka log:\n${log}\n${details}` : details

@@ -5,6 +5,7 @@ import math
 import os
 import sys
 import threading
+import traceback
 import warnings
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -125,6 +126,7 @@ class MiniKafka:
         self._process: BrokerProcess | None = None  # It remains after stop(), for its log.
         self._info: dict[str, Any] = {}  # The ready line. It is empty unless the broker is running.
         self._findings_at_exit: str | None = None  # Set if an exception has ended the with statement.
+        self._last_timeout: str | None = None  # The message of the last operation that has timed out.
         self._faults_lock = threading.Lock()
         self._fault_ids: set[int] = set()  # The faults that this object has added and not removed.
         # The file and line that added each of them, by ID, while it may still cause a warning.
@@ -190,7 +192,9 @@ class MiniKafka:
         finally:
             self.stop()
         if has_failed and not _is_in_pytest():
-            print(f"Mini Kafka log:\n{self.log}\nMini Kafka findings:\n{self._findings_at_exit}", file=sys.stderr)
+            print(f"Mini Kafka log:\n{self.log}", file=sys.stderr)
+            if not self._has_findings(error):
+                print(f"Mini Kafka findings:\n{self._findings_at_exit}", file=sys.stderr)
 
     def __repr__(self) -> str:
         return f"<MiniKafka {self._info.get('bootstrapServers', 'not running')}>"
@@ -482,6 +486,12 @@ class MiniKafka:
             raise MiniKafkaError(f"Mini Kafka has no {name}; {fix}")
         return str(info[name])
 
+    def _has_findings(self, error: BaseException | None) -> bool:
+        """Reports whether the traceback of error has the message of a timeout, which ends with the findings."""
+        if error is None or self._last_timeout is None:
+            return False
+        return self._last_timeout in "".join(traceback.format_exception(type(error), error, None))
+
     def _describe_failure(self, since: datetime | None) -> str:
         """Returns the findings, or one line that says why they are not available."""
         if self._findings_at_exit:
@@ -507,7 +517,12 @@ class MiniKafka:
 
     def _request(self, method: str, path: str, body: object = None, timeout: float = _TIMEOUT_SECONDS) -> Any:
         __tracebackhide__ = True
-        text = _send_http(method, self._address("controlUrl") + path, body, timeout)
+        try:
+            text = _send_http(method, self._address("controlUrl") + path, body, timeout)
+        except MiniKafkaError as error:
+            if error.status == 504:
+                self._last_timeout = str(error)
+            raise
         return json.loads(text) if text else None
 
 

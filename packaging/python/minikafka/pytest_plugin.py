@@ -83,7 +83,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
     report = (yield).get_result()
     if not report.failed:
         return
@@ -91,5 +91,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
         # A broker that several tests share also has the lines of earlier tests.
         if log := broker._log_since(item.stash.get(_SETUP_TIME, time.monotonic())):
             report.sections.append(("Captured Mini Kafka log", log))
+        if call.excinfo and broker._has_findings(call.excinfo.value):
+            continue
         findings = broker._describe_failure(item.stash.get(_SETUP_DATETIME, None))
         report.sections.append(("Mini Kafka findings", findings))

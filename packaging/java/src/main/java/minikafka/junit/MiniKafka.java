@@ -56,6 +56,8 @@ public class MiniKafka implements AutoCloseable {
     private final NavigableSet<Integer> uncheckedFaults = new ConcurrentSkipListSet<>();
     /** The latest process, which keeps its log after it has stopped. It is null for an attached broker. */
     private volatile BrokerProcess process;
+    /** The message of the last operation that has timed out, or null. */
+    private volatile String lastTimeout;
     /** The ready line or the response of /info. It is null unless the broker is running. */
     private Map<?, ?> info;
     /** Whether a test has begun since the broker has started. */
@@ -556,6 +558,11 @@ public class MiniKafka implements AutoCloseable {
         return Json.objects(array).stream().map(constructor).collect(Collectors.toUnmodifiableList());
     }
 
+    /** Reports whether a failure has the message of a timeout, which ends with the findings. */
+    boolean hasFindings(Throwable failure) {
+        return lastTimeout != null && String.valueOf(failure.getMessage()).contains(lastTimeout);
+    }
+
     /** Sends a request to the test API and returns the response body. json is null if there is no body. */
     private String request(String method, String path, String json, Duration timeout) {
         String url = controlUrl() + path;
@@ -575,6 +582,9 @@ public class MiniKafka implements AutoCloseable {
             boolean failed = status >= 400;
             try (InputStream body = failed ? connection.getErrorStream() : connection.getInputStream()) {
                 String text = body == null ? "" : new String(body.readAllBytes(), UTF_8);
+                if (status == HttpURLConnection.HTTP_GATEWAY_TIMEOUT) {
+                    lastTimeout = text.strip();
+                }
                 if (failed) {
                     throw new IllegalStateException(text.isBlank() ? url + " returned " + status : text.strip());
                 }

@@ -32,7 +32,7 @@ public final class TestReport {
 
     /**
      * Warns of the test's fault rules that never fired. Unless failure is null, it also adds the broker's log and
-     * findings to it as a suppressed exception.
+     * findings to it as a suppressed exception. It omits the findings if the failure's message has them.
      */
     public void finish(Throwable failure) {
         broker.warnOfUnfiredFaults(lastEarlierFaultId);
@@ -41,7 +41,7 @@ public final class TestReport {
         }
         captureFindings();
         Exception report = new Exception("Mini Kafka log:\n" + broker.lastLogLines(REPORTED_LOG_LINES)
-            + "\nMini Kafka findings:\n" + findings);
+            + (broker.hasFindings(failure) ? "" : "\nMini Kafka findings:\n" + findings));
         report.setStackTrace(new StackTraceElement[0]);
         failure.addSuppressed(report);
     }
