@@ -16,6 +16,7 @@ func TestCodeBlocksMatchExamples(t *testing.T) {
 	// On these pages, only commands and their output need no source.
 	strictPages := []string{
 		"first-application.md", "first-test.md", "ci.md", "go-tests.md", "test-fixtures.md", "fault-injection.md",
+		"testing-failures.md",
 	}
 	codeBlock := regexp.MustCompile("(?ms)^(?:<!-- (file|excerpt): (\\S+) -->\n+)?```(\\w*)\n(.*?)^```$")
 	indentation := regexp.MustCompile(`(?m)^[ \t]+`)

@@ -48,6 +48,7 @@ nav:
           - guides/console.md
           - guides/integrations.md
       - Test:
+          - guides/testing-failures.md
           - guides/go-tests.md
           - guides/test-fixtures.md
           - guides/ci*.md
