@@ -23,6 +23,7 @@ def test_order_is_billed(minikafka_shared: MiniKafka) -> None:
     minikafka_shared.seed("orders", [{"key": "1", "value": "a pen"}])
 
     assert [bill.text for bill in minikafka_shared.await_records("bills", 1)] == ["a pen"]
+    minikafka_shared.await_caught_up("billing")  # Leave no work for the next test.
 
 
 def test_redelivered_order_is_billed_once(minikafka_shared: MiniKafka) -> None:
