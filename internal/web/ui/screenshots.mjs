@@ -1,8 +1,8 @@
 // Takes a screenshot of every page in three views (light, dark, narrow) and three cluster states,
 // and checks each with axe-core. The files are named STATE-VIEW-PAGE.png.
-// Usage: node screenshots.mjs DIR [STATE...], where STATE is healthy, broker-down, quorum-lost or
-// docs. docs writes the images of docs/console. The environment variable PAGES selects pages by
-// regular expression. Needs bin/minikafka (make build) and chromium.
+// Usage: node screenshots.mjs DIR [STATE...], where STATE is healthy, broker-down, quorum-lost,
+// docs or readme. The last two write the images of docs/console. The environment variable PAGES
+// selects pages by regular expression. Needs bin/minikafka (make build) and chromium.
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -235,20 +235,58 @@ async function capture(t, state) {
   }
 }
 
-await withHarness(
-  { screenshotDir, cluster: { properties: { 'minikafka.history.interval.ms': 500 } } },
-  async t => {
-    await seed(t, states.includes('docs') ? 40 : 10)
-    for (const state of ['docs', 'healthy'].filter(state => states.includes(state)))
-      await capture(t, state)
-    if (!states.includes('broker-down') && !states.includes('quorum-lost')) return
-    await t.cluster.stopNode(3, 'SIGKILL')
-    await t.eventually(async () =>
-      assert.equal((await t.json('topic', 'show', 'debug-logs')).partitions[0].leader, -1),
-    )
-    if (states.includes('broker-down')) await capture(t, 'broker-down')
-    await t.cluster.stopNode(2, 'SIGKILL')
-    if (states.includes('quorum-lost')) await capture(t, 'quorum-lost')
-  },
-)
+// captureApplications runs a shop in which one group starts too late for its records, and saves
+// the top of the overview as applications.png.
+async function captureApplications(t) {
+  const { cli, cluster, page } = t
+  for (const topic of ['orders', 'page-views', 'shipments'])
+    await cli('topic', 'create', topic, '--partitions', '3')
+  await cli('perf', 'produce', 'shipments', '--count', '5', '-X', 'client.id=warehouse')
+  for (const [client, topic, rate] of [
+    ['checkout', 'orders', 40],
+    ['mobile-api', 'orders', 12],
+    ['storefront', 'page-views', 150],
+  ]) {
+    const limits = ['--rate', String(rate), '--record-size', '200', '--duration', '5m']
+    cluster.spawnCli('perf', 'produce', topic, ...limits, '-X', `client.id=${client}`)
+  }
+  for (const [group, ...topics] of [
+    ['billing', '--topic', 'orders'],
+    ['analytics', '--include', 'orders|page-views'],
+    ['notifications', '--topic', 'shipments'],
+  ]) {
+    const client = ['--group', group, '--command-property', `client.id=${group}`]
+    cluster.spawnTool('kafka-console-consumer', [...topics, ...client])
+  }
+  await sleep(15_000) // Rates cover ten seconds.
+
+  await page.setViewportSize({ width: 1200, height: 850 })
+  await t.open(page, '')
+  await page.getByText('notifications has received no records').waitFor()
+  const flow = await page.getByRole('region', { name: 'Applications' }).boundingBox()
+  const clip = { x: 0, y: 0, width: 1200, height: flow.y + flow.height + 20 }
+  await t.check(page, 'applications', { clip })
+}
+
+// captureStates saves every page in each selected state of a three-node cluster.
+async function captureStates(t) {
+  await seed(t, states.includes('docs') ? 40 : 10)
+  for (const state of ['docs', 'healthy'].filter(state => states.includes(state)))
+    await capture(t, state)
+  if (!states.includes('broker-down') && !states.includes('quorum-lost')) return
+  await t.cluster.stopNode(3, 'SIGKILL')
+  await t.eventually(async () =>
+    assert.equal((await t.json('topic', 'show', 'debug-logs')).partitions[0].leader, -1),
+  )
+  if (states.includes('broker-down')) await capture(t, 'broker-down')
+  await t.cluster.stopNode(2, 'SIGKILL')
+  if (states.includes('quorum-lost')) await capture(t, 'quorum-lost')
+}
+
+if (states.includes('readme'))
+  await withHarness({ screenshotDir, cluster: { nodes: 1 } }, captureApplications)
+if (states.some(state => state !== 'readme')) {
+  const cluster = { properties: { 'minikafka.history.interval.ms': 500 } }
+  await withHarness({ screenshotDir, cluster }, captureStates)
+}
 console.log('screenshots: passed')
