@@ -72,7 +72,10 @@ acknowledges each record after printing it. A new share group starts at the late
 On a terminal, records with a schema ID are decoded with the schema registry. Redirected output keeps the
 original bytes, so that it can be produced again, unless --decode is set. --search, --key and --field match
 the decoded record in both cases, unless --decode=false is set. A group also commits or acknowledges the
-records that a filter omits.`,
+records that a filter omits.
+
+For Protobuf records without a schema ID, name a local .proto file or a subject with --proto or --key-proto.
+Both imply --decode. A record that fails to decode is printed with its bytes, and a warning gives the reason.`,
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10

@@ -31,6 +31,7 @@ type recordDecoding struct {
 	decode     bool
 	context    string
 	conditions recordfilter.Conditions
+	key, value protoFlags
 
 	isRequested  bool            // --decode is set, so a failed lookup fails the command.
 	printDecoded bool            // The output shows decoded records.
@@ -46,6 +47,11 @@ func (d *recordDecoding) register(f *pflag.FlagSet) {
 		"print keys and values that have a schema, and integer and UUID keys, as JSON (default: only on a terminal)")
 	f.StringVar(&d.context, "schema-context", "",
 		"the schema registry context of the records' schema IDs, and of the references of schemas named by GUID")
+	f.StringVar(&d.value.source, "proto", "",
+		"decode values without a schema ID as Protobuf, with FILE.proto or SUBJECT[@VERSION]")
+	f.StringVar(&d.key.source, "key-proto", "", "like --proto, for keys")
+	f.StringVar(&d.value.message, "message", "", "the Protobuf message of --proto (default: the only one)")
+	f.StringVar(&d.key.message, "key-message", "", "like --message, for --key-proto")
 	f.StringVar(&d.conditions.Text, "search", "",
 		"print only records whose key, value or a header value contains this text, ignoring case")
 	f.StringVarP(&d.conditions.Key, "key", "k", "", "print only records with this key")
@@ -61,6 +67,20 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 	if err != nil {
 		return usageError("%w", err)
 	}
+	plainKey, err := d.key.loadCodec(s, f, "key-")
+	if err != nil {
+		return err
+	}
+	plainValue, err := d.value.loadCodec(s, f, "")
+	if err != nil {
+		return err
+	}
+	if plainKey != nil || plainValue != nil {
+		if f.Changed("decode") && !d.decode {
+			return usageError("--decode=false cannot be combined with --proto or --key-proto")
+		}
+		d.decode = true
+	}
 	d.isRequested = d.decode
 	decodesByDefault := toTerminal && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
@@ -72,7 +92,10 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 	if isDisabled || !isNeeded {
 		return nil
 	}
-	d.decoder = &schema.Decoder{Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes}
+	d.decoder = &schema.Decoder{
+		Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes,
+		PlainKey: plainKey, PlainValue: plainValue,
+	}
 	d.warned = map[string]bool{}
 	return nil
 }

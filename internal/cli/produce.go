@@ -61,6 +61,7 @@ func produceCommand() *cobra.Command {
 A missing topic is created, unless the broker sets auto.create.topics.enable=false.
 
 With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
+With --proto, it is encoded as Protobuf without a schema ID, with a local .proto file or a subject.
 
 Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
 choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for

@@ -9,19 +9,24 @@ import (
 
 // fieldEncoding holds the flags and the encoder for the keys or the values that produce reads as JSON.
 type fieldEncoding struct {
-	subject, message string
-	encoder          *schema.Encoder // Nil if the field has no schema.
+	subject string
+	protoFlags
+	encodeJSON func(text []byte) ([]byte, error) // Nil if the field has no schema.
 }
 
-// recordEncoding encodes the JSON keys and values of produce with registered schemas.
+// recordEncoding encodes the JSON keys and values of produce with schemas.
 type recordEncoding struct{ key, value fieldEncoding }
 
 func (e *recordEncoding) register(f *pflag.FlagSet) {
 	f.StringVar(&e.value.subject, "schema", "",
 		"encode each value, given as JSON, with the schema SUBJECT[@VERSION], such as orders-value")
 	f.StringVar(&e.key.subject, "key-schema", "", "encode each key, given as JSON, with the schema SUBJECT[@VERSION]")
-	f.StringVar(&e.value.message, "message", "", "the Protobuf message of --schema (default: the first)")
-	f.StringVar(&e.key.message, "key-message", "", "the Protobuf message of --key-schema (default: the first)")
+	f.StringVar(&e.value.source, "proto", "",
+		"encode each value, given as JSON, as Protobuf without a schema ID, with FILE.proto or SUBJECT[@VERSION]")
+	f.StringVar(&e.key.source, "key-proto", "", "like --proto, for keys")
+	f.StringVar(&e.value.message, "message", "",
+		"the Protobuf message of --schema (default: the first) or --proto (default: the only one)")
+	f.StringVar(&e.key.message, "key-message", "", "like --message, for --key-schema or --key-proto")
 }
 
 // load reads the schemas that the flags name.
@@ -33,10 +38,17 @@ func (e *recordEncoding) load(s *session, f *pflag.FlagSet) error {
 }
 
 func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) error {
-	if !f.Changed(flagPrefix + "schema") {
-		if e.message != "" {
-			return usageError("--%smessage requires --%[1]sschema", flagPrefix)
-		}
+	hasSchema, hasProto := f.Changed(flagPrefix+"schema"), f.Changed(flagPrefix+"proto")
+	switch {
+	case hasSchema && hasProto:
+		return usageError("--%sschema cannot be combined with --%[1]sproto", flagPrefix)
+	case hasProto:
+		codec, err := e.loadCodec(s, f, flagPrefix)
+		e.encodeJSON = codec.Encode
+		return err
+	case !hasSchema && e.message != "":
+		return usageError("--%smessage requires --%[1]sschema or --%[1]sproto", flagPrefix)
+	case !hasSchema:
 		return nil
 	}
 	name, err := schema.ParseSubjectVersion(e.subject)
@@ -47,23 +59,24 @@ func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) er
 	if err != nil {
 		return err
 	}
-	_, err = s.subjectVersions(registry, name.Subject)
-	if err == nil {
-		e.encoder, err = registry.NewEncoder(s.ctx, name, e.message)
+	if _, err := s.subjectVersions(registry, name.Subject); err != nil {
+		return annotateRegistryError(err)
 	}
+	encoder, err := registry.NewEncoder(s.ctx, name, e.message)
+	e.encodeJSON = encoder.Encode
 	return annotateRegistryError(err)
 }
 
 // encode replaces the key and the value of r by their encodings. A null key or value stays null.
 func (e *recordEncoding) encode(r *kgo.Record) (err error) {
-	if e.key.encoder != nil && r.Key != nil {
-		r.Key, err = e.key.encoder.Encode(r.Key)
+	if e.key.encodeJSON != nil && r.Key != nil {
+		r.Key, err = e.key.encodeJSON(r.Key)
 		if err != nil {
 			return err
 		}
 	}
-	if e.value.encoder != nil && r.Value != nil {
-		r.Value, err = e.value.encoder.Encode(r.Value)
+	if e.value.encodeJSON != nil && r.Value != nil {
+		r.Value, err = e.value.encodeJSON(r.Value)
 	}
 	return err
 }

@@ -103,6 +103,8 @@ type schemaChoice struct {
 	Subject string `json:"subject"` // If empty, the schema and the message are those of the source record.
 	Version int    `json:"version"` // Zero selects the latest version.
 	Message string `json:"message"` // A Protobuf message. The default is the schema's first.
+	// Protobuf, if not nil, replaces the other fields, and encodes without a schema ID.
+	Protobuf *protobufChoice `json:"protobuf"`
 }
 
 func (c *clusterClient) newEncoder(ctx context.Context, choice *schemaChoice) (*schema.Encoder, error) {
@@ -141,6 +143,12 @@ func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, sourc
 			return bytes.Clone(original), nil
 		case input.data == nil || choice == nil:
 			return input.data, nil
+		case choice.Protobuf != nil:
+			codec, err := c.newPlainCodec(ctx, choice.Protobuf)
+			if err != nil {
+				return nil, err
+			}
+			return codec.Encode(input.data)
 		case choice.Subject == "" && m.Source != nil:
 			decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
 			return decoder.Reencode(ctx, source, isKey, input.data)

@@ -53,7 +53,7 @@ type bytesPreview struct {
 	Size   int     `json:"size"` // Size in bytes before truncation.
 	Text   *string `json:"text,omitempty"`
 	Base64 []byte  `json:"base64,omitempty"`
-	// Decoded is set for a key or value that refers to a schema, and for an integer or UUID key.
+	// Decoded is set for a key or value that has a schema ID or a protobufChoice, and for an integer or UUID key.
 	Decoded *decodedPreview `json:"decoded,omitempty"`
 }
 

@@ -104,7 +104,7 @@ func newTopicReader(
 	}
 	reader := &topicReader{clusterClient: c, topic: t, limit: int(limit), previewBytes: int(previewBytes)}
 	reader.permit.limiter = c.readLimiter
-	if err := cmp.Or(reader.initDecoder(q), reader.initCursor(ctx, q)); err != nil {
+	if err := cmp.Or(reader.initDecoder(q), reader.initPlainCodecs(ctx), reader.initCursor(ctx, q)); err != nil {
 		return nil, nil, err
 	}
 	ranges, err := reader.clampCursor(ctx)

@@ -122,6 +122,9 @@ func New(o Options) *Console {
 	for pattern, route := range streamRoutes() {
 		c.mux.Handle(pattern, c.streamHandler(route))
 	}
+	for _, endpoint := range []string{"messages", "search", "tail", "export"} {
+		c.mux.HandleFunc("POST /api/v1/topics/{topic}/"+endpoint+protobufSuffix, c.serveProtobufRead)
+	}
 	c.mux.HandleFunc("GET /api/v1/session", c.handleGetSession)
 	c.mux.HandleFunc("POST /api/v1/session", c.handleLogin)
 	c.mux.HandleFunc("DELETE /api/v1/session", func(w http.ResponseWriter, r *http.Request) { c.logOut(w, r, nil) })

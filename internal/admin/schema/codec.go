@@ -86,6 +86,8 @@ type Decoder struct {
 	Context string
 	// MaxBytes limits the JSON of one key or value. The Budget of Registry can lower it.
 	MaxBytes int
+	// PlainKey and PlainValue, if not nil, decode the keys and the values that do not start with a schema ID.
+	PlainKey, PlainValue *PlainCodec
 	// BeforeLookup, if not nil, is called before the Decoder waits for the registry, and its result afterwards.
 	BeforeLookup func() (after func())
 
@@ -96,11 +98,19 @@ type Decoder struct {
 	outage     cacheEntry    // The error that every lookup returns until it expires.
 }
 
-// Decode sets r.DecodedKey and r.DecodedValue. Data that is not framed remains undecoded without an error,
-// except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
+// Decode sets r.DecodedKey and r.DecodedValue. Without a PlainCodec, data that is not framed remains undecoded
+// without an error, except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
 func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 	keyPrefix, valuePrefix := schemaHeaders(r)
-	r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+	if d.PlainValue.appliesTo(r.Value) {
+		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
+	} else {
+		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+	}
+	if d.PlainKey.appliesTo(r.Key) {
+		r.DecodedKey = d.PlainKey.decode(r.Key, d.MaxBytes)
+		return
+	}
 	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
 	// An integer can look framed. It counts as one unless a failed lookup hides whether its ID exists. Too many
 	// misses are evidence of the opposite: one in 512 random UUIDs looks framed.

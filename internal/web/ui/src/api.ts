@@ -6,7 +6,12 @@ export type * from './api_gen'
 
 export const api = (...path: string[]) => `/api/v1/${path.map(encodeURIComponent).join('/')}`
 
-export const get = <T>(url: string, signal?: AbortSignal) => request<T>(url, { signal })
+// withBody returns the options of a read request, which is a POST if it has a JSON body.
+export const withBody = (body?: string): RequestInit =>
+  body ? { method: 'POST', headers: { 'Content-Type': 'application/json' }, body } : {}
+
+export const get = <T>(url: string, signal?: AbortSignal, body?: string) =>
+  request<T>(url, { signal, ...withBody(body) })
 
 // mutate sends a write request with an optional JSON body.
 export const mutate = <T>(
@@ -87,12 +92,13 @@ export async function stream(
   url: string,
   signal: AbortSignal,
   on: { [E in keyof StreamEvents]?: (data: StreamEvents[E]) => void },
+  body?: string,
 ) {
-  let response = await fetch(url, { signal })
+  let response = await fetch(url, { signal, ...withBody(body) })
   // The broker may not have noticed yet that the caller's previous stream was canceled.
   for (let retries = 0; response.status === 503 && retries < 5; retries++) {
     await new Promise(resolve => setTimeout(resolve, 200))
-    response = await fetch(url, { signal })
+    response = await fetch(url, { signal, ...withBody(body) })
   }
   if (!response.ok) throw new Error((await response.json()).error)
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()

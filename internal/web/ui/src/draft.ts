@@ -5,7 +5,7 @@ import { compactJson, indentJson, isJson, startsLikeJson, unquote } from './json
 // This file converts keys, values and header values to editable text and back.
 
 // Encoding says how a draft's text becomes bytes. "schema" is the schema of the original record, and
-// "unchanged" keeps an original that is too large to edit.
+// "unchanged" keeps an original that is too large to edit. "protobuf" is the topic's ProtobufChoice.
 export type Encoding =
   | 'text'
   | 'hex'
@@ -14,6 +14,7 @@ export type Encoding =
   | 'INT64'
   | 'UUID'
   | 'schema'
+  | 'protobuf'
   | 'unchanged'
   | `subject:${string}`
 
@@ -24,7 +25,8 @@ export type Draft = { encoding: Encoding; text: string }
 export type Bytes = string | null | { base64: string }
 
 export const subjectOf = (encoding: Encoding) => /^subject:(.*)/s.exec(encoding)?.[1]
-export const hasSchema = (encoding: Encoding) => encoding === 'schema' || !!subjectOf(encoding)
+export const hasSchema = (encoding: Encoding) =>
+  encoding === 'schema' || encoding === 'protobuf' || !!subjectOf(encoding)
 
 const maxHexBytes = 64 << 10
 const lineBreak = /\r\n|\r|\n/g
@@ -40,6 +42,8 @@ export function toDraft(c: Content | null, indent: boolean): Draft {
   const { json, schemaId, schemaGuid } = c.decoded ?? {}
   if (isTruncated(json ?? c)) return { encoding: 'unchanged', text: '' }
   if (json?.text && (schemaId || schemaGuid)) return { encoding: 'schema', text: format(json.text) }
+  if (json?.text && c.decoded!.format === 'PROTOBUF')
+    return { encoding: 'protobuf', text: format(json.text) }
   if (json?.text) return { encoding: c.decoded!.format as Encoding, text: unquote(json.text) }
   if (isCompactJson(c)) return { encoding: 'text', text: format(c.text!) }
   if (c.text !== undefined) return { encoding: 'text', text: c.text.replace(lineBreak, '\n') }
@@ -51,7 +55,7 @@ export function toDraft(c: Content | null, indent: boolean): Draft {
 export function isEdited(draft: Draft, initial: Draft) {
   if (draft.encoding !== initial.encoding) return true
   if (draft.encoding === 'null' || draft.encoding === 'unchanged') return false
-  const normalize = draft.encoding === 'schema' ? compactJson : (text: string) => text
+  const normalize = hasSchema(draft.encoding) ? compactJson : (text: string) => text
   return normalize(draft.text) !== normalize(initial.text)
 }
 

@@ -5,6 +5,7 @@ import {
   get,
   stream,
   useReportGaps,
+  withBody,
   type Content,
   type Gaps,
   type Message,
@@ -26,6 +27,7 @@ import {
 import { CopyButton } from './copy'
 import { ActionButton, CancelButton, Checkbox, Dialog, Input, Select, text } from './forms'
 import { ProduceDialog } from './produce'
+import { ProtobufButton, recordsPath, useProtobuf } from './protobuf'
 import { RecordTraceView } from './recordtrace'
 import { queryString, useQuery } from './router'
 import { DecodingNote } from './schemas'
@@ -35,11 +37,37 @@ const partitionOptions = (t: TopicDetail) => t.partitions.map(p => String(p.part
 const exportUrl = (topic: string, params: { [name: string]: string }) =>
   `${api('topics', topic, 'export')}?${queryString(params)}`
 
+// downloadWithProtobuf saves an export that a link cannot request, because it needs a body.
+async function downloadWithProtobuf(
+  topic: string,
+  params: { [name: string]: string },
+  protobuf: string,
+) {
+  const url = `${recordsPath(topic, 'export', protobuf)}?${queryString(params)}`
+  const response = await fetch(url, withBody(protobuf))
+  if (!response.ok) throw new Error((await response.json()).error)
+  const a = document.createElement('a')
+  a.href = URL.createObjectURL(await response.blob())
+  a.download = response.headers.get('Content-Disposition')!.replace(/.*filename=/, '')
+  a.click()
+  setTimeout(() => URL.revokeObjectURL(a.href), 60_000)
+}
+
 function Export({ topic, params }: { topic: string; params: { [name: string]: string } }) {
   const [open, setOpen] = useState(false)
   const [format, setFormat] = useState('json')
   // The parameter decode. By default, only the filters apply to decoded records.
   const [decode, setDecode] = useState('')
+  const [error, setError] = useState<string>()
+  const protobuf = useProtobuf(topic)
+  const download = (e: MouseEvent) => {
+    if (!protobuf) return
+    e.preventDefault()
+    setError(undefined)
+    downloadWithProtobuf(topic, { ...params, format, decode }, protobuf).catch(e =>
+      setError(errorMessage(e)),
+    )
+  }
   return (
     <>
       <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>
@@ -72,9 +100,14 @@ function Export({ topic, params }: { topic: string; params: { [name: string]: st
               onChange={e => setDecode(e.currentTarget.checked ? 'false' : '')}
               checked={decode === 'false'}
             />
+            <ErrorMessage of={error} />
             <div class="buttons">
               <CancelButton label="Close" />
-              <a class="button primary" href={exportUrl(topic, { ...params, format, decode })}>
+              <a
+                class="button primary"
+                href={exportUrl(topic, { ...params, format, decode })}
+                onClick={download}
+              >
                 Download
               </a>
             </div>
@@ -90,12 +123,13 @@ type View = {
   format: Format
   search: string
   schemaContext: string
+  protobuf: string // See useProtobuf.
   columns: string[] // Paths of JSON fields.
   onResend: (m: Message) => void
 }
 
 // readFullRecord reads m again, with up to 1 MiB of its key, its value and its headers.
-async function readFullRecord(m: Message, { topic, schemaContext }: View) {
+async function readFullRecord(m: Message, { topic, schemaContext, protobuf }: View) {
   const query = queryString({
     partition: String(m.partition),
     from: String(m.offset),
@@ -103,7 +137,8 @@ async function readFullRecord(m: Message, { topic, schemaContext }: View) {
     bytes: String(1 << 20),
     schemaContext,
   })
-  const found = (await get<Page>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
+  const url = `${recordsPath(topic, 'messages', protobuf)}?${query}`
+  const found = (await get<Page>(url, undefined, protobuf)).records[0]
   if (found?.offset !== m.offset || found.timestamp !== m.timestamp)
     throw new Error('This record has been deleted.')
   return found
@@ -157,7 +192,9 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
         )}
       </div>
       {c?.decoded?.error && <p class="notice">Not decoded: {c.decoded.error}</p>}
-      {c && c.size > 0 && <ContentView name={label} of={c} format={format} search={search} />}
+      {c && shownContent(c, format).size > 0 && (
+        <ContentView name={label} of={c} format={format} search={search} />
+      )}
     </>
   )
   return (
@@ -209,6 +246,7 @@ const transactionBadges: { [state: string]: 'bad' | 'warn' } = { aborted: 'bad',
 function RecordRow({ m, view }: { m: Message; view: View }) {
   const [open, setOpen] = useState(false)
   const expandable = !m.control && !m.error
+  const decodeError = m.value?.decoded?.error ?? (view.protobuf && m.key?.decoded?.error)
   // The button's click bubbles to the row. Selecting text in the row does not toggle it.
   const toggle = (e: MouseEvent) => {
     if (e.target instanceof HTMLButtonElement || getSelection()?.isCollapsed) setOpen(!open)
@@ -246,8 +284,8 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
               <Badge kind={transactionBadges[m.transaction] ?? 'plain'}>{m.transaction}</Badge>{' '}
             </>
           )}
-          {m.value?.decoded?.error && (
-            <span title={m.value.decoded.error}>
+          {decodeError && (
+            <span title={decodeError}>
               <Badge kind="warn">not decoded</Badge>{' '}
             </span>
           )}
@@ -287,7 +325,12 @@ type Results = {
 
 // useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
 // After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
-function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', query: string) {
+function useRecords(
+  topic: string,
+  endpoint: 'messages' | 'search' | 'tail',
+  query: string,
+  protobuf: string,
+) {
   const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
   useReportGaps(results.incomplete)
   const active = useRef<AbortController | undefined>(undefined)
@@ -301,7 +344,7 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
       }
       const append = (found: Message[]) =>
         update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
-      const url = `${api('topics', topic, endpoint)}?${query}${cursor ? `&${queryString({ cursor })}` : ''}`
+      const url = `${recordsPath(topic, endpoint, protobuf)}?${query}${cursor ? `&${queryString({ cursor })}` : ''}`
       set(r => ({
         rows: cursor || (keepsRows && endpoint === 'messages') ? r.rows : [],
         next: cursor ?? '',
@@ -310,21 +353,31 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
       }))
       try {
         if (endpoint === 'search') {
-          await stream(url, signal, {
-            records: append,
-            incomplete: incomplete => update(() => ({ incomplete })),
-            progress: progress => update(() => ({ progress, next: progress.next })),
-          })
+          await stream(
+            url,
+            signal,
+            {
+              records: append,
+              incomplete: incomplete => update(() => ({ incomplete })),
+              progress: progress => update(() => ({ progress, next: progress.next })),
+            },
+            protobuf,
+          )
         } else if (endpoint === 'tail') {
-          await stream(`${url}&limit=200`, signal, {
-            records: found =>
-              update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
-            incomplete: incomplete => update(() => ({ incomplete })),
-            skipped: s => update(r => ({ skipped: r.skipped + s.offsets })),
-          })
+          await stream(
+            `${url}&limit=200`,
+            signal,
+            {
+              records: found =>
+                update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
+              incomplete: incomplete => update(() => ({ incomplete })),
+              skipped: s => update(r => ({ skipped: r.skipped + s.offsets })),
+            },
+            protobuf,
+          )
           throw new Error('The broker closed the live tail.')
         } else {
-          const page = await get<Page & Gaps>(url, signal)
+          const page = await get<Page & Gaps>(url, signal, protobuf)
           if (cursor) append(page.records)
           else update(() => ({ rows: page.records }))
           update(() => ({ next: page.next, incomplete: page.incomplete }))
@@ -334,7 +387,7 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
       }
       update(() => ({ busy: false }))
     },
-    [topic, endpoint, query],
+    [topic, endpoint, query, protobuf],
   )
   useLayoutEffect(() => {
     const reload = () => {
@@ -453,16 +506,19 @@ export function Messages({ of: t }: { of: TopicDetail }) {
   const [resent, setResent] = useState<Message>()
   const live = from === 'live',
     start = from === 'offset' ? offset || '0' : live ? '' : from
+  const protobuf = useProtobuf(t.name)
   const r = useRecords(
     t.name,
     live ? 'tail' : queryString(filters) ? 'search' : 'messages',
     queryString({ ...filters, partition, schemaContext, from: start }),
+    protobuf,
   )
   const view = {
     topic: t.name,
     format: format as Format,
     search: filters.q,
     schemaContext,
+    protobuf,
     columns,
     onResend: setResent,
   }
@@ -530,6 +586,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
             >
               Columns{columns.length > 0 && ` (${columns.length})`}
             </button>
+            <ProtobufButton topic={t.name} />
             <Export
               topic={t.name}
               params={{

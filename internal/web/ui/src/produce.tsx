@@ -30,6 +30,7 @@ import {
 } from './draft'
 import { ActionButton, ActionDialog, Input, Options, Select } from './forms'
 import { indentJson, startsLikeJson } from './json'
+import { parseChoices, useProtobuf, type ProtobufChoice } from './protobuf'
 import { link, queryString } from './router'
 import { formatName } from './schemas'
 import { internalReason } from './topicactions'
@@ -57,13 +58,19 @@ function useSubjects(topic: string) {
 const defaultEncoding = (subjects: string[], topic: string, field: FieldName): Encoding =>
   subjects.includes(`${topic}-${field}`) ? `subject:${topic}-${field}` : 'text'
 
-function encodingOptions(field: FieldName, subjects: string[], original?: Content | null) {
+function encodingOptions(
+  field: FieldName,
+  subjects: string[],
+  hasProtobuf: boolean,
+  original?: Content | null,
+) {
   const options: [Encoding, string][] = []
   const { format = '', schemaId = '', json } = original?.decoded ?? {}
   if (original && toDraft(original, false).encoding === 'unchanged')
     options.push(['unchanged', 'Unchanged'])
   if (json && (schemaId || original?.decoded?.schemaGuid))
     options.push(['schema', `${formatName(format)}, same schema ${schemaId && `(ID ${schemaId})`}`])
+  if (hasProtobuf) options.push(['protobuf', 'Protobuf without a schema ID'])
   options.push(['text', 'Text or JSON'], ['hex', 'Hex'])
   if (field === 'key')
     options.push(['INT32', '32-bit integer'], ['INT64', '64-bit integer'], ['UUID', 'Binary UUID'])
@@ -120,12 +127,14 @@ function RecordField({
   draft,
   original,
   subjects,
+  hasProtobuf,
   onChange,
 }: {
   field: FieldName
   draft: FieldDraft & Draft
   original?: Content | null
   subjects: string[]
+  hasProtobuf: boolean
   onChange: (change: Partial<FieldDraft>) => void
 }) {
   const { encoding, text, message = '' } = draft
@@ -142,7 +151,7 @@ function RecordField({
       value={encoding}
       onInput={e => onChange({ encoding: e.currentTarget.value as Encoding, message: '' })}
     >
-      <Options of={encodingOptions(field, subjects, original)} />
+      <Options of={encodingOptions(field, subjects, hasProtobuf, original)} />
     </select>
   )
   const hasText = encoding !== 'null' && encoding !== 'unchanged'
@@ -338,11 +347,19 @@ const initialDraft = (source: Message, field: FieldName): Draft =>
 
 // fieldRequest returns the members of a produce request for a key or value. It returns none for an
 // unedited field of source, which the broker then copies.
-function fieldRequest(field: FieldName, draft: FieldDraft & Draft, source?: Message) {
+function fieldRequest(
+  field: FieldName,
+  draft: FieldDraft & Draft,
+  protobuf?: ProtobufChoice,
+  source?: Message,
+) {
   if (source && !isEdited(draft, initialDraft(source, field))) return {}
   const isBlankKey = field === 'key' && !source?.key && !draft.text && draft.encoding !== 'hex'
   if (isBlankKey) return { key: null }
-  const schema = { subject: subjectOf(draft.encoding), message: draft.message }
+  const schema =
+    draft.encoding === 'protobuf'
+      ? { protobuf }
+      : { subject: subjectOf(draft.encoding), message: draft.message }
   return {
     [field]: toBytes(field, draft, source?.[field]),
     [`${field}Schema`]: hasSchema(draft.encoding) ? schema : undefined,
@@ -380,6 +397,7 @@ export function ProduceDialog({
   onClose: () => void
 }) {
   const subjects = useSubjects(t.name)
+  const protobuf = parseChoices(useProtobuf(t.name))
   const [target, setTarget] = useState({ topic: t.name, partition: '' })
   const [drafts, setDrafts] = useState<Record<FieldName, FieldDraft>>(() =>
     source
@@ -393,7 +411,9 @@ export function ProduceDialog({
   const fields: FieldName[] = ['key', 'value']
   const resolve = (field: FieldName, names: string[]) => ({
     ...drafts[field],
-    encoding: drafts[field].encoding ?? defaultEncoding(names, t.name, field),
+    encoding:
+      drafts[field].encoding ??
+      (protobuf[field] ? 'protobuf' : defaultEncoding(names, t.name, field)),
   })
   const produce = async () => {
     // A topic with a schema must not receive plain text because the subjects were slow to load.
@@ -412,8 +432,8 @@ export function ProduceDialog({
         offset: source.offset,
         schemaContext,
       },
-      ...fieldRequest('key', resolve('key', names), source),
-      ...fieldRequest('value', resolve('value', names), source),
+      ...fieldRequest('key', resolve('key', names), protobuf.key, source),
+      ...fieldRequest('value', resolve('value', names), protobuf.value, source),
       headers: headersRequest(headers, reencoded, source),
     })
     return (
@@ -456,6 +476,7 @@ export function ProduceDialog({
             draft={resolve(field, subjects.names)}
             original={source?.[field]}
             subjects={subjects.names}
+            hasProtobuf={!!protobuf[field]}
             onChange={change => setDrafts(d => ({ ...d, [field]: { ...d[field], ...change } }))}
           />
         ))}

@@ -1,0 +1,261 @@
+package schema
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/bufbuild/protocompile/parser/fastscan"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/lib/schemaformat"
+)
+
+// ErrSeveralMessages accompanies admin.ErrInvalidArgument if a PlainCodec needs the name of a message.
+var ErrSeveralMessages = errors.New("several messages")
+
+// PlainCodec converts between JSON and one Protobuf message in its plain encoding, which has neither a schema ID
+// nor message indexes. It is safe for concurrent use.
+type PlainCodec struct {
+	schema  *schemaformat.Schema
+	message string // The full name.
+	indexes []byte // The message indexes with which a payload of package schemaformat starts.
+	budget  *Budget
+}
+
+// ProtoFile is a .proto file that is not in the registry.
+type ProtoFile struct {
+	Name string `json:"name"` // The import path, or only its last element. It is never opened.
+	Text string `json:"text"`
+}
+
+// PlainCodecOfSubject returns the codec for a message of a subject's version. message is a full name or a unique
+// suffix, and may be empty if the schema has one top-level message.
+func (c *Client) PlainCodecOfSubject(ctx context.Context, name SubjectVersion, message string) (*PlainCodec, error) {
+	v, err := c.Version(ctx, name.Subject, name.Version)
+	if err != nil {
+		return nil, err
+	}
+	if v.Type != Protobuf {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s is not a Protobuf schema", v.Name())
+	}
+	parsed, err := c.NewResolver().Parse(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	return newPlainCodec(parsed, v.Name().String(), message, c.budget)
+}
+
+// PlainCodecOfFiles is like PlainCodecOfSubject for the only one of files that no other imports. It uses the Budget
+// of c, but neither the registry nor the file system. Errors wrap admin.ErrInvalidArgument.
+func (c *Client) PlainCodecOfFiles(files []ProtoFile, message string) (*PlainCodec, error) {
+	if len(files) > maxReferences {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "cannot use more than %d files", maxReferences)
+	}
+	texts := map[string]string{}
+	for _, file := range files {
+		if _, isDuplicate := texts[file.Name]; isDuplicate {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "two files have the name %q", file.Name)
+		}
+		texts[file.Name] = file.Text
+	}
+	// A browser reports only the last element of a file's path.
+	nameOf := func(importPath string) string {
+		if _, ok := texts[importPath]; ok {
+			return importPath
+		}
+		return path.Base(importPath)
+	}
+	isImported := map[string]bool{}
+	for _, file := range files {
+		for _, imported := range scanImports(file.Text) {
+			if name := nameOf(imported.Path); name != file.Name {
+				isImported[name] = true
+			}
+		}
+	}
+	roots := slices.DeleteFunc(slices.Clone(files), func(file ProtoFile) bool { return isImported[file.Name] })
+	if len(roots) != 1 {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "select one .proto file and only the files that it imports")
+	}
+	return compileProto(roots[0], message, c.budget, func(importPath string) (string, error) {
+		text, ok := texts[nameOf(importPath)]
+		if !ok {
+			return "", errors.New("select that file too")
+		}
+		return text, nil
+	})
+}
+
+// ReadPlainCodec is like PlainCodecOfSubject for a local file. Imports are relative to the file's directory or, as
+// in a source tree, to the nearest directory above it that has them. Errors wrap admin.ErrInvalidArgument.
+func ReadPlainCodec(file, message string) (*PlainCodec, error) {
+	text, err := readProtoFile(file)
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%v", err)
+	}
+	start, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%v", err)
+	}
+	return compileProto(ProtoFile{file, text}, message, nil, func(importPath string) (string, error) {
+		for dir := start; ; dir = filepath.Dir(dir) {
+			text, err := readProtoFile(filepath.Join(dir, filepath.FromSlash(importPath)))
+			if !errors.Is(err, fs.ErrNotExist) {
+				return text, err
+			}
+			if dir == filepath.Dir(dir) {
+				return "", fmt.Errorf("no such file in %s or a directory above it", start)
+			}
+		}
+	})
+}
+
+func readProtoFile(name string) (string, error) {
+	file, err := os.Open(name) //nolint:gosec // The user of the command has named the file or its importer.
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = file.Close() }()
+	text, err := io.ReadAll(io.LimitReader(file, MaxTextBytes+1))
+	if len(text) > MaxTextBytes {
+		return "", fmt.Errorf("%s is larger than %d MiB", name, MaxTextBytes>>20)
+	}
+	return string(text), err
+}
+
+// scanImports returns the imports of a .proto file, except for the built-in ones such as the well-known types.
+func scanImports(text string) []fastscan.Import {
+	result, _ := fastscan.Scan("", strings.NewReader(text)) // The parser reports syntax errors.
+	return slices.DeleteFunc(result.Imports, func(imported fastscan.Import) bool {
+		return schemaformat.IsOptionalReference(Protobuf, imported.Path)
+	})
+}
+
+// importLoader loads the transitive imports of a .proto file, each once.
+type importLoader struct {
+	read           func(importPath string) (text string, err error)
+	sources        map[string]*schemaformat.Source // By import path.
+	remainingBytes int
+}
+
+// load adds the references of source. It does not detect cycles, which schemaformat.Parse rejects.
+func (l *importLoader) load(source *schemaformat.Source) error {
+	for _, imported := range scanImports(source.Text) {
+		name := imported.Path
+		if l.sources[name] == nil {
+			text, err := l.read(name)
+			if err != nil {
+				return fmt.Errorf("failed to import %.200q: %w", name, err)
+			}
+			l.remainingBytes -= len(text)
+			if l.remainingBytes < 0 || len(l.sources) == maxReferences {
+				return errors.New("its imports are too many or too large")
+			}
+			l.sources[name] = &schemaformat.Source{Type: Protobuf, Text: text}
+			if err := l.load(l.sources[name]); err != nil {
+				return err
+			}
+		}
+		source.References = append(source.References, schemaformat.Reference{Name: name, Source: l.sources[name]})
+	}
+	return nil
+}
+
+// compileProto parses root within budget. read returns the text of an import.
+func compileProto(
+	root ProtoFile, message string, budget *Budget, read func(importPath string) (string, error),
+) (*PlainCodec, error) {
+	source := &schemaformat.Source{Type: Protobuf, Text: root.Text}
+	loader := importLoader{read, map[string]*schemaformat.Source{}, budget.limits().textBytes}
+	if err := loader.load(source); err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", root.Name, err)
+	}
+	parsed, err := budget.parse(schemaformat.Parse, source)
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", root.Name, err)
+	}
+	return newPlainCodec(parsed, root.Name, message, budget)
+}
+
+// newPlainCodec selects a message of parsed. Errors refer to the schema as name.
+func newPlainCodec(parsed *schemaformat.Schema, name, message string, budget *Budget) (*PlainCodec, error) {
+	// A plain record does not identify its message, and often decodes as another one without an error.
+	all := parsed.Messages()
+	isOutsideFirst := func(other string) bool { return !strings.HasPrefix(other, all[0]+".") }
+	if message == "" && len(all) > 1 && slices.ContainsFunc(all[1:], isOutsideFirst) {
+		return nil, admin.Errorf(errors.Join(admin.ErrInvalidArgument, ErrSeveralMessages),
+			"%s has several messages; select one of %.2000s", name, strings.Join(all, ", "))
+	}
+	// Any encoded message starts with the indexes. An empty one is invalid if a field is required.
+	var payload []byte
+	var err error
+	budget.run(func() {
+		payload, err = parsed.Encode([]byte("{}"), message)
+		if err == nil {
+			return
+		}
+		var example []byte
+		example, err = parsed.Example(message, min(budget.limits().jsonBytes, MaxTextBytes))
+		if err == nil {
+			payload, err = parsed.Encode(example, message)
+		}
+	})
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", name, err)
+	}
+	// The indexes are a count and that many varints.
+	count, length := binary.Varint(payload)
+	for range count {
+		_, n := binary.Varint(payload[length:])
+		length += n
+	}
+	return &PlainCodec{parsed, parsed.MessageName(payload), bytes.Clone(payload[:length]), budget}, nil
+}
+
+// Encode validates JSON text and returns its plain encoding, which is empty but not nil for a message without set
+// fields. The error wraps admin.ErrInvalidArgument.
+func (p *PlainCodec) Encode(text []byte) (_ []byte, err error) {
+	var payload []byte
+	p.budget.run(func() { payload, err = p.schema.Encode(text, p.message) })
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode as %s: %v", p.message, err)
+	}
+	return payload[len(p.indexes):], nil
+}
+
+// appliesTo reports whether p, which may be nil, decodes data. No field has the number 0, so data that starts with a
+// zero byte and is long enough has a schema ID instead.
+func (p *PlainCodec) appliesTo(data []byte) bool {
+	const prefixBytes = 5 // The magic byte and the ID.
+	hasSchemaID := len(data) >= prefixBytes && data[0] == 0
+	return p != nil && data != nil && !hasSchemaID
+}
+
+// decode converts data to JSON of at most maxBytes.
+func (p *PlainCodec) decode(data []byte, maxBytes int) admin.Decoded {
+	var text []byte
+	var err error
+	p.budget.run(func() {
+		payload := slices.Concat(p.indexes, data)
+		// The indexes of a message that is nested after a map field can also select a sibling that fits better.
+		if other := p.schema.MessageName(payload); other != p.message {
+			err = fmt.Errorf("the record has the fields of %s", other)
+			return
+		}
+		text, err = p.schema.Decode(payload, min(maxBytes, p.budget.limits().jsonBytes))
+	})
+	if err != nil {
+		return admin.Decoded{Err: fmt.Errorf("failed to decode as %s: %w", p.message, err)}
+	}
+	return admin.Decoded{JSON: text, Format: string(Protobuf)}
+}
