@@ -52,6 +52,8 @@ test('search has the right page among its first three results', async () => {
     ['do I need zookeeper', 'getting-started/install.html#do-i-need-zookeeper-or-java'],
     ['backup', 'operations/backup.html'],
     ['upgrading without downtime', 'operations/upgrade.html'],
+    ['WSL2', 'guides/addresses.html'],
+    ['persist data', 'guides/docker.html'],
     ['dotnet', 'guides/test-fixtures.html'],
     ['testcont', 'guides/integrations.html'],
     ['log.cleaner.backoff.ms', 'reference/configs.html'],
@@ -93,6 +95,16 @@ test('a button copies the code', async () => {
   await block.getByTitle('Copy to clipboard').click()
   const copied = await page.evaluate(() => navigator.clipboard.readText())
   assert.equal(copied.trim(), (await block.locator('code').innerText()).trim())
+})
+
+test('a button copies only the commands of a shell session', async () => {
+  await page.goto(`${base}guides/recipes.html`)
+  const block = page.locator('.highlight[data-copy]').first()
+  await block.getByTitle('Copy to clipboard').click()
+  const lines = (await block.locator('code').innerText()).trim().split('\n')
+  const commands = lines.filter(line => line.startsWith('$ ')).map(line => line.slice(2))
+  assert.ok(commands.length < lines.length, 'the block has no output')
+  assert.equal((await page.evaluate(() => navigator.clipboard.readText())).trim(), commands.join('\n'))
 })
 
 test('the pages load only files of the site, without errors', () => assert.deepEqual(problems, []))

@@ -32,9 +32,11 @@ class BuildTest(unittest.TestCase):
             "[a](#missing)": "has no heading #missing",
             "![a](https://example.com/a.png)": "image on another host",
             "```mermaid\ngraph\n```": "Mermaid",
-            "/// tab | Go\ntext": "between blank lines",
-            "/// tab | Go\n\ntext": "not closed",
-            "/// tab | Go\n\n/// tab | Java\n\n///": "unbalanced",
+            "/// tab | Go\n\ntext\n\n///": "only the site could show",
+            "<!-- tabs -->\n\n**Go**\n\ntext": "not closed",
+            "<!-- tabs -->\n\ntext\n\n**Go**\n\n<!-- /tabs -->": "must start with its label",
+            "<!-- tabs -->\n\n**Go**\n\n<!-- tabs -->": "cannot be nested",
+            "<!-- /tabs -->": "follows no tab",
         }.items():
             with self.subTest(home):
                 self.assertIn(error, self.convert(home)[0])
@@ -45,6 +47,17 @@ class BuildTest(unittest.TestCase):
 
     def test_anchors_are_those_of_github(self):
         self.assertEqual("", self.convert("[a](guide.md#消费者-groupid) [b](guide.md#try-it-1)")[0])
+
+    def test_bold_lines_are_labels_only_in_tabs(self):
+        errors, home = self.convert("<!-- tabs -->\n\n**Go**\n\na\n\n**Java**\n\nb\n\n<!-- /tabs -->\n\n**Note**")
+        self.assertEqual("", errors)
+        markers = [line for line in home.splitlines() if line.startswith("///")]
+        self.assertEqual(["/// tab | Go", "///", "/// tab | Java", "///"], markers)
+
+    def test_copy_button_has_only_commands(self):
+        _, home = self.convert('```console\n$ echo "a" \\\n>   b\na b\n> output\n$ true\n```\n\n```text\noutput\n```')
+        self.assertIn('data-copy="echo &quot;a&quot; \\&#10;  b&#10;true"', home)
+        self.assertIn("no-copy", home)
 
     def test_placeholder_is_shown(self):
         self.assertIn("&lt;topic&gt;", self.convert("Read <topic>.")[1])

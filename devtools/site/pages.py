@@ -22,7 +22,9 @@ DOCS = Path("docs")
 IMAGE_SUFFIXES = {".png", ".svg"}
 # Any other inline tag is a placeholder, such as <topic>.
 INLINE_HTML = re.compile(r"<!--|</?(br|details|kbd|sub|summary|sup)\b")
-TAB_MARKER = re.compile(r"///( tab \| .+)?")
+# Other renderers hide these comments, and show each tab's label as a bold line.
+TABS_START, TABS_END = "<!-- tabs -->", "<!-- /tabs -->"
+TAB_LABEL = re.compile(r"\*\*([^*]+)\*\*")
 
 
 @dataclass
@@ -42,12 +44,30 @@ def site_path(path):
     return Path("repository", *(re.sub(r"^\.", "_", part) for part in path.parts))
 
 
+def session_commands(session):
+    """Returns the commands of a shell session without their prompts. "$ " starts one, and "> " continues it."""
+    commands, in_command = [], False
+    for line in session.splitlines():
+        in_command = line.startswith("$ ") or (in_command and line.startswith("> "))
+        if in_command:
+            commands.append(line[2:])
+    return "\n".join(commands)
+
+
+def copy_attributes(code, language):
+    """Returns the attributes of a code block that decide what its copy button copies. Output has no button."""
+    commands = session_commands(code) if language == "console" else ""
+    if commands:
+        return 'class="highlight" data-copy="%s"' % html.escape(commands).replace("\n", "&#10;")
+    return 'class="highlight no-copy"' if language in ("console", "text") else 'class="highlight"'
+
+
 def render_code(code, language):
     try:
         body = highlight(code, get_lexer_by_name(language, stripnl=False), HtmlFormatter(nowrap=True))
     except ClassNotFound:
         body = html.escape(code, quote=False)
-    return f'<div class="highlight"><pre><span></span><code>{body}</code></pre></div>\n'
+    return f'<div {copy_attributes(code, language)}><pre><span></span><code>{body}</code></pre></div>\n'
 
 
 def protect_html(text):
@@ -130,24 +150,37 @@ class Converter:
         return "\n".join(lines)
 
     def convert_markdown(self, path, text):
-        page, output, slugs, in_tab = Page(), [], Counter(), False
+        page, output, slugs = Page(), [], Counter()
+        tab_count = None  # The number of labels since TABS_START, or None outside of tabs.
         tokens = self.parser.parse(text)
         for token in tokens:
             self.check_and_resolve(path, token)
         for block in top_level_blocks(tokens):
-            if block[0].type == "heading_open":
+            comment = block[0].content.strip() if block[0].type == "html_block" else ""
+            label = TAB_LABEL.fullmatch(block[1].content) if block[0].type == "paragraph_open" else None
+            position = f"{path}:{block[0].map[0] + 1}"
+            if comment == TABS_START:
+                if tab_count is not None:
+                    self.errors.append(f"{position}: tabs cannot be nested")
+                tab_count = 0
+            elif comment == TABS_END:
+                if not tab_count:
+                    self.errors.append(f"{position}: {TABS_END} follows no tab")
+                output.append("///")
+                tab_count = None
+            elif label and tab_count is not None:
+                output += ["///"] if tab_count else []
+                output.append(f"/// tab | {label[1]}")
+                tab_count += 1
+            elif tab_count == 0:
+                self.errors.append(f"{position}: a tab must start with its label in bold, such as **Go**")
+            elif block[0].type == "heading_open":
                 output.append(self.convert_heading(block, page, slugs))
-            elif block[0].type == "paragraph_open" and TAB_MARKER.fullmatch(block[1].content):
-                opens_tab = block[1].content != "///"
-                if opens_tab == in_tab:
-                    self.errors.append(f"{path}:{block[0].map[0] + 1}: unbalanced tab marker")
-                in_tab = opens_tab
-                output.append(block[1].content)
             else:
                 rendered = self.parser.renderer.render(block, self.parser.options, {})
                 output.append(protect_html(wrap_names(rendered) if block[0].type == "table_open" else rendered))
-        if in_tab:
-            self.errors.append(f"{path}: the last tab is not closed with ///")
+        if tab_count is not None:
+            self.errors.append(f"{path}: the last tabs are not closed with {TABS_END}")
         page.text = "\n\n".join(output)
         return page
 
@@ -168,9 +201,8 @@ class Converter:
         """Reports what the site cannot show in a token, and replaces the targets of its links and images."""
         if token.type == "fence" and token.info.strip() == "mermaid":
             self.errors.append(f"{path}: Mermaid needs a script from another host; use an SVG file")
-        has_marker = token.type == "inline" and re.search(r"(?m)^///", token.content)
-        if has_marker and not (token.level == 1 and TAB_MARKER.fullmatch(token.content)):
-            self.errors.append(f"{path}: a tab marker must be unindented and between blank lines")
+        if token.type == "inline" and re.search(r"(?m)^///", token.content):
+            self.errors.append(f"{path}: only the site could show a /// marker; use {TABS_START}")
         for child in token.children or []:
             if child.type == "link_open":
                 child.attrs["href"] = self.resolve(path, child.attrs["href"])

@@ -34,6 +34,8 @@ const SYNONYMS = `
   large big huge
   several multiple
   retention ttl
+  keep persist persistent
+  wsl wsl2
   disappear vanish
   login authentication authenticate auth
   tls ssl
