@@ -61,6 +61,26 @@ var events = []event{
 		require.Empty(p, p.outputValues())
 		p.seed("2")
 	}},
+	{name: "reset-with-lag", apply: (*pipeline).resetWithLag},
+}
+
+// resetWithLag deletes a record that the pipeline has not fetched. The broker then sends it a gap, and
+// possibly a marker, which Apache Kafka would not.
+func (p *pipeline) resetWithLag() {
+	awaitFetches := func(rule fields) {
+		var added struct{ ID int }
+		rule["api"], rule["topic"] = "Fetch", p.input
+		p.call("/faults", rule, &added)
+		p.call("/await-fault", fields{"id": added.ID}, nil)
+	}
+	awaitFetches(fields{"error": "NOT_LEADER_OR_FOLLOWER"})
+	p.seed("deleted")
+	p.call("/reset", fields{}, nil)
+	awaitFetches(fields{"delayMs": 1, "times": 2})
+	p.seed("2")
+	p.await("sent 2", 1)
+	// A retry can get the record between the removal of the rule and that of the record.
+	require.Subset(p, []string{"deleted", "2"}, p.outputValues())
 }
 
 // disturbGroup causes an event after which the pipeline must join again.
