@@ -28,7 +28,8 @@ var (
 		hiddenUnlessSet)
 	HTTPAnonymousConsoleEnable = boolKey(extensionPrefix+"http.anonymous.console.enable", false,
 		"Whether local clients can use the console without a login on a node that has TLS, SASL or an authorizer. "+
-			"They act as User:ANONYMOUS on a PLAINTEXT listener. Clients of a sidecar or a port forward count as local.",
+			"They act as User:ANONYMOUS on a PLAINTEXT listener, or else on an SSL listener that requires no "+
+			"client certificate. Clients of a sidecar or a port forward count as local.",
 		hiddenUnlessSet)
 	HTTPAnonymousWriteEnable = boolKey(extensionPrefix+"http.anonymous.write.enable", false,
 		"Whether other hosts, including a container's host, can make changes in the console without a login, "+
@@ -55,7 +56,10 @@ var (
 		"Whether users can log in to the console with their SASL passwords, if a listener uses password authentication (docs/guides/console.md).",
 		hiddenUnlessSet)
 	HTTPTestAPIEnable = boolKey(extensionPrefix+"http.test.api.enable", false,
-		"Enables the test API, which lets any HTTP client (only local clients on a node with TLS, SASL or an authorizer) inject faults, move the broker's clock and delete all topics (docs/guides/fault-injection.md). For tests only.",
+		"Whether the HTTP port serves the test API, which lets any client (only local clients on a node with TLS, "+
+			"SASL or an authorizer) read, write and delete all records regardless of ACLs, inject faults and move "+
+			"the clock (docs/reference/test-kit.md). If it is not set, an unsecured minikafka dev outside a "+
+			"container serves the API on its control port; false disables that too. For tests only.",
 		hiddenUnlessSet)
 )
 
