@@ -5,21 +5,22 @@ import "minikafka/logstore"
 // DeleteRecords advances the log start offset to offset, or to the high watermark if offset is -1.
 // The deletion is complete once LowWatermark reaches the returned offset.
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
-	return p.deleteRecords(offset, p.config.Load().deletable)
+	return p.deleteRecords(offset, false /* isReset */)
 }
 
-// DeleteRecordsOfAnyPolicy is like DeleteRecords, but also accepts cleanup.policy=compact.
-func (p *Partition) DeleteRecordsOfAnyPolicy(offset int64) (logStart int64, err error) {
-	return p.deleteRecords(offset, true /* isAllowed */)
+// DeleteRecordsForReset is like DeleteRecords for the test kit. It accepts cleanup.policy=compact, and does
+// not log.
+func (p *Partition) DeleteRecordsForReset(offset int64) (logStart int64, err error) {
+	return p.deleteRecords(offset, true /* isReset */)
 }
 
-func (p *Partition) deleteRecords(offset int64, isAllowed bool) (logStart int64, err error) {
+func (p *Partition) deleteRecords(offset int64, isReset bool) (logStart int64, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
 	if err := p.admit(opDeleteRecords, p.role.Load(), -1 /* leaderEpoch */); err != nil {
 		return -1, err
 	}
-	if !isAllowed {
+	if !isReset && !p.config.Load().deletable {
 		return -1, ErrPolicyViolation
 	}
 	highWatermark := p.log.HighWatermark()
@@ -33,8 +34,10 @@ func (p *Partition) deleteRecords(offset int64, isAllowed bool) (logStart int64,
 		if err := p.log.IncrementLogStartOffset(offset); err != nil {
 			return -1, err
 		}
-		p.logger.Info("advanced the log start offset for a DeleteRecords request",
-			"topic", p.tp.Topic, "partition", p.tp.Partition, "logStartOffset", offset)
+		if !isReset {
+			p.logger.Info("advanced the log start offset for a DeleteRecords request",
+				"topic", p.tp.Topic, "partition", p.tp.Partition, "logStartOffset", offset)
+		}
 		p.watchers.wake(nil /* actions */)
 	}
 	p.requestStartFlush() // With flush.messages=1, LowWatermark counts only a durable offset.

@@ -242,7 +242,7 @@ func (k *Kit) emptyPartition(ctx context.Context, p *replication.Partition) (isC
 		return false, nil
 	}
 	return true, await(ctx, "the last record to be replicated", func() error {
-		_, err := p.DeleteRecordsOfAnyPolicy(end)
+		_, err := p.DeleteRecordsForReset(end)
 		if errors.Is(err, logstore.ErrOffsetOutOfRange) {
 			return unavailableError(fmt.Sprintf("the high watermark is below %d", end))
 		}

@@ -94,6 +94,8 @@ func (r *SeedRequest) validate() error {
 		return invalidError(fmt.Sprintf("cannot seed the internal topic %s", r.Topic))
 	case !slices.Contains([]string{"", commitTransaction, abortTransaction}, r.Transaction):
 		return invalidError(fmt.Sprintf("invalid transaction %q: must be commit or abort", r.Transaction))
+	case len(r.Records) > maxRecords:
+		return invalidError(fmt.Sprintf("cannot seed more than %d records in one call", maxRecords))
 	case len(r.Records) == 0 && r.Transaction != "":
 		return invalidError("a transaction needs at least one record")
 	}
