@@ -1,9 +1,7 @@
 package schema
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -26,9 +24,7 @@ var ErrSeveralMessages = errors.New("several messages")
 // PlainCodec converts between JSON and one Protobuf message in its plain encoding, which has neither a schema ID
 // nor message indexes. It is safe for concurrent use.
 type PlainCodec struct {
-	schema  *schemaformat.Schema
-	message string // The full name.
-	indexes []byte // The message indexes with which a payload of package schemaformat starts.
+	message schemaformat.Message
 	budget  *Budget
 }
 
@@ -196,41 +192,21 @@ func newPlainCodec(parsed *schemaformat.Schema, name, message string, budget *Bu
 		return nil, admin.Errorf(errors.Join(admin.ErrInvalidArgument, ErrSeveralMessages),
 			"%s has several messages; select one of %.2000s", name, strings.Join(all, ", "))
 	}
-	// Any encoded message starts with the indexes. An empty one is invalid if a field is required.
-	var payload []byte
-	var err error
-	budget.run(func() {
-		payload, err = parsed.Encode([]byte("{}"), message)
-		if err == nil {
-			return
-		}
-		var example []byte
-		example, err = parsed.Example(message, min(budget.limits().jsonBytes, MaxTextBytes))
-		if err == nil {
-			payload, err = parsed.Encode(example, message)
-		}
-	})
+	selected, err := parsed.Message(message)
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", name, err)
 	}
-	// The indexes are a count and that many varints.
-	count, length := binary.Varint(payload)
-	for range count {
-		_, n := binary.Varint(payload[length:])
-		length += n
-	}
-	return &PlainCodec{parsed, parsed.MessageName(payload), bytes.Clone(payload[:length]), budget}, nil
+	return &PlainCodec{selected, budget}, nil
 }
 
 // Encode validates JSON text and returns its plain encoding, which is empty but not nil for a message without set
 // fields. The error wraps admin.ErrInvalidArgument.
-func (p *PlainCodec) Encode(text []byte) (_ []byte, err error) {
-	var payload []byte
-	p.budget.run(func() { payload, err = p.schema.Encode(text, p.message) })
+func (p *PlainCodec) Encode(text []byte) (data []byte, err error) {
+	p.budget.run(func() { data, err = p.message.Encode(text) })
 	if err != nil {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode as %s: %v", p.message, err)
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode as %s: %v", p.message.Name(), err)
 	}
-	return payload[len(p.indexes):], nil
+	return data, nil
 }
 
 // appliesTo reports whether p, which may be nil, decodes data. No field has the number 0, so data that starts with a
@@ -245,17 +221,9 @@ func (p *PlainCodec) appliesTo(data []byte) bool {
 func (p *PlainCodec) decode(data []byte, maxBytes int) admin.Decoded {
 	var text []byte
 	var err error
-	p.budget.run(func() {
-		payload := slices.Concat(p.indexes, data)
-		// The indexes of a message that is nested after a map field can also select a sibling that fits better.
-		if other := p.schema.MessageName(payload); other != p.message {
-			err = fmt.Errorf("the record has the fields of %s", other)
-			return
-		}
-		text, err = p.schema.Decode(payload, min(maxBytes, p.budget.limits().jsonBytes))
-	})
+	p.budget.run(func() { text, err = p.message.Decode(data, min(maxBytes, p.budget.limits().jsonBytes)) })
 	if err != nil {
-		return admin.Decoded{Err: fmt.Errorf("failed to decode as %s: %w", p.message, err)}
+		return admin.Decoded{Err: fmt.Errorf("failed to decode as %s: %w", p.message.Name(), err)}
 	}
 	return admin.Decoded{JSON: text, Format: string(Protobuf)}
 }

@@ -36,6 +36,17 @@ func TestPlainCodecRoundTripsSelectedMessage(t *testing.T) {
 	}
 }
 
+// Message indexes would be ambiguous here, because clients disagree on whether they count a map's entries.
+func TestPlainCodecShowsUnknownFieldThatSiblingDeclares(t *testing.T) {
+	t.Parallel()
+	const text = `syntax = "proto3"; message A { map<string, string> m = 1; message B {} message C { int32 n = 2; } }`
+	codec, err := new(Client).PlainCodecOfFiles([]ProtoFile{{"a.proto", text}}, "B")
+	require.NoError(t, err)
+	decoded := codec.decode([]byte("\x10\x01"), 1000)
+	require.NoError(t, decoded.Err)
+	require.Contains(t, string(decoded.JSON), "@unknown")
+}
+
 func TestPlainCodecRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	local := filepath.Join(t.TempDir(), "local.proto")

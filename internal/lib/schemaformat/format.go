@@ -156,9 +156,14 @@ func (s *Schema) Format(name string) (_ string, err error) {
 // the standard JSON mapping, with the field names of the schema and with zero values. Fields that the
 // schema does not declare appear in base64 as the member "@unknown", which Encode rejects.
 // A JSON record is not validated, because its producer need not have validated it either.
-func (s *Schema) Decode(payload []byte, maxBytes int) (json []byte, err error) {
+func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
+	return decode(s.parsed.Decode, payload, maxBytes)
+}
+
+// decode calls the Decode method of a format, enforces maxBytes, and classifies the error.
+func decode(convert func([]byte, int) ([]byte, error), payload []byte, maxBytes int) (json []byte, err error) {
 	defer classifyError("record", &err)
-	json, err = s.parsed.Decode(payload, maxBytes)
+	json, err = convert(payload, maxBytes)
 	if err == nil && len(json) > maxBytes {
 		return nil, base.DecodedTooLarge(maxBytes)
 	}
@@ -170,13 +175,20 @@ func (s *Schema) Decode(payload []byte, maxBytes int) (json []byte, err error) {
 // message, or "" for the first message. Errors name the field and match ErrInvalid or ErrTooLarge.
 func (s *Schema) Encode(json []byte, message string) (payload []byte, err error) {
 	defer classifyError("record", &err)
-	if len(json) > base.MaxRecordBytes {
-		return nil, base.TooLargef("it has %d bytes, and the limit is %d", len(json), base.MaxRecordBytes)
+	if err := checkRecordSize(json); err != nil {
+		return nil, err
 	}
 	if message != "" && s.typ != Protobuf {
 		return nil, fmt.Errorf("a message name applies only to Protobuf, and this schema is %s", s.typ)
 	}
 	return s.parsed.Encode(json, message)
+}
+
+func checkRecordSize(json []byte) error {
+	if len(json) > base.MaxRecordBytes {
+		return base.TooLargef("it has %d bytes, and the limit is %d", len(json), base.MaxRecordBytes)
+	}
+	return nil
 }
 
 // Example returns a skeleton of a record as JSON of at most maxBytes, with the defaults of the schema or zero
@@ -208,6 +220,37 @@ func (s *Schema) MessageName(payload []byte) string {
 		return p.MessageName(payload)
 	}
 	return ""
+}
+
+// Message converts between JSON and one Protobuf message, whose binary form has no message indexes.
+type Message struct{ parsed protobuf.Message }
+
+// Message returns the Protobuf message that Encode selects for name. Errors match ErrInvalid or ErrTooLarge.
+func (s *Schema) Message(name string) (_ Message, err error) {
+	defer classifyError("schema", &err)
+	p, ok := s.parsed.(*protobuf.Schema)
+	if !ok {
+		return Message{}, fmt.Errorf("its type is %s, not %s", s.typ, Protobuf)
+	}
+	parsed, err := p.Message(name)
+	return Message{parsed}, err
+}
+
+// Name returns the full name of m.
+func (m Message) Name() string { return m.parsed.Name() }
+
+// Decode is like Schema.Decode.
+func (m Message) Decode(data []byte, maxBytes int) ([]byte, error) {
+	return decode(m.parsed.Decode, data, maxBytes)
+}
+
+// Encode is like Schema.Encode. The result is empty but not nil for a message without set fields.
+func (m Message) Encode(json []byte) (data []byte, err error) {
+	defer classifyError("record", &err)
+	if err := checkRecordSize(json); err != nil {
+		return nil, err
+	}
+	return m.parsed.AppendEncoded([]byte{}, json)
 }
 
 // Incompatibility is one reason why a reader cannot read a writer's records. Rule is a constant such

@@ -27,8 +27,31 @@ func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := renderer{measurer: s.newMeasurer(maxBytes), maxBytes: maxBytes}
-	if message := r.unmarshal(data, descriptor, false); message != nil {
+	return Message{s, descriptor}.Decode(data, maxBytes)
+}
+
+// Message converts between JSON and one binary message of a schema, without message indexes.
+type Message struct {
+	schema     *Schema
+	descriptor messageDescriptor
+}
+
+// Message returns the message with the given full name or unique suffix, or for "" the first.
+func (s *Schema) Message(name string) (Message, error) {
+	if s.recordErr != nil {
+		return Message{}, s.recordErr
+	}
+	descriptor, err := s.findMessage(name)
+	return Message{s, descriptor}, err
+}
+
+// Name returns the full name of m.
+func (m Message) Name() string { return string(m.descriptor.FullName()) }
+
+// Decode converts a binary message to JSON.
+func (m Message) Decode(data []byte, maxBytes int) ([]byte, error) {
+	r := renderer{measurer: m.schema.newMeasurer(maxBytes), maxBytes: maxBytes}
+	if message := r.unmarshal(data, m.descriptor, false); message != nil {
 		r.renderMessage(message)
 	}
 	if !r.proceed(0) {
@@ -140,13 +163,16 @@ func appendIndexes(dst []byte, message protoreflect.MessageDescriptor) []byte {
 
 // Encode converts JSON to message indexes and a binary message.
 func (s *Schema) Encode(text []byte, name string) ([]byte, error) {
-	if s.recordErr != nil {
-		return nil, s.recordErr
-	}
-	descriptor, err := s.findMessage(name)
+	m, err := s.Message(name)
 	if err != nil {
 		return nil, err
 	}
+	return m.AppendEncoded(appendIndexes(nil, m.descriptor), text)
+}
+
+// AppendEncoded converts JSON to a binary message, and appends it to dst.
+func (m Message) AppendEncoded(dst, text []byte) ([]byte, error) {
+	s, descriptor := m.schema, m.descriptor
 	values := min(base.MaxRecordValues, maxScanWork/max(s.scanWidth, 1))
 	value, err := jsontree.Parse(string(text), &values)
 	if err != nil {
@@ -160,7 +186,7 @@ func (s *Schema) Encode(text []byte, name string) ([]byte, error) {
 	if err := options.Unmarshal(value.Append(nil, jsontree.Style{}), message); err != nil {
 		return nil, locateError(err, value)
 	}
-	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(appendIndexes(nil, descriptor), message)
+	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, message)
 }
 
 // findMessage returns the message with the given full name or unique suffix, or for "" the first.
