@@ -62,17 +62,26 @@ func (b *Budget) run(compute func()) {
 	compute()
 }
 
-// parse calls schemaformat.Parse or schemaformat.ParseStored within b.
-func (b *Budget) parse(
-	parse func(*schemaformat.Source) (*schemaformat.Schema, error), source *schemaformat.Source,
-) (parsed *schemaformat.Schema, err error) {
+// runParser is like run for a function that parses source. It returns an error instead if source is too large for b.
+func (b *Budget) runParser(source *schemaformat.Source, parse func() error) (err error) {
 	b.run(func() {
 		if limit := b.limits().parseBytes; schemaformat.ParseCost(source) > limit {
 			err = admin.Errorf(errors.Join(admin.ErrRejected, schemaformat.ErrTooLarge),
 				"parsing the schema can need more than the limit of %d MiB; use the minikafka command", limit>>20)
 		} else {
-			parsed, err = parse(source)
+			err = parse()
 		}
+	})
+	return err
+}
+
+// parse calls schemaformat.Parse or schemaformat.ParseStored within b.
+func (b *Budget) parse(
+	parse func(*schemaformat.Source) (*schemaformat.Schema, error), source *schemaformat.Source,
+) (parsed *schemaformat.Schema, err error) {
+	err = b.runParser(source, func() error {
+		parsed, err = parse(source)
+		return err
 	})
 	return parsed, err
 }

@@ -73,7 +73,11 @@ func (c *Client) PlainCodecOfFiles(files []ProtoFile, message string) (*PlainCod
 	}
 	isImported := map[string]bool{}
 	for _, file := range files {
-		for _, imported := range scanImports(file.Text) {
+		imports, err := scanImports(file.Text, c.budget)
+		if err != nil {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", file.Name, err)
+		}
+		for _, imported := range imports {
 			if name := nameOf(imported.Path); name != file.Name {
 				isImported[name] = true
 			}
@@ -130,23 +134,33 @@ func readProtoFile(name string) (string, error) {
 }
 
 // scanImports returns the imports of a .proto file, except for the built-in ones such as the well-known types.
-func scanImports(text string) []fastscan.Import {
-	result, _ := fastscan.Scan("", strings.NewReader(text)) // The parser reports syntax errors.
-	return slices.DeleteFunc(result.Imports, func(imported fastscan.Import) bool {
-		return schemaformat.IsOptionalReference(Protobuf, imported.Path)
+// Scanning a malformed file can need 50 times its size, so it counts as parsing.
+func scanImports(text string, budget *Budget) (imports []fastscan.Import, err error) {
+	err = budget.runParser(&schemaformat.Source{Type: Protobuf, Text: text}, func() error {
+		result, _ := fastscan.Scan("", strings.NewReader(text)) // The parser reports syntax errors.
+		imports = result.Imports
+		return nil
 	})
+	return slices.DeleteFunc(imports, func(imported fastscan.Import) bool {
+		return schemaformat.IsOptionalReference(Protobuf, imported.Path)
+	}), err
 }
 
 // importLoader loads the transitive imports of a .proto file, each once.
 type importLoader struct {
 	read           func(importPath string) (text string, err error)
 	sources        map[string]*schemaformat.Source // By import path.
+	budget         *Budget
 	remainingBytes int
 }
 
 // load adds the references of source. It does not detect cycles, which schemaformat.Parse rejects.
 func (l *importLoader) load(source *schemaformat.Source) error {
-	for _, imported := range scanImports(source.Text) {
+	imports, err := scanImports(source.Text, l.budget)
+	if err != nil {
+		return err
+	}
+	for _, imported := range imports {
 		name := imported.Path
 		if l.sources[name] == nil {
 			text, err := l.read(name)
@@ -172,7 +186,7 @@ func compileProto(
 	root ProtoFile, message string, budget *Budget, read func(importPath string) (string, error),
 ) (*PlainCodec, error) {
 	source := &schemaformat.Source{Type: Protobuf, Text: root.Text}
-	loader := importLoader{read, map[string]*schemaformat.Source{}, budget.limits().textBytes}
+	loader := importLoader{read, map[string]*schemaformat.Source{}, budget, budget.limits().textBytes}
 	if err := loader.load(source); err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "%s: %v", root.Name, err)
 	}

@@ -63,11 +63,21 @@ func TestPlainCodecRejectsInvalidFiles(t *testing.T) {
 		"select one .proto":     {{"a.proto", "message A {}"}, {"b.proto", "message B {}"}},
 		"two files":             {{"a.proto", "message A {}"}, {"a.proto", "message B {}"}},
 		"depends on itself":     {{"a.proto", `import "a.proto"; message A {}`}},
-		"too many or too large": {{"a.proto", manyImports.String()}, {"b.proto", strings.Repeat(" ", 100_000)}},
+		"too many or too large": {{"a.proto", manyImports.String()}, {"b.proto", strings.Repeat(" ", 100_000) + ";"}},
 		"more than the limit":   {{"a.proto", strings.Repeat("message A {}", 50_000)}},
 	} {
 		_, err := new(Client).WithBudget(new(Budget)).PlainCodecOfFiles(files, "")
 		require.ErrorContains(t, err, want)
 		require.ErrorIs(t, err, admin.ErrInvalidArgument)
 	}
+}
+
+// The test is not parallel, because it counts the allocations of the process.
+func TestPlainCodecRejectsLargeFileBeforeScanningIt(t *testing.T) {
+	client := new(Client).WithBudget(new(Budget))
+	files := []ProtoFile{{"a.proto", strings.Repeat("import;", 140_000)}}
+	var err error
+	allocations := testing.AllocsPerRun(1, func() { _, err = client.PlainCodecOfFiles(files, "") })
+	require.ErrorContains(t, err, "more than the limit")
+	require.Less(t, allocations, 10_000.0)
 }
