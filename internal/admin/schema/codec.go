@@ -86,7 +86,7 @@ type Decoder struct {
 	Context string
 	// MaxBytes limits the JSON of one key or value. The Budget of Registry can lower it.
 	MaxBytes int
-	// PlainKey and PlainValue, if not nil, decode the keys and the values that do not start with a schema ID.
+	// PlainKey and PlainValue, if not nil, decode the keys and the values that have no schema ID.
 	PlainKey, PlainValue *PlainCodec
 	// BeforeLookup, if not nil, is called before the Decoder waits for the registry, and its result afterwards.
 	BeforeLookup func() (after func())
@@ -102,12 +102,12 @@ type Decoder struct {
 // without an error, except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
 func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 	keyPrefix, valuePrefix := schemaHeaders(r)
-	if d.PlainValue.appliesTo(r.Value) {
+	if d.PlainValue.appliesTo(valuePrefix, r.Value) {
 		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
 	} else {
 		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
 	}
-	if d.PlainKey.appliesTo(r.Key) {
+	if d.PlainKey.appliesTo(keyPrefix, r.Key) {
 		r.DecodedKey = d.PlainKey.decode(r.Key, d.MaxBytes)
 		return
 	}

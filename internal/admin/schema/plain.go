@@ -16,6 +16,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/registryspec"
 )
 
 // ErrSeveralMessages accompanies admin.ErrInvalidArgument if a PlainCodec needs the name of a message.
@@ -223,12 +224,14 @@ func (p *PlainCodec) Encode(text []byte) (data []byte, err error) {
 	return data, nil
 }
 
-// appliesTo reports whether p, which may be nil, decodes data. No field has the number 0, so data that starts with a
-// zero byte and is long enough has a schema ID instead.
-func (p *PlainCodec) appliesTo(data []byte) bool {
-	const prefixBytes = 5 // The magic byte and the ID.
-	hasSchemaID := len(data) >= prefixBytes && data[0] == 0
-	return p != nil && data != nil && !hasSchemaID
+// appliesTo reports whether p, which may be nil, decodes data. header is the value of its schema ID header, or nil.
+// A plain message never looks framed, because no field has the number 0.
+func (p *PlainCodec) appliesTo(header, data []byte) bool {
+	if p == nil || data == nil || header != nil {
+		return false
+	}
+	_, isFramed, _ := registryspec.ParseFramed(nil, data) // Only a header can be invalid.
+	return !isFramed
 }
 
 // decode converts data to JSON of at most maxBytes.

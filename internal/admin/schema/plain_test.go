@@ -30,7 +30,7 @@ func TestPlainCodecRoundTripsSelectedMessage(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []byte(c.data), data)
 		require.NotNil(t, data, "an empty message is not a tombstone")
-		require.True(t, codec.appliesTo(data))
+		require.True(t, codec.appliesTo(nil, data))
 		require.Equal(t, admin.Decoded{JSON: []byte(c.json), Format: "PROTOBUF"}, codec.decode(data, 1000))
 		require.ErrorContains(t, codec.decode([]byte("\x12\x7f"), 1000).Err, "failed to decode as")
 	}
@@ -45,6 +45,16 @@ func TestPlainCodecShowsUnknownFieldThatSiblingDeclares(t *testing.T) {
 	decoded := codec.decode([]byte("\x10\x01"), 1000)
 	require.NoError(t, decoded.Err)
 	require.Contains(t, string(decoded.JSON), "@unknown")
+}
+
+func TestPlainCodecAppliesToAllDataWithoutSchemaID(t *testing.T) {
+	t.Parallel()
+	codec := new(PlainCodec)
+	const id, message = "\x00\x00\x00\x00\x07", "\x08\x01"
+	require.False(t, codec.appliesTo(nil, []byte(id+message)))
+	require.False(t, codec.appliesTo([]byte(id), []byte(message)), "the header has the ID")
+	require.False(t, codec.appliesTo(nil, nil))
+	require.True(t, codec.appliesTo(nil, make([]byte, 8)), "no schema has the ID 0")
 }
 
 func TestPlainCodecRejectsInvalidFiles(t *testing.T) {
