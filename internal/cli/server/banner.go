@@ -13,6 +13,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/security"
 )
 
@@ -170,7 +171,7 @@ func (s *serverFlags) clientProtocol() string {
 // clientFlags returns the -X flags of the CLI and kcat, each after a space. The password is a placeholder,
 // because the output of a broker is often collected.
 func (s *serverFlags) clientFlags(caFile string) (flags string) {
-	add := func(name, value string) { flags += " -X " + name + "=" + quoteForShell(value) }
+	add := func(name, value string) { flags += " -X " + name + "=" + humanize.ShellQuote(value) }
 	if protocol := s.clientProtocol(); protocol != "" {
 		add("security.protocol", protocol)
 	}
@@ -207,7 +208,7 @@ func (s *serverFlags) securityNotes(servers string) (lines []string) {
 	caFile := s.authority.file
 	if s.inContainer {
 		lines = append(lines, "", "Clients use TLS. Copy the CA certificate out of the container:",
-			"  docker cp "+s.containerName()+":"+quoteForShell(caFile)+" .")
+			"  docker cp "+s.containerName()+":"+humanize.ShellQuote(caFile)+" .")
 		caFile = caFileName
 	} else {
 		lines = append(lines, "", "Clients use TLS, with the CA certificate in "+caFile)
@@ -228,12 +229,4 @@ func (s *serverFlags) securityNotes(servers string) (lines []string) {
 		lines = append(lines, "  sasl.mechanism="+loginMechanism, "  sasl.jaas.config="+login.String())
 	}
 	return lines
-}
-
-// quoteForShell returns text as one word of a POSIX shell or, unless it has a single quote, of PowerShell.
-func quoteForShell(text string) string {
-	if regexp.MustCompile(`^[\w@%+=:,./-]+$`).MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
