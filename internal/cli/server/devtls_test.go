@@ -102,6 +102,14 @@ func TestDevTLSServesHTTPSBeyondLoopback(t *testing.T) {
 	require.NotContains(t, r.banner, "secret")
 }
 
+func TestHealthAcceptsDevBrokerWithTLS(t *testing.T) {
+	t.Parallel()
+	r := startDev(t, t.TempDir(), "--tls")
+	cmd := healthCommand()
+	cmd.SetArgs([]string{"--listen", r.find(`listening on (\S+), `), "--wait=30s"})
+	require.NoError(t, cmd.ExecuteContext(t.Context()))
+}
+
 func TestDevTLSRejectsConflictingConfigs(t *testing.T) {
 	t.Parallel()
 	for _, override := range []string{

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -82,11 +83,19 @@ func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error 
 	if err != nil {
 		return err
 	}
+	withTLS := l
+	withTLS.Protocol = config.SSL
 	if s.useTLS { // v lacks the configs that are derived for the generated certificate.
-		l.Protocol = config.SSL
+		l = withTLS
 	}
 	for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 		err = probeListener(cmd.Context(), l)
+		// Outside a container, nothing shows that the broker has --tls, except that it closes the connection.
+		mayNeedTLS := errors.Is(err, io.EOF) && !l.Protocol.UsesTLS()
+		if mayNeedTLS && probeListener(cmd.Context(), withTLS) == nil {
+			l = withTLS
+			err = nil
+		}
 		// In the development mode, v lacks the directories and the security configs that the mode derives.
 		if err == nil && !s.describesDevMode {
 			err = checkAppliedInLogDirs(v)
