@@ -58,6 +58,7 @@ class BuildTest(unittest.TestCase):
         _, home = self.convert('```console\n$ echo "a" \\\n>   b\na b\n> output\n$ true\n```\n\n```text\noutput\n```')
         self.assertIn('data-copy="echo &quot;a&quot; \\&#10;  b&#10;true"', home)
         self.assertIn("no-copy", home)
+        self.assertIn('data-copy="true"', self.convert("```text\n$ true\noutput\n```")[1])
 
     def test_placeholder_is_shown(self):
         self.assertIn("&lt;topic&gt;", self.convert("Read <topic>.")[1])

@@ -56,10 +56,12 @@ def session_commands(session):
 
 def copy_attributes(code, language):
     """Returns the attributes of a code block that decide what its copy button copies. Output has no button."""
-    commands = session_commands(code) if language == "console" else ""
-    if commands:
-        return 'class="highlight" data-copy="%s"' % html.escape(commands).replace("\n", "&#10;")
-    return 'class="highlight no-copy"' if language in ("console", "text") else 'class="highlight"'
+    if language not in ("console", "text"):  # A session that no test can run is in a text block.
+        return 'class="highlight"'
+    commands = session_commands(code)
+    if not commands:
+        return 'class="highlight no-copy"'
+    return 'class="highlight" data-copy="%s"' % html.escape(commands).replace("\n", "&#10;")
 
 
 def render_code(code, language):
