@@ -69,6 +69,13 @@ systemd-analyze security --offline=true --threshold=20 --no-pager "$unit" >/dev/
 timeout 30 kcat -b "127.0.0.1:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce"
 stop
 
+# The health check sleeps only right after an earlier run, so it fits a user's own interval and timeout.
+got=$(podman run --rm --no-healthcheck localhost/minikafka:latest bash -c '
+  sleep() { echo -n "slept "; }; export -f sleep
+  check() { /usr/lib/minikafka/healthcheck 2>/dev/null | grep -c slept; }
+  check; check; command sleep 3; check; true' | xargs)
+[ "$got" = "0 1 0" ] || die "the health check must sleep only in the second of three runs: $got"
+
 # With host networking no port is published, so the broker must advertise the address that the
 # client connected to.
 podman run -d --name "$name-other" localhost/minikafka:latest sleep 300 >/dev/null 2>&1
