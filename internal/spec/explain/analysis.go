@@ -628,6 +628,16 @@ func isOwnClient(c activity.Client) bool {
 // seconds, pauses partitions, restores single partitions and does not leave its group.
 func isStreamsClient(c activity.Client) bool { return strings.Contains(c.ID, "-StreamThread-") }
 
+// isConnectSink reports whether a client is the consumer of a Kafka Connect sink task. It commits every 60 seconds.
+func isConnectSink(c activity.Client) bool { return strings.HasPrefix(c.ID, "connector-consumer-") }
+
+// isConnectStorageReader reports whether a client has the ID with which a Kafka Connect worker reads one of its
+// internal topics. They are empty until a connector needs them.
+func isConnectStorageReader(c activity.Client) bool {
+	return slices.ContainsFunc([]string{"-configs", "-offsets", "-statuses"},
+		func(suffix string) bool { return strings.HasSuffix(c.ID, suffix) })
+}
+
 func earlier(a, b time.Time) time.Time {
 	if a.Before(b) {
 		return a

@@ -310,6 +310,18 @@ const (
 	minStall = 10 * time.Second
 )
 
+// commitDelayOf returns the time within which a client commits by default. Some frameworks commit less often than
+// their library.
+func commitDelayOf(c activity.Client) time.Duration {
+	switch {
+	case isStreamsClient(c):
+		return 35 * time.Second
+	case isConnectSink(c):
+		return 65 * time.Second
+	}
+	return commitDelay
+}
+
 // mayBeSlow is the legitimate reading of a finding whose only evidence is the time without a commit.
 const mayBeSlow = "That is normal if it is still processing, or commits less often."
 
@@ -531,7 +543,8 @@ func findStalledCommits(a *Analysis) []Finding {
 		}
 		d := c.deliveries[i]
 		stall := a.aliveUntil(c.group, m).Sub(later(d.Last, c.lastAdvance))
-		isOverdue := stall >= max(minStall, c.commitTimeout()) && c.log.hasRecord(commit.Offset, commit.Offset+1)
+		timeout := max(minStall, commitDelayOf(m.client), c.commitTimeout())
+		isOverdue := stall >= timeout && c.log.hasRecord(commit.Offset, commit.Offset+1)
 		if !isOverdue || c.hasTimedOutSince(commit.Offset) {
 			return nil
 		}
@@ -562,11 +575,7 @@ func (a *Analysis) mayHideCommits(delivery *activity.Event) bool {
 // isSettled reports whether a group has had the time to commit what a client received at t, or has no
 // member that could.
 func (a *Analysis) isSettled(c *consumption, client activity.Client, t time.Time) bool {
-	delay := commitDelay
-	if isStreamsClient(client) {
-		delay = 35 * time.Second
-	}
-	return c.group.hasStopped() || a.Now.Sub(t) >= max(delay, c.commitTimeout())
+	return c.group.hasStopped() || a.Now.Sub(t) >= max(commitDelayOf(client), c.commitTimeout())
 }
 
 // hasStopped reports whether all members of the group have left.

@@ -98,6 +98,10 @@ var ruleCases = []ruleCase{
 
 	{"nothing was written", "empty-topic", "0 p produced u-0 0..1; 1 c joins t; 1 c assigned t-0; 1 c waiting t-0 0"},
 	{"rejection explains the empty topic", "rejected", rejectedRecord + "INVALID_RECORD"},
+	{"new Connect worker", "", "1 connect-configs waiting t-0 0; 1 connect-offsets waiting u-0 0;" +
+		"1 connect-statuses waiting v-0 0"},
+	{"member is named like a Connect worker", "empty-topic", "1 a-offsets joins t; 1 a-offsets assigned t-0;" +
+		"1 a-offsets waiting t-0 0"},
 	{"empty retry topic", "", finished + "3 c assigned t-0 u-0; 3 c waiting u-0 0"},
 
 	{"one of two partitions", "unread-partitions", written + "0 p produced t-1 0..1; 1 c fetched t-0 0..5;" +
@@ -143,6 +147,8 @@ var ruleCases = []ruleCase{
 		"30 c assigned t-0; 31 c fetched t-0 0..5"},
 
 	{"blocked handler", "stalled-commit", received + "3 c committed t-0 2; 3-20 c waiting t-0 5"},
+	{"Connect sink between two commits", "", asSink(received + "3 c committed t-0 2; 3-62 c waiting t-0 5")},
+	{"blocked Connect sink", "stalled-commit", asSink(received + "3 c committed t-0 2; 3-70 c waiting t-0 5")},
 	{"slow handler", "", received + "15 c committed t-0 2; 3-20 c waiting t-0 5"},
 	{"killed consumer before its session expires", "", received + "3 c committed t-0 2; 3-8 c waiting t-0 5; now 50"},
 	{"silent member outlasts its session timeout", "stalled-commit", received + "3 c committed t-0 2; now 55"},
@@ -171,6 +177,8 @@ var ruleCases = []ruleCase{
 	{"exit before the first commit", "never-commits", received + "3 c left"},
 	{"automatic commit is not due", "", received + "now 6"},
 	{"Streams commits every 30 seconds", "", strings.ReplaceAll(received, " c ", " a-StreamThread-1 ") + "now 30"},
+	{"Connect sink before its first commit", "", asSink(received + "now 62")},
+	{"Connect sink never commits", "never-commits", asSink(received + "now 70")},
 	{"only aborted records", "", "0 p produced t-0 0..5 txn=x; 0 p abortedTransaction txn=x; log t-0 6..6;" +
 		"1 c joins t; 1 c assigned t-0; 2 c fetched t-0 0..6 isolation=committed; now 30"},
 	{"manual assignment", "", written + "1 c starts t-0 0 from=earliest; 2 c fetched t-0 0..5; now 20"},
@@ -248,6 +256,11 @@ var ruleCases = []ruleCase{
 		"2 c fetched t-0 0..5 isolation=committed"},
 	{"a later transaction is aborted", "", transaction + "1 c fetched t-0 0..6; 2 p produced t-0 6..7 txn=x;" +
 		"3 p abortedTransaction txn=x"},
+}
+
+// asSink makes the client c of a script the consumer of a Kafka Connect sink task.
+func asSink(script string) string {
+	return strings.ReplaceAll(script, " c ", " connector-consumer-a-0 ")
 }
 
 func ruleNames(findings []Finding) string {

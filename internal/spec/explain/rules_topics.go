@@ -416,7 +416,8 @@ func findEmptyTopics(a *Analysis) (findings []Finding) {
 	reported := map[key]bool{}
 	for _, e := range slices.Backward(a.eventsOfKind(activity.Waiting)) {
 		k := key{consumerOf(e), e.Topic}
-		if !isEmpty[e.Topic] || reported[k] || hasReceived[k.consumer] || isOwnClient(e.Client) {
+		isInternal := isOwnClient(e.Client) || (k.group == "" && isConnectStorageReader(e.Client))
+		if !isEmpty[e.Topic] || reported[k] || hasReceived[k.consumer] || isInternal {
 			continue
 		}
 		reported[k] = true
