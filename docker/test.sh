@@ -155,6 +155,8 @@ timeout 60 kcat -b "127.0.0.1:$port" -t image -P -X acks=all <<<"$want" ||
   die "the host cannot produce after redpanda start"
 got=$(timeout 60 kcat -b "127.0.0.1:$port" -G group -X auto.offset.reset=earliest -e -q image | sort -n)
 [ "$got" = "$want" ] || die "a consumer group does not work on the only voter"
+[ "$(podman logs "$name" 2>&1 | grep -c 'Started Kafka API server')" = 1 ] ||
+  die "redpanda start did not print the line that Quarkus waits for"
 podman exec "$name" sh -c 'cd /var/lib/redpanda/data && mkdir -p redpanda/controller'
 stop
 expect_refusal "Redpanda's format" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest redpanda start

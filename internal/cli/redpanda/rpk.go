@@ -33,6 +33,9 @@ const (
 	controllerLookupTimeout = time.Second
 )
 
+// StartupLine is the text that Quarkus Dev Services waits for in the output of Redpanda's image.
+const StartupLine = "Started Kafka API server"
+
 // Programs returns the program names that stand for rpk. Redpanda's image has rpk as its entry point and
 // this image has none, so the first item of a container's command becomes the program.
 func Programs() []string {

@@ -148,6 +148,9 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	dirs := config.Get(values, config.LogDirs)
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
+		if s.redpanda != nil {
+			_, _ = fmt.Fprintln(options.Announce, redpanda.StartupLine)
+		}
 		brokerconsole.WarnIfExposed(log, &options, b)
 		// The banner cannot give the client settings for security that the user has configured.
 		isOpenDevContainer := s.isDevContainer && !b.IsSecured() && s.logFormat == "text"
