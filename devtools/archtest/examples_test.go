@@ -16,7 +16,7 @@ func TestCodeBlocksMatchExamples(t *testing.T) {
 	// On these pages, only commands and their output need no source.
 	strictPages := []string{
 		"first-application.md", "first-test.md", "ci.md", "go-tests.md", "test-fixtures.md", "fault-injection.md",
-		"testing-failures.md",
+		"testing-failures.md", "kafka-connect.md",
 	}
 	codeBlock := regexp.MustCompile("(?ms)^(?:<!-- (file|excerpt): (\\S+) -->\n+)?```(\\w*)\n(.*?)^```$")
 	indentation := regexp.MustCompile(`(?m)^[ \t]+`)
@@ -25,7 +25,7 @@ func TestCodeBlocksMatchExamples(t *testing.T) {
 		for _, match := range codeBlock.FindAllStringSubmatch(text, -1) {
 			kind, path, language, code := match[1], match[2], match[3], match[4]
 			if kind == "" {
-				isProgram := language != "sh" && language != "text"
+				isProgram := !slices.Contains([]string{"sh", "console", "text"}, language)
 				needsSource := isProgram && slices.Contains(strictPages, filepath.Base(page))
 				assert.False(t, needsSource, "%s: this block does not name its source:\n%s", page, code)
 				continue

@@ -54,6 +54,8 @@ test('search has the right page among its first three results', async () => {
     ['upgrading without downtime', 'operations/upgrade.html'],
     ['WSL2', 'guides/addresses.html'],
     ['persist data', 'guides/docker.html'],
+    ['Kafka Connect', 'guides/kafka-connect.html'],
+    ['Quarkus Dev Services', 'guides/integrations.html#quarkus-dev-services'],
     ['dotnet', 'guides/test-fixtures.html'],
     ['testcont', 'guides/integrations.html'],
     ['log.cleaner.backoff.ms', 'reference/configs.html'],

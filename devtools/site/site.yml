@@ -47,6 +47,7 @@ nav:
           - guides/recipes*.md
           - guides/console.md
           - guides/integrations.md
+          - guides/kafka-connect.md
       - Test:
           - guides/testing-failures.md
           - guides/go-tests.md

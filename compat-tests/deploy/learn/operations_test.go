@@ -7,6 +7,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // TestOperationsGuideCommandOutput runs the pages of the operations guide in order, on one cluster.
@@ -16,18 +19,31 @@ func TestOperationsGuideCommandOutput(t *testing.T) {
 
 func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
 	// The delay would postpone the start of each mirror's sync task, which waits for a lock.
-	runOperationsPages(t, "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
+	runOperationsPages(t, "export KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
 }
+
+// startBroker starts the broker that a guide's reader runs in another terminal. The variables move it and the
+// page's commands to the run's subnet.
+const startBroker = `export KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:9092 MINIKAFKA_BROKERS=127.0.0.1:9092
+minikafka >broker.log 2>&1 &
+minikafka cluster health --wait 1m`
 
 func TestRecipesCommandOutput(t *testing.T) {
-	// The page names no address, so these variables move its broker and commands to the run's subnet.
-	const env = "KAFKA_LISTENERS=PLAINTEXT://127.0.0.61:9092 MINIKAFKA_BROKERS=127.0.0.61:9092"
-	runOperationsPages(t, env, "../guides/recipes.md")
+	runOperationsPages(t, startBroker, "../guides/recipes.md")
 }
 
-// runOperationsPages runs the commands of the given pages in one shell. env holds optional
-// NAME=value environment variables, separated by spaces.
-func runOperationsPages(t *testing.T, env string, pages ...string) {
+func TestKafkaConnectGuideCommandOutput(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	prereq.Need(t, prereq.Maven)
+	// These are the files that the page shows. The shell maps the replacement text to the run's subnet.
+	const saveFiles = `for file in pom.xml worker.properties; do
+		sed 's/127[.]0[.]0[.]/127.0.0./' examples/connect/$file >$file
+	done`
+	runOperationsPages(t, startBroker+"\n"+saveFiles, "../guides/kafka-connect.md")
+}
+
+// runOperationsPages runs the commands of the given pages in one shell, after the optional commands in setup.
+func runOperationsPages(t *testing.T, setup string, pages ...string) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the guide uses loopback addresses that only Linux configures")
 	}
@@ -38,8 +54,8 @@ func runOperationsPages(t *testing.T, env string, pages ...string) {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
 	s.toTestPorts, s.toGuidePorts = strings.NewReplacer("127.0.0.", subnet), strings.NewReplacer(subnet, "127.0.0.")
 	s.run(t, `unset KAFKA_LISTENERS; PATH=$PWD/bin:$PATH; ln -s '`+absPath(t, dir)+`' docs/operations`)
-	if env != "" {
-		s.run(t, "export "+env)
+	if setup != "" {
+		s.run(t, setup)
 	}
 	for _, page := range pages {
 		path := filepath.Join(dir, page)

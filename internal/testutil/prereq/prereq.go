@@ -23,6 +23,7 @@ type Name string
 const (
 	Root       Name = "root"       // Root's privileges, and ip, nft, strace, losetup and mkfs.ext4.
 	Kafka      Name = "kafka"      // A JDK, and the jars of Apache Kafka's broker and tools.
+	Maven      Name = "maven"      // A Java runtime, and the commands mvn and curl.
 	Langs      Name = "langs"      // The Python, Node.js and Java clients of clients/langs.
 	Kcat       Name = "kcat"       // The command kcat.
 	CC         Name = "cc"         // A C compiler.
