@@ -17,7 +17,8 @@ async function startBilling(config) {
   await consumer.subscribe({ topic: 'orders', fromBeginning: true })
   await consumer.run({
     eachMessage: async ({ message: { key, value } }) => {
-      if (isNaive || !billed.has(key.toString())) {
+      if (isNaive) billed.clear()
+      if (!billed.has(key.toString())) {
         await producer.send({ topic: 'bills', messages: [{ key, value }] })
         billed.add(key.toString())
       }

@@ -30,7 +30,10 @@ func runBilling(ctx context.Context, servers []string) error {
 	billed := map[string]bool{} // A real service keeps these keys in its database.
 	for ctx.Err() == nil {
 		for _, order := range client.PollFetches(ctx).Records() {
-			if isNaive || !billed[string(order.Key)] {
+			if isNaive {
+				clear(billed)
+			}
+			if !billed[string(order.Key)] {
 				bill := &kgo.Record{Topic: "bills", Key: order.Key, Value: order.Value}
 				if err := client.ProduceSync(ctx, bill).FirstErr(); err != nil {
 					return err

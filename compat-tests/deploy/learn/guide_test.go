@@ -195,17 +195,28 @@ func (s *shell) run(t *testing.T, command string) string {
 	}
 }
 
-// runStep runs a step and reports whether its output matches. Status commands are retried for up to
-// retryTimeout.
+// retryPolicy returns for how long and how often a command is repeated until its output matches.
+func retryPolicy(command string) (timeout, backoff time.Duration) {
+	switch {
+	case strings.Contains(command, " --max-rpo "): // The page tells the reader to repeat it.
+		return commandTimeout, time.Second
+	case retriableCommand.MatchString(command) && !*update:
+		return retryTimeout, 50 * time.Millisecond
+	}
+	return 0, 0
+}
+
+// runStep runs a step, with retries, and reports whether its output matches.
 func (s *shell) runStep(t *testing.T, st step) (output string, matched bool) {
 	t.Helper()
 	want := outputPattern(st.want)
-	for deadline := time.Now().Add(retryTimeout); ; time.Sleep(50 * time.Millisecond) {
+	timeout, backoff := retryPolicy(st.command)
+	for deadline := time.Now().Add(timeout); ; time.Sleep(backoff) {
 		output = s.run(t, st.command)
 		if want.MatchString(output) {
 			return output, true
 		}
-		if *update || !retriableCommand.MatchString(st.command) || time.Now().After(deadline) {
+		if !time.Now().Before(deadline) {
 			return output, false
 		}
 	}

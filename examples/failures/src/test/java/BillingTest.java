@@ -44,7 +44,10 @@ class BillingTest {
                 consumer.subscribe(List.of("orders"));
                 while (!isStopping) {
                     for (var order : consumer.poll(Duration.ofMillis(100))) {
-                        if (IS_NAIVE || !billed.contains(order.key())) {
+                        if (IS_NAIVE) {
+                            billed.clear();
+                        }
+                        if (!billed.contains(order.key())) {
                             producer.send(new ProducerRecord<>("bills", order.key(), order.value())).get();
                             billed.add(order.key());
                         }
