@@ -193,9 +193,12 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	member.timers.join.Clear()
 	member.timers.sync.Clear()
 
-	mustSendRevocation := member.timers.hasUnsentRevocation && member.state == memberUnrevoked
+	// The revocation is sent even if this heartbeat has acknowledged it. A member that has not yet
+	// applied its last assignment reports no partitions, and would apply that assignment later.
+	mustSendRevocation := member.timers.hasUnsentRevocation
 	member.timers.hasUnsentRevocation = false
-	if mustSendRevocation && member.timers.rebalance.At().IsZero() {
+	startsRevoking := mustSendRevocation && member.state == memberUnrevoked
+	if startsRevoking && member.timers.rebalance.At().IsZero() {
 		m.scheduleRebalanceTimeout(g, member)
 	}
 
