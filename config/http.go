@@ -15,7 +15,7 @@ var (
 		"HTTP addresses (host:port or https://host:port) for the console, health checks, metrics and profiling; empty disables HTTP. "+
 			"HTTPS uses the ssl.* configs, which the prefix listener.name.https. overrides. "+
 			"If not set, the development mode uses localhost:9580 or a free port. "+
-			"`minikafka server` without a configuration file uses localhost:8080 and the container image uses :8080, if the port is free.",
+			"`minikafka server` without a configuration file uses localhost:9580 and the container image uses :8080, if the port is free.",
 		hiddenUnlessSet)
 	HTTPAllowedHosts = listKey(extensionPrefix+"http.allowed.hosts", "",
 		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's.",

@@ -97,7 +97,8 @@ func requireComposeClusterServes(t *testing.T, options []string) {
 	}
 
 	requireSecuredClusterServes(t, network, dir, "127.0.0.1:9092")
-	requirePrometheusScrapes(t, network, dir, options, strings.NewReplacer("localhost", "minikafka"))
+	inComposeProject := strings.NewReplacer("localhost:9580", "minikafka:8080", "localhost", "minikafka")
+	requirePrometheusScrapes(t, network, dir, options, inComposeProject)
 }
 
 // requirePrometheusScrapes requests /metrics from every target of `generate prometheus`, after

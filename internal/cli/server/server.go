@@ -38,10 +38,6 @@ const shutdownTimeout = 30 * time.Second
 // deployments that cannot pass flags.
 const featuresEnv = "MINIKAFKA_FEATURES"
 
-// defaultHTTPAddr is the HTTP address of `minikafka server` without a config file. It is skipped if
-// the port is in use.
-const defaultHTTPAddr = "localhost:8080"
-
 // applyEnv is a short name for the variable that sets minikafka.apply.source.
 const applyEnv = "MINIKAFKA_APPLY"
 
@@ -105,7 +101,7 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	f.StringVar(&s.http, "http", "",
 		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+
-			defaultHTTPAddr+" if that is free)")
+			defaultConsoleAddress+" if that is free)")
 	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 }
 
@@ -130,7 +126,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	s.logContainerMounts(log, values)
 	applyCgroupMemoryLimit(log)
 	if s.config == "" && s.defaultHTTP == "" {
-		s.defaultHTTP = defaultHTTPAddr
+		s.defaultHTTP = defaultConsoleAddress
 	}
 	options, err := s.brokerOptions(ctx, values, log, level)
 	if err != nil {
