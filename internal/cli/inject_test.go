@@ -28,7 +28,7 @@ func TestInjectAddsRuleToBroker(t *testing.T) {
 	require.Equal(t, 2, b.Kit.Faults.List()[1].Times)
 
 	require.Regexp(t, "start three nodes: minikafka dev --nodes 3.*\nstatus 1\n$", inject("move-leader orders"))
-	require.Regexp(t, "(?s)^unexpected response .* control port .*status 1\n$", inject("kill-node 1"))
+	require.Regexp(t, "^a node cannot be killed.* control port .*\nstatus 1\n$", inject("kill-node 1"))
 	require.Contains(t, inject("kill-node one"), "status 2")
 	require.Contains(t, inject("reject orders --times 0"), "status 2")
 }
