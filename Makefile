@@ -3,7 +3,8 @@ GO       ?= go
 BIN      := bin/minikafka
 VERSION   = $(shell sh packaging/version.sh)
 PGO      ?= bench/minikafka.pgo
-# The public URL of the repository. The project has none yet; see docs/releasing.md.
+MODULE   := $(shell sed -n 's/^module //p' go.mod)
+# The public URL of the repository, which `make adopt` sets. See docs/releasing.md.
 export PROJECT_URL ?=
 FUZZTIME ?= 20s
 # The packages that test and race run. Only the command line may set them.
@@ -26,7 +27,7 @@ RELEASE_GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null
 DEV_GCFLAGS := -dwarf=false -c=1
 INLINED := std github.com/twmb/franz-go/pkg/kmsg/... github.com/klauspost/compress/... github.com/pierrec/lz4/... \
   $(foreach dir,protocol handlers replication logstore broker/internal/network config internal/lib internal/spec \
-  internal/server/metadata,minikafka/$(dir)/...)
+  internal/server/metadata,$(MODULE)/$(dir)/...)
 export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' '-gcflags=all=$(DEV_GCFLAGS) -l' \
   $(foreach pattern,$(INLINED),'-gcflags=$(pattern)=$(DEV_GCFLAGS)') $(RELEASE_GOFLAGS)
 build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)

@@ -32,7 +32,7 @@ const ControllerID = testcluster.ControllerID
 //
 //	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
 //
-// Each component is a package below minikafka/broker. Its ports are free ones. In a Cluster, they change
+// Each component is a subpackage of broker. Its ports are free ones. In a Cluster, they change
 // when a node restarts.
 type Options struct {
 	// SchemaRegistry is brokerregistry.New to serve the schema registry at Broker.SchemaRegistryURL.

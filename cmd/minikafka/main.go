@@ -4,8 +4,8 @@
 // server.properties` runs a broker from a Kafka configuration file. When invoked through a symlink
 // such as kafka-topics, it behaves as that Apache Kafka tool.
 //
-// This package only dispatches on the program name. The commands are implemented in [minikafka/internal/cli]
-// and its subpackages.
+// This package only dispatches on the program name. The commands are implemented in
+// [minikafka/internal/cli] and its subpackages.
 package main
 
 import (

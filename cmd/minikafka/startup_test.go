@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/devtools/archtest"
 	"minikafka/internal/testutil/testport"
 	"minikafka/internal/testutil/testtier"
 )
@@ -147,8 +148,9 @@ func TestPackageInitializationAllocatesLittle(t *testing.T) {
 	require.NoError(t, err, string(trace))
 	var total int
 	var packages string
-	for _, match := range regexp.MustCompile(`(?m)^init (minikafka/\S+) .* (\d+) bytes`).FindAllSubmatch(trace, -1) {
-		if string(match[1]) == "minikafka/cmd/minikafka" {
+	initLine := regexp.MustCompile(`(?m)^init ` + regexp.QuoteMeta(archtest.Module()) + `/(\S+) .* (\d+) bytes`)
+	for _, match := range initLine.FindAllSubmatch(trace, -1) {
+		if string(match[1]) == "cmd/minikafka" {
 			continue // Its variables belong to the tests.
 		}
 		size, err := strconv.Atoi(string(match[2]))

@@ -9,11 +9,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 )
 
-// Module is the import path of the main module.
-const Module = "minikafka"
+// Module returns the import path of the main module.
+func Module() string {
+	return strings.TrimSuffix(reflect.TypeFor[Source]().PkgPath(), "/devtools/archtest")
+}
 
 // Source is one parsed Go file of the module.
 type Source struct {
@@ -100,7 +103,7 @@ func (s Source) Imports() []string {
 // moduleImports returns the directories of the packages that the file imports from the main module.
 func (s Source) moduleImports() (packages []string) {
 	for _, path := range s.Imports() {
-		if pkg, inModule := strings.CutPrefix(path, Module+"/"); inModule {
+		if pkg, inModule := strings.CutPrefix(path, Module()+"/"); inModule {
 			packages = append(packages, pkg)
 		}
 	}

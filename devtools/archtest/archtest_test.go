@@ -49,9 +49,9 @@ func TestTestsCompileNoPackageTwice(t *testing.T) {
 func TestRecompilationIsReported(t *testing.T) {
 	root := t.TempDir()
 	write(t, root, "low/a.go", "package low\n")
-	write(t, root, "middle/a.go", "package middle\nimport _ \"minikafka/low\"\n")
-	write(t, root, "high/a.go", "package high\nimport _ \"minikafka/middle\"\n")
-	write(t, root, "low/a_test.go", "package low_test\nimport _ \"minikafka/high\"\n")
+	write(t, root, "middle/a.go", "package middle\nimport _ \""+Module()+"/low\"\n")
+	write(t, root, "high/a.go", "package high\nimport _ \""+Module()+"/middle\"\n")
+	write(t, root, "low/a_test.go", "package low_test\nimport _ \""+Module()+"/high\"\n")
 	sources, err := Load(root)
 	require.NoError(t, err)
 	require.Empty(t, RecompilationViolations(sources), "external tests use the package as it is")
@@ -74,22 +74,23 @@ func write(t *testing.T, root, path, text string) {
 func TestPolicyViolationsAreReported(t *testing.T) {
 	root := t.TempDir()
 	for path, imported := range map[string]string{
-		"protocol/a.go":              "minikafka/broker",
-		"protocol/a_test.go":         "minikafka/broker",
-		"protocol/b.go":              "minikafka/internal/lib/vfs",
-		"internal/lib/vfs/a.go":      "minikafka/internal/spec/topics",
-		"internal/spec/health/a.go":  "minikafka/internal/kclient",
-		"internal/web/a.go":          "minikafka/logstore",
-		"internal/admin/mirror/a.go": "minikafka/internal/server/metadata",
-		"internal/cli/a.go":          "minikafka/internal/testutil/testport",
-		"logstore/a.go":              "minikafka/internal/spec/mirrorspec",
-		"logstore/b.go":              "minikafka/logstore/internal/new",
-		"replication/a.go":           "minikafka/replication/mirror",
-		"broker/internal/tasks/a.go": "minikafka/broker/brokertasks",
+		"protocol/a.go":              "MODULE/broker",
+		"protocol/a_test.go":         "MODULE/broker",
+		"protocol/b.go":              "MODULE/internal/lib/vfs",
+		"internal/lib/vfs/a.go":      "MODULE/internal/spec/topics",
+		"internal/spec/health/a.go":  "MODULE/internal/kclient",
+		"internal/web/a.go":          "MODULE/logstore",
+		"internal/admin/mirror/a.go": "MODULE/internal/server/metadata",
+		"internal/cli/a.go":          "MODULE/internal/testutil/testport",
+		"logstore/a.go":              "MODULE/internal/spec/mirrorspec",
+		"logstore/b.go":              "MODULE/logstore/internal/new",
+		"replication/a.go":           "MODULE/replication/mirror",
+		"broker/internal/tasks/a.go": "MODULE/broker/brokertasks",
 		"handlers/a.go":              "go.etcd.io/raft/v3/tracker",
 		"util/a.go":                  "os",
-		"nested/a.go":                "minikafka/broker",
+		"nested/a.go":                "MODULE/broker",
 	} {
+		imported = strings.Replace(imported, "MODULE", Module(), 1)
 		write(t, root, path, fmt.Sprintf("package p\n\nimport _ %q\n", imported))
 	}
 	write(t, root, "bin/output.go", "not Go")

@@ -176,7 +176,7 @@ func LibraryViolations(sources []Source) []string {
 // The list includes the dependencies of these modules.
 func coreModules() []string {
 	return []string{
-		Module,
+		Module(),
 		"github.com/go-jose/go-jose/v4",
 		"github.com/klauspost/compress",
 		"github.com/pavlo-v-chernykh/keystore-go/v4",

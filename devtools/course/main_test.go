@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"minikafka/devtools/archtest"
 	"minikafka/devtools/skeleton"
 )
 
@@ -65,7 +66,8 @@ func TestEveryFileBelongsToOneStage(t *testing.T) {
 	}
 	for name, text := range contents(t, source) {
 		assert.Equal(t, 1, owners[name], name)
-		assert.NotRegexp(t, `"minikafka/([^c]|c[^o]|co[^u])`, text, "%s imports the product", name)
+		text = strings.ReplaceAll(text, `"`+referenceModule+"/", "")
+		assert.NotContains(t, text, `"`+archtest.Module()+"/", "%s imports the product", name)
 	}
 }
 

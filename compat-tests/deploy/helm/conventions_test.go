@@ -84,7 +84,7 @@ kafka:
 		require.NoError(t, os.WriteFile(filepath.Join(parent, name), []byte(text), 0o600))
 	}
 	for repository, want := range map[string]string{
-		"localhost/minikafka": "minikafka", "example.com:443/team/mk": "team/mk", "team/mk": "team/mk",
+		"localhost/mk": "mk", "example.com:443/team/mk": "team/mk", "team/mk": "team/mk",
 	} {
 		manifest := run(t, "helm", "template", "shop", parent, "--set", "kafka.image.repository="+repository)
 		for _, spec := range workloads(t, parseManifest(t, manifest)) {

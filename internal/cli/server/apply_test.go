@@ -190,7 +190,7 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 		stacks := make([]byte, 8<<20)
 		text := string(stacks[:runtime.Stack(stacks, true)])
 		return !slices.ContainsFunc(
-			[]string{"internal/admin/apply", "minikafka/broker/brokertasks", "broker/internal/tasks"},
+			[]string{"internal/admin/apply", "broker/brokertasks", "broker/internal/tasks"},
 			func(name string) bool {
 				return strings.Contains(text, name)
 			},
