@@ -47,7 +47,7 @@ RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/tes
 
 .PHONY: help goflags all build build-dev run test race lint fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
-.PHONY: site site-preview
+.PHONY: site site-preview adopt
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -169,6 +169,9 @@ dist-verify: ## Check the versions, licenses, SBOMs and checksums in bin/dist
 
 vulncheck: ## Check the binary's Go code for known vulnerabilities; needs vuln.go.dev
 	$(GO) run $(GOVULNCHECK) ./cmd/minikafka
+
+adopt: ## Create a clone whose module path, image and links use a public URL [PROJECT_URL= DIR=../copy IMAGE=]
+	@$(GO) run ./devtools/adopt "$$PROJECT_URL" "$$DIR" "$$IMAGE"
 
 publish: ## Upload bin/dist as a draft release of PROJECT_URL; needs the GitHub CLI [DRY_RUN=1]
 	@packaging/publish.sh
