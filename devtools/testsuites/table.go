@@ -76,6 +76,10 @@ func sourceSuites() []suite {
 		},
 		{name: "sim-mutants", command: `make sim SEED=1 HOURS=0 MUTANT=all`, lowest: testtier.Release, load: cpuBound},
 		{name: "mutate", command: `make mutate`, lowest: testtier.Release, load: cpuBound},
+		{
+			name: "adopt", lowest: testtier.Release, needs: "linter", load: cpuBound,
+			command: `devtools/adopt/check.sh "$work"`,
+		},
 		{name: "fuzz", command: `make fuzz`, lowest: testtier.Endurance, load: cpuBound},
 	}
 }
