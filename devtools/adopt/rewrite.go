@@ -47,7 +47,7 @@ func newRewriter(from, to names, files []string) *rewriter {
 		importLine: regexp.MustCompile(`^(\t|import )([\w.]+ )?"[^"]+"( +//.*)?\n`),
 		instructions: []instruction{
 			{urlAssignment, `^` + regexp.QuoteMeta(urlAssignment) + `.*`, urlAssignment + " " + to.url},
-			{"go mod edit", `^go mod edit -require ` + module + `@\S+ -replace .*`, "go get " + to.module + "/brokertest"},
+			{"-replace", `^go mod edit -require ` + module + `@.*`, "go get " + to.module + "/brokertest"},
 			// The CI examples need no secret to clone a public repository.
 			{"git clone", `(git clone --depth 1) \S+ (~/minikafka)$`, "${1} " + to.url + " ${2}"},
 			{"BROKER_REPO", `^ +env:\n +BROKER_REPO: .*\n`, ""},
