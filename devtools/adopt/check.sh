@@ -69,6 +69,7 @@ for file in $(git grep -lF "module $module/" -- '*/go.mod'); do
   *) go list -C "$(dirname "$file")" -export -test -f '{{/* Only errors matter. */}}' ./... ;;
   esac
 done
-"$checkout/bin/golangci-lint" run --enable-only lll ./...
+# The suite lint may be running too.
+"$checkout/bin/golangci-lint" run --allow-parallel-runners --enable-only lll ./...
 "$checkout/bin/golangci-lint" fmt --diff
 step "passed"
