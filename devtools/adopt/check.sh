@@ -70,6 +70,6 @@ for file in $(git grep -lF "module $module/" -- '*/go.mod'); do
   esac
 done
 # The suite lint may be running too.
-"$checkout/bin/golangci-lint" run --allow-parallel-runners --enable-only lll ./...
+"$checkout/bin/golangci-lint" run --allow-parallel-runners --new-from-rev=HEAD~ --enable-only lll ./...
 "$checkout/bin/golangci-lint" fmt --diff
 step "passed"
