@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: check.sh DIR
-# The suite adopt. It adopts a URL in the empty directory DIR, and tests the result as a maintainer
+# The suite adopt. It adopts a URL in the temporary directory DIR, and tests the result as a maintainer
 # and as a user would. Like `make adopt`, it uses the last commit. It needs bin/golangci-lint.
 set -euo pipefail
 work=$(realpath "$1")
@@ -25,7 +25,8 @@ if git grep -nE "(^|[^/])$old_image([^a-z-]|$)|BROKER_REPO|go mod edit -require"
   die "these lines were not rewritten"
 fi
 git -c user.name=Test -c user.email=test@example.com -c commit.gpgsign=false commit -qam 'Adopt the URL'
-GOFLAGS=$(make -s goflags)
+# Inherited flags may select the packages to inline by their old paths.
+GOFLAGS=$(GOFLAGS=$(go env GOFLAGS | sed "s#=$old_module/#=$module/#g") make -s goflags)
 export GOFLAGS
 
 step "comparing the call edges that the compiler reads from both PGO profiles"
