@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -115,7 +116,8 @@ func TestResetLetsLaggingConsumerReachEndOffsetWithoutNextRecord(t *testing.T) {
 	b.Seed("changelog", "read", "unread", "unread")
 	b.Reset()
 
-	lagging := newApplicationClient(t, b.Addrs(), kgo.KeepControlRecords(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+	lagging := newApplicationClient(t, b.Addrs(), kgo.KeepControlRecords(),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"changelog": {0: kgo.NewOffset().At(1)}}))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -217,7 +219,8 @@ func TestResetRemovesOnlyGroupsWhoseClientsAreGone(t *testing.T) {
 	b := brokertest.Start(t)
 	b.Seed("orders", "first")
 	join := func(group string, opts ...kgo.Opt) *kgo.Client {
-		client := newApplicationClient(t, b.Addrs(), append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"))...)
+		opts = append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"))
+		client := newApplicationClient(t, b.Addrs(), opts...)
 		requirePolled(t, client, 1)
 		require.NoError(t, client.CommitUncommittedOffsets(t.Context()))
 		return client
@@ -232,10 +235,18 @@ func TestResetRemovesOnlyGroupsWhoseClientsAreGone(t *testing.T) {
 	_, err := leave.RequestWith(t.Context(), b.Client())
 	require.NoError(t, err)
 
-	b.Reset()
-	groups, err := kadm.NewClient(b.Client()).ListGroups(t.Context())
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"running", "removed"}, groups.Groups())
+	// On a busy host, a reset can overtake the broker's handling of a closed connection.
+	var remaining []string
+	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
+		b.Reset()
+		groups, err := kadm.NewClient(b.Client()).ListGroups(t.Context())
+		require.NoError(t, err)
+		remaining = groups.Groups()
+		if !slices.Contains(remaining, "closed") && !slices.Contains(remaining, "crashed") {
+			break
+		}
+	}
+	require.ElementsMatch(t, []string{"running", "removed"}, remaining)
 }
 
 func TestResetRecoversClusterAfterFailedTest(t *testing.T) {

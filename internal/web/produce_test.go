@@ -109,7 +109,8 @@ func TestResendKeepsPartitionUnlessKeyOrTopicChanges(t *testing.T) {
 	s.createTopic("prices", 7)
 	s.createTopic("copies", 7)
 	// murmur2 maps the key a to partition 5 and b to 6. librdkafka maps both to 4.
-	s.requireResponse("200 ", http.MethodPost, "/api/v1/topics/prices/messages", `{"key":"a","value":"1","partition":4}`)
+	s.requireResponse("200 ", http.MethodPost, "/api/v1/topics/prices/messages",
+		`{"key":"a","value":"1","partition":4}`)
 	for _, c := range []struct {
 		topic, members string
 		want           int

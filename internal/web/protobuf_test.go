@@ -23,7 +23,8 @@ func TestPlainProtobufIsProducedShownAndSearched(t *testing.T) {
 	post := func(path, body string) string { return s.request(http.MethodPost, "/api/v1/topics/orders/"+path, body) }
 	require.Contains(t, post("messages", `{"key":"{\"id\":7}","keySchema":{"protobuf":`+key+`},`+
 		`"value":"{\"price\":{\"cents\":3}}","valueSchema":{"protobuf":`+value+`}}`), "200 ")
-	require.Equal(t, "200 \x12\x02\x08\x03", s.request(http.MethodGet, "/api/v1/topics/orders/export?format=values", ""))
+	require.Equal(t, "200 \x12\x02\x08\x03",
+		s.request(http.MethodGet, "/api/v1/topics/orders/export?format=values", ""))
 	s.produce(&kgo.Record{Topic: "orders", Value: []byte("text")})
 
 	choices := `{"key":` + key + `,"value":` + value + `}`

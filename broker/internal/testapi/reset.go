@@ -53,7 +53,8 @@ func (k *Kit) Reset(ctx context.Context) error {
 			}
 		}
 		// This step is last, so that the brokers have noticed the connections that the test has closed.
-		if err := await(ctx, "the group coordinators", func() error { return k.removeAbandonedGroups(ctx) }); err != nil {
+		removeGroups := func() error { return k.removeAbandonedGroups(ctx) }
+		if err := await(ctx, "the group coordinators", removeGroups); err != nil {
 			return err
 		}
 		k.clearActivity()
