@@ -80,7 +80,7 @@ func (s *session) printTrace(analysis *explain.Analysis, selector explain.Select
 	result := traceResult{analysis.Gaps(selector), analysis.Timeline(selector), analysis.Findings(selector)}
 	return s.printResult(result, func() {
 		s.warnAll(result.ActivityGaps)
-		if len(result.Events) == 0 {
+		if len(result.Events) == 0 && len(result.Findings) == 0 {
 			since := slices.MaxFunc([]time.Time{analysis.Since, selector.Since}, time.Time.Compare)
 			s.printf("No matching activity since %s.\n", since.Local().Format(time.DateTime))
 		}

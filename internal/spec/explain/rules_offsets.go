@@ -521,6 +521,9 @@ func findRepeatedOffsets(a *Analysis) []Finding {
 			f.Remedy = "Look for an error in its deserializer or handler. Skip such records, or move them to another " +
 				"topic. " + a.suggestInspection(c.key, last.Offset)
 		}
+		if len(c.commits) == 0 { // An application that never commits also fetches its first record on each start.
+			f.Remedy = "First check that it commits after processing. " + f.Remedy
+		}
 		return f
 	})
 }

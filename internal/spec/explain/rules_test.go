@@ -315,6 +315,14 @@ func TestReplicationErrorsDoNotBlameProducer(t *testing.T) {
 	}
 }
 
+func TestRemedyForRepeatedOffsetStartsWithMissingCommits(t *testing.T) {
+	remedy := func(script string) string {
+		return Analyze(parseScript(t, scriptOf(t, script))).Findings(Selector{})[0].Remedy
+	}
+	assert.Regexp(t, "^First check that it commits", remedy("crash loop before the first commit"))
+	assert.Regexp(t, "^Look for an error", remedy("crash loop"))
+}
+
 func TestRemedyForMissingCommitsCoversMarks(t *testing.T) {
 	s := parseScript(t, scriptOf(t, "no commit"))
 	for i := range s.Events {
