@@ -9,26 +9,26 @@ import pytest
 
 pytestmark = pytest.mark.minikafka(topics=["orders", "bills", "failed-orders"])
 
-PEN = {"key": "1", "value": "a pen"}
+
+def run_billing(config, stopping):
+    service = importlib.import_module("billing_" + os.environ.get("BILLING", "correct"))
+    try:
+        service.run(config, stopping)
+    except:  # From a rebalance callback, confluent-kafka raises a KafkaError, which is not an Exception.
+        print("billing has crashed:", sys.exc_info()[1])
 
 
 @pytest.fixture(autouse=True)
 def billing(minikafka):
-    """Runs the service during each test."""
-    service = importlib.import_module("billing_" + os.environ.get("BILLING", "correct"))
     stopping = threading.Event()
-
-    def run():
-        try:
-            service.run(minikafka.client_config, stopping)
-        except:  # From a rebalance callback, confluent-kafka raises a KafkaError, which is not an Exception.
-            print("billing has crashed:", sys.exc_info()[1])
-
-    thread = threading.Thread(target=run)
+    thread = threading.Thread(target=run_billing, args=(minikafka.client_config, stopping))
     thread.start()
     yield
     stopping.set()
     thread.join()
+
+
+PEN = {"key": "1", "value": "a pen"}
 
 
 def texts(records):
