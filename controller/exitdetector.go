@@ -7,12 +7,12 @@ import (
 	"os"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/controller/fsm"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/server/metadata"
 )
 
@@ -149,11 +149,11 @@ func (c *Controller) isPortClosed(ctx context.Context, e metadata.Endpoint) bool
 		if err == nil && !closedByPeer(ctx, conn) {
 			return false
 		}
-		// ECONNRESET means that the connection was accepted and reset before the dial returned.
-		if err != nil && !errors.Is(err, syscall.ECONNRESET) {
+		// A reset means that the connection was accepted and closed before the dial returned.
+		if err != nil && !neterr.IsReset(err) {
 			var dnsErr *net.DNSError
 			isUnknownHost := errors.As(err, &dnsErr) && dnsErr.IsNotFound
-			return isUnknownHost || errors.Is(err, syscall.ECONNREFUSED)
+			return isUnknownHost || neterr.IsRefused(err)
 		}
 
 		select {

@@ -15,8 +15,9 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
+
+	"minikafka/internal/lib/neterr"
 )
 
 // Parameters of the remote providers.
@@ -298,7 +299,7 @@ func (s server) send(ctx context.Context, r request) ([]byte, error) {
 		}
 	}
 	resp, err := s.client.Do(req)
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+	if errors.Is(err, io.EOF) || neterr.IsReset(err) {
 		return nil, fmt.Errorf(
 			"server closed the connection without a response (%w); check that it serves %s on this port",
 			sanitizeTransportError(err), target.Scheme)

@@ -10,7 +10,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,6 +17,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/neterr"
 )
 
 // Process exit codes, documented in docs/reference/cli.md.
@@ -123,7 +123,7 @@ func (s *session) bootstrapRemedy(err error) string {
 		return "Set ssl.keystore.location to a client certificate that the broker trusts"
 	case errors.As(err, new(*net.DNSError)):
 		return "Correct the host name in --bootstrap-server"
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case neterr.IsRefused(err):
 		return NoBrokerRemedy
 	case isNetworkError && op.Op == "dial":
 		return "The host is unreachable. Correct --bootstrap-server, or open the network path to it"
@@ -178,7 +178,7 @@ func (s *session) advertisedAddressRemedy(id int32, err error) string {
 		return remedy
 	case errors.As(err, new(*net.DNSError)):
 		return "Set the broker's advertised.listeners to a name that this host can resolve."
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case neterr.IsRefused(err):
 		return "Nothing listens on that port. Start the broker; if it is running, correct its advertised.listeners."
 	}
 	return "Set the broker's advertised.listeners to an address that responds to this host."

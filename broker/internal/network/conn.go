@@ -23,6 +23,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/server/security"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -547,5 +548,5 @@ func isClosedByPeer(reason error) bool {
 func isNormalDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, errClosed) ||
 		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.ErrClosedPipe) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, context.Canceled)
+		neterr.IsReset(err) || errors.Is(err, context.Canceled)
 }

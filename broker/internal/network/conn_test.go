@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
@@ -603,7 +603,7 @@ func TestShutdownSendsTCPResetDuringApiVersionsHandshake(t *testing.T) {
 	h.l.close(t.Context())
 	for _, nc := range unserved {
 		_, err := nc.Read(make([]byte, 1))
-		require.ErrorIs(t, err, syscall.ECONNRESET)
+		require.True(t, neterr.IsReset(err), "%v", err)
 	}
 	_, err := served.Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF)

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/neterr"
 )
 
 const (
@@ -53,7 +54,7 @@ func (r *portReservations) reserve(host string, port int) (int, error) {
 			}
 			_ = probe.Close()
 			port, err = r.reserve(host, probe.Addr().(*net.TCPAddr).Port)
-			if !loopback.IsAddrInUse(err) {
+			if !neterr.IsAddrInUse(err) {
 				return port, err
 			}
 		}
@@ -171,7 +172,7 @@ func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values
 // reserveHTTPAddresses reserves the ports of the consoles, the schema registry and the control API.
 func (s *devFlags) reserveHTTPAddresses(ports *portReservations, base *config.Values, a *devAddresses) error {
 	explain := func(flag string, err error) error {
-		if !loopback.IsAddrInUse(err) {
+		if !neterr.IsAddrInUse(err) {
 			return fmt.Errorf("--%s: %w", flag, err)
 		}
 		return fmt.Errorf("--%s: %w; choose another port, or 0 for any free port", flag, err)

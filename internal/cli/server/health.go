@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +22,7 @@ import (
 	"minikafka/internal/cli"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/logguard"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
@@ -262,11 +262,10 @@ func probeListener(ctx context.Context, l config.Listener) error {
 		return nil
 	}
 	// The broker closes the connection after the alert, so the request may fail with a reset instead.
-	wasReset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
-	if certificateRequested && wasReset {
+	if certificateRequested && neterr.IsReset(err) {
 		return nil
 	}
-	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(err, syscall.ECONNREFUSED) {
+	if op, ok := errors.AsType[*net.OpError](err); ok && neterr.IsRefused(err) {
 		return fmt.Errorf("failed to connect to %s: %w\n%s", client.Address, op.Err, cli.NoBrokerRemedy)
 	}
 	if err != nil {

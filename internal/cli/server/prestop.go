@@ -11,12 +11,12 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"minikafka/config"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/spec/health"
 )
 
@@ -182,7 +182,7 @@ func probePhase(ctx context.Context, nodeURL string) (string, error) {
 	}
 	err := probeNode(ctx, nodeURL, "/startupz", &startup)
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case neterr.IsRefused(err):
 		return phaseExited, nil
 	case startup.Started:
 		return phaseRunning, err

@@ -27,7 +27,7 @@ import (
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
 	"minikafka/internal/cli/redpanda"
-	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -301,7 +301,7 @@ Alternatively, run the broker as the directory's owner (--user 1001 for a volume
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w\nAnother broker uses this directory. Stop it, or choose another --data-dir", err)
 	}
-	if loopback.IsAddrInUse(err) {
+	if neterr.IsAddrInUse(err) {
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address,
 such as --listen localhost:9192, or --listen localhost:0 for any free port. A second broker needs its own --data-dir`, err)

@@ -17,7 +17,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/kclient"
-	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/neterr"
 )
 
 const (
@@ -142,7 +142,7 @@ func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
 	}
 	name := fmt.Sprintf("@minikafka-zookeeper-%x", sha256.Sum256([]byte(strings.Join(ports, ",")+chroot)))
 	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: name})
-	if loopback.IsAddrInUse(err) {
+	if neterr.IsAddrInUse(err) {
 		return nil, fmt.Errorf("%w (a process on this host)", errZooKeeperConflict)
 	}
 	if err != nil {

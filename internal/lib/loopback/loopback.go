@@ -6,12 +6,11 @@
 package loopback
 
 import (
-	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"strings"
-	"syscall"
+
+	"minikafka/internal/lib/neterr"
 )
 
 // Host is the name that Listen binds to both loopback addresses (RFC 6761, section 6.3).
@@ -43,7 +42,7 @@ func Listen(listen ListenFunc, address string) ([]net.Listener, error) {
 	}
 	for attempt := 1; ; attempt++ {
 		listeners, err := listenBoth(listen, port)
-		if port != "0" || !IsAddrInUse(err) || attempt == maxEphemeralAttempts {
+		if port != "0" || !neterr.IsAddrInUse(err) || attempt == maxEphemeralAttempts {
 			return listeners, err
 		}
 	}
@@ -71,7 +70,7 @@ func listenBoth(listen ListenFunc, port string) ([]net.Listener, error) {
 // other failed with err. It returns the listener if the machine lacks the other address, and
 // otherwise closes it.
 func keepIfOnlyAddress(listen ListenFunc, bound net.Listener, other string, err error) ([]net.Listener, error) {
-	if IsAddrInUse(err) {
+	if neterr.IsAddrInUse(err) {
 		_ = bound.Close()
 		return nil, fmt.Errorf("%w; %s is free, but clients of %s would reach two different servers",
 			err, bound.Addr(), Host)
@@ -85,11 +84,4 @@ func keepIfOnlyAddress(listen ListenFunc, bound net.Listener, other string, err 
 	_ = probe.Close()
 	_ = bound.Close()
 	return nil, err
-}
-
-// IsAddrInUse reports whether err means that another socket holds the address.
-func IsAddrInUse(err error) bool {
-	const wsaeaddrinuse = syscall.Errno(10048) // On Windows, syscall.EADDRINUSE matches no real error.
-	isWindowsError := runtime.GOOS == "windows" && errors.Is(err, wsaeaddrinuse)
-	return errors.Is(err, syscall.EADDRINUSE) || isWindowsError
 }

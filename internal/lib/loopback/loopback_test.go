@@ -90,13 +90,3 @@ func TestListenBindsOnlyTheNamedAddresses(t *testing.T) {
 		})
 	}
 }
-
-func TestIsAddrInUseMatchesRealError(t *testing.T) {
-	listeners, err := Listen(net.Listen, "localhost:0")
-	require.NoError(t, err)
-	for _, ln := range listeners {
-		t.Cleanup(func() { _ = ln.Close() })
-	}
-	_, err = net.Listen("tcp", listeners[0].Addr().String())
-	require.True(t, IsAddrInUse(err), "%v", err)
-}

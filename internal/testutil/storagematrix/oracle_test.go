@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/broker/brokerregistry"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -154,7 +154,7 @@ func (s *scenario) checkHealthReportsDamage(ctx context.Context) error {
 		requestCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		report, err := Health(requestCtx, s.cluster.Addr(id))
 		cancel()
-		if errors.Is(err, syscall.ECONNREFUSED) {
+		if neterr.IsRefused(err) {
 			return nil // The broker has exited, and its error is the report.
 		}
 		if err == nil {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/neterr"
 )
 
 // No suite may use a fixed port of 127.0.0.1 in these ranges.
@@ -89,7 +90,7 @@ func Listen(network, address string) (net.Listener, error) {
 func listenUntil(listen loopback.ListenFunc, network, address string, deadline time.Time) (net.Listener, error) {
 	for {
 		l, err := listen(network, address)
-		if !loopback.IsAddrInUse(err) || time.Now().After(deadline) {
+		if !neterr.IsAddrInUse(err) || time.Now().After(deadline) {
 			return l, err
 		}
 		time.Sleep(listenBackoff)

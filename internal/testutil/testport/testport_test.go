@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/neterr"
 )
 
 // duplicate returns a second descriptor of l, like the one that a child has between fork and exec.
@@ -30,7 +30,7 @@ func TestProbeRejectsPortWhileItsListenerIsInherited(t *testing.T) {
 		return l, nil
 	}, address)
 	require.ErrorContains(t, err, "accepts connections")
-	require.True(t, loopback.IsAddrInUse(probe(net.Listen, address)))
+	require.True(t, neterr.IsAddrInUse(probe(net.Listen, address)))
 	require.NoError(t, inherited.Close())
 	require.NoError(t, probe(net.Listen, address))
 }
@@ -43,7 +43,7 @@ func TestListenWaitsForInheritedListenerUntilDeadline(t *testing.T) {
 	require.NoError(t, previous.Close())
 
 	_, err = listenUntil(net.Listen, "tcp", address, time.Now())
-	require.True(t, loopback.IsAddrInUse(err), err)
+	require.True(t, neterr.IsAddrInUse(err), err)
 
 	l, err := listenUntil(func(network, address string) (net.Listener, error) {
 		defer func() { _ = inherited.Close() }() // The child calls exec after the first attempt.
@@ -59,6 +59,6 @@ func TestReservedPortsCannotBeReservedAgain(t *testing.T) {
 	require.Zero(t, first%10)
 	for _, port := range []int{single, first, first + 9, first + 1000, first + 1009} {
 		_, err := reservePorts(port)
-		require.True(t, loopback.IsAddrInUse(err), "port %d: %v", port, err)
+		require.True(t, neterr.IsAddrInUse(err), "port %d: %v", port, err)
 	}
 }
