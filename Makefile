@@ -1,6 +1,7 @@
 # Run `make help` for the list of targets. `make run` and `make test` need only Go.
 GO       ?= go
-BIN      := bin/minikafka
+EXE      := $(shell $(GO) env GOEXE 2>/dev/null)
+BIN      := bin/minikafka$(EXE)
 VERSION   = $(shell sh packaging/version.sh)
 PGO      ?= bench/minikafka.pgo
 MODULE   := $(shell sed -n 's/^module //p' go.mod)
@@ -28,7 +29,9 @@ DEV_GCFLAGS := -dwarf=false -c=1
 INLINED := std github.com/twmb/franz-go/pkg/kmsg/... github.com/klauspost/compress/... github.com/pierrec/lz4/... \
   $(foreach dir,protocol handlers replication logstore broker/internal/network config internal/lib internal/spec \
   internal/server/metadata,$(MODULE)/$(dir)/...)
-export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' '-gcflags=all=$(DEV_GCFLAGS) -l' \
+# Windows has no native env, and that of Git Bash may rewrite the arguments that it passes on.
+TOOLEXEC := $(if $(filter Windows_NT,$(OS)),,'-toolexec=env GOGC=off GOMEMLIMIT=768MiB')
+export GOFLAGS := $(TOOLEXEC) '-gcflags=all=$(DEV_GCFLAGS) -l' \
   $(foreach pattern,$(INLINED),'-gcflags=$(pattern)=$(DEV_GCFLAGS)') $(RELEASE_GOFLAGS)
 build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)
 LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
@@ -41,11 +44,11 @@ TEST_AT_ci        = $(GO) test -p 3 -timeout 40m
 TEST_AT_release   = $(GO) test -p 2 -timeout 0
 # A full matrix overloads a small machine if another package runs with it.
 TEST_AT_endurance = $(GO) test -p 1 -timeout 0
-WITH_BIN  = MINIKAFKA_TEST_BINARY=$(abspath $(BIN))
+WITH_BIN  = MINIKAFKA_TEST_BINARY="$(abspath $(BIN))"
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites
 
-.PHONY: help goflags all build build-dev run test race lint fuzz gen chart web sim mutate course
+.PHONY: help goflags all build build-dev run test test-fixtures race lint fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
 .PHONY: site site-preview adopt
 
@@ -70,11 +73,15 @@ run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092
 # The quick tests have small heaps, which the default GOGC would collect very often.
 # compat-tests need -count=1 because Go's test cache does not track the binary.
 # The test targets leave go vet to the linter.
-test: BIN := bin/minikafka-test
+test: BIN := bin/minikafka-test$(EXE)
 test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
 test: build-dev ## Run the unit tests, then a real client against the binary [LEVEL=quick PACKAGES=]
 	$(if $(filter quick,$(TEST_LEVEL)),GOGC=400) $(TEST) $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(TEST) -count=1 ./clients/franzgo
+
+test-fixtures: BIN := bin/minikafka-test$(EXE)
+test-fixtures: build-dev ## Test the Python, Node.js and Java fixtures on any system [NAME=python|node|java]
+	$(WITH_BIN) compat-tests/clients/fixtures/portable $(NAME)
 
 race: ## Run the unit tests with the race detector; needs a C compiler [LEVEL=quick PACKAGES=]
 	CGO_ENABLED=1 $(TEST) -p 2 -race $(PACKAGES)

@@ -101,6 +101,9 @@ var buildBinary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "minikafka")
+	if runtime.GOOS == "windows" {
+		path += ".exe"
+	}
 	cmd := exec.Command("go", "build", "-o", path, "./cmd/minikafka")
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // Some tests put the binary in an image.
@@ -193,7 +196,7 @@ func New(dir string, properties ...string) (*Broker, error) {
 		"node.id=1",
 		"listeners=PLAINTEXT://" + b.Addr,
 		"advertised.listeners=PLAINTEXT://" + b.Addr,
-		"log.dirs=" + filepath.Join(dir, "data"),
+		"log.dirs=" + filepath.ToSlash(filepath.Join(dir, "data")), // A backslash would be an escape.
 		"group.initial.rebalance.delay.ms=0",
 	}, properties...)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -291,7 +294,7 @@ func (b *Broker) Launch() error {
 	// KAFKA_* variables in the developer's shell must not override this broker's configuration.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	cmd.Env = append(cmd.Env, b.Env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = signalOnParentDeath(syscall.SIGKILL)
 	if b.BeforeStart != nil {
 		b.BeforeStart(cmd)
 	}

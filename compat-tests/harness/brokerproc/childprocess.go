@@ -8,7 +8,7 @@ import (
 // StartChild starts cmd with a parent-death signal, so the kernel kills it when this process exits
 // for any reason.
 func StartChild(cmd *exec.Cmd) error {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = signalOnParentDeath(syscall.SIGKILL)
 	return startOnLockedThread(cmd)
 }
 

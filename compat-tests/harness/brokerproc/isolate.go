@@ -64,8 +64,8 @@ func Isolate(t *testing.T, isolation Isolation) bool {
 	var out strings.Builder
 	cmd.Stdout = io.MultiWriter(&out, t.Output())
 	cmd.Stderr = cmd.Stdout
-	cmd.WaitDelay = defaultStopTimeout                                 // A daemon may have inherited the pipe.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM} // The sandbox cleans up on SIGTERM.
+	cmd.WaitDelay = defaultStopTimeout                     // A daemon may have inherited the pipe.
+	cmd.SysProcAttr = signalOnParentDeath(syscall.SIGTERM) // The sandbox cleans up on SIGTERM.
 	if err := startOnLockedThread(cmd); err != nil {
 		t.Fatal(err)
 	}
