@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.io.BufferedReader;
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.InputStreamReader;
@@ -32,7 +33,9 @@ final class BrokerProcess {
     BrokerProcess(List<String> flags) {
         try {
             List<String> command = new ArrayList<>(List.of(Binary.path().toString(), "dev", "--fixture"));
-            command.addAll(flags);
+            for (String flag : flags) {
+                command.add(needsEscapedQuotes() ? escapeQuotes(flag) : flag);
+            }
             process = new ProcessBuilder(command).start();
         } catch (IOException e) {
             throw new UncheckedIOException("failed to run Mini Kafka; java.io.tmpdir must allow executables", e);
@@ -81,6 +84,17 @@ final class BrokerProcess {
                 log.remove();
             }
         }
+    }
+
+    /** On Windows, ProcessBuilder by default encloses an argument with spaces in quotes, but does not escape quotes. */
+    private static boolean needsEscapedQuotes() {
+        boolean isStrict = "false".equalsIgnoreCase(System.getProperty("jdk.lang.Process.allowAmbiguousCommands"));
+        return File.separatorChar == '\\' && !isStrict;
+    }
+
+    /** Puts a backslash before each quote, and doubles the backslashes that already precede it. */
+    private static String escapeQuotes(String argument) {
+        return argument.replaceAll("(\\\\*)\"", "$1$1\\\\\"");
     }
 
     /** Passes each line of a pipe to the consumer in a daemon thread. The result completes at the end of the pipe. */
