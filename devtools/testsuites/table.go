@@ -187,6 +187,7 @@ func clientSuites() []suite {
 		{name: "events", packages: "./clients/events", needs: "langs"},
 		{name: "schemas", packages: "./clients/schemas", needs: "schemas"},
 		{name: "fixtures", packages: "./clients/fixtures", needs: "fixtures"},
+		{name: "fixtures-portable", command: `make test-fixtures`, lowest: testtier.Release, needs: "fixtures"},
 		{name: "publishedbugs", packages: "./clients/publishedbugs"},
 		{name: "kcat", command: `start_broker && compat-tests/clients/kcat/run.sh $broker; stop_broker`, needs: "kcat"},
 		{
