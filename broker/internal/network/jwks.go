@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/security"
 )
 
@@ -23,7 +24,7 @@ const (
 // TLS configs in trust.
 func fetchJWKS(address *url.URL, trust *config.Values) ([]byte, error) {
 	if address.Scheme == "file" {
-		return readRegularFile(address.Path)
+		return readRegularFile(vfs.FromURLPath(address.Path))
 	}
 	tlsConfig, err := security.ClientTLS(trust, address.Hostname(), readRegularFile)
 	if err != nil {

@@ -5,12 +5,24 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
 )
+
+func TestFetchJWKSReadsFileURL(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "keys.json")
+	require.NoError(t, os.WriteFile(file, []byte("{}"), 0o600))
+	urlPath := "/" + strings.TrimPrefix(filepath.ToSlash(file), "/")
+	text, err := fetchJWKS(&url.URL{Scheme: "file", Path: urlPath}, config.New(nil))
+	require.NoError(t, err)
+	require.Equal(t, "{}", string(text))
+}
 
 func TestFetchJWKSLimitsSizeAndRedirects(t *testing.T) {
 	mux := http.NewServeMux()

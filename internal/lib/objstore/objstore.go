@@ -99,7 +99,7 @@ func Open(location string, opts Options) (Store, error) {
 	case u.Host != "" || u.RawQuery != "" || u.Path == "":
 		return nil, invalidURL("a file URL has the form file:///PATH")
 	}
-	return openDir(filepath.FromSlash(u.Path), opts)
+	return openDir(vfs.FromURLPath(u.Path), opts)
 }
 
 func openDir(path string, opts Options) (Store, error) {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -42,6 +44,14 @@ func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
 		require.ErrorContains(t, err, want, location)
 		require.NotContains(t, err.Error(), "hunter2", location)
 	}
+}
+
+func TestOpenAcceptsFileURL(t *testing.T) {
+	dir := t.TempDir()
+	location := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(dir), "/")}
+	store, err := Open(location.String(), Options{})
+	require.NoError(t, err)
+	require.Equal(t, dir, store.URL())
 }
 
 func newMemDir(fsys vfs.FS, opts Options) *dir {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -147,4 +149,12 @@ func IsDiskFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || isPla
 
 func isOneOf(err error, errnos []error) bool {
 	return slices.ContainsFunc(errnos, func(e error) bool { return errors.Is(err, e) })
+}
+
+// FromURLPath converts the path of a file URL to a file name. On Windows, /C:/dir becomes C:\dir.
+func FromURLPath(path string) string {
+	if rest := strings.TrimPrefix(path, "/"); filepath.VolumeName(rest) != "" {
+		path = rest
+	}
+	return filepath.FromSlash(path)
 }
