@@ -110,7 +110,7 @@ func TestTakeoverRequiresEmptyDirectory(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, f.Format(o)) // Format the directory as a new cluster.
 	_, _, err = runTakeover(t, fsys, "/old/a", "/old/b")
-	require.ErrorContains(t, err, logDir+" already contains metadata")
+	require.ErrorContains(t, err, filepath.FromSlash(logDir)+" already contains metadata")
 }
 
 // A running old controller must be detected even if this node cannot authenticate to it.
@@ -174,7 +174,7 @@ func TestTakeoverFailsIfCommittedRecordsCouldBeLost(t *testing.T) {
 			", and /old/b to cluster x": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
 			writeFile(t, fsys, "/old/b/meta.properties", []byte("version=1\ncluster.id=x\nnode.id=101\n"))
 		}},
-		"/old/b/__cluster_metadata-0/quorum-state is missing": {
+		filepath.FromSlash("/old/b/__cluster_metadata-0/quorum-state is missing"): {
 			from: []string{"/old/a", "/old/b"},
 			do: func(fsys *vfs.Mem) {
 				require.NoError(t, fsys.Remove("/old/b/__cluster_metadata-0/quorum-state"))

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,7 @@ func TestCrashDuringSwapRollbackDoesNotInstallIncompleteSwap(t *testing.T) {
 		}
 	}
 	w.openStore(vfs.Faulty(w.fs, func(op vfs.Op, name string, _ int) error {
-		if op == vfs.OpRemove && (name == cleaned || name == swap) {
+		if op == vfs.OpRemove && (name == filepath.ToSlash(cleaned) || name == filepath.ToSlash(swap)) {
 			crash()
 		}
 		return nil

@@ -31,7 +31,7 @@ func TestStalledDirectoryHoldsOnlyItsOwnFlushThreads(t *testing.T) {
 			<-resume
 		}
 	}}
-	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{"/a", "/b"}, NodeID: 1, ManualScheduling: true})
+	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{dirA, dirB}, NodeID: 1, ManualScheduling: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close(1)) }()
 	release := sync.OnceFunc(func() { close(resume) })
@@ -59,10 +59,10 @@ func TestStalledDirectoryHoldsOnlyItsOwnFlushThreads(t *testing.T) {
 		}
 	}
 	stalling.Store(true)
-	stalled := flushDir("/a")
+	stalled := flushDir(dirA)
 	require.Eventually(t, func() bool { return blocked.Load() == MaxConcurrentFlushes }, time.Minute, time.Millisecond)
 	stalling.Store(false)
-	awaitAll(flushDir("/b"))
+	awaitAll(flushDir(dirB))
 	require.Empty(t, stalled, "the remaining logs must wait for a thread")
 	require.Equal(t, perDir, s.FlushStats()[0].Pending)
 	release()
@@ -228,7 +228,7 @@ func TestLogStartFlushWaitsForSpaceWithoutBlockingRetention(t *testing.T) {
 func startGatedFlushes(t *testing.T, count int32) (s *Store, gate chan struct{}, results flushResults) {
 	gate, results = make(chan struct{}), make(flushResults, count)
 	disk := &syncHookFS{FS: vfs.NewMem()}
-	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{"/a"}, NodeID: 1, ManualScheduling: true})
+	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{dirA}, NodeID: 1, ManualScheduling: true})
 	require.NoError(t, err)
 	var logs []*Log
 	for i := range count {

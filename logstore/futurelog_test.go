@@ -21,6 +21,9 @@ import (
 	"minikafka/protocol"
 )
 
+// dirA and dirB are log directories in the form in which the store reports them.
+const dirA, dirB = string(filepath.Separator) + "a", string(filepath.Separator) + "b"
+
 var movedTP = TopicPartition{Topic: "moved", Partition: 0}
 
 func movedConfig() Config {
@@ -36,7 +39,7 @@ func movedConfig() Config {
 }
 
 func openTwoDirStore(t testing.TB, fs vfs.FS) (*Store, error) {
-	return testStore(t, fs, Options{Dirs: []string{"/a", "/b"}, DefaultConfig: movedConfig()})
+	return testStore(t, fs, Options{Dirs: []string{dirA, dirB}, DefaultConfig: movedConfig()})
 }
 
 // catchUpFuture copies the remaining batches of l to its future log. It assumes no truncation.
@@ -150,7 +153,7 @@ func (m *moveHarness) checkRecords(l *Log, minOffset int64) {
 // prefix.
 func partitionDirs(t testing.TB, fs vfs.FS, name string) (found []string) {
 	t.Helper()
-	for _, dir := range []string{"/a", "/b"} {
+	for _, dir := range []string{dirA, dirB} {
 		entries, err := fs.ReadDir(dir)
 		require.NoError(t, err)
 		for _, e := range entries {
@@ -225,10 +228,10 @@ func TestCrashDuringLogDirMoveLosesNoRecords(t *testing.T) {
 }
 
 func otherDir(dir string) string {
-	if dir == "/a" {
-		return "/b"
+	if dir == dirA {
+		return dirB
 	}
-	return "/a"
+	return dirA
 }
 
 // Readers fetch random offsets while the log moves back and forth, with a small file cache.
@@ -325,7 +328,7 @@ func TestLogDirMovePreservesLogStartOffset(t *testing.T) {
 // The segments are deleted while the directory has the future log's name, and removed after it has been renamed.
 func TestLogDirMoveRemovesDeletedSegmentsOfFutureLog(t *testing.T) {
 	mem, clk := vfs.NewMem(), clock.NewManual(time.Unix(1000, 0))
-	s, err := testStore(t, mem, Options{Dirs: []string{"/a", "/b"}, Clock: clk, ManualScheduling: true})
+	s, err := testStore(t, mem, Options{Dirs: []string{dirA, dirB}, Clock: clk, ManualScheduling: true})
 	require.NoError(t, err)
 	l, err := s.Create(movedTP, UUID{1}, movedConfig())
 	require.NoError(t, err)
@@ -368,7 +371,7 @@ func TestDestinationDirFailureKeepsSourceLogOnline(t *testing.T) {
 	require.NoError(t, err)
 	m, next := newCaughtUpFuture(t, s)
 	require.NoError(t, s.PrepareMove(movedTP))
-	failingDir = next.Dir()
+	failingDir = filepath.ToSlash(next.Dir())
 	require.ErrorIs(t, s.ReplaceCurrentWithFuture(movedTP), ErrStorage)
 	require.ErrorIs(t, s.DeleteFuture(movedTP), ErrStorage)
 	m.append(3)
@@ -384,22 +387,22 @@ func TestCreateHonorsPreferredAndCordonedDirs(t *testing.T) {
 		require.NoError(t, err)
 		return l.Dir()
 	}
-	require.Len(t, s.Cordon([]string{"/a"}), 1)
-	require.Equal(t, []string{"/b", "/b"}, []string{createLog(0), createLog(1)})
-	s.SetPreferredDir(TopicPartition{Topic: "t", Partition: 2}, "/a")
-	require.Equal(t, "/a", createLog(2))
+	require.Len(t, s.Cordon([]string{dirA}), 1)
+	require.Equal(t, []string{dirB, dirB}, []string{createLog(0), createLog(1)})
+	s.SetPreferredDir(TopicPartition{Topic: "t", Partition: 2}, dirA)
+	require.Equal(t, dirA, createLog(2))
 	require.Len(t, s.Cordon([]string{"*"}), 2)
-	require.Equal(t, "/a", createLog(3), "a cordoned directory is used if all are cordoned")
+	require.Equal(t, dirA, createLog(3), "a cordoned directory is used if all are cordoned")
 
 	workingDir, err := os.Getwd()
 	require.NoError(t, err)
-	relative, err := filepath.Rel(workingDir, "/a")
+	relative, err := filepath.Rel(workingDir, filepath.VolumeName(workingDir)+dirA)
 	require.NoError(t, err)
 	for _, spelling := range []string{"/a/", "/b/../a", relative} {
-		require.Equal(t, s.Cordon([]string{"/a"}), s.Cordon([]string{spelling}), spelling)
+		require.Equal(t, s.Cordon([]string{dirA}), s.Cordon([]string{spelling}), spelling)
 	}
 	require.Empty(t, s.Cordon(nil))
-	require.Equal(t, "/a", createLog(4))
+	require.Equal(t, dirA, createLog(4))
 	require.NoError(t, s.Close(1))
 }
 
@@ -446,7 +449,7 @@ func TestFutureLogCopiesLastBatchAfterGapAgain(t *testing.T) {
 	}
 	l.SetHighWatermark(12)
 	require.NoError(t, s.checkpointAll(layout.HighWatermarkFile))
-	next, err := s.CreateFuture(l, map[string]string{"/a": "/b", "/b": "/a"}[l.Dir()])
+	next, err := s.CreateFuture(l, map[string]string{dirA: dirB, dirB: dirA}[l.Dir()])
 	require.NoError(t, err)
 	catchUpFuture(t, l, next)
 	killed := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})

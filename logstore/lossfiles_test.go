@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -20,7 +21,7 @@ func (w *integrityLog) lossFiles() []diskusage.LossFile {
 }
 
 func TestLossFilesOfEarlierVersionsAreListed(t *testing.T) {
-	const stem = "/d/00000000000000000022.a-1.b-3.AQAAAAAAAAAAAAAAAAA-12"
+	stem := filepath.FromSlash("/d/00000000000000000022.a-1.b-3.AQAAAAAAAAAAAAAAAAA-12")
 	const report = "Partition a-1.b-3 has lost the offsets 22 to 23.\nFound on this replica: first\nsecond\n" +
 		"Delete this file to acknowledge the loss.\n"
 	for _, c := range []struct {

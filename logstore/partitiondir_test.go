@@ -54,24 +54,24 @@ func openNameTestStore(t *testing.T, fsys vfs.FS, dirs ...string) *Store {
 
 func TestCreateNeverAdoptsAnotherTopicsDirectory(t *testing.T) {
 	mem := vfs.NewMem()
-	s := openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	s := openNameTestStore(t, caseInsensitiveFS{mem}, dirA, dirB)
 	orders, mistyped := TopicPartition{Topic: "orders"}, TopicPartition{Topic: "Orders"}
-	s.SetPreferredDir(orders, "/a")
+	s.SetPreferredDir(orders, dirA)
 	_, err := s.Create(orders, UUID{1}, Config{})
 	require.NoError(t, err)
 	before := readDirContents(t, mem, "/a/orders-0")
 
-	s.SetPreferredDir(mistyped, "/a")
+	s.SetPreferredDir(mistyped, dirA)
 	_, err = s.Create(mistyped, UUID{2}, Config{})
 	require.ErrorIs(t, err, ErrUnusableName)
 	require.ErrorIs(t, err, ErrStorage)
 	require.ErrorContains(t, err, "Orders-0: the file system does not distinguish it from orders-0")
 	require.NoError(t, s.Delete(mistyped))
 
-	s.SetPreferredDir(mistyped, "/b")
+	s.SetPreferredDir(mistyped, dirB)
 	other, err := s.Create(mistyped, UUID{2}, Config{})
 	require.NoError(t, err, "the name is free in the other log directory")
-	_, err = s.CreateFuture(other, "/a")
+	_, err = s.CreateFuture(other, dirA)
 	require.ErrorIs(t, err, ErrUnusableName)
 
 	require.Equal(t, before, readDirContents(t, mem, "/a/orders-0"))
@@ -79,7 +79,7 @@ func TestCreateNeverAdoptsAnotherTopicsDirectory(t *testing.T) {
 }
 
 func TestCreateKeepsNamesThatDifferInCaseApart(t *testing.T) {
-	s := openNameTestStore(t, vfs.NewMem(), "/a")
+	s := openNameTestStore(t, vfs.NewMem(), dirA)
 	for i, topic := range []string{"orders", "Orders"} {
 		_, err := s.Create(TopicPartition{Topic: topic}, UUID{byte(i + 1)}, Config{})
 		require.NoError(t, err)
@@ -88,7 +88,7 @@ func TestCreateKeepsNamesThatDifferInCaseApart(t *testing.T) {
 
 func TestCreateChecksTheOwnerOfAnExistingDirectory(t *testing.T) {
 	mem := vfs.NewMem()
-	s := openNameTestStore(t, mem, "/a")
+	s := openNameTestStore(t, mem, dirA)
 	for _, name := range []string{"empty-0", "own-0", "foreign-0"} {
 		require.NoError(t, mem.Mkdir("/a/"+name, 0o755))
 	}
@@ -124,12 +124,12 @@ func TestRejectedNameFailsOnlyItsPartition(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
-			s := openNameTestStore(t, vfs.Faulty(mem, vfs.FailNth(c.op, c.path, 1, true, c.err)), "/a")
+			s := openNameTestStore(t, vfs.Faulty(mem, vfs.FailNth(c.op, c.path, 1, true, c.err)), dirA)
 			_, err := s.Create(TopicPartition{Topic: "aux.events"}, UUID{1}, Config{})
 			require.ErrorIs(t, err, ErrStorage)
 			require.ErrorContains(t, err, c.err.Error())
 			require.Equal(t, c.wantOffline, s.Dirs()[0].Offline)
-			entries, err := mem.ReadDir("/a")
+			entries, err := mem.ReadDir(dirA)
 			require.NoError(t, err)
 			for _, e := range entries {
 				require.False(t, e.IsDir(), "%s was left behind", e.Name())
@@ -145,7 +145,7 @@ func TestDeleteShortensANameThatExceedsTheLimit(t *testing.T) {
 			return syscall.ENAMETOOLONG
 		}
 		return nil
-	}), "/a")
+	}), dirA)
 	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
 	for id := range byte(2) {
 		_, err := s.Create(tp, UUID{id + 1}, Config{})
@@ -162,12 +162,12 @@ func TestMoveShortensTheOldDirectoryName(t *testing.T) {
 			return syscall.ENAMETOOLONG
 		}
 		return nil
-	}), "/a", "/b")
+	}), dirA, dirB)
 	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
-	s.SetPreferredDir(tp, "/a")
+	s.SetPreferredDir(tp, dirA)
 	l, err := s.Create(tp, UUID{1}, Config{})
 	require.NoError(t, err)
-	_, err = s.CreateFuture(l, "/b")
+	_, err = s.CreateFuture(l, dirB)
 	require.NoError(t, err)
 	require.NoError(t, s.ReplaceCurrentWithFuture(tp))
 	require.False(t, s.Dirs()[0].Offline)
@@ -178,7 +178,7 @@ func TestMoveShortensTheOldDirectoryName(t *testing.T) {
 func TestDuplicateLogWithLongNameBecomesStray(t *testing.T) {
 	mem := vfs.NewMem()
 	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
-	s := openNameTestStore(t, mem, "/a", "/b")
+	s := openNameTestStore(t, mem, dirA, dirB)
 	require.NoError(t, s.Close(-1))
 	for i, dir := range []string{"/a/", "/b/"} {
 		require.NoError(t, mem.Mkdir(dir+tp.DirName(), 0o755))
@@ -189,7 +189,7 @@ func TestDuplicateLogWithLongNameBecomesStray(t *testing.T) {
 			return syscall.ENAMETOOLONG
 		}
 		return nil
-	}), "/a", "/b")
+	}), dirA, dirB)
 	id, err := layout.ReadPartitionMetadata(mem, s.strays.candidates[tp][0].path)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []UUID{{1}, {2}}, []UUID{id, s.Log(tp).TopicID()})
@@ -197,26 +197,27 @@ func TestDuplicateLogWithLongNameBecomesStray(t *testing.T) {
 
 func TestPromoteFutureKeepsBothLogsWhenNamesCollide(t *testing.T) {
 	mem := vfs.NewMem()
-	s := openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	s := openNameTestStore(t, caseInsensitiveFS{mem}, dirA, dirB)
 	orders, moved := TopicPartition{Topic: "orders"}, TopicPartition{Topic: "Orders"}
-	s.SetPreferredDir(moved, "/b")
+	s.SetPreferredDir(moved, dirB)
 	l, err := s.Create(moved, UUID{2}, Config{})
 	require.NoError(t, err)
-	_, err = s.CreateFuture(l, "/a")
+	_, err = s.CreateFuture(l, dirA)
 	require.NoError(t, err)
-	s.SetPreferredDir(orders, "/a")
+	s.SetPreferredDir(orders, dirA)
 	_, err = s.Create(orders, UUID{1}, Config{})
 	require.NoError(t, err)
 	require.NoError(t, s.Close(-1))
 	require.NoError(t, mem.RemoveAll("/b/Orders-0"))
 
-	s = openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	s = openNameTestStore(t, caseInsensitiveFS{mem}, dirA, dirB)
 	before := readDirContents(t, mem, "/a/orders-0")
 	require.ErrorIs(t, s.PromoteFuture(moved), ErrUnusableName)
-	require.Equal(t, "/a", s.FutureDir(moved))
-	s.SetPreferredDir(moved, "/b")
+	require.Equal(t, dirA, s.FutureDir(moved))
+	s.SetPreferredDir(moved, dirB)
 	_, err = s.Create(moved, UUID{2}, Config{})
-	require.ErrorContains(t, err, "the records are in /a/Orders-0.", "an empty log must not replace the records")
+	require.ErrorContains(t, err, filepath.FromSlash("the records are in /a/Orders-0."),
+		"an empty log must not replace the records")
 
 	require.NoError(t, s.Delete(moved))
 	require.Equal(t, before, readDirContents(t, mem, "/a/orders-0"))
@@ -246,13 +247,13 @@ func (f *busyFS) Rename(from, to string) error {
 
 func TestRenameOfDirectoryWaitsForOpenFiles(t *testing.T) {
 	fsys := &busyFS{FS: vfs.NewMem()}
-	s := openNameTestStore(t, fsys, "/a", "/b")
+	s := openNameTestStore(t, fsys, dirA, dirB)
 	fsys.store.Store(s)
 	tp := TopicPartition{Topic: "orders"}
-	s.SetPreferredDir(tp, "/a")
+	s.SetPreferredDir(tp, dirA)
 	l, err := s.Create(tp, UUID{1}, Config{})
 	require.NoError(t, err)
-	future, err := s.CreateFuture(l, "/b")
+	future, err := s.CreateFuture(l, dirB)
 	require.NoError(t, err)
 	_, err = future.segments().active().log.acquire(true)
 	require.NoError(t, err)
@@ -274,7 +275,7 @@ func TestRenameOfDirectoryWaitsForOpenFiles(t *testing.T) {
 
 func TestDirectoryInUseByAnotherProcessFailsOnlyItsPartition(t *testing.T) {
 	rule := vfs.FailNth(vfs.OpRename, layout.DeleteDirSuffix, 1, true, syscall.EACCES)
-	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), "/a")
+	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), dirA)
 	tp := TopicPartition{Topic: "orders"}
 	_, err := s.Create(tp, UUID{1}, Config{})
 	require.NoError(t, err)
@@ -291,7 +292,7 @@ func TestRenameInUnwritableDirectoryFailsTheDirectory(t *testing.T) {
 		}
 		return nil
 	}
-	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), "/a")
+	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), dirA)
 	tp := TopicPartition{Topic: "orders"}
 	_, err := s.Create(tp, UUID{1}, Config{})
 	require.NoError(t, err)

@@ -345,7 +345,7 @@ func TestFullFollowerShareExpiresIdleProducers(t *testing.T) {
 
 func TestLogMoveKeepsAccountedProducerMemory(t *testing.T) {
 	account := newProducerAccount(testProducerBudget)
-	s, err := testStore(t, vfs.NewMem(), Options{Dirs: []string{"/a", "/b"}, ProducerMemory: account})
+	s, err := testStore(t, vfs.NewMem(), Options{Dirs: []string{dirA, dirB}, ProducerMemory: account})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close(-1)) }()
 	l, err := s.Create(movedTP, UUID{1}, limitedConfig())
@@ -355,9 +355,9 @@ func TestLogMoveKeepsAccountedProducerMemory(t *testing.T) {
 		_, err = l.Append(producerBatch(t, id, 0, 0, false), 0, OriginClient, -1)
 		require.NoError(t, err)
 	}
-	target := "/a"
+	target := dirA
 	if l.Dir() == target {
-		target = "/b"
+		target = dirB
 	}
 	next, err := s.CreateFuture(l, target)
 	require.NoError(t, err)

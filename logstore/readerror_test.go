@@ -72,7 +72,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 			fs.FS = vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
 				if op == vfs.OpRead &&
 					fs.failReads.Load() &&
-					strings.HasPrefix(filepath.ToSlash(name), "/d/") &&
+					strings.HasPrefix(name, "/d/") &&
 					strings.HasSuffix(name, layout.LogSuffix) {
 					return syscall.EIO
 				}
@@ -93,11 +93,11 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 					require.NoError(t, err)
 				}
 				l.SetHighWatermark(30)
-				logs[l.Dir()] = l
+				logs[filepath.ToSlash(l.Dir())] = l
 			}
 			fs.failReads.Store(name != "Slice.AppendTo")
 			require.ErrorIs(t, read(logs["/d"]), ErrStorage)
-			require.Equal(t, "/d", <-failed)
+			require.Equal(t, "/d", filepath.ToSlash(<-failed))
 			fs.failReads.Store(false)
 			_, err = logs["/d"].Read(ReadOptions{UpTo: 20, MaxBytes: 1000, MinOneBatch: true})
 			require.ErrorIs(t, err, ErrStorage, "the directory must stay offline")

@@ -41,7 +41,7 @@ func (r *opRecorder) record(op vfs.Op, name string) {
 }
 
 func (r *opRecorder) ReadDir(name string) ([]fs.DirEntry, error) {
-	r.record(opReadDir, name)
+	r.record(opReadDir, filepath.ToSlash(name))
 	return r.FS.ReadDir(name)
 }
 

@@ -137,7 +137,7 @@ func TestFailedWriteTakesDirOfflineAndIsNotVisible(t *testing.T) {
 			err = l.Flush()
 		}
 		require.ErrorIs(t, err, ErrStorage)
-		require.Equal(t, "/d", <-failed)
+		require.Equal(t, "/d", filepath.ToSlash(<-failed))
 		mu.Lock()
 		errInjected = nil // The directory must stay offline even if the disk recovers.
 		mu.Unlock()

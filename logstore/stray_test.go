@@ -3,6 +3,7 @@ package logstore
 import (
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -227,7 +228,7 @@ func TestLogDeletionIsDurableBeforeRecreationInOtherDir(t *testing.T) {
 	require.NoError(t, err)
 	for i, dir := range []string{"/old", "/new"} {
 		require.NoError(t, s.Delete(crashTP))
-		s.SetPreferredDir(crashTP, dir)
+		s.SetPreferredDir(crashTP, filepath.FromSlash(dir))
 		l, err := s.Create(crashTP, UUID{byte(1 + i)}, Config{FileDeleteDelay: time.Hour})
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
@@ -371,7 +372,7 @@ func TestRestoreStrayFailsIfDirIsOffline(t *testing.T) {
 	s, err := testStore(t, newFSWithStrayLog(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
-	s.logDirs.byPath("/d").markOffline(syscall.EIO)
+	s.logDirs.byPath(filepath.FromSlash("/d")).markOffline(syscall.EIO)
 	require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
 	require.NoError(t, s.RestoreStray(crashTP, UUID{3}), "no stray log has this topic ID")
 	_ = s.Close(1)
@@ -387,7 +388,7 @@ func TestRestoreStrayFailsIfDiskIsUnmounted(t *testing.T) {
 		require.NoError(t, s.MarkStray(crashTP))
 		require.NoError(t, mem.RemoveAll(s.strays.candidates[crashTP][0].path))
 		if failed {
-			s.logDirs.byPath("/d").markOffline(fs.ErrNotExist)
+			s.logDirs.byPath(filepath.FromSlash("/d")).markOffline(fs.ErrNotExist)
 			require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
 		} else {
 			require.NoError(t, s.RestoreStray(crashTP, UUID{1}))

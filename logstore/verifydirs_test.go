@@ -3,6 +3,7 @@ package logstore
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,9 +24,10 @@ func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
 	failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, "/b/"+layout.MetaPropertiesFile, 1, true, errInjected))
 	_, err = testStore(t, failing, Options{Dirs: []string{"/old", "/a", "/shared", "/b"}, RequireAllDirs: true})
 	require.ErrorIs(t, err, errInjected)
-	require.ErrorContains(t, err, "before retrying, empty /a, /b (empty before this attempt)")
-	require.ErrorContains(t, err, "before retrying, remove /shared/meta.properties")
-	require.NotContains(t, err.Error(), "/old", "a previously formatted directory may contain records")
+	require.ErrorContains(t, err, filepath.FromSlash("before retrying, empty /a, /b (empty before this attempt)"))
+	require.ErrorContains(t, err, filepath.FromSlash("before retrying, remove /shared/meta.properties"))
+	require.NotContains(t, filepath.ToSlash(err.Error()), "/old",
+		"a previously formatted directory may contain records")
 }
 
 // noopMetadataLog is a MetadataLog that accepts every directory.
@@ -62,6 +64,7 @@ func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
 			RequireAllDirs: true,
 		})
 		require.ErrorContains(t, err,
-			"before retrying, remove /shared/__cluster_metadata-0, which this attempt created", fails)
+			filepath.FromSlash("before retrying, remove /shared/__cluster_metadata-0, which this attempt created"),
+			fails)
 	}
 }

@@ -24,7 +24,7 @@ func newTwoDirNode(t *testing.T, records ...metadata.Record) (*testNode, *Partit
 		replay: metadata.NewReplayer(metadata.Empty("c")),
 		values: newTestNode(t).values,
 	}
-	n.startLazily(n.fs, "/a", "/b")
+	n.startLazily(n.fs, dirA, dirB)
 	t.Cleanup(func() { _ = n.store.Close(1) })
 	n.applyStartupImage()
 	n.apply(records...)
@@ -32,10 +32,10 @@ func newTwoDirNode(t *testing.T, records ...metadata.Record) (*testNode, *Partit
 }
 
 func otherDir(p *Partition) string {
-	if p.Log().Dir() == "/a" {
-		return "/b"
+	if p.Log().Dir() == dirA {
+		return dirB
 	}
-	return "/a"
+	return dirA
 }
 
 // readAllBatches returns the raw bytes of each batch in log.
@@ -196,7 +196,7 @@ func TestRecreatedTopicIgnoresStaleFutureLog(t *testing.T) {
 	require.NoError(t, n.store.Close(1))
 
 	restarted := &testNode{t: t, fs: n.fs, replay: metadata.NewReplayer(metadata.Empty("c")), values: n.values}
-	restarted.startLazily(n.fs, "/a", "/b")
+	restarted.startLazily(n.fs, dirA, dirB)
 	defer func() { require.NoError(t, restarted.store.Close(1)) }()
 	defer restarted.Close()
 	restarted.simulated = true

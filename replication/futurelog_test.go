@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -9,6 +10,9 @@ import (
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 )
+
+// dirA and dirB are log directories in the form in which the store reports them.
+const dirA, dirB = string(filepath.Separator) + "a", string(filepath.Separator) + "b"
 
 const futureName = "t-0.0123456789abcdef0123456789abcdef-future"
 
@@ -22,10 +26,10 @@ func interruptedMoveFS(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 		replay: metadata.NewReplayer(metadata.Empty("c")),
 		values: newTestNode(t).values,
 	}
-	n.startLazily(n.fs, "/a", "/b")
+	n.startLazily(n.fs, dirA, dirB)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 3)
-	require.Equal(t, "/a", n.Partition("t", 0).Log().Dir())
+	require.Equal(t, dirA, n.Partition("t", 0).Log().Dir())
 	target := metadata.UUID(n.store.Dirs()[1].ID)
 	require.NoError(t, n.store.Close(1))
 	require.NoError(t, n.fs.Rename("/b/.kafka_cleanshutdown", "/b/.was"))
@@ -50,7 +54,7 @@ func interruptedMoveFS(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 // targetDirEntries returns the partition directory names in /b without their random IDs.
 func targetDirEntries(t *testing.T, fs vfs.FS) (list []string) {
 	t.Helper()
-	entries, err := fs.ReadDir("/b")
+	entries, err := fs.ReadDir(dirB)
 	require.NoError(t, err)
 	for _, e := range entries {
 		if e.IsDir() {
@@ -68,14 +72,14 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 		dir, left                string // Expected log directory, and expected entry in /b.
 		end                      int64
 	}{
-		{"copy in progress", true, false, true, "/b", "t-0", 3},
-		{"assigned to target, current log exists", true, true, true, "/b", "t-0", 3},
-		{"assigned to target, current log missing", true, true, false, "/b", "t-0", 3},
+		{"copy in progress", true, false, true, dirB, "t-0", 3},
+		{"assigned to target, current log exists", true, true, true, dirB, "t-0", 3},
+		{"assigned to target, current log missing", true, true, false, dirB, "t-0", 3},
 		{"topic deleted", false, false, false, "", "t-0-stray", 0},
 	} {
 		fs, target := interruptedMoveFS(t, c.current)
 		n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
-		n.startLazily(fs, "/a", "/b")
+		n.startLazily(fs, dirA, dirB)
 		records := topicRecords("other", 9, 1, 1)
 		if c.known {
 			records = topicRecords("t", 7, 1, 1)
@@ -113,7 +117,7 @@ func TestFutureLogInDirectoryOfCurrentLogIsMarkedStray(t *testing.T) {
 	fs, _ := interruptedMoveFS(t, true)
 	require.NoError(t, fs.Rename("/a/t-0", "/b/t-0"))
 	n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
-	n.startLazily(fs, "/a", "/b")
+	n.startLazily(fs, dirA, dirB)
 	_, _, err := n.replay.ApplyBatch(topicRecords("t", 7, 1, 1), metadata.Position{Offset: 10, Epoch: 1})
 	require.NoError(t, err)
 	n.applyStartupImage()
@@ -128,14 +132,14 @@ func TestFutureLogInDirectoryOfCurrentLogIsMarkedStray(t *testing.T) {
 // AlterLogDir may replace the future log after the mover has looked it up.
 func TestReplacedFutureLogIsNotMarkedStray(t *testing.T) {
 	n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
-	n.startLazily(vfs.NewMem(), "/a", "/b")
+	n.startLazily(vfs.NewMem(), dirA, dirB)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	p := n.Partition("t", 0)
 	mustAppend(t, p, 3)
-	old, err := n.store.CreateFuture(p.Log(), "/b")
+	old, err := n.store.CreateFuture(p.Log(), dirB)
 	require.NoError(t, err)
 	require.NoError(t, n.store.DeleteFuture(p.tp))
-	replacement, err := n.store.CreateFuture(p.Log(), "/b")
+	replacement, err := n.store.CreateFuture(p.Log(), dirB)
 	require.NoError(t, err)
 
 	require.False(t, n.markFutureLogStray(p, old))

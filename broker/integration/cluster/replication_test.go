@@ -223,7 +223,7 @@ func TestLogDirFailureMovesLeadership(t *testing.T) {
 			Config: values,
 			Logger: slog.New(slog.DiscardHandler),
 			FS: vfs.Faulty(vfs.OS(), func(op vfs.Op, path string, _ int) error {
-				if broken.Load() && op != vfs.OpRead && strings.HasPrefix(path, dir+"/b") {
+				if broken.Load() && op != vfs.OpRead && strings.HasPrefix(path, filepath.ToSlash(dir)+"/b") {
 					return syscall.EIO
 				}
 				return nil

@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io/fs"
+	"path/filepath"
 	"strings"
 	"sync"
 )
@@ -30,7 +31,8 @@ var ErrTorn = errors.New("torn write")
 
 // FaultRule is called before each operation, never concurrently. n counts operations of this kind,
 // starting at 1. If it returns an error, the operation fails without running. Crash tests clone the
-// file system in the rule to capture the state just before the operation.
+// file system in the rule to capture the state just before the operation. name has forward
+// slashes on every operating system.
 type FaultRule func(op Op, name string, n int) error
 
 // Faulty wraps a file system to inject the errors that rule returns.
@@ -66,7 +68,7 @@ func (f *faultyFS) injectFault(op Op, name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[op]++
-	if err := f.rule(op, name, f.counts[op]); err != nil {
+	if err := f.rule(op, filepath.ToSlash(name), f.counts[op]); err != nil {
 		return &fs.PathError{Op: string(op), Path: name, Err: err}
 	}
 	return nil

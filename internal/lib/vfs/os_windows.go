@@ -5,18 +5,21 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/windows"
 )
 
+// No system call returns syscall.EIO or syscall.EMFILE on Windows, but injected faults use them.
+//
 //nolint:gochecknoglobals // constant tables
 var (
 	diskErrors = []error{
 		windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_SECTOR_NOT_FOUND,
-		windows.ERROR_FILE_CORRUPT, windows.ERROR_DISK_CORRUPT,
+		windows.ERROR_FILE_CORRUPT, windows.ERROR_DISK_CORRUPT, syscall.EIO,
 	}
-	descriptorErrors = []error{windows.ERROR_TOO_MANY_OPEN_FILES}
+	descriptorErrors = []error{windows.ERROR_TOO_MANY_OPEN_FILES, syscall.EMFILE}
 )
 
 // openFile is like os.OpenFile but sets FILE_SHARE_DELETE, so that compaction and retention can

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"io/fs"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -88,5 +89,5 @@ func (c *Cluster) FailDisk(id int, part string) { c.nodes[id].failedPath.Store(&
 // hasFailed reports whether FailDisk applies to a file.
 func (p *process) hasFailed(name string) bool {
 	part := p.failedPath.Load()
-	return part != nil && strings.Contains(name, *part)
+	return part != nil && strings.Contains(name, filepath.ToSlash(*part))
 }
