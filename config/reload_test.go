@@ -12,10 +12,18 @@ import (
 	"minikafka/config/provider"
 )
 
+// referenceDir changes to a new directory and returns its path without a drive letter, whose colon would end
+// the path in a reference.
+func referenceDir(t *testing.T) string {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	return strings.TrimPrefix(dir, filepath.VolumeName(dir))
+}
+
 // reloadChange loads a TLS node whose config name refers to a file, changes the file from before to
 // after, and reloads it.
 func reloadChange(t *testing.T, name, before, after string) (StaticChange, error) {
-	dir := t.TempDir()
+	dir := referenceDir(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "value"), []byte(before), 0o600))
 	v, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{
 		"listeners=SSL://localhost:1,SASL_SSL://localhost:2", "security.inter.broker.protocol=SSL",
@@ -81,7 +89,7 @@ func TestReloadRejectsEmptyKeyOnlyForSecurityConfigs(t *testing.T) {
 		"ssl.truststore.certificates": true, "listener.name.ssl.ssl.truststore.location": true,
 		"ssl.endpoint.identification.algorithm": true, "max.connections.per.ip.overrides": false,
 	} {
-		file := filepath.Join(t.TempDir(), "p")
+		file := filepath.Join(referenceDir(t), "p")
 		require.NoError(t, os.WriteFile(file, []byte("key=a:1"), 0o600))
 		v, err := FromProperties(mergeProperties(DevDefaults("data"), map[string]string{
 			"config.providers": "file", "config.providers.file.class": provider.FileClass, name: "${file:" + file + ":key}",

@@ -1,6 +1,7 @@
 package brokerconsole
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,7 @@ func TestConsoleRegistrySettingsAreAppliedOrRejected(t *testing.T) {
 		"must not contain credentials": {url: "https://u:secret@a"},
 		"must be http://HOST:PORT":     {url: "a:8081"},
 		"must be USER:PASSWORD":        {url: "https://a", userInfo: "secret"},
-		"no such file":                 {url: "https://a", config.HTTPConsoleRegistryConfig.Name(): "/nonexistent"},
+		syscall.ENOENT.Error():         {url: "https://a", config.HTTPConsoleRegistryConfig.Name(): "/nonexistent"},
 	} {
 		_, err := consoleRegistry(config.New(settings))
 		require.ErrorContains(t, err, want)

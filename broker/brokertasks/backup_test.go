@@ -403,15 +403,17 @@ func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {
 }
 
 func TestInvalidScheduleFailsStartup(t *testing.T) {
+	logs, err := filepath.Abs("/logs")
+	require.NoError(t, err)
 	for property, want := range map[string]string{
 		"minikafka.backup.url=relative":               "use an absolute one",
-		"minikafka.backup.url=/logs/backups":          "is in the log directory",
+		"minikafka.backup.url=" + logs + "/backups":   "is in the log directory",
 		"minikafka.backup.url=s3://id:hunter2@bucket": "minikafka.backup.s3.access.key.id",
 		"minikafka.backup.exclude=(":                  "invalid minikafka.backup.exclude",
 		"minikafka.backup.s3.access.key.id=hunter2":   "must be set together",
 	} {
 		properties := map[string]string{
-			"node.id": "1", "process.roles": "broker,controller", "log.dirs": "/logs",
+			"node.id": "1", "process.roles": "broker,controller", "log.dirs": logs,
 			"minikafka.backup.url": "s3://bucket",
 		}
 		name, value, _ := strings.Cut(property, "=")

@@ -14,6 +14,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/internal/cli"
+	"minikafka/internal/testutil/testport"
 )
 
 // The rules in this file need the complete command tree, which only this package has.
@@ -53,7 +54,7 @@ func TestRootHelpStartsWithExamplesAndEverydayCommands(t *testing.T) {
 
 func TestEveryExampleParses(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, program := range []string{"job", "scheduler"} { // lock run looks for its command.
+	for _, program := range []string{"job", "scheduler", "job.exe", "scheduler.exe"} { // lock run looks for them.
 		require.NoError(t, os.WriteFile(program, nil, 0o700))
 	}
 	invocation := regexp.MustCompile(`(?:^|[|&] )minikafka\b((?: (?:'[^']*'|[^\s|&<>]+))*)`)
@@ -168,6 +169,7 @@ func TestFormatDryRunChecksArgumentsAndWritesNothing(t *testing.T) {
 func TestHealthChecksLocalBrokerUnlessClusterIsSelected(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
+	t.Setenv("AppData", t.TempDir())
 	addr := brokertest.Start(t).Addr
 	requireHealth := func(flags, want string) {
 		out, err := runCommandLine(t, "health --wait 1m "+flags)
@@ -184,7 +186,7 @@ func TestHealthChecksLocalBrokerUnlessClusterIsSelected(t *testing.T) {
 	requireHealth("--listen "+addr, "^$")
 
 	_, err := runCommandLine(t, "health --listen 127.0.0.1:1")
-	require.EqualError(t, err, "failed to connect to 127.0.0.1:1: connect: connection refused\n"+cli.NoBrokerRemedy)
+	require.EqualError(t, err, "failed to connect to 127.0.0.1:1: "+testport.RefusedText()+"\n"+cli.NoBrokerRemedy)
 	require.Equal(t, 1, cli.ExitCode(err))
 	_, err = runCommandLine(t, "health -b 127.0.0.1:1")
 	require.Equal(t, 3, cli.ExitCode(err))

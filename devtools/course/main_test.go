@@ -346,6 +346,7 @@ func TestRunRejectsInvalidArguments(t *testing.T) {
 	home, err := filepath.Abs("../..")
 	require.NoError(t, err)
 	t.Setenv("HOME", home)
+	t.Setenv("USERPROFILE", home)
 	assert.ErrorContains(t, run([]string{"1", "~", ""}, io.Discard), home+" holds another project")
 }
 

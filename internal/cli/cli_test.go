@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testport"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -126,6 +128,9 @@ func TestCommandScripts(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
+			if runtime.GOOS == "windows" && strings.HasSuffix(file, "_unix.txt") {
+				t.Skip("the script expects the signals and error messages of Unix")
+			}
 			s := startBrokerAndCLI(t)
 			normalizers := []struct {
 				pattern *regexp.Regexp
@@ -152,7 +157,7 @@ func TestCommandScripts(t *testing.T) {
 func TestUnreachableBootstrapServerFailsFastWithHint(t *testing.T) {
 	start := time.Now()
 	text := newTestCLI(t, "127.0.0.1:1").run("", "topic", "list")
-	require.Equal(t, "failed to connect to 127.0.0.1:1: connect: connection refused\nStart a broker with: minikafka\n"+
+	require.Equal(t, "failed to connect to 127.0.0.1:1: "+testport.RefusedText()+"\nStart a broker with: minikafka\n"+
 		"Or set its address with --bootstrap-server host:port or MINIKAFKA_BROKERS\nstatus 3\n", text)
 	require.Less(t, time.Since(start), bootstrapTimeout)
 }
@@ -164,22 +169,22 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "client.properties")
 	require.NoError(t, os.WriteFile(file, []byte("delivery.timeout.ms=2500\n"), 0o600))
 	text := s.run("", "produce", "orders", "hi", "--command-config", file)
-	require.Equal(t, 1, strings.Count(text, "waiting for broker 1 at 127.0.0.1:1: connect: connection refused\n"), text)
+	refused := "127.0.0.1:1: " + testport.RefusedText() + "\n"
+	require.Equal(t, 1, strings.Count(text, "waiting for broker 1 at "+refused), text)
 	require.Contains(t, text, "The broker responds at "+s.broker+". Set its advertised.listeners to that address.")
 	require.Contains(t, text, "set MINIKAFKA_HOST_PORT="+strings.TrimPrefix(s.broker, "127.0.0.1:")+" instead.")
 	require.Contains(t, text, "status 3\n")
 	require.Contains(t, s.run("", "consume", "orders"), "broker 1 is unreachable at its advertised address")
 	require.Regexp(t, `(?s)^Cluster .*broker 1 is unreachable at its advertised address.*status 3`,
 		s.runLine("cluster info"))
-	require.Contains(t, s.run("", "doctor"),
-		"FAIL broker 1 is unreachable at its advertised address 127.0.0.1:1: connect: connection refused\n")
+	require.Contains(t, s.run("", "doctor"), "FAIL broker 1 is unreachable at its advertised address "+refused)
 }
 
 func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 	t.Parallel()
 	nodes := starter().StartWithSingleController(t, 3)
 	s := newTestCLI(t, nodes.Node(1).Addr)
-	require.Regexp(t, `(?m)^2 +127.0.0.1:\d+ +0 +0 +0 B +\S+ .B +/`, s.run("", "cluster", "info"))
+	require.Regexp(t, `(?m)^2 +127.0.0.1:\d+ +0 +0 +0 B +\S+ .B +(/|[A-Z]:\\)`, s.run("", "cluster", "info"))
 	require.Regexp(t, `(?m)^1 +leader +\d+ +0 +0s ago$`, s.run("", "cluster", "quorum"))
 	require.Regexp(t, `(?m)^3 +observer `, s.run("", "cluster", "quorum"))
 	require.Regexp(t, `(?s)OK   broker 3 is reachable at .*OK   clocks are synchronized`, s.run("", "doctor"))

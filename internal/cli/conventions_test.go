@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,7 @@ func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
 func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
+	t.Setenv("AppData", t.TempDir())
 	const password = ` pä"ss\word`
 	b := startBroker(
 		t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512",
@@ -73,7 +75,9 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	require.NoError(t, err)
 	info, err := os.Stat(path)
 	require.NoError(t, err)
-	require.EqualValues(t, 0o600, info.Mode().Perm())
+	if runtime.GOOS != "windows" { // Windows has no permission bits.
+		require.EqualValues(t, 0o600, info.Mode().Perm())
+	}
 	require.Contains(t, s.run("", "profile", "show", "prod"), "sasl.password=[hidden]\n")
 	require.Contains(t, s.run("", "profile", "create", "prod", "-b", plain), "already exists")
 	require.Contains(t, s.run("", "profile", "create", "../prod", "-b", plain), "invalid profile name")

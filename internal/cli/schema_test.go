@@ -18,6 +18,7 @@ import (
 
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/testutil/testport"
 )
 
 // withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
@@ -115,7 +116,7 @@ func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 		{"", "schema show orders-value", `Version 1 \(deleted\)`},
 		{"", "schema delete orders-value --permanent --allow-data-loss", `^Permanently deleted 1 version`},
 		{"", "schema show --id 1", `status 4`},
-		{"", "schema list --schema-registry http://127.0.0.1:1", `connection refused\nstatus 3`},
+		{"", "schema list --schema-registry http://127.0.0.1:1", testport.RefusedText() + `\nstatus 3`},
 		{"", "schema import --from http://127.0.0.1:1", `Nothing was changed\nstatus 3`},
 		{"", "produce orders {} --schema=", `status 2`},
 	} {
@@ -190,6 +191,7 @@ func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
 func TestRegistryCredentialsStayWithTheirURL(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
+	t.Setenv("AppData", t.TempDir())
 	s := newTestCLIFromEnv(t, "")
 	s.run("", "profile", "create", "p", "-b", "kafka", "--schema-registry", "https://a:secret@one",
 		"-X", "bearer.auth.token=secret", "-X", "schema.registry.basic.auth.user.info=a:secret",

@@ -3,6 +3,7 @@ package web_test
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,9 @@ func TestBackupsShowAgeAndFailures(t *testing.T) {
 	require.True(t, status.Scheduled)
 	require.GreaterOrEqual(t, status.AgeMs, int64(0))
 
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows cannot replace a symbolic link to a directory by a rename")
+	}
 	require.NoError(t, os.Symlink(os.DevNull, link+".new"))
 	require.NoError(t, os.Rename(link+".new", link))
 	await(func() bool {

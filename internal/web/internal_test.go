@@ -325,6 +325,13 @@ func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
 
+// awaitClockStep returns when the clock has advanced, which takes up to 16 ms on Windows.
+func awaitClockStep() {
+	for start := time.Now(); time.Since(start) == 0; {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
@@ -341,6 +348,7 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 		})
 	}
 	first, second := newSession("first"), newSession("second")
+	awaitClockStep()
 	require.NotNil(t, c.touchSession(from(first)), "the first session must exist and become the most recently used")
 	client := c.sessions.byID[second].lazyClient
 	for i := range maxSessions - 1 {
@@ -368,6 +376,7 @@ func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 		})
 	}
 	alice, first := newSession("alice"), newSession("mallory")
+	awaitClockStep()
 	for range 2 * maxSessions {
 		newSession("mallory")
 	}

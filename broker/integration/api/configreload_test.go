@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -31,6 +32,9 @@ type configMap struct {
 
 // update replaces all files with the given name and content pairs.
 func (m configMap) update(pairs ...string) {
+	if runtime.GOOS == "windows" {
+		m.t.Skip("Windows cannot replace a symbolic link to a directory by a rename")
+	}
 	version, err := os.MkdirTemp(m.dir, "..v")
 	require.NoError(m.t, err)
 	for i := 0; i < len(pairs); i += 2 {
@@ -242,8 +246,7 @@ func TestReloadRotatesHTTPSCertificate(t *testing.T) {
 
 // It is not parallel, because it inspects all goroutines.
 func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
-	m := configMap{t, t.TempDir()}
-	m.update("n", "3")
+	m := configMap{t, "testdata"}
 	t.Setenv("RELOAD_TEST", "3")
 	isRunning := func() bool {
 		var stacks strings.Builder
@@ -251,9 +254,9 @@ func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
 		return strings.Contains(stacks.String(), "dynamicconfig.(*Reloader)")
 	}
 	for properties, want := range map[string]bool{
-		"num.partitions=3":            false,
-		"num.partitions=${dir:DIR:n}": true,
-		"num.partitions=${dir:DIR:n} minikafka.config.reload.ms=0": false,
+		"num.partitions=3":                     false,
+		"num.partitions=${dir:DIR:partitions}": true,
+		"num.partitions=${dir:DIR:partitions} minikafka.config.reload.ms=0": false,
 		"num.partitions=${env:RELOAD_TEST} config.providers=file,dir,env config.providers.env.class=" +
 			provider.EnvVarClass: false,
 	} {

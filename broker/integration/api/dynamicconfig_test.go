@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -214,7 +215,7 @@ func TestDynamicHTTPSConfigsAreValidatedAndApplied(t *testing.T) {
 	client := testclient.New(t, b.BoundAddress("PLAINTEXT").String())
 	renamed, _ := a.issueCert("renamed.pem", "other subject", "localhost")
 	for want, pair := range map[string][]string{
-		"no such file":               {prefix + "ssl.keystore.location", filepath.Join(a.dir, "missing.pem")},
+		syscall.ENOENT.Error():       {prefix + "ssl.keystore.location", filepath.Join(a.dir, "missing.pem")},
 		"not a regular file":         {prefix + "ssl.truststore.location", os.DevNull},
 		"distinguished name changed": {prefix + "ssl.keystore.location", renamed},
 		"the certificate expired":    {prefix + "ssl.keystore.location", a.issueExpiredCert("expired.pem")},

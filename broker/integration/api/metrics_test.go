@@ -176,10 +176,9 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 
 // scrapeOptionalFeatures returns the series of a broker that has a config provider and a held lock.
 func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
-	values := configMap{t, t.TempDir()}
-	values.update("n", "3")
+	values := configMap{t, "testdata"}
 	b := starter().Start(t, values.properties(
-		"num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0", withSchemaRegistry,
+		"num.partitions=${dir:DIR:partitions}", "minikafka.http.listeners=127.0.0.1:0", withSchemaRegistry,
 	)...)
 	// The registry responds with a server error if the creation of its topic outlasts the request's retries.
 	require.EventuallyWithT(t, func(c *assert.CollectT) {

@@ -75,7 +75,7 @@ func TestOAuthBearerAuthenticationWithJWKS(t *testing.T) {
 	p := newOAuthProvider(t, a)
 	b := starter().Start(t, saslProperties("listener.name.sasl_plaintext.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",
 		"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.type=PEM ssl.truststore.location=\""+
-			filepath.Join(a.dir, "ca.pem")+"\";",
+			filepath.ToSlash(a.dir)+"/ca.pem\";",
 		"sasl.oauthbearer.jwks.endpoint.url="+p.URL, "sasl.oauthbearer.expected.issuer=test",
 		"sasl.oauthbearer.expected.audience=kafka")...)
 	// Token expiry must follow the provider's clock, not the broker's test clock.

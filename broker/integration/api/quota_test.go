@@ -1,6 +1,7 @@
 package api
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -143,6 +144,13 @@ func TestRequestPercentageQuota(t *testing.T) {
 	setQuota(t, testclient.New(t, addr), "slow", "request_percentage", 1e-9)
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 9
-	require.Equal(t, int32(1000), requesterWithClientID(t, addr, "slow")(req).(*kmsg.MetadataResponse).ThrottleMillis)
+	slow := requesterWithClientID(t, addr, "slow")
+	throttle := slow(req).(*kmsg.MetadataResponse).ThrottleMillis
+	// The clock of Windows advances in steps of up to 16 ms, so most requests have a measured time of zero.
+	deadline := time.Now().Add(time.Minute)
+	for runtime.GOOS == "windows" && throttle == 0 && time.Now().Before(deadline) {
+		throttle = slow(req).(*kmsg.MetadataResponse).ThrottleMillis
+	}
+	require.Equal(t, int32(1000), throttle)
 	require.Zero(t, requesterWithClientID(t, addr, "other")(req).(*kmsg.MetadataResponse).ThrottleMillis)
 }

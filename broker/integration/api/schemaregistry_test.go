@@ -75,7 +75,7 @@ func TestSchemaRegistryAcceptsPasswordsAndTokensOfListeners(t *testing.T) {
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required username=\"admin\" "+
 			`password="a" user_admin="a" user_alice="secret";`,
 		"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required "+
-			`ssl.truststore.type=PEM ssl.truststore.location="`+filepath.Join(a.dir, "ca.pem")+`";`,
+			`ssl.truststore.type=PEM ssl.truststore.location="`+filepath.ToSlash(a.dir)+`/ca.pem";`,
 		"sasl.oauthbearer.jwks.endpoint.url="+p.URL, "sasl.oauthbearer.expected.issuer=test",
 		"sasl.oauthbearer.expected.audience=kafka")...)...)
 	principal := func(headers ...string) string { return registryPrincipal(t, b.SchemaRegistryURL(), nil, headers...) }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -80,7 +81,8 @@ func TestAlterReplicaLogDirsIsTransparentToClients(t *testing.T) {
 			10*time.Second, 10*time.Millisecond)
 	}
 	for i := range 8 {
-		dir := []string{"/a", "/b"}[i%2]
+		dir, err := filepath.Abs([]string{"/a", "/b"}[i%2]) // The broker reports absolute paths.
+		require.NoError(t, err)
 		alterReplicaLogDirs(t, admin, dir, topics...)
 		for _, topic := range topics {
 			require.Eventually(t, func() bool {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
@@ -242,6 +243,12 @@ func TestAliasExpansionIsBounded(t *testing.T) {
 	require.ErrorContains(t, err, "use fewer aliases")
 }
 
+// referencePath changes to dir and returns it without a drive letter, whose colon would end the path in a reference.
+func referencePath(t *testing.T, dir string) string {
+	t.Chdir(dir)
+	return strings.TrimPrefix(dir, filepath.VolumeName(dir))
+}
+
 func TestRemoteDocumentCannotUseUnrestrictedLocalProvider(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "passwords"), []byte("alice=hunter2"), 0o600))
@@ -253,8 +260,8 @@ func TestRemoteDocumentCannotUseUnrestrictedLocalProvider(t *testing.T) {
 	defer server.Close()
 	const prefix = "org.apache.kafka.common.config.provider."
 	for _, tc := range []struct{ class, reference, param, value string }{
-		{"FileConfigProvider", "local:" + dir + "/passwords:alice", "allowed.paths", dir},
-		{"DirectoryConfigProvider", "local:" + dir + ":passwords", "allowed.paths", dir},
+		{"FileConfigProvider", "local:" + referencePath(t, dir) + "/passwords:alice", "allowed.paths", dir},
+		{"DirectoryConfigProvider", "local:" + referencePath(t, dir) + ":passwords", "allowed.paths", dir},
 		{"EnvVarConfigProvider", "local:ALICE", "allowlist.pattern", "ALICE"},
 	} {
 		props := map[string]string{
@@ -291,7 +298,8 @@ func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
 
 	write("passwords", "alice=hunter2")
 	write(".hidden.yaml", "invalid")
-	write("a.yaml", "version: 1\ntopics: {a: {}}\nusers: {alice: {password: '${file:"+dir+"/passwords:alice}'}}")
+	passwords := referencePath(t, dir) + "/passwords"
+	write("a.yaml", "version: 1\ntopics: {a: {}}\nusers: {alice: {password: '${file:"+passwords+":alice}'}}")
 	write("b.json", `{"version": 1, "topics": {"b": {}}}`)
 	spec, err := sources.Load(t.Context())
 	require.NoError(t, err)
@@ -303,11 +311,11 @@ func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
 
 	write("c.yml", "version: 1\ntopics:\n  a: {}")
 	write("d.yml", "")
-	sources.Names = append(sources.Names, dir+"/missing")
+	sources.Names = append(sources.Names, filepath.Join(dir, "missing"))
 	_, err = sources.Load(t.Context())
 	require.EqualError(t, err, strings.ReplaceAll("D/c.yml:3: topic a is already defined at D/a.yaml:2\n"+
 		"D/d.yml: source is empty; a state file starts with version: 1\n"+
-		"D/missing: failed to open the state file: no such file or directory", "D/", dir+"/"))
+		"D/missing: failed to open the state file: "+syscall.ENOENT.Error(), "D/", dir+string(filepath.Separator)))
 }
 
 func TestChangeHistoryDetectsRevertedChange(t *testing.T) {

@@ -268,7 +268,7 @@ func TestReassignPartitionsToolExecutesVerifiesAndCancels(t *testing.T) {
 		plan)
 	moves := file(plan)
 	started := s.mustRun(ReassignPartitions(), "", "$B --execute --throttle 10000000 --reassignment-json-file "+moves)
-	require.Contains(t, started, `"topic":"t","partition":0,"replicas":[1],"log_dirs":["/`)
+	require.Regexp(t, `"topic":"t","partition":0,"replicas":\[1\],"log_dirs":\["(/|[A-Z]:\\)`, started)
 	require.Contains(t, started, "Successfully started partition reassignments for t-0,t-1\n")
 	require.Eventually(t, func() bool {
 		return strings.Count(

@@ -213,7 +213,7 @@ func TestUnsupportedInputsAreRejectedByName(t *testing.T) {
 		{"--mode other", nil, "--mode other"},
 		{"--node-id x", nil, "invalid redpanda.node_id"},
 		{"--kafka-addr h:x", nil, "invalid address h:x"},
-		{"--config /absent.yaml", nil, "/absent.yaml does not exist"},
+		{"--config /absent.yaml", nil, filepath.FromSlash("/absent.yaml does not exist")},
 		{"--advertise-kafka-addr a://h:1,b://h:2", nil, "advertised listener A"},
 		{"--node-id 0 --advertise-rpc-addr b --seeds a,b", nil, "node ID 0 does not fit"},
 	} {

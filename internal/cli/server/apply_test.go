@@ -20,6 +20,7 @@ import (
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/neterr"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testport"
 )
@@ -100,7 +101,8 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 		require.NoError(t, err, "the topic must exist before the startup lines")
 		require.NoError(t, f.probe())
 
-		require.ErrorContains(t, f.run(func() { t.Error("a second broker started") }), "address already in use")
+		err = f.run(func() { t.Error("a second broker started") })
+		require.True(t, neterr.IsAddrInUse(err), err)
 		require.Eventually(t, func() bool { return f.probe() == nil }, 30*time.Second, 20*time.Millisecond,
 			"the second process reset the status")
 

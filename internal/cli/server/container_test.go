@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,6 +28,13 @@ func writeFile(t *testing.T, dir, name, content string) string {
 	path := filepath.Join(dir, name)
 	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 	return path
+}
+
+// skipImageTestOnWindows skips a test that imitates the files or processes of the container image.
+func skipImageTestOnWindows(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the container image needs the paths, programs and signals of Unix")
+	}
 }
 
 func TestSecretFileVariablesResolveToPathsAndPasswords(t *testing.T) {
@@ -167,7 +175,10 @@ func TestZooKeeperConfigLogsSingleNodeWarning(t *testing.T) {
 func TestStorageToolFormatsLogDirs(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
-	properties := writeFile(t, dir, "server.properties", "log.dirs="+data)
+	writeConfig := func(name, text string) string {
+		return writeFile(t, dir, name, strings.ReplaceAll(text, `\`, `\\`))
+	}
+	properties := writeConfig("server.properties", "log.dirs="+data)
 	var stderr bytes.Buffer
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
@@ -198,7 +209,7 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	out, err = run("format", "-t", id, "-c", properties, "--ignore-formatted")
 	require.NoError(t, err)
 	require.Equal(t, "All of the log directories are already formatted.\n", out)
-	added := writeFile(t, dir, "added.properties", "log.dirs="+data+","+filepath.Join(dir, "added"))
+	added := writeConfig("added.properties", "log.dirs="+data+","+filepath.Join(dir, "added"))
 	_, err = run("format", "-t", id, "-c", added, "--ignore-formatted", "--dry-run")
 	require.NoError(t, err)
 	require.Empty(t, stderr.String())
@@ -216,7 +227,7 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	}
 	require.DirExists(t, filepath.Join(data, "orders-0"))
 	require.NoError(t, os.RemoveAll(filepath.Join(data, "__cluster_metadata-0")))
-	replaced := writeFile(t, dir, "replaced.properties", "log.dirs="+data+"\nmetadata.log.dir="+metadataDir)
+	replaced := writeConfig("replaced.properties", "log.dirs="+data+"\nmetadata.log.dir="+metadataDir)
 	_, err = run("format", "-t", id, "-c", replaced, "--ignore-formatted", "--dry-run")
 	require.NoError(t, err)
 	require.Contains(t, stderr.String(), "none has the metadata log")
@@ -225,7 +236,7 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	require.Contains(t, stderr.String(), "none has the metadata log")
 	require.Equal(t, "Formatting "+metadataDir+"\n", out)
 	require.DirExists(t, filepath.Join(metadataDir, "__cluster_metadata-0"))
-	named := writeFile(t, dir, "named.properties", "log.dirs="+filepath.Join(dir, "named"))
+	named := writeConfig("named.properties", "log.dirs="+filepath.Join(dir, "named"))
 	out, err = run("info", "-c", named)
 	require.Error(t, err)
 	require.Contains(t, out, "named does not exist")
@@ -238,7 +249,7 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, out, "metadata.version=25 (4.0")
 
-	static := writeFile(t, dir, "static.properties",
+	static := writeConfig("static.properties",
 		"process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
 			"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9095\nlog.dirs="+
 			filepath.Join(dir, "static"))

@@ -58,6 +58,7 @@ func TestVolumesOfOtherImagesReceiveData(t *testing.T) {
 }
 
 func TestMountedConfigFileIsUsedOrRejected(t *testing.T) {
+	skipImageTestOnWindows(t)
 	root := t.TempDir()
 	write := func(dir, content string) string {
 		require.NoError(t, os.MkdirAll(root+dir, 0o700))
@@ -89,6 +90,7 @@ func TestMountedConfigFileIsUsedOrRejected(t *testing.T) {
 }
 
 func TestDanglingLinksAreNotTakenForAbsentConfigFiles(t *testing.T) {
+	skipImageTestOnWindows(t)
 	for _, link := range []string{"/bitnami/kafka/config", "/bitnami/kafka/config/server.properties"} {
 		root := t.TempDir()
 		require.NoError(t, os.MkdirAll(filepath.Dir(root+link), 0o700))

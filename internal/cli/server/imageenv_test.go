@@ -26,6 +26,7 @@ func loadImageEnv(t *testing.T, root, environ string) (*imageEnv, *config.Values
 }
 
 func TestImageVariablesTranslateToConfigs(t *testing.T) {
+	skipImageTestOnWindows(t)
 	for environ, want := range map[string]string{
 		"KAFKA_ADVERTISED_HOST_NAME=h":                                             "advertised.listeners=PLAINTEXT://h:9092",
 		"KAFKA_CFG_ADVERTISED_HOST_NAME=h KAFKA_PORT=1 KAFKA_ADVERTISED_PORT=2":    "listeners=PLAINTEXT://:1 advertised.listeners=PLAINTEXT://h:2",
@@ -74,6 +75,7 @@ func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 }
 
 func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
+	skipImageTestOnWindows(t)
 	const generated, option = "/opt/bitnami/kafka/config/kafka_jaas.conf",
 		" KAFKA_OPTS=-Djava.security.auth.login.config="
 	const credentials = bitnamiSASLListeners +
@@ -120,6 +122,7 @@ func TestConfigProviderCanReadTranslatedVariable(t *testing.T) {
 }
 
 func TestBitnamiCertificatesConfigureTLS(t *testing.T) {
+	skipImageTestOnWindows(t)
 	root := t.TempDir()
 	certs := root + "/opt/bitnami/kafka/config/certs"
 	require.NoError(t, os.MkdirAll(certs, 0o700))

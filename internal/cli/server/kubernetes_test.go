@@ -126,6 +126,7 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 }
 
 func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
+	skipImageTestOnWindows(t)
 	t.Parallel()
 	dir, network := filepath.Join(t.TempDir(), "secrets"), &containerNetwork{bound: map[string]string{}}
 	text := strings.ReplaceAll(

@@ -3,6 +3,7 @@ package server
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,18 +19,22 @@ func TestMigrateControllerRequiresUnformattedLogDirs(t *testing.T) {
 		0o600,
 	))
 	file := filepath.Join(dir, "controller.properties")
+	uncreatable := "/proc/none"
+	if runtime.GOOS == "windows" {
+		uncreatable = "invalid|name"
+	}
 	for directories, want := range map[string]string{
 		"log.dirs=" + dir + "/logs\nmetadata.log.dir=" +
-			formatted: "log directory " + formatted + " is already formatted",
+			formatted: "log directory " + filepath.ToSlash(formatted) + " is already formatted",
 		"": "has no log.dirs",
-		"log.dirs=" + dir + "/other\nmetadata.log.dir=/proc/none": "/proc/none",
+		"log.dirs=" + dir + "/other\nmetadata.log.dir=" + uncreatable: uncreatable,
 	} {
 		require.NoError(t,
 			os.WriteFile(file,
 				[]byte(
 					"process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
 						"listener.security.protocol.map=C:PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n"+
-						directories+"\n"),
+						filepath.ToSlash(directories)+"\n"),
 				0o600))
 		cmd := migrateCommand()
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
@@ -44,7 +49,7 @@ func TestMigrateControllerRequiresUnformattedLogDirs(t *testing.T) {
 func TestMigrateControllerRejectsUnsecuredOAuthBearer(t *testing.T) {
 	const class = "listener.name.c.oauthbearer.sasl.server.callback.handler.class"
 	prepare := func(extraConfig string) error {
-		dir := t.TempDir()
+		dir := filepath.ToSlash(t.TempDir())
 		file := filepath.Join(dir, "controller.properties")
 		require.NoError(t,
 			os.WriteFile(file,

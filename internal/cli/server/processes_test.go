@@ -23,6 +23,7 @@ func writeFakeProcess(t *testing.T, proc, id, namespace string, environ []string
 }
 
 func TestKafkaServerStopSignalsBroker(t *testing.T) {
+	skipImageTestOnWindows(t)
 	proc := t.TempDir()
 	stop := serverStopCommand(proc)
 	stop.SetArgs([]string{})
@@ -45,6 +46,7 @@ func TestKafkaServerStopSignalsBroker(t *testing.T) {
 }
 
 func TestHealthCheckUsesRunningBrokerConfig(t *testing.T) {
+	skipImageTestOnWindows(t)
 	proc := t.TempDir()
 	port := func() int {
 		var s serverFlags
@@ -75,6 +77,7 @@ func TestHealthCheckUsesRunningBrokerConfig(t *testing.T) {
 }
 
 func TestBrokerIsExpectedIfContainerCommandStartsOne(t *testing.T) {
+	skipImageTestOnWindows(t)
 	dir := t.TempDir()
 	starting := writeFile(t, dir, "start.sh", "/etc/confluent/docker/run &\nsleep infinity")
 	creating := writeFile(t, dir, "run.sh", "kafka-topics --create\nsleep infinity")

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,6 +28,7 @@ import (
 // This test simulates `docker compose up` in one process: each node generates the secrets and then
 // starts.
 func TestComposeFilesWithTLSAndSASLStart(t *testing.T) {
+	skipImageTestOnWindows(t)
 	t.Parallel()
 	for _, flags := range []string{"--nodes 1 --tls", "--nodes 1 --sasl", "--nodes 3 --tls --sasl"} {
 		t.Run(flags, func(t *testing.T) {
@@ -49,13 +51,13 @@ func TestSecretsCommandValidatesExistingDirectory(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, secrets("--tls", "localhost,minikafka,127.0.0.1"))
 	require.ErrorContains(t, secrets("--tls", "localhost,minikafka-1"), "not minikafka-1")
-	require.ErrorContains(t, secrets("--tls", "localhost", "--sasl"), "users: no such file")
+	require.ErrorContains(t, secrets("--tls", "localhost", "--sasl"), "users: "+syscall.ENOENT.Error())
 	after, err := os.ReadFile(filepath.Join(dir, "node.pem"))
 	require.NoError(t, err)
 	require.Equal(t, before, after)
 
 	dir = t.TempDir()
-	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file",
+	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: "+syscall.ENOENT.Error(),
 		"an existing empty directory must be rejected")
 }
 
@@ -159,10 +161,12 @@ func TestDocumentedHostSecuritySettingsAreValid(t *testing.T) {
 	require.NoError(t, err)
 	block := regexp.MustCompile("(?s)### Hosts with systemd\n.*?```properties\n(.*?)```").FindSubmatch(page)
 	require.NotNil(t, block)
-	dir := filepath.Join(t.TempDir(), "secrets")
+	root := t.TempDir()
+	t.Chdir(root) // A reference to a file cannot contain a drive letter.
+	dir := filepath.Join(strings.TrimPrefix(root, filepath.VolumeName(root)), "secrets")
 	require.NoError(t, ensureSecrets(dir, []string{"kafka1", "kafka2", "kafka3"}, true))
 	text := runGenerate(t, "properties", "--nodes", "3") +
-		strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", dir)
+		strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", strings.ReplaceAll(dir, `\`, `\\`))
 	s := serverFlags{
 		dataDir: t.TempDir(),
 		config:  writeFile(t, dir, "server.properties", text),

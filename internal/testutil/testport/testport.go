@@ -14,7 +14,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -135,3 +137,12 @@ func probe(listen loopback.ListenFunc, address string) error {
 }
 
 func loopbackAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
+
+// RefusedText returns the end of the error message of a dial to a port on which nothing listens.
+func RefusedText() string {
+	if runtime.GOOS == "windows" {
+		const wsaeconnrefused syscall.Errno = 10061
+		return "connectex: " + wsaeconnrefused.Error()
+	}
+	return "connect: connection refused"
+}
