@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -49,5 +50,9 @@ func (p *protoFlags) loadSubject(s *session) (*schema.PlainCodec, error) {
 	if _, err := s.subjectVersions(registry, name.Subject); err != nil {
 		return nil, err
 	}
-	return registry.PlainCodecOfSubject(s.ctx, name, p.message)
+	codec, err := registry.PlainCodecOfSubject(s.ctx, name, p.message)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil, fmt.Errorf("failed to read %s: %w", p.source, err)
+	}
+	return codec, err
 }

@@ -57,5 +57,6 @@ func TestPlainProtobufOfSubjectMixesWithSchemaIDs(t *testing.T) {
 	require.Empty(t, s.run(`{"total":2}`, "produce", "orders", "--schema", "avro"))
 	require.Equal(t, "\x08\x01\n", s.runLine("consume orders -n 1 -o value"))
 	require.Equal(t, `{"total":1}`+"\n"+`{"total":2}`+"\n", s.runLine("consume orders --proto order@1 -o value"))
+	require.Contains(t, s.runLine("consume orders --proto order@9"), "failed to read order@9: ")
 	require.Contains(t, s.runLine("consume orders --proto avro"), "is not a Protobuf schema")
 }
