@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Cluster is a set of node processes that share a metadata quorum. Test cleanup kills the nodes. If
@@ -219,24 +220,30 @@ func (c *Cluster) Await(description string, check func(context.Context) error) {
 	Await(c.t, cmp.Or(c.AwaitTimeout, 2*time.Minute), description, check)
 }
 
-// AwaitUnfenced waits until a Metadata response lists all brokers among nodes.
+// AwaitUnfenced waits until each broker among nodes lists all of them in its Metadata response. Brokers
+// apply the metadata log independently, so one broker's response says nothing about the others.
 func (c *Cluster) AwaitUnfenced(nodes ...*Broker) {
 	c.t.Helper()
 	brokers := slices.DeleteFunc(slices.Clone(nodes), func(b *Broker) bool { return b.spec.Roles == ControllerOnly })
-	if len(brokers) == 0 {
-		return
-	}
-	client := c.Client(kgo.SeedBrokers(brokers[0].Addr))
-	defer client.Close()
-	c.Await("unfenced brokers", func(ctx context.Context) error {
-		listed, err := kadm.NewClient(client).ListBrokers(ctx)
-		for _, b := range brokers {
-			if err == nil && !slices.Contains(listed.NodeIDs(), b.ID) {
-				err = fmt.Errorf("broker %d is not among the brokers %v", b.ID, listed.NodeIDs())
+	for _, asked := range brokers {
+		client := c.Client(kgo.SeedBrokers(asked.Addr))
+		c.Await("unfenced brokers", func(ctx context.Context) error {
+			request := kmsg.NewPtrMetadataRequest()
+			request.Topics = []kmsg.MetadataRequestTopic{} // Nil would select all topics.
+			response, err := request.RequestWith(ctx, client.SeedBrokers()[0])
+			if err != nil {
+				return err
 			}
-		}
-		return err
-	})
+			for _, b := range brokers {
+				hasID := func(listed kmsg.MetadataResponseBroker) bool { return listed.NodeID == b.ID }
+				if !slices.ContainsFunc(response.Brokers, hasID) {
+					return fmt.Errorf("broker %d does not list broker %d", asked.ID, b.ID)
+				}
+			}
+			return nil
+		})
+		client.Close()
+	}
 }
 
 func (c *Cluster) must(err error) {
