@@ -112,7 +112,8 @@ func TestResetLogsShareTwoCheckpointWrites(t *testing.T) {
 			kmsg.ListOffsetsResponseTopicPartition{Partition: i, Offset: leaderStart})
 	}
 	for _, timestamp := range []int64{TimestampEarliest, TimestampLatest} {
-		query.handleResponse(timestamp, &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{offsets}}, nil)
+		response := &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{offsets}}
+		query.handleResponse(timestamp, response, nil)
 	}
 	require.EqualValues(t, 2, writes.Load(), "the recovery points and high watermarks are lowered")
 	n.requireLogEnds(leaderStart)

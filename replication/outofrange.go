@@ -108,10 +108,12 @@ func (l *outOfRangePartitions) announceTruncations() (logs []*logstore.Log) {
 			continue
 		}
 		action, offset := p.resolveOutOfRange(p.p.localLogView(), e.start, e.end)
-		if action == actionTruncateFully {
+		switch action {
+		case actionTruncateFully:
 			p.p.log.AnnounceReset()
-		} else if action == actionTruncate {
+		case actionTruncate:
 			p.p.log.AnnounceTruncation(offset)
+		case actionAppend, actionListOffsets, actionBackOff, actionStopFetching: // The log keeps its records.
 		}
 		logs = append(logs, p.p.log)
 	}

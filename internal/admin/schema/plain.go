@@ -122,7 +122,7 @@ func ReadPlainCodec(file, message string) (*PlainCodec, error) {
 }
 
 func readProtoFile(name string) (string, error) {
-	file, err := os.Open(name) //nolint:gosec // The user of the command has named the file or its importer.
+	file, err := os.Open(name)
 	if err != nil {
 		return "", err
 	}

@@ -67,53 +67,56 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		})
 		s.flags.Lookup(removed).Hidden = true
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		ctx := cmd.Context()
-		if s.fixture {
-			var finish func()
-			ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin())
-			if err != nil {
-				return err
-			}
-			defer finish()
-		} else {
-			s.inContainer = runsInImage()
-			if s.inContainer && !s.flags.Changed("data-dir") {
-				s.dataDir = containerDataDir
-			}
-		}
-		if s.inContainer {
-			if err := s.readTLSVariable(); err != nil {
-				return err
-			}
-		}
-		base, err := s.readBaseConfig()
-		if err != nil {
-			return err
-		}
-		if base != nil {
-			s.hasQuietLogLevel = !s.fixture && !s.flags.Changed("log-level")
-			return s.runCluster(ctx, cmd.OutOrStdout(), base)
-		}
-		own.VisitAll(func(f *pflag.Flag) {
-			if f.Changed {
-				err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; "+
-					"remove --%[1]s, or remove the file and the quorum and set configs with --override NAME=VALUE",
-					f.Name)
-			}
-		})
-		if err != nil {
-			return err
-		}
-		if s.useTLS {
-			return errTLSOfConfiguredServer
-		}
-		if !s.flags.Changed("log-level") {
-			s.logLevel = "info"
-		}
-		return s.run(ctx, cmd.OutOrStdout(), true)
-	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return s.runCommand(cmd, own) }
 	return cmd
+}
+
+// runCommand runs the development mode, or the configured server. own holds the flags that only the former accepts.
+func (s *devFlags) runCommand(cmd *cobra.Command, own *pflag.FlagSet) (err error) {
+	ctx := cmd.Context()
+	if s.fixture {
+		var finish func()
+		ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin())
+		if err != nil {
+			return err
+		}
+		defer finish()
+	} else {
+		s.inContainer = runsInImage()
+		if s.inContainer && !s.flags.Changed("data-dir") {
+			s.dataDir = containerDataDir
+		}
+	}
+	if s.inContainer {
+		if err := s.readTLSVariable(); err != nil {
+			return err
+		}
+	}
+	base, err := s.readBaseConfig()
+	if err != nil {
+		return err
+	}
+	if base != nil {
+		s.hasQuietLogLevel = !s.fixture && !s.flags.Changed("log-level")
+		return s.runCluster(ctx, cmd.OutOrStdout(), base)
+	}
+	own.VisitAll(func(f *pflag.Flag) {
+		if f.Changed {
+			err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; "+
+				"remove --%[1]s, or remove the file and the quorum and set configs with --override NAME=VALUE",
+				f.Name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if s.useTLS {
+		return errTLSOfConfiguredServer
+	}
+	if !s.flags.Changed("log-level") {
+		s.logLevel = "info"
+	}
+	return s.run(ctx, cmd.OutOrStdout(), true)
 }
 
 // perNodeConfigs returns the configs that the development mode chooses for each of several nodes.

@@ -89,7 +89,7 @@ func (f Fixtures) Send(method, path string, request, response any) (err error) {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 
 	body, err = io.ReadAll(resp.Body)
 	text, isText := response.(*string)
