@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -167,7 +168,10 @@ func TestActivityAddsNoAllocationToSteadyTraffic(t *testing.T) {
 			n.handleFetch(t.Context(), r, fetch)
 		})
 	}
-	require.Equal(t, measure(false), measure(true))
+	disabled, enabled := measure(false), measure(true)
+	if !testtier.RaceEnabled { // sync.Pool drops items at random under the race detector.
+		require.Equal(t, disabled, enabled)
+	}
 }
 
 // BenchmarkProduceAndFetch measures a record's append and its delivery to a consumer that has caught up.
