@@ -76,6 +76,12 @@ got=$(podman run --rm --no-healthcheck localhost/minikafka:latest bash -c '
   check; check; command sleep 3; check; true' | xargs)
 [ "$got" = "0 1 0" ] || die "the health check must sleep only in the second of three runs: $got"
 
+# With --ipc=host, any user of the host can write the health check's file.
+podman run --rm --no-healthcheck localhost/minikafka:latest bash -c '
+  echo "HOSTNAME[\$(touch /dev/shm/ran)]" >"/dev/shm/minikafka-health-$HOSTNAME"
+  /usr/lib/minikafka/healthcheck >/dev/null 2>&1
+  [ ! -e /dev/shm/ran ]' || die "the health check ran a command from its file"
+
 # With host networking no port is published, so the broker must advertise the address that the
 # client connected to.
 podman run -d --name "$name-other" localhost/minikafka:latest sleep 300 >/dev/null 2>&1
