@@ -76,7 +76,8 @@ type clientHistory struct {
 	mergeable map[mergeKey]*Event
 	// truncatedAt is the latest Event.Last among the evicted events.
 	truncatedAt time.Time
-	evictions   int // Since mergeable and the queues were last copied.
+	evictions   int       // Since mergeable and the queues were last copied.
+	assignedAt  time.Time // The time of the last Assigned event.
 
 	// transactions counts the ended transactions since the last pause of more than mergeSpan.
 	transactions       int
@@ -201,9 +202,10 @@ func (s *Store) GroupVersion() uint64 {
 // merge extends e by the action next, which has the same mergeKey, and reports whether it could:
 //   - Produced and Fetched extend their range of offsets.
 //   - Committed takes the new offset.
-//   - Waiting starts again at a new offset.
+//   - Waiting starts again at a new offset, and after the client's last assignment: the fetch may then be
+//     that of another consumer with the same client ID.
 //   - The other kinds are only counted.
-func (e *Event) merge(next *Event, now time.Time) bool {
+func (e *Event) merge(next *Event, now, assignedAt time.Time) bool {
 	gap := now.Sub(e.Last)
 	isInWindow := gap <= mergeGap && now.Sub(e.Time) <= mergeSpan
 	isSameOffset := next.Offset == e.Offset
@@ -234,7 +236,8 @@ func (e *Event) merge(next *Event, now time.Time) bool {
 		return false
 	}
 
-	if e.Kind == Waiting && !isSameOffset {
+	isNewWait := e.Kind == Waiting && (!isSameOffset || e.Time.Before(assignedAt))
+	if isNewWait {
 		e.Time = now
 		e.Count = 0
 	}
@@ -332,7 +335,7 @@ func (c *clientHistory) extendEvent(next *Event, now time.Time) bool {
 		if candidate == nil {
 			break
 		}
-		if candidate.merge(next, now) {
+		if candidate.merge(next, now, c.assignedAt) {
 			return true
 		}
 	}
@@ -368,6 +371,9 @@ func (c *clientHistory) add(e *Event) {
 		c.addMergeable(e)
 	default:
 		c.addMergeable(e)
+	}
+	if e.Kind == Assigned {
+		c.assignedAt = e.Time
 	}
 
 	q := &c.rare

@@ -55,6 +55,10 @@ func TestStoreMergesConsecutiveActions(t *testing.T) {
 			[]step{{0, Committed, 3, 0}, {ms, Committed, 2, 0}}, "committed 3-0 x1, committed 2-0 x1",
 		},
 		"new position": {[]step{{0, Waiting, 3, 0}, {ms, Waiting, 3, 0}, {ms, Waiting, 8, 0}}, "waiting 8-0 x1"},
+		"same position of a new consumer": {
+			[]step{{0, Waiting, 3, 0}, {ms, Assigned, 0, 0}, {ms, Waiting, 3, 0}, {ms, Waiting, 3, 0}},
+			"assigned 0-0 x1, waiting 3-0 x2",
+		},
 		"end of a transaction in between": {
 			[]step{{0, Produced, 0, 1}, {ms, CommittedTransaction, 0, 0}, {ms, Produced, 2, 3}, {ms, Produced, 3, 4}},
 			"produced 0-1 x1, committedTransaction 0-0 x1, produced 2-4 x2",
