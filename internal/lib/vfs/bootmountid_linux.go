@@ -22,7 +22,7 @@ func (o osFS) BootMountID(name string) string {
 		o.fallbacks.Check("statx", err, "a process crash is recovered like a power failure")
 		return ""
 	}
-	mount := sysfsMountID(s.Dev_major, s.Dev_minor)
+	mount := sysfsMountID("/sys", s.Dev_major, s.Dev_minor)
 	switch {
 	case mount != "":
 	case s.Mask&unix.STATX_MNT_ID_UNIQUE != 0:
@@ -38,17 +38,20 @@ func (o osFS) BootMountID(name string) string {
 }
 
 // sysfsMountID identifies the current mount of a block device, or returns "" if unknown. It uses
-// the inode of the mount's /sys/fs directory, which is never reused and is the same in all
-// containers.
-func sysfsMountID(major, minor uint32) string {
-	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", major, minor))
-	if err != nil {
-		return ""
-	}
+// the inode of the mount's directory in sysfs, which is never reused and is the same in all
+// containers. It searches for the device's name, because Podman hides the index in /sys/dev/block.
+func sysfsMountID(sysfs string, major, minor uint32) string {
 	for _, kind := range []string{"ext4", "xfs", "f2fs"} {
-		var s unix.Stat_t
-		if unix.Stat(filepath.Join("/sys/fs", kind, filepath.Base(device)), &s) == nil {
-			return fmt.Sprintf("%s-%d", kind, s.Ino)
+		mounts, _ := os.ReadDir(filepath.Join(sysfs, "fs", kind)) // The kernel may lack this file system.
+		for _, mount := range mounts {
+			device, err := os.ReadFile(filepath.Join(sysfs, "class/block", mount.Name(), "dev"))
+			if err != nil || string(device) != fmt.Sprintf("%d:%d\n", major, minor) {
+				continue
+			}
+			var s unix.Stat_t
+			if unix.Stat(filepath.Join(sysfs, "fs", kind, mount.Name()), &s) == nil {
+				return fmt.Sprintf("%s-%d", kind, s.Ino)
+			}
 		}
 	}
 	return ""
