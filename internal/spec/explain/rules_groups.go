@@ -61,10 +61,12 @@ func findEarlyDepartures(a *Analysis) []Finding {
 		if !wasClosed || !wasAlone || !hadNoChance || !isKnown {
 			return nil
 		}
-		hasFetched := slices.ContainsFunc(a.byClient[m.client.Key()], func(e *activity.Event) bool {
-			return isFetch(e) && e.Last.After(m.joined.Time) && e.Time.Before(m.left.Time)
+		mayHaveFetched := slices.ContainsFunc(a.byClient[m.client.Key()], func(e *activity.Event) bool {
+			// A later wait of the client has replaced any earlier one for its partition.
+			mayHideWait := e.Kind == activity.Waiting && m.assignment != nil && m.assignment.has(partitionOf(e))
+			return isFetch(e) && e.Last.After(m.joined.Time) && (e.Time.Before(m.left.Time) || mayHideWait)
 		})
-		if hasFetched {
+		if mayHaveFetched {
 			return nil
 		}
 		names := topicNames(m.subscribed)

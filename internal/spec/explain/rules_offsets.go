@@ -147,11 +147,13 @@ func findStartsAtLatest(a *Analysis) []Finding {
 }
 
 // lastStartAtLatest returns the last start at the latest offset, or nil if there is none or the group
-// has gone back since.
+// has gone back since, with another start or a reset.
 func (p *progress) lastStartAtLatest() *start {
 	lowest := int64(math.MaxInt64)
+	commit := lastOf(p.commits)
 	for _, s := range slices.Backward(p.starts) {
-		if s.listed != nil && s.listed.Timestamp == activity.Latest && s.offset <= lowest {
+		wasReset := commit != nil && commit.Time.After(s.read.Last) && commit.Offset < s.offset
+		if s.listed != nil && s.listed.Timestamp == activity.Latest && s.offset <= lowest && !wasReset {
 			return s
 		}
 		lowest = min(lowest, s.offset)

@@ -86,6 +86,10 @@ var ruleCases = []ruleCase{
 		"2 p produced t-0 0..5; 2 c fetched t-0 0..5"},
 	{"consumer asks for its lag", "", "1 c listedOffset t-0 5 timestamp=-1;" + finished + "3 c waiting t-0 5"},
 	{"seek to the beginning", "", assigned + "1 c starts t-0 5 from=latest; 1 c waiting t-0 5; 2 c fetched t-0 0..5"},
+	{"reset after the start at the end", "", assigned + "1 c starts t-0 5 from=latest; 2 c waiting t-0 5; 3 c left;" +
+		"4 minikafka committed t-0 0 group=g"},
+	{"commit was deleted before the start at the end", "started-at-latest", assigned + "1 c committed t-0 0;" +
+		"2 c starts t-0 5 from=latest; 2-9 c waiting t-0 5"},
 	{"two groups with one client ID", "", received + "1 c joins t group=h; 1 c assigned t-0 group=h;" +
 		"1 c starts t-0 5 from=latest group=h; 2-20 c waiting t-0 5; 3 c committed t-0 5"},
 	{"second test with the same client ID", "started-at-latest", finished + "3 c left; 4 c joins t group=h;" +
@@ -112,6 +116,8 @@ var ruleCases = []ruleCase{
 
 	{"one poll", "left-before-fetching", written + "1 c joins t; 1.2 c left"},
 	{"closed during the join", "left-before-fetching", written + "1 c joins t; 46 c left cause=disconnect"},
+	{"wait was replaced by that of a later consumer", "", written + "1 c joins t; 1 c assigned t-0; 2 c left;" +
+		"3 c joins t group=h; 3 c assigned t-0 group=h; 4 c waiting t-0 5"},
 	{"one poll of an empty topic", "", "log t-0 0..0; 1 c joins t; 1.2 c left"},
 	{"fetches on a missing broker", "", assigned + "2 c left; missing"},
 	{"share consumer without records", "", assigned + "9 c left"},
