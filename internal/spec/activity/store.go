@@ -202,8 +202,8 @@ func (s *Store) GroupVersion() uint64 {
 // merge extends e by the action next, which has the same mergeKey, and reports whether it could:
 //   - Produced and Fetched extend their range of offsets.
 //   - Committed takes the new offset.
-//   - Waiting starts again at a new offset, and after the client's last assignment: the fetch may then be
-//     that of another consumer with the same client ID.
+//   - Waiting starts again at a new offset, and after the client's last assignment on this broker: the
+//     fetch may then be that of another consumer with the same client ID.
 //   - The other kinds are only counted.
 func (e *Event) merge(next *Event, now, assignedAt time.Time) bool {
 	gap := now.Sub(e.Last)

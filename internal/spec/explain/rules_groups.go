@@ -62,8 +62,10 @@ func findEarlyDepartures(a *Analysis) []Finding {
 			return nil
 		}
 		mayHaveFetched := slices.ContainsFunc(a.byClient[m.client.Key()], func(e *activity.Event) bool {
-			// A later wait of the client has replaced any earlier one for its partition.
-			mayHideWait := e.Kind == activity.Waiting && m.assignment != nil && m.assignment.has(partitionOf(e))
+			// A later wait replaces the client's earlier one for the partition, and keeps its ID.
+			mayHaveExisted := e.Node != m.left.Node || e.ID < m.left.ID
+			wasAssigned := m.assignment != nil && m.assignment.has(partitionOf(e))
+			mayHideWait := e.Kind == activity.Waiting && mayHaveExisted && wasAssigned
 			return isFetch(e) && e.Last.After(m.joined.Time) && (e.Time.Before(m.left.Time) || mayHideWait)
 		})
 		if mayHaveFetched {

@@ -150,15 +150,19 @@ func findStartsAtLatest(a *Analysis) []Finding {
 // has gone back since, with another start or a reset.
 func (p *progress) lastStartAtLatest() *start {
 	lowest := int64(math.MaxInt64)
-	commit := lastOf(p.commits)
 	for _, s := range slices.Backward(p.starts) {
-		wasReset := commit != nil && commit.Time.After(s.read.Last) && commit.Offset < s.offset
-		if s.listed != nil && s.listed.Timestamp == activity.Latest && s.offset <= lowest && !wasReset {
+		if s.listed != nil && s.listed.Timestamp == activity.Latest && s.offset <= lowest && !p.wasResetSince(s) {
 			return s
 		}
 		lowest = min(lowest, s.offset)
 	}
 	return nil
+}
+
+// wasResetSince reports whether the group's committed offset has moved below s after that start.
+func (p *progress) wasResetSince(s *start) bool {
+	commit := lastOf(p.commits)
+	return commit != nil && commit.Time.After(s.read.Last) && commit.Offset < s.offset
 }
 
 // firstSkipped returns the first offset below start that is in the log but not in deliveries, which are
@@ -216,7 +220,7 @@ func findResumptionsAtEnd(a *Analysis) []Finding {
 		s := lastOf(c.starts)
 		log, isKnown := a.logOf(c.key)
 		isAtEnd := s != nil && s.listed == nil && isKnown && s.offset == log.HighWatermark
-		if !isAtEnd || log.Start == log.HighWatermark {
+		if !isAtEnd || log.Start == log.HighWatermark || c.wasResetSince(s) {
 			return nil
 		}
 		// A group that was consuming before a rebalance is only idle.

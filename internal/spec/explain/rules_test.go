@@ -97,6 +97,8 @@ var ruleCases = []ruleCase{
 
 	{"second run", "resumed-at-end", finished + "4 c left; 5 c connected; 5 c#2 joins t; 5 c#2 assigned t-0;" +
 		"5 c starts t-0 5; 5 c waiting t-0 5"},
+	{"reset after a second run", "", assigned + "1 c starts t-0 5; 2 c waiting t-0 5; 9 c left;" +
+		"10 minikafka committed t-0 0 group=g"},
 	{"idle after a rebalance", "", finished + "5 d joins t; 6 c left; 6 d assigned t-0; 6 d starts t-0 5;" +
 		"6 d waiting t-0 5"},
 
@@ -116,8 +118,10 @@ var ruleCases = []ruleCase{
 
 	{"one poll", "left-before-fetching", written + "1 c joins t; 1.2 c left"},
 	{"closed during the join", "left-before-fetching", written + "1 c joins t; 46 c left cause=disconnect"},
-	{"wait was replaced by that of a later consumer", "", written + "1 c joins t; 1 c assigned t-0; 2 c left;" +
-		"3 c joins t group=h; 3 c assigned t-0 group=h; 4 c waiting t-0 5"},
+	{"wait was replaced by that of a later consumer", "", written + "1 c joins t; 1 c assigned t-0; 2 c left id=2;" +
+		"3 c joins t group=h; 3 c assigned t-0 group=h; 4 c waiting t-0 5 id=1"},
+	{"kcat after one poll", "left-before-fetching", written + "1 c joins t; 1 c assigned t-0; 2 c left id=1;" +
+		"9 c fetched t-0 0..5 id=2; 9 c waiting t-0 5 id=3"},
 	{"one poll of an empty topic", "", "log t-0 0..0; 1 c joins t; 1.2 c left"},
 	{"fetches on a missing broker", "", assigned + "2 c left; missing"},
 	{"share consumer without records", "", assigned + "9 c left"},

@@ -127,6 +127,7 @@ func (p scriptParser) parseEvent(words []string) {
 		}
 	}
 	e.Count = int64(p.number(cmp.Or(options["count"], "1")))
+	e.ID = uint64(p.number(cmp.Or(options["id"], "0")))
 	e.Timestamp = int64(p.number(cmp.Or(options["timestamp"], "0")))
 	e.Cause = activity.Cause(options["cause"])
 	e.API = options["api"]
