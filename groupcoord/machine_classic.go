@@ -279,7 +279,7 @@ func (g *classicGroup) syncResponse(member *classicMember) *kmsg.SyncGroupRespon
 	resp.Protocol = g.protocol
 	resp.MemberAssignment = member.assignment
 	if g.protocolType != "" {
-		resp.ProtocolType = &g.protocolType
+		resp.ProtocolType = new(g.protocolType)
 	}
 	if resp.MemberAssignment == nil {
 		resp.MemberAssignment = []byte{}

@@ -272,7 +272,7 @@ func (g *classicGroup) joinResponse(member *classicMember, withMembers bool) *km
 	resp.LeaderID = g.leader
 	resp.Protocol = g.protocol
 	if g.protocolType != "" {
-		resp.ProtocolType = &g.protocolType
+		resp.ProtocolType = new(g.protocolType)
 	}
 	if !withMembers {
 		return resp

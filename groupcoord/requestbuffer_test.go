@@ -42,3 +42,19 @@ func TestClassicGroupDoesNotRetainRequestBuffer(t *testing.T) {
 		require.Equal(t, []byte("assignment"), synced.MemberAssignment)
 	})
 }
+
+// A connection encodes a response while the shard handles the next request.
+func TestClassicResponsesDoNotChangeWithGroup(t *testing.T) {
+	t.Parallel()
+	h := newActivityHarness(t)
+	h.join("a", "t")
+	g := h.m.findClassicGroup("g")
+	joined, synced := g.joinResponse(g.members[0], false), g.syncResponse(g.members[0])
+
+	h.leave("a", h.classicID("a"), "")
+	h.join("b", "t", func(req *kmsg.JoinGroupRequest) { req.ProtocolType = "connect" })
+
+	require.Equal(t, "connect", g.protocolType)
+	require.Equal(t, consumerProtocolType, *joined.ProtocolType)
+	require.Equal(t, consumerProtocolType, *synced.ProtocolType)
+}

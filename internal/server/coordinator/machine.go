@@ -34,6 +34,7 @@ type Token uint64
 type Record struct{ Key, Value []byte }
 
 // Reply is the response to a request. The state machine and the caller agree on its type.
+// Another goroutine reads it, so it must not point to anything that the state machine modifies later.
 type Reply struct {
 	Token    Token
 	Response any
