@@ -64,6 +64,9 @@ func (l *logLoader) hasLostEnd(end int64) bool {
 	if max(end, l.checkpoint.logStart) < l.recordedEnd() {
 		return true
 	}
+	if l.tp.Topic == topics.Locks {
+		return false // It skips offsets with fillers, and can be interrupted after it has rolled a segment.
+	}
 	endsWithEmptySegment := len(l.loaded) > 1 && l.loaded.active().size.Load() == 0
 	if !endsWithEmptySegment || end <= l.checkpoint.logStart {
 		return false

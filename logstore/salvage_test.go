@@ -537,6 +537,29 @@ func TestPowerFailureLeavesOpenTransactionToItsCoordinator(t *testing.T) {
 	require.EqualValues(t, 24, w.l.LastStableOffset())
 }
 
+// The lock topic skips offsets with fillers, and each of the largest ones starts a segment.
+func TestLockTopicLosesNothingIfStoppedWhileSkippingOffsets(t *testing.T) {
+	disk := vfs.NewMem()
+	locks := TopicPartition{Topic: topics.Locks, Partition: 0}
+	s, err := testStore(t, disk, Options{ManualScheduling: true})
+	require.NoError(t, err)
+	l, err := s.Create(locks, UUID{1}, Config{})
+	require.NoError(t, err)
+	_, err = l.Append(protocol.AppendFiller(nil, 0, protocol.MaxFillerOffsets, 0), 0, OriginCoordinator, -1)
+	require.NoError(t, err)
+	_, err = l.Roll()
+	require.NoError(t, err)
+	require.NoError(t, s.Close(1))
+
+	s, err = testStore(t, disk, Options{ManualScheduling: true, Lazy: true})
+	require.NoError(t, err)
+	l = s.LoadReplica(locks, Config{}, salvaging())
+	require.NoError(t, l.CheckOnline())
+	require.False(t, l.HasLossReport())
+	require.EqualValues(t, protocol.MaxFillerOffsets, l.LogEndOffset())
+	require.NoError(t, s.Close(1))
+}
+
 func TestSalvageReusesNoFencingToken(t *testing.T) {
 	w := newStoppedLog(t, Config{})
 	w.removeFiles(16, layout.LogSuffix)
