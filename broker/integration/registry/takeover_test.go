@@ -98,7 +98,9 @@ func (n *node) compact(gone string) {
 	eventually(n.t, func(c *assert.CollectT) {
 		n.ok("PUT /mode/roll", `{"mode":"READWRITE"}`)
 		for _, r := range n.readLog() {
-			assert.False(c, strings.HasSuffix(r, "=") || strings.Contains(r, gone), r)
+			isClaim := strings.Contains(r, "minikafka.claim") // Its random topic ID can contain any text.
+			remains := !isClaim && strings.Contains(r, gone)
+			assert.False(c, strings.HasSuffix(r, "=") || remains, r)
 		}
 	})
 }
