@@ -1,4 +1,4 @@
-// Package humanize formats sizes, numbers and lists of IDs for messages, logs and tables.
+// Package humanize formats sizes, numbers, IDs and the names that clients choose for messages, logs and tables.
 package humanize
 
 import (
@@ -103,7 +103,8 @@ func EditDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// ShellQuote returns s as one word of a POSIX shell, for a message that suggests a command.
+// ShellQuote returns s as one word of a POSIX shell, for a suggested command. It is for the operator's
+// own paths, URLs and flags. Use Arg for a name that a client chose.
 func ShellQuote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:@%=,"
 	if s != "" && strings.Trim(s, safe) == "" {
