@@ -58,22 +58,9 @@ func (l *logLoader) recordedEnd() int64 {
 }
 
 // hasLostEnd reports whether the log, which recovery has found to end at end, has lost its last
-// records. That includes a loss that an earlier version has covered with a filler, after which it
-// started a new segment.
+// records.
 func (l *logLoader) hasLostEnd(end int64) bool {
-	if max(end, l.checkpoint.logStart) < l.recordedEnd() {
-		return true
-	}
-	if l.tp.Topic == topics.Locks {
-		return false // It skips offsets with fillers, and can be interrupted after it has rolled a segment.
-	}
-	endsWithEmptySegment := len(l.loaded) > 1 && l.loaded.active().size.Load() == 0
-	if !endsWithEmptySegment || end <= l.checkpoint.logStart {
-		return false
-	}
-	previous := l.loaded[len(l.loaded)-2]
-	last, err := previous.headerAt(end - 1)
-	return err == nil && previous.isFiller(&last)
+	return max(end, l.checkpoint.logStart) < l.recordedEnd()
 }
 
 // isFiller reports whether the batch with the header h is readable and is a filler.

@@ -441,7 +441,7 @@ func TestProducerContinuesAfterItsLastBatchesAreLost(t *testing.T) {
 	require.NoError(t, produce(2))
 }
 
-// replaceWithFiller leaves a stopped log as earlier versions did after they had lost the segment at base.
+// replaceWithFiller replaces the batches of a stopped log's segment at base with one filler.
 func (w *integrityLog) replaceWithFiller(base int64) {
 	w.edit(layout.SegmentFileName(base, layout.LogSuffix), func([]byte) []byte {
 		return protocol.AppendFiller(nil, base, 8, 3)
@@ -498,8 +498,7 @@ func TestReadSkipsManyEmptyBatchesWithFewFileReads(t *testing.T) {
 func TestFillersAtTheEndOfSalvagedLogAreRemoved(t *testing.T) {
 	w := newStoppedLog(t, Config{})
 	w.replaceWithFiller(8)
-	w.replaceWithFiller(16)
-	writeTestFile(t, w.fs, "/d/crash-0/"+layout.SegmentFileName(24, layout.LogSuffix), nil)
+	w.edit(layout.SegmentFileName(16, layout.LogSuffix), func([]byte) []byte { return nil })
 	w.salvageAfterRead()
 	require.Equal(t, w.all[:4*w.batchSize], w.intactBatches())
 	require.Len(t, w.s.SetAsideFiles(), 1)
@@ -537,27 +536,33 @@ func TestPowerFailureLeavesOpenTransactionToItsCoordinator(t *testing.T) {
 	require.EqualValues(t, 24, w.l.LastStableOffset())
 }
 
-// The lock topic skips offsets with fillers, and each of the largest ones starts a segment.
-func TestLockTopicLosesNothingIfStoppedWhileSkippingOffsets(t *testing.T) {
-	disk := vfs.NewMem()
-	locks := TopicPartition{Topic: topics.Locks, Partition: 0}
-	s, err := testStore(t, disk, Options{ManualScheduling: true})
-	require.NoError(t, err)
-	l, err := s.Create(locks, UUID{1}, Config{})
-	require.NoError(t, err)
-	_, err = l.Append(protocol.AppendFiller(nil, 0, protocol.MaxFillerOffsets, 0), 0, OriginCoordinator, -1)
-	require.NoError(t, err)
-	_, err = l.Roll()
-	require.NoError(t, err)
-	require.NoError(t, s.Close(1))
+// A restore and the lock topic skip offsets with fillers, and can stop between a roll and the next batch.
+func TestLogThatEndsWithFillerAndEmptySegmentHasLostNothing(t *testing.T) {
+	for name, stop := range map[string]func(*integrityLog){
+		"clean shutdown": func(w *integrityLog) { w.stop(true) },
+		"kill":           (*integrityLog).kill,
+		"kill without a running marker": func(w *integrityLog) {
+			w.kill()
+			require.NoError(w.t, w.fs.Remove("/d/"+runningMarkerFile))
+		},
+	} {
+		for _, gap := range []int64{5, protocol.MaxFillerOffsets} {
+			t.Run(fmt.Sprint(name, "/", gap), func(t *testing.T) {
+				w := newIntegrityLog(t, Config{})
+				end := w.l.LogEndOffset() + gap
+				_, err := w.l.Append(protocol.AppendFiller(nil, 0, gap, 3), 3, OriginCoordinator, -1)
+				require.NoError(t, err)
+				w.l.SetHighWatermark(end)
+				_, err = w.l.Roll()
+				require.NoError(t, err)
+				stop(w)
 
-	s, err = testStore(t, disk, Options{ManualScheduling: true, Lazy: true})
-	require.NoError(t, err)
-	l = s.LoadReplica(locks, Config{}, salvaging())
-	require.NoError(t, l.CheckOnline())
-	require.False(t, l.HasLossReport())
-	require.EqualValues(t, protocol.MaxFillerOffsets, l.LogEndOffset())
-	require.NoError(t, s.Close(1))
+				w.salvageAfterRead()
+				require.Empty(t, w.s.SetAsideFiles())
+				require.Equal(t, end, w.l.LogEndOffset())
+			})
+		}
+	}
 }
 
 func TestSalvageReusesNoFencingToken(t *testing.T) {
