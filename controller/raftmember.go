@@ -240,8 +240,8 @@ const maxTermsAhead = 1_000_000
 // node still has.
 //
 // A leader writes only one entry before its first commit. If the candidate's last index exceeds its
-// last term, the cluster has therefore committed entries. This check backs up verifyNewCluster,
-// because older versions do not report their log in the handshake.
+// last term, the cluster has therefore committed entries. This check covers a node that has
+// lost its log but not its quorum-state file, and so skips verifyNewCluster.
 func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 	isVoteRequest := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
 	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {

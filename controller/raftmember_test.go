@@ -412,7 +412,7 @@ func TestInitialVoterWithEmptyLogVotesOnlyInNewCluster(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, inspection.Format(o))
 		o.InitialVoters = nil // Only `storage format` receives the initial voters.
-		// Both peers run an older version, whose handshake does not show its log.
+		// Both peers report an empty log, so only the vote request shows what the candidate has.
 		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)),
 			func(address string, req kmsg.Request) (kmsg.Response, error) {
 				other := peerHandshake{ClusterID: o.ClusterID, Node: peers[address]}

@@ -1,7 +1,6 @@
 package groupcoord
 
 import (
-	"encoding/binary"
 	"encoding/hex"
 	"os"
 	"slices"
@@ -153,11 +152,6 @@ func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 	require.ErrorIs(t, err, protocol.ErrMalformedRecord)
 	_, err = parseKey([]byte{0, 99, 0, 1, 'g', 0, 1, 'm'})
 	require.ErrorIs(t, err, coordinator.ErrUnknownRecordType)
-	// Commit 7bf6879b saved the offsets of deleted topics under these types (ADR 0042).
-	for _, recordType := range []uint16{10_000, 10_001} {
-		_, err = parseKey(binary.BigEndian.AppendUint16(nil, recordType))
-		require.ErrorIs(t, err, coordinator.ErrUnknownRecordType)
-	}
 }
 
 // FuzzReplay checks that replaying an arbitrary record neither panics nor hangs.

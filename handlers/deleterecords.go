@@ -24,9 +24,6 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		Topics:  make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics)),
 	}
 	var pending []pendingDeleteRecords
-	// A mirror of an earlier build sends a plain DeleteRecords in place of MirrorRelease. It must
-	// not delete from a topic that was just promoted and is now writable (ADR 0049).
-	isOldRelease := r.isMirrorClient()
 	for i := range req.Topics {
 		requestedTopic := &req.Topics[i]
 		name := requestedTopic.Topic
@@ -46,7 +43,7 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 			}
 
 			d := pendingDeleteRecords{resp: entry}
-			if err := d.deleteOnLeader(h, name, requested.Offset, isOldRelease); err != nil {
+			if err := d.deleteOnLeader(h, name, requested.Offset); err != nil {
 				entry.ErrorCode = h.errorCodeFor(err, kmsg.DeleteRecords, req.Version)
 				continue
 			}
@@ -74,14 +71,10 @@ type pendingDeleteRecords struct {
 	logStart  int64 // The log start offset that all replicas must reach.
 }
 
-// deleteOnLeader advances the local log start offset to offset, if the topic and the client allow
-// it.
-func (d *pendingDeleteRecords) deleteOnLeader(h *Handlers, topic string, offset int64, isOldRelease bool) (err error) {
-	switch {
-	case topics.Lookup(topic).KafkaInternal:
+// deleteOnLeader advances the local log start offset to offset, if the topic allows it.
+func (d *pendingDeleteRecords) deleteOnLeader(h *Handlers, topic string, offset int64) (err error) {
+	if topics.Lookup(topic).KafkaInternal {
 		return ErrInternalTopic
-	case isOldRelease:
-		return replication.ErrPolicyViolation
 	}
 	d.partition = h.Partitions.Partition(topic, d.resp.Partition) // This may open the log.
 	if d.partition == nil {

@@ -20,7 +20,7 @@ func (w *integrityLog) lossFiles() []diskusage.LossFile {
 	return usage.LossFiles
 }
 
-func TestLossFilesOfEarlierVersionsAreListed(t *testing.T) {
+func TestLossFilesAreDescribedAfterRestart(t *testing.T) {
 	stem := filepath.FromSlash("/d/00000000000000000022.a-1.b-3.AQAAAAAAAAAAAAAAAAA-12")
 	const report = "Partition a-1.b-3 has lost the offsets 22 to 23.\nFound on this replica: first\nsecond\n" +
 		"Delete this file to acknowledge the loss.\n"
@@ -30,7 +30,6 @@ func TestLossFilesOfEarlierVersionsAreListed(t *testing.T) {
 	}{
 		{".lost", report, "has lost the offsets 22 to 23", "first; second", false},
 		{".lost", "", "has lost records from offset 22", "", false}, // Written on a full disk.
-		{".-1.invalid.lost", "xyz", "keeps 3 B of removed data in " + stem + ".-1.invalid.lost", "", true},
 		{".4_2.truncated.log", "xyz", "keeps 3 B of removed data in " + stem + ".4_2.truncated.log", "", true},
 	} {
 		w := newIntegrityLog(t, Config{})

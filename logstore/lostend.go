@@ -19,11 +19,8 @@ import (
 // lossSuffix ends the name of a loss report.
 const lossSuffix = ".lost"
 
-// IsLossFile reports whether a path from Store.SetAsideFiles is a loss report. Earlier versions gave the suffix
-// .invalid.lost to removed data without a valid batch.
-func IsLossFile(path string) bool {
-	return strings.HasSuffix(path, lossSuffix) && !strings.HasSuffix(path, ".invalid"+lossSuffix)
-}
+// IsLossFile reports whether a path from Store.SetAsideFiles is a loss report.
+func IsLossFile(path string) bool { return strings.HasSuffix(path, lossSuffix) }
 
 // lostEnd describes the records that a log has lost at its end. It is immutable.
 type lostEnd struct {

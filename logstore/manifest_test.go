@@ -223,8 +223,7 @@ func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
 	}
 }
 
-// Earlier versions delete a file with the suffix .deleted only if its name starts with an offset. A
-// manifest that survived them would describe segments that they have since deleted.
+// Apache Kafka deletes such a file. A manifest that survived it would describe segments that it has since deleted.
 func TestManifestHasNameOfDeletedSegmentFile(t *testing.T) {
 	_, suffix, ok := layout.ParseSegmentFileName(manifestFile)
 	require.True(t, ok)

@@ -2,11 +2,9 @@ package logstore
 
 import (
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -162,36 +160,6 @@ func TestFailedWriteTakesDirOfflineAndIsNotVisible(t *testing.T) {
 		require.NoError(t, s.Close(1))
 		verifyPartitionDir(t, mem, "/d/crash-0")
 	}
-}
-
-// Commit 7bf6879b kept the logs of deleted topics under a marked name, with a deletion record (ADR 0042).
-func TestStartupRemovesRetainedLogOfEarlierVersion(t *testing.T) {
-	mem := vfs.NewMem()
-	s, err := testStore(t, mem, Options{})
-	require.NoError(t, err)
-	l, err := s.Create(crashTP, UUID{1}, Config{})
-	require.NoError(t, err)
-	_, err = l.Append(testBatch(t, 1, 1, "a"), 0, OriginClient, -1)
-	require.NoError(t, err)
-	l.SetHighWatermark(1)
-	require.NoError(t, s.Close(1))
-	retained := "/d/" + crashTP.DirName() + ".0123456789abcdef00000000de1e7ed0-delete"
-	require.NoError(t, mem.Rename("/d/"+crashTP.DirName(), retained))
-	record, err := mem.OpenFile(retained+"/00000000000000000000.deletion.deleted", os.O_WRONLY|os.O_CREATE, 0o644)
-	require.NoError(t, err)
-	require.NoError(t, record.Close())
-
-	var warnings strings.Builder
-	logger := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	s, err = testStore(t, mem, Options{Logger: logger, ManualScheduling: true})
-	require.NoError(t, err)
-	s.RunDueTasks()
-	_, err = mem.Stat(retained)
-	require.ErrorIs(t, err, os.ErrNotExist)
-	require.Empty(t, s.Partitions())
-	require.Empty(t, s.MissingLogs())
-	require.NoError(t, s.Close(2))
-	require.Empty(t, warnings.String())
 }
 
 func TestDeletedPartitionCanBeRecreatedImmediately(t *testing.T) {

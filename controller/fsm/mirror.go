@@ -287,19 +287,13 @@ func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) 
 	return nil
 }
 
-func supportsMirroring(b *metadata.Broker) bool {
-	return slices.ContainsFunc(b.Features, func(f metadata.FeatureRange) bool {
-		return f.Name == mirrorspec.Feature && f.Max >= mirrorspec.FeatureVersion
-	})
-}
-
 // checkBrokersSupportMirroring returns POLICY_VIOLATION if a registered broker would ignore mirror
 // states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be
 // unfenced without registering again.
 func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 	var unsupported []int32
 	for b := range image.Brokers() {
-		if !supportsMirroring(b) {
+		if !b.HasFeature(mirrorspec.Feature) {
 			unsupported = append(unsupported, b.ID)
 		}
 	}
@@ -315,7 +309,7 @@ func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 // validateBrokerSupportsMirroring rejects the registration of a broker that would accept writes to
 // a read-only topic.
 func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) *apiError {
-	if supportsMirroring(b) {
+	if b.HasFeature(mirrorspec.Feature) {
 		return nil
 	}
 	for t := range sortedTopics(image) {

@@ -172,17 +172,12 @@ func TestRestoreNeedsBrokersThatEnforceIt(t *testing.T) {
 		State: mirrorspec.Restoring, SinceMs: 1,
 		Restore: &mirrorspec.Restore{ID: "id", Starts: []int64{0, 0}, Ends: []int64{1, 1}},
 	}
-	earlier := append(metadata.SupportedFeatures(),
-		metadata.FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion - 1})
-	for _, features := range [][]metadata.FeatureRange{metadata.SupportedFeatures(), earlier} {
-		s := newMirrorScenario(t)
-		require.NoError(t, s.create("orders", restoring.Encode()))
-		require.ErrorIs(t, s.register(2, features), kerr.UnsupportedVersion)
-		require.NoError(t, s.alter(metadata.ResourceTopic, "orders",
-			restoring.WithState(mirrorspec.Stopped, s.now).Encode()))
-		require.NoError(t, s.register(2, features))
-		require.ErrorIs(t, s.create("prices", restoring.Encode()), kerr.PolicyViolation)
-	}
+	s := newMirrorScenario(t)
+	require.NoError(t, s.create("orders", restoring.Encode()))
+	require.ErrorIs(t, s.register(2, metadata.SupportedFeatures()), kerr.UnsupportedVersion)
+	require.NoError(t, s.alter(metadata.ResourceTopic, "orders", restoring.WithState(mirrorspec.Stopped, s.now).Encode()))
+	require.NoError(t, s.register(2, metadata.SupportedFeatures()))
+	require.ErrorIs(t, s.create("prices", restoring.Encode()), kerr.PolicyViolation)
 }
 
 func TestLegacyAlterConfigsRetainsMirrorConfigs(t *testing.T) {

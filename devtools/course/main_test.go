@@ -166,7 +166,7 @@ func TestGenerateUpdatesOnlyUnmodifiedSuppliedFiles(t *testing.T) {
 }
 
 func TestGenerateReportsLearnersFileWithNameOfNewFile(t *testing.T) {
-	const name = "cmd/producer/main.go" // It is not in unrecorded.sum.
+	const name = "cmd/producer/main.go"
 	dir := generated(t, 2)
 	supplied := contents(t, os.DirFS(dir))[name]
 	require.NoError(t, os.Remove(filepath.Join(dir, sumFile)))
@@ -187,10 +187,7 @@ func TestGenerateLeavesFileWithLearnersHelpers(t *testing.T) {
 
 func TestGenerateUpdatesDirectoryWithoutSums(t *testing.T) {
 	dir := generated(t, 2)
-	const firstGitignore = "# Written by the commands in the course's texts. 课文中的命令生成的文件。\n" +
-		"/bin/\n/data/\n/cluster-data/\n/replicated/\n/offsets*.log\n"
 	want := contents(t, os.DirFS(dir))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(firstGitignore), 0o600))
 	for _, name := range []string{sumFile, "cmd/producer/main.go"} {
 		require.NoError(t, os.Remove(filepath.Join(dir, name)))
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"crypto/sha256"
-	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -21,11 +20,6 @@ import (
 // and the file's checksums with comments in both languages, in English and in Chinese.
 const sumFile = "course.sum"
 
-// unrecordedSums is the sumFile of directories that were generated before that file existed.
-//
-//go:embed unrecorded.sum
-var unrecordedSums string
-
 // checksum does not depend on the module's name or on line endings.
 func (t target) checksum(data []byte) string {
 	text := strings.NewReplacer(`"`+t.module+"/", `"`+referenceModule+"/", "\r\n", "\n").Replace(string(data))
@@ -36,7 +30,7 @@ func (t target) checksum(data []byte) string {
 func (t target) readSums() (map[string][]string, error) {
 	data, err := fs.ReadFile(os.DirFS(t.dir), sumFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		data, err = []byte(unrecordedSums), nil
+		return nil, nil
 	}
 	sums := map[string][]string{}
 	for line := range strings.Lines(string(data)) {

@@ -180,7 +180,7 @@ func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
 	}}
 	for _, f := range metadata.BrokerFeatures() {
 		if f.Name == minisr.Feature && b.scenario.seed < minProvisionalELRSeed {
-			f.Max = minisr.ClearsELRVersion - 1
+			continue
 		}
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name:                f.Name,

@@ -64,21 +64,6 @@ func isReleaseRejected(resp kmsg.Response) bool {
 	return !ok || code != 0
 }
 
-// Earlier builds send a release as a DeleteRecords request, which can arrive after its topic was promoted.
-func TestReleaseOfEarlierBuildIsRejected(t *testing.T) {
-	t.Parallel()
-	client := startWithAuthorizer(t, "super.users=User:ANONYMOUS").client(administrator)
-	defer client.Close()
-	mustRequest(t, client, createTopic(sampleTopic, false))
-	require.False(t, isReleaseRejected(mustRequest(t, client, releaseTopic(sampleTopic)())))
-
-	old := &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{{
-		Topic: sampleTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}},
-	}}}
-	resp := mustRequest(t, client, old).(*kmsg.DeleteRecordsResponse)
-	require.Equal(t, kerr.PolicyViolation.Code, resp.Topics[0].Partitions[0].ErrorCode)
-}
-
 func isPolicyViolation(resp kmsg.Response) bool {
 	return resp.(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode == kerr.PolicyViolation.Code
 }

@@ -178,7 +178,7 @@ func TestMetadataFilesArePrivate(t *testing.T) {
 		t.Skip("Windows has no permission bits")
 	}
 	dir := t.TempDir()
-	for _, origin := range []string{"new", "written by an earlier version"} {
+	for _, origin := range []string{"new", "readable by others"} {
 		t.Run(origin, func(t *testing.T) { starter().StartIn(t, dir) })
 		paths, err := filepath.Glob(filepath.Join(dir, "__cluster_metadata-0", "*"))
 		require.NoError(t, err)

@@ -405,7 +405,7 @@ func TestStrayLogOfExistingTopicIsRestored(t *testing.T) {
 	require.Equal(t, uniformCounts(1), recordCountsAfterRestart(t, disk, "log.dirs=/a,/b"))
 
 	require.NoError(t, disk.Rename(paths[1], paths[1]+hex))
-	// Earlier versions created an empty log in its place.
+	// Apache Kafka creates an empty log in its place.
 	require.NoError(t, disk.Mkdir(paths[1], 0o755))
 	require.Equal(t, uniformCounts(1), recordCountsAfterRestart(t, disk, "log.dirs=/a,/b"))
 }

@@ -52,8 +52,6 @@ func logShapes() []logShape {
 		{name: "lost-directory", segment: 1, change: deleteDirectory, losesAll: true},
 		{name: "txn-lost-middle", segment: 1, change: deleteSegment, isTransactional: true},
 		{name: "txn-lost-end", segment: 2, change: deleteSegment, isTransactional: true},
-		{name: "old-filler-middle", segment: 1, change: replaceWithFiller},
-		{name: "old-filler-end", segment: 2, change: replaceWithFiller},
 		{name: "compacted-middle", segment: 1, change: compactSegment, isCompacted: true},
 		{name: "compacted-end", segment: 2, change: compactSegment, isCompacted: true},
 		{name: "restored", segment: 1, change: deleteSegment, isRestored: true},
@@ -70,13 +68,6 @@ func deleteLastBatch(t *testing.T, path string, batches []protocol.Batch) {
 
 func deleteDirectory(t *testing.T, path string, _ []protocol.Batch) {
 	require.NoError(t, os.RemoveAll(filepath.Dir(path)))
-}
-
-// replaceWithFiller leaves a lost segment as the salvage of commit 7bf6879b did.
-func replaceWithFiller(t *testing.T, path string, batches []protocol.Batch) {
-	first, last := batches[0], batches[len(batches)-1]
-	filler := protocol.AppendFiller(nil, first.BaseOffset(), last.NextOffset()-first.BaseOffset(), first.LeaderEpoch())
-	rewriteSegment(t, path, filler, last.NextOffset())
 }
 
 // compactSegment leaves a segment as both brokers' cleaners do if they retain none of its records.

@@ -16,32 +16,40 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// oldCommit is the oldest version from which an upgrade must work.
-const oldCommit = "7bf6879b"
+// previousRelease is the Git tag from which an upgrade must work. It is empty until the first release,
+// and the test then upgrades from the current binary.
+const previousRelease = ""
 
-var upgradeFrom = flag.String("upgrade-from", "", "absolute path of a minikafka to use instead of oldCommit")
+var upgradeFrom = flag.String("upgrade-from", "", "absolute path of a minikafka to use instead of previousRelease")
 
-const (
-	upgradeStepPause = 5 * time.Second
-	// removedConfig is a dynamic config of the old version that the current one must tolerate in its metadata.
-	removedConfig = "minikafka.deleted.topic.retention.ms"
-)
+const upgradeStepPause = 5 * time.Second
+
+// previousBinary returns the path of the binary from which the test upgrades.
+func previousBinary(t *testing.T) string {
+	switch {
+	case *upgradeFrom != "":
+		return *upgradeFrom
+	case previousRelease == "":
+		t.Log("there is no previous release; upgrading from the current binary")
+		return currentBinary(t)
+	}
+	prereq.Need(t, prereq.Commit(previousRelease))
+	return filepath.Join(brokerproc.CompatTestsDir(), ".cache", "commits", "minikafka-"+previousRelease)
+}
 
 // upgradeRun is a workload on nodes whose binary changes.
 type upgradeRun struct {
 	*workload
-	kills   bool // Nodes are killed instead of stopped, so the other version recovers their logs.
-	schemas *schemaClient
+	previous string // The path of the old binary.
+	kills    bool   // Nodes are killed instead of stopped, so the other version recovers their logs.
+	schemas  *schemaClient
 }
 
 // TestUpgrade upgrades a cluster, downgrades it and upgrades it again, all under load. It then restores a
 // backup of each version with the current one.
 func TestUpgrade(t *testing.T) {
 	testtier.Require(t, testtier.Release)
-	if *upgradeFrom == "" {
-		prereq.Need(t, prereq.Commit(oldCommit))
-		*upgradeFrom = filepath.Join(brokerproc.CompatTestsDir(), ".cache", "commits", "minikafka-"+oldCommit)
-	}
+	previous := previousBinary(t)
 	for _, test := range []struct {
 		name   string
 		nodes  int
@@ -55,7 +63,7 @@ func TestUpgrade(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := newWorkload(newSite(t, "cluster", test.nodes, test.quorum), 24*time.Hour)
-			u := &upgradeRun{w, test.kills, &schemaClient{workload: w}}
+			u := &upgradeRun{w, previous, test.kills, &schemaClient{workload: w}}
 			defer u.checkOutput()
 			u.startOldVersion()
 			u.runTransactions(1, time.Hour, func(context.Context) { u.changeVersions() })
@@ -68,9 +76,9 @@ func TestUpgrade(t *testing.T) {
 
 func (u *upgradeRun) startOldVersion() {
 	for _, b := range u.Nodes {
-		b.Binary = *upgradeFrom
+		b.Binary = u.previous
 	}
-	u.binary = *upgradeFrom
+	u.binary = u.previous
 	u.enableRegistry()
 	u.configure("minikafka.backup.url="+u.backupURL(), "minikafka.backup.interval.ms=15000")
 	if u.Quorum == brokerproc.DynamicQuorum {
@@ -81,7 +89,6 @@ func (u *upgradeRun) startOldVersion() {
 	require.NoError(u.t, replaceFile(u.statePath(), stateFile(len(u.Nodes), u.retention, firstRevision)))
 	u.mustCommand("apply", "-f", u.statePath())
 	u.awaitCommand("diff", "-f", u.statePath())
-	u.mustCommand("config", "set", removedConfig+"=1800000")
 	u.startClients()
 	u.startCommonSteps(upgradeStepPause)
 	u.repeat(u.steps, "schema registry", upgradeStepPause, u.schemas.step)
@@ -91,7 +98,7 @@ func (u *upgradeRun) changeVersions() {
 	u.awaitProgress()
 	u.awaitNextBackup() // The backups of the current version then reuse the records of this one.
 	u.changeVersion("upgrade", currentBinary(u.t))
-	u.changeVersion("downgrade", *upgradeFrom)
+	u.changeVersion("downgrade", u.previous)
 	u.changeVersion("upgrade", currentBinary(u.t))
 }
 
@@ -132,7 +139,7 @@ func (u *upgradeRun) roll(description, binary string) {
 func (u *upgradeRun) verifyBackups() {
 	u.await("the deletion of the scratch topics", u.deleteScratchTopics)
 	oldURL := filepath.Join(u.Dir, "old-backup")
-	u.binary = *upgradeFrom
+	u.binary = u.previous
 	u.mustCommand("backup", "create", "--url", oldURL)
 	u.binary = currentBinary(u.t)
 

@@ -55,7 +55,7 @@ func (s Settings) blockWriteOutages(snapshot planner.Snapshot, plan *planner.Pla
 		if s.AllowWriteOutage || p == nil || len(m.Adding()) == 0 {
 			return false
 		}
-		reason := fmt.Sprintf("acks=all would fail during the copy, because Apache Kafka and older brokers count "+
+		reason := fmt.Sprintf("acks=all would fail during the copy, because Apache Kafka counts "+
 			"new replicas toward min.insync.replicas=%d; set it to %d for the topic, or use --allow-write-outage",
 			p.MinISR, len(p.Replicas))
 		brokers := m.Removing()

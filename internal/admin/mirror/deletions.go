@@ -174,7 +174,7 @@ func sendRelease(ctx context.Context, leader kmsg.Requestor, releases mirrorspec
 	}
 	code, ok, err := privatetag.MirrorRelease.Response().Get(&resp.UnknownTags)
 	if !ok {
-		return cmp.Or(err, errOutdated)
+		return cmp.Or(err, errUnsupported)
 	}
 	return kclient.ResponseError(int16(code), nil)
 }

@@ -9,31 +9,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/spec/mirrorspec"
-	"minikafka/internal/spec/privatetag"
 )
 
 // brokerWithoutExtensions ignores the tags of mirrors.
-type brokerWithoutExtensions struct {
-	isMiniKafka bool
-	received    []kmsg.Request
-}
+type brokerWithoutExtensions struct{ received []kmsg.Request }
 
 func (b *brokerWithoutExtensions) Request(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
 	b.received = append(b.received, req)
-	resp := req.ResponseKind()
-	described, ok := req.(*kmsg.DescribeClusterRequest)
-	if ok && b.isMiniKafka && privatetag.ExemptsAdding.Request().IsSet(&described.UnknownTags) {
-		privatetag.ExemptsAdding.Response().Set(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, privatetag.Empty{})
-	}
-	return resp, nil
+	return req.ResponseKind(), nil
 }
 
 func TestStatusOfBrokerWithoutExtensionIsAnError(t *testing.T) {
 	_, err := readBrokerStatus(t.Context(), &brokerWithoutExtensions{})
 	require.ErrorIs(t, err, errUnsupported)
-	_, err = readBrokerStatus(t.Context(), &brokerWithoutExtensions{isMiniKafka: true})
-	require.ErrorIs(t, err, errOutdated)
-	require.NotErrorIs(t, err, errUnsupported, "a promotion would not freeze the source")
 }
 
 // brokerFailingDescribeCluster fails every request but ApiVersions, as a client does for a broker that is too old.
@@ -54,8 +42,8 @@ func TestBrokerWithoutDescribeClusterIsUnsupported(t *testing.T) {
 }
 
 func TestReleaseOnBrokerWithoutExtensionFailsAndDeletesNothing(t *testing.T) {
-	broker := &brokerWithoutExtensions{isMiniKafka: true}
-	require.ErrorIs(t, sendRelease(t.Context(), broker, mirrorspec.Releases{"t": {0: 1}}), errOutdated)
+	broker := &brokerWithoutExtensions{}
+	require.ErrorIs(t, sendRelease(t.Context(), broker, mirrorspec.Releases{"t": {0: 1}}), errUnsupported)
 	require.Len(t, broker.received, 1)
 	require.Empty(t, broker.received[0].(*kmsg.DeleteRecordsRequest).Topics)
 }

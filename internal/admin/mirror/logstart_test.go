@@ -102,7 +102,7 @@ func TestPromoteRejectsCopyThatLacksPrefixUntilResync(t *testing.T) {
 	east, west := startPair(t, "a", "b", "c")
 	west.failOver()
 	west.deleteRecords(0, 2)
-	// Resume copying without comparing the logs, as earlier versions did.
+	// Resume copying without comparing the logs.
 	_, _, topics, err := west.load(west.ctx, testMirror, nil)
 	require.NoError(t, err)
 	require.NoError(t, west.changeState(west.ctx, topics, mirrorspec.Truncating))

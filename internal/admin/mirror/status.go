@@ -24,10 +24,6 @@ import (
 var errUnsupported = admin.Errorf(admin.ErrRejected,
 	"the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
 
-// errOutdated reports a Mini Kafka broker that has mirroring, but not the extensions with which it is managed.
-var errOutdated = admin.Errorf(admin.ErrRejected,
-	"a broker runs an earlier build of Mini Kafka: upgrade all brokers before you manage their mirrors")
-
 // leaderReport is a leader's status of a partition, with the topic state that it has applied.
 type leaderReport struct {
 	mirrorspec.PartitionStatus
@@ -65,7 +61,7 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 	})
 	responded := false
 	for _, id := range slices.Sorted(maps.Keys(errs)) {
-		if errors.Is(errs[id], errUnsupported) || errors.Is(errs[id], errOutdated) {
+		if errors.Is(errs[id], errUnsupported) {
 			return nil, errs[id]
 		}
 		err = cmp.Or(err, errs[id])
@@ -80,7 +76,7 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 	return reports, nil
 }
 
-// readBrokerStatus returns errUnsupported or errOutdated if the broker reports no status.
+// readBrokerStatus returns errUnsupported if the broker reports no status.
 func readBrokerStatus(ctx context.Context, broker kmsg.Requestor) (mirrorspec.Status, error) {
 	status, ok, err := kclient.CallExtension(ctx, broker, privatetag.MirrorStatus, privatetag.Empty{})
 	if err != nil && lacksDescribeCluster(ctx, broker) {
@@ -88,10 +84,6 @@ func readBrokerStatus(ctx context.Context, broker kmsg.Requestor) (mirrorspec.St
 	}
 	if ok || err != nil {
 		return status, explainDescribeDenial(err)
-	}
-	// A promotion does not freeze an unsupported source, so an earlier build must not pass for Apache Kafka.
-	if isMiniKafka, err := admin.ExemptsAddingReplicas(ctx, broker); isMiniKafka || err != nil {
-		return status, cmp.Or(err, errOutdated)
 	}
 	return status, errUnsupported
 }

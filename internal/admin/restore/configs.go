@@ -41,7 +41,7 @@ func (p *Plan) defineNewTopic(ctx context.Context, t *topicRestore) error {
 		_, err := p.cluster.createTopic(ctx, t.TopicPlan, nil, p.newState(t), true)
 		if errors.Is(err, kerr.InvalidConfig) {
 			return admin.Errorf(admin.ErrRejected,
-				"the cluster does not support restores, which need this version of Mini Kafka on every node: %v", err)
+				"the cluster does not support restores, which need Mini Kafka on every node: %v", err)
 		}
 	}
 	return err

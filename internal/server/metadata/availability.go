@@ -108,13 +108,7 @@ func (p *Partition) ExemptReplicas() int {
 }
 
 // ExemptsAddingReplicas reports whether b, as a leader, applies Partition.ExemptReplicas.
-func (b *Broker) ExemptsAddingReplicas() bool {
-	return slices.ContainsFunc(b.Features, func(f FeatureRange) bool { return f.Name == minisr.Feature })
-}
+func (b *Broker) ExemptsAddingReplicas() bool { return b.HasFeature(minisr.Feature) }
 
-// ClearsELR reports whether b, as a leader, has the behavior of minisr.ClearsELRVersion. b may be nil.
-func (b *Broker) ClearsELR() bool {
-	return b != nil && slices.ContainsFunc(b.Features, func(f FeatureRange) bool {
-		return f.Name == minisr.Feature && f.Max >= minisr.ClearsELRVersion
-	})
-}
+// ClearsELR reports whether b, as a leader, commits nothing until it has had an ELR cleared. b may be nil.
+func (b *Broker) ClearsELR() bool { return b != nil && b.HasFeature(minisr.Feature) }

@@ -21,9 +21,9 @@ const latestMetadataVersion = 33
 // features that only Mini Kafka has. Those are never finalized, so Apache Kafka ignores them.
 func BrokerFeatures() []FeatureRange {
 	return append(SupportedFeatures(),
-		FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion},
+		FeatureRange{Name: mirrorspec.Feature, Max: 1},
 		FeatureRange{Name: SchemaRegistryFeature, Max: 1},
-		FeatureRange{Name: minisr.Feature, Max: minisr.ClearsELRVersion})
+		FeatureRange{Name: minisr.Feature, Max: 1})
 }
 
 // SupportedFeatures returns the feature ranges that can be finalized and that ApiVersions

@@ -2,13 +2,10 @@
 // rules, resignation, health and the balancer all use it (ADR 0036).
 package minisr
 
-// Feature is the feature with which a broker registers if it exempts adding replicas. It is never
-// finalized. Apache Kafka lacks it.
+// Feature is the feature with which a broker registers if it exempts adding replicas. As a leader, such a broker
+// also commits nothing while its partition has an ELR, and asks the controller to clear an ELR that remains although
+// the ISR is large enough (ADR 0055). The feature is never finalized. Apache Kafka lacks it.
 const Feature = "minikafka.exempt.adding.replicas"
-
-// ClearsELRVersion is the version of Feature from which a leader commits nothing while its partition has an ELR,
-// and asks the controller to clear an ELR that remains although the ISR is large enough (ADR 0055).
-const ClearsELRVersion = 2
 
 // Effective returns the ISR size that acks=all and the high watermark require: configured, the
 // topic's min.insync.replicas, capped at the number of replicas that are not exempt.

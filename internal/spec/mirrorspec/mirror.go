@@ -22,10 +22,8 @@ const (
 	// Feature is the feature that a broker registers if it enforces the states of mirror topics. It
 	// is never finalized.
 	Feature = "minikafka.mirror"
-	// FeatureVersion is the version of Feature that mirrors and restores require.
-	FeatureVersion = 2
 	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
-	// add partitions to a read-only topic. It cannot delete records.
+	// add partitions to a read-only topic.
 	ClientIDPrefix = "minikafka-mirror"
 	// MaxValueBytes is the maximum length of a config value in a ConfigRecord.
 	MaxValueBytes = 32767

@@ -75,8 +75,6 @@ const (
 	// MirrorRelease is a field of a DeleteRecords request without topics, which a broker without the extension
 	// therefore ignores. The response is the Kafka error code of a partition that was not released, or 0.
 	MirrorRelease Call[mirrorspec.Releases, int32] = 10_271
-
-	// 10,290 and 10,291 were used by topic undelete (ADR 0042).
 )
 
 // The fields that modify a client's ordinary request or its entries. The API's handler serves them.
@@ -123,8 +121,6 @@ const (
 	// ReplicaReport is a field of the BrokerHeartbeat request. It is an encoded
 	// metadata.ReplicaReport. Its presence, even if empty, shows that the broker sends reports.
 	ReplicaReport Field[[]byte] = 10_221
-
-	// 10,222 was a field of the AssignReplicasToDirs request.
 
 	// RetainedRecords is a field of a partition in a follower's Fetch request. It is the number of offsets
 	// from the fetch offset onward that the follower may have in a stray or corrupt log. A value of at least
