@@ -19,6 +19,8 @@ type TopicInfo struct {
 type Topics interface {
 	// Version increases with each topic change. Cached lookups are valid while it is unchanged.
 	Version() int64
+	// ShareStateVersion changes whenever a share coordinator may have loaded its state again.
+	ShareStateVersion() int64
 	ByName(name string) (TopicInfo, bool)
 	ByID(id UUID) (TopicInfo, bool)
 	// All iterates over all topics, including internal topics, in unspecified order.

@@ -25,7 +25,8 @@ var casesFile = flag.String("cases", "",
 // fixedTopics implements Topics with a slice; each topic ID encodes its index.
 type fixedTopics []TopicInfo
 
-func (f fixedTopics) Version() int64 { return 1 }
+func (f fixedTopics) Version() int64           { return 1 }
+func (f fixedTopics) ShareStateVersion() int64 { return 1 }
 
 func (f fixedTopics) ByName(name string) (TopicInfo, bool) {
 	for _, t := range f {

@@ -142,6 +142,7 @@ func (m *Machine) handleShareHeartbeat(
 	if subscriptionChanged || member.epoch != g.assignmentEpoch {
 		m.reconcileShareMember(g, member)
 	}
+	m.verifySharePartitions(g, c)
 	if needsCheck {
 		if done := m.initializeSubscribedPartitions(g, c); done {
 			g.checkedVersion = m.topics.Version()

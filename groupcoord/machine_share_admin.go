@@ -67,11 +67,7 @@ func (m *Machine) InitializedSharePartitions(now time.Time, from coordinator.Tok
 	return m.runEvent(now, func() {
 		initialized := Assignment{}
 		if g := m.findShareGroup(id); g != nil {
-			for topic, t := range g.partitions {
-				if len(t.initialized) > 0 {
-					initialized[topic] = t.initialized
-				}
-			}
+			initialized = g.partitions.initialized()
 		}
 		m.reply(from, initialized)
 	})

@@ -1,10 +1,12 @@
 package groupcoord
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/config"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/sharecoord"
 	"minikafka/protocol"
@@ -27,19 +29,29 @@ func (m *Machine) startShareOperation(
 	g *shareGroup, requests []sharecoord.Request, complete func([]sharecoord.Response),
 ) {
 	g.operation = &ShareStateAction{Group: g.id, Requests: requests, complete: complete}
+	g.verification = nil
 	m.out.Actions = append(m.out.Actions, g.operation)
 }
 
 // CompleteShareState continues an operation with the share coordinator's responses and replies with
-// nil. It ignores an action that was already completed or that another Machine emitted.
+// nil. It ignores an action that was already completed or discarded, or that another Machine emitted.
 func (m *Machine) CompleteShareState(
 	now time.Time, from coordinator.Token, a *ShareStateAction, responses []sharecoord.Response,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
-		if g := m.findShareGroup(a.Group); g != nil && g.operation == a {
+		switch g := m.findShareGroup(a.Group); {
+		case g == nil:
+		case g.verification == a:
+			g.verification = nil
+			a.complete(responses)
+		case g.operation == a:
 			g.operation = nil
 			g.checkedVersion = unchecked
 			a.complete(responses)
+			if g.operation != nil { // The operation has another step.
+				g.operation.waiters = a.waiters
+				break
+			}
 			for _, waiter := range a.waiters {
 				m.reply(waiter, nil)
 			}
@@ -79,11 +91,8 @@ const (
 
 // initializeSubscribedPartitions starts initializing the subscribed partitions that have no state.
 // It returns true if there are none. It returns false without checking while another operation is
-// in flight, or during the backoff after a failure.
-//
-// The partitions of a topic that is new to the group start at share.auto.offset.reset. Partitions
-// added later start at offset 0, or "latest" would skip their first records (KAFKA-20742). A topic
-// counts as new until all its partitions are initialized, so that a retry makes the same choice.
+// in flight, or during the backoff after a failure. It first reads what the share coordinator has for
+// them, because an initialization would overwrite that.
 func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done bool) {
 	if g.operation != nil || m.now.Before(g.retryAt) {
 		return false
@@ -94,40 +103,180 @@ func (m *Machine) initializeSubscribedPartitions(g *shareGroup, c Client) (done 
 		g.waitingSince = time.Time{}
 		return true
 	}
-	if g.waitingSince.IsZero() {
-		g.waitingSince = m.now
-	}
-	if apiErr := m.markInitializing(g, c, missing); apiErr != nil {
-		m.failInitialization(g, apiErr)
+	before := g.partitions
+	if !m.beginInitialization(g, c, missing) {
 		return false
 	}
 
-	var requests []sharecoord.Request
-	for _, topic := range sortedTopics(missing) {
-		start := int64(sharecoord.Unset)
-		if len(g.partitions[topic].initialized) > 0 {
-			start = 0
+	reads := g.summaryRequests(missing)
+	m.startShareOperation(g, reads, func(found []sharecoord.Response) {
+		errs := topicErrors(reads, found)
+		for _, topic := range sortedTopics(errs) {
+			delete(missing, topic)
+			m.failInitialization(g, errs[topic])
 		}
-		for _, partition := range missing[topic] {
-			requests = append(requests, g.initializeRequest(topic, partition, start))
+		m.raiseShareGroupEpoch(g, found)
+		var requests []sharecoord.Request
+		for i, read := range reads {
+			key := read.Key
+			if errs[key.TopicID] == nil {
+				start := m.chooseShareStartOffset(g, key, before[key.TopicID], found[i].State)
+				requests = append(requests, g.initializeRequest(key.TopicID, key.Partition, start))
+			}
+		}
+		if len(requests) > 0 {
+			m.startInitialization(g, missing, requests)
+		}
+	})
+	return false
+}
+
+// chooseShareStartOffset returns the start offset of a partition that the group's record, whose entry
+// for the topic is t, does not list as initialized. found is the share coordinator's state. The cases:
+//
+//   - A partition that was added to an initialized topic starts at offset 0, or "latest" would skip
+//     its first records (KAFKA-20742). A topic counts as new until all its partitions are initialized,
+//     so that a retry makes the same choice.
+//   - A new topic starts at share.auto.offset.reset, which the partition leader applies.
+//   - If a new topic has a start offset that no deletion explains, either the group's record or the
+//     deletion of the state was lost. It then starts early enough for both: not after that offset, and
+//     not after the one that share.auto.offset.reset would choose.
+func (m *Machine) chooseShareStartOffset(
+	g *shareGroup, key sharecoord.Key, t shareTopic, found sharecoord.State,
+) int64 {
+	switch {
+	case len(t.initialized) > 0:
+		return 0
+	case found.StartOffset < 0, t.deleting:
+		return sharecoord.Unset
+	}
+	start := int64(0)
+	if m.settings.ShareConfig(g.id).OffsetReset.Strategy == config.ResetLatest {
+		start = found.StartOffset
+	}
+	m.warnShareStateMismatch(g, "share group has no record of its partition's state; records may be delivered again",
+		key.TopicID, "partitions", []int32{key.Partition}, "startOffset", start)
+	return start
+}
+
+// verifySharePartitions checks that the initialized partitions have state, once after the load of the
+// group and once after each possible load of a share coordinator. The two coordinators write to different
+// logs, so a power failure can lose the state and keep the group's record. Kafka then fails every fetch.
+//
+// Only a response without an error shows that state is missing: a share coordinator that is loading or
+// offline returns an error, and a later heartbeat repeats the read. A deletion is not taken for a loss,
+// because it first removes the partitions from the record, and discards a read in flight.
+func (m *Machine) verifySharePartitions(g *shareGroup, c Client) {
+	version := m.topics.ShareStateVersion()
+	isBusy := g.operation != nil || g.verification != nil || m.now.Before(g.retryAt)
+	if g.verifiedVersion == version || isBusy {
+		return
+	}
+	reads := g.summaryRequests(g.partitions.initialized())
+	if len(reads) == 0 {
+		g.verifiedVersion = version
+		return
+	}
+	complete := func(found []sharecoord.Response) {
+		m.raiseShareGroupEpoch(g, found)
+		lost := Assignment{}
+		for i, read := range reads {
+			_, exists := m.topics.ByID(read.Key.TopicID)
+			if exists && found[i].Err == nil && found[i].State.IsUninitialized() {
+				lost[read.Key.TopicID] = append(lost[read.Key.TopicID], read.Key.Partition)
+			}
+		}
+		if len(lost) > 0 {
+			m.reinitializeSharePartitions(g, c, lost)
+		} else if len(topicErrors(reads, found)) == 0 {
+			g.verifiedVersion = version
 		}
 	}
+	g.verification = &ShareStateAction{Group: g.id, Requests: reads, complete: complete}
+	m.out.Actions = append(m.out.Actions, g.verification)
+}
 
+// reinitializeSharePartitions restarts partitions whose state was lost at offset 0, because any later
+// offset could skip records.
+func (m *Machine) reinitializeSharePartitions(g *shareGroup, c Client, lost Assignment) {
+	// This writes a record, so a coordinator that has been replaced sends no request.
+	if !m.beginInitialization(g, c, lost) {
+		return
+	}
+	var requests []sharecoord.Request
+	for _, topic := range sortedTopics(lost) {
+		m.warnShareStateMismatch(g, "share partition state was lost; delivering again from the log start offset",
+			topic, "partitions", lost[topic])
+		for _, partition := range lost[topic] {
+			requests = append(requests, g.initializeRequest(topic, partition, 0))
+		}
+	}
+	m.startInitialization(g, lost, requests)
+}
+
+func (m *Machine) warnShareStateMismatch(g *shareGroup, message string, topic UUID, args ...any) {
+	t, _ := m.topics.ByID(topic)
+	m.out.Events = append(m.out.Events, coordinator.LogEvent{
+		Message: message,
+		Args:    slices.Concat(g.logAttrs(), []any{"subscribedTopic", t.Name}, args),
+		Warning: true,
+	})
+}
+
+// raiseShareGroupEpoch moves the group's epoch past the state epochs in found if one of them is higher.
+// The group has then lost records, and the share coordinator would fence its initializations.
+func (m *Machine) raiseShareGroupEpoch(g *shareGroup, found []sharecoord.Response) {
+	highest := g.epoch
+	for i := range found {
+		highest = max(highest, found[i].State.StateEpoch)
+	}
+	if highest > g.epoch {
+		g.epoch = highest
+		m.bumpShareGroupEpoch(g)
+	}
+}
+
+// summaryRequests returns a ReadSummary request for each partition, in order.
+func (g *shareGroup) summaryRequests(partitions Assignment) (requests []sharecoord.Request) {
+	for _, topic := range sortedTopics(partitions) {
+		for _, partition := range partitions[topic] {
+			requests = append(requests, sharecoord.Request{
+				Operation: sharecoord.ReadSummary,
+				Key:       sharecoord.Key{Group: g.id, TopicID: topic, Partition: partition},
+			})
+		}
+	}
+	return requests
+}
+
+// beginInitialization marks partitions as initializing. If that fails, it starts the backoff and returns false.
+func (m *Machine) beginInitialization(g *shareGroup, c Client, partitions Assignment) bool {
+	if g.waitingSince.IsZero() {
+		g.waitingSince = m.now
+	}
+	apiErr := m.markInitializing(g, c, partitions)
+	if apiErr != nil {
+		m.failInitialization(g, apiErr)
+	}
+	return apiErr == nil
+}
+
+// startInitialization sends the Initialize requests of partitions, of which it takes ownership.
+func (m *Machine) startInitialization(g *shareGroup, partitions Assignment, requests []sharecoord.Request) {
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
 		// Only the topics without any error become initialized. One of the errors is logged.
 		var failure *apiError
 		for topic, apiErr := range topicErrors(requests, responses) {
-			delete(missing, topic)
+			delete(partitions, topic)
 			failure = apiErr
 		}
-		if apiErr := m.markInitialized(g, missing); apiErr != nil {
+		if apiErr := m.markInitialized(g, partitions); apiErr != nil {
 			failure = apiErr
 		}
 		if failure != nil {
 			m.failInitialization(g, failure)
 		}
 	})
-	return false
 }
 
 // uninitializedPartitions returns the partitions of the subscribed topics that are not initialized.

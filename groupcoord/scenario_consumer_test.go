@@ -21,6 +21,8 @@ type fakeTopics struct {
 	version int64
 	topics  map[string]TopicInfo
 	lookups int
+
+	shareStateVersion int64
 }
 
 func topicIDFromName(name string) (id UUID) { copy(id[:], name); return id }
@@ -34,7 +36,8 @@ func newFakeTopics(version int64, partitions map[string]int32) *fakeTopics {
 	return f
 }
 
-func (f *fakeTopics) Version() int64 { return f.version }
+func (f *fakeTopics) Version() int64           { return f.version }
+func (f *fakeTopics) ShareStateVersion() int64 { return f.shareStateVersion }
 func (f *fakeTopics) ByName(name string) (TopicInfo, bool) {
 	f.lookups++
 	t, ok := f.topics[name]

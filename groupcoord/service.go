@@ -104,7 +104,7 @@ func NewService(o ServiceOptions) *Service {
 		s.settings.RecordActivity = o.Activity.Record
 	}
 	empty := metadata.Empty("")
-	s.topics.Store(&imageTopics{empty, empty.Offset})
+	s.topics.Store(&imageTopics{image: empty, version: empty.Offset})
 	s.settings.Consumer = NewConsumerSettings(s.config, s.groupConfigOverrides)
 	s.settings.DisconnectTimeout = func() time.Duration {
 		return config.Get(s.config(), config.GroupDisconnectTimeoutMs)

@@ -3,6 +3,7 @@ package groupcoord
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,6 +23,8 @@ type shareHarness struct {
 	t       *testing.T
 	pending *ShareStateAction
 	replies map[coordinator.Token]any
+	// warnings holds the messages of the logged warnings.
+	warnings []string
 }
 
 func newShareHarness(t *testing.T, topics map[string]int32) *shareHarness {
@@ -44,6 +47,11 @@ func (h *shareHarness) run(step func(coordinator.Token) coordinator.Result) coor
 	for _, a := range result.Actions {
 		h.pending = a.(*ShareStateAction)
 	}
+	for _, e := range result.Events {
+		if e.Warning {
+			h.warnings = append(h.warnings, e.Message)
+		}
+	}
 	for _, r := range result.Replies {
 		h.replies[r.Token] = r.Response
 	}
@@ -62,17 +70,36 @@ func (h *shareHarness) heartbeat(member string, epoch int32, topics ...string) *
 	})].(*kmsg.ShareGroupHeartbeatResponse)
 }
 
-// complete responds to the pending action, with the given errors for its first requests.
-func (h *shareHarness) complete(errs ...*kerr.Error) []sharecoord.Request {
+// respond passes the responses to the pending action, and returns its requests.
+func (h *shareHarness) respond(responses ...sharecoord.Response) []sharecoord.Request {
 	a := h.pending
 	require.NotNil(h.t, a)
+	require.Len(h.t, a.Requests, len(responses))
 	h.pending = nil
-	responses := make([]sharecoord.Response, len(a.Requests))
+	h.run(func(t coordinator.Token) coordinator.Result { return h.m.CompleteShareState(h.now, t, a, responses) })
+	return a.Requests
+}
+
+func noShareState() sharecoord.Response {
+	return sharecoord.Response{State: sharecoord.Uninitialized()}
+}
+
+func shareStateAt(epoch int32, start int64) sharecoord.Response {
+	return sharecoord.Response{State: sharecoord.State{StateEpoch: epoch, StartOffset: start}}
+}
+
+// complete responds to the pending operation, with the given errors for its first requests. A read
+// that precedes the operation finds no state.
+func (h *shareHarness) complete(errs ...*kerr.Error) []sharecoord.Request {
+	require.NotNil(h.t, h.pending)
+	if reads := h.pending.Requests; reads[0].Operation == sharecoord.ReadSummary {
+		h.respond(slices.Repeat([]sharecoord.Response{noShareState()}, len(reads))...)
+	}
+	responses := make([]sharecoord.Response, len(h.pending.Requests))
 	for i, e := range errs {
 		responses[i] = sharecoord.ErrorResponse(e)
 	}
-	h.run(func(t coordinator.Token) coordinator.Result { return h.m.CompleteShareState(h.now, t, a, responses) })
-	return a.Requests
+	return h.respond(responses...)
 }
 
 func (h *shareHarness) deleteGroup() coordinator.Token {
@@ -102,6 +129,109 @@ func TestShareInitializationRetryKeepsOffsetReset(t *testing.T) {
 	added := h.complete()
 	require.Len(t, added, 1)
 	require.Zero(t, added[0].State.StartOffset)
+}
+
+// newVerifyingHarness returns a reloaded group with member "a" that is reading the state of its two partitions.
+func newVerifyingHarness(t *testing.T) *shareHarness {
+	h := newShareHarness(t, map[string]int32{"t": 2})
+	h.heartbeat("a", 0, "t")
+	h.complete()
+	h.heartbeat("a", 0, "t")
+	require.Nil(t, h.pending)
+	h.restart()
+	h.heartbeat("a", 0, "t")
+	return h
+}
+
+func TestSharePartitionWithLostStateRestartsAtOffsetZero(t *testing.T) {
+	h := newVerifyingHarness(t)
+	h.respond(shareStateAt(2, 7), noShareState())
+	require.Len(t, h.warnings, 1)
+	requests := h.complete(kerr.CoordinatorNotAvailable)
+	require.Len(t, requests, 1)
+	require.Equal(t, h.m.findShareGroup("g").initializeRequest(topicIDFromName("t"), 1, 0), requests[0])
+
+	h.now = h.now.Add(time.Second)
+	h.heartbeat("a", 0, "t")
+	h.respond(shareStateAt(2, 7), noShareState())
+	require.Zero(t, h.complete()[0].State.StartOffset, "a retry must not apply share.auto.offset.reset")
+	require.Equal(t, []int32{0, 1}, h.heartbeat("a", 0, "t").Assignment.TopicPartitions[0].Partitions)
+}
+
+func TestShareStateIsVerifiedOncePerLoad(t *testing.T) {
+	h := newVerifyingHarness(t)
+	for _, code := range []*kerr.Error{kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable} {
+		failed := sharecoord.ErrorResponse(code)
+		failed.State = sharecoord.Uninitialized()
+		h.respond(shareStateAt(2, 7), failed)
+		require.Nil(t, h.pending, "an error must not be taken for a loss")
+		h.heartbeat("a", 0, "t")
+	}
+	h.respond(shareStateAt(2, 7), shareStateAt(2, sharecoord.Unset))
+	h.heartbeat("a", 0, "t")
+	require.Nil(t, h.pending)
+	require.Empty(t, h.warnings)
+
+	h.topics.shareStateVersion++
+	h.heartbeat("a", 0, "t")
+	require.Len(t, h.complete(), 2)
+}
+
+func TestDeletedShareStateIsNotTakenForLost(t *testing.T) {
+	for name, remove := range map[string]func(*shareHarness){
+		"group": func(h *shareHarness) { h.deleteGroup() },
+		"offsets": func(h *shareHarness) {
+			h.run(func(t coordinator.Token) coordinator.Result {
+				return h.m.DeleteShareOffsets(h.now, t, "g", []string{"t"})
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newVerifyingHarness(t)
+			read := h.pending
+			h.heartbeat("a", -1)
+			remove(h)
+			require.Equal(t, sharecoord.Delete, h.complete()[0].Operation)
+			h.pending = read
+			h.respond(noShareState(), noShareState())
+			require.Nil(t, h.pending)
+
+			h.restart()
+			h.heartbeat("a", 0, "t")
+			require.EqualValues(t, sharecoord.Unset, h.complete()[0].State.StartOffset)
+			require.Empty(t, h.warnings)
+		})
+	}
+}
+
+func TestShareGroupWithoutRecordOfItsStateSkipsNothing(t *testing.T) {
+	for reset, want := range map[string]int64{"latest": 7, "earliest": 0, "by_duration:PT1H": 0} {
+		h := newShareHarness(t, map[string]int32{"t": 2})
+		h.settings.ShareConfig = func(string) config.ShareGroupConfig {
+			return config.New(nil).ShareGroup(map[string]string{"share.auto.offset.reset": reset})
+		}
+		h.restart()
+		h.heartbeat("a", 0, "t")
+		h.respond(shareStateAt(9, 7), noShareState())
+		requests := h.complete()
+		require.Equal(t, want, requests[0].State.StartOffset, reset)
+		require.Greater(t, requests[0].State.StateEpoch, int32(9), "a lower epoch would be fenced")
+		require.EqualValues(t, sharecoord.Unset, requests[1].State.StartOffset)
+		require.Len(t, h.warnings, 1)
+		require.Equal(t, []int32{0, 1}, h.heartbeat("a", 0, "t").Assignment.TopicPartitions[0].Partitions)
+	}
+}
+
+func TestShareGroupIgnoresStateOfFailedDeletion(t *testing.T) {
+	h := newShareHarness(t, map[string]int32{"t": 1})
+	h.heartbeat("a", 0, "t")
+	h.complete()
+	h.heartbeat("a", -1)
+	h.deleteGroup()
+	h.complete(kerr.CoordinatorNotAvailable)
+	h.heartbeat("a", 0, "t")
+	h.respond(shareStateAt(2, 7))
+	require.EqualValues(t, sharecoord.Unset, h.complete()[0].State.StartOffset)
 }
 
 func TestShareJoinWaitsOnlyForRecentInitialization(t *testing.T) {

@@ -50,6 +50,11 @@ type shareGroup struct {
 	// operation is the share coordinator operation in flight, or nil. There is at most one, so that
 	// a deletion and an initialization cannot overtake each other.
 	operation *ShareStateAction
+	// verification is the read of verifySharePartitions that is in flight, or nil. It changes nothing,
+	// so it blocks no operation. The start of one discards it.
+	verification *ShareStateAction
+	// verifiedVersion is the Topics.ShareStateVersion for which all initialized partitions had state.
+	verifiedVersion int64
 	// waitingSince is when the group began to wait for the initialization of partitions, or zero.
 	// After a failure, the next attempt starts at retryAt.
 	waitingSince, retryAt time.Time
@@ -57,7 +62,7 @@ type shareGroup struct {
 	assignNow bool
 }
 
-// unchecked is a shareGroup.checkedVersion that no Topics.Version equals.
+// unchecked equals no Topics.Version and no Topics.ShareStateVersion.
 const unchecked = -2
 
 // initialShareGroupEpoch is the group and assignment epoch of a new group, as in Kafka.
@@ -69,6 +74,7 @@ func newShareGroup(id string) *shareGroup {
 		epoch:           initialShareGroupEpoch,
 		assignmentEpoch: initialShareGroupEpoch,
 		checkedVersion:  unchecked,
+		verifiedVersion: unchecked,
 		members:         map[string]*shareMember{},
 		target:          map[string]Assignment{},
 		subscribers:     map[string]int{},

@@ -63,6 +63,17 @@ func (p sharePartitions) withInitialized(partitions Assignment) sharePartitions 
 	})
 }
 
+// initialized returns the initialized partitions.
+func (p sharePartitions) initialized() Assignment {
+	a := Assignment{}
+	for id, t := range p {
+		if len(t.initialized) > 0 {
+			a[id] = t.initialized
+		}
+	}
+	return a
+}
+
 // deletedTopics returns the topics of p that no longer exist.
 func (p sharePartitions) deletedTopics(topics Topics) (deleted []UUID) {
 	for id := range p {

@@ -4,12 +4,15 @@ import (
 	"iter"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
 )
 
 // imageTopics implements Topics on top of a metadata image.
 type imageTopics struct {
 	image   *metadata.Image
 	version int64
+	// shareStateVersion is the offset of the image in which __share_group_state last changed.
+	shareStateVersion int64
 }
 
 // withImage returns the snapshot for the next metadata image. A new version makes every consumer
@@ -24,10 +27,16 @@ func (i *imageTopics) withImage(image *metadata.Image, delta *metadata.Delta) *i
 			changed = true
 		}
 	}
-	if !changed {
-		return &imageTopics{image, i.version}
+	next := *i
+	next.image = image
+	if changed {
+		next.version = image.Offset
 	}
-	return &imageTopics{image, image.Offset}
+	// Images share the topics that have not changed.
+	if image.TopicByName(sharecoord.Topic) != i.image.TopicByName(sharecoord.Topic) {
+		next.shareStateVersion = image.Offset
+	}
+	return &next
 }
 
 func newTopicInfo(t *metadata.Topic) (TopicInfo, bool) {
@@ -39,6 +48,9 @@ func newTopicInfo(t *metadata.Topic) (TopicInfo, bool) {
 
 // Version returns the metadata offset of the image in which a TopicInfo last changed.
 func (i *imageTopics) Version() int64 { return i.version }
+
+// ShareStateVersion implements Topics.
+func (i *imageTopics) ShareStateVersion() int64 { return i.shareStateVersion }
 
 // ByName implements Topics.
 func (i *imageTopics) ByName(name string) (TopicInfo, bool) {

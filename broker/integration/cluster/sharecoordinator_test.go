@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/spec/topics"
 )
 
 // With six partitions, the group coordinator reaches both local and remote share coordinators and
@@ -71,6 +77,61 @@ func TestShareOffsetsSurviveCoordinatorFailover(t *testing.T) {
 	}
 	require.Subset(t, configs, map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"},
 		"compaction or retention would lose state")
+}
+
+// The group's coordinator, the partition's leader and the consumer stay alive, and another broker loses the state.
+func TestShareGroupContinuesAfterItsStateIsLost(t *testing.T) {
+	t.Parallel()
+	c := starter().StartWithSingleController(t, 2, "group.share.min.heartbeat.interval.ms=50",
+		"group.share.heartbeat.interval.ms=50")
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr), kgo.MetadataMinAge(10*time.Millisecond))
+	require.NoError(t, err)
+	defer client.Close()
+	create := &kmsg.CreateTopicsRequest{TimeoutMillis: 60_000}
+	for topic, broker := range map[string]int32{"queue": 1, topics.ConsumerOffsets: 1, sharecoord.Topic: 2} {
+		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{
+			Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{broker}}},
+		})
+	}
+	created, err := create.RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	for _, topic := range created.Topics {
+		require.Zero(t, topic.ErrorCode, topic.Topic)
+	}
+	offsets := kadm.Offsets{}
+	offsets.AddOffset("queue", 0, 0, -1)
+	require.Eventually(t, func() bool {
+		results, err := kadm.NewClient(client).AlterShareGroupOffsets(t.Context(), "workers", offsets)
+		return err == nil && results.Ok()
+	}, time.Minute, 10*time.Millisecond)
+
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr), kgo.ShareGroup("workers"),
+		kgo.ConsumeTopics("queue"), kgo.MetadataMinAge(10*time.Millisecond), kgo.FetchMaxWait(50*time.Millisecond))
+	require.NoError(t, err)
+	defer consumer.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	produce := func(value string) {
+		require.NoError(t, client.ProduceSync(ctx, &kgo.Record{Topic: "queue", Value: []byte(value)}).FirstErr())
+	}
+	awaitRecord := func(value string) {
+		hasValue := func(r *kgo.Record) bool { return string(r.Value) == value }
+		for !slices.ContainsFunc(consumer.PollFetches(ctx).Records(), hasValue) {
+			require.NoError(t, ctx.Err(), "the consumer did not receive %q", value)
+		}
+	}
+	produce("before")
+	awaitRecord("before")
+
+	stateDir := filepath.Join(c.Node(2).Dir, sharecoord.Topic+"-0")
+	c.StopNode(2)
+	require.DirExists(t, stateDir)
+	require.NoError(t, os.RemoveAll(stateDir))
+	c.StartNode(2)
+	awaitRecord("before") // The leader's state cannot be stored, so its acknowledgement fails.
+	produce("after")
+	awaitRecord("after")
 }
 
 func TestShareCoordinatorExportsOffsetsAndLag(t *testing.T) {

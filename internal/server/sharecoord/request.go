@@ -65,6 +65,10 @@ func ErrorResponse(code *kerr.Error) Response {
 // Uninitialized returns the result of ReadSummary for a share partition that has no state.
 func Uninitialized() State { return State{StartOffset: Unset, DeliveryCompleteCount: Unset} }
 
+// IsUninitialized reports whether s, a result of ReadSummary, shows that the share partition has no
+// state. A group coordinator initializes a share partition with a positive epoch or a start offset.
+func (s *State) IsUninitialized() bool { return s.StateEpoch == 0 && s.StartOffset == Unset }
+
 // Client sends requests to the local or remote coordinators of their share partitions.
 type Client interface {
 	// Do returns one response per request, in order. It creates Topic if a request initializes a
