@@ -17,7 +17,6 @@ import (
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
 	"minikafka/broker/internal/findinglog"
-	"minikafka/broker/internal/grouploss"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
@@ -83,7 +82,6 @@ type Broker struct {
 	groups           *groupcoord.Service
 	transactions     *txncoord.Service
 	txnLosses        *txncoord.LossTracker
-	groupLosses      atomic.Pointer[grouploss.Monitor]
 	handlers         *handlers.Handlers
 	shareFetch       *sharefetch.Manager
 	lifecycle        atomic.Pointer[lifecycle.Manager]
@@ -402,11 +400,6 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.registryClient = interbroker.NewRegistryClient(peers)
 		b.stops.components.Push(b.store.StopUnlessStalled(b.registry.Close, b.registryClient.Close))
 	}
-	groupLosses := grouploss.NewMonitor(grouploss.Options{
-		Peers: peers, Store: b.store, Partitions: b.partitions, Groups: b.groups,
-		Logger: b.logger(loggers.GroupCoordinator),
-	})
-	b.groupLosses.Store(groupLosses)
 	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}
@@ -419,7 +412,6 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	if b.registry != nil {
 		b.cluster.Subscribe("schema registry", b.registry.Apply)
 	}
-	b.stops.components.Push(b.store.StopUnlessStalled(groupLosses.Start()))
 	h := &handlers.Handlers{
 		NodeID:            b.nodeID,
 		ClusterID:         b.store.ClusterID(),
@@ -437,7 +429,6 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Store:             b.store,
 		Controller:        b.network.Broker.WrapController(b.cluster),
 		Groups:            b.groups,
-		OnOffsetCommit:    groupLosses.OnCommit,
 		Authorizer:        b.authorizer,
 		Audit:             b.audit,
 		Quotas:            b.quotas,

@@ -86,9 +86,6 @@ func (b *Broker) newTxnCoordinator(
 // onLoss implements logstore.Options.OnLoss.
 func (b *Broker) onLoss(tp logstore.TopicPartition, offset int64) {
 	b.txnLosses.ReportLoss(txncoord.TopicPartition{Topic: tp.Topic, Partition: tp.Partition}, offset)
-	if groupLosses := b.groupLosses.Load(); groupLosses != nil { // Its start covers the earlier losses.
-		groupLosses.OnLoss(tp)
-	}
 }
 
 // newSchemaRegistry returns the schema registry. It uses the other components only once they have started.

@@ -13,7 +13,7 @@ import (
 )
 
 // handleDescribeLogDirs serves DescribeLogDirs v1-v5. A null topic list selects all topics.
-func (h *Handlers) handleDescribeLogDirs(ctx context.Context, r *Request, req *kmsg.DescribeLogDirsRequest) Result {
+func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Result {
 	logs := map[string][]*logstore.Log{}
 	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)
@@ -23,7 +23,7 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, r *Request, req *k
 	cordoned := h.cordonedDirs()
 	// Read the usage after the logs and before the free space, so that a log that is being deleted
 	// is not missed.
-	usage := h.diskUsageByDir(r, req)
+	usage := h.diskUsageByDir(req)
 	for _, d := range h.Store.Dirs() {
 		dir := kmsg.NewDescribeLogDirsResponseDir()
 		dir.Dir = reportedDirPath(d)

@@ -12,36 +12,18 @@ import (
 	"minikafka/logstore"
 )
 
-// diskUsageByDir returns the usage of each readable log directory, if req asks for it. It omits the names of
-// the groups that the principal may not describe.
-func (h *Handlers) diskUsageByDir(r *Request, req *kmsg.DescribeLogDirsRequest) map[string]diskusage.Dir {
+// diskUsageByDir returns the usage of each readable log directory, if req asks for it.
+func (h *Handlers) diskUsageByDir(req *kmsg.DescribeLogDirsRequest) map[string]diskusage.Dir {
 	if !privatetag.DiskUsage.Request().IsSet(&req.UnknownTags) {
 		return nil
 	}
 	byDir := map[string]diskusage.Dir{}
 	for _, d := range h.Store.DirStatuses() {
-		usage, err := h.Store.DiskUsage(d.Path)
-		if err != nil {
-			continue
+		if usage, err := h.Store.DiskUsage(d.Path); err == nil {
+			byDir[d.Path] = usage
 		}
-		for i, loss := range usage.GroupLosses {
-			if !r.maySeeGroupName(loss.Group) {
-				usage.GroupLosses[i].Group = ""
-			}
-		}
-		byDir[d.Path] = usage
 	}
 	return byDir
-}
-
-// maySeeGroupName reports whether the principal has Describe on a group. The API does not declare this ACL,
-// because it affects only a private tag.
-func (r *Request) maySeeGroupName(group string) bool {
-	if r.auth == nil {
-		return true
-	}
-	decision, _ := r.auth.authorize(opDescribe, resourceGroup, group)
-	return decision.Allowed
 }
 
 func serveStrayDeletion(c *extensionCall, paths []string) (failure string, _ bool) {

@@ -48,7 +48,6 @@ func extensionSamples() map[extensionID]extensionSample {
 		{api: kmsg.ApiVersions, tag: uint32(privatetag.HealthSnapshot)}: {"", outcomeOmitted, outcomeServed},
 
 		cluster(uint32(privatetag.History)):                {"{}", denied, invalid},
-		cluster(uint32(privatetag.FindOffsets)):            {"{}", denied, invalid},
 		cluster(uint32(privatetag.ExemptsAdding)):          public,
 		cluster(uint32(privatetag.NodePrincipals)):         {"", outcomeOmitted, outcomeServed},
 		cluster(uint32(privatetag.OfflineCoordinators)):    public,

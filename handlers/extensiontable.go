@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/groupoffset"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
@@ -85,10 +84,6 @@ var extensions = []extension{
 	{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.MirrorStatus, serveMirrorStatus),
 		acl: clusterACL(opDescribeConfigs), maxBytes: anySize,
-	},
-	{
-		api: kmsg.DescribeCluster, handler: serveTag(privatetag.FindOffsets, serveFindOffsets),
-		acl: clusterACL(opClusterAction), maxBytes: groupoffset.MaxQueryBytes, isExclusive: true, isAsync: true,
 	},
 	{
 		api: kmsg.DescribeGroups, handler: serveTag(privatetag.DisconnectedMembers, serveDisconnectedMembers),

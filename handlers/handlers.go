@@ -132,8 +132,6 @@ type Handlers struct {
 	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
 	Markers TxnMarkerWriter
-	// OnOffsetCommit is called for each offset that OffsetCommit has stored, before the response. It may be nil.
-	OnOffsetCommit func(group, topic string, partition int32, offset int64)
 	// EndAtReset returns the offset below which the test kit's reset has deleted a partition's records, or
 	// 0. It is nil without a test kit.
 	EndAtReset func(topic metadata.UUID, partition int32) int64

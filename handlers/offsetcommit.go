@@ -9,7 +9,6 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/groupoffset"
 )
 
 // offsetTopicIDVersion is the first version of OffsetCommit and OffsetFetch that uses topic IDs.
@@ -34,28 +33,9 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 	}
 	result := groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse)
 	return result.mapResponse(func(resp kmsg.Response) kmsg.Response {
-		h.notifyCommitted(commit, resp.(*kmsg.OffsetCommitResponse))
 		h.recordCommitted(commit, "" /* transactionalID */, resp.(*kmsg.OffsetCommitResponse))
 		return mergeCommitResponses(rejected, resp)
 	})
-}
-
-// notifyCommitted calls OnOffsetCommit for each accepted offset. resp has the entries of commit, in the same order.
-func (h *Handlers) notifyCommitted(commit *groupcoord.Commit, resp *kmsg.OffsetCommitResponse) {
-	if h.OnOffsetCommit == nil {
-		return
-	}
-	for t, topic := range commit.Topics {
-		for p, entry := range topic.Partitions {
-			if resp.Topics[t].Partitions[p].ErrorCode == 0 {
-				h.OnOffsetCommit(commit.Group, topic.Topic, entry.Partition, entry.Offset)
-			}
-		}
-	}
-}
-
-func serveFindOffsets(c *extensionCall, q groupoffset.Query) (groupoffset.Result, bool) {
-	return c.h.Groups.FindOffsets(c.ctx, q), true
 }
 
 // validateCommitTopics returns the errors for unknown or unauthorized partitions, and the valid

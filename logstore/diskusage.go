@@ -91,13 +91,10 @@ func (s *Store) DiskUsage(path string) (diskusage.Dir, error) {
 	usage, err := d.listInactiveLogs(endScanTime)
 	usage.LossFiles = []diskusage.LossFile{}
 	for _, file := range s.SetAsideFiles() {
-		if filepath.Dir(file) != d.path {
-			continue
-		}
-		if loss, ok := d.readGroupLoss(file); ok {
-			usage.GroupLosses = append(usage.GroupLosses, loss)
-		} else if f, exists := d.describeLossFile(file); exists {
-			usage.LossFiles = append(usage.LossFiles, f)
+		if filepath.Dir(file) == d.path {
+			if f, exists := d.describeLossFile(file); exists {
+				usage.LossFiles = append(usage.LossFiles, f)
+			}
 		}
 	}
 	return usage, err

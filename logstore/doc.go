@@ -26,7 +26,7 @@
 //	Cleanup     retention.go, cleaner.go, compact*.go
 //	Loading     open.go, load.go, lazyload.go, recover*.go, fastrecovery.go
 //	Corruption  corruption.go, verify.go, scrub.go, manifest*.go, repair.go, salvage*.go
-//	Losses      lostend.go, grouploss.go, lossfiles.go, setaside.go
+//	Losses      lostend.go, lossfiles.go, setaside.go
 //	Store       store*.go, create.go, scheduler.go, logdir.go, dirstate.go, futurelog.go, stray.go
 //	Tools       inspect.go
 //

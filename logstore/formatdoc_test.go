@@ -80,11 +80,6 @@ var privateFiles = []privateFile{
 		"", "", "An operator; a repair", "Ignores it",
 	},
 	{
-		"groupLossSuffix", "*.group.lost",
-		"A loss report whose last line is JSON and names [a group](../adr/0065-groups-beyond-the-log-end.md)",
-		"", "", "An operator; a reset of the group", "Ignores it",
-	},
-	{
 		"ReassignedDirSuffix", "*0000a5519ed00000-stray/",
 		"A stray log whose replica was reassigned",
 		"", "", "An operator", "Treats it as a stray log",

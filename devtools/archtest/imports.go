@@ -29,7 +29,7 @@ const (
 	// A component needs its own edge to the definitions of a feature, so that features do not spread.
 	mirrorSpec   = "internal/spec/mirrorspec "
 	registrySpec = "internal/spec/registryspec "
-	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember internal/spec/groupoffset " +
+	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember " +
 		"internal/spec/health internal/spec/history internal/spec/minisr internal/spec/privatetag " +
 		"internal/spec/sharestats internal/spec/topics internal/spec/activity "
 

@@ -41,7 +41,7 @@ func (c *Cluster) Losses(ctx context.Context) ([]Loss, error) {
 	}
 	ids := slices.Sorted(maps.Keys(isUnfenced))
 	files, errs := kclient.EachBroker(ctx, c.raw, ids, nodeTimeout,
-		func(ctx context.Context, id int32, broker kmsg.Requestor) ([]listedLoss, error) {
+		func(ctx context.Context, id int32, broker kmsg.Requestor) ([]diskusage.LossFile, error) {
 			if !isUnfenced[id] {
 				return nil, errors.New("the broker is down")
 			}
@@ -57,16 +57,13 @@ func (c *Cluster) Losses(ctx context.Context) ([]Loss, error) {
 		}
 		for _, f := range files[id] {
 			key := diskusage.LossFile{Topic: f.Topic, Partition: f.Partition, Description: f.Description}
-			if f.isOfGroup { // Each group has a report of its own, which one broker has written.
-				key.Ref = fmt.Sprint(id, f.Ref)
-			}
 			if _, ok := indexes[key]; !ok {
 				indexes[key] = len(losses)
-				losses = append(losses, Loss{LossFile: f.LossFile})
+				losses = append(losses, Loss{LossFile: f})
 			}
 			l := &losses[indexes[key]]
 			l.Ref, l.Brokers, l.refs = "", append(l.Brokers, id), append(l.refs, f.Ref)
-			l.ID = lossID(l.Brokers, l.refs)
+			l.ID = fmt.Sprintf("%.5x", sha256.Sum256(fmt.Append(nil, l.Brokers, l.refs)))
 		}
 	}
 	slices.SortStableFunc(losses, func(a, b Loss) int {
@@ -77,35 +74,9 @@ func (c *Cluster) Losses(ctx context.Context) ([]Loss, error) {
 
 const listLossesAction = "list the losses of"
 
-func lossID(brokers []int32, refs []string) string {
-	return fmt.Sprintf("%.5x", sha256.Sum256(fmt.Append(nil, brokers, refs)))
-}
-
-// listedLoss is a loss file of one broker.
-type listedLoss struct {
-	diskusage.LossFile
-	isOfGroup bool
-}
-
-func (c *Cluster) listLossFiles(ctx context.Context, id int32, broker kmsg.Requestor) (files []listedLoss, _ error) {
-	dirs, err := describeDiskUsage(ctx, broker)
-	for _, path := range slices.Sorted(maps.Keys(dirs)) {
-		if dirs[path].LossFiles == nil {
-			const cause = "the log directory is unavailable, or the broker does not report losses"
-			c.RecordGaps(Gap{listLossesAction, fmt.Sprintf("broker %d (%s)", id, path), cause, true})
-		}
-		for _, f := range dirs[path].LossFiles {
-			files = append(files, listedLoss{LossFile: f})
-		}
-		for _, loss := range dirs[path].GroupLosses {
-			files = append(files, listedLoss{LossFile: describeGroupLoss(loss), isOfGroup: true})
-		}
-	}
-	return files, err
-}
-
-// describeDiskUsage returns a broker's log directories by path. An unavailable one has the zero value.
-func describeDiskUsage(ctx context.Context, broker kmsg.Requestor) (map[string]diskusage.Dir, error) {
+func (c *Cluster) listLossFiles(
+	ctx context.Context, id int32, broker kmsg.Requestor,
+) (files []diskusage.LossFile, _ error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
 	privatetag.DiskUsage.Request().Set(&req.UnknownTags, privatetag.Empty{})
@@ -113,11 +84,15 @@ func describeDiskUsage(ctx context.Context, broker kmsg.Requestor) (map[string]d
 	if err != nil {
 		return nil, err
 	}
-	dirs := map[string]diskusage.Dir{}
 	for _, d := range resp.Dirs {
-		dirs[d.Dir], _, _ = privatetag.DiskUsage.Response().Get(&d.UnknownTags)
+		usage, _, _ := privatetag.DiskUsage.Response().Get(&d.UnknownTags)
+		if usage.LossFiles == nil {
+			const cause = "the log directory is unavailable, or the broker does not report losses"
+			c.RecordGaps(Gap{listLossesAction, fmt.Sprintf("broker %d (%s)", id, d.Dir), cause, true})
+		}
+		files = append(files, usage.LossFiles...)
 	}
-	return dirs, kclient.ResponseError(resp.ErrorCode, nil)
+	return files, kclient.ResponseError(resp.ErrorCode, nil)
 }
 
 // LossAcknowledgment is the result of AcknowledgeLosses.

@@ -22,24 +22,21 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// groupLossTest has a topic t with 30 records, whose only replica can lose the last 20.
-type groupLossTest struct {
+// lostEndTest has a topic t with 30 records, whose only replica can lose the last 20.
+type lostEndTest struct {
 	*testcluster.Cluster
 	t         *testing.T
 	client    *kgo.Client
-	leader    int
 	keptBytes int64
 }
 
-// startGroupLossTest starts the given number of nodes. With two, the groups' coordinator is not the leader of t.
-func startGroupLossTest(t *testing.T, nodes int) *groupLossTest {
+func startLostEndTest(t *testing.T) *lostEndTest {
 	t.Parallel()
-	s := &groupLossTest{t: t, leader: nodes}
-	s.Cluster = testcluster.WithoutTasksOrFsync().StartWithSingleController(t, nodes, "min.insync.replicas=1")
+	s := &lostEndTest{t: t}
+	s.Cluster = testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1, "min.insync.replicas=1",
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")
 	s.client = testclient.ForCluster(t, s.Cluster, kgo.DisableIdempotentWrite())
-	testclient.CreateAssignedTopic(t, s.client, "__consumer_offsets",
-		map[string]string{"cleanup.policy": "compact"}, []int32{1})
-	testclient.CreateAssignedTopic(t, s.client, "t", nil, []int32{int32(s.leader)})
+	testclient.CreateTopic(t, s.client, "t", 1)
 	testclient.ProduceRange(t, s.client, "t", 0, 10)
 	segment, err := os.Stat(s.segmentPath())
 	require.NoError(t, err)
@@ -48,43 +45,31 @@ func startGroupLossTest(t *testing.T, nodes int) *groupLossTest {
 	return s
 }
 
-func (s *groupLossTest) segmentPath() string {
-	return filepath.Join(s.Node(s.leader).Dir, "t-0", "00000000000000000000.log")
+func (s *lostEndTest) segmentPath() string {
+	return filepath.Join(s.Node(1).Dir, "t-0", "00000000000000000000.log")
 }
 
-// failPower restarts the leader without the last 20 records, and without a checkpoint that has seen them.
-func (s *groupLossTest) failPower() {
-	dir := s.Node(s.leader).Dir
+// failPower restarts the node without the last 20 records, and without a checkpoint that has seen them.
+func (s *lostEndTest) failPower() {
+	dir := s.Node(1).Dir
 	segment := s.segmentPath()
-	s.KillNode(s.leader)
+	s.KillNode(1)
 	require.NoError(s.t, os.RemoveAll(filepath.Join(dir, ".running")))
 	require.NoError(s.t, os.RemoveAll(filepath.Join(dir, "replication-offset-checkpoint")))
 	require.NoError(s.t, os.Truncate(segment, s.keptBytes))
-	s.StartNode(s.leader)
+	s.StartNode(1)
 }
 
-func (s *groupLossTest) admin() *admin.Cluster { return admin.NewCluster(s.client) }
+func (s *lostEndTest) admin() *admin.Cluster { return admin.NewCluster(s.client) }
 
-func (s *groupLossTest) commit(group string, offset int64) {
+func (s *lostEndTest) commit(group string, offset int64) {
 	offsets := kadm.Offsets{}
 	offsets.Add(kadm.Offset{Topic: "t", At: offset, LeaderEpoch: -1})
 	require.NoError(s.t, s.admin().CommitAllOffsets(s.t.Context(), group, offsets))
 }
 
-// awaitLosses waits until there are n losses, and returns them.
-func (s *groupLossTest) awaitLosses(n int) (losses []admin.Loss) {
-	s.t.Helper()
-	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
-		var err error
-		losses, err = s.admin().Losses(s.t.Context())
-		require.NoError(c, err)
-		require.Len(c, losses, n)
-	}, time.Minute, 20*time.Millisecond)
-	return losses
-}
-
 // requireNoLoss fails the test if a loss is reported within the time of several checks.
-func (s *groupLossTest) requireNoLoss() {
+func (s *lostEndTest) requireNoLoss() {
 	s.t.Helper()
 	for range 6 {
 		time.Sleep(50 * time.Millisecond)
@@ -95,7 +80,7 @@ func (s *groupLossTest) requireNoLoss() {
 }
 
 // awaitFinding waits until the group's first finding has the given problem, and returns it with the group.
-func (s *groupLossTest) awaitFinding(group, problem string) (g *admin.GroupDetail, first admin.Finding) {
+func (s *lostEndTest) awaitFinding(group, problem string) (g *admin.GroupDetail, first admin.Finding) {
 	s.t.Helper()
 	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
 		var err error
@@ -110,44 +95,22 @@ func (s *groupLossTest) awaitFinding(group, problem string) (g *admin.GroupDetai
 	return g, first
 }
 
-func TestGroupBeyondRecoveredLogEndIsReportedUntilItGoesBack(t *testing.T) {
-	for name, nodes := range map[string]int{"single node": 1, "remote coordinator": 2} {
-		t.Run(name, func(t *testing.T) {
-			s := startGroupLossTest(t, nodes)
-			s.commit("behind", 10)
-			for _, group := range []string{"reset", "deleted", "acknowledged"} {
-				s.commit(group, 30)
-			}
-			s.failPower()
-			testclient.ProduceRange(t, s.client, "t", 30, 55) // The log ends at offset 35.
-			s.commit("behind", 35)
+func TestGroupBeyondRecoveredLogEndIsShownUntilItGoesBack(t *testing.T) {
+	s := startLostEndTest(t)
+	s.commit("g", 30)
+	s.failPower()
+	_, finding := s.awaitFinding("g", "t-0: offset 30 is beyond the log end offset 10")
+	require.Contains(t, finding.Remedy, "minikafka group reset g --topic t --partition 0 --to 10")
 
-			s.awaitLosses(3)
-			const command = "minikafka group reset reset --topic t --partition 0 --to 10"
-			_, finding := s.awaitFinding("reset", "t-0: the group will skip the new records at offsets 10 to 29")
-			require.Contains(t, finding.Remedy, command)
-
-			s.commit("reset", 35)
-			s.StopNode(s.leader)
-			s.StartNode(s.leader)
-			s.awaitFinding("reset", "t-0: the group may have skipped the new records at offsets 10 to 29")
-			s.awaitLosses(3)
-
-			_, err := s.admin().ResetGroupOffsets(t.Context(), "reset", admin.OffsetReset{To: "10"})
-			require.NoError(t, err)
-			s.awaitLosses(2)
-			require.NoError(t, s.admin().DeleteInactiveGroup(t.Context(), "deleted"))
-			last := s.awaitLosses(1)[0]
-			require.Contains(t, last.Cause, "minikafka group reset acknowledged --topic t --partition 0 --to 10")
-			_, err = s.admin().AcknowledgeLosses(t.Context(), []string{last.ID}, false)
-			require.NoError(t, err)
-			s.awaitFinding("acknowledged", "No active consumers: lag is 5")
-		})
-	}
+	_, err := s.admin().ResetGroupOffsets(t.Context(), "g", admin.OffsetReset{To: "10"})
+	require.NoError(t, err)
+	g, err := s.admin().Group(t.Context(), "g")
+	require.NoError(t, err)
+	require.Zero(t, g.Lag)
 }
 
 func TestConsumeCommandContinuesAfterLostEnd(t *testing.T) {
-	s := startGroupLossTest(t, 1)
+	s := startLostEndTest(t)
 	reader, writer := io.Pipe()
 	root := &cobra.Command{Use: "minikafka"}
 	cli.AddCommands(root)
@@ -171,37 +134,8 @@ func TestConsumeCommandContinuesAfterLostEnd(t *testing.T) {
 	require.NoError(t, lines.Err())
 }
 
-func TestConsumerThatCommitsItsOldPositionIsReported(t *testing.T) {
-	s := startGroupLossTest(t, 1)
-	s.commit("g", 5)
-	s.failPower()
-	s.commit("g", 30)
-	s.awaitLosses(1)
-
-	// The report must end although no periodic check may see the reset.
-	testclient.ProduceRange(t, s.client, "t", 30, 55)
-	s.commit("g", 10)
-	s.commit("g", 35)
-	s.awaitLosses(0)
-}
-
-// After a clean stop, only a read finds a corrupt last batch, so the log loses its end while the broker runs.
-func TestGroupIsReportedIfRunningBrokerSalvagesLogEnd(t *testing.T) {
-	s := startGroupLossTest(t, 1)
-	testclient.ProduceValues(t, s.client, "t", "the last record")
-	s.commit("g", 31)
-	segment := s.segmentPath()
-	s.StopNode(1)
-	corruptText(t, segment, "the last record")
-	s.StartNode(1)
-	s.requireNoLoss()
-
-	testclient.ConsumeValues(t, s.Cluster, "t", 30)
-	s.awaitFinding("g", "t-0: the group will skip the new records at offsets 30 to 30")
-}
-
 func TestFutureOffsetIsNoLossAfterKillOrCleanRestart(t *testing.T) {
-	s := startGroupLossTest(t, 1)
+	s := startLostEndTest(t)
 	s.commit("g", 100)
 	for _, stop := range []func(int){s.StopNode, s.KillNode} {
 		require.Eventually(t, func() bool {
@@ -216,25 +150,13 @@ func TestFutureOffsetIsNoLossAfterKillOrCleanRestart(t *testing.T) {
 	}
 }
 
-func TestGroupIsReportedIfLogIsLostWithoutOtherEvidence(t *testing.T) {
-	s := startGroupLossTest(t, 1)
-	s.commit("g", 30)
-	dir := s.Node(1).Dir
-	s.KillNode(1)
-	for _, name := range []string{".running", "replication-offset-checkpoint", "t-0"} {
-		require.NoError(t, os.RemoveAll(filepath.Join(dir, name)))
-	}
-	s.StartNode(1)
-	s.awaitFinding("g", "t-0: the group will skip the new records at offsets 0 to 29")
-}
-
 func TestGroupAheadOfMirrorIsNotReported(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	source := starter().Start(t)
 	sourceClient := testclient.New(t, source.Addr)
 	testclient.CreateTopic(t, sourceClient, "t", 1)
-	s := &groupLossTest{t: t}
+	s := &lostEndTest{t: t}
 	s.Cluster = starter().StartWithSingleController(t, 1, "offsets.topic.replication.factor=1", "min.insync.replicas=1")
 	s.client = testclient.ForCluster(t, s.Cluster)
 	mirrortest.Start(t, "dr", []string{source.Addr}, s.Addrs())

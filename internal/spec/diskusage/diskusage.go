@@ -3,10 +3,7 @@
 // must remain stable.
 package diskusage
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 // Dir describes the disk space of a log directory that no replica accounts for.
 type Dir struct {
@@ -19,8 +16,6 @@ type Dir struct {
 	Strays        []StrayLog `json:"strays,omitempty"` // Sorted by name.
 	// LossFiles is nil only if the broker does not list them.
 	LossFiles []LossFile `json:"lossFiles"`
-	// GroupLosses holds the loss reports about groups, which LossFiles omits.
-	GroupLosses []GroupLoss `json:"groupLosses,omitempty"`
 }
 
 // LossFile is the report of a loss that has not been acknowledged, or a file with data that a log had to remove.
@@ -37,25 +32,6 @@ type LossFile struct {
 	Cause       string `json:"cause,omitempty"`
 	// HasData is true for a file with removed records or invalid bytes, and false for a report.
 	HasData bool `json:"hasData"`
-}
-
-// GroupLoss is a loss report about a group that had committed beyond the end of a recovered log (ADR 0065).
-type GroupLoss struct {
-	// Ref and Time are as in LossFile.
-	Ref       string    `json:"ref,omitempty"`
-	Time      time.Time `json:"time,omitzero"`
-	Topic     string    `json:"topic"`
-	Partition int32     `json:"partition"`
-	Offset    int64     `json:"offset"` // The log end offset after recovery, which is the first lost offset.
-	// Group is empty in a response to a principal that may not describe the group.
-	Group string `json:"group"`
-	// Committed is the group's offset that has shown the loss.
-	Committed int64 `json:"committed"`
-}
-
-// Description completes the sentence "The partition ...".
-func (l *GroupLoss) Description() string {
-	return fmt.Sprintf("has lost its records from offset %d onward, and reuses these offsets", l.Offset)
 }
 
 // StrayLog is a log that the broker has set aside and does not serve.

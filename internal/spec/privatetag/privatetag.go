@@ -10,7 +10,6 @@ package privatetag
 import (
 	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/groupmember"
-	"minikafka/internal/spec/groupoffset"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
@@ -45,10 +44,6 @@ const (
 	// DisconnectedMembers is a field of a DescribeGroups request without groups. The request is the ID of a group
 	// of any type. The response has the field if the broker coordinates the group and the client may describe it.
 	DisconnectedMembers Call[string, []groupmember.Disconnected] = 10_205
-
-	// FindOffsets is a field of DescribeCluster, which a broker sends to the group coordinators after it may have
-	// lost records. Unlike OffsetFetch, it returns the age of each commit and needs no ACL on groups.
-	FindOffsets Call[groupoffset.Query, groupoffset.Result] = 10_206
 
 	// WallClock is a field of ApiVersions. The response is the node's time in Unix ms.
 	WallClock Call[Empty, int64] = 10_230
