@@ -65,9 +65,6 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 func (b *Broker) newTxnCoordinator(
 	ids *txncoord.ProducerIDManager, markers *interbroker.MarkerSender,
 ) *txncoord.Service {
-	if b.store.MayHaveLostWrites() {
-		b.txnLosses.ReportPowerFailure()
-	}
 	return txncoord.NewService(txncoord.ServiceOptions{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.TxnCoordinator), Config: b.opts.Config,
 		TransactionVersion: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
@@ -79,7 +76,7 @@ func (b *Broker) newTxnCoordinator(
 		Timestamp:      b.clockCheck.Timestamp,
 		Activity:       b.activity,
 		Losses:         b.txnLosses,
-		Logs:           &txnlogs.Logs{Store: b.store, Partitions: b.partitions, Image: b.cluster.Image},
+		Logs:           &txnlogs.Logs{Partitions: b.partitions, Image: b.cluster.Image},
 	})
 }
 

@@ -48,7 +48,6 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Scrub:                           scrubConfig(v),
 		OnDirFailure:                    b.onLogDirFailure,
 		OnLoss:                          b.onLoss,
-		HoldsLossEvidence:               config.IsBroker(v),
 		IsClockTrusted:                  b.clockCheck.IsTrusted,
 		OpenFiles:                       files,
 		ProducerMemory:                  b.memory.Account(membudget.Producers),

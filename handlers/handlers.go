@@ -50,9 +50,6 @@ type Quorum interface {
 // coordinator. It returns an error for each partition that must not be written.
 type TxnPartitionAdder interface {
 	AddPartitions(ctx context.Context, r txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error
-	// IsRecovering reports whether this broker must reject all transactional writes for now; see
-	// txncoord.Service.IsRecovering.
-	IsRecovering() bool
 }
 
 // TxnMarkerWriter asynchronously writes a transaction marker to a locally led partition and calls

@@ -168,8 +168,6 @@ func TestProduceRejectsStaleTopicIDAfterRecreation(t *testing.T) {
 // rejectingTxnAdder fails every partition with a fixed error.
 type rejectingTxnAdder struct{ code *kerr.Error }
 
-func (rejectingTxnAdder) IsRecovering() bool { return false }
-
 func (r rejectingTxnAdder) AddPartitions(
 	_ context.Context, add txncoord.AddPartitionsRequest,
 ) map[txncoord.TopicPartition]*kerr.Error {

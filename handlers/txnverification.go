@@ -89,11 +89,6 @@ func (h *Handlers) verifyTxnPartitions(
 			results[tp] = txnVerificationResult{err: err}
 			continue
 		}
-		// After lost writes, the records could join a transaction whose marker is lost.
-		if h.TxnPartitionAdder.IsRecovering() {
-			results[tp] = txnVerificationResult{err: kerr.CoordinatorLoadInProgress}
-			continue
-		}
 		if !txn.implicitAdd && !config.Get(h.Config(), config.TransactionPartitionVerificationEnable) {
 			results[tp] = txnVerificationResult{verification: logstore.TxnVerification{
 				Since: alwaysValidVerificationPoint,

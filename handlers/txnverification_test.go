@@ -17,8 +17,6 @@ import (
 // callbackTxnAdder accepts all partitions after running a callback.
 type callbackTxnAdder func()
 
-func (callbackTxnAdder) IsRecovering() bool { return false }
-
 func (m callbackTxnAdder) AddPartitions(
 	context.Context, txncoord.AddPartitionsRequest,
 ) map[txncoord.TopicPartition]*kerr.Error {

@@ -29,8 +29,6 @@ type (
 	TxnVerification = producers.TxnVerification
 	// ActiveProducer is one producer's state (DescribeProducers).
 	ActiveProducer = producers.ActiveProducer
-	// TxnProducer is the state of a producer that has an open transaction or a marker in a log.
-	TxnProducer = producers.TxnProducer
 	// InspectedProducer is an entry of a producer snapshot.
 	InspectedProducer = producers.SnapshotEntry
 	// Follower describes a broker that replicates partitions from this node.
@@ -46,9 +44,6 @@ const (
 	OriginReplication = producers.OriginReplication
 	OriginRaft        = producers.OriginRaft
 )
-
-// UnknownMarkerTime stands for the timestamp of a marker that may exist but was not replayed.
-const UnknownMarkerTime = producers.UnknownMarkerTime
 
 // Errors with which the producer state rejects an append. Callers map them to Kafka error codes.
 var (

@@ -22,7 +22,7 @@
 //
 //	Log         log.go, append.go, read.go, readcommitted.go, timestamp.go, flush.go, truncate.go
 //	Segments    segment.go, segmentindex.go, segmentscan.go, roll.go, filecache.go, tailcache.go
-//	Producers   producerlog.go, producerlimit.go, txnproducers.go
+//	Producers   producerlog.go, producerlimit.go
 //	Cleanup     retention.go, cleaner.go, compact*.go
 //	Loading     open.go, load.go, lazyload.go, recover*.go, fastrecovery.go
 //	Corruption  corruption.go, verify.go, scrub.go, manifest*.go, repair.go, salvage*.go

@@ -133,9 +133,6 @@ func (s *Store) loadLog(
 			// salvageBytes lets replication repeat the salvage once the disk has that much space.
 			lacksSpace := err != nil && l.salvageBytes > d.space.forSetAside.Load()
 			l = s.loadLog(d, tp, name, loader.checkpoint, config, r)
-			if l != nil && err == nil {
-				l.producers.InheritMarkerHistories(loader.producers)
-			}
 			if l != nil && lacksSpace {
 				l.salvageBytes = loader.salvageBytes
 			}

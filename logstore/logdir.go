@@ -39,10 +39,8 @@ type logDir struct {
 	prevBrokerEpoch int64
 	// writesIntact is set if the .running file showed at startup that no writes were lost.
 	writesIntact bool
-	// mayHaveLostWrites is set if the directory had logs at startup, but neither of the two files.
-	mayHaveLostWrites bool
-	hasMarker         atomic.Bool
-	markerMu          sync.Mutex // markerMu serializes writes of the .running file.
+	hasMarker    atomic.Bool
+	markerMu     sync.Mutex // markerMu serializes writes of the .running file.
 	// markerDisabled is set if the .running file must not be written again until restart.
 	markerDisabled bool
 	// lossMu keeps an acknowledgment from deleting a loss report that is being replaced.

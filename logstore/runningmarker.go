@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -106,41 +105,19 @@ func writeMarkerFile(fsys vfs.FS, path string, brokerEpoch int64) error {
 
 // createRunningMarkers writes the marker in each directory that was shut down cleanly or is fully
 // recovered. A directory with a corrupt log gets no marker, so every startup recovers it.
-func (s *Store) createRunningMarkers() { s.forEachDir("create marker", s.createRunningMarker) }
-
-func (s *Store) createRunningMarker(d *logDir) {
-	if d.hasMarker.Load() || d.checkOnline() != nil || !s.isRecovered(d) || s.dirsWithOfflineLogs()[d] {
-		return
-	}
-	d.hasMarker.Store(true)
-	s.writeRunningMarker(d)
-}
-
-// isRecovered reports whether the next start no longer needs to know how the previous process ended.
-func (s *Store) isRecovered(d *logDir) bool {
-	if d.mayHaveLostWrites && s.opts.HoldsLossEvidence && !s.isLossEvidenceReleased.Load() {
-		return false
-	}
-	// Logs that were never loaded are clean only if the previous shutdown was clean.
-	return d.hadCleanShutdown || !s.hasUnloadedLogs(d)
-}
-
-// MayHaveLostWrites reports whether a log directory with logs had neither a clean shutdown nor a mere
-// process kill before this start.
-func (s *Store) MayHaveLostWrites() bool {
-	return slices.ContainsFunc(s.logDirs, func(d *logDir) bool { return d.mayHaveLostWrites })
-}
-
-// ReleaseLossEvidence ends the effect of Options.HoldsLossEvidence. It writes the running markers
-// before it returns, so that a kill from then on is not mistaken for another power failure.
-func (s *Store) ReleaseLossEvidence() {
-	s.isLossEvidenceReleased.Store(true)
-	for _, d := range s.logDirs {
-		if !d.mayBlock() {
-			s.createRunningMarker(d)
+func (s *Store) createRunningMarkers() {
+	s.forEachDir("create marker", func(d *logDir) {
+		if d.hasMarker.Load() || d.checkOnline() != nil || !s.isRecovered(d) || s.dirsWithOfflineLogs()[d] {
+			return
 		}
-	}
+		d.hasMarker.Store(true)
+		s.writeRunningMarker(d)
+	})
 }
+
+// isRecovered reports whether all logs in d are known to be intact. Logs that were never loaded are intact
+// only if the previous shutdown was clean.
+func (s *Store) isRecovered(d *logDir) bool { return d.hadCleanShutdown || !s.hasUnloadedLogs(d) }
 
 // invalidateRunningMarker removes the .running file to force a full recovery at the next startup.
 func (d *logDir) invalidateRunningMarker() {

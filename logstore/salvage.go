@@ -503,8 +503,7 @@ func (s *salvage) appendAtLostRange(seg *segment, batches []byte) error {
 	seg.size.Add(int64(len(batches)))
 	// The range may have had a producer's latest sequence numbers. An unknown producer can continue
 	// with any. A producer with an open transaction is kept, so that it gets an error for a lost batch.
-	// After a power failure, a producer with a marker is kept too, because that can prove a commit.
-	s.producers.ForgetSequences(!s.lostNoWrites())
+	s.producers.ForgetSequences()
 	return s.epochs.AssignFrom(batches)
 }
 

@@ -72,9 +72,6 @@ type Options struct {
 	OnDirFailure func(dir string, cause error)
 	// OnLoss is called for each loss report, with the first lost offset. It must not block, and may be nil.
 	OnLoss func(tp TopicPartition, offset int64)
-	// HoldsLossEvidence makes a directory that may have lost writes look the same at the next start,
-	// even after a kill or a clean shutdown, until Store.ReleaseLossEvidence is called.
-	HoldsLossEvidence bool
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
 	Metadata MetadataLog
 	// MayReplaceMetadata, if not nil, reports whether an empty log may replace the missing metadata
@@ -163,8 +160,6 @@ type Store struct {
 	brokerEpoch atomic.Int64
 	// brokerEpochDirty is set while the broker epoch in the .running files is out of date.
 	brokerEpochDirty atomic.Bool
-	// isLossEvidenceReleased is set by ReleaseLossEvidence.
-	isLossEvidenceReleased atomic.Bool
 
 	// syncFSThreshold is the number of unsynced logs above which shutdown syncs the entire file
 	// system. Tests override it.

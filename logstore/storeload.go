@@ -37,7 +37,6 @@ func (s *Store) discoverLogs(d *logDir) error {
 	if intact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
-	d.mayHaveLostWrites = !clean && !intact && slices.ContainsFunc(d.scan.entries, isPartitionDir)
 	d.logUncleanShutdown()
 	if err := d.readCheckpoints(); err != nil {
 		d.markOffline(err)
@@ -290,7 +289,8 @@ func isPartitionDir(e fs.DirEntry) bool {
 	return err == nil && e.IsDir() && e.Name() != layout.MetadataLogDir
 }
 
-// logUncleanShutdown warns if d was in use and has no clean shutdown marker.
+// logUncleanShutdown warns if d was in use and has no clean shutdown marker. It must be called before
+// d.scan is consumed.
 func (d *logDir) logUncleanShutdown() {
 	if d.hadCleanShutdown {
 		return
@@ -298,7 +298,7 @@ func (d *logDir) logUncleanShutdown() {
 	if d.writesIntact {
 		d.logger.Warn("unclean shutdown detected: the process was killed or crashed; recovering logs",
 			"dir", d.path)
-	} else if d.mayHaveLostWrites {
+	} else if slices.ContainsFunc(d.scan.entries, isPartitionDir) {
 		d.logger.Warn("unclean shutdown detected: unflushed writes may be lost; recovering logs", "dir", d.path)
 	}
 }

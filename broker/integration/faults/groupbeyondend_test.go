@@ -22,17 +22,17 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// lostEndTest has a topic t with 30 records, whose only replica can lose the last 20.
-type lostEndTest struct {
+// groupEndTest has a topic t with 30 records, whose only replica can lose the last 20.
+type groupEndTest struct {
 	*testcluster.Cluster
 	t         *testing.T
 	client    *kgo.Client
 	keptBytes int64
 }
 
-func startLostEndTest(t *testing.T) *lostEndTest {
+func startGroupEndTest(t *testing.T) *groupEndTest {
 	t.Parallel()
-	s := &lostEndTest{t: t}
+	s := &groupEndTest{t: t}
 	s.Cluster = testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1, "min.insync.replicas=1",
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")
 	s.client = testclient.ForCluster(t, s.Cluster, kgo.DisableIdempotentWrite())
@@ -45,12 +45,12 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 	return s
 }
 
-func (s *lostEndTest) segmentPath() string {
+func (s *groupEndTest) segmentPath() string {
 	return filepath.Join(s.Node(1).Dir, "t-0", "00000000000000000000.log")
 }
 
 // failPower restarts the node without the last 20 records, and without a checkpoint that has seen them.
-func (s *lostEndTest) failPower() {
+func (s *groupEndTest) failPower() {
 	dir := s.Node(1).Dir
 	segment := s.segmentPath()
 	s.KillNode(1)
@@ -60,16 +60,16 @@ func (s *lostEndTest) failPower() {
 	s.StartNode(1)
 }
 
-func (s *lostEndTest) admin() *admin.Cluster { return admin.NewCluster(s.client) }
+func (s *groupEndTest) admin() *admin.Cluster { return admin.NewCluster(s.client) }
 
-func (s *lostEndTest) commit(group string, offset int64) {
+func (s *groupEndTest) commit(group string, offset int64) {
 	offsets := kadm.Offsets{}
 	offsets.Add(kadm.Offset{Topic: "t", At: offset, LeaderEpoch: -1})
 	require.NoError(s.t, s.admin().CommitAllOffsets(s.t.Context(), group, offsets))
 }
 
 // requireNoLoss fails the test if a loss is reported within the time of several checks.
-func (s *lostEndTest) requireNoLoss() {
+func (s *groupEndTest) requireNoLoss() {
 	s.t.Helper()
 	for range 6 {
 		time.Sleep(50 * time.Millisecond)
@@ -80,7 +80,7 @@ func (s *lostEndTest) requireNoLoss() {
 }
 
 // awaitFinding waits until the group's first finding has the given problem, and returns it with the group.
-func (s *lostEndTest) awaitFinding(group, problem string) (g *admin.GroupDetail, first admin.Finding) {
+func (s *groupEndTest) awaitFinding(group, problem string) (g *admin.GroupDetail, first admin.Finding) {
 	s.t.Helper()
 	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
 		var err error
@@ -96,7 +96,7 @@ func (s *lostEndTest) awaitFinding(group, problem string) (g *admin.GroupDetail,
 }
 
 func TestGroupBeyondRecoveredLogEndIsShownUntilItGoesBack(t *testing.T) {
-	s := startLostEndTest(t)
+	s := startGroupEndTest(t)
 	s.commit("g", 30)
 	s.failPower()
 	_, finding := s.awaitFinding("g", "t-0: offset 30 is beyond the log end offset 10")
@@ -110,7 +110,7 @@ func TestGroupBeyondRecoveredLogEndIsShownUntilItGoesBack(t *testing.T) {
 }
 
 func TestConsumeCommandContinuesAfterLostEnd(t *testing.T) {
-	s := startLostEndTest(t)
+	s := startGroupEndTest(t)
 	reader, writer := io.Pipe()
 	root := &cobra.Command{Use: "minikafka"}
 	cli.AddCommands(root)
@@ -135,7 +135,7 @@ func TestConsumeCommandContinuesAfterLostEnd(t *testing.T) {
 }
 
 func TestFutureOffsetIsNoLossAfterKillOrCleanRestart(t *testing.T) {
-	s := startLostEndTest(t)
+	s := startGroupEndTest(t)
 	s.commit("g", 100)
 	for _, stop := range []func(int){s.StopNode, s.KillNode} {
 		require.Eventually(t, func() bool {
@@ -156,7 +156,7 @@ func TestGroupAheadOfMirrorIsNotReported(t *testing.T) {
 	source := starter().Start(t)
 	sourceClient := testclient.New(t, source.Addr)
 	testclient.CreateTopic(t, sourceClient, "t", 1)
-	s := &lostEndTest{t: t}
+	s := &groupEndTest{t: t}
 	s.Cluster = starter().StartWithSingleController(t, 1, "offsets.topic.replication.factor=1", "min.insync.replicas=1")
 	s.client = testclient.ForCluster(t, s.Cluster)
 	mirrortest.Start(t, "dr", []string{source.Addr}, s.Addrs())

@@ -64,7 +64,6 @@ func (p *txnProducer) connect(addr string) {
 
 // retry repeats a request until its error code is not retriable, and returns that error.
 func (p *txnProducer) retry(send func() (code int16, err error)) error {
-	time.Sleep(2 * time.Millisecond) // Version 1 needs distinct timestamps to prove a commit.
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		code, err := send()
 		if err == nil {
@@ -225,9 +224,6 @@ type txnRecoveryTest struct {
 	disk       *vfs.Mem
 	node       *broker.Broker
 	properties []string
-	// isSalvaged makes the logs of the topics a and b report a lost end after a power failure. They are
-	// then salvaged, as is usual for a log that had writes more than 5 s before the failure.
-	isSalvaged bool
 }
 
 func startTxnRecoveryTest(t *testing.T, isV2 bool, properties ...string) *txnRecoveryTest {
@@ -274,14 +270,7 @@ func (s *txnRecoveryTest) sync(topics ...string) {
 	require.NoError(s.t, s.disk.SyncDir("/data"))
 }
 
-func (s *txnRecoveryTest) failPower() {
-	disk := s.disk.CrashClone(vfs.CrashOptions{})
-	if s.isSalvaged {
-		checkpoint := []byte("0\n2\na 0 100\nb 0 100\n")
-		require.NoError(s.t, logstore.WriteAtomic(disk, "/data/replication-offset-checkpoint", checkpoint))
-	}
-	s.start(disk)
-}
+func (s *txnRecoveryTest) failPower() { s.start(s.disk.CrashClone(vfs.CrashOptions{})) }
 
 // awaitCheckpoint waits until the high watermark checkpoint will reveal any loss in the topics a and b.
 func (s *txnRecoveryTest) awaitCheckpoint() {
@@ -295,7 +284,12 @@ func (s *txnRecoveryTest) awaitCheckpoint() {
 	})
 }
 
-func (s *txnRecoveryTest) kill() { s.start(s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})) }
+// kill restarts the node with all its writes. It cannot prove that, as on macOS, Windows and tmpfs.
+func (s *txnRecoveryTest) kill() {
+	disk := s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(s.t, disk.RemoveAll("/data/.running"))
+	s.start(disk)
+}
 
 // requireCommitted commits one more transaction with a new producer, and checks that the topics a and
 // b have the given values before it.
@@ -316,17 +310,13 @@ func forBothTxnVersions(t *testing.T, name string, run func(t *testing.T, isV2 b
 	}
 }
 
-func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
+func TestTransactionThatCoordinatorDoesNotKnowIsAbortedAfterPowerFailure(t *testing.T) {
 	t.Parallel()
 	// Each case starts after the durable commit of "1" to both topics.
 	for name, c := range map[string]struct {
 		run  func(s *txnRecoveryTest)
 		a, b string
 	}{
-		"one partition has lost its records": {a: "1", b: "1", run: func(s *txnRecoveryTest) {
-			s.sendBoth("2")
-			s.sync(txnLog, "a")
-		}},
 		"coordinator has lost the transaction": {a: "1", b: "1", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
 			s.sync("a", "b")
@@ -337,38 +327,17 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 			require.NoError(s.t, s.send("b", "2"))
 			s.sync("a", "b")
 		}},
-		"no log has a trace": {a: "1", b: "1", run: func(s *txnRecoveryTest) { s.sendBoth("2") }},
 		"coordinator is several transactions behind": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
 			s.finish(true)
 			s.sendBoth("3")
 			s.sync("a", "b")
 		}},
-		"partition has lost the commit marker": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
+		"partition has lost the commit marker": {a: "1 2", b: "1", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
 			s.sync("b")
 			s.finish(true)
 			s.sync(txnLog, "a")
-		}},
-		"only one partition has the commit": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
-			s.sendBoth("2")
-			s.sync(txnLog, "b")
-			s.finish(true)
-			s.sync("a")
-		}},
-		"salvaged partition has lost the commit marker": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
-			s.sendBoth("2")
-			s.sync("b")
-			s.finish(true)
-			s.sync(txnLog, "a")
-			s.isSalvaged = true
-		}},
-		"only one salvaged partition has the commit": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
-			s.sendBoth("2")
-			s.sync(txnLog, "b")
-			s.finish(true)
-			s.sync("a")
-			s.isSalvaged = true
 		}},
 		"partition has lost an abort marker before a commit": {a: "1 3", b: "1", run: func(s *txnRecoveryTest) {
 			s.sendBoth("2")
@@ -381,40 +350,87 @@ func TestOpenTransactionEndsAfterPowerFailure(t *testing.T) {
 	} {
 		for _, isReported := range []bool{false, true} {
 			forBothTxnVersions(t, fmt.Sprintf("%s/reported=%t", name, isReported), func(t *testing.T, isV2 bool) {
-				var properties []string
-				if isReported {
-					properties = append(properties, "replica.high.watermark.checkpoint.interval.ms=10")
-				}
-				s := startTxnRecoveryTest(t, isV2, properties...)
-				s.sendBoth("1")
-				s.finish(true)
-				s.sync(txnLog, "a", "b")
+				s := startAfterDurableCommit(t, isV2, isReported)
 				c.run(s)
 				if isReported {
 					s.awaitCheckpoint()
 				}
 				s.failPower()
-				require.Error(t, s.produce("b", "late"), "a record must not join an incomplete transaction")
-				require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-				require.NoError(t, s.end(false))
+				require.ErrorIs(t, s.end(true), kerr.InvalidProducerIDMapping)
 				s.requireCommitted(c.a, c.b)
 			})
 		}
 	}
 }
 
-func TestOpenTransactionInRecreatedTopicIsAbortedAfterPowerFailure(t *testing.T) {
-	t.Parallel()
-	s := startTxnRecoveryTest(t, false)
+// startAfterDurableCommit returns a node on which "1" is durably committed to the topics a and b.
+func startAfterDurableCommit(t *testing.T, isV2, checkpointsOften bool) *txnRecoveryTest {
+	var properties []string
+	if checkpointsOften {
+		properties = append(properties, "replica.high.watermark.checkpoint.interval.ms=10")
+	}
+	s := startTxnRecoveryTest(t, isV2, properties...)
 	s.sendBoth("1")
 	s.finish(true)
-	testclient.DeleteTopic(t, s.client, "b")
-	testclient.CreateTopic(t, s.client, "b", 1)
-	delete(s.sequences, "b")
-	s.sendBoth("2")
 	s.sync(txnLog, "a", "b")
-	s.failPower()
-	s.requireCommitted("1", "")
+	return s
+}
+
+func TestTransactionIsAbortedIfCheckpointShowsLossInItsPartition(t *testing.T) {
+	t.Parallel()
+	forBothTxnVersions(t, "partition has lost its records", func(t *testing.T, isV2 bool) {
+		s := startAfterDurableCommit(t, isV2, true)
+		s.sendBoth("2")
+		s.sync(txnLog, "a")
+		s.awaitCheckpoint()
+		s.failPower()
+		require.Error(t, s.end(true))
+		s.requireCommitted("1", "1")
+	})
+}
+
+// A partition rejects the epochs that such a coordinator assigns, until they have caught up with its own.
+func TestNewProducerCanWriteAfterCoordinatorHasLostEpochs(t *testing.T) {
+	t.Parallel()
+	forBothTxnVersions(t, "no transaction is open", func(t *testing.T, isV2 bool) {
+		s := startAfterDurableCommit(t, isV2, false)
+		for range 3 {
+			s.init()
+		}
+		s.sendBoth("2")
+		s.finish(true)
+		s.sync("a", "b")
+		s.failPower()
+		s.requireCommitted("1 2", "1 2")
+	})
+}
+
+// The coordinator's last intact record is the decision to commit "1". Its markers must not commit "2".
+func TestOutdatedCommitRecordDoesNotCommitLaterTransaction(t *testing.T) {
+	t.Parallel()
+	forBothTxnVersions(t, "coordinator log is truncated", func(t *testing.T, isV2 bool) {
+		s := startAfterDurableCommit(t, isV2, false)
+		const segment = "/data/" + txnLog + "-0/00000000000000000000.log"
+		completed, err := s.disk.ReadFile(segment)
+		require.NoError(t, err)
+		s.sendBoth("2")
+		require.NoError(t, s.node.Stop(t.Context()))
+		require.NoError(t, logstore.WriteAtomic(s.disk, segment, withoutLastBatch(t, completed)))
+		s.start(s.disk)
+		require.Error(t, s.end(true))
+		s.requireCommitted("1", "1")
+	})
+}
+
+func withoutLastBatch(t *testing.T, log []byte) []byte {
+	for rest := log; ; {
+		_, after, err := protocol.NextBatch(rest)
+		require.NoError(t, err)
+		if len(after) == 0 {
+			return log[:len(log)-len(rest)]
+		}
+		rest = after
+	}
 }
 
 func TestTransactionOfLostIDIsAbortedWithItsOffsets(t *testing.T) {
@@ -436,9 +452,7 @@ func TestOpenTransactionSurvivesIfNoWriteIsLost(t *testing.T) {
 	t.Parallel()
 	forBothTxnVersions(t, "kill", func(t *testing.T, isV2 bool) {
 		s := startTxnRecoveryTest(t, isV2)
-		s.sync(txnLog)
-		s.failPower() // Its recovery must not leave the kill looking like another one.
-		s.init()
+		s.kill() // The producer is idle.
 		s.sendBoth("1")
 		s.kill()
 		s.finish(true)
@@ -453,30 +467,67 @@ func TestOpenTransactionSurvivesIfNoWriteIsLost(t *testing.T) {
 	})
 }
 
-func TestTransactionRecoveryIsRepeatedAfterKillAtAnyWrite(t *testing.T) {
-	t.Parallel()
-	s := startTxnRecoveryTest(t, false)
-	s.sendBoth("1")
-	s.sync(txnLog, "a")
-	disk := s.disk.CrashClone(vfs.CrashOptions{})
+// restartAndCloneAtEachWrite starts the node on disk. The result gets a copy of the disk before each write to a
+// log, as a kill would leave it. The copies lack the running marker.
+func (s *txnRecoveryTest) restartAndCloneAtEachWrite(disk *vfs.Mem) chan *vfs.Mem {
 	clones := make(chan *vfs.Mem, 100)
 	observed := vfs.Faulty(disk, func(op vfs.Op, name string, _ int) error {
 		isLog := strings.HasSuffix(name, ".log") && !strings.Contains(name, "__cluster_metadata")
-		if op == vfs.OpWrite && (isLog || strings.HasSuffix(name, ".running")) && len(clones) < cap(clones) {
-			clones <- disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+		if op == vfs.OpWrite && isLog && len(clones) < cap(clones) {
+			clone := disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+			assert.NoError(s.t, clone.RemoveAll("/data/.running"))
+			clones <- clone
 		}
 		return nil
 	})
-	node, err := testcluster.TryStartOnFS(t, observed, s.properties...)
-	require.NoError(t, err)
-	s.connect(node.Endpoints()[0].Address())
-	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-	require.NoError(t, node.Stop(t.Context()))
-	require.GreaterOrEqual(t, len(clones), 3, "a marker, a record and the running marker must have been written")
+	s.client.Close()
+	require.NoError(s.t, s.node.Stop(s.t.Context()))
+	var err error
+	s.node, err = testcluster.TryStartOnFS(s.t, observed, s.properties...)
+	require.NoError(s.t, err)
+	s.connect(s.addr())
+	return clones
+}
+
+func TestCommitIsWholeAfterKillAtAnyWrite(t *testing.T) {
+	t.Parallel()
+	forBothTxnVersions(t, "trimmed topic", func(t *testing.T, isV2 bool) {
+		s := startTxnRecoveryTest(t, isV2)
+		testclient.ProduceValues(t, s.client, "b", "deleted")
+		var start kadm.Offsets
+		start.AddOffset("b", 0, 1, -1)
+		_, err := kadm.NewClient(s.client).DeleteRecords(t.Context(), start)
+		require.NoError(t, err)
+		s.sendBoth("1")
+		clones := s.restartAndCloneAtEachWrite(s.disk)
+		beforeCommit := *s.txnProducer
+		s.finish(true)
+		require.NoError(t, s.node.Stop(t.Context()))
+		require.GreaterOrEqual(t, len(clones), 4, "two records and two markers must have been written")
+		for len(clones) > 0 {
+			s.id, s.epoch = beforeCommit.id, beforeCommit.epoch
+			s.start(<-clones)
+			s.finish(true)
+			require.Equal(t, "1", committedValues(t, s.addr(), "a"))
+			require.Equal(t, "1", committedValues(t, s.addr(), "b"))
+		}
+	})
+}
+
+func TestTransactionRecoveryIsRepeatedAfterKillAtAnyWrite(t *testing.T) {
+	t.Parallel()
+	s := startAfterDurableCommit(t, false, false)
+	s.sendBoth("2")
+	s.sync("a", "b")
+	clones := s.restartAndCloneAtEachWrite(s.disk.CrashClone(vfs.CrashOptions{}))
+	require.Eventually(t, func() bool { return len(clones) >= 3 }, time.Minute, time.Millisecond,
+		"a tombstone and two markers must be written")
+	require.NoError(t, s.node.Stop(t.Context()))
 	for len(clones) > 0 {
 		s.start(<-clones)
-		require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-		require.Empty(t, committedValues(t, s.addr(), "a"))
+		require.ErrorIs(t, s.end(true), kerr.InvalidProducerIDMapping)
+		require.Equal(t, "1", committedValues(t, s.addr(), "a"))
+		require.Equal(t, "1", committedValues(t, s.addr(), "b"))
 	}
 }
 
@@ -487,9 +538,9 @@ func TestTransactionIsAbortedIfDamageRemovesItsRecords(t *testing.T) {
 	require.NoError(t, s.node.Stop(t.Context()))
 	require.NoError(t, s.disk.RemoveAll("/data/b-0"))
 	s.start(s.disk)
-	require.Empty(t, committedValues(t, s.addr(), "b"))
-	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
+	require.ErrorIs(t, s.end(true), kerr.InvalidTxnState) // As after a timeout.
 	require.Empty(t, committedValues(t, s.addr(), "a"))
+	require.Empty(t, committedValues(t, s.addr(), "b"))
 }
 
 func TestOrphanIsAbortedWithoutEvidenceOfLoss(t *testing.T) {
@@ -502,8 +553,8 @@ func TestOrphanIsAbortedWithoutEvidenceOfLoss(t *testing.T) {
 	disk := s.disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 	require.NoError(t, logstore.WriteAtomic(disk, segment, before))
 	s.start(disk)
+	require.ErrorIs(t, s.end(true), kerr.InvalidProducerIDMapping)
 	require.Empty(t, committedValues(t, s.addr(), "a"))
-	require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
 }
 
 func TestOpenTransactionInMirroredTopicSurvivesPowerFailure(t *testing.T) {
@@ -531,7 +582,7 @@ func TestOpenTransactionInMirroredTopicSurvivesPowerFailure(t *testing.T) {
 	destination.KillNode(1)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, ".running")))
 	destination.StartNode(1)
-	require.ErrorIs(t, local.end(true), kerr.ProducerFenced) // The recovery is complete.
+	local.init() // The recovery is complete.
 	local.awaitOpenTransaction("a", 0)
 
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
@@ -648,46 +699,26 @@ func (s *txnRecoveryTest) failPowerWithOfflineLog(topic string) (putBack func())
 	}
 }
 
-func TestTransactionInOfflineLogEndsWhenLogReturns(t *testing.T) {
+func TestOrphanInOfflineLogIsAbortedWhenLogReturns(t *testing.T) {
 	t.Parallel()
-	// Each case starts when the topics a and b have synced the committed "1" and the open "2".
-	for name, c := range map[string]struct {
-		run  func(s *txnRecoveryTest)
-		a, b string
-	}{
-		"coordinator has lost the transaction": {a: "1", b: "1", run: func(*txnRecoveryTest) {}},
-		"coordinator has it as ongoing":        {a: "1", b: "1", run: func(s *txnRecoveryTest) { s.sync(txnLog) }},
-		"both partitions have lost the commit marker": {a: "1 2", b: "1 2", run: func(s *txnRecoveryTest) {
-			s.finish(true)
-			s.sync(txnLog)
-		}},
-		// The coordinator aborts its ongoing transaction, so the commit is incomplete.
-		"only the online partition has the commit": {a: "1 2", b: "1", run: func(s *txnRecoveryTest) {
-			s.sync(txnLog)
-			s.finish(true)
-			s.sync("a")
-		}},
-	} {
-		forBothTxnVersions(t, name, func(t *testing.T, isV2 bool) {
-			s := startTxnRecoveryTest(t, isV2, strict)
-			s.sendBoth("1")
-			s.finish(true)
-			s.start(s.disk) // The checkpoints now list the logs, so that a missing one is noticed.
-			s.sendBoth("2")
-			s.sync("a", "b")
-			c.run(s)
-			putBack := s.failPowerWithOfflineLog("b")
-			require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-			require.Equal(t, c.a, committedValues(t, s.addr(), "a"), "an offline log must not delay the others")
-			putBack()
-			require.Equal(t, c.b, committedValues(t, s.addr(), "b"))
-		})
-	}
+	forBothTxnVersions(t, "coordinator has lost the transaction", func(t *testing.T, isV2 bool) {
+		s := startTxnRecoveryTest(t, isV2, strict)
+		s.sendBoth("1")
+		s.finish(true)
+		s.start(s.disk) // The checkpoints now list the logs, so that a missing one is noticed.
+		s.sendBoth("2")
+		s.sync("a", "b")
+		putBack := s.failPowerWithOfflineLog("b")
+		require.ErrorIs(t, s.end(true), kerr.InvalidProducerIDMapping)
+		require.Equal(t, "1", committedValues(t, s.addr(), "a"), "an offline log must not delay the others")
+		putBack()
+		require.Equal(t, "1", committedValues(t, s.addr(), "b"))
+	})
 }
 
 func TestTransactionStaysOpenWhileCoordinatorLogIsOffline(t *testing.T) {
 	t.Parallel()
-	// start returns a node whose offline coordinator partition has the only record of a commit.
+	// start returns a node whose offline coordinator partition has the only record of an ongoing transaction.
 	start := func(t *testing.T, isV2 bool) (s *txnRecoveryTest, putBack func()) {
 		s = startTxnRecoveryTest(t, isV2, strict, "transaction.state.log.num.partitions=2")
 		initOtherID := func() { // The ID "x" belongs to partition 0, and "y" to partition 1.
@@ -704,9 +735,7 @@ func TestTransactionStaysOpenWhileCoordinatorLogIsOffline(t *testing.T) {
 		s.finish(true)
 		s.start(s.disk) // The checkpoints now list the logs, so that a missing one is noticed.
 		s.sendBoth("2")
-		s.sync("a", "b")
-		s.finish(true)
-		s.sync(txnLog)
+		s.sync("a", "b", txnLog)
 		putBack = s.failPowerWithOfflineLog(txnLog)
 		initOtherID() // The recovery is complete.
 		s.awaitOpenTransaction("a", 2)
@@ -716,6 +745,7 @@ func TestTransactionStaysOpenWhileCoordinatorLogIsOffline(t *testing.T) {
 	forBothTxnVersions(t, "log returns", func(t *testing.T, isV2 bool) {
 		s, putBack := start(t, isV2)
 		putBack()
+		s.finish(true)
 		s.requireCommitted("1 2", "1 2")
 	})
 	forBothTxnVersions(t, "node continues without the log", func(t *testing.T, isV2 bool) {
@@ -723,31 +753,10 @@ func TestTransactionStaysOpenWhileCoordinatorLogIsOffline(t *testing.T) {
 		output, err := runCommand(t.Context(), s.addr(), strings.TrimPrefix(continueWithout, "minikafka "))
 		require.NoError(t, err, output)
 		s.requireCommitted("1", "1")
-
-		// The power failure is now handled, so a kill affects no transaction.
-		s.sendBoth("3")
-		s.kill()
-		s.finish(true)
 	})
 }
 
-func TestPowerFailureIsRememberedUntilCoordinatorLogReturns(t *testing.T) {
-	t.Parallel()
-	forBothTxnVersions(t, "partition has lost its records", func(t *testing.T, isV2 bool) {
-		s := startTxnRecoveryTest(t, isV2, strict)
-		s.sendBoth("1")
-		s.finish(true)
-		s.start(s.disk) // The checkpoints now list the logs, so that a missing one is noticed.
-		s.sendBoth("2")
-		s.sync(txnLog, "a")
-		putBack := s.failPowerWithOfflineLog(txnLog)
-		putBack()
-		require.ErrorIs(t, s.end(true), kerr.ProducerFenced)
-		s.requireCommitted("1", "1")
-	})
-}
-
-func TestCoordinatorAbortsTransactionAfterPowerFailureOfAnotherBroker(t *testing.T) {
+func TestTransactionInClusterSurvivesKillOfEitherBroker(t *testing.T) {
 	t.Parallel()
 	nodes := starter().StartWithSingleController(t, 2, "transaction.state.log.num.partitions=1")
 	p := &txnProducer{t: t}
@@ -756,20 +765,14 @@ func TestCoordinatorAbortsTransactionAfterPowerFailureOfAnotherBroker(t *testing
 	testclient.CreateAssignedTopic(t, p.client, "a", nil, []int32{1})
 	testclient.CreateAssignedTopic(t, p.client, "b", nil, []int32{2})
 	p.init()
-	p.sendBoth("1")
-	nodes.StopNode(2)
-	nodes.StartNode(2)
-	p.finish(true)
-
-	p.sendBoth("2")
-	dir := nodes.Node(2).Dir
-	nodes.KillNode(2)
-	markers, err := filepath.Glob(filepath.Join(dir, ".running"))
-	require.NoError(t, err)
-	require.Len(t, markers, 1)
-	require.NoError(t, os.Remove(markers[0]))
-	nodes.StartNode(2)
-	require.Equal(t, "1", committedValues(t, nodes.Node(1).Addr, "b"))
-	require.ErrorIs(t, p.end(true), kerr.ProducerFenced)
-	require.Equal(t, "1", committedValues(t, nodes.Node(1).Addr, "a"))
+	for _, id := range []int{2, 1} {
+		p.sendBoth(fmt.Sprint(id))
+		dir := nodes.Node(id).Dir
+		nodes.KillNode(id)
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, ".running"))) // The kill cannot be proved.
+		nodes.StartNode(id)
+		p.finish(true)
+	}
+	require.Equal(t, "2 1", committedValues(t, nodes.Node(1).Addr, "a"))
+	require.Equal(t, "2 1", committedValues(t, nodes.Node(1).Addr, "b"))
 }

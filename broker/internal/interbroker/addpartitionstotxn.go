@@ -41,9 +41,6 @@ func (a *PartitionAdder) Apply(image *metadata.Image, delta *metadata.Delta) {
 // Close cancels pending requests and waits for the sender goroutines to exit.
 func (a *PartitionAdder) Close() { a.sender.close() }
 
-// IsRecovering reports whether the local coordinator is recovering transactions after lost writes.
-func (a *PartitionAdder) IsRecovering() bool { return a.transactions.IsRecovering() }
-
 // partitionErrors holds the error of each partition that could not be added or verified.
 type partitionErrors = map[txncoord.TopicPartition]*kerr.Error
 

@@ -11,72 +11,40 @@ import (
 
 // Logs implements txncoord.LocalLogs.
 type Logs struct {
-	Store      *logstore.Store
 	Partitions *replication.Manager
 	Image      func() *metadata.Image
 }
 
-// AreLoaded implements txncoord.LocalLogs.
-func (l *Logs) AreLoaded() bool {
-	total, opened := l.Partitions.LoadProgress()
-	return opened == total
-}
-
-// OpenTxns implements txncoord.LocalLogs.
-func (l *Logs) OpenTxns(tp txncoord.TopicPartition) map[int64]int64 {
-	p, _ := l.Partitions.Lookup(tp.Topic, tp.Partition)
-	if p == nil || p.NeedsLogOpen() || p.Log() == nil || !p.Log().HasOpenTxn() {
-		return nil
-	}
+// Producers implements txncoord.LocalLogs.
+func (l *Logs) Producers(tp txncoord.TopicPartition) (producers []txncoord.ProducerState) {
+	// The transactions in a read-only topic belong to another cluster's coordinators.
 	if mirror, _ := replication.MirrorState(l.Image(), tp.Topic); mirror != nil {
 		return nil
 	}
-	firstOffsets := map[int64]int64{}
-	for _, producer := range p.Log().ActiveProducers() {
-		if producer.CurrentTxnStartOffset >= 0 {
-			firstOffsets[producer.ProducerID] = producer.CurrentTxnStartOffset
+	p, isNew := l.Partitions.Lookup(tp.Topic, tp.Partition)
+	if p == nil || isNew {
+		return nil
+	}
+	p = l.Partitions.Partition(tp.Topic, tp.Partition)
+	if p == nil || p.Log() == nil || p.CheckOnline() != nil {
+		return nil
+	}
+	log := p.Log()
+	// An append that waits for a stalled disk would block ActiveProducers.
+	if log.ProducerCount() == 0 || log.DirState() >= logstore.DirStalled {
+		return nil
+	}
+	for _, producer := range log.ActiveProducers() {
+		isTransactional := producer.CurrentTxnStartOffset >= 0 || producer.CoordinatorEpoch >= 0
+		if isTransactional {
+			producers = append(producers, txncoord.ProducerState{
+				Partition:        tp,
+				ProducerID:       producer.ProducerID,
+				Epoch:            producer.Epoch,
+				CoordinatorEpoch: producer.CoordinatorEpoch,
+				TxnFirstOffset:   producer.CurrentTxnStartOffset,
+			})
 		}
 	}
-	return firstOffsets
+	return producers
 }
-
-// Inspect implements txncoord.LocalLogs.
-func (l *Logs) Inspect(tp txncoord.TopicPartition) (txncoord.LogState, bool) {
-	if mirror, _ := replication.MirrorState(l.Image(), tp.Topic); mirror != nil {
-		// A copy has no writes of this cluster's producers to lose.
-		return txncoord.LogState{IsDurable: mirror.State.IsCopy()}, false
-	}
-	p := l.Partitions.Partition(tp.Topic, tp.Partition)
-	if p == nil || p.Log() == nil {
-		return txncoord.LogState{}, false
-	}
-	state := txncoord.LogState{IsDurable: p.Log().IsDurable()}
-	if p.CheckEpoch(-1) != nil || p.CheckOnline() != nil {
-		return state, false
-	}
-	for _, producer := range p.Log().TxnProducers() {
-		state.Producers = append(state.Producers, txncoord.ProducerState{
-			ProducerID:       producer.ProducerID,
-			Epoch:            producer.Epoch,
-			CoordinatorEpoch: producer.CoordinatorEpoch,
-			TxnFirstOffset:   producer.TxnFirstOffset,
-			LastDataOffset:   producer.LastDataOffset,
-			LastMarkerMs:     producer.Markers.LastMs,
-			LastAbortMs:      producer.Markers.LastAbortMs,
-			CommittedEpoch:   producer.Markers.CommittedEpoch,
-		})
-	}
-	return state, true
-}
-
-// Flush implements txncoord.LocalLogs. A partition that was deleted needs no flush.
-func (l *Logs) Flush(tp txncoord.TopicPartition) error {
-	p := l.Partitions.Partition(tp.Topic, tp.Partition)
-	if p == nil || p.Log() == nil {
-		return nil
-	}
-	return p.Log().Flush()
-}
-
-// ReleaseLossEvidence implements txncoord.LocalLogs.
-func (l *Logs) ReleaseLossEvidence() { l.Store.ReleaseLossEvidence() }

@@ -52,27 +52,17 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	txn := before.topics["txn"].partitions[0]
 	require.Less(t, txn.lastStable, txn.highWatermark, "expected an open transaction")
 
-	// Nothing proves that a killed Apache Kafka has lost no writes, so its open transactions are aborted.
 	n.start(miniKafka)
-	n.awaitMarkers("txn")
 	after := n.captureClusterView()
-	requireStatePreserved(t, before, after, "txn")
-	recovered := after.topics["txn"].partitions[0]
-	for _, r := range recovered.committed {
-		isTransactionalData := strings.HasSuffix(r.attrs, "transactional true, control false")
-		require.False(t, isTransactionalData && r.offset >= txn.lastStable, "offset %d was not committed", r.offset)
-	}
+	requireStatePreserved(t, before, after)
 	n.AwaitScrubbedAndHealthy(t)
-
-	// The other ID keeps the epoch of the recovery, with which Apache Kafka must continue.
-	n.runTransaction("txn", "left open", nil).Close()
 	var l ackedRecords
 	n.produce(&l, "txn", 2, 2000)
 	n.produce(&l, "plain", 2, 2000)
 	served := n.captureClusterView()
 	l.requirePresentIn(n, served)
-	require.Equal(t, recovered.highWatermark, served.topics["txn"].partitions[0].lastStable,
-		"expected an open transaction")
+	require.Equal(t, txn.lastStable, served.topics["txn"].partitions[0].lastStable,
+		"minikafka must leave the transaction open")
 	n.kill()
 	n.start(miniKafka)
 	requireStatePreserved(t, served, n.captureClusterView())

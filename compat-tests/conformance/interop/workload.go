@@ -265,17 +265,12 @@ func (o *openTransaction) finish(n *node) {
 	n.awaitMarkers(o.topic)
 }
 
-// awaitMarkers waits until no transaction is open in a topic and no coordinator has a marker left to write.
-// The first does not imply the second: a coordinator that loads an ending transaction writes its markers again.
+// awaitMarkers waits until no transaction is open in a topic.
 func (n *node) awaitMarkers(topic string) {
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	adm := kadm.NewClient(n.newClient())
-	n.waitFor("the coordinators to complete their transactions", func() bool {
-		ending, err := adm.ListTransactions(ctx, nil, []string{"PrepareCommit", "PrepareAbort"})
-		return err == nil && len(ending) == 0
-	})
 	n.waitFor("transaction markers in "+topic, func() bool {
 		ends, err := adm.ListEndOffsets(ctx, topic)
 		require.NoError(n.t, err)

@@ -42,8 +42,6 @@ type Shards[S Handle[M], M Machine] struct {
 	mu       sync.Mutex // Serializes updates of active.
 	closed   bool
 	stopping sync.WaitGroup
-	// stoppingCount is the number of shards that are being stopped.
-	stoppingCount atomic.Int32
 }
 
 type activeShard[S Stopper] struct {
@@ -131,11 +129,7 @@ func (s *Shards[S, M]) UpdateLeadership(epochs []int32) {
 	// Sorted so that simulations are deterministic.
 	for _, p := range slices.Sorted(maps.Keys(current)) {
 		if _, ok := retained[p]; !ok {
-			s.stoppingCount.Add(1)
-			stopAsync(func() {
-				defer s.stoppingCount.Add(-1)
-				current[p].shard.Stop()
-			})
+			stopAsync(current[p].shard.Stop)
 		}
 	}
 	for i, epoch := range epochs {
@@ -149,9 +143,6 @@ func (s *Shards[S, M]) UpdateLeadership(epochs []int32) {
 	}
 	s.active.Store(&next)
 }
-
-// IsStopping reports whether a shard that UpdateLeadership has replaced or removed is still running.
-func (s *Shards[S, M]) IsStopping() bool { return s.stoppingCount.Load() > 0 }
 
 // Close permanently stops all shards and fails pending calls with ErrNotCoordinator.
 func (s *Shards[S, M]) Close() {

@@ -57,8 +57,8 @@
 // # Lost writes
 //
 // The order above assumes that committed records survive. An unreplicated log can lose them, as in a
-// power failure. The [Service] then pauses all transactions, ends those that are open and fences their
-// producers; see recovery.go and docs/internals/transaction-recovery.md.
+// power failure. The [Service] then aborts the transactions that the logs show to be incomplete or
+// without a coordinator; see recovery.go and docs/internals/transaction-recovery.md.
 //
 // # The partition's side
 //

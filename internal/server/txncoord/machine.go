@@ -45,9 +45,11 @@ type Settings struct {
 	NextProducerID func() (id int64, ok bool)
 	// MaxBatchBytes returns the record bytes that fit in one batch of the transaction log.
 	MaxBatchBytes func() int
-	// MayHaveLostRecords reports whether one of the partitions may have lost writes since a transaction
+	// IncludesDamagedLog reports whether one of the partitions has reported a loss since a transaction
 	// started at startedMs. If it is nil, none has.
-	MayHaveLostRecords func(startedMs int64, partitions []TopicPartition) bool
+	IncludesDamagedLog func(startedMs int64, partitions []TopicPartition) bool
+	// LostOffset returns the first offset of the latest loss in the Machine's own log, or 0. It may be nil.
+	LostOffset func() int64
 	// RecordActivity receives the aborts that no EndTxn request has asked for. It may be nil.
 	RecordActivity func(activity.Event)
 
@@ -70,8 +72,6 @@ type transaction struct {
 	updatedMs          int64
 	startedMs          int64 // Transaction start time, or -1.
 	version            int16 // The client's transaction version.
-	// interruption is derived from the previous record during loading. Not persisted.
-	interruption interruption
 	// isIncomplete is true if the ongoing transaction may have lost records. Not persisted.
 	isIncomplete bool
 
@@ -164,11 +164,14 @@ func (m *Machine) reply(to coordinator.Token, resp any) {
 }
 
 // nowMs returns the timestamp of the current step.
-func (m *Machine) nowMs() int64 {
-	if m.settings.Timestamp == nil {
-		return m.now.UnixMilli()
+func (m *Machine) nowMs() int64 { return timestampMs(m.settings.Timestamp, m.now) }
+
+// timestampMs applies Settings.Timestamp, which may be nil, to a clock reading.
+func timestampMs(convert func(time.Time) int64, now time.Time) int64 {
+	if convert == nil {
+		return now.UnixMilli()
 	}
-	return m.settings.Timestamp(m.now)
+	return convert(now)
 }
 
 // persist stores next in memory and emits the matching log record.
@@ -366,10 +369,15 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 		for _, id := range m.sortedIDs(func(t *transaction) bool {
 			return t.state.isIdle() && now.UnixMilli()-t.updatedMs >= m.settings.Expiration.Milliseconds()
 		}) {
-			m.out.Records = append(m.out.Records, coordinator.Record{Key: transactionKey(id)})
-			delete(m.byID, id)
+			m.deleteID(id)
 		}
 	})
+}
+
+// deleteID removes a transactional ID and emits its tombstone.
+func (m *Machine) deleteID(id string) {
+	m.out.Records = append(m.out.Records, coordinator.Record{Key: transactionKey(id)})
+	delete(m.byID, id)
 }
 
 func (m *Machine) onTimer(t *transaction) {
@@ -399,7 +407,7 @@ func (m *Machine) abortTimedOut(t *transaction) {
 	event := coordinator.LogEvent{Message: "transaction timed out", Args: args}
 	aborted := activity.Event{Cause: activity.CauseTimeout, TimeoutMs: int64(t.timeoutMs)}
 	if t.isIncomplete {
-		event.Message = "aborted a transaction because an unreplicated partition may have lost its records"
+		event.Message = "aborted a transaction because one of its logs has lost records"
 		event.Warning = true
 		aborted = activity.Event{Reason: event.Message}
 	}
@@ -422,7 +430,7 @@ func (m *Machine) recordAbort(t *transaction, e activity.Event) {
 
 // Replay applies a record during loading. Afterward it is a no-op, because steps update memory
 // directly.
-func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
+func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 	if m.loaded {
 		return nil
 	}
@@ -438,7 +446,9 @@ func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
 	if err != nil {
 		return err
 	}
-	t.interruption = t.interruptionAfter(m.byID[id])
+	if m.settings.LostOffset != nil && offset < m.settings.LostOffset() {
+		t.markOutdated()
+	}
 	m.byID[id] = t
 	return nil
 }

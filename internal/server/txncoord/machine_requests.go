@@ -43,11 +43,6 @@ func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r InitPr
 
 func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
-	if t.isInterruptedProducer(r.ProducerID, r.Epoch) {
-		// The producer continues like a new one.
-		r.ProducerID = noProducerID
-		r.Epoch = noEpoch
-	}
 	retry := func() { m.initProducerID(from, r, deadline) }
 	onTimeout := func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	wasOngoing := t != nil && t.state == Ongoing
@@ -111,7 +106,6 @@ func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, n
 		next.producerID = id
 		next.epoch = 0
 		next.lastEpoch = last
-		next.interruption = interruption{}
 	case !known:
 		next.epoch = next.epoch + 1
 		next.lastEpoch = noEpoch
@@ -156,10 +150,6 @@ type AddPartitionsResult struct {
 // AddPartitions implements AddPartitionsToTxn. The response is an AddPartitionsResult.
 func (m *Machine) AddPartitions(now time.Time, from coordinator.Token, r AddPartitionsRequest) coordinator.Result {
 	return m.runStep(now, func() {
-		if m.byID[r.TransactionalID].isInterruptedProducer(r.ProducerID, r.Epoch) {
-			m.reply(from, AddPartitionsResult{Code: interruptedAddError(r)})
-			return
-		}
 		if r.VerifyOnly {
 			m.reply(from, m.verifyPartitions(r))
 			return
@@ -261,10 +251,6 @@ func (m *Machine) EndTxn(now time.Time, from coordinator.Token, r EndTxnRequest)
 
 func (m *Machine) endTxn(from coordinator.Token, r EndTxnRequest, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
-	if t.isInterruptedProducer(r.ProducerID, r.Epoch) {
-		m.endInterruptedTxn(from, r, t, deadline)
-		return
-	}
 	if t != nil && t.isIncomplete && r.Commit {
 		m.abortTimedOut(t) // The shard may have postponed the timer.
 	}

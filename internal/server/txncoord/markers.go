@@ -39,7 +39,6 @@ type markerSenders struct {
 	clock   coordinator.Clock
 	logger  *slog.Logger
 	shard   *shard
-	losses  *LossTracker
 	started sync.WaitGroup // Blocks the senders until the shard is initialized.
 
 	mu      sync.Mutex
@@ -59,7 +58,6 @@ func newMarkerSenders(o *ServiceOptions, logger *slog.Logger, sh *shard) *marker
 		clock:   o.Clock,
 		logger:  logger,
 		shard:   sh,
-		losses:  o.Losses,
 		running: map[string]*markerSender{},
 	}
 }
@@ -85,25 +83,10 @@ func (s *markerSenders) send(m writeMarkersAction) {
 			<-previous.done
 		}
 		s.started.Wait()
-		if s.awaitRecovery(ctx) && s.writeMarkers(ctx, m) {
+		if s.writeMarkers(ctx, m) {
 			s.completeTransaction(ctx, m)
 		}
 	})
-}
-
-// awaitRecovery waits while a loss is pending, because the shard may have loaded a transaction that
-// is not the latest. It returns false if ctx is canceled.
-func (s *markerSenders) awaitRecovery(ctx context.Context) bool {
-	for s.losses.isPending.Load() {
-		select {
-		case <-s.clock.NewTimer(recoveryPollInterval).C():
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			return false
-		}
-	}
-	return true
 }
 
 func (s *markerSenders) removeSender(id string, sender *markerSender) {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -96,7 +97,7 @@ func NewService(o ServiceOptions) *Service {
 		Start:      s.startShard,
 	})
 	s.recovery = newRecovery(&s.o, s.shards)
-	s.settings.MayHaveLostRecords = s.recovery.mayHaveLostRecords
+	s.settings.IncludesDamagedLog = s.recovery.includesDamagedLog
 	return s
 }
 
@@ -104,13 +105,12 @@ func NewService(o ServiceOptions) *Service {
 // and must run after the replication manager's Apply.
 func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) { s.recovery.apply(image, delta) }
 
-// IsRecovering reports whether this broker is recovering transactions after lost writes. It must not
-// append transactional records meanwhile, because they could join a transaction whose marker is lost.
-func (s *Service) IsRecovering() bool { return s.o.Losses.isPending.Load() }
+// isRecovering reports whether requests must wait for a recovery; see recovery.go.
+func (s *Service) isRecovering() bool { return s.o.Losses.isPending.Load() }
 
 // write submits a step to the shard that owns a transactional ID.
 func (s *Service) write(id string, do step) *Call {
-	if s.IsRecovering() {
+	if s.isRecovering() {
 		return coordinator.CompletedCall(nil, coordinator.ErrLoading)
 	}
 	return s.shards.Write(id, do)
@@ -118,7 +118,7 @@ func (s *Service) write(id string, do step) *Call {
 
 // read is like write for a step without records.
 func (s *Service) read(id string, do step) *Call {
-	if s.IsRecovering() {
+	if s.isRecovering() {
 		return coordinator.CompletedCall(nil, coordinator.ErrLoading)
 	}
 	return s.shards.Read(id, do)
@@ -131,6 +131,8 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	}
 	settings := s.settings
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
+	// The shard opens its log, which reports any loss, before it replays the first record.
+	settings.LostOffset = sync.OnceValue(func() int64 { return s.recovery.lostOffset(partition) })
 	settings.budget = s.o.Budget.NewPart()
 	sh := &shard{epoch: leaderEpoch, budget: settings.budget}
 	logger := s.o.Logger.With("topic", Topic, "partition", partition)
@@ -242,7 +244,7 @@ func fanOutByID[A any](
 
 // List submits Machine.List to every shard on this broker.
 func (s *Service) List(f ListFilter) []*Call {
-	if s.IsRecovering() {
+	if s.isRecovering() {
 		return []*Call{coordinator.CompletedCall(nil, coordinator.ErrLoading)}
 	}
 	shards := s.shards.All()

@@ -58,8 +58,6 @@ type producerEntry struct {
 	idleSince time.Duration
 
 	batches [maxRetainedBatches]BatchMetadata
-	// markers is nil until the producer's first transactional batch or marker; see markerHistory.
-	markers *MarkerHistory
 }
 
 func (p *producerEntry) lastBatch() BatchMetadata {
@@ -119,9 +117,6 @@ func NewState(expiration time.Duration) *State {
 	return &State{expiration: expiration, byID: map[int64]*producerEntry{}}
 }
 
-// Expiration returns the idle time after which a producer expires.
-func (s *State) Expiration() time.Duration { return s.expiration }
-
 // SetExpiration applies an updated producer.id.expiration.ms.
 func (s *State) SetExpiration(expiration time.Duration) { s.expiration = expiration }
 
@@ -153,9 +148,6 @@ func (s *State) applyBatch(b protocol.Batch) *Txn {
 		return s.applyMarker(b)
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
-	if b.IsTransactional() {
-		p.recordTxnBatch(b)
-	}
 	p.setEpoch(b.ProducerEpoch())
 	p.addBatch(BatchMetadata{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})
 	p.LastTimestamp = b.MaxTimestamp()
@@ -211,7 +203,6 @@ func (s *State) applyMarker(b protocol.Batch) *Txn {
 		return nil
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
-	p.recordMarker(b, m.Commit)
 	var completed *Txn
 	if p.TxnFirstOffset >= 0 {
 		completed = &Txn{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}
@@ -247,12 +238,9 @@ func (s *State) isExpired(p *producerEntry, nowMs int64) bool {
 }
 
 // ForgetSequences removes the producers without an open transaction, so that they can continue with
-// any sequence number. If keepMarkers is set, it also keeps the producers that have a marker.
-func (s *State) ForgetSequences(keepMarkers bool) {
-	s.removeEntries(func(p *producerEntry) bool {
-		keepsMarker := keepMarkers && p.CoordinatorEpoch >= 0
-		return p.TxnFirstOffset < 0 && !keepsMarker
-	})
+// any sequence number.
+func (s *State) ForgetSequences() {
+	s.removeEntries(func(p *producerEntry) bool { return p.TxnFirstOffset < 0 })
 }
 
 // lastWriteMs returns p.LastTimestamp on the log's clock.
