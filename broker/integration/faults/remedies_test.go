@@ -589,7 +589,7 @@ func (s *remedyTest) loseConsumedRecord() {
 	require.NoError(s.t, os.Truncate(segment, kept.Size()))
 	s.StartNode(1)
 	s.await(func(ctx context.Context, c *assert.CollectT) {
-		output, _ := runCommand(ctx, s.Addrs()[0], "cluster losses")
+		output, _ := runCommand(ctx, s.Addrs()[0], "group show billing")
 		require.Contains(c, output, "minikafka group reset billing --topic sole --partition 0 --to 2")
 	})
 	s.arguments = []string{"orders", "sole", "--to 100", "--to 2"}
