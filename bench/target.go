@@ -45,7 +45,8 @@ type target struct {
 
 // propertiesTemplate is the server.properties shared by all targets. The short segment delete delay
 // keeps one run's cleanup out of the next run. Mini Kafka adapts the buffer and fetch sizes by default, so
-// they are set to give Apache Kafka the same advantage. Unlisted configs have Kafka's defaults.
+// they are set to give Apache Kafka the same advantage. Unlisted configs have Kafka's defaults, and so has
+// log.flush.interval.messages, which is listed because Mini Kafka's only voter would otherwise be durable.
 const propertiesTemplate = `process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:%[2]d
@@ -60,6 +61,7 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
+log.flush.interval.messages=9223372036854775807
 log.segment.delete.delay.ms=250
 log.retention.check.interval.ms=300000
 socket.send.buffer.bytes=-1

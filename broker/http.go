@@ -85,6 +85,12 @@ func (b *Broker) httpURL(wildcardHost string) string {
 	return scheme + "://" + net.JoinHostPort(host, port)
 }
 
+// IsDurable reports whether the node is in durable mode: its log.flush.interval.messages is 1. A topic
+// can override that. It is valid after Start.
+func (b *Broker) IsDurable() bool {
+	return config.Get(b.currentConfig.Load(), config.FlushMessages) == 1
+}
+
 // IsSecured reports whether the node has an authorizer or a TLS or SASL listener, either in its
 // static configuration or after dynamic changes. See config.IsSecured.
 func (b *Broker) IsSecured() bool {

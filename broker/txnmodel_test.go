@@ -118,6 +118,7 @@ func (w *txnHarness) startBroker(writes int) *brokerIncarnation {
 	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Overrides: []string{
 		"transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=2", "log.segment.bytes=1048576",
 		"transaction.max.timeout.ms=60000",
+		"log.flush.interval.messages=9223372036854775807", // The model covers kills, and awaits no delayed Produce.
 	}})
 	require.NoError(w.t, err)
 	logger := slog.New(slog.DiscardHandler)

@@ -59,7 +59,6 @@ type Options struct {
 func (o Options) starter() testcluster.Starter {
 	const freePort = "127.0.0.1:0"
 	defaults := config.FixtureDefaults()
-	defaults[config.ActivityEnable.Name()] = "true"
 	if o.SchemaRegistry != nil {
 		defaults[config.SchemaRegistryListeners.Name()] = freePort
 	}

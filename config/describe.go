@@ -75,6 +75,9 @@ func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
 // DescribeTopic returns all topic configs with the given overrides applied, sorted by name. v must
 // be the node's Values, not the result of Topic.
 func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
+	if v.replacesDurableDefault(overrides) {
+		v = v.withoutDurableDefault()
+	}
 	entries := slices.Clone(v.cachedTopicDefaults().entries)
 	known := len(entries)
 	for name, text := range overrides {
@@ -279,7 +282,7 @@ func (v *Values) synonyms(name string) (list []Synonym) {
 	}
 	for _, n := range names {
 		if r := Lookup(BrokerScope, n); r != nil {
-			if text, ok := r.Default(); ok {
+			if text, ok := v.defaultOf(r); ok {
 				list = append(list, newSynonym(n, text, DefaultSource))
 			}
 		}
@@ -325,7 +328,7 @@ func (v *Values) topicDefault(t *Definition) (string, Source) {
 			}
 		}
 	}
-	text, _ := t.Default()
+	text, _ := v.defaultOf(t)
 	return text, DefaultSource
 }
 

@@ -12,6 +12,5 @@ var (
 // ActivityEnable enables the history of what each client and group has done.
 var ActivityEnable = boolKey(extensionPrefix+"activity.enable", false,
 	"Whether the broker keeps what each client and group has done recently in memory, for `minikafka trace` "+
-		"and for findings about an application's mistakes. The development mode and the test fixtures enable it. "+
-		"So does the container image, unless it has a configuration file or a controller quorum.",
+		"and for findings about an application's mistakes. The default is true on a development broker.",
 	hiddenUnlessSet)

@@ -35,6 +35,8 @@ type Sources struct {
 	InImage bool
 	// MayLackThirdBroker makes a node in the image keep those defaults although it is not the only voter.
 	MayLackThirdBroker bool
+	// IsDevelopment is true for a node of `minikafka dev` or of a test fixture. See Values.IsDevelopmentBroker.
+	IsDevelopment bool
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -175,6 +177,7 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if v == nil {
 		return nil, Warnings{}, err
 	}
+	v = v.withKind(nodeKind{isDevelopment: s.isDevelopmentBroker(v)})
 	offsetsFactor := OffsetsTopicReplicationFactor.Name()
 	v.defaultsToSingleReplica = s.InImage && props[offsetsFactor] == "1" && explicit[offsetsFactor] == ""
 	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))

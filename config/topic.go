@@ -21,9 +21,12 @@ var (
 	rollJitterHours = durationKey("log.roll.jitter.hours", 0,
 		"Maximum segment roll jitter in hours. Used if log.roll.jitter.ms is not set.",
 		withIntType, withUnit(time.Hour), atLeast(0))
-	flushSchedulerMs = durationKey("log.flush.scheduler.interval.ms", unlimited,
-		"Maximum time before records are flushed to disk. Used if log.flush.interval.ms is not set.")
 )
+
+// LogFlushSchedulerIntervalMs is the interval of the check of flush.ms, and also the fallback of FlushMs.
+var LogFlushSchedulerIntervalMs = durationKey("log.flush.scheduler.interval.ms", unlimited,
+	"Interval at which logs are checked against flush.ms; if it is not set, every 5 seconds. "+
+		"It is also the default of log.flush.interval.ms.")
 
 // Topic configs. Each key declares a broker-level default and the topic config that overrides it.
 var (
@@ -47,10 +50,11 @@ var (
 		"Delay before the files of a deleted segment are removed from disk.",
 		clusterWide, atLeast(0), topicConfig("file.delete.delay.ms"))
 	FlushMessages = longKey("log.flush.interval.messages", unlimited,
-		"Number of appended records that triggers a flush to disk.",
+		"Number of appended records that triggers a flush to disk. 1 is durable mode. It is the default on a broker "+
+			"that is its quorum's only voter, unless that is a development broker or flush.ms is configured.",
 		clusterWide, atLeast(1), topicConfig("flush.messages"))
 	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
-		clusterWide, withNullDefault, withFallbacks(flushSchedulerMs.def),
+		clusterWide, withNullDefault, withFallbacks(LogFlushSchedulerIntervalMs.def),
 		topicConfig("flush.ms", withDefault("9223372036854775807"), atLeast(0)))
 	IndexIntervalBytes = intKey("log.index.interval.bytes", 4096, "Number of log bytes between offset index entries.",
 		clusterWide, atLeast(0), topicConfig("index.interval.bytes"))

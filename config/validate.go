@@ -139,7 +139,7 @@ func (v *Values) rawOrDefault(r *Definition) (string, bool) {
 			return text, true
 		}
 	}
-	return r.Default()
+	return v.defaultOf(r)
 }
 
 // int64Value returns an integer broker config by name, or 0 if it is null or invalid.

@@ -20,6 +20,7 @@ type Values struct {
 	ignoredDynamic []Finding
 
 	defaultsToSingleReplica bool // See DefaultsToSingleReplica.
+	kind                    nodeKind
 }
 
 // New returns Values for static properties without validating them or running config providers.
@@ -42,6 +43,9 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 	if len(overrides) == 0 {
 		return v
 	}
+	if v.replacesDurableDefault(overrides) {
+		v = v.withoutDurableDefault()
+	}
 	t := *v
 	t.topic = maps.Clone(overrides)
 	t.effective = append([]any(nil), v.effective...)
@@ -63,6 +67,7 @@ func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	broker = WithoutMirrorConfigs(BrokerScope, broker)
 	cluster = WithoutMirrorConfigs(BrokerScope, cluster)
 	n := &Values{static: v.static, broker: broker, cluster: cluster, topicDefaults: &topicDefaultsCache{}}
+	n.kind = v.kind
 	n.fromProvider = v.fromProvider
 	n.providers = v.providers
 	n.unresolved = v.unresolved
@@ -129,7 +134,7 @@ func (v *Values) effectiveValue(r *Definition) any {
 		}
 	}
 	for _, c := range chain {
-		if text, ok := c.Default(); ok {
+		if text, ok := v.defaultOf(c); ok {
 			if parsed, err := c.Parse(text); err == nil {
 				return r.convertFallbackValue(c, parsed)
 			}

@@ -40,6 +40,7 @@ func TestVoterChangeDoesNotBlockOnFailedReplica(t *testing.T) {
 		batches <- proposal{epoch: 5}
 		a := &activeController{
 			opts:           testOptions(t, nil),
+			config:         config.New(nil),
 			epoch:          6,
 			proposals:      batches,
 			proposalPermit: permit,

@@ -109,13 +109,16 @@ func (l *metadataLoader) applyBatch(b protocol.Batch) error {
 	}
 
 	position := batchPosition(batch)
+	hasNewVoters := false
 	if batch.IsControl() {
 		position.Timestamp = l.replay.Image().Timestamp
 		controls, err := decodeControlRecords(batch)
 		if err != nil {
 			return err
 		}
+		voters := l.replay.Image().VoterIDs()
 		l.replay.ApplyControl(controls)
+		hasNewVoters = !slices.Equal(voters, l.replay.Image().VoterIDs())
 	}
 
 	records, err := decodeRecords(batch)
@@ -126,15 +129,16 @@ func (l *metadataLoader) applyBatch(b protocol.Batch) error {
 	if err != nil {
 		return err
 	}
-	if batch.IsControl() {
-		delta = nil
-	} else {
+	switch {
+	case !batch.IsControl():
 		l.sawRecords = true
+		if delta != nil {
+			l.lastRecordOffset = position.Offset
+		}
+	case !hasNewVoters: // Subscribers need the voter set, because it selects a default of the broker.
+		delta = nil
 	}
 
-	if delta != nil {
-		l.lastRecordOffset = position.Offset
-	}
 	l.publisher.Publish(image, delta)
 	l.nextOffset = position.Offset + 1
 	l.applied.advance(l.nextOffset, position.Epoch)

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
@@ -23,8 +26,8 @@ const (
 // durabilityCheckTimeout keeps a broker that stops responding from delaying the other results.
 const durabilityCheckTimeout = 5 * time.Second
 
-// checkDurability reports whether the given brokers run in durable mode. It warns if they disagree, or if
-// topics of a durable cluster turn the mode off.
+// checkDurability reports whether the given brokers run in durable mode. It warns if their configs
+// disagree, or if topics of a durable cluster turn the mode off.
 func (s *session) checkDurability(brokers []int32) checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, durabilityCheckTimeout)
 	defer cancel()
@@ -36,6 +39,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 	}
 	byValue := map[string][]int32{}
+	isConfigured := false
 	for _, id := range brokers {
 		configs, err := kclient.DescribeResource(ctx, kclient.Broker(s.client, id),
 			kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{brokerFlushKey}})
@@ -44,8 +48,12 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
 		byValue[value] = append(byValue[value], id)
+		for _, e := range configs.Entries {
+			isConfigured = isConfigured || e.Source != kmsg.ConfigSourceDefaultConfig
+		}
 	}
-	if len(byValue) > 1 {
+	// The defaults differ if one of several brokers is the only voter. That is not a mistake.
+	if len(byValue) > 1 && isConfigured {
 		var groups []string
 		for _, value := range slices.Sorted(maps.Keys(byValue)) {
 			groups = append(groups, value+" on "+describeBrokerIDs(byValue[value]))
@@ -57,16 +65,18 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 				"overrides of single brokers: docs/operations/deploy.md#durability.",
 		}
 	}
-	scope := " for " + describeBrokerIDs(brokers)
-	if byValue["1"] == nil {
-		return checkResult{OK: true, Message: "durable mode is off" + scope, Remedy: ""}
+	others := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(byValue["1"], id) })
+	if len(others) > 0 {
+		message := "durable mode is off for " + describeBrokerIDs(others) + ": " + config.DescribeDurability(false)
+		return checkResult{OK: true, Message: message, Remedy: ""}
 	}
 	names, err := s.nonDurableTopics(ctx, brokers[0])
 	if err != nil {
 		return unknown(err)
 	}
 	if len(names) == 0 {
-		return checkResult{OK: true, Message: "durable mode is on" + scope, Remedy: ""}
+		message := "durable mode is on for " + describeBrokerIDs(brokers) + ": " + config.DescribeDurability(true)
+		return checkResult{OK: true, Message: message, Remedy: ""}
 	}
 	return checkResult{
 		OK: true,

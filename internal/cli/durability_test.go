@@ -13,7 +13,12 @@ import (
 
 func TestDoctorReportsDurability(t *testing.T) {
 	t.Parallel()
-	addr := starter().StartWithSingleController(t, 2).Node(1).Addr
+	servers := starter()
+	servers.IsServer = true
+	require.Contains(t, newTestCLI(t, servers.Start(t).Addr).run("", "doctor"),
+		"OK   durable mode is on for broker 1: a power failure loses no acknowledged record")
+
+	addr := servers.StartWithSingleController(t, 2).Node(1).Addr
 	s := newTestCLI(t, addr)
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)
@@ -24,17 +29,19 @@ func TestDoctorReportsDurability(t *testing.T) {
 			require.Contains(c, s.run("", "doctor"), want)
 		}, time.Minute, 100*time.Millisecond)
 	}
-	makeDurable := func(r kclient.Resource) {
+	setFlushMessages := func(r kclient.Resource, value string) {
 		errs, err := kclient.AlterConfigs(t.Context(), client, false, kclient.ConfigChange{
-			Resource: r, Ops: []kclient.ConfigOp{kclient.SetConfig("log.flush.interval.messages", new("1"))},
+			Resource: r, Ops: []kclient.ConfigOp{kclient.SetConfig("log.flush.interval.messages", &value)},
 		})
 		require.NoError(t, err)
 		require.NoError(t, errs[0])
 	}
-	require.Contains(t, s.run("", "doctor"), "OK   durable mode is off")
-	makeDurable(kclient.BrokerResource(2))
+	await("OK   durable mode is off for broker 2: a power failure of all replicas can lose") // Broker 1 is the voter.
+	setFlushMessages(kclient.DefaultBrokerResource(), "9223372036854775807")
+	await("OK   durable mode is off for brokers 1, 2: ")
+	setFlushMessages(kclient.BrokerResource(2), "1")
 	await("WARN brokers disagree on log.flush.interval.messages: 1 on broker 2; 9223372036854775807 on broker 1\n")
-	makeDurable(kclient.DefaultBrokerResource())
+	setFlushMessages(kclient.DefaultBrokerResource(), "1")
 	await("OK   durable mode is on")
 	s.run("", "topic", "create", "orders", "-c", "flush.messages=1")
 	s.run("", "topic", "create", "logs", "-c", "flush.messages=100")

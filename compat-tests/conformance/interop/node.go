@@ -63,6 +63,7 @@ func newNode(t *testing.T, mode quorumMode, dirs int, properties ...string) *nod
 		ID: brokerproc.DefaultClusterID,
 		Properties: []string{
 			"num.partitions=2", "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
+			brokerproc.NotDurable, // Each implementation must recover what the other leaves with Kafka's default.
 		},
 	}
 	if mode == dynamicQuorum {

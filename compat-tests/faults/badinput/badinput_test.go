@@ -44,7 +44,7 @@ type attackFixture struct {
 
 func newAttackFixture(t *testing.T) *attackFixture {
 	t.Helper()
-	a := &attackFixture{t: t, broker: brokerproc.Start(t)}
+	a := &attackFixture{t: t, broker: brokerproc.Start(t, brokerproc.NotDurable)}
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.broker.Addr), kgo.DefaultProduceTopic("other"))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)

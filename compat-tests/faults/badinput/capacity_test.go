@@ -79,7 +79,7 @@ func startLimitedBroker(t *testing.T, properties ...string) *limitedBroker {
 		"minikafka.http.anonymous.console.enable=true", "minikafka.http.metrics.anonymous.enable=true",
 		"group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
 		"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4",
-		"share.coordinator.state.topic.num.partitions=4", "log.retention.ms=-1")...)
+		"share.coordinator.state.topic.num.partitions=4", "log.retention.ms=-1", brokerproc.NotDurable)...)
 	b.Wrapper = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, cgroup}
 	b.restart()
 	var err error
@@ -517,7 +517,8 @@ func TestCapacityOfFollowerWithLowerLimit(t *testing.T) {
 	prereq.Need(t, prereq.Root)
 	const partitions, beyondHeadroom, beyondPool = 100, 1000, 1600
 	t.Setenv("GOMEMLIMIT", "")
-	spec := brokerproc.SingleController(brokerproc.MiniKafka, 2, "auto.leader.rebalance.enable=false",
+	spec := brokerproc.SingleController(brokerproc.MiniKafka, 2,
+		brokerproc.NotDurable, "auto.leader.rebalance.enable=false",
 		"replica.lag.time.max.ms=600000", "broker.session.timeout.ms=600000") // The follower must stay in sync.
 	spec.InitialNodes[1].Env = []string{"GOMEMLIMIT=48MiB"}
 	cluster := brokerproc.StartCluster(t, spec)

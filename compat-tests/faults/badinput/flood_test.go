@@ -325,7 +325,7 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 	httpAddr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	b := brokerproc.StartSecured(t, "minikafka.http.listeners="+httpAddr, "group.initial.rebalance.delay.ms=0",
-		"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4")
+		"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4", brokerproc.NotDurable)
 	steady, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic("good"))
 	require.NoError(t, err)
 	defer steady.Close()

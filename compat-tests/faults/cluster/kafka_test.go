@@ -24,7 +24,7 @@ func TestProducerPausesVsKafka(t *testing.T) {
 	}{{brokerproc.MiniKafka, 30}, {brokerproc.ApacheKafka, faultCount}} {
 		t.Run(string(c.impl), func(t *testing.T) {
 			rng := newSeededRand(t, 0)
-			nodes := brokerproc.StartCluster(t, brokerproc.SingleController(c.impl, 3)).Nodes
+			nodes := brokerproc.StartCluster(t, brokerproc.SingleController(c.impl, 3, brokerproc.NotDurable)).Nodes
 			l := startWorkload(t, nodes)
 			l.injectFaults(nodes, 1, c.faults, rng).log(t)
 			l.stopAndVerify()

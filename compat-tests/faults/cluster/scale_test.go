@@ -89,7 +89,7 @@ func TestRestartScaling(t *testing.T) {
 		t.Skip("run with `make bench NAME=restart-scale`")
 	}
 	minISR := fmt.Sprint("min.insync.replicas=", min(*restartNodes, 2))
-	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, *restartNodes, minISR)
+	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, *restartNodes, minISR, brokerproc.NotDurable)
 	spec.Dir = *restartDir // Deleting millions of files can take longer than the measurements.
 	nodes := brokerproc.StartCluster(t, spec).Nodes
 	var table strings.Builder

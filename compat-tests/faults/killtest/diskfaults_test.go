@@ -29,6 +29,7 @@ import (
 // as bad.
 func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerproc.Broker, good, bad int32) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(d.Dir, "second")
+	properties = append([]string{brokerproc.NotDurable}, properties...)
 	b, err := brokerproc.New(
 		t.TempDir(), append(properties, "log.dirs="+first+","+second, "metadata.log.dir="+first)...,
 	)
@@ -137,7 +138,8 @@ func TestDiskFullRejectsProduceButAllowsTopicChanges(t *testing.T) {
 		return
 	}
 	d := loopdisk.New(t, 48)
-	b, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"), "log.segment.delete.delay.ms=0")
+	b, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable,
+		"log.dirs="+filepath.Join(d.Dir, "data"), "log.segment.delete.delay.ms=0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
 	require.NoError(t, b.Run())

@@ -99,7 +99,7 @@ func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
 		s = uint64(time.Now().UnixNano())
 	}
 	t.Logf("%d cycles, seed %d", cycles, s)
-	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576")
+	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.segment.bytes=1048576")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	r := &crashTest{t: t, broker: broker, crash: broker.Kill, cycles: cycles, rng: rand.New(rand.NewPCG(s, 1))}

@@ -80,6 +80,7 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	}
 	t.Logf("seed %d", s)
 	d := loopdisk.New(t, 4096)
+	properties = append([]string{brokerproc.NotDurable}, properties...)
 	broker, err := brokerproc.New(
 		t.TempDir(), append(properties, "log.segment.bytes=1048576", "log.dirs="+filepath.Join(d.Dir, "data"))...,
 	)
@@ -303,7 +304,7 @@ func TestDiskRemountAfterKillTriggersLogRecovery(t *testing.T) {
 		return
 	}
 	d := loopdisk.New(t, 256)
-	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
+	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())

@@ -24,7 +24,7 @@ func TestPowerLossDoesNotResurrectLostRecord(t *testing.T) {
 		return
 	}
 	d := loopdisk.New(t, 256)
-	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+filepath.Join(d.Dir, "data"))
+	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())

@@ -79,7 +79,7 @@ func checkTransactionsUnderKill(t *testing.T, kills int) {
 		s = uint64(time.Now().UnixNano())
 	}
 	t.Logf("%d kills, seed %d", kills, s)
-	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576")
+	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.segment.bytes=1048576")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())

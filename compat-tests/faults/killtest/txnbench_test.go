@@ -17,7 +17,7 @@ import (
 // BenchmarkTransactions measures the transaction rate of a default node. Each transaction has one
 // record in each partition, and every tenth is aborted. brokerproc.BinaryEnv selects the binary.
 func BenchmarkTransactions(b *testing.B) {
-	broker := brokerproc.Start(b)
+	broker := brokerproc.Start(b, brokerproc.NotDurable)
 	admin, err := kgo.NewClient(kgo.SeedBrokers(broker.Addr))
 	require.NoError(b, err)
 	defer admin.Close()

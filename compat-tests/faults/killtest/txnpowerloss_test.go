@@ -107,7 +107,7 @@ func newTxnPowerLossTest(t *testing.T, seed uint64) *txnPowerLossTest {
 	p := &txnPowerLossTest{t: t, rng: rand.New(rand.NewPCG(seed, 99)), lossReports: map[int32][]string{}}
 	p.disk = loopdisk.New(t, 4096)
 	p.dataDir = filepath.Join(p.disk.Dir, "data")
-	broker, err := brokerproc.New(t.TempDir(), "log.dirs="+p.dataDir)
+	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.dirs="+p.dataDir)
 	require.NoError(t, err)
 	p.broker = broker
 	t.Cleanup(func() { _ = broker.Kill() })

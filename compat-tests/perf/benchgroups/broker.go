@@ -24,7 +24,7 @@ type broker struct {
 const noRebalanceDelay = "group.initial.rebalance.delay.ms=0"
 
 func startMiniKafka(t *testing.T, properties ...string) *broker {
-	b := brokerproc.Start(t, append([]string{noRebalanceDelay}, properties...)...)
+	b := brokerproc.Start(t, append([]string{noRebalanceDelay, brokerproc.NotDurable}, properties...)...)
 	return &broker{"minikafka", b.Addr, b.Pid()}
 }
 

@@ -104,7 +104,7 @@ const hangTimeout = 3 * time.Minute
 
 // newBroker configures a broker whose output is logged if the test fails.
 func newBroker(t *testing.T, dir string) *brokerproc.Broker {
-	b, err := brokerproc.New(dir)
+	b, err := brokerproc.New(dir, brokerproc.NotDurable)
 	require.NoError(t, err)
 	b.Timeout = hangTimeout
 	t.Cleanup(func() {

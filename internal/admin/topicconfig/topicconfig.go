@@ -127,6 +127,8 @@ func (d Defaults) addBroker(broker kclient.Configs, pending map[string]string) {
 		switch e := &broker.Entries[i]; {
 		case e.Value == nil:
 			isHidden[e.Name] = e.IsSensitive && pending[e.Name] == ""
+		case e.Source == kmsg.ConfigSourceDefaultConfig && e.Name == config.FlushMessages.Name():
+			static[e.Name] = *e.Value // This default depends on the kind of node.
 		case e.Source == kmsg.ConfigSourceStaticBrokerConfig:
 			static[e.Name] = *e.Value
 		case e.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig:
@@ -164,6 +166,11 @@ func (d Defaults) Overrides(
 		} else if isOwn || !slices.Equal(d[key], []string{value}) {
 			overrides[key] = value
 		}
+	}
+	// flush.ms alone would replace the default of a broker that is durable without a config.
+	isDurable := slices.Equal(d["flush.messages"], []string{"1"})
+	if isDurable && overrides["flush.ms"] != "" && overrides["flush.messages"] == "" {
+		overrides["flush.messages"] = "1"
 	}
 	return overrides, omitted
 }

@@ -52,6 +52,18 @@ func TestWeakerValuesFollowTheirRules(t *testing.T) {
 	}
 }
 
+func TestCopyKeepsDurableDefaultOfDestination(t *testing.T) {
+	t.Parallel()
+	defaults := Defaults{}
+	defaults.addBroker(kclient.Configs{Entries: []kmsg.DescribeConfigsResponseResourceConfig{
+		{Name: "log.flush.interval.messages", Value: new("1"), Source: kmsg.ConfigSourceDefaultConfig},
+	}}, nil)
+	overrides, _ := defaults.Overrides(Mirror, map[string]string{"flush.messages": "500"}, nil)
+	require.Empty(t, overrides)
+	overrides, _ = defaults.Overrides(Mirror, map[string]string{"flush.ms": "10"}, nil)
+	require.Equal(t, map[string]string{"flush.ms": "10", "flush.messages": "1"}, overrides)
+}
+
 func TestValuesThatOnlyTheSourceAcceptsAreOmitted(t *testing.T) {
 	t.Parallel()
 	overrides, omitted := Defaults{}.Overrides(Mirror,

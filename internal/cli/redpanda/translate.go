@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"regexp"
 	"slices"
@@ -138,6 +139,8 @@ func (n *Node) translateMode(s *settings) error {
 	bypassesFsync, bypassErr := s.boolean(keyBypassFsync, false)
 	if !cachesWrites && !bypassesFsync {
 		n.Configs["log.flush.interval.messages"] = "1"
+	} else if bypassesFsync || !isDeveloper { // The user has asked for it, so it also holds for a secured node.
+		n.Configs["log.flush.interval.messages"] = strconv.FormatInt(math.MaxInt64, 10)
 	}
 	if isDeveloper {
 		n.setDefault("group.initial.rebalance.delay.ms", "0")

@@ -80,6 +80,7 @@ func TestStartFlagsTranslateToConfigs(t *testing.T) {
 		},
 		{"start;--set redpanda.developer_mode=false", "log.flush.interval.messages=1 auto.create.topics.enable=false"},
 		{"start;--mode dev-container;--set write_caching_default=false", "log.flush.interval.messages=1"},
+		{"start;--unsafe-bypass-fsync=true", "log.flush.interval.messages=9223372036854775807"},
 		{
 			"start;--rpc-addr a:33145;--advertise-kafka-addr a",
 			"controller.quorum.voters=0@a:33145 listeners=PLAINTEXT://:9092,CONTROLLER://a:33145 " +

@@ -63,6 +63,7 @@ func (s *serverFlags) printBanner(brokers []*broker.Broker, v *config.Values, di
 	if len(mappings) > 0 { // A container cannot see which of its ports are published.
 		lines = append(lines, "On the container's host, these addresses need "+strings.Join(mappings, " "))
 	}
+	lines = append(lines, durabilityNote(len(brokers) > 0 && brokers[0].IsDurable()))
 	lines = append(lines, notes...)
 	lines = append(lines, s.securityNotes(servers)...)
 
@@ -89,6 +90,14 @@ Try in another terminal:
 
 Press Ctrl-C to stop.
 `, strings.Join(lines, "\n"), program, flags)
+}
+
+// durabilityNote returns the line of the banner that says what a power failure can cost.
+func durabilityNote(isDurable bool) string {
+	if isDurable {
+		return "A power failure loses no acknowledged record, because log.flush.interval.messages is 1."
+	}
+	return "A power failure can lose the latest records. To prevent that, set log.flush.interval.messages=1."
 }
 
 // bannerNode holds the addresses of a node. In a container, they are those for the container's host.

@@ -131,16 +131,13 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
 		sources.File = nil // The image's placeholder file must not disable the image's defaults.
 	}
-	s.isDevContainer = isDevelopmentContainer(sources)
-	if s.isDevContainer {
-		sources.Defaults[config.ActivityEnable.Name()] = "true"
-	}
+	s.usesImageDefaults = lacksFileAndQuorum(sources)
 	return nil
 }
 
-// isDevelopmentContainer reports whether the image runs a single node with the development defaults:
-// it has no config file, and neither a variable nor a flag configures a quorum.
-func isDevelopmentContainer(sources *config.Sources) bool {
+// lacksFileAndQuorum reports whether there is no config file, and neither a variable nor a flag
+// configures a quorum.
+func lacksFileAndQuorum(sources *config.Sources) bool {
 	explicit := config.PropertiesFromEnv(sources.Environ)
 	for _, override := range sources.Overrides {
 		name, value, _ := strings.Cut(override, "=")

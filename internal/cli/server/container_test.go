@@ -349,9 +349,12 @@ func TestOnlyDevelopmentContainerRecordsActivity(t *testing.T) {
 		"other variables":  {environ: []string{"KAFKA_NUM_PARTITIONS=3"}, want: true},
 		"placeholder file": {file: "# Empty.\n", want: true},
 		"disabled":         {environ: []string{"KAFKA_MINIKAFKA_ACTIVITY_ENABLE=false"}},
-		"config file":      {file: "num.partitions=3\n"},
-		"quorum":           {environ: quorum},
-		"server command":   {isServer: true},
+		"config file":      {file: "num.partitions=3\n", want: true},
+		"quorum":           {environ: quorum, want: true},
+		"authorizer": {
+			environ: []string{"KAFKA_AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
+		},
+		"server command": {isServer: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &serverFlags{dataDir: t.TempDir(), environ: c.environ}

@@ -299,7 +299,8 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 		node.defaults = expireMembersDefaults()
 		maps.Copy(node.defaults, s.defaults)
 	}
-	defaults := map[string]string{config.ActivityEnable.Name(): "true"}
+	node.isDevNode = true
+	defaults := map[string]string{}
 	if s.fixture {
 		maps.Copy(defaults, config.FixtureDefaults())
 	}

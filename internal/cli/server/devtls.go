@@ -66,7 +66,7 @@ func (s *serverFlags) startContainerTLS(log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if !probe.isDevContainer {
+	if !probe.usesImageDefaults {
 		return errTLSOfConfiguredServer
 	}
 	if err := probe.checkTLSConflicts(base); err != nil {

@@ -40,6 +40,10 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if err := options.check(args[0]); err != nil {
 				return err
 			}
+			if options.nodes == 1 && !options.durable && cmd.Flags().Changed("durable") {
+				return errors.New("--durable=false does not apply to one node: " +
+					"generate the file without it, and change log.flush.interval.messages there")
+			}
 			output, err := hosts.render(args[0], options.nodes)
 			if err == nil {
 				output, err = options.render(args[0], output)
@@ -57,7 +61,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	cmd.Flags().BoolVar(&options.sasl, "sasl", false,
 		"compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
 	cmd.Flags().BoolVar(&options.durable, "durable", false,
-		"deployment files: acknowledge writes only after fsync, so that they survive a power failure of all nodes")
+		"deployment files: acknowledge writes only after fsync, so that they survive a power failure of all nodes; "+
+			"always on for one node")
 	cmd.Flags().BoolVar(&options.registry, "schema-registry", false,
 		"deployment files: serve the schema registry on port 8081, and publish it")
 	cmd.Flags().StringVar(&options.autoscale, "autoscale", "",
@@ -94,7 +99,10 @@ func (o deploymentOptions) render(kind, text string) (_ string, err error) {
 	if text == "" {
 		text, err = readGeneratedFile(kind, o.nodes, o.tls, o.sasl)
 	}
-	if err == nil && o.durable {
+	// A single container would be a development broker, which is not durable by default.
+	hasConfigs := kind == "compose" || kind == "properties"
+	isDurable := o.durable || (o.nodes == 1 && hasConfigs)
+	if err == nil && isDurable {
 		text, err = addDurableMode(kind, text)
 	}
 	if err == nil && o.registry {

@@ -28,7 +28,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 		args      []string
 		variables int
 	}{
-		{[]string{"compose"}, 4},
+		{[]string{"compose"}, 5},
 		{[]string{"compose", "--nodes", "3"}, 6 + 3*2},
 		{[]string{"systemd"}, 0},
 	} {
@@ -116,8 +116,11 @@ func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
 			args := append(strings.Fields(options), "--nodes", nodes)
 			durable := runGenerate(t, append(args, "--durable")...)
 			require.Len(t, setting.FindAllString(durable, -1), 1, args)
-			durable = strings.Replace(durable, ",durable=true", "", 1) // A comment lists the chart's values.
-			require.Equal(t, runGenerate(t, args...), setting.ReplaceAllString(durable, ""), args)
+			want := strings.Replace(durable, ",durable=true", "", 1) // A comment lists the chart's values.
+			if nodes != "1" {
+				want = setting.ReplaceAllString(want, "")
+			}
+			require.Equal(t, want, runGenerate(t, args...), args)
 		}
 		values, _, err := config.Load(config.Sources{
 			Defaults: config.DevDefaults("/d"),

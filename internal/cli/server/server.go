@@ -75,8 +75,10 @@ type serverFlags struct {
 	published  map[string]broker.PublishedAddress // See broker.Options.Published.
 	// describesDevMode is true if inheritContainerConfig has copied the flags of the development mode.
 	describesDevMode bool
-	// isDevContainer is true if the image runs one node with the development defaults. Set by readConfig.
-	isDevContainer bool
+	// usesImageDefaults is true if the image runs a node without a config file or a quorum. Set by readConfig.
+	usesImageDefaults bool
+	// isDevNode is true for a node of the development mode, including that of a fixture.
+	isDevNode bool
 
 	useTLS    bool          // Set by --tls or MINIKAFKA_TLS.
 	authority *devAuthority // The CA for useTLS; nil until the node is about to start.
@@ -149,8 +151,8 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 		}
 		brokerconsole.WarnIfExposed(log, &options, b)
 		// The banner cannot give the client settings for security that the user has configured.
-		isOpenDevContainer := s.isDevContainer && !b.IsSecured() && s.logFormat == "text"
-		if withBanner || isOpenDevContainer || s.useTLS {
+		isOpenContainer := s.usesImageDefaults && !b.IsSecured() && s.logFormat == "text"
+		if withBanner || isOpenContainer || s.useTLS {
 			s.printBanner([]*broker.Broker{b}, values, dirs, nil)
 		}
 	})
@@ -424,6 +426,8 @@ func (s *serverFlags) readConfig(
 		OnRetry:   onRetry,
 		Needed:    needed,
 		InImage:   s.inContainer,
+
+		IsDevelopment: s.isDevNode,
 	}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")

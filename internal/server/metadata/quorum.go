@@ -15,6 +15,14 @@ func (i *Image) WithQuorum(records []ControlRecord) *Image {
 	return &next
 }
 
+// VoterIDs returns the node IDs of Voters, or nil for a static quorum.
+func (i *Image) VoterIDs() (ids []int32) {
+	for _, voter := range i.Voters {
+		ids = append(ids, voter.VoterID)
+	}
+	return ids
+}
+
 // QuorumRecords returns the control records that store KRaftVersion and Voters in a snapshot, or
 // nil for a static quorum.
 func (i *Image) QuorumRecords() []ControlRecord {

@@ -40,6 +40,9 @@ type Starter struct {
 	// IsBrokertest selects the behavior for the tests of applications: the setup client is a super user on any
 	// listener, a cluster's ID is known in advance, and the cleanup kills its nodes.
 	IsBrokertest bool
+	// IsServer gives the nodes the defaults of `minikafka server`. Otherwise they are development brokers,
+	// which are not durable unless a property says so.
+	IsServer bool
 	// Timeout limits each setup method. The default is a minute.
 	Timeout time.Duration
 	// Customize, if not nil, may change a node's options before each of its starts.
@@ -125,10 +128,10 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 // o.FS. The broker stops when the test finishes; since its disk may have failed, errors are then ignored.
 func TryStart(t testing.TB, o broker.Options, properties ...string) (*broker.Broker, error) {
 	t.Helper()
-	values, _, err := config.Load(config.Sources{
-		Defaults:  config.DevDefaults("/unused"),
-		Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
-	})
+	defaults := config.DevDefaults("/unused")
+	defaults[config.ActivityEnable.Name()] = "false"
+	properties = append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)
+	values, _, err := Starter{}.loadConfig(defaults, properties)
 	if err != nil {
 		t.Fatalf("invalid properties: %v", err)
 	}
@@ -142,6 +145,10 @@ func TryStart(t testing.TB, o broker.Options, properties ...string) (*broker.Bro
 	}
 	t.Cleanup(func() { _ = b.Stop(context.Background()) })
 	return b, nil
+}
+
+func (s Starter) loadConfig(defaults map[string]string, properties []string) (*config.Values, config.Warnings, error) {
+	return config.Load(config.Sources{Defaults: defaults, Overrides: properties, IsDevelopment: !s.IsServer})
 }
 
 // TryStartOnFS is [TryStart] with a file system as the only option.
@@ -172,13 +179,16 @@ func (s Starter) tryStart(
 	f Fixtures, defaults map[string]string, properties []string, o broker.Options,
 ) (*Broker, error) {
 	defaults = maps.Clone(defaults)
+	if !s.IsBrokertest { // The project's own tests cover the request paths of a production node.
+		defaults[config.ActivityEnable.Name()] = "false"
+	}
 	maps.Copy(defaults, s.Defaults)
 	if s.InternalPartitions > 0 {
 		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
 			defaults[topic+".num.partitions"] = fmt.Sprint(s.InternalPartitions)
 		}
 	}
-	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
+	values, warnings, err := s.loadConfig(defaults, properties)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +199,7 @@ func (s Starter) tryStart(
 	}
 	if f.dialer != nil {
 		o.TrustedPrincipal = f.dialer.principal
-		if values, err = addSetupSuperUser(values, defaults, properties); err != nil {
+		if values, err = s.addSetupSuperUser(values, defaults, properties); err != nil {
 			return nil, err
 		}
 	}

@@ -74,13 +74,15 @@ func (d *trustedDialer) principal(accepted net.Conn) string {
 }
 
 // addSetupSuperUser adds setupPrincipal to super.users, if v has an authorizer. v was loaded from the other arguments.
-func addSetupSuperUser(v *config.Values, defaults map[string]string, properties []string) (*config.Values, error) {
+func (s Starter) addSetupSuperUser(
+	v *config.Values, defaults map[string]string, properties []string,
+) (*config.Values, error) {
 	if config.Get(v, config.AuthorizerClassName) == "" {
 		return v, nil
 	}
 	users, _ := v.Static(config.SuperUsers)
 	properties = append(slices.Clone(properties), config.SuperUsers+"="+users+";"+setupPrincipal)
-	v, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
+	v, _, err := s.loadConfig(defaults, properties)
 	return v, err
 }
 
