@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"minikafka/broker/internal/logdirs"
@@ -40,6 +41,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		RecoveryThreads:                 int(config.Get(v, config.NumRecoveryThreadsPerDataDir)),
 		ProducerExpirationCheckInterval: config.Get(v, config.ProducerIDExpirationCheckIntervalMs),
 		RetentionCheckInterval:          config.Get(v, config.LogRetentionCheckIntervalMs),
+		FlushCheckInterval:              flushCheckInterval(v),
 		InitialTaskDelay:                max(config.Get(v, config.LogInitialTaskDelayMs), time.Nanosecond),
 		HighWatermarkInterval:           checkpointInterval(v, config.ReplicaHighWatermarkCheckpointIntervalMs),
 		RecoveryPointInterval:           checkpointInterval(v, config.LogFlushOffsetCheckpointIntervalMs),
@@ -166,4 +168,13 @@ func checkpointInterval(v *config.Values, k config.Key[time.Duration]) time.Dura
 		return d
 	}
 	return logstore.RunOnce
+}
+
+// flushCheckInterval returns logstore.Options.FlushCheckInterval. Apache Kafka's default interval is infinite,
+// so that flush.ms alone has no effect there. Here, it selects the store's default.
+func flushCheckInterval(v *config.Values) time.Duration {
+	if config.Get(v, config.LogFlushSchedulerIntervalMs) == math.MaxInt64 {
+		return 0
+	}
+	return checkpointInterval(v, config.LogFlushSchedulerIntervalMs)
 }

@@ -72,7 +72,7 @@ func (b *scheduler) nextDirTask(key dirQueueKey) func() {
 
 // runScrubber runs the scrubber until the scheduler stops. Its reads can block on any directory.
 func (b *scheduler) runScrubber() {
-	timer := b.clock.NewTimer(flushCheckInterval)
+	timer := b.clock.NewTimer(maintenanceInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -81,7 +81,7 @@ func (b *scheduler) runScrubber() {
 		case <-timer.C():
 		}
 		now := b.clock.Now()
-		next := earlierDeadline(now.Add(flushCheckInterval), b.store.scrubber.runIfDue(now))
+		next := earlierDeadline(now.Add(maintenanceInterval), b.store.scrubber.runIfDue(now))
 		timer.Reset(max(next.Sub(b.clock.Now()), 0))
 	}
 }

@@ -134,7 +134,7 @@ func TestFullDiskDetectedAfterSpaceEstimateExpires(t *testing.T) {
 		_, err = l.Append(testBatch(t, 1, 1000, "value"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		disk.free.Store(diskReserveBytes)
-		time.Sleep(flushCheckInterval + time.Second)
+		time.Sleep(maintenanceInterval + time.Second)
 		_, err = l.Append(testBatch(t, 1, 1000, "value"), 0, OriginClient, -1)
 		require.ErrorIs(t, err, ErrDiskFull)
 	})

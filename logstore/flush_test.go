@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -100,6 +101,24 @@ func TestVisibleSizeNeverExceedsLogEndOffset(t *testing.T) {
 		}
 	}
 	<-done
+}
+
+func TestFlushMsIsCheckedAtTheConfiguredInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval = 100 * time.Millisecond
+		s, err := testStore(t, vfs.NewMem(), Options{FlushCheckInterval: interval})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close(1)) }()
+		l, err := s.Create(crashTP, UUID{1}, Config{FlushMs: time.Nanosecond})
+		require.NoError(t, err)
+		for range 3 {
+			_, err = l.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
+			require.NoError(t, err)
+			time.Sleep(interval)
+			synctest.Wait()
+			require.Equal(t, l.LogEndOffset(), l.recoveryPoint.Load())
+		}
+	})
 }
 
 func TestBackwardClockJumpDoesNotDelayFlush(t *testing.T) {

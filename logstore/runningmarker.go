@@ -132,7 +132,7 @@ func (d *logDir) invalidateRunningMarker() {
 
 // recoveryStateIntervalBytes is the segment growth after which the indexes and producer state are
 // saved. Recovery after a kill reads at most this much per log, plus the data from one
-// flushCheckInterval.
+// maintenanceInterval.
 const recoveryStateIntervalBytes = 16 << 20
 
 // prepareFastRecovery is a periodic task that saves the state needed to recover quickly from a

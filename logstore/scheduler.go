@@ -14,8 +14,8 @@ import (
 // Kafka's scheduler.
 const RunOnce time.Duration = -1
 
-// flushCheckInterval is how often logs are checked against flush.ms.
-const flushCheckInterval = 5 * time.Second
+// maintenanceInterval is the interval of the tasks that have no config.
+const maintenanceInterval = 5 * time.Second
 
 // scheduler runs a store's background work: checkpoints, retention, flushes and delayed file deletion
 // (compare KafkaScheduler). Other goroutines only enqueue work. With one directory, the work runs on the
@@ -115,14 +115,14 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		return func(time.Time) { b.store.checkpointPeriodically(name) }
 	}
 	list := []periodicTask{
-		{interval: flushCheckInterval, fn: b.store.expireSpaceEstimates},
-		{interval: flushCheckInterval, fn: b.store.flushByTime},
-		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
-		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
-		{interval: flushCheckInterval, fn: b.store.forgetDeletedSetAsideFiles},
-		{interval: flushCheckInterval, fn: b.store.deleteDivergedFiles},
-		{interval: flushCheckInterval, fn: b.store.deleteOldSegmentsOnFullDisks},
-		{interval: flushCheckInterval, fn: b.store.saveManifests},
+		{interval: maintenanceInterval, fn: b.store.expireSpaceEstimates},
+		{interval: o.FlushCheckInterval, fn: b.store.flushByTime},
+		{interval: maintenanceInterval, fn: b.store.prepareFastRecovery},
+		{interval: maintenanceInterval, fn: b.store.forgetDeletedCorruption},
+		{interval: maintenanceInterval, fn: b.store.forgetDeletedSetAsideFiles},
+		{interval: maintenanceInterval, fn: b.store.deleteDivergedFiles},
+		{interval: maintenanceInterval, fn: b.store.deleteOldSegmentsOnFullDisks},
+		{interval: maintenanceInterval, fn: b.store.saveManifests},
 		{interval: producers.SweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.ProducerExpirationCheckInterval, fn: b.store.removeExpiredProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(layout.HighWatermarkFile)},
@@ -133,7 +133,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 	for i := range list {
 		t := &list[i]
 		t.due = now.Add(t.interval)
-		if t.interval == RunOnce { // A negative sentinel, which only the checkpoint intervals use.
+		if t.interval == RunOnce { // A negative sentinel, which the retention check does not use.
 			t.due = now.Add(o.InitialTaskDelay)
 		}
 	}
@@ -157,9 +157,17 @@ func (b *scheduler) start() {
 	go b.run()
 }
 
+// firstDelay returns the time until the first pass over the tasks.
+func (b *scheduler) firstDelay() time.Duration {
+	if interval := b.store.opts.FlushCheckInterval; interval != RunOnce {
+		return min(interval, maintenanceInterval)
+	}
+	return maintenanceInterval
+}
+
 func (b *scheduler) run() {
 	defer close(b.done)
-	timer := b.clock.NewTimer(flushCheckInterval)
+	timer := b.clock.NewTimer(b.firstDelay())
 	defer timer.Stop()
 	for {
 		select {

@@ -40,6 +40,9 @@ type Options struct {
 	DefaultConfig          Config
 	RecoveryThreads        int
 	RetentionCheckInterval time.Duration
+	// FlushCheckInterval is the interval at which logs are checked against flush.ms. Zero means 5 s, and
+	// RunOnce checks them once.
+	FlushCheckInterval time.Duration
 	// InitialTaskDelay is the delay before the first retention check. Zero means Kafka's default of
 	// 30 s. Unless it exceeds the default, it is capped at RetentionCheckInterval.
 	InitialTaskDelay time.Duration
@@ -115,6 +118,7 @@ func (o Options) withDefaults() Options {
 	if o.RetentionCheckInterval <= 0 {
 		o.RetentionCheckInterval = 5 * time.Minute
 	}
+	o.FlushCheckInterval = cmp.Or(o.FlushCheckInterval, maintenanceInterval)
 	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, defaultInitialTaskDelay)
 	o.ProducerExpirationCheckInterval = cmp.Or(o.ProducerExpirationCheckInterval, 10*time.Minute)
 	o.HighWatermarkInterval = cmp.Or(o.HighWatermarkInterval, 5*time.Second)

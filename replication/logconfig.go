@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
@@ -98,7 +99,7 @@ func LogConfig(v *config.Values) logstore.Config {
 		RetentionMs:                 config.Get(v, config.RetentionMs),
 		FileDeleteDelay:             config.Get(v, config.FileDeleteDelayMs),
 		FlushMessages:               config.Get(v, config.FlushMessages),
-		FlushMs:                     config.Get(v, config.FlushMs),
+		FlushMs:                     cmp.Or(config.Get(v, config.FlushMs), time.Nanosecond), // 0 is unset.
 		CleanupDelete:               slices.Contains(policy, "delete"),
 		CleanupCompact:              slices.Contains(policy, "compact"),
 		Preallocate:                 config.Get(v, config.Preallocate),

@@ -154,6 +154,14 @@ func TestDurableDeleteRecordsWaitsForTheSyncsOfEachReplica(t *testing.T) {
 }
 
 // Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
+func TestFlushMsOfZeroSyncsInTheBackground(t *testing.T) {
+	s := startStorageTest(t, longLag, "log.flush.interval.ms=0", "log.flush.scheduler.interval.ms=10")
+	s.createPartitions("timed", 1, "9223372036854775807")
+	s.blockSyncs("timed")
+	require.NoError(t, <-s.startProduce("timed", 1, -1))
+	s.awaitBlockedSyncs(1)
+}
+
 func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
 	s := startStorageTest(t, "replica.lag.time.max.ms=60000")
 	s.createPartitions("durable", 1, "1")
