@@ -58,6 +58,10 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 	}
 
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
+	isReplicated := func(d pendingDeleteRecords) bool { return !d.partition.IsSoleReplica() }
+	if !slices.ContainsFunc(pending, isReplicated) {
+		timeout = max(timeout, minFlushTimeout)
+	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		h.awaitLowWatermarks(ctx, pending, resp.Version, timeout)
 		return resp

@@ -27,8 +27,8 @@ import (
 // adminClientID is the client ID that may produce to internal topics, as in Kafka.
 const adminClientID = "__admin_client"
 
-// minFlushTimeout is the minimum time for which an acks=1 request waits for a flush. Apache Kafka
-// ignores the timeout of such a request, so clients may send any value.
+// minFlushTimeout is the minimum time for which a request waits if it needs no other replica. Apache
+// Kafka flushes inline and ignores the timeout of such a request, so clients may send any value.
 const minFlushTimeout = 30 * time.Second
 
 // pendingCommit is a partition whose records are appended, but not yet committed (acks=-1) or
@@ -125,8 +125,8 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 		return Result{Throttle: wait}
 	case len(c.pending) > 0:
 		timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
-		if req.Acks == 1 {
-			// The wait is for a flush. Kafka ignores the timeout with acks=1, so it may be tiny.
+		isReplicated := func(p pendingCommit) bool { return !p.partition.IsSoleReplica() }
+		if req.Acks == 1 || !slices.ContainsFunc(c.pending, isReplicated) {
 			timeout = max(timeout, minFlushTimeout)
 		}
 		return Result{Delayed: c.newDelayedProduce(timeout), Throttle: wait}

@@ -167,6 +167,9 @@ func (p *Partition) advanceLogEnd(logEnd int64, leaderEpoch int32, actions *Acti
 	p.watchers.wake(actions)
 }
 
+// IsSoleReplica reports whether the partition has no other replica, so that a request can wait only for a flush.
+func (p *Partition) IsSoleReplica() bool { return p.role.Load().soleReplica }
+
 // commitIfSoleReplica advances the high watermark to logEnd if this leader is the only replica, and
 // reports whether it is. It takes only the read lock, so appends do not serialize.
 func (p *Partition) commitIfSoleReplica(logEnd int64, leaderEpoch int32, actions *ActionQueue) bool {
