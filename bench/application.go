@@ -88,7 +88,7 @@ func runMixedDurability(c *target, e *environment) (v metricValues, u resourceUs
 }
 
 func (t traffic) workload() workload {
-	w := workload{name: t.name(), cluster: true, fullOnly: true, bytes: 50_000_000, run: t.run}
+	w := workload{name: t.name(), cluster: true, durable: t.durable, fullOnly: true, bytes: 50_000_000, run: t.run}
 	if t.rate == unthrottled {
 		w.bytesPerSecond = 600_000_000 // The sum over three replicas.
 	} else if t.writesMuch() {

@@ -24,6 +24,7 @@ const (
 	threeNodesTable  = "three-nodes"
 	durabilityTable  = "durability"
 	buildsTable      = "builds"
+	modesTable       = "modes"
 )
 
 // pageSection is a set of brokers and the rows that are measured on it. The brokers start and warm up once.
@@ -69,7 +70,7 @@ const pageFsyncDelay = 2 * time.Millisecond
 // pageSections returns the contents of the page. Rows are measured in this order.
 func pageSections() []pageSection {
 	return []pageSection{
-		singleNodeSection(), compressionSection(), clusterSection(),
+		singleNodeSection(), modesSection(0), modesSection(pageFsyncDelay), compressionSection(), clusterSection(),
 		durabilitySection(0), durabilitySection(pageFsyncDelay), buildsSection(),
 	}
 }

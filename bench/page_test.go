@@ -104,9 +104,9 @@ func TestResultTableShowsRangesAndOmitsSaturatedLatencies(t *testing.T) {
 	r.Results[1].Warmups = []warmupResult{{kafkaTarget, 360, false}}
 	got := r.resultTable([]pageRow{low, high, latencyRow(40_000, false)})
 	for _, want := range []string{
-		"| 2000 records/s | p50 ms | 2.00 (1.00–6.00) | 4.00 (4.00–8.00) | 0.50 (0.25–0.75) |",
-		"| 10000 records/s | p50 ms | 3.00 | saturated | – |",
-		"| 40000 records/s | p50 ms | not measured | not measured | – |",
+		"| 2000 records/s | not durable | p50 ms | 2.00 (1.00–6.00) | 4.00 (4.00–8.00) | 0.50 (0.25–0.75) |",
+		"| 10000 records/s | not durable | p50 ms | 3.00 | saturated | – |",
+		"| 40000 records/s | not durable | p50 ms | not measured | not measured | – |",
 		"Commit `aaa`", "Commit `bbb`", "Apache Kafka 360 s (**not level**). Rows: 10000 records/s.",
 	} {
 		if !strings.Contains(got, want) {
@@ -156,10 +156,10 @@ func TestKafkaAheadTableListsHigherRatesLowerCostsAndSaturation(t *testing.T) {
 		pairedResult("latency/40000 records/s", fixedRateRun(2, 50), fixedRateRun(1, 99)),
 	}}
 	_, got, _ := strings.Cut(r.kafkaAheadTable(), "--:|\n")
-	want := `| single-node/raw fetch, 4 MB | MB/s | 100 | 200 |
-| latency/2000 records/s | p99 ms | 4.00 | 3.00 |
-| latency/10000 records/s | p50 ms | saturated | 2.00 |
-| latency/10000 records/s | p99 ms | saturated | 4.00 |
+	want := `| single-node/raw fetch, 4 MB | not durable | MB/s | 100 | 200 |
+| latency/2000 records/s | not durable | p99 ms | 4.00 | 3.00 |
+| latency/10000 records/s | not durable | p50 ms | saturated | 2.00 |
+| latency/10000 records/s | not durable | p99 ms | saturated | 4.00 |
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)

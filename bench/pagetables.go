@@ -43,6 +43,7 @@ func (r *report) generatedBlocks() map[string]map[string]string {
 	for name, rows := range tables {
 		page[name] = r.resultTable(rows)
 	}
+	page[modesTable] = r.modesComparison(tables[modesTable])
 	page[perfTestTable] = r.perfTestOutput() + page[perfTestTable]
 	return map[string]map[string]string{
 		"docs/performance.md": page,
@@ -191,25 +192,34 @@ func (r *report) comparedTargets(rows []pageRow) (names []string) {
 func (r *report) resultTable(rows []pageRow) string {
 	others := r.comparedTargets(rows)
 	var b strings.Builder
-	b.WriteString("| Workload | Metric | Mini Kafka |")
+	b.WriteString("| Workload | Mode | Metric | Mini Kafka |")
 	for _, name := range others {
 		fmt.Fprintf(&b, " %s | Ratio |", targetLabel(name))
 	}
-	fmt.Fprintf(&b, "\n|---|---|--:|%s\n", strings.Repeat("--:|--:|", len(others)))
+	fmt.Fprintf(&b, "\n|---|---|---|--:|%s\n", strings.Repeat("--:|--:|", len(others)))
 	for _, row := range rows {
 		w := r.completeResult(row.name())
-		label := row.label + w.noisyRunsMarker()
+		label := strings.Replace(row.label, ", durable", "", 1) + w.noisyRunsMarker()
+		mode := row.mode()
 		for _, metric := range row.metrics {
-			fmt.Fprintf(&b, "| %s | %s | %s |", label, metricLabel(metric), w.cell(minikafkaTarget, metric))
+			fmt.Fprintf(&b, "| %s | %s | %s | %s |", label, mode, metricLabel(metric), w.cell(minikafkaTarget, metric))
 			for _, other := range others {
 				ratios := pairRatios(w.publishedSamples(minikafkaTarget, metric), w.publishedSamples(other, metric))
 				fmt.Fprintf(&b, " %s | %s |", w.cell(other, metric), formatRatios(ratios))
 			}
 			b.WriteString("\n")
-			label = ""
+			label, mode = "", ""
 		}
 	}
 	return b.String() + r.tableNotes(rows)
+}
+
+// mode returns the mode in which all brokers run the row.
+func (row pageRow) mode() string {
+	if row.workload.durable {
+		return "durable"
+	}
+	return "not durable"
 }
 
 // tableNotes states the commit and warm-up of the rows. If these differ, each note names its rows.
@@ -289,15 +299,16 @@ func (r *report) kafkaAheadTable() string {
 		w := r.completeResult(row.name())
 		for _, metric := range row.metrics {
 			if w.isKafkaAhead(metric) {
-				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n",
-					row.name(), metricLabel(metric), w.cell(minikafkaTarget, metric), w.cell(kafkaTarget, metric))
+				fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n",
+					row.name(), row.mode(), metricLabel(metric),
+					w.cell(minikafkaTarget, metric), w.cell(kafkaTarget, metric))
 			}
 		}
 	}
 	if b.Len() == 0 {
 		return "Apache Kafka has the better median in no measured row of this page.\n"
 	}
-	return "| Workload | Metric | Mini Kafka | Apache Kafka |\n|---|---|--:|--:|\n" + b.String()
+	return "| Workload | Mode | Metric | Mini Kafka | Apache Kafka |\n|---|---|---|--:|--:|\n" + b.String()
 }
 
 // isKafkaAhead reports whether Apache Kafka has the better median, or only Mini Kafka is saturated.
@@ -401,7 +412,8 @@ type pageGoal struct {
 }
 
 // pageGoals returns the goals for durability, and then those of the rows' workloads.
-func pageGoals() (goals []pageGoal) {
+func pageGoals() []pageGoal {
+	goals := modeGoals()
 	for _, delay := range []time.Duration{0, pageFsyncDelay} {
 		for _, partitions := range []int{100, 1000} {
 			label := resultName(fmt.Sprintf("Durable p50, %d partitions to 1 partition", partitions), delay)
@@ -410,7 +422,7 @@ func pageGoals() (goals []pageGoal) {
 		}
 	}
 	goals = append(goals, pageGoal{
-		"Unthrottled throughput, durable to without fsync", recordRate,
+		"Three-node throughput, 100 partitions, durable to not durable", recordRate,
 		unthrottledRow(true), unthrottledRow(false), minikafkaTarget, 0.8,
 	})
 	for _, row := range pageRows() {

@@ -56,6 +56,7 @@ type workload struct {
 	cluster bool
 	// tls is true if the workload needs TLS listeners. The -tls flag selects these workloads.
 	tls      bool
+	durable  bool // durable is true if the brokers acknowledge records only after a sync.
 	fullOnly bool // fullOnly is true if the workload runs only with the -full flag.
 	// If nonzero, maxRuns caps -runs. With -full, the cap applies only to fullOnly workloads.
 	maxRuns int
