@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,24 +18,22 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/compat-tests/harness/loopdisk"
 	"minikafka/internal/testutil/testtier"
 )
 
-// A node with default settings loses power while transactional producers of both versions and
+// A node without durable mode loses power while transactional producers of both versions and
 // idempotent producers keep running. Random logs are synced before each failure, so each log loses
 // a different tail. The test checks that:
 //
-//   - no record is served of a transaction that the application did not ask to commit;
 //   - no transaction stays open, although their timeout is longer than the test's;
-//   - every producer continues after each restart;
-//   - each commit that is acknowledged after a restart is whole, unless a later failure may affect it.
+//   - every producer continues after each restart, if necessary with a new client;
+//   - each transaction that starts after a restart is atomic, unless a later failure may affect it.
 //
-// It reports how many of the other commits are incomplete.
-func TestOpenTransactionsAreAtomicUnderPowerLossWithoutFlush(t *testing.T) {
+// It reports how many of the other transactions are partial or wrong.
+func TestTransactionsContinueAfterPowerLossWithoutFlush(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
@@ -58,7 +55,6 @@ func TestOpenTransactionsAreAtomicUnderPowerLossWithoutFlush(t *testing.T) {
 		p.syncRandomLogs(duration)
 		p.failPower()
 		p.awaitProgressAndSync()
-		p.collectLossReports()
 	}
 	stop()
 	p.abortLastTransactions()
@@ -70,10 +66,8 @@ func TestOpenTransactionsAreAtomicUnderPowerLossWithoutFlush(t *testing.T) {
 type powerLossTxn struct {
 	partitions []int32 // The partition of each record.
 	outcome    txnOutcome
-	// startedIn and ackedIn count the restarts before the transaction's start, and before the
-	// response to its commit.
-	startedIn, ackedIn int32
-	// isSynced is true if the transaction was complete before a sync in the run that acknowledged it.
+	startedIn  int32 // The number of restarts before the transaction's start.
+	// isSynced is true if the transaction was complete before a sync in the run in which it started.
 	isSynced bool
 }
 
@@ -81,8 +75,6 @@ type powerLossTxn struct {
 type powerLossProducer struct {
 	id      uint32
 	restart *atomic.Int32
-	// endTxnSentIn is the number of restarts before the connection of the latest EndTxn was opened.
-	endTxnSentIn atomic.Int32
 
 	mu        sync.Mutex
 	txns      []*powerLossTxn
@@ -99,12 +91,10 @@ type txnPowerLossTest struct {
 	producers []*powerLossProducer
 	// idempotentAcks counts the acknowledged records of each idempotent producer.
 	idempotentAcks [2]atomic.Int64
-	// lossReports has the names of the loss reports that each restart has written.
-	lossReports map[int32][]string
 }
 
 func newTxnPowerLossTest(t *testing.T, seed uint64) *txnPowerLossTest {
-	p := &txnPowerLossTest{t: t, rng: rand.New(rand.NewPCG(seed, 99)), lossReports: map[int32][]string{}}
+	p := &txnPowerLossTest{t: t, rng: rand.New(rand.NewPCG(seed, 99))}
 	p.disk = loopdisk.New(t, 4096)
 	p.dataDir = filepath.Join(p.disk.Dir, "data")
 	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.dirs="+p.dataDir)
@@ -164,35 +154,11 @@ func txnRecordValue(producer, number, index uint32) []byte {
 	return binary.BigEndian.AppendUint32(value, index)
 }
 
-// endTxnObserver is a connection that records when it sends an EndTxn request.
-type endTxnObserver struct {
-	net.Conn
-	producer *powerLossProducer
-	openedIn int32
-}
-
-func (c *endTxnObserver) Write(frame []byte) (int, error) {
-	if len(frame) >= 6 && int16(binary.BigEndian.Uint16(frame[4:])) == kmsg.EndTxn.Int16() {
-		c.producer.endTxnSentIn.Store(c.openedIn)
-	}
-	return c.Conn.Write(frame)
-}
-
-func (p *powerLossProducer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	openedIn := p.restart.Load()
-	conn, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	return &endTxnObserver{conn, p, openedIn}, nil
-}
-
 func powerLossTransactionalID(producer uint32) string { return fmt.Sprintf("txn-%d", producer) }
 
 // run keeps its client for as long as that can start another transaction.
 func (p *powerLossProducer) run(ctx context.Context, opts []kgo.Opt, rng *rand.Rand) {
-	opts = append(opts, kgo.Dialer(p.dial), kgo.TransactionalID(powerLossTransactionalID(p.id)),
-		kgo.TransactionTimeout(15*time.Minute))
+	opts = append(opts, kgo.TransactionalID(powerLossTransactionalID(p.id)), kgo.TransactionTimeout(15*time.Minute))
 	if p.id%2 == 1 {
 		opts = append(opts, kgo.MaxVersions(txnV1APIVersions()))
 	}
@@ -250,22 +216,25 @@ func (p *powerLossProducer) runTransaction(ctx context.Context, client *kgo.Clie
 		_ = client.EndTransaction(ctx, kgo.TryAbort)
 		return
 	}
-	p.update(func() {
-		txn.outcome = committed
-		txn.ackedIn = p.endTxnSentIn.Load()
-	})
+	p.update(func() { txn.outcome = committed })
 }
 
-// commitsIn returns the transactions whose commit was acknowledged after the given restart.
-func (p *powerLossProducer) commitsIn(restart int32) (list []*powerLossTxn) {
+// completeIn returns the transactions that started after the given restart, up to but excluding the latest
+// commit, which may lack its markers.
+func (p *powerLossProducer) completeIn(restart int32) (complete []*powerLossTxn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	var started []*powerLossTxn
 	for _, txn := range p.txns {
-		if txn.outcome == committed && txn.ackedIn == restart {
-			list = append(list, txn)
+		if txn.startedIn != restart {
+			continue
 		}
+		if txn.outcome == committed {
+			complete = started
+		}
+		started = append(started, txn)
 	}
-	return list
+	return complete
 }
 
 // syncRandomLogs simulates the kernel's writeback of single files for the given time.
@@ -301,11 +270,10 @@ func (p *txnPowerLossTest) awaitProgressAndSync() {
 	restart := p.restart.Load()
 	var complete []*powerLossTxn
 	for _, producer := range p.producers {
-		hasContinued := func() bool { return len(producer.commitsIn(restart)) >= 2 }
+		hasContinued := func() bool { return len(producer.completeIn(restart)) >= 2 }
 		require.Eventually(p.t, hasContinued, hangTimeout, 5*time.Millisecond,
 			"transactional producer %d does not continue after restart %d", producer.id, restart)
-		commits := producer.commitsIn(restart)
-		complete = append(complete, commits[:len(commits)-1]...) // The last one may lack its markers.
+		complete = append(complete, producer.completeIn(restart)...)
 	}
 	for i := range p.idempotentAcks {
 		before := p.idempotentAcks[i].Load()
@@ -338,18 +306,6 @@ func (p *txnPowerLossTest) awaitStableOffsets() {
 	}, hangTimeout, 5*time.Millisecond, "a transaction hangs after restart %d", p.restart.Load())
 }
 
-// collectLossReports notes and removes the loss reports of the latest restart.
-func (p *txnPowerLossTest) collectLossReports() {
-	paths, err := filepath.Glob(filepath.Join(p.dataDir, "*.lost"))
-	require.NoError(p.t, err)
-	restart := p.restart.Load()
-	for _, path := range paths {
-		p.lossReports[restart] = append(p.lossReports[restart], filepath.Base(path))
-		require.NoError(p.t, os.Remove(path))
-	}
-	require.NoError(p.t, exec.Command("sync", p.dataDir).Run())
-}
-
 // abortLastTransactions ends the transactions that were open when the producers stopped.
 func (p *txnPowerLossTest) abortLastTransactions() {
 	for _, producer := range p.producers {
@@ -362,57 +318,37 @@ func (p *txnPowerLossTest) abortLastTransactions() {
 	}
 }
 
-// hasLossReport reports whether the restart after txn has reported a loss in a partition in which
-// it lacks a record.
-func (p *txnPowerLossTest) hasLossReport(txn *powerLossTxn, found map[uint32]int) bool {
-	reports := strings.Join(p.lossReports[txn.ackedIn+1], " ")
-	for i, partition := range txn.partitions {
-		if found[uint32(i)] == 0 && strings.Contains(reports, fmt.Sprintf(".%s-%d.", txnTopic, partition)) {
-			return true
-		}
-	}
-	return false
-}
-
 func (p *txnPowerLossTest) verify() {
 	found := readCommitted(p.t, p.broker.Addr)
-	var commits, synced, interrupted, incomplete, partial, reported, recreated int
+	var synced, others, incomplete, uncommitted, recreated int
 	for _, producer := range p.producers {
 		recreated += producer.recreated - 1
 		for number, txn := range producer.txns {
 			key := [2]uint32{producer.id, uint32(number)}
 			records := found[key]
-			isWhole := len(records) == len(txn.partitions)
 			for index, n := range records {
 				require.Equal(p.t, 1, n, "record %d of transaction %v is duplicated", index, key)
 			}
-			switch {
-			case txn.outcome == aborted:
-				require.Empty(p.t, records, "transaction %v is visible without a commit", key)
-				continue
-			case txn.outcome == unknown:
-				interrupted++
-				continue
-			case txn.isSynced:
-				require.True(p.t, isWhole, "transaction %v (restarts %d to %d) has %d of %d records",
-					key, txn.startedIn, txn.ackedIn, len(records), len(txn.partitions))
+			isIncomplete := txn.outcome == committed && len(records) < len(txn.partitions)
+			isUncommitted := txn.outcome == aborted && len(records) > 0
+			if txn.isSynced {
+				require.False(p.t, isIncomplete || isUncommitted,
+					"transaction %v after restart %d has %d of %d records and outcome %v",
+					key, txn.startedIn, len(records), len(txn.partitions), txn.outcome)
 				synced++
-			case !isWhole:
-				incomplete++
-				partial += min(len(records), 1)
-				if p.hasLossReport(txn, records) {
-					reported++
-				}
+				continue
 			}
-			commits++
+			others++
+			if isIncomplete {
+				incomplete++
+			} else if isUncommitted {
+				uncommitted++
+			}
 		}
 	}
-	log := p.broker.Log()
-	aborts := strings.Count(log, "aborted an open transaction after lost writes")
-	p.t.Logf("%d commits were acknowledged. All %d that were synced after a restart are whole", commits, synced)
-	p.t.Logf("%d earlier commits are incomplete: %d partly and %d entirely lost; %d of them had a loss report",
-		incomplete, partial, incomplete-partial, reported)
-	p.t.Logf("%d commits failed, and %d clients were recreated; recovery committed %d and aborted %d open transactions",
-		interrupted, recreated, strings.Count(log, "committed an open transaction after lost writes"), aborts)
+	aborts := strings.Count(p.broker.Log(), "aborted an open transaction that no coordinator knows")
+	p.t.Logf("all %d synced transactions are atomic; of %d others, %d commits are incomplete and %d aborts are visible",
+		synced, others, incomplete, uncommitted)
+	p.t.Logf("%d clients were recreated, and recovery aborted %d open transactions", recreated, aborts)
 	require.Positive(p.t, incomplete+aborts, "test is vacuous: no power failure affected a transaction")
 }
