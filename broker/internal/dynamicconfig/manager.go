@@ -107,7 +107,8 @@ func (m *Manager) logDurability() {
 	}
 	m.loggedFlushMessages = flushMessages
 	if flushMessages == 1 {
-		m.opts.Logger.Info("durable mode is on: " + config.DescribeDurability(true))
+		m.opts.Logger.Info("durable mode is on: " + config.DescribeDurability(true) +
+			"; a topic's flush configs can override that")
 	} else {
 		m.opts.Logger.Info("durable mode is off: " + config.DescribeDurability(false))
 	}
