@@ -162,11 +162,11 @@ func clientSuites() []suite {
 		langs     = ` compat_test -parallel 3 ./clients/langs`
 	)
 	return []suite{
-		{name: "langs", packages: "./clients/langs", parallel: 3, needs: "kafka langs"},
+		{name: "langs", packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
 		{
 			name: "langs-cluster", lowest: testtier.Release, needs: "langs",
 			command: `MINIKAFKA_TEST_NODES=3` + langs +
-				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestRestartedConsumer'`,
+				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestRestartedConsumer|SurvivePower|SurviveKills'`,
 		},
 		{
 			name: "langs-on-kafka", lowest: testtier.Endurance, needs: "kafka langs",
@@ -174,7 +174,7 @@ func clientSuites() []suite {
 				`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
 				`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka` + langs +
 				` -skip 'TestStreams|TestBackup|TestClientsFollow|TestAdmin|` +
-				`TestFaultInjectionExamples|TestRestartedConsumer'`,
+				`TestFaultInjectionExamples|TestRestartedConsumer|SurvivePower|SurviveKills'`,
 		},
 		{name: "groups", packages: "./clients/groups", needs: "kcat"},
 		{name: "clients-cluster", command: `MINIKAFKA_TEST_NODES=3` + goClients},

@@ -19,8 +19,9 @@ var (
 		[]string{"node", "node/kafkajs.js"},
 		[]string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")},
 	}
-	java    = javaProgram("java", "Worker")
-	streams = javaProgram("streams", "Streams")
+	java      = javaProgram("java", "Worker")
+	javaShare = javaProgram("java", "ShareWorker")
+	streams   = javaProgram("streams", "Streams")
 )
 
 func TestProduceConsumeRoundTrip(t *testing.T) {

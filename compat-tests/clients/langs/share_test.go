@@ -21,7 +21,6 @@ const shareDeliveryLimit = 3
 func TestShareConsumersAcknowledgeRecords(t *testing.T) {
 	prereq.Need(t, prereq.Langs)
 	t.Parallel()
-	javaShare := javaProgram("java", "ShareWorker")
 	for _, c := range []shareScenario{
 		{program: javaShare, mode: "implicit", acquire: "batch_optimized"},
 		{program: javaShare, mode: "explicit", acquire: "batch_optimized", renews: true},
@@ -76,16 +75,25 @@ func (s *shareScenario) configureGroup(t *testing.T) {
 		t.Context(), 1, -1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, "dlq."+s.name,
 	)
 	require.NoError(t, err)
-	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+	setGroupConfigs(t, s.client, s.name, map[string]string{
+		"share.auto.offset.reset":                   "earliest",
+		"share.delivery.count.limit":                fmt.Sprint(shareDeliveryLimit),
+		"errors.deadletterqueue.topic.name":         "dlq." + s.name,
+		"errors.deadletterqueue.copy.record.enable": "true",
+	})
+}
+
+func setGroupConfigs(t *testing.T, client *kgo.Client, group string, configs map[string]string) {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
-		ResourceName: s.name,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: new("earliest")},
-			{Name: "share.delivery.count.limit", Value: new(fmt.Sprint(shareDeliveryLimit))},
-			{Name: "errors.deadletterqueue.topic.name", Value: new("dlq." + s.name)},
-			{Name: "errors.deadletterqueue.copy.record.enable", Value: new("true")},
-		},
-	}}}).RequestWith(t.Context(), s.client)
+		ResourceName: group,
+	}
+	for name, value := range configs {
+		resource.Configs = append(resource.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+	}
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+	resp, err := req.RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.Zero(t, resp.Resources[0].ErrorCode)
 }

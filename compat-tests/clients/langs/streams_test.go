@@ -16,6 +16,22 @@ import (
 
 func inputLine(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23) }
 
+func createStreamsTopics(t *testing.T, cl *kgo.Client, prefix string) {
+	for _, name := range []string{"lines", "counts", "left", "right", "joined"} {
+		createTopic(t, cl, prefix+"-"+name, 3)
+	}
+}
+
+// streamsInput returns the nth line and pair.
+func streamsInput(prefix string, n int) []*kgo.Record {
+	key := []byte(strconv.Itoa(n))
+	return []*kgo.Record{
+		{Topic: prefix + "-lines", Key: key, Value: []byte(inputLine(n))},
+		{Topic: prefix + "-left", Key: key, Value: []byte("l")},
+		{Topic: prefix + "-right", Key: key, Value: []byte("r")},
+	}
+}
+
 // Kafka Streams runs a word count and a join with exactly_once_v2 while its instances and the
 // broker are killed and restarted under load. A read_committed consumer must see consecutive counts
 // for each word and each pair joined once.
@@ -32,16 +48,9 @@ func runStreamsUnderFailures(t *testing.T, s *testCluster, checkStable func(grou
 	t.Helper()
 	cl := newFranzClient(t, s.addr)
 	prefix := createUniqueTopic(t, cl, 1)
-	for _, name := range []string{"lines", "counts", "left", "right", "joined"} {
-		createTopic(t, cl, prefix+"-"+name, 3)
-	}
+	createStreamsTopics(t, cl, prefix)
 	l := startCustomProducer(t, s.addr, 100*time.Millisecond, 15, func(n int) []*kgo.Record {
-		key := []byte(strconv.Itoa(n))
-		return []*kgo.Record{
-			{Topic: prefix + "-lines", Key: key, Value: []byte(inputLine(n))},
-			{Topic: prefix + "-left", Key: key, Value: []byte("l")},
-			{Topic: prefix + "-right", Key: key, Value: []byte("r")},
-		}
+		return streamsInput(prefix, n)
 	})
 	dir, startTime, incarnation := t.TempDir(), time.Now(), 0
 	run := func(n int) *worker {

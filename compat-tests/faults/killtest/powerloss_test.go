@@ -2,7 +2,6 @@ package killtest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -88,20 +86,11 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	t.Cleanup(func() { _ = broker.Kill() })
 	p := &powerLossTest{disk: d, topics: map[string]kadm.TopicID{}, firstRecordAcked: map[string]bool{}}
 	p.crashTest = &crashTest{t: t, broker: broker, cycles: powerFailures(t), rng: rand.New(rand.NewPCG(s, 1))}
-	p.crash = func() error { return cutPower(broker, d) }
+	p.crash = func() error { return broker.CutPower(d) }
 	for i := range p.histories {
 		p.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
 	}
 	return p
-}
-
-// cutPower simulates power loss on the host of a broker and its disk.
-//
-// The broker must stop executing first. An fdatasync concurrent with the shutdown ioctl can succeed
-// without persisting its data (9 of 22 did in trials without a broker), and a running broker would
-// acknowledge that write. The ioctl does not wait for the exit, so it can still interrupt a sync.
-func cutPower(broker *brokerproc.Broker, d *loopdisk.Disk) error {
-	return errors.Join(broker.Signal(syscall.SIGKILL), d.CutPower(), broker.Kill())
 }
 
 func (p *powerLossTest) runCycles(n int) {
@@ -285,7 +274,7 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	for i := range cycles {
 		history.awaitCommits(t, i+1)
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
-		require.NoError(t, cutPower(broker, d))
+		require.NoError(t, broker.CutPower(d))
 		d.Remount()
 		require.NoError(t, broker.Run())
 	}

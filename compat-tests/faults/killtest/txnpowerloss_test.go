@@ -258,7 +258,7 @@ func (p *txnPowerLossTest) syncRandomLogs(duration time.Duration) {
 
 func (p *txnPowerLossTest) failPower() {
 	require.True(p.t, p.broker.Running(), "broker exited unexpectedly")
-	require.NoError(p.t, cutPower(p.broker, p.disk))
+	require.NoError(p.t, p.broker.CutPower(p.disk))
 	p.disk.Remount()
 	p.restart.Add(1)
 	require.NoError(p.t, p.broker.Run())

@@ -370,6 +370,15 @@ func startOnLockedThread(cmd *exec.Cmd) error {
 // Kill sends SIGKILL and waits for the process to exit.
 func (b *Broker) Kill() error { return b.signalAndWait(syscall.SIGKILL) }
 
+// CutPower simulates power loss on the host of the broker and its disk, a *loopdisk.Disk.
+//
+// The broker must stop executing first. An fdatasync concurrent with the shutdown ioctl can succeed
+// without persisting its data (9 of 22 did in trials without a broker), and a running broker would
+// acknowledge that write. The ioctl does not wait for the exit, so it can still interrupt a sync.
+func (b *Broker) CutPower(disk interface{ CutPower() error }) error {
+	return errors.Join(b.Signal(syscall.SIGKILL), disk.CutPower(), b.Kill())
+}
+
 // Stop sends SIGTERM and waits for the process to exit. On timeout it kills the process and returns
 // an error.
 func (b *Broker) Stop() error { return b.signalAndWait(syscall.SIGTERM) }

@@ -38,7 +38,7 @@ public final class Streams {
         Properties config = new Properties();
         config.putAll(Map.of("application.id", args.get("prefix"), "bootstrap.servers", args.get("bootstrap"), "state.dir", args.get("state"),
             "processing.guarantee", "exactly_once_v2", "statestore.cache.max.bytes", 0, "num.stream.threads", 2));
-        config.putAll(Map.of("consumer.session.timeout.ms", 5000, "consumer.heartbeat.interval.ms", 300, "metadata.max.age.ms", 2000,
+        config.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 300, "metadata.max.age.ms", 2000,
             "reconnect.backoff.max.ms", 200));
         config.putAll(Map.of("default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
         if (args.containsKey("endpoint")) {

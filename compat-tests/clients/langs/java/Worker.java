@@ -46,6 +46,7 @@ public final class Worker {
             case "roundtrip" -> roundtrip();
             case "member" -> member();
             case "copy" -> copy();
+            case "transact" -> transact();
             case "write" -> write();
             case "read" -> read();
             case "scan" -> scan();
@@ -350,6 +351,31 @@ public final class Worker {
                     new OffsetCommitter(consumer).processed(consumer.poll(Duration.ofMillis(100)));
                 } catch (KafkaException e) {
                     emit("error", e);
+                }
+            }
+        }
+    }
+
+    /** Writes the number of earlier commits to every partition in each transaction, and aborts every fifth one. */
+    static void transact() {
+        try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(config("transactional.id", args.get("txid")))) {
+            producer.initTransactions();
+            for (int n = 0, commits = 0; !stopping; n++) {
+                boolean aborts = n % 5 == 4;
+                producer.beginTransaction();
+                for (String topic : args.get("topics").split(",")) {
+                    for (int p = 0; p < PARTITIONS; p++) {
+                        producer.send(new ProducerRecord<>(topic, p, null, bytes(aborts ? "aborted" : "" + commits)));
+                    }
+                }
+                producer.flush();
+                if (aborts) {
+                    producer.abortTransaction();
+                    emit("aborted");
+                } else {
+                    producer.commitTransaction();
+                    emit("committed");
+                    commits++;
                 }
             }
         }

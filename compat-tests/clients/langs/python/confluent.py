@@ -195,6 +195,28 @@ def read(w):
     run_concurrently(run_member, client_configs(w))
 
 
+def transact(w):
+    """Writes the number of earlier commits to every partition in each transaction, and aborts every fifth one."""
+    producer = Producer({"bootstrap.servers": w.bootstrap, "transactional.id": w.txid})
+    producer.init_transactions()
+    n = commits = 0
+    while not w.stopping.is_set():
+        aborts = n % 5 == 4
+        producer.begin_transaction()
+        for topic in w.topics.split(","):
+            for p in range(PARTITIONS):
+                producer.produce(topic, "aborted" if aborts else str(commits), partition=p)
+        producer.flush()
+        if aborts:
+            producer.abort_transaction()
+            emit("aborted")
+        else:
+            producer.commit_transaction()
+            emit("committed")
+            commits += 1
+        n += 1
+
+
 def copy(w):
     consumer = new_consumer(w, **{"isolation.level": "read_committed"} | NO_REBOOTSTRAP)
     consumer.subscribe([w.topic])
@@ -256,4 +278,4 @@ def scan(w):
 
 if __name__ == "__main__":
     Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read, "share": share,
-                          "scan": scan})
+                          "scan": scan, "transact": transact})
