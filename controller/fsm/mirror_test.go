@@ -175,7 +175,8 @@ func TestRestoreNeedsBrokersThatEnforceIt(t *testing.T) {
 	s := newMirrorScenario(t)
 	require.NoError(t, s.create("orders", restoring.Encode()))
 	require.ErrorIs(t, s.register(2, metadata.SupportedFeatures()), kerr.UnsupportedVersion)
-	require.NoError(t, s.alter(metadata.ResourceTopic, "orders", restoring.WithState(mirrorspec.Stopped, s.now).Encode()))
+	stopped := restoring.WithState(mirrorspec.Stopped, s.now)
+	require.NoError(t, s.alter(metadata.ResourceTopic, "orders", stopped.Encode()))
 	require.NoError(t, s.register(2, metadata.SupportedFeatures()))
 	require.ErrorIs(t, s.create("prices", restoring.Encode()), kerr.PolicyViolation)
 }
