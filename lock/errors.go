@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -51,15 +52,16 @@ func explainDenial(err error, group, operation string) error {
 	const byName = "(a wildcard ACL suffices only for cluster administrators)"
 	switch isChange := operation != "Describe"; {
 	case errors.Is(err, kerr.GroupAuthorizationFailed) && isChange && topics.IsTaskLockGroup(group):
-		return fmt.Errorf("the principal needs the %s ACL on group %s %s: %w", operation, group, byName, err)
+		return fmt.Errorf("the principal needs the %s ACL on group %s %s: %w",
+			operation, humanize.Name(group), byName, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed) && isChange:
 		return fmt.Errorf("the principal needs the %s ACL on topic %s %s: %w", operation, Topic, byName, err)
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
-		return fmt.Errorf("the principal needs the %s ACL on group %s: %w", operation, group, err)
+		return fmt.Errorf("the principal needs the %s ACL on group %s: %w", operation, humanize.Name(group), err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return fmt.Errorf("the principal needs the %s ACL on topic %s: %w", operation, Topic, err)
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
-		return fmt.Errorf("the principal needs the Write ACL on transactional ID %s: %w", group, err)
+		return fmt.Errorf("the principal needs the Write ACL on transactional ID %s: %w", humanize.Name(group), err)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 const (
@@ -113,7 +114,8 @@ func (m *member) rebalance(ctx context.Context) error {
 			"%w: TTL %v is outside the broker's group.min.session.timeout.ms and group.max.session.timeout.ms "+
 				"(6s and 30m by default)", ErrInvalidOptions, m.ttl)
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
-		return fmt.Errorf("group %s has members that do not use the %s assignor: %w", m.group, assignorName, err)
+		return fmt.Errorf("group %s has members that do not use the %s assignor: %w",
+			humanize.Name(m.group), assignorName, err)
 	case err != nil:
 		return err
 	}
@@ -310,7 +312,8 @@ func (m *member) close() error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("failed to leave group %s; its session expires within %v: %w", m.group, m.ttl, err)
+		return fmt.Errorf("failed to leave group %s; its session expires within %v: %w",
+			humanize.Name(m.group), m.ttl, err)
 	}
 	return nil
 }

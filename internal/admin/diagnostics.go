@@ -311,7 +311,7 @@ func describeBlockingTransaction(
 			p.Topic, p.Partition, offsets.lastStableOffset, offsets.highWatermark-offsets.lastStableOffset),
 	}
 	abort := fmt.Sprintf("minikafka transaction abort-hanging %s --partition %d --start-offset %d",
-		p.Topic, p.Partition, p.CurrentTxnStartOffset)
+		humanize.Arg(p.Topic, "TOPIC"), p.Partition, p.CurrentTxnStartOffset)
 	for _, t := range transactions.Sorted() {
 		if t.ProducerID != p.ProducerID {
 			continue
@@ -320,15 +320,15 @@ func describeBlockingTransaction(
 		case "Ongoing":
 			start := time.UnixMilli(t.StartTimestamp).UTC()
 			f.Cause = fmt.Sprintf(
-				"The producer with transactional.id %q (producer ID %d) has had a transaction open since %s.",
-				t.TxnID, p.ProducerID, start.Format(time.RFC3339))
+				"The producer with transactional.id %s (producer ID %d) has had a transaction open since %s.",
+				humanize.Name(t.TxnID), p.ProducerID, start.Format(time.RFC3339))
 			f.Remedy = fmt.Sprintf("The producer must commit or abort. If it crashed, restarting it aborts the transaction; otherwise broker %d aborts it at %s (transaction.timeout.ms).",
 				t.Coordinator, start.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
 			return f
 		case "PrepareCommit", "PrepareAbort":
 			f.Cause = fmt.Sprintf(
-				"The transaction of %q is completing, but its marker has not been written to this partition yet.",
-				t.TxnID)
+				"The transaction of %s is completing, but its marker has not been written to this partition yet.",
+				humanize.Name(t.TxnID))
 			f.Remedy = fmt.Sprintf(
 				"Check that the transaction coordinator (broker %d) can reach the partition leader (broker %d).",
 				t.Coordinator, p.Leader)

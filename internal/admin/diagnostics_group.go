@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/explain"
 	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/topics"
@@ -140,7 +141,7 @@ func pendingRevocations(m Member) string {
 	for _, t := range m.Partitions {
 		for _, p := range t.Partitions {
 			if !target.Lookup(t.Topic, p) {
-				pending = append(pending, fmt.Sprintf("%s-%d", t.Topic, p))
+				pending = append(pending, fmt.Sprintf("%s-%d", humanize.Name(t.Topic), p))
 			}
 		}
 	}
@@ -148,7 +149,8 @@ func pendingRevocations(m Member) string {
 }
 
 func formatMember(m Member) string {
-	return fmt.Sprintf("%s (client %s on %s)", m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))
+	return fmt.Sprintf("%s (client %s on %s)",
+		humanize.Name(m.ID), humanize.Name(m.ClientID), strings.TrimPrefix(m.Host, "/"))
 }
 
 func formatMembers(members []Member) string {
@@ -171,7 +173,8 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 			Problem: fmt.Sprintf("No active consumers: lag is %d", g.Lag),
 			Cause: "The group has no members. Its consumers have stopped, cannot reach broker " +
 				fmt.Sprint(g.Coordinator) + ", or missed heartbeats for longer than session.timeout.ms.",
-			Remedy: "Start " + client + g.Name + ". If one is running, check its log for connection errors.",
+			Remedy: "Start " + client + humanize.Name(g.Name) +
+				". If one is running, check its log for connection errors.",
 		})
 	}
 	var unassigned []string

@@ -21,7 +21,7 @@ func TestRebalanceDiagnosisBlamesSlowPollOnlyWithoutBetterCause(t *testing.T) {
 			return fmt.Sprint(diagnoseRebalance(g))
 		}
 		require.Contains(t, diagnose(nil), "or has stopped. The broker does not report which.", state)
-		require.Contains(t, diagnose(nil), "minikafka group remove-member 'my app' MEMBER", state)
+		require.Contains(t, diagnose(nil), "minikafka group remove-member GROUP MEMBER", state)
 		require.Equal(t, "[]", diagnose([]groupmember.Disconnected{{MemberID: "a", ExpiresInMs: 1}}), state)
 		// b had rejoined before it disconnected.
 		require.Contains(t, diagnose([]groupmember.Disconnected{{MemberID: "b", ExpiresInMs: -1}}),

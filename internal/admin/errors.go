@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -72,7 +73,7 @@ func MutationError(err error, brokerMessage string) error {
 	} else if response := new(kclient.Error); errors.As(err, &response) {
 		brokerMessage = cmp.Or(brokerMessage, response.Message)
 	}
-	return Errorf(ErrRejected, "%s: %s", kafkaErr.Message, cmp.Or(brokerMessage, kafkaErr.Description))
+	return Errorf(ErrRejected, "%s: %s", kafkaErr.Message, humanize.Line(cmp.Or(brokerMessage, kafkaErr.Description)))
 }
 
 // ErrorMessage returns a user-facing description of err, or "" if err is nil.

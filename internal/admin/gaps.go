@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
 )
@@ -49,19 +50,28 @@ func (gaps Gaps) Messages() []string {
 	messages := []string{}
 	for g, all := range subjects {
 		slices.SortFunc(all, topics.CompareUserFirst)
-		names := ListNames(all, maxGapSubjects)
+		names := humanize.Line(joinFirst(all, maxGapSubjects))
 		messages = append(messages, fmt.Sprintf("failed to %s %s: %s", g.Action, names, g.Cause))
 	}
 	slices.Sort(messages)
 	return messages
 }
 
-// ListNames joins up to limit names with commas, and counts the rest.
+// ListNames formats up to limit names with humanize.Name, joins them with commas, and counts the rest.
 func ListNames(names []string, limit int) string {
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
+	formatted := make([]string, len(names))
+	for i, name := range names[:min(len(names), limit)] {
+		formatted[i] = humanize.Name(name)
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	return joinFirst(formatted, limit)
+}
+
+// joinFirst is like ListNames for phrases, which it does not quote.
+func joinFirst(phrases []string, limit int) string {
+	if len(phrases) <= limit {
+		return strings.Join(phrases, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(phrases[:limit], ", "), len(phrases)-limit)
 }
 
 // OmitEntries reports whether entries may be missing from a list.

@@ -60,7 +60,7 @@ func (c *Cluster) RemoveGroupMembers(ctx context.Context, group string, r Member
 	}
 	if name, isLock := strings.CutPrefix(group, lock.GroupPrefix); isLock {
 		return nil, Errorf(ErrRejected, "group %s belongs to a lock; to revoke it, run: minikafka lock break %s",
-			group, humanize.ShellQuote(name))
+			humanize.Name(group), humanize.Arg(name, "NAME"))
 	}
 	g, err := c.describeMembers(ctx, group)
 	if err != nil {
@@ -73,7 +73,7 @@ func (c *Cluster) RemoveGroupMembers(ctx context.Context, group string, r Member
 	for _, m := range selected {
 		// The member's session may have expired since the group was described.
 		if err := c.leaveGroup(ctx, g.Group, m.ID); err != nil && !errors.Is(err, kerr.UnknownMemberID) {
-			return nil, MutationError(fmt.Errorf("failed to remove member %s: %w", m.ID, err), "")
+			return nil, MutationError(fmt.Errorf("failed to remove member %s: %w", humanize.Name(m.ID), err), "")
 		}
 	}
 	return selected, nil
@@ -97,7 +97,7 @@ func (v *GroupDetail) selectMembers(r MemberRemoval) ([]RemovedMember, error) {
 		})
 		if i < 0 {
 			return nil, Errorf(ErrNotFound, "group %s has no member %q; its members: %s",
-				v.Name, name, formatMembers(v.Members))
+				humanize.Name(v.Name), name, formatMembers(v.Members))
 		}
 		selected = append(selected, RemovedMember{v.Members[i].ID, v.Members[i].ClientID, v.Members[i].Host})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/lock"
 )
 
@@ -102,7 +103,8 @@ func VisitGroupOffsets(
 			case IsAuthorizationError(err):
 				denied = append(denied, g.GroupID)
 			case err != nil && !IsGroupTypeRejected(err):
-				return nil, fmt.Errorf("failed to fetch the offsets of share group %s: %w", g.GroupID, err)
+				return nil, fmt.Errorf("failed to fetch the offsets of share group %s: %w",
+					humanize.Name(g.GroupID), err)
 			}
 		}
 	}
@@ -149,7 +151,7 @@ func fetchConsumerOffsets(
 				denied = append(denied, group)
 			case errors.Is(r.Err, kerr.GroupIDNotFound):
 			case r.Err != nil:
-				return nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", group, r.Err)
+				return nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", humanize.Name(group), r.Err)
 			default:
 				if err := visitConsumerOffsets(group, r.Fetched, visit); err != nil {
 					return nil, err
@@ -166,7 +168,8 @@ func visitConsumerOffsets(group string, fetched kadm.OffsetResponses, visit func
 	fetched.Each(func(o kadm.OffsetResponse) {
 		switch {
 		case isOutage(o.Err):
-			err = fmt.Errorf("failed to fetch the offset of group %s in %s-%d: %w", group, o.Topic, o.Partition, o.Err)
+			err = fmt.Errorf("failed to fetch the offset of group %s in %s-%d: %w",
+				humanize.Name(group), o.Topic, o.Partition, o.Err)
 		case o.Err == nil && o.At >= 0:
 			visit(CommittedOffset{
 				Group: group, Topic: o.Topic, Partition: o.Partition,

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/topics"
 	"minikafka/lock"
@@ -264,7 +265,7 @@ func (c *Cluster) VisibleGroup(ctx context.Context, name string) (*GroupDetail, 
 	v, err := c.describeMembers(ctx, name)
 	if v != nil && v.HasHiddenMembers() {
 		const cause = "it consumes a topic that you may not describe"
-		c.RecordGaps(Gap{Action: "list the members of group", Subject: name, Cause: cause})
+		c.RecordGaps(Gap{Action: "list the members of group", Subject: humanize.Name(name), Cause: cause})
 	} else if err != nil {
 		return nil, err
 	}
@@ -316,7 +317,8 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err err
 		if g, err := c.Group(ctx, name); err == nil && len(g.Disconnected) > 0 && IsApplicationGroup(name) {
 			return DisconnectedMembersError(g)
 		}
-		return Errorf(ErrRejected, "group %s has active members; stop them first (see minikafka group show %[1]s)", name)
+		return Errorf(ErrRejected, "group %s has active members; stop them first (see minikafka group show %s)",
+			humanize.Name(name), humanize.Arg(name, "GROUP"))
 	}
 	return err
 }
@@ -324,7 +326,7 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err err
 // DisconnectedMembersError rejects a change that needs g to be empty.
 func DisconnectedMembersError(g *GroupDetail) error {
 	return Errorf(ErrRejected, "group %s has disconnected members; wait for their sessions to expire, or run: %s",
-		g.Name, removeMemberCommand(g, "--disconnected"))
+		humanize.Name(g.Name), removeMemberCommand(g, "--disconnected"))
 }
 
 // fillMembers sets the state, assignor and members of classic, consumer and streams groups,

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -47,7 +48,7 @@ func (c *Cluster) DescribeTopicConsumers(ctx context.Context, topic string) ([]*
 		if len(d.Offsets) > 0 {
 			details = append(details, d)
 		} else if isOutage(d.describeErr) {
-			c.RecordGaps(Gap{describeGroupAction, d.Name, ErrorMessage(d.describeErr), true})
+			c.RecordGaps(Gap{describeGroupAction, humanize.Name(d.Name), ErrorMessage(d.describeErr), true})
 		}
 	}
 	err = c.fillLag(ctx, details...)
@@ -228,9 +229,11 @@ func (c *Cluster) recordUnknownLag(g *GroupDetail, o *GroupOffset, p kadm.Partit
 		c.RecordGaps(PartitionGap(readOffsetsAction, p))
 	case isOutage(g.describeErr): // The group already has a gap.
 	case o.Committed < 0:
-		c.RecordGaps(Gap{action, g.Name, "a partition has no start offset until a member fetches from it", false})
+		c.RecordGaps(Gap{action, humanize.Name(g.Name),
+			"a partition has no start offset until a member fetches from it", false})
 	default:
-		c.RecordGaps(Gap{action, g.Name, "the share coordinator has not counted the finished records yet", false})
+		c.RecordGaps(Gap{action, humanize.Name(g.Name),
+			"the share coordinator has not counted the finished records yet", false})
 	}
 }
 

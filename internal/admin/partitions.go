@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 // GrowTopic adds partitions to a topic until it has count partitions. It returns ErrRejected for an
@@ -78,7 +79,7 @@ func (c *Cluster) checkRecordsDeletable(ctx context.Context, topic string) error
 	configs, _ := c.topicConfigs(ctx, topic) // DeleteRecords does not need the ACL to describe them.
 	if configValue(configs, "cleanup.policy") == "compact" {
 		return Errorf(kerr.PolicyViolation, "records cannot be deleted while cleanup.policy is only compact; "+
-			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete", topic)
+			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete", humanize.Arg(topic, "TOPIC"))
 	}
 	return c.CheckWritable(ctx, topic)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // Quota holds the client quotas of one entity (KIP-546).
@@ -26,7 +28,7 @@ func (q Quota) EntityString() string {
 	for _, entityType := range slices.Backward(slices.Sorted(maps.Keys(q.Entity))) {
 		name := "<default>"
 		if q.Entity[entityType] != nil {
-			name = *q.Entity[entityType]
+			name = humanize.Name(*q.Entity[entityType])
 		}
 		parts = append(parts, entityType+"="+name)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -116,7 +117,7 @@ func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset Offse
 		return nil, DisconnectedMembersError(g)
 	case len(g.Members) > 0:
 		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
-			g.Name, len(g.Members))
+			humanize.Name(g.Name), len(g.Members))
 	}
 	return g, nil
 }
@@ -157,7 +158,8 @@ func (v *GroupDetail) planOffsetDeletion(topic string, partitions []int32) (chan
 	for _, o := range v.Offsets {
 		blocksDeletion := o.Topic == topic || v.Type == ShareGroupType
 		if o.Member != "" && blocksDeletion {
-			return nil, Errorf(ErrRejected, "group %s is consuming topic %s; stop its consumers first", v.Name, o.Topic)
+			return nil, Errorf(ErrRejected, "group %s is consuming topic %s; stop its consumers first",
+				humanize.Name(v.Name), o.Topic)
 		}
 		if o.Topic == topic && o.IsUnavailable() && v.Type != ShareGroupType {
 			return nil, Errorf(ErrUnavailable, "the group's offset in %s-%d is unavailable", topic, o.Partition)
@@ -170,11 +172,12 @@ func (v *GroupDetail) planOffsetDeletion(topic string, partitions []int32) (chan
 	}
 	for _, p := range partitions {
 		if !slices.ContainsFunc(changes, func(change OffsetChange) bool { return change.Partition == p }) {
-			return nil, Errorf(ErrNotFound, "group %s has no committed offset for %s-%d", v.Name, topic, p)
+			return nil, Errorf(ErrNotFound, "group %s has no committed offset for %s-%d",
+				humanize.Name(v.Name), topic, p)
 		}
 	}
 	if len(changes) == 0 {
-		return nil, Errorf(ErrNotFound, "group %s has no committed offsets for topic %s", v.Name, topic)
+		return nil, Errorf(ErrNotFound, "group %s has no committed offsets for topic %s", humanize.Name(v.Name), topic)
 	}
 	return changes, nil
 }

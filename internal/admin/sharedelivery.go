@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/sharestats"
@@ -124,7 +125,7 @@ func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Fin
 			Cause: fmt.Sprintf(
 				"The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.",
 				g.Coordinator),
-			Remedy: "Start a share consumer with group.id=" + g.Name +
+			Remedy: "Start a share consumer with group.id=" + humanize.Name(g.Name) +
 				". If one is running, check its log for connection errors.",
 		}}, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 // ShareGroupType is the Type of a share group (KIP-932).
@@ -80,7 +81,8 @@ func (v *GroupDetail) setShareOffsets(offsets kadm.ShareOffsets) {
 func (c *Cluster) alterShareOffsets(ctx context.Context, group string, offsets kadm.Offsets) error {
 	results, err := c.AlterShareGroupOffsets(ctx, group, offsets)
 	if errors.Is(err, kerr.NonEmptyGroup) {
-		return Errorf(ErrRejected, "group %s has active members; stop them before resetting offsets", group)
+		return Errorf(ErrRejected, "group %s has active members; stop them before resetting offsets",
+			humanize.Name(group))
 	}
 	results.EachError(func(topic string, partition int32, cause error) {
 		err = Errorf(ErrUnavailable,

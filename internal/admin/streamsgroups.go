@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 // StreamsGroupType is the Type of a streams group (KIP-1071).
@@ -177,13 +178,14 @@ func (t *streamsTopology) diagnoseNotReady() Finding {
 			}
 		}
 		if counts := t.unevenPartitionCounts(s); counts != nil {
-			uneven = append(uneven, "subtopology "+s.SubtopologyID+" has "+joinFirstTen(counts))
+			uneven = append(uneven, "subtopology "+humanize.Name(s.SubtopologyID)+" has "+joinFirst(counts, maxListed))
 		}
 	}
 	const partitionRemedy = "Give joined topics equal partition counts. After adding partitions to a source topic, stop the application and reset it."
 	const createRemedy = "Grant the application CREATE on these topics. Its log has the broker's error."
+	slices.Sort(uneven)
 	missing := "Missing internal topics: " + joinFirstTen(internal) + "."
-	counts := "Partition counts differ: " + joinFirstTen(uneven) + "."
+	counts := "Partition counts differ: " + joinFirst(uneven, maxListed) + "."
 	switch {
 	case len(sources) > 0:
 		return Finding{
@@ -237,16 +239,20 @@ func (t *streamsTopology) unevenPartitionCounts(s *subtopology) (list []string) 
 	distinct := map[int32]bool{}
 	for name, n := range counts {
 		if n > 0 {
-			list = append(list, fmt.Sprintf("%s (%d)", name, n))
+			list = append(list, fmt.Sprintf("%s (%d)", humanize.Name(name), n))
 			distinct[n] = true
 		}
 	}
 	if len(distinct) < 2 {
 		return nil
 	}
+	slices.Sort(list)
 	return list
 }
 
+// maxListed is the number of topics or subtopologies that a finding names.
+const maxListed = 10
+
 func joinFirstTen(names []string) string {
-	return ListNames(slices.Compact(slices.Sorted(slices.Values(names))), 10)
+	return ListNames(slices.Compact(slices.Sorted(slices.Values(names))), maxListed)
 }

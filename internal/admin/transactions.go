@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -89,7 +90,8 @@ func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
 		return err
 	}
 	if t.State != "Ongoing" {
-		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
+		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s",
+			humanize.Name(id), t.State)
 	}
 	if c.DryRun {
 		return nil

@@ -27,7 +27,8 @@ func (s *session) printACLs(acls []admin.ACL) error {
 		}}
 		for _, r := range acls {
 			rows = append(rows, []string{
-				r.Principal, r.PermissionType, r.Operation, r.ResourceType, r.ResourceName, r.PatternType, r.Host,
+				humanize.Name(r.Principal), r.PermissionType, r.Operation, r.ResourceType,
+				humanize.Name(r.ResourceName), r.PatternType, humanize.Name(r.Host),
 			})
 		}
 		s.printTable(rows...)
@@ -152,7 +153,8 @@ func aclDeleteCommand() *cobra.Command {
 			return err
 		}
 		if len(acls) == 0 {
-			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s", args[0])
+			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s",
+				humanize.Arg(args[0], "USER"))
 		}
 		s.printDryRun("Would delete %s:", humanize.Count(len(acls), "ACL"))
 		return s.printACLs(acls)

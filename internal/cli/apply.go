@@ -117,7 +117,7 @@ func diffCommand() *cobra.Command {
 			}
 		})
 		for _, name := range rewritten {
-			s.printNotice("apply would set the password of user %s; passwords cannot be compared", name)
+			s.printNotice("apply would set the password of user %s; passwords cannot be compared", humanize.Name(name))
 		}
 		if err == nil && len(changes) > 0 {
 			return exitErrorf(exitMismatch, "found %s", humanize.Count(len(changes), "difference"))
@@ -133,7 +133,7 @@ func annotateApplyError(err error) error {
 
 func (s *session) printChanges(changes []*apply.Change) {
 	for _, c := range changes {
-		s.printf("%s\n", logguard.Escape(c.String(), ""))
+		s.printf("%s\n", humanize.Line(c.String()))
 		if c.DataLoss != "" {
 			s.printf("  data loss: %s\n", c.DataLoss)
 		}

@@ -9,13 +9,12 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/backup"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 // printNotice writes a line to standard error, after the output so far.
 func (s *session) printNotice(format string, args ...any) {
 	_ = s.out.Flush() // Write errors are reported by the final flush.
-	_, _ = fmt.Fprintln(s.stderr, logguard.Escape(fmt.Sprintf(format, args...), ""))
+	_, _ = fmt.Fprintln(s.stderr, humanize.Line(fmt.Sprintf(format, args...)))
 }
 
 // backupProgressPrinter returns a function that prints at most one line per restoreProgressInterval.
@@ -33,7 +32,7 @@ func (s *session) backupProgressPrinter(verb, noun string) func(backup.Progress)
 			line += "; retrying: " + admin.WithoutShardDetails(p.Retrying).Error()
 		}
 		if line != printed && time.Since(printedAt) >= restoreProgressInterval {
-			_, _ = fmt.Fprintln(s.stderr, logguard.Escape(line, ""))
+			_, _ = fmt.Fprintln(s.stderr, humanize.Line(line))
 			printedAt, printed = time.Now(), line
 		}
 	}
@@ -51,7 +50,7 @@ func (s *session) printBackupWarnings(gaps, warnings []string) {
 func (s *session) printOmissions(d *backup.Details) {
 	s.printf("Not in the backup:\n")
 	for _, omission := range d.Omitted {
-		s.printf("  %s\n", logguard.Escape(omission, ""))
+		s.printf("  %s\n", humanize.Line(omission))
 	}
 }
 
@@ -141,7 +140,7 @@ func (s *session) printBackup(d *backup.Details) {
 			if g.IsShare {
 				kind = "share"
 			}
-			rows = append(rows, []string{g.Name, kind, fmt.Sprint(g.Offsets)})
+			rows = append(rows, []string{humanize.Name(g.Name), kind, fmt.Sprint(g.Offsets)})
 		}
 		s.printf("\n")
 		s.printTable(rows...)

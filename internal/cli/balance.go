@@ -169,10 +169,10 @@ func (c *balanceCmd) run(s *session) error {
 	}
 	return s.printResult(balanceResult{bar.result(), plan.OfflineReplicas, plan.Notes}, func() {
 		if plan.OfflineReplicas == 0 {
-			s.printf("%sThe cluster is balanced.\n", bar.summary())
+			s.printf("%sThe cluster is balanced.\n", humanize.Lines(bar.summary()))
 		} else {
 			s.printf("%sNo move is left, but the cluster has %s; see minikafka cluster health.\n",
-				bar.summary(), humanize.Count(plan.OfflineReplicas, "offline replica"))
+				humanize.Lines(bar.summary()), humanize.Count(plan.OfflineReplicas, "offline replica"))
 		}
 		s.printNotes(plan.Notes)
 	})

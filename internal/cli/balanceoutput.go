@@ -11,7 +11,6 @@ import (
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 // progressLineInterval is the time between progress lines if standard error is not a terminal.
@@ -145,9 +144,9 @@ func (p *moveProgress) update(status *balance.Status) {
 	if status.Outage != "" && !p.warned {
 		p.warned = true
 		_, _ = fmt.Fprintf(p.s.stderr, "warning: continuing without the lock, so moves are not throttled: %s\n",
-			logguard.Escape(status.Outage, ""))
+			humanize.Line(status.Outage))
 	}
-	line := logguard.Escape(formatProgress(status, p.terminal), "")
+	line := humanize.Line(formatProgress(status, p.terminal))
 	switch {
 	case line == "" || line == p.line:
 		return

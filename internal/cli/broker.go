@@ -213,10 +213,10 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 	}
 	return s.printResult(result, func() {
 		if summary := bar.summary(); summary != "" {
-			s.printf("%s\n", strings.TrimSpace(summary))
+			s.printf("%s\n", humanize.Lines(strings.TrimSpace(summary)))
 		}
 		for _, broker := range result.Brokers {
-			s.printf("%s\n", broker.describe())
+			s.printf("%s\n", humanize.Lines(broker.describe()))
 			if broker.Voter {
 				s.printVoterHint(quorum.CurrentVoters, broker.ID)
 			}

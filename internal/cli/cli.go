@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
@@ -94,6 +95,7 @@ func Execute(root *cobra.Command, args []string) error {
 		}
 		err = rejectUnknownSubcommand(cmd, rest)
 	}
+	err = quoteArguments(err, cmd.Flags().Args())
 	if ExitCode(err) != exitUsage {
 		return err
 	}
@@ -115,6 +117,19 @@ func Execute(root *cobra.Command, args []string) error {
 		return fmt.Errorf("%w\nFor the options of the closest command, see %s --help", err, cmd.CommandPath())
 	}
 	return fmt.Errorf("%w\nThe equivalent command is: minikafka %s", err, equivalent)
+}
+
+// quoteArguments formats the arguments that have invisible characters as names, where err repeats them. A script
+// may pass on a name that a client chose.
+func quoteArguments(err error, args []string) error {
+	for _, arg := range args {
+		// An argument that is only white space would also match the layout of the message.
+		isPrintable := humanize.Line(arg) == arg || strings.TrimSpace(arg) == ""
+		if err != nil && !isPrintable {
+			err = admin.Errorf(err, "%s", strings.ReplaceAll(err.Error(), arg, humanize.Name(arg)))
+		}
+	}
+	return err
 }
 
 // Environment variables and the default address, used when the connection flags are not set.
@@ -276,7 +291,8 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 		defer s.close()
 		_ = s.withTimeout(requestTimeout, func() error { list = names(s); return nil })
 		return slices.DeleteFunc(list, func(name string) bool {
-			return slices.Contains(args, name)
+			// A shell would take a line break for another name, and may expand what it inserts.
+			return slices.Contains(args, name) || !humanize.IsSafeArg(name)
 		}), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd

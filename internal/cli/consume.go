@@ -144,7 +144,7 @@ func (c *consumeCmd) parseSelection() (err error) {
 		return usageError("--until cannot be combined with --follow")
 	case strings.HasPrefix(cmp.Or(c.group, c.share.group), lock.GroupPrefix):
 		return usageError("group %s belongs to a lock and stores its fencing token; choose another name",
-			cmp.Or(c.group, c.share.group))
+			humanize.Name(cmp.Or(c.group, c.share.group)))
 	case len(c.partitions) > 0 && c.group != "":
 		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.partitions, ","))
 	case len(c.partitions) > 0 && c.regex:
@@ -355,8 +355,8 @@ func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int6
 		} else if !hasStart || !hasEnd {
 			// annotateError replaces this message if the leader's advertised address is unreachable.
 			return nil, nil, admin.Errorf(admin.ErrUnavailable,
-				"partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition",
-				p, t.Topic)
+				"partition %d of %s has no leader; run minikafka topic show %s for diagnostics, or select another with --partition",
+				p, t.Topic, humanize.Arg(t.Topic, "TOPIC"))
 		}
 	}
 	return start, end, nil
@@ -378,7 +378,7 @@ func (c *consumeCmd) seekToCommitted() error {
 		return err
 	}
 	if g.Type == admin.ShareGroupType {
-		return fmt.Errorf("%s is a share group; use --share-group or another name", c.group)
+		return fmt.Errorf("%s is a share group; use --share-group or another name", humanize.Name(c.group))
 	}
 	isConnected := func(m admin.Member) bool { return !g.IsDisconnected(m.ID) }
 	if len(g.Members) > 0 && !slices.ContainsFunc(g.Members, isConnected) {
@@ -386,12 +386,12 @@ func (c *consumeCmd) seekToCommitted() error {
 	}
 	if len(g.Members) > 0 {
 		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers",
-			c.group, humanize.Count(len(g.Members), "member"))
+			humanize.Name(c.group), humanize.Count(len(g.Members), "member"))
 	}
 	for _, o := range g.Offsets {
 		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.IsUnavailable() {
 			return exitErrorf(exitUnavailable, "the offset of group %s in %s-%d is unavailable; try again",
-				c.group, o.Topic, o.Partition)
+				humanize.Name(c.group), o.Topic, o.Partition)
 		} else if ok && o.Committed >= 0 {
 			c.offsets[o.Topic][o.Partition] = max(o.Committed, o.LogStartOffset)
 		}

@@ -80,7 +80,8 @@ func TestBlockedOffsetIsLastStableOffset(t *testing.T) {
 	assert.Contains(t, s.run("", "consume", "orders", "--offset", "-1"), "blocks orders-0 at offset 0;")
 
 	require.NotContains(t, s.run("", "topic", "trim", "orders", "--before", "1"), "status")
-	assert.Regexp(t, `(?s)blocked at offset 1, 2 behind.*"payments"`, s.run("", "topic", "show", "orders"))
+	assert.Regexp(t, `(?s)blocked at offset 1, 2 behind.*transactional.id payments `, s.run("",
+		"topic", "show", "orders"))
 }
 
 func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {

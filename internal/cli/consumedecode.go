@@ -14,7 +14,6 @@ import (
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 const (
@@ -117,7 +116,7 @@ func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 	for attempt := 0; c.follow && errors.Is(unknown, admin.ErrUnavailable); attempt++ {
 		if attempt == 0 {
 			_ = c.out.Flush() // Write errors are reported by the final flush.
-			_, _ = fmt.Fprintf(c.stderr, "waiting for the schema registry: %s\n", logguard.Escape(unknown.Error(), ""))
+			_, _ = fmt.Fprintf(c.stderr, "waiting for the schema registry: %s\n", humanize.Line(unknown.Error()))
 		}
 		if !kclient.Sleep(c.ctx, registryRetryInterval) {
 			break
@@ -163,7 +162,7 @@ func (c *consumeCmd) reportDecodeFailure(r *kgo.Record, err error) {
 		}
 		_ = c.out.Flush() // Write errors are reported by the final flush.
 		_, _ = fmt.Fprintf(c.stderr, "warning: cannot decode %s-%d at offset %d: %s\n",
-			r.Topic, r.Partition, r.Offset, logguard.Escape(reason, ""))
+			r.Topic, r.Partition, r.Offset, humanize.Line(reason))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 // shareFetchRecords is the number of records that consume holds at a time, as in Java's default.
@@ -112,7 +113,7 @@ func (c *consumeCmd) consumeAsShareMember() error {
 		}
 		client.MarkAcks(c.share.status)
 		if err := cmp.Or(c.flushShareAcks(client, ackErrs), fetches.Err()); err != nil {
-			return fmt.Errorf("share group %s: %w", c.share.group, err)
+			return fmt.Errorf("share group %s: %w", humanize.Name(c.share.group), err)
 		}
 	}
 	return nil
@@ -155,7 +156,8 @@ func (c *consumeCmd) prepareShareGroup() error {
 	c.readCommitted = configs["share.isolation.level"] == "read_committed" // If it is unknown, records are marked.
 	switch {
 	case err == nil && g.Type != admin.ShareGroupType:
-		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name", c.share.group, g.Type)
+		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name",
+			humanize.Name(c.share.group), g.Type)
 	case c.share.offsetReset != "" && c.share.offsetReset != configs[key]:
 		return c.setGroupConfig(key, c.share.offsetReset)
 	case !isNew || c.share.offsetReset != "":
@@ -164,7 +166,7 @@ func (c *consumeCmd) prepareShareGroup() error {
 	if configs[key] == "latest" {
 		_, _ = fmt.Fprintf(c.stderr,
 			"new share group %s receives only records produced from now on; a new group started with --from-beginning also receives older ones\n",
-			c.share.group)
+			humanize.Name(c.share.group))
 	}
 	return nil
 }
@@ -190,7 +192,7 @@ func (c *consumeCmd) setGroupConfig(key, value string) error {
 	}
 	if err := kclient.AlterResource(c.ctx, c.client, change); err != nil {
 		return fmt.Errorf("failed to set %s=%s for group %s: %w",
-			key, value, c.share.group, admin.WithoutErrorCode(err))
+			key, value, humanize.Name(c.share.group), admin.WithoutErrorCode(err))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/neterr"
 )
 
@@ -202,7 +203,7 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 	}
 	required := slices.DeleteFunc(slices.Clone(s.required), func(r admin.ACL) bool { return r.ResourceType != kind })
 	principal, _ := s.props.Identity()
-	user := cmp.Or(strings.TrimPrefix(principal, "User:"), "USER")
+	user := humanize.Arg(strings.TrimPrefix(principal, "User:"), "USER")
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), retryTimeout) // consume has canceled s.ctx.
 	defer cancel()
 	acls, err := s.ACLs(ctx)
@@ -220,14 +221,15 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 		})
 		if applies && acl.Host == "*" {
 			return fmt.Sprintf("A Deny ACL forbids %s on %s %s for %s, and overrides any Allow. Remove it with "+
-				"minikafka acl delete", acl.Operation, kind, acl.ResourceName, acl.Principal)
+				"minikafka acl delete",
+				acl.Operation, kind, humanize.Name(acl.ResourceName), humanize.Name(acl.Principal))
 		}
 		mayApply := len(required) == 0 && acl.ResourceType == kind
 		mayBeDenied = mayBeDenied || applies || mayApply
 	}
 	var lines []string
 	for _, r := range required {
-		resource := strings.TrimSuffix("--"+kind+" "+r.ResourceName, " "+clusterResource)
+		resource := strings.TrimSuffix("--"+kind+" "+humanize.Arg(r.ResourceName, "NAME"), " "+clusterResource)
 		lines = append(lines, "Grant access with: minikafka acl allow "+user+" "+r.Operation+" "+resource)
 	}
 	remedy := cmp.Or(strings.Join(lines, "\n"), "Grant access to the "+kind+" with an ACL (minikafka acl allow)")
@@ -286,5 +288,5 @@ func (s *session) timeoutCause() string {
 	case len(r.Problems) == 0:
 		return "the cluster is healthy now, so try again"
 	}
-	return "the cluster reports: " + r.Problems[0].Message + "\n" + r.Problems[0].Remedy
+	return "the cluster reports: " + humanize.Line(r.Problems[0].Message) + "\n" + r.Problems[0].Remedy
 }

@@ -10,7 +10,6 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/explain"
 	"minikafka/lock"
 )
@@ -41,7 +40,7 @@ func groupListCommand() *cobra.Command {
 			}
 			rows := [][]string{{"GROUP", "STATE", "LAG", "PROTOCOL"}}
 			for _, g := range groups {
-				rows = append(rows, []string{g.Name, g.State, formatCount(g.Lag), g.Type})
+				rows = append(rows, []string{humanize.Name(g.Name), g.State, formatCount(g.Lag), g.Type})
 			}
 			s.printTable(rows...)
 		})
@@ -79,7 +78,7 @@ func groupShowCommand() *cobra.Command {
 				members = "? members"
 			}
 			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n",
-				activity.CleanText(g.Name, activity.MaxNameBytes), g.State, members,
+				humanize.Name(g.Name), g.State, members,
 				formatCount(g.Lag), g.Coordinator)
 			s.printTable(offsetRows(g)...)
 			if g.Type == admin.StreamsGroupType && len(g.Members) > 0 {
@@ -108,7 +107,7 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 		consumers[""] = "?"
 	}
 	for _, m := range g.Members {
-		consumers[m.ID] = m.ClientID + " on " + strings.TrimPrefix(m.Host, "/")
+		consumers[m.ID] = humanize.Name(m.ClientID) + " on " + strings.TrimPrefix(m.Host, "/")
 		if g.IsDisconnected(m.ID) {
 			consumers[m.ID] += " (disconnected)"
 		}
@@ -128,18 +127,20 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 			committed = formatCount(o.Committed)
 		}
 		rows = append(rows, []string{
-			o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer,
+			humanize.Name(o.Topic), fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark),
+			formatCount(o.Lag), consumer,
 		})
 	}
 	return rows
 }
 
 func taskRows(g *admin.GroupDetail) [][]string {
-	format := func(tasks []string) string { return cmp.Or(strings.Join(tasks, ","), "none") }
+	format := func(tasks []string) string { return cmp.Or(humanize.Names(tasks, ","), "none") }
 	rows := [][]string{{"MEMBER", "PROCESS", "ACTIVE-TASKS", "STANDBY-TASKS"}}
 	for _, m := range g.Members {
 		rows = append(rows, []string{
-			m.ClientID, m.Streams.ProcessID, format(m.Streams.ActiveTasks), format(m.Streams.StandbyTasks),
+			humanize.Name(m.ClientID), humanize.Name(m.Streams.ProcessID), format(m.Streams.ActiveTasks),
+			format(m.Streams.StandbyTasks),
 		})
 	}
 	return rows
@@ -200,7 +201,7 @@ minikafka group reset reports --create --to latest --topic orders`,
 		}
 		if len(changes) == 0 {
 			return exitErrorf(exitNotFound, "group %s has no committed offsets to reset; use --topic with --to",
-				args[0])
+				humanize.Name(args[0]))
 		}
 		return s.printOffsetChanges(changes, "OFFSET")
 	}), (*session).groupNames)
@@ -281,7 +282,8 @@ func groupDeleteCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				s.printDryRun("Would delete group %s and its %s.", name, humanize.Count(len(g.Offsets), "offset"))
+				s.printDryRun("Would delete group %s and its %s.",
+					humanize.Name(name), humanize.Count(len(g.Offsets), "offset"))
 			}
 			return s.suggestIfNotFound(err, "group", name, s.groupNames)
 		})
@@ -315,10 +317,11 @@ minikafka group remove-member billing worker-1 --dry-run`,
 		return s.printResult(removed, func() {
 			verb := s.outcome("Removed", "Would remove")
 			for _, m := range removed {
-				s.printf("%s member %s (client %s on %s).\n", verb, m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))
+				s.printf("%s member %s (client %s on %s).\n",
+					verb, humanize.Name(m.ID), humanize.Name(m.ClientID), strings.TrimPrefix(m.Host, "/"))
 			}
 			if len(removed) == 0 {
-				s.printf("Group %s has no disconnected members.\n", args[0])
+				s.printf("Group %s has no disconnected members.\n", humanize.Name(args[0]))
 			}
 		})
 	}), (*session).groupNames)

@@ -45,7 +45,7 @@ func injectRebalanceCommand() *cobra.Command {
 		Example: "minikafka inject rebalance billing",
 	}, func(api controlAPI, args []string) (string, error) {
 		err := api.post("/rebalance", map[string]any{"group": args[0]}, nil)
-		return fmt.Sprintf("Started a rebalance of group %s.", args[0]), err
+		return fmt.Sprintf("Started a rebalance of group %s.", humanize.Name(args[0])), err
 	})
 }
 
@@ -63,7 +63,8 @@ func injectEvictCommand() *cobra.Command {
 		}
 		var response struct{ Members []string }
 		err := api.post("/evict", request, &response)
-		return fmt.Sprintf("Evicted %s from group %s.", humanize.Count(len(response.Members), "member"), args[0]), err
+		return fmt.Sprintf("Evicted %s from group %s.",
+			humanize.Count(len(response.Members), "member"), humanize.Name(args[0])), err
 	})
 }
 
@@ -80,7 +81,7 @@ func injectRedeliverCommand() *cobra.Command {
 			request["last"] = *last
 		}
 		err := api.post("/redeliver", request, nil)
-		return fmt.Sprintf("Rewound the offsets of group %s for topic %s.", args[0], args[1]), err
+		return fmt.Sprintf("Rewound the offsets of group %s for topic %s.", humanize.Name(args[0]), args[1]), err
 	})
 }
 

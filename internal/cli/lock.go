@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/lock"
 )
 
@@ -34,7 +35,8 @@ func lockListCommand() *cobra.Command {
 			rows := [][]string{{"LOCK", "HOLDER", "TOKEN", "WAITERS", "VALUE"}}
 			for _, l := range locks {
 				rows = append(rows, []string{
-					l.Name, formatLockMember(l.Holder), formatCount(l.Token), strconv.Itoa(len(l.Waiters)), l.Value,
+					humanize.Name(l.Name), formatLockMember(l.Holder), formatCount(l.Token),
+					strconv.Itoa(len(l.Waiters)), l.Value,
 				})
 			}
 			s.printTable(rows...)
@@ -46,21 +48,22 @@ func formatLockMember(m *lock.Member) string {
 	if m == nil {
 		return "none"
 	}
-	return m.ClientID + " on " + m.Host
+	return humanize.Name(m.ClientID) + " on " + m.Host
 }
 
 // formatLockStatus describes the holder of a lock in one sentence.
 func formatLockStatus(l lock.Status) string {
 	switch {
 	case l.Holder == nil && l.Token < 0:
-		return fmt.Sprintf("Lock %s is free.", l.Name)
+		return fmt.Sprintf("Lock %s is free.", humanize.Name(l.Name))
 	case l.Holder == nil:
-		return fmt.Sprintf("Lock %s is free; the last token was %d.", l.Name, l.Token)
+		return fmt.Sprintf("Lock %s is free; the last token was %d.", humanize.Name(l.Name), l.Token)
 	case l.Value == "":
-		return fmt.Sprintf("Lock %s is held by %s with token %d.", l.Name, formatLockMember(l.Holder), l.Token)
+		return fmt.Sprintf("Lock %s is held by %s with token %d.",
+			humanize.Name(l.Name), formatLockMember(l.Holder), l.Token)
 	}
 	return fmt.Sprintf("Lock %s is held by %s with token %d and value %q.",
-		l.Name, formatLockMember(l.Holder), l.Token, l.Value)
+		humanize.Name(l.Name), formatLockMember(l.Holder), l.Token, l.Value)
 }
 
 func lockShowCommand() *cobra.Command {
@@ -84,7 +87,7 @@ func lockShowCommand() *cobra.Command {
 				s.printf("%s\n", formatLockStatus(status))
 				rows := [][]string{{"WAITER", "MEMBER-ID"}}
 				for _, m := range status.Waiters {
-					rows = append(rows, []string{formatLockMember(&m), m.ID})
+					rows = append(rows, []string{formatLockMember(&m), humanize.Name(m.ID)})
 				}
 				if len(rows) > 1 {
 					s.printf("\n")
@@ -140,7 +143,7 @@ func lockCheckCommand() *cobra.Command {
 			return err
 		}
 		return s.printResult(map[string]any{"name": args[0], "token": token}, func() {
-			s.printf("Lock %s is held with token %d.\n", args[0], token)
+			s.printf("Lock %s is held with token %d.\n", humanize.Name(args[0]), token)
 		})
 	}), (*session).lockNames)
 }

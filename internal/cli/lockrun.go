@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/lib/logguard"
+	"minikafka/internal/lib/humanize"
 	"minikafka/lock"
 )
 
@@ -128,7 +128,7 @@ func (c *lockRunCmd) notify(signals ...os.Signal) {
 }
 
 func (c *lockRunCmd) warn(format string, args ...any) {
-	_, _ = fmt.Fprintln(c.stderr, logguard.Escape(fmt.Sprintf(format, args...), ""))
+	_, _ = fmt.Fprintln(c.stderr, humanize.Line(fmt.Sprintf(format, args...)))
 }
 
 // acquireUnlessSignaled acquires the lock. After a signal it leaves the group before it returns, so
@@ -147,7 +147,8 @@ func (c *lockRunCmd) acquireUnlessSignaled() (held *lock.Lock, err error) {
 		case <-done:
 			return held, err
 		case <-notice:
-			c.printHint("waiting for lock %s; see minikafka lock show %[1]s", c.options.Name)
+			c.printHint("waiting for lock %s; see minikafka lock show %s",
+				humanize.Name(c.options.Name), humanize.Arg(c.options.Name, "NAME"))
 		case sig := <-c.signals:
 			cancel()
 			<-done

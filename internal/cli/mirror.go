@@ -16,7 +16,6 @@ import (
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -54,7 +53,7 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 			return err
 		}
 		defer a.Close()
-		a.Progress = func(message string) { _, _ = fmt.Fprintln(s.stderr, logguard.Escape(message, "")) }
+		a.Progress = func(message string) { _, _ = fmt.Fprintln(s.stderr, humanize.Line(message)) }
 		// An interrupted promotion unfreezes its source. A second signal ends the process.
 		interruptible, stop := s.interruptible()
 		defer stop()

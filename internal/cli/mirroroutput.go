@@ -12,7 +12,7 @@ import (
 
 func (s *session) printWarnings(warnings []string) {
 	for _, w := range warnings {
-		s.printf("Warning: %s\n", w)
+		s.printf("Warning: %s\n", humanize.Lines(w))
 	}
 }
 
@@ -128,14 +128,14 @@ func (s *session) printMirror(d *mirror.Description, withPartitions bool) {
 		}
 	}
 	for _, message := range d.SkippedTopics {
-		s.printf("\nWarning: %s\n", message)
+		s.printf("\nWarning: %s\n", humanize.Lines(message))
 	}
 	for _, message := range d.Errors {
-		s.printf("\nError: %s\n", message)
+		s.printf("\nError: %s\n", humanize.Lines(message))
 	}
 	for i := range d.Topics {
 		if t := &d.Topics[i]; t.Error != "" {
-			s.printf("\nError: %s\n", strings.TrimSpace(t.Error+"\n"+t.Remedy))
+			s.printf("\nError: %s\n", humanize.Lines(strings.TrimSpace(t.Error+"\n"+t.Remedy)))
 		}
 	}
 }

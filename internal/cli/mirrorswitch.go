@@ -179,7 +179,8 @@ func resyncCommand() *cobra.Command {
 			return err
 		}
 		if len(opts.Topics) == 0 {
-			return usageError("%s: --topic is required; see minikafka mirror show %s", cmd.CommandPath(), args[0])
+			return usageError("%s: --topic is required; see minikafka mirror show %s",
+				cmd.CommandPath(), humanize.Arg(args[0], "NAME"))
 		}
 		result, err := a.Resync(s.ctx, args[0], opts)
 		if err != nil {

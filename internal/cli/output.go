@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -39,7 +40,7 @@ func (s *session) printResult(result any, table func()) error {
 func (s *session) printChange(result any, message string) error {
 	return s.printResult(result, func() {
 		if !s.DryRun {
-			s.printf("%s", message)
+			s.printf("%s", humanize.Lines(message))
 		}
 	})
 }
@@ -138,21 +139,23 @@ func isPlainYAMLKey(key string) bool {
 	return key[0] >= 'a' && key[0] <= 'z'
 }
 
-// printTable prints rows in aligned columns. The first row is the header.
+// printTable prints rows in aligned columns. The first row is the header. A cell cannot start a line,
+// but the caller still formats names with humanize.Name, so that they cannot imitate columns.
 func (s *session) printTable(rows ...[]string) {
 	w := tabwriter.NewWriter(s.out, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, cell := range row {
-			cells[i] = logguard.Escape(cell, "") // Group and client IDs can contain any character.
+			cells[i] = humanize.Line(cell)
 		}
 		_, _ = fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	_ = w.Flush() // Write errors are reported when s.out is flushed.
 }
 
+// printf prints to standard output. An argument with several lines must be humanize.Lines.
 func (s *session) printf(format string, args ...any) {
-	_, _ = s.out.WriteString(logguard.Escape(fmt.Sprintf(format, args...), "\n\t"))
+	_, _ = s.out.WriteString(logguard.Escape(humanize.Sprintf(format, args...), "\n\t"))
 }
 
 // formatCount formats n, or returns "?" if n is negative (unknown).

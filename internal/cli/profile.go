@@ -19,6 +19,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 const (
@@ -240,7 +241,7 @@ func profileShowCommand() *cobra.Command {
 				props[name] = schema.RedactURLs(value)
 			}
 		}
-		return s.printResult(props, func() { s.printf("%s", formatProperties(props)) })
+		return s.printResult(props, func() { s.printf("%s", humanize.Lines(formatProperties(props))) })
 	})
 }
 

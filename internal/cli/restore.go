@@ -15,7 +15,6 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 // restoreProgressInterval is the time between two progress lines.
@@ -175,7 +174,7 @@ func (s *session) printRestorePlan(r *restore.Report) {
 			if g.IsShare {
 				kind = "share"
 			}
-			rows = append(rows, []string{g.Name, kind, fmt.Sprint(g.Offsets), fmt.Sprint(g.Clamped)})
+			rows = append(rows, []string{humanize.Name(g.Name), kind, fmt.Sprint(g.Offsets), fmt.Sprint(g.Clamped)})
 		}
 		s.printf("\n")
 		s.printTable(rows...)
@@ -187,7 +186,7 @@ func (s *session) printRestorePlan(r *restore.Report) {
 func (s *session) warnAll(warnings []string) {
 	_ = s.out.Flush() // Write errors are reported by the final flush.
 	for _, warning := range warnings {
-		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", logguard.Escape(warning, ""))
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", humanize.Line(warning))
 	}
 }
 
@@ -229,7 +228,7 @@ func (s *session) startRestoreProgress() (update func(restore.Progress), stop fu
 			case <-ticker.C:
 			}
 			if line := formatRestoreProgress(latest.Load()); line != printed && line != "" {
-				_, _ = fmt.Fprintln(s.stderr, logguard.Escape(line, ""))
+				_, _ = fmt.Fprintln(s.stderr, humanize.Line(line))
 				printed = line
 			}
 		}

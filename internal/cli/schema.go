@@ -45,7 +45,7 @@ func schemaListCommand() *cobra.Command {
 		rows := [][]string{{"SUBJECT", "TYPE", "VERSION", "ID"}}
 		for _, v := range summaries {
 			version := formatVersionState(schema.VersionState{Version: v.Version, Deleted: v.Deleted})
-			rows = append(rows, []string{v.Subject, string(v.Type), version, strconv.Itoa(v.ID)})
+			rows = append(rows, []string{humanize.Name(v.Subject), string(v.Type), version, strconv.Itoa(v.ID)})
 		}
 		return s.printResult(summaries, func() { s.printTable(rows...) })
 	})
@@ -135,7 +135,7 @@ func (s *session) printSubject(d *schema.Description) {
 		versions = append(versions, formatVersionState(v))
 	}
 	s.printf("Subject %s has the compatibility level %s%s.\nVersions: %s\n\n",
-		d.Schema.Subject, d.Compatibility, formatInherited(d.Inherited), strings.Join(versions, ", "))
+		humanize.Name(d.Schema.Subject), d.Compatibility, formatInherited(d.Inherited), strings.Join(versions, ", "))
 	s.printf("Version %s: schema %d (%s)\n",
 		formatVersionState(schema.VersionState{Version: d.Schema.Version, Deleted: d.Schema.Deleted}),
 		d.Schema.ID, d.Schema.Type)
@@ -144,9 +144,9 @@ func (s *session) printSubject(d *schema.Description) {
 
 func (s *session) printDefinition(def *schema.Definition) {
 	for _, r := range def.References {
-		s.printf("Reference %s: %s version %d\n", r.Name, r.Subject, r.Version)
+		s.printf("Reference %s: %s version %d\n", humanize.Name(r.Name), humanize.Name(r.Subject), r.Version)
 	}
-	s.printf("%s\n", def.Pretty())
+	s.printf("%s\n", humanize.Lines(def.Pretty()))
 }
 
 func formatInherited(inherited bool) string {
@@ -181,7 +181,7 @@ func schemaDiffCommand() *cobra.Command {
 		if *fromText == "" {
 			i := slices.IndexFunc(versions, func(v schema.VersionState) bool { return v.Version == to.Version })
 			if i < 1 {
-				return exitErrorf(exitNotFound, "%s has no version before %d", args[0], to.Version)
+				return exitErrorf(exitNotFound, "%s has no version before %d", humanize.Name(args[0]), to.Version)
 			}
 			fromVersion = versions[i-1].Version
 		}
@@ -193,7 +193,7 @@ func schemaDiffCommand() *cobra.Command {
 		return s.printResult(map[string]any{"from": from.Version, "to": to.Version, "lines": lines}, func() {
 			s.printf("--- %s\n+++ %s\n", from.Name(), to.Name())
 			for _, line := range lines {
-				s.printf("%s%s\n", line.Change, line.Text)
+				s.printf("%s%s\n", line.Change, humanize.Lines(line.Text))
 			}
 		})
 	})
@@ -273,9 +273,10 @@ func schemaRegisterCommand() *cobra.Command {
 		result := map[string]any{"subject": args[0], "version": v.Version, "id": v.ID, "created": isNew}
 		return s.printResult(result, func() {
 			if isNew {
-				s.printf("Registered %s version %d with ID %d.\n", args[0], v.Version, v.ID)
+				s.printf("Registered %s version %d with ID %d.\n", humanize.Name(args[0]), v.Version, v.ID)
 			} else {
-				s.printf("The schema is already registered as %s version %d with ID %d.\n", args[0], v.Version, v.ID)
+				s.printf("The schema is already registered as %s version %d with ID %d.\n",
+					humanize.Name(args[0]), v.Version, v.ID)
 			}
 		})
 	})
@@ -283,8 +284,12 @@ func schemaRegisterCommand() *cobra.Command {
 
 func (s *session) explainIncompatibility(registry *schema.Client, subject string, reasons []string) string {
 	level, _, _ := registry.Effective(s.ctx, schema.Compatibility(), subject) // The reasons suffice without it.
-	return fmt.Sprintf("the schema is incompatible with %s (level %s):\n- %s",
-		subject, cmp.Or(level, "unknown"), strings.Join(reasons, "\n- "))
+	var list strings.Builder
+	for _, reason := range reasons {
+		list.WriteString("\n- " + humanize.Line(reason))
+	}
+	return fmt.Sprintf("the schema is incompatible with %s (level %s):%s",
+		humanize.Name(subject), cmp.Or(level, "unknown"), &list)
 }
 
 func schemaCheckCommand() *cobra.Command {
@@ -307,11 +312,13 @@ func schemaCheckCommand() *cobra.Command {
 		err = s.printResult(verdict, func() {
 			switch {
 			case verdict.ExistingVersion > 0:
-				s.printf("The schema is already registered as %s version %d.\n", args[0], verdict.ExistingVersion)
+				s.printf("The schema is already registered as %s version %d.\n",
+					humanize.Name(args[0]), verdict.ExistingVersion)
 			case verdict.IsFirst:
-				s.printf("The schema is valid. Subject %s has no version to compare it with.\n", args[0])
+				s.printf("The schema is valid. Subject %s has no version to compare it with.\n", humanize.Name(args[0]))
 			case verdict.Compatible:
-				s.printf("The schema is compatible with %s (level %s).\n", args[0], verdict.Compatibility)
+				s.printf("The schema is compatible with %s (level %s).\n",
+					humanize.Name(args[0]), verdict.Compatibility)
 			}
 		})
 		if err == nil && !verdict.Compatible {
@@ -393,7 +400,8 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 		verb = s.outcome("Permanently deleted", "Would permanently delete")
 	}
 	return s.printResult(result, func() {
-		s.printf("%s %s of %s: %s.\n", verb, humanize.Count(len(names), "version"), subject, strings.Join(names, ", "))
+		s.printf("%s %s of %s: %s.\n",
+			verb, humanize.Count(len(names), "version"), humanize.Name(subject), strings.Join(names, ", "))
 	})
 }
 

@@ -15,7 +15,6 @@ import (
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 // importProgressInterval is the minimum time between the progress lines of an import.
@@ -164,7 +163,7 @@ func (c *schemaImportCmd) printSummary(s *session, plan *schema.Import) {
 		humanize.Count(plan.Configs, "config"))
 	for _, subject := range plan.Renamed {
 		s.printf("Subject %s has other versions, so its schemas go to %s; with ACLs, consumers need Describe on that.\n",
-			logguard.Escape(strings.TrimSuffix(subject, schema.RecoveredSuffix), ""), logguard.Escape(subject, ""))
+			humanize.Name(strings.TrimSuffix(subject, schema.RecoveredSuffix)), humanize.Name(subject))
 	}
 	if plan.Mode != "" {
 		s.printf("The registry's mode is %s.\n", plan.Mode)

@@ -22,6 +22,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 // defaultClientID applies unless --command-config sets client.id.
@@ -210,13 +211,13 @@ func (s *session) requireEveryBroker() error {
 func (s *session) printAsyncNotice(format string, args ...any) {
 	s.noticeMu.Lock()
 	defer s.noticeMu.Unlock()
-	_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
+	_, _ = fmt.Fprintln(s.stderr, humanize.Sprintf(format, args...))
 }
 
 // printHint writes a message to standard error, but only if that is a terminal.
 func (s *session) printHint(format string, args ...any) {
 	if isTerminal(s.stderr) {
-		_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
+		_, _ = fmt.Fprintln(s.stderr, humanize.Sprintf(format, args...))
 	}
 }
 
@@ -243,7 +244,7 @@ func (s *session) suggestIfNotFound(err error, kind, name string, names func() [
 	}
 	if similar := suggestNames(name, names()); len(similar) > 0 {
 		return exitErrorf(exitNotFound, "%s %q does not exist; did you mean %s?",
-			kind, name, strings.Join(similar, " or "))
+			kind, name, humanize.Names(similar, " or "))
 	}
 	return exitErrorf(exitNotFound, "%s %q does not exist; see minikafka %[1]s list", kind, name)
 }

@@ -113,10 +113,11 @@ func topicCreateCommand() *cobra.Command {
 			case errors.Is(t.Err, kerr.TopicAlreadyExists) && ifNotExists:
 			case errors.Is(t.Err, kerr.TopicAlreadyExists):
 				errs = append(errs, fmt.Errorf(
-					"topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists",
-					name))
+					"topic %s already exists; see minikafka topic show %s, or use --if-not-exists",
+					name, humanize.Arg(name, "TOPIC")))
 			case t.Err != nil:
-				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, rejection(t.Err, t.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create topic %s: %w",
+					humanize.Name(name), rejection(t.Err, t.ErrMessage)))
 			default:
 				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
 				s.warnIfMinISRExceedsReplicas(configValues, name)
@@ -184,7 +185,7 @@ func topicShowCommand() *cobra.Command {
 
 func (s *session) printFindings(all []admin.Finding) {
 	for _, f := range all {
-		s.printf("\n%s\n", f)
+		s.printf("\n%s\n", humanize.Lines(f.String()))
 	}
 }
 
@@ -414,7 +415,7 @@ func (s *session) applyToEach(successFormat string, names []string, fn func(name
 	for _, name := range names {
 		if err := fn(name); err == nil {
 			succeeded = append(succeeded, name)
-			message += fmt.Sprintf(successFormat, name)
+			message += fmt.Sprintf(successFormat, humanize.Name(name))
 		} else if !errors.Is(err, errSkipped) {
 			errs = append(errs, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/explain"
 )
@@ -220,7 +221,7 @@ func (s *session) awaitActivity() *explain.Analysis {
 
 func (s *session) printTraceLine(value fmt.Stringer) {
 	if s.output == "table" {
-		s.printf("%s\n", value)
+		s.printf("%s\n", humanize.Lines(value.String()))
 		return
 	}
 	_ = json.NewEncoder(s.out).Encode(value) // Flush reports a failed write.

@@ -134,7 +134,7 @@ func TestGroupShowEscapesName(t *testing.T) {
 	const group = "a\nWarning: forged"
 	s.run("tea\n", "produce", "orders")
 	s.run("", "consume", "orders", "--group", group)
-	require.Contains(t, s.run("", "group", "show", group), `Group a\nWarning: forged is`)
+	require.Contains(t, s.run("", "group", "show", group), `Group "a\nWarning: forged" is`)
 }
 
 func TestBundleOmitsFindings(t *testing.T) {

@@ -41,7 +41,7 @@ func transactionListCommand() *cobra.Command {
 			rows := [][]string{{"TRANSACTIONAL-ID", "STATE", "PRODUCER-ID", "COORDINATOR", "STARTED"}}
 			for _, t := range all {
 				rows = append(rows, []string{
-					t.ID, t.State, fmt.Sprint(t.ProducerID), fmt.Sprint(t.Coordinator),
+					humanize.Name(t.ID), t.State, fmt.Sprint(t.ProducerID), fmt.Sprint(t.Coordinator),
 					formatUnixMillis(t.StartTimestamp),
 				})
 			}
@@ -74,7 +74,8 @@ func transactionShowCommand() *cobra.Command {
 func (s *session) printTransaction(t admin.Transaction) {
 	s.printf(
 		"Transactional ID %s is in state %s on coordinator %d.\nProducer ID %d, epoch %d, timeout %v, started %s.\n",
-		t.ID, t.State, t.Coordinator, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond,
+		humanize.Name(t.ID), t.State, t.Coordinator, t.ProducerID, t.ProducerEpoch,
+		time.Duration(t.TimeoutMs)*time.Millisecond,
 		formatUnixMillis(t.StartTimestamp))
 	rows := [][]string{{"TOPIC", "PARTITIONS"}}
 	for _, topic := range slices.Sorted(maps.Keys(t.Partitions)) {
@@ -103,7 +104,7 @@ func transactionAbortCommand() *cobra.Command {
 		if s.DryRun {
 			return s.printResult(t, func() { s.printTransaction(t); s.printf("\nDry run: nothing was aborted.\n") })
 		}
-		return s.printResult(t, func() { s.printf("Aborted the transaction of %s.\n", t.ID) })
+		return s.printResult(t, func() { s.printf("Aborted the transaction of %s.\n", humanize.Name(t.ID)) })
 	})
 }
 

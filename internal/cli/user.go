@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 func userCommand() *cobra.Command {
@@ -32,7 +33,7 @@ func userListCommand() *cobra.Command {
 		return s.printResult(users, func() {
 			rows := [][]string{{"USER", "MECHANISMS"}}
 			for _, u := range users {
-				rows = append(rows, []string{u.Name, strings.Join(u.Mechanisms, ", ")})
+				rows = append(rows, []string{humanize.Name(u.Name), strings.Join(u.Mechanisms, ", ")})
 			}
 			s.printTable(rows...)
 		})
@@ -46,7 +47,7 @@ func userCreateCommand() *cobra.Command {
 		Example: "minikafka user create alice < password.txt",
 	}, func(s *session, args []string) error {
 		if isTerminal(s.in) {
-			s.printHint("Password for %s (input is not hidden):", args[0])
+			s.printHint("Password for %s (input is not hidden):", humanize.Name(args[0]))
 		}
 		password, err := bufio.NewReader(s.in).ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -58,10 +59,10 @@ func userCreateCommand() *cobra.Command {
 		}
 		u, err := s.SetPassword(s.ctx, args[0], password)
 		if err != nil {
-			return fmt.Errorf("failed to create user %s: %w", args[0], err)
+			return fmt.Errorf("failed to create user %s: %w", humanize.Name(args[0]), err)
 		}
 		return s.printResult(u, func() {
-			s.printf("Set the password of user %s.\n", args[0])
+			s.printf("Set the password of user %s.\n", humanize.Name(args[0]))
 			s.printSCRAMProperties(args[0])
 		})
 	})
@@ -100,9 +101,9 @@ func userDeleteCommand() *cobra.Command {
 			case admin.IsNotFound(err):
 				return exitErrorf(exitNotFound, "user %q does not exist; see minikafka user list", name)
 			case err != nil:
-				return fmt.Errorf("failed to delete user %s: %w", name, err)
+				return fmt.Errorf("failed to delete user %s: %w", humanize.Name(name), err)
 			}
-			s.printDryRun("Would delete the SCRAM credentials of user %s.", name)
+			s.printDryRun("Would delete the SCRAM credentials of user %s.", humanize.Name(name))
 			return nil
 		})
 	}), (*session).userNames)

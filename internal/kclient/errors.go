@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // Error is an error code of a response together with the broker's message, which replaces the code's
@@ -37,7 +39,7 @@ func WithMessage(err error, message string) error {
 	if !ok || message == "" {
 		return err
 	}
-	return &Error{Code: code, Message: message}
+	return &Error{Code: code, Message: humanize.Line(message)} // The message may repeat a client's names.
 }
 
 // IsRetriable reports whether err is a Kafka error after which the same request can succeed, or matches

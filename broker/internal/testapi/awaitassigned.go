@@ -9,6 +9,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/activity"
 )
 
@@ -25,7 +26,8 @@ func (k *Kit) AwaitAssigned(ctx context.Context, req AwaitAssignedRequest) error
 	if req.Group == "" {
 		return errNoGroup
 	}
-	return await(ctx, "group "+req.Group+" to be assigned", func() error { return k.checkAssigned(ctx, req) })
+	return await(ctx, "group "+humanize.Name(req.Group)+" to be assigned",
+		func() error { return k.checkAssigned(ctx, req) })
 }
 
 func (k *Kit) checkAssigned(ctx context.Context, req AwaitAssignedRequest) error {
@@ -139,7 +141,7 @@ func (k *Kit) checkPositions(
 	if len(snapshots) == 0 {
 		return conflictError(fmt.Sprintf("group %s has no committed offset for %s-%d, and no broker records what "+
 			"its clients do; set %s=true",
-			g.Group, partitions[0].Topic, partitions[0].Index, config.ActivityEnable.Name()))
+			humanize.Name(g.Group), partitions[0].Topic, partitions[0].Index, config.ActivityEnable.Name()))
 	}
 	snapshot := activity.Merge(snapshots...)
 	history := indexReads(snapshot, g.Group)

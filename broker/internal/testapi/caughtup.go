@@ -29,7 +29,7 @@ func (k *Kit) AwaitCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error
 	if req.Group == "" {
 		return errNoGroup
 	}
-	goal := fmt.Sprintf("group %s to catch up", req.Group)
+	goal := fmt.Sprintf("group %s to catch up", humanize.Name(req.Group))
 	if req.Topic != "" {
 		goal += " with " + req.Topic
 	}

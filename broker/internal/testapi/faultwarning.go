@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // listFaults returns the rules, oldest first. A rule that should have fired and has not has a Warning.
@@ -41,7 +43,7 @@ func (k *Kit) faultWarnings(ctx context.Context) []string {
 func (r *faultRule) describe() string {
 	parts := []string{cmp.Or(r.event, r.API, "any API")}
 	if r.Group != "" {
-		parts = append(parts, "group "+r.Group)
+		parts = append(parts, "group "+humanize.Name(r.Group))
 	}
 	if r.Topic != "" {
 		parts = append(parts, "topic "+r.Topic)
@@ -50,7 +52,7 @@ func (r *faultRule) describe() string {
 		parts = append(parts, fmt.Sprint("partition ", *r.Partition))
 	}
 	if r.ClientID != "" {
-		parts = append(parts, "client "+r.ClientID)
+		parts = append(parts, "client "+humanize.Name(r.ClientID))
 	}
 	if r.Node != nil {
 		parts = append(parts, fmt.Sprint("node ", *r.Node))
@@ -120,7 +122,7 @@ func (k *Kit) explainGroupMismatch(ctx context.Context, rule *faultRule) string 
 	if rule.Group != "" {
 		groups = slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group != rule.Group })
 		if len(groups) == 0 {
-			return fmt.Sprintf("group %s does not exist", rule.Group)
+			return fmt.Sprintf("group %s does not exist", humanize.Name(rule.Group))
 		}
 	}
 	usesAPI := func(g kmsg.ListGroupsResponseGroup) bool { return heartbeatAPI(g.GroupType) == heartbeat }
@@ -128,7 +130,7 @@ func (k *Kit) explainGroupMismatch(ctx context.Context, rule *faultRule) string 
 		return ""
 	}
 	return fmt.Sprintf("the members of group %s send %s instead; the events rebalance, evict and redeliver "+
-		"work with both classic and KIP-848 groups", groups[0].Group, heartbeatAPI(groups[0].GroupType))
+		"work with both classic and KIP-848 groups", humanize.Name(groups[0].Group), heartbeatAPI(groups[0].GroupType))
 }
 
 // groupListTimeout limits the wait for the coordinators when a warning is worded.

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/spec/topics"
 )
@@ -161,7 +162,7 @@ func (k *Kit) disturbGroup(
 		return n, nil, errNoGroup
 	}
 	var result groupcoord.Disturbance
-	err = await(ctx, "the coordinator of group "+group, func() (err error) {
+	err = await(ctx, "the coordinator of group "+humanize.Name(group), func() (err error) {
 		n, result, err = callCoordinator[groupcoord.Disturbance](ctx, k, group, submit)
 		return err
 	})
@@ -171,7 +172,7 @@ func (k *Kit) disturbGroup(
 		return n, nil, err
 	}
 	if result.Err != nil {
-		return n, nil, conflictError(fmt.Sprintf("%s failed for group %s: %s", event, group,
+		return n, nil, conflictError(fmt.Sprintf("%s failed for group %s: %s", event, humanize.Name(group),
 			k.explainRejectedEvent(ctx, group, result.Err)))
 	}
 	return n, result.Evicted, nil
@@ -194,16 +195,17 @@ func (k *Kit) explainRejectedEvent(ctx context.Context, group string, cause erro
 	case errors.Is(cause, groupcoord.ErrGroupType):
 		return fmt.Sprintf("the operation is not available for a %s group; use evict", g.Type)
 	case errors.Is(cause, groupcoord.ErrUnrelatedTopic):
-		return fmt.Sprintf("%v; it subscribes to %v", cause, g.Topics)
+		return fmt.Sprintf("%v; it subscribes to [%s]", cause, humanize.Names(g.Topics, " "))
 	}
 	return fmt.Sprintf("%v; call awaitAssigned first, to wait for its consumers; %s", cause, k.listGroupNames(ctx))
 }
 
 func describeMember(m groupcoord.Member) string {
 	if m.InstanceID != "" {
-		return fmt.Sprintf("%s (client ID %s, instance ID %s)", m.ID, m.ClientID, m.InstanceID)
+		return fmt.Sprintf("%s (client ID %s, instance ID %s)",
+			humanize.Name(m.ID), humanize.Name(m.ClientID), humanize.Name(m.InstanceID))
 	}
-	return fmt.Sprintf("%s (client ID %s)", m.ID, m.ClientID)
+	return fmt.Sprintf("%s (client ID %s)", humanize.Name(m.ID), humanize.Name(m.ClientID))
 }
 
 // callCoordinator submits a call to the coordinator of a group, and returns that node and the
@@ -256,7 +258,7 @@ func (k *Kit) listGroupNames(ctx context.Context) string {
 	groups, err := k.listGroups(ctx)
 	var ids []string
 	for _, g := range groups {
-		ids = append(ids, g.Group)
+		ids = append(ids, humanize.Name(g.Group))
 	}
 	switch {
 	case err != nil:

@@ -16,6 +16,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -498,7 +499,7 @@ func (p *parser) parseUser(name, n *yaml.Node) {
 		return
 	}
 	if other, ok := p.spec.users[name.Value]; ok {
-		p.errorf(name, "user %s is already defined at %s", name.Value, other.pos)
+		p.errorf(name, "user %s is already defined at %s", humanize.Name(name.Value), other.pos)
 	}
 	user := located[config.Password]{pos: p.position(name)}
 	p.forEachEntry(n, "a user", func(key, value *yaml.Node) {

@@ -11,6 +11,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
 	placement "minikafka/internal/admin/balance/planner"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -327,8 +328,9 @@ func (p *planner) addUnsetOps(c *Change) {
 }
 
 func formatACL(acl admin.ACL) string {
-	text := fmt.Sprintf("%s %s %s on %s %s", acl.Principal, acl.PermissionType, acl.Operation, acl.ResourceType,
-		acl.ResourceName)
+	text := fmt.Sprintf("%s %s %s on %s %s",
+		humanize.Name(acl.Principal), acl.PermissionType, acl.Operation, acl.ResourceType,
+		humanize.Name(acl.ResourceName))
 	if acl.PatternType != "literal" {
 		text += " [" + acl.PatternType + "]"
 	}
@@ -384,7 +386,8 @@ func (p *planner) planUsers() {
 		c.password, c.pos = user.value, user.pos
 		switch {
 		case user.value == "" && len(mechanisms) == 0:
-			p.addf(user.pos, "user %s does not exist and has no password in the file; add one or remove the user", name)
+			p.addf(user.pos, "user %s does not exist and has no password in the file; add one or remove the user",
+				humanize.Name(name))
 		case user.value == "":
 		case len(mechanisms) == 0:
 			c.Action, p.changes = Create, append(p.changes, c)

@@ -17,6 +17,7 @@ import (
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/lock"
 )
 
@@ -258,7 +259,7 @@ func (r *Reconciler) acquireLock(ctx context.Context) (*lock.Lock, error) {
 	if err != nil && waitCtx.Err() != nil {
 		if holder := r.lockHolder(ctx); holder != nil {
 			return nil, fmt.Errorf("timed out waiting for lock %s, which %s on %s holds; stop the holder or run minikafka lock break %[1]s",
-				LockName, holder.ClientID, holder.Host)
+				LockName, humanize.Name(holder.ClientID), holder.Host)
 		}
 		if last := lastErr.Load(); last != nil {
 			err = errors.Join(err, *last)

@@ -164,7 +164,8 @@ func (r *schemaReader) checkPredecessor(ctx context.Context, v *versionSpec) err
 		if found, err := r.registry.Lookup(ctx, v.subject, def, false); err != nil {
 			return err
 		} else if found != nil {
-			return admin.Errorf(admin.ErrUnavailable, "another client is registering versions of %s", v.subject)
+			return admin.Errorf(admin.ErrUnavailable, "another client is registering versions of %s",
+				humanize.Name(v.subject))
 		}
 	}
 	return fmt.Errorf("%s is registered as version %d, but the earlier entry %s is not and would become the latest "+
@@ -180,7 +181,7 @@ func (r *schemaReader) readReference(
 	}
 	subject := schema.Qualify(parent, ref.Subject)
 	if r.isUnlisted(subject) {
-		return nil, errors.New("pruning would delete " + subject + "; list it")
+		return nil, errors.New("pruning would delete " + humanize.Name(subject) + "; list it")
 	}
 	states, err := r.registry.Versions(ctx, subject)
 	if err != nil {
@@ -276,7 +277,7 @@ func (r *schemaReader) checkMode(ctx context.Context, subject string) error {
 	prefix, _ := schema.SplitContext(subject)
 	for _, scope := range []string{subject, prefix} {
 		if own, _ := r.registry.Own(ctx, schema.Mode(), scope); own == mode && scope != schema.Global {
-			command += " " + humanize.ShellQuote(scope)
+			command += " " + humanize.Arg(scope, "SUBJECT")
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
@@ -152,7 +153,8 @@ func (t *copyTask) describeLoss() string {
 	stored := t.stored()
 	if skippedEnd := min(stored.Start, t.end); t.position < skippedEnd {
 		return fmt.Sprintf("group %s would skip offsets %d to %d of partition %s, which were deleted before they were "+
-			"copied; raise the backup's rate or the topic's retention", t.group, t.position, skippedEnd-1, t)
+			"copied; raise the backup's rate or the topic's retention",
+			humanize.Name(t.group), t.position, skippedEnd-1, t)
 	}
 	if t.isChangelog && stored.End > t.end {
 		return fmt.Sprintf("the state in partition %s is newer than its application's output from offset %d on; "+

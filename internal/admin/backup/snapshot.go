@@ -19,6 +19,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
 )
@@ -308,7 +309,7 @@ func (s *snapshot) readGroups(ctx context.Context) error {
 		return err
 	}
 	for _, name := range denied {
-		s.addGap("read the offsets of group", name, "Describe on the group")
+		s.addGap("read the offsets of group", humanize.Name(name), "Describe on the group")
 	}
 	for _, o := range offsets {
 		if len(s.Groups) == 0 || s.Groups[len(s.Groups)-1].Name != o.Group {

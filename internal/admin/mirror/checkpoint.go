@@ -163,7 +163,7 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 				errors.Is(err, kerr.NonEmptyGroup) || admin.IsGroupTypeRejected(err) {
 				active = append(active, group)
 			} else if err != nil {
-				failed[group] = fmt.Errorf("failed to commit the offsets of group %s: %w", group, err)
+				failed[group] = fmt.Errorf("failed to commit the offsets of group %s: %w", humanize.Name(group), err)
 			}
 			return nil
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 )
 
 // affectsDelivery reports whether a group config decides which records a share group receives.
@@ -62,12 +63,12 @@ func (l *link) planGroupConfigs(ctx context.Context, groups groupList) (plan gro
 			readable = append(readable, name)
 		case !isPermanent(err):
 			return plan, explainSourceError(l.def,
-				fmt.Errorf("failed to describe the configs of group %s: %w", name, err))
+				fmt.Errorf("failed to describe the configs of group %s: %w", humanize.Name(name), err))
 		case groups[name].isShare:
 			plan.notices = append(plan.notices, differencef(Notice,
 				"the configs of share group %s, such as share.isolation.level, are neither copied nor compared; "+
 					"grant the source principal DescribeConfigs on the group, or set them in this cluster: %v",
-				name, err)...)
+				humanize.Name(name), err)...)
 		}
 	}
 	local, err := describeGroups(ctx, l.local, readable)
@@ -88,7 +89,7 @@ func (l *link) planGroupConfigs(ctx context.Context, groups groupList) (plan gro
 // it: after a partial reversal, for example, the group may still run here.
 func (l *link) planGroup(ctx context.Context, plan *groupConfigPlan, name string, want, got resourceConfigs) error {
 	if got.err != nil && len(want.overrides) > 0 {
-		return fmt.Errorf("failed to describe the configs of group %s: %w", name, got.err)
+		return fmt.Errorf("failed to describe the configs of group %s: %w", humanize.Name(name), got.err)
 	}
 	onlyLocal := slices.DeleteFunc(slices.Sorted(maps.Keys(got.overrides)), func(key string) bool {
 		return want.overrides[key] != nil
@@ -114,7 +115,7 @@ func (l *link) planGroup(ctx context.Context, plan *groupConfigPlan, name string
 		} else if got.values[key] != want.values[key] {
 			plan.notices = append(plan.notices, differencef(Notice,
 				"group %s has %s=%s only in this cluster; it stays, because the mirror has not set it",
-				name, key, got.values[key])...)
+				humanize.Name(name), key, got.values[key])...)
 		}
 	}
 	if len(changes) > 0 {
@@ -135,10 +136,10 @@ func (l *link) copyGroupConfigs(ctx context.Context, groups groupList) error {
 	}
 	for name, changes := range plan.changes {
 		if failed[name] != nil {
-			failed[name] = fmt.Errorf("failed to copy the configs of group %s: %w", name, failed[name])
+			failed[name] = fmt.Errorf("failed to copy the configs of group %s: %w", humanize.Name(name), failed[name])
 			continue
 		}
-		l.progressf("copied %s of group %s", listNames(slices.Sorted(maps.Keys(changes))), name)
+		l.progressf("copied %s of group %s", listNames(slices.Sorted(maps.Keys(changes))), humanize.Name(name))
 		if err == nil { // Without the record, a config only stays longer.
 			err = l.recordGroupConfigs(ctx, name, changes)
 		}
@@ -188,9 +189,10 @@ func (l *link) compareGroupConfigs(ctx context.Context, groups groupList) (found
 			}
 			if value := plan.changes[name][key]; value != nil {
 				found = append(found, differencef(severity, "group %s has %s=%s only in the source",
-					name, key, *value)...)
+					humanize.Name(name), key, *value)...)
 			} else {
-				found = append(found, differencef(severity, "group %s no longer has %s in the source", name, key)...)
+				found = append(found, differencef(severity, "group %s no longer has %s in the source",
+					humanize.Name(name), key)...)
 			}
 		}
 	}

@@ -490,7 +490,7 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		active, failed := r.local.commitOffsets(ctx, plan.changes)
 		for _, group := range active { // The next attempt lists its members.
 			delete(rewound, group)
-			failed[group] = errors.New("group " + group + " has new members")
+			failed[group] = errors.New("group " + humanize.Name(group) + " has new members")
 		}
 		plan.changes = rewound
 		return firstError(failed)
@@ -612,7 +612,7 @@ func (a *Admin) stoppedTopicWarnings(
 		}
 		for tp := range ahead {
 			commands = append(commands, fmt.Sprintf("  minikafka group reset %s --topic %s --partition %d --to %d",
-				humanize.ShellQuote(group), tp.topic, tp.partition, limits[group][tp].offset))
+				humanize.Arg(group, "GROUP"), tp.topic, tp.partition, limits[group][tp].offset))
 		}
 	}
 	if len(groups) == 0 {

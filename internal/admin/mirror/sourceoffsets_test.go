@@ -246,9 +246,9 @@ func TestFailoverRerunPrintsResetCommandsForStoppedTopics(t *testing.T) {
 	assert.Contains(t, west.failoverWarnings(FailoverOptions{Force: true}), "run minikafka mirror failover again")
 	remove()
 	warnings := west.failoverWarnings(FailoverOptions{})
-	require.Contains(t, warnings, "keep their offsets: billing, night shift\n")
+	require.Contains(t, warnings, "keep their offsets: billing, \"night shift\"\n")
 	require.Contains(t, warnings, "minikafka group reset billing --topic orders --partition 0 --to 1")
-	require.Contains(t, warnings, "minikafka group reset 'night shift' --topic orders --partition 0 --to 2")
+	require.Contains(t, warnings, "minikafka group reset GROUP --topic orders --partition 0 --to 2")
 	require.EqualValues(t, 3, west.groupOffset("billing", false))
 
 	west.InjectFault(testcluster.Fault{API: "OffsetFetch", Error: "UNKNOWN_SERVER_ERROR"})

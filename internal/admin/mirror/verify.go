@@ -557,16 +557,18 @@ func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []D
 		case ahead == nil && behind == nil:
 		case exists && own.isShare != sourceGroups[group].isShare:
 			found = append(found, differencef(Unsafe,
-				"group %s has another type in this cluster, so its offsets cannot be copied; delete it here", group)...)
+				"group %s has another type in this cluster, so its offsets cannot be copied; delete it here",
+				humanize.Name(group))...)
 		case ahead != nil && hasMoved, ahead != nil && !ahead.isActive():
 			found = append(found, differencef(Notice, "group %s has read further in topic %s than in its source",
-				group, ahead.name)...)
+				humanize.Name(group), ahead.name)...)
 		case ahead != nil:
 			found = append(found, differencef(Unsafe,
 				"group %s has read further in topic %s than in its source, and would skip records; "+
-					"promote moves it back if it has no members in this cluster", group, ahead.name)...)
+					"promote moves it back if it has no members in this cluster", humanize.Name(group), ahead.name)...)
 		case behind.isActive():
-			found = append(found, differencef(Lag, "group %s is behind its source in topic %s", group, behind.name)...)
+			found = append(found, differencef(Lag, "group %s is behind its source in topic %s",
+				humanize.Name(group), behind.name)...)
 		}
 	}
 	found = append(found, compareShareMembers(localGroups, sourceGroups, local, copies)...)
@@ -587,7 +589,7 @@ func compareShareMembers(
 		if localGroups[group].hasMembers && sourceGroups[group].hasMembers {
 			found = append(found, differencef(Unsafe,
 				"share group %s has members in both clusters, and would skip the records that it has acknowledged "+
-					"in this one; stop its consumers here", group)...)
+					"in this one; stop its consumers here", humanize.Name(group))...)
 		}
 	}
 	return found
@@ -611,7 +613,7 @@ func compareLocalOnlyOffsets(
 		if len(names) > 0 {
 			found = append(found, differencef(Notice,
 				"group %s has offsets for which the source has none, and keeps them in a switch-over, in: %s",
-				group, listNames(slices.Sorted(maps.Keys(names))))...)
+				humanize.Name(group), listNames(slices.Sorted(maps.Keys(names))))...)
 		}
 	}
 	return found

@@ -100,7 +100,7 @@ func (t *topicRestore) withoutExpiry(configs map[string]string) map[string]strin
 		_, isLimited := parseLimit(configs, key)
 		if isLimited && t.original[retentionMs] == "-1" && t.original[key] == "-1" {
 			t.warnf("keeps %s=-1 despite --config, because its records never expired; to limit them, run "+
-				"minikafka topic alter %s -c %[1]s=%[3]s afterwards", key, t.Name, configs[key])
+				"minikafka topic alter %s -c %[1]s=%[3]s afterwards", key, humanize.Arg(t.Name, "TOPIC"), configs[key])
 			delete(configs, key)
 		}
 	}

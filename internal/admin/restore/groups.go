@@ -15,6 +15,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/privatetag"
 )
 
@@ -69,7 +70,7 @@ func (p *Plan) warnAboutOffsets() {
 		}
 		p.Warnings = append(p.Warnings, fmt.Sprintf("these groups get their latest offsets, not those at the time of "+
 			"--until, and do not process again what they processed after it; move them back with minikafka group "+
-			"reset if their output is also restored up to that time: %s", strings.Join(names, ", ")))
+			"reset if their output is also restored up to that time: %s", humanize.Names(names, ", ")))
 	}
 	for _, t := range p.topics {
 		isBehind := func(g Group) bool {
@@ -101,7 +102,7 @@ func (p *Plan) checkGroupACLs(ctx context.Context) error {
 			resp, err := kclient.Send(ctx, kclient.Broker(p.cluster.client, broker), req)
 			if err == nil && errors.Is(commitError(resp), kerr.GroupAuthorizationFailed) {
 				p.Conflicts = append(p.Conflicts, fmt.Sprintf(
-					"group %s needs the Read ACL; grant it, or add --skip-group %[1]s", g.Name))
+					"group %s needs the Read ACL; grant it, or add %s", humanize.Name(g.Name), skipGroupFlag(g.Name)))
 			}
 			return err
 		})
@@ -163,20 +164,20 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 	case strings.EqualFold(existing.Type, "share") != g.IsShare:
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
 			"group %s exists with the type %s and cannot take the restored offsets; delete it, "+
-				"or add --skip-group %[1]s",
-			g.Name, existing.Type))
+				"or add %s",
+			humanize.Name(g.Name), existing.Type, skipGroupFlag(g.Name)))
 	case g.Active && g.IsShare:
 		p.Conflicts = append(p.Conflicts, activeShareGroupMessage(g.Name))
 	case g.Active && !p.opts.AllowActiveGroups && p.mayBeAhead(g.Name):
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
 			"group %s has members; one that has read beyond the restored records would commit its old position and "+
 				"skip new records; stop them until the topics are created, or add --allow-active-groups if all of "+
-				"them started after the topics were lost", g.Name))
+				"them started after the topics were lost", humanize.Name(g.Name)))
 	case g.Active:
 		p.Warnings = append(p.Warnings, fmt.Sprintf(
 			"group %s has members; they start at the restored offsets, unless one still has a position in an earlier "+
 				"topic with the same name; if its offsets then exceed the high watermarks, stop the members and run "+
-				"minikafka group reset", g.Name))
+				"minikafka group reset", humanize.Name(g.Name)))
 	}
 }
 
@@ -189,10 +190,11 @@ func (p *Plan) checkReplacedTopics(group string) {
 		case len(replaced) == 0 || !t.hasOffsetsOf(group):
 		case slices.ContainsFunc(replaced, func(p PartitionPlan) bool { return p.Start > 0 }):
 			t.conflictf("no longer starts at offset 0, so a member of group %s that has read the empty topic would "+
-				"apply auto.offset.reset and can skip records; stop those consumers first", group)
+				"apply auto.offset.reset and can skip records; stop those consumers first", humanize.Name(group))
 		default:
 			t.warnf("is read again from offset 0 by any member of group %s that has read the empty topic, which "+
-				"repeats records and skips none; to keep the restored offsets, stop those consumers first", group)
+				"repeats records and skips none; to keep the restored offsets, stop those consumers first",
+				humanize.Name(group))
 		}
 	}
 }
@@ -210,9 +212,11 @@ func (p *Plan) mayBeAhead(group string) bool {
 	})
 }
 
+func skipGroupFlag(group string) string { return "--skip-group " + humanize.Arg(group, "GROUP") }
+
 func activeShareGroupMessage(group string) string {
 	return fmt.Sprintf("share group %s has members, so its start offsets cannot be set and it would skip records; "+
-		"stop its consumers, or add --skip-group %[1]s", group)
+		"stop its consumers, or add %s", humanize.Name(group), skipGroupFlag(group))
 }
 
 // commitGroups commits the offsets of a topic that awaits them. It reports every group that is rejected.
@@ -231,13 +235,12 @@ func (p *Plan) commitGroups(ctx context.Context, t *topicRestore) error {
 			errs = append(errs, admin.Errorf(kerr.NonEmptyGroup, "%s", activeShareGroupMessage(g.Name)))
 		case admin.IsAuthorizationError(err):
 			errs = append(errs, admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the "+
-				"topic; grant it, or add --skip-group %[1]s", g.Name))
+				"topic; grant it, or add %s", humanize.Name(g.Name), skipGroupFlag(g.Name)))
 		case errors.Is(err, errUnavailable), errors.Is(err, kerr.PolicyViolation), ctx.Err() != nil:
-			return fmt.Errorf("failed to commit the offsets of group %s: %w", g.Name, err)
+			return fmt.Errorf("failed to commit the offsets of group %s: %w", humanize.Name(g.Name), err)
 		default:
-			errs = append(errs, fmt.Errorf("failed to commit the offsets of group %s, which --skip-group %[1]s "+
-				"omits: %w",
-				g.Name, err))
+			errs = append(errs, fmt.Errorf("failed to commit the offsets of group %s, which %s omits: %w",
+				humanize.Name(g.Name), skipGroupFlag(g.Name), err))
 		}
 	}
 	return errors.Join(errs...)
@@ -254,7 +257,7 @@ func (p *Plan) commitOffsets(ctx context.Context, t *topicRestore, g Group) erro
 		return err
 	}
 	p.warnf("group %s is restored without the metadata of its offsets in topic %s, which exceeds "+
-		"offset.metadata.max.bytes", g.Name, t.Name)
+		"offset.metadata.max.bytes", humanize.Name(g.Name), t.Name)
 	for i := range g.Offsets {
 		g.Offsets[i].Metadata = ""
 	}

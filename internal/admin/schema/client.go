@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
 )
@@ -149,7 +150,7 @@ func (c *Client) categorize(err error) error {
 		}
 		return admin.Errorf(admin.ErrUnavailable, "failed to reach %s: %v", c, err)
 	}
-	message := cmp.Or(resp.Message, http.StatusText(resp.StatusCode))
+	message := humanize.Line(cmp.Or(resp.Message, http.StatusText(resp.StatusCode)))
 	message = strings.ToValidUTF8(message[:min(len(message), maxMessageBytes)], "")
 	switch status := resp.StatusCode; {
 	case status == http.StatusUnauthorized:

@@ -203,7 +203,7 @@ func (c *Client) ParseNew(
 	if err == nil && validates {
 		return nil, admin.Errorf(admin.ErrRejected, "%v; to accept this schema, turn off the config %s: "+
 			"minikafka schema config %s --validate-new-schemas false", strictErr, validateNewSchemas,
-			humanize.ShellQuote(subject))
+			humanize.Arg(subject, "SUBJECT"))
 	}
 	return parsed, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/registryspec"
 )
 
@@ -86,7 +87,7 @@ func (g guard) check(ctx context.Context, op kmsg.ACLOperation, subject string) 
 	}
 	if name := registryspec.ACLTopic(subject); name != Global {
 		return admin.Errorf(ErrDenied, "not authorized for subject %s: the principal needs %s on topic %s",
-			subject, op, name)
+			humanize.Name(subject), op, name)
 	}
 	return admin.Errorf(ErrDenied, "not authorized: the principal needs %s on the cluster", op)
 }

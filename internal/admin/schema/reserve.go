@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 // A registry issues IDs above the highest one that it has seen. If the source of an import has permanently deleted
@@ -145,7 +146,7 @@ func (p *Import) deletePlaceholders(ctx context.Context) error {
 				return ignoreNotFound(p.to.Delete(ctx, subject, AllVersions, permanent))
 			})
 			if err != nil {
-				return wrapf(err, "failed to delete %s", subject)
+				return wrapf(err, "failed to delete %s", humanize.Name(subject))
 			}
 		}
 	}

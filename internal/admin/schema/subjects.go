@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 // Latest selects the newest version of a subject that is not deleted.
@@ -40,7 +41,9 @@ type SubjectVersion struct {
 	Version int    `json:"version"`
 }
 
-func (v SubjectVersion) String() string { return v.Subject + " version " + formatVersion(v.Version) }
+func (v SubjectVersion) String() string {
+	return humanize.Name(v.Subject) + " version " + formatVersion(v.Version)
+}
 
 // Name returns the subject and the number of v.
 func (v *Version) Name() SubjectVersion { return SubjectVersion{v.Subject, v.Version} }

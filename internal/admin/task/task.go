@@ -19,6 +19,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/topics"
 	"minikafka/lock"
@@ -172,7 +173,7 @@ func notRunningError(name string, others []lock.Member) error {
 			errNotRunning, lock.ErrHeld, name)
 	}
 	return fmt.Errorf("%w: %w, client %q on %s; stop that client, which is a member of group %s",
-		errNotRunning, lock.ErrHeld, others[0].ClientID, others[0].Host, lock.GroupPrefix+name)
+		errNotRunning, lock.ErrHeld, others[0].ClientID, others[0].Host, humanize.Name(lock.GroupPrefix+name))
 }
 
 // runLocked calls work and releases the lock. It returns nil only if work completed.

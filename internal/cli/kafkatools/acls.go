@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // ACLs returns the kafka-acls command.
@@ -149,12 +151,12 @@ func operationName(o kmsg.ACLOperation) string {
 }
 
 // formatACLEntries formats ACLs one per line, as kafka-acls does.
-func formatACLEntries(entries []aclEntry) string {
+func formatACLEntries(entries []aclEntry) humanize.Lines {
 	lines := make([]string, len(entries))
 	for i, r := range entries {
-		lines[i] = "\t" + r.String()
+		lines[i] = humanize.Sprintf("\t%v", r)
 	}
-	return strings.Join(lines, "\n")
+	return humanize.Lines(strings.Join(lines, "\n"))
 }
 
 // resourceACLs is a resource pattern with its ACL entries.
@@ -447,14 +449,14 @@ func removeACLs(l *commandLine) error {
 	defer a.close()
 	stdin := bufio.NewReader(l.in)
 	for _, r := range list {
-		prompt := fmt.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)",
+		prompt := humanize.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)",
 			r.resourcePattern)
 		if len(r.entries) > 0 {
-			prompt = fmt.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)",
+			prompt = humanize.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)",
 				formatACLEntries(r.entries), r.resourcePattern)
 		}
 		if !l.hasFlag("force") {
-			l.printf("%s\n", prompt)
+			l.printf("%s\n", humanize.Lines(prompt))
 			if err := l.out.Flush(); err != nil {
 				return err
 			}

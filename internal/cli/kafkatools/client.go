@@ -17,6 +17,7 @@ import (
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 // addConnectionFlags defines --bootstrap-server and --command-config.
@@ -175,7 +176,7 @@ func errorForCode(code int16, message *string) error {
 		return nil
 	}
 	if message != nil && *message != "" {
-		return &apiError{code, *message}
+		return &apiError{code, humanize.Line(*message)} // The message may repeat a client's names.
 	}
 	if e := kerr.TypedErrorForCode(code); e != nil {
 		return &apiError{code, e.Description}

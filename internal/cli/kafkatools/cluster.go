@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // Cluster returns the kafka-cluster command.
@@ -140,7 +142,8 @@ func printAPIVersions(l *commandLine, a *adminClient) error {
 			l.printf("ERROR: %v\n", err)
 			continue
 		}
-		l.printf("(\n\t%s\n)\n", strings.Join(formatAPIVersions(resp.(*kmsg.ApiVersionsResponse).ApiKeys), ",\n\t"))
+		versions := formatAPIVersions(resp.(*kmsg.ApiVersionsResponse).ApiKeys)
+		l.printf("(\n\t%s\n)\n", humanize.Lines(strings.Join(versions, ",\n\t")))
 	}
 	return nil
 }

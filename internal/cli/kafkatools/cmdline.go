@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -180,14 +181,16 @@ func (l *commandLine) int64Flag(name string) int64 {
 	return n
 }
 
+// printf prints to stdout. A name is printed as by Apache Kafka, unless it has invisible characters. An
+// argument with several lines must be humanize.Lines.
 func (l *commandLine) printf(format string, args ...any) {
-	_, _ = l.out.WriteString(logguard.Escape(fmt.Sprintf(format, args...), "\n\t"))
+	_, _ = l.out.WriteString(logguard.Escape(humanize.Sprintf(format, args...), "\n\t"))
 }
 
 // printErrf flushes stdout and then prints to stderr.
 func (l *commandLine) printErrf(format string, args ...any) {
 	_ = l.out.Flush()
-	_, _ = fmt.Fprintf(l.errOut, format, args...)
+	_, _ = io.WriteString(l.errOut, logguard.Escape(humanize.Sprintf(format, args...), "\n\t"))
 }
 
 // usageError reports invalid command-line arguments.
@@ -197,7 +200,8 @@ func (m *usageError) Error() string { return m.text }
 
 // usageErrorf returns a usageError with the formatted message followed by the flag descriptions.
 func (l *commandLine) usageErrorf(format string, args ...any) error {
-	return &usageError{fmt.Sprintf(format, args...) + "\n" + strings.TrimRight(l.flags.FlagUsagesWrapped(120), "\n")}
+	flags := strings.TrimRight(l.flags.FlagUsagesWrapped(120), "\n")
+	return &usageError{humanize.Sprintf(format, args...) + "\n" + flags}
 }
 
 // requireFlags returns a usage error if any of the named flags is not set.

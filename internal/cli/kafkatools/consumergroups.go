@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // ConsumerGroups returns the kafka-consumer-groups command.
@@ -244,7 +246,7 @@ func deleteGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, g := range resp.Groups {
 		if err := errorForCode(g.ErrorCode, nil); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+			failed = append(failed, humanize.Sprintf("* Group '%s' could not be deleted due to: %v\n",
 				g.Group, asJavaException(err)))
 		} else {
 			deleted = append(deleted, "'"+g.Group+"'")
@@ -261,7 +263,7 @@ func printGroupDeletions(l *commandLine, groupType string, deleted, failed []str
 		l.printf("Deletion of requested %s groups (%s) was successful.\n", groupType, strings.Join(deleted, ", "))
 		return
 	}
-	l.printf("\nError: Deletion of some %s groups failed:\n%s", groupType, strings.Join(failed, ""))
+	l.printf("\nError: Deletion of some %s groups failed:\n%s", groupType, humanize.Lines(strings.Join(failed, "")))
 	if len(deleted) > 0 {
 		l.printf("\nThese %s groups were deleted successfully: %s\n", groupType, strings.Join(deleted, ", "))
 	}

@@ -15,6 +15,7 @@ import (
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 // ConsumerPerf returns the kafka-consumer-perf-test command.
@@ -122,7 +123,8 @@ func runConsumerPerf(l *commandLine) error {
 			client.MarkCommitRecords(r)
 		})
 		if detailed && now.timestamp.Sub(report.timestamp) >= interval {
-			l.printf("%s, 0, %s", formatJavaTime(now.timestamp, l.stringFlag("date-format")), now.formatSince(report))
+			l.printf("%s, 0, %s",
+				formatJavaTime(now.timestamp, l.stringFlag("date-format")), humanize.Lines(now.formatSince(report)))
 			_ = l.out.Flush()
 			report = now
 		}
@@ -133,7 +135,7 @@ func runConsumerPerf(l *commandLine) error {
 	}
 	if !detailed {
 		l.printf("%s, %s, %s", formatJavaTime(start.timestamp, l.stringFlag("date-format")),
-			formatJavaTime(now.timestamp, l.stringFlag("date-format")), now.formatSince(start))
+			formatJavaTime(now.timestamp, l.stringFlag("date-format")), humanize.Lines(now.formatSince(start)))
 	}
 	return nil
 }

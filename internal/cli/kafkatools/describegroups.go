@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // groupMember describes a member of a classic or KIP-848 consumer group.
@@ -104,7 +106,8 @@ func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) 
 		var assigned kmsg.ConsumerMemberAssignment
 		if len(m.MemberAssignment) > 0 {
 			if err := assigned.ReadFrom(m.MemberAssignment); err != nil {
-				return nil, fmt.Errorf("failed to decode the assignment of member %s: %w", m.MemberID, err)
+				return nil, fmt.Errorf("failed to decode the assignment of member %s: %w",
+					humanize.Line(m.MemberID), err)
 			}
 		}
 		for _, t := range assigned.Topics {

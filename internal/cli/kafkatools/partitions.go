@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // partitionFile is the JSON input of kafka-delete-records and kafka-leader-election.
@@ -230,7 +232,7 @@ func printElectionResults(l *commandLine, kind string, resp *kmsg.ElectLeadersRe
 		l.printf("Valid replica already elected for partitions %s\n", strings.Join(already, ", "))
 	}
 	if len(failed) > 0 {
-		l.printf("%s", strings.Join(failed, ""))
+		l.printf("%s", humanize.Lines(strings.Join(failed, "")))
 		return fmt.Errorf("%d replica(s) could not be elected", len(failed))
 	}
 	return nil

@@ -325,7 +325,7 @@ func verifyReassignment(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	l.printf("%s\n", text)
+	l.printf("%s\n", humanize.Lines(text))
 	if len(ongoing) > 0 || inProgress || l.hasFlag("preserve-throttles") {
 		return nil
 	}

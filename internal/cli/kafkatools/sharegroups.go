@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // ShareGroups returns the kafka-share-groups command.
@@ -286,7 +288,7 @@ func deleteShareGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, name := range selectGroupIDs(l, all) {
 		if err := a.deleteShareGroup(name, all); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+			failed = append(failed, humanize.Sprintf("* Group '%s' could not be deleted due to: %v\n",
 				name, asJavaException(err)))
 		} else {
 			deleted = append(deleted, "'"+name+"'")
@@ -301,9 +303,11 @@ func deleteShareGroups(l *commandLine, a *adminClient) error {
 func (a *adminClient) deleteShareGroup(name string, all []kmsg.ListGroupsResponseGroup) error {
 	switch i := slices.IndexFunc(all, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }); {
 	case i < 0:
-		return &apiError{kerr.GroupIDNotFound.Code, fmt.Sprintf("Group '%s' is not a share group.", name)}
+		return &apiError{kerr.GroupIDNotFound.Code, fmt.Sprintf("Group '%s' is not a share group.",
+			humanize.Line(name))}
 	case all[i].GroupState != "Empty":
-		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Share group '%s' is not EMPTY.", name)
+		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Share group '%s' is not EMPTY.",
+			humanize.Line(name))
 	}
 	return a.deleteGroup(name)
 }

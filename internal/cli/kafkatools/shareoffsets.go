@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // fetchShareOffsets returns the initialized share partitions of a group.
@@ -63,7 +65,7 @@ func resetShareOffsets(l *commandLine, a *adminClient) error {
 	case err != nil:
 		return err
 	case len(g.Members) > 0:
-		return &usageError{fmt.Sprintf("Share group '%s' is not empty.", group)}
+		return &usageError{humanize.Sprintf("Share group '%s' is not empty.", group)}
 	}
 	offsets, err := a.fetchShareOffsets(group)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // sourceTopics returns the topics that an application reads and does not own.
@@ -173,7 +175,7 @@ func deleteStreamsGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, name := range selectGroupIDs(l, all) {
 		if err := deleteStreamsGroup(l, a, name, all); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+			failed = append(failed, humanize.Sprintf("* Group '%s' could not be deleted due to: %v\n",
 				name, asJavaException(err)))
 		} else {
 			deleted = append(deleted, name)
@@ -183,7 +185,7 @@ func deleteStreamsGroups(l *commandLine, a *adminClient) error {
 	if len(failed) == 0 {
 		l.printf("Deletion of requested streams groups ('%s') was successful.\n", list)
 	} else {
-		l.printf("\nError: Deletion of some streams groups failed:\n%s", strings.Join(failed, ""))
+		l.printf("\nError: Deletion of some streams groups failed:\n%s", humanize.Lines(strings.Join(failed, "")))
 	}
 	if len(failed) > 0 && len(deleted) > 0 {
 		l.printf("\nThese streams groups were deleted successfully: '%s'.\n", list)
@@ -200,10 +202,10 @@ func deleteStreamsGroup(l *commandLine, a *adminClient, name string, all []kmsg.
 	switch i := slices.IndexFunc(all, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }); {
 	case i < 0:
 		return fmt.Errorf("java.lang.IllegalArgumentException: Group '%s' does not exist or is not a streams group.",
-			name)
+			humanize.Line(name))
 	case all[i].GroupState != "Empty":
 		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Streams group '%s' is not EMPTY.",
-			name)
+			humanize.Line(name))
 	}
 	var topics []string
 	if l.hasFlag("delete-all-internal-topics") {
@@ -218,7 +220,7 @@ func deleteStreamsGroup(l *commandLine, a *adminClient, name string, all []kmsg.
 	}
 	if err := a.deleteTopicsIfPresent(topics); err != nil {
 		return fmt.Errorf("the group was deleted, but some of its internal topics (%s) remain: %w",
-			strings.Join(topics, ", "), err)
+			humanize.Names(topics, ", "), err)
 	}
 	return nil
 }

@@ -252,7 +252,7 @@ func listTopics(l *commandLine, a *adminClient) error {
 	for i, t := range topics {
 		names[i] = *t.Topic
 	}
-	l.printf("%s\n", strings.Join(names, "\n"))
+	l.printf("%s\n", humanize.Lines(strings.Join(names, "\n")))
 	return nil
 }
 

@@ -2,6 +2,7 @@ package humanize
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -18,7 +19,7 @@ const maxNameBytes = 512
 // one, becomes a Go string literal with its invisible characters and invalid UTF-8 escaped. A long
 // name is truncated and followed by its size. The result is not safe in a command; see Arg.
 func Name(name string) string {
-	needsQuotes := func(r rune) bool { return r == ' ' || r == '"' || !isVisible(r) }
+	needsQuotes := func(r rune) bool { return r == ' ' || r == '"' || isInvisible(r) }
 	if name != "" && len(name) <= maxNameBytes && !strings.ContainsFunc(name, needsQuotes) {
 		return name
 	}
@@ -33,7 +34,7 @@ func Name(name string) string {
 		case r == ' ' && out[len(out)-1] == ' ':
 			// A run of spaces could imitate a column or, where the terminal wraps, a new line.
 			out = append(out, `\x20`...)
-		case r == '"' || r == '\\' || !isVisible(r):
+		case r == '"' || r == '\\' || isInvisible(r):
 			out = append(out, escapeChar(char)...)
 		default:
 			out = append(out, char...)
@@ -52,14 +53,51 @@ func Names(names []string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// isVisible reports whether r is the ASCII space or a character that a terminal draws.
-func isVisible(r rune) bool {
+// Lines is text that the program itself has formatted, and whose line breaks and tabs Sprintf keeps.
+type Lines string
+
+// Sprintf is like fmt.Sprintf, but only format can start a line. It passes each argument that has a line
+// break or another invisible character through Name, unless that is Lines or an error. It is for the
+// functions through which a command prints, so that a name is harmless even where Name was forgotten.
+func Sprintf(format string, args ...any) string {
+	printable := slices.Clone(args)
+	for i, arg := range printable {
+		switch arg.(type) {
+		case Lines, error:
+		default:
+			if text := fmt.Sprint(arg); strings.ContainsFunc(text, isInvisible) {
+				printable[i] = Name(text)
+			}
+		}
+	}
+	return fmt.Sprintf(format, printable...)
+}
+
+// Line returns a sentence that may contain names, such as a broker's error message, as one line. Unlike
+// Name, it adds no quotes and does not truncate.
+func Line(text string) string {
+	var line strings.Builder
+	for {
+		i := strings.IndexFunc(text, isInvisible)
+		if i < 0 {
+			return line.String() + text
+		}
+		_, size := utf8.DecodeRuneInString(text[i:])
+		line.WriteString(text[:i])
+		line.WriteString(escapeChar(text[i : i+size]))
+		text = text[i+size:]
+	}
+}
+
+// isInvisible reports whether a terminal draws nothing for r, or r stands for invalid UTF-8. The ASCII
+// space counts as visible.
+func isInvisible(r rune) bool {
 	if r < utf8.RuneSelf {
-		return r >= ' ' && r <= '~'
+		return r < ' ' || r > '~'
 	}
 	const brailleBlank = '\u2800'
-	isBlank := r == brailleBlank || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
-	return unicode.IsPrint(r) && !isBlank && r != utf8.RuneError
+	isIgnorable := unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
+	return isIgnorable || r == brailleBlank || !unicode.IsPrint(r) || r == utf8.RuneError
 }
 
 // escapeChar returns the Go escape sequence of one character or invalid byte.

@@ -1,6 +1,7 @@
 package humanize
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,4 +53,14 @@ func TestArgReplacesUnsafeNames(t *testing.T) {
 	for _, name := range unsafe {
 		require.Equal(t, "NAME", Arg(name, "NAME"), "%q", name)
 	}
+}
+
+func TestSprintfLetsOnlyFormatStartLines(t *testing.T) {
+	require.Equal(t, "a b\t订单   7\n", Sprintf("%s\t%-*s %d\n", "a b", 4, "订单", 7))
+	require.Equal(t, `"a\nb" "[\x1b]"`, Sprintf("%s %v", "a\nb", []string{"\x1b"}))
+	require.Equal(t, "a\nb c\nd", Sprintf("%s %v", Lines("a\nb"), errors.New("c\nd")))
+}
+
+func TestLineEscapesInvisibleCharacters(t *testing.T) {
+	require.Equal(t, `group "订单" \ a\n\u200b\xffb`, Line("group \"订单\" \\ a\n\u200b\xffb"))
 }

@@ -114,14 +114,15 @@ func sanitize(text string, limit int) string {
 	return fmt.Sprintf("%s... (%d bytes)", strings.ToValidUTF8(clean[:limit], ""), len(text))
 }
 
-// Escape replaces control characters, bidirectional overrides and invalid UTF-8 in text with Go
-// escape sequences, so that the text cannot control a terminal. The characters in keep are retained.
+// Escape replaces control characters, line separators, bidirectional overrides and invalid UTF-8 in
+// text with Go escape sequences, so that the text cannot control a terminal. The characters in keep are
+// retained. It is for whole streams, such as record data; humanize.Name formats a name.
 func Escape(text, keep string) string {
 	unsafe := func(r rune) bool {
 		if r == utf8.RuneError {
 			return true
 		}
-		isControl := unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
+		isControl := unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 		return isControl && !strings.ContainsRune(keep, r)
 	}
 	var b strings.Builder

@@ -3,9 +3,9 @@ package schemaregistry
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/registryspec"
 )
 
@@ -92,8 +92,8 @@ func errorResponse(err error) *registryspec.Response {
 
 // settingCommand returns the command line that changes the config or the mode of a scope, for error messages.
 func settingCommand(setting, scope, flags string) string {
-	if needsQuotes, _ := regexp.MatchString(`[^\w.:/-]`, scope); needsQuotes { // The pattern is valid.
-		scope = "'" + strings.ReplaceAll(scope, "'", `'\''`) + "'"
+	if scope != "" {
+		scope = humanize.Arg(scope, "SUBJECT")
 	}
 	return strings.TrimSpace("minikafka schema "+setting+" "+scope) + " " + flags
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/activity"
 )
 
@@ -257,7 +258,8 @@ func (f Finding) String() string {
 	if f.Severity == Note {
 		prefix = "Note: "
 	}
-	return fmt.Sprintf("%s%s\n  Cause: %s\n  Remedy: %s", prefix, f.Problem, f.Cause, f.Remedy)
+	return fmt.Sprintf("%s%s\n  Cause: %s\n  Remedy: %s",
+		prefix, humanize.Line(f.Problem), humanize.Line(f.Cause), humanize.Line(f.Remedy))
 }
 
 // Report returns the text that a fixture prints under a failed test: the selected findings and the

@@ -130,7 +130,7 @@ func findIdleMembers(a *Analysis) []Finding {
 			return nil
 		}
 		return &Finding{
-			Problem: g.name + " has more consumers than partitions",
+			Problem: humanize.Name(g.name) + " has more consumers than partitions",
 			Cause: fmt.Sprintf("%s was assigned nothing. The group has %d members, but %s has %s, "+
 				"and only one member reads each. A member that was killed counts until its session expires.",
 				clientName(idle.client), members, largest, humanize.Count(most, "partition")),
@@ -271,7 +271,8 @@ func findPollTimeouts(a *Analysis) []Finding {
 		}
 		e := lastOf(members).left
 		f := &Finding{
-			Problem: g.name + " has lost a member" + times(len(members)) + " because it processed records for too long",
+			Problem: humanize.Name(g.name) + " has lost a member" + times(len(members)) +
+				" because it processed records for too long",
 			Cause: clientName(e.Client) + " did not poll within the maximum poll interval" + timeout(e) +
 				". Its uncommitted records are delivered again.",
 			Remedy: remedyForSlowHandler(e.Client),
@@ -324,7 +325,7 @@ func (a *Analysis) findSilentPollTimeout(g *group) *Finding {
 			return nil
 		}
 		return &Finding{
-			Problem: g.name + " has lost a member, probably because it processed records for too long",
+			Problem: humanize.Name(g.name) + " has lost a member, probably because it processed records for too long",
 			Cause: fmt.Sprintf("%s left, and joined again %s later without reconnecting. A consumer does that "+
 				"if it exceeds the maximum poll interval, or unsubscribes.",
 				clientName(m.client), successor.since.Sub(m.left.Time).Round(time.Millisecond)),
@@ -343,7 +344,8 @@ func findSessionTimeouts(a *Analysis) []Finding {
 		}
 		e := lastOf(members).left
 		return &Finding{
-			Problem: g.name + " has lost a member" + times(len(members)) + " because its session expired",
+			Problem: humanize.Name(g.name) + " has lost a member" + times(len(members)) +
+				" because its session expired",
 			Cause: clientName(e.Client) + " sent no heartbeat within the session timeout" + timeout(e) +
 				". Its process was probably paused or unreachable, or a handler blocked the heartbeats, as in KafkaJS.",
 			Remedy: "Keep handlers short or send heartbeats from them, or raise " +
@@ -402,11 +404,11 @@ func findFrequentRebalances(a *Analysis) []Finding {
 			causes = append(causes, cause+times(counts[cause]))
 		}
 		return &Finding{
-			Problem: g.name + " rebalances often",
+			Problem: humanize.Name(g.name) + " rebalances often",
 			Cause:   "Within a minute, " + series(causes, "and") + ".",
 			Remedy: "Keep one consumer with one subscription for as long as the application runs. " +
 				a.withCommand("Check the cause of each rebalance",
-					"minikafka trace --group "+humanize.ShellQuote(g.name)),
+					"minikafka trace --group "+humanize.Arg(g.name, "GROUP")),
 			Client: last.Client.ID, Time: last.Time,
 		}
 	})

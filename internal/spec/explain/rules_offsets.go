@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/activity"
 )
 
@@ -112,7 +113,7 @@ func position(e *activity.Event) int64 { return max(e.Offset, e.End) }
 // resetCommand returns the command that moves a group to the earliest offsets. It has --create, because a
 // group that has never committed may not exist once it has stopped. An existing group ignores that flag.
 func resetCommand(group, topic string) string {
-	return Command("group reset", group, "--create --to earliest --topic "+topic)
+	return Command("group reset", group, "--create --to earliest --topic "+humanize.Arg(topic, "TOPIC"))
 }
 
 func findStartsAtLatest(a *Analysis) []Finding {
@@ -126,7 +127,7 @@ func findStartsAtLatest(a *Analysis) []Finding {
 			return nil
 		}
 		f := &Finding{
-			Problem: c.group.name + " has skipped the earlier records of " + c.key.topic,
+			Problem: humanize.Name(c.group.name) + " has skipped the earlier records of " + c.key.topic,
 			Cause: fmt.Sprintf("It had no committed offset, and started at the latest offset. "+
 				"In %s, that was %d, so it does not receive %s.", c.key, s.offset, offsetRange(first, s.offset)),
 			Remedy: "To read them, set " + optionEarliest.in(s.read.Client) + " and use a new group. " +
@@ -234,7 +235,7 @@ func findResumptionsAtEnd(a *Analysis) []Finding {
 			return nil
 		}
 		return &Finding{
-			Problem: c.group.name + " has nothing new to read in " + c.key.topic,
+			Problem: humanize.Name(c.group.name) + " has nothing new to read in " + c.key.topic,
 			Cause: fmt.Sprintf("It resumed at its committed offsets, such as %d in %s, which is the end of the log. "+
 				"%s applies only to a group without a committed offset.",
 				s.offset, c.key, optionEarliest.in(s.read.Client)),
@@ -511,9 +512,10 @@ func findRepeatedOffsets(a *Analysis) []Finding {
 		}
 		last := c.latestDelivery()
 		f := &Finding{
-			Problem: fmt.Sprintf("%s is probably stuck at offset %d of %s", c.group.name, last.Offset, c.key),
-			Cause:   fmt.Sprintf("It has fetched from that offset %d times.", count),
-			Client:  last.Client.ID, Time: last.Last,
+			Problem: fmt.Sprintf("%s is probably stuck at offset %d of %s",
+				humanize.Name(c.group.name), last.Offset, c.key),
+			Cause:  fmt.Sprintf("It has fetched from that offset %d times.", count),
+			Client: last.Client.ID, Time: last.Last,
 		}
 		log, _ := a.logOf(c.key)
 		switch {
@@ -561,8 +563,9 @@ func findStalledCommits(a *Analysis) []Finding {
 			return nil
 		}
 		f := &Finding{
-			Problem: fmt.Sprintf("%s has not committed past offset %d of %s", c.group.name, commit.Offset, c.key),
-			Cause:   "It received that record " + a.ago(d.Last) + ". " + mayBeSlow,
+			Problem: fmt.Sprintf("%s has not committed past offset %d of %s",
+				humanize.Name(c.group.name), commit.Offset, c.key),
+			Cause: "It received that record " + a.ago(d.Last) + ". " + mayBeSlow,
 			Remedy: "Otherwise, check whether its deserializer fails, or its handler fails or is blocked. " +
 				a.suggestInspection(c.key, commit.Offset),
 			Client: m.client.ID, Time: a.Now,
@@ -630,7 +633,7 @@ func findCommitsOfLastOffset(a *Analysis) []Finding {
 			problem = " is still processing its last record, or commits the last offset instead of the next"
 		}
 		return &Finding{
-			Problem: c.group.name + problem,
+			Problem: humanize.Name(c.group.name) + problem,
 			Cause: fmt.Sprintf("It has received %s up to offset %d, and committed %d. "+
 				"That record is delivered again after each restart or rebalance.", c.key, commit.Offset, commit.Offset),
 			Remedy: "Commit the record's offset plus one. If the code already does that, " +
@@ -652,7 +655,8 @@ func findCommitsOfUnfetchedOffsets(a *Analysis) []Finding {
 			return nil
 		}
 		return &Finding{
-			Problem: c.group.name + " has committed offsets of " + c.key.topic + " that it has not fetched",
+			Problem: humanize.Name(c.group.name) + " has committed offsets of " + c.key.topic +
+				" that it has not fetched",
 			Cause: fmt.Sprintf("Its position in %s is %d, but it has committed %d. After a restart it skips %s.",
 				c.key, end, commit.Offset, offsetRange(end, commit.Offset)),
 			Remedy: "Commit the offset of the last processed record plus one, for that record's partition.",
@@ -695,7 +699,8 @@ func findMissingCommits(a *Analysis) []Finding {
 			return nil
 		}
 		f := &Finding{
-			Problem: c.group.name + " has not committed the records that it received from " + c.key.topic,
+			Problem: humanize.Name(c.group.name) + " has not committed the records that it received from " +
+				c.key.topic,
 			Cause: fmt.Sprintf("It has fetched %s %s, and has committed nothing since. "+
 				"A restart or rebalance does not resume after them.", c.key, offsetRange(d.Offset, d.End)),
 			Remedy: remedyForMissingCommits(d.Client),

@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,7 +21,12 @@ func (e *Entry) Subject() string {
 }
 
 // clientName returns the client ID, or the host if it has none.
-func clientName(c activity.Client) string { return cmp.Or(c.ID, "a client on "+c.Host) }
+func clientName(c activity.Client) string {
+	if c.ID == "" {
+		return "a client on " + c.Host
+	}
+	return humanize.Name(c.ID)
+}
 
 func library(c activity.Client) string { return strings.TrimSpace(c.Software + " " + c.Version) }
 
@@ -49,16 +53,22 @@ func series(names []string, conjunction string) string {
 
 // Command returns the command line for a remedy that applies a subcommand to a topic or group. rest has
 // either flags or further arguments, and may be empty. A name that starts with a hyphen follows "--", so
-// that it is not parsed as a flag.
+// that it is not parsed as a flag. A name that is unsafe in a shell becomes GROUP or TOPIC.
 func Command(subcommand, name, rest string) string {
+	if !humanize.IsSafeArg(strings.TrimLeft(name, "-")) {
+		name = "TOPIC"
+		if strings.HasPrefix(subcommand, "group ") {
+			name = "GROUP"
+		}
+	}
 	var words []string
-	switch quoted := humanize.ShellQuote(name); {
+	switch {
 	case !strings.HasPrefix(name, "-"):
-		words = []string{"minikafka", subcommand, quoted, rest}
+		words = []string{"minikafka", subcommand, name, rest}
 	case strings.HasPrefix(rest, "-"):
-		words = []string{"minikafka", subcommand, rest, "--", quoted}
+		words = []string{"minikafka", subcommand, rest, "--", name}
 	default:
-		words = []string{"minikafka", subcommand, "--", quoted, rest}
+		words = []string{"minikafka", subcommand, "--", name, rest}
 	}
 	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
 }

@@ -556,7 +556,7 @@ func (r *Report) checkLimits(n *Node) {
 		// The text is that of Kafka's controller. The error code also has other causes.
 		if _, other, collides := strings.Cut(t.Error, "collides with existing topic: "); collides {
 			p.Remedy = "Topic names cannot differ only in '.' and '_'. Copy any records that you need, then run " +
-				"minikafka topic delete " + other + "."
+				"minikafka topic delete " + humanize.Arg(other, "TOPIC") + "."
 		}
 		r.add(p)
 	}

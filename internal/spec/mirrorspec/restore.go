@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"minikafka/internal/lib/humanize"
 )
 
 const (
@@ -63,7 +65,7 @@ func (r *Restore) Remedy(topic string) string {
 		command = "`" + r.Command + "`"
 	}
 	return fmt.Sprintf("if the restore was interrupted, run %s again to resume it, or `minikafka topic delete %s` "+
-		"to abandon it", command, topic)
+		"to abandon it", command, humanize.Arg(topic, "TOPIC"))
 }
 
 func (r *Restore) equal(other *Restore) bool {
