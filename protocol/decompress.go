@@ -151,13 +151,18 @@ func (s *decompressStream) countItems(n int64) error {
 // consumedBytes returns the number of decompressed bytes that the caller has read.
 func (s *decompressStream) consumedBytes() int64 { return s.decompressed - int64(s.w-s.r) }
 
-// readVarint reads a zigzag varint.
-func (s *decompressStream) readVarint() (int64, error) {
-	if v, next := varintAt(s.buf[:s.w], s.r); next <= s.w {
+// readVarint reads a zigzag varint. It returns ErrInvalidRecord if that is longer than maxBytes.
+func (s *decompressStream) readVarint(maxBytes int) (int64, error) {
+	if v, next := varintAt(s.buf[:s.w], s.r, maxBytes); next <= s.w {
 		s.r = next
 		return v, nil
 	}
-	return binary.ReadVarint(s)
+	start := s.consumedBytes()
+	v, err := binary.ReadVarint(s)
+	if s.consumedBytes()-start > int64(maxBytes) {
+		return 0, errInvalidRecordStructure
+	}
+	return v, err
 }
 
 // ReadByte implements io.ByteReader for binary.ReadVarint.

@@ -98,10 +98,11 @@ func hasSmallOutput(codec Codec, body []byte) bool {
 // 24-bit little-endian header holds a last-block flag (1 bit), the type (2 bits) and the size (21
 // bits).
 const (
-	zstdBlockHeaderSize = 3
-	zstdChecksumSize    = 4
-	zstdBlockTypeRLE    = 1 // An RLE block stores one byte regardless of its size field.
-	maxSmallZstdBlocks  = maxSmallOutputBytes / (128 << 10)
+	zstdBlockHeaderSize     = 3
+	zstdChecksumSize        = 4
+	zstdBlockTypeRLE        = 1 // An RLE block stores one byte regardless of its size field.
+	zstdBlockTypeCompressed = 2
+	maxSmallZstdBlocks      = maxSmallOutputBytes / (128 << 10)
 )
 
 // zstdHasSmallOutput reports whether body is a single frame of at most maxSmallZstdBlocks blocks.
@@ -112,21 +113,15 @@ func zstdHasSmallOutput(body []byte) bool {
 		return false
 	}
 
-	pos := h.HeaderSize
+	rest := skipBytes(body, h.HeaderSize)
 	for range maxSmallZstdBlocks {
-		if pos+zstdBlockHeaderSize > len(body) {
+		if len(rest) < zstdBlockHeaderSize {
 			return false
 		}
-		bits := int(body[pos]) | int(body[pos+1])<<8 | int(body[pos+2])<<16
-		last := bits&1 == 1
-		kind := bits >> 1 & 3
-		size := bits >> 3
-		if kind == zstdBlockTypeRLE {
-			size = 1
-		}
-		pos += zstdBlockHeaderSize + size
-		if last {
-			return len(body)-pos <= zstdChecksumSize
+		var block zstdBlock
+		block, rest = nextZstdBlock(rest)
+		if block.isLast {
+			return len(rest) <= zstdChecksumSize
 		}
 	}
 	return false

@@ -44,7 +44,7 @@ func copyRecord(w io.Writer, in *decompressStream, offsetDelta int32, scratch []
 	var err error
 	varint := func() (v int64) {
 		if err == nil {
-			v, err = in.readVarint()
+			v, err = in.readVarint(lenientIntBytes)
 		}
 		return v
 	}

@@ -19,6 +19,13 @@ import (
 //
 // length counts the bytes that follow it.
 
+// Limits on the size of a varint, which an encoder can pad with zero bits. Kafka rejects more than five bytes for all
+// fields but the timestamp. We do so only for a produced batch.
+const (
+	strictIntBytes  = binary.MaxVarintLen32
+	lenientIntBytes = binary.MaxVarintLen64
+)
+
 // MaxDecompressedBytes limits the decompressed size of one batch, unless the topic's
 // max.decompressed.message.bytes allows a larger single record. It bounds the CPU time of a
 // compression bomb; memory is bounded by the largest record.
@@ -77,8 +84,8 @@ func (r *Record) Headers(dst []RecordHeader) []RecordHeader {
 	i := 0
 	for range r.HeaderCount {
 		var key, value []byte
-		key, i = bytesAt(r.headers, i)
-		value, i = bytesAt(r.headers, i)
+		key, i = bytesAt(r.headers, i, lenientIntBytes)
+		value, i = bytesAt(r.headers, i, lenientIntBytes)
 		dst = append(dst, RecordHeader{string(key), value})
 	}
 	return dst
@@ -91,8 +98,8 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 		i := 0
 		for range r.HeaderCount {
 			var key, value []byte
-			key, i = bytesAt(r.headers, i)
-			value, i = bytesAt(r.headers, i)
+			key, i = bytesAt(r.headers, i, lenientIntBytes)
+			value, i = bytesAt(r.headers, i, lenientIntBytes)
 			if !yield(key, value) {
 				return
 			}
@@ -106,6 +113,7 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 type RecordIterator struct {
 	remaining      int32
 	maxRecordBytes int64  // Record size limit for compressed batches.
+	maxIntBytes    int    // strictIntBytes or lenientIntBytes.
 	body           []byte // Unread part of an uncompressed body.
 	// stream decompresses the body. It is nil if records are read directly from body.
 	stream *decompressStream
@@ -130,7 +138,9 @@ func (b Batch) IterateWithLimit(maxRecordBytes int32) RecordIterator {
 	if maxRecordBytes <= 0 {
 		maxRecordBytes = UnlimitedRecordSize
 	}
-	it := RecordIterator{remaining: b.Count(), body: b.Body(), maxRecordBytes: int64(maxRecordBytes)}
+	it := RecordIterator{
+		remaining: b.Count(), body: b.Body(), maxRecordBytes: int64(maxRecordBytes), maxIntBytes: lenientIntBytes,
+	}
 	if b.Codec() != CodecNone && it.remaining > 0 {
 		maxTotalBytes := int64(MaxDecompressedBytes)
 		if maxRecordBytes < UnlimitedRecordSize {
@@ -145,7 +155,7 @@ func (b Batch) IterateWithLimit(maxRecordBytes int32) RecordIterator {
 // not hold a pooled decoder. If a compressed batch expands to more than maxBytes, the iterator
 // yields no records and Err returns ErrTooLarge.
 func (b Batch) IterateBuffered(maxBytes int) RecordIterator {
-	it := RecordIterator{remaining: b.Count(), body: b.Body()}
+	it := RecordIterator{remaining: b.Count(), body: b.Body(), maxIntBytes: lenientIntBytes}
 	if b.Codec() != CodecNone && it.remaining > 0 {
 		it.body, it.err = decompressBody(b.Codec(), b.Body(), maxBytes)
 	}
@@ -239,16 +249,16 @@ var (
 )
 
 func (it *RecordIterator) nextUncompressed(r *Record) error {
-	body, end := bytesAt(it.body, 0)
+	body, end := bytesAt(it.body, 0, it.maxIntBytes)
 	if body == nil {
 		return errPrematureEOF
 	}
 	it.body = it.body[end:]
-	return parseRecord(body, r)
+	return parseRecord(body, it.maxIntBytes, r)
 }
 
 func (it *RecordIterator) nextCompressed(r *Record) error {
-	size, err := it.stream.readVarint()
+	size, err := it.stream.readVarint(it.maxIntBytes)
 	if err == nil {
 		err = it.stream.countItems(1)
 	}
@@ -263,13 +273,13 @@ func (it *RecordIterator) nextCompressed(r *Record) error {
 			ErrRecordSize, size, it.maxRecordBytes)
 	}
 	if it.skipPayloads && size > streamBufferSize {
-		return mapStreamError(skipRecordPayload(it.stream, size, r))
+		return mapStreamError(skipRecordPayload(it.stream, size, it.maxIntBytes, r))
 	}
 	body, err := it.stream.readBytes(int(size))
 	if err != nil {
 		return mapStreamError(err)
 	}
-	if err := parseRecord(body, r); err != nil {
+	if err := parseRecord(body, it.maxIntBytes, r); err != nil {
 		return err
 	}
 	return it.stream.countItems(int64(r.HeaderCount))
@@ -308,17 +318,17 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 
 // skipRecordPayload validates a record of size bytes without buffering it. It sets only r's deltas
 // and whether the key and value are null. It returns ErrInvalidRecord or a stream error.
-func skipRecordPayload(s *decompressStream, size int64, r *Record) error {
+func skipRecordPayload(s *decompressStream, size int64, maxIntBytes int, r *Record) error {
 	end := s.consumedBytes() + size
 	var err error
-	varint := func() (v int64) {
+	varint := func(maxBytes int) (v int64) {
 		if err == nil {
-			v, err = s.readVarint()
+			v, err = s.readVarint(maxBytes)
 		}
 		return v
 	}
 	skip := func() []byte { // Skips one nullable field.
-		n := varint()
+		n := varint(maxIntBytes)
 		if n < 0 || err != nil {
 			return nil
 		}
@@ -330,8 +340,10 @@ func skipRecordPayload(s *decompressStream, size int64, r *Record) error {
 		return []byte{}
 	}
 	_, err = s.ReadByte() // Skip the record attributes.
-	*r = Record{TimestampDelta: varint(), OffsetDelta: int32(varint()), Key: skip(), Value: skip()}
-	headers := varint()
+	*r = Record{
+		TimestampDelta: varint(binary.MaxVarintLen64), OffsetDelta: int32(varint(maxIntBytes)), Key: skip(), Value: skip(),
+	}
+	headers := varint(maxIntBytes)
 	if headers < 0 || headers > size {
 		return cmp.Or(err, errInvalidRecordStructure)
 	}
@@ -353,15 +365,15 @@ func skipRecordPayload(s *decompressStream, size int64, r *Record) error {
 
 // parseRecord decodes a record from b, which excludes the length prefix. This is the hot loop of
 // every Produce request, so it tracks its position in a local instead of a reader object.
-func parseRecord(b []byte, r *Record) error {
+func parseRecord(b []byte, maxIntBytes int, r *Record) error {
 	var delta, count int64
 	var i int
-	r.TimestampDelta, i = varintAt(b, 1) // Position 0 holds the attributes.
-	delta, i = varintAt(b, i)
+	r.TimestampDelta, i = varintAt(b, 1, binary.MaxVarintLen64) // Position 0 holds the attributes.
+	delta, i = varintAt(b, i, maxIntBytes)
 	r.OffsetDelta = int32(delta)
-	r.Key, i = bytesAt(b, i)
-	r.Value, i = bytesAt(b, i)
-	count, i = varintAt(b, i)
+	r.Key, i = bytesAt(b, i, maxIntBytes)
+	r.Value, i = bytesAt(b, i, maxIntBytes)
+	count, i = varintAt(b, i, maxIntBytes)
 	if int64(r.OffsetDelta) != delta || count < 0 || count > int64(len(b)-i) {
 		return errInvalidRecordStructure
 	}
@@ -370,11 +382,11 @@ func parseRecord(b []byte, r *Record) error {
 	r.headers = b[i:]
 	for ; count > 0; count-- {
 		var key []byte
-		key, i = bytesAt(b, i)
+		key, i = bytesAt(b, i, maxIntBytes)
 		if key == nil {
 			return errInvalidRecordStructure
 		}
-		_, i = bytesAt(b, i)
+		_, i = bytesAt(b, i, maxIntBytes)
 	}
 
 	if i != len(b) {
@@ -386,16 +398,16 @@ func parseRecord(b []byte, r *Record) error {
 // invalidPos is the position returned by a failed read. All subsequent reads from it also fail.
 const invalidPos = math.MaxInt
 
-// varintAt decodes a zigzag varint at position i and returns the next position, or invalidPos on
-// failure.
-func varintAt(b []byte, i int) (v int64, next int) {
+// varintAt decodes a zigzag varint of at most maxBytes at position i and returns the next position,
+// or invalidPos on failure.
+func varintAt(b []byte, i, maxBytes int) (v int64, next int) {
 	if i < len(b) && b[i] < 0x80 { // Fast path for one-byte varints.
 		return int64(b[i]>>1) ^ -int64(b[i]&1), i + 1
 	}
-	return longVarintAt(b, i)
+	return longVarintAt(b, i, maxBytes)
 }
 
-func longVarintAt(b []byte, i int) (v int64, next int) {
+func longVarintAt(b []byte, i, maxBytes int) (v int64, next int) {
 	if i >= len(b) {
 		return 0, invalidPos
 	}
@@ -404,7 +416,7 @@ func longVarintAt(b []byte, i int) (v int64, next int) {
 		return int64(u>>1) ^ -int64(u&1), i + 2
 	}
 	v, n := binary.Varint(b[i:])
-	if n <= 0 {
+	if n <= 0 || n > maxBytes {
 		return 0, invalidPos
 	}
 	return v, i + n
@@ -412,8 +424,8 @@ func longVarintAt(b []byte, i int) (v int64, next int) {
 
 // bytesAt decodes a length-prefixed field at position i. It returns nil for a negative length, and
 // nil and invalidPos if the field is truncated.
-func bytesAt(b []byte, i int) (field []byte, next int) {
-	n, i := varintAt(b, i)
+func bytesAt(b []byte, i, maxIntBytes int) (field []byte, next int) {
+	n, i := varintAt(b, i, maxIntBytes)
 	if n < 0 {
 		return nil, i
 	}

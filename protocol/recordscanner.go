@@ -125,7 +125,7 @@ func (s *RecordScanner) skip(n int64) {
 }
 
 func (s *RecordScanner) readVarint() int64 {
-	v, err := s.it.stream.readVarint()
+	v, err := s.it.stream.readVarint(lenientIntBytes)
 	s.setError(err)
 	return v
 }

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -38,7 +39,8 @@ type ValidateOptions struct {
 //
 // Unless o.Internal is set, Validate reads every record, including compressed records, in bounded
 // memory. That detects undecodable bodies, wrong record counts and invalid keys or timestamps. It
-// also recomputes the max timestamp, which retention and timestamp lookups rely on.
+// also recomputes the max timestamp, which retention and timestamp lookups rely on. Unlike the other
+// readers of this package, it rejects each encoding that Kafka rejects, even if we could decode it.
 //
 // Errors wrap ErrInvalidRecord, ErrCorrupt, ErrTooLarge, ErrUnsupportedCodec or
 // ErrInvalidTimestamp, and per-record failures are a *RecordErrors. Other errors, such as
@@ -64,6 +66,9 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPortableBody(b.Codec(), b.Body()); err != nil {
+		return nil, fmt.Errorf("%w in topic partition %s", err, o.topicPartition())
+	}
 
 	maxTimestamp := summary.maxTimestamp
 	if o.LogAppendTime {
@@ -83,6 +88,9 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 	if target == b.Codec() && target != CodecNone {
 		return nil, fmt.Errorf("%w in topic partition %s", errNonSequentialOffsets, o.topicPartition())
 	}
+	if target != b.Codec() && summary.hasNegativeTimestamp {
+		return nil, fmt.Errorf("%w in topic partition %s", errNegativeTimestamp, o.topicPartition())
+	}
 	rebuilt, err := recompress(b, target, &o)
 	if err != nil {
 		return nil, fmt.Errorf("compressing as %s in append to %s: %w", target, o.topicPartition(), err)
@@ -96,6 +104,10 @@ func Validate(records []byte, o ValidateOptions) (out []byte, err error) {
 // non-sequential offsets. Kafka skips keys and values when the codec is unchanged, so it cannot
 // rebuild such a batch.
 var errNonSequentialOffsets = fmt.Errorf("%w: the records' offsets are not consecutive", ErrUndecodable)
+
+// errNegativeTimestamp reproduces Kafka's UNKNOWN_SERVER_ERROR for a timestamp below -1 in a batch that it
+// must rebuild (MemoryRecordsBuilder.appendWithOffset).
+var errNegativeTimestamp = errors.New("invalid negative timestamp in a batch that must be recompressed")
 
 // topicPartition formats "topic-partition" for error messages. The success path never calls it.
 func (o *ValidateOptions) topicPartition() string { return fmt.Sprintf("%s-%d", o.Topic, o.Partition) }
@@ -217,15 +229,18 @@ type recordsSummary struct {
 	// maxTimestamp is the largest record timestamp, or NoTimestamp if no record has one.
 	maxTimestamp int64
 	sequential   bool // sequential is set if the records' offset deltas are 0, 1, 2, ...
+	// hasNegativeTimestamp is set if a timestamp is below NoTimestamp.
+	hasNegativeTimestamp bool
 }
 
 // validateRecords checks every record, like Kafka's LogValidator.validateRecord. Valid records
 // cause no allocations.
 func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
-	res := recordsSummary{NoTimestamp, true}
+	res := recordsSummary{maxTimestamp: NoTimestamp, sequential: true}
 	it := b.IterateWithLimit(o.MaxDecompressedBytes)
 	defer it.Close()
 	it.skipPayloads = true
+	it.maxIntBytes = strictIntBytes
 	it.budget = o.Decompression
 	if it.stream != nil {
 		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
@@ -271,6 +286,7 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 		}
 
 		res.maxTimestamp = max(res.maxTimestamp, timestamp)
+		res.hasNegativeTimestamp = res.hasNegativeTimestamp || timestamp < NoTimestamp
 		res.sequential = res.sequential && r.OffsetDelta == index
 	}
 
@@ -285,7 +301,7 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 func (o *ValidateOptions) timestampRange() (earliest, latest int64) {
 	earliest = math.MinInt64
 	latest = math.MaxInt64
-	if o.BeforeMaxMs < math.MaxInt64+min(o.NowMs, 0) {
+	if o.BeforeMaxMs <= math.MaxInt64+min(o.NowMs, 0) {
 		earliest = o.NowMs - o.BeforeMaxMs
 	}
 	if o.AfterMaxMs < math.MaxInt64-max(o.NowMs, 0) {

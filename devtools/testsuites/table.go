@@ -127,6 +127,7 @@ func conformanceSuites() []suite {
 				`-targets minikafka -workloads '^builds/|/1 partition|^latency/10000 records/s$'; fi`,
 		},
 		{name: "interop", packages: "./conformance/interop", needs: "kafka"},
+		{name: "batches", packages: "./conformance/batches"},
 		{name: "dumplog", packages: "./conformance/dumplog", needs: "kafka"},
 		{name: "tools", command: `start_broker && ` + tools + `run.sh $broker; stop_broker`, needs: "kafka"},
 		{name: "tools-cluster", command: tools + `cluster.sh`, needs: "kafka"},
