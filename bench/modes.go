@@ -150,8 +150,10 @@ func sequentialLatency(send func(context.Context, *kgo.Client, *kgo.Record) erro
 		defer cancel()
 		var latenciesMs []float64
 		sendNext := func() error {
-			n, start := len(latenciesMs), time.Now()
-			err := send(ctx, cl, &kgo.Record{Topic: topic, Partition: int32(n % modePartitions), Value: jsonValues()[0]})
+			partition := int32(len(latenciesMs) % modePartitions)
+			record := &kgo.Record{Topic: topic, Partition: partition, Value: jsonValues()[0]}
+			start := time.Now()
+			err := send(ctx, cl, record)
 			latenciesMs = append(latenciesMs, float64(time.Since(start))/1e6)
 			return err
 		}

@@ -31,7 +31,8 @@ func requireFlushMessages(t *testing.T, want int64, v *Values, overrides map[str
 
 func TestNodeKindSelectsDurabilityAndActivity(t *testing.T) {
 	controller := func(quorum ...string) []string {
-		return append(quorum, "controller.listener.names=CONTROLLER", "listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093")
+		return append(quorum,
+			"controller.listener.names=CONTROLLER", "listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093")
 	}
 	var (
 		server, image = Sources{}, Sources{InImage: true}
@@ -90,7 +91,10 @@ func TestNodeKindSelectsDurabilityAndActivity(t *testing.T) {
 
 func TestFlushConfigReplacesDurableDefault(t *testing.T) {
 	v := loadNode(t, Sources{}).WithVoters(nil)
-	for name, want := range map[string]int64{"log.flush.interval.messages": 100, "log.flush.interval.ms": math.MaxInt64} {
+	for name, want := range map[string]int64{
+		"log.flush.interval.messages": 100,
+		"log.flush.interval.ms":       math.MaxInt64,
+	} {
 		set := map[string]string{name: "100"}
 		requireFlushMessages(t, want, loadNode(t, Sources{}, name+"=100").WithVoters(nil), nil)
 		requireFlushMessages(t, want, v.WithDynamic(set, nil), nil)

@@ -42,7 +42,8 @@ func TestOnlyVoterIsDurableUntilQuorumGrows(t *testing.T) {
 		result := make(chan error, 1)
 		client.Produce(t.Context(), &kgo.Record{Topic: "a"}, func(_ *kgo.Record, err error) { result <- err })
 		if flushMessages == "1" {
-			require.Eventually(t, func() bool { return c.DelayedOperations(1) > 0 }, testclient.Timeout, time.Millisecond)
+			isSyncing := func() bool { return c.DelayedOperations(1) > 0 }
+			require.Eventually(t, isSyncing, testclient.Timeout, time.Millisecond)
 			require.Empty(t, result)
 			resume()
 		}
