@@ -341,7 +341,8 @@ func skipRecordPayload(s *decompressStream, size int64, maxIntBytes int, r *Reco
 	}
 	_, err = s.ReadByte() // Skip the record attributes.
 	*r = Record{
-		TimestampDelta: varint(binary.MaxVarintLen64), OffsetDelta: int32(varint(maxIntBytes)), Key: skip(), Value: skip(),
+		TimestampDelta: varint(binary.MaxVarintLen64), OffsetDelta: int32(varint(maxIntBytes)),
+		Key: skip(), Value: skip(),
 	}
 	headers := varint(maxIntBytes)
 	if headers < 0 || headers > size {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"compress/gzip"
 	"encoding/hex"
 	"errors"
@@ -28,10 +29,9 @@ func (v kafkaVerdict) class() string { return v.name[:strings.LastIndexByte(v.na
 
 func readKafkaVerdicts(t testing.TB) (verdicts []kafkaVerdict) {
 	t.Helper()
-	file, err := os.Open("testdata/kafka-4.4.0-batch-verdicts.txt.gz")
+	file, err := os.ReadFile("testdata/kafka-4.4.0-batch-verdicts.txt.gz")
 	require.NoError(t, err)
-	defer file.Close()
-	r, err := gzip.NewReader(file)
+	r, err := gzip.NewReader(bytes.NewReader(file))
 	require.NoError(t, err)
 	text, err := io.ReadAll(r)
 	require.NoError(t, err)

@@ -389,7 +389,9 @@ func (h hostileNames) joinGroups(t *testing.T, addr string) {
 
 	// The broker rejects these, and reports the rejections.
 	for _, req := range []kmsg.Request{
-		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &subscribed[1]}}, AllowAutoTopicCreation: true},
+		&kmsg.MetadataRequest{
+			Topics: []kmsg.MetadataRequestTopic{{Topic: &subscribed[1]}}, AllowAutoTopicCreation: true,
+		},
 		&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: subscribed[1], NumPartitions: 1}}},
 		&kmsg.ApiVersionsRequest{ClientSoftwareName: h.name("software"), ClientSoftwareVersion: h.name("version")},
 		&kmsg.JoinGroupRequest{

@@ -412,7 +412,7 @@ func TestRejectionsAreJSONAndNameTheirSetting(t *testing.T) {
 	}{
 		{"READWRITE", "POST /subjects/s/versions", numbered(1), 409, "schema config s --compatibility NONE"},
 		{"READWRITE", "PUT /mode", `{"mode":"IMPORT"}`, 42205, "schema mode --set IMPORT --force"},
-		{"READWRITE", "POST /subjects/a%20b/versions", request(`"int"`, `"id":7`), 42205, "mode 'a b' --set IMPORT"},
+		{"READWRITE", "POST /subjects/a%20b/versions", request(`"int"`, `"id":7`), 42205, "mode SUBJECT --set IMPORT"},
 		{"IMPORT", "POST /subjects/t/versions", numbered(1), 42205, "schema mode --set READWRITE"},
 		{"READONLY", "POST /subjects/t/versions", numbered(1), 42205, "schema mode --set READWRITE"},
 		{"READONLY", "DELETE /subjects/s", "", 42205, "schema mode --set READWRITE"},

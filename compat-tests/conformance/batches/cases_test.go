@@ -148,7 +148,8 @@ func (g *generator) addClientBodies() {
 		body, err := hex.DecodeString(strings.TrimPrefix(fields[4], "0x"))
 		require.NoError(g.t, err)
 		class := "sample"
-		if client, _, _ := strings.Cut(fields[1], "-"); slices.Contains([]string{"java", "librdkafka", "franz"}, client) {
+		client, _, _ := strings.Cut(fields[1], "-")
+		if slices.Contains([]string{"java", "librdkafka", "franz"}, client) {
 			class = validClass
 		}
 		g.addBatch(class, fields[1], newBatch(codec, count, body))

@@ -185,12 +185,14 @@ func (g *generator) addSnappyCases() {
 	for tag := range 256 {
 		for _, operand := range [][]byte{{}, {0}, {1}, {0, 0}, {1, 0}, {8, 0}, {9, 0}, {0, 0, 0, 0}, {1, 0, 0, 0}} {
 			for size := 8; size < 100; size++ { // At most one size is correct.
-				g.addFragment("element", []any{tag, operand}, slices.Concat([]byte{byte(size)}, start, []byte{byte(tag)}, operand))
+				g.addFragment("element", []any{tag, operand},
+					slices.Concat([]byte{byte(size)}, start, []byte{byte(tag)}, operand))
 			}
 		}
 	}
 	for i := range 40 {
 		data := record(bytes.Repeat(g.text(1+i), 3+i))
+		//nolint:staticcheck // Producers still use these deprecated encoders.
 		for j, encode := range []func(dst, src []byte) []byte{s2.Encode, s2.EncodeBetter, s2.EncodeBest} {
 			g.add("s2", []int{i, j}, encode(nil, data))
 		}
@@ -261,7 +263,8 @@ func (g *generator) addLZ4Cases() {
 	g.addByteCases("frame", lz4Frame(lz4Flags, lz4Blocks64K, block))
 	var out bytes.Buffer
 	w := lz4.NewWriter(&out)
-	require.NoError(g.t, w.Apply(lz4.BlockChecksumOption(true), lz4.ChecksumOption(true), lz4.SizeOption(uint64(len(r)))))
+	require.NoError(g.t, w.Apply(
+		lz4.BlockChecksumOption(true), lz4.ChecksumOption(true), lz4.SizeOption(uint64(len(r)))))
 	_, _ = w.Write(r)
 	require.NoError(g.t, w.Close())
 	full := out.Bytes()
@@ -285,7 +288,8 @@ func (g *generator) addLZ4Cases() {
 	}
 	for i, empty := range [][]byte{lz4Stored(nil), lz4Block([]byte{0}), lz4Block([]byte{5})} {
 		g.add("empty-blocks", []any{"first", i}, lz4Frame(lz4Flags, lz4Blocks64K, empty, block))
-		g.add("empty-blocks", []any{"middle", i}, lz4Frame(lz4Flags, lz4Blocks64K, lz4Stored(r[:9]), empty, lz4Stored(r[9:])))
+		g.add("empty-blocks", []any{"middle", i},
+			lz4Frame(lz4Flags, lz4Blocks64K, lz4Stored(r[:9]), empty, lz4Stored(r[9:])))
 		g.add("empty-blocks", []any{"last", i}, lz4Frame(lz4Flags, lz4Blocks64K, block, empty))
 	}
 
@@ -399,14 +403,16 @@ func (g *generator) addZstdCases() {
 		const tree = "\x80\x10"
 		stream := func(n int) []byte { return le32(1 << n)[:n/8+1] }
 		quarter := (size + 3) / 4
-		four := slices.Concat([]byte{1, 0, 1, 0, 1, 0}, bytes.Repeat(stream(quarter), 3), stream(max(0, size-3*quarter)))
+		four := slices.Concat([]byte{1, 0, 1, 0, 1, 0}, bytes.Repeat(stream(quarter), 3),
+			stream(max(0, size-3*quarter)))
 		for format, streams := range [][]byte{stream(size), four} {
 			header := le32(2 | format<<2 | size<<4 | (len(tree)+len(streams))<<14)[:3]
 			g.addFragment("huffman", []int{format, size}, slices.Concat(header, []byte(tree), streams, []byte{0}))
 		}
 	}
 	g.addZstdTableCases()
-	for i, sequences := range []string{"", "\x00", "\x00\x00", "\x80\x00", "\x80\x00\x00", "\x80\x00\x54\x01\x02\x00\x01"} {
+	sections := []string{"", "\x00", "\x00\x00", "\x80\x00", "\x80\x00\x00", "\x80\x00\x54\x01\x02\x00\x01"}
+	for i, sequences := range sections {
 		g.addFragment("no-sequences", i, []byte("\x08a"+sequences))
 		g.addFragment("no-sequences", []any{"empty", i}, []byte("\x00"+sequences))
 	}
@@ -469,8 +475,8 @@ func (g *generator) addZstdTableCases() {
 		})
 		for _, lengthAccuracy := range []int{5, 9, 10} {
 			guess("offset-table", []int{accuracy, lengthAccuracy}, func(random func(int) []byte) []byte {
-				return slices.Concat([]byte(literals), []byte{fseLengthsAndOffsets}, fseTable(lengthAccuracy, 9, 4), offsets,
-					[]byte{0}, random(lengthAccuracy+accuracy+2))
+				return slices.Concat([]byte(literals), []byte{fseLengthsAndOffsets},
+					fseTable(lengthAccuracy, 9, 4), offsets, []byte{0}, random(lengthAccuracy+accuracy+2))
 			})
 		}
 		for _, symbols := range []int{2, 11, 12, 13, 14, 30} {

@@ -31,8 +31,8 @@ var (
 const (
 	testdata     = "../../../protocol/testdata/"
 	verdictsFile = testdata + "kafka-" + brokerproc.KafkaVersion + "-batch-verdicts.txt.gz"
-	fileHeader   = `# Written by compat-tests/conformance/batches. Columns: codec/class/detail, Apache Kafka's error code for a topic
-# that keeps the batch's codec, its error code for a topic that changes the codec, and the batch.
+	fileHeader   = `# Written by compat-tests/conformance/batches. Columns: codec/class/detail, Apache
+# Kafka's error codes for a topic that keeps the batch's codec and for one that changes it, and the batch.
 `
 	// recordedMutations limits the recorded random mutations for each codec and verdict.
 	recordedMutations = 200
@@ -126,7 +126,8 @@ func (o oracle) verdicts(cases []testCase) []verdict {
 func (o oracle) produce(topic string, cases []testCase) []int16 {
 	entry := kmsg.ProduceRequestTopic{Topic: topic, TopicID: o.topicIDs[topic]}
 	for i, c := range cases {
-		entry.Partitions = append(entry.Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: c.batch})
+		entry.Partitions = append(entry.Partitions,
+			kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: c.batch})
 	}
 	req := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 60_000, Topics: []kmsg.ProduceRequestTopic{entry}}
 	isStarting := func(code int16) bool {
