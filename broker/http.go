@@ -48,6 +48,9 @@ func (b *Broker) startHTTP() (err error) {
 	for _, e := range b.Endpoints() {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}
+	for _, published := range b.opts.Published {
+		opts.AdvertisedHosts = append(opts.AdvertisedHosts, published.Host)
+	}
 	b.http, err = httpserver.Listen(opts, mux)
 	b.stops.components.PushContext(func(context.Context) error { return b.http.Close() })
 	if err != nil || b.registry == nil || !config.IsBroker(b.opts.Config) {

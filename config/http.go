@@ -18,7 +18,8 @@ var (
 			"`minikafka server` without a configuration file uses localhost:9580 and the container image uses :8080, if the port is free.",
 		hiddenUnlessSet)
 	HTTPAllowedHosts = listKey(extensionPrefix+"http.allowed.hosts", "",
-		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's.",
+		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's, or the "+
+			"name of a Compose or Kubernetes service through which you use the console or the test API.",
 		hiddenUnlessSet)
 	HTTPTrustedProxies = listKey(extensionPrefix+"http.trusted.proxies", "",
 		"IP addresses or CIDR ranges of the reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted.",

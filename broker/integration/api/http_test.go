@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -119,7 +120,7 @@ func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
 		{post, "", 200}, // A non-browser client such as curl.
 		{get, "Host: localhost:8080", 200},
 		{get, "Host: [::1]:8080", 200},
-		{get, "Host: minikafka-0.minikafka.default.svc", 200},
+		{get, "Host: minikafka-0.minikafka.default.svc", 421},
 		{get, "Host: KAFKA.example.org", 200},
 		{get, "Host: rebound.example.org", 421},
 		{get, "Host: rebound.example.org:8080", 421},
@@ -143,6 +144,36 @@ func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
 			return r == '\n'
 		})...)
 		require.Equal(t, c.status, status, "%s %q: %s", c.method, c.headers, body)
+	}
+}
+
+func TestHTTPAcceptsPrivateNamesOnlyFromProgramsThatMonitor(t *testing.T) {
+	b := startHTTPBroker(t, broker.Options{Published: map[string]broker.PublishedAddress{"OTHER": {Host: "gateway"}}},
+		"minikafka.http.listeners=127.0.0.1:0", "minikafka.http.allowed.hosts=Allowed.local", enableTestAPI)
+	hostName, err := os.Hostname()
+	require.NoError(t, err)
+	isRejected := func(path string, headers ...string) bool {
+		status, body := httpRequest(t, b, http.MethodGet, path, headers...)
+		if status != http.StatusMisdirectedRequest {
+			return false
+		}
+		require.Regexp(t, "minikafka.http.allowed.hosts .*KAFKA_MINIKAFKA_HTTP_ALLOWED_HOSTS", body)
+		return true
+	}
+	const browser = "User-Agent: Mozilla/5.0 (X11; Linux x86_64)"
+	for path, isMonitoring := range map[string]bool{
+		"/": false, "/api/v1/topics": false, "/info": false, "/debug/pprof/": false, "/metrics/../info": false,
+		"/metrics": true, "/livez": true, "/readyz": true, "/startupz": true, "/v1/status/ready": true,
+	} {
+		for _, host := range []string{"localhost", "App.localhost", "192.0.2.7", hostName, "allowed.local", "gateway"} {
+			require.False(t, isRejected(path, "Host: "+host+":80", browser), "%s%s", host, path)
+		}
+		for _, host := range []string{"cafe", "cafe.local", "cafe.internal", "cafe.default.svc", "notlocalhost"} {
+			require.Equal(t, !isMonitoring, isRejected(path, "Host: "+host), "%s%s", host, path)
+			require.True(t, isRejected(path, "Host: "+host, browser), "%s%s", host, path)
+			require.True(t, isRejected(path, "Host: "+host, "Origin: http://"+host), "%s%s", host, path)
+		}
+		require.True(t, isRejected(path, "Host: cafe.example"), path)
 	}
 }
 

@@ -424,8 +424,17 @@ func TestRejectionsAreJSONAndNameTheirSetting(t *testing.T) {
 		assert.Contains(t, c.fails(tc.code, tc.request, tc.body), tc.want)
 	}
 	c.prepare = func(r *http.Request) { r.Host = "schemas.example.com:8081" }
-	require.Regexp(t, `^{"error_code":421,"message":".*schemas.example.com.*minikafka.http.allowed.hosts"}`,
+	require.Regexp(t, `^{"error_code":421,"message":".*schemas.example.com.*minikafka.http.allowed.hosts .*"}`,
 		c.fails(421, "GET /subjects", ""))
+	c.prepare = func(r *http.Request) { r.Host = "schema-registry:8081" }
+	c.fails(401, "GET /subjects", "") // The name is accepted, but the broker serves only local clients.
+	for name, value := range map[string]string{"Origin": "http://cafe.local:8081", "User-Agent": "Mozilla/5.0"} {
+		c.prepare = func(r *http.Request) {
+			r.Host = "cafe.local:8081"
+			r.Header.Set(name, value)
+		}
+		c.fails(421, "GET /subjects", "")
+	}
 	c.prepare = func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") }
 	require.Contains(t, c.fails(403, "GET /subjects", ""), `{"error_code":403,`)
 }

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -35,45 +34,79 @@ func rejectCrossOrigin(writeError errorWriter, next http.Handler) http.Handler {
 	})
 }
 
-// requireAllowedHost rejects requests whose Host header is not a name of this broker. This prevents
-// DNS rebinding, where a remote page points its own name at the broker to become same-origin.
-func requireAllowedHost(opts Options, writeError errorWriter, next http.Handler) http.Handler {
-	names := slices.Clone(config.Get(opts.Config, config.HTTPAllowedHosts))
-	for _, address := range slices.Concat(
-		config.Get(opts.Config, config.HTTPListeners), config.Get(opts.Config, config.SchemaRegistryListeners),
-	) {
-		hostPort, _ := splitScheme(address)
-		host, _, _ := net.SplitHostPort(hostPort)
-		names = append(names, host)
-	}
-	names = append(names, opts.AdvertisedHosts...)
-	if name, err := os.Hostname(); err == nil {
-		names = append(names, name)
-	}
+// requireAllowedHost rejects requests whose Host header is not a name of this node. This prevents
+// DNS rebinding, where a remote page points its own name at the node to become same-origin.
+//
+// Containers and pods reach a node under private names that it does not know. Any host on the user's network can
+// also serve a page under such a name, so they are accepted only from programs, and only for the paths that svc allows.
+func requireAllowedHost(opts Options, svc service, next http.Handler) http.Handler {
+	names := allowedHostNames(opts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host := hostname(r.Host)
-		if !isRebindingSafeHost(host) &&
-			!slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
-			writeError(
-				w,
-				fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s",
-					host, config.HTTPAllowedHosts.Name()),
-				http.StatusMisdirectedRequest,
-			)
+		host := strings.ToLower(hostname(r.Host))
+		isAllowed := needsNoLookup(host) || slices.Contains(names, host)
+		isPrivateClient := isPrivateName(host) && svc.allowsPrivateNames(r.URL.Path) && !isBrowserRequest(r)
+		if !isAllowed && !isPrivateClient {
+			message := fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s "+
+				"(in a container: KAFKA_MINIKAFKA_HTTP_ALLOWED_HOSTS)", host, config.HTTPAllowedHosts.Name())
+			svc.writeError(w, message, http.StatusMisdirectedRequest)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// isRebindingSafeHost reports whether host is an IP address or a name that cannot be registered in
-// the public DNS.
-func isRebindingSafeHost(host string) bool {
-	if _, err := netip.ParseAddr(host); err == nil {
+// allowedHostNames returns the host's names and the names in the node's config, in lower case.
+func allowedHostNames(opts Options) []string {
+	ownName, _ := os.Hostname() // On error, it is empty.
+	names := slices.Concat(
+		[]string{ownName, config.CanonicalHostName()},
+		config.Get(opts.Config, config.HTTPAllowedHosts),
+		opts.AdvertisedHosts,
+	)
+	listeners, _ := config.BoundListeners(opts.Config) // They have been bound.
+	for _, l := range listeners {
+		names = append(names, l.Host, l.AdvertisedHost)
+	}
+	for _, address := range slices.Concat(
+		config.Get(opts.Config, config.HTTPListeners), config.Get(opts.Config, config.SchemaRegistryListeners),
+	) {
+		hostPort, _ := splitScheme(address)
+		names = append(names, hostname(hostPort))
+	}
+	for i := range names {
+		names[i] = strings.ToLower(names[i])
+	}
+	return names
+}
+
+// needsNoLookup reports whether a browser resolves host without asking the network: it is an IP address or a name in
+// .localhost (RFC 6761). It is also true for the empty host of an HTTP/1.0 probe, which no browser sends.
+func needsNoLookup(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil || host == "" || host == "localhost" || strings.HasSuffix(host, ".localhost")
+}
+
+// isPrivateName reports whether host cannot be registered in the public DNS.
+func isPrivateName(host string) bool {
+	tld := host[strings.LastIndexByte(host, '.')+1:]
+	return tld == host || slices.Contains([]string{"local", "internal", "svc"}, tld)
+}
+
+// isBrowserRequest reports whether r has a header that only browsers send. Every request of a page that can change
+// something has an Origin. A same-origin GET over plain HTTP has only the User-Agent, which Firefox lets a page replace.
+func isBrowserRequest(r *http.Request) bool {
+	return len(r.Header.Values("Origin")) > 0 || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+}
+
+// isMonitoringPath reports whether path is that of the metrics or of a health probe.
+func isMonitoringPath(path string) bool {
+	switch path {
+	case "/metrics", "/livez", "/readyz", "/startupz", "/restartz":
+		return true
+	case "/public_metrics", "/v1/status/ready", "/v1/cluster/health_overview", "/v1/brokers": // Redpanda's admin API.
 		return true
 	}
-	tld := host[strings.LastIndexByte(host, '.')+1:]
-	return tld == host || slices.Contains([]string{"localhost", "local", "internal", "svc"}, strings.ToLower(tld))
+	return false
 }
 
 // IsLocalRequest reports whether r originates from a program on the broker's host.

@@ -70,8 +70,9 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
 	return listen(opts, service{
 		key: config.HTTPListeners, protect: func(p *accessPolicy) http.Handler { return p.protect(mux) },
-		writeError:  http.Error,
-		bindWarning: "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
+		allowsPrivateNames: isMonitoringPath,
+		writeError:         http.Error,
+		bindWarning:        "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
 	})
 }
 
@@ -79,9 +80,10 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 // whose RemoteAddr, URL.Scheme and TLS describe the original client.
 func ListenRegistry(opts Options, api http.Handler) (*Server, error) {
 	return listen(opts, service{
-		key:        config.SchemaRegistryListeners,
-		protect:    func(p *accessPolicy) http.Handler { return p.resolving(writeRegistryError, api) },
-		writeError: writeRegistryError,
+		key:                config.SchemaRegistryListeners,
+		protect:            func(p *accessPolicy) http.Handler { return p.resolving(writeRegistryError, api) },
+		allowsPrivateNames: func(string) bool { return true },
+		writeError:         writeRegistryError,
 		bindWarning: "failed to bind the schema registry's default address; this node does not serve it, " +
 			"and serializers that use this address reach another process (set " +
 			config.SchemaRegistryListeners.Name() + ")",
@@ -99,11 +101,13 @@ func writeRegistryError(w http.ResponseWriter, message string, status int) {
 
 // service describes one of a node's HTTP servers.
 type service struct {
-	key          config.Key[[]string] // Lists the addresses.
-	protect      func(*accessPolicy) http.Handler
-	writeError   errorWriter
-	bindWarning  string
-	writeTimeout time.Duration // Zero allows streaming responses.
+	key     config.Key[[]string] // Lists the addresses.
+	protect func(*accessPolicy) http.Handler
+	// allowsPrivateNames reports whether programs may request a path under any private name; see requireAllowedHost.
+	allowsPrivateNames func(path string) bool
+	writeError         errorWriter
+	bindWarning        string
+	writeTimeout       time.Duration // Zero allows streaming responses.
 }
 
 func listen(opts Options, svc service) (*Server, error) {
@@ -129,7 +133,7 @@ func listen(opts Options, svc service) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{configured: addresses[0], cancel: cancel, server: &http.Server{
-		Handler:     requireAllowedHost(opts, svc.writeError, rejectCrossOrigin(svc.writeError, svc.protect(policy))),
+		Handler:     requireAllowedHost(opts, svc, rejectCrossOrigin(svc.writeError, svc.protect(policy))),
 		ConnState:   endHandshakeLimit,
 		ReadTimeout: readTimeout, WriteTimeout: svc.writeTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: MaxHeaderBytes,

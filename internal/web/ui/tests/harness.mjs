@@ -165,7 +165,8 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     baseUrls = new WeakMap()
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--no-sandbox'],
+    // The names in this rule lead to the broker, as after DNS rebinding.
+    args: ['--no-sandbox', '--no-proxy-server', '--host-resolver-rules=MAP rebound* 127.0.0.1'],
   })
   // withPropagation makes an action wait until its change has reached all nodes of the shared cluster.
   const withPropagation =
