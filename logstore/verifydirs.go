@@ -350,7 +350,9 @@ func (d *logDir) createAndLock() error {
 }
 
 // isDataEntry reports whether e makes a log directory count as non-empty.
-func isDataEntry(e fs.DirEntry) bool { return e.Name() != lockFile && e.Name() != "lost+found" }
+func isDataEntry(e fs.DirEntry) bool {
+	return !slices.Contains([]string{lockFile, "lost+found", ".gitignore"}, e.Name())
+}
 
 // format writes meta.properties in each directory that lacks the file or a directory ID. The
 // metadata log is created first, because startup fails if meta.properties exists without it.

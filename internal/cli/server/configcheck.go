@@ -23,7 +23,7 @@ import (
 // ConfigCheckCommand returns `minikafka config check`, which validates a static configuration
 // without binding ports or opening log directories.
 func ConfigCheckCommand() *cobra.Command {
-	s := serverFlags{dataDir: "minikafka-data"}
+	s := serverFlags{dataDir: defaultDataDir}
 	var strict bool
 	cmd := &cobra.Command{
 		Use:     "check --config FILE",

@@ -49,7 +49,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
 	own.StringArrayVar(&s.topics, "topic", nil, "create a missing topic, as NAME or NAME:PARTITIONS (repeatable)")
-	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in (repeatable)")
+	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in; the "+
+		"controller port, the control port, health probes and local scrapes of /metrics need no login (repeatable)")
 	own.BoolVar(&s.useTLS, "tls", false, "make all clients use TLS, with a CA that is generated in the data directory")
 	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
@@ -187,10 +188,11 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 		if err := s.checkTLSConflicts(base); err != nil {
 			return err
 		}
-		if err := s.openAuthority(s.dataDir, log); err != nil {
+		if err := s.openAuthority(s.dataDir, base, log); err != nil {
 			return err
 		}
 	}
+	ignoreInGit(s.dataDir)
 	applyCgroupMemoryLimit(log)
 	c, err := s.newCluster(ctx, base, addresses, &ports, log)
 	if err != nil {

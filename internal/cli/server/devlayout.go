@@ -114,3 +114,18 @@ func (s *devFlags) createNodeDirs() error {
 	}
 	return nil
 }
+
+// defaultDataDir is relative to the working directory, which is often a Git work tree.
+const defaultDataDir = "minikafka-data"
+
+// ignoreInGit makes dir ignore itself in Git if it is the default data directory, so that records and the CA's key are
+// not committed by accident. Another directory may hold the user's own files. An existing .gitignore is kept.
+func ignoreInGit(dir string) {
+	file := filepath.Join(dir, ".gitignore")
+	if filepath.Clean(dir) != defaultDataDir || fileExists(file) {
+		return
+	}
+	// The broker reports a directory that it cannot write.
+	_ = os.MkdirAll(dir, 0o755)                  //nolint:gosec // the mode of log directories
+	_ = os.WriteFile(file, []byte("*\n"), 0o644) //nolint:gosec // not a secret
+}

@@ -23,6 +23,10 @@ import (
 
 // This file implements --tls and the image's MINIKAFKA_TLS. Only the CA is stored. Each start issues new
 // certificates for the nodes, so that they match the current addresses and have not expired.
+//
+// The CA can sign only the names that were needed when it was created. It is replaced if the node is later
+// configured with another name. A new name of the host is only left out of the nodes' certificates: it changes with
+// each container, and clients would otherwise need a new CA each time.
 
 // The CA's files in the data directory. Apache Kafka would reject a subdirectory there.
 const (
@@ -73,7 +77,7 @@ func (s *serverFlags) startContainerTLS(log *slog.Logger) error {
 		return err
 	}
 	s.defaultHTTP = withHTTPS(s.defaultHTTP)
-	return s.openAuthority(config.Get(base, config.LogDirs)[0], log)
+	return s.openAuthority(config.Get(base, config.LogDirs)[0], base, log)
 }
 
 // checkTLSConflicts returns an error if the user's configs, which base holds, set what --tls would replace.
@@ -111,8 +115,12 @@ func (s *serverFlags) checkTLSConflicts(base *config.Values) error {
 	return nil
 }
 
-// openAuthority sets s.authority to the CA in dir, which it creates if necessary.
-func (s *serverFlags) openAuthority(dir string, log *slog.Logger) error {
+// openAuthority sets s.authority to the CA in dir. It creates one if none can sign the names in v.
+func (s *serverFlags) openAuthority(dir string, v *config.Values, log *slog.Logger) error {
+	hosts, err := s.configuredHosts(v)
+	if err != nil {
+		return err
+	}
 	file, err := filepath.Abs(filepath.Join(dir, caFileName))
 	if err != nil {
 		return err
@@ -122,9 +130,9 @@ func (s *serverFlags) openAuthority(dir string, log *slog.Logger) error {
 	}
 	var ca *certs.Authority
 	if dir == s.output.tempDir { // No later start needs the key.
-		ca, err = newDevAuthority()
+		ca, err = newDevAuthority(hosts)
 	} else {
-		ca, err = loadAuthority(filepath.Join(dir, caKeyFileName), log)
+		ca, err = loadAuthority(filepath.Join(dir, caKeyFileName), hosts, log)
 	}
 	if err != nil {
 		return withErrorHint([]string{dir}, err)
@@ -139,13 +147,17 @@ func (s *serverFlags) openAuthority(dir string, log *slog.Logger) error {
 	return nil
 }
 
-// newDevAuthority returns a CA with a unique name, because a truststore may hold those of several brokers.
-func newDevAuthority() (*certs.Authority, error) {
-	return certs.NewAuthority("Mini Kafka development CA "+rand.Text()[:8], time.Now().AddDate(caValidityYears, 0, 0))
+// newDevAuthority returns a CA for hosts and for the names of this host. Its own name is unique, because a truststore
+// may hold those of several brokers.
+func newDevAuthority(hosts []string) (*certs.Authority, error) {
+	return certs.NewAuthority("Mini Kafka development CA "+rand.Text()[:8], time.Now().AddDate(caValidityYears, 0, 0),
+		certificateHosts(slices.Concat(hosts, localHostNames()))...)
 }
 
-// loadAuthority returns the CA in keyFile. It stores a new one if the file is missing or the CA is not valid now.
-func loadAuthority(keyFile string, log *slog.Logger) (*certs.Authority, error) {
+// loadAuthority returns the CA in keyFile. It stores a new one if the file is missing, or the CA is not valid now or
+// cannot sign one of hosts.
+func loadAuthority(keyFile string, hosts []string, log *slog.Logger) (*certs.Authority, error) {
+	problem := "the CA is missing, expired or not yet valid"
 	text, err := os.ReadFile(keyFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("failed to read the CA: %w", err)
@@ -155,16 +167,17 @@ func loadAuthority(keyFile string, log *slog.Logger) (*certs.Authority, error) {
 		if err != nil {
 			return nil, fmt.Errorf("invalid CA in %s: %w; remove the file to create a new CA", keyFile, err)
 		}
-		if ca.IsValidAt(time.Now()) {
+		if i := slices.IndexFunc(hosts, func(host string) bool { return !ca.Permits(host) }); i >= 0 {
+			problem = "the CA cannot sign the new name " + hosts[i]
+		} else if ca.IsValidAt(time.Now()) {
 			return ca, nil
 		}
 	}
 	if fileExists(filepath.Join(filepath.Dir(keyFile), caFileName)) {
-		log.Warn("the CA is missing, expired or not yet valid; creating a new one, so clients need the new "+
-			caFileName, "path", keyFile)
+		log.Warn(problem+"; creating a new one, so clients need the new "+caFileName, "path", keyFile)
 	}
 
-	ca, err := newDevAuthority()
+	ca, err := newDevAuthority(hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +205,6 @@ func (s *serverFlags) tlsOverrides(v *config.Values) ([]string, error) {
 		}
 	}
 
-	hosts := localHostNames()
 	var protocols []string
 	if name := config.ControllerListener(v); name != "" {
 		protocols = append(protocols, name+":PLAINTEXT")
@@ -203,16 +215,8 @@ func (s *serverFlags) tlsOverrides(v *config.Values) ([]string, error) {
 			protocol = config.SASLSSL
 		}
 		protocols = append(protocols, l.Name+":"+protocol.String())
-		host, port := l.AdvertisedHost, int(l.AdvertisedPort)
-		if l.AutoAdvertise && s.inContainer {
-			// A TLS listener advertises one address to all clients, and the container's name
-			// does not resolve on its host.
-			host, port = s.publishedAddress(l.Name, port)
-		}
+		host, port := s.tlsAdvertisedAddress(l)
 		advertised = append(advertised, l.Name+"://"+net.JoinHostPort(host, strconv.Itoa(port)))
-		if !l.AutoAdvertise || s.inContainer { // Otherwise localHostNames covers it.
-			hosts = append(hosts, host, l.Host)
-		}
 	}
 	set(protocolMapConfig, strings.Join(protocols, ","))
 	setDefault("inter.broker.listener.name", listeners[0].Name)
@@ -224,7 +228,6 @@ func (s *serverFlags) tlsOverrides(v *config.Values) ([]string, error) {
 		var addresses []string
 		for _, address := range config.Get(v, key) {
 			addresses = append(addresses, withHTTPS(address))
-			hosts = append(hosts, hostOf(address))
 		}
 		if len(addresses) > 0 {
 			set(key.Name(), strings.Join(addresses, ","))
@@ -236,6 +239,15 @@ func (s *serverFlags) tlsOverrides(v *config.Values) ([]string, error) {
 		setDefault(config.HTTPAnonymousConsoleEnable.Name(), "true")
 	}
 
+	hosts, err := s.configuredHosts(v)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range localHostNames() {
+		if s.authority.Permits(name) {
+			hosts = append(hosts, name)
+		}
+	}
 	pair, err := s.authority.Issue(certificateHosts(hosts), time.Now().AddDate(0, 0, nodeCertValidityDays))
 	if err != nil {
 		return nil, fmt.Errorf("failed to create the broker's certificate: %w", err)
@@ -246,6 +258,34 @@ func (s *serverFlags) tlsOverrides(v *config.Values) ([]string, error) {
 	set(config.SSLTruststoreType.Name(), "PEM")
 	set(config.SSLTruststoreCertificates.Name(), s.authority.Certificate)
 	return overrides, nil
+}
+
+// tlsAdvertisedAddress returns the address that a listener advertises once it uses TLS.
+func (s *serverFlags) tlsAdvertisedAddress(l config.Listener) (host string, port int) {
+	if l.AutoAdvertise && s.inContainer {
+		// A TLS listener advertises one address to all clients, and the container's name does not resolve on its host.
+		return s.publishedAddress(l.Name, int(l.AdvertisedPort))
+	}
+	return l.AdvertisedHost, int(l.AdvertisedPort)
+}
+
+// configuredHosts returns the hosts that the certificate of the node that v describes must have: the loopback
+// addresses, and those that it binds or advertises.
+func (s *serverFlags) configuredHosts(v *config.Values) ([]string, error) {
+	listeners, err := config.Listeners(v)
+	hosts := []string{loopback.Host, "127.0.0.1", "::1"}
+	for _, l := range listeners {
+		advertised, _ := s.tlsAdvertisedAddress(l)
+		if !l.AutoAdvertise || s.inContainer || isCertifiableName(advertised) {
+			hosts = append(hosts, advertised, l.Host)
+		}
+	}
+	for _, key := range []config.Key[[]string]{config.HTTPListeners, config.SchemaRegistryListeners} {
+		for _, address := range config.Get(v, key) {
+			hosts = append(hosts, hostOf(address))
+		}
+	}
+	return certificateHosts(hosts), err
 }
 
 // publishedAddress returns the address at which the container's host reaches a listener that is bound to port.
@@ -259,9 +299,13 @@ func (s *serverFlags) publishedAddress(listener string, port int) (host string, 
 // localHostNames returns the names of this host, without those that a certificate cannot hold.
 func localHostNames() []string {
 	name, _ := os.Hostname() // On error, it is empty and left out.
-	isValid := regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`).MatchString
-	names := slices.DeleteFunc([]string{name, config.CanonicalHostName()}, func(n string) bool { return !isValid(n) })
-	return append([]string{loopback.Host, "127.0.0.1", "::1"}, names...)
+	return slices.DeleteFunc([]string{name, config.CanonicalHostName()}, func(n string) bool {
+		return !isCertifiableName(n)
+	})
+}
+
+func isCertifiableName(name string) bool {
+	return regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`).MatchString(name)
 }
 
 // certificateHosts returns hosts without duplicates and wildcard addresses.

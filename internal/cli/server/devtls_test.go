@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -31,7 +33,7 @@ func trusting(t *testing.T, caFile string) *tls.Config {
 	return &tls.Config{RootCAs: roots}
 }
 
-func TestDevTLSKeepsCAWhenAdvertisedHostChanges(t *testing.T) {
+func TestDevTLSKeepsCAUntilItNeedsAnotherName(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	r := startDev(t, dir, "--tls", "--topic=orders", "--schema-registry-port=0")
@@ -47,7 +49,15 @@ func TestDevTLSKeepsCAWhenAdvertisedHostChanges(t *testing.T) {
 		require.Equal(t, os.FileMode(0o600), key.Mode())
 	}
 
+	r = startDev(t, dir, "--tls", "--listen=:0")
+	address := "127.0.0.1:" + r.find(`listening on \S+:(\d+)`)
+	conn, err := (&tls.Dialer{Config: trust}).DialContext(t.Context(), "tcp", address)
+	require.NoError(t, err)
+	require.NoError(t, conn.Close())
+	r.stop()
+
 	r = startDev(t, dir, "--tls", "--override=advertised.listeners=PLAINTEXT://kafka.test:0")
+	trust = trusting(t, filepath.Join(dir, caFileName))
 	hostName, err := os.Hostname()
 	require.NoError(t, err)
 	for _, host := range []string{"kafka.test", "localhost", "127.0.0.1", "::1", hostName, "other.test"} {
@@ -61,6 +71,55 @@ func TestDevTLSKeepsCAWhenAdvertisedHostChanges(t *testing.T) {
 		require.NoError(t, err, host)
 		require.NoError(t, conn.Close())
 	}
+}
+
+// A replaced container has another host name.
+func TestDevTLSKeepsCAWhenHostIsRenamed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	ca, err := certs.NewAuthority("CA", time.Now().Add(time.Hour), "localhost", "127.0.0.1", "::1", "former-name")
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, caKeyFileName), []byte(ca.Key+ca.Certificate), 0o600))
+	r := startDev(t, dir, "--tls")
+	require.NoError(t, r.client(kgo.DialTLSConfig(ca.ClientConfig())).Ping(t.Context()))
+}
+
+func TestDevAuthorityCannotSignOtherNames(t *testing.T) {
+	t.Parallel()
+	ca, err := newDevAuthority([]string{"localhost", "127.0.0.1", "::1", "dev", "kafka", "node1.kafka"})
+	require.NoError(t, err)
+	stolen, err := tls.X509KeyPair([]byte(ca.Certificate), []byte(ca.Key))
+	require.NoError(t, err)
+	for host, isPermitted := range map[string]bool{
+		"localhost": true, "127.0.0.1": true, "::1": true, "dev": true, "kafka": true, "node1.kafka": true,
+		"example.com": false, "go.dev": false, "192.0.2.7": false, "2001:db8::1": false,
+	} {
+		template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), DNSNames: []string{host}}
+		if ip := net.ParseIP(host); ip != nil {
+			template.DNSNames, template.IPAddresses = nil, []net.IP{ip}
+		}
+		key, _, err := ed25519.GenerateKey(nil)
+		require.NoError(t, err)
+		der, err := x509.CreateCertificate(rand.Reader, template, stolen.Leaf, key, stolen.PrivateKey)
+		require.NoError(t, err)
+		forged, err := x509.ParseCertificate(der)
+		require.NoError(t, err)
+		_, err = forged.Verify(x509.VerifyOptions{DNSName: host, Roots: ca.ClientConfig().RootCAs})
+		require.Equal(t, isPermitted, err == nil, "%s: %v", host, err)
+		require.Equal(t, isPermitted, ca.Permits(host), host)
+	}
+}
+
+func TestDevDefaultDataDirIgnoresItselfInGit(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for range 2 {
+		startDev(t, defaultDataDir).stop()
+		text, err := os.ReadFile(filepath.Join(defaultDataDir, ".gitignore"))
+		require.NoError(t, err)
+		require.Equal(t, "*\n", string(text))
+	}
+	startDev(t, "other").stop()
+	require.NoFileExists(t, filepath.Join("other", ".gitignore"))
 }
 
 func TestDevTLSReplacesExpiredCAAndRejectsCorruptOne(t *testing.T) {

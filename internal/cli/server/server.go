@@ -99,7 +99,7 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 		"feature level of a new cluster, as name=level (like kafka-storage format); also read from "+featuresEnv)
 	f.StringArrayVar(&s.users, "add-scram", nil,
 		"SCRAM user of a new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
-	f.StringVar(&s.dataDir, "data-dir", "minikafka-data", "data directory to use if log.dirs is not set")
+	f.StringVar(&s.dataDir, "data-dir", defaultDataDir, "data directory to use if log.dirs is not set")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	f.StringVar(&s.http, "http", "",
 		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+
@@ -144,6 +144,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	}
 	defer releaseZooKeeper()
 	dirs := config.Get(values, config.LogDirs)
+	ignoreInGit(dirs[0])
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if s.redpanda != nil {

@@ -11,7 +11,11 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"net"
+	"net/netip"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -29,19 +33,59 @@ type Authority struct {
 	parsed tls.Certificate
 }
 
-// NewAuthority returns a CA with the given common name that expires at notAfter.
-func NewAuthority(name string, notAfter time.Time) (*Authority, error) {
-	pair, err := create(&x509.Certificate{
+// NewAuthority returns a CA with the given common name that expires at notAfter. If there are hosts, it can sign only
+// TLS certificates for them. They must then include a DNS name and an IP address, because X.509 does not constrain a
+// type of name that the list lacks.
+func NewAuthority(name string, notAfter time.Time, hosts ...string) (*Authority, error) {
+	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
 		NotAfter:              notAfter,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign,
-	}, nil)
+	}
+	if len(hosts) > 0 {
+		constrain(template, hosts)
+	}
+	pair, err := create(template, nil)
 	if err != nil {
 		return nil, err
 	}
 	return ParseAuthority([]byte(pair.Key + pair.Certificate))
+}
+
+// constrain limits a CA to hosts, with the name constraints of RFC 5280, section 4.2.1.10.
+func constrain(ca *x509.Certificate, hosts []string) {
+	ca.MaxPathLenZero = true
+	ca.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	ca.PermittedDNSDomainsCritical = true
+	for _, host := range hosts {
+		if ip, err := netip.ParseAddr(host); err == nil {
+			ip = ip.Unmap()
+			ca.PermittedIPRanges = append(ca.PermittedIPRanges,
+				&net.IPNet{IP: ip.AsSlice(), Mask: net.CIDRMask(ip.BitLen(), ip.BitLen())})
+			continue
+		}
+		ca.PermittedDNSDomains = append(ca.PermittedDNSDomains, host)
+		// A permitted name includes its subdomains, and a host may be named like a top-level domain, such as "dev".
+		subdomains := "." + strings.ToLower(host)
+		isSubdomain := func(other string) bool { return strings.HasSuffix(strings.ToLower(other), subdomains) }
+		if !slices.ContainsFunc(hosts, isSubdomain) {
+			ca.ExcludedDNSDomains = append(ca.ExcludedDNSDomains, subdomains)
+		}
+	}
+}
+
+// Permits reports whether host is one of the CA's hosts, or the CA has no name constraints.
+func (a *Authority) Permits(host string) bool {
+	names, ranges := a.parsed.Leaf.PermittedDNSDomains, a.parsed.Leaf.PermittedIPRanges
+	if len(names)+len(ranges) == 0 {
+		return true
+	}
+	if ip := net.ParseIP(host); ip != nil {
+		return slices.ContainsFunc(ranges, func(r *net.IPNet) bool { return r.Contains(ip) })
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, host) })
 }
 
 // ParseAuthority returns the CA whose key and certificate are in a PEM text. It accepts an expired CA.
@@ -82,6 +126,9 @@ func (a *Authority) Issue(hosts []string, notAfter time.Time) (Pair, error) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, host := range hosts {
+		if !a.Permits(host) { // Clients would reject the certificate for its other hosts too.
+			return Pair{}, fmt.Errorf("the CA cannot sign the name %q", host)
+		}
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else {
