@@ -120,25 +120,31 @@ func (m *Machine) memberAssignments(id string) iter.Seq[namedPartitions] {
 			all = append(all, g.inputPartitions(m.topics, member.current.Assigned[streams.Active])...)
 		}
 	case *classicGroup:
-		return g.memberAssignments
+		return g.existingAssignments(m.topics)
 	}
 	return slices.Values(all)
 }
 
-// memberAssignments yields the partitions of one member at a time, because clients supply the
-// assignments and they can be large.
-func (g *classicGroup) memberAssignments(yield func(namedPartitions) bool) {
-	if g.protocolType != consumerProtocolType {
-		return
-	}
-	for _, member := range g.members {
-		assigned, _, ok := parseAssignment(member.assignment)
-		if !ok {
-			continue
+// existingAssignments yields the partitions of one member at a time, because clients supply the
+// assignments and they can be large. It omits the partitions that do not exist, which have no lag and
+// would use up the entries of the other groups.
+func (g *classicGroup) existingAssignments(topics Topics) iter.Seq[namedPartitions] {
+	return func(yield func(namedPartitions) bool) {
+		if g.protocolType != consumerProtocolType {
+			return
 		}
-		for _, t := range assigned {
-			if !yield(t) {
-				return
+		for _, member := range g.members {
+			assigned, _, ok := parseAssignment(member.assignment)
+			if !ok {
+				continue
+			}
+			for _, t := range assigned {
+				topic, _ := topics.ByName(t.topic)
+				isMissing := func(p int32) bool { return p < 0 || p >= topic.Partitions }
+				t.partitions = slices.DeleteFunc(t.partitions, isMissing)
+				if !yield(t) {
+					return
+				}
 			}
 		}
 	}

@@ -411,9 +411,7 @@ func TestAssignorKeepsPartitionWithLatestClaim(t *testing.T) {
 	}
 	owners := func(members ...kmsg.JoinGroupResponseMember) (ids []string) {
 		for _, a := range assignPartition(members) {
-			var assignment kmsg.ConsumerMemberAssignment
-			require.NoError(t, assignment.ReadFrom(a.MemberAssignment))
-			if includesPartition(&assignment) {
+			if includesPartition(a.MemberAssignment) {
 				ids = append(ids, a.MemberID)
 			}
 		}

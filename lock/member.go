@@ -171,15 +171,16 @@ func (m *member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) error
 		if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
 			return err
 		}
-		var assignment kmsg.ConsumerMemberAssignment
-		m.assigned = assignment.ReadFrom(resp.MemberAssignment) == nil && includesPartition(&assignment)
+		m.assigned = includesPartition(resp.MemberAssignment)
 		m.synced, m.stableAt = true, sent
 		return nil
 	})
 }
 
-func includesPartition(assignment *kmsg.ConsumerMemberAssignment) bool {
-	return slices.ContainsFunc(assignment.Topics, func(t kmsg.ConsumerMemberAssignmentTopic) bool {
+// includesPartition reports whether an encoded assignment is valid and has the locks' partition.
+func includesPartition(assignment []byte) bool {
+	topics, _ := new(kclient.GroupBudget).DecodeAssignment("", assignment)
+	return slices.ContainsFunc(topics, func(t kmsg.ConsumerMemberAssignmentTopic) bool {
 		return t.Topic == Topic && slices.Contains(t.Partitions, 0)
 	})
 }

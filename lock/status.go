@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
 )
@@ -82,47 +84,67 @@ func describeGroups(ctx context.Context, client *kgo.Client, groups []string, sk
 		return nil, explainDenial(err, "", "Describe")
 	}
 	// The offsets are read first: a member that is still in the group afterwards held that token.
-	admin := kadm.NewClient(client)
-	offsets := admin.FetchManyOffsets(ctx, groups...)
-	groups = slices.DeleteFunc(groups, func(group string) bool {
-		return skipDenied && errors.Is(offsets[group].Err, kerr.GroupAuthorizationFailed)
-	})
-	if len(groups) == 0 {
-		return []Status{}, nil // DescribeGroups would describe every group.
-	}
-	for _, group := range groups {
-		if err := cmp.Or(offsets[group].Err, offsets[group].Fetched.Error()); err != nil &&
-			!errors.Is(err, kerr.GroupIDNotFound) {
-			return nil, explainDenial(err, group, "Describe")
+	tokens := map[string]token{}
+	for results := range kclient.FetchGroupOffsets(ctx, client, groups, nil) {
+		for _, r := range results {
+			if skipDenied && errors.Is(r.Err, kerr.GroupAuthorizationFailed) {
+				continue
+			}
+			last, err := findToken(r.Entry)
+			if err := cmp.Or(r.Err, err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+				return nil, explainDenial(err, r.Group, "Describe")
+			}
+			tokens[r.Group] = last
 		}
 	}
-	described, err := admin.DescribeGroups(ctx, groups...)
-	if err != nil {
-		return nil, err
-	}
-	statuses := make([]Status, 0, len(groups))
-	for _, group := range groups {
-		if err := described[group].Err; err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-			return nil, explainDenial(err, group, "Describe")
+	statuses := make([]Status, 0, len(tokens))
+	for results := range kclient.DescribeClassicGroups(ctx, client, slices.Sorted(maps.Keys(tokens))) {
+		for _, r := range results {
+			if r.Err != nil && !errors.Is(r.Err, kerr.GroupIDNotFound) {
+				return nil, explainDenial(r.Err, r.Group, "Describe")
+			}
+			group := cmp.Or(r.Entry, &kmsg.DescribeGroupsResponseGroup{})
+			statuses = append(statuses, newStatus(strings.TrimPrefix(r.Group, GroupPrefix), group, tokens[r.Group]))
 		}
-		statuses = append(statuses,
-			newStatus(strings.TrimPrefix(group, GroupPrefix), described[group], offsets[group].Fetched))
 	}
+	slices.SortFunc(statuses, func(a, b Status) int { return strings.Compare(a.Name, b.Name) })
 	return statuses, nil
 }
 
-func newStatus(name string, group kadm.DescribedGroup, offsets kadm.OffsetResponses) Status {
-	status := Status{Name: name, Token: -1, Waiters: []Member{}}
-	var metadata commitMetadata
-	if offset, ok := offsets.Lookup(Topic, 0); ok {
-		status.Token = offset.At
-		_ = json.Unmarshal([]byte(offset.Metadata), &metadata) // Other metadata names no holder.
+// token is the offset that a lock's group has committed.
+type token struct {
+	offset   int64 // -1 if there is none.
+	metadata commitMetadata
+}
+
+// findToken returns the token among a group's offsets, which may be nil.
+func findToken(offsets *kmsg.OffsetFetchResponseGroup) (token, error) {
+	found := token{offset: -1}
+	if offsets == nil {
+		return found, nil
 	}
+	for _, t := range offsets.Topics {
+		for _, p := range t.Partitions {
+			if t.Topic != Topic || p.Partition != 0 {
+				continue
+			}
+			found.offset = p.Offset
+			if p.Metadata != nil {
+				_ = json.Unmarshal([]byte(*p.Metadata), &found.metadata) // Other metadata names no holder.
+			}
+			return found, kerr.ErrorForCode(p.ErrorCode)
+		}
+	}
+	return found, nil
+}
+
+func newStatus(name string, group *kmsg.DescribeGroupsResponseGroup, last token) Status {
+	status := Status{Name: name, Token: last.offset, Waiters: []Member{}}
+	metadata := last.metadata
 	for _, m := range group.Members {
 		member := Member{m.MemberID, m.ClientID, strings.TrimPrefix(m.ClientHost, "/")}
-		assignment, ok := m.Assigned.AsConsumer()
 		// DescribeGroups returns assignments only for a stable group.
-		isAssigned := ok && includesPartition(assignment)
+		isAssigned := group.ProtocolType == protocolType && includesPartition(m.MemberAssignment)
 		mayHold := group.State != "Stable" || isAssigned
 		if m.MemberID == metadata.Member && mayHold {
 			status.Holder = &member

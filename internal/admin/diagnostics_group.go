@@ -179,7 +179,7 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 	}
 	var unassigned []string
 	for _, o := range g.Offsets {
-		isUnassigned := o.Member == "" && !g.HasHiddenMembers()
+		isUnassigned := o.Member == "" && !g.HasHiddenMembers() && !g.HasUnknownAssignments()
 		if isUnassigned && o.Lag > 0 && g.State == "Stable" {
 			unassigned = append(unassigned, fmt.Sprintf("%s-%d", o.Topic, o.Partition))
 		}

@@ -55,6 +55,11 @@ func (c *Cluster) checkGroupDeletion(ctx context.Context, name string) error {
 	if err == nil && len(g.Members) > 0 {
 		err = kerr.NonEmptyGroup
 	}
-	classic, _ := c.DescribeGroups(ctx, name) // It fails for other group types.
-	return cmp.Or(checkOperation(classic[name].AuthorizedOperations, kadm.OpDelete, kerr.GroupAuthorizationFailed), err)
+	for results := range kclient.DescribeClassicGroups(ctx, c.raw, []string{name}) {
+		if classic := results[0].Entry; classic != nil { // The request fails for other group types.
+			authorized := kadm.DecodeACLOperations(classic.AuthorizedOperations)
+			return cmp.Or(checkOperation(authorized, kadm.OpDelete, kerr.GroupAuthorizationFailed), err)
+		}
+	}
+	return err
 }

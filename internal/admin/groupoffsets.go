@@ -19,12 +19,6 @@ import (
 	"minikafka/lock"
 )
 
-// The numbers of groups in one request for offsets.
-const (
-	consumerGroupsPerRequest = 1000
-	shareGroupsPerRequest    = 200
-)
-
 // CommittedOffset is the committed offset of a group in a partition, or the start offset of a share group.
 type CommittedOffset struct {
 	Group, Topic string
@@ -66,7 +60,7 @@ func ReadGroupOffsets(ctx context.Context, client *kgo.Client) (offsets []Commit
 			groups = append(groups, name)
 		}
 	}
-	denied, err = VisitGroupOffsets(ctx, client, groups, shareGroups,
+	denied, err = VisitGroupOffsets(ctx, client, nil, groups, shareGroups,
 		func(o CommittedOffset) { offsets = append(offsets, o) })
 	if err != nil {
 		return nil, nil, err
@@ -80,31 +74,27 @@ func ReadGroupOffsets(ctx context.Context, client *kgo.Client) (offsets []Commit
 
 // VisitGroupOffsets calls visit for each offset of the groups and the share groups, and returns those that the
 // principal may not describe. A group that does not exist has no offsets. After an error, the visited offsets are
-// incomplete.
+// incomplete. cache may be nil.
 func VisitGroupOffsets(
-	ctx context.Context, client *kgo.Client, groups, shareGroups []string, visit func(CommittedOffset),
+	ctx context.Context, client *kgo.Client, cache *kclient.CoordinatorCache, groups, shareGroups []string,
+	visit func(CommittedOffset),
 ) (denied []string, err error) {
-	denied, err = fetchConsumerOffsets(ctx, client, groups, visit)
+	denied, err = fetchConsumerOffsets(ctx, client, cache, groups, visit)
 	if err != nil {
 		return nil, err
 	}
-	for chunk := range slices.Chunk(shareGroups, shareGroupsPerRequest) {
-		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-		for _, group := range chunk {
-			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group})
-		}
-		resp, err := kclient.Send(ctx, client, req)
-		if err != nil {
-			return nil, err
-		}
-		for i := range resp.Groups {
-			g := &resp.Groups[i]
-			switch err := visitShareOffsets(g, visit); {
+	for results := range kclient.FetchShareGroupOffsets(ctx, client, shareGroups, cache) {
+		for _, r := range results {
+			err := r.Err
+			if err == nil {
+				err = visitShareOffsets(r.Entry, visit)
+			}
+			switch {
 			case IsAuthorizationError(err):
-				denied = append(denied, g.GroupID)
+				denied = append(denied, r.Group)
 			case err != nil && !IsGroupTypeRejected(err):
 				return nil, fmt.Errorf("failed to fetch the offsets of share group %s: %w",
-					humanize.Name(g.GroupID), err)
+					humanize.Name(r.Group), err)
 			}
 		}
 	}
@@ -131,29 +121,23 @@ func visitShareOffsets(group *kmsg.DescribeShareGroupOffsetsResponseGroup, visit
 			}
 		}
 	}
-	return kclient.ResponseError(group.ErrorCode, group.ErrorMessage)
+	return nil
 }
 
 func fetchConsumerOffsets(
-	ctx context.Context, client *kgo.Client, groups []string, visit func(CommittedOffset),
+	ctx context.Context, client *kgo.Client, cache *kclient.CoordinatorCache, groups []string,
+	visit func(CommittedOffset),
 ) (denied []string, err error) {
-	for chunk := range slices.Chunk(groups, consumerGroupsPerRequest) {
-		results, err := kclient.Call(ctx, kclient.DefaultTimeout,
-			func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
-				return kadm.NewClient(client).FetchManyOffsets(ctx, chunk...), nil
-			})
-		if err != nil {
-			return nil, fmt.Errorf("OffsetFetch request failed: %w", err)
-		}
-		for _, group := range chunk {
-			switch r := results[group]; {
+	for results := range kclient.FetchGroupOffsets(ctx, client, groups, cache) {
+		for _, r := range results {
+			switch {
 			case IsAuthorizationError(r.Err):
-				denied = append(denied, group)
+				denied = append(denied, r.Group)
 			case errors.Is(r.Err, kerr.GroupIDNotFound):
 			case r.Err != nil:
-				return nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", humanize.Name(group), r.Err)
+				return nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", humanize.Name(r.Group), r.Err)
 			default:
-				if err := visitConsumerOffsets(group, r.Fetched, visit); err != nil {
+				if err := visitConsumerOffsets(r.Group, committedOffsets(r.Entry), visit); err != nil {
 					return nil, err
 				}
 			}

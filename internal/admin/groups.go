@@ -8,13 +8,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/membudget"
 	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/topics"
 	"minikafka/lock"
@@ -178,9 +181,13 @@ func (c *Cluster) findGroupOnAnyBroker(ctx context.Context, name string) (*Group
 
 // Locks returns the holder and waiters of every distributed lock, sorted by name. It records a Gap for
 // each coordinator that is offline.
-func (c *Cluster) Locks(ctx context.Context) ([]lock.Status, error) {
+func (c *Cluster) Locks(ctx context.Context) (all []lock.Status, err error) {
 	defer c.recordCoordinatorGaps(ctx, "list the locks in", topics.ConsumerOffsets)()
-	return lock.List(ctx, c.raw)
+	err = withGroupReadPermit(ctx, func() error {
+		all, err = lock.List(ctx, c.raw)
+		return err
+	})
+	return all, err
 }
 
 // Member describes a consumer group member and its assignment.
@@ -241,6 +248,12 @@ type GroupDetail struct {
 	subscribedTopics []string         // Set only for a share group.
 	// describeErr is the reason why some of the members or committed offsets are missing.
 	describeErr error
+	budget      kclient.GroupBudget // Covers the members' assignments and the topology.
+}
+
+// HasUnknownAssignments reports whether the members lack their partitions, because those were too large or invalid.
+func (v *GroupDetail) HasUnknownAssignments() bool {
+	return errors.Is(v.describeErr, kclient.ErrGroupTooLarge) || errors.Is(v.describeErr, kclient.ErrInvalidAssignment)
 }
 
 // HasHiddenMembers reports whether Members is empty only because the group consumes a topic that the
@@ -274,12 +287,20 @@ func (c *Cluster) VisibleGroup(ctx context.Context, name string) (*GroupDetail, 
 
 // addOffsets completes the result of describeMembers, and returns it.
 func (c *Cluster) addOffsets(ctx context.Context, v *GroupDetail) (*GroupDetail, error) {
-	if v.Type != ShareGroupType {
-		committed, err := c.FetchOffsets(ctx, v.Name)
-		if err != nil {
-			return nil, err
+	if v.Type == ShareGroupType {
+		return v, c.fillLag(ctx, v)
+	}
+	err := withGroupReadPermit(ctx, func() error {
+		for results := range kclient.FetchGroupOffsets(ctx, c.raw, []string{v.Name}, nil) {
+			if results[0].Err != nil {
+				return results[0].Err
+			}
+			v.setOffsets(committedOffsets(results[0].Entry))
 		}
-		v.setOffsets(committed)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return v, c.fillLag(ctx, v)
 }
@@ -292,13 +313,18 @@ func (c *Cluster) describeMembers(ctx context.Context, name string) (*GroupDetai
 		return nil, err
 	}
 	v := &GroupDetail{Group: g, Members: []Member{}, Offsets: []GroupOffset{}}
+	describe := c.fillMembers
 	if v.Type == ShareGroupType {
-		err = c.fillShareGroups(ctx, v)
-	} else {
-		err = c.fillMembers(ctx, []*GroupDetail{v})
+		describe = c.describeShareGroups
 	}
+	err = withGroupReadPermit(ctx, func() error {
+		describe(ctx, groupsByName{name: v}, func(*GroupDetail) {})
+		if v.MemberCount < 0 {
+			return v.describeErr
+		}
+		return nil
+	})
 	if err != nil {
-		v.describeErr = err
 		return v, err
 	}
 	v.Disconnected = c.disconnectedMembers(ctx, v)
@@ -329,54 +355,159 @@ func DisconnectedMembersError(g *GroupDetail) error {
 		humanize.Name(g.Name), removeMemberCommand(g, "--disconnected"))
 }
 
-// fillMembers sets the state, assignor and members of classic, consumer and streams groups,
-// batching requests per coordinator. MemberCount remains -1 for other groups and those that fail.
-func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error {
-	classic := map[string]*GroupDetail{}
-	consumer := map[string]*GroupDetail{}
-	streams := map[string]*GroupDetail{}
-	for _, g := range groups {
-		switch g.Type {
-		case "consumer":
-			consumer[g.Name] = g
-		case StreamsGroupType:
-			streams[g.Name] = g
-		case "classic", "": // Brokers before Kafka 3.8 do not report the type.
-			classic[g.Name] = g
-		}
+// groupReadPermits limits the operations that hold responses about groups at the same time, because the coordinators
+// let each response take 8% of a memory limit. It is nil without a limit.
+//
+//nolint:gochecknoglobals // The memory limit is that of the process.
+var groupReadPermits = sync.OnceValue(func() *semaphore.Weighted {
+	const budgetPerPermit = 200 << 20
+	if budget := membudget.Current(); budget > 0 {
+		return semaphore.NewWeighted(max(1, int64(budget)/budgetPerPermit))
 	}
-	return cmp.Or(
-		c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer), c.fillStreamsMembers(ctx, streams),
-	)
+	return nil
+})
+
+// withGroupReadPermit calls read with one of the groupReadPermits. read must not acquire another.
+func withGroupReadPermit(ctx context.Context, read func() error) error {
+	if permits := groupReadPermits(); permits != nil {
+		if err := permits.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer permits.Release(1)
+	}
+	return read()
 }
 
-// fillConsumerMembers describes KIP-848 consumer groups.
-func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*GroupDetail) error {
-	if len(groups) == 0 { // kadm would describe all groups.
-		return nil
+// groupsByName holds the groups that are yet to be described.
+type groupsByName map[string]*GroupDetail
+
+func (groups groupsByName) names() []string { return slices.Sorted(maps.Keys(groups)) }
+
+// remove returns the named group and removes it, so that the map does not retain its members.
+func (groups groupsByName) remove(name string) *GroupDetail {
+	v := groups[name]
+	delete(groups, name)
+	return v
+}
+
+// fillMembers sets the state, assignor and members of classic, consumer and streams groups, batching requests per
+// coordinator. It calls done for each group, and empties groups. MemberCount remains -1 for other groups and for those
+// that fail, which get a describeErr.
+func (c *Cluster) fillMembers(ctx context.Context, groups groupsByName, done func(*GroupDetail)) {
+	namesByType := map[string][]string{}
+	for _, name := range groups.names() {
+		groupType := cmp.Or(groups[name].Type, "classic") // Brokers before Kafka 3.8 do not report the type.
+		namesByType[groupType] = append(namesByType[groupType], name)
 	}
-	described, err := c.DescribeConsumerGroups(ctx, slices.Collect(maps.Keys(groups))...)
-	for name, v := range groups {
-		g, ok := described[name]
-		err = cmp.Or(err, g.Err)
-		if !ok || g.Err != nil {
-			continue
-		}
-		v.State = g.State
-		v.Assignor = g.AssignorName
-		v.MemberCount = len(g.Members)
-		for _, m := range g.Members {
-			member := Member{
-				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment),
-				sortedTopicPartitions(m.TargetAssignment), nil,
+	classic := kclient.DescribeClassicGroups(ctx, c.raw, namesByType["classic"])
+	applyEntries(classic, groups, (*GroupDetail).setClassicMembers, done)
+	consumer := kclient.DescribeConsumerGroups(ctx, c.raw, namesByType["consumer"])
+	applyEntries(consumer, groups, (*GroupDetail).setConsumerMembers, done)
+	for results := range kclient.DescribeStreamsGroups(ctx, c.raw, namesByType[StreamsGroupType]) {
+		c.fillStreamsMembers(ctx, results, groups, done)
+	}
+	for _, name := range groups.names() {
+		done(groups.remove(name))
+	}
+}
+
+// applyEntries removes the group of each result from groups, passes its entry to apply or sets its describeErr, and
+// calls done.
+func applyEntries[E any](
+	responses kclient.GroupResponses[E], groups groupsByName, apply func(*GroupDetail, *E), done func(*GroupDetail),
+) {
+	for results := range responses {
+		for _, r := range results {
+			v := groups.remove(r.Group)
+			if r.Err == nil {
+				apply(v, r.Entry)
+			} else {
+				v.describeErr = r.Err
 			}
-			if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
-				member.Target = nil
-			}
-			v.Members = append(v.Members, member)
+			done(v)
 		}
 	}
-	return err
+}
+
+func (v *GroupDetail) setClassicMembers(g *kmsg.DescribeGroupsResponseGroup) {
+	v.State = g.State
+	v.Assignor = g.Protocol
+	for _, m := range g.Members {
+		assigned := kadm.TopicsSet{}
+		if g.ProtocolType == "consumer" && v.describeErr == nil {
+			var decoded []kmsg.ConsumerMemberAssignmentTopic
+			decoded, v.describeErr = v.budget.DecodeAssignment(m.MemberID, m.MemberAssignment)
+			for _, t := range decoded {
+				assigned.Add(t.Topic, t.Partitions...)
+			}
+		}
+		v.Members = append(v.Members, Member{
+			m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
+		})
+	}
+	v.completeMembers()
+}
+
+// setConsumerMembers sets the members of a KIP-848 consumer group.
+func (v *GroupDetail) setConsumerMembers(g *kmsg.ConsumerGroupDescribeResponseGroup) {
+	v.State = g.State
+	v.Assignor = g.AssignorName
+	for i := range g.Members {
+		m := &g.Members[i]
+		assigned, target := kadm.TopicsSet{}, kadm.TopicsSet{}
+		for _, t := range m.Assignment.TopicPartitions {
+			if v.charge(len(t.Partitions), t.Topic, m.MemberID) {
+				assigned.Add(t.Topic, t.Partitions...)
+			}
+		}
+		for _, t := range m.TargetAssignment.TopicPartitions { // A partition is in the target of one member.
+			target.Add(t.Topic, t.Partitions...)
+		}
+		member := Member{
+			m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned),
+			sortedTopicPartitions(target), nil,
+		}
+		if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
+			member.Target = nil
+		}
+		v.Members = append(v.Members, member)
+	}
+	v.completeMembers()
+}
+
+// charge reports whether the group's budget covers further entries that each repeat names. If not, it sets describeErr.
+func (v *GroupDetail) charge(entries int, names ...string) bool {
+	if v.describeErr == nil {
+		v.describeErr = v.budget.Charge(entries, names...)
+	}
+	return v.describeErr == nil
+}
+
+// completeMembers counts and sorts the members, static ones first. If one assignment is unknown, it removes the others,
+// because a part of them would look complete.
+func (v *GroupDetail) completeMembers() {
+	v.MemberCount = len(v.Members)
+	slices.SortFunc(v.Members, func(a, b Member) int {
+		switch {
+		case a.GroupInstanceID != nil && b.GroupInstanceID != nil:
+			return cmp.Compare(*a.GroupInstanceID, *b.GroupInstanceID)
+		case a.GroupInstanceID != nil:
+			return -1
+		case b.GroupInstanceID != nil:
+			return 1
+		}
+		return cmp.Compare(a.ID, b.ID)
+	})
+	if !v.HasUnknownAssignments() {
+		return
+	}
+	for i := range v.Members {
+		m := &v.Members[i]
+		m.Partitions, m.Target = []TopicPartitions{}, nil
+		if m.Streams != nil {
+			m.Streams.ActiveTasks, m.Streams.StandbyTasks = []string{}, []string{}
+		}
+	}
 }
 
 func samePartitions(a, b TopicPartitions) bool {
@@ -389,33 +520,4 @@ func sortedTopicPartitions(set kadm.TopicsSet) []TopicPartitions {
 		list = append(list, TopicPartitions{t.Topic, t.Partitions})
 	}
 	return list
-}
-
-func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*GroupDetail) error {
-	if len(groups) == 0 { // kadm would describe all groups.
-		return nil
-	}
-	described, err := c.DescribeGroups(ctx, slices.Collect(maps.Keys(groups))...)
-	for name, v := range groups {
-		g, ok := described[name]
-		err = cmp.Or(err, g.Err)
-		if !ok || g.Err != nil {
-			continue
-		}
-		v.State = g.State
-		v.Assignor = g.Protocol
-		v.MemberCount = len(g.Members)
-		for _, m := range g.Members {
-			assigned := kadm.TopicsSet{}
-			if consumer, ok := m.Assigned.AsConsumer(); ok {
-				for _, t := range consumer.Topics {
-					assigned.Add(t.Topic, t.Partitions...)
-				}
-			}
-			v.Members = append(v.Members, Member{
-				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
-			})
-		}
-	}
-	return err
 }

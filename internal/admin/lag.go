@@ -1,12 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"regexp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
@@ -14,10 +19,11 @@ import (
 // FillGroupLag sets the MemberCount and Lag of each group, batching requests per coordinator and
 // per partition leader.
 func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
-	details := c.describeGroups(ctx, groups)
-	err := c.fillLag(ctx, details...)
-	for i, d := range details {
-		groups[i] = d.Group
+	described := make(map[string]Group, len(groups))
+	keepAll := func(*GroupDetail) bool { return true }
+	err := c.visitGroups(ctx, groups, keepAll, func(d *GroupDetail) { described[d.Name] = d.Group })
+	for i, g := range groups {
+		groups[i] = cmp.Or(described[g.Name], g)
 	}
 	return err
 }
@@ -25,34 +31,41 @@ func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
 // TopicConsumers returns the groups that have a committed offset or an assigned partition in a
 // topic, sorted by name. MemberCount and Lag cover only that topic. See GroupSummaries for gaps.
 func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, error) {
-	details, err := c.DescribeTopicConsumers(ctx, topic)
 	consumers := []Group{}
-	for _, d := range details {
-		consumers = append(consumers, d.Group)
-	}
+	err := c.visitTopicConsumers(ctx, topic, func(d *GroupDetail) { consumers = append(consumers, d.Group) })
+	slices.SortFunc(consumers, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
 	return consumers, err
 }
 
-// DescribeTopicConsumers is like TopicConsumers, but includes each group's offsets in the topic.
-func (c *Cluster) DescribeTopicConsumers(ctx context.Context, topic string) ([]*GroupDetail, error) {
+// PartitionConsumers is like TopicConsumers for one partition. Each group has only its offset in that partition.
+func (c *Cluster) PartitionConsumers(ctx context.Context, topic string, partition int32) ([]*GroupDetail, error) {
+	var consumers []*GroupDetail
+	err := c.visitTopicConsumers(ctx, topic, func(d *GroupDetail) {
+		if i := slices.IndexFunc(d.Offsets, func(o GroupOffset) bool { return o.Partition == partition }); i >= 0 {
+			consumers = append(consumers, &GroupDetail{Group: d.Group, Offsets: []GroupOffset{d.Offsets[i]}})
+		}
+	})
+	slices.SortFunc(consumers, func(a, b *GroupDetail) int { return cmp.Compare(a.Name, b.Name) })
+	return consumers, err
+}
+
+// visitTopicConsumers is like visitGroups for the groups of a topic, without their offsets in other topics.
+func (c *Cluster) visitTopicConsumers(ctx context.Context, topic string, visit func(*GroupDetail)) error {
 	if _, err := c.FindTopic(ctx, topic); err != nil {
-		return nil, err
+		return err
 	}
 	all, err := c.GroupSummaries(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	var details []*GroupDetail
-	for _, d := range c.describeGroups(ctx, all) {
+	consumesTopic := func(d *GroupDetail) bool {
 		d.Offsets = slices.DeleteFunc(d.Offsets, func(o GroupOffset) bool { return o.Topic != topic })
-		if len(d.Offsets) > 0 {
-			details = append(details, d)
-		} else if isOutage(d.describeErr) {
+		if len(d.Offsets) == 0 && isOutage(d.describeErr) {
 			c.RecordGaps(Gap{describeGroupAction, humanize.Name(d.Name), ErrorMessage(d.describeErr), true})
 		}
+		return len(d.Offsets) > 0
 	}
-	err = c.fillLag(ctx, details...)
-	for _, d := range details {
+	return c.visitGroups(ctx, all, consumesTopic, func(d *GroupDetail) {
 		members := 0
 		for _, m := range d.Members {
 			if slices.ContainsFunc(m.Partitions, func(t TopicPartitions) bool { return t.Topic == topic }) {
@@ -60,54 +73,123 @@ func (c *Cluster) DescribeTopicConsumers(ctx context.Context, topic string) ([]*
 			}
 		}
 		d.MemberCount = min(d.MemberCount, members)
-	}
-	return details, err
+		if d.HasUnknownAssignments() {
+			d.MemberCount = -1
+		}
+		visit(d)
+	})
 }
 
-// describeGroups returns the members and committed offsets of groups, in the same order. A group
-// that cannot be described has neither, so that one failure does not hide the other groups.
-func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDetail {
-	details := make([]*GroupDetail, len(groups))
-	var shared, readable []*GroupDetail
-	var names []string
-	for i, g := range groups {
-		details[i] = (&GroupDetail{Group: g})
+// visitGroups describes groups with their members and offsets, but without their targets and tasks. For those that
+// keep accepts, it adds the lag and calls visit, in no particular order. A group that cannot be described has a
+// describeErr, and does not affect the others.
+//
+// Clients choose the size of each group and the number of groups. The groups are therefore expanded in batches of
+// about the budget of one, and visit must not retain their members or offsets.
+func (c *Cluster) visitGroups(
+	ctx context.Context, groups []Group, keep func(*GroupDetail) bool, visit func(*GroupDetail),
+) (err error) {
+	const entryBytes = 160 // A GroupOffset or a Member, and the spare capacity of its slice.
+	var batch []*GroupDetail
+	var batchBytes int64
+	flush := func() {
+		if err == nil {
+			err = c.fillLag(ctx, batch...)
+		}
+		for _, d := range batch {
+			visit(d)
+		}
+		batch, batchBytes = nil, 0
+	}
+	add := func(d *GroupDetail) {
+		rows := len(d.Offsets) // keep does not release the rows that it removes.
+		if !keep(d) {
+			return
+		}
+		// The lag needs only the offsets, and the members' partitions are a small fraction of those.
+		d.topology, d.subscribedTopics = nil, nil
+		for i := range d.Members {
+			d.Members[i].Target, d.Members[i].Streams = nil, nil
+		}
+		batch = append(batch, d)
+		batchBytes += entryBytes * int64(len(d.Members)+rows)
+		if batchBytes >= kclient.MaxGroupBytes() {
+			flush()
+		}
+	}
+
+	permitErr := withGroupReadPermit(ctx, func() error {
+		c.describeGroups(ctx, groups, add)
+		flush()
+		return nil
+	})
+	return cmp.Or(permitErr, err)
+}
+
+// describeGroups calls done for each group, with its members and offsets or with a describeErr.
+func (c *Cluster) describeGroups(ctx context.Context, groups []Group, done func(*GroupDetail)) {
+	shared, others := groupsByName{}, groupsByName{}
+	for _, g := range groups {
 		if g.Type == ShareGroupType {
-			shared = append(shared, details[i])
+			shared[g.Name] = &GroupDetail{Group: g}
 		} else {
-			readable = append(readable, details[i])
-			names = append(names, g.Name)
+			others[g.Name] = &GroupDetail{Group: g}
 		}
 	}
 	// A broker waits for an unresponsive share coordinator for longer than the other groups can.
 	shareCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	shareErr := c.fillShareGroups(shareCtx, shared...)
-	for _, d := range shared {
-		if d.MemberCount < 0 {
-			d.describeErr = shareErr
+	c.describeShareGroups(shareCtx, shared, done)
+	for results := range kclient.FetchGroupOffsets(ctx, c.raw, others.names(), nil) {
+		readable := groupsByName{}
+		committed := map[string]*kmsg.OffsetFetchResponseGroup{}
+		for _, r := range results {
+			d := others.remove(r.Group)
+			if r.Err != nil {
+				d.describeErr = r.Err
+				done(d)
+				continue
+			}
+			readable[r.Group] = d
+			committed[r.Group] = r.Entry
 		}
-		if IsAuthorizationError(d.describeErr) { // See the same case below.
-			d.describeErr = c.fillShareGroups(shareCtx, d)
+		c.fillMembers(ctx, readable, func(d *GroupDetail) {
+			d.setOffsets(committedOffsets(committed[d.Name]))
+			done(d)
+		})
+	}
+}
+
+// committedOffsets returns a group's offsets by topic and partition.
+func committedOffsets(g *kmsg.OffsetFetchResponseGroup) kadm.OffsetResponses {
+	all := kadm.OffsetResponses{}
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			offset := kadm.Offset{
+				Topic: t.Topic, Partition: p.Partition, At: p.Offset, LeaderEpoch: p.LeaderEpoch,
+				Metadata: stringOrEmpty(p.Metadata),
+			}
+			all.Add(kadm.OffsetResponse{Offset: offset, Err: kerr.ErrorForCode(p.ErrorCode)})
 		}
 	}
-	committed := c.FetchManyOffsets(ctx, names...)
-	readable = slices.DeleteFunc(readable, func(d *GroupDetail) bool {
-		d.describeErr = committed[d.Name].Err
-		return d.describeErr != nil
-	})
-	err := c.fillMembers(ctx, readable)
-	for _, d := range readable {
-		if d.MemberCount < 0 {
-			d.describeErr = err
+	return all
+}
+
+// probeGroupTopics is like probeTopics for names that the members of groups have sent, of any number and form.
+// The result omits the names that no topic can have.
+func (c *Cluster) probeGroupTopics(ctx context.Context, names []string) (kadm.TopicDetails, error) {
+	const namesPerRequest, maxNameBytes = 2000, 249
+	isLegal := regexp.MustCompile(`^[\w.-]+$`).MatchString
+	names = slices.DeleteFunc(names, func(name string) bool { return len(name) > maxNameBytes || !isLegal(name) })
+	all := kadm.TopicDetails{}
+	for chunk := range slices.Chunk(names, namesPerRequest) {
+		details, err := c.probeTopics(ctx, chunk)
+		if err != nil {
+			return nil, err
 		}
-		// kadm drops the rest of a response at the first authorization error.
-		if IsAuthorizationError(d.describeErr) {
-			d.describeErr = c.fillMembers(ctx, []*GroupDetail{d})
-		}
-		d.setOffsets(committed[d.Name].Fetched)
+		maps.Copy(all, details)
 	}
-	return details
+	return all, nil
 }
 
 // setOffsets lists every partition that has a committed offset or is assigned to a member.
@@ -172,7 +254,7 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	if len(set) == 0 {
 		return ctx.Err()
 	}
-	details, err := c.probeTopics(ctx, set.Topics())
+	details, err := c.probeGroupTopics(ctx, set.Topics())
 	if err != nil {
 		return err
 	}

@@ -18,60 +18,91 @@ import (
 // ShareGroupType is the Type of a share group (KIP-932).
 const ShareGroupType = "share"
 
-// fillShareGroups sets the state, members and offsets of share groups. A group whose members cannot
-// be described keeps MemberCount -1.
-func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) error {
-	byName := map[string]*GroupDetail{}
-	for _, g := range groups {
-		byName[g.Name] = g
-	}
-	if len(byName) == 0 { // kadm would describe all groups.
-		return nil
-	}
-	names := slices.Collect(maps.Keys(byName))
-	described, err := c.DescribeShareGroups(ctx, names...)
-	offsets, offsetsErr := c.DescribeShareGroupOffsets(ctx, names...)
-	err = cmp.Or(err, offsetsErr)
-	for name, v := range byName {
-		g, hasMembers := described[name]
-		o, hasOffsets := offsets[name]
-		err = cmp.Or(err, g.Err, o.Err)
-		if !hasMembers || !hasOffsets || g.Err != nil || o.Err != nil {
-			continue
+// describeShareGroups is like fillMembers for share groups, and also sets their offsets.
+func (c *Cluster) describeShareGroups(ctx context.Context, groups groupsByName, done func(*GroupDetail)) {
+	for results := range kclient.FetchShareGroupOffsets(ctx, c.raw, groups.names(), nil) {
+		readable := groupsByName{}
+		offsets := map[string]*kmsg.DescribeShareGroupOffsetsResponseGroup{}
+		for _, r := range results {
+			v := groups.remove(r.Group)
+			if r.Err != nil {
+				v.describeErr = r.Err
+				done(v)
+				continue
+			}
+			readable[r.Group] = v
+			offsets[r.Group] = r.Entry
 		}
-		v.State = g.GroupState
-		v.Assignor = g.Assignor
-		v.MemberCount = len(g.Members)
-		v.subscribedTopics = g.SubscribedTopics()
-		for _, m := range g.Members {
-			v.Members = append(v.Members, Member{
-				m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil, nil,
-			})
+		apply := func(v *GroupDetail, g *kmsg.ShareGroupDescribeResponseGroup) {
+			v.setShareMembers(g)
+			v.setShareOffsets(offsets[v.Name])
 		}
-		v.setShareOffsets(o.Offsets)
+		applyEntries(kclient.DescribeShareGroups(ctx, c.raw, readable.names()), readable, apply, done)
 	}
-	return err
+}
+
+func (v *GroupDetail) setShareMembers(g *kmsg.ShareGroupDescribeResponseGroup) {
+	v.State = g.GroupState
+	v.Assignor = g.Assignor
+	subscribed := map[string]bool{}
+	// The members share partitions, and a partition has one row, with any of its members.
+	longestID := ""
+	all := kadm.TopicsSet{}
+	for i := range g.Members {
+		m := &g.Members[i]
+		for _, name := range m.SubscribedTopicNames {
+			if !subscribed[name] && v.charge(1, name) {
+				subscribed[name] = true
+			}
+		}
+		assigned := kadm.TopicsSet{}
+		for _, t := range m.Assignment.TopicPartitions {
+			assigned.Add(t.Topic, t.Partitions...)
+			all.Add(t.Topic, t.Partitions...)
+		}
+		if len(m.MemberID) > len(longestID) {
+			longestID = m.MemberID
+		}
+		v.Members = append(v.Members, Member{
+			m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
+		})
+	}
+	for topic, partitions := range all {
+		v.charge(len(partitions), topic, longestID)
+	}
+	v.subscribedTopics = slices.Sorted(maps.Keys(subscribed))
+	v.completeMembers()
 }
 
 // setShareOffsets lists every share partition with its start offset and the broker's lag, which
 // excludes the completed records above the start offset.
-func (v *GroupDetail) setShareOffsets(offsets kadm.ShareOffsets) {
+func (v *GroupDetail) setShareOffsets(g *kmsg.DescribeShareGroupOffsetsResponseGroup) {
 	starts := kadm.OffsetResponses{}
-	for _, o := range offsets.Sorted() {
-		start := kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset}}
-		if o.StartOffset < 0 { // Otherwise only the lookup of the lag has failed.
-			start.Err = o.Err
+	entries := map[partitionKey]*kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{}
+	for _, t := range g.Topics {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			entries[partitionKey{t.Topic, p.Partition}] = p
+			offset := kadm.Offset{Topic: t.Topic, Partition: p.Partition, At: p.StartOffset}
+			start := kadm.OffsetResponse{Offset: offset}
+			if p.StartOffset < 0 { // Otherwise only the lookup of the lag has failed.
+				start.Err = kerr.ErrorForCode(p.ErrorCode)
+			}
+			starts.Add(start)
 		}
-		starts.Add(start)
 	}
 	v.setOffsets(starts)
 	for i := range v.Offsets {
 		o := &v.Offsets[i]
+		p := entries[partitionKey{o.Topic, o.Partition}]
+		if p == nil {
+			continue
+		}
 		// The lag is negative if it is unknown, or if the start offset is beyond the log.
-		if s, ok := offsets[o.Topic][o.Partition]; ok && s.Err == nil && s.Lag >= 0 {
-			o.Lag = s.Lag
-		} else if isOutage(s.Err) {
-			v.describeErr = s.Err
+		if err := kerr.ErrorForCode(p.ErrorCode); err == nil && p.Lag >= 0 {
+			o.Lag = p.Lag
+		} else if isOutage(err) {
+			v.describeErr = err
 		}
 	}
 }

@@ -43,97 +43,121 @@ func inputTopics(s *subtopology) []string {
 	return names
 }
 
-// fillStreamsMembers describes streams groups with one request per coordinator.
-func (c *Cluster) fillStreamsMembers(ctx context.Context, groups map[string]*GroupDetail) error {
-	described, err := c.describeStreamsGroups(ctx, groups)
+// fillStreamsMembers is like fillMembers for the streams groups of one response. It looks up their topics in batches.
+func (c *Cluster) fillStreamsMembers(
+	ctx context.Context, results []kclient.GroupResult[kmsg.StreamsGroupDescribeResponseGroup],
+	groups groupsByName, done func(*GroupDetail),
+) {
+	const topicsPerBatch = 2000
+	var batch []*kmsg.StreamsGroupDescribeResponseGroup
 	topics := map[string]bool{}
-	for _, g := range described {
-		for i := range g.Topology.Subtopologies {
-			s := &g.Topology.Subtopologies[i]
-			for _, name := range inputTopics(s) {
-				topics[name] = true
+	flush := func() {
+		state, err := c.readTopologyState(ctx, slices.Collect(maps.Keys(topics)))
+		for _, g := range batch {
+			v := groups.remove(g.Group)
+			if err == nil {
+				v.setStreamsMembers(g, state)
+			} else {
+				v.describeErr = err
 			}
-			for _, t := range s.StateChangelogTopics {
-				topics[t.Topic] = true
-			}
+			done(v)
 		}
+		batch = nil
+		clear(topics)
 	}
-	var m kadm.Metadata
-	if len(topics) > 0 { // kadm would describe all topics.
-		var metadataErr error
-		m, metadataErr = c.Metadata(ctx, slices.Collect(maps.Keys(topics))...)
-		if metadataErr != nil {
-			return metadataErr
-		}
-	}
-	partitions := map[string]int32{}
-	for name, t := range m.Topics {
-		partitions[name] = int32(len(t.Partitions))
-	}
-	for _, g := range described {
-		v := groups[g.Group]
-		v.State, v.Assignor, v.MemberCount = g.State, *cmp.Or(g.AssignorName, new("")), len(g.Members)
-		v.topology = &streamsTopology{g.Topology.Subtopologies, partitions, len(m.Brokers)}
-		for i := range g.Members {
-			v.Members = append(v.Members, v.topology.newMember(&g.Members[i]))
-		}
-	}
-	return err
-}
-
-// describeStreamsGroups returns the groups that could be described, each with a non-nil topology,
-// and the first error. franz-go does not route StreamsGroupDescribe to coordinators.
-func (c *Cluster) describeStreamsGroups(
-	ctx context.Context, groups map[string]*GroupDetail,
-) (all []*kmsg.StreamsGroupDescribeResponseGroup, err error) {
-	byCoordinator := map[int32][]string{}
-	for name, g := range groups {
-		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], name)
-	}
-	for id, names := range byCoordinator {
-		req := &kmsg.StreamsGroupDescribeRequest{Groups: names}
-		resp, requestErr := kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), req)
-		err = cmp.Or(err, requestErr)
-		if requestErr != nil {
+	for _, r := range results {
+		v := groups[r.Group]
+		if r.Err != nil {
+			v.describeErr = r.Err
+			done(groups.remove(r.Group))
 			continue
 		}
-		for i := range resp.Groups {
-			g := &resp.Groups[i]
-			err = cmp.Or(err, kclient.ResponseError(g.ErrorCode, g.ErrorMessage))
-			if g.ErrorCode == 0 && groups[g.Group] != nil {
-				g.Topology = cmp.Or(g.Topology, &kmsg.StreamsGroupDescribeResponseGroupTopology{})
-				all = append(all, g)
+		g := r.Entry
+		g.Topology = cmp.Or(g.Topology, &kmsg.StreamsGroupDescribeResponseGroupTopology{})
+		for i := range g.Topology.Subtopologies {
+			s := &g.Topology.Subtopologies[i]
+			names := inputTopics(s)
+			for _, t := range s.StateChangelogTopics {
+				names = append(names, t.Topic)
+			}
+			if !v.charge(1 + len(names)) {
+				break
+			}
+			for _, name := range names {
+				topics[name] = true
 			}
 		}
+		batch = append(batch, g)
+		if len(topics) >= topicsPerBatch {
+			flush()
+		}
 	}
-	return all, err
+	flush()
 }
 
-func (t *streamsTopology) newMember(m *kmsg.StreamsGroupDescribeResponseGroupMember) Member {
-	member := Member{
-		ID:              m.MemberID,
-		GroupInstanceID: m.InstanceID,
-		ClientID:        m.ClientID,
-		Host:            m.ClientHost,
-		Partitions:      t.inputPartitions(m.Assignment.ActiveTasks),
-		Target:          t.inputPartitions(m.TargetAssignment.ActiveTasks),
-		Streams: &StreamsMember{
-			ProcessID: m.ProcessID, ActiveTasks: taskNames(m.Assignment.ActiveTasks),
-			StandbyTasks: taskNames(slices.Concat(m.Assignment.StandbyTasks, m.Assignment.WarmupTasks)),
-		},
+// readTopologyState returns a streamsTopology without subtopologies that covers the named topics.
+func (c *Cluster) readTopologyState(ctx context.Context, names []string) (streamsTopology, error) {
+	state := streamsTopology{partitions: map[string]int32{}}
+	if len(names) == 0 {
+		return state, nil
 	}
-	if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
-		member.Target = nil
+	details, err := c.probeGroupTopics(ctx, names)
+	if err != nil {
+		return state, err
 	}
-	if e := m.UserEndpoint; e != nil {
-		member.Streams.Endpoint = fmt.Sprintf("%s:%d", e.Host, e.Port)
+	for name, t := range details {
+		if len(t.Partitions) > 0 {
+			state.partitions[name] = int32(len(t.Partitions))
+		}
 	}
-	return member
+	m, err := c.BrokerMetadata(ctx)
+	state.brokerCount = len(m.Brokers)
+	return state, err
 }
 
-func taskNames(tasks []kmsg.TaskIDs) []string {
+func (v *GroupDetail) setStreamsMembers(g *kmsg.StreamsGroupDescribeResponseGroup, t streamsTopology) {
+	v.State = g.State
+	v.Assignor = stringOrEmpty(g.AssignorName)
+	inputs := map[string][]string{} // The input topics by subtopology ID.
+	if v.describeErr == nil {
+		t.subtopologies = g.Topology.Subtopologies
+		v.topology = &t
+		for i := range t.subtopologies {
+			inputs[t.subtopologies[i].SubtopologyID] = inputTopics(&t.subtopologies[i])
+		}
+	}
+	for i := range g.Members {
+		m := &g.Members[i]
+		member := Member{
+			ID:              m.MemberID,
+			GroupInstanceID: m.InstanceID,
+			ClientID:        m.ClientID,
+			Host:            m.ClientHost,
+			Partitions:      v.inputPartitions(inputs, m.MemberID, m.Assignment.ActiveTasks),
+			Target:          v.inputPartitions(inputs, "", m.TargetAssignment.ActiveTasks),
+			Streams: &StreamsMember{
+				ProcessID: m.ProcessID, ActiveTasks: v.taskNames(m.Assignment.ActiveTasks),
+				StandbyTasks: v.taskNames(slices.Concat(m.Assignment.StandbyTasks, m.Assignment.WarmupTasks)),
+			},
+		}
+		if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
+			member.Target = nil
+		}
+		if e := m.UserEndpoint; e != nil {
+			member.Streams.Endpoint = fmt.Sprintf("%s:%d", e.Host, e.Port)
+		}
+		v.Members = append(v.Members, member)
+	}
+	v.completeMembers()
+}
+
+// taskNames returns the names of the tasks that the group's budget covers.
+func (v *GroupDetail) taskNames(tasks []kmsg.TaskIDs) []string {
 	names := []string{}
 	for _, t := range tasks {
+		if !v.charge(len(t.Partitions), t.SubtopologyID) {
+			break
+		}
 		for _, p := range t.Partitions {
 			names = append(names, fmt.Sprintf("%s_%d", t.SubtopologyID, p))
 		}
@@ -141,17 +165,18 @@ func taskNames(tasks []kmsg.TaskIDs) []string {
 	return names
 }
 
-// inputPartitions returns the existing partitions that the tasks read.
-func (t *streamsTopology) inputPartitions(tasks []kmsg.TaskIDs) []TopicPartitions {
+// inputPartitions returns the existing partitions that a member's tasks read, as far as the group's budget covers them.
+func (v *GroupDetail) inputPartitions(
+	inputs map[string][]string, memberID string, tasks []kmsg.TaskIDs,
+) []TopicPartitions {
 	set := kadm.TopicsSet{}
 	for _, ids := range tasks {
-		i := slices.IndexFunc(t.subtopologies, func(s subtopology) bool { return s.SubtopologyID == ids.SubtopologyID })
-		if i < 0 {
-			continue
-		}
-		for _, topic := range inputTopics(&t.subtopologies[i]) {
+		for _, topic := range inputs[ids.SubtopologyID] {
+			if !v.charge(len(ids.Partitions), topic, memberID) {
+				return nil
+			}
 			for _, p := range ids.Partitions {
-				if p < t.partitions[topic] {
+				if p < v.topology.partitions[topic] {
 					set.Add(topic, p)
 				}
 			}

@@ -420,7 +420,7 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 			return err
 		}
 		opts.Offset = offsets[p]
-		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		read, next := admin.DecodeFetch(opts, resp)
 		if read.Err != nil {
 			return read.Err
 		}
@@ -473,7 +473,7 @@ func (c *consumeCmd) hasOnlyOpenRecords(topic string, p int32, start, end int64)
 		if err != nil {
 			return false
 		}
-		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		read, next := admin.DecodeFetch(opts, resp)
 		if read.Err != nil || next == opts.Offset || slices.ContainsFunc(read.Records, mayBeCommitted) {
 			return false
 		}

@@ -188,18 +188,16 @@ func handleRecordTrace(ctx context.Context, c *clusterClient, r *http.Request) (
 		return nil, err
 	}
 	topic := r.PathValue("topic")
-	consumers, err := c.DescribeTopicConsumers(ctx, topic)
+	consumers, err := c.PartitionConsumers(ctx, topic, int32(partition))
 	if err != nil {
 		return nil, err
 	}
 
 	groups := []recordGroup{}
 	for _, g := range consumers {
-		for _, o := range g.Offsets {
-			// DescribeTopicConsumers has recorded a gap for an unavailable offset.
-			if int64(o.Partition) == partition && !o.IsUnavailable() {
-				groups = append(groups, recordGroup{g.Name, o.Committed, o.Committed > offset})
-			}
+		// PartitionConsumers has recorded a gap for an unavailable offset.
+		if o := g.Offsets[0]; !o.IsUnavailable() {
+			groups = append(groups, recordGroup{g.Name, o.Committed, o.Committed > offset})
 		}
 	}
 	response := recordTraceResponse{

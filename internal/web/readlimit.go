@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 
 	"minikafka/internal/admin"
@@ -30,11 +29,6 @@ func maxResponseBytes(budget membudget.Budget) int32 {
 		return maxKafkaResponseBytes
 	}
 	return int32(min(max(budget/responseBudgetDivisor, smallReadBytes), maxKafkaResponseBytes))
-}
-
-// isResponseTooLarge reports whether a response has exceeded kgo.BrokerMaxReadBytes. kgo does not export the error.
-func isResponseTooLarge(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "exceeds BrokerMaxReadBytes")
 }
 
 // readLimiter bounds the batches that the console's readers hold. Small reads need no permit, so a slow export

@@ -19,6 +19,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/membudget"
 	"minikafka/protocol"
 )
@@ -434,7 +435,7 @@ func (r *topicReader) fetchWithinLimit(
 	r.permit.release()
 	// A rejected response costs a new connection, so a reader that has just had a large one expects another.
 	if !r.permit.allowsLargeRead() && !s.expectsLarge {
-		if resp, err := r.fetchSmall(ctx, s, readCommitted); !isResponseTooLarge(err) {
+		if resp, err := r.fetchSmall(ctx, s, readCommitted); !kclient.IsResponseTooLarge(err) {
 			return resp, err
 		}
 	}
@@ -442,7 +443,7 @@ func (r *topicReader) fetchWithinLimit(
 		return nil, err
 	}
 	resp, err := r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
-	if isResponseTooLarge(err) {
+	if kclient.IsResponseTooLarge(err) {
 		limitMiB := maxResponseBytes(membudget.Current()) >> 20
 		return nil, fmt.Errorf("failed to read %s-%d at offset %d: the batch exceeds the console's limit of %d MiB; "+
 			"read it with a Kafka consumer", r.topic.Topic, s.partition, s.from, limitMiB)
@@ -454,7 +455,7 @@ func (r *topicReader) fetchWithinLimit(
 	return resp, err
 }
 
-// fetchSmall is like Fetch, but does not receive a response above smallReadBytes; see isResponseTooLarge.
+// fetchSmall is like Fetch, but does not receive a response above smallReadBytes; see kclient.IsResponseTooLarge.
 func (r *topicReader) fetchSmall(
 	ctx context.Context, s *partitionRange, readCommitted bool,
 ) (*kmsg.FetchResponseTopicPartition, error) {
@@ -463,7 +464,7 @@ func (r *topicReader) fetchSmall(
 		return nil, err
 	}
 	resp, err := admin.NewCluster(client).Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
-	if err != nil && !isResponseTooLarge(err) {
+	if err != nil && !kclient.IsResponseTooLarge(err) {
 		client.ForceMetadataRefresh() // The client sends only fetches, so it can have a broker's former address.
 	}
 	return resp, err

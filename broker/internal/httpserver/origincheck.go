@@ -93,7 +93,7 @@ func isPrivateName(host string) bool {
 }
 
 // isBrowserRequest reports whether r has a header that only browsers send. Every request of a page that can change
-// something has an Origin. A same-origin GET over plain HTTP has only the User-Agent, which Firefox lets a page replace.
+// something has an Origin. A same-origin GET over HTTP has only the User-Agent, which a page can replace in Firefox.
 func isBrowserRequest(r *http.Request) bool {
 	return len(r.Header.Values("Origin")) > 0 || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 }

@@ -69,7 +69,8 @@ type Server struct {
 func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
 	return listen(opts, service{
-		key: config.HTTPListeners, protect: func(p *accessPolicy) http.Handler { return p.protect(mux) },
+		key:                config.HTTPListeners,
+		protect:            func(p *accessPolicy) http.Handler { return p.protect(mux) },
 		allowsPrivateNames: isMonitoringPath,
 		writeError:         http.Error,
 		bindWarning:        "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",

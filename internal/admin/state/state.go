@@ -246,7 +246,7 @@ func (s *Store) fetch(ctx context.Context, topic kadm.TopicDetail, c *cache) err
 		return err
 	}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: c.nextOffset, Topic: Topic}
-	fetched, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+	fetched, next := admin.DecodeFetch(opts, resp)
 	for _, r := range fetched.Records {
 		if r.Value == nil {
 			delete(c.entries, string(r.Key))

@@ -2,7 +2,9 @@ package kafkatools
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -95,6 +98,7 @@ func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) 
 		epoch:       missingColumnValue,
 		targetEpoch: missingColumnValue,
 	}
+	var budget kclient.GroupBudget
 	for _, m := range r.Members {
 		member := groupMember{
 			id:       m.MemberID,
@@ -103,14 +107,11 @@ func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) 
 			client:   m.ClientID,
 			epoch:    missingColumnValue,
 		}
-		var assigned kmsg.ConsumerMemberAssignment
-		if len(m.MemberAssignment) > 0 {
-			if err := assigned.ReadFrom(m.MemberAssignment); err != nil {
-				return nil, fmt.Errorf("failed to decode the assignment of member %s: %w",
-					humanize.Line(m.MemberID), err)
-			}
+		assigned, err := budget.DecodeAssignment(m.MemberID, m.MemberAssignment)
+		if err != nil {
+			return nil, fmt.Errorf("failed to describe group %s: %w", humanize.Name(name), err)
 		}
-		for _, t := range assigned.Topics {
+		for _, t := range assigned {
 			for _, p := range t.Partitions {
 				member.assigned = append(member.assigned, topicPartition{t.Topic, p})
 			}
@@ -125,6 +126,22 @@ func describeGroups(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
+	if !l.hasFlag("all-groups") {
+		return printGroups(l, a, names)
+	}
+	// Any client can add a group to the list, so each is described and can fail on its own.
+	var errs []error
+	for _, name := range names {
+		errs = append(errs, printGroups(l, a, []string{name}))
+		if a.ctx.Err() != nil {
+			break
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// printGroups prints nothing unless it can describe all of the named groups.
+func printGroups(l *commandLine, a *adminClient, names []string) (err error) {
 	var groups []*consumerGroup
 	for _, name := range names {
 		g, err := a.describeGroup(name)
@@ -289,14 +306,11 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 			partitions = append(partitions, p)
 		}
 	}
-	var unassigned []topicPartition
-	for p := range committed {
-		if !slices.Contains(partitions, p) {
-			unassigned = append(unassigned, p)
-		}
+	unassigned := maps.Clone(committed)
+	for _, p := range partitions {
+		delete(unassigned, p)
 	}
-	slices.SortFunc(unassigned, comparePartitions)
-	for _, p := range unassigned {
+	for _, p := range slices.SortedFunc(maps.Keys(unassigned), comparePartitions) {
 		rows = append(rows, offsetRow{p, missingColumnValue, missingColumnValue, missingColumnValue})
 		partitions = append(partitions, p)
 	}

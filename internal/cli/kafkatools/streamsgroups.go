@@ -231,7 +231,8 @@ func formatTasks(prefix string, a kmsg.StreamsAssignment) string {
 }
 
 // activePartitions returns the input partitions of a group's active tasks.
-func activePartitions(g *streamsGroup) (list []topicPartition) {
+func activePartitions(g *streamsGroup) []topicPartition {
+	set := map[topicPartition]bool{} // Any number of subtopologies can read a topic.
 	inputs := map[string][]string{}
 	for _, s := range g.Topology.Subtopologies {
 		inputs[s.SubtopologyID] = slices.Clone(s.SourceTopics)
@@ -243,13 +244,12 @@ func activePartitions(g *streamsGroup) (list []topicPartition) {
 		for _, tasks := range g.Members[i].Assignment.ActiveTasks {
 			for _, topic := range inputs[tasks.SubtopologyID] {
 				for _, p := range tasks.Partitions {
-					list = append(list, topicPartition{topic, p})
+					set[topicPartition{topic, p}] = true
 				}
 			}
 		}
 	}
-	slices.SortFunc(list, comparePartitions)
-	return slices.Compact(list)
+	return slices.SortedFunc(maps.Keys(set), comparePartitions)
 }
 
 func printStreamsOffsets(l *commandLine, a *adminClient, g *streamsGroup) error {
