@@ -129,11 +129,11 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestVerifyOnlySucceedsWhenLogIsUnwritable",
 	},
 	{
-		breaks: "recovery does not commit an aborted transaction whose marker is lost",
+		breaks: "an outdated commit record does not commit a later transaction",
 		pkg:    "internal/server/txncoord",
-		old:    "ok && open.LastMarkerMs <= startMs",
-		new:    "ok && open.LastMarkerMs < startMs",
-		test:   "TestPlanNeverCommitsAnAbortedTransactionAfterRandomLosses",
+		old:    "if t.state == Ongoing || mayCommitLaterTxn {",
+		new:    "if t.state == Ongoing && !mayCommitLaterTxn {",
+		test:   "TestPreparedCommitIsAbortedOnlyIfItsMarkersCouldEndLaterTransaction",
 	},
 	{
 		breaks: "a transaction that has not started cannot be committed",

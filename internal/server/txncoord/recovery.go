@@ -77,7 +77,8 @@ func (r *recovery) apply(image *metadata.Image, delta *metadata.Delta) {
 		r.o.Losses.requestRecovery()
 	}
 	delta.NotifyLeadership(Topic, r.o.NodeID, func(epochs []int32) {
-		if mayCompare && !isFirst && previous.TopicByName(Topic) != nil {
+		isReload := !isFirst && epochs != nil && previous.TopicByName(Topic) != nil
+		if mayCompare && isReload {
 			r.o.Losses.requestRecovery()
 		}
 		r.shards.UpdateLeadership(epochs)
