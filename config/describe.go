@@ -75,9 +75,6 @@ func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
 // DescribeTopic returns all topic configs with the given overrides applied, sorted by name. v must
 // be the node's Values, not the result of Topic.
 func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
-	if v.replacesDurableDefault(overrides) {
-		v = v.withoutDurableDefault()
-	}
 	entries := slices.Clone(v.cachedTopicDefaults().entries)
 	known := len(entries)
 	for name, text := range overrides {

@@ -5,9 +5,9 @@ import "slices"
 // This file holds the two defaults that depend on the kind of node (ADR 0073):
 //
 //   - A development broker records its clients' activity.
-//   - Any other broker that is its quorum's only voter is durable, unless a flush config is set.
+//   - Any other broker that is its quorum's only voter is durable, unless the node has a flush config.
 //
-// DescribeConfigs reports both as DEFAULT_CONFIG, because nobody has set them.
+// DescribeConfigs reports both as DEFAULT_CONFIG, because they are not set.
 
 // nodeKind holds the facts about a node that select its defaults.
 type nodeKind struct {
@@ -51,32 +51,17 @@ func (v *Values) withKind(kind nodeKind) *Values {
 
 // IsDurableByDefault reports whether log.flush.interval.messages is 1 although no flush config is set.
 func (v *Values) IsDurableByDefault() bool {
-	if !v.kind.isOnlyVoter || v.kind.isDevelopment {
+	if !v.kind.isOnlyVoter || v.IsDevelopmentBroker() {
 		return false
 	}
 	return !v.IsSet(FlushMessages.Name()) && !v.IsSet(FlushMs.Name()) && !v.IsSet(LogFlushSchedulerIntervalMs.Name())
-}
-
-// replacesDurableDefault reports whether a topic with the given overrides has Kafka's default of
-// flush.messages instead of the node's, because it flushes by time.
-func (v *Values) replacesDurableDefault(overrides map[string]string) bool {
-	_, hasTime := overrides[FlushMs.def.topic.Name]
-	_, hasCount := overrides[FlushMessages.def.topic.Name]
-	return hasTime && !hasCount && v.IsDurableByDefault()
-}
-
-// withoutDurableDefault returns v with Kafka's default of flush.messages.
-func (v *Values) withoutDurableDefault() *Values {
-	kind := v.kind
-	kind.isOnlyVoter = false
-	return v.withKind(kind)
 }
 
 // defaultOf is like r.Default, but returns the default on this node.
 func (v *Values) defaultOf(r *Definition) (string, bool) {
 	switch r.Name {
 	case ActivityEnable.Name():
-		if v.kind.isDevelopment {
+		if v.IsDevelopmentBroker() {
 			return "true", true
 		}
 	case FlushMessages.Name(), FlushMessages.def.topic.Name:
@@ -91,7 +76,7 @@ func (v *Values) defaultOf(r *Definition) (string, bool) {
 // isDurable is true if log.flush.interval.messages is 1.
 func DescribeDurability(isDurable bool) string {
 	if isDurable {
-		return "a power failure loses no acknowledged record, because log.flush.interval.messages is 1"
+		return "a power failure of the broker loses no acknowledged record, because log.flush.interval.messages is 1"
 	}
 	return "a power failure of all replicas can lose the latest acknowledged records; " +
 		"log.flush.interval.messages=1 prevents that"

@@ -104,9 +104,6 @@ func TestFlushConfigReplacesDurableDefault(t *testing.T) {
 	requireFlushMessages(t, math.MaxInt64,
 		loadNode(t, Sources{}, "log.flush.scheduler.interval.ms=100").WithVoters(nil), nil)
 
-	byTime := map[string]string{"flush.ms": "100"}
-	requireFlushMessages(t, math.MaxInt64, v, byTime)
 	requireFlushMessages(t, 100, v, map[string]string{"flush.messages": "100"})
-	requireFlushMessages(t, 1, v, map[string]string{"retention.ms": "100"})
-	requireFlushMessages(t, 1, v.WithDynamic(nil, map[string]string{"log.flush.interval.messages": "1"}), byTime)
+	requireFlushMessages(t, 1, v, map[string]string{"flush.ms": "0"}) // It only limits the time until a flush.
 }

@@ -51,7 +51,7 @@ var (
 		clusterWide, atLeast(0), topicConfig("file.delete.delay.ms"))
 	FlushMessages = longKey("log.flush.interval.messages", unlimited,
 		"Number of appended records that triggers a flush to disk. 1 is durable mode. It is the default on a broker "+
-			"that is its quorum's only voter, unless that is a development broker or flush.ms is configured.",
+			"that is its quorum's only voter, unless that is a development broker or has a log.flush config.",
 		clusterWide, atLeast(1), topicConfig("flush.messages"))
 	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
 		clusterWide, withNullDefault, withFallbacks(LogFlushSchedulerIntervalMs.def),

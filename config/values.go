@@ -43,9 +43,6 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 	if len(overrides) == 0 {
 		return v
 	}
-	if v.replacesDurableDefault(overrides) {
-		v = v.withoutDurableDefault()
-	}
 	t := *v
 	t.topic = maps.Clone(overrides)
 	t.effective = append([]any(nil), v.effective...)

@@ -16,7 +16,7 @@ func TestDoctorReportsDurability(t *testing.T) {
 	servers := starter()
 	servers.IsServer = true
 	require.Contains(t, newTestCLI(t, servers.Start(t).Addr).run("", "doctor"),
-		"OK   durable mode is on for broker 1: a power failure loses no acknowledged record")
+		"OK   durable mode is on for broker 1: a power failure of the broker loses no acknowledged record")
 
 	addr := servers.StartWithSingleController(t, 2).Node(1).Addr
 	s := newTestCLI(t, addr)

@@ -167,11 +167,6 @@ func (d Defaults) Overrides(
 			overrides[key] = value
 		}
 	}
-	// flush.ms alone would replace the default of a broker that is durable without a config.
-	isDurable := slices.Equal(d["flush.messages"], []string{"1"})
-	if isDurable && overrides["flush.ms"] != "" && overrides["flush.messages"] == "" {
-		overrides["flush.messages"] = "1"
-	}
 	return overrides, omitted
 }
 

@@ -60,8 +60,6 @@ func TestCopyKeepsDurableDefaultOfDestination(t *testing.T) {
 	}}, nil)
 	overrides, _ := defaults.Overrides(Mirror, map[string]string{"flush.messages": "500"}, nil)
 	require.Empty(t, overrides)
-	overrides, _ = defaults.Overrides(Mirror, map[string]string{"flush.ms": "10"}, nil)
-	require.Equal(t, map[string]string{"flush.ms": "10", "flush.messages": "1"}, overrides)
 }
 
 func TestValuesThatOnlyTheSourceAcceptsAreOmitted(t *testing.T) {
