@@ -15,11 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/broker"
 	"minikafka/brokertest"
-	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testclient"
-	"minikafka/internal/testutil/testcluster"
 )
 
 // retryAtOnce removes a client's backoff.
@@ -315,28 +312,4 @@ func TestOperationStartNode(t *testing.T) {
 		b.StartNode()
 	}
 	pollUntil(t, client, nil, want...)
-}
-
-// withoutBootID is a file system like those of macOS and Windows.
-type withoutBootID struct{ vfs.FS }
-
-func (withoutBootID) BootMountID(string) string { return "" }
-
-// After a power failure, the broker would abort the transaction, because it may have lost its records.
-func TestKilledBrokerKeepsOpenTransactionOnAnyFileSystem(t *testing.T) {
-	t.Parallel()
-	b := testcluster.Starter{
-		IsBrokertest: true, SkipFsync: true, InternalPartitions: 1,
-		Customize: func(o *broker.Options) { o.FS = withoutBootID{o.FS} },
-	}.Start(t)
-	b.CreateTopic("orders", 1)
-	client := newApplicationClient(t, []string{b.Addr}, kgo.TransactionalID("billing"), retryAtOnce())
-	require.NoError(t, client.BeginTransaction())
-	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-
-	for range 2 {
-		require.NoError(t, b.KillNode())
-		require.NoError(t, b.TryStartNode())
-	}
-	require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
 }

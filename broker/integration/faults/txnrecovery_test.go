@@ -489,7 +489,7 @@ func (s *txnRecoveryTest) restartAndCloneAtEachWrite(disk *vfs.Mem) chan *vfs.Me
 	return clones
 }
 
-func TestCommitIsWholeAfterKillAtAnyWrite(t *testing.T) {
+func TestCommitIsAtomicAfterKillAtAnyWrite(t *testing.T) {
 	t.Parallel()
 	forBothTxnVersions(t, "trimmed topic", func(t *testing.T, isV2 bool) {
 		s := startTxnRecoveryTest(t, isV2)

@@ -84,7 +84,7 @@ func TestDifferentSchemasAreNotEquivalent(t *testing.T) {
 	}
 }
 
-// Other registries and earlier builds have stored equivalent schemas as several versions.
+// Other registries have stored equivalent schemas as several versions.
 func TestEachDuplicateVersionKeepsItsID(t *testing.T) {
 	n := startNode(t)
 	n.CreateTopic(topics.Schemas, 1, "cleanup.policy=compact")

@@ -17,7 +17,7 @@ type Logs struct {
 
 // Producers implements txncoord.LocalLogs.
 func (l *Logs) Producers(tp txncoord.TopicPartition) (producers []txncoord.ProducerState) {
-	// The transactions in a read-only topic belong to another cluster's coordinators.
+	// A read-only topic accepts no marker, and the transactions in a copy belong to another cluster.
 	if mirror, _ := replication.MirrorState(l.Image(), tp.Topic); mirror != nil {
 		return nil
 	}

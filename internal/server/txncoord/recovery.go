@@ -22,8 +22,8 @@ import (
 //     open transaction that no marker will end. The producer's transactional ID is expired, and its open
 //     transactions are aborted.
 //
-// Invariant: while a recovery is pending, the Service accepts no request, so neither kind of transaction can
-// be committed. A recovery stores nothing. An interrupted one finds the same contradictions at the next start.
+// Invariant: while a recovery is pending, the Service changes no transaction on request, so neither kind can be
+// committed. A recovery stores nothing. An interrupted one finds the same contradictions at the next start.
 
 const (
 	// A failed recovery is retried with an exponential backoff between these bounds.
@@ -77,8 +77,7 @@ func (r *recovery) apply(image *metadata.Image, delta *metadata.Delta) {
 		r.o.Losses.requestRecovery()
 	}
 	delta.NotifyLeadership(Topic, r.o.NodeID, func(epochs []int32) {
-		isReload := !isFirst && epochs != nil && previous.TopicByName(Topic) != nil
-		if mayCompare && isReload {
+		if mayCompare && !isFirst && reloadsState(previous.TopicByName(Topic), r.o.NodeID, epochs) {
 			r.o.Losses.requestRecovery()
 		}
 		r.shards.UpdateLeadership(epochs)
@@ -86,6 +85,12 @@ func (r *recovery) apply(image *metadata.Image, delta *metadata.Delta) {
 	if isFirst && r.o.Logs != nil && r.ctx.Err() == nil {
 		r.done.Go(r.run)
 	}
+}
+
+// reloadsState reports whether the leader epochs of a broker have changed since previous, an earlier version of
+// Topic. It is false if the topic is new or deleted.
+func reloadsState(previous *metadata.Topic, nodeID int32, epochs []int32) bool {
+	return previous != nil && epochs != nil && !slices.Equal(epochs, previous.LeaderEpochs(nodeID))
 }
 
 // close stops the goroutine.
@@ -197,7 +202,10 @@ func (r *recovery) abortTransactionsIn(damaged map[TopicPartition]bool) {
 // therefore compared with a later state of the coordinator. A transaction must be open both before and after it.
 func (r *recovery) expireContradictedIDs() error {
 	producers := r.readProducers()
-	owners, hasAllIDs := r.findOwners(producers)
+	owners, hasAllIDs, err := r.findOwners(producers)
+	if err != nil {
+		return err
+	}
 	contradicted := map[int64]bool{}
 	for _, p := range producers {
 		owner := owners[p.ProducerID]
@@ -236,11 +244,11 @@ func (r *recovery) readProducers() (producers []ProducerState) {
 }
 
 // findOwners returns the transactional IDs of producers, by producer ID. hasAllIDs is false if a partition of
-// Topic is unavailable, which may own the remaining producers.
-func (r *recovery) findOwners(producers []ProducerState) (owners map[int64]*transaction, hasAllIDs bool) {
+// Topic is offline, which may own the remaining producers. It returns an error if one is only slow.
+func (r *recovery) findOwners(producers []ProducerState) (owners map[int64]*transaction, hasAllIDs bool, _ error) {
 	t := r.image.Load().TopicByName(Topic)
 	if t == nil || len(producers) == 0 {
-		return nil, true
+		return nil, true, nil
 	}
 	producerIDs := map[int64]bool{}
 	for _, p := range producers {
@@ -252,16 +260,20 @@ func (r *recovery) findOwners(producers []ProducerState) (owners map[int64]*tran
 		call := sh.Notify(func(m *Machine, now time.Time, from coordinator.Token) coordinator.Result {
 			return m.findOwners(now, from, producerIDs)
 		})
-		found, e := Wait[[]transaction](r.ctx, call)
-		if e != nil {
+		resp, err := call.Wait(r.ctx)
+		if errors.Is(err, coordinator.ErrTimedOut) {
+			return nil, false, fmt.Errorf("reading %s: %w", Topic, err)
+		}
+		if err != nil {
 			continue
 		}
 		responses++
+		found := resp.([]transaction)
 		for i := range found {
 			owners[found[i].producerID] = &found[i]
 		}
 	}
-	return owners, responses == len(t.Partitions)
+	return owners, responses == len(t.Partitions), nil
 }
 
 // abortOrphans aborts the open transactions of r.orphans, and clears that set if it succeeds.
