@@ -53,7 +53,7 @@
 //	internal/eventlog        log lines for metadata changes
 //	internal/httpserver      HTTP server, Host and Origin checks, pprof
 //	internal/metrics         Prometheus metrics and the console's history
-//	internal/testapi         fault injection, clock, reset and snapshot endpoints
+//	internal/testapi         the test kit: events, waits, fault injection and reset
 //	internal/shutdown        stack of stop functions
 //
 // # Adding a component

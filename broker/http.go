@@ -12,7 +12,6 @@ import (
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/metrics"
-	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
@@ -155,7 +154,6 @@ func (b *Broker) registerWithTestKit() {
 		Logger:              b.opts.Logger,
 		Clock:               b.opts.Clock,
 		Activity:            b.activity,
-		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
 		CreateInitialTopics: b.CreateTopics,
 		Lookup: func() (testapi.Components, error) {
 			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {

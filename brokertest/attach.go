@@ -27,7 +27,7 @@ type Attachment struct {
 
 // AttachOptions holds the settings of an Attachment.
 type AttachOptions struct {
-	// AllowReset enables Reset and Restore, which delete the broker's data.
+	// AllowReset enables Reset, which deletes the broker's data.
 	AllowReset bool
 	// BootstrapServers replaces the addresses that the broker reports, for example by a container's mapped ports.
 	BootstrapServers []string
@@ -84,11 +84,3 @@ func (a *Attachment) For(t testing.TB) *Attachment {
 
 // Addrs returns the host:port of each broker.
 func (a *Attachment) Addrs() []string { return a.setup.Addrs() }
-
-// requireResetAllowed fails the test if an attachment may not delete the broker's data.
-func (f fixtures) requireResetAllowed(method string) {
-	f.t.Helper()
-	if f.forbidsReset {
-		f.t.Fatalf("brokertest: %s would delete the data of an attached broker; set AttachOptions.AllowReset", method)
-	}
-}

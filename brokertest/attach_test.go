@@ -20,7 +20,6 @@ func TestOperationAttach(t *testing.T) {
 		require.Equal(t, []string{"tea"}, requirePolled(t, a.Client(kgo.ConsumeTopics("orders")), 1))
 		require.Contains(t, a.Findings(), "fetched orders-0 0")
 		require.Contains(t, fatalMessageOf(t, func(t testing.TB) { a.For(t).Reset() }), "AllowReset")
-		require.Contains(t, fatalMessageOf(t, func(t testing.TB) { a.For(t).Restore("") }), "AllowReset")
 
 		a.AddFault(brokertest.Fault{API: "Produce", Error: "INVALID_RECORD"})
 		require.Error(t, b.Client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())

@@ -10,7 +10,7 @@ import (
 // FaultRule is a [Fault] that a test has added. It is removed when that test finishes.
 //
 // A rule that has never fired means that the test has not tested what it says, so it fails the test: when
-// the test finishes, or when Reset or Restore removes the rule. That does not apply to a rule with a
+// the test finishes, or when Reset removes the rule. That does not apply to a rule with a
 // Probability, or after [FaultRule.Remove].
 type FaultRule struct {
 	fixtures  fixtures

@@ -278,30 +278,3 @@ func TestResetRecoversClusterAfterFailedTest(t *testing.T) {
 	require.Len(t, records, 1)
 	require.Equal(t, "next", string(records[0].Value))
 }
-
-func TestOperationSnapshot(t *testing.T) {
-	t.Parallel()
-	b := brokertest.Start(t)
-	b.Seed("orders", "first")
-	b.Snapshot("one")
-	b.Seed("orders", "second")
-	b.Snapshot("two")
-	b.Restore("one")
-	b.Restore("two")
-	require.Len(t, b.AwaitRecords("orders", 2), 2)
-}
-
-func TestOperationRestore(t *testing.T) {
-	t.Parallel()
-	b := brokertest.Start(t)
-	b.Seed("orders", "saved")
-	b.Snapshot("")
-	b.Reset()
-	b.Seed("orders", "discarded")
-
-	b.Restore("")
-	records := b.AwaitRecords("orders", 1)
-	require.Len(t, records, 1)
-	require.Equal(t, "saved", string(records[0].Value))
-	require.Zero(t, records[0].Offset)
-}

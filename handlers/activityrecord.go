@@ -82,7 +82,7 @@ func (c *fetchCall) newEvent(kind activity.Kind, client activity.Client, t *fetc
 		Client:        client,
 		Topic:         t.name,
 		Partition:     t.key.partition,
-		Offset:        t.read.Offset,
+		Offset:        t.readOffset(),
 		ReadCommitted: c.isolation == replication.ReadCommitted,
 	}
 }
@@ -95,7 +95,7 @@ func (c *fetchCall) recordWaiting() {
 	for i := range c.targets {
 		t := &c.targets[i]
 		needsClientAction := t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0
-		if !needsClientAction && t.result.Records == nil && t.read.Offset >= c.readLimit(t) {
+		if !needsClientAction && t.result.Records == nil && t.readOffset() >= c.readLimit(t) {
 			e := c.newEvent(activity.Waiting, client, t)
 			c.h.recordPartitionEvent(&e)
 		}

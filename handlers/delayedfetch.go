@@ -71,9 +71,6 @@ func (c *fetchCall) limitedPartitionCount() int {
 // mayComplete reports whether any partition has data, which avoids needless reads.
 // Appending goroutines call it too, so it reads only the fields that are constant during the wait.
 func (c *fetchCall) mayComplete() bool {
-	if c.h.EndAtReset != nil {
-		return true // skipResetRecords may be moving an offset.
-	}
 	for i := range c.targets {
 		if t := &c.targets[i]; t.partition.ReadyToRead(&t.read) {
 			return true

@@ -1,6 +1,8 @@
 package handlers
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,4 +66,40 @@ func TestLargeDelayedFetchRereadsOnlyChangedPartitions(t *testing.T) {
 		source.Release()
 	}
 	require.EqualValues(t, req.MinBytes, size)
+}
+
+// Appending goroutines check a waiting fetch while another goroutine rereads it after a reset. The race detector
+// fails this test if that read changes the fetch's request, and so does the comparison of the offset.
+func TestDelayedFetchKeepsItsOffsetAcrossReset(t *testing.T) {
+	n := newTestBroker(t)
+	var resetEnd atomic.Int64
+	n.EndAtReset = func(metadata.UUID, int32) int64 { return resetEnd.Load() }
+	req := fetchRequest(0, 60_000)
+	req.MinBytes = 1 << 20
+	topic := req.Topics[0].Topic
+	response, respCh := n.startDelayedFetch(req)
+	d := response.(*delayedFetch)
+	require.False(t, d.MayComplete(), "a broker with the test kit must not reread partitions without records")
+
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	checking.Go(func() {
+		for range 10_000 {
+			d.MayComplete()
+		}
+	})
+	for range 3 {
+		require.Zero(t, n.produceOne(produceRequest(9, 1, topic, 0, newTestBatch(t, false))).ErrorCode)
+		partition := n.Partitions.Partition(topic, 0)
+		resetEnd.Store(partition.Log().LogEndOffset())
+		_, err := partition.DeleteRecordsForReset(resetEnd.Load())
+		require.NoError(t, err)
+		d.TryComplete()
+	}
+	d.ForceComplete()
+
+	resp := (<-respCh).(*protocol.FetchResponse)
+	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
+	require.Zero(t, d.call.targets[0].read.Offset)
+	require.Equal(t, resetEnd.Load(), d.call.targets[0].readOffset())
 }

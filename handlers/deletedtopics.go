@@ -25,14 +25,6 @@ func (h *Handlers) OnMetadataUpdate(_ *metadata.Image, delta *metadata.Delta) {
 	}
 }
 
-// ClearDeletedTopics forgets recent topic deletions, so that auto-creation behaves as on a fresh
-// broker.
-func (h *Handlers) ClearDeletedTopics() {
-	h.deleted.mu.Lock()
-	defer h.deleted.mu.Unlock()
-	clear(h.deleted.names)
-}
-
 func (d *recentlyDeletedTopics) add(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

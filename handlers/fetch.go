@@ -32,8 +32,9 @@ type fetchTarget struct {
 	cached *cachedPartition
 
 	partition *replication.Partition
-	read      replication.ReadRequest
-	maxBytes  int32
+	// The offsets and epochs in read must not change while the fetch waits; see mayComplete.
+	read     replication.ReadRequest
+	maxBytes int32
 	// progressReported is true once the follower's offset has been reported to the partition.
 	progressReported bool
 	// wasIdle is true if the follower was caught up on the partition when the request arrived, so
@@ -41,7 +42,7 @@ type fetchTarget struct {
 	// request has reported the progress, which may expand the ISR.
 	wasIdle          bool
 	isDelivered      bool  // The response has records of the partition.
-	needsResetMarker bool  // The consumer must learn that it has skipped records; see resetMarker.
+	resetEnd         int64 // The offset from which readAfterReset has read instead of read.Offset, or 0.
 	followerLogStart int64 // The log start offset sent by a follower.
 	followerRetained int32 // See replication.FollowerFetch.Retained.
 
@@ -456,10 +457,10 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return result, err
 	}
 	// OFFSET_OUT_OF_RANGE makes the consumer reset its position.
-	if c.skipResetRecords(t) {
-		return c.readTarget(t)
+	if end := c.endAtReset(t); t.read.Offset >= 0 && t.read.Offset < end {
+		result, err = t.readAfterReset(end)
 	}
-	if c.mayHaveOffsetElsewhere(t) {
+	if errors.Is(err, logstore.ErrOffsetOutOfRange) && c.mayHaveOffsetElsewhere(t) {
 		return none, replication.ErrNotLeader
 	}
 	return result, err

@@ -1,6 +1,9 @@
 package handlers
 
-import "minikafka/protocol"
+import (
+	"minikafka/protocol"
+	"minikafka/replication"
+)
 
 // This file serves a consumer whose offset is among the records that the test kit's reset has deleted.
 
@@ -8,20 +11,35 @@ import "minikafka/protocol"
 // older one pass control records to the application.
 const minResetMarkerVersion = 12
 
-// skipResetRecords moves the offset of t past the records that a reset has deleted, and reports whether it
-// has changed. The consumer then sees a gap, as after compaction.
-func (c *fetchCall) skipResetRecords(t *fetchTarget) bool {
-	if c.h.EndAtReset == nil || t.read.Offset < 0 {
-		return false
+// endAtReset returns the offset below which a reset has deleted the records of t, or 0.
+func (c *fetchCall) endAtReset(t *fetchTarget) int64 {
+	if c.h.EndAtReset == nil {
+		return 0
 	}
-	end := c.h.EndAtReset(t.partition.TopicID(), t.partition.TopicPartition().Partition)
-	if t.read.Offset >= end {
-		return false
+	return c.h.EndAtReset(t.partition.TopicID(), t.partition.TopicPartition().Partition)
+}
+
+// readAfterReset reads from end instead of the requested offset. The consumer then sees a gap, as after
+// compaction. It changes only a copy of t.read, which appending goroutines read while the fetch waits.
+func (t *fetchTarget) readAfterReset(end int64) (replication.ReadResult, error) {
+	t.resetEnd = end
+	read := t.read
+	read.Offset = end
+	read.LastFetchedEpoch = -1
+	return t.partition.Read(read)
+}
+
+// readOffset returns the offset from which t was last read.
+func (t *fetchTarget) readOffset() int64 {
+	if t.resetEnd > 0 {
+		return t.resetEnd
 	}
-	t.read.Offset = end
-	t.read.LastFetchedEpoch = -1
-	t.needsResetMarker = c.version >= minResetMarkerVersion
-	return true
+	return t.read.Offset
+}
+
+// needsResetMarker reports whether a response without records must have a resetMarker for t.
+func (c *fetchCall) needsResetMarker(t *fetchTarget) bool {
+	return t.resetEnd > 0 && t.err == nil && c.version >= minResetMarkerVersion
 }
 
 // resetMarker is a protocol.RecordSource with a commit marker at the last offset that a reset has deleted.
@@ -31,12 +49,12 @@ func (c *fetchCall) skipResetRecords(t *fetchTarget) bool {
 // do as well, but librdkafka takes it for a record that exceeds its fetch size.
 type resetMarker []byte
 
-// newResetMarker returns the marker for a target whose offset skipResetRecords has moved.
+// newResetMarker returns the marker for a target that readAfterReset has read.
 func (c *fetchCall) newResetMarker(t *fetchTarget) resetMarker {
 	batch := protocol.AppendMarker(nil, protocol.NoProducerID, protocol.NoProducerEpoch,
 		protocol.Marker{Commit: true}, c.h.Clock.Now().UnixMilli())
 	_, leaderEpoch, _ := t.partition.Leader()
-	protocol.Batch(batch).SetBaseOffset(t.read.Offset - 1)
+	protocol.Batch(batch).SetBaseOffset(t.resetEnd - 1)
 	protocol.Batch(batch).SetLeaderEpoch(leaderEpoch)
 	return batch
 }

@@ -97,7 +97,7 @@ func (c *fetchCall) addPartitionResponse(storage *fetchResponseStorage, index in
 	if t.result.Records != nil {
 		source = t.result.Records
 		size = t.result.Records.Size()
-	} else if t.needsResetMarker && t.err == nil {
+	} else if c.needsResetMarker(t) {
 		source = c.newResetMarker(t)
 		size = source.Size()
 	}

@@ -296,7 +296,7 @@ func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 	if cached.watch == nil || t.wasIdle {
 		return false
 	}
-	if t.err != nil || t.result.DivergingEpoch >= 0 || t.needsResetMarker {
+	if t.err != nil || t.result.DivergingEpoch >= 0 {
 		return false
 	}
 	hasUnsentOffsets := t.result.HighWatermark != cached.highWatermark || t.result.LogStartOffset != cached.logStart

@@ -171,7 +171,7 @@ func TestNoMethodPanicsOnLogThatFailedToLoad(t *testing.T) {
 	require.NoError(t, err)
 	l := s.Log(crashTP)
 	require.Error(t, l.CheckOnline())
-	needsPointer := []string{"InheritLoss", "RequestFlush", "Populate"}
+	needsPointer := []string{"InheritLoss", "RequestFlush"}
 	for method, fn := range reflect.ValueOf(l).Methods() {
 		if slices.Contains(needsPointer, method.Name) || method.Name == "Close" {
 			continue

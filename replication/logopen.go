@@ -105,7 +105,7 @@ func (m *Manager) Lookup(name string, partition int32) (p *Partition, isNew bool
 	if u == nil || u.expectLog {
 		return p, false
 	}
-	return p, !m.o.Store.Unloaded(p.tp) && m.initialLogFor(p.tp) == nil
+	return p, !m.o.Store.Unloaded(p.tp)
 }
 
 // NeedsLogOpen reports whether the partition's log still has to be loaded or created.
@@ -178,19 +178,6 @@ func (p *Partition) finishOpen(u *pendingOpen, attempt recovery.Opened, err erro
 func (p *Partition) isOffline() bool {
 	r := p.role.Load()
 	return r != nil && r.offlineErr != nil
-}
-
-// SetInitialLogs sets the log copies from which logs created from now on are restored before their
-// first use. With nil, new logs start empty again.
-func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Contents) {
-	m.initialLogs.Store(&copies)
-}
-
-func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Contents {
-	if copies := m.initialLogs.Load(); copies != nil {
-		return (*copies)[tp]
-	}
-	return nil
 }
 
 // OpenAll opens all unopened logs in the background and resumes log directory moves. Call it only after the broker

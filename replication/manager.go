@@ -95,8 +95,6 @@ type Manager struct {
 
 	unreachable atomic.Pointer[[]int32] // See UnreachableBrokers.
 
-	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
-	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Contents]
 	deletions      pendingDeletions
 	removedStats   Stats // Stats of removed topics; guarded by mu.
 	mover          logDirMover

@@ -201,9 +201,6 @@ func (o *logOpener) create(step recovery.OpenStep) error {
 		log.InheritLoss(o.withoutTopicID)
 		o.reportLostEnd(log)
 	}
-	if contents := p.manager.initialLogFor(p.tp); contents != nil {
-		return log.Populate(contents)
-	}
 	return nil
 }
 

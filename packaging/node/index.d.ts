@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" />
 
 export interface AttachOptions {
-  /** Whether `reset` and `restore` may delete the data of an attached broker. */
+  /** Whether `reset` may delete the data of an attached broker. */
   allowReset?: boolean
   /** Replaces the addresses that an attached broker reports, such as for a container's mapped port. */
   bootstrapServers?: string
@@ -209,7 +209,7 @@ export class MiniKafka implements AsyncDisposable {
 
   /**
    * Returns the probable mistakes of the clients, and their latest actions, as text. It starts at the later of `since`
-   * and the last `reset` or `restore`. `advanceClock` does not affect `since`.
+   * and the last `reset`. `advanceClock` does not affect `since`.
    */
   findings(since?: Date): Promise<string>
   addFault(rule: FaultRule): Promise<Fault>
@@ -218,10 +218,6 @@ export class MiniKafka implements AsyncDisposable {
   advanceClock(ms: number): Promise<void>
   /** Empties all topics, removes all faults and starts all nodes. Running clients continue, and so do offsets. */
   reset(): Promise<void>
-  /** Saves the topics, committed offsets and schemas of a single node for `restore`. */
-  snapshot(name?: string): Promise<void>
-  /** Returns to a snapshot. It replaces the topics, so create new clients afterwards. */
-  restore(name?: string): Promise<void>
   /** Stops a node without a controlled shutdown, as in a crash. */
   killNode(id: number): Promise<void>
   /** Shuts a node down. Node IDs start at 1. */

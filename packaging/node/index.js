@@ -225,15 +225,11 @@ class MiniKafka {
   }
 
   async reset() {
-    await this.#discardState('reset', {})
-  }
-
-  async snapshot(name) {
-    await this.#post('/snapshot', { name })
-  }
-
-  async restore(name) {
-    await this.#discardState('restore', { name })
+    if (!this.#allowReset) {
+      throw new MiniKafkaError('reset would delete the data of an attached broker; pass allowReset: true')
+    }
+    await this.#control.warnOfUnfiredFaults()
+    await this.#post('/reset', {})
   }
 
   async findings(since) {
@@ -259,14 +255,6 @@ class MiniKafka {
         control.forgetFaults([id])
       },
     }
-  }
-
-  async #discardState(operation, body) {
-    if (!this.#allowReset) {
-      throw new MiniKafkaError(`${operation} would delete the data of an attached broker; pass allowReset: true`)
-    }
-    await this.#control.warnOfUnfiredFaults()
-    await this.#post(`/${operation}`, body)
   }
 
   #post(path, body) {

@@ -31,7 +31,6 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 		return response
 	}
 
-	mustPost(t, b, "/snapshot", "")
 	mustPost(t, b, "/clock", `{"advanceMs":60000}`) // It must not affect since.
 	produceInSeconds("earlier")
 	since := time.Now().UTC().Format(time.RFC3339Nano)
@@ -45,11 +44,8 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 	require.Len(t, result.Findings, 1)
 	require.Equal(t, "timestamp-in-seconds", result.Findings[0].Rule)
 
-	for _, path := range []string{"/reset", "/restore"} {
-		produceInSeconds("before-" + path[1:])
-		mustPost(t, b, path, "")
-		require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[],"warnings":[]}`, get("?since="+since), path)
-	}
+	mustPost(t, b, "/reset", "")
+	require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[],"warnings":[]}`, get("?since="+since))
 
 	for _, query := range []string{"since=yesterday", "format=xml", "snice=" + since} {
 		status, response := callTestAPI(t, b, http.MethodGet, "/findings?"+query, "")

@@ -66,7 +66,7 @@ func TestTestAPIIsDisabledByDefault(t *testing.T) {
 	b := starter().Start(t, "minikafka.http.listeners=127.0.0.1:0")
 	c := testclient.New(t, b.Addr)
 	testclient.CreateTopic(t, c, "t", 1)
-	for _, path := range []string{"/faults", "/clock", "/reset", "/snapshot", "/restore", "/findings"} {
+	for _, path := range []string{"/faults", "/clock", "/reset", "/findings"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
 			status, response := callTestAPI(t, b.Broker, method, path, `{"disconnect":"before","advanceMs":1}`)
 			require.Equal(t, http.StatusForbidden, status)
@@ -96,4 +96,18 @@ func TestNodeActionOnOwnHTTPPortNamesControlPort(t *testing.T) {
 	status, response := callTestAPI(t, b, http.MethodPost, "/nodes/1/stop", "")
 	require.Equal(t, http.StatusConflict, status)
 	require.Contains(t, response, "use the control port of minikafka dev")
+}
+
+func startWithTestAPI(t *testing.T, properties ...string) *broker.Broker {
+	t.Helper()
+	return startHTTPBroker(
+		t, broker.Options{}, append(properties, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)...,
+	)
+}
+
+func mustPost(t *testing.T, b *broker.Broker, path, body string) string {
+	t.Helper()
+	status, response := callTestAPI(t, b, http.MethodPost, path, body)
+	require.Less(t, status, 300, response)
+	return response
 }

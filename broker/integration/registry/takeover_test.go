@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/broker/brokermetrics"
 	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/internal/kclient"
@@ -439,66 +438,20 @@ func TestStrictRegistryNeverSkipsCorruptRecord(t *testing.T) {
 	})
 }
 
-func TestTestAPIReplacesSchemasButNotIDs(t *testing.T) {
+func TestResetDeletesSubjectsButNotIDs(t *testing.T) {
 	n := startNode(t, enabled, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
 	api := client{t: t, url: "http://" + n.HTTPAddress(), http: n.http}
-	call := func(path, name string) {
-		body := `{"name":"` + name + `"}`
-		if path == "/reset" {
-			body = ""
-		}
-		r := api.try("POST "+path, body)
-		require.Contains(t, []int{http.StatusCreated, http.StatusNoContent}, r.status, r.body)
-	}
-	call("/snapshot", "empty")
 	n.register("s", numbered(1))
 	n.ok("PUT /config/s", `{"compatibility":"NONE"}`)
-	call("/snapshot", "one")
 	n.register("s", numbered(2))
 	n.ok("PUT /mode", `{"mode":"READONLY"}`)
 	require.Contains(t, api.ok("GET /metrics", ""), `minikafka_schema_registry_requests_total{status="2xx"} 4`)
 	require.Contains(t, api.ok("GET /metrics", ""), "minikafka_schema_registry_versions 2")
 
-	call("/restore", "one")
-	n.expect("GET /subjects/s/versions", "", `[1]`)
-	require.Equal(t, 1, n.register("s", numbered(1)))
-	require.Equal(t, 3, n.register("s", numbered(3)))
-	call("/reset", "")
+	require.Equal(t, response{status: http.StatusNoContent}, api.try("POST /reset", ""))
 	n.expect("GET /subjects", "", `[]`)
-	n.ok("GET /schemas/ids/3", "")
+	n.ok("GET /schemas/ids/2", "")
 	n.fails(40408, "GET /config/s", "")
 	require.Equal(t, 1, n.register("s", numbered(1)))
-	require.Equal(t, 4, n.register("other", numbered(4)))
-	call("/restore", "empty")
-	n.fails(40403, "GET /schemas/ids/4", "")
-	require.Equal(t, 5, n.register("s", numbered(1)))
-}
-
-func TestTestAPIRestoresSnapshotFromBeforeImplicitRegistryOwnedItsTopic(t *testing.T) {
-	t.Parallel()
-	properties := config.DevDefaults(t.TempDir())
-	properties["listeners"], properties["minikafka.http.listeners"] = "PLAINTEXT://127.0.0.1:0", "127.0.0.1:0"
-	properties["minikafka.http.test.api.enable"] = "true"
-	delete(properties, "advertised.listeners")
-	values, _, err := config.Load(config.Sources{Defaults: properties})
-	require.NoError(t, err)
-	b, err := broker.New(broker.Options{
-		Config: values, SchemaRegistryDefault: "127.0.0.1:0",
-		SchemaRegistry: brokerregistry.New, Metrics: brokermetrics.New,
-	})
-	require.NoError(t, err)
-	require.NoError(t, b.Start(t.Context()))
-	defer func() { require.NoError(t, b.Stop(context.Background())) }()
-	c := client{t: t, url: b.SchemaRegistryURL(), http: http.DefaultClient}
-	api := client{t: t, url: "http://" + b.HTTPAddress(), http: c.http}
-
-	c.ok("PUT /config", `{"compatibility":"FULL"}`)
-	require.Equal(t, http.StatusCreated, api.try("POST /snapshot", "").status)
-	for id := 1; id <= 2; id++ {
-		require.Equal(t, id, c.register("s", numbered(id)))
-		c.ok("PUT /config", `{"compatibility":"NONE"}`)
-		require.Equal(t, response{status: http.StatusNoContent}, api.try("POST /restore", ""))
-		c.expect("GET /subjects?deleted=true", "", `[]`)
-		c.expect("GET /config", "", `{"compatibilityLevel":"FULL"}`)
-	}
+	require.Equal(t, 3, n.register("other", numbered(3)))
 }

@@ -27,8 +27,8 @@ const (
 	idleTimeout = time.Minute
 	// registryWriteTimeout limits the time for which a slow reader holds a response of the schema registry.
 	registryWriteTimeout = 30 * time.Second
-	// MaxHeaderBytes is the maximum size of a request's headers.
-	MaxHeaderBytes = 16 << 10
+	// maxHeaderBytes is the maximum size of a request's headers.
+	maxHeaderBytes = 16 << 10
 	// maxConnections limits the open connections. A single host may use half of them.
 	maxConnections = 256
 	// A smaller memory budget lowers the limit, assuming connectionBytes per connection.
@@ -137,7 +137,7 @@ func listen(opts Options, svc service) (*Server, error) {
 		Handler:     requireAllowedHost(opts, svc, rejectCrossOrigin(svc.writeError, svc.protect(policy))),
 		ConnState:   endHandshakeLimit,
 		ReadTimeout: readTimeout, WriteTimeout: svc.writeTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: MaxHeaderBytes,
+		MaxHeaderBytes: maxHeaderBytes,
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ErrorLog:       slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}}

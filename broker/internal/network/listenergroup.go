@@ -96,7 +96,7 @@ type ListenerGroup struct {
 }
 
 func newListenerGroup(opts Options) *ListenerGroup {
-	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
+	maxRequestBytes := maxRequestMemory(opts.StaticConfig)
 	// One request must fit in the budget, unless the operator has configured a larger pool.
 	maxFrameBytes := math.MaxInt
 	if opts.Memory != nil {

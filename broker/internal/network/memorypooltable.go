@@ -108,9 +108,9 @@ func (p *memoryPools) queuedRequests() (n int) {
 	return n
 }
 
-// MaxRequestMemory returns the memory limit for in-flight large requests, in bytes:
+// maxRequestMemory returns the memory limit for in-flight large requests, in bytes:
 // queued.max.request.bytes if set, otherwise a share of the memory budget, or 256 MiB without one.
-func MaxRequestMemory(v *config.Values) int {
+func maxRequestMemory(v *config.Values) int {
 	if n := config.Get(v, config.QueuedMaxRequestBytes); n > 0 {
 		return int(n)
 	}

@@ -70,7 +70,7 @@ func parseFindingsQuery(r *http.Request) (since time.Time, isText bool, err erro
 }
 
 // Findings returns explain.Analysis.Report for the brokers of k, from the later of since and
-// the last reset or restore. It applies no ACLs. It fails if none of the brokers records activity.
+// the last reset. It applies no ACLs. It fails if none of the brokers records activity.
 func (k *Kit) Findings(since time.Time) (string, error) {
 	analysis, selector, err := k.analyze(since)
 	if err != nil {

@@ -19,9 +19,7 @@ import (
 func (k *Kit) operations() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		// Share a broker between tests.
-		"/reset":    serveAction(k, func(ctx context.Context, _ struct{}) error { return k.Reset(ctx) }),
-		"/snapshot": k.serveSnapshot,
-		"/restore":  serveAction(k, k.Restore),
+		"/reset": serveAction(k, func(ctx context.Context, _ struct{}) error { return k.Reset(ctx) }),
 
 		// Arrange and observe records.
 		"/create-topic":    serveAction(k, k.CreateTopic),
@@ -89,6 +87,8 @@ const (
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = time.Hour
 	maxBodyBytes   = 64 << 20
+	// controllerTimeout is the timeout of one request to the controller.
+	controllerTimeout = 10 * time.Second
 )
 
 // serveQuery returns the endpoint of an operation with a result.

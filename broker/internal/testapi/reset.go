@@ -6,23 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"minikafka/controller/fsm"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/txncoord"
 	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
 	"minikafka/replication"
 )
-
-// runExclusive runs a reset, snapshot or restore, one at a time. It skips the operation if ctx has
-// ended while it waited, since the caller may have started another test.
-func (k *Kit) runExclusive(ctx context.Context, do func(context.Context) error) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if ctx.Err() != nil {
-		return timeoutError("timed out waiting for another reset, snapshot or restore")
-	}
-	return do(ctx)
-}
 
 // Reset prepares the brokers for the next test of an application that keeps running (ADR 0071). It
 // removes all fault rules, starts the stopped nodes, deletes all records, soft-deletes all subjects and
@@ -31,35 +21,43 @@ func (k *Kit) runExclusive(ctx context.Context, do func(context.Context) error) 
 // It invalidates nothing that a live client holds: topic IDs, offsets, group membership, producer IDs
 // and epochs, and schema IDs. Each step is idempotent, so the next reset completes one that ctx has ended.
 func (k *Kit) Reset(ctx context.Context) error {
-	return k.runExclusive(ctx, func(ctx context.Context) error {
-		if err := k.removeFaults(ctx); err != nil {
+	k.resetMu.Lock()
+	defer k.resetMu.Unlock()
+	if ctx.Err() != nil { // The caller may have started another test.
+		return timeoutError("timed out waiting for another reset")
+	}
+	if err := k.removeFaults(ctx); err != nil {
+		return err
+	}
+	n, err := k.latestBroker()
+	if err != nil {
+		return err
+	}
+	for _, running := range k.runningNodes() {
+		if err := running.CreateInitialTopics(ctx); err != nil {
 			return err
 		}
-		n, err := k.latestBroker()
-		if err != nil {
-			return err
+	}
+	if err := k.deleteAllRecords(ctx, n); err != nil {
+		return err
+	}
+	if n.Registry != nil && hasRegistryTopic(n.Cluster.Image()) {
+		if err := n.Registry.DeleteSubjects(ctx); err != nil {
+			return fmt.Errorf("deleting the subjects: %w", err)
 		}
-		for _, running := range k.runningNodes() {
-			if err := running.CreateInitialTopics(ctx); err != nil {
-				return err
-			}
-		}
-		if err := k.deleteAllRecords(ctx, n); err != nil {
-			return err
-		}
-		if n.Registry != nil && hasRegistryTopic(n.Cluster.Image()) {
-			if err := n.Registry.DeleteSubjects(ctx); err != nil {
-				return fmt.Errorf("deleting the subjects: %w", err)
-			}
-		}
-		// This step is last, so that the brokers have noticed the connections that the test has closed.
-		removeGroups := func() error { return k.removeAbandonedGroups(ctx) }
-		if err := await(ctx, "the group coordinators", removeGroups); err != nil {
-			return err
-		}
-		k.clearActivity()
-		return nil
-	})
+	}
+	// This step is last, so that the brokers have noticed the connections that the test has closed.
+	removeGroups := func() error { return k.removeAbandonedGroups(ctx) }
+	if err := await(ctx, "the group coordinators", removeGroups); err != nil {
+		return err
+	}
+	k.clearActivity()
+	return nil
+}
+
+// hasRegistryTopic reports whether the schema registry is enabled and protects its topic.
+func hasRegistryTopic(image *metadata.Image) bool {
+	return fsm.CheckSchemasDeletion(image, image.TopicByName(topics.Schemas)) != nil
 }
 
 // removeFaults removes the rules, starts the stopped nodes, and waits until the cluster has recovered.
@@ -285,7 +283,7 @@ func (k *Kit) removeAbandonedGroups(ctx context.Context) error {
 func (k *Kit) clearActivity() {
 	k.clearedAt.Store(new(time.Now()))
 	for _, r := range k.allNodes() {
-		r.Activity.Clear(k.deletedAt)
+		r.Activity.Clear(time.Time{})
 		r.isRestarted.Store(false)
 	}
 }

@@ -76,7 +76,7 @@ func (k *Kit) Seed(ctx context.Context, req SeedRequest) (RecordList, error) {
 		return RecordList{}, err
 	}
 
-	// A new producer for each call has no state that a reset or restore could invalidate.
+	// A new producer for each call has no state that a reset could invalidate.
 	p := &seedProducer{kit: k, topic: req.Topic}
 	if req.Transaction == "" {
 		err = p.produceAll(ctx, byPartition)

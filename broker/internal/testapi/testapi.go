@@ -36,12 +36,10 @@ type Kit struct {
 	registrations sync.Map // Maps a node ID to the *registration of its latest start.
 	addresses     sync.Map // Maps a node ID to the NodeAddresses that it has last bound.
 	resetEnds     sync.Map // Maps a partitionID to the offset below which Reset has deleted its records.
-	// clearedAt is the time of the last reset or restore, if any.
+	// clearedAt is the time of the last reset, if any.
 	clearedAt atomic.Pointer[time.Time]
 
-	mu        sync.Mutex // Serializes reset, snapshot and restore, and guards the fields below.
-	snapshots map[string]*snapshot
-	deletedAt time.Time // When the last deleteAllTopics, which also deletes the groups, has succeeded.
+	resetMu sync.Mutex // Serializes resets.
 }
 
 // NodeOptions describes a node to its Kit.
@@ -52,8 +50,6 @@ type NodeOptions struct {
 	Logger *slog.Logger
 	// Activity is nil unless the node is a broker that records what its clients do.
 	Activity *activity.Store
-	// MaxSnapshotBytes limits the total size of all snapshots.
-	MaxSnapshotBytes int64
 	// CreateInitialTopics creates the node's missing startup topics, and waits for its metadata.
 	CreateInitialTopics func(context.Context) error
 	// Lookup returns the node's components, or an error unless the node is running.

@@ -61,29 +61,6 @@ func FromSystemTime(c Clock, ms int64) int64 {
 	return ms
 }
 
-// OffsetHistory is a snapshot of the offset changes that FromSystemTime uses.
-type OffsetHistory struct{ changes []offsetChange }
-
-// History returns the clock's offset changes so far.
-func (c *OffsetClock) History() OffsetHistory {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return OffsetHistory{c.changes}
-}
-
-// RestoreHistory undoes the effect on FromSystemTime of all Advance calls since e was captured, so
-// that those calls no longer age records. Now is unaffected, so the clock never moves backward.
-func (c *OffsetClock) RestoreHistory(e OffsetHistory) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	since := c.offset() - (&OffsetClock{changes: e.changes}).offset()
-	changes := []offsetChange{{0, since}}
-	for _, m := range e.changes {
-		changes = append(changes, offsetChange{m.since, m.offset + since})
-	}
-	c.changes = changes
-}
-
 // Now implements Clock.
 func (c *OffsetClock) Now() time.Time {
 	c.mu.Lock()

@@ -68,28 +68,3 @@ func TestFromSystemTimePreservesTimestampAge(t *testing.T) {
 		require.Equal(t, first, FromSystemTime(Real(), first))
 	})
 }
-
-func TestRestoreHistoryResetsTimestampAge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := NewOffsetClock()
-		age := func(ms int64) time.Duration {
-			return c.Now().Sub(time.UnixMilli(FromSystemTime(c, ms))).Truncate(time.Second)
-		}
-		first := time.Now().UnixMilli()
-		c.Advance(time.Hour)
-		second := time.Now().UnixMilli()
-		history := c.History()
-		time.Sleep(time.Minute)
-		for range 2 {
-			c.Advance(24 * time.Hour)
-			now := c.Now()
-			c.RestoreHistory(history)
-			require.Equal(t, now, c.Now(), "restoring history must not change the current time")
-			require.Equal(t, time.Hour+time.Minute, age(first))
-			require.Equal(t, time.Minute, age(second))
-			require.Zero(t, age(time.Now().UnixMilli()))
-		}
-		c.Advance(time.Hour)
-		require.Equal(t, time.Hour+time.Minute, age(second))
-	})
-}

@@ -32,8 +32,6 @@ type Service interface {
 	CheckProduce(context.Context) *kerr.Error
 	CheckHealth(*health.Node)
 	Stats() *Stats
-	Export(context.Context) (state []byte, err error)
-	Replace(ctx context.Context, state []byte) error
 	DeleteSubjects(context.Context) error
 	FindSchema(context.Context, SchemaQuery) (id int, _ Schema, _ error)
 }
@@ -95,7 +93,7 @@ type Options struct {
 	// IsImplicit is true if the registry is enabled by a default instead of by the operator. It then leaves
 	// a topic of another registry writable until a client changes something through this one.
 	IsImplicit bool
-	// HasTestKit allows Export, Replace and DeleteSubjects on this broker.
+	// HasTestKit allows DeleteSubjects on this broker.
 	HasTestKit bool
 	// OnRejection is called for each rejected request of the REST API. It may be nil.
 	OnRejection func(*Rejection)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -409,4 +410,31 @@ func TestLeaderThatCannotRunTheRegistryIsNamed(t *testing.T) {
 	_, err = findLeader(image)
 	require.True(t, hasCode(err, codeNoLeader))
 	require.ErrorContains(t, err, "broker 7, which cannot run the schema registry")
+}
+
+// exportRecords returns records that recreate the versions, configs and modes.
+func (m *Machine) exportRecords() (records []coordinator.Record) {
+	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
+		for _, v := range m.subjects[subject] {
+			records = append(records, v.record())
+		}
+	}
+	for _, scope := range slices.Sorted(maps.Keys(m.configs)) {
+		records = append(records, configRecord(scope, m.configs[scope].fields))
+	}
+	for _, scope := range slices.Sorted(maps.Keys(m.modes)) {
+		records = append(records, modeRecord(scope, m.modes[scope]))
+	}
+	return records
+}
+
+// resetRecords returns records that delete all versions, configs and modes, but keep the highest IDs.
+func (m *Machine) resetRecords() (records []coordinator.Record) {
+	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
+		records = append(records, m.removalRecords(m.subjects[subject])...)
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(m.deletedIDs), compareContextIDs) {
+		records = append(records, coordinator.Record{Key: id.deletedKey().encode()})
+	}
+	return append(records, m.allSettingsTombstones()...)
 }

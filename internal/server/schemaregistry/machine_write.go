@@ -262,33 +262,6 @@ func (m *Machine) setMode(scope, mode string, force bool) ([]coordinator.Record,
 	return []coordinator.Record{modeRecord(scope, mode)}, nil
 }
 
-// exportRecords returns records that recreate the versions, configs and modes.
-func (m *Machine) exportRecords() (records []coordinator.Record) {
-	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
-		for _, v := range m.subjects[subject] {
-			records = append(records, v.record())
-		}
-	}
-	for _, scope := range slices.Sorted(maps.Keys(m.configs)) {
-		records = append(records, configRecord(scope, m.configs[scope].fields))
-	}
-	for _, scope := range slices.Sorted(maps.Keys(m.modes)) {
-		records = append(records, modeRecord(scope, m.modes[scope]))
-	}
-	return records
-}
-
-// resetRecords returns records that delete all versions, configs and modes, but keep the highest IDs.
-func (m *Machine) resetRecords() (records []coordinator.Record) {
-	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
-		records = append(records, m.removalRecords(m.subjects[subject])...)
-	}
-	for _, id := range slices.SortedFunc(maps.Keys(m.deletedIDs), compareContextIDs) {
-		records = append(records, coordinator.Record{Key: id.deletedKey().encode()})
-	}
-	return append(records, m.allSettingsTombstones()...)
-}
-
 // softResetRecords returns records that soft-delete all subjects, and delete all configs and modes.
 func (m *Machine) softResetRecords() (records []coordinator.Record) {
 	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {

@@ -105,8 +105,6 @@ var routes = sync.OnceValue(func() []route {
 		{method: get, path: "/v1/metadata/version", handle: (*call).getAPIVersion, isLocal: true},
 
 		{method: methodForeignGroup, path: "/", handle: (*call).describeForeignGroup, isLocal: true, isInternal: true},
-		{method: methodExport, path: "/", handle: (*call).exportState, isInternal: true},
-		{method: methodReplace, path: "/", handle: (*call).replaceState, isInternal: true},
 		{method: methodDeleteSubjects, path: "/", handle: (*call).deleteAllSubjects, isInternal: true},
 	}
 	for i := range table {

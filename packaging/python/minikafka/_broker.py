@@ -140,7 +140,7 @@ class MiniKafka:
 
         Args:
             url: The control port of ``minikafka dev``, or the HTTP port of a node with the test API enabled.
-            allow_reset: Whether reset() and restore() may delete the broker's data.
+            allow_reset: Whether reset() may delete the broker's data.
             bootstrap_servers: Replaces the addresses that the broker reports, such as for a container's mapped port.
         """
         return cls(attach=url, allow_reset=allow_reset, bootstrap_servers=bootstrap_servers).start()
@@ -388,15 +388,10 @@ class MiniKafka:
 
     def reset(self) -> None:
         """Empties all topics, removes all faults and starts all nodes. Running clients continue, and so do offsets."""
-        self._discard_state("reset")
-
-    def snapshot(self, name: str = "") -> None:
-        """Saves the topics, committed offsets and schemas of a single node for restore()."""
-        self._post("/snapshot", name=name)
-
-    def restore(self, name: str = "") -> None:
-        """Returns to a snapshot. It replaces the topics, so create new clients afterwards."""
-        self._discard_state("restore", name=name)
+        if not self._allow_reset:
+            raise MiniKafkaError("reset would delete the data of an attached broker; pass allow_reset=True")
+        self._warn_of_unfired_faults()
+        self._post("/reset")
 
     @property
     def log(self) -> str:
@@ -406,7 +401,7 @@ class MiniKafka:
     def findings(self, since: datetime | None = None) -> str:
         """Returns the probable mistakes of the clients, and their latest actions, as text. A failed test shows it.
 
-        It starts at the later of since and the last reset() or restore(). advance_clock() does not affect since.
+        It starts at the later of since and the last reset(). advance_clock() does not affect since.
         """
         query = {"format": "text"}
         if since:
@@ -425,12 +420,6 @@ class MiniKafka:
             self._info = {}
             if self._process:
                 self._process.stop()
-
-    def _discard_state(self, operation: str, **arguments: object) -> None:
-        if not self._allow_reset:
-            raise MiniKafkaError(f"{operation} would delete the data of an attached broker; pass allow_reset=True")
-        self._warn_of_unfired_faults()
-        self._post("/" + operation, **arguments)
 
     def _track_fault(self, rule: Mapping[str, Any]) -> Fault:
         caller = sys._getframe(2)  # The frame that called the public method.

@@ -77,27 +77,5 @@ class Orders(Clients):
         self.assertEqual(self.read(), "a book")
 
 
-class RestoredOrders(Clients):
-    @classmethod
-    def setUpClass(cls):
-        broker("/reset")
-        producer = Producer({"bootstrap.servers": KAFKA})
-        for order in "a pen", "a book":
-            producer.produce("orders", order)
-        producer.flush()
-        broker("/snapshot")
-
-    def setUp(self):
-        broker("/restore")
-        super().setUp()
-
-    def test_consumes_restored_orders(self):
-        self.assertEqual([self.read(), self.read()], ["a pen", "a book"])
-
-    def test_appends_after_restore(self):
-        self.send("a lamp")
-        self.assertEqual([self.read(), self.read(), self.read()], ["a pen", "a book", "a lamp"])
-
-
 if __name__ == "__main__":
     unittest.main()

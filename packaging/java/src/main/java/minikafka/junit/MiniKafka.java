@@ -129,7 +129,7 @@ public class MiniKafka implements AutoCloseable {
             return this;
         }
 
-        /** Lets {@link MiniKafka#reset} and {@link MiniKafka#restore} delete the data of an attached broker. */
+        /** Lets {@link MiniKafka#reset} delete the data of an attached broker. */
         public Builder allowReset() {
             allowsReset = true;
             return this;
@@ -219,7 +219,7 @@ public class MiniKafka implements AutoCloseable {
 
     /**
      * Returns the probable mistakes of the clients, and their latest actions, as text. It starts at the last
-     * {@link #reset} or {@link #restore}.
+     * {@link #reset}.
      */
     public String findings() { return findings(Instant.EPOCH); }
 
@@ -379,11 +379,14 @@ public class MiniKafka implements AutoCloseable {
      * Empties all topics, removes all fault rules and starts all nodes. Running clients continue: topics, groups with
      * members, producer IDs and schema IDs remain, and offsets do not restart at 0.
      */
-    public void reset() { discardState("reset"); }
-    /** Saves the topics, committed offsets and schemas of a single node for {@link #restore}. */
-    public void snapshot(String name) { post("/snapshot", "name", name); }
-    /** Returns to a snapshot. It replaces the topics, so it needs new clients. */
-    public void restore(String name) { discardState("restore", "name", name); }
+    public void reset() {
+        if (isAttached() && !settings.allowsReset) {
+            throw new IllegalStateException("reset would delete the data of the broker at " + settings.attachUrl
+                + "; set allowReset to permit that");
+        }
+        warnOfUnfiredFaults(0);
+        post("/reset");
+    }
 
     /**
      * Stops the broker if it is running, and waits until its temporary directory is removed. An attached broker
@@ -517,15 +520,6 @@ public class MiniKafka implements AutoCloseable {
         // JAAS escapes quotes and backslashes as JSON does.
         return "org.apache.kafka.common.security." + module + " required username=" + Json.format(name)
             + " password=" + Json.format(password) + ";";
-    }
-
-    private void discardState(String operation, Object... fields) {
-        if (isAttached() && !settings.allowsReset) {
-            throw new IllegalStateException(operation + " would delete the data of the broker at " + settings.attachUrl
-                + "; set allowReset to permit that");
-        }
-        warnOfUnfiredFaults(0);
-        post("/" + operation, fields);
     }
 
     private Fault.Handle trackFault(Map<?, ?> rule) {
