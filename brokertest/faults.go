@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// FaultRule is a [Fault] that a test has added. It is removed when that test finishes.
+// FaultRule is a [Fault] or an event that a test has added. It is removed when that test finishes.
 //
 // A rule that has never fired means that the test has not tested what it says, so it fails the test: when
 // the test finishes, or when Reset removes the rule. That does not apply to a rule with a
@@ -67,6 +67,12 @@ func (f fixtures) addWriteFault(path, topic string, opts []WriteFaultOption) *Fa
 	for _, apply := range opts {
 		apply(request)
 	}
+	return f.addEvent(path, request)
+}
+
+// addEvent runs an operation that returns a rule.
+func (f fixtures) addEvent(path string, request fields) *FaultRule {
+	f.t.Helper()
 	var added Fault
 	f.call(path, request, &added)
 	return f.trackRule(added.ID)

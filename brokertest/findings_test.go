@@ -102,7 +102,8 @@ func TestFindingsOfSharedBrokerOmitEarlierTests(t *testing.T) {
 func TestFindingsIgnoreReadsOfAwaitMethods(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, "offsets.topic.num.partitions=1")
-	b.Seed("orders", "tea")
+	b.CreateTopic("orders", 1)
+	require.NoError(t, b.Client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	offsets := kadm.Offsets{"orders": {0: {Topic: "orders", At: 1, LeaderEpoch: -1}}}
 	require.NoError(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "billing", offsets))
 	for range 3 {

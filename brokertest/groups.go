@@ -13,12 +13,18 @@ func (f fixtures) AwaitAssigned(group string, topics ...string) {
 	}
 }
 
-// Rebalance starts a rebalance of a group that has members, and does not wait for them. A classic
-// group gets a new generation. The members of a KIP-848 group revoke all their partitions and then
-// get them again.
-func (f fixtures) Rebalance(group string) {
+// Rebalance makes the members of a group revoke their partitions and get them again, under any assignor. It
+// does not wait for them, but AwaitAssigned and AwaitCaughtUp do. The test fails unless a member revokes.
+func (f fixtures) Rebalance(group string) *FaultRule {
 	f.t.Helper()
-	f.call("/rebalance", fields{"group": group}, nil)
+	return f.addEvent("/rebalance", fields{"group": group})
+}
+
+// FailCommit fails the group's next commit of a record, plain or transactional, by evicting the member that
+// sends it. Call it before Seed. The test fails unless the group fetches the records again.
+func (f fixtures) FailCommit(group string) *FaultRule {
+	f.t.Helper()
+	return f.addEvent("/fail-commit", fields{"group": group})
 }
 
 // Evict removes all members of a group as if their sessions had expired, and returns their IDs.
@@ -35,16 +41,17 @@ func (f fixtures) EvictMember(group, member string) []string {
 	return response.Members
 }
 
-// Redeliver evicts all members of a group and rewinds its offsets to the start of a topic, as after
-// a crash before the commit.
-func (f fixtures) Redeliver(group, topic string) {
+// Replay evicts all members of a group and rewinds its offsets to the start of a topic, as an operator does to
+// process records again. The test fails if a transaction has committed the offsets, or unless the group fetches
+// the records again.
+func (f fixtures) Replay(group, topic string) *FaultRule {
 	f.t.Helper()
-	f.call("/redeliver", fields{"group": group, "topic": topic}, nil)
+	return f.addEvent("/replay", fields{"group": group, "topic": topic})
 }
 
-// RedeliverLast is like Redeliver for the last n committed records of each partition. It moves no
-// offset forward, and a partition without a committed offset is delivered from its start.
-func (f fixtures) RedeliverLast(group, topic string, n int) {
+// ReplayLast is like Replay for the last n committed records of each partition. It moves no offset
+// forward, and a partition without a committed offset is delivered from its start.
+func (f fixtures) ReplayLast(group, topic string, n int) *FaultRule {
 	f.t.Helper()
-	f.call("/redeliver", fields{"group": group, "topic": topic, "last": n}, nil)
+	return f.addEvent("/replay", fields{"group": group, "topic": topic, "last": n})
 }

@@ -68,7 +68,8 @@ func (m *groupMember) pollValues(t *testing.T, n int) (values []string) {
 func forEachGroupProtocol(t *testing.T, test func(*testing.T, *brokertest.Broker, kgo.Opt)) {
 	t.Helper()
 	for name, protocol := range map[string]kgo.Opt{
-		"classic": kgo.Balancers(kgo.RangeBalancer()), "consumer": kgo.ServerSideBalancer(),
+		"eager": kgo.Balancers(kgo.RangeBalancer()), "cooperative": kgo.Balancers(kgo.CooperativeStickyBalancer()),
+		"consumer": kgo.ServerSideBalancer(),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -120,7 +121,9 @@ func TestOperationRebalance(t *testing.T) {
 		m.requireCallbacks(t, "assigned")
 		for range 2 {
 			b.AwaitAssigned("billing")
-			b.Rebalance("billing")
+			rule := b.Rebalance("billing")
+			b.AwaitAssigned("billing")
+			require.Equal(t, 1, rule.Fired())
 			m.requireCallbacks(t, "revoked", "assigned")
 		}
 		require.Contains(t, b.Findings(), "started a rebalance of billing: the test asked for it")
@@ -161,7 +164,7 @@ func commitAs(t *testing.T, b *brokertest.Broker, member string, generation int3
 	return resp.Topics[0].Partitions[0].ErrorCode
 }
 
-func TestOperationRedeliver(t *testing.T) {
+func TestOperationReplay(t *testing.T) {
 	t.Parallel()
 	forEachGroupProtocol(t, func(t *testing.T, b *brokertest.Broker, protocol kgo.Opt) {
 		m := startGroupMember(t, b, protocol, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -177,9 +180,9 @@ func TestOperationRedeliver(t *testing.T) {
 			require.NoError(t, m.CommitUncommittedOffsets(t.Context()))
 		}
 		requireConsumed("a", "b", "c")
-		b.RedeliverLast("billing", "orders", 2)
+		b.ReplayLast("billing", "orders", 2)
 		requireConsumed("b", "c")
-		b.Redeliver("billing", "orders")
+		b.Replay("billing", "orders")
 		requireConsumed("a", "b", "c")
 		require.NotContains(t, b.Findings(), "Cause:")
 	})
@@ -206,7 +209,110 @@ func TestGroupOperationsExplainFailures(t *testing.T) {
 	b.AwaitAssigned("billing")
 	requireFailure("the existing groups are billing", func(b *brokertest.Broker) { b.Evict("biling") })
 	requireFailure("(client ID kgo)", func(b *brokertest.Broker) { b.EvictMember("billing", "rdkafka") })
-	requireFailure("no records to redeliver", func(b *brokertest.Broker) { b.Redeliver("billing", "orders") })
-	requireFailure("it subscribes to [orders]", func(b *brokertest.Broker) { b.Redeliver("billing", "payments") })
-	requireFailure("invalid last 0", func(b *brokertest.Broker) { b.RedeliverLast("billing", "orders", 0) })
+	requireFailure("no records to replay", func(b *brokertest.Broker) { b.Replay("billing", "orders") })
+	requireFailure("it subscribes to [orders]", func(b *brokertest.Broker) { b.Replay("billing", "payments") })
+	requireFailure("invalid last 0", func(b *brokertest.Broker) { b.ReplayLast("billing", "orders", 0) })
+}
+
+func TestOperationFailCommit(t *testing.T) {
+	t.Parallel()
+	forEachGroupProtocol(t, func(t *testing.T, b *brokertest.Broker, protocol kgo.Opt) {
+		rule := b.FailCommit("billing") // The group does not exist yet.
+		m := startGroupMember(t, b, protocol)
+		b.AwaitAssigned("billing")
+		id, generation := m.GroupMetadata()
+		require.Zero(t, commitAs(t, b, id, generation), "a commit that covers no record must succeed")
+
+		b.Seed("orders", "a", "b") // That commit has covered the offset of the first.
+		m.pollValues(t, 2)
+		require.Error(t, m.CommitUncommittedOffsets(t.Context()))
+		require.Equal(t, 1, rule.Fired())
+		require.Equal(t, []string{"b"}, m.pollValues(t, 1))
+		require.NoError(t, m.CommitUncommittedOffsets(t.Context()))
+		b.AwaitCaughtUp("billing")
+	})
+}
+
+// startImpatientBroker returns a broker with the topic orders, and a function that returns the failure of a
+// call with a short timeout.
+func startImpatientBroker(t *testing.T) (*brokertest.Broker, func(func(*brokertest.Attachment)) string) {
+	t.Helper()
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
+	b.CreateTopic("orders", 1)
+	a := brokertest.AttachOptions{Timeout: time.Second}.Attach(t, "http://"+b.HTTPAddress())
+	return b, func(call func(*brokertest.Attachment)) string {
+		return fatalMessageOf(t, func(t testing.TB) { call(a.For(t)) })
+	}
+}
+
+func awaitBilling(a *brokertest.Attachment) { a.AwaitCaughtUp("billing") }
+
+func TestEventsRejectGroupWhoseConsumerAssignsPartitions(t *testing.T) {
+	t.Parallel()
+	b, failureOf := startImpatientBroker(t)
+	b.Seed("orders", "a")
+	rule := b.FailCommit("billing")
+	defer rule.Remove()
+	require.Zero(t, commitAs(t, b, "", -1))
+
+	require.Contains(t, failureOf(awaitBilling), "the group's commits name no member")
+	require.Contains(t, failureOf(func(a *brokertest.Attachment) { a.Replay("billing", "orders") }), "call assign()")
+	require.Contains(t, failureOf(func(a *brokertest.Attachment) { a.Rebalance("billing") }), "calls assign()")
+}
+
+func TestAwaitCaughtUpFailsUnlessEventHasHadItsEffect(t *testing.T) {
+	t.Parallel()
+	b, failureOf := startImpatientBroker(t)
+	b.Seed("orders", "a")
+	// The member learns of an event only after 20 s.
+	m := startGroupMember(t, b, kgo.HeartbeatInterval(20*time.Second))
+	m.pollValues(t, 1)
+	require.NoError(t, m.CommitUncommittedOffsets(t.Context()))
+
+	rule := b.FailCommit("billing")
+	require.Contains(t, failureOf(awaitBilling), "call failCommit before seed")
+	rule.Remove()
+
+	rule = b.Rebalance("billing")
+	b.Evict("billing")
+	require.Contains(t, failureOf(awaitBilling), "no member has revoked its partitions")
+	rule.Remove()
+	b.AwaitCaughtUp("billing")
+
+	m.Close()
+	rule = b.Replay("billing", "orders")
+	defer rule.Remove()
+	require.Zero(t, commitAs(t, b, "", -1))
+	require.Contains(t, failureOf(awaitBilling), "has not fetched the records of orders-0 again, but has committed past")
+}
+
+func TestAwaitCaughtUpFailsUnlessSeededRecordsWereRead(t *testing.T) {
+	t.Parallel()
+	b, failureOf := startImpatientBroker(t)
+	b.Seed("orders", "skipped")
+	require.Zero(t, commitAs(t, b, "", -1)) // So does a consumer that starts at the latest offset.
+	require.Contains(t, failureOf(awaitBilling), "no client has fetched the records that were last seeded to orders")
+
+	b.Seed("payments", "not subscribed yet")
+	require.Contains(t, failureOf(awaitBilling), "last seeded to payments")
+	b.AwaitCaughtUp("billing", "orders")
+
+	beginTransaction(t, b, "open")
+	b.Seed("orders", "blocked")
+	require.Contains(t, failureOf(awaitBilling), "a seeded record follows the open transaction at offset 1")
+}
+
+// An application can seek back after the failure, and then need not fetch again when it has joined.
+func TestFailCommitCountsFetchThatPrecedesOffsetFetch(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.Seed("orders", "a")
+	m := startGroupMember(t, b, kgo.HeartbeatInterval(20*time.Second))
+	m.pollValues(t, 1)
+	b.FailCommit("billing")
+	id, generation := m.GroupMetadata()
+	require.NotZero(t, commitAs(t, b, id, generation))
+
+	m.SetOffsets(map[string]map[int32]kgo.EpochOffset{"orders": {0: {Epoch: -1}}})
+	m.pollValues(t, 1) // The rule's cleanup fails the test unless this fetch has counted.
 }

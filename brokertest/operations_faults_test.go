@@ -199,7 +199,7 @@ func TestRuleThatNeverFiredFailsTest(t *testing.T) {
 	b.AddFault(brokertest.Fault{API: "EndTxn", DelayMs: 1, Probability: 0.5})
 	want := []string{
 		"Fault rule 1 (Heartbeat) never fired: the members of group billing send ConsumerGroupHeartbeat instead; " +
-			"the events rebalance, evict and redeliver work with both classic and KIP-848 groups.",
+			"the events rebalance, evict and failCommit work with both classic and KIP-848 groups.",
 		"Fault rule 2 (any API, group biling) never fired: group biling does not exist.",
 		"Fault rule 3 (reject, topic order) never fired: topic order does not exist.",
 		"Fault rule 4 (loseAck, topic orders) never fired: no matching request has arrived since it was added.",

@@ -94,7 +94,8 @@ func (f fixtures) DecodedRecords(topic string) (records []DecodedRecord) {
 
 // AwaitCaughtUp waits until a group has committed past the last record of the topics, and is not rebalancing.
 // Without topics, it waits for all that the group subscribes to or has offsets for. Transaction markers and aborted
-// records need no commit. After Options.Timeout, it fails the test with the lagging partitions and their owners.
+// records need no commit. It also waits until the group's events have had their effects, and a client has fetched the
+// last seeded records. After Options.Timeout, it fails the test with the lagging partitions and their owners.
 func (f fixtures) AwaitCaughtUp(group string, topics ...string) {
 	f.t.Helper()
 	if len(topics) == 0 {

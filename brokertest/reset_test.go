@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -277,4 +278,23 @@ func TestResetRecoversClusterAfterFailedTest(t *testing.T) {
 	records := c.AwaitRecords("orders", 1)
 	require.Len(t, records, 1)
 	require.Equal(t, "next", string(records[0].Value))
+}
+
+func TestResetLetsLiveGroupFinishItsWork(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	m := startGroupMember(t, b)
+	b.AwaitAssigned("billing")
+	b.Seed("orders", "in flight")
+	m.pollValues(t, 1)
+
+	var hasFinished atomic.Bool
+	go func() {
+		time.Sleep(50 * time.Millisecond)
+		hasFinished.Store(true)
+		_ = m.CommitUncommittedOffsets(t.Context()) // After an error, the reset continues a little later.
+	}()
+	b.Reset()
+	require.True(t, hasFinished.Load())
 }

@@ -69,7 +69,7 @@ type Machine struct {
 	// connections lists the disconnect timers of the members that have used each open connection.
 	// Some of these members may have left or moved to another connection.
 	connections map[ConnectionID][]timerKey
-	// commitFences holds the fences of Redeliver by group. It is nil until the first one.
+	// commitFences holds the fences of FenceCommit and Rewind by group. It is nil until the first one.
 	commitFences map[string]commitFence
 
 	nextExpiryScan time.Time // time of the next offset expiry scan
@@ -255,6 +255,7 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, key recordKey, va
 
 	// The log position orders this commit relative to transactional commits and topic deletions.
 	o.recordOffset = recordOffset
+	o.isTransactional = producerID >= 0
 	if producerID >= 0 {
 		m.offsets.putPending(producerID, key.group, key.topic, key.partition, o)
 		return nil

@@ -20,10 +20,10 @@ var (
 	ErrNoMembers        = errors.New("the group has no members")
 	ErrNoMatchingMember = errors.New("no member has this member ID, instance ID or client ID")
 	ErrGroupType        = errors.New("the group's type does not support the operation")
-	ErrUnrelatedTopic   = errors.New("the group neither subscribes to the topic nor has offsets for it")
+	ErrTransactional    = errors.New("a transaction has committed the offsets, and no failure can undo them but keep its records")
 )
 
-// Disturbance is the reply of Rebalance, Evict and Redeliver.
+// Disturbance is the reply of Rebalance, Evict, FenceCommit and Rewind.
 type Disturbance struct {
 	Evicted []string // The sorted IDs of the removed members.
 	Err     error    // One of the errors above. If it is set, nothing has changed.
@@ -110,6 +110,31 @@ func (m *Machine) Evict(now time.Time, from coordinator.Token, groupID, selector
 	})
 }
 
+// FenceCommit evicts one member by its ID, and rejects the commits of its client until a member joins.
+func (m *Machine) FenceCommit(now time.Time, from coordinator.Token, groupID, memberID string) coordinator.Result {
+	return m.runEvent(now, func() {
+		members := slices.DeleteFunc(m.listMembers(m.groups[groupID]), func(member Member) bool {
+			return member.ID != memberID
+		})
+		if len(members) == 0 {
+			m.reply(from, Disturbance{Err: ErrNoMatchingMember})
+			return
+		}
+		m.reply(from, Disturbance{Evicted: m.evictAndFence(groupID, members, "to fail its commit")})
+	})
+}
+
+// evictAndFence is like evictMembers, and also sets the group's commitFence.
+func (m *Machine) evictAndFence(groupID string, members []Member, reason string) (ids []string) {
+	ids = m.evictMembers(m.groups[groupID], members, reason)
+	if m.commitFences == nil {
+		m.commitFences = map[string]commitFence{}
+	}
+	// The eviction can convert the group.
+	m.commitFences[groupID] = newCommitFence(m.groups[groupID], members, m.now.Add(commitFenceTimeout))
+	return ids
+}
+
 // evictMembers removes members in one step, so that none of them is assigned the partitions of
 // another and the group is not converted in between. It returns their IDs.
 func (m *Machine) evictMembers(g group, members []Member, reason string) (ids []string) {
@@ -154,7 +179,7 @@ func (m *Machine) evictMembers(g group, members []Member, reason string) (ids []
 	return ids
 }
 
-// Rewind describes the offsets that Redeliver commits.
+// Rewind describes the offsets that Machine.Rewind commits.
 type Rewind struct {
 	Topic   string
 	TopicID UUID
@@ -164,26 +189,22 @@ type Rewind struct {
 	LogStarts, Offsets []int64
 }
 
-// Redeliver evicts all members of a group and rewinds its offsets of one topic, in one batch.
+// Rewind evicts all members of a group and rewinds its offsets of one topic, in one batch.
 //
 // It also repeats the offsets that it does not change. They then follow the pending offsets of open
 // transactions in the log, so that the commit of those transactions has no effect on them.
-func (m *Machine) Redeliver(now time.Time, from coordinator.Token, groupID string, r *Rewind) coordinator.Result {
+func (m *Machine) Rewind(now time.Time, from coordinator.Token, groupID string, r *Rewind) coordinator.Result {
 	return m.runEvent(now, func() {
 		g := m.groups[groupID]
-		if err := m.checkRewind(groupID, r.Topic); err != nil {
+		if err := m.checkRewind(groupID, r); err != nil {
 			m.reply(from, Disturbance{Err: err})
 			return
 		}
 
 		var evicted []string
-		reason := "to redeliver " + r.Topic
+		reason := "to replay " + r.Topic
 		if members := m.listMembers(g); len(members) > 0 {
-			evicted = m.evictMembers(g, members, reason)
-			if m.commitFences == nil {
-				m.commitFences = map[string]commitFence{}
-			}
-			m.commitFences[groupID] = newCommitFence(g, members, m.now.Add(commitFenceTimeout))
+			evicted = m.evictAndFence(groupID, members, reason)
 		} else {
 			m.recordRebalanced(groupID, groupEpoch(g), trigger{cause: activity.CauseTest, reason: reason})
 		}
@@ -207,20 +228,18 @@ func (m *Machine) Redeliver(now time.Time, from coordinator.Token, groupID strin
 	})
 }
 
-func (m *Machine) checkRewind(groupID, topic string) error {
+func (m *Machine) checkRewind(groupID string, r *Rewind) error {
+	for i, target := range r.Offsets {
+		if o, ok := m.offsets.get(groupID, r.Topic, int32(i)); ok && o.isTransactional && o.offset > target {
+			return ErrTransactional
+		}
+	}
 	g := m.groups[groupID]
-	hasOffsets := slices.Contains(slices.Collect(m.offsets.topics(groupID)), topic)
 	switch {
 	case g == nil:
 		return ErrNoMembers
 	case !g.storesOffsets():
 		return ErrGroupType
-	case hasOffsets:
-		return nil
-	case g.memberCount() == 0:
-		return ErrNoMembers
-	case !g.subscribesTo(topic):
-		return ErrUnrelatedTopic
 	}
 	return nil
 }
@@ -229,7 +248,7 @@ func (m *Machine) checkRewind(groupID, topic string) error {
 // not empty, and therefore rejects commits without a generation.
 const commitFenceTimeout = 45 * time.Second
 
-// commitFence rejects the late commits of the members that Redeliver has evicted. When aiokafka
+// commitFence rejects the late commits of the members that a test has evicted. When aiokafka
 // learns of its eviction, it resets its generation to -1 and then commits its positions, which an
 // empty group would accept. The fence ends when a member joins or the group is deleted. It is not
 // persisted.
@@ -259,7 +278,7 @@ func (m *Machine) isFencedCommit(g group, c *Commit) bool {
 		return false
 	}
 	if c.Transactional && c.MemberID == "" && c.Generation < 0 {
-		m.logEvent(g, "transactional commit without a member ID may undo the redelivery", "clientId", c.Client.ID)
+		m.logEvent(g, "transactional commit without a member ID may undo the event of a test", "clientId", c.Client.ID)
 		return false
 	}
 	return c.Generation < 0 && fence.clients[activity.ClientKey{ID: c.Client.ID, Host: c.Client.Host}]

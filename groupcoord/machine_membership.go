@@ -14,6 +14,7 @@ import (
 type Membership struct {
 	Group       string
 	Type, State string // As in ListGroups.
+	Protocol    string // The assignor of a classic group, or empty.
 	// IsStable is true if the group has members, and each has been sent its final assignment.
 	IsStable bool
 	// IsEager is true if the members drop their positions in each rebalance.
@@ -28,6 +29,14 @@ type Membership struct {
 
 // IsShare reports whether the group is a share group.
 func (g *Membership) IsShare() bool { return g.Type == shareGroupType }
+
+// StreamsProtocol is the assignor of Kafka Streams in a classic group.
+const StreamsProtocol = "stream"
+
+// IsStreams reports whether the members are instances of Kafka Streams, with either group protocol.
+func (g *Membership) IsStreams() bool {
+	return g.Type == streamsGroupType || g.Protocol == StreamsProtocol
+}
 
 // Partition identifies a partition by the name of its topic.
 type Partition struct {
@@ -77,7 +86,8 @@ func (m *Machine) describeMembership(groupID string) *Membership {
 	case *classicGroup:
 		awaitsSync := slices.ContainsFunc(g.members, func(member *classicMember) bool { return member.awaitingSync })
 		result.IsStable = result.IsStable && !awaitsSync
-		result.IsEager = optionalText(g.protocol) != cooperativeProtocol
+		result.Protocol = optionalText(g.protocol)
+		result.IsEager = result.Protocol != cooperativeProtocol
 		result.IsOpaque = g.protocolType != consumerProtocolType
 		result.Topics = slices.Sorted(maps.Keys(g.subscribed))
 	case *consumerGroup:

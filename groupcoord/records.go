@@ -33,8 +33,10 @@ type offsetAndMetadata struct {
 	offset int64
 	// leaderEpoch is the leader epoch committed with the offset, or -1 if unknown.
 	leaderEpoch int32
-	metadata    string
-	committedAt int64 // committedAt is the commit time in Unix milliseconds.
+	// isTransactional is true if the record was part of a transaction. It is not in the record's value.
+	isTransactional bool
+	metadata        string
+	committedAt     int64 // committedAt is the commit time in Unix milliseconds.
 	// expiresAt is the expiry time in Unix milliseconds, or -1 to use offsets.retention.minutes.
 	expiresAt    int64
 	topicID      [16]byte

@@ -456,10 +456,12 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 		return s.m.Rebalance(s.now, s.token, group)
 	case "evict":
 		return s.m.Evict(s.now, s.token, group, a.stringArg("member", ""))
-	case "redeliver":
+	case "fence-commit":
+		return s.m.FenceCommit(s.now, s.token, group, a.stringArg("member", ""))
+	case "rewind":
 		offset := int64(a.intArg("offset", 0))
 		rewind := &Rewind{Topic: a.stringArg("topic", "t"), LogStarts: []int64{0, 0}, Offsets: []int64{offset, offset}}
-		return s.m.Redeliver(s.now, s.token, group, rewind)
+		return s.m.Rewind(s.now, s.token, group, rewind)
 	case "list":
 		split := func(name string) []string {
 			if v := a.stringArg(name, ""); v != "" {

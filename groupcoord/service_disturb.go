@@ -27,9 +27,16 @@ func (s *Service) Evict(group, selector string) *Call {
 	})
 }
 
-// Redeliver submits [Machine.Redeliver] to the group's shard.
-func (s *Service) Redeliver(group string, r *Rewind) *Call {
+// Rewind submits [Machine.Rewind] to the group's shard.
+func (s *Service) Rewind(group string, r *Rewind) *Call {
 	return s.shards.Write(group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-		return m.Redeliver(now, t, group, r)
+		return m.Rewind(now, t, group, r)
+	})
+}
+
+// FenceCommit submits [Machine.FenceCommit] to the group's shard.
+func (s *Service) FenceCommit(group, member string) *Call {
+	return s.shards.Write(group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.FenceCommit(now, t, group, member)
 	})
 }

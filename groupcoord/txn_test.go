@@ -130,14 +130,31 @@ func TestPendingTxnOffsetsSurviveReload(t *testing.T) {
 	})
 }
 
-func TestPendingTxnOffsetDoesNotUndoRedelivery(t *testing.T) {
+func TestPendingTxnOffsetDoesNotUndoRewind(t *testing.T) {
 	fx := newTxnFixture(t)
 	require.Nil(t, fx.commit(t, fx.group, "t", 5))
 	require.Zero(t, fx.commitInTxn(7, 9, "", -1))
 	rewind := &Rewind{Topic: "t", LogStarts: []int64{0}, Offsets: []int64{8}}
-	result, e := Wait[Disturbance](t.Context(), fx.s.Redeliver(fx.group, rewind))
+	result, e := Wait[Disturbance](t.Context(), fx.s.Rewind(fx.group, rewind))
 	require.Nil(t, e)
 	require.NoError(t, result.Err)
 	fx.endTxn(7, true)
 	require.EqualValues(t, 5, fx.committedOffset())
+}
+
+func TestRewindRejectsOffsetsThatTransactionHasCommitted(t *testing.T) {
+	fx := newTxnFixture(t)
+	rewind := func() error {
+		call := fx.s.Rewind(fx.group, &Rewind{Topic: "t", LogStarts: []int64{0}, Offsets: []int64{0}})
+		result, e := Wait[Disturbance](t.Context(), call)
+		require.Nil(t, e)
+		return result.Err
+	}
+	require.Zero(t, fx.commitInTxn(7, 9, "", -1))
+	fx.endTxn(7, true)
+	require.ErrorIs(t, rewind(), ErrTransactional)
+	require.EqualValues(t, 9, fx.committedOffset())
+
+	require.Nil(t, fx.commit(t, fx.group, "t", 10))
+	require.NoError(t, rewind())
 }

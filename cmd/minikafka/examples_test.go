@@ -104,8 +104,10 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka consume .*(--follow|--group)`, until: "tea"},
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
 	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
+	// The steps take half a minute, and the suite events runs them.
+	{pattern: `^minikafka group test`, script: startDev(1) + consumeAsBilling, until: "FAILURE"},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
-	{pattern: `^minikafka inject (evict|rebalance|redeliver)`, script: startDev(1) + consumeAsBilling},
+	{pattern: `^minikafka inject (evict|fail-commit|rebalance|replay)`, script: startDev(1) + consumeAsBilling},
 	{pattern: `^minikafka inject move-leader`, script: startDev(2)},
 	{pattern: `^minikafka inject`, script: startDev(1)},
 	{pattern: `^minikafka lock (break|check|show nightly)`, script: holdLock},
@@ -299,7 +301,7 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	if strings.HasPrefix(command, "minikafka broker decommission") { // The host's disk may be nearly full.
 		command += " --max-disk 100"
 	}
-	if strings.HasPrefix(command, "minikafka inject ") {
+	if strings.HasPrefix(command, "minikafka inject ") || strings.HasPrefix(command, "minikafka group test ") {
 		command += " --control-url http://$EAST"
 	}
 	if c.until != "" {

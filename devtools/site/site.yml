@@ -49,6 +49,7 @@ nav:
           - guides/integrations.md
           - guides/kafka-connect.md
       - Test:
+          - guides/group-test.md
           - guides/testing-failures.md
           - guides/go-tests.md
           - guides/test-fixtures.md

@@ -1,4 +1,4 @@
-"""The tests of docs/guides/testing-failures.md. With BILLING=naive, they test billing_naive.py, and most fail."""
+"""More tests of docs/guides/testing-failures.md. With BILLING=naive, they test billing_naive.py, and most fail."""
 
 import importlib
 import os
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.minikafka(topics=["orders", "bills", "failed-orders"])
 
 
 def run_billing(config, stopping):
-    service = importlib.import_module("billing_" + os.environ.get("BILLING", "correct"))
+    service = importlib.import_module("billing_" + os.environ.get("BILLING", "checked"))
     try:
         service.run(config, stopping)
     except:  # From a rebalance callback, confluent-kafka raises a KafkaError, which is not an Exception.
@@ -33,16 +33,6 @@ PEN = {"key": "1", "value": "a pen"}
 
 def texts(records):
     return [record.text for record in records]
-
-
-def test_redelivered_order_is_billed_once(minikafka):
-    minikafka.seed("orders", [PEN])
-    minikafka.await_caught_up("billing")
-
-    minikafka.redeliver("billing", "orders")
-    minikafka.await_caught_up("billing")
-
-    assert texts(minikafka.records("bills")) == ["a pen"]
 
 
 def test_retried_bill_is_stored_once(minikafka):

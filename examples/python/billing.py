@@ -6,7 +6,7 @@ from confluent_kafka import Consumer, Producer
 
 
 class BillingService(threading.Thread):
-    """Writes one bill for each order. An order's key identifies it."""
+    """Writes a bill for each order. examples/failures has versions that cope with failures."""
 
     def __init__(self, client_config: dict) -> None:
         super().__init__()
@@ -20,7 +20,6 @@ class BillingService(threading.Thread):
                 "heartbeat.interval.ms": 100,  # A member learns of a rebalance from its next heartbeat.
             }
         )
-        self.billed: set[bytes] = set()  # A real service keeps these keys in its database.
         self.stopping = threading.Event()
 
     def run(self) -> None:
@@ -29,10 +28,8 @@ class BillingService(threading.Thread):
             order = self.consumer.poll(0.1)
             if order is None or order.error():
                 continue
-            if order.key() not in self.billed:
-                self.producer.produce("bills", order.value(), order.key())
-                self.producer.flush()
-                self.billed.add(order.key())
+            self.producer.produce("bills", order.value(), order.key())
+            self.producer.flush()
             self.consumer.commit(order)
         self.consumer.close()
 

@@ -26,11 +26,12 @@ def test_order_is_billed(minikafka_shared: MiniKafka) -> None:
     minikafka_shared.await_caught_up("billing")  # Leave no work for the next test.
 
 
-def test_redelivered_order_is_billed_once(minikafka_shared: MiniKafka) -> None:
-    minikafka_shared.seed("orders", [{"key": "2", "value": "a book"}])
-    minikafka_shared.await_caught_up("billing")
+def test_order_is_billed_after_a_rebalance(minikafka_shared: MiniKafka) -> None:
+    minikafka_shared.await_assigned("billing")
+    minikafka_shared.rebalance("billing")
+    minikafka_shared.await_assigned("billing")
 
-    minikafka_shared.redeliver("billing", "orders")
+    minikafka_shared.seed("orders", [{"key": "2", "value": "a book"}])
     minikafka_shared.await_caught_up("billing")
 
     assert [bill.text for bill in minikafka_shared.records("bills")] == ["a book"]

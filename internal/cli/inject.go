@@ -26,8 +26,8 @@ const (
 
 func injectCommand() *cobra.Command {
 	cmd := parentCommand("inject", "Cause a rebalance, a lost ack or an outage in a development broker",
-		injectRebalanceCommand(), injectEvictCommand(), injectRedeliverCommand(), injectLoseAckCommand(),
-		injectRejectCommand(), injectMoveLeaderCommand(),
+		injectFailCommitCommand(), injectRebalanceCommand(), injectEvictCommand(), injectReplayCommand(),
+		injectLoseAckCommand(), injectRejectCommand(), injectMoveLeaderCommand(),
 		injectNodeCommand("kill", "End a node like kill -9, without a controlled shutdown"),
 		injectNodeCommand("stop", "Shut a node down, after moving its partitions' leaders"),
 		injectNodeCommand("start", "Start a node that was stopped or killed"))
@@ -38,14 +38,27 @@ serve only with minikafka.http.test.api.enable=true.`
 	return cmd
 }
 
+func injectFailCommitCommand() *cobra.Command {
+	return withControlAPI(&cobra.Command{
+		Use:     "fail-commit GROUP",
+		Short:   "Fail the next commit of a group by evicting the member that sends it",
+		Example: "minikafka inject fail-commit billing",
+	}, func(api controlAPI, args []string) (string, error) {
+		var rule struct{ ID int }
+		err := api.post("/fail-commit", map[string]any{"group": args[0]}, &rule)
+		return fmt.Sprintf("The next commit of a record by group %s will fail (fault rule %d).",
+			humanize.Name(args[0]), rule.ID), err
+	})
+}
+
 func injectRebalanceCommand() *cobra.Command {
 	return withControlAPI(&cobra.Command{
 		Use:     "rebalance GROUP",
 		Short:   "Make the members of a group give up their partitions and get them again",
 		Example: "minikafka inject rebalance billing",
 	}, func(api controlAPI, args []string) (string, error) {
-		err := api.post("/rebalance", map[string]any{"group": args[0]}, nil)
-		return fmt.Sprintf("Started a rebalance of group %s.", humanize.Name(args[0])), err
+		err := api.postAndAwait("/rebalance", map[string]any{"group": args[0]})
+		return fmt.Sprintf("Group %s has revoked partitions in a rebalance.", humanize.Name(args[0])), err
 	})
 }
 
@@ -68,11 +81,11 @@ func injectEvictCommand() *cobra.Command {
 	})
 }
 
-func injectRedeliverCommand() *cobra.Command {
+func injectReplayCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "redeliver GROUP TOPIC",
-		Short:   "Deliver records to a group again, as after a crash before the commit",
-		Example: "minikafka inject redeliver billing orders --last 1",
+		Use:     "replay GROUP TOPIC",
+		Short:   "Rewind a group's offsets, so that it processes records again",
+		Example: "minikafka inject replay billing orders --last 1",
 	}
 	last := cmd.Flags().Int64("last", 0, "number of records of each partition to deliver again (default: all)")
 	return withControlAPI(cmd, func(api controlAPI, args []string) (string, error) {
@@ -80,8 +93,8 @@ func injectRedeliverCommand() *cobra.Command {
 		if cmd.Flags().Changed("last") {
 			request["last"] = *last
 		}
-		err := api.post("/redeliver", request, nil)
-		return fmt.Sprintf("Rewound the offsets of group %s for topic %s.", humanize.Name(args[0]), args[1]), err
+		err := api.postAndAwait("/replay", request)
+		return fmt.Sprintf("Group %s has fetched records of %s again.", humanize.Name(args[0]), args[1]), err
 	})
 }
 
@@ -180,13 +193,13 @@ func injectNodeCommand(action, short string) *cobra.Command {
 
 // withControlAPI adds --control-url to cmd, and makes it print the line that run returns without an error.
 func withControlAPI(cmd *cobra.Command, run func(api controlAPI, args []string) (string, error)) *cobra.Command {
-	address := cmd.Flags().String("control-url", defaultControlURL, "URL of the control port of minikafka dev")
+	connect := addControlURLFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		parsed, err := url.Parse(*address)
-		if err != nil || parsed.Host == "" || (parsed.Scheme != "http" && parsed.Scheme != "https") {
-			return usageError("invalid --control-url %q: must be a URL such as %s", *address, defaultControlURL)
+		api, err := connect()
+		if err != nil {
+			return err
 		}
-		result, err := run(controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}, args)
+		result, err := run(api, args)
 		if err != nil {
 			return err
 		}
@@ -196,48 +209,84 @@ func withControlAPI(cmd *cobra.Command, run func(api controlAPI, args []string) 
 	return cmd
 }
 
+// addControlURLFlag adds --control-url to cmd. connect returns the API at that URL.
+func addControlURLFlag(cmd *cobra.Command) (connect func() (controlAPI, error)) {
+	address := cmd.Flags().String("control-url", defaultControlURL, "URL of the control port of minikafka dev")
+	return func() (controlAPI, error) {
+		parsed, err := url.Parse(*address)
+		if err != nil || parsed.Host == "" || (parsed.Scheme != "http" && parsed.Scheme != "https") {
+			return controlAPI{}, usageError("invalid --control-url %q: must be a URL such as %s", *address, defaultControlURL)
+		}
+		return controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}, nil
+	}
+}
+
 // controlAPI is the control port of the development mode.
 type controlAPI struct {
 	ctx context.Context //nolint:containedctx // It is the command's.
 	url string
 }
 
+// postAndAwait causes the event of a group, and waits for its effect.
+func (api controlAPI) postAndAwait(path string, request map[string]any) error {
+	var rule struct{ ID int }
+	if err := api.post(path, request, &rule); err != nil {
+		return err
+	}
+	return api.post("/await-fault", map[string]any{"id": rule.ID}, &rule)
+}
+
 // post sends request, which may be nil, as JSON. It decodes the result into response unless that is nil.
 func (api controlAPI) post(path string, request map[string]any, response any) error {
-	const wrongURL = "Set --control-url to the control port of minikafka dev, which its banner shows unless it is 8079"
+	resp, err := api.open(path, request, controlTimeout)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if response == nil && resp.StatusCode == http.StatusNoContent {
+		return nil
+	}
+	if response == nil || json.NewDecoder(io.LimitReader(resp.Body, maxControlResponseBytes)).Decode(response) != nil {
+		return api.unexpectedResponse(path, resp)
+	}
+	return nil
+}
+
+const wrongURL = "Set --control-url to the control port of minikafka dev, which its banner shows unless it is 8079"
+
+// open is like post, but returns a successful response, whose body the caller must close. A timeout of 0 means none.
+func (api controlAPI) open(path string, request map[string]any, timeout time.Duration) (*http.Response, error) {
 	var body []byte
 	if request != nil {
 		body, _ = json.Marshal(request) // It has only strings and numbers.
 	}
 	req, err := http.NewRequestWithContext(api.ctx, http.MethodPost, api.url+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	// The control port rejects requests that have passed a proxy, so the environment must not select one.
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: controlTimeout}
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: timeout}
 	resp, err := client.Do(req)
-	if err == nil {
-		defer func() { _ = resp.Body.Close() }()
-		body, err = io.ReadAll(io.LimitReader(resp.Body, maxControlResponseBytes))
-	}
 	if err != nil {
-		return exitErrorf(exitUnavailable, "failed to reach %s: %w\nStart a development broker with: minikafka\n%s",
+		return nil, exitErrorf(exitUnavailable, "failed to reach %s: %w\nStart a development broker with: minikafka\n%s",
 			api.url, connectErrorCause(err), strings.Replace(wrongURL, "Set", "Or set", 1))
+	}
+	if resp.StatusCode < http.StatusBadRequest {
+		return resp, nil
 	}
 
 	// The test API reports errors as plain text. Another port or program responds in another way.
+	defer func() { _ = resp.Body.Close() }()
+	body, _ = io.ReadAll(io.LimitReader(resp.Body, maxControlResponseBytes)) // A part of the message is enough.
 	message := strings.TrimSpace(string(body))
-	isError := resp.StatusCode >= http.StatusBadRequest
-	isText := strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain")
-	switch {
-	case isError && isText && message != "404 page not found":
-		return exitErrorf(controlExitCode(resp.StatusCode), "%s", message)
-	case response == nil && resp.StatusCode == http.StatusNoContent:
-		return nil
-	case response != nil && !isError && json.Unmarshal(body, response) == nil:
-		return nil
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain") && message != "404 page not found" {
+		return nil, exitErrorf(controlExitCode(resp.StatusCode), "%s", message)
 	}
+	return nil, api.unexpectedResponse(path, resp)
+}
+
+func (api controlAPI) unexpectedResponse(path string, resp *http.Response) error {
 	return fmt.Errorf("unexpected response to POST %s%s: %s\n%s", api.url, path, resp.Status, wrongURL)
 }
 

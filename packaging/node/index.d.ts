@@ -159,6 +159,8 @@ export class MiniKafka implements AsyncDisposable {
   readonly schemaRegistryUrl: string
   /** The URL of the first node's web console, which also serves /metrics. */
   readonly consoleUrl: string
+  /** The URL of the test API, to which another process can `attach`, such as a test after a global setup. */
+  readonly controlUrl: string
   /** The last 1,000 lines of the broker's log, also after `stop`. It is empty for an attached broker. */
   readonly log: string
 
@@ -185,18 +187,23 @@ export class MiniKafka implements AsyncDisposable {
   /** Waits until the group has committed past the last record, by default of all its topics. */
   awaitCaughtUp(group: string, options?: WaitOptions & { topic?: string }): Promise<void>
 
-  /** Starts a rebalance, as if a member had joined. Like every event, it does not wait for the clients. */
-  rebalance(group: string): Promise<void>
+  /**
+   * Fails the group's next commit of a record, plain or transactional, by evicting its sender. No event waits for the
+   * clients. A group's waits fail unless its events have had their effects.
+   */
+  failCommit(group: string): Promise<Fault>
+  /** Makes the members of a group revoke their partitions and get them again, under any assignor. */
+  rebalance(group: string): Promise<Fault>
   /**
    * Removes members as if their sessions had expired, and returns their member IDs. `member` is a member ID, an
    * instance ID or a client ID. By default, all members are removed.
    */
   evict(group: string, options?: { member?: string }): Promise<string[]>
   /**
-   * Fences a group's members and rewinds its offsets, as after a crash before the commit. The group receives the
+   * Evicts a group's members and rewinds its offsets, unless a transaction has committed them. The group receives the
    * `last` committed records of each partition again; by default all of them.
    */
-  redeliver(group: string, topic: string, options?: { last?: number }): Promise<void>
+  replay(group: string, topic: string, options?: { last?: number }): Promise<Fault>
   /** Stores the next write to a topic, or the next `times` writes, but loses the acknowledgement. */
   loseAck(topic: string, options?: { partition?: number; times?: number }): Promise<Fault>
   /** Rejects the next batch for a topic, or the next `times` batches, with an error that producers do not retry. */

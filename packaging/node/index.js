@@ -139,6 +139,10 @@ class MiniKafka {
     return this.#field('consoleUrl')
   }
 
+  get controlUrl() {
+    return this.#field('controlUrl')
+  }
+
   get log() {
     return this.#process?.log.join('\n') ?? ''
   }
@@ -174,16 +178,20 @@ class MiniKafka {
     return this.#wait('/await-caught-up', { group }, options)
   }
 
+  async failCommit(group) {
+    return this.#addFault('/fail-commit', { group })
+  }
+
   async rebalance(group) {
-    await this.#post('/rebalance', { group })
+    return this.#addFault('/rebalance', { group })
   }
 
   async evict(group, options) {
     return (await this.#post('/evict', withOptions({ group }, options))).members
   }
 
-  async redeliver(group, topic, options) {
-    await this.#post('/redeliver', withOptions({ group, topic }, options))
+  async replay(group, topic, options) {
+    return this.#addFault('/replay', withOptions({ group, topic }, options))
   }
 
   async loseAck(topic, options) {

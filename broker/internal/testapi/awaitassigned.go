@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,8 +27,10 @@ func (k *Kit) AwaitAssigned(ctx context.Context, req AwaitAssignedRequest) error
 	if req.Group == "" {
 		return errNoGroup
 	}
-	return await(ctx, "group "+humanize.Name(req.Group)+" to be assigned",
-		func() error { return k.checkAssigned(ctx, req) })
+	return await(ctx, "group "+humanize.Name(req.Group)+" to be assigned", func() error {
+		// The events are checked first, because the assignment before a revocation does not count.
+		return cmp.Or(k.checkEvents(ctx, req.Group, eventRebalance), k.checkAssigned(ctx, req))
+	})
 }
 
 func (k *Kit) checkAssigned(ctx context.Context, req AwaitAssignedRequest) error {

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
+	"minikafka/replication"
 )
 
 // AwaitCaughtUpRequest names a group, and optionally one of its topics.
@@ -25,6 +25,9 @@ type AwaitCaughtUpRequest struct {
 // AwaitCaughtUp waits until a group is not rebalancing, and a read_committed consumer that starts at its
 // committed offsets would get no record. Markers, aborted records, records below the log start offset and
 // everything from an open transaction on are therefore not lag.
+//
+// No lag is not enough if the test's last action may still be without effect. The wait therefore also
+// requires that the group's events have happened, and that the last seeded records have been fetched.
 func (k *Kit) AwaitCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error {
 	if req.Group == "" {
 		return errNoGroup
@@ -33,7 +36,19 @@ func (k *Kit) AwaitCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error
 	if req.Topic != "" {
 		goal += " with " + req.Topic
 	}
-	return await(ctx, goal, func() error { return k.checkCaughtUp(ctx, req) })
+	return await(ctx, goal, func() error {
+		// The order matters: the group can have lag again after an event or a fetch that it did not have before.
+		events := k.checkEvents(ctx, req.Group, eventRebalance, eventReplay, eventFailCommit)
+		seeded := k.checkSeedFetched(req.Topic)
+		lag := k.checkCaughtUp(ctx, req)
+		switch {
+		case errors.As(events, new(conflictError)):
+			return events
+		case events != nil && errors.As(lag, new(unavailableError)):
+			return unavailableError(fmt.Sprintf("%v; %v", events, lag))
+		}
+		return cmp.Or(lag, events, seeded)
+	})
 }
 
 // checkCaughtUp reads the logs after the offsets. It therefore sees the records that the group has written
@@ -70,6 +85,9 @@ func (k *Kit) checkCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error
 	switch {
 	case !hasTopic:
 		return unavailableError(group.describeState() + ", and no existing topic is known for it")
+	case len(lagging) > 0 && group.IsStreams():
+		return unavailableError(group.describeState() + indentLines(lagging) +
+			"\nKafka Streams commits every 30 s by default; set commit.interval.ms=100 in tests")
 	case isRebalancing || len(lagging) > 0:
 		return unavailableError(group.describeState() + indentLines(lagging))
 	}
@@ -147,13 +165,15 @@ func (k *Kit) describeLag(ctx context.Context, g groupProgress, topic *metadata.
 			continue
 		}
 		committed, hasCommitted := g.Committed[partition]
-		var first *kgo.Record
-		err := r.scan(ctx, max(committed, r.start), func(record *kgo.Record) bool {
-			first = record
-			return false
-		})
+		first, err := r.firstRecord(ctx, committed)
 		if err != nil {
 			return nil, err
+		}
+		seed := k.lastSeed.Load()
+		hidesSeed := seed != nil && r.end < r.highWatermark && seed.ends[partition] > max(r.end, committed)
+		if first == nil && hidesSeed {
+			lines = append(lines, fmt.Sprintf("%s: a seeded record follows the open transaction at offset %d",
+				r.leader.TopicPartition(), r.end))
 		}
 		if first == nil {
 			continue
@@ -176,4 +196,36 @@ func (g groupProgress) describeOwner(partition groupcoord.Partition) string {
 		}
 	}
 	return "no member"
+}
+
+// seedReceipt describes the last call of Seed that has written records for a read_committed consumer.
+type seedReceipt struct {
+	topic    string
+	ends     map[groupcoord.Partition]int64 // The offset after the last seeded record of each partition.
+	bytesOut int64                          // The topic's fetchedBytes before the call.
+}
+
+// fetchedBytes returns the bytes of a topic that the running brokers have sent to consumers.
+func (k *Kit) fetchedBytes(topic string) (total int64) {
+	for _, n := range k.runningBrokers() {
+		_, all := n.Partitions.Stats()
+		if i := slices.IndexFunc(all, func(s replication.TopicStats) bool { return s.Topic == topic }); i >= 0 {
+			total += all[i].Stats[replication.BytesOut]
+		}
+	}
+	return total
+}
+
+// checkSeedFetched returns an unavailableError if no client has fetched from the topic of the last seed since
+// then. A group has no lag for such records if it has yet to subscribe to their topic, or has started after
+// them. It ignores a seed for another topic than awaited, unless that is empty.
+func (k *Kit) checkSeedFetched(awaited string) error {
+	seed := k.lastSeed.Load()
+	isAwaited := seed != nil && (awaited == "" || awaited == seed.topic)
+	if !isAwaited || k.fetchedBytes(seed.topic) != seed.bytesOut {
+		return nil
+	}
+	return unavailableError(fmt.Sprintf("it has no lag, but no client has fetched the records that were last seeded "+
+		"to %s; if the group starts at the latest offset, call awaitAssigned before seed; if it does not read "+
+		"that topic, name the topic to wait for", seed.topic))
 }

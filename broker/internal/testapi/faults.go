@@ -50,7 +50,8 @@ type Fault struct {
 	// Probability is the chance that the rule fires for a matching request; 0 means always.
 	Probability float64 `json:"probability,omitempty"`
 
-	// The broker sets these fields. Warning explains why a rule without a Probability has never fired.
+	// The broker sets these fields. Warning explains why a rule without a Probability has never fired, or
+	// why the event of a group has not had its effect.
 	Fired   int    `json:"fired"`
 	Warning string `json:"warning,omitempty"`
 }
@@ -62,12 +63,15 @@ const (
 
 // The names of the events that are rules.
 const (
-	eventLoseAck = "loseAck"
-	eventReject  = "reject"
+	eventLoseAck    = "loseAck"
+	eventReject     = "reject"
+	eventRebalance  = "rebalance"
+	eventFailCommit = "failCommit"
+	eventReplay     = "replay"
 )
 
-// faultRule is a Fault that has been added. Faults.mu guards Fired and nearMiss; the other fields
-// do not change.
+// faultRule is a Fault that has been added. Faults.mu guards Fired, nearMiss, hasMetAcks0 and
+// isWatching; the other fields do not change.
 type faultRule struct {
 	Fault
 	code    int16         // The numeric value of Error.
@@ -75,6 +79,12 @@ type faultRule struct {
 	removed chan struct{} // It is closed when the rule is removed, which ends its delays.
 	// nearMiss says why the rule has not fired for the latest request that it has selected.
 	nearMiss string
+	// hasMetAcks0 is true if the rule has fired for a Produce request with acks=0.
+	hasMetAcks0 bool
+
+	// watcher is set for the event of a group. Such a rule selects no entries; see watch.go.
+	watcher    *lockedWatcher
+	isWatching bool
 }
 
 // newFaultRule validates a fault.
@@ -120,7 +130,12 @@ func errorCodeByName(name string) int16 {
 	return 0
 }
 
-func (r *faultRule) isUsedUp() bool { return r.Times > 0 && r.Fired >= r.Times }
+func (r *faultRule) isUsedUp() bool {
+	if r.watcher != nil {
+		return !r.isWatching
+	}
+	return r.Times > 0 && r.Fired >= r.Times
+}
 
 // needsSuccess reports whether the rule fires only after a selected entry has succeeded.
 func (r *faultRule) needsSuccess() bool { return r.After || r.event == eventLoseAck }
@@ -165,10 +180,14 @@ func (f *Faults) add(fault Fault, event string) (Fault, error) {
 	if err != nil {
 		return fault, invalidError(err.Error())
 	}
+	return f.addRule(rule)
+}
+
+func (f *Faults) addRule(rule *faultRule) (Fault, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.rules) == maxFaults {
-		return fault, invalidError(fmt.Sprintf("too many faults (limit %d); remove some", maxFaults))
+		return Fault{}, invalidError(fmt.Sprintf("too many faults (limit %d); remove some", maxFaults))
 	}
 	f.lastID++
 	rule.ID = f.lastID
@@ -235,6 +254,16 @@ func (f *Faults) copyRules() []faultRule {
 	return rules
 }
 
+// find returns a copy of a rule, or a conflictError.
+func (f *Faults) find(id int) (faultRule, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if i := slices.IndexFunc(f.rules, func(rule *faultRule) bool { return rule.ID == id }); i >= 0 {
+		return *f.rules[i], nil
+	}
+	return faultRule{}, conflictError(fmt.Sprintf("fault rule %d does not exist; a reset removes all rules", id))
+}
+
 // rulesFor returns the rules that can fire for some entry of a request, oldest first.
 func (f *Faults) rulesFor(node int32, r *handlers.Request) (rules []*faultRule) {
 	if r.ClientID != "" && r.ClientID == f.ExemptClientID {
@@ -252,13 +281,16 @@ func (f *Faults) rulesFor(node int32, r *handlers.Request) (rules []*faultRule) 
 
 // fire counts a firing and returns the new count, or 0 if the rule has been used up or removed. If a rule
 // with a delay fires, the caller must decrement delays once it has served or dropped the request.
-func (f *Faults) fire(rule *faultRule) (count int) {
+func (f *Faults) fire(rule *faultRule, body kmsg.Request) (count int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if rule.isUsedUp() || !slices.Contains(f.rules, rule) {
 		return 0
 	}
 	rule.Fired++
+	if produce, ok := body.(*kmsg.ProduceRequest); ok && produce.Acks == 0 {
+		rule.hasMetAcks0 = true
+	}
 	if rule.DelayMs > 0 {
 		f.delays.Add(1)
 	}
@@ -316,13 +348,11 @@ type AwaitFaultRequest struct {
 // rule does not exist or is removed.
 func (k *Kit) AwaitFault(ctx context.Context, req AwaitFaultRequest) (Fault, error) {
 	var rule faultRule
-	err := await(ctx, fmt.Sprintf("fault rule %d to fire", req.ID), func() error {
-		rules := k.Faults.copyRules()
-		i := slices.IndexFunc(rules, func(rule faultRule) bool { return rule.ID == req.ID })
-		if i < 0 {
-			return conflictError(fmt.Sprintf("fault rule %d does not exist; a reset removes all rules", req.ID))
+	err := await(ctx, fmt.Sprintf("fault rule %d to fire", req.ID), func() (err error) {
+		rule, err = k.Faults.find(req.ID)
+		if err != nil {
+			return err
 		}
-		rule = rules[i]
 		if wanted := max(rule.Times, 1); rule.Fired < wanted {
 			return unavailableError(fmt.Sprintf("it has fired %d of %d times", rule.Fired, wanted))
 		}
@@ -338,6 +368,7 @@ func (k *Kit) AwaitFault(ctx context.Context, req AwaitFaultRequest) (Fault, err
 func (k *Kit) serveFaults(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodGet:
+		k.awaitReactions(r.Context())
 		httpserver.WriteJSON(w, http.StatusOK, k.listFaults(r.Context()))
 	case http.MethodPost:
 		var rule Fault

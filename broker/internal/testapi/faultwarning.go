@@ -19,7 +19,10 @@ func (k *Kit) listFaults(ctx context.Context) []Fault {
 	defer cancel()
 	list := []Fault{}
 	for _, rule := range k.Faults.copyRules() {
-		if rule.Fired == 0 && rule.Probability == 0 {
+		switch {
+		case rule.watcher != nil && rule.nearMiss != "":
+			rule.Warning = rule.describeMissingEffect() + "."
+		case rule.Fired == 0 && rule.Probability == 0:
 			rule.Warning = fmt.Sprintf("Fault rule %d (%s) never fired: %s.",
 				rule.ID, rule.describe(), k.explainUnfired(ctx, &rule))
 		}
@@ -129,7 +132,7 @@ func (k *Kit) explainGroupMismatch(ctx context.Context, rule *faultRule) string 
 	if !isMembershipAPI || len(groups) == 0 || slices.ContainsFunc(groups, usesAPI) {
 		return ""
 	}
-	return fmt.Sprintf("the members of group %s send %s instead; the events rebalance, evict and redeliver "+
+	return fmt.Sprintf("the members of group %s send %s instead; the events rebalance, evict and failCommit "+
 		"work with both classic and KIP-848 groups", humanize.Name(groups[0].Group), heartbeatAPI(groups[0].GroupType))
 }
 

@@ -1,6 +1,7 @@
 package testapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,23 +17,44 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// RebalanceRequest is the request of Rebalance.
-type RebalanceRequest struct {
+// GroupRequest names a group.
+type GroupRequest struct {
 	Group string `json:"group"`
 }
 
-// Rebalance starts a rebalance, and does not wait for the members. A classic group gets a new
-// generation. The members of a consumer group (KIP-848) revoke all their partitions and then get
-// them again.
-func (k *Kit) Rebalance(ctx context.Context, req RebalanceRequest) error {
-	n, _, err := k.disturbGroup(ctx, "rebalance", req.Group, func(s *groupcoord.Service) *groupcoord.Call {
+// Rebalance makes the members of a group revoke their partitions and get them again, and does not wait
+// for them. It returns a rule that fires when a member has revoked its partitions.
+func (k *Kit) Rebalance(ctx context.Context, req GroupRequest) (Fault, error) {
+	g, err := k.awaitMembership(ctx, req.Group)
+	if err != nil {
+		return Fault{}, err
+	}
+	watcher := newRevocationWatcher(g)
+	if len(watcher.owners) == 0 {
+		return Fault{}, k.eventError(ctx, eventRebalance, req.Group, errNoPartitions)
+	}
+	return k.startEvent(ctx, eventRebalance, req.Group, watcher, func(s *groupcoord.Service) *groupcoord.Call {
 		return s.Rebalance(req.Group)
 	})
+}
+
+var (
+	errNoPartitions = errors.New("no member has a partition to revoke")
+	errAssigning    = errors.New("the group has never had a member, so its consumers call assign() and keep their positions")
+	errNoCommit     = errors.New("the group has committed none of those records; call awaitCaughtUp first")
+)
+
+// FailCommit adds a rule for the group's next commit that covers a record, plain or transactional. The
+// member that sends it is evicted first, so that the coordinator rejects it. The group need not exist yet.
+func (k *Kit) FailCommit(ctx context.Context, req GroupRequest) (Fault, error) {
+	g, err := k.awaitMembership(ctx, req.Group)
 	if err != nil {
-		return err
+		return Fault{}, err
 	}
-	n.Logger.Info("test kit started a rebalance", "group", req.Group)
-	return nil
+	if g.IsShare() {
+		return Fault{}, k.eventError(ctx, eventFailCommit, req.Group, groupcoord.ErrGroupType)
+	}
+	return k.Faults.addEvent(eventFailCommit, req.Group, &commitWatcher{kit: k, group: req.Group})
 }
 
 // EvictRequest is the request of Evict.
@@ -60,8 +82,8 @@ func (k *Kit) Evict(ctx context.Context, req EvictRequest) (EvictResponse, error
 	return EvictResponse{evicted}, nil
 }
 
-// RedeliverRequest is the request of Redeliver.
-type RedeliverRequest struct {
+// ReplayRequest is the request of Replay.
+type ReplayRequest struct {
 	Group string `json:"group"`
 	Topic string `json:"topic"`
 	// Last is the number of committed records at the end of each partition to deliver again, or nil
@@ -69,49 +91,63 @@ type RedeliverRequest struct {
 	Last *int `json:"last"`
 }
 
-// Redeliver evicts all members of a group and rewinds its offsets of a topic, as after a crash
-// before the commit. It moves no offset forward, and a partition without one is delivered from its
-// start.
-func (k *Kit) Redeliver(ctx context.Context, req RedeliverRequest) error {
+// Replay evicts all members of a group and rewinds its offsets of a topic, as an operator does to process
+// records again. It moves no offset forward, and a partition without one is delivered from its start. It
+// returns a rule that fires when the group has fetched the records again.
+func (k *Kit) Replay(ctx context.Context, req ReplayRequest) (Fault, error) {
 	switch {
-	case req.Group == "":
-		return errNoGroup
 	case req.Topic == "":
-		return errNoTopic
+		return Fault{}, errNoTopic
 	case req.Last != nil && (*req.Last < 1 || *req.Last > maxRecords):
-		return invalidError(fmt.Sprintf("invalid last %d: must be from 1 to %d; omit it for all records",
+		return Fault{}, invalidError(fmt.Sprintf("invalid last %d: must be from 1 to %d; omit it for all records",
 			*req.Last, maxRecords))
 	}
+	g, err := k.awaitMembership(ctx, req.Group)
+	if err != nil {
+		return Fault{}, err
+	}
 	var rewind *groupcoord.Rewind
-	err := await(ctx, "the offsets of "+req.Topic, func() (err error) {
-		rewind, err = k.planRewind(ctx, req)
+	var ranges []committedRange
+	err = await(ctx, "the offsets of "+req.Topic, func() (err error) {
+		rewind, ranges, err = k.planRewind(ctx, req)
 		return err
 	})
 	if err != nil {
-		return err
+		return Fault{}, err
 	}
-	n, evicted, err := k.disturbGroup(ctx, "redeliver", req.Group, func(s *groupcoord.Service) *groupcoord.Call {
-		return s.Redeliver(req.Group, rewind)
+
+	watcher := &refetchWatcher{group: req.Group, positions: map[groupcoord.Partition]int64{}}
+	for i, target := range rewind.Offsets {
+		p := groupcoord.Partition{Topic: req.Topic, Index: int32(i)}
+		if position := min(g.Committed[p], ranges[i].end); position > target {
+			watcher.positions[p] = position
+		}
+	}
+	switch {
+	case g.IsShare():
+		return Fault{}, k.eventError(ctx, eventReplay, req.Group, groupcoord.ErrGroupType)
+	case g.IsOpaque && len(g.Members) == 0:
+		return Fault{}, k.eventError(ctx, eventReplay, req.Group, errAssigning)
+	case len(watcher.positions) == 0:
+		return Fault{}, k.eventError(ctx, eventReplay, req.Group, errNoCommit)
+	}
+	return k.startEvent(ctx, eventReplay, req.Group, watcher, func(s *groupcoord.Service) *groupcoord.Call {
+		return s.Rewind(req.Group, rewind)
 	})
-	if err != nil {
-		return err
-	}
-	n.Logger.Info("test kit rewound group offsets", "group", req.Group, "topic", req.Topic, "evicted", evicted)
-	return nil
 }
 
-// planRewind returns the offsets from which the requested records are delivered.
-func (k *Kit) planRewind(ctx context.Context, req RedeliverRequest) (*groupcoord.Rewind, error) {
+// planRewind returns the offsets from which the requested records are delivered, and the topic's ranges.
+func (k *Kit) planRewind(ctx context.Context, req ReplayRequest) (*groupcoord.Rewind, []committedRange, error) {
 	topic, err := k.latestTopic(req.Topic)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ranges, err := k.committedRanges(ctx, topic)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if !slices.ContainsFunc(ranges, func(r committedRange) bool { return r.start < r.end }) {
-		return nil, conflictError(fmt.Sprintf("topic %q has no records to redeliver; seed it first", req.Topic))
+		return nil, nil, conflictError(fmt.Sprintf("topic %q has no records to replay; seed it first", req.Topic))
 	}
 
 	rewind := &groupcoord.Rewind{Topic: topic.Name, TopicID: topic.ID}
@@ -120,13 +156,13 @@ func (k *Kit) planRewind(ctx context.Context, req RedeliverRequest) (*groupcoord
 		if req.Last != nil {
 			offset, err = r.findLastRecords(ctx, *req.Last)
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 		rewind.LogStarts = append(rewind.LogStarts, r.start)
 		rewind.Offsets = append(rewind.Offsets, offset)
 	}
-	return rewind, nil
+	return rewind, ranges, nil
 }
 
 // findLastRecords returns the offset of the first of the last n committed records, or r.start if
@@ -153,6 +189,36 @@ func (r committedRange) findLastRecords(ctx context.Context, n int) (int64, erro
 
 const errNoGroup = invalidError("group is required")
 
+// awaitMembership describes a group once its coordinator responds. The result is empty if it does not exist.
+func (k *Kit) awaitMembership(ctx context.Context, group string) (g *groupcoord.Membership, err error) {
+	if group == "" {
+		return nil, errNoGroup
+	}
+	err = await(ctx, "the coordinator of group "+humanize.Name(group), func() (err error) {
+		g, err = k.describeMembership(ctx, group)
+		return err
+	})
+	return cmp.Or(g, &groupcoord.Membership{Group: group}), err
+}
+
+// startEvent adds the rule of an event, and then submits the event. In that order, the watcher cannot miss
+// a client's reaction.
+func (k *Kit) startEvent(
+	ctx context.Context, event, group string, w watcher, submit func(*groupcoord.Service) *groupcoord.Call,
+) (Fault, error) {
+	rule, err := k.Faults.addEvent(event, group, w)
+	if err != nil {
+		return Fault{}, err
+	}
+	n, _, err := k.disturbGroup(ctx, event, group, submit)
+	if err != nil {
+		k.Faults.Remove(rule.ID)
+		return Fault{}, err
+	}
+	n.Logger.Info("test kit caused a group event", "event", event, "group", group, "rule", rule.ID)
+	return rule, nil
+}
+
 // disturbGroup submits an event to the coordinator of a group, and returns that node and the
 // evicted members when the event's records are committed.
 func (k *Kit) disturbGroup(
@@ -172,10 +238,15 @@ func (k *Kit) disturbGroup(
 		return n, nil, err
 	}
 	if result.Err != nil {
-		return n, nil, conflictError(fmt.Sprintf("%s failed for group %s: %s", event, humanize.Name(group),
-			k.explainRejectedEvent(ctx, group, result.Err)))
+		return n, nil, k.eventError(ctx, event, group, result.Err)
 	}
 	return n, result.Evicted, nil
+}
+
+// eventError returns the conflictError of an event that cannot happen.
+func (k *Kit) eventError(ctx context.Context, event, group string, cause error) error {
+	return conflictError(fmt.Sprintf("%s failed for group %s: %s",
+		event, humanize.Name(group), k.explainRejectedEvent(ctx, group, cause)))
 }
 
 // explainRejectedEvent adds the group's state and a fix to the error of a groupcoord.Disturbance.
@@ -194,18 +265,25 @@ func (k *Kit) explainRejectedEvent(ctx context.Context, group string, cause erro
 		return fmt.Sprintf("%v; its members are %s", cause, strings.Join(members, ", "))
 	case errors.Is(cause, groupcoord.ErrGroupType):
 		return fmt.Sprintf("the operation is not available for a %s group; use evict", g.Type)
-	case errors.Is(cause, groupcoord.ErrUnrelatedTopic):
+	case errors.Is(cause, groupcoord.ErrTransactional):
+		return fmt.Sprintf("%v; use failCommit to test a transactional application", cause)
+	case errors.Is(cause, errAssigning):
+		return fmt.Sprintf("%v; stop them, reset the group's offsets, and start them again", cause)
+	case errors.Is(cause, errNoCommit):
 		return fmt.Sprintf("%v; it subscribes to [%s]", cause, humanize.Names(g.Topics, " "))
+	case len(g.Members) == 0:
+		return fmt.Sprintf("%v; call awaitAssigned first, to wait for its consumers; one that calls assign() "+
+			"is not a member; %s", groupcoord.ErrNoMembers, k.listGroupNames(ctx))
 	}
 	return fmt.Sprintf("%v; call awaitAssigned first, to wait for its consumers; %s", cause, k.listGroupNames(ctx))
 }
 
 func describeMember(m groupcoord.Member) string {
+	id, client := humanize.Name(m.ID), humanize.Name(m.ClientID)
 	if m.InstanceID != "" {
-		return fmt.Sprintf("%s (client ID %s, instance ID %s)",
-			humanize.Name(m.ID), humanize.Name(m.ClientID), humanize.Name(m.InstanceID))
+		return fmt.Sprintf("%s (client ID %s, instance ID %s)", id, client, humanize.Name(m.InstanceID))
 	}
-	return fmt.Sprintf("%s (client ID %s)", humanize.Name(m.ID), humanize.Name(m.ClientID))
+	return fmt.Sprintf("%s (client ID %s)", id, client)
 }
 
 // callCoordinator submits a call to the coordinator of a group, and returns that node and the

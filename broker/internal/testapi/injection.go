@@ -52,13 +52,12 @@ func (j *injector) serve(
 	if !j.faults.canFire.Load() {
 		return j.next(ctx, api, r, body)
 	}
-	rules := j.faults.rulesFor(j.node.ID, r)
+	rules := j.applyWatchers(ctx, j.faults.rulesFor(j.node.ID, r), r, body)
 	fetch, isFetch := body.(*kmsg.FetchRequest)
 	if isFetch {
 		rules = slices.DeleteFunc(rules, func(rule *faultRule) bool { return rule.Group != "" }) // It names none.
 	}
-	isFromFollower := isFetch && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0
-	if len(rules) == 0 || isFromFollower {
+	if len(rules) == 0 || isFollowerFetch(body) {
 		return j.next(ctx, api, r, body)
 	}
 	if isFetch {
@@ -200,7 +199,7 @@ func (in *injection) fire(c *candidate) bool {
 	if c.state == fired {
 		return true
 	}
-	count := in.faults.fire(c.faultRule)
+	count := in.faults.fire(c.faultRule, in.body)
 	if count == 0 {
 		c.state = skipped
 		return false

@@ -31,9 +31,14 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 
 		// Observe and disturb groups.
 		"/await-assigned": serveAction(k, k.AwaitAssigned),
-		"/rebalance":      serveAction(k, k.Rebalance),
+		"/rebalance":      serveQuery(k, k.Rebalance),
 		"/evict":          serveQuery(k, k.Evict),
-		"/redeliver":      serveAction(k, k.Redeliver),
+		"/fail-commit":    serveQuery(k, k.FailCommit),
+		"/replay":         serveQuery(k, k.Replay),
+
+		// Test a running application.
+		"/group-test/input": serveQuery(k, k.ChooseInput),
+		"POST /group-test":  k.serveGroupTest,
 
 		// Disturb requests, partitions and the clock.
 		"/faults":             k.serveFaults,

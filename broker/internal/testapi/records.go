@@ -277,6 +277,15 @@ func (r replica) readError(err error) error {
 	return unavailableError(fmt.Sprintf("failed to read %s on broker %d: %v", r.TopicPartition(), r.broker.ID, err))
 }
 
+// firstRecord returns the first committed record of r from an offset on, or nil.
+func (r committedRange) firstRecord(ctx context.Context, offset int64) (first *kgo.Record, err error) {
+	err = r.scan(ctx, max(offset, r.start), func(record *kgo.Record) bool {
+		first = record
+		return false
+	})
+	return first, err
+}
+
 // scan calls visit for each committed record of r from an offset on, until visit returns false. It skips
 // transaction markers and aborted records.
 func (r committedRange) scan(ctx context.Context, offset int64, visit func(*kgo.Record) bool) error {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"minikafka/controller/fsm"
+	"minikafka/groupcoord"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/txncoord"
 	"minikafka/internal/spec/topics"
@@ -15,8 +17,8 @@ import (
 )
 
 // Reset prepares the brokers for the next test of an application that keeps running (ADR 0071). It
-// removes all fault rules, starts the stopped nodes, deletes all records, soft-deletes all subjects and
-// removes the members and groups whose clients are gone.
+// removes all fault rules, starts the stopped nodes, lets the live groups finish their work, deletes all
+// records, soft-deletes all subjects and removes the members and groups whose clients are gone.
 //
 // It invalidates nothing that a live client holds: topic IDs, offsets, group membership, producer IDs
 // and epochs, and schema IDs. Each step is idempotent, so the next reset completes one that ctx has ended.
@@ -29,6 +31,8 @@ func (k *Kit) Reset(ctx context.Context) error {
 	if err := k.removeFaults(ctx); err != nil {
 		return err
 	}
+	k.lastSeed.Store(nil)
+	k.awaitLiveGroups(ctx)
 	n, err := k.latestBroker()
 	if err != nil {
 		return err
@@ -54,6 +58,39 @@ func (k *Kit) Reset(ctx context.Context) error {
 	k.clearActivity()
 	return nil
 }
+
+// resetGracePeriod limits the wait of a reset for a group that is slow, is stuck or never commits.
+const resetGracePeriod = 2 * time.Second
+
+// awaitLiveGroups waits until the groups with connected members have no lag, for at most resetGracePeriod.
+// The output for a record that a failed test has left in flight would otherwise appear in the next test.
+func (k *Kit) awaitLiveGroups(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, resetGracePeriod)
+	defer cancel()
+	_ = await(ctx, "the groups", func() error { // The reset continues in any case.
+		groups, err := k.listGroups(ctx)
+		if err != nil {
+			return err
+		}
+		// A group may write to the input of one that precedes it, so each is checked twice.
+		for _, listed := range slices.Repeat(groups, 2) {
+			g, err := k.describeMembership(ctx, listed.Group)
+			if err != nil {
+				return err
+			}
+			if g == nil || !slices.ContainsFunc(g.Members, isWorking) {
+				continue
+			}
+			if err := k.checkCaughtUp(ctx, AwaitCaughtUpRequest{Group: g.Group}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// isWorking reports whether a member may be processing records.
+func isWorking(m groupcoord.Member) bool { return !m.IsDisconnected && len(m.Assigned) > 0 }
 
 // hasRegistryTopic reports whether the schema registry is enabled and protects its topic.
 func hasRegistryTopic(image *metadata.Image) bool {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/groupcoord"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/activity"
@@ -78,10 +79,17 @@ func (k *Kit) Seed(ctx context.Context, req SeedRequest) (RecordList, error) {
 
 	// A new producer for each call has no state that a reset could invalidate.
 	p := &seedProducer{kit: k, topic: req.Topic}
+	receipt := &seedReceipt{topic: req.Topic, ends: map[groupcoord.Partition]int64{}, bytesOut: k.fetchedBytes(req.Topic)}
 	if req.Transaction == "" {
 		err = p.produceAll(ctx, byPartition)
 	} else {
 		err = p.produceInTransaction(ctx, byPartition, req.Transaction == commitTransaction)
+	}
+	if err == nil && len(records) > 0 && req.Transaction != abortTransaction {
+		for _, r := range records {
+			receipt.ends[groupcoord.Partition{Topic: r.Topic, Index: r.Partition}] = r.Offset + 1
+		}
+		k.lastSeed.Store(receipt)
 	}
 	return RecordList{records}, err
 }

@@ -38,6 +38,7 @@ type Kit struct {
 	resetEnds     sync.Map // Maps a partitionID to the offset below which Reset has deleted its records.
 	// clearedAt is the time of the last reset, if any.
 	clearedAt atomic.Pointer[time.Time]
+	lastSeed  atomic.Pointer[seedReceipt] // Nil if nothing was seeded since the last reset.
 
 	resetMu sync.Mutex // Serializes resets.
 }

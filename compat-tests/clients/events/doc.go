@@ -17,4 +17,7 @@
 //	failed VALUE    The library has given up on the copy, and has told a callback.
 //	exited ERROR    An error has ended the pipeline.
 //	stopped         The command stop is complete.
+//
+// applications_test.go checks that each event of a group fails an application with the matching bug, and passes a
+// correct one. grouptest_test.go checks the verdicts of `minikafka group test`.
 package events

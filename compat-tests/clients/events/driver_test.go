@@ -23,6 +23,8 @@ const (
 	franzGo    = "franz-go"
 	kafkaJS    = "KafkaJS"
 	aiokafka   = "aiokafka"
+	// javaBilling is a driver with other arguments; see drivers/Billing.java.
+	javaBilling = "Billing"
 )
 
 // waitTimeout limits each wait. The host may be overloaded.
@@ -44,11 +46,12 @@ func startDriver(t *testing.T, library string) driver {
 	var commands io.WriteCloser
 	var output io.Reader
 	switch library {
-	case java:
+	case java, javaBilling:
+		source := map[string]string{java: "drivers/Pipeline.java", javaBilling: "drivers/Billing.java"}[library]
 		commands, output = startProcess(t, exec.Command("java", "-Xmx256m", "-XX:+UseSerialGC",
 			"-XX:TieredStopAtLevel=1", "-Dkafka.log.level=off",
 			"-Dlog4j2.configurationFile=../../harness/kafka/log4j2.properties",
-			"-cp", filepath.Join(cache, "java/jars/*"), "drivers/Pipeline.java"))
+			"-cp", filepath.Join(cache, "java/jars/*"), "-Djava.io.tmpdir="+t.TempDir(), source))
 	case librdkafka:
 		commands, output = startProcess(t, exec.Command(python, "drivers/confluent.py"))
 	case aiokafka:

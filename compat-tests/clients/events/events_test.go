@@ -2,11 +2,13 @@ package events
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,8 +42,14 @@ var events = []event{
 	{name: "evict", isUncommitted: true, apply: func(p *pipeline) {
 		p.disturbGroup("/evict", fields{"group": p.group})
 	}},
-	{name: "redeliver", apply: func(p *pipeline) {
-		p.disturbGroup("/redeliver", fields{"group": p.group, "topic": p.input})
+	{name: "failCommit", apply: func(p *pipeline) {
+		p.call("/fail-commit", fields{"group": p.group}, nil)
+		p.seed("2")
+		p.call("/await-caught-up", fields{"group": p.group}, nil)
+		p.await("sent 2", 2)
+	}},
+	{name: "replay", apply: func(p *pipeline) {
+		p.disturbGroup("/replay", fields{"group": p.group, "topic": p.input})
 		p.await("received 1", 2)
 	}},
 	{name: "loseAck", apply: func(p *pipeline) { p.disturbWrite("/lose-ack") }},
@@ -75,7 +83,17 @@ func (p *pipeline) resetWithLag() {
 	}
 	awaitFetches(fields{"error": "NOT_LEADER_OR_FOLLOWER"})
 	p.seed("deleted")
+	// The reset removes the rule, and then waits for the group. A new rule keeps the group from catching up.
+	var blocking sync.WaitGroup
+	blocking.Go(func() {
+		for p.Context().Err() == nil && p.countRules() > 0 {
+			time.Sleep(time.Millisecond)
+		}
+		p.call("/faults", fields{"api": "Fetch", "topic": p.input, "error": "NOT_LEADER_OR_FOLLOWER"}, nil)
+	})
 	p.call("/reset", fields{}, nil)
+	blocking.Wait()
+	p.request(http.MethodDelete, "/faults", nil, nil)
 	awaitFetches(fields{"delayMs": 1, "times": 2})
 	p.seed("2")
 	p.await("sent 2", 1)
@@ -88,6 +106,7 @@ func (p *pipeline) disturbGroup(path string, request fields) {
 	joins := p.count("assigned")
 	p.call(path, request, nil)
 	p.await("assigned", joins+1)
+	p.call("/await-assigned", fields{"group": p.group}, nil) // It fails unless a rebalance has revoked partitions.
 	p.seed("2")
 }
 
@@ -227,7 +246,7 @@ func TestEventsMatchDocumentedResults(t *testing.T) {
 }
 
 func testColumn(t *testing.T, library, protocol string, documented map[string]string) {
-	kit, driver := startTestKit(t), startDriver(t, library)
+	kit, driver := startTestKit(t, 3), startDriver(t, library)
 	for _, e := range events {
 		var result string
 		passed := t.Run(e.name, func(t *testing.T) {

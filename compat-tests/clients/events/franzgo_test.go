@@ -41,9 +41,7 @@ func runFranzGoPipeline(ctx context.Context, args []string, report func(...any))
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(input), kgo.DefaultProduceTopic(output),
 		kgo.AutoCommitInterval(commitInterval), kgo.HeartbeatInterval(200 * time.Millisecond),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
-			// In a classic group, this ends each rebalance, even if the cooperative assignor has
-			// moved nothing.
-			if len(added) > 0 || protocol == classic {
+			if len(added) > 0 {
 				report("assigned")
 			}
 		}),

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,12 +20,11 @@ type testKit struct {
 	ControlURL       string
 }
 
-// startTestKit starts three nodes. All groups have the same coordinator, so that a test can move
-// it.
-func startTestKit(t *testing.T) *testKit {
+// startTestKit starts a cluster. All groups have the same coordinator, so that a test can move it.
+func startTestKit(t *testing.T, nodes int) *testKit {
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	_, stdout := startProcess(t, exec.Command(binary, "dev", "--fixture", "--nodes", "3",
+	_, stdout := startProcess(t, exec.Command(binary, "dev", "--fixture", "--nodes", strconv.Itoa(nodes),
 		"--data-dir", t.TempDir(), "--override", "offsets.topic.num.partitions=1"))
 	kit := new(testKit)
 	require.NoError(t, json.NewDecoder(stdout).Decode(kit))
@@ -38,17 +38,38 @@ type fields map[string]any
 func (p *pipeline) call(path string, request fields, response any) {
 	p.Helper()
 	request["timeoutMs"] = waitTimeout.Milliseconds()
-	body, err := json.Marshal(request)
-	require.NoError(p, err)
-	resp, err := http.Post(p.kit.ControlURL+path, "application/json", bytes.NewReader(body))
-	require.NoError(p, err)
-	defer resp.Body.Close()
-	body, err = io.ReadAll(resp.Body)
-	require.NoError(p, err)
-	require.Less(p, resp.StatusCode, http.StatusMultipleChoices, "%s after %q: %s", path, p.history, body)
+	p.request(http.MethodPost, path, request, response)
+}
+
+// request is like call for any method.
+func (p *pipeline) request(method, path string, request fields, response any) {
+	p.Helper()
+	status, body := p.kit.send(p.T, method, path, request)
+	require.Less(p, status, http.StatusMultipleChoices, "%s after %q: %s", path, p.history, body)
 	if response != nil {
 		require.NoError(p, json.Unmarshal(body, response))
 	}
+}
+
+// send returns the status and the body of the response to a request.
+func (k *testKit) send(t *testing.T, method, path string, request fields) (status int, body []byte) {
+	t.Helper()
+	body, err := json.Marshal(request)
+	require.NoError(t, err)
+	req, err := http.NewRequestWithContext(t.Context(), method, k.ControlURL+path, bytes.NewReader(body))
+	require.NoError(t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	body, err = io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	return resp.StatusCode, body
+}
+
+func (p *pipeline) countRules() int {
+	var rules []struct{}
+	p.request(http.MethodGet, "/faults", nil, &rules)
+	return len(rules)
 }
 
 func (p *pipeline) seed(value string) {

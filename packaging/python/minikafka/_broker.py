@@ -253,6 +253,11 @@ class MiniKafka:
         """The URL of the first node's web console, which also serves /metrics."""
         return self._address("consoleUrl")
 
+    @property
+    def control_url(self) -> str:
+        """The URL of the test API, to which another process can attach."""
+        return self._address("controlUrl")
+
     # Topics and records
 
     def create_topic(
@@ -303,11 +308,15 @@ class MiniKafka:
         __tracebackhide__ = True
         self._wait("/await-caught-up", timeout, group=group, topic=topic)
 
-    # Events. Each returns once the broker's state has changed, and does not wait for the clients.
+    # Events. None waits for the clients. A group's waits fail unless its events have had their effects.
 
-    def rebalance(self, group: str) -> None:
-        """Starts a rebalance of a group, as if a member had joined."""
-        self._post("/rebalance", group=group)
+    def fail_commit(self, group: str) -> Fault:
+        """Fails the group's next commit of a record, plain or transactional, by evicting its sender."""
+        return self._track_fault(self._post("/fail-commit", group=group))
+
+    def rebalance(self, group: str) -> Fault:
+        """Makes the members of a group revoke their partitions and get them again, under any assignor."""
+        return self._track_fault(self._post("/rebalance", group=group))
 
     def evict(self, group: str, member: str | None = None) -> list[str]:
         """Removes members as if their sessions had expired, and returns their member IDs.
@@ -316,12 +325,12 @@ class MiniKafka:
         """
         return list(self._post("/evict", group=group, member=member)["members"])
 
-    def redeliver(self, group: str, topic: str, *, last: int | None = None) -> None:
-        """Fences a group's members and rewinds its offsets, as after a crash before the commit.
+    def replay(self, group: str, topic: str, *, last: int | None = None) -> Fault:
+        """Evicts a group's members and rewinds its offsets, unless a transaction has committed them.
 
         The group receives the last committed records of each partition again; by default all of them.
         """
-        self._post("/redeliver", group=group, topic=topic, last=last)
+        return self._track_fault(self._post("/replay", group=group, topic=topic, last=last))
 
     def lose_ack(self, topic: str, *, partition: int | None = None, times: int = 1) -> Fault:
         """Stores the next writes to a topic, but loses their acknowledgements."""
@@ -538,7 +547,7 @@ def _send_http(method: str, url: str, body: object, timeout: float) -> str:
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault from add_fault(), lose_ack() or reject()."""
+    """A fault from add_fault(), or an event such as fail_commit()."""
 
     id: int
     _broker: MiniKafka = field(repr=False)

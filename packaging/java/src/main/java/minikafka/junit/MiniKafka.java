@@ -18,7 +18,9 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.NavigableSet;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentSkipListSet;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
 import java.util.stream.Collectors;
 
@@ -49,7 +51,14 @@ public class MiniKafka implements AutoCloseable {
     /** A broker that hangs must not delay the report of a failed test for long. */
     private static final Duration REPORT_TIMEOUT = Duration.ofSeconds(5);
 
+    /** The turns of attached brokers by URL, because several objects can attach to one. */
+    private static final Map<String, ReentrantLock> ATTACHED_TURNS = new ConcurrentHashMap<>();
+
     private final Builder settings;
+    /** A test holds the broker's turn from its first reset to its end. */
+    private final ReentrantLock ownTurn = new ReentrantLock(true);
+    /** The turn that a reset takes. It is null unless the thread is running a test. */
+    private final ThreadLocal<ReentrantLock> turnOfTest = new ThreadLocal<>();
     /** The IDs of the fault rules that this object has added and not removed. */
     private final NavigableSet<Integer> ownFaults = new ConcurrentSkipListSet<>();
     /** The subset of ownFaults for which no warning has been considered yet. */
@@ -228,8 +237,21 @@ public class MiniKafka implements AutoCloseable {
         return request("GET", "/findings?format=text&since=" + since, null, REPORT_TIMEOUT).stripTrailing();
     }
 
-    /** Starts the report of a test. Only the integration with a test framework needs to call it. */
+    /** Ends the current thread's test, and with it the turn that a {@link #reset} has taken. */
+    public void endTest() {
+        ReentrantLock turn = turnOfTest.get();
+        turnOfTest.remove();
+        if (turn != null && turn.isHeldByCurrentThread()) {
+            turn.unlock();
+        }
+    }
+
+    /**
+     * Starts a test of the current thread, and its report. Only the integration with a test framework needs to call it,
+     * and {@link #endTest}.
+     */
     public synchronized TestReport beginTest() {
+        turnOfTest.set(isAttached() ? ATTACHED_TURNS.computeIfAbsent(settings.attachUrl, url -> ownTurn) : ownTurn);
         // The first test's findings include the setup of its class, such as the start of a Spring application.
         // Those of an attached broker would also include the clients of earlier runs.
         Instant since = isUsed || isAttached() ? Instant.now() : Instant.EPOCH;
@@ -308,8 +330,13 @@ public class MiniKafka implements AutoCloseable {
         await("/await-caught-up", timeout, "group", group, "topic", topic);
     }
 
-    /** Starts a rebalance. It fails if the group has no members. */
-    public void rebalance(String group) { post("/rebalance", "group", group); }
+    /**
+     * Fails the group's next commit of a record, plain or transactional, by evicting its sender. No event waits for the
+     * clients. A group's waits fail unless its events have had their effects.
+     */
+    public Fault.Handle failCommit(String group) { return trackFault(post("/fail-commit", "group", group)); }
+    /** Makes the members revoke their partitions and get them again, under any assignor. */
+    public Fault.Handle rebalance(String group) { return trackFault(post("/rebalance", "group", group)); }
     /** Removes all members as if their sessions had expired, and returns their member IDs. */
     public List<String> evict(String group) { return evict(group, null); }
 
@@ -319,12 +346,14 @@ public class MiniKafka implements AutoCloseable {
         return members.stream().map(String.class::cast).collect(Collectors.toList());
     }
 
-    /** Fences the members and rewinds the group to the topic's first record, as after a crash before the commit. */
-    public void redeliver(String group, String topic) { post("/redeliver", "group", group, "topic", topic); }
+    /** Evicts the members and rewinds the group to the topic's start, unless a transaction has committed it. */
+    public Fault.Handle replay(String group, String topic) {
+        return trackFault(post("/replay", "group", group, "topic", topic));
+    }
 
-    /** Is like {@link #redeliver(String, String)}, for only the last committed records of each partition. */
-    public void redeliver(String group, String topic, int last) {
-        post("/redeliver", "group", group, "topic", topic, "last", last);
+    /** Is like {@link #replay(String, String)}, for only the last committed records of each partition. */
+    public Fault.Handle replay(String group, String topic, int last) {
+        return trackFault(post("/replay", "group", group, "topic", topic, "last", last));
     }
 
     // Faults. A rule that never fired causes a warning on System.err, unless it was removed.
@@ -378,11 +407,17 @@ public class MiniKafka implements AutoCloseable {
     /**
      * Empties all topics, removes all fault rules and starts all nodes. Running clients continue: topics, groups with
      * members, producer IDs and schema IDs remain, and offsets do not restart at 0.
+     *
+     * <p>Parallel tests take turns: a reset waits until each other test that has reset this broker has ended.
      */
     public void reset() {
         if (isAttached() && !settings.allowsReset) {
             throw new IllegalStateException("reset would delete the data of the broker at " + settings.attachUrl
                 + "; set allowReset to permit that");
+        }
+        ReentrantLock turn = turnOfTest.get();
+        if (turn != null && !turn.isHeldByCurrentThread()) {
+            turn.lock();
         }
         warnOfUnfiredFaults(0);
         post("/reset");

@@ -52,7 +52,11 @@ public final class MiniKafkaExtension extends MiniKafka
 
     @Override
     public void afterEach(ExtensionContext context) {
-        reportOf(context).finish(context.getExecutionException().orElse(null));
+        try {
+            reportOf(context).finish(context.getExecutionException().orElse(null));
+        } finally {
+            endTest();
+        }
     }
 
     /** Starts the broker on first use, because field initializers and Spring may need it before any callback. */

@@ -31,6 +31,8 @@ import org.springframework.test.context.junit.jupiter.SpringExtension;
  * <p>The environment has spring.kafka.bootstrap-servers and spring.embedded.kafka.brokers and, under
  * spring.kafka.properties, the settings for TLS, SASL and the schema registry. They override the application's
  * properties, but not those that the test declares. String attributes may contain <code>${...}</code> placeholders.
+ *
+ * <p>Kafka Streams commits every 100 ms, unless the application sets commit.interval.ms.
  */
 @Target(ElementType.TYPE)
 @Retention(RetentionPolicy.RUNTIME)
@@ -80,6 +82,7 @@ public @interface EmbeddedMiniKafka {
     /**
      * Whether to call {@link MiniKafka#reset} before each test and its {@code @BeforeEach} methods, while the
      * application keeps running. By default, as with {@code @EmbeddedKafka}, a test sees the records of earlier tests.
+     * Parallel tests that reset one broker take turns.
      */
     boolean resetBeforeEachTest() default false;
 

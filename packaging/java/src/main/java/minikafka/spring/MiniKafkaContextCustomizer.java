@@ -63,6 +63,13 @@ final class MiniKafkaContextCustomizer implements ContextCustomizer {
         } else {
             sources.addFirst(source);
         }
+
+        // Kafka Streams commits every 30 s by default, which is as long as a wait lasts. This default has the lowest
+        // precedence, and yields to a value for all clients in either notation.
+        String interval = "${spring.kafka.properties.commit.interval.ms:"
+            + "${spring.kafka.properties[commit.interval.ms]:100}}";
+        sources.addLast(new MapPropertySource(BEAN_NAME + "Defaults",
+            Map.of("spring.kafka.streams.properties.commit.interval.ms", interval)));
     }
 
     @Override

@@ -13,6 +13,7 @@ import org.springframework.test.context.TestExecutionListener;
  */
 public final class MiniKafkaTestExecutionListener implements TestExecutionListener {
     private static final String REPORT = TestReport.class.getName();
+    private static final String BROKER = MiniKafka.class.getName();
 
     @Override
     public void beforeTestMethod(TestContext test) {
@@ -21,6 +22,7 @@ public final class MiniKafkaTestExecutionListener implements TestExecutionListen
             return;
         }
         MiniKafka broker = test.getApplicationContext().getBean(MiniKafkaContextCustomizer.BEAN_NAME, MiniKafka.class);
+        test.setAttribute(BROKER, broker);
         test.setAttribute(REPORT, broker.beginTest());
         if (annotation.resetBeforeEachTest()) {
             broker.reset();
@@ -38,8 +40,14 @@ public final class MiniKafkaTestExecutionListener implements TestExecutionListen
     @Override
     public void afterTestMethod(TestContext test) {
         TestReport report = (TestReport) test.removeAttribute(REPORT);
-        if (report != null) {
+        MiniKafka broker = (MiniKafka) test.removeAttribute(BROKER);
+        if (report == null) {
+            return;
+        }
+        try {
             report.finish(test.getTestException());
+        } finally {
+            broker.endTest();
         }
     }
 }

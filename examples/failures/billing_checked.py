@@ -1,10 +1,10 @@
-"""The service of billing_naive.py without its mistakes."""
+"""The service of billing_naive.py with a check for each failure. It bills each order at least once."""
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
 
 def run(config, stopping):
-    """Writes a bill for each order until the event stopping is set. An order's key identifies it."""
+    """Writes a bill for each order until the event stopping is set."""
     producer = Producer({**config, "enable.idempotence": True})
     consumer = Consumer(
         {
@@ -17,14 +17,11 @@ def run(config, stopping):
         }
     )
     consumer.subscribe(["orders"], on_revoke=commit_offsets, on_lost=report_loss)
-    handled = set()  # A real service keeps these keys in its database.
     while not stopping.is_set():
         order = consumer.poll(0.1)
         if order is None or order.error():
             continue
-        if order.key() not in handled:
-            bill(producer, order)
-            handled.add(order.key())
+        bill(producer, order)
         consumer.commit(order)
     consumer.close()
 

@@ -1,0 +1,559 @@
+package testapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/groupcoord"
+	"minikafka/internal/lib/humanize"
+)
+
+// This file runs the steps of `minikafka group test` (ADR 0078). Each step sends a copy of one record to a running
+// application, and compares its output with that of two undisturbed copies. grouptrial.go observes a step, and
+// groupverdict.go judges it.
+
+// GroupTestRequest is the request of ChooseInput and of POST /group-test.
+type GroupTestRequest struct {
+	Group string `json:"group"`
+	// Input is the record to copy, from ChooseInput.
+	Input GroupTestInput `json:"input"`
+	// Value, unless nil, replaces the input's value. Each "{n}" becomes a number that differs between copies.
+	Value *string `json:"value"`
+	// OutputTopics, unless empty, are the only topics whose writes are refused and judged.
+	OutputTopics []string `json:"outputTopics"`
+	// Malformed adds the step with a value that no deserializer accepts.
+	Malformed bool `json:"malformed"`
+}
+
+// GroupTestInput identifies a record.
+type GroupTestInput struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+}
+
+// GroupTestUpdate is one line of the response to POST /group-test. Exactly one field is set.
+type GroupTestUpdate struct {
+	Notice string `json:"notice,omitempty"` // Something that the user should know or do now.
+	Step   *Step  `json:"step,omitempty"`
+	IsDone bool   `json:"done,omitempty"` // The last line.
+}
+
+// The names of the steps.
+const (
+	stepNone          = "none"
+	stepRefusedWrite  = "refused write"
+	stepFailedCommit  = "failed commit"
+	stepMalformed     = "malformed record"
+	stepRefusedRescue = "malformed, refused"
+)
+
+// malformedValue is not UTF-8, JSON, Protobuf or Confluent's wire format.
+const malformedValue = "\xff\xfe{malformed record from minikafka group test"
+
+// ChooseInput returns the newest record of the topics that a group subscribes to. It fails unless the group
+// can be tested.
+func (k *Kit) ChooseInput(ctx context.Context, req GroupTestRequest) (input GroupTestInput, err error) {
+	g, err := k.awaitMembership(ctx, req.Group)
+	if err != nil {
+		return input, err
+	}
+	name := humanize.Name(req.Group)
+	switch {
+	case g.State == "":
+		return input, conflictError(fmt.Sprintf("group %s does not exist; start the application first; %s",
+			name, k.listGroupNames(ctx)))
+	case g.IsShare():
+		return input, conflictError(fmt.Sprintf("%s is a share group, which has no commits to fail", name))
+	case !slices.ContainsFunc(g.Members, isConnected):
+		return input, conflictError(fmt.Sprintf("group %s has no member; start the application first, or see "+
+			"minikafka group show %s; a consumer that calls assign() cannot be tested", name, groupArg(req.Group)))
+	}
+
+	var newest *kgo.Record
+	err = await(ctx, "the input of "+name, func() error {
+		for _, topic := range g.Topics {
+			if isStreamsTopic(g, topic) {
+				continue
+			}
+			last, err := k.findNewestRecord(ctx, topic)
+			if err != nil {
+				return err
+			}
+			newest = newerRecord(newest, last)
+		}
+		return nil
+	})
+	if err == nil && newest == nil {
+		err = conflictError(fmt.Sprintf("the topics of group %s have no record to copy; send one to %s first",
+			name, humanize.Names(g.Topics, " or ")))
+	}
+	if err != nil {
+		return input, err
+	}
+	return GroupTestInput{newest.Topic, newest.Partition, newest.Offset}, nil
+}
+
+// findNewestRecord returns the last committed record with the highest timestamp among a topic's partitions, or nil.
+func (k *Kit) findNewestRecord(ctx context.Context, name string) (newest *kgo.Record, err error) {
+	topic, err := k.latestTopic(name)
+	if errors.As(err, new(missingTopicError)) { // A subscription may name any topic.
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	ranges, err := k.committedRanges(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range ranges {
+		// An earlier test may have left up to two malformed records at the end.
+		from, err := r.findLastRecords(ctx, 3)
+		if err != nil {
+			return nil, err
+		}
+		var last *kgo.Record
+		err = r.scan(ctx, from, func(record *kgo.Record) bool {
+			if string(record.Value) != malformedValue {
+				last = record
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+		newest = newerRecord(newest, last)
+	}
+	return newest, nil
+}
+
+// newerRecord returns the record with the higher timestamp. Either may be nil.
+func newerRecord(a, b *kgo.Record) *kgo.Record {
+	if a == nil || (b != nil && b.Timestamp.After(a.Timestamp)) {
+		return b
+	}
+	return a
+}
+
+func isConnected(m groupcoord.Member) bool { return !m.IsDisconnected }
+
+func groupArg(group string) string { return humanize.Arg(group, "GROUP") }
+
+// isStreamsTopic reports whether a topic is a changelog or a repartition topic of a Kafka Streams application.
+func isStreamsTopic(g *groupcoord.Membership, topic string) bool {
+	isInternal := strings.HasSuffix(topic, changelogSuffix) || strings.HasSuffix(topic, "-repartition")
+	return g.IsStreams() && strings.HasPrefix(topic, g.Group+"-") && isInternal
+}
+
+const changelogSuffix = "-changelog"
+
+// serveGroupTest streams a GroupTestUpdate for each line. Here timeoutMs limits the wait for each commit. The test
+// ends when the client disconnects, and leaves no rule behind.
+func (k *Kit) serveGroupTest(w http.ResponseWriter, r *http.Request) {
+	t := &groupTest{kit: k}
+	var err error
+	t.timeout, err = readRequest(w, r, &t.req)
+	if err != nil {
+		http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	if err := t.prepare(r.Context()); err != nil {
+		http.Error(w, err.Error(), httpStatus(err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/jsonl")
+	t.emit = func(update GroupTestUpdate) {
+		_ = json.NewEncoder(w).Encode(update) // After an error, the request's context ends.
+		_ = http.NewResponseController(w).Flush()
+	}
+	if t.group.IsStreams() {
+		t.emit(GroupTestUpdate{Notice: "Kafka Streams commits every 30 s by default, and this test then takes about " +
+			"3 minutes. To shorten it, set commit.interval.ms=100."})
+	}
+	_ = http.NewResponseController(w).Flush() // The first step takes several seconds.
+	t.run(r.Context())
+	t.emit(GroupTestUpdate{IsDone: true})
+}
+
+// groupTest is one run of the steps.
+type groupTest struct {
+	kit     *Kit
+	req     GroupTestRequest
+	timeout time.Duration
+	emit    func(GroupTestUpdate)
+
+	group    *groupcoord.Membership // At the start.
+	name     string                 // The group's ID, for messages.
+	original Record
+	hasEnded bool  // No further step can run.
+	copies   int64 // The number of copies that have been sent.
+
+	// The undisturbed step sets these fields.
+	background map[string]bool  // The topics that grow without input.
+	sizes      map[string]int64 // The sum of each topic's end offsets at the start.
+	usual      counts           // The output for one copy.
+	outputs    []string         // The topics of usual whose writes are refused, sorted.
+	// patience is how long a commit may take after a fault, before another copy is sent.
+	patience time.Duration
+}
+
+// prepare reads the group and the original.
+func (t *groupTest) prepare(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	t.name = humanize.Name(t.req.Group)
+	t.group, err = t.kit.awaitMembership(ctx, t.req.Group)
+	if err != nil {
+		return err
+	}
+	in := t.req.Input
+	ranges, err := t.readRanges(ctx)
+	if err != nil {
+		return err
+	}
+	r, exists := ranges[groupcoord.Partition{Topic: in.Topic, Index: in.Partition}]
+	var record *kgo.Record
+	if exists {
+		record, err = r.firstRecord(ctx, in.Offset)
+	}
+	if err == nil && (record == nil || record.Offset != in.Offset) {
+		err = conflictError(fmt.Sprintf("%s-%d has no record at offset %d", in.Topic, in.Partition, in.Offset))
+	}
+	if err != nil {
+		return err
+	}
+	t.original = copyRecord(record)
+	return nil
+}
+
+// run emits the result of each step.
+func (t *groupTest) run(ctx context.Context) {
+	t.runStep(ctx, stepNone, t.measureUsualOutput)
+	if t.hasEnded {
+		return
+	}
+	for _, topic := range t.outputs {
+		t.runStep(ctx, stepRefusedWrite, func(ctx context.Context) (Step, error) {
+			return t.refuseWrite(ctx, topic, t.nextCopy())
+		})
+	}
+	t.runStep(ctx, stepFailedCommit, t.failCommit)
+	if t.req.Malformed {
+		t.runStep(ctx, stepMalformed, t.sendMalformed)
+	}
+}
+
+// runStep emits the result of a step. An error means "cannot tell", and that no further step runs.
+func (t *groupTest) runStep(ctx context.Context, name string, do func(context.Context) (Step, error)) {
+	step, err := Step{}, cannotTell("This step did not run, because the previous one has not finished.")
+	if !t.hasEnded {
+		step, err = do(ctx)
+	}
+	if err != nil {
+		step = Step{Result: resultUnknown, Observation: []string{err.Error()}, isLast: true}
+	}
+	if step.Failure == "" {
+		step.Failure = name
+	}
+	t.emit(GroupTestUpdate{Step: &step})
+	t.hasEnded = step.isLast
+}
+
+// cannotTell returns the error that ends the test, with a reason and a remedy.
+func cannotTell(format string, args ...any) error { return conflictError(fmt.Sprintf(format, args...)) }
+
+// nextCopy returns a copy of the original, from which the usual output is expected.
+func (t *groupTest) nextCopy() input {
+	t.copies++
+	value := t.original.Value
+	if t.req.Value != nil {
+		// The offset makes the numbers differ from those of earlier runs.
+		n := strconv.FormatInt(t.original.Offset+t.copies, 10)
+		value = newData([]byte(strings.ReplaceAll(*t.req.Value, "{n}", n)))
+	}
+	return input{value: value, output: t.usual}
+}
+
+// measureUsualOutput sends two undisturbed copies, and checks that their output can be attributed to them.
+func (t *groupTest) measureUsualOutput(ctx context.Context) (Step, error) {
+	t.background = map[string]bool{}
+	var err error
+	t.sizes, err = t.findBackgroundTopics(ctx, quietTime)
+	if err != nil {
+		return Step{}, err
+	}
+	if err := t.checkOtherReaders(ctx, t.original.Topic); err != nil {
+		return Step{}, err
+	}
+
+	start := time.Now()
+	var runs [2]*trial
+	for i := range runs {
+		runs[i], err = t.startTrial(ctx, t.nextCopy())
+		if err == nil {
+			err = t.observe(ctx, runs[i], t.timeout)
+		}
+		if err != nil {
+			return Step{}, err
+		}
+		if !runs[i].isCommitted() {
+			return Step{}, cannotTell("%s did not commit an undisturbed copy within %v. See minikafka group show %s, "+
+				"or raise --timeout.", t.name, t.timeout, groupArg(t.req.Group))
+		}
+		t.patience = max(t.patience, 3*runs[i].commitTime+missingOutputTime)
+	}
+	// A periodic write can fall into both runs and look like output. It then recurs within their duration.
+	if t.mayHavePeriodicWrite(runs[0].written, runs[1].written) {
+		if _, err := t.findBackgroundTopics(ctx, time.Since(start)); err != nil {
+			return Step{}, err
+		}
+		for _, run := range runs {
+			maps.DeleteFunc(run.written, func(topic string, _ int) bool { return t.background[topic] })
+		}
+	}
+	first, second := t.selectOutputs(runs[0].written), t.selectOutputs(runs[1].written)
+	if !maps.Equal(first, second) {
+		return Step{}, cannotTell("The first copy led to %s, and the second to %s. If %s skips a record that it has "+
+			"seen, pass --value with {n}. To ignore a topic, pass --output-topic. For windows and rate limits, "+
+			"write a test.", first, second, t.name)
+	}
+	t.usual = runs[1].written
+	t.outputs = slices.DeleteFunc(slices.Sorted(maps.Keys(second)), func(topic string) bool {
+		return isStreamsTopic(t.group, topic)
+	})
+	if err := t.checkOutputs(ctx); err != nil {
+		return Step{}, err
+	}
+	return t.describeUsualOutput(runs[1]), nil
+}
+
+// mayHavePeriodicWrite reports whether the two runs have reached several topics, or one that has more records than
+// its input explains.
+func (t *groupTest) mayHavePeriodicWrite(first, second counts) bool {
+	reached := maps.Clone(first)
+	maps.Copy(reached, second)
+	maps.DeleteFunc(reached, func(topic string, _ int) bool { return isStreamsTopic(t.group, topic) })
+	for topic, n := range reached {
+		if len(reached) > 1 || t.sizes[topic] > int64(n)*t.sizes[t.original.Topic] {
+			return true
+		}
+	}
+	return false
+}
+
+// selectOutputs returns the counts of the topics that are judged.
+func (t *groupTest) selectOutputs(all counts) counts {
+	selected := maps.Clone(all)
+	maps.DeleteFunc(selected, func(topic string, _ int) bool {
+		isNamed := len(t.req.OutputTopics) == 0 || slices.Contains(t.req.OutputTopics, topic)
+		return !isNamed && !isStreamsTopic(t.group, topic)
+	})
+	return selected
+}
+
+// findBackgroundTopics waits without sending, and adds the topics that grow to t.background. It returns the
+// sum of each topic's end offsets.
+func (t *groupTest) findBackgroundTopics(ctx context.Context, d time.Duration) (sizes map[string]int64, err error) {
+	before, err := t.readRanges(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := pause(ctx, d); err != nil {
+		return nil, err
+	}
+	after, err := t.readRanges(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sizes = map[string]int64{}
+	for p, r := range after {
+		if r.highWatermark > before[p].highWatermark {
+			t.background[p.Topic] = true
+		}
+		sizes[p.Topic] += r.highWatermark
+	}
+	for _, topic := range t.group.Topics {
+		if t.background[topic] {
+			return nil, otherRecordsError(topic)
+		}
+	}
+	return sizes, nil
+}
+
+func otherRecordsError(topic string) error {
+	return cannotTell("Other records arrive in %s, so no output can be attributed to a copy. Stop their producer.", topic)
+}
+
+// checkOutputs returns an error if the usual output may not be the application's ordinary one.
+func (t *groupTest) checkOutputs(ctx context.Context) error {
+	for _, topic := range t.req.OutputTopics {
+		if t.usual[topic] == 0 {
+			return cannotTell("A copy did not lead to a record in %s. Check --output-topic, and stop other writers.",
+				humanize.Name(topic))
+		}
+	}
+
+	// If the original was processed and has left no record in an output, it has probably taken another path.
+	isProcessed := t.group.Committed[t.partition()] > t.original.Offset
+	hasOtherTopic := slices.ContainsFunc(slices.Collect(maps.Keys(t.sizes)), func(topic string) bool {
+		isIdle := t.usual[topic] == 0 && !t.background[topic]
+		return t.sizes[topic] > 0 && isIdle && !slices.Contains(t.group.Topics, topic)
+	})
+	isChosen := t.req.Value != nil || len(t.req.OutputTopics) > 0
+	for _, topic := range t.outputs {
+		if isProcessed && hasOtherTopic && !isChosen && t.sizes[topic] == 0 {
+			return cannotTell("The copies reached %s, which the original did not. If %s rejects a record that it has "+
+				"seen, pass --value with {n}.", topic, t.name)
+		}
+	}
+	if len(t.outputs) > 1 { // With one output, no reader of it has written anything.
+		return t.checkOtherReaders(ctx, t.outputs...)
+	}
+	return nil
+}
+
+// checkOtherReaders returns an error if the output of another live group could be mistaken for the application's.
+func (t *groupTest) checkOtherReaders(ctx context.Context, topics ...string) error {
+	if len(t.req.OutputTopics) > 0 {
+		return nil
+	}
+	groups, err := t.kit.listGroups(ctx)
+	if err != nil {
+		return err
+	}
+	for _, listed := range groups {
+		g, err := t.kit.describeMembership(ctx, listed.Group)
+		if err != nil {
+			return err
+		}
+		if g == nil || g.Group == t.req.Group || !slices.ContainsFunc(g.Members, isConnected) {
+			continue
+		}
+		for _, topic := range topics {
+			if slices.Contains(g.Topics, topic) {
+				return cannotTell("Group %s also reads %s, so an output may not be that of %s. Stop that group, or name "+
+					"the outputs with --output-topic.", humanize.Name(g.Group), topic, t.name)
+			}
+		}
+	}
+	return nil
+}
+
+// refuseWrite sends a record, and fails the next write to a topic.
+func (t *groupTest) refuseWrite(ctx context.Context, topic string, in input) (Step, error) {
+	fault, err := t.kit.Reject(ctx, WriteFaultRequest{Topic: topic})
+	if err != nil {
+		return Step{}, err
+	}
+	tr, rule, err := t.runWithRule(ctx, fault.ID, in)
+	if err != nil {
+		return Step{}, err
+	}
+	if rule.Fired == 0 {
+		return Step{}, cannotTell("%s did not write to %s this time, so no write was refused.", t.name, topic)
+	}
+	remedy := "Check the result of each send before the commit."
+	if rule.hasMetAcks0 {
+		remedy = "Its producer uses acks=0, so it cannot learn of a failure. Set acks=all, and check the result of " +
+			"each send before the commit."
+	}
+	return t.judge(tr, "The broker refused a write to "+topic+".", remedy), nil
+}
+
+// failCommit sends a copy, and fails its commit.
+func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
+	fault, err := t.kit.FailCommit(ctx, GroupRequest{t.req.Group})
+	if err != nil {
+		return Step{}, err
+	}
+	tr, rule, err := t.runWithRule(ctx, fault.ID, t.nextCopy())
+	if err != nil {
+		return Step{}, err
+	}
+	isDelivered := rule.nearMiss == ""
+	if rule.Fired == 0 || (!isDelivered && tr.isCommitted()) {
+		reason := strings.ToUpper(rule.nearMiss[:1]) + rule.nearMiss[1:] + "."
+		return Step{Result: resultUnknown, Observation: []string{reason}, isLast: !tr.isCommitted()}, nil
+	}
+
+	event := fmt.Sprintf("The commit of offset %d failed.", tr.inputs[0].offset)
+	if isDelivered {
+		event = fmt.Sprintf("Its commit failed, and %s received offset %d again.", t.name, tr.inputs[0].offset)
+	}
+	if len(t.usual) == 0 && tr.isCommitted() {
+		advice := "It writes to no topic. Check in its database that the record has had its effect only once."
+		return Step{Result: resultUnknown, Observation: []string{event, advice}}, nil
+	}
+	return t.judge(tr, event, "Mark a record as handled only when its output is committed."), nil
+}
+
+// runWithRule sends a record while a rule is active, and returns the rule's final state. If the output or the
+// commit is then missing, it sends an undisturbed copy. That shows whether the application has skipped the record,
+// writes it with the next one, or hangs.
+func (t *groupTest) runWithRule(ctx context.Context, id int, in input) (tr *trial, rule faultRule, err error) {
+	defer t.kit.Faults.Remove(id)
+	tr, err = t.startTrial(ctx, in)
+	if err == nil {
+		err = t.observe(ctx, tr, t.patience)
+	}
+	if err != nil {
+		return nil, rule, err
+	}
+	rule, err = t.kit.Faults.find(id)
+	if err != nil || rule.Fired == 0 {
+		return tr, rule, err
+	}
+	if err := t.followUp(ctx, tr); err != nil {
+		return nil, rule, err
+	}
+	rule, err = t.kit.Faults.find(id)
+	return tr, rule, err
+}
+
+func (t *groupTest) followUp(ctx context.Context, tr *trial) error {
+	if tr.isStopped || (tr.isCommitted() && !t.isOutputMissing(tr)) {
+		return nil
+	}
+	if err := t.send(ctx, tr, t.nextCopy()); err != nil {
+		return err
+	}
+	return t.observe(ctx, tr, max(t.timeout, t.patience))
+}
+
+// sendMalformed sends a value that no deserializer accepts. If the application moves it to another topic, it emits
+// that result, sends the value again, and refuses that write.
+func (t *groupTest) sendMalformed(ctx context.Context) (Step, error) {
+	malformed := input{value: newData([]byte(malformedValue))}
+	tr, err := t.startTrial(ctx, malformed)
+	if err == nil {
+		err = t.observe(ctx, tr, t.patience)
+	}
+	if err == nil {
+		err = t.followUp(ctx, tr)
+	}
+	if err != nil {
+		return Step{}, err
+	}
+	step := t.judgeMalformed(tr)
+	malformed.output = t.unusualOutput(tr)
+	if step.Result != resultOK {
+		return step, nil
+	}
+
+	step.Failure = stepMalformed
+	t.emit(GroupTestUpdate{Step: &step})
+	rescue, err := t.refuseWrite(ctx, slices.Min(slices.Collect(maps.Keys(malformed.output))), malformed)
+	rescue.Failure = stepRefusedRescue
+	return rescue, err
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/logguard"
+)
+
+// groupTestResult is the output of "group test".
+type groupTestResult struct {
+	Group string `json:"group"`
+	Input struct {
+		Topic     string `json:"topic"`
+		Partition int32  `json:"partition"`
+		Offset    int64  `json:"offset"`
+	} `json:"input"`
+	Steps []groupTestStep `json:"steps"`
+}
+
+// groupTestStep is a result of the broker's POST /group-test.
+type groupTestStep struct {
+	Failure     string   `json:"failure"`
+	Result      string   `json:"result"`
+	Observation []string `json:"observation"`
+}
+
+func groupTestCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "test GROUP",
+		Short: "Show what a running application does when a write is refused or a commit fails",
+		Long: `Send copies of a group's newest record to its running application, refuse one of its writes, fail one of its
+commits, and compare its output with that of undisturbed copies. It needs the test API of minikafka dev.
+
+The exit status is 1 if a step found a problem, and otherwise 3 if a step could not be judged.`,
+		Example: `minikafka group test billing --yes
+minikafka group test billing --yes --value '{"id": {n}}' --output-topic bills`,
+	}
+	f := cmd.Flags()
+	value := f.String("value", "", "value of the copies, in which {n} becomes a new number (default: the original's)")
+	outputTopics := f.StringSlice("output-topic", nil, "topics to judge (default: all that a copy reaches)")
+	malformed := f.Bool("malformed", false, "also send a record that no deserializer accepts; it stays in the topic")
+	isConfirmed := f.Bool("yes", false, "do not ask before sending records")
+	timeout := f.Duration("timeout", time.Minute, "time to wait for each commit, and for a restart of the application")
+	output := addOutputFlag(cmd)
+	connect := addControlURLFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		api, err := connect()
+		if err := cmp.Or(err, checkOutputFormat(*output)); err != nil {
+			return err
+		}
+		if *timeout < time.Second || *timeout > time.Hour {
+			return usageError("invalid --timeout %v: must be from 1s to 1h", *timeout)
+		}
+		s := &session{in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr()}
+		s.Cluster = admin.NewCluster(nil) // The command sends no Kafka requests.
+		s.output = *output
+
+		result := &groupTestResult{Group: args[0], Steps: []groupTestStep{}}
+		if err := api.post("/group-test/input", map[string]any{"group": args[0]}, &result.Input); err != nil {
+			return notTested(err)
+		}
+		if !*isConfirmed && !s.confirmGroupTest(result, *malformed) {
+			return usageError("nothing was sent; answer y, or pass --yes")
+		}
+		request := map[string]any{
+			"group": args[0], "input": result.Input, "outputTopics": *outputTopics, "malformed": *malformed,
+			"timeoutMs": timeout.Milliseconds(),
+		}
+		if f.Changed("value") {
+			request["value"] = *value
+		}
+		err = s.runGroupTest(api, request, result)
+		return cmp.Or(s.out.Flush(), err)
+	}
+	return cmd
+}
+
+// notTested gives an error the exit status 3, because 1 means that the application has a problem.
+func notTested(err error) error {
+	if ExitCode(err) == exitFailure {
+		return &exitError{exitUnavailable, err}
+	}
+	return err
+}
+
+// confirmGroupTest describes the effects of the test on standard error, and reports whether the user agrees.
+func (s *session) confirmGroupTest(r *groupTestResult, sendsMalformed bool) bool {
+	warning := ""
+	if sendsMalformed {
+		warning = "So does a malformed record, which can block every group that reads it. "
+	}
+	_, _ = fmt.Fprintf(s.stderr, "This sends copies of %[1]s-%[2]d offset %[3]d to %[1]s. %[4]s handles each as a real "+
+		"record: it may write\nto a database, send mail or charge a card, and it may exit. The copies stay in the "+
+		"topic.\n%[5]sContinue? [y/N] ",
+		humanize.Name(r.Input.Topic), r.Input.Partition, r.Input.Offset, humanize.Name(r.Group), warning)
+	answer, _ := bufio.NewReader(s.in).ReadString('\n') // Without input, the answer is no.
+	_, _ = fmt.Fprintln(s.stderr)
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
+}
+
+// runGroupTest prints each step as it ends, or the whole result as JSON or YAML.
+func (s *session) runGroupTest(api controlAPI, request map[string]any, result *groupTestResult) error {
+	resp, err := api.open("/group-test", request, 0 /* timeout */)
+	if err != nil {
+		return notTested(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	s.printStep(groupTestStep{"FAILURE", "RESULT", []string{"WHAT THE BROKER SAW"}})
+	for updates := json.NewDecoder(io.LimitReader(resp.Body, maxControlResponseBytes)); ; {
+		var update struct {
+			Notice string
+			Step   *groupTestStep
+			Done   bool
+		}
+		if err := updates.Decode(&update); err != nil {
+			return exitErrorf(exitUnavailable, "the test was interrupted: %w", err)
+		}
+		switch {
+		case update.Done:
+			footer := func() { s.printf("\nThe broker sees only topics and commits, and this was one record.\n") }
+			return cmp.Or(s.printResult(result, footer), result.status())
+		case update.Step != nil:
+			result.Steps = append(result.Steps, *update.Step)
+			s.printStep(*update.Step)
+		default:
+			s.printAsyncNotice("%s", logguard.Escape(update.Notice, ""))
+		}
+	}
+}
+
+// printStep prints a row of the table now, with one sentence on each line.
+func (s *session) printStep(step groupTestStep) {
+	if s.output != "table" {
+		return
+	}
+	failure, result := step.Failure, strings.Replace(step.Result, "problem", "PROBLEM", 1)
+	for _, sentence := range step.Observation {
+		s.printf("%-18s  %-11s  %s\n", failure, result, sentence)
+		failure, result = "", ""
+	}
+	_ = s.out.Flush() // The last flush reports an error.
+}
+
+// status returns the error that sets the exit status, or nil.
+func (r *groupTestResult) status() error {
+	has := func(result string) bool {
+		return slices.ContainsFunc(r.Steps, func(step groupTestStep) bool { return step.Result == result })
+	}
+	switch {
+	case has("problem"):
+		return fmt.Errorf("the test found a problem in %s", humanize.Name(r.Group))
+	case has("cannot tell"):
+		return exitErrorf(exitUnavailable, "the test could not judge every step")
+	}
+	return nil
+}
