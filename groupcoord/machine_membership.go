@@ -52,9 +52,9 @@ type Member struct {
 	Assigned           []Partition
 }
 
-// cooperativeProtocol is the name of the incremental assignor in all clients that have one
+// CooperativeProtocol is the name of the incremental assignor in all clients that have one
 // (KIP-429).
-const cooperativeProtocol = "cooperative-sticky"
+const CooperativeProtocol = "cooperative-sticky"
 
 // DescribeMembership replies with a *Membership, which is nil if the group does not exist.
 func (m *Machine) DescribeMembership(now time.Time, from coordinator.Token, groupID string) coordinator.Result {
@@ -87,7 +87,7 @@ func (m *Machine) describeMembership(groupID string) *Membership {
 		awaitsSync := slices.ContainsFunc(g.members, func(member *classicMember) bool { return member.awaitingSync })
 		result.IsStable = result.IsStable && !awaitsSync
 		result.Protocol = optionalText(g.protocol)
-		result.IsEager = result.Protocol != cooperativeProtocol
+		result.IsEager = result.Protocol != CooperativeProtocol
 		result.IsOpaque = g.protocolType != consumerProtocolType
 		result.Topics = slices.Sorted(maps.Keys(g.subscribed))
 	case *consumerGroup:

@@ -241,7 +241,8 @@ func (w *revocationWatcher) keepsPartitions(req *kmsg.JoinGroupRequest) bool {
 func (w *revocationWatcher) withoutPartitions(encoded []byte) []byte {
 	var assignment kmsg.ConsumerMemberAssignment
 	isKnown := assignment.ReadFrom(encoded) == nil
-	if isKnown && len(assignment.UserData) > 0 {
+	// librdkafka's user data only repeats that of the subscription.
+	if isKnown && len(assignment.UserData) > 0 && w.protocol != groupcoord.CooperativeProtocol {
 		assignment.UserData = withoutStreamsTasks(assignment.UserData)
 		isKnown = w.protocol == groupcoord.StreamsProtocol && assignment.UserData != nil
 	}
