@@ -20,7 +20,7 @@ var (
 	ErrNoMembers        = errors.New("the group has no members")
 	ErrNoMatchingMember = errors.New("no member has this member ID, instance ID or client ID")
 	ErrGroupType        = errors.New("the group's type does not support the operation")
-	ErrTransactional    = errors.New("a transaction has committed the offsets, and no failure can undo them but keep its records")
+	ErrTransactional    = errors.New("a transaction has committed the offsets, which no failure can undo")
 )
 
 // Disturbance is the reply of Rebalance, Evict, FenceCommit and Rewind.

@@ -123,8 +123,9 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 			"", "consume", "container", "dev", "lock run", "perf consume", "perf produce", "produce", "server",
 		},
 		"disturbs a development broker on purpose": {
-			"group test", "inject evict", "inject kill-node", "inject lose-ack", "inject move-leader", "inject rebalance",
-			"inject fail-commit", "inject reject", "inject replay", "inject start-node", "inject stop-node",
+			"group test", "inject evict", "inject fail-commit", "inject kill-node", "inject lose-ack",
+			"inject move-leader", "inject rebalance", "inject reject", "inject replay", "inject start-node",
+			"inject stop-node",
 		},
 		"only adds": {
 			"acl allow", "acl deny", "backup create", "migrate controller", "schema register", "secrets",

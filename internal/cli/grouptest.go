@@ -39,8 +39,9 @@ func groupTestCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test GROUP",
 		Short: "Show what a running application does when a write is refused or a commit fails",
-		Long: `Send copies of a group's newest record to its running application, refuse one of its writes, fail one of its
-commits, and compare its output with that of undisturbed copies. It needs the test API of minikafka dev.
+		Long: `Send copies of a group's newest record to its running application, refuse one of its writes,
+fail one of its commits, and compare its output with that of undisturbed copies.
+It needs the test API of minikafka dev.
 
 The exit status is 1 if a step found a problem, and otherwise 3 if a step could not be judged.`,
 		Example: `minikafka group test billing --yes

@@ -215,7 +215,8 @@ func addControlURLFlag(cmd *cobra.Command) (connect func() (controlAPI, error)) 
 	return func() (controlAPI, error) {
 		parsed, err := url.Parse(*address)
 		if err != nil || parsed.Host == "" || (parsed.Scheme != "http" && parsed.Scheme != "https") {
-			return controlAPI{}, usageError("invalid --control-url %q: must be a URL such as %s", *address, defaultControlURL)
+			return controlAPI{}, usageError("invalid --control-url %q: must be a URL such as %s",
+				*address, defaultControlURL)
 		}
 		return controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}, nil
 	}

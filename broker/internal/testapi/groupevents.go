@@ -40,7 +40,7 @@ func (k *Kit) Rebalance(ctx context.Context, req GroupRequest) (Fault, error) {
 
 var (
 	errNoPartitions = errors.New("no member has a partition to revoke")
-	errAssigning    = errors.New("the group has never had a member, so its consumers call assign() and keep their positions")
+	errAssigning    = errors.New("the group has never had a member, and consumers that call assign() do not rewind")
 	errNoCommit     = errors.New("the group has committed none of those records; call awaitCaughtUp first")
 )
 

@@ -392,7 +392,8 @@ func (t *groupTest) findBackgroundTopics(ctx context.Context, d time.Duration) (
 }
 
 func otherRecordsError(topic string) error {
-	return cannotTell("Other records arrive in %s, so no output can be attributed to a copy. Stop their producer.", topic)
+	return cannotTell("Other records arrive in %s, so no output can be attributed to a copy. "+
+		"Stop their producer.", topic)
 }
 
 // checkOutputs returns an error if the usual output may not be the application's ordinary one.
@@ -442,8 +443,9 @@ func (t *groupTest) checkOtherReaders(ctx context.Context, topics ...string) err
 		}
 		for _, topic := range topics {
 			if slices.Contains(g.Topics, topic) {
-				return cannotTell("Group %s also reads %s, so an output may not be that of %s. Stop that group, or name "+
-					"the outputs with --output-topic.", humanize.Name(g.Group), topic, t.name)
+				return cannotTell("Group %s also reads %s, so an output may not be that of %s. "+
+					"Stop that group, or name the outputs with --output-topic.",
+					humanize.Name(g.Group), topic, t.name)
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package testapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -159,7 +158,8 @@ func (t *groupTest) observe(ctx context.Context, tr *trial, timeout time.Duratio
 			return err
 		case waited < quietTime || (isMissing && waited < missingOutputTime):
 		case isMissing && openTopic != "":
-			return cannotTell("A transaction is open in %s, and may hide the output. Wait until it has timed out.", openTopic)
+			return cannotTell("A transaction is open in %s, and may hide the output. "+
+				"Wait until it has timed out.", openTopic)
 		default:
 			return nil
 		}
@@ -175,8 +175,11 @@ func (t *groupTest) awaitCommit(ctx context.Context, tr *trial, timeout time.Dur
 	lastIntactAt := time.Now() // When no member was disconnected.
 	for rejoins, wasEmpty := 0, false; ; {
 		g, err := t.kit.describeMembership(ctx, t.req.Group)
-		if err != nil || g == nil {
-			return cannotTell("The group is no longer available: %v", cmp.Or[error](err, conflictError("it was deleted")))
+		if err != nil {
+			return cannotTell("The group is not available: %v.", err)
+		}
+		if g == nil {
+			return cannotTell("The group was deleted during the test.")
 		}
 		if t.updateCommitted(ctx, tr, g) {
 			return nil
@@ -213,8 +216,8 @@ func (t *groupTest) awaitCommit(ctx context.Context, tr *trial, timeout time.Dur
 		case time.Since(lastMemberAt) > stopTime && !tr.isStopped:
 			tr.hasStopped = true
 			tr.isStopped = true
-			t.emit(GroupTestUpdate{Notice: fmt.Sprintf("%s has had no member for %v. Has its process exited? Restart it "+
-				"within %v, and the test continues.", t.name, stopTime, t.timeout)})
+			t.emit(GroupTestUpdate{Notice: fmt.Sprintf("%s has had no member for %v. Has its process exited? "+
+				"Restart it within %v, and the test continues.", t.name, stopTime, t.timeout)})
 		}
 		if err := pause(ctx, trialPollInterval); err != nil {
 			return err

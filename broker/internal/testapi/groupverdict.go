@@ -146,7 +146,9 @@ func (t *groupTest) hasLostFollowUp(tr *trial, missing counts) bool {
 func (t *groupTest) judgeMalformed(tr *trial) Step {
 	step := Step{Result: resultNote}
 	offset := tr.inputs[0].offset
-	hasOutput := slices.ContainsFunc(t.outputs, func(topic string) bool { return tr.written[topic] > tr.expected()[topic] })
+	hasOutput := slices.ContainsFunc(t.outputs, func(topic string) bool {
+		return tr.written[topic] > tr.expected()[topic]
+	})
 	switch unusual := t.unusualOutput(tr); {
 	case tr.committed == 0:
 		step.Result = resultProblem

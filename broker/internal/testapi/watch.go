@@ -232,7 +232,8 @@ func (w *revocationWatcher) keepsPartitions(req *kmsg.JoinGroupRequest) bool {
 		}
 		var subscription kmsg.ConsumerMemberMetadata
 		hasPartitions := func(t kmsg.ConsumerMemberMetadataOwnedPartition) bool { return len(t.Partitions) > 0 }
-		return subscription.ReadFrom(p.Metadata) == nil && slices.ContainsFunc(subscription.OwnedPartitions, hasPartitions)
+		return subscription.ReadFrom(p.Metadata) == nil &&
+			slices.ContainsFunc(subscription.OwnedPartitions, hasPartitions)
 	})
 }
 
@@ -271,8 +272,8 @@ func (w *revocationWatcher) progress() (hasFired bool, missing string) {
 	case w.hasRevoked:
 		return true, ""
 	case w.isUnsupported:
-		return false, fmt.Sprintf("the members keep their partitions, because the kit cannot change an assignment of %s; "+
-			"start a second instance, or use evict", humanize.Name(w.protocol))
+		return false, fmt.Sprintf("the members keep their partitions, because the kit cannot change "+
+			"an assignment of %s; start a second instance, or use evict", humanize.Name(w.protocol))
 	}
 	return false, "no member has revoked its partitions and joined again"
 }
@@ -440,8 +441,9 @@ func (w *commitWatcher) progress() (hasFired bool, missing string) {
 		}
 		return true, missing
 	case w.hasAnonymousCommit:
-		return false, "the group's commits name no member, so no eviction can fail them; a consumer that calls assign() " +
-			"commits like that, and so does a transaction without the consumer's group metadata"
+		return false, "the group's commits name no member, so no eviction can fail them; " +
+			"a consumer that calls assign() commits like that, and so does a transaction without " +
+			"the consumer's group metadata"
 	}
 	return false, "the group has committed no record since the event; call failCommit before seed"
 }

@@ -59,7 +59,8 @@ func TestEventsFailBuggyApplicationsAndPassCorrectOnes(t *testing.T) {
 				p := &pipeline{T: t, driver: driver, kit: kit, group: name, input: name + "-in", output: name + "-out"}
 				return p.runUserTest(a.kind, trait, event)
 			}
-			for event, c := range map[string]cell{"failCommit": a.failCommit, "rebalance": a.rebalance, "replay": a.replay} {
+			cells := map[string]cell{"failCommit": a.failCommit, "rebalance": a.rebalance, "replay": a.replay}
+			for event, c := range cells {
 				for range (testtier.Size{CI: 1, Release: 5}).Get(t) {
 					output, refusal := run(event, c.correct)
 					if c.refusal != "" {

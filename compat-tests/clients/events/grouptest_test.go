@@ -213,8 +213,14 @@ var groupTestCases = []struct {
 		results: loss, says: "ignored: heartbeats",
 	},
 	// The refused write ends a thread of Kafka Streams, which the application replaces.
-	{name: "Streams at least once", start: streams("plain"), results: "none: , refused write: note, failed commit: note"},
-	{name: "Streams exactly once", start: streams("atomic"), results: "none: , refused write: note, failed commit: ok"},
+	{
+		name: "Streams at least once", start: streams("plain"),
+		results: "none: , refused write: note, failed commit: note",
+	},
+	{
+		name: "Streams exactly once", start: streams("atomic"),
+		results: "none: , refused write: note, failed commit: ok",
+	},
 	{
 		name: "Streams counting", start: streams("counting"),
 		results: "none: , refused write: problem, failed commit: problem", says: "updated its state twice",
@@ -339,7 +345,8 @@ var groupTestCases = []struct {
 			kgo.ConsumerGroup("audit"))),
 	},
 	{
-		name: "commits only the first", flags: "--timeout=5s", results: cannotTell, says: "did not commit an undisturbed copy",
+		name: "commits only the first", flags: "--timeout=5s", results: cannotTell,
+		says: "did not commit an undisturbed copy",
 		start: franz(func(s *service, r *kgo.Record) error {
 			if r.Offset > 0 {
 				return errSkip
