@@ -615,7 +615,8 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 			break
 		}
 		for _, e := range fetches.Errors() {
-			if !kclient.IsLogTruncation(e.Err) {
+			// The client joins again after an eviction, such as that of a host that has slept.
+			if !kclient.IsLogTruncation(e.Err) && !errors.Is(e.Err, kerr.UnknownMemberID) {
 				return e.Err
 			}
 			c.printNotice("warning: %v", e.Err)

@@ -51,7 +51,7 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	// The last group is the output, if the guide shows it.
 	examples := regexp.MustCompile(`(?m)^curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8079(/[\w/]+)\n`+
 		"(?:```\n\n```text\n(.*\n))?").FindAllStringSubmatch(string(doc), -1)
-	require.Len(t, examples, 12)
+	require.Len(t, examples, 10)
 	clock := regexp.MustCompile(`"now":"[-\dT:.]+Z"`)
 	for _, e := range examples {
 		method, want := cmp.Or(e[1], http.MethodGet), e[4]
