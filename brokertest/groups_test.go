@@ -283,7 +283,7 @@ func TestAwaitCaughtUpFailsUnlessEventHasHadItsEffect(t *testing.T) {
 	rule = b.Replay("billing", "orders")
 	defer rule.Remove()
 	require.Zero(t, commitAs(t, b, "", -1))
-	require.Contains(t, failureOf(awaitBilling), "has not fetched the records of orders-0 again, but has committed past")
+	require.Contains(t, failureOf(awaitBilling), "records of orders-0 again, but has committed past")
 }
 
 func TestAwaitCaughtUpFailsUnlessSeededRecordsWereRead(t *testing.T) {

@@ -98,13 +98,6 @@ func TestNodeActionOnOwnHTTPPortNamesControlPort(t *testing.T) {
 	require.Contains(t, response, "use the control port of minikafka dev")
 }
 
-func startWithTestAPI(t *testing.T, properties ...string) *broker.Broker {
-	t.Helper()
-	return startHTTPBroker(
-		t, broker.Options{}, append(properties, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)...,
-	)
-}
-
 func mustPost(t *testing.T, b *broker.Broker, path, body string) string {
 	t.Helper()
 	status, response := callTestAPI(t, b, http.MethodPost, path, body)

@@ -186,16 +186,12 @@ func (t *groupTest) awaitCommit(ctx context.Context, tr *trial, timeout time.Dur
 		}
 
 		hasMember := slices.ContainsFunc(g.Members, isConnected)
-		dead := slices.DeleteFunc(slices.Clone(g.Members), isConnected)
-		if len(dead) == 0 {
+		if !slices.ContainsFunc(g.Members, isDisconnected) {
 			lastIntactAt = time.Now()
 		}
-		// A client that has only lost its connection has a new one by then. A restarted application would wait
-		// for the session of its former member.
-		if time.Since(lastIntactAt) > quietTime && hasMember {
-			for _, m := range dead {
-				_, _ = t.kit.Evict(ctx, EvictRequest{Group: g.Group, Member: m.ID}) // It may have expired.
-			}
+		// A client that has only lost its connection has a new one by then.
+		if hasMember && time.Since(lastIntactAt) > quietTime {
+			t.evictDisconnected(ctx, g)
 			tr.hasStopped = true
 		}
 		if hasMember && wasEmpty && rejoins < 2 {
@@ -224,6 +220,17 @@ func (t *groupTest) awaitCommit(ctx context.Context, tr *trial, timeout time.Dur
 		}
 	}
 }
+
+// evictDisconnected spares a restarted application the wait for the session of its former member.
+func (t *groupTest) evictDisconnected(ctx context.Context, g *groupcoord.Membership) {
+	for _, m := range g.Members {
+		if m.IsDisconnected {
+			_, _ = t.kit.Evict(ctx, EvictRequest{Group: g.Group, Member: m.ID}) // It may have expired.
+		}
+	}
+}
+
+func isDisconnected(m groupcoord.Member) bool { return m.IsDisconnected }
 
 // updateCommitted sets tr.committed, and reports whether the group has finished all inputs. Kafka Streams has
 // not while a repartition topic has lag.

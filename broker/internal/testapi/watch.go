@@ -148,7 +148,7 @@ func (k *Kit) failMissedEvent(ctx context.Context, rule *faultRule) error {
 	// The group is read first, so that the watcher has seen each request that has led to that state.
 	g, err := k.describeMembership(ctx, rule.Group)
 	if err != nil {
-		return nil //nolint:nilerr // The caller keeps waiting.
+		return nil // The caller keeps waiting.
 	}
 	rule.watcher.Lock()
 	defer rule.watcher.Unlock()
