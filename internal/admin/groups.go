@@ -291,7 +291,7 @@ func (c *Cluster) addOffsets(ctx context.Context, v *GroupDetail) (*GroupDetail,
 		return v, c.fillLag(ctx, v)
 	}
 	err := withGroupReadPermit(ctx, func() error {
-		for results := range kclient.FetchGroupOffsets(ctx, c.raw, []string{v.Name}, nil) {
+		for results := range kclient.FetchGroupOffsets(ctx, c.raw, []string{v.Name}) {
 			if results[0].Err != nil {
 				return results[0].Err
 			}
@@ -438,7 +438,9 @@ func (v *GroupDetail) setClassicMembers(g *kmsg.DescribeGroupsResponseGroup) {
 			var decoded []kmsg.ConsumerMemberAssignmentTopic
 			decoded, v.describeErr = v.budget.DecodeAssignment(m.MemberID, m.MemberAssignment)
 			for _, t := range decoded {
-				assigned.Add(t.Topic, t.Partitions...)
+				if len(t.Partitions) > 0 {
+					assigned.Add(t.Topic, t.Partitions...)
+				}
 			}
 		}
 		v.Members = append(v.Members, Member{

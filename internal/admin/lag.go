@@ -106,13 +106,13 @@ func (c *Cluster) visitGroups(
 		if !keep(d) {
 			return
 		}
-		// The lag needs only the offsets, and the members' partitions are a small fraction of those.
+		// The lag needs only the offsets. The budget covers the members' topics, which may have no partitions.
 		d.topology, d.subscribedTopics = nil, nil
 		for i := range d.Members {
 			d.Members[i].Target, d.Members[i].Streams = nil, nil
 		}
 		batch = append(batch, d)
-		batchBytes += entryBytes * int64(len(d.Members)+rows)
+		batchBytes += entryBytes*int64(len(d.Members)+rows) + d.budget.UsedBytes()
 		if batchBytes >= kclient.MaxGroupBytes() {
 			flush()
 		}
@@ -140,7 +140,7 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group, done func(
 	shareCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	c.describeShareGroups(shareCtx, shared, done)
-	for results := range kclient.FetchGroupOffsets(ctx, c.raw, others.names(), nil) {
+	for results := range kclient.FetchGroupOffsets(ctx, c.raw, others.names()) {
 		readable := groupsByName{}
 		committed := map[string]*kmsg.OffsetFetchResponseGroup{}
 		for _, r := range results {

@@ -32,6 +32,9 @@ type GroupBudget struct{ usedBytes int64 }
 // that a node with that limit can hold.
 func MaxGroupBytes() int64 { return int64(membudget.Current().Cap(membudget.HTTP, maxGroupBytes)) }
 
+// UsedBytes returns the memory that has been charged.
+func (b *GroupBudget) UsedBytes() int64 { return b.usedBytes }
+
 // Charge reserves memory for entries that each repeat names, or returns ErrGroupTooLarge.
 func (b *GroupBudget) Charge(entries int, names ...string) error {
 	entryBytes := int64(groupEntryBytes)

@@ -30,8 +30,7 @@ const (
 
 // cluster sends the requests of this package to the local or the source cluster.
 type cluster struct {
-	client       *kgo.Client
-	coordinators kclient.CoordinatorCache
+	client *kgo.Client
 	// timeout replaces brokerTimeout if it is not 0.
 	timeout time.Duration
 }

@@ -419,7 +419,8 @@ func (s *syncer) explainWait(
 		patterns = slices.Insert(patterns, 0, s.def.Exclude)
 	}
 	return fmt.Sprintf("%s; to continue without %s, run minikafka mirror alter %s --exclude '%s'",
-		cmp.Or(blockedBy, "an unavailable source topic"), names, s.name, strings.Join(patterns, "|"))
+		cmp.Or(blockedBy, "an unavailable source topic"), names, s.name,
+		strings.ReplaceAll(strings.Join(patterns, "|"), "'", `\x27`)) // The shell must see one word.
 }
 
 // releaseDeletions lets the copies follow the deletions that no group offset can depend on any more.

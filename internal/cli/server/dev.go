@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -178,6 +179,8 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err := s.chooseLayout(base); err != nil {
 		return err
 	}
+	// Another directory that exists may hold the user's own files.
+	isOurs := filepath.Clean(s.dataDir) == defaultDataDir || !fileExists(s.dataDir)
 	ports := portReservations{isFixture: s.fixture}
 	defer ports.close()
 	addresses, err := s.reserveAddresses(&ports, base)
@@ -192,7 +195,9 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 			return err
 		}
 	}
-	ignoreInGit(s.dataDir)
+	if isOurs {
+		ignoreInGit(s.dataDir)
+	}
 	applyCgroupMemoryLimit(log)
 	c, err := s.newCluster(ctx, base, addresses, &ports, log)
 	if err != nil {

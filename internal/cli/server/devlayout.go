@@ -118,11 +118,11 @@ func (s *devFlags) createNodeDirs() error {
 // defaultDataDir is relative to the working directory, which is often a Git work tree.
 const defaultDataDir = "minikafka-data"
 
-// ignoreInGit makes dir ignore itself in Git if it is the default data directory, so that records and the CA's key are
-// not committed by accident. Another directory may hold the user's own files. An existing .gitignore is kept.
+// ignoreInGit makes dir ignore itself in Git, so that records and the CA's key are not committed by accident. An
+// existing .gitignore is kept.
 func ignoreInGit(dir string) {
 	file := filepath.Join(dir, ".gitignore")
-	if filepath.Clean(dir) != defaultDataDir || fileExists(file) {
+	if fileExists(file) {
 		return
 	}
 	// The broker reports a directory that it cannot write.

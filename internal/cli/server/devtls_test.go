@@ -118,8 +118,11 @@ func TestDevDefaultDataDirIgnoresItselfInGit(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "*\n", string(text))
 	}
-	startDev(t, "other").stop()
-	require.NoFileExists(t, filepath.Join("other", ".gitignore"))
+	startDev(t, "new").stop()
+	require.FileExists(t, filepath.Join("new", ".gitignore"))
+	require.NoError(t, os.Mkdir("existing", 0o700))
+	startDev(t, "existing").stop()
+	require.NoFileExists(t, filepath.Join("existing", ".gitignore"))
 }
 
 func TestDevTLSReplacesExpiredCAAndRejectsCorruptOne(t *testing.T) {

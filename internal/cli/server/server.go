@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -144,7 +145,9 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	}
 	defer releaseZooKeeper()
 	dirs := config.Get(values, config.LogDirs)
-	ignoreInGit(dirs[0])
+	if filepath.Clean(dirs[0]) == defaultDataDir {
+		ignoreInGit(dirs[0])
+	}
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if s.redpanda != nil {
