@@ -302,6 +302,33 @@ func TestAwaitCaughtUpFailsUnlessSeededRecordsWereRead(t *testing.T) {
 	require.Contains(t, failureOf(awaitBilling), "a seeded record follows the open transaction at offset 1")
 }
 
+func TestAwaitCaughtUpSucceedsAfterRestartHasErasedFetchCounter(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.Seed("orders", "a")
+	m := startGroupMember(t, b)
+	m.pollValues(t, 1)
+	require.NoError(t, m.CommitUncommittedOffsets(t.Context()))
+	m.Close()
+
+	b.KillNode()
+	b.StartNode()
+	b.AwaitCaughtUp("billing")
+}
+
+func TestAwaitCaughtUpIgnoresUnreadSeedThatPrecedesGroupInput(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	b.Seed("payments", "from an earlier test")
+
+	m := startGroupMember(t, b)
+	require.NoError(t, m.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	m.pollValues(t, 1)
+	require.NoError(t, m.CommitUncommittedOffsets(t.Context()))
+	b.AwaitCaughtUp("billing")
+}
+
 // An application can seek back after the failure, and then need not fetch again when it has joined.
 func TestFailCommitCountsFetchThatPrecedesOffsetFetch(t *testing.T) {
 	t.Parallel()

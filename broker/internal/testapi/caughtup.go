@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,7 +40,7 @@ func (k *Kit) AwaitCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error
 	return await(ctx, goal, func() error {
 		// The order matters: the group can have lag again after an event or a fetch that it did not have before.
 		events := k.checkEvents(ctx, req.Group, eventRebalance, eventReplay, eventFailCommit)
-		seeded := k.checkSeedFetched(req.Topic)
+		seeded := k.checkSeedFetched(ctx, req)
 		lag := k.checkCaughtUp(ctx, req)
 		switch {
 		case errors.As(events, new(conflictError)):
@@ -200,29 +201,57 @@ func (g groupProgress) describeOwner(partition groupcoord.Partition) string {
 
 // seedReceipt describes the last call of Seed that has written records for a read_committed consumer.
 type seedReceipt struct {
-	topic    string
-	ends     map[groupcoord.Partition]int64 // The offset after the last seeded record of each partition.
-	bytesOut int64                          // The topic's fetchedBytes before the call.
+	topic  string
+	ends   map[groupcoord.Partition]int64 // The offset after the last seeded record of each partition.
+	before traffic                        // The counters before the call.
 }
 
-// fetchedBytes returns the bytes of a topic that the running brokers have sent to consumers.
-func (k *Kit) fetchedBytes(topic string) (total int64) {
+// traffic holds the byte counters of the brokers. A broker's counters are lost when it stops.
+type traffic struct {
+	isRunning         map[*registration]bool // It has the latest start of each node.
+	bytesIn, bytesOut map[string]int64       // The sums of the running brokers, by topic.
+}
+
+func (k *Kit) readTraffic() traffic {
+	t := traffic{isRunning: map[*registration]bool{}, bytesIn: map[string]int64{}, bytesOut: map[string]int64{}}
+	for _, r := range k.allNodes() {
+		t.isRunning[r] = false
+	}
 	for _, n := range k.runningBrokers() {
+		t.isRunning[n.registration] = true
 		_, all := n.Partitions.Stats()
-		if i := slices.IndexFunc(all, func(s replication.TopicStats) bool { return s.Topic == topic }); i >= 0 {
-			total += all[i].Stats[replication.BytesOut]
+		for _, s := range all {
+			t.bytesIn[s.Topic] += s.Stats[replication.BytesIn]
+			t.bytesOut[s.Topic] += s.Stats[replication.BytesOut]
 		}
 	}
-	return total
+	return t
 }
 
 // checkSeedFetched returns an unavailableError if no client has fetched from the topic of the last seed since
 // then. A group has no lag for such records if it has yet to subscribe to their topic, or has started after
-// them. It ignores a seed for another topic than awaited, unless that is empty.
-func (k *Kit) checkSeedFetched(awaited string) error {
+// them. It ignores the seed in these cases:
+//   - The request names another topic.
+//   - A node has stopped or started since, so that the counters may lack the fetch.
+//   - The group does not read the seeded topic, and its input has newer records. The wait is then for those, and
+//     the seed may be that of an earlier test.
+func (k *Kit) checkSeedFetched(ctx context.Context, req AwaitCaughtUpRequest) error {
 	seed := k.lastSeed.Load()
-	isAwaited := seed != nil && (awaited == "" || awaited == seed.topic)
-	if !isAwaited || k.fetchedBytes(seed.topic) != seed.bytesOut {
+	if seed == nil || (req.Topic != "" && req.Topic != seed.topic) {
+		return nil
+	}
+	before, now := seed.before, k.readTraffic()
+	if !maps.Equal(now.isRunning, before.isRunning) || now.bytesOut[seed.topic] != before.bytesOut[seed.topic] {
+		return nil
+	}
+	group, err := k.readProgress(ctx, req.Group)
+	if err != nil {
+		return err
+	}
+	inputs := group.inputTopics()
+	isInput := req.Topic != "" || slices.Contains(inputs, seed.topic)
+	hasNewRecords := func(topic string) bool { return now.bytesIn[topic] != before.bytesIn[topic] }
+	if !isInput && slices.ContainsFunc(inputs, hasNewRecords) {
 		return nil
 	}
 	return unavailableError(fmt.Sprintf("it has no lag, but no client has fetched the records that were last seeded "+

@@ -79,9 +79,7 @@ func (k *Kit) Seed(ctx context.Context, req SeedRequest) (RecordList, error) {
 
 	// A new producer for each call has no state that a reset could invalidate.
 	p := &seedProducer{kit: k, topic: req.Topic}
-	receipt := &seedReceipt{
-		topic: req.Topic, ends: map[groupcoord.Partition]int64{}, bytesOut: k.fetchedBytes(req.Topic),
-	}
+	receipt := &seedReceipt{topic: req.Topic, ends: map[groupcoord.Partition]int64{}, before: k.readTraffic()}
 	if req.Transaction == "" {
 		err = p.produceAll(ctx, byPartition)
 	} else {
