@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -342,4 +343,39 @@ func TestFailCommitCountsFetchThatPrecedesOffsetFetch(t *testing.T) {
 
 	m.SetOffsets(map[string]map[int32]kgo.EpochOffset{"orders": {0: {Epoch: -1}}})
 	m.pollValues(t, 1) // The rule's cleanup fails the test unless this fetch has counted.
+}
+
+// A Java consumer sends no fetch while it has buffered records. Its session then still has the offset to which it
+// returns, so its next fetch lists no partition.
+func TestFailCommitExpiresFetchSessionThatWouldHideSecondDelivery(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.Seed("orders", "a", "b")
+	m := startGroupMember(t, b, kgo.HeartbeatInterval(20*time.Second))
+	m.pollValues(t, 2)
+	client := b.Client(kgo.ClientID("kgo"))
+	topics, err := kadm.NewClient(client).ListTopics(t.Context(), "orders")
+	require.NoError(t, err)
+	fetch := func(session, epoch int32) *kmsg.FetchResponse {
+		req := kmsg.NewPtrFetchRequest()
+		req.SessionID, req.SessionEpoch = session, epoch
+		if epoch == 0 {
+			partition := kmsg.NewFetchRequestTopicPartition()
+			partition.PartitionMaxBytes = 1 << 20
+			req.Topics = []kmsg.FetchRequestTopic{{
+				TopicID: topics["orders"].ID, Partitions: []kmsg.FetchRequestTopicPartition{partition},
+			}}
+		}
+		resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0])
+		require.NoError(t, err)
+		return resp
+	}
+	session := fetch(0, 0).SessionID
+	require.NotZero(t, session)
+
+	b.FailCommit("billing")
+	id, generation := m.GroupMetadata()
+	require.NotZero(t, commitAs(t, b, id, generation))
+	require.Equal(t, kerr.FetchSessionIDNotFound.Code, fetch(session, 1).ErrorCode)
+	fetch(0, 0) // The rule's cleanup fails the test unless this fetch has counted.
 }

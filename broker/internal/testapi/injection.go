@@ -52,15 +52,16 @@ func (j *injector) serve(
 	if !j.faults.canFire.Load() {
 		return j.next(ctx, api, r, body)
 	}
-	rules := j.applyWatchers(ctx, j.faults.rulesFor(j.node.ID, r), r, body)
+	rules := j.faults.rulesFor(j.node.ID, r)
+	if len(rules) == 0 || isFollowerFetch(body) {
+		return j.next(ctx, api, r, body)
+	}
+	rules = j.applyWatchers(ctx, rules, r, body)
 	fetch, isFetch := body.(*kmsg.FetchRequest)
 	if isFetch {
 		rules = slices.DeleteFunc(rules, func(rule *faultRule) bool { return rule.Group != "" }) // It names none.
 	}
-	if len(rules) == 0 || isFollowerFetch(body) {
-		return j.next(ctx, api, r, body)
-	}
-	if isFetch {
+	if isFetch && (len(rules) > 0 || j.faults.awaitsRefetch()) {
 		// Expire the client's fetch session and decline a new one, so that every Fetch lists its topics.
 		if fetch.SessionEpoch > 0 {
 			resp := fetch.ResponseKind().(*kmsg.FetchResponse)
@@ -68,6 +69,9 @@ func (j *injector) serve(
 			return handlers.Result{Response: resp}
 		}
 		fetch.SessionEpoch = -1
+	}
+	if len(rules) == 0 {
+		return j.next(ctx, api, r, body)
 	}
 
 	in := &injection{injector: j, api: api, request: r, body: body}

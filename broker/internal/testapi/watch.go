@@ -62,7 +62,8 @@ func (f *Faults) addEvent(event, group string, w watcher) (Fault, error) {
 	})
 }
 
-// applyWatchers shows a request to the watchers among rules, and returns the other rules.
+// applyWatchers shows a request to the watchers among rules, and returns the other rules. The request must not be
+// a follower's: a watcher may hold its lock until the followers have fetched the record of an eviction.
 func (j *injector) applyWatchers(
 	ctx context.Context, rules []*faultRule, r *handlers.Request, body kmsg.Request,
 ) []*faultRule {
@@ -73,10 +74,7 @@ func (j *injector) applyWatchers(
 		switch body.(type) {
 		case *kmsg.FetchRequest, *kmsg.OffsetFetchRequest, *kmsg.OffsetCommitRequest, *kmsg.TxnOffsetCommitRequest,
 			*kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.ConsumerGroupHeartbeatRequest:
-			// A watcher may hold its lock until the followers have fetched the record of an eviction.
-			if !isFollowerFetch(body) {
-				j.faults.watch(ctx, rule, watchedRequest{r, body, j.entries})
-			}
+			j.faults.watch(ctx, rule, watchedRequest{r, body, j.entries})
 		}
 		return true
 	})
@@ -105,6 +103,17 @@ func (f *Faults) watch(ctx context.Context, rule *faultRule, r watchedRequest) {
 	rule.nearMiss = missing
 	rule.isWatching = missing != ""
 	f.updateCanFire()
+}
+
+// awaitsRefetch reports whether an event waits for a group to fetch records again. A fetch session would hide that
+// fetch if the consumer has sent none since it first fetched them, because it omits an unchanged offset.
+func (f *Faults) awaitsRefetch() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.rules, func(r *faultRule) bool {
+		hasFailedCommit := r.event == eventFailCommit && r.Fired > 0
+		return r.isWatching && (hasFailedCommit || r.event == eventReplay)
+	})
 }
 
 // failEvent ends the watch of an event that can no longer have its effect, so that it fails only one wait. It
@@ -308,7 +317,6 @@ func (w *refetchWatcher) watch(_ context.Context, r watchedRequest) {
 			w.clientIDs = append(w.clientIDs, strings.Clone(r.ClientID))
 		}
 	case *kmsg.FetchRequest:
-		// A fetch session omits a partition only if its offset is unchanged.
 		for _, t := range req.Topics {
 			for _, fetched := range t.Partitions {
 				p := groupcoord.Partition{Topic: r.topic(t.Topic, t.TopicID), Index: fetched.Partition}
