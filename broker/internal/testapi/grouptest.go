@@ -27,7 +27,7 @@ type GroupTestRequest struct {
 	Group string `json:"group"`
 	// Input is the record to copy, from ChooseInput.
 	Input GroupTestInput `json:"input"`
-	// Value, unless nil, replaces the input's value. Each "{n}" becomes a number that differs between copies.
+	// Value, unless nil, replaces the input's value. Each "{n}" becomes the Unix time of the copy in seconds.
 	Value *string `json:"value"`
 	// OutputTopics, unless empty, are the only topics whose writes are refused and judged.
 	OutputTopics []string `json:"outputTopics"`
@@ -196,8 +196,7 @@ type groupTest struct {
 	group    *groupcoord.Membership // At the start.
 	name     string                 // The group's ID, for messages.
 	original Record
-	hasEnded bool  // No further step can run.
-	copies   int64 // The number of copies that have been sent.
+	hasEnded bool // No further step can run.
 
 	// The undisturbed step sets these fields.
 	background map[string]bool  // The topics that grow without input.
@@ -275,11 +274,11 @@ func cannotTell(format string, args ...any) error { return conflictError(fmt.Spr
 
 // nextCopy returns a copy of the original, from which the usual output is expected.
 func (t *groupTest) nextCopy() input {
-	t.copies++
 	value := t.original.Value
 	if t.req.Value != nil {
-		// The offset makes the numbers differ from those of earlier runs.
-		n := strconv.FormatInt(t.original.Offset+t.copies, 10)
+		// Copies are at least quietTime apart, also between runs, so each gets another number. It is far above the
+		// IDs of a developer's own records, and fits in an int32 until 2038.
+		n := strconv.FormatInt(time.Now().Unix(), 10)
 		value = newData([]byte(strings.ReplaceAll(*t.req.Value, "{n}", n)))
 	}
 	return input{value: value, output: t.usual}
@@ -485,7 +484,7 @@ func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
 	}
 	isDelivered := rule.nearMiss == ""
 	if rule.Fired == 0 || (!isDelivered && tr.isCommitted()) {
-		reason := strings.ToUpper(rule.nearMiss[:1]) + rule.nearMiss[1:] + "."
+		reason := strings.ToUpper(rule.nearMiss[:1]) + strings.TrimSuffix(rule.nearMiss[1:], seedOrderHint) + "."
 		return Step{Result: resultUnknown, Observation: []string{reason}, isLast: !tr.isCommitted()}, nil
 	}
 
@@ -527,6 +526,7 @@ func (t *groupTest) followUp(ctx context.Context, tr *trial) error {
 	if tr.isStopped || (tr.isCommitted() && !t.isOutputMissing(tr)) {
 		return nil
 	}
+	tr.mayShareCommit = !tr.isCommitted()
 	if err := t.send(ctx, tr, t.nextCopy()); err != nil {
 		return err
 	}

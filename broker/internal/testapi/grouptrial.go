@@ -59,6 +59,8 @@ type trial struct {
 	// hasMovedInput is true if a topic outside the usual output has probably received the first input: a record
 	// has its key or contains its value, or the topic was empty. Any other may be a rare heartbeat.
 	hasMovedInput bool
+	// mayShareCommit is true if the second input was sent before the first was committed.
+	mayShareCommit bool
 	// lacksIdempotence is true if an output record has no producer ID.
 	lacksIdempotence bool
 	// hasStopped is true if the application has stopped during the step, and isStopped if it still is.

@@ -78,7 +78,8 @@ func (t *groupTest) isOutputMissing(tr *trial) bool {
 
 // judge returns the result of a step with a fault. event describes the fault, and remedy prevents a loss. The
 // first case that applies decides:
-//   - An input is committed without its output: it is lost, unless the broker cannot see where it is.
+//   - An input is committed without its output: it is lost, unless another output may stand for it, or a cache of
+//     Kafka Streams may have merged it with that of the next input.
 //   - An input is not committed: the application has stopped, or hangs.
 //   - A changelog has more records than usual: Kafka Streams has updated its state twice.
 //   - Output is missing, but another topic has a record: the input was moved there, if that record shows it.
@@ -93,8 +94,17 @@ func (t *groupTest) judge(tr *trial, event, remedy string) Step {
 		step.addf("An instance of %s stopped, and the group continued later.", t.name)
 	}
 
+	isMissing := t.isOutputMissing(tr)
 	switch {
-	case t.isOutputMissing(tr):
+	case isMissing && len(excess) > len(changelogs):
+		step.Result = resultUnknown
+		step.addf("The output lacks %s, but has %s more than usual.", missing, excess)
+		step.addf("Unless that stands for the input, the record is lost.")
+	case isMissing && tr.mayShareCommit && t.group.IsStreams():
+		step.Result = resultUnknown
+		step.addf("The output lacks %s, but the next copy was sent before %s committed this one.", missing, t.name)
+		step.addf("A cache may have merged their output. Set statestore.cache.max.bytes=0, and test again.")
+	case isMissing:
 		step.Result = resultProblem
 		step.addf("%s committed past offset %d, but %v later its output still lacked %s.",
 			t.name, tr.inputs[0].offset, missingOutputTime, missing)
@@ -132,7 +142,8 @@ func (t *groupTest) judge(tr *trial, event, remedy string) Step {
 	return step
 }
 
-// hasLostFollowUp reports whether more is missing than the output of the first input.
+// hasLostFollowUp reports whether more is missing than the output of the first input. With acks=0, a refused write
+// closes the connection, and kafka-go then loses the next record too; the reported count would look wrong.
 func (t *groupTest) hasLostFollowUp(tr *trial, missing counts) bool {
 	for topic, n := range missing {
 		if n > tr.inputs[0].output[topic] {

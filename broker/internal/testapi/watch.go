@@ -453,8 +453,11 @@ func (w *commitWatcher) progress() (hasFired bool, missing string) {
 			"a consumer that calls assign() commits like that, and so does a transaction without " +
 			"the consumer's group metadata"
 	}
-	return false, "the group has committed no record since the event; call failCommit before seed"
+	return false, "the group has committed no record since the event" + seedOrderHint
 }
+
+// seedOrderHint is for the author of a test. A group test omits it.
+const seedOrderHint = "; call failCommit before seed"
 
 func (w *commitWatcher) isMissed(g *groupcoord.Membership) (hint string, isMissed bool) {
 	if w.hasFailed {
