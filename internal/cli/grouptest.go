@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -112,7 +113,7 @@ func (s *session) confirmGroupTest(r *groupTestResult, sendsMalformed bool) bool
 
 // runGroupTest prints each step as it ends, or the whole result as JSON or YAML.
 func (s *session) runGroupTest(api controlAPI, request map[string]any, result *groupTestResult) error {
-	resp, err := api.open("/group-test", request, 0 /* timeout */)
+	resp, err := api.open(http.MethodPost, "/group-test", request, 0 /* timeout */)
 	if err != nil {
 		return notTested(err)
 	}

@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -54,10 +58,10 @@ func injectFailCommitCommand() *cobra.Command {
 func injectRebalanceCommand() *cobra.Command {
 	return withControlAPI(&cobra.Command{
 		Use:     "rebalance GROUP",
-		Short:   "Make the members of a group give up their partitions and get them again",
+		Short:   "Make the members of a group revoke their partitions and get them again",
 		Example: "minikafka inject rebalance billing",
 	}, func(api controlAPI, args []string) (string, error) {
-		err := api.postAndAwait("/rebalance", map[string]any{"group": args[0]})
+		err := api.postAndAwait("/rebalance", map[string]any{"group": args[0]}, "The rebalance has started.")
 		return fmt.Sprintf("Group %s has revoked partitions in a rebalance.", humanize.Name(args[0])), err
 	})
 }
@@ -93,7 +97,8 @@ func injectReplayCommand() *cobra.Command {
 		if cmd.Flags().Changed("last") {
 			request["last"] = *last
 		}
-		err := api.postAndAwait("/replay", request)
+		err := api.postAndAwait("/replay", request,
+			"The offsets were rewound, so the group receives the records again when it next starts.")
 		return fmt.Sprintf("Group %s has fetched records of %s again.", humanize.Name(args[0]), args[1]), err
 	})
 }
@@ -228,18 +233,33 @@ type controlAPI struct {
 	url string
 }
 
-// postAndAwait causes the event of a group, and waits for its effect.
-func (api controlAPI) postAndAwait(path string, request map[string]any) error {
-	var rule struct{ ID int }
+// postAndAwait causes the event of a group, and waits for its effect. If that wait fails or is interrupted, it removes
+// the event's rule, which would fail later waits, and adds done to the error: a sentence on what has changed anyway.
+func (api controlAPI) postAndAwait(path string, request map[string]any, done string) error {
+	ctx, stop := signal.NotifyContext(api.ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	var rule struct{ ID int } // No signal ends this request, because only its response has the ID.
 	if err := api.post(path, request, &rule); err != nil {
 		return err
 	}
-	return api.post("/await-fault", map[string]any{"id": rule.ID}, &rule)
+	err := controlAPI{ctx, api.url}.post("/await-fault", map[string]any{"id": rule.ID}, &rule)
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		err = errors.New("the wait for the group was interrupted")
+	}
+	stop()
+	// After an error, a reset has removed the rule, or the broker has stopped.
+	if resp, err := api.open(http.MethodDelete, fmt.Sprint("/faults/", rule.ID), nil, controlTimeout); err == nil {
+		_ = resp.Body.Close()
+	}
+	return fmt.Errorf("%w\n%s", err, done)
 }
 
 // post sends request, which may be nil, as JSON. It decodes the result into response unless that is nil.
 func (api controlAPI) post(path string, request map[string]any, response any) error {
-	resp, err := api.open(path, request, controlTimeout)
+	resp, err := api.open(http.MethodPost, path, request, controlTimeout)
 	if err != nil {
 		return err
 	}
@@ -256,12 +276,12 @@ func (api controlAPI) post(path string, request map[string]any, response any) er
 const wrongURL = "Set --control-url to the control port of minikafka dev, which its banner shows unless it is 8079"
 
 // open is like post, but returns a successful response, whose body the caller must close. A timeout of 0 means none.
-func (api controlAPI) open(path string, request map[string]any, timeout time.Duration) (*http.Response, error) {
+func (api controlAPI) open(method, path string, request map[string]any, timeout time.Duration) (*http.Response, error) {
 	var body []byte
 	if request != nil {
 		body, _ = json.Marshal(request) // It has only strings and numbers.
 	}
-	req, err := http.NewRequestWithContext(api.ctx, http.MethodPost, api.url+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(api.ctx, method, api.url+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,4 +47,21 @@ func TestInjectExplainsWhyItCannotReachTestAPI(t *testing.T) {
 	} {
 		require.Regexp(t, want, newTestCLI(t, b.Addr).run("", "inject", "rebalance", "billing", "--control-url", url))
 	}
+}
+
+func TestInjectReplayRemovesItsRuleAfterTimeout(t *testing.T) {
+	t.Parallel()
+	var isRemoved atomic.Bool
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /replay", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"id":7}`)) })
+	mux.HandleFunc("POST /await-fault", func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "timed out", http.StatusGatewayTimeout)
+	})
+	mux.HandleFunc("DELETE /faults/7", func(http.ResponseWriter, *http.Request) { isRemoved.Store(true) })
+	control := httptest.NewServer(mux)
+	defer control.Close()
+
+	output := newTestCLI(t, "127.0.0.1:1").run("", "inject", "replay", "g", "orders", "--control-url", control.URL)
+	require.Regexp(t, "^timed out\nThe offsets were rewound.*\nstatus 3\n$", output)
+	require.True(t, isRemoved.Load())
 }
