@@ -416,6 +416,26 @@ func TestGroupTestSendsNothingWithoutConsentOrMember(t *testing.T) {
 	require.Equal(t, []string{"a pen"}, p.outputValues())
 }
 
+func TestGroupTestLeavesNoRuleWhenKilled(t *testing.T) {
+	prereq.Need(t, prereq.Langs)
+	p := startApplication(t, franz(checked))
+	binary, err := brokerproc.Binary()
+	require.NoError(t, err)
+	cmd := exec.CommandContext(t.Context(), binary,
+		"group", "test", p.group, "--yes", "--control-url", p.kit.ControlURL)
+	require.NoError(t, cmd.Start())
+	require.Eventually(t, func() bool { return p.countRules() > 0 }, time.Minute, 20*time.Millisecond)
+
+	require.NoError(t, cmd.Process.Kill())
+	require.Error(t, cmd.Wait())
+	require.Eventually(t, func() bool { return p.countRules() == 0 }, time.Minute, 20*time.Millisecond)
+	// A test that had continued would by now have sent its fourth copy, for the failed commit.
+	time.Sleep(5 * time.Second)
+	var input struct{ Records []struct{} }
+	p.call("/records", fields{"topic": p.input}, &input)
+	require.LessOrEqual(t, len(input.Records), 1+3)
+}
+
 // startApplication starts a broker and an application, and waits until that has processed one record. The record
 // is in the second of three partitions.
 func startApplication(t *testing.T, start func(*pipeline)) *pipeline {
