@@ -23,6 +23,7 @@ class ControlClient {
   #url
   #faultIds = new Set() // The faults that this client has added and not removed.
   #uncheckedFaultIds = new Set() // Those of them that may still cause a warning.
+  #missedEvents = [] // The warnings of group events that no test has reported yet.
   #waits = new Set()
   #lastTimeout // The message of the last operation that has timed out.
 
@@ -148,9 +149,16 @@ class ControlClient {
     for (const id of ids) this.#uncheckedFaultIds.delete(id)
     // The broker may have exited, or the test may have blocked sockets. That must not fail the test.
     const rules = await this.request('GET', '/faults', { timeoutMs: REPORT_TIMEOUT_MS }).catch(() => [])
-    for (const { id, warning } of rules) {
-      if (warning && ids.includes(id)) process.emitWarning(warning, 'UnfiredFaultWarning')
+    for (const { id, warning, groupEvent } of rules) {
+      if (!warning || !ids.includes(id)) continue
+      process.emitWarning(warning, 'UnfiredFaultWarning')
+      if (groupEvent) this.#missedEvents.push(warning)
     }
+  }
+
+  // Returns and forgets the warnings of the group events that have had no effect.
+  takeMissedEvents() {
+    return this.#missedEvents.splice(0)
   }
 }
 

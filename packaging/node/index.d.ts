@@ -125,7 +125,10 @@ export interface FaultRule {
   probability?: number
 }
 
-/** A fault that never fires causes a process warning with the name `UnfiredFaultWarning`. */
+/**
+ * A fault that never fires causes a process warning with the name `UnfiredFaultWarning`. With `useKafka`, the event of
+ * a group that has had no effect also fails the test.
+ */
 export interface Fault {
   readonly id: number
   /** Returns the number of requests that the fault has affected. */

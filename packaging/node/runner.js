@@ -4,7 +4,7 @@
 
 const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
-const { controlClients } = require('./control.js')
+const { MiniKafkaError, controlClients } = require('./control.js')
 const { MiniKafka } = require('./index.js')
 
 // The broker has its own limits for a start and a stop. Jest's default of 5 s is too short for a busy CI host.
@@ -46,8 +46,9 @@ class Suite {
     return test
   }
 
-  // Resolves to the text to show under a test that has failed with errors, and otherwise to ''. It never rejects,
-  // which would hide the test's own failure. test is undefined if an earlier hook has failed.
+  // Resolves to the text to show under a test that has failed with errors, and otherwise to ''. It rejects only
+  // to fail a test that has passed although the event of a group has had no effect. test is undefined if an earlier
+  // hook has failed.
   //
   // A wait that the test has left pending has these cases:
   //   - Another test is running: the wait may be that test's, and continues.
@@ -63,6 +64,8 @@ class Suite {
       for (const wait of waits) control.abandonWait(wait)
       await control?.warnOfUnfiredFaults(this.#earlierFaultIds)
     }
+    const missedEvents = control?.takeMissedEvents() ?? []
+    if (errors.length === 0 && missedEvents.length > 0) throw new MiniKafkaError(missedEvents.join('\n'))
     if (errors.length === 0) return ''
 
     const hasFindings = errors.some((error) => control?.hasFindings(error))

@@ -54,6 +54,8 @@ type Fault struct {
 	// why the event of a group has not had its effect.
 	Fired   int    `json:"fired"`
 	Warning string `json:"warning,omitempty"`
+	// IsGroupEvent is set by the broker for failCommit, rebalance and replay. Their Warning fails a test.
+	IsGroupEvent bool `json:"groupEvent,omitempty"`
 }
 
 const (
@@ -117,6 +119,7 @@ func newFaultRule(f Fault, event string) (*faultRule, error) {
 	}
 	f.Fired = 0
 	f.Warning = ""
+	f.IsGroupEvent = false
 	return &faultRule{Fault: f, code: code, event: event, removed: make(chan struct{})}, nil
 }
 

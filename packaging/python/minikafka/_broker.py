@@ -131,6 +131,7 @@ class MiniKafka:
         self._fault_ids: set[int] = set()  # The faults that this object has added and not removed.
         # The file and line that added each of them, by ID, while it may still cause a warning.
         self._unchecked_faults: dict[int, tuple[str, int]] = {}
+        self._missed_events: list[str] = []  # The warnings of group events, with which the pytest plugin fails a test.
 
     @classmethod
     def attach(
@@ -470,6 +471,8 @@ class MiniKafka:
             return
         for rule in rules:
             if rule["id"] in origins and "warning" in rule:
+                if rule.get("groupEvent"):
+                    self._missed_events.append(rule["warning"])
                 warnings.warn_explicit(rule["warning"], UnfiredFaultWarning, *origins[rule["id"]])
 
     def _require_info(self) -> dict[str, Any]:

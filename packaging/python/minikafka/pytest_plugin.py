@@ -16,6 +16,7 @@ from ._broker import MiniKafka, started_brokers
 
 _SETUP_TIME = pytest.StashKey[float]()
 _SETUP_DATETIME = pytest.StashKey[datetime]()
+_HAS_PASSED = pytest.StashKey[bool]()
 
 
 @pytest.fixture
@@ -62,13 +63,16 @@ def _minikafka_session_cleanup() -> Iterator[ExitStack]:
 
 
 @pytest.fixture(autouse=True)
-def _minikafka_test_cleanup() -> Iterator[ExitStack]:
+def _minikafka_test_cleanup(request: pytest.FixtureRequest) -> Iterator[ExitStack]:
     # A fault that a fixture of a wider scope has added may be meant for a later test.
     earlier_faults = {broker: broker._list_fault_ids() for broker in list(started_brokers)}
     with ExitStack() as stack:
         yield stack
     for broker in list(started_brokers):
         broker._warn_of_unfired_faults(exempt=earlier_faults.get(broker, ()))
+    missed_events = [warning for broker in list(started_brokers) for warning in broker._missed_events]
+    if missed_events and request.node.stash.get(_HAS_PASSED, False):
+        pytest.fail("\n".join(missed_events), pytrace=False)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -80,11 +84,15 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[_SETUP_TIME] = time.monotonic()
     item.stash[_SETUP_DATETIME] = datetime.now(timezone.utc)
     started_brokers.difference_update([broker for broker in started_brokers if not broker._info])
+    for broker in list(started_brokers):
+        broker._missed_events.clear()
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
     report = (yield).get_result()
+    if report.when == "call":
+        item.stash[_HAS_PASSED] = report.passed
     if not report.failed:
         return
     for broker in list(started_brokers):

@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
@@ -59,6 +60,8 @@ public class MiniKafka implements AutoCloseable {
     private final ReentrantLock ownTurn = new ReentrantLock(true);
     /** The turn that a reset takes. It is null unless the thread is running a test. */
     private final ThreadLocal<ReentrantLock> turnOfTest = new ThreadLocal<>();
+    /** The IDs of the group events that the thread's test has caused. It is null unless the thread runs a test. */
+    private final ThreadLocal<Set<Integer>> eventsOfTest = new ThreadLocal<>();
     /** The IDs of the fault rules that this object has added and not removed. */
     private final NavigableSet<Integer> ownFaults = new ConcurrentSkipListSet<>();
     /** The subset of ownFaults for which no warning has been considered yet. */
@@ -241,6 +244,7 @@ public class MiniKafka implements AutoCloseable {
     public void endTest() {
         ReentrantLock turn = turnOfTest.get();
         turnOfTest.remove();
+        eventsOfTest.remove();
         if (turn != null && turn.isHeldByCurrentThread()) {
             turn.unlock();
         }
@@ -252,6 +256,7 @@ public class MiniKafka implements AutoCloseable {
      */
     public synchronized TestReport beginTest() {
         turnOfTest.set(isAttached() ? ATTACHED_TURNS.computeIfAbsent(settings.attachUrl, url -> ownTurn) : ownTurn);
+        eventsOfTest.set(new HashSet<>());
         // The first test's findings include the setup of its class, such as the start of a Spring application.
         // Those of an attached broker would also include the clients of earlier runs.
         Instant since = isUsed || isAttached() ? Instant.now() : Instant.EPOCH;
@@ -408,7 +413,7 @@ public class MiniKafka implements AutoCloseable {
      * Empties all topics, removes all fault rules and starts all nodes. Running clients continue: topics, groups with
      * members, producer IDs and schema IDs remain, and offsets do not restart at 0.
      *
-     * <p>Parallel tests take turns: a reset waits until each other test that has reset this broker has ended.
+     * <p>A reset waits until each parallel test in this JVM that has reset this broker has ended.
      */
     public void reset() {
         if (isAttached() && !settings.allowsReset) {
@@ -419,6 +424,7 @@ public class MiniKafka implements AutoCloseable {
         if (turn != null && !turn.isHeldByCurrentThread()) {
             turn.lock();
         }
+        requireEventEffects();
         warnOfUnfiredFaults(0);
         post("/reset");
     }
@@ -480,6 +486,22 @@ public class MiniKafka implements AutoCloseable {
         ownFaults.remove(id);
         uncheckedFaults.remove(id);
         request("DELETE", "/faults/" + id, null, SOCKET_TIMEOUT);
+    }
+
+    /** Throws an AssertionError if a group event of the current thread's test has had no effect and was not removed. */
+    void requireEventEffects() {
+        Set<Integer> events = eventsOfTest.get();
+        if (events == null || events.isEmpty() || !isRunning()) {
+            return;
+        }
+        eventsOfTest.set(new HashSet<>());
+        for (Map<?, ?> rule : listFaults(REPORT_TIMEOUT)) {
+            int id = Json.intField(rule, "id");
+            if (events.contains(id) && rule.get("warning") != null) {
+                uncheckedFaults.remove(id);
+                throw new AssertionError(rule.get("warning"));
+            }
+        }
     }
 
     /** Prints the broker's warnings for this object's rules with IDs above afterId, at most once for each rule. */
@@ -561,6 +583,9 @@ public class MiniKafka implements AutoCloseable {
         int id = Json.intField(rule, "id");
         ownFaults.add(id);
         uncheckedFaults.add(id);
+        if (rule.get("groupEvent") != null && eventsOfTest.get() != null) {
+            eventsOfTest.get().add(id);
+        }
         return new Fault.Handle(this, id);
     }
 

@@ -33,8 +33,13 @@ public final class TestReport {
     /**
      * Warns of the test's fault rules that never fired. Unless failure is null, it also adds the broker's log and
      * findings to it as a suppressed exception. It omits the findings if the failure's message has them.
+     *
+     * @throws AssertionError if failure is null, and the event of a group has had no effect
      */
     public void finish(Throwable failure) {
+        if (failure == null) {
+            broker.requireEventEffects();
+        }
         broker.warnOfUnfiredFaults(lastEarlierFaultId);
         if (failure == null) {
             return;

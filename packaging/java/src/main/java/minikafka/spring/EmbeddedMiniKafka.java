@@ -82,7 +82,7 @@ public @interface EmbeddedMiniKafka {
     /**
      * Whether to call {@link MiniKafka#reset} before each test and its {@code @BeforeEach} methods, while the
      * application keeps running. By default, as with {@code @EmbeddedKafka}, a test sees the records of earlier tests.
-     * Parallel tests that reset one broker take turns.
+     * Parallel tests in one JVM that reset one broker take turns.
      */
     boolean resetBeforeEachTest() default false;
 
