@@ -208,8 +208,8 @@ func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 		live := liveBytes() - before
 		require.LessOrEqual(t, live, m.memBytes*11/10, name)
 		require.LessOrEqual(t, m.memBytes, 3*live, name)
-		for _, r := range m.resetRecords() {
-			require.NoError(t, m.Replay(0, -1, r))
+		for i := range records {
+			require.NoError(t, m.Replay(0, -1, coordinator.Record{Key: record(i).Key}))
 		}
 		require.Less(t, m.memBytes, (len(m.contexts)+1)*2*contextOverhead, "%s: deletion must free the memory", name)
 	}
@@ -393,7 +393,9 @@ func FuzzReplay(f *testing.F) {
 		for _, v := range l.subjects["s"] {
 			_, _ = l.resolveSource("s", &v.schema.schemaBody)
 		}
-		l.append(l.resetRecords())
+		for _, subject := range slices.Sorted(maps.Keys(l.subjects)) {
+			l.append(l.purgeRecords(l.subjects[subject]))
+		}
 		require.Zero(t, l.versionCount)
 		require.Empty(t, l.referrers)
 	})
@@ -426,15 +428,4 @@ func (m *Machine) exportRecords() (records []coordinator.Record) {
 		records = append(records, modeRecord(scope, m.modes[scope]))
 	}
 	return records
-}
-
-// resetRecords returns records that delete all versions, configs and modes, but keep the highest IDs.
-func (m *Machine) resetRecords() (records []coordinator.Record) {
-	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
-		records = append(records, m.removalRecords(m.subjects[subject])...)
-	}
-	for _, id := range slices.SortedFunc(maps.Keys(m.deletedIDs), compareContextIDs) {
-		records = append(records, coordinator.Record{Key: id.deletedKey().encode()})
-	}
-	return append(records, m.allSettingsTombstones()...)
 }

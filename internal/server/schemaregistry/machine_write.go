@@ -211,13 +211,8 @@ func (m *Machine) purgeRecords(doomed []*version) (records []coordinator.Record)
 		key := contextID{contextOf(v.subject), v.id}.deletedKey()
 		records = append(records, key.record(deletedIDValue{v.schema.textIdentity[:]}))
 	}
-	return append(records, m.removalRecords(doomed)...)
-}
-
-// removalRecords is like purgeRecords, but does not save which schemas the IDs stood for.
-func (m *Machine) removalRecords(doomed []*version) []coordinator.Record {
 	subject := doomed[0].subject
-	records := []coordinator.Record{m.highestIDRecord(contextOf(subject))}
+	records = append(records, m.highestIDRecord(contextOf(subject)))
 	for _, v := range slices.Backward(doomed) {
 		records = append(records, m.tombstones(v.recordKey())...)
 	}
@@ -269,10 +264,6 @@ func (m *Machine) softResetRecords() (records []coordinator.Record) {
 			records = append(records, m.softDeletionRecord(subject))
 		}
 	}
-	return append(records, m.allSettingsTombstones()...)
-}
-
-func (m *Machine) allSettingsTombstones() (records []coordinator.Record) {
 	for _, scope := range slices.Sorted(maps.Keys(m.configs)) {
 		records = append(records, m.tombstones(recordKey{Type: keyConfig, Subject: scope})...)
 	}
