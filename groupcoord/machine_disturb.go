@@ -92,6 +92,22 @@ func (m *Machine) revokeAllPartitions(g *consumerGroup, t trigger) {
 // Evict removes members of a group of any type, as if their sessions had expired. selector is a
 // member ID, an instance ID or a client ID, or empty for all members.
 func (m *Machine) Evict(now time.Time, from coordinator.Token, groupID, selector string) coordinator.Result {
+	return m.evictSelected(now, from, groupID, selector, func(members []Member) []string {
+		return m.evictMembers(m.groups[groupID], members, "" /* reason */)
+	})
+}
+
+// FenceCommit is like Evict, and also rejects the commits of the evicted clients until a member joins.
+func (m *Machine) FenceCommit(now time.Time, from coordinator.Token, groupID, selector string) coordinator.Result {
+	return m.evictSelected(now, from, groupID, selector, func(members []Member) []string {
+		return m.evictAndFence(groupID, members, "to fail its commit")
+	})
+}
+
+// evictSelected calls evict with the members that match selector, and replies with the IDs that it returns.
+func (m *Machine) evictSelected(
+	now time.Time, from coordinator.Token, groupID, selector string, evict func([]Member) []string,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		members := m.listMembers(m.groups[groupID])
 		if len(members) == 0 {
@@ -106,21 +122,7 @@ func (m *Machine) Evict(now time.Time, from coordinator.Token, groupID, selector
 			m.reply(from, Disturbance{Err: ErrNoMatchingMember})
 			return
 		}
-		m.reply(from, Disturbance{Evicted: m.evictMembers(m.groups[groupID], members, "" /* reason */)})
-	})
-}
-
-// FenceCommit evicts one member by its ID, and rejects the commits of its client until a member joins.
-func (m *Machine) FenceCommit(now time.Time, from coordinator.Token, groupID, memberID string) coordinator.Result {
-	return m.runEvent(now, func() {
-		members := slices.DeleteFunc(m.listMembers(m.groups[groupID]), func(member Member) bool {
-			return member.ID != memberID
-		})
-		if len(members) == 0 {
-			m.reply(from, Disturbance{Err: ErrNoMatchingMember})
-			return
-		}
-		m.reply(from, Disturbance{Evicted: m.evictAndFence(groupID, members, "to fail its commit")})
+		m.reply(from, Disturbance{Evicted: evict(members)})
 	})
 }
 

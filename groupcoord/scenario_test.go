@@ -456,8 +456,6 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 		return s.m.Rebalance(s.now, s.token, group)
 	case "evict":
 		return s.m.Evict(s.now, s.token, group, a.stringArg("member", ""))
-	case "fence-commit":
-		return s.m.FenceCommit(s.now, s.token, group, a.stringArg("member", ""))
 	case "rewind":
 		offset := int64(a.intArg("offset", 0))
 		rewind := &Rewind{Topic: a.stringArg("topic", "t"), LogStarts: []int64{0, 0}, Offsets: []int64{offset, offset}}
