@@ -299,10 +299,7 @@ func (t *groupTest) measureUsualOutput(ctx context.Context) (Step, error) {
 	start := time.Now()
 	var runs [2]*trial
 	for i := range runs {
-		runs[i], err = t.startTrial(ctx, t.nextCopy())
-		if err == nil {
-			err = t.observe(ctx, runs[i], t.timeout)
-		}
+		runs[i], err = t.runTrial(ctx, t.nextCopy(), t.timeout)
 		if err != nil {
 			return Step{}, err
 		}
@@ -504,10 +501,7 @@ func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
 // writes it with the next one, or hangs.
 func (t *groupTest) runWithRule(ctx context.Context, id int, in input) (tr *trial, rule faultRule, err error) {
 	defer t.kit.Faults.Remove(id)
-	tr, err = t.startTrial(ctx, in)
-	if err == nil {
-		err = t.observe(ctx, tr, t.patience)
-	}
+	tr, err = t.runTrial(ctx, in, t.patience)
 	if err != nil {
 		return nil, rule, err
 	}
@@ -537,10 +531,7 @@ func (t *groupTest) followUp(ctx context.Context, tr *trial) error {
 // that result, sends the value again, and refuses that write.
 func (t *groupTest) sendMalformed(ctx context.Context) (Step, error) {
 	malformed := input{value: newData([]byte(malformedValue))}
-	tr, err := t.startTrial(ctx, malformed)
-	if err == nil {
-		err = t.observe(ctx, tr, t.patience)
-	}
+	tr, err := t.runTrial(ctx, malformed, t.patience)
 	if err == nil {
 		err = t.followUp(ctx, tr)
 	}

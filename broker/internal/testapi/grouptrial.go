@@ -116,14 +116,17 @@ func (t *groupTest) readRanges(ctx context.Context) (all map[groupcoord.Partitio
 	return all, err
 }
 
-// startTrial notes the ends of all topics, and sends a record.
-func (t *groupTest) startTrial(ctx context.Context, in input) (*trial, error) {
+// runTrial notes the ends of all topics, sends a record, and observes its commit and its output.
+func (t *groupTest) runTrial(ctx context.Context, in input, timeout time.Duration) (*trial, error) {
 	before, err := t.readRanges(ctx)
 	if err != nil {
 		return nil, err
 	}
 	tr := &trial{before: before}
-	return tr, t.send(ctx, tr, in)
+	if err := t.send(ctx, tr, in); err != nil {
+		return nil, err
+	}
+	return tr, t.observe(ctx, tr, timeout)
 }
 
 // send writes a record with the original's key, headers and partition.
