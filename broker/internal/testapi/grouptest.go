@@ -20,7 +20,7 @@ import (
 
 // This file runs the steps of `minikafka group test` (ADR 0078). Each step sends a copy of one record to a running
 // application, and compares its output with that of two undisturbed copies. grouptrial.go observes a step, and
-// groupverdict.go judges it.
+// groupverdict.go evaluates it.
 
 // GroupTestRequest is the request of ChooseInput and of POST /group-test.
 type GroupTestRequest struct {
@@ -29,7 +29,7 @@ type GroupTestRequest struct {
 	Input GroupTestInput `json:"input"`
 	// Value, unless nil, replaces the input's value. Each "{n}" becomes the Unix time of the copy in seconds.
 	Value *string `json:"value"`
-	// OutputTopics, unless empty, are the only topics whose writes are refused and judged.
+	// OutputTopics, unless empty, are the only topics whose writes are refused and evaluated.
 	OutputTopics []string `json:"outputTopics"`
 	// Malformed adds the step with a value that no deserializer accepts.
 	Malformed bool `json:"malformed"`
@@ -51,11 +51,11 @@ type GroupTestUpdate struct {
 
 // The names of the steps.
 const (
-	stepNone          = "none"
-	stepRefusedWrite  = "refused write"
-	stepFailedCommit  = "failed commit"
-	stepMalformed     = "malformed record"
-	stepRefusedRescue = "malformed, refused"
+	stepNone               = "none"
+	stepRejectedWrite      = "refused write"
+	stepFailedCommit       = "failed commit"
+	stepMalformed          = "malformed record"
+	stepRejectedDeadLetter = "malformed, refused"
 )
 
 // malformedValue is not UTF-8, JSON, Protobuf or Confluent's wire format.
@@ -196,15 +196,15 @@ type groupTest struct {
 	group    *groupcoord.Membership // At the start.
 	name     string                 // The group's ID, for messages.
 	original Record
-	hasEnded bool // No further step can run.
+	isDone   bool // No further step can run.
 
 	// The undisturbed step sets these fields.
 	background map[string]bool  // The topics that grow without input.
 	sizes      map[string]int64 // The sum of each topic's end offsets at the start.
 	usual      counts           // The output for one copy.
 	outputs    []string         // The topics of usual whose writes are refused, sorted.
-	// patience is how long a commit may take after a fault, before another copy is sent.
-	patience time.Duration
+	// commitTimeout is how long a commit may take after a fault, before another copy is sent.
+	commitTimeout time.Duration
 }
 
 // prepare reads the group and the original.
@@ -239,12 +239,12 @@ func (t *groupTest) prepare(ctx context.Context) (err error) {
 // run emits the result of each step.
 func (t *groupTest) run(ctx context.Context) {
 	t.runStep(ctx, stepNone, t.measureUsualOutput)
-	if t.hasEnded {
+	if t.isDone {
 		return
 	}
 	for _, topic := range t.outputs {
-		t.runStep(ctx, stepRefusedWrite, func(ctx context.Context) (Step, error) {
-			return t.refuseWrite(ctx, topic, t.nextCopy())
+		t.runStep(ctx, stepRejectedWrite, func(ctx context.Context) (Step, error) {
+			return t.rejectWrite(ctx, topic, t.nextCopy())
 		})
 	}
 	t.runStep(ctx, stepFailedCommit, t.failCommit)
@@ -256,7 +256,7 @@ func (t *groupTest) run(ctx context.Context) {
 // runStep emits the result of a step. An error means "cannot tell", and that no further step runs.
 func (t *groupTest) runStep(ctx context.Context, name string, do func(context.Context) (Step, error)) {
 	step, err := Step{}, cannotTell("This step did not run, because the previous one has not finished.")
-	if !t.hasEnded {
+	if !t.isDone {
 		step, err = do(ctx)
 	}
 	if err != nil {
@@ -266,7 +266,7 @@ func (t *groupTest) runStep(ctx context.Context, name string, do func(context.Co
 		step.Failure = name
 	}
 	t.emit(GroupTestUpdate{Step: &step})
-	t.hasEnded = step.isLast
+	t.isDone = step.isLast
 }
 
 // cannotTell returns the error that ends the test, with a reason and a remedy.
@@ -307,7 +307,7 @@ func (t *groupTest) measureUsualOutput(ctx context.Context) (Step, error) {
 			return Step{}, cannotTell("%s did not commit an undisturbed copy within %v. See minikafka group show %s, "+
 				"or raise --timeout.", t.name, t.timeout, groupArg(t.req.Group))
 		}
-		t.patience = max(t.patience, 3*runs[i].commitTime+missingOutputTime)
+		t.commitTimeout = max(t.commitTimeout, 3*runs[i].commitTime+missingOutputTime)
 	}
 	// A periodic write can fall into both runs and look like output. It then recurs within their duration.
 	if t.mayHavePeriodicWrite(runs[0].written, runs[1].written) {
@@ -348,7 +348,7 @@ func (t *groupTest) mayHavePeriodicWrite(first, second counts) bool {
 	return false
 }
 
-// selectOutputs returns the counts of the topics that are judged.
+// selectOutputs returns the counts of the topics that are evaluated.
 func (t *groupTest) selectOutputs(all counts) counts {
 	selected := maps.Clone(all)
 	maps.DeleteFunc(selected, func(topic string, _ int) bool {
@@ -365,7 +365,7 @@ func (t *groupTest) findBackgroundTopics(ctx context.Context, d time.Duration) (
 	if err != nil {
 		return nil, err
 	}
-	if err := pause(ctx, d); err != nil {
+	if err := sleep(ctx, d); err != nil {
 		return nil, err
 	}
 	after, err := t.readRanges(ctx)
@@ -448,8 +448,8 @@ func (t *groupTest) checkOtherReaders(ctx context.Context, topics ...string) err
 	return nil
 }
 
-// refuseWrite sends a record, and fails the next write to a topic.
-func (t *groupTest) refuseWrite(ctx context.Context, topic string, in input) (Step, error) {
+// rejectWrite sends a record, and fails the next write to a topic.
+func (t *groupTest) rejectWrite(ctx context.Context, topic string, in input) (Step, error) {
 	fault, err := t.kit.Reject(ctx, WriteFaultRequest{Topic: topic})
 	if err != nil {
 		return Step{}, err
@@ -466,7 +466,7 @@ func (t *groupTest) refuseWrite(ctx context.Context, topic string, in input) (St
 		remedy = "Its producer uses acks=0, so it cannot learn of a failure. Set acks=all, and check the result of " +
 			"each send before the commit."
 	}
-	return t.judge(tr, "The broker refused a write to "+topic+".", remedy), nil
+	return t.evaluate(tr, "The broker refused a write to "+topic+".", remedy), nil
 }
 
 // failCommit sends a copy, and fails its commit.
@@ -493,7 +493,7 @@ func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
 		advice := "It writes to no topic. Check in its database that the record has had its effect only once."
 		return Step{Result: resultUnknown, Observation: []string{event, advice}}, nil
 	}
-	return t.judge(tr, event, "Mark a record as handled only when its output is committed."), nil
+	return t.evaluate(tr, event, "Mark a record as handled only when its output is committed."), nil
 }
 
 // runWithRule sends a record while a rule is active, and returns the rule's final state. If the output or the
@@ -501,7 +501,7 @@ func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
 // writes it with the next one, or hangs.
 func (t *groupTest) runWithRule(ctx context.Context, id int, in input) (tr *trial, rule faultRule, err error) {
 	defer t.kit.Faults.Remove(id)
-	tr, err = t.runTrial(ctx, in, t.patience)
+	tr, err = t.runTrial(ctx, in, t.commitTimeout)
 	if err != nil {
 		return nil, rule, err
 	}
@@ -524,21 +524,21 @@ func (t *groupTest) followUp(ctx context.Context, tr *trial) error {
 	if err := t.send(ctx, tr, t.nextCopy()); err != nil {
 		return err
 	}
-	return t.observe(ctx, tr, max(t.timeout, t.patience))
+	return t.observe(ctx, tr, max(t.timeout, t.commitTimeout))
 }
 
 // sendMalformed sends a value that no deserializer accepts. If the application moves it to another topic, it emits
 // that result, sends the value again, and refuses that write.
 func (t *groupTest) sendMalformed(ctx context.Context) (Step, error) {
 	malformed := input{value: newData([]byte(malformedValue))}
-	tr, err := t.runTrial(ctx, malformed, t.patience)
+	tr, err := t.runTrial(ctx, malformed, t.commitTimeout)
 	if err == nil {
 		err = t.followUp(ctx, tr)
 	}
 	if err != nil {
 		return Step{}, err
 	}
-	step := t.judgeMalformed(tr)
+	step := t.evaluateMalformed(tr)
 	malformed.output = t.unusualOutput(tr)
 	if step.Result != resultOK {
 		return step, nil
@@ -546,7 +546,7 @@ func (t *groupTest) sendMalformed(ctx context.Context) (Step, error) {
 
 	step.Failure = stepMalformed
 	t.emit(GroupTestUpdate{Step: &step})
-	rescue, err := t.refuseWrite(ctx, slices.Min(slices.Collect(maps.Keys(malformed.output))), malformed)
-	rescue.Failure = stepRefusedRescue
-	return rescue, err
+	step, err = t.rejectWrite(ctx, slices.Min(slices.Collect(maps.Keys(malformed.output))), malformed)
+	step.Failure = stepRejectedDeadLetter
+	return step, err
 }

@@ -84,7 +84,7 @@ func (t *groupTest) partition() groupcoord.Partition {
 	return groupcoord.Partition{Topic: t.original.Topic, Index: t.original.Partition}
 }
 
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	clock.Sleep(ctx, clock.Real(), d)
 	return ctx.Err()
 }
@@ -152,7 +152,7 @@ func (t *groupTest) observe(ctx context.Context, tr *trial, timeout time.Duratio
 	}
 	tr.commitTime = time.Since(start)
 	for waited := time.Duration(0); ; {
-		if err := pause(ctx, time.Second); err != nil {
+		if err := sleep(ctx, time.Second); err != nil {
 			return err
 		}
 		waited += time.Second
@@ -220,7 +220,7 @@ func (t *groupTest) awaitCommit(ctx context.Context, tr *trial, timeout time.Dur
 			t.emit(GroupTestUpdate{Notice: fmt.Sprintf("%s has had no member for %v. Has its process exited? "+
 				"Restart it within %v, and the test continues.", t.name, stopTime, t.timeout)})
 		}
-		if err := pause(ctx, trialPollInterval); err != nil {
+		if err := sleep(ctx, trialPollInterval); err != nil {
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func (t *groupTest) unusualOutput(tr *trial) counts {
 	return unusual
 }
 
-// compareOutput returns the records that the judged topics lack, and those that they have in excess.
+// compareOutput returns the records that the evaluated topics lack, and those that they have in excess.
 func (t *groupTest) compareOutput(tr *trial) (missing, excess counts) {
 	missing, excess = counts{}, counts{}
 	for topic, expected := range tr.expected() {
@@ -76,7 +76,7 @@ func (t *groupTest) isOutputMissing(tr *trial) bool {
 	return len(missing) > 0 && len(t.unusualOutput(tr)) == 0
 }
 
-// judge returns the result of a step with a fault. event describes the fault, and remedy prevents a loss. The
+// evaluate returns the result of a step with a fault. event describes the fault, and remedy prevents a loss. The
 // first case that applies decides:
 //   - An input is committed without its output: it is lost, unless another output may stand for it, or a cache of
 //     Kafka Streams may have merged it with that of the next input.
@@ -84,7 +84,7 @@ func (t *groupTest) isOutputMissing(tr *trial) bool {
 //   - A changelog has more records than usual: Kafka Streams has updated its state twice.
 //   - Output is missing, but another topic has a record: the input was moved there, if that record shows it.
 //   - There is more output than usual, or exactly as much.
-func (t *groupTest) judge(tr *trial, event, remedy string) Step {
+func (t *groupTest) evaluate(tr *trial, event, remedy string) Step {
 	step := Step{Result: resultOK, Observation: []string{event}, isLast: !tr.isCommitted()}
 	missing, excess := t.compareOutput(tr)
 	changelogs := maps.Clone(excess)
@@ -119,7 +119,7 @@ func (t *groupTest) judge(tr *trial, event, remedy string) Step {
 	case !tr.isCommitted():
 		step.Result = resultProblem
 		step.addf("%s has a member, but committed neither offset %d nor the next record within %v.",
-			t.name, tr.inputs[tr.committed].offset, max(t.timeout, t.patience))
+			t.name, tr.inputs[tr.committed].offset, max(t.timeout, t.commitTimeout))
 		step.addf("It hangs, unless it retries later. Look for a loop or a thread that the error has ended.")
 	case len(changelogs) > 0:
 		step.Result = resultProblem
@@ -153,8 +153,8 @@ func (t *groupTest) hasLostFollowUp(tr *trial, missing counts) bool {
 	return false
 }
 
-// judgeMalformed returns the result of a malformed record. It is resultOK only if another topic has a record.
-func (t *groupTest) judgeMalformed(tr *trial) Step {
+// evaluateMalformed returns the result of a malformed record. It is resultOK only if another topic has a record.
+func (t *groupTest) evaluateMalformed(tr *trial) Step {
 	step := Step{Result: resultNote}
 	offset := tr.inputs[0].offset
 	hasOutput := slices.ContainsFunc(t.outputs, func(topic string) bool {

@@ -30,7 +30,7 @@ func TestVerdictReportsLossOnlyWithoutOtherExplanation(t *testing.T) {
 			inputs: []input{{output: usual}, {output: usual}}, committed: 2,
 			written: c.written, mayShareCommit: c.mayShareCommit,
 		}
-		require.Equal(t, c.want, test.judge(tr, "event", "remedy").Result, c.name)
+		require.Equal(t, c.want, test.evaluate(tr, "event", "remedy").Result, c.name)
 	}
 }
 

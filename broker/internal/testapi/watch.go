@@ -189,15 +189,17 @@ func (k *Kit) awaitReactions(ctx context.Context) {
 //     the leader's SyncGroup request, as an assignor does that moves them to a new member. The member revokes
 //     them and joins again, which is the previous case, and the next generation returns them.
 type revocationWatcher struct {
-	group, protocol string
-	owners          map[string]bool // The members that had partitions at the event. It does not change.
-	keepers         map[string]bool // The owners that have joined again with their partitions.
-	hasRevoked      bool
-	isUnsupported   bool // An assignment has user data of an unknown format.
+	group, protocol    string
+	owners             map[string]bool // The members that had partitions at the event. It does not change.
+	cooperativeMembers map[string]bool // The owners that have joined again with their partitions.
+	hasRevoked         bool
+	isUnsupported      bool // An assignment has user data of an unknown format.
 }
 
 func newRevocationWatcher(g *groupcoord.Membership) *revocationWatcher {
-	w := &revocationWatcher{group: g.Group, protocol: g.Protocol, owners: map[string]bool{}, keepers: map[string]bool{}}
+	w := &revocationWatcher{
+		group: g.Group, protocol: g.Protocol, owners: map[string]bool{}, cooperativeMembers: map[string]bool{},
+	}
 	for _, m := range g.Members {
 		if len(m.Assigned) > 0 {
 			w.owners[m.ID] = true
@@ -219,13 +221,14 @@ func (w *revocationWatcher) watch(_ context.Context, r watchedRequest) {
 		switch {
 		case req.Group != w.group || !w.owners[req.MemberID]:
 		case w.keepsPartitions(req):
-			w.keepers[strings.Clone(req.MemberID)] = true
+			w.cooperativeMembers[strings.Clone(req.MemberID)] = true
 		default:
 			w.hasRevoked = true
 		}
 	case *kmsg.SyncGroupRequest:
 		for i := range req.GroupAssignment {
-			if a := &req.GroupAssignment[i]; req.Group == w.group && w.keepers[a.MemberID] && !w.hasRevoked {
+			a := &req.GroupAssignment[i]
+			if req.Group == w.group && w.cooperativeMembers[a.MemberID] && !w.hasRevoked {
 				a.MemberAssignment = w.withoutPartitions(a.MemberAssignment)
 			}
 		}

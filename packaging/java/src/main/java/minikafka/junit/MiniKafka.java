@@ -52,14 +52,14 @@ public class MiniKafka implements AutoCloseable {
     /** A broker that hangs must not delay the report of a failed test for long. */
     private static final Duration REPORT_TIMEOUT = Duration.ofSeconds(5);
 
-    /** The turns of attached brokers by URL, because several objects can attach to one. */
-    private static final Map<String, ReentrantLock> ATTACHED_TURNS = new ConcurrentHashMap<>();
+    /** The reset locks of attached brokers by URL, because several objects can attach to one. */
+    private static final Map<String, ReentrantLock> ATTACHED_RESET_LOCKS = new ConcurrentHashMap<>();
 
     private final Builder settings;
-    /** A test holds the broker's turn from its first reset to its end. */
-    private final ReentrantLock ownTurn = new ReentrantLock(true);
-    /** The turn that a reset takes. It is null unless the thread is running a test. */
-    private final ThreadLocal<ReentrantLock> turnOfTest = new ThreadLocal<>();
+    /** A test holds this lock from its first reset to its end. */
+    private final ReentrantLock resetLock = new ReentrantLock(true);
+    /** The lock that a reset acquires. It is null unless the thread is running a test. */
+    private final ThreadLocal<ReentrantLock> resetLockOfTest = new ThreadLocal<>();
     /** The IDs of the group events that the thread's test has caused. It is null unless the thread runs a test. */
     private final ThreadLocal<Set<Integer>> eventsOfTest = new ThreadLocal<>();
     /** The IDs of the fault rules that this object has added and not removed. */
@@ -240,13 +240,13 @@ public class MiniKafka implements AutoCloseable {
         return request("GET", "/findings?format=text&since=" + since, null, REPORT_TIMEOUT).stripTrailing();
     }
 
-    /** Ends the current thread's test, and with it the turn that a {@link #reset} has taken. */
+    /** Ends the current thread's test, and releases the lock that a {@link #reset} has acquired. */
     public void endTest() {
-        ReentrantLock turn = turnOfTest.get();
-        turnOfTest.remove();
+        ReentrantLock lock = resetLockOfTest.get();
+        resetLockOfTest.remove();
         eventsOfTest.remove();
-        if (turn != null && turn.isHeldByCurrentThread()) {
-            turn.unlock();
+        if (lock != null && lock.isHeldByCurrentThread()) {
+            lock.unlock();
         }
     }
 
@@ -255,7 +255,8 @@ public class MiniKafka implements AutoCloseable {
      * and {@link #endTest}.
      */
     public synchronized TestReport beginTest() {
-        turnOfTest.set(isAttached() ? ATTACHED_TURNS.computeIfAbsent(settings.attachUrl, url -> ownTurn) : ownTurn);
+        resetLockOfTest.set(
+            isAttached() ? ATTACHED_RESET_LOCKS.computeIfAbsent(settings.attachUrl, url -> resetLock) : resetLock);
         eventsOfTest.set(new HashSet<>());
         // The first test's findings include the setup of its class, such as the start of a Spring application.
         // Those of an attached broker would also include the clients of earlier runs.
@@ -420,9 +421,9 @@ public class MiniKafka implements AutoCloseable {
             throw new IllegalStateException("reset would delete the data of the broker at " + settings.attachUrl
                 + "; set allowReset to permit that");
         }
-        ReentrantLock turn = turnOfTest.get();
-        if (turn != null && !turn.isHeldByCurrentThread()) {
-            turn.lock();
+        ReentrantLock lock = resetLockOfTest.get();
+        if (lock != null && !lock.isHeldByCurrentThread()) {
+            lock.lock();
         }
         requireEventEffects();
         warnOfUnfiredFaults(0);
