@@ -16,7 +16,6 @@ import (
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
-	"minikafka/broker/internal/findinglog"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
@@ -34,6 +33,7 @@ import (
 	"minikafka/controller"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/loggers"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/lib/vfs"
@@ -45,7 +45,6 @@ import (
 	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/server/telemetry"
 	"minikafka/internal/server/txncoord"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/health"
 	"minikafka/logstore"
 	"minikafka/replication"
@@ -458,10 +457,10 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers = h
-	if b.activity != nil {
-		b.stops.background.Push(findinglog.Start(b.activity, b.logger(loggers.Handlers)))
-	}
 	h.Telemetry = b.telemetry
+	if b.activity != nil {
+		b.watchActivity()
+	}
 	if b.registry != nil {
 		b.registry.Start()
 	}

@@ -9,9 +9,11 @@ import (
 
 	"minikafka/broker/internal/coordinatorlog"
 	"minikafka/broker/internal/interbroker"
+	"minikafka/broker/internal/noticelog"
 	"minikafka/broker/internal/txnlogs"
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/loggers"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
@@ -129,4 +131,30 @@ func (b *Broker) allocateProducerIDs(ctx context.Context) (first int64, count in
 	}
 	block := resp.(*kmsg.AllocateProducerIDsResponse)
 	return block.ProducerIDStart, block.ProducerIDLen, kerr.ErrorForCode(block.ErrorCode)
+}
+
+// watchActivity reports the findings about applications, and keeps the history aware of deleted topics.
+func (b *Broker) watchActivity() {
+	b.cluster.Subscribe("activity", func(_ *metadata.Image, delta *metadata.Delta) {
+		deleted := map[string]bool{}
+		for _, t := range delta.DeletedTopics {
+			deleted[t.Name] = true
+		}
+		if len(deleted) > 0 {
+			b.activity.MarkDeleted(deleted)
+		}
+	})
+	snapshot := func(ctx context.Context) *activity.Snapshot {
+		s := b.handlers.ActivitySnapshot(ctx)
+		for other := range b.cluster.Image().Brokers() {
+			if other.ID != b.nodeID {
+				s.Missing = append(s.Missing, "The activity on the other brokers is missing.")
+				break
+			}
+		}
+		return s
+	}
+	b.stops.background.Push(noticelog.Start(noticelog.Options{
+		Store: b.activity, Snapshot: snapshot, Logger: b.logger(loggers.Handlers), Print: b.opts.PrintNotice,
+	}))
 }

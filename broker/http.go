@@ -44,6 +44,9 @@ func (b *Broker) startHTTP() (err error) {
 		Config: b.opts.Config, Secured: b.IsSecured, DefaultAddress: b.opts.HTTPDefault,
 		Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig,
 	}
+	if config.IsBroker(b.opts.Config) {
+		opts.OnKafkaClient = b.network.Broker.ReportKafkaClientOnHTTP
+	}
 	for _, e := range b.Endpoints() {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}

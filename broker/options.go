@@ -89,6 +89,9 @@ type Options struct {
 	// IsOpenByChoice means that the user has asked for access without authentication from other hosts. A broker
 	// listener that allows it is then logged as information instead of a warning.
 	IsOpenByChoice bool
+	// PrintNotice, if not nil, receives a line when a group starts to read, stops moving and moves again. That needs
+	// minikafka.activity.enable, and a cluster with one broker. It must not block.
+	PrintNotice func(line string)
 	// Announce, if not nil, receives Apache Kafka's startup lines, such as "Kafka Server started".
 	Announce io.Writer
 	// HTTPDefault is the HTTP server's host:port if minikafka.http.listeners is not set; empty

@@ -9,13 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/brokertest"
 )
 
-const secondsFinding = "till probably gives timestamps in seconds"
+const secondsFinding = "till has written a date in 1970, as with timestamps in seconds"
 
 // innerTest is a test whose failure and log do not reach the real one.
 type innerTest struct {
@@ -138,7 +137,7 @@ func TestFindingsCoverAllNodesOfSecuredCluster(t *testing.T) {
 	require.Contains(t, findings, secondsFinding)
 	require.Contains(t, findings, "test-kit  produced orders-0")
 	require.Contains(t, findings, "test-kit  produced orders-1")
-	require.NotContains(t, findings, "missing")
+	require.Contains(t, findings, "Broker 2 is stopped")
 }
 
 func TestFindingsReportMissingActivity(t *testing.T) {
@@ -153,7 +152,7 @@ func TestFindingsReportMissingActivity(t *testing.T) {
 		brokertest.Start(t, "minikafka.activity.enable=false").Findings())
 }
 
-func TestFindingsDoNotNameCompactedRecord(t *testing.T) {
+func TestFindingsDoNotCountCompactedRecords(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, "offsets.topic.num.partitions=1")
 	b.CreateTopic("prices", 1, "cleanup.policy=compact")
@@ -162,21 +161,8 @@ func TestFindingsDoNotNameCompactedRecord(t *testing.T) {
 		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "prices", Key: []byte(key)}).FirstErr())
 	}
 	b.Compact("prices")
-
-	// The history relates the fetches to the group whose offset their client has asked for.
-	start := map[string]map[int32]kgo.Offset{"prices": {0: kgo.NewOffset().At(0)}}
 	offsets := kadm.Offsets{"prices": {0: {Topic: "prices", At: 0, LeaderEpoch: -1}}}
 	require.NoError(t, kadm.NewClient(producer).CommitAllOffsets(t.Context(), "shop", offsets))
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group = "shop"
-	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "prices", Partitions: []int32{0}}}
-	_, err := req.RequestWith(t.Context(), producer)
-	require.NoError(t, err)
-	for range 3 {
-		consumer := b.Client(kgo.ConsumePartitions(start))
-		require.NoError(t, consumer.PollFetches(t.Context()).Err())
-		consumer.Close()
-	}
 	require.Contains(t, b.Findings(), "the test compacted prices")
-	require.Contains(t, b.Findings(), "The topic is compacted, so that offset may have no record.")
+	require.Regexp(t, `shop +no reader +no members; (up to 3|2) records wait`, b.Findings())
 }

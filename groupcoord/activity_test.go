@@ -11,8 +11,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // activityHarness drives group "g". A member's client ID is one letter, and so is its member ID where
@@ -226,7 +226,7 @@ func TestClassicGroupRecordsActivity(t *testing.T) {
 			func(h harness) { h.join("b", "t", static) },
 			[]string{"a left replaced", "b joined", "b subscribed t", "b assigned t[0]"},
 		},
-		"load": {one, func(h harness) { h.restart() }, []string{"a subscribed loaded t", "a assigned loaded t[0]"}},
+		"load": {one, func(h harness) { h.restart() }, nil},
 		"malformed subscription": {nil, func(h harness) {
 			h.join("a", "t", func(req *kmsg.JoinGroupRequest) { req.Protocols[0].Metadata = []byte{0} })
 		}, []string{"a joined", "a subscribed partial", "a rebalanced join"}},
@@ -292,9 +292,7 @@ func TestConsumerGroupRecordsActivity(t *testing.T) {
 			h.consume("a", "t", static, withEpoch(staticLeaveEpoch))
 			h.consume("b", "t", static)
 		}, []string{"a left request (" + staticLeaveReason + ")", "b joined", "b subscribed t", "b assigned t[0]"}},
-		"load": {one, func(h harness) { h.restart(); one(h) }, []string{
-			"a subscribed loaded t", "a assigned loaded t[0]",
-		}},
+		"load": {one, func(h harness) { h.restart(); one(h) }, []string{"a assigned t[0]"}},
 	})
 }
 
@@ -313,9 +311,7 @@ func TestShareGroupRecordsActivity(t *testing.T) {
 			"b left request", "b rebalanced leave",
 		}},
 		"session timeout": {one, func(h harness) { h.wait(time.Minute) }, []string{"a left sessionTimeout 45s"}},
-		"load": {one, func(h harness) { h.restart() }, []string{
-			"a subscribed loaded t", "a assigned loaded t[0]",
-		}},
+		"load":            {one, func(h harness) { h.restart() }, nil},
 	})
 }
 
@@ -331,6 +327,6 @@ func TestStreamsGroupRecordsActivity(t *testing.T) {
 			"b joined", "b subscribed t", "b rebalanced join", "b assigned", "b left request", "b rebalanced leave",
 		}},
 		"exit": {one, func(h harness) { h.disconnect("a"); h.wait(time.Minute) }, []string{"a left disconnect 45s"}},
-		"load": {one, func(h harness) { h.restart() }, []string{"a subscribed loaded t", "a assigned loaded t[0]"}},
+		"load": {one, func(h harness) { h.restart() }, nil},
 	})
 }

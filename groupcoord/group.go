@@ -54,8 +54,6 @@ type group interface {
 	validateOffsetCommit(m *Machine, c *Commit) *kerr.Error
 	// restartTimers starts the members' session timers after the shard has loaded.
 	restartTimers(m *Machine)
-	// recordLoaded records the members' subscriptions and assignments after the shard has loaded.
-	recordLoaded(m *Machine)
 	// lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer
 	// exists.
 	lookupTimer(m *Machine, t timerKey) (*coordinator.Deadline, func())

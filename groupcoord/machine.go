@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // Settings holds the configuration and dependencies of a Machine.
@@ -151,8 +151,8 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 		m.nextExpiryScan = now.Add(m.settings.ExpiryInterval)
 		for id, g := range m.groups {
 			m.largeGroups[id] = true
-			if m.recordsActivity(id) {
-				g.recordLoaded(m)
+			if classic, ok := g.(*classicGroup); ok && m.recordsPartitions(classic) {
+				classic.assignedTopicsHash = metadataHash(classic.subscribed, m.topics)
 			}
 			g.restartTimers(m)
 		}

@@ -9,12 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord/streams"
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/server/coordinator"
 	"minikafka/internal/spec/topics"
 )
 
-// This file reports the changes of groups to Settings.RecordActivity (ADR 0070). An event is reported
-// when the Machine decides, so it precedes the client's reaction. No decision depends on this file.
+// This file reports the changes of groups. Each is one event, from which recordEvent derives the log line and
+// the entry for Settings.RecordActivity (ADR 0077). An event is reported when the Machine
+// decides, so it precedes the client's reaction. No decision depends on this file.
 
 // Parts of the reasons that clients send in LeaveGroup (KIP-800). librdkafka sends no reason, and a
 // ConsumerGroupHeartbeat has none, so such a member seems to leave voluntarily.
@@ -102,8 +104,25 @@ func (m *Machine) recordsActivity(group string) bool {
 	return m.settings.RecordActivity != nil && !strings.HasPrefix(group, topics.LockGroupPrefix)
 }
 
-// recordEvent completes e with the group and member, and records it.
+// recordEvent completes e with the group and member, and records it. It logs a member's arrival and departure.
 func (m *Machine) recordEvent(group string, member memberIdentity, e activity.Event) {
+	if e.Kind == activity.Joined || e.Kind == activity.Left {
+		args := []any{"group", group, "member", member.id}
+		if e.Cause != "" {
+			args = append(args, "cause", string(e.Cause))
+		}
+		if e.TimeoutMs > 0 {
+			args = append(args, "timeoutMs", e.TimeoutMs)
+		}
+		if e.Reason != "" {
+			args = append(args, "reason", activity.CleanText(e.Reason, activity.MaxReasonBytes))
+		}
+		message := "member joined the group"
+		if e.Kind == activity.Left {
+			message = "member left the group"
+		}
+		m.out.Events = append(m.out.Events, coordinator.LogEvent{Message: message, Args: args})
+	}
 	if !m.recordsActivity(group) {
 		return
 	}
@@ -134,16 +153,16 @@ func (m *Machine) recordEpochBump(group string, epoch, assignmentEpoch int32, t 
 }
 
 // subscribedEvent returns the Subscribed event for topic names.
-func subscribedEvent(names []string, cause activity.Cause) activity.Event {
+func subscribedEvent(names []string) activity.Event {
 	list := convertAll(names, func(name string) activity.TopicPartitions {
 		return activity.TopicPartitions{Topic: name}
 	})
-	return activity.Event{Kind: activity.Subscribed, Cause: cause, Topics: list}
+	return activity.Event{Kind: activity.Subscribed, Topics: list}
 }
 
 // assignedEvent returns the Assigned event for partitions, without the topics that have none.
-func assignedEvent(assigned []namedPartitions, generation int32, cause activity.Cause) activity.Event {
-	e := activity.Event{Kind: activity.Assigned, Cause: cause, Generation: generation}
+func assignedEvent(assigned []namedPartitions, generation int32) activity.Event {
+	e := activity.Event{Kind: activity.Assigned, Generation: generation}
 	for _, t := range assigned {
 		if len(t.partitions) > 0 {
 			e.Topics = append(e.Topics, activity.TopicPartitions{Topic: t.topic, Partitions: t.partitions})
@@ -182,17 +201,17 @@ func (m *Machine) subscribedNames(protocols []supportedProtocol) (names []string
 	return slices.Sorted(maps.Keys(set)), true
 }
 
-func (m *Machine) recordClassicSubscribed(g *classicGroup, member *classicMember, cause activity.Cause) {
+func (m *Machine) recordClassicSubscribed(g *classicGroup, member *classicMember) {
 	if !m.recordsPartitions(g) {
 		return
 	}
 	names, ok := m.subscribedNames(member.protocols)
-	e := subscribedEvent(names, cause)
+	e := subscribedEvent(names)
 	e.IsPartial = !ok
 	m.recordEvent(g.id, member.identity(), e)
 }
 
-func (m *Machine) recordClassicAssigned(g *classicGroup, member *classicMember, cause activity.Cause) {
+func (m *Machine) recordClassicAssigned(g *classicGroup, member *classicMember) {
 	if !m.recordsPartitions(g) {
 		return
 	}
@@ -200,7 +219,7 @@ func (m *Machine) recordClassicAssigned(g *classicGroup, member *classicMember, 
 	if !ok {
 		assigned = nil
 	}
-	e := assignedEvent(assigned, g.generation, cause)
+	e := assignedEvent(assigned, g.generation)
 	e.IsPartial = !ok
 	m.recordEvent(g.id, member.identity(), e)
 }
@@ -209,7 +228,7 @@ func (m *Machine) recordClassicAssigned(g *classicGroup, member *classicMember, 
 func (m *Machine) recordClassicJoin(g *classicGroup, member *classicMember, j joinContext) trigger {
 	t := trigger{member: member.identity(), cause: activity.CauseJoin, reason: optionalText(j.req.Reason)}
 	m.recordEvent(g.id, t.member, activity.Event{Kind: activity.Joined, Reason: t.reason})
-	m.recordClassicSubscribed(g, member, "")
+	m.recordClassicSubscribed(g, member)
 	return t
 }
 
@@ -230,7 +249,7 @@ func (m *Machine) recordClassicRejoin(
 	switch {
 	case !slices.Equal(before, after):
 		t.cause = activity.CauseSubscription
-		m.recordClassicSubscribed(g, member, "")
+		m.recordClassicSubscribed(g, member)
 	case g.state == Stable && g.assignedTopicsHash != metadataHash(g.subscribed, m.topics):
 		t.cause = activity.CauseTopics
 	}
@@ -238,13 +257,13 @@ func (m *Machine) recordClassicRejoin(
 }
 
 // recordClassicAssignments records the assignment of each member of a group that has become Stable.
-func (m *Machine) recordClassicAssignments(g *classicGroup, cause activity.Cause) {
+func (m *Machine) recordClassicAssignments(g *classicGroup) {
 	if !m.recordsPartitions(g) {
 		return
 	}
 	g.assignedTopicsHash = metadataHash(g.subscribed, m.topics)
 	for _, member := range g.members {
-		m.recordClassicAssigned(g, member, cause)
+		m.recordClassicAssigned(g, member)
 	}
 }
 
@@ -263,24 +282,17 @@ func (m *Machine) recordRebalanceTimeouts(g *classicGroup, ids []string) (last t
 	return last
 }
 
-func (g *classicGroup) recordLoaded(m *Machine) {
-	for _, member := range g.members {
-		m.recordClassicSubscribed(g, member, activity.CauseLoaded)
-	}
-	m.recordClassicAssignments(g, activity.CauseLoaded)
-}
-
-func (m *Machine) recordConsumerSubscribed(g *consumerGroup, c *consumerMember, cause activity.Cause) {
+func (m *Machine) recordConsumerSubscribed(g *consumerGroup, c *consumerMember) {
 	if m.recordsActivity(g.id) {
-		e := subscribedEvent(c.topics, cause)
+		e := subscribedEvent(c.topics)
 		e.Reason = c.subscribedRegex()
 		m.recordEvent(g.id, c.identity(), e)
 	}
 }
 
-func (m *Machine) recordConsumerAssigned(g *consumerGroup, c *consumerMember, cause activity.Cause) {
+func (m *Machine) recordConsumerAssigned(g *consumerGroup, c *consumerMember) {
 	c.hasAssignedEvent = true
-	m.recordEvent(g.id, c.identity(), assignedEvent(m.withTopicNames(c.assigned.toAssignment()), c.epoch, cause))
+	m.recordEvent(g.id, c.identity(), assignedEvent(m.withTopicNames(c.assigned.toAssignment()), c.epoch))
 }
 
 // recordConsumerHeartbeat records the assignment of c, which was old before its heartbeat, if it has
@@ -292,7 +304,7 @@ func (m *Machine) recordConsumerHeartbeat(g *consumerGroup, old, c *consumerMemb
 	}
 	isFirst := !c.hasAssignedEvent && (len(c.assigned) > 0 || c.isReconciledTo(g.epoch))
 	if isFirst || !c.assigned.samePartitions(old.assigned) {
-		m.recordConsumerAssigned(g, g.members[c.id], "")
+		m.recordConsumerAssigned(g, g.members[c.id])
 	}
 }
 
@@ -303,24 +315,15 @@ func (m *Machine) recordConsumerLeft(g *consumerGroup, c *consumerMember, t trig
 	}
 }
 
-func (g *consumerGroup) recordLoaded(m *Machine) {
-	for _, id := range g.memberIDs() {
-		if c := g.members[id]; c.epoch != staticLeaveEpoch {
-			m.recordConsumerSubscribed(g, c, activity.CauseLoaded)
-			m.recordConsumerAssigned(g, c, activity.CauseLoaded)
-		}
-	}
-}
-
-func (m *Machine) recordShareSubscribed(g *shareGroup, member *shareMember, cause activity.Cause) {
+func (m *Machine) recordShareSubscribed(g *shareGroup, member *shareMember) {
 	if m.recordsActivity(g.id) {
-		m.recordEvent(g.id, member.identity(), subscribedEvent(member.topics, cause))
+		m.recordEvent(g.id, member.identity(), subscribedEvent(member.topics))
 	}
 }
 
-func (m *Machine) recordShareAssigned(g *shareGroup, member *shareMember, cause activity.Cause) {
+func (m *Machine) recordShareAssigned(g *shareGroup, member *shareMember) {
 	member.hasAssignedEvent = true
-	m.recordEvent(g.id, member.identity(), assignedEvent(m.withTopicNames(member.assigned), member.epoch, cause))
+	m.recordEvent(g.id, member.identity(), assignedEvent(m.withTopicNames(member.assigned), member.epoch))
 }
 
 // recordShareEpochBump records the rebalance that a heartbeat starts. The epoch that assigns newly
@@ -350,29 +353,22 @@ func (m *Machine) recordShareHeartbeat(g *shareGroup, previous Assignment, membe
 	isSettled := member.epoch == g.epoch && g.waitingSince.IsZero()
 	isFirst := !member.hasAssignedEvent && isSettled
 	if isFirst || !member.assigned.equal(previous) {
-		m.recordShareAssigned(g, member, "")
-	}
-}
-
-func (g *shareGroup) recordLoaded(m *Machine) {
-	for _, id := range g.memberIDs() {
-		m.recordShareSubscribed(g, g.members[id], activity.CauseLoaded)
-		m.recordShareAssigned(g, g.members[id], activity.CauseLoaded)
+		m.recordShareAssigned(g, member)
 	}
 }
 
 // recordStreamsSubscribed records the input topics of the group's topology as a member's subscription.
-func (m *Machine) recordStreamsSubscribed(g *streamsGroup, member *streamsMember, cause activity.Cause) {
+func (m *Machine) recordStreamsSubscribed(g *streamsGroup, member *streamsMember) {
 	if m.recordsActivity(g.id) {
-		m.recordEvent(g.id, member.identity(), subscribedEvent(slices.Sorted(maps.Keys(g.topology.readers)), cause))
+		m.recordEvent(g.id, member.identity(), subscribedEvent(slices.Sorted(maps.Keys(g.topology.readers))))
 	}
 }
 
 // recordStreamsAssigned records the input partitions of a member's active tasks.
-func (m *Machine) recordStreamsAssigned(g *streamsGroup, member *streamsMember, cause activity.Cause) {
+func (m *Machine) recordStreamsAssigned(g *streamsGroup, member *streamsMember) {
 	member.hasAssignedEvent = true
 	assigned := g.inputPartitions(m.topics, member.current.Assigned[streams.Active])
-	m.recordEvent(g.id, member.identity(), assignedEvent(assigned, member.current.Epoch, cause))
+	m.recordEvent(g.id, member.identity(), assignedEvent(assigned, member.current.Epoch))
 }
 
 // recordStreamsHeartbeat is like recordConsumerHeartbeat. A member also waits for the creation of
@@ -386,7 +382,7 @@ func (m *Machine) recordStreamsHeartbeat(g *streamsGroup, previous streams.Assig
 	isSettled := current.State == streams.Stable && current.Epoch == g.metadata.Epoch && !awaitsTopics
 	isFirst := !member.hasAssignedEvent && (len(current.Assigned[streams.Active]) > 0 || isSettled)
 	if isFirst || !maps.Equal(current.Assigned[streams.Active], previous[streams.Active]) {
-		m.recordStreamsAssigned(g, member, "")
+		m.recordStreamsAssigned(g, member)
 	}
 }
 
@@ -412,17 +408,5 @@ func (m *Machine) recordStreamsEpochBump(hb *streamsHeartbeat, membersChanged, t
 func (m *Machine) recordStreamsLeft(g *streamsGroup, member *streamsMember, t trigger) {
 	if member.current.Epoch != staticLeaveEpoch {
 		m.recordLeft(g.id, t)
-	}
-}
-
-func (g *streamsGroup) recordLoaded(m *Machine) {
-	if g.topology == nil {
-		return
-	}
-	for _, id := range g.memberIDs() {
-		if member := g.members[id]; member.current.Epoch != staticLeaveEpoch {
-			m.recordStreamsSubscribed(g, member, activity.CauseLoaded)
-			m.recordStreamsAssigned(g, member, activity.CauseLoaded)
-		}
 	}
 }

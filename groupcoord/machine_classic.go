@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // rebalanceOrCompleteJoin starts a rebalance or, if one is in progress, tries to complete its join
@@ -262,7 +262,7 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 	// The members may now commit offsets in this generation.
 	g.synced = true
 	m.appendRecord(g.metadataRecord()) // encode again to include the new state timestamp
-	m.recordClassicAssignments(g, "" /* cause */)
+	m.recordClassicAssignments(g)
 	for _, member := range g.members {
 		if member.syncToken == 0 {
 			continue
@@ -351,7 +351,6 @@ func (m *Machine) onSessionTimeout(g *classicGroup, id string) {
 	left := m.timeoutTrigger(member.identity(), &member.connection, activity.CauseSessionTimeout, member.sessionTimeout)
 	m.recordLeft(g.id, left)
 	g.removeMembers(id)
-	m.logEvent(g, "member session expired; removing member", "member", id)
 	m.rebalanceAfterExpiry(g, "the session of member "+id+" timed out", left.asRebalance())
 }
 
@@ -484,7 +483,6 @@ func (m *Machine) removeLeavingMember(
 	}
 	m.failSync(member, kerr.UnknownMemberID)
 	g.markRemoved(id)
-	m.logEvent(g, "member left the group", "member", id)
 	left := leaveTrigger(member.identity(), sender, requested)
 	m.recordLeft(g.id, left)
 	return left, nil

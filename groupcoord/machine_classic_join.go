@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // JoinGroup versions that changed the coordinator's behavior.
@@ -416,7 +416,7 @@ func (m *Machine) staticReplacementFitsInBatch(g *classicGroup, j joinContext, o
 func (m *Machine) completeStaticReplacement(g *classicGroup, member *classicMember, j joinContext, oldLeader string) {
 	g.subscribed = g.computeSubscribedTopics(m.settings.MaxBatchBytes())
 	m.appendRecord(g.metadataRecord())
-	m.recordClassicAssigned(g, member, "" /* cause */)
+	m.recordClassicAssigned(g, member)
 	isLeader := g.leader == member.id
 	resp := g.joinResponse(member, isLeader && j.req.Version >= skipAssignmentVersion)
 	if j.req.Version >= skipAssignmentVersion {
@@ -427,5 +427,4 @@ func (m *Machine) completeStaticReplacement(g *classicGroup, member *classicMemb
 	}
 	m.reply(j.from, resp)
 	g.setAwaitingJoin(member, 0)
-	m.logEvent(g, "static member replaced", "member", member.id)
 }

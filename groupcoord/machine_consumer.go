@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 	"minikafka/protocol"
 )
 
@@ -427,11 +427,9 @@ func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroup
 		// The next incarnation restarts at member epoch 0, and owns the partitions from that epoch.
 		next.assigned = member.assigned.withEpoch(0)
 		m.saveCurrentAssignment(g, &next)
-		m.logEvent(g, "static member left the group temporarily", "member", member.id)
 		return resp, nil
 	}
 
-	m.logEvent(g, "member left the group", "member", member.id)
 	m.recordConsumerLeft(g, member, left)
 	m.removeConsumers(g, []*consumerMember{member}, left.asRebalance())
 	return resp, nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 // memberUpdate describes how a heartbeat changed its member.
@@ -27,25 +27,22 @@ func (m *Machine) updateSubscription(g *consumerGroup, hb *heartbeatRequest) mem
 	next.applyHeartbeat(hb)
 	previousAssignor := m.preferredAssignor(g).Name()
 	isNew := g.members[old.id] == nil
-	if isNew {
-		m.logEvent(g, "member joined the group", "member", old.id)
-	}
 	if isNew || !next.sameMetadata(old) {
 		m.saveMember(g, &next)
 	}
 
 	namesChanged := !slices.Equal(old.topics, next.topics)
 	regexChanged := !equalStringPtr(old.regex, next.regex)
-	// t and the record methods serve only the activity history. The save methods write to the log.
+	// t and the record methods only report events. The save methods write to the log.
 	t := trigger{member: next.identity(), cause: activity.CauseRequest, reason: optionalText(hb.reason)}
 	switch {
 	case isNew || isReplacement:
 		t.cause = activity.CauseJoin
 		m.recordEvent(g.id, t.member, activity.Event{Kind: activity.Joined, Reason: t.reason})
-		m.recordConsumerSubscribed(g, &next, "" /* cause */)
+		m.recordConsumerSubscribed(g, &next)
 	case namesChanged || regexChanged:
 		t.cause = activity.CauseSubscription
-		m.recordConsumerSubscribed(g, &next, "" /* cause */)
+		m.recordConsumerSubscribed(g, &next)
 	}
 
 	regexUpdated := m.updateMemberRegex(g, old, &next, hb.match)
@@ -86,7 +83,6 @@ func (m *Machine) getOrCreateMember(g *consumerGroup, hb *heartbeatRequest) (_ *
 	m.saveMember(g, &next)
 	m.saveTargetAssignment(g, next.id, target)
 	m.saveCurrentAssignment(g, &next)
-	m.logEvent(g, "static member replaced", "member", next.id, "replaced", old.id)
 	return &next, true
 }
 

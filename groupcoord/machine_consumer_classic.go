@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // This file handles classic protocol requests sent to a consumer group. The coordinator computes
@@ -280,7 +280,6 @@ func (m *Machine) leaveConsumerGroup(
 			removed = append(removed, member)
 			left = leaveTrigger(member.identity(), sender, requested)
 			m.recordConsumerLeft(g, member, left)
-			m.logEvent(g, "member left the group", "member", member.id)
 		}
 		resp.Members = append(resp.Members, entry)
 	}

@@ -3,8 +3,8 @@ package groupcoord
 import (
 	"time"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 func (m *Machine) scheduleConsumerSessionTimeout(g *consumerGroup, c *consumerMember, timeout time.Duration) {
@@ -48,25 +48,24 @@ func (g *consumerGroup) lookupTimer(m *Machine, key timerKey) (*coordinator.Dead
 
 	switch key.kind {
 	case sessionTimer:
-		return &c.timers.session, func() { m.fenceMember(g, c, sessionTimer, "session expired") }
+		return &c.timers.session, func() { m.fenceMember(g, c, sessionTimer) }
 	case rebalanceTimer:
 		return &c.timers.rebalance, func() {
 			if c.epoch == c.timers.rebalanceEpoch {
-				m.fenceMember(g, c, rebalanceTimer, "partitions not revoked within the rebalance timeout")
+				m.fenceMember(g, c, rebalanceTimer)
 			}
 		}
 	case joinTimer:
-		return &c.timers.join, func() { m.fenceMember(g, c, joinTimer, "no JoinGroup within the rebalance timeout") }
+		return &c.timers.join, func() { m.fenceMember(g, c, joinTimer) }
 	case syncTimer:
-		return &c.timers.sync, func() { m.fenceMember(g, c, syncTimer, "no SyncGroup within the rebalance timeout") }
+		return &c.timers.sync, func() { m.fenceMember(g, c, syncTimer) }
 	case disconnectTimer: // see Machine.lookupTimer
 	}
 	return nil, nil
 }
 
 // fenceMember removes a member whose session, rebalance, join or sync timeout expired.
-func (m *Machine) fenceMember(g *consumerGroup, c *consumerMember, expired timerKind, reason string) {
-	m.logEvent(g, "fencing group member", "member", c.id, "reason", reason)
+func (m *Machine) fenceMember(g *consumerGroup, c *consumerMember, expired timerKind) {
 	cause := activity.CausePollTimeout
 	timeout := millisToDuration(c.rebalanceTimeoutMs)
 	if expired == sessionTimer {

@@ -138,17 +138,19 @@ func (m *Machine) lookupDisconnectTimer(g group, key timerKey) (*coordinator.Dea
 // DisconnectedMembers replies with a []groupmember.Disconnected, sorted by member ID. It includes
 // pending members, and is empty if the group does not exist.
 func (m *Machine) DisconnectedMembers(now time.Time, from coordinator.Token, groupID string) coordinator.Result {
-	return m.runEvent(now, func() {
-		list := []groupmember.Disconnected{}
-		if g := m.groups[groupID]; g != nil {
-			for _, id := range g.memberIDs() {
-				if session := g.findSession(id); session.connection.isClosed {
-					list = append(list, m.describeDisconnected(session, timerKey{disconnectTimer, groupID, id}))
-				}
+	return m.runEvent(now, func() { m.reply(from, m.listDisconnected(groupID)) })
+}
+
+func (m *Machine) listDisconnected(groupID string) []groupmember.Disconnected {
+	list := []groupmember.Disconnected{}
+	if g := m.groups[groupID]; g != nil {
+		for _, id := range g.memberIDs() {
+			if session := g.findSession(id); session.connection.isClosed {
+				list = append(list, m.describeDisconnected(session, timerKey{disconnectTimer, groupID, id}))
 			}
 		}
-		m.reply(from, list)
-	})
+	}
+	return list
 }
 
 // describeDisconnected describes a disconnected member. It expires at the earlier of its session

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // This file has the operations with which a test disturbs a group. Kafka has no such requests, but
@@ -85,7 +85,7 @@ func (m *Machine) revokeAllPartitions(g *consumerGroup, t trigger) {
 		next.revoking = revoking
 		next.timers.hasUnsentRevocation = true
 		m.saveCurrentAssignment(g, next)
-		m.recordConsumerAssigned(g, next, "" /* cause */)
+		m.recordConsumerAssigned(g, next)
 	}
 }
 

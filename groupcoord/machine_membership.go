@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
 )
 
@@ -49,6 +50,7 @@ type Member struct {
 	ID, ClientID, Host string
 	InstanceID         string // Empty for a dynamic member.
 	IsDisconnected     bool   // The client has closed the member's connection.
+	IsAwaited          bool   // A rebalance waits for the member to rejoin, to assign or to revoke partitions.
 	Assigned           []Partition
 }
 
@@ -111,13 +113,14 @@ func (m *Machine) describeMembership(groupID string) *Membership {
 
 // listMembers returns the members of g, which may be nil, sorted by ID.
 func (m *Machine) listMembers(g group) (list []Member) {
-	add := func(identity memberIdentity, instanceID *string, assigned []namedPartitions) {
+	add := func(identity memberIdentity, instanceID *string, assigned []namedPartitions, isAwaited bool) {
 		member := Member{
 			ID:             identity.id,
 			ClientID:       identity.clientID,
 			Host:           identity.host,
 			InstanceID:     optionalText(instanceID),
 			IsDisconnected: g.findSession(identity.id).connection.isClosed,
+			IsAwaited:      isAwaited,
 		}
 		for _, t := range assigned {
 			for _, index := range t.partitions {
@@ -134,22 +137,94 @@ func (m *Machine) listMembers(g group) (list []Member) {
 			if !ok || g.protocolType != consumerProtocolType {
 				assigned = nil
 			}
-			add(member.identity(), member.instanceID, assigned)
+			mustRejoin := g.state == PreparingRebalance && member.joinToken == 0
+			mustAssign := g.state == CompletingRebalance && member.id == g.leader
+			add(member.identity(), member.instanceID, assigned, mustRejoin || mustAssign)
 		}
 	case *consumerGroup:
 		for _, member := range g.members {
-			add(member.identity(), member.instanceID, m.withTopicNames(member.assigned.toAssignment()))
+			assigned := m.withTopicNames(member.assigned.toAssignment())
+			add(member.identity(), member.instanceID, assigned, len(member.revoking) > 0)
 		}
 	case *streamsGroup:
 		for _, member := range g.members {
 			assigned := g.inputPartitions(m.topics, member.current.Assigned[streams.Active])
-			add(member.identity(), member.metadata.InstanceID, assigned)
+			add(member.identity(), member.metadata.InstanceID, assigned, member.current.Revoking.Len() > 0)
 		}
 	case *shareGroup:
 		for _, member := range g.members {
-			add(member.identity(), nil /* instanceID */, m.withTopicNames(member.assigned))
+			add(member.identity(), nil /* instanceID */, m.withTopicNames(member.assigned), false /* isAwaited */)
 		}
 	}
 	slices.SortFunc(list, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	return list
+}
+
+// maxGroupEntries limits the members, partitions and offsets of one group in DescribeActivity, so that a large
+// group does not displace the others.
+const maxGroupEntries = 5000
+
+// activityGroups is the reply of DescribeActivity.
+type activityGroups struct {
+	groups    []activity.Group
+	remaining int // It is negative if groups were omitted.
+}
+
+// DescribeActivity replies with the groups of applications, until they have more than maxEntries members,
+// partitions and offsets. A share group has no offsets.
+func (m *Machine) DescribeActivity(now time.Time, from coordinator.Token, maxEntries int) coordinator.Result {
+	return m.runEvent(now, func() {
+		result := activityGroups{remaining: maxEntries}
+		for id := range m.groups {
+			if result.remaining < 0 {
+				break
+			}
+			if m.recordsActivity(id) {
+				g, entries := m.describeActivityGroup(id)
+				result.groups = append(result.groups, g)
+				result.remaining -= entries
+			}
+		}
+		m.reply(from, result)
+	})
+}
+
+func (m *Machine) describeActivityGroup(id string) (_ activity.Group, entries int) {
+	from := m.describeMembership(id)
+	g := activity.Group{
+		Name: id, Type: from.Type, IsEager: from.IsEager, IsOpaque: from.IsOpaque && len(from.Members) > 0,
+		IsRebalancing: !from.IsStable && len(from.Members) > 0,
+	}
+	entries = 1 + len(from.Topics) + len(from.Members) + len(from.Committed)
+	for _, member := range from.Members {
+		entries += len(member.Assigned)
+	}
+	if entries > maxGroupEntries {
+		g.Unknown = "the group has too many members or partitions"
+		return g, 1
+	}
+
+	g.Topics = from.Topics
+	g.Disconnected = m.listDisconnected(id)
+	for p, offset := range from.Committed {
+		g.SetOffset(p.Topic, p.Index, offset)
+	}
+	for _, member := range from.Members {
+		var assigned []activity.TopicPartitions
+		for i, p := range member.Assigned {
+			if i == 0 || p.Topic != member.Assigned[i-1].Topic {
+				assigned = append(assigned, activity.TopicPartitions{Topic: p.Topic})
+			}
+			last := &assigned[len(assigned)-1]
+			last.Partitions = append(last.Partitions, p.Index)
+		}
+		g.Members = append(g.Members, activity.Member{
+			ID: member.ID, Client: activity.Client{ID: member.ClientID, Host: member.Host},
+			Assigned: assigned, IsAwaited: member.IsAwaited,
+		})
+	}
+	if s := m.findStreamsGroup(id); s != nil && s.resolved != nil && s.resolved.Status != nil {
+		g.Status = s.resolved.Status.StatusDetail
+	}
+	return g, entries
 }

@@ -274,7 +274,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 	if rebalance {
 		m.prepareRebalance(classic, "last consumer protocol member left", t)
 	} else {
-		m.recordClassicAssignments(classic, "" /* cause */)
+		m.recordClassicAssignments(classic)
 	}
 	return classic
 }

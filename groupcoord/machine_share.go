@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 	"minikafka/protocol"
 )
 
@@ -83,7 +83,6 @@ func (m *Machine) handleShareLeave(
 	}
 	left := trigger{member: g.members[req.MemberID].identity(), cause: activity.CauseRequest}
 	m.removeShareMember(g, req.MemberID, left)
-	m.logEvent(g, "member left the group", "member", req.MemberID)
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	resp.MemberID = &req.MemberID
 	resp.MemberEpoch = leaveGroupEpoch
@@ -119,7 +118,7 @@ func (m *Machine) handleShareHeartbeat(
 		m.recordEvent(g.id, member.identity(), activity.Event{Kind: activity.Joined})
 	}
 	if subscriptionChanged {
-		m.recordShareSubscribed(g, member, "" /* cause */)
+		m.recordShareSubscribed(g, member)
 	}
 
 	// The group is compared with the topics only after either has changed.
@@ -250,7 +249,6 @@ func (m *Machine) updateShareMember(
 		member = g.getOrCreateMember(next.id)
 		m.groups[g.id] = g
 		g.assignNow = true // A new member does not wait for the assignment interval.
-		m.logEvent(g, "member joined the group", "member", member.id)
 	}
 
 	member.rack = next.rack

@@ -12,8 +12,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // StreamsHeartbeatResult is the reply to a streams group heartbeat.
@@ -102,11 +102,9 @@ func (m *Machine) handleStreamsLeave(req *kmsg.StreamsGroupHeartbeatRequest) *ap
 			Assigned:      member.current.Assigned,
 		})
 		member.rebalance.Clear()
-		m.logEvent(g, "static member left the group temporarily", "member", member.id)
 		return nil
 	}
 
-	m.logEvent(g, "member left the group", "member", member.id)
 	m.removeStreamsMember(g, member, left)
 	return nil
 }
@@ -209,7 +207,6 @@ func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMembe
 	}
 
 	if hb.existing == nil {
-		m.logEvent(g, "member joined the group", "member", member.id, "process", next.ProcessID)
 		return member, true
 	}
 	if !sameEndpoint {
@@ -236,7 +233,6 @@ func (m *Machine) replaceStaticStreamsMember(g *streamsGroup, old *streamsMember
 	g.setMetadata(member, metadata)
 	m.saveStreamsTarget(g, member.id, target)
 	m.saveStreamsCurrent(g, member, streams.Current{State: streams.Stable, Assigned: assigned})
-	m.logEvent(g, "static member rejoined the group", "member", member.id, "previousMember", old.id)
 }
 
 // samePlacement compares the fields that determine where tasks may run.
@@ -273,7 +269,7 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 	}
 	if member := g.members[hb.MemberID]; member != hb.existing { // It is new or a replacement.
 		m.recordEvent(g.id, member.identity(), activity.Event{Kind: activity.Joined})
-		m.recordStreamsSubscribed(g, member, "" /* cause */)
+		m.recordStreamsSubscribed(g, member)
 	}
 
 	if status := hb.resolved.Status; status != nil && hb.isReconfigured() {

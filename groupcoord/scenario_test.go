@@ -100,7 +100,11 @@ func (s *machineHarness) formatResult(o coordinator.Result) string {
 	var b strings.Builder
 	for _, e := range o.Events {
 		fmt.Fprintf(&b, "event: %s", e.Message)
-		for i := 6; i+1 < len(e.Args); i += 2 {
+		first := 6 // After the attributes of the group.
+		if e.Args[2] == "member" {
+			first = 2
+		}
+		for i := first; i+1 < len(e.Args); i += 2 {
 			fmt.Fprintf(&b, " %v=%v", e.Args[i], e.Args[i+1])
 		}
 		b.WriteString("\n")

@@ -13,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/sharecoord"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/topics"
 )
 

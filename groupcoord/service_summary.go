@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
 )
 
@@ -51,4 +52,24 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 
 	slices.SortFunc(all.Groups, func(a, b GroupSummary) int { return cmp.Compare(a.Group, b.Group) })
 	return all
+}
+
+// DescribeActivity returns the result of [Machine.DescribeActivity] for all shards. isComplete is false if a
+// shard is loading or does not respond before ctx is done, or if the groups exceed maxEntries.
+func (s *Service) DescribeActivity(ctx context.Context, maxEntries int) (groups []activity.Group, isComplete bool) {
+	isComplete = true
+	for _, sh := range s.shards.All() {
+		remaining := maxEntries
+		call := sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.DescribeActivity(now, t, remaining)
+		})
+		part, apiErr := Wait[activityGroups](ctx, call)
+		if apiErr != nil {
+			isComplete = false
+			continue
+		}
+		groups = append(groups, part.groups...)
+		maxEntries = part.remaining
+	}
+	return groups, isComplete && maxEntries >= 0
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // shareMember is a member of a share group. Members may be assigned the same partition, so there is
@@ -157,7 +157,6 @@ func (g *shareGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadline,
 		return nil, nil
 	}
 	return &member.session, func() {
-		m.logEvent(g, "fencing group member", "member", member.id, "reason", "session expired")
 		timeout := m.settings.ShareConfig(g.id).SessionTimeout
 		left := m.timeoutTrigger(member.identity(), &member.connection, activity.CauseSessionTimeout, timeout)
 		m.removeShareMember(g, member.id, left)

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // streamsMember is a member of a streams group: one thread of a Kafka Streams application.
@@ -319,11 +319,11 @@ func (g *streamsGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadlin
 		return nil, nil
 	}
 	if t.kind == sessionTimer {
-		return &member.session, func() { m.fenceStreamsMember(g, member, sessionTimer, "session expired") }
+		return &member.session, func() { m.fenceStreamsMember(g, member, sessionTimer) }
 	}
 	if t.kind == rebalanceTimer {
 		return &member.rebalance, func() {
-			m.fenceStreamsMember(g, member, rebalanceTimer, "tasks not revoked within the rebalance timeout")
+			m.fenceStreamsMember(g, member, rebalanceTimer)
 		}
 	}
 	return nil, nil
@@ -338,8 +338,7 @@ func (m *Machine) onStreamsInitialDelay(g *streamsGroup) {
 }
 
 // fenceStreamsMember removes a member whose session or rebalance timeout expired.
-func (m *Machine) fenceStreamsMember(g *streamsGroup, member *streamsMember, expired timerKind, reason string) {
-	m.logEvent(g, "fencing group member", "member", member.id, "reason", reason)
+func (m *Machine) fenceStreamsMember(g *streamsGroup, member *streamsMember, expired timerKind) {
 	cause := activity.CausePollTimeout
 	timeout := millisToDuration(member.metadata.RebalanceTimeoutMs)
 	if expired == sessionTimer {

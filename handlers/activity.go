@@ -1,14 +1,31 @@
 package handlers
 
 import (
+	"context"
+	"fmt"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/topics"
+	"minikafka/replication"
 )
 
-// maxSnapshotEntries limits the topics, and the logs, in a snapshot of the activity.
-const maxSnapshotEntries = 20_000
+const (
+	// maxSnapshotEntries limits each of the topics, the logs and the entries of groups in a snapshot of the activity.
+	maxSnapshotEntries = 20_000
+	// A snapshot reads the batch headers of the last maxTailOffsets offsets of each log, and of
+	// maxSnapshotOffsets in all logs together.
+	maxTailOffsets     = 1000
+	maxSnapshotOffsets = 100_000
+	// coordinatorTimeout limits the time for which a snapshot waits for coordinators.
+	coordinatorTimeout = 2 * time.Second
+)
 
 // maxHistoryQueryBytes limits an encoded history.Query. It allows for the longest group ID.
 const maxHistoryQueryBytes = 64 << 10
@@ -24,39 +41,86 @@ func (r *Request) activityClient() activity.Client {
 	return client
 }
 
-// ActivitySnapshot returns the recent activity on this broker with the state of the topics, or nil
+// ActivitySnapshot returns the recent activity on this broker with the state of its groups and logs, or nil
 // if recording is disabled. It applies no ACLs.
-func (h *Handlers) ActivitySnapshot() *activity.Snapshot {
+//
+// It reads the groups, the events and the logs in that order, so no offset is ahead of its log.
+func (h *Handlers) ActivitySnapshot(ctx context.Context) *activity.Snapshot {
+	if h.Activity == nil {
+		return nil
+	}
+	groups, isComplete := h.describeActivityGroups(ctx)
 	s := h.Activity.Snapshot()
+	for i := range groups {
+		s.AddGroup(&groups[i])
+	}
+	if !isComplete {
+		s.Missing = []string{fmt.Sprintf(
+			"Some groups of broker %d are missing: their coordinator is not ready, or there are too many.", h.NodeID)}
+	}
 	image := h.Image()
-	if s == nil || image.TopicCount() > maxSnapshotEntries {
+	if image.TopicCount() > maxSnapshotEntries {
 		return s
 	}
 
 	s.Topics = make(map[string]activity.Topic, image.TopicCount())
-	for t := range image.Topics() {
-		s.Topics[t.Name] = activity.Topic{Partitions: int32(len(t.Partitions))}
-	}
-
-	// Only the topics that the events name get their log offsets, and only for all partitions or
-	// none.
+	tailOffsets := min(maxTailOffsets, maxSnapshotOffsets/(countTopicsAndPartitions(image)+1)+2)
 	remaining := maxSnapshotEntries
-	addLogs := func(name string) {
-		t, exists := s.Topics[name]
-		if !exists || t.Logs != nil || int(t.Partitions) > remaining {
-			return
+	for t := range image.Topics() {
+		mirror, _ := replication.MirrorState(image, t.Name)
+		topic := activity.Topic{Partitions: int32(len(t.Partitions)), IsCopy: mirror != nil && mirror.State.IsCopy()}
+		if !topics.IsInternal(t.Name) && len(t.Partitions) <= remaining {
+			topic.Logs = h.ledLogs(t, int64(tailOffsets))
+			remaining -= len(topic.Logs)
 		}
-		remaining -= int(t.Partitions)
-		t.Logs = h.ledLogs(name, t.Partitions)
-		s.Topics[name] = t
-	}
-	for i := range s.Events {
-		addLogs(s.Events[i].Topic)
-		for _, t := range s.Events[i].Topics {
-			addLogs(t.Topic)
-		}
+		s.Topics[t.Name] = topic
 	}
 	return s
+}
+
+// describeActivityGroups returns the groups that this broker coordinates, and reports whether these are all.
+func (h *Handlers) describeActivityGroups(ctx context.Context) (groups []activity.Group, isComplete bool) {
+	if h.Groups == nil {
+		return nil, true
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	groups, isComplete = h.Groups.DescribeActivity(ctx, maxSnapshotEntries)
+	for i := range groups {
+		if g := &groups[i]; g.Type == "share" && g.Unknown == "" && !h.addShareStartOffsets(ctx, g) {
+			g.Unknown = "the share coordinator is unavailable"
+		}
+	}
+	return groups, isComplete
+}
+
+// addShareStartOffsets sets the offsets of a share group, and reports whether it has found all.
+func (h *Handlers) addShareStartOffsets(ctx context.Context, g *activity.Group) bool {
+	initialized, err := groupcoord.Wait[groupcoord.Assignment](ctx, h.Groups.InitializedSharePartitions(g.Name))
+	if err != nil {
+		return false
+	}
+	image := h.Image()
+	var requests []sharecoord.Request
+	for id, partitions := range initialized {
+		for _, partition := range partitions {
+			if key := (sharecoord.Key{Group: g.Name, TopicID: id, Partition: partition}); key.ExistsIn(image) {
+				requests = append(requests, sharecoord.Request{Operation: sharecoord.ReadSummary, Key: key})
+			}
+		}
+	}
+	if checkShareKeyBytes(requests) != nil {
+		return false
+	}
+	for i, summary := range h.ShareState.Do(ctx, requests) {
+		if summary.Err != nil {
+			return false
+		}
+		if key := requests[i].Key; summary.State.StartOffset != sharecoord.Unset {
+			g.SetOffset(image.TopicByID(key.TopicID).Name, key.Partition, summary.State.StartOffset)
+		}
+	}
+	return true
 }
 
 // estimateActivityBytes returns the memory that a request needs for a snapshot of the activity, or 0
@@ -71,33 +135,41 @@ func (h *Handlers) estimateActivityBytes(req *kmsg.DescribeClusterRequest) int {
 		return 0
 	}
 	const copies = 3 // The snapshot, its JSON and the response frame.
-	entries := min(countTopicsAndPartitions(h.Image()), 2*maxSnapshotEntries)
+	// The size of the groups and of the logs' tails is not known yet.
+	entries := min(countTopicsAndPartitions(h.Image()), 2*maxSnapshotEntries) + maxSnapshotEntries/4
 	return copies*h.Activity.SnapshotBytes() + responseEntryBytes*entries
 }
 
-// ledLogs returns the offsets of the partitions of a topic that this broker leads.
-func (h *Handlers) ledLogs(topic string, partitions int32) map[int32]activity.Log {
+// ledLogs describes the partitions of a topic that this broker leads.
+func (h *Handlers) ledLogs(t *metadata.Topic, tailOffsets int64) map[int32]activity.Log {
 	logs := map[int32]activity.Log{}
-	for id := range partitions {
-		p := h.Partitions.Partition(topic, id)
+	for id := range int32(len(t.Partitions)) {
+		p := h.Partitions.Partition(t.Name, id)
 		if p == nil {
 			continue
 		}
 		_, _, isLeader := p.Leader()
 		start, highWatermark, lastStable, _ := p.Offsets()
-		if isLeader && highWatermark >= 0 {
-			logs[id] = activity.Log{
-				Start: start, LastStable: lastStable, HighWatermark: highWatermark,
-				IsCompacted: p.Log().Config().CleanupCompact,
-			}
+		stored := p.Log()
+		if !isLeader || highWatermark < 0 || stored == nil {
+			continue
 		}
+		tail := stored.ReadTail(highWatermark, tailOffsets)
+		log := activity.Log{
+			Start: start, LastStable: lastStable, HighWatermark: highWatermark,
+			TailStart: tail.Start, Markers: tail.Markers,
+		}
+		for _, batch := range tail.Aborted {
+			log.Aborted = append(log.Aborted, activity.Range{First: batch[0], End: batch[1] + 1})
+		}
+		logs[id] = log
 	}
 	return logs
 }
 
 // visibleActivity is like ActivitySnapshot, but omits what the client may not describe.
-func (h *Handlers) visibleActivity(r *Request) *activity.Snapshot {
-	s := h.ActivitySnapshot()
+func (h *Handlers) visibleActivity(ctx context.Context, r *Request) *activity.Snapshot {
+	s := h.ActivitySnapshot(ctx)
 	if s == nil || r.auth == nil {
 		return s
 	}

@@ -6,15 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/membudget"
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
 )
 
-// This file records successful requests in Handlers.Activity (ADR 0070). The coordinators record the
+// This file records successful requests in Handlers.Activity (ADR 0077). The coordinators record the
 // events of groups, and the aborts that no client has asked for.
 
 // recordsReads reports whether the client's Fetch, ListOffsets and OffsetFetch requests are recorded.
@@ -27,8 +28,13 @@ func (h *Handlers) recordsReads(r *Request) bool {
 	return !isDisconnected && !activity.IsOwnClient(r.ClientID)
 }
 
-// recordPartitionEvent records e, unless it concerns an internal topic or the group of a lock.
-func (h *Handlers) recordPartitionEvent(e *activity.Event) {
+// recordPartitionEvent records e, unless it concerns an internal topic or the group of a lock. If r is not nil,
+// it supplies the client and the connection.
+func (h *Handlers) recordPartitionEvent(r *Request, e *activity.Event) {
+	if r != nil {
+		e.Client = r.activityClient()
+		e.Connection = r.ConnectionID
+	}
 	if !topics.IsInternal(e.Topic) && !strings.HasPrefix(e.Group, topics.LockGroupPrefix) {
 		h.Activity.Record(*e)
 	}
@@ -41,7 +47,6 @@ func (c *produceCall) recordProduced(
 	tp := p.TopicPartition()
 	e := activity.Event{
 		Kind:      activity.Produced,
-		Client:    c.request.activityClient(),
 		Topic:     tp.Topic,
 		Partition: tp.Partition,
 		Offset:    result.FirstOffset,
@@ -59,7 +64,7 @@ func (c *produceCall) recordProduced(
 	if transactionalID != nil && batch.IsTransactional() {
 		e.TransactionalID = *transactionalID
 	}
-	c.h.recordPartitionEvent(&e)
+	c.h.recordPartitionEvent(c.request, &e)
 }
 
 // recordsActivity reports whether the fetch is recorded.
@@ -76,10 +81,9 @@ func (c *fetchCall) readLimit(t *fetchTarget) int64 {
 }
 
 // newEvent returns an event at the fetch offset of t.
-func (c *fetchCall) newEvent(kind activity.Kind, client activity.Client, t *fetchTarget) activity.Event {
+func (c *fetchCall) newEvent(kind activity.Kind, t *fetchTarget) activity.Event {
 	return activity.Event{
 		Kind:          kind,
-		Client:        client,
 		Topic:         t.name,
 		Partition:     t.key.partition,
 		Offset:        t.readOffset(),
@@ -91,13 +95,12 @@ func (c *fetchCall) newEvent(kind activity.Kind, client activity.Client, t *fetc
 // partition that only did not fit into the response is not waiting. An idle partition of a session
 // is recorded again at each sweep.
 func (c *fetchCall) recordWaiting() {
-	client := c.request.activityClient()
 	for i := range c.targets {
 		t := &c.targets[i]
 		needsClientAction := t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0
 		if !needsClientAction && t.result.Records == nil && t.readOffset() >= c.readLimit(t) {
-			e := c.newEvent(activity.Waiting, client, t)
-			c.h.recordPartitionEvent(&e)
+			e := c.newEvent(activity.Waiting, t)
+			c.h.recordPartitionEvent(c.request, &e)
 		}
 	}
 }
@@ -117,36 +120,46 @@ func (c *fetchCall) recordFetched(sources []protocol.RecordSource) {
 		t := &c.targets[next]
 		next++
 
-		e := c.newEvent(activity.Fetched, c.request.activityClient(), t)
+		e := c.newEvent(activity.Fetched, t)
 		e.Bytes = int64(records.Size())
 		e.End, ok = records.NextOffset(e.Offset, c.readLimit(t))
 		if !ok {
 			continue // The log was truncated or cannot be read, so sending the records fails too.
 		}
-		if !e.ReadCommitted && records.HasAbortedRecords(e.Offset, e.End) {
-			e.Cause = activity.CauseAborted
-		}
-		c.h.recordPartitionEvent(&e)
+		c.h.recordPartitionEvent(c.request, &e)
+	}
+}
+
+// newShareEvent returns an event of the member of a share session.
+func newShareEvent(kind activity.Kind, session *sharefetch.Session, topic string, partition int32) activity.Event {
+	group, member, client := session.Member()
+	return activity.Event{
+		Kind: kind, Client: activity.Client{ID: client.ID, Host: client.Host},
+		Group: group, Member: member, Topic: topic, Partition: partition,
 	}
 }
 
 // recordFetched records each range that the member has acquired. The first has the bytes of all.
 func (d *delayedShareFetch) recordFetched(t *shareFetchTarget) {
-	group, member, client := d.session.Member()
-	e := activity.Event{
-		Kind:      activity.Fetched,
-		Client:    activity.Client{ID: client.ID, Host: client.Host},
-		Group:     group,
-		Member:    member,
-		Topic:     t.replica.TopicPartition().Topic,
-		Partition: t.Partition,
-		Bytes:     int64(t.result.Bytes),
-	}
+	e := newShareEvent(activity.Fetched, d.session, t.replica.TopicPartition().Topic, t.Partition)
+	e.Bytes = int64(t.result.Bytes)
 	for _, acquired := range t.result.Acquired {
 		e.Offset = acquired.First
 		e.End = acquired.Last + 1
-		d.h.recordPartitionEvent(&e)
+		d.h.recordPartitionEvent(nil, &e)
 		e.Bytes = 0
+	}
+}
+
+// recordAcknowledged records the acknowledgements of a partition before they are applied.
+func (h *Handlers) recordAcknowledged(session *sharefetch.Session, p *partitionAcks) {
+	if h.Activity == nil || len(p.acks) == 0 {
+		return
+	}
+	if topic := h.Image().TopicByID(p.TopicID); topic != nil {
+		e := newShareEvent(activity.Acknowledged, session, topic.Name, p.Partition)
+		e.Offset = p.acks[len(p.acks)-1].Last + 1
+		h.recordPartitionEvent(nil, &e)
 	}
 }
 
@@ -154,9 +167,8 @@ func (h *Handlers) recordListedOffset(r *Request, tp logstore.TopicPartition, ti
 	if !h.recordsReads(r) {
 		return
 	}
-	h.recordPartitionEvent(&activity.Event{
+	h.recordPartitionEvent(r, &activity.Event{
 		Kind:      activity.ListedOffset,
-		Client:    r.activityClient(),
 		Topic:     tp.Topic,
 		Partition: tp.Partition,
 		Timestamp: timestamp,
@@ -169,30 +181,29 @@ func (h *Handlers) recordReadCommits(r *Request, g *kmsg.OffsetFetchResponseGrou
 	if !h.recordsReads(r) || g.ErrorCode != 0 {
 		return
 	}
-	e := activity.Event{Kind: activity.ReadCommit, Client: r.activityClient(), Group: g.Group}
+	e := activity.Event{Kind: activity.ReadCommit, Group: g.Group}
 	for _, t := range g.Topics {
 		e.Topic = t.Topic
 		for _, p := range t.Partitions {
 			if p.ErrorCode == 0 {
 				e.Partition = p.Partition
 				e.Offset = p.Offset
-				h.recordPartitionEvent(&e)
+				h.recordPartitionEvent(r, &e)
 			}
 		}
 	}
 }
 
 // recordCommitted records the accepted offsets. resp has the entries of commit, in the same order.
-func (h *Handlers) recordCommitted(commit *groupcoord.Commit, transactionalID string, resp *kmsg.OffsetCommitResponse) {
+func (h *Handlers) recordCommitted(r *Request, commit *groupcoord.Commit, resp *kmsg.OffsetCommitResponse) {
 	if h.Activity == nil {
 		return
 	}
 	e := activity.Event{
 		Kind:            activity.Committed,
-		Client:          activity.Client{ID: commit.Client.ID, Host: commit.Client.Host},
 		Group:           commit.Group,
 		Member:          commit.MemberID,
-		TransactionalID: transactionalID,
+		TransactionalID: r.transactionalID,
 	}
 	for t, topic := range commit.Topics {
 		e.Topic = topic.Topic
@@ -200,7 +211,7 @@ func (h *Handlers) recordCommitted(commit *groupcoord.Commit, transactionalID st
 			if resp.Topics[t].Partitions[p].ErrorCode == 0 {
 				e.Partition = entry.Partition
 				e.Offset = entry.Offset
-				h.recordPartitionEvent(&e)
+				h.recordPartitionEvent(r, &e)
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
@@ -141,7 +141,7 @@ func TestActivityRequestReservesMemoryForItsResponse(t *testing.T) {
 	for partition := range int32(1000) {
 		n.Activity.Record(activity.Event{Kind: activity.Waiting, Client: client, Topic: "t", Partition: partition})
 	}
-	encoded, err := json.Marshal(n.ActivitySnapshot())
+	encoded, err := json.Marshal(n.ActivitySnapshot(t.Context()))
 	require.NoError(t, err)
 
 	req := kmsg.NewPtrDescribeClusterRequest()

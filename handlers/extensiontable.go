@@ -39,7 +39,7 @@ var extensions = []extension{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.History, serveHistory),
 		acl: customACL(authorizeHistory, opDescribe).
 			filtering(resourceTopic, resourceGroup, resourceTransactionalID),
-		maxBytes: maxHistoryQueryBytes,
+		maxBytes: maxHistoryQueryBytes, isAsync: true,
 	},
 	{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.ExemptsAdding, serveExemptsAdding),

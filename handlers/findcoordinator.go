@@ -9,10 +9,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/txncoord"
-	"minikafka/internal/spec/activity"
 )
 
 // Key types of FindCoordinator.

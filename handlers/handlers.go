@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loggers"
@@ -20,7 +21,6 @@ import (
 	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/server/telemetry"
 	"minikafka/internal/server/txncoord"
-	"minikafka/internal/spec/activity"
 	"minikafka/logstore"
 	"minikafka/replication"
 )

@@ -33,7 +33,7 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 	}
 	result := groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse)
 	return result.mapResponse(func(resp kmsg.Response) kmsg.Response {
-		h.recordCommitted(commit, "" /* transactionalID */, resp.(*kmsg.OffsetCommitResponse))
+		h.recordCommitted(r, commit, resp.(*kmsg.OffsetCommitResponse))
 		return mergeCommitResponses(rejected, resp)
 	})
 }

@@ -33,6 +33,7 @@ type Rejection struct {
 	Error string // Such as "MESSAGE_TOO_LARGE".
 	// Topic, Group and TransactionalID are empty unless the error concerns them.
 	Topic, Group, TransactionalID string
+	Member                        string // The sender of an offset commit, if it claims to be a member.
 	Reason                        string // It contains no config values or record contents.
 	// MayBeTransient is true if the error is normal for a short time.
 	MayBeTransient bool
@@ -102,6 +103,7 @@ func newRejection(r *Request, e *responseError, image *metadata.Image) (Rejectio
 		Topic:           e.topic,
 		Group:           e.group,
 		TransactionalID: e.transactionalID,
+		Member:          r.member,
 	}
 
 	reason := publicMessage(api, e)
@@ -115,6 +117,10 @@ func newRejection(r *Request, e *responseError, image *metadata.Image) (Rejectio
 			return Rejection{}, false
 		}
 		rejection.MayBeTransient = api == kmsg.Metadata || api == kmsg.Produce || api == kmsg.Fetch
+	case kerr.UnknownMemberID, kerr.IllegalGeneration:
+		if r.member == "" {
+			reason = "the client is no member of the group, and only members can commit while the group has some"
+		}
 	case kerr.InvalidReplicationFactor:
 		// Package systemtopic finds the highest possible replication factor by trying each.
 		if topics.HasProjectPrefix(e.topic) || e.topic == topics.Schemas {

@@ -69,8 +69,12 @@ func (r *Request) recordSubject(body kmsg.Request) {
 	case *kmsg.AddOffsetsToTxnRequest:
 		r.group = req.Group
 		r.transactionalID = req.TransactionalID
+	case *kmsg.OffsetCommitRequest:
+		r.group = req.Group
+		r.member = req.MemberID
 	case *kmsg.TxnOffsetCommitRequest:
 		r.group = req.Group
+		r.member = req.MemberID
 		r.transactionalID = req.TransactionalID
 	case *kmsg.EndTxnRequest:
 		r.transactionalID = req.TransactionalID
@@ -100,8 +104,6 @@ func groupOf(body kmsg.Request) string {
 	case *kmsg.HeartbeatRequest:
 		return req.Group
 	case *kmsg.LeaveGroupRequest:
-		return req.Group
-	case *kmsg.OffsetCommitRequest:
 		return req.Group
 	case *kmsg.OffsetFetchRequest:
 		return req.Group

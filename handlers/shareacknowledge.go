@@ -233,6 +233,9 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 			p.err = err
 		}
 
+		if p.err == nil {
+			h.recordAcknowledged(session, p)
+		}
 		acks := p.acks
 		// A waiting request has no memory reservation, so it must not retain the acknowledgements.
 		p.acks = nil

@@ -32,6 +32,7 @@ type Request struct {
 	HasInjectedError bool
 	auth             *authContext // Set by Serve; nil if there is no authorizer.
 	Software         *ClientSoftware
+	ConnectionID     uint64 // See activity.Event.Connection.
 	// GroupConnection is the group coordinator's state for the request's connection. It may be nil.
 	GroupConnection *groupcoord.Connection
 	// PendingRetries belongs to the request's connection. It may be nil.
@@ -59,6 +60,7 @@ type Request struct {
 
 	// group and transactionalID are set by Serve if the whole request concerns them.
 	group, transactionalID string
+	member                 string          // The member ID in an offset commit.
 	causes                 *rejectionCause // Nil unless the handler has explained an error.
 }
 

@@ -49,7 +49,7 @@ func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kms
 		if e != nil {
 			resp = commit.ErrorResponse(txnCommitError(e, version, txn))
 		}
-		h.recordCommitted(commit, txn.transactionalID, resp)
+		h.recordCommitted(r, commit, resp)
 		return toTxnCommitResponse(mergeCommitResponses(rejected, resp))
 	}}
 }

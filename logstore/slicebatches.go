@@ -14,6 +14,7 @@ type BatchInfo struct {
 	BaseOffset, LastOffset int64
 	Position, Size         int   // In bytes, relative to the start of the slice.
 	ProducerID             int64 // protocol.NoProducerID unless the batch is transactional.
+	Count                  int32 // The number of records, or 0 for a format before v2.
 	Control                bool
 }
 
@@ -49,6 +50,7 @@ func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 		if h.Magic >= 2 {
 			b := protocol.Batch(scan.Buffered())
 			info.BaseOffset = h.BaseOffset
+			info.Count = b.Count()
 			info.Control = b.IsControl()
 			if b.IsTransactional() {
 				info.ProducerID = b.ProducerID()

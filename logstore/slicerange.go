@@ -7,7 +7,7 @@ import (
 	"minikafka/logstore/internal/segmentfile"
 )
 
-// This file describes the records of a Slice after the read, for callers that need more than its
+// This file describes the records of a Slice or a Log, for callers that need more than their
 // bytes. A read itself does none of this work.
 
 // lastBatchSearchBytes is the length of the end of a Slice in which NextOffset looks for an index entry.
@@ -70,26 +70,67 @@ func (s *Slice) scanToNextOffset() (next int64, ok bool) {
 	return next, err == nil && next > 0
 }
 
-// HasAbortedRecords reports whether s, which has the offsets [from, upTo), has records of a transaction
-// that is already aborted. It reads batch headers only if such a transaction overlaps the range, and
-// returns false after an error.
-func (s *Slice) HasAbortedRecords(from, upTo int64) bool {
-	aborted, err := s.log.collectTxnIndexEntries(s.log.segments(), from, func() (int64, error) { return upTo, nil })
-	if err != nil || len(aborted) == 0 {
-		return false
+// Tail says which of the last offsets of a log have a record that a consumer returns to its application.
+type Tail struct {
+	// Start is the offset from which each offset has a record or a marker.
+	Start   int64
+	Markers []int64
+	// Aborted holds the first and the last offset of each batch of an aborted transaction.
+	Aborted [][2]int64
+}
+
+// ReadTail describes up to maxOffsets offsets below upTo from the headers of their batches. It describes fewer if
+// the records are large or compaction has removed some, and none if the log cannot be read.
+func (l *Log) ReadTail(upTo, maxOffsets int64) Tail {
+	const chunkBytes, maxChunks = 1 << 20, 4
+	start := l.LogStartOffset()
+	bytesPerOffset := l.SizeBytes()/max(upTo-start, 1) + 1
+	next := max(start, upTo-min(maxOffsets, chunkBytes/bytesPerOffset+2))
+	aborted, err := l.abortedProducers(next, upTo)
+
+	tail := Tail{Start: next}
+	addBatch := func(b BatchInfo) bool {
+		if b.LastOffset >= upTo {
+			return false
+		}
+		// A producer's transactions do not overlap, so only the first that ends after b can contain it.
+		txns := aborted[b.ProducerID]
+		ended := len(segmentfile.TxnEntriesBelow(txns, b.BaseOffset))
+		if b.BaseOffset > next {
+			tail = Tail{Start: b.BaseOffset}
+		}
+		switch {
+		case int64(b.Count) != b.LastOffset-b.BaseOffset+1:
+			tail = Tail{Start: b.LastOffset + 1}
+		case b.Control:
+			tail.Markers = append(tail.Markers, b.LastOffset)
+		case ended < len(txns) && txns[ended].FirstOffset <= b.LastOffset:
+			tail.Aborted = append(tail.Aborted, [2]int64{b.BaseOffset, b.LastOffset})
+		}
+		next = b.LastOffset + 1
+		return true
 	}
+	for chunk := 0; chunk < maxChunks && next < upTo && err == nil; chunk++ {
+		var r ReadResult
+		r, err = l.Read(ReadOptions{Offset: next, UpTo: upTo, MaxBytes: chunkBytes, MinOneBatch: true})
+		if err != nil || r.Records == nil {
+			break
+		}
+		err = r.Records.ScanBatches(addBatch)
+		r.Records.Release()
+	}
+	if next < upTo {
+		return Tail{Start: upTo}
+	}
+	return tail
+}
+
+// abortedProducers returns the aborted transactions that overlap [from, upTo) by producer ID.
+func (l *Log) abortedProducers(from, upTo int64) (map[int64][]segmentfile.TxnEntry, error) {
+	aborted, err := l.collectTxnIndexEntries(l.segments(), from, func() (int64, error) { return upTo, nil })
 	byProducer := map[int64][]segmentfile.TxnEntry{}
 	for _, txn := range aborted {
 		byProducer[txn.ProducerID] = append(byProducer[txn.ProducerID], txn)
 	}
-
-	found := false
-	_ = s.ScanBatches(func(b BatchInfo) bool {
-		// A producer's transactions do not overlap, so only the first that ends after b can contain it.
-		txns := byProducer[b.ProducerID]
-		ended := len(segmentfile.TxnEntriesBelow(txns, b.BaseOffset))
-		found = !b.Control && ended < len(txns) && txns[ended].FirstOffset <= b.LastOffset
-		return !found
-	})
-	return found
+	return byProducer, err
 }

@@ -24,21 +24,23 @@ func (s packageSet) contains(pkg string) bool {
 // The package sets that the rules share. Each ends with a space, so that they can be concatenated.
 const (
 	libraries   = "internal/lib/... "
-	definitions = "internal/spec/... "
+	definitions = "internal/spec/... " + activity
+	activity    = "internal/diagnosis/activity "
+	explain     = "internal/diagnosis/explain "
 
 	// A component needs its own edge to the definitions of a feature, so that features do not spread.
 	mirrorSpec   = "internal/spec/mirrorspec "
 	registrySpec = "internal/spec/registryspec "
 	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember " +
 		"internal/spec/health internal/spec/history internal/spec/minisr internal/spec/privatetag " +
-		"internal/spec/sharestats internal/spec/topics internal/spec/activity "
+		"internal/spec/sharestats internal/spec/topics " + activity
 
 	nodeBase    = coreSpecs + "protocol config internal/server/metadata "
 	coordinator = "internal/server/coordinator "
 	components  = nodeBase + "logstore replication/... controller/... groupcoord/... internal/server/... "
 
 	// clientSide code reaches a node only through the Kafka protocol.
-	clientSide = definitions + "protocol config internal/kclient/... lock internal/admin/... "
+	clientSide = definitions + explain + "protocol config internal/kclient/... lock internal/admin/... "
 	node       = components + definitions + "handlers internal/kclient/... "
 	embedding  = "broker broker/brokerconsole broker/brokermetrics broker/brokerregistry broker/brokertasks "
 )
@@ -52,6 +54,7 @@ func importRules() []importRule {
 	return []importRule{
 		{libraries, ""},
 		{definitions, ""},
+		{explain, definitions},
 		{"protocol", ""},
 		{"config/...", definitions},
 
@@ -73,7 +76,7 @@ func importRules() []importRule {
 		{"internal/server/schemaregistry internal/server/registryapi",
 			nodeBase + coordinator + mirrorSpec + registrySpec + "controller/fsm internal/server/security"},
 		{"handlers", node},
-		{"broker broker/internal/...", node},
+		{"broker broker/internal/...", node + explain},
 		{"broker/brokerregistry broker/brokermetrics", "internal/server/... broker/internal/metrics"},
 
 		// Clients. They configure TLS and SASL with the same code as a listener.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/explain"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
@@ -319,6 +319,7 @@ func describeBlockingTransaction(
 		switch t.State {
 		case "Ongoing":
 			start := time.UnixMilli(t.StartTimestamp).UTC()
+			f.IsNote = true // A transactional producer has one open most of the time.
 			f.Cause = fmt.Sprintf(
 				"The producer with transactional.id %s (producer ID %d) has had a transaction open since %s.",
 				humanize.Name(t.TxnID), p.ProducerID, start.Format(time.RFC3339))
@@ -326,6 +327,7 @@ func describeBlockingTransaction(
 				t.Coordinator, start.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
 			return f
 		case "PrepareCommit", "PrepareAbort":
+			f.IsNote = true
 			f.Cause = fmt.Sprintf(
 				"The transaction of %s is completing, but its marker has not been written to this partition yet.",
 				humanize.Name(t.TxnID))

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,4 +128,13 @@ func (c *Cluster) leaveGroup(ctx context.Context, g Group, memberID string) erro
 		return kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 	}
 	return kclient.LeaveGroup(ctx, coordinator, g.Name, memberID, "removed by an administrator")
+}
+
+func formatMembers(members []Member) string {
+	var all []string
+	for _, m := range members[:min(len(members), 10)] {
+		all = append(all, fmt.Sprintf("%s (client %s on %s)",
+			humanize.Name(m.ID), humanize.Name(m.ClientID), strings.TrimPrefix(m.Host, "/")))
+	}
+	return cmp.Or(strings.Join(all, ", "), "none")
 }

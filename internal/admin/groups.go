@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
@@ -245,7 +246,7 @@ type GroupDetail struct {
 	Disconnected []groupmember.Disconnected `json:"disconnectedMembers,omitzero"`
 
 	topology         *streamsTopology // nil unless a streams group was described
-	subscribedTopics []string         // Set only for a share group.
+	subscribedTopics []string
 	// describeErr is the reason why some of the members or committed offsets are missing.
 	describeErr error
 	budget      kclient.GroupBudget // Covers the members' assignments and the topology.
@@ -352,7 +353,7 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err err
 // DisconnectedMembersError rejects a change that needs g to be empty.
 func DisconnectedMembersError(g *GroupDetail) error {
 	return Errorf(ErrRejected, "group %s has disconnected members; wait for their sessions to expire, or run: %s",
-		humanize.Name(g.Name), removeMemberCommand(g, "--disconnected"))
+		humanize.Name(g.Name), "minikafka group remove-member "+humanize.Arg(g.Name, "GROUP")+" --disconnected")
 }
 
 // groupReadPermits limits the operations that hold responses about groups at the same time, because the coordinators
@@ -442,6 +443,12 @@ func (v *GroupDetail) setClassicMembers(g *kmsg.DescribeGroupsResponseGroup) {
 					assigned.Add(t.Topic, t.Partitions...)
 				}
 			}
+			// A subscription starts with its version and topics. kmsg would allocate all that it announces.
+			r := kbin.Reader{Src: m.ProtocolMetadata}
+			r.Int16()
+			for n := r.ArrayLen(); n > 0 && r.Ok(); n-- {
+				v.addSubscriptions(r.String())
+			}
 		}
 		v.Members = append(v.Members, Member{
 			m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
@@ -456,6 +463,7 @@ func (v *GroupDetail) setConsumerMembers(g *kmsg.ConsumerGroupDescribeResponseGr
 	v.Assignor = g.AssignorName
 	for i := range g.Members {
 		m := &g.Members[i]
+		v.addSubscriptions(m.SubscribedTopics...)
 		assigned, target := kadm.TopicsSet{}, kadm.TopicsSet{}
 		for _, t := range m.Assignment.TopicPartitions {
 			if v.charge(len(t.Partitions), t.Topic, m.MemberID) {
@@ -475,6 +483,17 @@ func (v *GroupDetail) setConsumerMembers(g *kmsg.ConsumerGroupDescribeResponseGr
 		v.Members = append(v.Members, member)
 	}
 	v.completeMembers()
+}
+
+// addSubscriptions adds to subscribedTopics, which keeps the first names of a very large subscription.
+func (v *GroupDetail) addSubscriptions(names ...string) {
+	const maxTopics, maxNameBytes = 1000, 249
+	for _, name := range names {
+		i, isKnown := slices.BinarySearch(v.subscribedTopics, name)
+		if !isKnown && name != "" && len(name) <= maxNameBytes && len(v.subscribedTopics) < maxTopics {
+			v.subscribedTopics = slices.Insert(v.subscribedTopics, i, name)
+		}
+	}
 }
 
 // charge reports whether the group's budget covers further entries that each repeat names. If not, it sets describeErr.

@@ -343,3 +343,8 @@ func (v *GroupDetail) setPartitionLag(o *GroupOffset, e *partitionStats) bool {
 	}
 	return o.Lag >= 0
 }
+
+// isBeyondLogEnd reports whether the lag of o, which belongs to v, is negative.
+func (v *GroupDetail) isBeyondLogEnd(o *GroupOffset) bool {
+	return o.HighWatermark >= 0 && o.Committed > o.HighWatermark && !topics.IsLockToken(v.Name, o.Topic)
+}

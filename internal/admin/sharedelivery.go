@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/sharestats"
@@ -106,67 +105,28 @@ func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[strin
 	return configs
 }
 
-// diagnoseShareGroup returns findings about a share group's consumers and delivery.
+// diagnoseShareGroup returns the faults in the delivery to a share group, or in storing its state.
 func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	if len(g.Members) == 0 {
-		known := int64(0)
-		for _, o := range g.Offsets {
-			known += max(o.Lag, 0)
-		}
-		if known == 0 {
-			return nil, nil
-		}
-		lag := fmt.Sprint(known)
-		if g.Lag < 0 {
-			lag = "at least " + lag
-		}
-		return []Finding{{
-			Problem: "No active consumers: lag is " + lag,
-			Cause: fmt.Sprintf(
-				"The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.",
-				g.Coordinator),
-			Remedy: "Start a share consumer with group.id=" + humanize.Name(g.Name) +
-				". If one is running, check its log for connection errors.",
-		}}, nil
+		return nil, nil
 	}
 	d, err := c.ShareDelivery(ctx, g.Name)
 	if err != nil {
 		return nil, err
 	}
-	// Offsets includes the assigned partitions.
-	if len(g.Offsets) == 0 && len(d.Partitions) == 0 {
-		return c.diagnoseUnassigned(ctx, g.subscribedTopics)
-	}
-	return diagnoseShareDelivery(d.Partitions), nil
-}
-
-// diagnoseUnassigned explains why the members of a share group have no partitions.
-func (c *Cluster) diagnoseUnassigned(ctx context.Context, subscribed []string) ([]Finding, error) {
-	const problem = "No partitions are assigned"
-	existing, err := c.ListTopicsWithInternal(ctx)
-	if !slices.ContainsFunc(subscribed, existing.Has) {
-		cause := "The subscribed topics do not exist: " + joinFirstTen(subscribed) + "."
-		return []Finding{{
-			Problem: problem,
-			Cause:   cause,
-			Remedy:  "Create the topics, or correct their names in the consumers.",
-		}}, err
+	if len(g.Offsets) > 0 || len(d.Partitions) > 0 { // Offsets includes the assigned partitions.
+		return diagnoseShareDelivery(d.Partitions), nil
 	}
 	for _, p := range c.HealthProblems(ctx) {
 		if p.Code == health.InternalTopicMissing && strings.Contains(p.Message, topics.ShareGroupState) {
 			return []Finding{{
-				Problem: problem,
+				Problem: "No partitions are assigned",
 				Cause:   "The group's state cannot be stored: " + p.Message,
 				Remedy:  p.Remedy,
 			}}, nil
 		}
 	}
-	cause := "The group's state is not stored in " + topics.ShareGroupState + " yet."
-	return []Finding{{
-		Problem: problem,
-		Cause:   cause,
-		Remedy:  "If this persists, run minikafka cluster health.",
-	}}, nil
+	return nil, nil
 }
 
 // diagnoseShareDelivery returns one finding per condition, which names up to 10 partitions.

@@ -89,7 +89,7 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 		"minikafka_share_delivered_records_total 4", "minikafka_share_redelivered_records_total 1",
 		"minikafka_share_dead_letter_dropped_records_total 1",
 	})
-	findings, err := cluster.DiagnoseGroup(ctx, &GroupDetail{
+	findings, err := cluster.diagnoseShareGroup(ctx, &GroupDetail{
 		Group:   Group{Name: "workers", Type: "share"},
 		Members: []Member{{}},
 	})
@@ -130,15 +130,12 @@ func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		g, err := cluster.Group(t.Context(), "workers")
 		require.NoError(c, err)
-		findings, err := cluster.DiagnoseGroup(t.Context(), g)
+		findings, err := cluster.diagnoseShareGroup(t.Context(), g)
 		require.NoError(c, err)
 		require.Len(c, findings, 1)
 		require.Equal(c, "No partitions are assigned", findings[0].Problem)
 		require.Contains(c, findings[0].Cause, "cannot create the internal topic __share_group_state")
 	}, time.Minute, 10*time.Millisecond)
-	findings, err := cluster.diagnoseUnassigned(t.Context(), []string{"qeue"})
-	require.NoError(t, err)
-	require.Equal(t, "The subscribed topics do not exist: qeue.", findings[0].Cause)
 }
 
 func scrapeLines(t *testing.T, b *testcluster.Broker) []string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -124,6 +125,7 @@ func (v *GroupDetail) setStreamsMembers(g *kmsg.StreamsGroupDescribeResponseGrou
 		v.topology = &t
 		for i := range t.subtopologies {
 			inputs[t.subtopologies[i].SubtopologyID] = inputTopics(&t.subtopologies[i])
+			v.addSubscriptions(inputs[t.subtopologies[i].SubtopologyID]...)
 		}
 	}
 	for i := range g.Members {
@@ -185,10 +187,9 @@ func (v *GroupDetail) inputPartitions(
 	return sortedTopicPartitions(set)
 }
 
-// diagnoseNotReady explains the state NotReady. StreamsGroupDescribe carries neither the status that
-// members receive nor the copartition groups, so the cause is derived from the topics.
-func (t *streamsTopology) diagnoseNotReady() Finding {
-	const problem = "The group is NotReady and processes nothing: "
+// describeNotReady returns the facts about the topics that can explain the state NotReady. StreamsGroupDescribe
+// carries neither the status that members receive nor the copartition groups.
+func (t *streamsTopology) describeNotReady() string {
 	var sources, internal, uneven []string
 	var replicationFactor int16
 	for i := range t.subtopologies {
@@ -206,49 +207,21 @@ func (t *streamsTopology) diagnoseNotReady() Finding {
 			uneven = append(uneven, "subtopology "+humanize.Name(s.SubtopologyID)+" has "+joinFirst(counts, maxListed))
 		}
 	}
-	const partitionRemedy = "Give joined topics equal partition counts. After adding partitions to a source topic, stop the application and reset it."
-	const createRemedy = "Grant the application CREATE on these topics. Its log has the broker's error."
+	var facts []string
+	add := func(label, list string) {
+		if list != "" {
+			facts = append(facts, label+": "+list)
+		}
+	}
 	slices.Sort(uneven)
-	missing := "Missing internal topics: " + joinFirstTen(internal) + "."
-	counts := "Partition counts differ: " + joinFirst(uneven, maxListed) + "."
-	switch {
-	case len(sources) > 0:
-		return Finding{
-			Problem: problem + "source topics are missing",
-			Cause:   "Missing source topics: " + joinFirstTen(sources) + ".",
-			Remedy:  "Create the topics. Kafka Streams stops if they are still missing after two heartbeat intervals.",
-		}
-	case int(replicationFactor) > t.brokerCount:
-		return Finding{
-			Problem: problem + "internal topics cannot be created",
-			Cause: fmt.Sprintf("%s Their replication factor is %d, but the number of live brokers is %d.",
-				missing, replicationFactor, t.brokerCount),
-			Remedy: "Start more brokers, or stop the application, delete the group and lower the application's replication.factor.",
-		}
-	case len(internal) > 0 && len(uneven) > 0: // Merged topics may differ, and joined topics may not.
-		return Finding{
-			Problem: problem + "topics are incorrectly partitioned or missing",
-			Cause:   counts + " " + missing,
-			Remedy:  partitionRemedy + " Otherwise: " + createRemedy,
-		}
-	case len(internal) > 0:
-		return Finding{
-			Problem: problem + "internal topics are missing",
-			Cause:   missing,
-			Remedy:  "The broker creates them within seconds. If this persists: " + createRemedy,
-		}
-	case len(uneven) > 0:
-		return Finding{
-			Problem: problem + "topics are incorrectly partitioned",
-			Cause:   counts,
-			Remedy:  partitionRemedy,
-		}
+	add("missing source topics", joinFirstTen(sources))
+	add("partition counts differ", joinFirst(uneven, maxListed))
+	add("missing internal topics", joinFirstTen(internal))
+	if int(replicationFactor) > t.brokerCount {
+		facts = append(facts, fmt.Sprintf("their replication factor is %d, but the number of live brokers is %d",
+			replicationFactor, t.brokerCount))
 	}
-	return Finding{
-		Problem: problem + "its topics do not match the topology",
-		Cause:   "All topics exist. They have just been created, or a repartition topic has a different partition count than the topics that feed it.",
-		Remedy:  "If this persists, the application's log names the topic. " + partitionRemedy,
-	}
+	return cmp.Or(strings.Join(facts, "; "), "all of its topics exist, but are new or do not match its topology")
 }
 
 // unevenPartitionCounts lists the existing input and changelog topics of s with their partition

@@ -7,24 +7,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestDiagnoseNotReadyNamesCause(t *testing.T) {
+func TestDescribeNotReadyNamesCause(t *testing.T) {
 	for _, test := range []struct {
 		partitions  map[string]int32
 		brokerCount int
 		want        string
 	}{
-		{map[string]int32{"a": 2}, 3, "Missing source topics: b."},
+		{map[string]int32{"a": 2}, 3, "missing source topics: b"},
 		{map[string]int32{"a": 2, "b": 2}, 1, "replication factor is 3, but the number of live brokers is 1"},
-		{map[string]int32{"a": 2, "b": 2}, 3, "Missing internal topics: log."},
-		{map[string]int32{"a": 2, "b": 3}, 3, "subtopology 0 has a (2), b (3). Missing internal topics: log."},
-		{map[string]int32{"a": 3, "b": 3, "log": 2}, 3, "subtopology 0 has a (3), b (3), log (2)."},
-		{map[string]int32{"a": 3, "b": 3, "log": 3}, 3, "All topics exist."},
+		{map[string]int32{"a": 2, "b": 2}, 3, "missing internal topics: log"},
+		{map[string]int32{"a": 2, "b": 3}, 3, "subtopology 0 has a (2), b (3); missing internal topics: log"},
+		{map[string]int32{"a": 3, "b": 3, "log": 2}, 3, "subtopology 0 has a (3), b (3), log (2)"},
+		{map[string]int32{"a": 3, "b": 3, "log": 3}, 3, "all of its topics exist"},
 	} {
 		topology := &streamsTopology{[]subtopology{{
 			SubtopologyID:        "0",
 			SourceTopics:         []string{"a", "b"},
 			StateChangelogTopics: []kmsg.TopicInfo{{Topic: "log", ReplicationFactor: 3}},
 		}}, test.partitions, test.brokerCount}
-		require.Contains(t, topology.diagnoseNotReady().Cause, test.want)
+		require.Contains(t, topology.describeNotReady(), test.want)
 	}
 }

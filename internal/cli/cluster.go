@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/explain"
 	"minikafka/internal/spec/health"
 )
 
@@ -103,7 +103,7 @@ type checkResult struct {
 	Message string `json:"message"`
 	// Remedy is set for a failed check, and for a passed check that is a warning.
 	Remedy string `json:"remedy,omitempty"`
-	// IsNote is true for a finding about an application that can be intended, and for ActivityGaps.
+	// IsNote is true for a reader's state, for a finding that can be intended, and for ActivityGaps.
 	IsNote bool `json:"isNote,omitempty"`
 	// ActivityGaps is set in the note that says why findings about applications may be missing.
 	ActivityGaps []string `json:"activityGaps,omitempty"`
@@ -117,7 +117,7 @@ func doctorCommand() *cobra.Command {
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
 Show whether the cluster survives the loss of any one node or rack, and what would stop. Show whether
 durable mode is on, and warn if the brokers disagree on it or topics turn it off. List the findings about
-the applications' mistakes, if the brokers record what their clients do.
+applications and the readers whose records have stopped, if the brokers record what their clients do.
 
 --bundle also writes an archive for a bug report, with the checks, health, quorum, partitions, groups,
 transactions, configs, events and recent metrics. It has no records, credentials, logs or findings about
@@ -128,7 +128,7 @@ transactional IDs.`,
 	bundle := cmd.Flags().String("bundle", "", "also write a .tar.gz archive for a bug report to this new file")
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
 		var results []checkResult
-		var explanation admin.Explanation // The bundle omits it, because it has client IDs and free text.
+		var explanation explain.Summary // The bundle omits it, because it has client IDs and free text.
 		err := s.withTimeout(requestTimeout, func() (err error) {
 			awaitExplanation := s.StartExplanation(s.ctx, explain.Selector{IsOverview: true})
 			results, err = s.runChecks()
@@ -177,12 +177,21 @@ func (s *session) runChecks() ([]checkResult, error) {
 	return append(results, checkOpenFileLimit()), nil
 }
 
-// checkApplications returns a result for each finding, and a note if findings may be missing.
-func checkApplications(e admin.Explanation) (results []checkResult) {
+// checkApplications returns a warning for each finding, and a note for each reader whose records have stopped and
+// if findings may be missing.
+func checkApplications(e explain.Summary) (results []checkResult) {
 	for _, f := range e.Findings {
 		results = append(results, checkResult{
-			OK: true, Message: f.Problem + ". " + f.Cause, Remedy: f.Remedy, IsNote: f.Severity == explain.Note,
+			OK: true, Message: f.Problem + ". " + f.Cause, Remedy: f.Remedy, IsNote: f.IsNote,
 		})
+	}
+	for _, t := range e.Topics {
+		for _, r := range t.Readers {
+			if r.State.IsStopped() {
+				results = append(results,
+					checkResult{OK: true, IsNote: true, Message: r.Sentence(), Remedy: strings.Join(r.Hints, " ")})
+			}
+		}
 	}
 	if len(e.Gaps) > 0 {
 		results = append(results, checkResult{

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/explain"
 	"minikafka/lock"
 )
 
@@ -50,29 +50,20 @@ func groupListCommand() *cobra.Command {
 // groupDescription is the output of "group show": the group's details and diagnostics.
 type groupDescription struct {
 	*admin.GroupDetail
-	Findings []admin.Finding `json:"findings"`
-	// ActivityGaps says why findings about the clients may be missing.
-	ActivityGaps []string `json:"activityGaps,omitempty"`
+	explain.Summary
 }
 
 func groupShowCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use:     "show GROUP",
-		Short:   "Show a group's members, lag and diagnostics",
+		Short:   "Show a group's members and lag, and where its records stop",
 		Example: "minikafka group show billing",
 	}, func(s *session, args []string) error {
-		explanation := s.StartExplanation(s.ctx, explain.Selector{Group: args[0]})
-		g, err := s.VisibleGroup(s.ctx, args[0])
+		g, summary, err := s.ExplainGroup(s.ctx, args[0])
 		if err != nil {
-			return withFindings(s.suggestIfNotFound(err, "group", args[0], s.groupNames), err, explanation)
+			return withSummary(s.suggestIfNotFound(err, "group", args[0], s.groupNames), err, summary)
 		}
-		findings, err := s.DiagnoseGroup(s.ctx, g)
-		if err != nil {
-			return err
-		}
-		findings = explanation().AddTo(findings)
-		gaps := explanation().Gaps
-		return s.printResult(groupDescription{g, findings, gaps}, func() {
+		return s.printResult(groupDescription{g, summary}, func() {
 			members := humanize.Count(len(g.Members), "member")
 			if g.HasHiddenMembers() {
 				members = "? members"
@@ -85,15 +76,7 @@ func groupShowCommand() *cobra.Command {
 				s.printf("\n")
 				s.printTable(taskRows(g)...)
 			}
-			if len(findings) == 0 && s.isComplete() {
-				scope := ""
-				if len(gaps) > 0 {
-					scope = " in the group's state"
-				}
-				s.printf("\nNo problems detected%s.\n", scope)
-			}
-			s.printFindings(findings)
-			s.printActivityGaps(gaps)
+			s.printSummary(summary)
 			if g.Disconnected == nil {
 				s.printf("\nThe broker did not report which members are disconnected.\n")
 			}

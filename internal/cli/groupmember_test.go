@@ -72,16 +72,16 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 		require.EventuallyWithT(t, func(collect *assert.CollectT) {
 			shown = s.runLine("group show " + group)
 			require.Regexp(collect,
-				`\(client app on 127.0.0.1\) has closed its connection; its session expires in \d+ s`, shown)
+				`app on 127.0.0.1 disconnected without leaving; the group waits for up to \d+ s`, shown)
 		}, time.Minute, 10*time.Millisecond)
-		require.NotContains(t, shown, "Rebalance in progress")
+		require.NotContains(t, shown, "still processing")
 		return shown
 	}
 
 	for _, group := range []string{"classic", "consumer", "share", "streams"} {
 		shown := joinAndDisconnect(group)
-		require.Contains(t, shown, "--expire-disconnected-members (minikafka.group.disconnect.timeout.ms=1000)")
-		_, command, _ := strings.Cut(shown, "or run: minikafka ")
+		require.Contains(t, shown, "--expire-disconnected-members")
+		_, command, _ := strings.Cut(shown, "To end the wait: minikafka ")
 		command, _, _ = strings.Cut(command, "\n")
 		require.Regexp(t, `^Would remove member app-`, s.runLine(command+" --dry-run"))
 		require.Contains(t, s.runLine("group reset --to earliest "+group), command)

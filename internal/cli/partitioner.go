@@ -1,10 +1,11 @@
 package cli
 
 import (
-	"hash/crc32"
 	"hash/fnv"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
 )
 
 // newPartitioner returns the partitioner for a value of --partitioner. It places a record with a key as
@@ -16,9 +17,7 @@ func newPartitioner(name string) (kgo.Partitioner, error) {
 	case "crc32", "librdkafka":
 		// librdkafka's default, consistent_random, also spreads empty keys at random. Here they go to
 		// partition 0, as with its "consistent".
-		return kgo.StickyKeyPartitioner(func(key []byte, n int) int {
-			return int(int64(crc32.ChecksumIEEE(key)) % int64(n))
-		}), nil
+		return kgo.StickyKeyPartitioner(admin.CRC32Partition), nil
 	case "fnv1a", "sarama":
 		return kgo.StickyKeyPartitioner(kgo.SaramaCompatHasher(func(key []byte) uint32 {
 			h := fnv.New32a()

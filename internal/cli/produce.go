@@ -152,6 +152,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	parent := s.ctx
 	defer p.failOnStall(s, topic, client, &delivered, &firstErr)()
 	sent := 0
+	warn := p.newWarner(s, topic)
 	send := func(line []byte) error {
 		if err := firstErr.Load(); err != nil {
 			return *err
@@ -163,6 +164,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			return fmt.Errorf("record %d: %w", number, err)
 		}
 		r.Topic = topic
+		warn(r)
 		promises.Add(1)
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
 			defer promises.Done()
@@ -205,6 +207,35 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			"repeat with --partitioner crc32")
 	}
 	return nil
+}
+
+// newWarner returns a function that warns, once for each, before a record goes to another partition than its
+// key's earlier ones, and before one without a schema ID goes to a topic that has a subject.
+func (p *produceCmd) newWarner(s *session, topic string) func(*kgo.Record) {
+	const maxCheckedKeys = 100 // The hashes agree on a key in at most half of the cases.
+	keysToCheck := 0
+	if p.isDefaultPartitioner && p.partitionCount > 1 {
+		keysToCheck = maxCheckedKeys
+	}
+	sample := sync.OnceValue(func() *admin.Sample { return s.SampleRecords(s.ctx, topic) })
+	checksSchema := p.encoding.value.encodeJSON == nil && p.partitionCount > 0
+	return func(r *kgo.Record) {
+		if keysToCheck > 0 && len(r.Key) > 0 {
+			keysToCheck--
+			if warning := sample().CheckKey(r.Key); warning != "" {
+				keysToCheck = 0
+				s.printAsyncNotice("warning: %s; to keep each key in one partition, use --partitioner crc32", warning)
+			}
+		}
+		if checksSchema && admin.LacksSchemaID(r) {
+			checksSchema = false
+			if subject := s.optionalRegistry().FindValueSubject(s.ctx, topic); subject != "" {
+				s.printAsyncNotice("warning: the value has no schema ID, but the subject %s exists; "+
+					"to encode it for the topic's deserializers, use --schema %s",
+					humanize.Name(subject), humanize.Arg(subject, "SUBJECT"))
+			}
+		}
+	}
 }
 
 // errUnusableName is the error for records that wait for a partition whose directory cannot be created.

@@ -62,7 +62,7 @@ func TestShareGroupLagIsUnknownWithoutEveryStartOffset(t *testing.T) {
 
 	reset("0")
 	require.Regexp(t,
-		`(?s)"lag": -1,.*lag is at least 2.*"incomplete": \[\s+"failed to compute the lag of group workers: `,
+		`(?s)"lag": -1,.*up to 3 records wait.*"incomplete": \[\s+"failed to compute the lag of group workers: `,
 		s.run("", "group", "show", "workers", "-o", "json"))
 	require.Regexp(t, `workers +Empty +\? +share\nwarning: .*no start offset.*\n$`, s.run("", "group", "list"))
 	reset("1") // Partition 2 is empty, so it has no lag at any start offset.

@@ -48,7 +48,7 @@ func TestGroupCommandsManageStreamsGroups(t *testing.T) {
 		return err == nil && resp.ErrorCode == 0 && len(resp.ActiveTasks) == wantTasks
 	}
 	require.Eventually(t, func() bool { return heartbeat(0, 0) }, time.Minute, time.Millisecond)
-	require.Regexp(t, `(?s)is NotReady: 1 member.*Missing source topics: orders\.`,
+	require.Regexp(t, `(?s)is NotReady: 1 member.*missing source topics: orders;`,
 		s.run("", "group", "show", "counter"))
 	s.run("", "produce", "orders", "first", "second", "third")
 	require.Eventually(t, func() bool { return heartbeat(0, 1) }, time.Minute, time.Millisecond)
@@ -58,6 +58,6 @@ func TestGroupCommandsManageStreamsGroups(t *testing.T) {
 	require.Contains(t, s.run("", "group", "reset", "counter", "--to", "1"), "1 active member")
 	require.True(t, heartbeat(-1, 0))
 	require.Regexp(t, `orders +0 +none +1\n`, s.run("", "group", "reset", "counter", "--to", "1", "--topic", "orders"))
-	require.Contains(t, s.run("", "group", "show", "counter"), "application.id=counter")
+	require.Regexp(t, `counter +no reader +no members; up to 2 records wait`, s.run("", "group", "show", "counter"))
 	require.Contains(t, s.run("", "group", "delete", "counter"), "Deleted group counter.")
 }

@@ -14,9 +14,9 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/balance/planner"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/explain"
 )
 
 func topicCommand() *cobra.Command {
@@ -135,9 +135,7 @@ func topicCreateCommand() *cobra.Command {
 // topicDescription is the output of "topic show": the topic's details and diagnostics.
 type topicDescription struct {
 	*admin.TopicDetail
-	Findings []admin.Finding `json:"findings"`
-	// ActivityGaps says why findings about the clients may be missing.
-	ActivityGaps []string `json:"activityGaps,omitempty"`
+	explain.Summary
 }
 
 func topicShowCommand() *cobra.Command {
@@ -146,18 +144,18 @@ func topicShowCommand() *cobra.Command {
 		Short:   "Show a topic's partitions, configs and diagnostics",
 		Example: "minikafka topic show orders",
 	}, func(s *session, args []string) error {
-		explanation := s.StartExplanation(s.ctx, explain.Selector{Topic: args[0]})
-		t, err := s.Topic(s.ctx, args[0])
-		if err != nil {
-			return withFindings(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, explanation)
+		summary, err := s.ExplainTopic(s.ctx, args[0])
+		var t *admin.TopicDetail
+		if err == nil {
+			t, err = s.Topic(s.ctx, args[0])
 		}
-		findings, err := s.DiagnoseTopic(s.ctx, t.Name)
 		if err != nil {
-			return err
+			return withSummary(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, summary)
 		}
-		findings = explanation().AddTo(findings)
-		gaps := explanation().Gaps
-		return s.printResult(topicDescription{t, findings, gaps}, func() {
+		summary.Findings = append(summary.Findings, s.SampleRecords(s.ctx, t.Name).Findings(func() string {
+			return s.optionalRegistry().FindValueSubject(s.ctx, t.Name)
+		})...)
+		return s.printResult(topicDescription{t, summary}, func() {
 			s.printf("Topic %s has %s (id %s).\n", t.Name, humanize.Count(len(t.Partitions), "partition"), t.ID)
 			for _, c := range t.Configs {
 				if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
@@ -177,23 +175,9 @@ func topicShowCommand() *cobra.Command {
 			}
 			s.printf("\n")
 			s.printTable(rows...)
-			s.printFindings(findings)
-			s.printActivityGaps(gaps)
+			s.printSummary(summary)
 		})
 	}), (*session).topicNames)
-}
-
-func (s *session) printFindings(all []admin.Finding) {
-	for _, f := range all {
-		s.printf("\n%s\n", humanize.Lines(f.String()))
-	}
-}
-
-// printActivityGaps prints on one line why findings about the clients may be missing.
-func (s *session) printActivityGaps(gaps []string) {
-	if len(gaps) > 0 {
-		s.printf("\n%s\n", strings.Join(gaps, " "))
-	}
 }
 
 func topicAlterCommand() *cobra.Command {

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/activity"
-	"minikafka/internal/spec/explain"
 )
 
 // traceInterval is the time between the requests of "trace --follow".
@@ -22,24 +22,23 @@ const traceInterval = 500 * time.Millisecond
 
 // traceResult is the output of "trace" without --follow.
 type traceResult struct {
-	// ActivityGaps says why events and findings may be missing.
-	ActivityGaps []string        `json:"activityGaps,omitempty"`
-	Events       []explain.Entry `json:"events"`
-	Findings     []admin.Finding `json:"findings"`
+	explain.Summary
+	Events []explain.Entry `json:"events,omitzero"` // Only with --events.
 }
 
 func traceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace",
-		Short: "Show what clients and groups have done, and their mistakes",
-		Long: `Show what clients and groups have done recently: subscribed, assigned, started at which offset and why,
-produced, fetched, committed, rebalanced and why, rejected, left. Findings about mistakes follow the events.
+		Short: "Show who writes and reads each topic, and where the records stop",
+		Long: `Show who writes and reads each topic. Each reader has a state, such as "caught up" or "not moving",
+with the facts that the broker knows and possible causes. Findings, such as rejected requests, follow.
 
-The brokers need minikafka.activity.enable=true, which is the default in the development mode. A fetch names no
-group, so it is related to one through the client ID, the host and the assignment.`,
-		Example: `minikafka trace --group billing
+--events shows what each client did instead: subscribed, assigned, produced, fetched, committed, rebalanced and
+why, rejected, left. The brokers need minikafka.activity.enable=true, which is the default in the development mode.`,
+		Example: `minikafka trace
+minikafka trace --group billing
 minikafka trace --topic orders --follow
-minikafka trace --client checkout --since 5m`,
+minikafka trace --events --client checkout --since 5m`,
 	}
 	var selector explain.Selector
 	f := cmd.Flags()
@@ -47,6 +46,7 @@ minikafka trace --client checkout --since 5m`,
 	f.StringVarP(&selector.Topic, "topic", "t", "", "show only this topic")
 	f.StringVar(&selector.Client, "client", "", "show only this client ID")
 	since := f.Duration("since", 0, "omit what is older than this, such as 30s or 5m")
+	events := f.Bool("events", false, "print each event instead of the summary")
 	follow := f.Bool("follow", false, "keep printing new events and findings; with --output json, one per line")
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
 		switch {
@@ -65,7 +65,7 @@ minikafka trace --client checkout --since 5m`,
 		if *follow {
 			return s.followTrace(analysis, selector)
 		}
-		return s.printTrace(analysis, selector)
+		return s.printTrace(analysis, selector, *events)
 	})
 }
 
@@ -77,20 +77,35 @@ func (s *session) readActivity() (analysis *explain.Analysis, err error) {
 	return analysis, err
 }
 
-func (s *session) printTrace(analysis *explain.Analysis, selector explain.Selector) error {
-	result := traceResult{analysis.Gaps(selector), analysis.Timeline(selector), analysis.Findings(selector)}
+func (s *session) printTrace(analysis *explain.Analysis, selector explain.Selector, withEvents bool) error {
+	result := traceResult{Summary: analysis.Summarize(selector)}
+	if withEvents {
+		result.Events = analysis.Timeline(selector)
+	}
 	return s.printResult(result, func() {
-		s.warnAll(result.ActivityGaps)
-		if len(result.Events) == 0 && len(result.Findings) == 0 {
+		s.warnAll(result.Gaps)
+		var lines []string
+		for _, e := range explain.CollapseRepeats(result.Events) {
+			lines = append(lines, e.String())
+		}
+		if text := result.String(); !withEvents && text != "" {
+			lines = append(lines, text, "", "For each event, add --events.")
+		}
+		if len(lines) == 0 {
 			since := slices.MaxFunc([]time.Time{analysis.Since, selector.Since}, time.Time.Compare)
-			s.printf("No matching activity since %s.\n", since.Local().Format(time.DateTime))
+			lines = append(lines, "No matching activity since "+since.Local().Format(time.DateTime)+".")
 		}
-		lines := explain.CollapseRepeats(result.Events)
-		for i := range lines {
-			s.printf("%s\n", &lines[i])
-		}
-		s.printFindings(result.Findings)
+		s.printf("%s\n", humanize.Lines(strings.Join(lines, "\n")))
 	})
+}
+
+// printSummary prints the end of "group show" and "topic show".
+func (s *session) printSummary(summary explain.Summary) {
+	for _, text := range []string{summary.String(), strings.Join(summary.Gaps, " ")} {
+		if text != "" {
+			s.printf("\n%s\n", humanize.Lines(text))
+		}
+	}
 }
 
 // followTrace prints each event, finding and gap when it first appears, and the new part of an event
@@ -101,7 +116,7 @@ func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selec
 		filter.startPoll(len(analysis.Missing))
 		for _, gap := range analysis.Gaps(selector) {
 			// The age in a sentence about evicted events changes constantly.
-			if filter.isNew(strings.Map(dropDigits, gap)) {
+			if filter.isNew(activity.WithoutDigits(gap)) {
 				s.warnAll([]string{gap})
 			}
 		}
@@ -109,7 +124,7 @@ func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selec
 			s.printTraceLine(&e)
 		}
 		for _, f := range analysis.Findings(selector) {
-			if filter.isNew(f.Rule, f.Group, f.Topic, f.Client, string(f.Severity)) {
+			if filter.isNew(f.Rule, f.Group, f.Topic, f.Client) {
 				s.printTraceLine(f)
 			}
 		}
@@ -196,13 +211,6 @@ func (f *traceFilter) newEntries(analysis *explain.Analysis, selector explain.Se
 	return lines
 }
 
-func dropDigits(r rune) rune {
-	if '0' <= r && r <= '9' {
-		return -1
-	}
-	return r
-}
-
 // awaitActivity returns the next snapshot that it can read, or nil once the command is interrupted.
 func (s *session) awaitActivity() *explain.Analysis {
 	hasFailed := false
@@ -227,14 +235,11 @@ func (s *session) printTraceLine(value fmt.Stringer) {
 	_ = json.NewEncoder(s.out).Encode(value) // Flush reports a failed write.
 }
 
-// withFindings adds the findings about a topic or group that does not exist to err, the error for the
+// withSummary adds what is known about a topic or group that does not exist to err, the error for the
 // user. cause is the error of the lookup.
-func withFindings(err, cause error, explanation func() admin.Explanation) error {
-	if !admin.IsNotFound(cause) {
-		return err
-	}
-	for _, f := range explanation().Findings {
-		err = fmt.Errorf("%w\n\n%s", err, f)
+func withSummary(err, cause error, summary explain.Summary) error {
+	if text := summary.String(); text != "" && admin.IsNotFound(cause) {
+		return fmt.Errorf("%w\n\n%s", err, text)
 	}
 	return err
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/spec/activity"
-	"minikafka/internal/spec/explain"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/diagnosis/explain"
 )
 
 // startConsumerAtLatest returns a broker whose group billing has skipped the two records of orders.
@@ -28,34 +28,57 @@ func startConsumerAtLatest(t *testing.T) testCLI {
 	require.NoError(t, err)
 	t.Cleanup(consumer.Close)
 	require.Eventually(t, func() bool {
-		return strings.Contains(s.runLine("trace --group billing"), "waits for orders-0 at 2")
+		return strings.Contains(s.runLine("trace --events --group billing"), "waits for orders-0 at 2")
 	}, time.Minute, 20*time.Millisecond)
 	return s
 }
 
-func TestCommandsShowFindings(t *testing.T) {
+func TestCommandsShowStates(t *testing.T) {
 	t.Parallel()
 	s := startConsumerAtLatest(t)
 	for _, command := range []string{
 		"trace", "trace -g billing", "trace -t orders", "trace --client billing-1 --since 1h",
-		"group show billing", "topic show orders", "doctor",
+		"group show billing", "topic show orders",
 	} {
 		text := s.runLine(command)
-		require.Contains(t, text, "billing has received no records from orders", command)
-		require.Contains(t, text, "set kgo.ConsumeResetOffset", command)
+		require.Contains(t, text, "billing  caught up   received nothing; started at the end, after 2 records", command)
+		require.Contains(t, text, "use kgo.ConsumeResetOffset", command)
 	}
-	require.Contains(t, s.runLine("topic show refnuds"), "billing-1 has asked for it")
+	require.Regexp(t, `refnuds: does not exist\n  billing\S*  no topic`, s.runLine("topic show refnuds"))
+	require.Regexp(t, `NOTE billing\S* waits for the missing topic refnuds`, s.runLine("doctor"))
+	require.NotContains(t, s.runLine("trace -t orders"), "  minikafka", "topic show is no reader")
 
-	trace := s.runLine("trace")
-	require.Regexp(t, `\n\d\d:\d\d:\d\d\.\d{3}  billing-1  starts orders-0 at 2: no committed offset`, trace)
-	require.NotContains(t, trace, "minikafka  connected")
+	events := s.runLine("trace --events")
+	require.Regexp(t, `\n\d\d:\d\d:\d\d\.\d{3}  billing-1  found no committed offset for orders-0`, events)
+	require.NotContains(t, events, "minikafka  connected")
 	require.Regexp(t, `^No matching activity since [-\d :]+\.\n$`, s.runLine("trace -g other"))
 
 	var result traceResult
-	require.NoError(t, json.Unmarshal([]byte(s.runLine("trace -g billing -t orders -o json")), &result))
+	require.NoError(t, json.Unmarshal([]byte(s.runLine("trace --events -g billing -t orders -o json")), &result))
 	require.Equal(t, "subscribed to orders", result.Events[0].Text)
-	require.Len(t, result.Findings, 1)
-	require.Equal(t, "started-at-latest", result.Findings[0].Rule)
+	require.Equal(t, explain.CaughtUp, result.Topics[0].Readers[0].State)
+	require.Empty(t, result.Findings)
+}
+
+func TestCommandsReportKeysInTwoPartitions(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create orders -p 3")
+	const keys = "oslo:1\nlima:1\npune:1\nkyiv:1\nbaku:1\ndoha:1\nriga:1\nnuuk:1"
+	produce := "produce orders -K : " + strings.ReplaceAll(keys, "\n", " ")
+	require.NotContains(t, s.runLine(produce+" --partitioner crc32"), "warning")
+	require.NotContains(t, s.runLine("topic show orders"), "more than one partition")
+	require.Contains(t, s.runLine(produce), "use --partitioner crc32")
+	require.Regexp(t, `more than one partition: \d of the newest 8\n.*murmur2.*CRC-32`, s.runLine("topic show orders"))
+
+	s.runLine("topic create parcels -p 3")
+	for range 2 {
+		require.NotContains(t, s.runLine(strings.Replace(produce, "orders", "parcels", 1)), "warning")
+	}
+	for _, partition := range []string{"0", "1", "2"} {
+		s.runLine("produce parcels --key oslo tea -p " + partition)
+	}
+	require.Contains(t, s.runLine("topic show parcels"), "Perhaps partitions were added")
 }
 
 func TestTraceFollowPrintsEachEventOnce(t *testing.T) {
@@ -84,7 +107,7 @@ func TestTraceFollowPrintsEachEventOnce(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(line), &value), line)
 		counts[value.Text+value.Rule]++
 	}
-	for _, key := range []string{"joined billing", "started-at-latest", "fetched orders-0 2"} {
+	for _, key := range []string{"joined billing", "fetched orders-0 2"} {
 		require.Equal(t, 1, counts[key], "%s in:\n%s", key, output)
 	}
 }
@@ -141,7 +164,7 @@ func TestBundleOmitsFindings(t *testing.T) {
 	t.Parallel()
 	s := startConsumerAtLatest(t)
 	name := filepath.Join(t.TempDir(), "report.tar.gz")
-	require.Contains(t, s.run("", "doctor", "--bundle", name), "billing has received no records")
+	require.Contains(t, s.run("", "doctor", "--bundle", name), "waits for the missing topic")
 	require.NotContains(t, readBundle(t, name)["doctor.json"], "billing")
 }
 
@@ -162,4 +185,30 @@ func TestCommandsReportDisabledActivity(t *testing.T) {
 		require.Regexp(t, `\n(NOTE )?`+gap, s.runLine(command), command)
 		require.Regexp(t, `"activityGaps": \[\s+"`+gap, s.runLine(command+" -o json"), command)
 	}
+}
+
+func TestValueWithoutSchemaIDIsNotedOnlyIfTopicHasSubject(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.runLine("topic create orders notes")
+	s.run(orderSchema, "schema", "register", "orders-value", "-")
+	require.Empty(t, s.run(`{"total":2}`, "produce", "orders", "--schema", "orders-value"))
+	require.Empty(t, s.runLine("produce notes tea"))
+	require.NotContains(t, s.runLine("topic show orders")+s.runLine("topic show notes"), "schema ID")
+
+	require.Contains(t, s.runLine("produce orders tea"), "--schema orders-value")
+	require.Regexp(t, `without a schema ID: 1 of the newest 2\n.*offset 1 of partition 0`,
+		s.runLine("topic show orders"))
+}
+
+func TestKeysInTwoPartitionsAreNoted(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create orders --partitions 6")
+	const records = "a:1\nb:1\nc:1\nd:1\ne:1\nf:1\n"
+	require.Empty(t, s.run(records, "produce", "orders", "-K", ":", "--partitioner", "crc32"))
+	require.NotContains(t, s.runLine("topic show orders"), "more than one partition")
+
+	require.Contains(t, s.run(records, "produce", "orders", "-K", ":"), "use --partitioner crc32")
+	require.Regexp(t, `more than one partition: \d of the newest 6\n.*murmur2.*CRC-32`, s.runLine("topic show orders"))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/privatetag"
 )
@@ -78,6 +78,6 @@ func ReadActivity(ctx context.Context, client *kgo.Client) (*activity.Snapshot, 
 	}
 
 	merged := activity.Merge(snapshots...)
-	merged.Missing = slices.Sorted(slices.Values(missing))
+	merged.Missing = slices.Sorted(slices.Values(append(missing, merged.Missing...)))
 	return merged, nil
 }

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/activity"
-	"minikafka/internal/spec/explain"
 )
 
-// This file serves what the clients have done recently (ADR 0070). The brokers remove from their
+// This file serves what the clients have done recently (ADR 0077). The brokers remove from their
 // snapshots what the caller may not describe.
 
 const (
@@ -53,7 +53,7 @@ func (c *clusterClient) readActivity(
 type flowResponse struct {
 	activityStatus
 	*explain.Flow
-	// Findings holds the first of the TotalFindings, warnings before notes. The filter does not apply.
+	// Findings holds the first of the TotalFindings, the latest first. The filter does not apply.
 	Findings      []admin.Finding `json:"findings"`
 	TotalFindings int             `json:"totalFindings"`
 }
@@ -76,33 +76,7 @@ func handleFlow(ctx context.Context, c *clusterClient, r *http.Request) (any, er
 	}
 	flow := a.Flow(q.Get("filter"), int(offset), int(limit))
 	findings := a.Findings(explain.Selector{IsOverview: true})
-	response := flowResponse{status, flow, findings[:min(len(findings), maxFindings)], len(findings)}
-	return response, c.fillFlowGroups(ctx, flow)
-}
-
-// fillFlowGroups sets the members and the lag of the flow's groups, or records a gap. It asks for
-// no other group, because the caller may be denied those.
-func (c *clusterClient) fillFlowGroups(ctx context.Context, flow *explain.Flow) error {
-	shown := map[string]*explain.FlowClient{}
-	for _, consumer := range flow.Consumers {
-		if consumer.IsGroup {
-			shown[consumer.Name] = consumer
-		}
-	}
-	if len(shown) == 0 {
-		return nil
-	}
-	groups, err := c.GroupSummaries(ctx)
-	if err != nil {
-		return err
-	}
-	groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return shown[g.Name] == nil })
-	err = c.FillGroupLag(ctx, groups)
-	for _, g := range groups {
-		shown[g.Name].Members = g.MemberCount
-		shown[g.Name].Lag = g.Lag
-	}
-	return err
+	return flowResponse{status, flow, findings[:min(len(findings), maxFindings)], len(findings)}, nil
 }
 
 type timelineResponse struct {
@@ -143,7 +117,8 @@ func handleGroupTimeline(ctx context.Context, c *clusterClient, r *http.Request)
 	entries := a.Timeline(selector)
 	if q.Get("traffic") != "true" {
 		entries = slices.DeleteFunc(entries, func(e explain.Entry) bool {
-			return e.Kind == activity.Fetched || e.Kind == activity.Waiting || e.Kind == activity.Committed
+			isFetch := e.Kind == activity.Fetched || e.Kind == activity.Waiting
+			return isFetch || e.Kind == activity.Committed || e.Kind == activity.Acknowledged
 		})
 	}
 	slices.Reverse(entries)

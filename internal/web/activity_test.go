@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/activity"
-	"minikafka/internal/spec/explain"
 )
 
 const (
@@ -56,16 +56,15 @@ func TestFlowLinksProducersTopicsAndGroups(t *testing.T) {
 	require.Equal(t, 13, flow.TotalTopics)
 	require.Len(t, flow.Topics, 10)
 	require.Equal(t, "orders", flow.Topics[0].Name)
-	require.Len(t, flow.Producers, 1)
-	require.Equal(t, "checkout", flow.Producers[0].Name)
-	require.Len(t, flow.Consumers, 1)
-	billing := flow.Consumers[0]
-	require.Equal(t, []any{"billing", true, 1, int64(1)},
-		[]any{billing.Name, billing.IsGroup, billing.Members, billing.Lag})
+	require.Len(t, flow.Services, 2)
+	require.Equal(t, "checkout", flow.Services[0].Name)
+	billing := flow.Services[1]
+	require.Equal(t, []any{"billing", true}, []any{billing.Name, billing.IsGroup})
+	require.Contains(t, billing.Reader.Facts[0], "1 record waits")
 
 	s.getJSON("/api/v1/flow?offset=10", &flow)
 	require.Len(t, flow.Topics, 3)
-	require.Empty(t, flow.Consumers)
+	require.Empty(t, flow.Services)
 	s.getJSON("/api/v1/flow?filter=BILL", &flow)
 	require.Equal(t, 1, flow.TotalTopics)
 	status, _ := s.get("/api/v1/flow?limit=51")
@@ -213,7 +212,7 @@ func TestGroupViewsOmitDeniedTopics(t *testing.T) {
 		status, body := s.get("/api/v1/" + path)
 		require.Equal(t, http.StatusOK, status, "%s: %s", path, body)
 		require.NotContains(t, body, "salaries", path)
-		require.NotContains(t, body, "No member is assigned", path)
+		require.NotContains(t, body, "not assigned to any member", path)
 	}
 	var list struct{ Items []admin.Group }
 	s.getJSON("/api/v1/groups", &list)

@@ -19,6 +19,7 @@ import (
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/spec/health"
 	"minikafka/lock"
 )
@@ -53,7 +54,8 @@ func apiTypes() map[string]any {
 		"Content":              bytesPreview{},
 		"Election":             admin.Election{},
 		"EventsResponse":       admin.Events{},
-		"Findings":             diagnosticsResponse{},
+		"Findings":             explain.Summary{},
+		"TopicSummary":         explain.Topic{},
 		"Flow":                 flowResponse{},
 		"Group":                admin.Group{},
 		"GroupDetail":          admin.GroupDetail{},

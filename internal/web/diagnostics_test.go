@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/web"
 )
 
@@ -20,11 +21,9 @@ func (s *testConsole) awaitDiagnostics(path string, substrings ...string) {
 	s.Helper()
 	var last string
 	seen := assert.Eventually(s, func() bool {
-		var found struct {
-			Findings []struct{ Problem, Cause, Remedy string }
-		}
+		var found explain.Summary
 		s.getJSON(path+"/diagnostics", &found)
-		last = fmt.Sprintf("%q", found.Findings)
+		last = fmt.Sprintf("%s\nfindings: %q", found, found.Findings)
 		for _, w := range substrings {
 			if !strings.Contains(last, w) {
 				return false
@@ -69,7 +68,7 @@ func TestDiagnosticsReportMemberBlockingRebalance(t *testing.T) {
 			member("waiting")
 			s.awaitDiagnostics("/api/v1/groups/g", "slow on 127.0.0.1", "max.poll.interval.ms")
 			slow.AllowRebalance()
-			s.awaitDiagnostics("/api/v1/groups/g", "[]")
+			s.awaitDiagnostics("/api/v1/groups/g", "2 members share the work", "g  behind")
 		})
 	}
 }
@@ -84,7 +83,7 @@ func TestDiagnosticsReportEmptyGroupAndOutOfRangeOffset(t *testing.T) {
 		At:          1,
 		LeaderEpoch: -1,
 	}}}))
-	s.awaitDiagnostics("/api/v1/groups/g", "No active consumers: lag is 2", "group.id=g")
+	s.awaitDiagnostics("/api/v1/groups/g", "up to 2 records wait", "no members")
 	_, err := admin.DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 2}}})
 	require.NoError(t, err)
 	s.awaitDiagnostics("/api/v1/groups/g", "t-0: committed offset 1 is out of range", "log start offset is 2",

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -39,6 +40,8 @@ type produceRequest struct {
 	// KeySchema and ValueSchema, if not nil, encode the key and the value, which must then be JSON.
 	KeySchema   *schemaChoice `json:"keySchema"`
 	ValueSchema *schemaChoice `json:"valueSchema"`
+	// If Warn is true, a record that does not fit the topic's partitioner or schema is rejected with status 409.
+	Warn bool `json:"warn"`
 }
 
 type sourceRecord struct {
@@ -221,8 +224,29 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 		return nil, httpErrorf(http.StatusServiceUnavailable, "cannot produce: %s-%d has no leader",
 			t.Topic, record.Partition)
 	}
+	if m.Warn {
+		if warning := c.checkRecord(ctx, t, record, &m, m.Partition == nil && !keepsPartition); warning != "" {
+			return nil, httpErrorf(http.StatusConflict, "warning: %s", warning)
+		}
+	}
 	err = c.produce(ctx, record)
 	return produceResponse{record.Partition, record.Offset}, admin.MutationError(err, "")
+}
+
+// checkRecord returns a warning if a record does not fit the others of its topic, and otherwise "".
+func (c *clusterClient) checkRecord(
+	ctx context.Context, t kadm.TopicDetail, record *kgo.Record, m *produceRequest, isHashed bool,
+) string {
+	var warnings []string
+	if isHashed && len(record.Key) > 0 && len(t.Partitions) > 1 {
+		warnings = append(warnings, c.SampleRecords(ctx, t.Topic).CheckKey(record.Key))
+	}
+	if m.ValueSchema == nil && admin.LacksSchemaID(record) {
+		if subject := c.registry.FindValueSubject(ctx, t.Topic); subject != "" {
+			warnings = append(warnings, "the value has no schema ID, but the subject "+subject+" exists")
+		}
+	}
+	return strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; ")
 }
 
 // choosePartition hashes the record's key like the Java producer. Without a key, it returns a

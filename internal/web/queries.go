@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/spec/explain"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/lock"
 )
 
@@ -161,27 +161,18 @@ func lockState(l lock.Status) string {
 // have the same cause.
 const maxFindings = 20
 
-type diagnosticsResponse struct {
-	Findings []admin.Finding `json:"findings"` // Findings is empty if no problem was detected.
-	// ActivityGaps says why findings about the clients' mistakes may be missing.
-	ActivityGaps []string `json:"activityGaps,omitempty"`
-}
-
-// newDiagnosticsResponse combines the result of a diagnosis with the findings about the clients. Those
-// can concern a topic or group that does not exist.
-func newDiagnosticsResponse(all []admin.Finding, err error, explanation admin.Explanation) (any, error) {
-	isExplained := admin.IsNotFound(err) && len(explanation.Findings) > 0
+// newDiagnosticsResponse limits the findings of a summary, which can concern a topic or group that does not exist.
+func newDiagnosticsResponse(summary explain.Summary, err error) (any, error) {
+	isExplained := admin.IsNotFound(err) && len(summary.Topics)+len(summary.Findings) > 0
 	if err != nil && !isExplained {
 		return nil, err
 	}
-	all = explanation.AddTo(all)
-	return diagnosticsResponse{all[:min(maxFindings, len(all))], explanation.Gaps}, nil
+	summary.Findings = summary.Findings[:min(maxFindings, len(summary.Findings))]
+	return summary, nil
 }
 
 func handleTopicDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	explanation := c.StartExplanation(ctx, explain.Selector{Topic: r.PathValue("topic")})
-	all, err := c.DiagnoseTopic(ctx, r.PathValue("topic"))
-	return newDiagnosticsResponse(all, err, explanation())
+	return newDiagnosticsResponse(c.ExplainTopic(ctx, r.PathValue("topic")))
 }
 
 func handleShareDelivery(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -189,13 +180,8 @@ func handleShareDelivery(ctx context.Context, c *clusterClient, r *http.Request)
 }
 
 func handleGroupDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	explanation := c.StartExplanation(ctx, explain.Selector{Group: r.PathValue("group")})
-	g, err := c.VisibleGroup(ctx, r.PathValue("group"))
-	var all []admin.Finding
-	if err == nil {
-		all, err = c.DiagnoseGroup(ctx, g)
-	}
-	return newDiagnosticsResponse(all, err, explanation())
+	_, summary, err := c.ExplainGroup(ctx, r.PathValue("group"))
+	return newDiagnosticsResponse(summary, err)
 }
 
 func handleListLosses(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -161,8 +161,14 @@ func TestActivityFollowsTransactions(t *testing.T) {
 	require.Equal(t, []string{"abortedTransaction replaced pay", "initializedProducer pay", "produced pay orders 6..7"},
 		describeEvents(s, "second"))
 
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		log := readActivity(t, b.Fixtures).Topics["orders"].Logs[0]
+		require.Equal(c, []int64{1, 3, 5, 7}, log.Markers)
+		require.Equal(c, []activity.Range{{First: 2, End: 3}, {First: 4, End: 5}, {First: 6, End: 7}}, log.Aborted)
+	}, time.Minute, 20*time.Millisecond)
+
 	// Each fetch returns one batch. The odd offsets are markers.
-	for offset, want := range []string{"fetched orders 0..1", "fetched orders 1..2", "fetched aborted orders 2..3",
+	for offset, want := range []string{"fetched orders 0..1", "fetched orders 1..2", "fetched orders 2..3",
 		"fetched orders 3..4"} {
 		id := fmt.Sprint("consumer-", offset)
 		req := kmsg.NewPtrFetchRequest()

@@ -18,8 +18,8 @@ import (
 
 	"minikafka/broker"
 	"minikafka/internal/admin"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/internal/spec/explain"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/testutil/testclient"
 )
 
@@ -45,7 +45,7 @@ func TestFindingsEndpointStartsAtSinceAndAtReset(t *testing.T) {
 	require.Equal(t, "timestamp-in-seconds", result.Findings[0].Rule)
 
 	mustPost(t, b, "/reset", "")
-	require.JSONEq(t, `{"findings":[],"timeline":[],"gaps":[],"warnings":[]}`, get("?since="+since))
+	require.JSONEq(t, `{"topics":[],"findings":[],"timeline":[],"gaps":[],"warnings":[]}`, get("?since="+since))
 
 	for _, query := range []string{"since=yesterday", "format=xml", "snice=" + since} {
 		status, response := callTestAPI(t, b, http.MethodGet, "/findings?"+query, "")

@@ -17,6 +17,7 @@ import (
 	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/admin"
 	"minikafka/internal/cli"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -84,13 +85,12 @@ func (s *groupEndTest) awaitFinding(group, problem string) (g *admin.GroupDetail
 	s.t.Helper()
 	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
 		var err error
-		g, err = s.admin().Group(s.t.Context(), group)
+		var summary explain.Summary
+		g, summary, err = s.admin().ExplainGroup(s.t.Context(), group)
 		require.NoError(c, err)
-		findings, err := s.admin().DiagnoseGroup(s.t.Context(), g)
-		require.NoError(c, err)
-		require.NotEmpty(c, findings)
-		first = findings[0]
-		require.Equal(c, problem, first.Problem)
+		require.NotEmpty(c, summary.Findings)
+		first = summary.Findings[0]
+		require.Equal(c, group+" in "+problem, first.Problem)
 	}, time.Minute, 20*time.Millisecond)
 	return g, first
 }
@@ -167,12 +167,10 @@ func TestGroupAheadOfMirrorIsNotReported(t *testing.T) {
 	s.StartNode(1)
 
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		g, err := s.admin().Group(t.Context(), "g")
+		g, summary, err := s.admin().ExplainGroup(t.Context(), "g")
 		require.NoError(c, err)
 		require.Zero(c, g.Offsets[0].HighWatermark)
-		findings, err := s.admin().DiagnoseGroup(t.Context(), g)
-		require.NoError(c, err)
-		require.Empty(c, findings)
+		require.Empty(c, summary.Findings)
 	}, time.Minute, 20*time.Millisecond)
 	s.requireNoLoss()
 }

@@ -2,20 +2,25 @@ package httpserver
 
 import (
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
+	"io"
 	"math"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // connLimiter limits the number of HTTP connections. At the limit, a new connection evicts the one
 // that has been idle longest. If it waited instead, a client holding all slots could block liveness
 // probes and get the broker killed.
 type connLimiter struct {
-	max int
+	max           int
+	onKafkaClient func(remote, clientID string) // See Options.OnKafkaClient.
 
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
@@ -115,6 +120,12 @@ func (c *trackedConn) recordActivity(bytes int) {
 func (c *trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.recordActivity(n)
+	if c.handshakeBytes.Load() == 0 && c.limiter.onKafkaClient != nil {
+		if clientID, isKafka := parseKafkaRequest(b[:n]); isKafka {
+			c.limiter.onKafkaClient(c.RemoteAddr().String(), clientID)
+			return 0, io.EOF // A response would be taken for the size of a frame.
+		}
+	}
 	if c.handshakeBytes.Add(int64(n)) > maxHandshakeBytes {
 		return 0, errHandshakeTooLarge
 	}
@@ -132,4 +143,19 @@ func (c *trackedConn) Write(b []byte) (int, error) {
 func (c *trackedConn) Close() error {
 	c.limiter.remove(c)
 	return c.Conn.Close()
+}
+
+// parseKafkaRequest reports whether the first bytes of a connection are a request with which a Kafka client
+// starts, and returns its client ID if they include it. Neither HTTP nor TLS starts with a zero byte.
+func parseKafkaRequest(b []byte) (clientID string, isKafka bool) {
+	const clientIDPosition = 14 // After the size, API key, version, correlation ID and the ID's length.
+	if len(b) < clientIDPosition || b[0] != 0 {
+		return "", false
+	}
+	key := kmsg.Key(binary.BigEndian.Uint16(b[4:]))
+	end := clientIDPosition + int(binary.BigEndian.Uint16(b[clientIDPosition-2:]))
+	if end <= len(b) {
+		clientID = string(b[clientIDPosition:end])
+	}
+	return clientID, key == kmsg.ApiVersions || key == kmsg.Metadata || key == kmsg.SASLHandshake
 }

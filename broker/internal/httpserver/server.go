@@ -50,6 +50,8 @@ type Options struct {
 	AdvertisedHosts []string
 	Listen          func(network, address string) (net.Listener, error)
 	Logger          *slog.Logger
+	// OnKafkaClient, if not nil, is called when a connection starts with a Kafka request, before it is closed.
+	OnKafkaClient func(remote, clientID string)
 	// TLS loads the TLS configuration. It is called only if an address starts with https://.
 	TLS func() (*tls.Config, error)
 }
@@ -218,7 +220,7 @@ func canonicalBindHost(host string) string {
 
 // bindAll binds every address, with a shared connection limit. If one fails, it closes the others.
 func bindAll(opts Options, addresses []string) (bound []net.Listener, err error) {
-	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
+	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}, onKafkaClient: opts.OnKafkaClient}
 	limiter.max = max(
 		minConnections, membudget.Current().Cap(membudget.HTTP, maxConnections*connectionBytes)/connectionBytes,
 	)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 // This file detects the most common problem with Kafka in containers: a client bootstraps

@@ -32,6 +32,7 @@ import (
 // conn is an accepted connection. Its goroutine reads requests, calls handlers and writes
 // responses.
 type conn struct {
+	id         uint64 // See activity.Event.Connection.
 	group      *ListenerGroup
 	listener   string
 	nc         net.Conn
@@ -93,6 +94,7 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	}
 	c := &conn{group: group, listener: listener, security: sec, nc: nc, tcp: tcp, principal: security.Anonymous,
 		remote: nc.RemoteAddr().String(), connectedAt: time.Now(), stopped: make(chan struct{})}
+	c.id = group.lastConnID.Add(1)
 	host, _, err := net.SplitHostPort(c.remote)
 	if err != nil {
 		host = c.remote
@@ -161,6 +163,7 @@ func (c *conn) run() {
 	if c.failure != nil {
 		reason = c.failure
 	}
+	c.group.rejections.activity.CloseConnection(c.id)
 	if notify := c.group.dispatch.ConnectionClosed; notify != nil {
 		notify(&c.groupState, !graceful && isClosedByPeer(reason))
 	}
@@ -441,6 +444,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		AuthMethod:      c.authMethod(),
 		Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
 		Software:        &c.software,
+		ConnectionID:    c.id,
 		GroupConnection: &c.groupState,
 		PendingRetries:  &c.pendingRetries,
 		Disconnected:    &c.disconnected,

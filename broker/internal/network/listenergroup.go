@@ -48,6 +48,8 @@ type Dispatch struct {
 // ListenerGroup is a set of listeners whose connections share request handlers, memory pools and
 // counters. A node has one group for its broker listeners and one for its controller listeners.
 type ListenerGroup struct {
+	lastConnID atomic.Uint64
+
 	// listeners holds an immutable slice, which a dynamic config change replaces.
 	listeners atomic.Pointer[[]*listener]
 	// lifecycleMu serializes opening, starting and closing listeners, and guards the flags below.

@@ -3,6 +3,7 @@ package network
 import (
 	"hash/maphash"
 	"log/slog"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -11,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loggers"
 	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/security"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/registryspec"
 )
 
@@ -80,6 +81,7 @@ func (l *rejectionLog) report(r *rejection) {
 		Topic:           r.Topic,
 		Group:           r.Group,
 		TransactionalID: r.TransactionalID,
+		Member:          r.Member,
 		Partition:       -1,
 	})
 	l.log(r)
@@ -246,6 +248,21 @@ func (g *ListenerGroup) ReportRegistryRejection(r *registryapi.Rejection) {
 	})
 }
 
+// ReportKafkaClientOnHTTP reports a Kafka client that has connected to an HTTP listener.
+func (g *ListenerGroup) ReportKafkaClientOnHTTP(remote, clientID string) {
+	const reason = "a Kafka client has connected to the HTTP port of the console or the schema registry; " +
+		"set its bootstrap.servers to a Kafka listener"
+	host, _, _ := net.SplitHostPort(remote)
+	g.rejections.report(&rejection{
+		Rejection: handlers.Rejection{Level: slog.LevelWarn, Reason: reason},
+		message:   closedConnectionMessage,
+		kind:      "Kafka request",
+		client:    activity.Client{ID: clientID, Host: host},
+		remote:    remote,
+		listener:  "HTTP",
+	})
+}
+
 func newActivityClient(id, host string, software *handlers.ClientSoftware) activity.Client {
 	return activity.Client{ID: id, Host: host, Software: software.Name, Version: software.Version}
 }
@@ -273,6 +290,6 @@ func (c *conn) recordConnected(r *handlers.Request) {
 	c.isRecorded = true
 	if !r.IsFromNode() {
 		client := newActivityClient(c.clientID, c.host, &c.software)
-		c.group.rejections.activity.Record(activity.Event{Kind: activity.Connected, Client: client})
+		c.group.rejections.activity.Record(activity.Event{Kind: activity.Connected, Client: client, Connection: c.id})
 	}
 }

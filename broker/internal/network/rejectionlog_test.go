@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/clock"
-	"minikafka/internal/spec/activity"
 )
 
 func testRejectionLog(t *testing.T, test func(*testing.T, *rejectionLog, *logBuffer)) {

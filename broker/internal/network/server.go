@@ -14,13 +14,13 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loopback"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/security"
-	"minikafka/internal/spec/activity"
 )
 
 // Options configures a Server. All function and pointer fields are required.

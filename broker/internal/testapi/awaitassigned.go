@@ -10,8 +10,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/activity"
 )
 
 // AwaitAssignedRequest is the request of AwaitAssigned.
@@ -239,7 +239,7 @@ func indexReads(s *activity.Snapshot, group string) readHistory {
 			h.reads[key] = append(h.reads[key], e)
 		case e.Group == group && e.Kind == activity.Joined:
 			delete(h.assignments, e.Member)
-		case e.Group == group && e.Kind == activity.Assigned && e.Cause != activity.CauseLoaded:
+		case e.Group == group && e.Kind == activity.Assigned:
 			h.assignments[e.Member] = append(h.assignments[e.Member], e)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/groupcoord"
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 func atMs(ms int64) time.Time { return time.UnixMilli(1_000_000 + ms) }

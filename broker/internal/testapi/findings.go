@@ -12,8 +12,8 @@ import (
 
 	"minikafka/broker/internal/httpserver"
 	"minikafka/config"
-	"minikafka/internal/spec/activity"
-	"minikafka/internal/spec/explain"
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/diagnosis/explain"
 )
 
 // serveFindings implements GET /findings. The query parameter "since" is an RFC 3339 time on the host's
@@ -28,7 +28,7 @@ func (k *Kit) serveFindings(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	analysis, selector, err := k.analyze(since)
+	analysis, selector, err := k.analyze(r.Context(), since)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
@@ -41,10 +41,12 @@ func (k *Kit) serveFindings(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, k.report(r.Context(), analysis, selector)+"\n") // The client may have disconnected.
 		return
 	}
+	summary := analysis.Summarize(selector)
 	httpserver.WriteJSON(w, http.StatusOK, map[string]any{
-		"findings": analysis.Findings(selector),
+		"topics":   summary.Topics,
+		"findings": summary.Findings,
 		"timeline": analysis.Timeline(selector),
-		"gaps":     append([]string{}, analysis.Gaps(selector)...),
+		"gaps":     append([]string{}, summary.Gaps...),
 		"warnings": k.faultWarnings(r.Context()),
 	})
 }
@@ -71,8 +73,9 @@ func parseFindingsQuery(r *http.Request) (since time.Time, isText bool, err erro
 
 // Findings returns explain.Analysis.Report for the brokers of k, from the later of since and
 // the last reset. It applies no ACLs. It fails if none of the brokers records activity.
-func (k *Kit) Findings(since time.Time) (string, error) {
-	analysis, selector, err := k.analyze(since)
+func (k *Kit) Findings(since time.Time) (_ string, err error) {
+	defer explain.Recover(&err)
+	analysis, selector, err := k.analyze(context.Background(), since)
 	if err != nil {
 		return "", err
 	}
@@ -91,17 +94,17 @@ func (k *Kit) report(ctx context.Context, analysis *explain.Analysis, selector e
 // analyze returns the analysis of the brokers of k, and the selector for the time from since.
 //
 // The events before since remain as evidence, such as the start of a consumer that several tests share.
-func (k *Kit) analyze(since time.Time) (*explain.Analysis, explain.Selector, error) {
+func (k *Kit) analyze(ctx context.Context, since time.Time) (*explain.Analysis, explain.Selector, error) {
 	if clearedAt := k.clearedAt.Load(); clearedAt != nil && clearedAt.After(since) {
 		since = *clearedAt
 	}
-	snapshots, missing := k.readActivity(since)
+	snapshots, missing := k.readActivity(ctx, since)
 	if len(snapshots) == 0 {
 		return nil, explain.Selector{}, errors.New("no broker records what its clients do; set " +
 			config.ActivityEnable.Name() + "=true")
 	}
 	merged := activity.Merge(snapshots...)
-	merged.Missing = missing
+	merged.Missing = append(merged.Missing, missing...)
 	return explain.Analyze(merged), explain.Selector{Since: since}, nil
 }
 
@@ -112,7 +115,7 @@ func (k *Kit) analyze(since time.Time) (*explain.Analysis, explain.Selector, err
 //   - A stopped broker still has its events.
 //   - A restarted broker has only the events since its start.
 //   - A broker of another process, or one that does not record, has none.
-func (k *Kit) readActivity(since time.Time) (snapshots []*activity.Snapshot, missing []string) {
+func (k *Kit) readActivity(ctx context.Context, since time.Time) (snapshots []*activity.Snapshot, missing []string) {
 	recorded := map[int32]bool{}
 	var registered []int32
 	for _, r := range k.allNodes() {
@@ -121,12 +124,13 @@ func (k *Kit) readActivity(since time.Time) (snapshots []*activity.Snapshot, mis
 		}
 		var s *activity.Snapshot
 		if node, err := r.Lookup(); err == nil {
-			s = node.Handlers.ActivitySnapshot()
+			s = node.Handlers.ActivitySnapshot(ctx)
 			for b := range node.Cluster.Image().Brokers() {
 				registered = append(registered, b.ID)
 			}
 		} else {
 			s = r.Activity.Snapshot()
+			missing = append(missing, fmt.Sprintf("Broker %d is stopped, so its groups and logs are not shown.", r.ID))
 		}
 		snapshots = append(snapshots, s)
 		recorded[r.ID] = true

@@ -13,8 +13,8 @@ import (
 
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/activity"
 	"minikafka/protocol"
 )
 

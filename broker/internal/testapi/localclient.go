@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/activity"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

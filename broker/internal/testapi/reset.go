@@ -320,7 +320,7 @@ func (k *Kit) removeAbandonedGroups(ctx context.Context) error {
 func (k *Kit) clearActivity() {
 	k.clearedAt.Store(new(time.Now()))
 	for _, r := range k.allNodes() {
-		r.Activity.Clear(time.Time{})
+		r.Activity.Clear()
 		r.isRestarted.Store(false)
 	}
 }

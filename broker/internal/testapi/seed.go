@@ -17,9 +17,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/activity"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )

@@ -15,10 +15,10 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/handlers"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/registryapi"
-	"minikafka/internal/spec/activity"
 	"minikafka/replication"
 )
 

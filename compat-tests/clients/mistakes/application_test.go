@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/explain"
 )
 
 const (
@@ -249,20 +249,45 @@ func (a *application) requireNoFinding() {
 	require.Empty(a, analysis.Findings(a.selector()), analysis.Report(a.selector()))
 }
 
-var suggestedCommand = regexp.MustCompile(`: minikafka (.*)$`)
+// awaitLine waits until the summary matches a pattern, and returns it.
+func (a *application) awaitLine(pattern string) (summary string) {
+	a.Helper()
+	line := regexp.MustCompile(pattern)
+	a.await("the line "+pattern, func() bool {
+		summary = a.recent().Summarize(a.selector()).String()
+		return line.MatchString(summary)
+	})
+	return summary
+}
 
-// runRemedy runs the command that a finding suggests, if any. It stops the consumers first.
-func (a *application) runRemedy(f explain.Finding) {
-	match := suggestedCommand.FindStringSubmatch(f.Remedy)
-	if match == nil {
-		return
-	}
-	for strings.Contains(f.Remedy, "stop the group") && len(a.open) > 0 {
-		a.open[0].close()
-	}
+// run returns the output of a minikafka command, which must succeed.
+func (a *application) run(arguments string) string {
 	binary, err := brokerproc.Binary()
 	require.NoError(a, err)
-	out, err := exec.Command(binary, append(strings.Fields(match[1]), "--bootstrap-server", a.Addr)...).CombinedOutput()
-	require.NoError(a, err, "minikafka %s\n%s", match[1], out)
-	a.Logf("minikafka %s\n%s", match[1], out)
+	words := append(strings.Fields(arguments), "--bootstrap-server", a.Addr)
+	out, err := exec.Command(binary, words...).CombinedOutput()
+	require.NoError(a, err, "minikafka %s\n%s", arguments, out)
+	a.Logf("minikafka %s\n%s", arguments, out)
+	return string(out)
+}
+
+var suggestedCommand = regexp.MustCompile(`(?m)^(?:    |  Remedy: ).*: minikafka (.*)$`)
+
+// runRemedies runs the commands that a summary suggests, and checks that each has the promised effect.
+func (a *application) runRemedies(summary string) {
+	for _, match := range suggestedCommand.FindAllStringSubmatch(summary, -1) {
+		switch command := match[1]; {
+		case strings.HasPrefix(command, "group reset"):
+			for len(a.open) > 0 {
+				a.open[0].close()
+			}
+			a.run(command)
+			a.consumer(nil).await("received", 1)
+		case strings.HasPrefix(command, "group remove-member"):
+			a.run(command)
+			a.awaitLine("no members")
+		default:
+			require.Contains(a, a.run(command), `"offset":`)
+		}
+	}
 }

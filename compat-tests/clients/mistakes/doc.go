@@ -1,5 +1,5 @@
 // Package mistakes makes the mistakes of docs/internals/mistakes.md with real clients, and checks the
-// finding or log line that explains each. It also checks that a correct application has no finding.
+// state, finding or log line that explains each. It also checks that a correct application has no finding.
 //
 // A scenario is written once, in Go. For each library, one driver process runs the clients of all
 // scenarios concurrently. It reads commands from stdin and writes a reply for each to stdout:

@@ -47,8 +47,8 @@ func TestGuideShowsRealOutput(t *testing.T) {
 	run(produce)
 	kcat := shell("exec " + consume)
 	require.NoError(t, brokerproc.StartChild(kcat))
-	a.awaitFinding("started-at-latest")
-	times := regexp.MustCompile(`(?m)^[\d:.]{12}`)
+	a.awaitLine("started at the end")
+	times := regexp.MustCompile(`the last .*`)
 	require.Equal(t, times.ReplaceAllString(wantTrace+"\n", ""), times.ReplaceAllString(run(trace), ""))
 
 	require.NoError(t, kcat.Process.Signal(syscall.SIGINT))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testtier"
 )
@@ -23,7 +25,12 @@ import (
 type outcome struct {
 	rule string // The rule of a finding about the application's client ID.
 	log  string // A regular expression for a line of the log.
-	// other is the result for the documentation if there is neither.
+	// state and text must be in the summary for the application's client ID, in that order. Either may be empty.
+	state explain.State
+	text  string
+	// topicNote is in the output of "topic show".
+	topicNote string
+	// other is the result for the documentation if there is nothing else.
 	other string
 }
 
@@ -34,6 +41,10 @@ var (
 
 func finding(rule string) outcome { return outcome{rule: rule} }
 
+func state(s explain.State, text string) outcome { return outcome{state: s, text: text} }
+
+func fact(text string) outcome { return outcome{text: text} }
+
 // rejected is a rejection whose log line matches pattern.
 func rejected(pattern string) outcome { return outcome{rule: "rejected", log: pattern} }
 
@@ -41,6 +52,12 @@ func (o outcome) String() string {
 	var parts []string
 	if o.rule != "" {
 		parts = append(parts, "`"+o.rule+"`")
+	}
+	if o.state != "" {
+		parts = append(parts, "`"+string(o.state)+"`")
+	}
+	if text := o.text + o.topicNote; text != "" {
+		parts = append(parts, `"`+text+`"`)
 	}
 	if o.log != "" {
 		parts = append(parts, "log")
@@ -92,7 +109,7 @@ var mistakes = []mistake{
 		make: func(a *application) { a.sendInBackground(args{"bootstrap": a.SASLSSLAddr}) },
 	},
 	{
-		number: "3", name: "A new producer for each record", want: finding("client-per-record"),
+		number: "3", name: "A new producer for each record", want: fact("writers have closed"),
 		make: func(a *application) {
 			a.createTopic(a.topic, 1)
 			for range 20 {
@@ -165,7 +182,8 @@ var mistakes = []mistake{
 		make: func(a *application) { a.newClient(nil).mustFail("createTopic", args{"replicas": "3"}) },
 	},
 	{
-		number: "11", name: "Exit without flush, while a consumer waits", want: finding("empty-topic"), exits: true,
+		number: "11", name: "Exit without flush, while a consumer waits",
+		want: state(explain.CaughtUp, "exits without flushing"), exits: true,
 		make: func(a *application) {
 			a.fillTopic()
 			_, err := a.producer(args{"lingerMs": "10000"}).try("send", args{"exit": "true"})
@@ -176,7 +194,7 @@ var mistakes = []mistake{
 	},
 	{
 		number: "12", name: "Libraries hash keys differently", want: notTried,
-		except: map[string]outcome{librdkafka: invisible},
+		except: map[string]outcome{librdkafka: {topicNote: "default partitioners"}},
 		make: func(a *application) {
 			a.createTopic(a.topic, 8)
 			record := &kgo.Record{Topic: a.topic, Key: []byte("customer-1")}
@@ -185,14 +203,16 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "13", name: "A new group starts at the latest offset", want: finding("started-at-latest"),
+		number: "13", name: "A new group starts at the latest offset",
+		want: state(explain.CaughtUp, "started at the end"),
 		make: func(a *application) {
 			a.fillTopic(framed, framed)
 			a.consumer(args{"start": "latest"})
 		},
 	},
 	{
-		number: "14", name: "Expecting `earliest` to replay", want: finding("resumed-at-end"),
+		number: "14", name: "Expecting `earliest` to replay",
+		want: state(explain.CaughtUp, "resumed at its committed offsets"),
 		make: func(a *application) {
 			a.fillTopic(framed, framed)
 			a.consumer(args{"commit": "next"}).await("received", 2).close()
@@ -200,15 +220,18 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "15", name: "Misspelled topic", want: finding("unknown-topic"),
-		except: map[string]outcome{java: finding("misspelled-topic"), kafkaJS: finding("misspelled-topic")},
+		number: "15", name: "Misspelled topic", want: state(explain.NoTopic, "it means orders"),
+		except: map[string]outcome{
+			java: state(explain.CaughtUp, "writes to orders"), kafkaJS: state(explain.CaughtUp, "writes to orders"),
+		},
 		make: func(a *application) {
 			a.fillTopic(framed)
 			a.consumer(args{"topic": "ordres-15"})
 		},
 	},
 	{
-		number: "16", name: "Giving up before the join ends", want: finding("left-before-fetching"),
+		number: "16", name: "Giving up before the join ends",
+		want: state(explain.NoReader, "closed before its first fetch"),
 		make: func(a *application) {
 			a.useOwnBroker("group.initial.rebalance.delay.ms=12000")
 			a.fillTopic(framed)
@@ -222,22 +245,25 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "17", name: "Poison record", want: finding("repeated-offset"),
-		except: map[string]outcome{java: finding("stalled-commit"), franzGo: finding("stalled-commit")},
+		number: "17", name: "Poison record", want: state(explain.NotMoving, "fails on it"),
+		except: map[string]outcome{
+			java: state(explain.NotMoving, "cannot decode"), franzGo: state(explain.NotMoving, "cannot decode"),
+		},
 		make: func(a *application) {
 			a.fillTopic(framed, framed, unframed, framed)
 			a.consumer(args{"decode": "true", "commit": "next"})
 		},
 	},
 	{
-		number: "18", name: "Committing the last offset, not the next", want: finding("commit-last-offset"),
+		number: "18", name: "Committing the last offset, not the next",
+		want: state(explain.NotMoving, "instead of the next"),
 		make: func(a *application) {
 			a.fillTopic(framed, framed, framed)
 			a.consumer(args{"commit": "last"})
 		},
 	},
 	{
-		number: "19", name: "Never committing", want: finding("never-commits"),
+		number: "19", name: "Never committing", want: state(explain.CaughtUp, "has not committed"),
 		make: func(a *application) {
 			a.fillTopic(framed, framed)
 			a.consumer(args{"commit": "none"})
@@ -254,7 +280,7 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "21", name: "More consumers than partitions", want: finding("idle-member"),
+		number: "21", name: "More consumers than partitions", want: fact("1 of 2 members has no partition"),
 		make: func(a *application) {
 			a.fillTopic(framed)
 			a.consumer(nil)
@@ -263,7 +289,7 @@ var mistakes = []mistake{
 	},
 	{
 		number: "22", name: "The handler is too slow", want: finding("poll-timeout"),
-		except: map[string]outcome{kafkaJS: finding("session-timeout")},
+		except: map[string]outcome{librdkafka: fact("members have left"), kafkaJS: finding("session-timeout")},
 		make: func(a *application) {
 			a.fillTopic(framed, framed, framed)
 			settings := args{"timeoutMs": "4000", "handlerMs": "7000", "commit": "next"}
@@ -275,7 +301,8 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "23", name: "Exit without closing the consumer", want: finding("not-closed"), exits: true,
+		number: "23", name: "Exit without closing the consumer",
+		want: state(explain.NoReader, "disconnected without leaving"), exits: true,
 		make: func(a *application) {
 			a.fillTopic(framed)
 			a.consumer(args{"timeoutMs": "8000", "commit": "next"}).await("received", 1)
@@ -283,7 +310,8 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "24", name: "One group ID for different subscriptions", want: finding("different-subscriptions"),
+		number: "24", name: "One group ID for different subscriptions",
+		want: fact("subscribe to different topics"),
 		make: func(a *application) {
 			a.fillTopic(framed)
 			a.createTopic("payments-24", 1)
@@ -305,7 +333,8 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "26", name: "Shared transactional ID", want: finding("shared-transactional-id"),
+		number: "26", name: "Shared transactional ID",
+		want: outcome{rule: "rejected", text: "the same transactional ID"},
 		make: func(a *application) {
 			a.fillTopic()
 			first := beginTransaction(a, nil)
@@ -314,7 +343,7 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "27", name: "Reading aborted records", want: finding("reads-aborted"),
+		number: "27", name: "Reading aborted records", want: fact("was sent 1 aborted record"),
 		make: func(a *application) {
 			a.fillTopic()
 			c := a.consumer(args{"isolation": "read_uncommitted"})
@@ -324,7 +353,7 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "28a", name: "Transaction left open", want: finding("open-transaction"),
+		number: "28a", name: "Transaction left open", want: state(explain.HeldBack, "has been open"),
 		make: func(a *application) {
 			a.fillTopic()
 			beginTransaction(a, args{"transactionTimeoutMs": "600000"})
@@ -339,8 +368,11 @@ var mistakes = []mistake{
 		},
 	},
 	{
-		number: "29", name: "Unknown magic byte", want: finding("repeated-offset"),
-		except: map[string]outcome{java: finding("stalled-commit"), franzGo: finding("never-commits")},
+		number: "29", name: "Unknown magic byte", want: state(explain.NotMoving, "fails on it"),
+		except: map[string]outcome{
+			java:    state(explain.NotMoving, "cannot decode"),
+			franzGo: state(explain.CaughtUp, "handler has not finished"),
+		},
 		make: func(a *application) {
 			a.fillTopic(unframed, unframed)
 			a.consumer(args{"decode": "true"})
@@ -436,6 +468,11 @@ func testLibrary(t *testing.T, library string) {
 	if library == java || library == librdkafka {
 		run("correct-kip848", false, func(a *application) { testCorrectApplication(a, args{"protocol": "consumer"}) })
 	}
+	for name, test := range correctApplications {
+		if name == "broadcast" || testtier.IncludesCell(t, testtier.Release) {
+			run("correct-"+name, false, test)
+		}
+	}
 	cells.Wait()
 }
 
@@ -444,9 +481,15 @@ func checkOutcome(a *application, want outcome) {
 		a.awaitLogLine(want.log)
 	}
 	if want.rule != "" {
-		f := a.awaitFinding(want.rule)
-		a.Log(a.report())
-		a.runRemedy(f)
+		a.awaitFinding(want.rule)
+	}
+	if want.rule != "" || want.text != "" {
+		summary := a.awaitLine("(?s)" + string(want.state) + ".*" + regexp.QuoteMeta(want.text))
+		a.Log(summary)
+		a.runRemedies(summary)
+	}
+	if want.topicNote != "" {
+		require.Contains(a, a.run("topic show "+a.topic), want.topicNote)
 	}
 	if want == invisible {
 		a.requireNoFinding()
@@ -481,8 +524,7 @@ func testCorrectApplication(a *application, settings args) {
 	first.close()
 	second.await("assigned", 4)
 
-	// Most rules need their condition to last for some seconds.
-	time.Sleep(12 * time.Second)
+	a.awaitLine(a.group + " +caught up")
 	a.requireNoFinding()
 	second.close()
 	plain.close()
@@ -491,6 +533,73 @@ func testCorrectApplication(a *application, settings args) {
 	for line := range strings.Lines(a.broker.Log()) {
 		require.NotContains(a, line, "clientId="+a.id+" ")
 	}
+}
+
+// correctApplications holds further uses of a library that are no mistakes. Each ends with requireTrueLines.
+var correctApplications = map[string]func(a *application){
+	"broadcast": func(a *application) { // The groups share one client ID.
+		a.fillTopic(framed, framed, framed)
+		consumers := []*client{a.consumer(nil), a.consumer(args{"group": a.group + "-copy"})}
+		for _, c := range consumers {
+			c.await("received", 3)
+		}
+		requireTrueLines(a, 2, 3)
+	},
+	"table": func(a *application) {
+		a.fillTopic(framed, framed)
+		a.consumer(args{"commit": "none"}).await("received", 2).close()
+		a.consumer(args{"commit": "none"}).await("received", 2)
+		requireTrueLines(a, 1, 2)
+	},
+	"slow": func(a *application) {
+		a.fillTopic(framed, framed, framed)
+		a.consumer(args{"commit": "next", "handlerMs": "4000"}).await("received", 3)
+		requireTrueLines(a, 1, 3)
+	},
+	"latest": func(a *application) {
+		a.fillTopic(framed, framed)
+		c := a.consumer(args{"start": "latest"})
+		a.awaitEvent("waits for")
+		a.producer(nil).must("send", nil)
+		c.await("received", 1)
+		requireTrueLines(a, 1, 1)
+	},
+	"rolling": func(a *application) {
+		a.fillTopic(framed, framed)
+		c := a.consumer(args{"commit": "next"}).await("received", 2)
+		for range 3 {
+			next := a.consumer(args{"commit": "next"})
+			c.close()
+			c = next.await("assigned", 1)
+		}
+		requireTrueLines(a, 1, 2)
+	},
+}
+
+var receivedFact = regexp.MustCompile(`received (\d+|nothing;|nothing$)`)
+
+// requireTrueLines waits until the application's readers have caught up. Each has received the given records.
+func requireTrueLines(a *application, readers, records int) {
+	var topics []*explain.Topic
+	a.await("readers that have caught up", func() bool {
+		topics = a.analyze(a.T, time.Now()).Summarize(a.selector()).Topics
+		groups := 0
+		for _, r := range topics[0].Readers {
+			require.False(a, r.State.IsStopped(), topics[0].String())
+			if r.IsGroup && r.State == explain.CaughtUp {
+				groups++
+			}
+		}
+		return groups == readers
+	})
+	a.Log(topics[0])
+	require.Len(a, topics[0].Readers, readers)
+	for _, r := range topics[0].Readers {
+		if match := receivedFact.FindStringSubmatch(strings.Join(r.Facts, "; ")); match != nil {
+			require.Equal(a, fmt.Sprint(records), match[1])
+		}
+	}
+	a.requireNoFinding()
 }
 
 func TestDocumentedResultsMatchTable(t *testing.T) {

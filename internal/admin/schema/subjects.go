@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
@@ -525,4 +526,18 @@ func (c *Client) Preview(ctx context.Context, subject string, def *Definition, n
 	reasons, err := c.Check(ctx, subject, def, normalize)
 	v.Compatible, v.Reasons = len(reasons) == 0, append(v.Reasons, reasons...)
 	return v, err
+}
+
+// FindValueSubject returns the subject of a topic's values, or "" if it has none or that is unknown.
+func (c *Client) FindValueSubject(ctx context.Context, topic string) string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // It only serves a hint.
+	defer cancel()
+	subject := TopicSubject(topic, false /* isKey */)
+	// Unlike a lookup, a listing is no error for a missing or denied subject.
+	var found []string
+	err := c.send(ctx, request{path: []string{"subjects"}, query: url.Values{"subjectPrefix": {subject}}}, &found)
+	if err != nil || !slices.Contains(found, subject) || c.guard.check(ctx, kmsg.ACLOperationDescribe, subject) != nil {
+		return ""
+	}
+	return subject
 }

@@ -80,6 +80,10 @@ func (s *serverFlags) printBanner(brokers []*broker.Broker, v *config.Values, di
 	if s.inContainer {
 		program = "docker exec -i " + s.containerName() + " minikafka"
 	}
+	trace := ""
+	if config.Get(v, config.ActivityEnable) {
+		trace = "\nTo see who reads each topic, and where the records stop:\n  " + program + " trace" + flags + "\n"
+	}
 	s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
 	_, _ = fmt.Fprintf(s.output.stdout, `
 %[1]s
@@ -87,9 +91,9 @@ func (s *serverFlags) printBanner(brokers []*broker.Broker, v *config.Values, di
 Try in another terminal:
   echo hello | %[2]s produce greetings%[3]s
   %[2]s consume greetings%[3]s
-
+%[4]s
 Press Ctrl-C to stop.
-`, strings.Join(lines, "\n"), program, flags)
+`, strings.Join(lines, "\n"), program, flags, trace)
 }
 
 // durabilityNote returns the line of the banner that says what a power failure can cost.

@@ -192,6 +192,11 @@ func (s *serverFlags) brokerOptions(
 		// success.
 		Fatal: s.output.exit,
 	}
+	if values.IsDevelopmentBroker() && s.logFormat == "text" && (s.hasQuietLogLevel || s.inContainer) {
+		o.PrintNotice = func(line string) {
+			_, _ = fmt.Fprintln(s.output.stderr, time.Now().Format(time.TimeOnly), line)
+		}
+	}
 	var errs [5]error
 	errs[0] = s.addComponents(ctx, &o)
 	o.Features, errs[1] = s.featureLevels()

@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
-	"minikafka/internal/spec/activity"
 )
 
 // ProducerIDAndEpoch is the result of InitProducerID and EndTxn: the ID and epoch for the

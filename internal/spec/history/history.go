@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 const (

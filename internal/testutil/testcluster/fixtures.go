@@ -14,7 +14,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 // SetupUser is the user of the setup client with Starter.IsBrokertest. It is a super user.

@@ -239,10 +239,11 @@ async function capture(t, state) {
 // the top of the overview as applications.png.
 async function captureApplications(t) {
   const { cli, cluster, page } = t
-  for (const topic of ['orders', 'page-views', 'shipments'])
+  for (const topic of ['orders', 'invoices', 'page-views', 'shipments'])
     await cli('topic', 'create', topic, '--partitions', '3')
   await cli('perf', 'produce', 'shipments', '--count', '5', '-X', 'client.id=warehouse')
   for (const [client, topic, rate] of [
+    ['billing', 'invoices', 52],
     ['checkout', 'orders', 40],
     ['mobile-api', 'orders', 12],
     ['storefront', 'page-views', 150],
@@ -252,6 +253,7 @@ async function captureApplications(t) {
   }
   for (const [group, ...topics] of [
     ['billing', '--topic', 'orders'],
+    ['mail', '--topic', 'invoices'],
     ['analytics', '--include', 'orders|page-views'],
     ['notifications', '--topic', 'shipments'],
   ]) {
@@ -262,7 +264,10 @@ async function captureApplications(t) {
 
   await page.setViewportSize({ width: 1200, height: 850 })
   await t.open(page, '')
-  await page.getByText('notifications has received no records').waitFor()
+  await page
+    .getByText(/started at the end, after 5 records/)
+    .first()
+    .waitFor()
   const flow = await page.getByRole('region', { name: 'Applications' }).boundingBox()
   const clip = { x: 0, y: 0, width: 1200, height: flow.y + flow.height + 20 }
   await t.check(page, 'applications', { clip })

@@ -288,8 +288,8 @@ export type Finding = {
   problem: string
   cause: string
   remedy: string
+  isNote?: boolean
   rule?: string
-  severity?: string
   group?: string
   topic?: string
   client?: string
@@ -297,7 +297,8 @@ export type Finding = {
 }
 
 export type Findings = {
-  // web.diagnosticsResponse
+  // explain.Summary
+  topics: TopicSummary[]
   findings: Finding[]
   activityGaps?: string[]
 }
@@ -308,27 +309,24 @@ export type Flow = {
   activityGaps?: string[]
   topics: FlowTopic[]
   totalTopics: number
-  producers: FlowClient[]
-  consumers: FlowClient[]
+  services: FlowService[]
   findings: Finding[]
   totalFindings: number
-}
-
-export type FlowClient = {
-  // explain.FlowClient
-  rate: number
-  idleMs: number
-  name: string
-  isGroup: boolean
-  members: number
-  lag: number
 }
 
 export type FlowLink = {
   // explain.FlowLink
   rate: number
   idleMs: number
-  client: number
+  service: number
+  reader?: Reader
+}
+
+export type FlowService = {
+  // explain.FlowService
+  name: string
+  isGroup: boolean
+  reader?: Reader
 }
 
 export type FlowTopic = {
@@ -706,6 +704,15 @@ export type Quota = {
   limits: Record<string, number | null>
 }
 
+export type Reader = {
+  // explain.Reader
+  name: string
+  isGroup: boolean
+  state: string
+  facts: string[]
+  hints?: string[]
+}
+
 export type RecentBackup = {
   // backup.RecentBackup
   id: string
@@ -916,6 +923,13 @@ export type TopicPartitions = {
   // admin.TopicPartitions
   topic: string
   partitions: number[]
+}
+
+export type TopicSummary = {
+  // explain.Topic
+  name: string
+  facts: string[]
+  readers: Reader[]
 }
 
 export type Transaction = {

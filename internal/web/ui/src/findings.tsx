@@ -1,9 +1,55 @@
 import { useState } from 'preact/hooks'
-import { api, useApi, type Finding, type Findings } from './api'
+import { api, useApi, type Finding, type Findings, type Reader } from './api'
 import { Badge, formatCount } from './components'
 import { link } from './router'
 
-const isNote = (f: Finding) => f.severity === 'note'
+const isNote = (f: Finding) => !!f.isNote
+
+// isStopped reports whether a reader that runs cannot make progress.
+export const isStopped = (r: Reader) => ['no topic', 'not moving', 'held back'].includes(r.state)
+
+export const StateBadge = ({ of: r }: { of: Reader }) => (
+  <Badge
+    kind={isStopped(r) ? 'warn' : ['caught up', 'reading'].includes(r.state) ? 'good' : 'plain'}
+  >
+    {r.state}
+  </Badge>
+)
+
+// ReaderList renders the lines of `minikafka trace`, with links to the other pages that they concern.
+export function ReaderList({
+  of: all,
+  page,
+}: {
+  of: { topic: string; reader: Reader }[]
+  page?: 'topics' | 'groups'
+}) {
+  if (!all.length) return null
+  return (
+    <div class="finding-list">
+      <ul class="findings" aria-label="Readers">
+        {all.map(({ topic, reader: r }) => (
+          <li key={`${topic} ${r.isGroup} ${r.name}`} class="note">
+            <div class="reader">
+              <StateBadge of={r} />{' '}
+              {page !== 'groups' &&
+                (r.isGroup ? <a href={link('groups', r.name)}>{r.name}</a> : <b>{r.name}</b>)}
+              {!page && ' in '}
+              {page !== 'topics' && topic && <a href={link('topics', topic)}>{topic}</a>}
+              {r.facts.length > 0 && `: ${r.facts.join('; ')}`}
+              {r.hints?.map(hint => (
+                <p class="muted">{hint}</p>
+              ))}
+            </div>
+          </li>
+        ))}
+      </ul>
+    </div>
+  )
+}
+
+// maxReaders limits the readers on a topic's page, whose tab lists all groups.
+const maxReaders = 5
 
 // ActivityGaps says why findings or events may be missing.
 export const ActivityGaps = ({ of }: { of?: string[] }) =>
@@ -24,13 +70,12 @@ export const ActivityUnavailable = ({
 }) =>
   of.status === 403 ? (
     <p class="panel muted">
-      You may not see what the clients do, or their mistakes. That requires the DESCRIBE permission
-      on the cluster.
+      You may not see what the clients do. That requires the DESCRIBE permission on the cluster.
     </p>
   ) : of.data?.disabledReason ? (
     <p class="panel muted">
-      The brokers do not record what their clients do, so their mistakes are not detected. To turn
-      that on, start them with <code>minikafka.activity.enable=true</code>.
+      The brokers do not record what their clients do, so this page cannot show it. To turn that on,
+      start them with <code>minikafka.activity.enable=true</code>.
     </p>
   ) : null
 
@@ -63,8 +108,7 @@ export function FindingList({
           <li key={keyOf(f)} class={isNote(f) ? 'note' : 'warn'}>
             <details open={!isNote(f) || page === 'groups'}>
               <summary>
-                {f.severity && <Badge kind={isNote(f) ? 'plain' : 'warn'}>{f.severity}</Badge>}{' '}
-                <b>{f.problem}</b>
+                {isNote(f) && <Badge kind="plain">note</Badge>} <b>{f.problem}</b>
               </summary>
               <p>{f.cause}</p>
               <p class="muted">Suggested fix: {f.remedy}</p>
@@ -104,7 +148,7 @@ export function FindingList({
   )
 }
 
-// Diagnostics renders the findings for a topic or group, which need not exist.
+// Diagnostics renders the findings and the readers for a topic or group, which need not exist.
 export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: string }) {
   const { data, error, status } = useApi<Findings>(api(kind, name, 'diagnostics'))
   if (error && status && status >= 500)
@@ -114,6 +158,12 @@ export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: s
   return (
     <>
       <FindingList label="Diagnostics" of={data.findings} page={kind} />
+      <ReaderList
+        page={kind}
+        of={data.topics.flatMap(t =>
+          t.readers.slice(0, maxReaders).map(reader => ({ topic: t.name, reader })),
+        )}
+      />
       {/* A group's timeline lists the same gaps. */}
       {kind === 'topics' && <ActivityGaps of={data.activityGaps} />}
     </>

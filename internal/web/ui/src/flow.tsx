@@ -3,15 +3,22 @@ import {
   api,
   useApi,
   type Flow,
-  type FlowClient,
   type FlowLink,
+  type FlowService,
   type FlowTopic,
   type Gaps,
 } from './api'
 import { formatCompact } from './chart'
-import { Empty, formatCount, Pending, pluralize } from './components'
+import { Empty, Pending, pluralize } from './components'
 import { CopyButton } from './copy'
-import { ActivityGaps, ActivityUnavailable, FindingList } from './findings'
+import {
+  ActivityGaps,
+  ActivityUnavailable,
+  FindingList,
+  isStopped,
+  ReaderList,
+  StateBadge,
+} from './findings'
 import { link, queryString, useQuery } from './router'
 import { Filter, Pager } from './table'
 
@@ -32,138 +39,126 @@ const describeTopic = (t: FlowTopic) =>
     ? 'does not exist'
     : describeTraffic(t) + (t.partitions > 0 ? ` · ${pluralize(t.partitions, 'partition')}` : '')
 
-// describeConsumer returns the traffic, lag and kind of a consumer. The lag covers all of its topics.
-function describeConsumer(c: FlowClient, traffic: Traffic, lagName: string) {
-  const lag = c.lag >= 0 ? `${lagName} ${formatCount(c.lag)}` : c.isGroup && 'lag –'
-  const members = c.members >= 0 ? pluralize(c.members, 'member') : 'group'
-  return [describeTraffic(traffic), lag, c.isGroup ? members : 'no group']
-    .filter(Boolean)
-    .join(' · ')
-}
+const serviceLink = (s: FlowService) => (s.isGroup ? link('groups', s.name) : undefined)
 
-const consumerLink = (c: FlowClient) => (c.isGroup ? link('groups', c.name) : undefined)
-
-// sideNote returns the text that follows or replaces the producers or consumers of a topic, or "".
-const sideNote = (links: FlowLink[], more: number, noun: string, isFiltered: boolean) =>
-  more > 0
-    ? pluralize(more, `more ${noun}`)
-    : links.length
-      ? ''
-      : `No ${isFiltered ? 'matching' : 'recent'} ${noun}`
+const moreNote = (count: number, noun: string) =>
+  count > 0 ? pluralize(count, `more ${noun}`) : ''
 
 type Node = {
   id: string
-  column: number
   height: number
   class: string
   name: string
   detail?: string
+  reader?: FlowService['reader']
   href?: string
   // links is the text that a screen reader gets instead of the edges.
   links?: string
 }
-type Edge = { from: string; to: string; traffic?: Traffic }
+type Edge = { from: string; to: string; link?: FlowLink }
 
-const nodeHeight = 54,
+const nodeHeight = 58,
+  readerHeight = 76,
   noteHeight = 24
 
-// buildGraph returns the nodes and edges of a flow. Each topic has a node on both sides, if only a
-// note, so that the layout puts all topics into the middle column.
-function buildGraph(flow: Flow, isFiltered: boolean) {
-  const nodes = new Map<string, Node>(),
-    edges: Edge[] = []
-  const addNode = (node: Omit<Node, 'height'>) => {
-    nodes.set(node.id, { ...node, height: node.class === 'note' ? noteHeight : nodeHeight })
-    return node.id
+// buildGraph returns the nodes and edges of a flow. A service that reads and writes is one node.
+function buildGraph(flow: Flow) {
+  const nodes: Node[] = flow.services.map(s => ({
+    id: `service ${s.isGroup} ${!!s.reader} ${s.name}`,
+    height: s.reader ? readerHeight : nodeHeight,
+    class: s.reader && isStopped(s.reader) ? 'client stopped' : 'client',
+    name: s.name,
+    detail: s.reader ? s.reader.facts.join('; ') : 'producer',
+    reader: s.reader,
+    href: serviceLink(s),
+  }))
+  const edges: Edge[] = []
+  const names = (links: FlowLink[]) =>
+    links.map(l => flow.services[l.service]!.name).join(', ') || 'none'
+  const addNote = (id: string, name: string) => {
+    nodes.push({ id, height: noteHeight, class: 'note', name })
+    return id
   }
-  const names = (links: FlowLink[], clients: FlowClient[]) =>
-    links.map(l => clients[l.client]!.name).join(', ') || 'none'
   for (const t of flow.topics) {
-    const topic = addNode({
-      id: `topic ${t.name}`,
-      column: 1,
+    const id = `topic ${t.name}`
+    nodes.push({
+      id,
+      height: nodeHeight,
       class: t.partitions === 0 ? 'topic missing' : 'topic',
       name: t.name,
       detail: describeTopic(t),
       href: link('topics', t.name),
-      links:
-        `Producers: ${names(t.producers, flow.producers)}. ` +
-        `Consumers: ${names(t.consumers, flow.consumers)}.`,
+      links: `Producers: ${names(t.producers)}. Consumers: ${names(t.consumers)}.`,
     })
-    for (const traffic of t.producers) {
-      const p = flow.producers[traffic.client]!
-      const from = addNode({
-        id: `producer ${p.name}`,
-        column: 0,
-        class: 'client',
-        name: p.name,
-        detail: describeTraffic(p),
-      })
-      edges.push({ from, to: topic, traffic })
-    }
-    for (const traffic of t.consumers) {
-      const c = flow.consumers[traffic.client]!
-      const to = addNode({
-        id: `${c.isGroup ? 'group' : 'consumer'} ${c.name}`,
-        column: 2,
-        class: 'client',
-        name: c.name,
-        detail: describeConsumer(c, c, 'lag'),
-        href: consumerLink(c),
-      })
-      edges.push({ from: topic, to, traffic })
-    }
-    const addNote = (column: number, name: string) =>
-      addNode({ id: `note ${column} ${t.name}`, column, class: 'note', name })
-    const before = sideNote(t.producers, t.moreProducers, 'producer', isFiltered),
-      after = sideNote(t.consumers, t.moreConsumers, 'consumer', isFiltered)
-    if (before) edges.push({ from: addNote(0, before), to: topic })
-    if (after) edges.push({ from: topic, to: addNote(2, after) })
+    for (const link of t.producers) edges.push({ from: nodes[link.service]!.id, to: id, link })
+    for (const link of t.consumers) edges.push({ from: id, to: nodes[link.service]!.id, link })
+    const before = moreNote(t.moreProducers, 'producer'),
+      after = moreNote(t.moreConsumers, 'consumer')
+    if (before) edges.push({ from: addNote(`before ${t.name}`, before), to: id })
+    if (after) edges.push({ from: id, to: addNote(`after ${t.name}`, after) })
   }
-  return { nodes: [...nodes.values()], edges }
+  return { nodes, edges }
 }
 
-// columns holds the left and right edge of each column, as fractions of the width.
-const columns = [
-  [0, 0.23],
-  [0.35, 0.59],
-  [0.71, 1],
-] as const
-
 type Layout = typeof import('./layout')
-type FlowProps = { of: Flow; isFiltered: boolean }
 
-function FlowGraph({
-  of: flow,
-  isFiltered,
-  layout,
-  width,
-}: FlowProps & { layout: Layout; width: number }) {
-  const { nodes, edges } = buildGraph(flow, isFiltered)
-  const structure = JSON.stringify(edges.map(e => [e.from, e.to]).sort())
+// A column has a node and the gap after it, in pixels. A longer pipeline scrolls.
+const minColumnWidth = 190,
+  maxColumnWidth = 400,
+  gapFraction = 0.2
+
+function FlowGraph({ of: flow, layout, width }: { of: Flow; layout: Layout; width: number }) {
+  const { nodes, edges } = buildGraph(flow)
+  const structure = JSON.stringify([
+    nodes.map(n => n.id).sort(),
+    edges.map(e => [e.from, e.to]).sort(),
+  ])
   // biome-ignore lint/correctness/useExhaustiveDependencies: nodes must not move when only rates change
-  const centers = useMemo(() => layout.placeNodes(nodes, edges), [structure])
+  const { places, routes } = useMemo(() => layout.placeGraph(nodes, edges), [structure])
   const [focused, setFocused] = useState<string>()
-  const height = Math.max(...nodes.map(n => centers.get(n.id)! + n.height / 2))
-  const columnOf = new Map(nodes.map(n => [n.id, columns[n.column]!]))
+  const placeOf = (id: string) => places.get(id)!
+  const columns = Math.max(...nodes.map(n => placeOf(n.id).column)) + 1
+  const columnWidth = Math.min(
+    Math.max(width / (columns - gapFraction), minColumnWidth),
+    maxColumnWidth,
+  )
+  const nodeWidth = columnWidth * (1 - gapFraction)
+  const fullWidth = Math.floor(columnWidth * (columns - gapFraction))
+  const height = Math.max(
+    ...nodes.map(n => placeOf(n.id).y + n.height / 2),
+    ...[...routes.values()].flat().map(p => p.y + 4),
+  )
 
-  const renderEdge = ({ from, to, traffic }: Edge) => {
-    const x1 = columnOf.get(from)![1] * width,
-      x2 = columnOf.get(to)![0] * width - 7, // The arrowhead follows.
-      y1 = centers.get(from)!,
-      y2 = centers.get(to)!,
-      middle = (x1 + x2) / 2
-    const rate = traffic?.rate ?? 0
-    const kind = !traffic ? 'absent' : rate !== 0 ? 'active' : 'idle'
-    const isFaded = focused && columnOf.has(focused) && focused !== from && focused !== to
+  const renderEdge = ({ from, to, link }: Edge) => {
+    // An edge that closes a cycle runs from right to left, below the edge in the other direction.
+    const direction = placeOf(to).column > placeOf(from).column ? 1 : -1
+    const shift = direction < 0 ? 14 : 0
+    const side = (column: number, sign: number) =>
+      column * columnWidth + (sign * direction > 0 ? nodeWidth : 0)
+    let x = side(placeOf(from).column, 1),
+      y = placeOf(from).y + shift,
+      path = `M${x} ${y}`
+    const curveTo = (toX: number, toY: number) => {
+      path += `C${(x + toX) / 2} ${y} ${(x + toX) / 2} ${toY} ${toX} ${toY}`
+      x = toX
+      y = toY
+    }
+    for (const passed of routes.get(layout.edgeId(from, to))!) {
+      curveTo(side(passed.column, -1), passed.y)
+      curveTo(side(passed.column, 1), passed.y)
+    }
+    curveTo(side(placeOf(to).column, -1) - 7 * direction, placeOf(to).y + shift) // The arrowhead follows.
+    const rate = link?.rate ?? 0
+    const isStuck = link?.reader && isStopped(link.reader)
+    const kind = !link ? 'absent' : isStuck ? 'stopped' : rate !== 0 ? 'active' : 'idle'
+    const isFaded = focused && places.has(focused) && focused !== from && focused !== to
     return (
       <g key={`${from} ${to}`} class={isFaded ? `${kind} faded` : kind}>
-        {traffic && <title>{describeTraffic(traffic)}</title>}
-        <path
-          d={`M${x1} ${y1}C${middle} ${y1} ${middle} ${y2} ${x2} ${y2}`}
-          stroke-width={Math.min(1.25 + Math.log10(1 + Math.max(rate, 0)), 5)}
-        />
-        {traffic && <polygon points={`${x2},${y2 - 5} ${x2 + 7},${y2} ${x2},${y2 + 5}`} />}
+        {link && (
+          <title>{link.reader && isStuck ? link.reader.state : describeTraffic(link)}</title>
+        )}
+        <path d={path} stroke-width={Math.min(1.25 + Math.log10(1 + Math.max(rate, 0)), 5)} />
+        {link && <polygon points={`${x},${y - 5} ${x + 7 * direction},${y} ${x},${y + 5}`} />}
       </g>
     )
   }
@@ -171,7 +166,12 @@ function FlowGraph({
     <li
       key={n.id}
       class={n.class}
-      style={{ top: `${centers.get(n.id)! - n.height / 2}px`, height: `${n.height}px` }}
+      style={{
+        left: `${placeOf(n.id).column * columnWidth}px`,
+        top: `${placeOf(n.id).y - n.height / 2}px`,
+        width: `${nodeWidth}px`,
+        height: `${n.height}px`,
+      }}
       title={n.detail && `${n.name}\n${n.detail}`}
       onPointerEnter={() => n.detail && setFocused(n.id)}
       onPointerLeave={() => setFocused(undefined)}
@@ -179,62 +179,55 @@ function FlowGraph({
       onFocusOut={() => setFocused(undefined)}
     >
       {n.href ? <a href={n.href}>{n.name}</a> : <span>{n.name}</span>}
-      {n.detail && <small>{n.detail}</small>}
+      {n.reader && (
+        <small>
+          <StateBadge of={n.reader} />
+        </small>
+      )}
+      {n.detail !== undefined && <small>{n.detail}</small>}
       {n.links && <span class="visually-hidden">{n.links}</span>}
     </li>
   )
+  const inOrder = [...nodes].sort(
+    (a, b) => placeOf(a.id).column - placeOf(b.id).column || placeOf(a.id).y - placeOf(b.id).y,
+  )
   return (
-    <div class="flow-graph" style={{ height: `${height}px` }}>
-      <svg width={width} height={height} aria-hidden="true">
+    <div class="flow-graph" style={{ width: `${fullWidth}px`, height: `${height}px` }}>
+      <svg width={fullWidth} height={height} aria-hidden="true">
         {edges.map(renderEdge)}
       </svg>
-      {['Producers', 'Topics', 'Consumers'].map((title, column) => {
-        const [left, right] = columns[column]!
-        return (
-          <div style={{ left: `${left * 100}%`, width: `${(right - left) * 100}%` }}>
-            <h3>{title}</h3>
-            <ul aria-label={title}>
-              {nodes
-                .filter(n => n.column === column)
-                .sort((a, b) => centers.get(a.id)! - centers.get(b.id)!)
-                .map(renderNode)}
-            </ul>
-          </div>
-        )
-      })}
+      <ul aria-label="Pipeline">{inOrder.map(renderNode)}</ul>
     </div>
   )
 }
 
 // FlowList shows each topic between its producers and its consumers, where a graph does not fit.
-function FlowList({ of: flow, isFiltered }: FlowProps) {
+function FlowList({ of: flow }: { of: Flow }) {
+  const renderLink = (l: FlowLink) => {
+    const s = flow.services[l.service]!
+    return (
+      <li>
+        {s.isGroup ? <a href={serviceLink(s)}>{s.name}</a> : s.name}{' '}
+        {l.reader && <StateBadge of={l.reader} />}{' '}
+        <small>{l.reader?.facts.join('; ') || describeTraffic(l)}</small>
+      </li>
+    )
+  }
   const note = (text: string) => text && <li class="muted">{text}</li>
   return (
     <ul class="flow-list" aria-label="Topics">
       {flow.topics.map(t => (
         <li key={t.name}>
           <ul aria-label={`Producers of ${t.name}`}>
-            {t.producers.map(l => (
-              <li>
-                {flow.producers[l.client]!.name} <small>{describeTraffic(l)}</small>
-              </li>
-            ))}
-            {note(sideNote(t.producers, t.moreProducers, 'producer', isFiltered))}
+            {t.producers.map(renderLink)}
+            {note(moreNote(t.moreProducers, 'producer'))}
           </ul>
           <div class={t.partitions === 0 ? 'topic missing' : 'topic'}>
             <a href={link('topics', t.name)}>{t.name}</a> <small>{describeTopic(t)}</small>
           </div>
           <ul aria-label={`Consumers of ${t.name}`}>
-            {t.consumers.map(l => {
-              const c = flow.consumers[l.client]!
-              return (
-                <li>
-                  {c.isGroup ? <a href={consumerLink(c)}>{c.name}</a> : c.name}{' '}
-                  <small>{describeConsumer(c, l, 'total lag')}</small>
-                </li>
-              )
-            })}
-            {note(sideNote(t.consumers, t.moreConsumers, 'consumer', isFiltered))}
+            {t.consumers.map(renderLink)}
+            {note(moreNote(t.moreConsumers, 'consumer'))}
           </ul>
         </li>
       ))}
@@ -246,7 +239,7 @@ function FlowList({ of: flow, isFiltered }: FlowProps) {
 const minGraphWidth = 700
 
 // FlowPicture renders the graph, or the list if the graph does not fit or its layout fails to load.
-function FlowPicture(props: FlowProps) {
+function FlowPicture(props: { of: Flow }) {
   const box = useRef<HTMLDivElement>(null)
   const [width, setWidth] = useState(0)
   const [layout, setLayout] = useState<Layout | 'failed'>()
@@ -279,6 +272,9 @@ function FlowPicture(props: FlowProps) {
 // pageTopics is the number of topics in one picture. With more, its edges are too long to follow.
 const pageTopics = 10
 
+// maxListed limits the readers above the picture, which are those that have stopped or have hints.
+const maxListed = 3
+
 // Applications renders the findings and the flow of records. isClusterEmpty hides an empty flow.
 export function Applications({ isClusterEmpty }: { isClusterEmpty: boolean }) {
   const [{ filter, offset }, setQuery] = useQuery({ filter: '', offset: '0' })
@@ -306,11 +302,18 @@ export function Applications({ isClusterEmpty }: { isClusterEmpty: boolean }) {
   return (
     <>
       <FindingList label="Findings" of={flow.findings} total={flow.totalFindings} />
+      <ReaderList
+        of={flow.topics
+          .flatMap(t => t.consumers.map(l => ({ topic: t.name, reader: l.reader! })))
+          .filter(({ reader }) => isStopped(reader) || reader.hints)
+          .sort((a, b) => Number(isStopped(b.reader)) - Number(isStopped(a.reader)))
+          .slice(0, maxListed)}
+      />
       {showsFlow && (
         <section aria-label="Applications">
           <div class="section-header">
             <h2>
-              Applications <small>clients of the last 15 minutes, and records per second</small>
+              Applications <small>in the order of the data, with records per second</small>
             </h2>
             <Filter
               of="topics and clients"
@@ -319,7 +322,7 @@ export function Applications({ isClusterEmpty }: { isClusterEmpty: boolean }) {
             />
           </div>
           {flow.topics.length ? (
-            <FlowPicture of={flow} isFiltered={!!filter} />
+            <FlowPicture of={flow} />
           ) : (
             <Empty>{filter ? `No results for “${filter}”.` : 'No topics to show.'}</Empty>
           )}

@@ -243,6 +243,13 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
 
 const transactionBadges: { [state: string]: 'bad' | 'warn' } = { aborted: 'bad', open: 'warn' }
 
+// describeFormat returns the format of a value, with its schema ID if it has one.
+function describeFormat({ decoded, text }: Content) {
+  if (!decoded?.format) return text === undefined ? 'binary' : 'text'
+  const name = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' }[decoded.format]
+  return [name ?? decoded.format, decoded.schemaId].filter(Boolean).join(' #')
+}
+
 function RecordRow({ m, view }: { m: Message; view: View }) {
   const [open, setOpen] = useState(false)
   const expandable = !m.control && !m.error
@@ -288,6 +295,9 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
             <span title={decodeError}>
               <Badge kind="warn">not decoded</Badge>{' '}
             </span>
+          )}
+          {expandable && !decodeError && !!m.value?.size && (
+            <span class="format" data-format={describeFormat(m.value)} />
           )}
           {m.error ??
             (m.control ? (

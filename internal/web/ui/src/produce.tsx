@@ -408,6 +408,7 @@ export function ProduceDialog({
     () =>
       source?.headers.map(h => ({ ...toDraft(h.value, false), name: h.name, original: h })) ?? [],
   )
+  const warned = useRef('')
   const fields: FieldName[] = ['key', 'value']
   const resolve = (field: FieldName, names: string[]) => ({
     ...drafts[field],
@@ -424,7 +425,7 @@ export function ProduceDialog({
     const reencoded = fields.filter(
       f => source && drafts[f].encoding !== initialDraft(source, f).encoding,
     )
-    const created = await mutate<Produced>('POST', api('topics', target.topic, 'messages'), {
+    const request = {
       partition: target.partition ? Number(target.partition) : null,
       source: source && {
         topic: t.name,
@@ -435,6 +436,16 @@ export function ProduceDialog({
       ...fieldRequest('key', resolve('key', names), protobuf.key, source),
       ...fieldRequest('value', resolve('value', names), protobuf.value, source),
       headers: headersRequest(headers, reencoded, source),
+    }
+    // Submitting the same record again overrides a warning.
+    const submitted = JSON.stringify([target.topic, request])
+    const created = await mutate<Produced>('POST', api('topics', target.topic, 'messages'), {
+      ...request,
+      warn: warned.current !== submitted,
+    }).catch(error => {
+      if (!error.message.startsWith('warning: ')) throw error
+      warned.current = submitted
+      throw new Error(`Not sent: ${error.message.slice(9)}. To send it anyway, submit it again.`)
     })
     return (
       <>

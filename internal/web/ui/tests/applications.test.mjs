@@ -27,11 +27,8 @@ export default async function (t) {
   })
   const page = await t.newPage(cluster)
   const flow = page.getByRole('region', { name: 'Applications' })
-  const node = (column, text) =>
-    flow
-      .getByRole('list', { name: column, exact: true })
-      .getByRole('listitem')
-      .filter({ hasText: text })
+  const node = (kind, text) =>
+    flow.getByRole('list', { name: 'Pipeline' }).locator(`.${kind}`).filter({ hasText: text })
 
   // An empty broker shows commands that work as they are.
   await t.open(page, '')
@@ -49,7 +46,7 @@ export default async function (t) {
     },
   )
   assert.match(stdout, /hello/)
-  await node('Consumers', /demo.*lag 0/).waitFor()
+  await node('client', /demo.*nothing waits/).waitFor()
   await page.getByRole('region', { name: 'First step' }).waitFor({ state: 'detached' })
 
   // The group late starts at the latest offset, and two of its members share one partition.
@@ -57,33 +54,33 @@ export default async function (t) {
   const asClient = id => ['--topic', 'orders', '--command-property', `client.id=${id}`]
   await cluster.tool('kafka-console-producer', asClient(xss), 'tea\ncocoa\nmate\n')
   await cluster.cli('consume', 'orders', '--group', 'billing', '--count', '2')
-  for (const id of ['late-1', xss])
+  for (const id of ['late-1', `late-${xss}`])
     cluster.spawnTool('kafka-console-consumer', ['--group', 'late', ...asClient(id)])
-  await node('Producers', xss).waitFor()
-  await node('Consumers', /billing.*lag 1 /).waitFor()
-  await node('Consumers', /late.*2 members/).waitFor()
-  await node('Topics', /^orders.*Consumers: (billing, late|late, billing)\./).waitFor()
-  assert.doesNotMatch(await flow.textContent(), /minikafka-console/)
-  const finding = page
-    .getByRole('list', { name: 'Findings' })
-    .getByRole('listitem')
-    .filter({ hasText: 'latest offset' })
-  await finding.waitFor()
+  await node('client', xss).waitFor()
+  await node('client', /billing.*no reader.*1 record waits/).waitFor()
+  await node('client', /late.*caught up.*1 of 2 members has no partition/).waitFor()
+  await node('topic', /^orders.*Consumers: (billing, late|late, billing)\./).waitFor()
+  assert.doesNotMatch(await flow.textContent(), /Producers: minikafka|minikafka-console/)
+  assert.equal(await page.getByRole('list', { name: 'Findings' }).count(), 0)
   await checkThemes(t, page, 'applications')
 
-  await t.press(finding, 'Group late', 'link')
-  await page.getByRole('list', { name: 'Diagnostics' }).getByText('latest offset').first().waitFor()
+  await t.press(flow, 'late', 'link')
+  await page
+    .getByRole('list', { name: 'Readers' })
+    .getByText('started at the end')
+    .first()
+    .waitFor()
   const timeline = page.getByRole('region', { name: 'Timeline' })
   await timeline.locator('.track .assigned').filter({ hasText: 'orders-0' }).last().waitFor()
   await timeline.locator('.track .idle').last().waitFor()
-  await timeline.getByRole('listitem').getByText(xss).first().waitFor()
+  await timeline.getByRole('listitem').getByText('<img src=x').first().waitFor() // Its quotes are escaped.
   await checkThemes(t, page, 'group-timeline')
   await t.open(page, 'groups/billing')
   await t.fill(page, { 'List fetches and commits': true })
   await timeline.getByText('committed orders-0 at 2').waitFor()
 
   await t.open(page, 'topics/orders?from=oldest')
-  await page.getByRole('list', { name: 'Diagnostics' }).waitFor()
+  await page.getByRole('list', { name: 'Readers' }).waitFor()
   await t.press(page, 'Partition 0, offset 1')
   const trace = page.locator('.trace dd')
   assert.ok((await trace.first().textContent()).startsWith(`${xss} on 127.0.0.1`))
@@ -93,18 +90,18 @@ export default async function (t) {
   await t.press(page, 'Partition 0, offset 2')
   await trace.filter({ hasText: 'billing (at 2)' }).waitFor()
 
-  // A topic or group that does not exist still has its findings.
-  const diagnostics = page.getByRole('list', { name: 'Diagnostics' })
+  // A topic or group that does not exist still has its readers.
+  const diagnostics = page.getByRole('list', { name: 'Readers' })
   cluster.spawnTool('kafka-console-consumer', ['--group', 'typo', '--topic', 'ordres'])
   await t.open(page, 'topics/ordres')
-  await diagnostics.getByText('ordres').first().waitFor()
+  await diagnostics.getByText('no topic').first().waitFor()
   // Only librdkafka looks up a group without joining it, so the group's absence is simulated.
   await page.route('**/api/v1/groups/late', r =>
     r.fulfill({ status: 404, json: { error: 'no such group' } }),
   )
   await t.open(page, 'groups/late')
   await page.getByText('no such group').waitFor()
-  await diagnostics.getByText('latest offset').first().waitFor()
+  await diagnostics.getByText('started at the end').first().waitFor()
 
   await cluster.cli('topic', 'create', ...Array.from({ length: 20 }, (_, i) => `idle-${i}`))
   await t.open(page, '')
@@ -112,9 +109,9 @@ export default async function (t) {
   await t.check(page, 'applications-paged')
   await t.press(page, 'Next')
   await flow.getByText(/^[23] more topics/).waitFor()
-  await node('Topics', /^orders/).waitFor({ state: 'detached' })
+  await node('topic', /^orders/).waitFor({ state: 'detached' })
   await t.fill(page, { 'Filter topics and clients': 'billing' })
-  await t.eventually(async () => assert.equal(await node('Topics', '').count(), 1))
+  await t.eventually(async () => assert.equal(await node('topic', '').count(), 1))
   await page.close()
 
   await cluster.tool('kafka-configs', [

@@ -42,13 +42,16 @@ export default async function (t) {
   await t.check(page, 'group')
   uncommitted.kill('SIGKILL')
   await page.getByRole('row', { name: /Disconnected/ }).waitFor()
-  await page.getByText(/its session expires in \d+ s/).waitFor()
+  await page
+    .getByText(/the group waits for up to \d+ s/)
+    .first()
+    .waitFor()
   await t.check(page, 'group-disconnected')
   await t.act(page, 'Remove disconnected members')
   assert.equal((await t.json('group', 'show', 'fraud')).state, 'Empty')
 
   for (const p of [page, viewer]) await t.open(p, 'groups/billing')
-  await page.getByText('No active consumers: lag is 20').waitFor()
+  await page.getByText(/no members; (up to )?20 records wait/).waitFor()
   await t.denied(viewer, 'Reset offsets')
   await t.denied(viewer, 'Delete group')
   const dialog = await t.openDialog(page, 'Reset offsets')

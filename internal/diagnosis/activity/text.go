@@ -109,7 +109,7 @@ func (e *Event) clone() *Event {
 
 // size returns an upper estimate of the bytes that a stored event retains.
 func (e *Event) size() int {
-	const eventBytes, topicEntryBytes = 600, 64 // eventBytes includes the entry in clientHistory.mergeable.
+	const eventBytes, topicEntryBytes = 720, 64 // eventBytes includes the entry in clientHistory.mergeable.
 	size := eventBytes + len(e.Group) + len(e.Member) + len(e.TransactionalID) + len(e.Topic) + len(e.Reason)
 	for _, t := range e.Topics {
 		size += topicEntryBytes + len(t.Topic) + 8*len(t.Partitions)

@@ -55,17 +55,12 @@ func TestStoreMergesConsecutiveActions(t *testing.T) {
 			[]step{{0, Committed, 3, 0}, {ms, Committed, 2, 0}}, "committed 3-0 x1, committed 2-0 x1",
 		},
 		"new position": {[]step{{0, Waiting, 3, 0}, {ms, Waiting, 3, 0}, {ms, Waiting, 8, 0}}, "waiting 8-0 x1"},
-		"same position of a new consumer": {
-			[]step{{0, Waiting, 3, 0}, {ms, Assigned, 0, 0}, {ms, Waiting, 3, 0}, {ms, Waiting, 3, 0}},
-			"assigned 0-0 x1, waiting 3-0 x2",
+		"retries": {
+			[]step{{0, Fetched, 2, 5}, {ms, Fetched, 2, 6}, {ms, Fetched, 6, 7}}, "fetched 2-6 x2, fetched 6-7 x1",
 		},
 		"end of a transaction in between": {
 			[]step{{0, Produced, 0, 1}, {ms, CommittedTransaction, 0, 0}, {ms, Produced, 2, 3}, {ms, Produced, 3, 4}},
 			"produced 0-1 x1, committedTransaction 0-0 x1, produced 2-4 x2",
-		},
-		"interleaved consumers": {
-			[]step{{0, Fetched, 0, 5}, {ms, Fetched, 20, 21}, {ms, Fetched, 5, 9}, {ms, Fetched, 21, 22}},
-			"fetched 0-9 x2, fetched 20-22 x2",
 		},
 		"fetch after a repeated one": {
 			[]step{{0, Fetched, 0, 5}, {ms, Fetched, 4, 5}, {ms, Fetched, 5, 9}},
@@ -100,21 +95,22 @@ func TestStoreDoesNotAllocateForMergedActions(t *testing.T) {
 
 func TestStoreMergesFetchesOfConsumersWithOneClientID(t *testing.T) {
 	s := newTestStore()
+	const connections = 8
 	e := Event{Kind: Fetched, Client: Client{ID: "rdkafka"}, Topic: "orders", End: 1}
 	fetchNextRecord := func() {
-		for range maxMergeableFetches {
+		for e.Connection = 1; e.Connection <= connections; e.Connection++ {
 			s.recordAfter(time.Millisecond, e)
 		}
 		e.Offset++
 		e.End++
 	}
 	assert.Zero(t, testing.AllocsPerRun(100, fetchNextRecord))
-	require.Len(t, s.Snapshot().Events, maxMergeableFetches)
+	require.Len(t, s.Snapshot().Events, connections)
 
 	for end := s.time.Add(mergeSpan); s.time.Before(end); {
 		fetchNextRecord()
 	}
-	require.Len(t, s.Snapshot().Events, 2*maxMergeableFetches, "each consumer starts one event per mergeSpan")
+	require.Len(t, s.Snapshot().Events, 2*connections, "each consumer starts one event per mergeSpan")
 
 	c := s.clients[e.Client.Key()]
 	for c.bytes() > 0 {
@@ -161,15 +157,13 @@ func TestStoreMergesTransactionsOfBusyProducer(t *testing.T) {
 	assert.Len(t, s.Snapshot().Events, before+2*20)
 }
 
-func TestClearKeepsOnlyMembersThatHaveJoinedAgain(t *testing.T) {
+func TestClearKeepsEventsOfGroups(t *testing.T) {
 	t.Parallel()
 	s := newTestStore()
-	s.Record(Event{Kind: Joined, Member: "deleted"})
 	s.Record(Event{Kind: Produced, Topic: "orders", End: 5})
-	deletedAt := s.time
 	s.recordAfter(time.Millisecond, Event{Kind: Rejected, Topic: "orders"})
 	s.Record(Event{Kind: Joined, Member: "live"})
-	s.Clear(deletedAt)
+	s.Clear()
 	s.Record(Event{Kind: Produced, Topic: "orders", Offset: 5, End: 6})
 
 	snapshot := s.Snapshot()
@@ -179,15 +173,21 @@ func TestClearKeepsOnlyMembersThatHaveJoinedAgain(t *testing.T) {
 	assert.EqualValues(t, 5, snapshot.Events[1].Offset)
 }
 
-func TestGroupVersionIgnoresTraffic(t *testing.T) {
+func TestSnapshotMarksClosedConnectionsAndDeletedTopics(t *testing.T) {
 	t.Parallel()
 	s := newTestStore()
-	for _, kind := range []Kind{Produced, Fetched, Waiting, Committed, Rejected} {
-		s.Record(Event{Kind: kind})
+	for id := uint64(1); id <= 2; id++ {
+		s.Record(Event{Kind: Connected, Connection: id})
+		s.Record(Event{Kind: Waiting, Connection: id, Topic: fmt.Sprint("t", id)})
 	}
-	assert.Zero(t, s.GroupVersion())
-	s.Record(Event{Kind: Left})
-	assert.NotZero(t, s.GroupVersion())
+	s.CloseConnection(1)
+	s.MarkDeleted(map[string]bool{"t2": true})
+	s.Record(Event{Kind: Waiting, Connection: 2, Topic: "t2"})
+	var got []string
+	for _, e := range s.Snapshot().Events[1:] {
+		got = append(got, fmt.Sprint(e.Topic, " ", e.IsOpen, e.IsStale))
+	}
+	assert.Equal(t, []string{"t1 false false", "t2 true true", "t2 true false"}, got)
 }
 
 func TestStoreKeepsAssignmentOfClientThatPollsItsLag(t *testing.T) {
@@ -234,8 +234,8 @@ func TestStoreKeepsRareEventsUnderTraffic(t *testing.T) {
 	s := newTestStore()
 	app := Client{ID: "app"}
 	s.Record(Event{Kind: Assigned, Client: app, Group: "billing"})
-	for range 5000 {
-		s.recordAfter(time.Minute, Event{Kind: Fetched, Client: app, Topic: "orders"})
+	for offset := range int64(5000) {
+		s.recordAfter(time.Minute, Event{Kind: Fetched, Client: app, Topic: "orders", Offset: offset})
 	}
 	snapshot := s.Snapshot()
 	assert.Equal(t, Assigned, snapshot.Events[0].Kind)

@@ -1,7 +1,6 @@
 package activity
 
 import (
-	"cmp"
 	"hash/crc32"
 	"maps"
 	"slices"
@@ -39,9 +38,6 @@ const (
 	// maxSeparateTransactions is the number of rapid transactions that are not merged; see
 	// clientHistory.endTransaction.
 	maxSeparateTransactions = 10
-	// maxMergeableFetches is the number of a client's latest Fetched events of one partition that a
-	// fetch may extend. The consumers of several groups often share a host and a default client ID.
-	maxMergeableFetches = 8
 )
 
 // Store retains a broker's recent events in about 8 MiB. It is safe for concurrent use. A nil *Store
@@ -50,12 +46,14 @@ type Store struct {
 	node int32
 	now  func() time.Time
 
-	mu           sync.Mutex
-	since        time.Time
-	clients      map[ClientKey]*clientHistory
-	pools        [2]pool
-	lastID       uint64
-	groupVersion uint64
+	mu         sync.Mutex
+	since      time.Time
+	clients    map[ClientKey]*clientHistory
+	pools      [2]pool
+	lastID     uint64
+	lastActive time.Time
+	// connections holds the client of each open connection.
+	connections map[uint64]ClientKey
 	// droppedAt is the last activity of the client that was removed most recently.
 	droppedAt time.Time
 }
@@ -76,8 +74,7 @@ type clientHistory struct {
 	mergeable map[mergeKey]*Event
 	// truncatedAt is the latest Event.Last among the evicted events.
 	truncatedAt time.Time
-	evictions   int       // Since mergeable and the queues were last copied.
-	assignedAt  time.Time // The time of the last Assigned event.
+	evictions   int // Since mergeable and the queues were last copied.
 
 	// transactions counts the ended transactions since the last pause of more than mergeSpan.
 	transactions       int
@@ -95,16 +92,17 @@ type mergeKey struct {
 	group, topic, transactionalID string
 	api, errorName                string
 	partition                     int32
-	// rank is the number of newer events whose keys differ only in rank. The ranks in use have no
-	// gaps, because the oldest event is evicted first.
-	rank int32
+	connection                    uint64
 	// detail is the timestamp of ListedOffset, a hash of the reason of Rejected without its digits, or a
 	// hash of the reason of Injected.
 	detail int64
 }
 
 func (e *Event) mergeKey() mergeKey {
-	key := mergeKey{e.Kind, e.Group, e.Topic, e.TransactionalID, e.API, e.Error, e.Partition, 0, 0}
+	key := mergeKey{e.Kind, e.Group, e.Topic, e.TransactionalID, e.API, e.Error, e.Partition, e.Connection, 0}
+	if e.Kind == Connected {
+		key.connection = 0
+	}
 	if e.Kind == Rejected {
 		key.detail = int64(crc32.ChecksumIEEE([]byte(WithoutDigits(e.Reason))))
 	}
@@ -117,17 +115,12 @@ func (e *Event) mergeKey() mergeKey {
 	return key
 }
 
-// rankLimit returns the exclusive upper bound of k.rank.
-func (k *mergeKey) rankLimit() int32 {
-	if k.kind == Fetched {
-		return maxMergeableFetches
-	}
-	return 1
-}
-
 // NewStore returns an empty Store for the broker with the given ID.
 func NewStore(node int32, now func() time.Time) *Store {
-	return &Store{node: node, now: now, since: now(), clients: map[ClientKey]*clientHistory{}}
+	return &Store{
+		node: node, now: now, since: now(),
+		clients: map[ClientKey]*clientHistory{}, connections: map[uint64]ClientKey{},
+	}
 }
 
 // Record adds an action to the client's history. It retains no reference to e, and does not allocate
@@ -141,15 +134,16 @@ func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if e.Kind.isGroupEvent() {
-		s.groupVersion++
-	}
+	s.lastActive = now
 	c := s.findOrAddClient(&e.Client, now)
 	c.lastActive = now
+	if e.Kind == Connected && e.Connection != 0 {
+		s.connections[e.Connection] = c.client.Key()
+	}
 	if e.Kind == CommittedTransaction || e.Kind == AbortedTransaction {
 		c.endTransaction(e.TransactionalID, now)
 	}
-	if c.extendEvent(&e, now) {
+	if previous := c.mergeable[e.mergeKey()]; previous != nil && previous.merge(&e, now) {
 		return
 	}
 
@@ -159,14 +153,15 @@ func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to
 	stored.ID = s.lastID
 	stored.Time = now
 	stored.Last = now
+	stored.MovedAt = now
+	stored.LastOffset = e.Offset
 	stored.Count = 1
 	c.add(stored)
 }
 
-// Clear restarts the history after all topics and groups were deleted at the given time. It keeps
-// only the later events of groups: a running consumer may have joined again, and does not repeat them.
-// It also keeps the later Waiting events, which a consumer repeats only when its long poll has ended.
-func (s *Store) Clear(deletedAt time.Time) {
+// Clear restarts the history. It keeps the events of groups, which a running consumer does not repeat, and the
+// Waiting events, which it repeats only when its long poll has ended.
+func (s *Store) Clear() {
 	if s == nil {
 		return
 	}
@@ -177,12 +172,10 @@ func (s *Store) Clear(deletedAt time.Time) {
 	s.clients = map[ClientKey]*clientHistory{}
 	s.pools = [2]pool{}
 	s.droppedAt = time.Time{}
-	s.groupVersion++
 
 	for _, old := range previous {
 		for _, e := range old.rare.events {
-			isKept := e.Kind.isGroupEvent() || e.Kind == Waiting
-			if isKept && e.Time.After(deletedAt) {
+			if e.Kind.isGroupEvent() || e.Kind == Waiting {
 				c := s.findOrAddClient(&old.client, s.since)
 				c.lastActive = old.lastActive
 				c.add(e)
@@ -191,21 +184,44 @@ func (s *Store) Clear(deletedAt time.Time) {
 	}
 }
 
-// GroupVersion returns a number that changes with each Joined, Subscribed, Rebalanced, Assigned and
-// Left event.
-func (s *Store) GroupVersion() uint64 {
+// CloseConnection ends a connection that a Connected event has opened.
+func (s *Store) CloseConnection(id uint64) {
+	if s == nil {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.groupVersion
+	delete(s.connections, id)
+}
+
+// MarkDeleted sets Event.IsStale in the events of deleted topics.
+func (s *Store) MarkDeleted(topics map[string]bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.clients {
+		for _, e := range slices.Concat(c.traffic.events, c.rare.events) {
+			if topics[e.Topic] {
+				e.IsStale = true
+				delete(c.mergeable, e.mergeKey())
+			}
+		}
+	}
+}
+
+// IsIdleFor reports whether the Store has recorded nothing in the last period d.
+func (s *Store) IsIdleFor(d time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now().Sub(s.lastActive) > d
 }
 
 // merge extends e by the action next, which has the same mergeKey, and reports whether it could:
-//   - Produced and Fetched extend their range of offsets.
-//   - Committed takes the new offset.
-//   - Waiting starts again at a new offset, and after the client's last assignment on this broker: the
-//     fetch may then be that of another consumer with the same client ID.
+//   - Produced extends its range of offsets.
+//   - Fetched either extends its range or repeats it, but never does both.
+//   - Committed and Acknowledged take the new offset.
+//   - Waiting starts again at a new offset.
 //   - The other kinds are only counted.
-func (e *Event) merge(next *Event, now, assignedAt time.Time) bool {
+func (e *Event) merge(next *Event, now time.Time) bool {
 	gap := now.Sub(e.Last)
 	isInWindow := gap <= mergeGap && now.Sub(e.Time) <= mergeSpan
 	isSameOffset := next.Offset == e.Offset
@@ -214,14 +230,16 @@ func (e *Event) merge(next *Event, now, assignedAt time.Time) bool {
 	case Produced:
 		canMerge = isInWindow && next.Offset >= e.End
 	case Fetched:
-		canMerge = isInWindow && next.Offset == e.End
-	case Committed:
+		isRepeat := isSameOffset && e.Repeats == e.Count-1 && gap <= repeatGap
+		isExtension := isInWindow && next.Offset == e.End && e.Repeats == 0
+		canMerge = isRepeat || isExtension
+	case Committed, Acknowledged:
 		// Some clients commit an unchanged offset every few seconds.
 		canMerge = isSameOffset || (isInWindow && next.Offset > e.Offset)
 	case ListedOffset, ReadCommit:
 		canMerge = isSameOffset && gap <= repeatGap
 	case Rejected, FoundCoordinator:
-		canMerge = gap <= repeatGap
+		canMerge = gap <= repeatGap && next.Member == e.Member
 	case Deduplicated:
 		canMerge = isInWindow && isSameOffset
 	case Injected:
@@ -236,22 +254,27 @@ func (e *Event) merge(next *Event, now, assignedAt time.Time) bool {
 		return false
 	}
 
-	isNewWait := e.Kind == Waiting && (!isSameOffset || e.Time.Before(assignedAt))
-	if isNewWait {
+	if next.Offset != e.LastOffset {
+		e.MovedAt = now
+		e.LastOffset = next.Offset
+	}
+	switch {
+	case e.Kind == Waiting && !isSameOffset:
 		e.Time = now
 		e.Count = 0
-	}
-	if e.Kind == Waiting || e.Kind == Committed {
 		e.Offset = next.Offset
+	case e.Kind == Committed || e.Kind == Acknowledged:
+		e.Offset = next.Offset
+	case e.Kind == Fetched && isSameOffset:
+		e.Repeats++
 	}
 	e.Last = now
 	e.Count++
-	e.End = next.End
+	e.End = max(e.End, next.End)
 	e.Records += next.Records
 	e.Bytes += next.Bytes
 	e.Timestamp = next.Timestamp
 	e.ReadCommitted = next.ReadCommitted
-	e.Cause = cmp.Or(e.Cause, next.Cause)
 	return true
 }
 
@@ -327,30 +350,6 @@ func (c *clientHistory) endTransaction(transactionalID string, now time.Time) {
 	}
 }
 
-// extendEvent merges the action next into the newest event that it continues, and reports whether
-// there is one.
-func (c *clientHistory) extendEvent(next *Event, now time.Time) bool {
-	for key := next.mergeKey(); key.rank < key.rankLimit(); key.rank++ {
-		candidate := c.mergeable[key]
-		if candidate == nil {
-			break
-		}
-		if candidate.merge(next, now, c.assignedAt) {
-			return true
-		}
-	}
-	return false
-}
-
-// addMergeable gives e rank 0, and moves each older event of its key to the next rank, if any.
-func (c *clientHistory) addMergeable(e *Event) {
-	for key := e.mergeKey(); e != nil && key.rank < key.rankLimit(); key.rank++ {
-		older := c.mergeable[key]
-		c.mergeable[key] = e
-		e = older
-	}
-}
-
 // endMerging keeps later actions from extending the existing events, so that they appear after the next
 // one. It exempts the kinds that a client can repeat without making progress.
 func (c *clientHistory) endMerging() {
@@ -368,12 +367,9 @@ func (c *clientHistory) add(e *Event) {
 		c.endMerging()
 	case Injected:
 		c.endMerging()
-		c.addMergeable(e)
+		c.mergeable[e.mergeKey()] = e
 	default:
-		c.addMergeable(e)
-	}
-	if e.Kind == Assigned {
-		c.assignedAt = e.Time
+		c.mergeable[e.mergeKey()] = e
 	}
 
 	q := &c.rare
@@ -403,11 +399,8 @@ func (c *clientHistory) evictEvent() {
 	q.events = q.events[1:]
 	q.bytes -= e.size()
 	c.pool.bytes -= e.size()
-	for key := e.mergeKey(); key.rank < key.rankLimit(); key.rank++ {
-		if c.mergeable[key] == e {
-			delete(c.mergeable, key)
-			break
-		}
+	if key := e.mergeKey(); c.mergeable[key] == e {
+		delete(c.mergeable, key)
 	}
 	// Neither a map nor a slice releases memory when it shrinks, and the client may never grow again.
 	c.evictions++
@@ -422,7 +415,7 @@ func (c *clientHistory) evictEvent() {
 	}
 }
 
-// Snapshot returns a copy of all events, without Topics. It returns nil if s is nil.
+// Snapshot returns a copy of all events, without Topics and Groups. It returns nil if s is nil.
 func (s *Store) Snapshot() *Snapshot {
 	if s == nil {
 		return nil
@@ -456,12 +449,20 @@ func (s *Store) copyEvents() *Snapshot {
 	for _, c := range s.clients {
 		count += len(c.traffic.events) + len(c.rare.events)
 	}
+	isConnected := map[ClientKey]bool{}
+	for _, client := range s.connections {
+		isConnected[client] = true
+	}
 	snapshot.Events = make([]Event, 0, count)
 	for _, c := range s.clients {
 		for _, q := range []*queue{&c.traffic, &c.rare} {
 			for _, stored := range q.events {
 				e := *stored // Its slices are never modified.
 				e.Client = c.client
+				_, e.IsOpen = s.connections[e.Connection]
+				if e.Connection == 0 {
+					e.IsOpen = isConnected[c.client.Key()]
+				}
 				snapshot.Events = append(snapshot.Events, e)
 			}
 		}

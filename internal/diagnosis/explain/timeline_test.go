@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 func formatTimeline(a *Analysis, s Selector) string {
@@ -20,44 +20,34 @@ func formatTimeline(a *Analysis, s Selector) string {
 
 func TestTimelineUsesApplicationTerms(t *testing.T) {
 	a := Analyze(parseScript(t, `
-		0 p connected; 0 p createdTopic t; 0 p produced t-0 0..5
-		1 c foundCoordinator; 1 c joins t; 1 c assigned t-0; 1 c starts t-0 5 from=latest; 1 c waiting t-0 5
+		0 p createdTopic t; 0 p produced t-0 0..5
+		1 c foundCoordinator; 1 c owns t-0; 1 c starts t-0 5 from=latest; 1 c waiting t-0 5
 		2 p initializedProducer txn=x; 2 p produced t-0 5..10 txn=x; 2 p committedTransaction txn=x
-		3 c fetched t-0 5..10; 4 c committed t-0 9
-		5 d joins t; 6 c left cause=sessionTimeout; 6 d assigned t-0; 6 d starts t-0 9; 6 d fetched t-0 9..10
-		7 p rejected t api=Produce error=MESSAGE_TOO_LARGE count=2
-		8 d joins t group=h; 8 d assigned t-0 group=h; 9 d waiting t-0 10`))
+		3 c fetched t-0 5..10; 3 c fetched t-0 5..10; 4 c committed t-0 9; 6 c left cause=sessionTimeout
+		7 p rejected t api=Produce error=MESSAGE_TOO_LARGE; 8 p injected reason=met+rule+1; 9 p deduplicated t-0 0..5`))
 	assert.Equal(t, `
-0 p connected (librdkafka 2.6.0)
+0 p connected (librdkafka)
 0 p created t automatically, by asking for it
 0 p produced t-0 0-4
+1 c connected (librdkafka)
 1 c joined g
 1 c subscribed to t
-1 c started a rebalance of g: a member joined
 1 c was assigned t-0
-1 c starts t-0 at 5: no committed offset, asked for the latest offset
+1 c found no committed offset for t-0
+1 c asked for the latest offset of t-0, which is 5
 1 c waits for t-0 at 5
 2 p took the transactional ID x with epoch 0
 2 p produced t-0 5-9 in a transaction of x
 2 p committed 1 transaction of x
-3 c fetched t-0 5-9
+3 c fetched t-0 5-9 2 times
 4 c committed t-0 at 9
-5 d joined g
-5 d subscribed to t
-5 d started a rebalance of g: a member joined
 6 c was removed from g: no heartbeat within the session timeout
-6 d was assigned t-0
-6 d starts t-0 at 9: the committed offset
-6 d fetched t-0 9 (probably delivered to g before)
-7 p was rejected 2 times: Produce for t: MESSAGE_TOO_LARGE
-8 d joined h
-8 d subscribed to t
-8 d started a rebalance of h: a member joined
-8 d was assigned t-0
-9 d waits for t-0 at 10 (for g or h, which use the same client ID)`, formatTimeline(a, Selector{}))
+7 p was rejected: Produce for t: MESSAGE_TOO_LARGE
+8 p met rule 1
+9 p resent t-0 0-4 (the broker did not store the duplicate)`, formatTimeline(a, Selector{}))
 
 	assert.Equal(t, `
-3 c fetched t-0 5-9
+3 c fetched t-0 5-9 2 times
 4 c committed t-0 at 9`, formatTimeline(a, Selector{Group: "g", Topic: "t", Client: "c", Since: scriptTime(2)}))
 }
 
@@ -72,31 +62,33 @@ func TestRejectedFetchIsRelatedToOnlySubscribedGroup(t *testing.T) {
 		assigned + rejected:                         true,
 		assigned + rejected + "2 c joins u group=h": true,
 		assigned + rejected + "2 c joins t group=h": false,
-		finished + rejected + "4 c left":            false,
 		written + rejected + "1 other joins t":      false,
 	} {
 		a := Analyze(parseScript(t, script))
 		assert.Equal(t, isRelated, ruleNames(a.Findings(Selector{Group: "g"})) == "rejected", script)
-		assert.Equal(t, isRelated, strings.Contains(formatTimeline(a, Selector{Group: "g"}), "was rejected"), script)
 	}
 }
 
 func TestGapsNameWhatIsMissing(t *testing.T) {
-	a := Analyze(parseScript(t, finished+"truncated c 1; missing; filtered"))
+	s := parseScript(t, finished)
+	s.Truncations = []activity.Truncation{{Client: activity.Client{ID: "c", Host: "h"}, Until: scriptTime(1)}}
+	s.Missing = []string{"The activity on broker 2 is missing: it is fenced."}
+	s.IsFiltered = true
+	a := Analyze(s)
 	assert.Equal(t, []string{
 		"The activity on broker 2 is missing: it is fenced.",
-		"Events up to 2s ago may have been evicted, because the history is full.",
+		"Events up to 2 s ago may have been evicted, because the history is full.",
 		"The topics, groups and transactional IDs that you may not describe are omitted.",
 	}, a.Gaps(Selector{Group: "g"}))
 	assert.Len(t, a.Gaps(Selector{Client: "p"}), 2)
 }
 
 func TestReportCollapsesLoop(t *testing.T) {
-	report := Analyze(parseScript(t, received+repeat(80, "{i}0 c fetched t-0 2..5"))).Report(Selector{})
+	report := Analyze(parseScript(t, received+repeat(80, "{i}0 c#{i} fetched t-0 2..5"))).Report(Selector{})
 	assert.Contains(t, report, "What the clients did:")
 	assert.Contains(t, report, "p  produced t-0 0-4")
 	assert.Equal(t, 1, strings.Count(report, "fetched t-0 2-4"))
-	assert.Contains(t, report, "before) [80 times, until "+timeOfDay(scriptTime(800))+"]")
+	assert.Contains(t, report, "2-4 [80 times, until "+timeOfDay(scriptTime(800))+"]")
 }
 
 func TestCollapseRepeatsKeepsOrderOfNewLines(t *testing.T) {
@@ -110,7 +102,8 @@ func TestCollapseRepeatsKeepsOrderOfNewLines(t *testing.T) {
 	} {
 		var entries []Entry
 		for word := range strings.FieldsSeq(timeline) {
-			entries = append(entries, Entry{Event: activity.Event{Client: scriptClient(word[:1])}, Text: word[1:]})
+			entries = append(entries,
+				Entry{Event: activity.Event{Client: activity.Client{ID: word[:1]}}, Text: word[1:]})
 		}
 		var words []string
 		for _, e := range CollapseRepeats(entries) {

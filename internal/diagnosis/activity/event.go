@@ -1,8 +1,9 @@
-// Package activity holds what each client and group has done recently, in bounded memory (ADR 0070).
+// Package activity holds what each client and group has done recently, in bounded memory (ADR 0077).
 // Events use the application's terms, and contain no keys, values or headers.
 //
-// Each broker has a [Store] with the events that it has observed. A reader merges the brokers'
-// snapshots with [Merge], and package explain derives a timeline and findings from the result.
+// Each broker has a [Store] with the events that it has observed. Its [Snapshot] adds the current state of
+// the groups and logs. A reader merges the brokers' snapshots with [Merge], and package explain derives
+// states, findings and a timeline from the result.
 // This package performs no I/O.
 package activity
 
@@ -56,7 +57,7 @@ const (
 	Connected Kind = "connected"
 	// Rejected is a request or connection that the broker has refused: API, Error, Reason, and those of
 	// Group, Topic and TransactionalID that it concerns. Partition is -1. API and Error are empty if
-	// the broker has closed the connection without a response.
+	// the broker has closed the connection without a response. Member is set for a member's commit.
 	Rejected Kind = "rejected"
 	// FoundCoordinator is a FindCoordinator request: Group. It is the only sign of a consumer that does
 	// not join because its topics do not exist.
@@ -74,12 +75,10 @@ const (
 	// Deduplicated is an idempotent producer's retry of the batch from Offset up to End, which the broker
 	// has acknowledged without appending it again. It has the fields of Produced.
 	Deduplicated Kind = "deduplicated"
-	// Fetched is the delivery of Bytes bytes from Offset up to End, which is exclusive: ReadCommitted.
-	// Group and Member are set only for a share group, because Fetch names no group.
-	// Cause is CauseAborted if the range has records of an aborted transaction that the client cannot
-	// distinguish from others.
+	// Fetched is the delivery of Bytes bytes from Offset up to End, which is exclusive: ReadCommitted,
+	// LastOffset, Repeats. Group and Member are set only for a share group, because Fetch names no group.
 	Fetched Kind = "fetched"
-	// Waiting is a fetch at Offset that has returned no records: ReadCommitted. A client has at most
+	// Waiting is a fetch at Offset that has returned no records: ReadCommitted. A connection has at most
 	// one such event for a partition.
 	Waiting Kind = "waiting"
 	// ListedOffset is a ListOffsets request for Timestamp, which has returned Offset.
@@ -89,6 +88,8 @@ const (
 	// Committed is the commit of Offset for Group: Member, and TransactionalID in a transaction. Offset
 	// is the latest of Count commits.
 	Committed Kind = "committed"
+	// Acknowledged is a share group's acknowledgement, of any type, of records below Offset: Group, Member.
+	Acknowledged Kind = "acknowledged"
 )
 
 // The events of a group. All set Group, and all but Rebalanced set Member.
@@ -139,11 +140,7 @@ const (
 	CauseDisconnect     Cause = "disconnect"     // The member has closed its connection without leaving.
 	CauseReplaced       Cause = "replaced"       // Another client has the same instance or transactional ID.
 	CauseTimeout        Cause = "timeout"        // The transaction has timed out.
-	CauseAborted        Cause = "aborted"        // See Fetched.
 	CauseTest           Cause = "test"           // A test has asked for it through the test kit.
-	// CauseLoaded marks a Subscribed or Assigned event that repeats the state that the coordinator has
-	// loaded from its log.
-	CauseLoaded Cause = "loaded"
 )
 
 // The values of Event.Timestamp that select the end and the start of a log in ListOffsets.
@@ -166,9 +163,18 @@ type Event struct {
 	Time  time.Time `json:"time"`  // The time of the first action.
 	Last  time.Time `json:"last"`  // The time of the last action.
 	Count int64     `json:"count"` // The number of actions.
+	// MovedAt is the time of the last action with another offset than its predecessor, or else Time.
+	MovedAt time.Time `json:"movedAt"`
+	// IsOpen is true if Connection is still open or, if that is 0, if the client has an open connection.
+	IsOpen bool `json:"isOpen,omitempty"`
+	// IsStale is true if Topic was deleted afterwards, so that the offsets say nothing about its successor.
+	IsStale bool `json:"isStale,omitempty"`
 
 	Kind   Kind   `json:"kind"`
 	Client Client `json:"client"`
+	// Connection is unique for a Node until that restarts. It is set for Connected and the events of a
+	// partition, except those of a share group.
+	Connection uint64 `json:"connection,omitempty"`
 
 	Group           string            `json:"group,omitempty"`
 	Member          string            `json:"member,omitempty"`
@@ -185,6 +191,10 @@ type Event struct {
 	Bytes     int64 `json:"bytes,omitempty"`
 	Timestamp int64 `json:"timestamp,omitempty"` // Unix ms, Latest or Earliest.
 	TimeoutMs int64 `json:"timeoutMs,omitempty"`
+	// LastOffset is the Offset of the last action. The Store sets it.
+	LastOffset int64 `json:"lastOffset,omitempty"`
+	// Repeats counts the fetches that have asked for Offset again. The Store sets it.
+	Repeats int64 `json:"repeats,omitempty"`
 
 	API   string `json:"api,omitempty"`   // Such as "Produce".
 	Error string `json:"error,omitempty"` // Such as "MESSAGE_TOO_LARGE".
@@ -207,7 +217,7 @@ func (k Kind) isTraffic() bool {
 	switch k { //nolint:exhaustive // all other kinds are rare
 	case Connected, Produced, Deduplicated, Fetched, Committed, CommittedTransaction, AbortedTransaction:
 		return true
-	case ListedOffset, ReadCommit: // Some clients poll their lag.
+	case Acknowledged, ListedOffset, ReadCommit: // Some clients poll their lag.
 		return true
 	}
 	return false

@@ -3,12 +3,13 @@ package explain
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/spec/activity"
+	"minikafka/internal/diagnosis/activity"
 )
 
 // viewHistory builds a snapshot whose topics orders and payments have one partition that ends at 100.
@@ -30,10 +31,6 @@ func (h *viewHistory) produce(client string, first, last int, offset, end, recor
 		&activity.Event{Kind: activity.Produced, Topic: "orders", Offset: offset, End: end, Records: records})
 }
 
-func (h *viewHistory) fetch(client string, at int, offset, end int64) {
-	h.add(client, at, at, &activity.Event{Kind: activity.Fetched, Topic: "orders", Offset: offset, End: end})
-}
-
 // change adds an event of the member that is named like its client, with partition 0 of each topic.
 func (h *viewHistory) change(kind activity.Kind, group, client string, at int, topics ...string) {
 	e := &activity.Event{Kind: kind, Group: group, Member: client}
@@ -53,65 +50,55 @@ func (h *viewHistory) analyze() *Analysis {
 	})
 }
 
-func summarizeClients(clients []*FlowClient) (lines []string) {
-	for _, c := range clients {
-		lines = append(lines, fmt.Sprintf("%s group=%t rate=%g lag=%d", c.Name, c.IsGroup, c.Rate, c.Lag))
+// formatFlow returns an entry such as "p > t > g reading 0.5" for each topic.
+func formatFlow(flow *Flow) (lines []string) {
+	for _, t := range flow.Topics {
+		line := ""
+		for _, l := range t.Producers {
+			line += fmt.Sprintf("%s#%d > ", flow.Services[l.Service].Name, l.Service)
+		}
+		line += t.Name
+		for _, l := range t.Consumers {
+			line += fmt.Sprintf(" > %s#%d %s %g", flow.Services[l.Service].Name, l.Service, l.Reader.State, l.Rate)
+		}
+		lines = append(lines, line)
 	}
 	return lines
 }
 
-func TestFlowComputesRatesAndLag(t *testing.T) {
-	var h viewHistory
-	h.produce("expired", 1000, 1000, 0, 1, 1)
-	h.produce("checkout", 15, 5, 1, 81, 80) // Half of it is in the window.
-	h.change(activity.Assigned, "billing", "billing-1", 2000, "orders")
-	h.fetch("billing-1", 2, 0, 80)
-	h.fetch("tail", 1, 40, 70)
-	h.fetch("exited", 30, 0, 5)
-	h.change(activity.Assigned, "audit", "audit-1", 100, "orders")
-	h.change(activity.Left, "audit", "audit-1", 20)
-	h.fetch("audit-1", 19, 0, 1) // It has not noticed its removal yet.
-	h.fetch("script", 3, 0, 10)
-	h.add("script", 2, 2, &activity.Event{Kind: activity.Committed, Group: "reports", Topic: "orders"})
-
-	flow := h.analyze().Flow("", 0, 10)
-	require.Equal(t, 2, flow.TotalTopics)
-	require.InDelta(t, 4, flow.Topics[0].Rate, 0)
-	require.Equal(t, int64(5000), flow.Topics[0].IdleMs)
-	require.Equal(t, []string{"checkout group=false rate=4 lag=-1"}, summarizeClients(flow.Producers))
-	require.Equal(t, []string{
-		"billing group=true rate=8 lag=-1", "tail group=false rate=3 lag=30", "reports group=true rate=1 lag=-1",
-		"exited group=false rate=0 lag=-1",
-	}, summarizeClients(flow.Consumers))
-}
-
-func TestFlowDoesNotGuessBetweenGroupsWithOneClientID(t *testing.T) {
-	var h viewHistory
-	h.change(activity.Assigned, "audit", "rdkafka", 20, "orders")
-	h.change(activity.Assigned, "billing", "rdkafka", 20, "orders")
-	h.fetch("rdkafka", 2, 0, 80)
-	require.Equal(t, []string{"audit group=true rate=-1 lag=-1", "billing group=true rate=-1 lag=-1"},
-		summarizeClients(h.analyze().Flow("", 0, 10).Consumers))
-}
-
-func TestFlowListsMissingTopicFirstAndLimitsLinks(t *testing.T) {
-	var h viewHistory
-	for i := range 8 {
-		h.produce(fmt.Sprint("producer-", i), 1, 1, 0, 1, 1<<i)
+func TestFlowJoinsReaderAndWriterOfService(t *testing.T) {
+	const service = "0 p produced t-0 0..5; 1 X owns t-0; 2 X fetched t-0 0..5; 3 X committed t-0 5; 3 Y produced a-0 0..5;"
+	for clients, want := range map[[3]string]string{
+		{"c", "c"}:                              "g#1 > a",
+		{"c", "d"}:                              "d#2 > a",
+		{"rdkafka", "rdkafka"}:                  "rdkafka#2 > a",
+		{"c", "minikafka"}:                      "a",
+		{"c", "d", "3 d committed t-0 5 txn=x"}: "g#1 > a",
+		{"g-1-StreamThread-1-consumer", "g-1-StreamThread-1-producer"}: "g#1 > a",
+	} {
+		script := strings.NewReplacer("X", clients[0], "Y", clients[1]).Replace(service) + clients[2]
+		lines := formatFlow(Analyze(parseScript(t, script)).Flow("", 0, 10))
+		if want == "g#1 > a" {
+			require.Equal(t, []string{"p#0 > t > g#1 caught up 0.5", want}, lines, clients)
+		} else {
+			require.Len(t, lines, 2)
+			require.Equal(t, strings.Replace(want, "#2", "#0", 1), lines[0], clients)
+		}
 	}
-	h.change(activity.Subscribed, "billing", "billing-1", 20, "ordres")
-	h.add("old", 5, 5, &activity.Event{Kind: activity.Produced, Topic: "deleted", End: 1, Records: 1})
+}
 
-	flow := h.analyze().Flow("", 0, 2)
-	require.Equal(t, 3, flow.TotalTopics)
-	require.Equal(t, []string{"ordres", "orders"}, []string{flow.Topics[0].Name, flow.Topics[1].Name})
-	require.Len(t, flow.Producers, maxLinksPerTopic)
-	require.Equal(t, "producer-7", flow.Producers[0].Name)
-	require.Equal(t, 3, flow.Topics[1].MoreProducers)
+func TestFlowGivesStuckConsumerNoRate(t *testing.T) {
+	script := received + "3 c committed t-0 2;" + repeat(5, "{i}5 c fetched t-0 2..5") + "59 q produced busy-0 0..999"
+	require.Equal(t, []string{"p#0 > t > g#1 not moving 0"}, formatFlow(Analyze(parseScript(t, script)).Flow("", 0, 1)))
+}
 
-	flow = h.analyze().Flow("Producer-0", 0, 2)
-	require.Equal(t, 1, flow.TotalTopics)
-	require.Equal(t, "producer-0", flow.Producers[flow.Topics[0].Producers[0].Client].Name)
+func TestFlowLimitsAndFiltersLinks(t *testing.T) {
+	a := Analyze(parseScript(t, repeat(8, "1 producer{i} produced t-0 0..{i}")+"1 - exists u-0"))
+	flow := a.Flow("", 0, 2)
+	require.Equal(t, 2, flow.TotalTopics)
+	require.Len(t, flow.Services, maxLinksPerTopic)
+	require.Equal(t, 3, flow.Topics[0].MoreProducers)
+	require.Equal(t, []string{"producer1#0 > t"}, formatFlow(a.Flow("Producer1", 0, 2)))
 }
 
 func TestLanesFollowMembership(t *testing.T) {

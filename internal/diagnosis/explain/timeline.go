@@ -7,19 +7,18 @@ import (
 	"strings"
 	"time"
 
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/activity"
 )
 
-// Selector selects the entries or findings that match all of its non-empty fields.
+// Selector selects the entries, readers or findings that match all of its non-empty fields.
 type Selector struct {
 	Group, Topic string
 	Client       string // A client ID.
-	// Since excludes what has not happened or continued at or after this time. Rules that count
-	// repetitions count from then on, so that the earlier tests on a shared broker do not add up.
+	// Since excludes what has not happened or continued at or after this time, such as the earlier tests on a
+	// shared broker.
 	Since time.Time
-	// IsOverview omits the findings that correct applications get too. It is for a reader who has not
-	// asked what a consumer does.
+	// IsOverview omits the findings whose client has succeeded since, and those of Mini Kafka's own commands.
 	IsOverview bool
 }
 
@@ -29,6 +28,13 @@ func (s Selector) cleaned() Selector {
 	s.Topic = activity.CleanText(s.Topic, activity.MaxNameBytes)
 	s.Client = activity.CleanText(s.Client, activity.MaxNameBytes)
 	return s
+}
+
+func (s Selector) matches(t time.Time, group, topic, client string) bool {
+	return !t.Before(s.Since) &&
+		(s.Group == "" || s.Group == group) &&
+		(s.Topic == "" || s.Topic == topic) &&
+		(s.Client == "" || s.Client == client)
 }
 
 // Entry is one line of a timeline.
@@ -44,13 +50,9 @@ type Entry struct {
 func (a *Analysis) Timeline(s Selector) []Entry {
 	s = s.cleaned()
 	entries := []Entry{}
-	partOfStart := map[*activity.Event]bool{}
-	for _, start := range a.starts {
-		partOfStart[start.listed] = true
-	}
 	for i := range a.Events {
 		e := &a.Events[i]
-		if partOfStart[e] || !a.isSelected(e, s) {
+		if !a.isSelected(e, s) {
 			continue
 		}
 		entry := Entry{Event: *e, Text: a.describe(e)}
@@ -109,19 +111,45 @@ func (a *Analysis) Remainder(e, previous *Entry) Entry {
 	rest.Count -= previous.Count
 	rest.Records -= previous.Records
 	rest.Bytes -= previous.Bytes
-	if e.Kind == activity.Produced || e.Kind == activity.Fetched {
+	rest.Repeats = max(0, e.Repeats-previous.Repeats-1)
+	if e.Kind == activity.Produced || (e.Kind == activity.Fetched && e.Repeats == 0) {
 		rest.Offset = previous.End
 	}
 	rest.Text = cmp.Or(a.describe(&rest.Event), e.Text)
 	return rest
 }
 
+// groupsOf returns the groups that an event may concern. A request that names none is related to the groups of
+// its connection's fetches, or else to those in which its client has the topic.
+func (a *Analysis) groupsOf(e *activity.Event) (names []string) {
+	switch {
+	case e.Group != "":
+		return []string{e.Group}
+	case e.Kind != activity.ListedOffset && e.API != "Fetch":
+		return a.streamOf[e].groupNames()
+	}
+	for name, g := range a.groups {
+		hasTopic := g.partitions[partitionOf(e)] != nil || g.subscribesTo(e.Topic)
+		if hasTopic && g.clients[e.Client.Key()] && !isOwnClient(e.Client) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// groupOf returns the only group that an event can concern, or "".
+func (a *Analysis) groupOf(e *activity.Event) string {
+	if groups := a.groupsOf(e); len(groups) == 1 {
+		return groups[0]
+	}
+	return ""
+}
+
 func (a *Analysis) isSelected(e *activity.Event, s Selector) bool {
-	hasTopic := e.Topic == s.Topic || listsTopic(e, s.Topic)
-	hasGroup := e.Group == s.Group || slices.Contains(a.candidates[e], s.Group)
+	hasTopic := e.Topic == s.Topic || slices.Contains(topicNames(e), s.Topic)
 	return !e.Last.Before(s.Since) &&
 		(s.Topic == "" || hasTopic) &&
-		(s.Group == "" || hasGroup) &&
+		(s.Group == "" || slices.Contains(a.groupsOf(e), s.Group)) &&
 		(s.Client == "" || e.Client.ID == s.Client)
 }
 
@@ -156,7 +184,8 @@ func (a *Analysis) Gaps(s Selector) []string {
 // describe returns the text of an entry, or "" if the event is only evidence for others.
 func (a *Analysis) describe(e *activity.Event) string {
 	// The command that reads the timeline connects too, and others check whether a topic exists.
-	isLookup := e.Kind == activity.Connected || e.Kind == activity.ListedOffset || e.Error == unknownTopicError
+	isQuery := e.Kind == activity.ListedOffset || e.Kind == activity.ReadCommit
+	isLookup := isQuery || e.Kind == activity.Connected || e.Error == unknownTopicError
 	if isLookup && isOwnClient(e.Client) {
 		return ""
 	}
@@ -169,36 +198,42 @@ func (a *Analysis) describe(e *activity.Event) string {
 	case activity.FoundCoordinator:
 		return ""
 	case activity.CreatedTopic:
-		return "created " + e.Topic + " automatically, by asking for it"
+		return "created " + humanize.Name(e.Topic) + " automatically, by asking for it"
 	case activity.Produced:
 		return describeProduced(e)
 	case activity.Deduplicated:
 		return "resent " + partition + " " + offsetRange(e.Offset, e.End) + repetitions(e) +
 			" (the broker did not store the duplicate)"
 	case activity.Fetched:
-		return "fetched " + partition + " " + offsetRange(e.Offset, e.End) + parenthesized(a.qualifyFetch(e))
+		return "fetched " + partition + " " + offsetRange(e.Offset, e.End) + times(e.Repeats+1) +
+			parenthesized(a.qualifyFetch(e))
 	case activity.Waiting:
 		return fmt.Sprintf("waits for %s at %d", partition, e.Offset) + parenthesized(a.qualifyFetch(e))
 	case activity.ListedOffset:
 		return fmt.Sprintf("asked for %s of %s, which is %d", describeListing(e), partition, e.Offset)
 	case activity.ReadCommit:
-		return a.describeStart(e)
+		if e.Offset < 0 {
+			return "found no committed offset for " + partition
+		}
+		return fmt.Sprintf("found the committed offset %d for %s", e.Offset, partition)
+	case activity.Acknowledged:
+		return fmt.Sprintf("acknowledged %s up to %d", partition, e.Offset-1)
 	case activity.Committed:
 		return fmt.Sprintf("committed %s at %d", partition, e.Offset) + inTransaction(e)
 	case activity.Joined:
-		return "joined " + e.Group
+		return "joined " + humanize.Name(e.Group)
 	case activity.Subscribed:
 		return "subscribed to " + describeSubscription(e)
 	case activity.Rebalanced:
-		return "started a rebalance of " + e.Group + ": " + describeCause(e) + parenthesized(e.Reason)
+		return "started a rebalance of " + humanize.Name(e.Group) + ": " + describeCause(e) + parenthesized(e.Reason)
 	case activity.Assigned:
 		return "was assigned " + describePartitions(e)
 	case activity.Left:
-		return describeDeparture(e)
+		return describeDeparture(e, e.Group)
 	case activity.InitializedProducer:
-		return fmt.Sprintf("took the transactional ID %s with epoch %d", e.TransactionalID, e.Generation)
+		return fmt.Sprintf("took the transactional ID %s with epoch %d", humanize.Name(e.TransactionalID), e.Generation)
 	case activity.CommittedTransaction:
-		return "committed " + humanize.Count(e.Count, "transaction") + " of " + e.TransactionalID
+		return "committed " + humanize.Count(e.Count, "transaction") + " of " + humanize.Name(e.TransactionalID)
 	case activity.AbortedTransaction:
 		return describeAbort(e)
 	case activity.Injected:
@@ -219,13 +254,13 @@ func inTransaction(e *activity.Event) string {
 	if e.TransactionalID == "" {
 		return ""
 	}
-	return " in a transaction of " + e.TransactionalID
+	return " in a transaction of " + humanize.Name(e.TransactionalID)
 }
 
 func describeRejection(e *activity.Event) string {
 	var parts []string
 	if resource := cmp.Or(e.Topic, e.Group, e.TransactionalID); resource != "" {
-		parts = append(parts, e.API+" for "+resource)
+		parts = append(parts, e.API+" for "+humanize.Name(resource))
 	} else if e.API != "" {
 		parts = append(parts, e.API)
 	}
@@ -237,17 +272,19 @@ func describeRejection(e *activity.Event) string {
 	return cmp.Or(strings.Join(parts, ": "), "the connection was closed")
 }
 
-// qualifyFetch returns what else is known about a Fetched or Waiting event, or "".
+// qualifyFetch names the groups of a Fetched or Waiting event if it has several.
 func (a *Analysis) qualifyFetch(e *activity.Event) string {
-	switch groups := a.candidates[e]; {
-	case len(groups) > 1:
-		return "for " + series(groups, "or") + ", which use the same client ID"
-	case a.repeated[e]:
-		return "probably delivered to " + groups[0] + " before"
-	case e.Cause == activity.CauseAborted:
-		return "with aborted records"
+	if groups := a.streamOf[e].groupNames(); len(groups) > 1 {
+		return "for " + series(formatNames(groups), "or") + ", which use the same client ID"
 	}
 	return ""
+}
+
+func formatNames(names []string) (formatted []string) {
+	for _, name := range names {
+		formatted = append(formatted, humanize.Name(name))
+	}
+	return formatted
 }
 
 func describeListing(e *activity.Event) string {
@@ -262,22 +299,10 @@ func describeListing(e *activity.Event) string {
 	return "the offset at " + time.UnixMilli(e.Timestamp).UTC().Format(time.RFC3339)
 }
 
-func (a *Analysis) describeStart(read *activity.Event) string {
-	s := a.starts[read]
-	if s == nil {
-		return ""
-	}
-	text := fmt.Sprintf("starts %s at %d: ", partitionOf(read), s.offset)
-	if s.listed == nil {
-		return text + "the committed offset"
-	}
-	return text + "no committed offset, asked for " + describeListing(s.listed)
-}
-
 func describeSubscription(e *activity.Event) string {
-	names := topicNames(e)
+	names := formatNames(topicNames(e))
 	if e.Reason != "" {
-		names = append(names, "the pattern "+e.Reason)
+		names = append(names, "the pattern "+humanize.Name(e.Reason))
 	}
 	return listOrNothing(names, e.IsPartial)
 }
@@ -324,8 +349,13 @@ func describeCause(e *activity.Event) string {
 	return cmp.Or(clauses[e.Cause], string(e.Cause))
 }
 
-func describeDeparture(e *activity.Event) string {
-	removed := "was removed from " + e.Group
+// describeDeparture returns a clause for a Left event. It names no group if group is empty.
+func describeDeparture(e *activity.Event, group string) string {
+	left, removed := "left", "was removed"
+	if group != "" {
+		left += " " + humanize.Name(group)
+		removed += " from " + humanize.Name(group)
+	}
 	switch e.Cause { //nolint:exhaustive // the others are no causes of a departure
 	case activity.CauseSessionTimeout:
 		return removed + ": no heartbeat within the session timeout" + timeout(e)
@@ -340,11 +370,11 @@ func describeDeparture(e *activity.Event) string {
 	case activity.CauseAdmin:
 		return removed + " by an administrator" + parenthesized(e.Reason)
 	}
-	return "left " + e.Group + parenthesized(e.Reason)
+	return left + parenthesized(e.Reason)
 }
 
 func describeAbort(e *activity.Event) string {
-	transactions := humanize.Count(e.Count, "transaction") + " of " + e.TransactionalID
+	transactions := humanize.Count(e.Count, "transaction") + " of " + humanize.Name(e.TransactionalID)
 	switch e.Cause { //nolint:exhaustive // the others are no causes of an abort
 	case activity.CauseTimeout:
 		return "aborted " + transactions + " after the transaction timeout" + timeout(e)

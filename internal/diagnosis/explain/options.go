@@ -1,10 +1,6 @@
 package explain
 
-import (
-	"strings"
-
-	"minikafka/internal/spec/activity"
-)
+import "minikafka/internal/diagnosis/activity"
 
 // option is one client setting, as each library that we test spells it. librdkafka spells these
 // settings like Java.
@@ -17,7 +13,6 @@ var (
 	optionEarliest = option{
 		"auto.offset.reset=earliest", "kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())", "fromBeginning: true",
 	}
-	optionNoAutoCommit   = option{"enable.auto.commit=false", "kgo.DisableAutoCommit()", "autoCommit: false"}
 	optionPollInterval   = option{"max.poll.interval.ms", "kgo.RebalanceTimeout", "rebalanceTimeout"}
 	optionSessionTimeout = option{"session.timeout.ms", "kgo.SessionTimeout", "sessionTimeout"}
 	optionReadCommitted  = option{
@@ -43,7 +38,3 @@ func (o option) in(c activity.Client) string {
 }
 
 func isFranzGo(c activity.Client) bool { return c.Software == "kgo" }
-
-func isLibrdkafka(c activity.Client) bool {
-	return strings.Contains(c.Software, "rdkafka") || strings.HasPrefix(c.Software, "confluent-kafka")
-}

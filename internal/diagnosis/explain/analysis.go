@@ -1,0 +1,477 @@
+// Package explain says where an application's records stop (ADR 0077). It gives each reader of a topic a
+// [State] with facts, and reports a few kinds of [Finding]. It lists possible causes, and asserts none.
+//
+// It consists of pure functions of an activity.Snapshot, so the CLI, the console, the test fixtures and the
+// development terminal agree, and a result reveals nothing that the snapshot does not. Members, commits and log
+// ends come from the snapshot's current state. Its events add only times and deliveries, so a restart or an
+// eviction makes a result less detailed, but never false.
+package explain
+
+import (
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"minikafka/internal/diagnosis/activity"
+)
+
+// Analysis is a snapshot with its events related to groups and partitions.
+type Analysis struct {
+	*activity.Snapshot
+
+	groups   map[string]*group
+	byClient map[activity.ClientKey][]*activity.Event
+	writes   map[partitionKey][]*activity.Event // The Produced events.
+	fetchers []*fetcher                         // In the order of their first fetch.
+	streamOf map[*activity.Event]*stream        // By Fetched or Waiting event.
+	deleted  map[string]bool                    // The topics of stale events.
+	// clockSkew is the time by which the events of different brokers may be out of order. It is 0 for one broker.
+	clockSkew time.Duration
+}
+
+type partitionKey struct {
+	topic     string
+	partition int32
+}
+
+func partitionOf(e *activity.Event) partitionKey { return partitionKey{e.Topic, e.Partition} }
+
+// group is the state and the history of a group. The state has only a name if the group does not exist.
+type group struct {
+	activity.Group
+	exists     bool
+	events     []*activity.Event // The Joined, Subscribed, Rebalanced, Assigned and Left events.
+	partitions map[partitionKey]*progress
+	clients    map[activity.ClientKey]bool // The clients that were members, or have committed.
+	lastActive time.Time
+}
+
+// progress is the history of one reader in one partition. Its slices are in the snapshot's order.
+type progress struct {
+	commits []*activity.Event // The Committed or Acknowledged events.
+	reads   []*activity.Event // The ReadCommit events.
+	owners  []*ownership
+	streams []*stream
+	// tied holds the streams that belong either to this reader or to another with the same client ID.
+	tied []*stream
+}
+
+// ownership is a period in which a client consumes a partition for a group.
+type ownership struct {
+	group    *group
+	member   string    // Empty if the client assigns the partition itself.
+	from, to time.Time // from is zero if it precedes the history, and to while the period lasts.
+	// offset is the only offset at which the client's first fetch can be for the group, or -1 for any.
+	offset    int64
+	isCurrent bool       // The coordinator has the assignment now.
+	fetchers  []*fetcher // The connections that are linked to it.
+}
+
+// fetcher is a connection that fetches, or a member of a share group.
+type fetcher struct {
+	client      activity.Client
+	node        int32
+	isOpen      bool
+	first, last time.Time
+	streams     map[partitionKey]*stream
+	// groups holds the groups for which it may fetch, by name. It is linked if there is exactly one.
+	groups []*group
+}
+
+// stream holds the Fetched and Waiting events of one fetcher in one partition.
+type stream struct {
+	*fetcher
+	events []*activity.Event
+	latest *activity.Event // The event with the last fetch.
+}
+
+type clientPartition struct {
+	client activity.ClientKey
+	partitionKey
+}
+
+// Recover turns a panic into an error. A goroutine of a broker must defer it before it uses this package,
+// because a defect in an explanation must not end the broker.
+func Recover(err *error) {
+	if value := recover(); value != nil {
+		*err = fmt.Errorf("panic while explaining the clients' activity: %v\n%s", value, debug.Stack())
+	}
+}
+
+// Analyze relates the events of s to each other. It does not modify s.
+func Analyze(s *activity.Snapshot) *Analysis {
+	a := &Analysis{
+		Snapshot: s,
+		groups:   map[string]*group{},
+		byClient: map[activity.ClientKey][]*activity.Event{},
+		writes:   map[partitionKey][]*activity.Event{},
+		streamOf: map[*activity.Event]*stream{},
+		deleted:  map[string]bool{},
+	}
+	for i := range s.Groups {
+		g := a.groupNamed(s.Groups[i].Name)
+		g.Group = s.Groups[i]
+		g.exists = true
+	}
+	fetchers := map[fetcherKey]*fetcher{}
+	for i := range s.Events {
+		e := &s.Events[i]
+		if e.Node != s.Events[0].Node {
+			a.clockSkew = 100 * time.Millisecond
+		}
+		a.byClient[e.Client.Key()] = append(a.byClient[e.Client.Key()], e)
+		switch {
+		case e.IsStale:
+			a.deleted[e.Topic] = true
+		case e.Kind == activity.Produced:
+			a.writes[partitionOf(e)] = append(a.writes[partitionOf(e)], e)
+		case e.Kind == activity.Fetched || e.Kind == activity.Waiting:
+			a.addFetch(e, fetchers)
+		case e.Group != "":
+			a.groupNamed(e.Group).addEvent(e)
+		}
+	}
+	a.linkFetchers()
+	return a
+}
+
+func (a *Analysis) groupNamed(name string) *group {
+	if a.groups[name] == nil {
+		a.groups[name] = &group{
+			Group:      activity.Group{Name: name},
+			partitions: map[partitionKey]*progress{},
+			clients:    map[activity.ClientKey]bool{},
+		}
+	}
+	return a.groups[name]
+}
+
+// lastEvent returns the group's last event of a kind, or nil.
+func (g *group) lastEvent(kind activity.Kind) *activity.Event {
+	return findLast(g.events, func(e *activity.Event) bool { return e.Kind == kind })
+}
+
+func (g *group) subscribesTo(topic string) bool { return slices.Contains(g.Topics, topic) }
+
+func (g *group) progressIn(p partitionKey) *progress {
+	if g.partitions[p] == nil {
+		g.partitions[p] = &progress{}
+	}
+	return g.partitions[p]
+}
+
+func (g *group) addEvent(e *activity.Event) {
+	switch e.Kind { //nolint:exhaustive // the other kinds change nothing in a group
+	case activity.ReadCommit: // Tools send it too.
+		p := g.progressIn(partitionOf(e))
+		p.reads = append(p.reads, e)
+		return
+	case activity.Committed, activity.Acknowledged:
+		p := g.progressIn(partitionOf(e))
+		p.commits = append(p.commits, e)
+	case activity.Joined, activity.Subscribed, activity.Rebalanced, activity.Assigned, activity.Left:
+		g.events = append(g.events, e)
+	default:
+		return
+	}
+	g.clients[e.Client.Key()] = true
+	g.lastActive = later(g.lastActive, e.Last)
+}
+
+type fetcherKey struct {
+	node          int32
+	connection    uint64
+	client        activity.ClientKey
+	group, member string
+}
+
+func (a *Analysis) addFetch(e *activity.Event, fetchers map[fetcherKey]*fetcher) {
+	key := fetcherKey{e.Node, e.Connection, e.Client.Key(), e.Group, e.Member}
+	f := fetchers[key]
+	if f == nil {
+		f = &fetcher{client: e.Client, node: e.Node, first: e.Time, streams: map[partitionKey]*stream{}}
+		fetchers[key] = f
+		a.fetchers = append(a.fetchers, f)
+	}
+	f.isOpen = e.IsOpen
+	f.last = later(f.last, e.Last)
+
+	s := f.streams[partitionOf(e)]
+	if s == nil {
+		s = &stream{fetcher: f, latest: e}
+		f.streams[partitionOf(e)] = s
+		if e.Group != "" {
+			f.groups = []*group{a.groupNamed(e.Group)}
+			p := f.groups[0].progressIn(partitionOf(e))
+			p.streams = append(p.streams, s)
+		}
+	}
+	s.events = append(s.events, e)
+	if !e.Last.Before(s.latest.Last) {
+		s.latest = e
+	}
+	a.streamOf[e] = s
+}
+
+// addOwner adds an ownership of g to owners.
+func (g *group) addOwner(owners ownerIndex, client activity.Client, p partitionKey, o *ownership) *ownership {
+	o.group = g
+	key := clientPartition{client.Key(), p}
+	owners[key] = append(owners[key], o)
+	g.progressIn(p).owners = append(g.progressIn(p).owners, o)
+	return o
+}
+
+type ownerIndex map[clientPartition][]*ownership
+
+// addMemberOwners adds the ownerships of the members of g, and returns their clients.
+//
+// A member owns a partition from the assignment that adds it to the one that removes it. If the history lacks
+// the member's arrival, its first assignment may be older than its event.
+func (g *group) addMemberOwners(owners ownerIndex) map[activity.ClientKey]bool {
+	owned := map[string]map[partitionKey]*ownership{} // By member ID.
+	isMember := map[activity.ClientKey]bool{}
+	assign := func(member string, client activity.Client, topics []activity.TopicPartitions, at time.Time) {
+		isMember[client.Key()] = true
+		before, isKnown := owned[member]
+		owned[member] = map[partitionKey]*ownership{}
+		from := at
+		if !isKnown {
+			from = time.Time{}
+		}
+		for _, t := range topics {
+			for _, id := range t.Partitions {
+				p := partitionKey{t.Topic, id}
+				o := before[p]
+				delete(before, p)
+				if o == nil {
+					o = g.addOwner(owners, client, p, &ownership{member: member, offset: -1, from: from})
+				}
+				owned[member][p] = o
+			}
+		}
+		for _, o := range before {
+			o.to = at
+		}
+	}
+	for _, e := range g.events {
+		switch e.Kind { //nolint:exhaustive // the other kinds change no assignment
+		case activity.Joined, activity.Left:
+			assign(e.Member, e.Client, nil, e.Time)
+		case activity.Assigned:
+			assign(e.Member, e.Client, e.Topics, e.Time)
+		}
+	}
+	for _, m := range g.Members {
+		g.clients[m.Client.Key()] = true
+		// An event omits the partitions of a very large assignment.
+		assign(m.ID, m.Client, m.Assigned, time.Time{})
+		for _, o := range owned[m.ID] {
+			o.isCurrent = true
+		}
+	}
+	return isMember
+}
+
+// addOwners adds the ownerships of g. A client that is no member owns the partitions that it commits, and those
+// that it fetches from the committed offset that it has asked for.
+func (g *group) addOwners(owners ownerIndex) {
+	isMember := g.addMemberOwners(owners)
+	for key, p := range g.partitions {
+		seen := map[activity.ClientKey]bool{}
+		for _, e := range slices.Backward(slices.Concat(p.reads, p.commits)) {
+			isRead := e.Kind == activity.ReadCommit
+			isByMember := e.Member != "" || isMember[e.Client.Key()]
+			if isByMember || isOwnClient(e.Client) || seen[e.Client.Key()] || (isRead && e.Offset < 0) {
+				continue
+			}
+			o := g.addOwner(owners, e.Client, key, &ownership{offset: -1})
+			if isRead {
+				o.from = e.Time
+				o.offset = e.Offset
+			} else {
+				seen[e.Client.Key()] = true
+			}
+			if !e.IsOpen {
+				o.to = e.Last
+			}
+			if isRead && !e.IsOpen {
+				o.to = e.Last.Add(stallTime) // The first fetch follows the request.
+			}
+		}
+	}
+}
+
+// linkFetchers decides for which group each connection fetches, because Fetch names none.
+//
+// A connection belongs to one consumer, and a consumer has one fetching connection to a broker. The candidates
+// are therefore the owners with the connection's client ID and host that have no other connection at the time.
+// Each link can resolve a tie of an earlier connection, so there is a second round. The third also admits an
+// owner whose connection has fetched the partition before, as when a member continues while it joins again.
+func (a *Analysis) linkFetchers() {
+	owners := ownerIndex{}
+	for _, g := range a.groups {
+		g.addOwners(owners)
+	}
+	for round := range 3 {
+		for _, f := range a.fetchers {
+			if len(f.groups) == 1 || (round == 2 && len(f.groups) > 1) {
+				continue
+			}
+			var matches []*ownership
+			f.groups, matches = a.findCandidates(f, owners, round == 2)
+			if len(f.groups) == 1 {
+				f.link(matches)
+			}
+		}
+	}
+	for _, f := range a.fetchers {
+		for _, g := range f.groups {
+			g.lastActive = later(g.lastActive, f.last)
+			for key, s := range f.streams {
+				if len(f.groups) > 1 {
+					g.progressIn(key).tied = append(g.progressIn(key).tied, s)
+				}
+			}
+		}
+	}
+}
+
+// link adds the streams of f to its only group, and occupies that group's ownerships among matches.
+func (f *fetcher) link(matches []*ownership) {
+	g := f.groups[0]
+	for key, s := range f.streams {
+		p := g.progressIn(key)
+		p.streams = append(p.streams, s)
+	}
+	for _, o := range matches {
+		if o.group == g {
+			o.fetchers = append(o.fetchers, f)
+		}
+	}
+}
+
+// findCandidates returns the groups that remain in each of the fetcher's partitions that has an owner, and all
+// ownerships that match one of the partitions.
+func (a *Analysis) findCandidates(
+	f *fetcher, owners ownerIndex, mayPrecedeOwner bool,
+) (_ []*group, matches []*ownership) {
+	var candidates map[string]*group
+	for key, s := range f.streams {
+		first := s.events[0]
+		start := first.Time
+		if mayPrecedeOwner {
+			start = s.latest.Last
+		}
+		// A member takes precedence over another client, and any group over one that starts at another offset.
+		var ranked [4]map[string]*group
+		for _, o := range owners[clientPartition{f.client.Key(), key}] {
+			hasEnded := !o.to.IsZero() && first.Time.Sub(o.to) > a.clockSkew
+			isLater := o.from.Sub(start) > a.clockSkew
+			isElsewhere := o.offset >= 0 && o.offset != first.Offset
+			p := o.group.partitions[key]
+			if hasEnded || isLater || isElsewhere || o.isTaken(s) {
+				continue
+			}
+			matches = append(matches, o)
+			rank := 0
+			if o.member == "" {
+				rank = 2
+			}
+			if read := lastBefore(p.reads, first.Time); read != nil && read.Offset >= 0 && read.Offset != first.Offset {
+				rank++
+			}
+			if ranked[rank] == nil {
+				ranked[rank] = map[string]*group{}
+			}
+			ranked[rank][o.group.Name] = o.group
+		}
+		best := slices.IndexFunc(ranked[:], func(groups map[string]*group) bool { return groups != nil })
+		switch {
+		case best < 0:
+		case candidates == nil:
+			candidates = ranked[best]
+		default:
+			maps.DeleteFunc(candidates, func(name string, _ *group) bool { return ranked[best][name] == nil })
+		}
+	}
+	return sortedValues(candidates), matches
+}
+
+// isTaken reports whether a connection other than that of s fetches for the owner from the same broker at the
+// same time.
+func (o *ownership) isTaken(s *stream) bool {
+	return slices.ContainsFunc(o.fetchers, func(other *fetcher) bool {
+		hasEnded := !other.isOpen && !other.last.After(s.first)
+		isLater := !s.isOpen && !s.last.After(other.first)
+		return other.node == s.node && !hasEnded && !isLater
+	})
+}
+
+// asked returns the offset of the last fetch.
+func (s *stream) asked() int64 { return s.latest.LastOffset }
+
+// horizon returns the time from which the history has all events of the selected clients.
+func (a *Analysis) horizon(isSelected func(activity.ClientKey) bool) time.Time {
+	if len(a.Missing) > 0 || a.Since.IsZero() {
+		return a.Now
+	}
+	t := later(a.Since, a.DroppedAt)
+	for _, truncation := range a.Truncations {
+		if isSelected(truncation.Client.Key()) {
+			t = later(t, truncation.Until)
+		}
+	}
+	return t
+}
+
+// isMissing reports whether a topic is known not to exist.
+func (a *Analysis) isMissing(topic string) bool {
+	_, exists := a.Topics[topic]
+	return a.Topics != nil && !exists
+}
+
+// hasAllGroups reports whether each group of the cluster is in the snapshot.
+func (a *Analysis) hasAllGroups() bool {
+	return !a.Since.IsZero() && len(a.Missing) == 0 && !a.IsFiltered && !a.OmitsUncheckedNames
+}
+
+// lastBefore returns the last of events that has started at or before t, or nil.
+func lastBefore(events []*activity.Event, t time.Time) *activity.Event {
+	return findLast(events, func(e *activity.Event) bool { return !e.Time.After(t) })
+}
+
+// findLast returns the last item that matches, or nil.
+func findLast[T any](items []*T, matches func(*T) bool) *T {
+	for _, item := range slices.Backward(items) {
+		if matches(item) {
+			return item
+		}
+	}
+	return nil
+}
+
+// sortedValues returns the values of m in the order of their keys.
+func sortedValues[V any](m map[string]V) (values []V) {
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		values = append(values, m[key])
+	}
+	return values
+}
+
+// covers reports whether offset is in the range of a Produced or Fetched event.
+func covers(e *activity.Event, offset int64) bool { return e.Offset <= offset && offset < e.End }
+
+// isOwnClient reports whether a client is the CLI or another part of Mini Kafka.
+func isOwnClient(c activity.Client) bool {
+	return c.ID == "minikafka" || activity.IsOwnClient(c.ID)
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

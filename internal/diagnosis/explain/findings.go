@@ -1,0 +1,403 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/lib/humanize"
+)
+
+// Finding is an event or a condition that needs no timing to interpret, with its evidence and a fix.
+type Finding struct {
+	Problem string `json:"problem"`
+	Cause   string `json:"cause"`
+	Remedy  string `json:"remedy"`
+	// IsNote is true if it can be intended, as when a test has caused it.
+	IsNote bool `json:"isNote,omitempty"`
+
+	// The other fields are set only for the findings of this package.
+	Rule string `json:"rule,omitempty"`
+	// Group, Topic and Client, which is a client ID, are empty unless the finding concerns one.
+	Group  string `json:"group,omitempty"`
+	Topic  string `json:"topic,omitempty"`
+	Client string `json:"client,omitempty"`
+	// Time is that of the latest evidence, or of the snapshot if the condition persists.
+	Time time.Time `json:"time,omitzero"`
+
+	// isPast is true if the client has succeeded since, or is no application.
+	isPast bool
+}
+
+// String formats the finding on three lines, without a final newline.
+func (f Finding) String() string {
+	prefix := ""
+	if f.IsNote {
+		prefix = "Note: "
+	}
+	return fmt.Sprintf("%s%s\n  Cause: %s\n  Remedy: %s", prefix,
+		humanize.Line(f.Problem), humanize.Line(f.Cause), humanize.Line(f.Remedy))
+}
+
+const unknownTopicError = "UNKNOWN_TOPIC_OR_PARTITION"
+
+// Findings returns the selected findings of the last 15 minutes, the latest first.
+func (a *Analysis) Findings(s Selector) []Finding { return a.newQuery(s).findings() }
+
+func (q *query) findings() []Finding {
+	const maxPerRule = 10
+	all := q.findCommitsOutsideLogs()
+	type key struct {
+		kind                                           activity.Kind
+		client                                         activity.ClientKey
+		errorName, group, topic, transactionalID, what string
+	}
+	seen := map[key]bool{}
+	for i := range slices.Backward(q.Events) {
+		e := &q.Events[i]
+		find := finderOf(e)
+		k := key{e.Kind, e.Client.Key(), e.Error, e.Group, e.Topic, e.TransactionalID, string(e.Cause)}
+		if find == nil || seen[k] || q.Now.Sub(e.Last) > maxAge || q.excludes(e.Last) {
+			continue
+		}
+		seen[k] = true
+		f := Finding{Group: e.Group, Topic: e.Topic, Client: e.Client.ID, Time: e.Last}
+		if find(q, e, &f) {
+			f.Problem += " (" + q.ago(e.Last) + ")"
+			all = append(all, f)
+		}
+	}
+
+	slices.SortStableFunc(all, func(a, b Finding) int { return b.Time.Compare(a.Time) })
+	counts := map[string]int{}
+	return slices.DeleteFunc(append([]Finding{}, all...), func(f Finding) bool {
+		if !q.matches(f.Time, f.Group, f.Topic, f.Client) || (q.IsOverview && f.isPast) {
+			return true
+		}
+		counts[f.Rule]++
+		return counts[f.Rule] > maxPerRule
+	})
+}
+
+// finderOf returns the function that completes the finding for an event and reports whether there is one, or nil.
+func finderOf(e *activity.Event) func(*query, *activity.Event, *Finding) bool {
+	const minSeconds, maxSeconds = 1e9, 3e9 // The years 2001 to 2065.
+	switch {
+	case e.Kind == activity.Rejected:
+		return (*query).findRejection
+	case e.Kind == activity.Left && (e.Cause == activity.CausePollTimeout || e.Cause == activity.CauseSessionTimeout):
+		return (*query).findRemoval
+	case e.Kind == activity.AbortedTransaction && e.Cause == activity.CauseTimeout:
+		return (*query).findTransactionTimeout
+	case e.Kind == activity.Produced && e.Timestamp >= minSeconds && e.Timestamp <= maxSeconds:
+		return (*query).findTimestampInSeconds
+	}
+	return nil
+}
+
+// hasFollowed reports whether the client of e has later done something that matches.
+func (a *Analysis) hasFollowed(e *activity.Event, matches func(*activity.Event) bool) bool {
+	return slices.ContainsFunc(a.byClient[e.Client.Key()], func(other *activity.Event) bool {
+		return other.Last.After(e.Last) && matches(other)
+	})
+}
+
+// successOf returns the kinds of event that show the success of a request.
+func successOf(api string) []activity.Kind {
+	switch api {
+	case "Produce":
+		return []activity.Kind{activity.Produced}
+	case "Fetch", "ShareFetch", "ListOffsets":
+		return []activity.Kind{activity.Fetched, activity.Waiting}
+	case "OffsetCommit", "TxnOffsetCommit":
+		return []activity.Kind{activity.Committed}
+	case "JoinGroup", "SyncGroup", "ConsumerGroupHeartbeat", "ShareGroupHeartbeat", "StreamsGroupHeartbeat":
+		return []activity.Kind{activity.Assigned}
+	case "InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn", "EndTxn":
+		return []activity.Kind{activity.CommittedTransaction}
+	case "", "SaslHandshake", "SaslAuthenticate", "Metadata", "FindCoordinator":
+		return []activity.Kind{activity.Produced, activity.Fetched, activity.Waiting}
+	}
+	return nil
+}
+
+// findRejection omits a missing topic, which is a state, and the commits that a consumer repeats by itself. The
+// console and the background tasks report their own errors.
+func (q *query) findRejection(e *activity.Event, f *Finding) bool {
+	isMissingTopic := e.Error == unknownTopicError && (e.API == "Metadata" || e.IsStale || q.isMissing(e.Topic))
+	if isMissingTopic || e.Error == "STALE_MEMBER_EPOCH" || activity.IsOwnClient(e.Client.ID) {
+		return false
+	}
+	f.Rule = "rejected"
+	f.Group = q.groupOf(e)
+	f.Problem = "The broker has rejected " + humanize.Count(e.Count, "request") + " of " + clientName(e.Client)
+	f.Cause = strings.TrimSuffix(describeRejection(e), ".") + "."
+	f.isPast = isOwnClient(e.Client) || q.hasFollowed(e, func(next *activity.Event) bool {
+		differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+		return slices.Contains(successOf(e.API), next.Kind) && !differ(e.Topic, next.Topic) &&
+			!differ(e.Group, next.Group)
+	})
+
+	switch e.Error {
+	case "UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "FENCED_MEMBER_EPOCH":
+		return q.explainStaleCommit(e, f)
+	case "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH":
+		q.explainFencing(e, f)
+	case "OUT_OF_ORDER_SEQUENCE_NUMBER":
+		f.Remedy = "An earlier batch has failed or was lost. The library normally sends the records again."
+		q.attributeToTest(e, f)
+	case "":
+		f.Problem = "The broker has closed " + humanize.Count(e.Count, "connection") + " of " + clientName(e.Client)
+		f.Cause = strings.ToUpper(f.Cause[:1]) + f.Cause[1:]
+		f.Remedy = "Check the client's address and security settings; see docs/getting-started/troubleshooting.md."
+		if e.API == "Metadata" {
+			f.Problem = clientName(e.Client) + " has not connected to the broker's advertised address"
+			f.Remedy = "If the client cannot reach that address, set advertised.listeners; see docs/guides/addresses.md."
+		}
+	default:
+		f.Remedy = q.remedyForError(e)
+	}
+	return true
+}
+
+func (q *query) remedyForError(e *activity.Event) string {
+	const health = "cluster health"
+	switch e.Error {
+	case "INVALID_REPLICATION_FACTOR":
+		return "Ask for the replication factor -1, which selects the broker's default, or for at most one per broker."
+	case "409": // The schema registry's code for an incompatible schema.
+		return "Give each new field a default, use a new subject, or change the subject's compatibility level."
+	case "MESSAGE_TOO_LARGE":
+		return "The batch was not stored. Send smaller records or batches, or raise the topic's max.message.bytes."
+	case "INVALID_RECORD", "CORRUPT_MESSAGE":
+		if e.API == "Produce" {
+			return "The batch was not stored. Correct the record, and check the result of each send."
+		}
+	case "NOT_ENOUGH_REPLICAS", "KAFKA_STORAGE_ERROR":
+		return q.withCommand("The client is not at fault. Check the cluster", health)
+	case "NOT_ENOUGH_REPLICAS_AFTER_APPEND", "REQUEST_TIMED_OUT":
+		return q.withCommand("The request may have taken effect nevertheless. Check the cluster", health)
+	case "INVALID_TIMESTAMP":
+		return "The batch was not stored. " + timestampRemedy
+	case "OFFSET_OUT_OF_RANGE":
+		return "The consumer may have skipped or repeated records. " +
+			perhaps("they were deleted before it read them", "it has sought or committed a wrong offset")
+	case "INCONSISTENT_GROUP_PROTOCOL":
+		return "Give all members a common assignor with " + optionAssignor.in(e.Client) + ", or use separate groups."
+	case "ILLEGAL_SASL_STATE", "UNSUPPORTED_SASL_MECHANISM", "SASL_AUTHENTICATION_FAILED":
+		return "Give the client the security protocol and a SASL mechanism of this listener, and valid credentials; " +
+			"see docs/getting-started/troubleshooting.md."
+	case "FENCED_INSTANCE_ID":
+		return "If both consumers should run, give each its own group.instance.id."
+	case "TOPIC_AUTHORIZATION_FAILED", "GROUP_AUTHORIZATION_FAILED", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+		"CLUSTER_AUTHORIZATION_FAILED":
+		return "If the client needs the permission, grant it; see minikafka acl --help."
+	}
+	return "Check that the application handles or reports this error."
+}
+
+const timestampRemedy = "Give timestamps in milliseconds since 1970, or leave them to the library."
+
+func remedyForSlowHandler(c activity.Client) string {
+	return "If its handler is slow, process fewer records per poll, or raise " + optionPollInterval.in(c) + "."
+}
+
+// explainStaleCommit chooses the remedy by what has happened to the sender. It reports false if a test has
+// removed the member or rebalanced its group.
+func (q *query) explainStaleCommit(e *activity.Event, f *Finding) bool {
+	if e.Member == "" {
+		f.Remedy = "Give a consumer that assigns its partitions a group.id of its own. " +
+			"To change a group's offsets, stop its members first."
+		return true
+	}
+	g := cmp.Or(q.groups[e.Group], &group{})
+	cause := findLast(g.events, func(other *activity.Event) bool {
+		return other.Kind == activity.Left && other.Member == e.Member && !other.Time.After(e.Last)
+	})
+	if cause == nil {
+		cause = cmp.Or(findLast(g.events, func(other *activity.Event) bool {
+			return other.Kind == activity.Rebalanced && !other.Time.After(e.Last)
+		}), &activity.Event{})
+	}
+	f.Remedy = "The offsets were not stored, so the records may be delivered again."
+	if cause.Kind == activity.Left {
+		f.Cause += " The member " + describeDeparture(cause, "") + "."
+		// librdkafka gives no reason when it leaves after its poll interval.
+		if cause.Cause == activity.CausePollTimeout || cause.Cause == activity.CauseRequest {
+			f.Remedy += " " + remedyForSlowHandler(e.Client)
+		}
+	}
+	q.attributeToTest(e, f)
+	return cause.Cause != activity.CauseTest
+}
+
+// explainFencing names the event that has fenced a producer, if the history has it.
+func (q *query) explainFencing(e *activity.Event, f *Finding) {
+	f.Remedy = "A fenced producer cannot continue. Close it, and repeat the transaction with a new producer."
+	initializations := 0
+	var cause *activity.Event
+	for i := range q.Events {
+		other := &q.Events[i]
+		if e.TransactionalID == "" || other.TransactionalID != e.TransactionalID || other.Time.After(e.Time) {
+			continue
+		}
+		if other.Kind == activity.InitializedProducer {
+			initializations++
+		}
+		isAbortByBroker := other.Kind == activity.AbortedTransaction && other.Cause != activity.CauseRequest
+		if isAbortByBroker || (other.Kind == activity.InitializedProducer && initializations > 1) {
+			cause = other
+		}
+	}
+	switch {
+	case cause == nil:
+	case cause.Kind == activity.InitializedProducer:
+		f.Cause += " Before that, " + clientName(cause.Client) + " had initialized the same transactional ID again."
+		f.Remedy = "If both producers should run, give each its own " + optionTransactionalID.in(e.Client) + "."
+	default:
+		f.Cause += " Before that, the broker had " + describeAbort(cause) + "."
+	}
+	q.attributeToTest(e, f)
+}
+
+// findRemoval omits a member that has sent nothing since the broker started: its client may have exited while the
+// broker was down.
+func (q *query) findRemoval(e *activity.Event, f *Finding) bool {
+	count, wasSeen := 0, false
+	for _, other := range q.byClient[e.Client.Key()] {
+		if other.Kind == activity.Left && other.Group == e.Group && other.Cause == e.Cause &&
+			!q.excludes(other.Time) {
+			count++
+		}
+		wasSeen = wasSeen || (other.Node == e.Node && other.Time.Before(e.Time) && other.Member == e.Member)
+	}
+	f.Problem = humanize.Name(e.Group) + " has lost a member" + times(count)
+	if e.Cause == activity.CausePollTimeout {
+		f.Rule = "poll-timeout"
+		f.Problem += " that did not poll in time"
+		f.Cause = clientName(e.Client) + " did not poll within the maximum poll interval" + timeout(e) +
+			". Its uncommitted records are delivered again."
+		f.Remedy = remedyForSlowHandler(e.Client)
+	} else {
+		f.Rule = "session-timeout"
+		f.Problem += " whose session expired"
+		f.Cause = clientName(e.Client) + " sent no heartbeat within the session timeout" + timeout(e) + ". " +
+			perhaps("its process was paused", "it was unreachable", "a handler blocked the heartbeats, as in KafkaJS")
+		f.Remedy = "Keep handlers short or send heartbeats from them, or raise " +
+			optionSessionTimeout.in(e.Client) + "."
+		if t := q.groups[e.Group].Type; t != "classic" && t != "" {
+			f.Remedy = "If such pauses are normal, raise the group config " + t + ".session.timeout.ms."
+		}
+	}
+	f.isPast = q.hasFollowed(e, func(next *activity.Event) bool {
+		return next.Group == e.Group && (next.Kind == activity.Committed || next.Kind == activity.Acknowledged)
+	})
+	q.attributeToTest(e, f)
+	return wasSeen
+}
+
+func (q *query) findTransactionTimeout(e *activity.Event, f *Finding) bool {
+	write := e // The coordinator does not know the client.
+	for i := range q.Events {
+		other := &q.Events[i]
+		if other.TransactionalID != e.TransactionalID {
+			continue
+		}
+		if other.Kind == activity.Produced && other.Time.Before(e.Last) {
+			write = other
+		}
+		f.isPast = f.isPast || (other.Kind == activity.CommittedTransaction && other.Last.After(e.Last))
+	}
+	f.Rule = "transaction-timeout"
+	f.Topic = write.Topic
+	f.Client = write.Client.ID
+	f.Problem = "The broker has aborted a transaction of " + humanize.Name(e.TransactionalID)
+	f.Cause = "The producer did not end it within the transaction timeout" + timeout(e) +
+		". No read_committed consumer receives its records."
+	f.Remedy = "Unless the producer has crashed, commit or abort the transaction on every path, or raise " +
+		optionTransactionTimeout.in(write.Client) + "."
+	q.attributeToTest(e, f)
+	return true
+}
+
+func (q *query) findTimestampInSeconds(e *activity.Event, f *Finding) bool {
+	f.Rule = "timestamp-in-seconds"
+	f.Problem = clientName(e.Client) + " has written a date in 1970, as with timestamps in seconds"
+	f.Cause = fmt.Sprintf("A record in %s has the timestamp %d, which is %s. Retention goes by that date.",
+		partitionOf(e), e.Timestamp, time.UnixMilli(e.Timestamp).UTC().Format(time.DateOnly))
+	f.Remedy = timestampRemedy
+	f.isPast = q.hasFollowed(e, func(next *activity.Event) bool {
+		return next.Kind == activity.Produced && next.Topic == e.Topic && finderOf(next) == nil
+	})
+	return true
+}
+
+// attributeToTest makes f a note if a test has disturbed its client, its group or the whole broker before e. It
+// keeps the finding, because the test may have failed for the way in which the application handles that.
+func (q *query) attributeToTest(e *activity.Event, f *Finding) {
+	for i := range slices.Backward(q.Events) {
+		fault := &q.Events[i]
+		if fault.Kind != activity.Injected || fault.Time.After(e.Last) || q.excludes(fault.Last) {
+			continue
+		}
+		isGlobal := fault.Client.ID == "" && fault.Group == "" && fault.Topic == ""
+		if isGlobal || (fault.Client.ID != "" && fault.Client.ID == f.Client) ||
+			(f.Group != "" && fault.Group == f.Group) {
+			f.IsNote = true
+			subject := ""
+			if fault.Client.ID != "" {
+				subject = clientName(fault.Client) + " "
+			}
+			f.Cause += " The test may have caused this: " + subject + q.describe(fault) + "."
+			return
+		}
+	}
+}
+
+// findCommitsOutsideLogs returns a finding for the first such partition of each group and topic.
+func (q *query) findCommitsOutsideLogs() (findings []Finding) {
+	for _, g := range sortedValues(q.groups) {
+		for _, topic := range slices.Sorted(maps.Keys(g.Offsets)) {
+			for _, id := range slices.Sorted(maps.Keys(g.Offsets[topic])) {
+				if f, ok := q.checkCommit(g, partitionKey{topic, id}); ok {
+					findings = append(findings, f)
+					break
+				}
+			}
+		}
+	}
+	return findings
+}
+
+func (q *query) checkCommit(g *group, key partitionKey) (f Finding, ok bool) {
+	offset := g.Offsets[key.topic][key.partition]
+	log, hasLog := q.Topics[key.topic].Logs[key.partition]
+	f = Finding{Rule: "commit-outside-log", Group: g.Name, Topic: key.topic, Client: q.clientOf(g).ID, Time: q.Now}
+	switch {
+	case q.excludes(g.lastActive):
+		return f, false
+	case q.isBeyondEnd(g, key, offset):
+		f.Problem = fmt.Sprintf("%s in %s: offset %d is beyond the log end offset %d",
+			humanize.Name(g.Name), key, offset, log.HighWatermark)
+		f.Cause = perhaps("the log has lost records", "the group has committed a wrong offset") +
+			" Its consumers can skip the next records."
+		f.Remedy = q.withCommand("To receive the records that were written since a loss, reset the group to its time. "+
+			"To receive only the next records, stop the group and reset it", fmt.Sprintf(
+			"group reset %s --topic %s --partition %d --to %d",
+			humanize.Arg(g.Name, "GROUP"), humanize.Arg(key.topic, "TOPIC"), key.partition, log.HighWatermark))
+	case hasLog && offset < log.Start && g.Type != shareType:
+		f.Problem = fmt.Sprintf("%s in %s: committed offset %d is out of range", humanize.Name(g.Name), key, offset)
+		f.Cause = fmt.Sprintf("The log start offset is %d, so offsets were deleted before the group had committed them.",
+			log.Start)
+		f.Remedy = "Its consumers resume according to auto.offset.reset. If they need all records, " +
+			"raise the topic's retention or consume sooner."
+		f.isPast = len(g.Members) == 0 && q.Now.Sub(g.lastActive) > maxAge
+	default:
+		return f, false
+	}
+	return f, true
+}

@@ -1,0 +1,906 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/spec/topics"
+)
+
+// This file turns the positions of a reader in a topic into one line.
+
+const shareType = "share"
+
+// Reader is a group, or the consumers without a group that have one client ID, in one topic.
+type Reader struct {
+	Name    string `json:"name"` // The group ID or the client ID.
+	IsGroup bool   `json:"isGroup"`
+	State   State  `json:"state"`
+	// Facts holds clauses that the broker knows to be true.
+	Facts []string `json:"facts"`
+	// Hints holds sentences with possible causes, and with what to do if a fact is not intended.
+	Hints []string `json:"hints,omitempty"`
+
+	topic     string // Empty if the topics of a group are unknown.
+	group     *group // Nil unless IsGroup.
+	client    activity.Client
+	positions []*position // The most significant first.
+	start     string      // Where it has started, such as "from its committed offsets", or "" if unknown.
+}
+
+// Sentence returns the state and the facts, for a place that does not list the reader under its topic.
+func (r *Reader) Sentence() string {
+	phrases := map[State]string{NoTopic: "waits for the missing topic", NoReader: "has no reader in"}
+	phrase := cmp.Or(phrases[r.State], "is "+string(r.State)+" in") + " " + humanize.Name(r.topic)
+	if r.topic == "" {
+		phrase = "has " + string(r.State)
+	}
+	return humanize.Name(r.Name) + " " + phrase + ": " + strings.Join(r.Facts, "; ")
+}
+
+func (r *Reader) addFact(format string, args ...any) {
+	r.Facts = append(r.Facts, fmt.Sprintf(format, args...))
+}
+
+func (r *Reader) addHint(sentences ...string) {
+	r.Hints = append(r.Hints, sentences...)
+}
+
+// perhaps returns a sentence that lists possible causes.
+func perhaps(causes ...string) string {
+	last := len(causes) - 1
+	if last == 0 {
+		return "Perhaps " + causes[0] + "."
+	}
+	return "Perhaps " + strings.Join(causes[:last], ", ") + ", or " + causes[last] + "."
+}
+
+// significance orders the states of partitions and readers, the most significant first.
+func significance(state State, hasWaiting bool) int {
+	if state == NoReader && !hasWaiting {
+		state = "idle"
+	}
+	order := []State{NoTopic, NotMoving, NoReader, HeldBack, Unknown, "idle", Behind, Reading, CaughtUp}
+	return slices.Index(order, state)
+}
+
+func (r *Reader) significance() int {
+	return significance(r.State, len(r.positions) > 0 && r.positions[0].waiting.n > 0)
+}
+
+// query is an Analysis with the selection and the options of one call.
+type query struct {
+	*Analysis
+	Selector
+	// isForTest omits commands, which would go to the default broker and not to that of the test.
+	isForTest bool
+	// comparisons is the number of topic names that similarTopic may still compare.
+	comparisons int
+}
+
+func (a *Analysis) newQuery(s Selector) *query {
+	return &query{Analysis: a, Selector: s.cleaned(), comparisons: 1_000_000}
+}
+
+// excludes reports whether t precedes the selected period.
+func (s Selector) excludes(t time.Time) bool { return t.Before(s.Since) }
+
+// isAsked reports whether the user looks for a fault of particular readers, and so gets causes at any age.
+func (q *query) isAsked() bool { return q.isForTest || q.Group != "" || q.Client != "" }
+
+// topicsOf returns the sorted topics of g. It returns the empty name for a group that should have a topic.
+func (a *Analysis) topicsOf(g *group) []string {
+	names := map[string]bool{}
+	for _, name := range g.Topics {
+		names[name] = true
+	}
+	for name := range g.Offsets {
+		names[name] = true
+	}
+	for _, m := range g.Members {
+		for _, t := range m.Assigned {
+			names[t.Topic] = true
+		}
+	}
+	subscribed := g.lastEvent(activity.Subscribed)
+	if len(g.Members) == 0 && subscribed != nil {
+		for _, t := range subscribed.Topics {
+			names[t.Topic] = names[t.Topic] || !a.deleted[t.Topic]
+		}
+	}
+	maps.DeleteFunc(names, func(name string, isRead bool) bool { return !isRead || topics.IsInternal(name) })
+	hasConsumers := len(g.Members) > 0 && !g.IsOpaque && !g.HasHiddenTopics
+	if len(names) == 0 && (hasConsumers || len(g.Disconnected) > 0 || g.Unknown != "") {
+		names[""] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// groupReaders returns a Reader for each selected topic of g.
+func (q *query) groupReaders(g *group) (readers []*Reader) {
+	client := q.clientOf(g)
+	horizon := q.horizon(func(key activity.ClientKey) bool { return g.clients[key] })
+	if activity.IsOwnClient(client.ID) { // Its reads are not recorded.
+		horizon = q.Now
+	}
+	for _, name := range q.topicsOf(g) {
+		if q.Topic != "" && q.Topic != name {
+			continue
+		}
+		r := &Reader{Name: g.Name, IsGroup: true, topic: name, group: g, client: client, Facts: []string{}}
+		for id := range q.Topics[name].Partitions {
+			key := partitionKey{name, id}
+			r.positions = append(r.positions, q.newPosition(g, key, cmp.Or(g.partitions[key], &progress{}), horizon))
+		}
+		// A consumer that assigns partitions itself owes nothing to the others.
+		isRead := func(p *position) bool { return p.absence == present }
+		if len(g.Members) == 0 && slices.ContainsFunc(r.positions, isRead) {
+			r.positions = slices.DeleteFunc(r.positions, func(p *position) bool { return !isRead(p) && p.mark < 0 })
+		}
+		q.describeReader(r)
+		readers = append(readers, r)
+	}
+	return readers
+}
+
+// clientOf returns a client of g, whose library decides the wording of hints.
+func (a *Analysis) clientOf(g *group) (c activity.Client) {
+	if len(g.Members) > 0 {
+		c = g.Members[0].Client
+	} else if e := findLast(g.events, func(e *activity.Event) bool { return e.Member != "" }); e != nil {
+		c = e.Client
+	}
+	if events := a.byClient[c.Key()]; len(events) > 0 {
+		return events[0].Client // It has the software.
+	}
+	return c
+}
+
+// clientReaders returns the readers that fetch for no known group. Those that have stopped are omitted unless
+// the selection has a time, a topic or a client.
+func (q *query) clientReaders() (readers []*Reader) {
+	type key struct{ name, topic string }
+	byKey := map[key]*Reader{}
+	streams := map[*Reader]map[partitionKey]*progress{}
+	for _, f := range q.fetchers {
+		isActive := f.isOpen && q.isRecent(f.last)
+		isWanted := q.isAsked() || q.Topic != "" || !q.Since.IsZero()
+		isSelected := (q.Client == "" || q.Client == f.client.ID) && !q.excludes(f.last)
+		if len(f.groups) > 0 || !isSelected || (!isActive && !isWanted) || q.Now.Sub(f.last) > maxAge {
+			continue
+		}
+		for p, s := range f.streams {
+			if q.isMissing(p.topic) || (q.Topic != "" && q.Topic != p.topic) {
+				continue
+			}
+			k := key{rawClientName(f.client), p.topic}
+			if byKey[k] == nil {
+				byKey[k] = &Reader{Name: k.name, topic: p.topic, client: f.client, Facts: []string{}}
+				streams[byKey[k]] = map[partitionKey]*progress{}
+				readers = append(readers, byKey[k])
+			}
+			history := cmp.Or(streams[byKey[k]][p], &progress{})
+			history.streams = append(history.streams, s)
+			streams[byKey[k]][p] = history
+		}
+	}
+	for _, r := range readers {
+		horizon := q.horizon(func(key activity.ClientKey) bool { return key.ID == r.client.ID })
+		for p, history := range streams[r] {
+			r.positions = append(r.positions, q.newPosition(nil, p, history, horizon))
+		}
+		q.describeReader(r)
+	}
+	return readers
+}
+
+// waitingReaders returns the clients that ask for a missing topic, to which no group subscribes. librdkafka does
+// not join its group while none of its topics exists, so a client's only unused group stands for it.
+func (q *query) waitingReaders() (readers []*Reader) {
+	type key struct{ name, topic string }
+	seen := map[key]bool{}
+	for i := range slices.Backward(q.Events) {
+		e := &q.Events[i]
+		isCurrent := (e.IsOpen || q.isRecent(e.Last) || q.isForTest) && q.Now.Sub(e.Last) <= maxAge
+		isWaiting := e.Error == unknownTopicError && q.isMissing(e.Topic) && !e.IsStale && !q.deleted[e.Topic]
+		if !isWaiting || !isCurrent || isOwnClient(e.Client) || !q.matches(e.Last, q.Group, e.Topic, e.Client.ID) {
+			continue
+		}
+		r := &Reader{Name: rawClientName(e.Client), topic: e.Topic, client: e.Client, State: NoTopic}
+		r.addFact("asked for it%s (%s)", repetitions(e), q.ago(e.Last))
+		unused, isSubscribed := q.findGroupsOfRequest(e)
+		if len(unused) == 1 && q.hasAllGroups() {
+			r.Name = slices.Collect(maps.Keys(unused))[0]
+			r.IsGroup = true
+			r.Facts[0] = clientName(e.Client) + " has not joined the group, and " + r.Facts[0]
+		}
+		isSelected := q.Group == "" || (r.IsGroup && q.Group == r.Name)
+		if isSelected && (r.IsGroup || !isSubscribed) && !seen[key{r.Name, e.Topic}] {
+			seen[key{r.Name, e.Topic}] = true
+			q.describeMissingTopic(r)
+			readers = append(readers, r)
+		}
+	}
+	return readers
+}
+
+// findGroupsOfRequest returns the groups that the client of e has looked up at the time and that do not exist, and
+// whether one of its existing groups subscribes to the topic of e.
+func (a *Analysis) findGroupsOfRequest(e *activity.Event) (unused map[string]bool, isSubscribed bool) {
+	unused = map[string]bool{}
+	for _, other := range a.byClient[e.Client.Key()] {
+		g := a.groups[other.Group]
+		if g == nil {
+			continue
+		}
+		isSubscribed = isSubscribed || (g.clients[e.Client.Key()] && g.subscribesTo(e.Topic))
+		if other.Kind == activity.FoundCoordinator && !other.Last.Before(e.Time.Add(-stallTime)) && !g.exists {
+			unused[g.Name] = true
+		}
+	}
+	return unused, isSubscribed
+}
+
+// describeReader sets the state, the facts and the hints of r from its positions.
+func (q *query) describeReader(r *Reader) {
+	slices.SortFunc(r.positions, func(a, b *position) int {
+		return cmp.Or(
+			significance(a.state, a.waiting.n > 0)-significance(b.state, b.waiting.n > 0),
+			cmp.Compare(max(b.sent.count, minRepeats-1), max(a.sent.count, minRepeats-1)),
+			a.since.Compare(b.since), cmp.Compare(a.partition, b.partition))
+	})
+	g := r.group
+	switch {
+	case g != nil && g.Unknown != "":
+		r.State = Unknown
+		r.addFact("%s", g.Unknown)
+	case r.topic == "" && (g.IsRebalancing || len(g.Disconnected) > 0):
+		r.State = NoReader
+		q.describeRebalance(r)
+	case r.topic == "":
+		r.State = NoTopic
+		r.addFact("its subscription matches no topic")
+		r.addHint(perhaps("the topic is not created yet", "a pattern does not match the whole name"))
+	case q.isMissing(r.topic):
+		r.State = NoTopic
+		r.addFact("subscribes to it")
+		q.describeMissingTopic(r)
+	case len(r.positions) == 0:
+		r.State = Unknown
+		r.addFact("the topic's partitions are unknown")
+	default:
+		r.State = r.positions[0].state
+		q.describeState(r)
+		q.describeDeliveries(r)
+	}
+	if g != nil {
+		q.describeMembers(r)
+	}
+}
+
+func (q *query) describeMissingTopic(r *Reader) {
+	owner := q.streamsOwner(r.topic)
+	isInternal := isStreamsInternal(r.topic) && (owner != nil || isStreamsClient(r.client))
+	if !isInternal {
+		causes := []string{"the name is misspelled", "the topic is not created yet"}
+		if similar := q.similarTopic(r.topic); similar != "" {
+			causes[0] = "it means " + humanize.Name(similar)
+		}
+		r.addHint(perhaps(causes...))
+		return
+	}
+	var counts []string
+	if owner != nil {
+		subscribed := owner.lastEvent(activity.Subscribed)
+		for _, name := range slices.Concat(owner.Topics, topicNames(cmp.Or(subscribed, &activity.Event{}))) {
+			if n := q.Topics[name].Partitions; n > 0 && !isStreamsInternal(name) {
+				counts = append(counts, humanize.Name(name)+" has "+humanize.Count(n, "partition"))
+			}
+		}
+	}
+	if slices.Sort(counts); len(counts) > 0 {
+		r.addFact("%s", series(slices.Compact(counts), "and"))
+	}
+	r.addHint("Kafka Streams creates this topic itself.",
+		perhaps("it is still starting", "it joins topics with different partition counts", "it may not create topics"))
+}
+
+// describeState adds the facts and the possible causes of the most significant partition's state.
+func (q *query) describeState(r *Reader) {
+	p := r.positions[0]
+	var waiting recordCount
+	byState := map[State][]int32{}
+	for _, other := range r.positions {
+		byState[other.state] = append(byState[other.state], other.partition)
+		if other.state == p.state {
+			waiting = waiting.plus(other.waiting)
+		}
+	}
+	where := ""
+	if len(byState) > 1 {
+		where = " in " + partitionList(byState[p.state])
+	}
+	offset := q.offsetName(p, p.next)
+	waits := fmt.Sprintf("%s %s%s", waiting, verb(waiting.n, "waits", "wait"), where)
+	isRepeated := p.sent.count >= minRepeats && r.IsGroup
+
+	switch p.state { //nolint:exhaustive // a position has a topic
+	case Unknown:
+		q.describeUnknown(r, p, where)
+	case NoReader:
+		q.describeAbsence(r, p, where, waiting.n > 0 && !isRepeated)
+		if waiting.n > 0 {
+			r.addFact("%s", strings.TrimSuffix(waits, where))
+		} else if !slices.ContainsFunc(r.positions, (*position).hasReadWithoutCommit) {
+			r.addFact("nothing waits")
+		}
+	case HeldBack:
+		r.addFact("%s", q.describeTransaction(p))
+		r.addHint("A read_committed consumer receives nothing from there on until the producer commits or aborts.")
+	case Reading:
+		q.describeReading(r, p, waits)
+	case Behind:
+		r.addFact("%s from %s", waits, offset)
+		if p.next >= p.log.LastStable {
+			r.addFact("%s, which holds back a read_committed consumer", q.describeTransaction(p))
+		}
+	case NotMoving:
+		r.addFact("%s from %s", waits, offset)
+		if !isRepeated {
+			r.addFact("no progress for %s", q.age(q.stalledSince(p)))
+			r.addHint(perhaps(r.stallCauses(p)...), q.suggestRecords(r, p))
+		}
+		if p.isUnfetched() {
+			r.addFact("it has not fetched that record")
+		}
+	}
+	if p.absence != present && p.state != NoReader && p.state != Unknown {
+		q.describeAbsence(r, p, "", waiting.n > 0 && !isRepeated)
+	}
+	if isRepeated {
+		q.describeRepetition(r, p)
+	}
+	for _, state := range []State{NotMoving, NoReader, HeldBack, Unknown} {
+		if state != p.state && byState[state] != nil {
+			r.addFact("%s in %s", state, partitionList(byState[state]))
+		}
+	}
+}
+
+func (q *query) describeReading(r *Reader, p *position, waits string) {
+	if !p.arrival.IsZero() && q.Now.Sub(p.arrival) >= time.Second {
+		waits += ", the oldest for " + q.age(p.arrival)
+	}
+	r.addFact("%s", waits)
+	mayBeStuck := r.IsGroup && p.sent.count < minRepeats && (q.isForTest || !q.keepsPace(p))
+	if q.isAsked() && mayBeStuck {
+		r.addHint("If it stays at "+q.offsetName(p, p.next)+", p"+perhaps(r.stallCauses(p)...)[1:],
+			q.suggestRecords(r, p))
+	}
+}
+
+// keepsPace reports whether a reader has committed several offsets, and the last as recently as automatic commits do.
+func (a *Analysis) keepsPace(p *position) bool {
+	const maxInterval = 7 * time.Second
+	hasMoved := slices.ContainsFunc(p.commits, func(e *activity.Event) bool {
+		return e.Offset != p.mark || e.MovedAt.After(e.Time)
+	})
+	return hasMoved && a.Now.Sub(p.since) < maxInterval
+}
+
+func (q *query) describeRepetition(r *Reader, p *position) {
+	r.addFact("%s was sent %d times in %s", q.offsetName(p, p.sent.offset), p.sent.count,
+		formatAge(p.sent.last.Sub(p.sent.first)))
+	causes := []string{"the handler fails on it", "retries it on purpose", "restarts before it commits"}
+	if r.group.Type == shareType {
+		causes = []string{"the handler releases it", "does not acknowledge it within share.record.lock.duration.ms"}
+	}
+	r.addHint(perhaps(causes...), q.suggestRecords(r, p))
+}
+
+func (p *position) hasReadWithoutCommit() bool { return !p.isCommitted && p.current != nil }
+
+// isUnfetched reports whether the history proves that the first record that waits was not sent to the reader.
+func (p *position) isUnfetched() bool {
+	ownedSince := time.Time{}
+	for _, o := range p.owners {
+		ownedSince = later(ownedSince, o.from)
+	}
+	isCovered := p.horizon.Before(p.arrival) || (p.horizon.Before(ownedSince) && len(p.reads) > 0)
+	hasAskedBeyond := p.current != nil && p.current.asked() > p.next
+	return isCovered && p.sent.count == 0 && len(p.tied) == 0 && !hasAskedBeyond
+}
+
+// stallCauses returns the possible causes for which the mark does not move, for the kind of reader.
+func (r *Reader) stallCauses(p *position) []string {
+	rarely := "it commits rarely"
+	switch {
+	case isStreamsClient(r.client):
+		rarely = "commit.interval.ms is long"
+	case strings.HasPrefix(r.client.ID, "connector-consumer-"):
+		rarely = "the connector waits for offset.flush.interval.ms"
+	}
+	isShare := r.group.Type == shareType
+	switch {
+	case isShare && p.sent.count == 0:
+		return []string{"no member polls", "the members are busy with other records"}
+	case isShare:
+		return []string{"the handler is slow or stuck", "it does not acknowledge the record"}
+	case p.isUnfetched():
+		return []string{"it does not poll", "it has paused the partition", "it waits for fetch.min.bytes"}
+	case !p.isCommitted:
+		return []string{"the handler is slow, stuck or paused", "it cannot decode a record"}
+	case p.waiting.n == 1:
+		return []string{"the handler is slow or stuck", "it commits a record's offset instead of the next", rarely}
+	}
+	return []string{"the handler is slow, stuck or paused", "it cannot decode a record", rarely}
+}
+
+// suggestRecords returns a sentence about the record at which a reader stops. It includes the one before, because
+// librdkafka commits a record that its handler still holds.
+func (q *query) suggestRecords(r *Reader, p *position) string {
+	first, count, sentence := p.sent.offset, 1, "Check that record"
+	if first > p.log.Start && p.isCommitted && p.sent.count < minRepeats && r.group.Type != shareType {
+		first, count, sentence = first-1, 2, "Check that record and the one before it"
+	}
+	return q.withCommand(sentence, fmt.Sprintf("consume %s --partition %d --offset %d -n %d",
+		humanize.Arg(p.topic, "TOPIC"), p.partition, first, count))
+}
+
+// offsetName returns "offset 5", with the partition if the topic has several.
+func (q *query) offsetName(p *position, offset int64) string {
+	if q.Topics[p.topic].Partitions > 1 {
+		return fmt.Sprintf("offset %d of partition %d", offset, p.partition)
+	}
+	return fmt.Sprint("offset ", offset)
+}
+
+func (q *query) describeUnknown(r *Reader, p *position, where string) {
+	switch {
+	case !p.hasLog:
+		r.addFact("the end of the log is unknown%s", where)
+	case p.isBeyondEnd:
+		r.addFact("its offset is beyond the end of the log%s", where)
+	default:
+		r.addFact("its position is unknown%s", where)
+	}
+}
+
+// openWrite returns the Produced event that starts the oldest open transaction of a partition, or nil.
+func (a *Analysis) openWrite(p *position) *activity.Event {
+	return findLast(a.writes[p.partitionKey], func(e *activity.Event) bool {
+		return e.TransactionalID != "" && e.Offset == p.log.LastStable
+	})
+}
+
+func (q *query) describeTransaction(p *position) string {
+	offset := q.offsetName(p, p.log.LastStable)
+	if e := q.openWrite(p); e != nil {
+		return fmt.Sprintf("the transaction %s of %s has been open at %s for %s",
+			humanize.Name(e.TransactionalID), clientName(e.Client), offset, q.age(e.Time))
+	}
+	return "a transaction is open at " + offset
+}
+
+func (q *query) describeAbsence(r *Reader, p *position, where string, withCauses bool) {
+	g := r.group
+	var causes []string
+	switch p.absence {
+	case present, disconnected: // describeMembers names the member.
+	case rebalancing:
+		q.describeRebalance(r)
+	case noMembers:
+		r.addFact("no members%s", where)
+		left := g.lastEvent(activity.Left)
+		isUnexplained := left == nil || left.Cause == activity.CauseRequest || left.Cause == activity.CauseDisconnect
+		switch {
+		case !isUnexplained || g.Status != "":
+		case left != nil && len(p.streams)+len(p.tied) == 0 && p.horizon.Before(left.Time):
+			causes = []string{"it was closed before its first fetch", "it failed while it started"}
+		case g.Type == shareType || g.Type == "streams":
+			causes = []string{"it has ended or crashed"}
+		case left == nil:
+			causes = []string{"it has ended or crashed", "it assigns its partitions itself"}
+		default:
+			causes = []string{"it has ended or crashed", "it closed before it committed", "it polled too late"}
+		}
+	case unassigned:
+		r.addFact("not assigned to any member%s", where)
+		switch {
+		case !slices.Contains(g.Topics, r.topic): // The group has an old commit.
+		case g.Type == shareType:
+			causes = []string{"the topic is new", "the group's state cannot be stored"}
+		default:
+			causes = []string{
+				"the members subscribe to different topics", "the partition is newer than their last join",
+			}
+		}
+	}
+	if withCauses && causes != nil {
+		r.addHint(perhaps(causes...))
+	}
+}
+
+func (q *query) describeRebalance(r *Reader) {
+	g := r.group
+	if !g.IsRebalancing || g.Status != "" {
+		return
+	}
+	var awaited []string
+	for _, m := range g.Members {
+		if m.IsAwaited && !g.isDisconnected(m.ID) {
+			awaited = append(awaited, memberName(m.Client))
+		}
+	}
+	switch {
+	case len(awaited) > 0:
+		r.addFact("a rebalance waits for %s", series(awaited, "and"))
+	case q.Analysis.Since.IsZero() && g.Type == "classic" && len(g.Disconnected) == 0:
+		// DescribeGroups does not say which member has rejoined.
+		for _, m := range g.Members {
+			awaited = append(awaited, memberName(m.Client))
+		}
+		r.addFact("a rebalance of %s is running", series(awaited, "and"))
+	default:
+		r.addFact("a rebalance is running")
+		return
+	}
+	r.addHint("A member responds when it polls, or is removed after max.poll.interval.ms.",
+		perhaps("it is about to", "it is still processing its last poll", "it has stopped"))
+}
+
+// receipts describes all deliveries to a reader in one topic.
+type receipts struct {
+	records recordCount // Each counts once.
+	aborted int64
+	last    time.Time
+}
+
+func (r *Reader) countReceived() (total receipts) {
+	for _, p := range r.positions {
+		var fetched []*activity.Event
+		for _, s := range p.streams {
+			fetched = append(fetched, s.events...)
+		}
+		slices.SortFunc(fetched, func(a, b *activity.Event) int { return cmp.Compare(a.Offset, b.Offset) })
+		var end int64
+		for _, e := range fetched {
+			records, aborted := countRecords(&p.log, max(e.Offset, end), e.End)
+			if !e.ReadCommitted && e.Group == "" {
+				records.n += aborted
+				total.aborted += aborted
+			}
+			if records.n > 0 {
+				total.records = total.records.plus(records)
+				total.last = later(total.last, e.Last)
+			}
+			end = max(end, e.End)
+		}
+	}
+	return total
+}
+
+// findStart returns the offset at which the reader has last started in p without a commit, if it had asked for
+// the end of the log. Otherwise it returns -1.
+func (a *Analysis) findStart(p *position, isGroup bool) int64 {
+	s := p.current
+	if s == nil || !p.horizon.Before(s.first) {
+		return -1
+	}
+	first := s.events[0]
+	if read := lastBefore(p.reads, first.Time); isGroup && (read == nil || read.Offset >= 0) {
+		return -1
+	}
+	listed := findLast(a.byClient[s.client.Key()], func(e *activity.Event) bool {
+		isEnd := e.Kind == activity.ListedOffset && e.Timestamp == activity.Latest
+		return isEnd && partitionOf(e) == p.partitionKey && e.Offset == first.Offset && !e.Time.After(first.Time)
+	})
+	if listed == nil {
+		return -1
+	}
+	return first.Offset
+}
+
+// describeDeliveries adds the facts about where a reader has started, what it has received and whether it commits.
+func (q *query) describeDeliveries(r *Reader) {
+	var skipped, passed recordCount // The records before a start at the end, and before the marks.
+	var lag int64
+	var tie *stream
+	isEmpty, isComplete, hasCommit, hasResumed := true, true, false, true
+	for _, p := range r.positions {
+		records, _ := countRecords(&p.log, p.log.Start, q.findStart(p, r.IsGroup))
+		skipped = skipped.plus(records)
+		records, _ = countRecords(&p.log, p.log.Start, min(p.mark, p.log.HighWatermark))
+		passed = passed.plus(records)
+		if p.isCommitted {
+			lag += max(0, p.log.HighWatermark-max(p.mark, p.log.Start))
+		}
+		tie = cmp.Or(tie, latestStream(p.tied))
+		isEmpty = isEmpty && p.hasLog && p.log.HighWatermark == p.log.Start
+		isComplete = isComplete && q.hasWholeHistory(r, p)
+		hasCommit = hasCommit || p.isCommitted
+		hasResumed = hasResumed && (records.n == 0 || p.hasResumedAtEnd())
+	}
+	got := r.countReceived()
+	hasNothing := got.records.n == 0 && isComplete && tie == nil
+	isShare := r.IsGroup && r.group.Type == shareType
+	mayHaveWork := func(p *position) bool { return p.waiting.n > 0 || p.state == Unknown }
+	isIdle := !slices.ContainsFunc(r.positions, mayHaveWork)
+
+	switch {
+	case isEmpty:
+		q.suggestWriters(r)
+	case hasResumed && passed.n > 0 && isIdle:
+		q.describeResumption(r)
+	case hasNothing:
+		r.addFact("received nothing")
+	case got.records.n == 0 || tie != nil || (!isIdle && hasCommit):
+	case isComplete && !got.records.isBound:
+		r.addFact("received %s", got.records)
+	default:
+		r.addFact("last received a record %s", q.ago(got.last))
+	}
+	switch {
+	case skipped.n > 0:
+		r.describeStartAtEnd(skipped, got.records.n > 0)
+	case isShare && hasNothing && passed.n > 0:
+		r.addFact("its start offset is after %s", passed)
+		r.addHint("A new share group starts at the end, unless its group config share.auto.offset.reset is earliest.",
+			q.suggestReset(r, "To read the records, stop the group and reset it"))
+	}
+	if r.IsGroup && !isShare && !hasCommit && (got.records.n > 0 || (tie != nil && passed.n > skipped.n)) {
+		q.describeMissingCommit(r)
+	}
+	if isIdle && lag > 0 && r.State != HeldBack {
+		r.addFact("its lag of %d has only transaction markers or aborted records", lag)
+	}
+	q.describeConsumers(r, got.aborted, tie)
+}
+
+// describeConsumers adds the facts about how the consumers of r are set up. tie may be nil.
+func (q *query) describeConsumers(r *Reader, aborted int64, tie *stream) {
+	if aborted > 0 && !isOwnClient(r.client) {
+		r.addFact("was sent %s", humanize.Count(aborted, "aborted record"))
+		r.addHint("To skip aborted records, use " + optionReadCommitted.in(r.client) + ".")
+	}
+	if n := int(q.Topics[r.topic].Partitions); len(r.positions) < n && len(q.Missing) == 0 {
+		r.addFact("reads %d of %d partitions", len(r.positions), n)
+	}
+	if !r.IsGroup {
+		q.describeClient(r)
+	}
+	if tie != nil {
+		r.addFact("consumers of %d groups are named %s, so set client.id to see more", len(tie.groups),
+			clientName(tie.client))
+	}
+}
+
+func (q *query) describeMissingCommit(r *Reader) {
+	r.addFact("has not committed, so a restart may read again or skip records")
+	if q.isAsked() && r.State == CaughtUp {
+		r.addHint(perhaps("it commits later", "it never commits", "its handler has not finished"))
+	}
+}
+
+func (q *query) describeResumption(r *Reader) {
+	r.start = "from its committed offsets"
+	r.addFact("resumed at its committed offsets, and has received nothing since")
+	if q.isAsked() {
+		r.addHint("auto.offset.reset applies only to a group without a committed offset.",
+			q.suggestReset(r, "To read the records again, use a new group.id, or stop the group and reset it"))
+	}
+}
+
+func (r *Reader) describeStartAtEnd(skipped recordCount, hasReceived bool) {
+	r.start = fmt.Sprintf("from the end, after %s", skipped)
+	r.addFact("started at the end, after %s", skipped)
+	switch {
+	case hasReceived:
+	case r.IsGroup:
+		r.addHint("To read them, use " + optionEarliest.in(r.client) + " and a new group.id.")
+	case !isOwnClient(r.client):
+		r.addHint("To read them, use " + optionEarliest.in(r.client) + ", or seek to the beginning.")
+	}
+}
+
+// hasWholeHistory reports whether the history has all deliveries to the reader's current consumers.
+func (q *query) hasWholeHistory(r *Reader, p *position) bool {
+	if !r.IsGroup {
+		return p.horizon.Equal(q.Analysis.Since) && q.isConnectedSince(r.client, p.horizon)
+	}
+	isOlder := func(o *ownership) bool { return o.member != "" && !o.from.After(p.horizon) }
+	hasStarted := len(p.owners) > 0 || slices.ContainsFunc(r.group.events, func(e *activity.Event) bool {
+		return e.Kind == activity.Joined && e.Time.After(p.horizon)
+	})
+	return hasStarted && !slices.ContainsFunc(p.owners, isOlder) && p.horizon.Equal(q.Analysis.Since)
+}
+
+// isConnectedSince reports whether a client has opened a connection after t.
+func (a *Analysis) isConnectedSince(c activity.Client, t time.Time) bool {
+	return slices.ContainsFunc(a.byClient[c.Key()], func(e *activity.Event) bool {
+		return e.Kind == activity.Connected && e.Time.After(t)
+	})
+}
+
+// hasResumedAtEnd reports whether the reader's last connection has started at a committed offset, and has been
+// sent nothing.
+func (p *position) hasResumedAtEnd() bool {
+	if p.current == nil || !p.isCommitted || !p.horizon.Before(p.current.first) {
+		return false
+	}
+	first := p.current.events[0]
+	read := lastBefore(p.reads, first.Time)
+	return read != nil && read.Offset == first.Offset && len(p.current.events) == 1 && first.Kind == activity.Waiting
+}
+
+func (q *query) suggestReset(r *Reader, sentence string) string {
+	return q.withCommand(sentence,
+		"group reset "+humanize.Arg(r.Name, "GROUP")+" --to earliest --topic "+humanize.Arg(r.topic, "TOPIC"))
+}
+
+// suggestWriters adds the possible causes of an empty topic. It omits them for a reader that receives records
+// of other topics, because its topics for retries or rare events are normally empty.
+func (q *query) suggestWriters(r *Reader) {
+	r.addFact("received nothing")
+	hasReceived := slices.ContainsFunc(q.byClient[r.client.Key()], func(e *activity.Event) bool {
+		return e.Kind == activity.Fetched && slices.Equal(q.streamOf[e].groupNames(), r.groupNames())
+	})
+	elsewhere := "the producer uses another topic or broker"
+	if similar := q.similarTopic(r.topic); similar != "" && len(q.Topics[similar].Logs) > 0 {
+		elsewhere = "the producer writes to " + humanize.Name(similar)
+	} else if hasReceived || r.State == NoReader {
+		return
+	}
+	r.addHint(perhaps(elsewhere, "exits without flushing", "has had nothing to write"))
+}
+
+func (r *Reader) groupNames() []string {
+	if r.IsGroup {
+		return []string{r.Name}
+	}
+	return nil
+}
+
+// groupNames returns the groups for which a stream may fetch. s may be nil.
+func (s *stream) groupNames() (names []string) {
+	if s != nil {
+		for _, g := range s.groups {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+// describeClient adds the facts about a reader without a group.
+func (q *query) describeClient(r *Reader) {
+	var last time.Time
+	isOpen := false
+	for _, p := range r.positions {
+		last = later(last, p.current.latest.Last)
+		isOpen = isOpen || p.current.isOpen
+	}
+	if !isOpen || !q.isRecent(last) {
+		r.State = NoReader
+		r.addFact("last fetched %s", q.ago(last))
+	}
+	if q.hasAllGroups() {
+		r.addFact("no group")
+	}
+}
+
+// describeMembers adds the facts about a group's members.
+func (q *query) describeMembers(r *Reader) {
+	g := r.group
+	if g.Status != "" {
+		r.addFact("it is not ready: %s", strings.TrimSuffix(g.Status, "."))
+	}
+	q.describeDisconnected(r)
+
+	idle := 0
+	subscriptions := map[string]bool{}
+	subscribed := map[string]*activity.Event{}
+	for _, e := range g.events {
+		if e.Kind == activity.Subscribed && !e.IsPartial {
+			subscribed[e.Member] = e
+		}
+	}
+	for _, m := range g.Members {
+		if len(m.Assigned) == 0 && !g.IsRebalancing && !g.HasHiddenTopics && !g.IsOpaque {
+			idle++
+		}
+		if e := subscribed[m.ID]; e != nil {
+			subscriptions[describeSubscription(e)] = true
+		}
+	}
+	switch members := len(g.Members); {
+	case members > 1 && idle > 0:
+		r.addFact("%d of %d members %s no partition", idle, members, verb(int64(idle), "has", "have"))
+		if q.isAsked() && g.Type != shareType && len(subscriptions) < 2 && r.State != NoTopic {
+			r.addHint("Only one member reads each partition. If each consumer needs all records, give each its own group.id.")
+		}
+	case members > 1:
+		r.addFact("%d members share the work", members)
+	}
+	if len(subscriptions) > 1 {
+		r.addFact("the members subscribe to different topics")
+	}
+	if e := g.lastEvent(activity.Subscribed); r.topic == "" && e != nil && e.Reason != "" {
+		r.addFact("its pattern is %s", humanize.Name(e.Reason))
+	}
+	q.describeDepartures(r)
+}
+
+// describeDepartures adds the last departure from an empty group, and the number of departures.
+func (q *query) describeDepartures(r *Reader) {
+	departures := slices.DeleteFunc(slices.Clone(r.group.events), func(e *activity.Event) bool {
+		return e.Kind != activity.Left || q.Now.Sub(e.Time) > maxAge || q.excludes(e.Time)
+	})
+	n := len(departures)
+	if n == 0 {
+		return
+	}
+	last := *departures[n-1]
+	last.Reason = "" // A library's reason is long, and the timeline has it.
+	switch {
+	case len(r.group.Members) == 0 && (n == 1 || last.Cause != activity.CauseRequest):
+		r.addFact("%s %s (%s)", clientName(last.Client), describeDeparture(&last, ""), q.ago(last.Time))
+	case n == 1:
+		r.addFact("a member has left (%s)", q.ago(last.Time))
+	}
+	if n > 1 {
+		r.addFact("members have left %d times, the last %s", n, q.ago(last.Time))
+	}
+}
+
+func (q *query) describeDisconnected(r *Reader) {
+	g := r.group
+	if len(g.Disconnected) == 0 {
+		return
+	}
+	var names []string
+	expiry, couldExpireSooner := int64(-1), false
+	for _, d := range g.Disconnected {
+		names = append(names, memberName(activity.Client{ID: d.ClientID, Host: d.Host}))
+		expiry = max(expiry, d.ExpiresInMs)
+		couldExpireSooner = couldExpireSooner || (!d.IsExempt && !d.HasDisconnectTimeout)
+	}
+	r.addFact("%s disconnected without leaving", series(names, "and"))
+	if expiry >= 0 {
+		r.addFact("the group waits for up to %d s more", (expiry+999)/1000)
+	}
+	if q.isForTest {
+		r.addHint("To avoid the wait, close each consumer.")
+		return
+	}
+	if couldExpireSooner {
+		r.addHint("To avoid such waits in development, start the broker with --expire-disconnected-members.")
+	}
+	r.addHint(q.withCommand("To end the wait", "group remove-member "+humanize.Arg(g.Name, "GROUP")+" --disconnected"))
+}
+
+// isStreamsClient reports whether a client belongs to a thread of Kafka Streams.
+func isStreamsClient(c activity.Client) bool { return strings.Contains(c.ID, "-StreamThread-") }
+
+func isStreamsInternal(topic string) bool {
+	suffixes := []string{
+		"-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic",
+	}
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(topic, suffix) })
+}
+
+// streamsOwner returns the Kafka Streams application of which topic is an internal topic, or nil.
+func (a *Analysis) streamsOwner(topic string) *group {
+	for i := len(topic) - 1; i > 0 && isStreamsInternal(topic); i-- {
+		g := a.groups[topic[:i]]
+		if topic[i] == '-' && g != nil && (g.Type == "streams" || isStreamsClient(a.clientOf(g))) {
+			return g
+		}
+	}
+	return nil
+}

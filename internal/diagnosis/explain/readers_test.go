@@ -1,0 +1,387 @@
+package explain
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/diagnosis/activity"
+)
+
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
+var update = flag.Bool("update", false, "rewrite the examples in docs/reference/findings.md")
+
+// The stages of one consumer, and the ends of a script.
+const (
+	written  = "0 p produced t-0 0..5;"
+	assigned = written + "1 c owns t-0;"
+	received = assigned + "1 c starts t-0 0 from=earliest; 2 c fetched t-0 0..5; 2 c waiting t-0 5;"
+	finished = received + "3 c committed t-0 5;"
+	soon     = "10 - exists;"
+	late     = "60 - exists;"
+	shared   = written + "1 c owns t-0 type=share;"
+)
+
+// stateCase is a script, the states of its readers, and text that their lines must have or, after "!", lack.
+type stateCase struct{ name, script, states, text string }
+
+var stateCases = []stateCase{
+	{"finished", finished + late, "g caught up", "received 5 records|!Perhaps"},
+	{"before the first commit", received + soon, "g caught up", "has not committed"},
+	{"commits every 30 s", received + "3 c committed t-0 2; 33 c committed t-0 4;" + late, "g reading",
+		"1 record waits, the oldest for 60 s|!Perhaps"},
+	{"new record after a long pause", finished + "55 p produced t-0 5..6;" + late, "g reading", "the oldest for 5 s"},
+	{"stuck handler", received + "3 c committed t-0 2;" + late, "g not moving",
+		"3 records wait from offset 2; no progress for 57 s|cannot decode|--offset 1 -n 2"},
+	{"unchanged commits are no progress", received + "3 c committed t-0 2; 50 c committed t-0 2;" + late,
+		"g not moving", "no progress for 57 s"},
+	{"commit of the last offset", received + "3 c committed t-0 4;" + late, "g not moving", "instead of the next"},
+	{"paused", finished + "5 p produced t-0 5..6;" + late, "g not moving", "has not fetched that record|has paused"},
+	{"never polls", assigned + late, "g not moving", "up to 5 records wait"},
+	{"new owner", received + "3 c committed t-0 2; 50 c left; 50 d owns t-0;" + late, "g reading", "a member has left"},
+	{"same assignment again", received + "3 c committed t-0 2; 50 c assigned t-0;" + late, "g not moving", ""},
+	{"retry loop", received + "3 c committed t-0 2;" + repeat(5, "{i}5 c fetched t-0 2..5") + late, "g not moving",
+		"offset 2 was sent 6 times in 53 s|fails on it"},
+	{"retry loop without a commit", received + repeat(5, "{i}5 c fetched t-0 0..5; {i}6 c waiting t-0 5") + late,
+		"g not moving", "offset 0 was sent 6 times"},
+	{"retry loop behind the commit", received + "3 c committed t-0 1;" + repeat(5, "{i}5 c fetched t-0 0..5") + late,
+		"g not moving", "offset 0 was sent 6 times"},
+	{"retries that have succeeded", received + repeat(3, "{i}5 c fetched t-0 0..5") + "36 c committed t-0 5",
+		"g caught up", "!times"},
+	{"crash loop", finished + "4 p produced t-0 5..6; 4 c left; 4 c closes;" +
+		repeat(3,
+			"{i}0 c#{i} owns t-0; {i}0 c#{i} starts t-0 5; {i}1 c#{i} fetched t-0 5..6; {i}2 c#{i} left; "+
+				"{i}2 c#{i} closes"),
+		"g no reader", "offset 5 was sent 3 times|restarts before it commits|!ended or crashed"},
+	{"table reader that restarts", written +
+		repeat(5, "{i}0 c#{i} owns t-0; {i}1 c#{i} fetched t-0 0..5; {i}1 c#{i} waiting t-0 5") +
+		repeat(4, "{i}9 c#{i} left; {i}9 c#{i} closes"), "g caught up", "has not committed"},
+	{"start at the end", assigned + "1 c starts t-0 5 from=latest; 2 c waiting t-0 5", "g caught up",
+		"received nothing; started at the end, after 5 records|auto.offset.reset=earliest and a new group.id"},
+	{"start at the end, then records", assigned +
+		"1 c starts t-0 5 from=latest; 2 c waiting t-0 5; 3 p produced t-0 5..6; 3 c fetched t-0 5..6; " +
+		"4 c waiting t-0 6", "g caught up", "received 1 record; started at the end|!To read them"},
+	{"restart at the commit", finished +
+		"4 c left; 4 c closes; 5 c#2 owns t-0; 5 c#2 starts t-0 5; 6 c#2 waiting t-0 5", "g caught up",
+		"resumed at its committed offsets|!started at the end"},
+	{"empty topic", "0 p produced invoice-0 0..5; 1 c owns invoices-0; 2 c waiting invoices-0 0", "g caught up",
+		"invoices: empty|writes to invoice,|nobody reads it"},
+	{"empty retry topic", written +
+		"1 c owns t-0 retries-0; 2 c fetched t-0 0..5; 2 c waiting retries-0 0; 3 c committed t-0 5",
+		"g caught up, g caught up", "!Perhaps"},
+	{"missing topic", "0 p produced orders-0 0..1; 1 c joins ordres", "g no topic",
+		"Perhaps it means orders|!topic create"},
+	{"missing topic before the join",
+		"1 c foundCoordinator group=g; 1 c rejected t api=Metadata error=UNKNOWN_TOPIC_OR_PARTITION", "g no topic",
+		"c has not joined the group"},
+	{"deleted topic", finished + "4 c left; 5 - deletes t", "g no topic", ""},
+	{"pattern", "1 c joins", "g no topic", "whole name"},
+	{"internal topic of Streams",
+		"0 - exists t-2 u-0; 1 g-1-StreamThread-1 joins t u g-x-repartition; 2 g-1-StreamThread-1 left",
+		"g no topic, g no reader, g no reader",
+		"t has 3 partitions and u has 1 partition|creates this topic itself|!misspelled"},
+	{"healthy internal topic", finished +
+		"1 g-1-StreamThread-1 owns g-x-repartition-0; 2 p produced g-x-changelog-0 0..1; 2 c left; 3 c committed t-0 5",
+		"g no reader", "!changelog|!repartition"},
+	{"ended", finished + "4 c left; 4 c closes", "g no reader", "no members; nothing waits|!Perhaps"},
+	{"ended with a backlog", finished + "4 c left; 4 c closes; 5 p produced t-0 5..7", "g no reader",
+		"2 records wait|ended or crashed"},
+	{"closed during the join", written + "1 c joins t; 2 c left", "g no reader", "before its first fetch"},
+	{"killed", finished + "4 c closes", "g no reader",
+		"c on h disconnected without leaving; the group waits for up to 39 s|remove-member g --disconnected"},
+	{"rebalance", finished + "4 d joins t; 4 c blocks", "g no reader", "a rebalance waits for c on h"},
+	{"topic newer than the join", "0 c joins t; 1 p produced t-0 0..2", "g no reader",
+		"not assigned to any member|newer than their last join"},
+	{"different subscriptions", finished + "1 d joins u; 2 p produced u-0 0..1", "g caught up, g no reader",
+		"subscribe to different topics|!topic alter"},
+	{"idle member", finished + "1 d joins t", "g caught up", "1 of 2 members has no partition"},
+	{"one stuck partition",
+		"0 p produced t-0 0..5; 0 p produced t-1 0..5; 1 c owns t-0 t-1; 2 c fetched t-0 0..5; " +
+			"2 c fetched t-1 0..5; 3 c committed t-0 5; 3 c committed t-1 1;" +
+			late, "g not moving", "4 records wait in partition 1 from offset 1 of partition 1"},
+	{"marker", finished + "4 - marker t-0 5;" + late, "g caught up", "its lag of 1 has only transaction markers"},
+	{"aborted records", assigned +
+		"1 - aborts t-0 0..5; 1 - marker t-0 5; 2 c fetched t-0 0..6 isolation=committed; 2 c committed t-0 0;" + late,
+		"g caught up", "received nothing|!was sent 5"},
+	{"reads aborted records", received + "3 - aborts t-0 0..5; 3 - marker t-0 5", "g caught up",
+		"was sent 5 aborted records|read_committed"},
+	{"open transaction",
+		"0 p produced t-0 0..5 txn=x; 0 - opens t-0 0; 1 c owns t-0; 2 c waiting t-0 0 isolation=committed;" + late,
+		"g held back", "transaction x of p has been open at offset 0 for 60 s"},
+	{"end of a long transaction",
+		"0 p produced t-0 0..5 txn=x; 1 c owns t-0; 1 c committed t-0 0; 58 - marker t-0 5; " +
+			"58 c fetched t-0 0..6 isolation=committed;" + late, "g reading", ""},
+	{"assigns and commits", written + "1 c fetched t-0 0..5; 2 c committed t-0 3; 2 - exists t-1;" + soon, "g reading",
+		"reads 1 of 2 partitions|!no members"},
+	{"assigns and resumes", written + "0 - committed t-0 3; 1 c starts t-0 3; 1 c fetched t-0 3..5;" + late,
+		"g not moving", "!no members"},
+	{"assigned, and has ended", written + "1 c fetched t-0 0..5; 2 c committed t-0 3; 3 c closes", "g no reader",
+		"no members"},
+	{"offsets set by a tool", written + "1 tool committed t-0 3;" + late, "g no reader", "no members"},
+	{"no group", written + "50 c fetched t-0 0..2;" + late, "c reading", "no group|!Perhaps"},
+	{"no group, and has ended", written + "1 c fetched t-0 0..5; 2 c closes", "", "!nobody reads it"},
+	{"kcat beside a member", finished + repeat(3, "{i}0 c#{i} fetched t-0 0..5") + "31 c#3 waiting t-0 5",
+		"c caught up, g caught up", "!times"},
+	{"two groups with one client ID", finished +
+		"4 c#2 owns t-0 group=h; 5 c#2 fetched t-0 0..5; 5 c#2 waiting t-0 5;" + late, "g caught up, h caught up",
+		"has not committed|!client.id"},
+	{"tie", assigned + "1 c#2 owns t-0 group=h; 2 c waiting t-0 5; 2 c#2 fetched t-0 0..1; 3 c committed t-0 5;" + late,
+		"h unknown, g caught up", "consumers of 2 groups are named c, so set client.id|!received"},
+	{"tie that agrees", assigned + "1 c#2 owns t-0 group=h; 2 c waiting t-0 5; 2 c#2 waiting t-0 5;" + late,
+		"g caught up, h caught up", ""},
+	{"tie that commits resolve", assigned +
+		"0 - committed t-0 2; 0 - committed t-0 5 group=h; 1 c#2 owns t-0 group=h; 1 c starts t-0 2; " +
+		"1 c#2 starts t-0 5 group=h; 2 c fetched t-0 2..5; 2 c#2 waiting t-0 5;" +
+		late, "g not moving, h caught up", "!client.id"},
+	{"just after a restart", received + "3 c committed t-0 2; 50 - restarts;" + late, "g behind",
+		"3 records wait from offset 2|!no progress"},
+	{"long after a restart", received + "3 c committed t-0 2; 10 - restarts; 11 c waiting t-0 5;" + late,
+		"g not moving", "no progress for 50 s|!has not fetched"},
+	{"caught up after a restart", finished + "10 - restarts; 11 c waiting t-0 5;" + late, "g caught up",
+		"!received nothing"},
+	{"share group at the end", shared + "1 - committed t-0 5", "g caught up", "share.auto.offset.reset"},
+	{"share group that acknowledges", shared + "2 c fetched t-0 0..5 group=g; 40 c acknowledged t-0 2;" + late,
+		"g reading", "up to 3 records"},
+	{"share group that does not", shared + "2 c fetched t-0 0..5 group=g; 3 c acknowledged t-0 2;" + late,
+		"g not moving", "does not acknowledge|!commit"},
+	{"recreated topic", received +
+		"3 c left; 3 c closes; 4 - deletes t; 5 p produced t-0 0..1; 6 d owns t-0; 7 d fetched t-0 0..1; " +
+		"7 d waiting t-0 1", "g caught up", "t: 1 record from p|received 1 record"},
+	{"producer for each record", repeat(10, "{i} p#{i} produced t-0 {i}..99; {i} p#{i} closes"), "",
+		"closed 10 connections"},
+}
+
+func formatStates(summary Summary) string {
+	var states []string
+	for _, topic := range summary.Topics {
+		for _, r := range topic.Readers {
+			states = append(states, r.Name+" "+string(r.State))
+		}
+	}
+	return strings.Join(states, ", ")
+}
+
+func requireText(t *testing.T, text, patterns string) {
+	t.Helper()
+	for pattern := range strings.SplitSeq(patterns, "|") {
+		if absent, isNegated := strings.CutPrefix(pattern, "!"); isNegated {
+			assert.NotContains(t, text, absent)
+		} else {
+			assert.Contains(t, text, pattern)
+		}
+	}
+}
+
+func TestReadersGetStatesAndNoFinding(t *testing.T) {
+	for _, c := range stateCases {
+		t.Run(c.name, func(t *testing.T) {
+			summary := Analyze(parseScript(t, c.script)).Summarize(Selector{})
+			t.Log("\n", summary)
+			assert.Equal(t, c.states, formatStates(summary))
+			assert.Empty(t, summary.Findings)
+			requireText(t, summary.String(), c.text)
+		})
+	}
+}
+
+// A snapshot that lacks something may make a state less specific, but must not accuse a reader or hide its backlog.
+func TestIncompleteSnapshotGivesNoOtherState(t *testing.T) {
+	for name, degrade := range map[string]func(*activity.Snapshot){
+		"evicted": func(s *activity.Snapshot) { s.Events, s.DroppedAt = nil, s.Now },
+		"missing": func(s *activity.Snapshot) { s.Events, s.Missing = nil, []string{"Broker 2 is missing."} },
+	} {
+		for _, c := range stateCases {
+			s := parseScript(t, c.script)
+			before := formatStates(Analyze(s).Summarize(Selector{}))
+			degrade(s)
+			summary := Analyze(s).Summarize(Selector{})
+			requireText(t, summary.String(), "!not moving|!has not fetched|!nobody reads it")
+			if before == "g not moving" {
+				assert.NotEqual(t, "g caught up", formatStates(summary), "%s: %s", name, c.name)
+			}
+		}
+	}
+}
+
+func TestAskingAboutGroupListsCausesAtOnce(t *testing.T) {
+	a := Analyze(parseScript(t, received+"3 c committed t-0 2"))
+	requireText(t, a.Summarize(Selector{}).String(), "reading|!erhaps")
+	requireText(t, a.Summarize(Selector{Group: "g"}).String(),
+		"If it stays at offset 2, perhaps the handler|minikafka consume t")
+	requireText(t, a.Report(Selector{}), "If it stays at offset 2|!minikafka")
+
+	const steady = received + "3 c committed t-0 1; 8 c committed t-0 2;"
+	for now, want := range map[string]string{"9": "reading|!erhaps", "16": "If it stays at offset 2"} {
+		a = Analyze(parseScript(t, steady+now+" c committed t-0 2"))
+		requireText(t, a.Summarize(Selector{Group: "g"}).String(), want)
+	}
+}
+
+func TestSummaryListsTopicsInOrderOfData(t *testing.T) {
+	const pipeline = "0 shop produced z-0 0..1; 1 c owns z-0; 2 c produced a-0 0..1; 3 d owns a-0 group=h; 4 d produced m-0 0..1"
+	var names []string
+	for _, topic := range Analyze(parseScript(t, pipeline)).Summarize(Selector{}).Topics {
+		names = append(names, topic.Name)
+	}
+	assert.Equal(t, []string{"z", "a", "m"}, names)
+}
+
+func TestHostileNamesAreQuotedAndInNoCommand(t *testing.T) {
+	s := parseScript(t, received+"3 c committed t-0 9; 4 c closes")
+	const name = "a b$(x)"
+	s.Groups[0].Name = name
+	text := Analyze(s).Summarize(Selector{}).String()
+	requireText(t, text, "remove-member GROUP --disconnected|group reset GROUP")
+	assert.Equal(t, strings.Count(text, name), strings.Count(text, `"`+name+`"`))
+}
+
+const pollTimeout = "{i}0 c#{i} owns t-0; {i}5 c#{i} left cause=pollTimeout;"
+
+var findingCases = []struct{ script, rules, text string }{
+	{"1 p rejected t api=Produce error=MESSAGE_TOO_LARGE", "rejected", "not stored|(just now)"},
+	{"1 p rejected t api=Produce error=NOT_ENOUGH_REPLICAS", "rejected", "not at fault"},
+	{"1 p rejected t api=Metadata error=UNKNOWN_TOPIC_OR_PARTITION", "", ""},
+	{"1 p rejected t api=Produce error=MESSAGE_TOO_LARGE; 1000 - exists", "", ""},
+	{assigned + "2 d rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g", "rejected",
+		"group.id of its own|!poll"},
+	{assigned + "2 c left; 3 c rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g member=c", "rejected",
+		"max.poll.interval.ms"},
+	{assigned + "2 c left cause=admin; 3 c rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g member=c",
+		"rejected", "by an administrator|!poll"},
+	{assigned + "2 c left cause=test; 3 c rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g member=c", "",
+		""},
+	{"1 p initializedProducer txn=x; 2 q initializedProducer txn=x; " +
+		"3 p rejected api=EndTxn error=PRODUCER_FENCED txn=x",
+		"rejected", "q had initialized|its own transactional.id"},
+	{"1 p initializedProducer txn=x; 2 - abortedTransaction txn=x; 3 p rejected api=EndTxn error=PRODUCER_FENCED txn=x",
+		"rejected", "the broker had aborted|!its own"},
+	{written + repeat(2, pollTimeout), "poll-timeout", "2 times"},
+	{repeat(1, pollTimeout) + "11 c injected api=JoinGroup reason=met+rule+1", "poll-timeout",
+		"Note: |may have caused this: c met rule 1"},
+	{repeat(1, pollTimeout) + "11 other injected api=JoinGroup", "poll-timeout", "!Note: "},
+	{assigned + "50 c left cause=sessionTimeout", "session-timeout", "session.timeout.ms"},
+	{assigned + "2 - restarts; 50 c left cause=sessionTimeout", "", ""},
+	{assigned + "50 c left cause=disconnect", "", ""},
+	{"0 p produced t-0 0..1 txn=x; 60 - abortedTransaction txn=x cause=timeout", "transaction-timeout", ""},
+	{received + "3 c committed t-0 9", "commit-outside-log", "offset 9 is beyond the log end offset 5"},
+	{received + "3 c committed t-0 1; 4 - trims t-0 3", "commit-outside-log", "log start offset is 3"},
+	{finished + "4 - trims t-0 5", "", ""},
+	{"0 p produced t-0 0..1 timestamp=1767268800", "timestamp-in-seconds", "1970-01-21"},
+	{"0 p produced t-0 0..1 timestamp=1767268800000", "", ""},
+}
+
+func ruleNames(findings []Finding) string {
+	var names []string
+	for _, f := range findings {
+		names = append(names, f.Rule)
+	}
+	return strings.Join(names, " ")
+}
+
+func TestFindingsNeedTheirEvent(t *testing.T) {
+	for _, c := range findingCases {
+		t.Run(c.script, func(t *testing.T) {
+			findings := Analyze(parseScript(t, c.script)).Findings(Selector{})
+			assert.Equal(t, c.rules, ruleNames(findings))
+			requireText(t, fmt.Sprint(findings), c.text)
+		})
+	}
+}
+
+func TestFindingLeavesOverviewAfterSuccess(t *testing.T) {
+	const rejected = "1 p rejected t api=Produce error=MESSAGE_TOO_LARGE;"
+	for script, want := range map[string]string{
+		rejected + "2 p produced t-0 0..1": "",
+		rejected + "2 p produced u-0 0..1": "rejected",
+		rejected + "2 q produced t-0 0..1": "rejected",
+	} {
+		a := Analyze(parseScript(t, script))
+		assert.Equal(t, want, ruleNames(a.Findings(Selector{IsOverview: true})), script)
+		assert.Equal(t, "rejected", ruleNames(a.Findings(Selector{})), script)
+	}
+}
+
+func TestWatcherReportsStartStopAndRecoveryOnce(t *testing.T) {
+	var w Watcher
+	script := ""
+	step := func(more string) (lines []string) {
+		script += more + ";"
+		for _, notice := range w.Update(Analyze(parseScript(t, script))) {
+			text, _, _ := strings.Cut(notice.Text, ":")
+			lines = append(lines, text)
+		}
+		return lines
+	}
+	assert.Empty(t, step(assigned))
+	assert.Equal(t, []string{"g reads t from the end, after 5 records"},
+		step("1 c starts t-0 5 from=latest; 2 c waiting t-0 5"))
+	assert.Empty(t, step("3 c committed t-0 5; 4 p produced t-0 5..8; 4 c fetched t-0 5..8; 38 - exists"))
+	assert.Equal(t, []string{"g is not moving in t"}, step("40 - exists"))
+	assert.Empty(t, step("50 - exists"))
+	assert.Equal(t, []string{"g moves again in t"}, step("60 c committed t-0 6"))
+	assert.Empty(t, step("120 - exists"), "a reader that commits rarely must not fill the terminal")
+	assert.Empty(t, step("121 c closes"))
+	assert.Equal(t, []string{"g has no reader in t"}, step("122 d joins t"))
+	assert.Empty(t, step("123 e joins missing group=h"))
+	assert.Equal(t, []string{"h waits for the missing topic missing"}, step("160 - exists"))
+}
+
+func TestIsMisspelling(t *testing.T) {
+	for pair, want := range map[string]bool{
+		"orders ordres": true, "orders order": true, "Orders orders": true, "my-topic my_topic": true,
+		"orders-1 orders-2": false, "topicA topicB": false, "in out": false, "orders payments": false,
+	} {
+		a, b, _ := strings.Cut(pair, " ")
+		assert.Equal(t, want, isMisspelling(a, b), pair)
+	}
+}
+
+// TestDocsAreCurrent checks the examples in docs/reference/findings.md, or rewrites them with -update. Each
+// follows a comment with the name of its case, or the rule of a finding.
+func TestDocsAreCurrent(t *testing.T) {
+	const path = "../../../docs/reference/findings.md"
+	names := strings.NewReplacer("t-", "orders-", " t ", " orders ", " t;", " orders;", " c ", " billing-1 ",
+		" c#", " billing-1#", " d ", " billing-2 ", " p ", " shop ", "txn=x", "txn=checkout")
+	summarize := func(script string) Summary {
+		s := parseScript(t, names.Replace(script+";"))
+		for i := range s.Events {
+			s.Events[i].Group = strings.Replace(s.Events[i].Group, "g", "billing", 1)
+		}
+		for i := range s.Groups {
+			s.Groups[i].Name = "billing"
+		}
+		return Analyze(s).Summarize(Selector{})
+	}
+	examples := map[string]string{}
+	for _, c := range stateCases {
+		examples[c.name] = summarize(c.script).String()
+	}
+	for _, c := range findingCases {
+		if c.rules != "" && examples[c.rules] == "" {
+			examples[c.rules] = summarize(c.script).Findings[0].String()
+		}
+	}
+
+	have, err := os.ReadFile(path)
+	require.NoError(t, err)
+	const start, end = "<!-- example: ", "\n```\n"
+	parts := strings.Split(string(have), start)
+	for i, part := range parts[1:] {
+		name, _, _ := strings.Cut(part, " -->")
+		_, rest, _ := strings.Cut(part, end)
+		require.NotEmpty(t, examples[name], name)
+		parts[i+1] = name + " -->\n```text\n" + examples[name] + end + rest
+	}
+	want := strings.Join(parts, start)
+	if *update {
+		require.NoError(t, os.WriteFile(path, []byte(want), 0o600))
+		return
+	}
+	require.Equal(t, want, string(have), "run: make gen")
+}

@@ -1,0 +1,292 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/spec/topics"
+)
+
+// Summary says where the selected records stop.
+type Summary struct {
+	// Topics is in the order of the data: a topic follows those that its writers read.
+	Topics   []*Topic  `json:"topics"`
+	Findings []Finding `json:"findings"`
+	// Gaps has a sentence for each reason why something may be missing.
+	Gaps []string `json:"activityGaps,omitempty"`
+}
+
+// Topic is a topic with its writers and its readers.
+type Topic struct {
+	Name    string    `json:"name"` // Empty for the groups whose topics are unknown.
+	Facts   []string  `json:"facts"`
+	Readers []*Reader `json:"readers"` // The most significant first.
+}
+
+// Summarize returns the selected topics, readers and findings.
+func (a *Analysis) Summarize(s Selector) Summary { return a.newQuery(s).summarize() }
+
+func (q *query) summarize() Summary {
+	return Summary{Topics: q.listTopics(), Findings: q.findings(), Gaps: q.Gaps(q.Selector)}
+}
+
+func (q *query) readers() (readers []*Reader) {
+	for _, g := range sortedValues(q.groups) {
+		hasClient := q.Client == "" || slices.ContainsFunc(slices.Collect(maps.Keys(g.clients)),
+			func(c activity.ClientKey) bool { return c.ID == q.Client })
+		isActive := len(g.Members) > 0 || !q.excludes(g.lastActive)
+		if g.exists && hasClient && isActive && (q.Group == "" || q.Group == g.Name) {
+			readers = append(readers, q.groupReaders(g)...)
+		}
+	}
+	if q.Group == "" {
+		readers = append(readers, q.clientReaders()...)
+	}
+	return append(readers, q.waitingReaders()...)
+}
+
+// listTopics returns the topics of the selected readers and writers. It omits the internal topics of Kafka
+// Streams, unless their records stop.
+func (q *query) listTopics() []*Topic {
+	byName := map[string]*Topic{}
+	add := func(name string) *Topic {
+		if byName[name] == nil {
+			byName[name] = &Topic{Name: name, Facts: []string{}, Readers: []*Reader{}}
+		}
+		return byName[name]
+	}
+	isFolded := func(name string) bool { return q.Topic != name && q.streamsOwner(name) != nil }
+	for _, r := range q.readers() {
+		if r.significance() < significance(NoReader, false) || !isFolded(r.topic) {
+			add(r.topic).Readers = append(add(r.topic).Readers, r)
+		}
+	}
+	writes := map[string][]*activity.Event{}
+	for i := range q.Events {
+		e := &q.Events[i]
+		isCreation := e.Kind == activity.CreatedTopic
+		if (e.Kind != activity.Produced && !isCreation) || e.IsStale || q.excludes(e.Last) {
+			continue
+		}
+		writes[e.Topic] = append(writes[e.Topic], e)
+		isBuiltIn := topics.IsInternal(e.Topic) ||
+			(activity.IsOwnClient(e.Client.ID) && topics.HasProjectPrefix(e.Topic))
+		if q.matches(e.Last, "", e.Topic, e.Client.ID) && !q.isMissing(e.Topic) && !isBuiltIn && !isFolded(e.Topic) {
+			add(e.Topic)
+		}
+	}
+	if _, exists := q.Topics[q.Topic]; exists && q.Group == "" && q.Client == "" {
+		add(q.Topic)
+	}
+
+	list := append([]*Topic{}, sortedValues(byName)...)
+	for _, t := range list {
+		slices.SortStableFunc(t.Readers, func(a, b *Reader) int {
+			return cmp.Or(a.significance()-b.significance(), strings.Compare(a.Name, b.Name))
+		})
+		q.describeTopic(t, writes[t.Name])
+	}
+	q.sortByDataFlow(list, writes)
+	return list
+}
+
+// describeTopic sets the facts of t. events has its Produced and CreatedTopic events.
+func (q *query) describeTopic(t *Topic, events []*activity.Event) {
+	addFact := func(format string, args ...any) { t.Facts = append(t.Facts, fmt.Sprintf(format, args...)) }
+	type connection struct {
+		node int32
+		id   uint64
+	}
+	var written int64
+	var last time.Time
+	var created *activity.Event
+	writers, closed := map[string]bool{}, map[connection]bool{}
+	for _, e := range events {
+		if e.Kind == activity.CreatedTopic {
+			created = e
+			continue
+		}
+		written += e.Records
+		last = later(last, e.Last)
+		writers[clientName(e.Client)] = true
+		if !e.IsOpen && !isOwnClient(e.Client) {
+			closed[connection{e.Node, e.Connection}] = true
+		}
+	}
+	topic := q.Topics[t.Name]
+	var stored recordCount
+	for _, log := range topic.Logs {
+		records, aborted := countRecords(&log, log.Start, log.HighWatermark)
+		stored = stored.plus(records).plus(recordCount{n: aborted})
+	}
+	hasAllLogs := topic.Partitions > 0 && len(topic.Logs) == int(topic.Partitions)
+
+	switch {
+	case t.Name == "":
+		return
+	case q.isMissing(t.Name):
+		addFact("does not exist")
+	case written > 0:
+		const minConnections = 10
+		// The log may also have records that are older than the history or the selection.
+		if hasAllLogs && !stored.isBound && stored.n > written {
+			addFact("%s", stored)
+		}
+		addFact("%s from %s, the last %s", humanize.Count(written, "record"),
+			seriesOf(slices.Sorted(maps.Keys(writers)), "and", 3), q.ago(last))
+		if len(closed) >= minConnections {
+			addFact("its writers have closed %d connections", len(closed))
+		}
+	case hasAllLogs && stored.n == 0:
+		addFact("empty")
+	case hasAllLogs:
+		addFact("%s", stored)
+	}
+	if len(t.Readers) == 0 && written+stored.n > 0 && q.isUnread(t.Name) {
+		addFact("nobody reads it")
+		if similar := q.similarTopic(t.Name); similar != "" {
+			addFact("%s has a similar name", humanize.Name(similar))
+		}
+	}
+	if created != nil && written == 0 {
+		addFact("created automatically when %s asked for it", clientName(created.Client))
+	}
+}
+
+// isUnread reports whether it is certain that no group has the topic, and that no client fetches it.
+func (q *query) isUnread(topic string) bool {
+	for _, f := range q.fetchers {
+		for key := range f.streams {
+			if key.topic == topic {
+				return false
+			}
+		}
+	}
+	for _, g := range q.groups {
+		if g.Offsets[topic] != nil || slices.Contains(g.Topics, topic) || g.Unknown != "" {
+			return false
+		}
+	}
+	return q.hasAllGroups() && !topics.IsInternal(topic) && !topics.HasProjectPrefix(topic) && topic != topics.Schemas
+}
+
+// sortByDataFlow moves each topic behind those that the services which write it read.
+func (q *query) sortByDataFlow(list []*Topic, writes map[string][]*activity.Event) {
+	inputs := map[service][]*Topic{}
+	services := q.newServices()
+	for _, t := range list {
+		for _, r := range t.Readers {
+			inputs[r.service()] = append(inputs[r.service()], t)
+		}
+	}
+	depths := map[*Topic]int{}
+	var depthOf func(t *Topic) int
+	depthOf = func(t *Topic) int {
+		if depth, isVisited := depths[t]; isVisited { // It is also set while a cycle is followed.
+			return depth
+		}
+		depths[t] = 0
+		depth, seen := 0, map[service]bool{}
+		for _, e := range writes[t.Name] {
+			writer := services.ofWriter(e.Client)
+			if e.Kind != activity.Produced || seen[writer] {
+				continue
+			}
+			seen[writer] = true
+			for _, input := range inputs[writer] {
+				depth = max(depth, depthOf(input)+1)
+			}
+		}
+		depths[t] = depth
+		return depth
+	}
+	for _, t := range list {
+		depthOf(t)
+	}
+	slices.SortStableFunc(list, func(a, b *Topic) int { return depths[a] - depths[b] })
+}
+
+// String returns the topic's line, and below it the lines of its readers, without a final newline.
+func (t *Topic) String() string {
+	const maxReaders, maxPadding = 20, 32
+	header := "(no topic)"
+	if t.Name != "" {
+		header = humanize.Name(t.Name)
+	}
+	if len(t.Facts) > 0 {
+		header += ": " + strings.Join(t.Facts, "; ")
+	}
+	lines := []string{header}
+	shown := t.Readers[:min(len(t.Readers), maxReaders)]
+	width := 0
+	for _, r := range shown {
+		width = max(width, min(len(humanize.Name(r.Name)), maxPadding))
+	}
+	for _, r := range shown {
+		line := fmt.Sprintf("  %-*s  %-*s  %s", width, humanize.Name(r.Name), len(NotMoving), r.State,
+			strings.Join(r.Facts, "; "))
+		lines = append(lines, strings.TrimRight(line, " "))
+		for _, hint := range r.Hints {
+			lines = append(lines, "    "+hint)
+		}
+	}
+	if omitted := len(t.Readers) - len(shown); omitted > 0 {
+		lines = append(lines, "  and "+humanize.Count(omitted, "more reader"))
+	}
+	for i := range lines {
+		lines[i] = humanize.Line(lines[i]) // Facts can quote a broker's error message.
+	}
+	return strings.Join(lines, "\n")
+}
+
+// String returns the topics and the findings, without the gaps and a final newline.
+func (s Summary) String() string {
+	var lines, paragraphs []string
+	for _, t := range s.Topics {
+		lines = append(lines, t.String())
+	}
+	if len(lines) > 0 {
+		paragraphs = append(paragraphs, strings.Join(lines, "\n"))
+	}
+	for _, f := range s.Findings {
+		paragraphs = append(paragraphs, f.String())
+	}
+	return strings.Join(paragraphs, "\n\n")
+}
+
+// Report returns the text that a fixture prints under a failed test: the selected summary and the
+// end of the timeline. It has no commands and no final newline.
+func (a *Analysis) Report(s Selector) string {
+	const maxEntries = 30
+	q := a.newQuery(s)
+	q.isForTest = true
+	summary := q.summarize()
+	var lines []string
+	if text := summary.String(); text != "" {
+		lines = append(lines, text, "")
+	}
+
+	entries := slices.DeleteFunc(a.Timeline(s), func(e Entry) bool {
+		return e.Kind == activity.Connected || (activity.IsOwnClient(e.Client.ID) && e.Kind != activity.Produced)
+	})
+	entries = CollapseRepeats(entries)
+	switch {
+	case len(entries) == 0:
+		lines = append(lines, "No client has produced, fetched or joined a group.")
+	case len(entries) > maxEntries:
+		lines = append(lines, fmt.Sprintf("The last %d of %d events:", maxEntries, len(entries)))
+		entries = entries[len(entries)-maxEntries:]
+	default:
+		lines = append(lines, "What the clients did:")
+	}
+	for i := range entries {
+		lines = append(lines, "  "+entries[i].String())
+	}
+	return strings.Join(append(lines, summary.Gaps...), "\n")
+}

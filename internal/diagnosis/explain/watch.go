@@ -1,0 +1,120 @@
+package explain
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"minikafka/internal/lib/humanize"
+)
+
+// Notice is a line that the development terminal prints without being asked.
+type Notice struct {
+	Text    string // It is empty for a finding.
+	Finding *Finding
+}
+
+// Watcher derives notices from consecutive analyses. The zero value is ready to use. It remembers only the
+// readers and findings of the last analysis.
+type Watcher struct {
+	readers  map[readerKey]*watchedReader
+	findings map[[4]string]bool
+}
+
+type readerKey struct{ name, topic string }
+
+type watchedReader struct {
+	hasStarted, isWaitReported bool
+	// stopped is the state in which the reader's records stop, since stoppedAt. It is empty while they flow.
+	stopped   State
+	stoppedAt time.Time
+	// reportedAt is the time of the last notice about a stop. isReported is true until that stop ends.
+	reportedAt time.Time
+	isReported bool
+}
+
+// Update returns the notices for what has changed since the last call:
+//   - a finding, except a rejection, which the broker logs when it happens;
+//   - a group's start, and its wait for a member that has disconnected, at once;
+//   - a group whose records have stopped for stallTime, at most once in maxAge, and the end of that stop.
+func (w *Watcher) Update(a *Analysis) (notices []Notice) {
+	q := a.newQuery(Selector{})
+	findings := map[[4]string]bool{}
+	for _, f := range q.findings() {
+		key := [4]string{f.Rule, f.Group, f.Topic, f.Client}
+		findings[key] = true
+		isRoutine := f.IsNote || f.Rule == "rejected" || (f.isPast && f.Time.Equal(a.Now))
+		if !w.findings[key] && !isRoutine {
+			notices = append(notices, Notice{Finding: &f})
+		}
+	}
+	w.findings = findings
+
+	if len(a.Missing) > 0 { // A state needs the coordinator and the leader.
+		return notices
+	}
+	previous := w.readers
+	w.readers = map[readerKey]*watchedReader{}
+	for _, r := range q.readers() {
+		if !r.IsGroup {
+			continue
+		}
+		key := readerKey{r.Name, r.topic}
+		w.readers[key] = cmp.Or(previous[key], &watchedReader{})
+		for _, text := range w.readers[key].update(q, r) {
+			notices = append(notices, Notice{Text: text})
+		}
+	}
+	return notices
+}
+
+func (w *watchedReader) update(q *query, r *Reader) (lines []string) {
+	name, topic := humanize.Name(r.Name), humanize.Name(r.topic)
+	details := r.Sentence() + ". See: minikafka trace --group " + humanize.Arg(r.Name, "GROUP")
+	p := &position{progress: &progress{}}
+	if len(r.positions) > 0 {
+		p = r.positions[0]
+	}
+
+	isFetching := r.State != NoReader && (len(p.streams)+len(p.tied) > 0 || (r.State == CaughtUp && p.isCommitted))
+	if isFetching && !w.hasStarted && q.streamsOwner(r.topic) == nil {
+		lines = append(lines, strings.TrimSpace(name+" reads "+topic+" "+r.start))
+	}
+	w.hasStarted = (w.hasStarted || isFetching) && p.absence != noMembers
+
+	// A member that has disconnected matters only to one that waits for it.
+	g := r.group
+	isWaiting := g != nil && len(g.Disconnected) > 0 && len(g.Members) > len(g.Disconnected) && r.State == NoReader
+	if isWaiting && !w.isWaitReported {
+		lines = append(lines, details)
+	}
+	w.isWaitReported = isWaiting
+
+	stopped := r.State
+	isUnassigned := r.State == NoReader && p.waiting.n > 0 && (p.absence == unassigned || p.absence == rebalancing)
+	switch {
+	case r.State == NotMoving:
+		w.stoppedAt = time.Time{} // The state includes the delay.
+	case r.State == HeldBack && q.openWrite(p) != nil: // One transaction may follow another.
+		w.stoppedAt = q.openWrite(p).Time
+	case (r.State == NoTopic && (g == nil || len(g.Members) > 0)) ||
+		(isUnassigned && !isWaiting && g.subscribesTo(r.topic)):
+		if w.stopped != r.State {
+			w.stoppedAt = q.Now
+		}
+	default:
+		stopped = ""
+	}
+	w.stopped = stopped
+
+	switch {
+	case stopped != "" && !w.isReported && !q.isRecent(w.stoppedAt) && q.Now.Sub(w.reportedAt) > maxAge:
+		w.isReported = true
+		w.reportedAt = q.Now
+		lines = append(lines, details)
+	case w.isReported && (r.State == Reading || r.State == CaughtUp):
+		w.isReported = false
+		lines = append(lines, name+" moves again in "+topic)
+	}
+	return lines
+}
