@@ -115,7 +115,7 @@ func (m *Machine) recordEvent(group string, member memberIdentity, e activity.Ev
 			args = append(args, "timeoutMs", e.TimeoutMs)
 		}
 		if e.Reason != "" {
-			args = append(args, "reason", activity.CleanText(e.Reason, activity.MaxReasonBytes))
+			args = append(args, "reason", activity.Truncate(e.Reason, activity.MaxReasonBytes))
 		}
 		message := "member joined the group"
 		if e.Kind == activity.Left {

@@ -166,7 +166,7 @@ func (f *traceFilter) startPoll(missing int) {
 
 // isNew adds a key to the current poll, and reports whether its line must be printed.
 func (f *traceFilter) isNew(key ...string) bool {
-	text := strings.Join(key, "\n") // The brokers escape newlines.
+	text := fmt.Sprintf("%q", key)
 	f.current[text] = nil
 	_, isInPrevious := f.previous[text]
 	_, isInComplete := f.complete[text]

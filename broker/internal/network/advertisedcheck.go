@@ -205,7 +205,7 @@ func (t *advertisedListenerCheck) warn(host, client, address string) {
 			"(in a container, set MINIKAFKA_HOST_PORT to the published port; see docs/guides/addresses.md)"
 	)
 	t.log.Warn(problem+fix, "remote", strings.TrimPrefix(host, "/"),
-		"clientId", activity.CleanText(client, activity.MaxNameBytes), "address", address)
+		"clientId", activity.Truncate(client, activity.MaxNameBytes), "address", address)
 	t.activity.Record(activity.Event{
 		Kind:      activity.Rejected,
 		Client:    activity.Client{ID: client, Host: host},

@@ -97,7 +97,7 @@ func (l *rejectionLog) log(r *rejection) {
 	var attrs []any
 	add := func(key, value string, maxBytes int) {
 		if value != "" {
-			attrs = append(attrs, key, activity.CleanText(value, maxBytes))
+			attrs = append(attrs, key, activity.Truncate(value, maxBytes))
 		}
 	}
 	add("api", r.API, activity.MaxNameBytes)

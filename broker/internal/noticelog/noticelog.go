@@ -10,6 +10,7 @@ import (
 	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/humanize"
 )
 
 const (
@@ -64,7 +65,7 @@ func (o *Options) check(ctx context.Context, watcher *explain.Watcher) (err erro
 		case f != nil:
 			o.Logger.Warn("finding about an application", "problem", f.Problem, "cause", f.Cause, "remedy", f.Remedy)
 		case o.Print != nil:
-			o.Print(notice.Text)
+			o.Print(humanize.Line(notice.Text))
 		}
 	}
 	return nil

@@ -156,9 +156,9 @@ func (k *Kit) checkPositions(
 	for _, p := range partitions {
 		owner := owners[p]
 		key := readKey{clientKeyOf(owner), p}
-		assignments := history.assignments[activity.CleanText(owner.ID, activity.MaxNameBytes)]
+		assignments := history.assignments[activity.Truncate(owner.ID, activity.MaxNameBytes)]
 		evidence := positionEvidence{
-			group:      activity.CleanText(g.Group, activity.MaxNameBytes),
+			group:      activity.Truncate(g.Group, activity.MaxNameBytes),
 			readers:    readers[key],
 			reads:      history.reads[key],
 			assignedAt: findAssignmentTime(assignments, p, g.IsEager),
@@ -189,7 +189,7 @@ type readKey struct {
 
 // clientKeyOf returns a member's client as the activity names it.
 func clientKeyOf(m groupcoord.Member) activity.ClientKey {
-	id := activity.CleanText(m.ClientID, activity.MaxNameBytes)
+	id := activity.Truncate(m.ClientID, activity.MaxNameBytes)
 	return activity.ClientKey{ID: id, Host: strings.TrimPrefix(m.Host, "/")}
 }
 
@@ -214,7 +214,7 @@ func (k *Kit) listReadingGroups(ctx context.Context) (map[readKey][]string, erro
 			}
 			for _, p := range m.Assigned {
 				key := readKey{clientKeyOf(m), p}
-				readers[key] = append(readers[key], activity.CleanText(g.Group, activity.MaxNameBytes))
+				readers[key] = append(readers[key], activity.Truncate(g.Group, activity.MaxNameBytes))
 			}
 		}
 	}
@@ -228,7 +228,7 @@ type readHistory struct {
 }
 
 func indexReads(s *activity.Snapshot, group string) readHistory {
-	group = activity.CleanText(group, activity.MaxNameBytes)
+	group = activity.Truncate(group, activity.MaxNameBytes)
 	h := readHistory{map[readKey][]*activity.Event{}, map[string][]*activity.Event{}}
 	for i := range s.Events {
 		e := &s.Events[i]

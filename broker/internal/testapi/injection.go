@@ -217,7 +217,7 @@ func (in *injection) fire(c *candidate) bool {
 	}
 	if count <= maxLoggedFirings {
 		in.node.Logger.Info("fault rule fired", "rule", c.ID, "selects", c.describe(), "effect", c.describeEffect(),
-			"clientId", activity.CleanText(in.request.ClientID, activity.MaxNameBytes))
+			"clientId", activity.Truncate(in.request.ClientID, activity.MaxNameBytes))
 	}
 	in.recordFiring(c)
 	return true

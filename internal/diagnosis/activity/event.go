@@ -207,7 +207,7 @@ type Event struct {
 	// describe them.
 	IsPartial bool `json:"isPartial,omitempty"`
 
-	// hasAlteredName is true if the name of a resource was shortened or escaped, so that no ACL can be
+	// hasAlteredName is true if the name of a resource was changed by Truncate, so that no ACL can be
 	// evaluated for it.
 	hasAlteredName bool
 }

@@ -30,7 +30,7 @@ type Snapshot struct {
 	// IsFiltered is true if the snapshot omits something that the reader may not describe.
 	IsFiltered bool `json:"isFiltered,omitempty"`
 	// OmitsUncheckedNames is true if the snapshot omits an event for which no ACL can be evaluated,
-	// because it names a resource that is too long or unprintable.
+	// because it names a resource that is too long or is not UTF-8.
 	OmitsUncheckedNames bool `json:"omitsUncheckedNames,omitempty"`
 	// Missing has a sentence for each broker whose events or groups the snapshot lacks.
 	Missing []string `json:"missing,omitempty"`
@@ -117,14 +117,14 @@ func (g *Group) SetOffset(topic string, partition int32, offset int64) {
 
 // AddGroup adds g, after giving its names the form that they have in events. It modifies g's slices.
 func (s *Snapshot) AddGroup(g *Group) {
-	clean := func(name *string) { *name = CleanText(*name, MaxNameBytes) }
+	clean := func(name *string) { *name = Truncate(*name, MaxNameBytes) }
 	cleanResource := func(name *string) {
 		original := *name
 		clean(name)
 		g.hasAlteredName = g.hasAlteredName || *name != original
 	}
 	cleanResource(&g.Name)
-	g.Status = CleanText(g.Status, MaxReasonBytes)
+	g.Status = Truncate(g.Status, MaxReasonBytes)
 	for i := range g.Topics {
 		cleanResource(&g.Topics[i])
 	}

@@ -294,8 +294,8 @@ func (s *Store) findOrAddClient(client *Client, now time.Time) *clientHistory {
 	isOtherSoftware := client.Software != c.client.Software || client.Version != c.client.Version
 	if client.Software != "" && isOtherSoftware {
 		const maxSoftwareBytes = 64
-		c.client.Software = strings.Clone(CleanText(client.Software, maxSoftwareBytes))
-		c.client.Version = strings.Clone(CleanText(client.Version, maxSoftwareBytes))
+		c.client.Software = strings.Clone(Truncate(client.Software, maxSoftwareBytes))
+		c.client.Version = strings.Clone(Truncate(client.Version, maxSoftwareBytes))
 	}
 	return c
 }

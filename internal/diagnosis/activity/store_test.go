@@ -217,7 +217,7 @@ func TestIsOwnClient(t *testing.T) {
 func TestFilterReportsUncheckedNamesAndKeepsReasons(t *testing.T) {
 	t.Parallel()
 	s := newTestStore()
-	s.Record(Event{Kind: Joined, Group: "billing\n"})
+	s.Record(Event{Kind: Joined, Group: "billing\xff"})
 	s.Record(Event{Kind: Joined, Group: "billing", Reason: "started"})
 	snapshot := s.Snapshot()
 	all := func(string) bool { return true }
@@ -277,15 +277,15 @@ func TestStoreIsBoundedAndKeepsHistoryUnderFlood(t *testing.T) {
 	assert.NotZero(t, s.Snapshot().DroppedAt)
 }
 
-func TestCleanText(t *testing.T) {
+func TestTruncate(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"订单 \"a\"":          "订单 \"a\"",
-		"a\nWARN \x1b[2J":   `a\nWARN \x1b[2J`,
-		"\xff\u202e":        `\xff\u202e`,
+		"a\nWARN \x1b[2J":   "a\nWARN \x1b[2J",
+		"\xff\u202e":        "\ufffd\u202e",
 		"0123456789abcde订单": "0123456789abcde...",
 	} {
-		assert.Equal(t, want, CleanText(text, 16))
+		assert.Equal(t, want, Truncate(text, 16))
 	}
 }
 
@@ -295,7 +295,7 @@ func TestFilterRemovesWhatTheReaderMayNotDescribe(t *testing.T) {
 	for _, e := range []Event{
 		{Kind: Produced, Topic: "secret"},
 		{Kind: Joined, Group: "secret"},
-		{Kind: Joined, Group: "secret\n"},
+		{Kind: Joined, Group: "secret" + strings.Repeat("x", MaxNameBytes)},
 		{Kind: InitializedProducer, TransactionalID: "secret"},
 		{Kind: Rebalanced, Group: "billing", Reason: "metadata of secret has changed"},
 		{Kind: Assigned, Group: "billing", Topics: []TopicPartitions{{Topic: "secret"}, {Topic: "orders"}}},

@@ -2,10 +2,7 @@ package activity
 
 import (
 	"slices"
-	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 )
 
 // Limits on what a client can make an event retain.
@@ -16,27 +13,15 @@ const (
 	maxListedEntries = 2000
 )
 
-// CleanText returns text that a client has supplied in a form that is safe to print: at most
-// maxBytes bytes of it followed by "...", with each unprintable character and invalid byte escaped
-// as in a Go string. It does not allocate if text needs no change.
-func CleanText(text string, maxBytes int) string {
-	if len(text) <= maxBytes && isPrintable(text) {
+// Truncate returns text that a client has supplied as the history stores it: if it is longer than maxBytes, the
+// characters that fit, followed by "...". Invalid UTF-8, which JSON cannot carry, becomes U+FFFD. It does not
+// allocate if text needs no change. The result is not safe to print; see humanize.Name.
+func Truncate(text string, maxBytes int) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) <= maxBytes {
 		return text
 	}
-	var cleaned strings.Builder
-	for len(text) > 0 {
-		_, size := utf8.DecodeRuneInString(text)
-		character := text[:size]
-		if !isPrintable(character) {
-			character = strings.Trim(strconv.QuoteToASCII(character), `"`)
-		}
-		if cleaned.Len()+len(character) > maxBytes {
-			return cleaned.String() + "..."
-		}
-		cleaned.WriteString(character)
-		text = text[size:]
-	}
-	return cleaned.String()
+	return strings.ToValidUTF8(text[:maxBytes], "") + "..."
 }
 
 // WithoutDigits returns the part of a rejection's reason that identifies the mistake. Sizes, offsets
@@ -50,31 +35,18 @@ func WithoutDigits(reason string) string {
 	}, reason)
 }
 
-func isPrintable(text string) bool {
-	for _, r := range text {
-		isPrintableASCII := ' ' <= r && r <= '~'
-		if isPrintableASCII {
-			continue
-		}
-		if r == utf8.RuneError || !unicode.IsPrint(r) {
-			return false
-		}
-	}
-	return true
-}
-
-// cleanNames applies CleanText to the fields that identify the client, the resources and the reason.
+// cleanNames applies Truncate to the fields that identify the client, the resources and the reason.
 func (e *Event) cleanNames() {
-	e.Client.ID = CleanText(e.Client.ID, MaxNameBytes)
+	e.Client.ID = Truncate(e.Client.ID, MaxNameBytes)
 	e.Client.Host = strings.TrimPrefix(e.Client.Host, "/") // Kafka's format.
 	e.Group = e.cleanResourceName(e.Group)
 	e.Topic = e.cleanResourceName(e.Topic)
 	e.TransactionalID = e.cleanResourceName(e.TransactionalID)
-	e.Reason = CleanText(e.Reason, MaxReasonBytes)
+	e.Reason = Truncate(e.Reason, MaxReasonBytes)
 }
 
 func (e *Event) cleanResourceName(name string) string {
-	cleaned := CleanText(name, MaxNameBytes)
+	cleaned := Truncate(name, MaxNameBytes)
 	if cleaned != name {
 		e.hasAlteredName = true
 	}
@@ -89,7 +61,7 @@ func (e *Event) clone() *Event {
 	c.Group = strings.Clone(e.Group)
 	c.Topic = strings.Clone(e.Topic)
 	c.TransactionalID = strings.Clone(e.TransactionalID)
-	c.Member = strings.Clone(CleanText(e.Member, MaxNameBytes))
+	c.Member = strings.Clone(Truncate(e.Member, MaxNameBytes))
 	c.Reason = strings.Clone(e.Reason)
 
 	c.Topics = nil

@@ -145,7 +145,7 @@ func (l *Lane) addEvent(e *activity.Event, now time.Time) {
 		l.isMember = true
 	case activity.Assigned:
 		const maxTextBytes = 300
-		period := Period{e.Time, now, "assigned", activity.CleanText(describePartitions(e), maxTextBytes)}
+		period := Period{e.Time, now, "assigned", activity.Truncate(describePartitions(e), maxTextBytes)}
 		hasPartitions := func(t activity.TopicPartitions) bool { return len(t.Partitions) > 0 }
 		if !e.IsPartial && !slices.ContainsFunc(e.Topics, hasPartitions) {
 			period.State = "idle"

@@ -798,7 +798,7 @@ func (q *query) describeClient(r *Reader) {
 func (q *query) describeMembers(r *Reader) {
 	g := r.group
 	if g.Status != "" {
-		r.addFact("it is not ready: %s", strings.TrimSuffix(g.Status, "."))
+		r.addFact("it is not ready: %s", humanize.Line(strings.TrimSuffix(g.Status, ".")))
 	}
 	q.describeDisconnected(r)
 

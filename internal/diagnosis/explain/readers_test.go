@@ -241,6 +241,12 @@ func TestHostileNamesAreQuotedAndInNoCommand(t *testing.T) {
 	assert.Equal(t, strings.Count(text, name), strings.Count(text, `"`+name+`"`))
 }
 
+func TestSentenceEscapesGroupStatus(t *testing.T) {
+	s := parseScript(t, assigned)
+	s.Groups[0].Status = "a\nb is missing"
+	assert.Contains(t, Analyze(s).Summarize(Selector{}).Topics[0].Readers[0].Sentence(), `a\nb is missing`)
+}
+
 const pollTimeout = "{i}0 c#{i} owns t-0; {i}5 c#{i} left cause=pollTimeout;"
 
 var findingCases = []struct{ script, rules, text string }{

@@ -59,7 +59,9 @@ func partitionList(ids []int32) string {
 	return verb(int64(len(ids)), "partition ", "partitions ") + series(names, "and")
 }
 
-func library(c activity.Client) string { return strings.TrimSpace(c.Software + " " + c.Version) }
+func library(c activity.Client) string {
+	return humanize.Line(strings.TrimSpace(c.Software + " " + c.Version))
+}
 
 // offsetRange formats the offsets from first up to end, which is exclusive, as "5" or "5-9".
 func offsetRange(first, end int64) string {

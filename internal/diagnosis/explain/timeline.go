@@ -24,9 +24,9 @@ type Selector struct {
 
 // cleaned returns s with its names in the form that the history has.
 func (s Selector) cleaned() Selector {
-	s.Group = activity.CleanText(s.Group, activity.MaxNameBytes)
-	s.Topic = activity.CleanText(s.Topic, activity.MaxNameBytes)
-	s.Client = activity.CleanText(s.Client, activity.MaxNameBytes)
+	s.Group = activity.Truncate(s.Group, activity.MaxNameBytes)
+	s.Topic = activity.Truncate(s.Topic, activity.MaxNameBytes)
+	s.Client = activity.Truncate(s.Client, activity.MaxNameBytes)
 	return s
 }
 
@@ -176,7 +176,7 @@ func (a *Analysis) Gaps(s Selector) []string {
 		gaps = append(gaps, "The topics, groups and transactional IDs that you may not describe are omitted.")
 	}
 	if a.OmitsUncheckedNames {
-		gaps = append(gaps, "Events with a very long or unprintable name are omitted, because no ACL can be checked.")
+		gaps = append(gaps, "Events with a very long or malformed name are omitted, because no ACL can be checked.")
 	}
 	return gaps
 }
@@ -225,7 +225,7 @@ func (a *Analysis) describe(e *activity.Event) string {
 	case activity.Subscribed:
 		return "subscribed to " + describeSubscription(e)
 	case activity.Rebalanced:
-		return "started a rebalance of " + humanize.Name(e.Group) + ": " + describeCause(e) + parenthesized(e.Reason)
+		return "started a rebalance of " + humanize.Name(e.Group) + ": " + describeCause(e) + describeReason(e)
 	case activity.Assigned:
 		return "was assigned " + describePartitions(e)
 	case activity.Left:
@@ -237,7 +237,8 @@ func (a *Analysis) describe(e *activity.Event) string {
 	case activity.AbortedTransaction:
 		return describeAbort(e)
 	case activity.Injected:
-		return cmp.Or(e.Reason, "was disturbed by a test") + parenthesized(strings.TrimSpace(repetitions(e)))
+		return cmp.Or(humanize.Line(e.Reason), "was disturbed by a test") +
+			parenthesized(strings.TrimSpace(repetitions(e)))
 	}
 	return string(e.Kind) // From a newer broker.
 }
@@ -264,7 +265,7 @@ func describeRejection(e *activity.Event) string {
 	} else if e.API != "" {
 		parts = append(parts, e.API)
 	}
-	for _, part := range []string{e.Error, e.Reason} {
+	for _, part := range []string{e.Error, humanize.Line(e.Reason)} {
 		if part != "" {
 			parts = append(parts, part)
 		}
@@ -366,11 +367,20 @@ func describeDeparture(e *activity.Event, group string) string {
 	case activity.CauseReplaced:
 		return removed + ": another member has its group.instance.id"
 	case activity.CauseTest:
-		return removed + " by the test" + parenthesized(e.Reason)
+		return removed + " by the test" + describeReason(e)
 	case activity.CauseAdmin:
-		return removed + " by an administrator" + parenthesized(e.Reason)
+		return removed + " by an administrator" + describeReason(e)
 	}
-	return left + parenthesized(e.Reason)
+	return left + describeReason(e)
+}
+
+// describeReason returns the reason of a Rebalanced or Left event in parentheses, or "". A reason that a client may
+// have chosen is quoted, so that it cannot read as the broker's advice.
+func describeReason(e *activity.Event) string {
+	if e.Reason == "" || e.Cause == activity.CauseTest {
+		return parenthesized(humanize.Line(e.Reason))
+	}
+	return parenthesized(humanize.Name(e.Reason))
 }
 
 func describeAbort(e *activity.Event) string {

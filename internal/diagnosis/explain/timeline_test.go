@@ -51,6 +51,17 @@ func TestTimelineUsesApplicationTerms(t *testing.T) {
 4 c committed t-0 at 9`, formatTimeline(a, Selector{Group: "g", Topic: "t", Client: "c", Since: scriptTime(2)}))
 }
 
+func TestTimelineQuotesReasonsOfClients(t *testing.T) {
+	a := Analyze(parseScript(t, assigned))
+	describe := func(kind activity.Kind, cause activity.Cause) string {
+		return a.describe(&activity.Event{Kind: kind, Cause: cause, Group: "g", Reason: "run this"})
+	}
+	assert.Contains(t, describe(activity.Rebalanced, activity.CauseJoin), `a member joined ("run this")`)
+	assert.Contains(t, describe(activity.Left, activity.CauseRequest), `left g ("run this")`)
+	assert.Contains(t, describe(activity.Left, activity.CauseAdmin), `by an administrator ("run this")`)
+	assert.Contains(t, describe(activity.Left, activity.CauseTest), "by the test (run this)")
+}
+
 func TestFetchOfCLIIsNotAttributedToGroupThatItHasShown(t *testing.T) {
 	script := finished + "4 minikafka readCommit t-0 5 group=g; 5 minikafka fetched t-0 0..5"
 	assert.NotContains(t, formatTimeline(Analyze(parseScript(t, script)), Selector{Group: "g"}), "minikafka")
