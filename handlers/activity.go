@@ -140,21 +140,21 @@ func (h *Handlers) estimateActivityBytes(req *kmsg.DescribeClusterRequest) int {
 	return copies*h.Activity.SnapshotBytes() + responseEntryBytes*entries
 }
 
-// ledLogs describes the partitions of a topic that this broker leads.
+// ledLogs describes the partitions of a topic that this broker leads. Like ListOffsets, it omits a partition whose
+// high watermark may be lower than that of the previous leader (KIP-207).
 func (h *Handlers) ledLogs(t *metadata.Topic, tailOffsets int64) map[int32]activity.Log {
 	logs := map[int32]activity.Log{}
 	for id := range int32(len(t.Partitions)) {
 		p := h.Partitions.Partition(t.Name, id)
-		if p == nil {
+		if p == nil || p.Log() == nil || p.HighWatermarkBelowEpochStart() {
 			continue
 		}
 		_, _, isLeader := p.Leader()
 		start, highWatermark, lastStable, _ := p.Offsets()
-		stored := p.Log()
-		if !isLeader || highWatermark < 0 || stored == nil {
+		if !isLeader || highWatermark < 0 {
 			continue
 		}
-		tail := stored.ReadTail(highWatermark, tailOffsets)
+		tail := p.Log().ReadTail(highWatermark, tailOffsets)
 		log := activity.Log{
 			Start: start, LastStable: lastStable, HighWatermark: highWatermark,
 			TailStart: tail.Start, Markers: tail.Markers,

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
@@ -132,6 +133,26 @@ func TestFetchOfDisconnectedClientIsNotRecorded(t *testing.T) {
 	n.produceOne(produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
 	require.NotEmpty(t, decodeFetchResponse(t, <-responses).Topics[0].Partitions[0].RecordBatches)
 	require.Equal(t, []string{"waiting t-0 0..0", "produced t-0 0..1"}, n.recordedEvents())
+}
+
+func TestActivityOmitsLogUntilHighWatermarkReachesEpochStart(t *testing.T) {
+	n := newTestBroker(t)
+	n.enableActivity()
+	id := metadata.UUID{9}
+	n.apply(&metadata.TopicRecord{Name: "r", TopicID: id}, &metadata.PartitionRecord{
+		TopicID: id, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1,
+		Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory},
+	})
+	logs := func() map[int32]activity.Log { return n.ActivitySnapshot(t.Context()).Topics["r"].Logs }
+	require.Zero(t, n.produceOne(produceRequest(9, 1, "r", 0, newTestBatch(t, false))).ErrorCode)
+	require.Len(t, logs(), 1)
+
+	n.apply(&metadata.PartitionChangeRecord{TopicID: id, Leader: new(int32(1))})
+	n.Partitions.Open(n.Partitions.Partition("r", 0)) // It waits for the start of the epoch.
+	require.Empty(t, logs())
+
+	n.apply(&metadata.PartitionChangeRecord{TopicID: id, ISR: []int32{1}})
+	require.EqualValues(t, 1, logs()[0].HighWatermark)
 }
 
 func TestActivityRequestReservesMemoryForItsResponse(t *testing.T) {

@@ -58,7 +58,7 @@ func (p *Partition) listLogOffset(r ListOffsetsRequest) (logstore.TimestampedOff
 		}
 	}
 	end := p.readLimit(r.Isolation)
-	behind := r.Isolation != ReadLogEnd && p.highWatermarkBelowEpochStart()
+	behind := r.Isolation != ReadLogEnd && p.HighWatermarkBelowEpochStart()
 	switch {
 	case r.Timestamp == TimestampLatest:
 		if behind {
@@ -112,9 +112,9 @@ func (p *Partition) filterVisibleOffset(
 	return none, nil
 }
 
-// highWatermarkBelowEpochStart reports whether the high watermark is below the leader epoch start
+// HighWatermarkBelowEpochStart reports whether the high watermark is below the leader epoch start
 // offset, so that the previous leader may have committed more than this leader knows.
-func (p *Partition) highWatermarkBelowEpochStart() bool {
+func (p *Partition) HighWatermarkBelowEpochStart() bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.isr != nil && p.log.HighWatermark() < p.isr.epochStart
