@@ -38,7 +38,7 @@ func Start(o Options) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		var watcher explain.Watcher
+		watcher := explain.Watcher{OmitsReaders: o.Print == nil}
 		for interval := minInterval; clock.Sleep(ctx, clock.Real(), interval); {
 			start := time.Now()
 			if err := o.check(ctx, &watcher); err != nil {

@@ -338,6 +338,15 @@ func TestWatcherReportsStartStopAndRecoveryOnce(t *testing.T) {
 	assert.Equal(t, []string{"h waits for the missing topic missing"}, step("160 - exists"))
 }
 
+func TestWatcherThatOmitsReadersReportsOnlyFindings(t *testing.T) {
+	a := Analyze(parseScript(t, received+"3 c committed t-0 9"))
+	assert.Len(t, (&Watcher{}).Update(a), 2)
+	notices := (&Watcher{OmitsReaders: true}).Update(a)
+	if assert.Len(t, notices, 1) {
+		assert.NotNil(t, notices[0].Finding)
+	}
+}
+
 func TestIsMisspelling(t *testing.T) {
 	for pair, want := range map[string]bool{
 		"orders ordres": true, "orders order": true, "Orders orders": true, "my-topic my_topic": true,

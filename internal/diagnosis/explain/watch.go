@@ -17,6 +17,9 @@ type Notice struct {
 // Watcher derives notices from consecutive analyses. The zero value is ready to use. It remembers only the
 // readers and findings of the last analysis.
 type Watcher struct {
+	// OmitsReaders limits the notices to findings, which saves computing each group's state in each partition.
+	OmitsReaders bool
+
 	readers  map[readerKey]*watchedReader
 	findings map[[4]string]bool
 }
@@ -50,7 +53,7 @@ func (w *Watcher) Update(a *Analysis) (notices []Notice) {
 	}
 	w.findings = findings
 
-	if len(a.Missing) > 0 { // A state needs the coordinator and the leader.
+	if w.OmitsReaders || len(a.Missing) > 0 { // A state needs the coordinator and the leader.
 		return notices
 	}
 	previous := w.readers
