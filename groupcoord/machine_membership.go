@@ -18,14 +18,17 @@ type Membership struct {
 	Protocol    string // The assignor of a classic group, or empty.
 	// IsStable is true if the group has members, and each has been sent its final assignment.
 	IsStable bool
-	// IsEager is true if the members drop their positions in each rebalance.
-	IsEager bool
 	// IsOpaque is true for a classic group of other clients than consumers. It has no Topics and no
 	// assigned partitions.
 	IsOpaque  bool
 	Topics    []string // The sorted names of the subscribed topics.
 	Members   []Member // Sorted by ID, without pending members.
 	Committed map[Partition]int64
+}
+
+// IsEager reports whether the members drop their positions in each rebalance.
+func (g *Membership) IsEager() bool {
+	return g.Type == classicGroupType && g.Protocol != CooperativeProtocol
 }
 
 // IsShare reports whether the group is a share group.
@@ -89,7 +92,6 @@ func (m *Machine) describeMembership(groupID string) *Membership {
 		awaitsSync := slices.ContainsFunc(g.members, func(member *classicMember) bool { return member.awaitingSync })
 		result.IsStable = result.IsStable && !awaitsSync
 		result.Protocol = optionalText(g.protocol)
-		result.IsEager = result.Protocol != CooperativeProtocol
 		result.IsOpaque = g.protocolType != consumerProtocolType
 		result.Topics = slices.Sorted(maps.Keys(g.subscribed))
 	case *consumerGroup:
@@ -192,7 +194,7 @@ func (m *Machine) DescribeActivity(now time.Time, from coordinator.Token, maxEnt
 func (m *Machine) describeActivityGroup(id string) (_ activity.Group, entries int) {
 	from := m.describeMembership(id)
 	g := activity.Group{
-		Name: id, Type: from.Type, IsEager: from.IsEager, IsOpaque: from.IsOpaque && len(from.Members) > 0,
+		Name: id, Type: from.Type, IsEager: from.IsEager(), IsOpaque: from.IsOpaque && len(from.Members) > 0,
 		IsRebalancing: !from.IsStable && len(from.Members) > 0,
 	}
 	entries = 1 + len(from.Topics) + len(from.Members) + len(from.Committed)

@@ -161,7 +161,7 @@ func (k *Kit) checkPositions(
 			group:      activity.Truncate(g.Group, activity.MaxNameBytes),
 			readers:    readers[key],
 			reads:      history.reads[key],
-			assignedAt: findAssignmentTime(assignments, p, g.IsEager),
+			assignedAt: findAssignmentTime(assignments, p, g.IsEager()),
 			since:      snapshot.Since,
 			now:        snapshot.Now,
 		}
