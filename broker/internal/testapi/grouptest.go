@@ -255,7 +255,7 @@ func (t *groupTest) run(ctx context.Context) {
 
 // runStep emits the result of a step. An error means "cannot tell", and that no further step runs.
 func (t *groupTest) runStep(ctx context.Context, name string, do func(context.Context) (Step, error)) {
-	step, err := Step{}, cannotTell("This step did not run, because the previous one has not finished.")
+	step, err := Step{}, cannotTell("This step did not run, because the application has not recovered from the previous one.")
 	if !t.isDone {
 		step, err = do(ctx)
 	}
@@ -466,7 +466,15 @@ func (t *groupTest) rejectWrite(ctx context.Context, topic string, in input) (St
 		remedy = "Its producer uses acks=0, so it cannot learn of a failure. Set acks=all, and check the result of " +
 			"each send before the commit."
 	}
-	return t.evaluate(tr, "The broker refused a write to "+topic+".", remedy), nil
+	step := t.evaluate(tr, "The broker refused a write to "+topic+".", remedy)
+	// A later step would take the missing output for the effect of its own fault. With acks=0, only the record that
+	// meets the closed connection is lost.
+	missing, _ := t.compareOutput(tr)
+	if step.Result == resultProblem && t.hasLostFollowUp(tr, missing) && !rule.hasMetAcks0 {
+		step.addf("Its producer may have failed permanently. Restart the application before you test again.")
+		step.isLast = true
+	}
+	return step, nil
 }
 
 // failCommit sends a copy, and fails its commit.

@@ -121,6 +121,7 @@ func (t *groupTest) evaluate(tr *trial, event, remedy string) Step {
 		step.addf("%s has a member, but committed neither offset %d nor the next record within %v.",
 			t.name, tr.inputs[tr.committed].offset, max(t.timeout, t.commitTimeout))
 		step.addf("It hangs, unless it retries later. Look for a loop or a thread that the error has ended.")
+		step.addf("Some producers, such as kafka-python's, must be recreated after such an error.")
 	case len(changelogs) > 0:
 		step.Result = resultProblem
 		step.addf("It updated its state twice: %s more than usual.", changelogs)
