@@ -198,7 +198,10 @@ func probes() []probe {
 		{path: "events", json: `(topic created)`},
 		{path: "flow", json: `"name":"(orders)"`, needs: allBrokers},
 		{path: "groups/billing/timeline", needs: allBrokers},
-		{path: "groups/billing/diagnostics", json: `lag is (\d+)`, needs: groupData, never: `"findings":\[\]`},
+		{
+			path: "groups/billing/diagnostics", json: `(\d+) records wait`, never: `"state":"caught up"`,
+			needs: groupData, markedWithout: allBrokers,
+		},
 		{path: "groups/workers/delivery", json: `"(share.auto.offset.reset)"`},
 		{path: "history", json: latestLag, needs: allBrokers},
 		{path: "history?group=billing", json: latestLag, needs: allBrokers},
@@ -207,14 +210,17 @@ func probes() []probe {
 		{path: "topic-configs", json: `(retention.ms)`},
 		{path: "topics/orders/configs", json: `(retention.ms)`},
 		{path: "topics/orders/consumers", json: billingLag, needs: groupData, markedWithout: shareCoordinator},
-		{path: "topics/orders/diagnostics", needs: partition},
+		{path: "topics/orders/diagnostics", needs: partition, markedWithout: allBrokers},
 		{path: "topics/orders/export", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200&from=2000-01-01T00:00:00Z", json: lastRecord, needs: partition},
 		{path: "topics/orders/search?q=p1-99", json: `"found":(1)`, needs: partition},
 		{path: "topics/orders/tail?from=oldest&limit=200", json: lastRecord, needs: partition},
 		{path: "topics/orders/trace?partition=0&offset=0", json: `"name":"(billing)"`, needs: allBrokers},
-		{path: "topics/payments/diagnostics", json: `(payments-1)`, needs: coordinators, never: `It is hanging`},
+		{
+			path: "topics/payments/diagnostics", json: `(payments-1)`, never: `It is hanging`,
+			needs: coordinators, markedWithout: allBrokers,
+		},
 	}
 }
 
@@ -373,7 +379,7 @@ func expandProbes(addr string, variables map[string]string) (reads []read) {
 var (
 	// The last four alternatives are the balancer's own markers.
 	markedInOutput = regexp.MustCompile(`"incomplete":\["|"warnings":\["|event: incomplete\ndata: \["|` +
-		`^\{"activityGaps":\["|` + // Only the responses that consist of the activity begin with it.
+		`^\{("topics":.*)?"activityGaps":\["|` + // Only the responses that consist of the activity begin so.
 		`"outage":"|"state":"fenced"|while broker 3 is fenced|This status may be out of date`)
 	markedOnStderr = regexp.MustCompile(`(?m)^warning: `)
 )

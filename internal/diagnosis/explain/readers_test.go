@@ -277,6 +277,7 @@ var findingCases = []struct{ script, rules, text string }{
 	{"0 p produced t-0 0..1 txn=x; 60 - abortedTransaction txn=x cause=timeout", "transaction-timeout", ""},
 	{received + "3 c committed t-0 9", "commit-outside-log", "offset 9 is beyond the log end offset 5"},
 	{received + "3 c committed t-0 1; 4 - trims t-0 3", "commit-outside-log", "log start offset is 3"},
+	{received + "3 c committed t-0 2; 4 - trims t-0 3", "commit-outside-log", "has missed no record"},
 	{finished + "4 - trims t-0 5", "", ""},
 	{"0 p produced t-0 0..1 timestamp=1767268800", "timestamp-in-seconds", "1970-01-21"},
 	{"0 p produced t-0 0..1 timestamp=1767268800000", "", ""},
