@@ -85,7 +85,7 @@ func describeGroups(ctx context.Context, client *kgo.Client, groups []string, sk
 	}
 	// The offsets are read first: a member that is still in the group afterwards held that token.
 	tokens := map[string]token{}
-	for results := range kclient.FetchGroupOffsets(ctx, client, groups) {
+	for results := range kclient.FetchGroupOffsets(ctx, client, groups, nil) {
 		for _, r := range results {
 			if skipDenied && errors.Is(r.Err, kerr.GroupAuthorizationFailed) {
 				continue

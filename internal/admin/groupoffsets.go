@@ -60,7 +60,7 @@ func ReadGroupOffsets(ctx context.Context, client *kgo.Client) (offsets []Commit
 			groups = append(groups, name)
 		}
 	}
-	denied, err = VisitGroupOffsets(ctx, client, groups, shareGroups,
+	denied, err = VisitGroupOffsets(ctx, client, nil, groups, shareGroups,
 		func(o CommittedOffset) { offsets = append(offsets, o) })
 	if err != nil {
 		return nil, nil, err
@@ -74,16 +74,16 @@ func ReadGroupOffsets(ctx context.Context, client *kgo.Client) (offsets []Commit
 
 // VisitGroupOffsets calls visit for each offset of the groups and the share groups, and returns those that the
 // principal may not describe. A group that does not exist has no offsets. After an error, the visited offsets are
-// incomplete.
+// incomplete. cache may be nil.
 func VisitGroupOffsets(
-	ctx context.Context, client *kgo.Client, groups, shareGroups []string,
+	ctx context.Context, client *kgo.Client, cache *kclient.CoordinatorCache, groups, shareGroups []string,
 	visit func(CommittedOffset),
 ) (denied []string, err error) {
-	denied, err = fetchConsumerOffsets(ctx, client, groups, visit)
+	denied, err = fetchConsumerOffsets(ctx, client, cache, groups, visit)
 	if err != nil {
 		return nil, err
 	}
-	for results := range kclient.FetchShareGroupOffsets(ctx, client, shareGroups) {
+	for results := range kclient.FetchShareGroupOffsets(ctx, client, shareGroups, cache) {
 		for _, r := range results {
 			err := r.Err
 			if err == nil {
@@ -125,10 +125,10 @@ func visitShareOffsets(group *kmsg.DescribeShareGroupOffsetsResponseGroup, visit
 }
 
 func fetchConsumerOffsets(
-	ctx context.Context, client *kgo.Client, groups []string,
+	ctx context.Context, client *kgo.Client, cache *kclient.CoordinatorCache, groups []string,
 	visit func(CommittedOffset),
 ) (denied []string, err error) {
-	for results := range kclient.FetchGroupOffsets(ctx, client, groups) {
+	for results := range kclient.FetchGroupOffsets(ctx, client, groups, cache) {
 		for _, r := range results {
 			switch {
 			case IsAuthorizationError(r.Err):

@@ -292,7 +292,7 @@ func (c *Cluster) addOffsets(ctx context.Context, v *GroupDetail) (*GroupDetail,
 		return v, c.fillLag(ctx, v)
 	}
 	err := withGroupReadPermit(ctx, func() error {
-		for results := range kclient.FetchGroupOffsets(ctx, c.raw, []string{v.Name}) {
+		for results := range kclient.FetchGroupOffsets(ctx, c.raw, []string{v.Name}, nil) {
 			if results[0].Err != nil {
 				return results[0].Err
 			}

@@ -140,7 +140,7 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group, done func(
 	shareCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	c.describeShareGroups(shareCtx, shared, done)
-	for results := range kclient.FetchGroupOffsets(ctx, c.raw, others.names()) {
+	for results := range kclient.FetchGroupOffsets(ctx, c.raw, others.names(), nil) {
 		readable := groupsByName{}
 		committed := map[string]*kmsg.OffsetFetchResponseGroup{}
 		for _, r := range results {

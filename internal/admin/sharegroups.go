@@ -20,7 +20,7 @@ const ShareGroupType = "share"
 
 // describeShareGroups is like fillMembers for share groups, and also sets their offsets.
 func (c *Cluster) describeShareGroups(ctx context.Context, groups groupsByName, done func(*GroupDetail)) {
-	for results := range kclient.FetchShareGroupOffsets(ctx, c.raw, groups.names()) {
+	for results := range kclient.FetchShareGroupOffsets(ctx, c.raw, groups.names(), nil) {
 		readable := groupsByName{}
 		offsets := map[string]*kmsg.DescribeShareGroupOffsetsResponseGroup{}
 		for _, r := range results {

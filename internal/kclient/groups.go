@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -87,9 +88,9 @@ func DescribeStreamsGroups(
 	}.responses(ctx, client, groups)
 }
 
-// FetchGroupOffsets returns all committed offsets of groups. The topics have their names.
+// FetchGroupOffsets returns all committed offsets of groups. The topics have their names. cache may be nil.
 func FetchGroupOffsets(
-	ctx context.Context, client *kgo.Client, groups []string,
+	ctx context.Context, client *kgo.Client, groups []string, cache *CoordinatorCache,
 ) GroupResponses[kmsg.OffsetFetchResponseGroup] {
 	type entry = kmsg.OffsetFetchResponseGroup
 	return groupAPI[entry]{
@@ -104,12 +105,13 @@ func FetchGroupOffsets(
 		},
 		entries: func(r kmsg.Response) []entry { return r.(*kmsg.OffsetFetchResponse).Groups },
 		status:  func(e *entry) (string, error) { return e.Group, kerr.ErrorForCode(e.ErrorCode) },
+		cache:   cache,
 	}.responses(ctx, client, groups)
 }
 
-// FetchShareGroupOffsets returns all start offsets of share groups, with their lag.
+// FetchShareGroupOffsets returns all start offsets of share groups, with their lag. cache may be nil.
 func FetchShareGroupOffsets(
-	ctx context.Context, client *kgo.Client, groups []string,
+	ctx context.Context, client *kgo.Client, groups []string, cache *CoordinatorCache,
 ) GroupResponses[kmsg.DescribeShareGroupOffsetsResponseGroup] {
 	type entry = kmsg.DescribeShareGroupOffsetsResponseGroup
 	return groupAPI[entry]{
@@ -122,6 +124,7 @@ func FetchShareGroupOffsets(
 		},
 		entries: func(r kmsg.Response) []entry { return r.(*kmsg.DescribeShareGroupOffsetsResponse).Groups },
 		status:  func(e *entry) (string, error) { return e.GroupID, ResponseError(e.ErrorCode, e.ErrorMessage) },
+		cache:   cache,
 	}.responses(ctx, client, groups)
 }
 
@@ -135,7 +138,8 @@ type groupAPI[E any] struct {
 	request    func(groups []string) kmsg.Request
 	entries    func(kmsg.Response) []E
 	status     func(*E) (group string, err error)
-	isUnrouted bool // kgo cannot send the request to the groups' coordinators.
+	isUnrouted bool              // kgo cannot send the request to the groups' coordinators.
+	cache      *CoordinatorCache // May be nil.
 }
 
 // responses first sends to each coordinator directly. It leaves the groups that fail in a retriable way to kgo, which
@@ -150,6 +154,7 @@ func (api groupAPI[E]) responses(ctx context.Context, client *kgo.Client, groups
 			} else if !api.sendToCoordinators(ctx, client, chunk, failed, yield) {
 				return
 			}
+			api.cache.forget(failed)
 			if len(failed) > 0 && !yield(api.retry(ctx, client, failed)) {
 				return
 			}
@@ -184,7 +189,7 @@ func (api groupAPI[E]) sendToCoordinators(
 		groups      []string
 	}
 	var pending []request
-	for coordinator, names := range findCoordinators(ctx, client, groups, failed) {
+	for coordinator, names := range cmp.Or(api.cache, new(CoordinatorCache)).find(ctx, client, groups, failed) {
 		pending = append(pending, request{coordinator, names})
 	}
 
@@ -220,23 +225,65 @@ func (api groupAPI[E]) sendToCoordinators(
 	return true
 }
 
-// findCoordinators returns groups by the node ID of their coordinator. It adds those without one to failed.
-func findCoordinators(
+// CoordinatorCache saves a caller that polls the same groups a FindCoordinator request each time. kgo has such a cache,
+// but does not export it. The zero value is empty, and it is safe for concurrent use.
+type CoordinatorCache struct {
+	mu      sync.Mutex
+	byGroup map[string]int32
+}
+
+// maxCachedCoordinators is the size at which a CoordinatorCache is cleared, which drops the deleted groups.
+const maxCachedCoordinators = 100_000
+
+// find returns groups by the node ID of their coordinator. It adds those without one to failed.
+func (c *CoordinatorCache) find(
 	ctx context.Context, client *kgo.Client, groups []string, failed map[string]error,
 ) map[int32][]string {
-	found, err := Call(ctx, DefaultTimeout, func(ctx context.Context) (kadm.FindCoordinatorResponses, error) {
-		return kadm.NewClient(client).FindGroupCoordinators(ctx, groups...), nil
-	})
 	byCoordinator := map[int32][]string{}
+	var missing []string
+	c.mu.Lock()
 	for _, name := range groups {
+		if id, ok := c.byGroup[name]; ok {
+			byCoordinator[id] = append(byCoordinator[id], name)
+		} else {
+			missing = append(missing, name)
+		}
+	}
+	c.mu.Unlock()
+	if len(missing) == 0 {
+		return byCoordinator
+	}
+
+	found, err := Call(ctx, DefaultTimeout, func(ctx context.Context) (kadm.FindCoordinatorResponses, error) {
+		return kadm.NewClient(client).FindGroupCoordinators(ctx, missing...), nil
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byGroup == nil || len(c.byGroup) >= maxCachedCoordinators {
+		c.byGroup = map[string]int32{}
+	}
+	for _, name := range missing {
 		coordinator, ok := found[name]
 		if !ok || coordinator.Err != nil {
 			failed[name] = cmp.Or(err, coordinator.Err, errGroupOmitted)
 			continue
 		}
+		c.byGroup[name] = coordinator.NodeID
 		byCoordinator[coordinator.NodeID] = append(byCoordinator[coordinator.NodeID], name)
 	}
 	return byCoordinator
+}
+
+// forget removes the failed groups, whose coordinators may have moved. c may be nil.
+func (c *CoordinatorCache) forget(failed map[string]error) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name := range failed {
+		delete(c.byGroup, name)
+	}
 }
 
 // offsetFetchByName keeps an OffsetFetch request below version 10, whose response has only the IDs of the topics.

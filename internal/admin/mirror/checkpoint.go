@@ -129,7 +129,7 @@ func (c *cluster) listGroups(ctx context.Context, selects func(string) bool, sta
 // fetchOffsets returns the offsets of the groups, and the groups that the principal may not describe.
 func (c *cluster) fetchOffsets(ctx context.Context, groups groupList) (groupOffsets, []string, error) {
 	offsets := groupOffsets{}
-	denied, err := admin.VisitGroupOffsets(ctx, c.client,
+	denied, err := admin.VisitGroupOffsets(ctx, c.client, &c.coordinators,
 		groups.names(false), groups.names(true), offsets.add)
 	if err != nil {
 		return nil, nil, err

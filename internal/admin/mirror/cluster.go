@@ -30,7 +30,8 @@ const (
 
 // cluster sends the requests of this package to the local or the source cluster.
 type cluster struct {
-	client *kgo.Client
+	client       *kgo.Client
+	coordinators kclient.CoordinatorCache
 	// timeout replaces brokerTimeout if it is not 0.
 	timeout time.Duration
 }

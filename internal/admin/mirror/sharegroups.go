@@ -79,7 +79,7 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 		return err
 	}
 	current := groupOffsets{}
-	_, err = admin.VisitGroupOffsets(ctx, c.client, nil, slices.Sorted(maps.Keys(shared)),
+	_, err = admin.VisitGroupOffsets(ctx, c.client, &c.coordinators, nil, slices.Sorted(maps.Keys(shared)),
 		func(start admin.CommittedOffset) {
 			tp, o := topicPartition{start.Topic, start.Partition}, newCommittedOffset(start)
 			if end, ok := ends[tp]; ok {
