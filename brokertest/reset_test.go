@@ -84,6 +84,18 @@ func TestOperationReset(t *testing.T) {
 	}
 }
 
+func TestCommitBelowResetIsNoFinding(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	b.SeedRecords(&kgo.Record{Topic: "orders"}, &kgo.Record{Topic: "orders"})
+	b.Reset()
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, 0, -1)
+	require.NoError(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "billing", offsets))
+	require.NotContains(t, b.Findings(), "out of range")
+}
+
 func alterGroupConfig(t *testing.T, client *kgo.Client, group string, config kadm.AlterConfig) {
 	t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()

@@ -159,6 +159,7 @@ func (h *Handlers) ledLogs(t *metadata.Topic, tailOffsets int64) map[int32]activ
 			Start: start, LastStable: lastStable, HighWatermark: highWatermark,
 			TailStart: tail.Start, Markers: tail.Markers,
 		}
+		log.IsReset = h.EndAtReset != nil && start > 0 && h.EndAtReset(t.ID, id) == start
 		for _, batch := range tail.Aborted {
 			log.Aborted = append(log.Aborted, activity.Range{First: batch[0], End: batch[1] + 1})
 		}

@@ -199,7 +199,7 @@ func probes() []probe {
 		{path: "flow", json: `"name":"(orders)"`, needs: allBrokers},
 		{path: "groups/billing/timeline", needs: allBrokers},
 		{
-			path: "groups/billing/diagnostics", json: `(\d+) records wait`, never: `"state":"caught up"`,
+			path: "groups/billing/diagnostics", json: `"no members","(\d+) records wait`, never: `"state":"caught up"`,
 			needs: groupData, markedWithout: allBrokers,
 		},
 		{path: "groups/workers/delivery", json: `"(share.auto.offset.reset)"`},

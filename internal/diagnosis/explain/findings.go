@@ -389,7 +389,7 @@ func (q *query) checkCommit(g *group, key partitionKey) (f Finding, ok bool) {
 			"To receive only the next records, stop the group and reset it", fmt.Sprintf(
 			"group reset %s --topic %s --partition %d --to %d",
 			humanize.Arg(g.Name, "GROUP"), humanize.Arg(key.topic, "TOPIC"), key.partition, log.HighWatermark))
-	case hasLog && offset < log.Start && g.Type != shareType:
+	case hasLog && offset < log.Start && !log.IsReset && g.Type != shareType:
 		f.Problem = fmt.Sprintf("%s in %s: committed offset %d is out of range", humanize.Name(g.Name), key, offset)
 		f.Cause = fmt.Sprintf("The log start offset is %d, so offsets were deleted before the group had committed them.",
 			log.Start)
