@@ -189,6 +189,12 @@ func (e *engine) runBlock(t *testing.T, commands []string) {
 			e.run(t, "docker compose cp minikafka-1:/etc/kafka/secrets/cluster/client.properties .")
 			const client = " t --command-config client.properties"
 			require.Contains(t, e.run(t, "echo hello | minikafka produce"+client+"; minikafka consume"+client), "hello")
+		case testsGroup:
+			e.run(t, "docker run -d --name minikafka -e KAFKA_MINIKAFKA_HTTP_TEST_API_ENABLE=true "+image)
+			e.run(t, "docker exec minikafka minikafka health --wait 120s")
+			// No application runs, which only the test API can tell.
+			withoutTerminal := strings.Replace(command, " -it ", " ", 1) + " --yes 2>&1 || true"
+			require.Contains(t, e.run(t, withoutTerminal), "group billing does not exist")
 		case unknown:
 			t.Fatal("add this command to classify")
 		case plain:

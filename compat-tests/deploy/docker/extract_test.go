@@ -33,6 +33,7 @@ const (
 	startsCompose
 	runsComposeService // It prints the record "hello", and uses the page's Compose file.
 	startsHostBroker   // It starts a broker in the background, outside a container.
+	testsGroup         // It needs the container minikafka with the test API.
 )
 
 // classify returns the kind of a command line.
@@ -45,6 +46,7 @@ func classify(command string) commandKind {
 		{`^docker load -i \S+$`, loadsImage},
 		{`^docker compose up -d --wait$`, startsCompose},
 		{`^docker compose run --rm \S+$`, runsComposeService},
+		{`^docker exec -it minikafka minikafka group test `, testsGroup},
 		{`^minikafka --.* &$`, startsHostBroker},
 		// This broker has one fixed advertised address, which the rest of its block uses.
 		{`^docker run -d .*-p ` + lanAddress + `:.* ` + image + `$`, plain},
