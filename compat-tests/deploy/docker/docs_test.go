@@ -121,7 +121,7 @@ func (e *engine) checkTLSBanner(t *testing.T, blocks []block) {
 	require.Contains(t, e.run(t, "docker logs "+id+" 2>&1"), "variables=KAFKA_JMX_PORT")
 
 	commands := regexp.MustCompile(`(?m)^  (docker|kcat|echo) .*$`).FindAllString(banner, -1)
-	require.Len(t, commands, 4)
+	require.Len(t, commands, 5)
 	require.Contains(t, e.run(t, "rm -f tls-ca.pem\n"+strings.Join(commands, "\n")), `"value":"hello"`)
 
 	console := regexp.MustCompile(`console on (https://\S+)`).FindStringSubmatch(banner)
