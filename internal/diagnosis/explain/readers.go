@@ -872,7 +872,7 @@ func (q *query) describeDisconnected(r *Reader) {
 	}
 	r.addFact("%s disconnected without leaving", series(names, "and"))
 	if expiry >= 0 {
-		r.addFact("the group waits for up to %d s more", (expiry+999)/1000)
+		r.addFact("the group waits for up to %d s more, until the session expires", (expiry+999)/1000)
 	}
 	if q.isForTest {
 		r.addHint("To avoid the wait, close each consumer.")
