@@ -347,6 +347,20 @@ func TestOnCommitHonorsContextCancellation(t *testing.T) {
 	require.Eventually(t, func() bool { return p.watchers.count.Load() == 0 }, time.Minute, time.Millisecond)
 }
 
+func TestCommitWaiterCoalescesWakeUps(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(topicRecords("t", 7, 1, 1)...)
+	p := n.Partition("t", 0)
+	mustAppend(t, p, 1)
+	require.NoError(t, awaitCommit(t.Context(), p, 0, 0))
+	result := make(chan error, 1)
+	w := &commitWaiter{p: p, done: func(err error) { result <- err }, stopAfterFunc: func() bool { return true }}
+	w.registration = waiterRegistration{watchers: &p.watchers, waiter: w}
+	// AllocsPerRun uses one CPU, so the goroutine of the first call stays pending. Starting another one allocates.
+	require.Zero(t, testing.AllocsPerRun(1000, w.Wake))
+	require.NoError(t, <-result)
+}
+
 func TestReadReportsDivergingEpoch(t *testing.T) {
 	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)

@@ -214,13 +214,18 @@ type commitWaiter struct {
 	done          func(error)
 	stopAfterFunc func() bool // Cancels the context.AfterFunc callback.
 	completed     atomic.Bool
+	checkPending  atomic.Bool // Wake has started a goroutine that has yet to check the condition.
 }
 
 // Wake implements Waiter. It starts a goroutine only if the wait may be over, because the high
-// watermark is usually still too low.
+// watermark is usually still too low. Wake-ups are coalesced until that goroutine runs. Otherwise a burst of
+// appends would start one for every pair of append and waiter.
 func (w *commitWaiter) Wake() {
-	if w.p.MayBeCommitted(w.lastOffset, w.leaderEpoch) {
-		go w.tryComplete()
+	if w.p.MayBeCommitted(w.lastOffset, w.leaderEpoch) && w.checkPending.CompareAndSwap(false, true) {
+		go func() {
+			w.checkPending.Store(false) // Before the check, so that no later change is missed.
+			w.tryComplete()
+		}()
 	}
 }
 
