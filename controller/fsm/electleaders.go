@@ -25,7 +25,7 @@ func (m *Machine) electLeaders(
 	elect := func(name string, t *metadata.Topic, partitions []int32) {
 		topicResp := kmsg.ElectLeadersResponseTopic{
 			Topic:      name,
-			Partitions: []kmsg.ElectLeadersResponseTopicPartition{},
+			Partitions: make([]kmsg.ElectLeadersResponseTopicPartition, 0, len(partitions)),
 		}
 		for _, p := range partitions {
 			change, apiErr := electLeader(v, name, t, p, req.ElectionType == uncleanElection)
@@ -85,7 +85,8 @@ func electLeader(
 		return nil, protocol.NewAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
 
-	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
+	image := v.Image // Capturing v would copy it to the heap in every call, even one that returns above.
+	c := newPartitionChange(v, t, partition, func(id int32) bool { return image.IsReplicaAvailable(p, id) })
 	c.election = electPreferred
 	errUnavailable := protocol.NewAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {

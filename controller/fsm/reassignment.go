@@ -27,7 +27,7 @@ func (m *Machine) alterPartitionReassignments(
 	for _, t := range req.Topics {
 		topicResp := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		topicResp.Topic = t.Topic
-		topicResp.Partitions = []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
+		topicResp.Partitions = make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, 0, len(t.Partitions))
 		for _, p := range t.Partitions {
 			result := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			result.Partition = p.Partition
@@ -70,7 +70,8 @@ func reassignPartition(
 	}
 
 	p := &t.Partitions[req.Partition]
-	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
+	image := v.Image // Capturing v would copy it to the heap in every call, even one that returns above.
+	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return image.IsReplicaAvailable(p, id) })
 	if req.Replicas == nil {
 		return cancelReassignment(c, p)
 	}
