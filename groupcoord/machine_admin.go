@@ -34,7 +34,7 @@ func (f Filter) matches(name string) bool { return len(f) == 0 || f[strings.ToLo
 // List handles ListGroups and replies with a []kmsg.ListGroupsResponseGroup.
 func (m *Machine) List(now time.Time, from coordinator.Token, states, types Filter) coordinator.Result {
 	return m.runEvent(now, func() {
-		list := []kmsg.ListGroupsResponseGroup{}
+		list := make([]kmsg.ListGroupsResponseGroup, 0, len(m.groups))
 		for id, g := range m.groups {
 			if states.matches(g.stateName()) && types.matches(g.typeName()) {
 				list = append(list, kmsg.ListGroupsResponseGroup{

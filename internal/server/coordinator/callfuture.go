@@ -117,7 +117,8 @@ func (c *Call) WaitBriefly() (resp any, err error, ready bool) {
 // NOT_COORDINATOR. Any other failure fails the whole list with a retriable error, because a client cannot tell an
 // incomplete list from a complete one.
 func WaitList[T any](ctx context.Context, calls []*Call, omitted ...error) ([]T, *kerr.Error) {
-	list := []T{}
+	parts := make([][]T, 0, len(calls))
+	total := 0
 	for _, c := range calls {
 		entries, e := Wait[[]T](ctx, c)
 		if e == kerr.NotCoordinator {
@@ -131,6 +132,12 @@ func WaitList[T any](ctx context.Context, calls []*Call, omitted ...error) ([]T,
 		if e != nil {
 			return []T{}, e
 		}
+		parts = append(parts, entries)
+		total += len(entries)
+	}
+
+	list := make([]T, 0, total)
+	for _, entries := range parts {
 		list = append(list, entries...)
 	}
 	return list, nil
