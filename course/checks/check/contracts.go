@@ -120,8 +120,9 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	for len(got) < 3 {
 		messages, err := consumer.Poll(ctx, 2)
 		Is(t, err, nil,
-			"Poll must continue after the last message that it returned, or the consumer skips messages and waits.",
-			"Poll 应从上次返回的最后一条消息之后继续，否则消费者会跳过消息，然后一直空等。")
+			"Poll must read before it waits, and continue after the last message that it returned. "+
+				"Otherwise the consumer waits although messages are available.",
+			"Poll 应先读再等，并从上次返回的最后一条消息之后继续，否则明明有消息可读，消费者却一直空等。")
 		True(t, len(messages) == 1 || len(messages) == 2,
 			"Poll must return between 1 and limit messages, or the caller spins or is overloaded.",
 			"Poll 应返回 1 到 limit 条消息，否则调用方会空转或过载。",

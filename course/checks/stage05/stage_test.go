@@ -68,9 +68,10 @@ func TestOffsetStore(t *testing.T) {
 	open := func() *group.OffsetStore {
 		store, err := group.OpenOffsetStore(path)
 		check.Is(t, err, nil,
-			"OpenOffsetStore must truncate an incomplete last record from the file, or the next commit joins it "+
-				"and the broker cannot start.",
-			"OpenOffsetStore 应把末尾残缺的记录从文件里截掉，否则下一次提交会和它连在一起，Broker 就无法启动了。")
+			"OpenOffsetStore must read every record that Commit wrote, even with a space or newline in the group name, "+
+				"and truncate an incomplete last record from the file. Otherwise the broker cannot start.",
+			"OpenOffsetStore 要能读回 Commit 写下的每条记录（组名里可能有空格和换行），"+
+				"并把末尾残缺的记录从文件里截掉，否则 Broker 无法启动。")
 		return store
 	}
 	read := func() []byte {
