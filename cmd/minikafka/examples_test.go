@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -293,6 +294,25 @@ func createExampleDir(t *testing.T, binary string) string {
 	return dir
 }
 
+// startProcessGroup starts cmd. At the end of the test, it kills cmd's background jobs and waits until they have
+// exited, because until then they can create files in a directory that is being removed.
+func startProcessGroup(t *testing.T, cmd *exec.Cmd) {
+	// The jobs are not our children, so we cannot wait for them. But each inherits the pipe, and its exit closes it.
+	exited, inherited, err := os.Pipe()
+	require.NoError(t, err)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.ExtraFiles = []*os.File{inherited}
+	require.NoError(t, cmd.Start())
+	require.NoError(t, inherited.Close())
+	t.Cleanup(func() {
+		defer func() { _ = exited.Close() }()
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		require.NoError(t, exited.SetReadDeadline(time.Now().Add(time.Minute)))
+		_, err := io.ReadAll(exited)
+		require.NoError(t, err, "a background job is still running")
+	})
+}
+
 func runExample(t *testing.T, binary, example string, c exampleContext) {
 	command := exampleValues.Replace(example)
 	if strings.HasPrefix(command, "minikafka perf ") && !strings.Contains(command, " -n ") {
@@ -320,11 +340,10 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, output, output, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
 	cmd.Env = append(startExampleCluster(t, script, c), "HOME="+dir,
 		"PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
-	require.NoError(t, cmd.Start())
-	defer func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }() // The script's background jobs.
+	startProcessGroup(t, cmd)
 	if c.until != "" {
 		for !strings.Contains(readOutput(), c.until) {
 			require.NoError(t, ctx.Err(), readOutput())

@@ -152,6 +152,10 @@ func openShell(t *testing.T, command ...string) *shell {
 	t.Cleanup(func() {
 		_ = s.in.Close() // On EOF the shell exits and kills its process group.
 		_ = s.cmd.Wait()
+		// A killed job can create one more file before it exits. TempDir's cleanup reports a lasting failure.
+		for deadline := time.Now().Add(10 * time.Second); os.RemoveAll(dir) != nil && time.Now().Before(deadline); {
+			time.Sleep(10 * time.Millisecond)
+		}
 	})
 	s.run(t, "trap 'kill -9 0' EXIT")
 	return s
