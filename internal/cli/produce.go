@@ -170,7 +170,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			defer promises.Done()
 			if err != nil && firstErr.Load() == nil { // ProduceError sends requests.
 				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
-					number, humanize.Bytes(int64(len(r.Key)+len(r.Value))), topic, s.ProduceError(parent, topic, err))
+					number, humanize.Bytes(recordSize(r)), topic, s.ProduceError(parent, topic, err))
 				firstErr.CompareAndSwap(nil, &err)
 			} else if err == nil && delivered.Add(1) == 1 && missing {
 				s.printAsyncNotice("created topic %s with the broker's default settings", topic)
@@ -207,6 +207,15 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			"repeat with --partitioner crc32")
 	}
 	return nil
+}
+
+// recordSize returns the number of bytes in r's key, value and headers.
+func recordSize(r *kgo.Record) int64 {
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	return int64(size)
 }
 
 // newWarner returns a function that warns, once for each, before a record goes to another partition than its

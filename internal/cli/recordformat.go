@@ -52,10 +52,11 @@ func parseJSONRecord(line []byte, allowUncommitted bool) (*kgo.Record, error) {
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	err := d.Decode(&m)
-	wrongType := new(json.UnmarshalTypeError)
+	var wrongType *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &wrongType) && wrongType.Field != "":
-		err = fmt.Errorf("field %q cannot be a JSON %s", wrongType.Field, wrongType.Value)
+		// For an element of an array, Field names the array.
+		err = fmt.Errorf("unexpected %s in field %q", wrongType.Value, wrongType.Field)
 	case err == nil && !utf8.Valid(line): // The decoder has replaced the invalid bytes.
 		err = errors.New(`the line is not valid UTF-8; encode binary data in base64 and add "base64":true`)
 	case err == nil && m.Error != "":
