@@ -153,7 +153,11 @@ func openShell(t *testing.T, command ...string) *shell {
 		_ = s.in.Close() // On EOF the shell exits and kills its process group.
 		_ = s.cmd.Wait()
 		// A killed job can create one more file before it exits. TempDir's cleanup reports a lasting failure.
-		for deadline := time.Now().Add(10 * time.Second); os.RemoveAll(dir) != nil && time.Now().Before(deadline); {
+		deadline := time.Now().Add(10 * time.Second)
+		for time.Now().Before(deadline) {
+			if err := os.RemoveAll(dir); err == nil {
+				return
+			}
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
