@@ -194,7 +194,7 @@ func (s *scenario) populate() {
 			s.write(client, timestamp, plainTopic, compactedTopic, trimmedTopic)
 			if i == 2 && segment == 1 {
 				s.awaitCheckpoints()
-				s.saveStaleFiles()
+				s.saveStaleFiles(admin)
 				s.bumpLeaderEpochs(admin)
 			}
 		}
@@ -202,7 +202,7 @@ func (s *scenario) populate() {
 			s.writeTransaction(txnClient, timestamp, commit)
 		}
 	}
-	s.saveStaleFiles()
+	s.saveStaleFiles(admin)
 	s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
 	s.commitOffset(admin, consumerGroup)
 	var offsets kadm.Offsets
@@ -244,15 +244,33 @@ func (s *scenario) damagedNodes() []int {
 }
 
 // saveStaleFiles records the current version of the files that have no stale version yet.
-func (s *scenario) saveStaleFiles() {
+func (s *scenario) saveStaleFiles(admin *kadm.Client) {
 	if s.damage.name != "stale" {
 		return
 	}
+	// Otherwise the same cell would lose a commit marker in some runs only.
+	s.awaitTransactionMarkers(admin)
 	for _, id := range s.damagedNodes() {
 		files := readFiles(s.cluster.Dir(id))
 		maps.Copy(files, s.stale[id])
 		s.stale[id] = files
 	}
+}
+
+// awaitTransactionMarkers waits until txnTopic has no open transaction. EndTxn responds before the marker is written.
+func (s *scenario) awaitTransactionMarkers(admin *kadm.Client) {
+	s.eventually("writing the transaction markers", func(ctx context.Context) error {
+		stable, stableErr := admin.ListCommittedOffsets(ctx, txnTopic)
+		end, endErr := admin.ListEndOffsets(ctx, txnTopic)
+		if err := errors.Join(stableErr, stable.Error(), endErr, end.Error()); err != nil {
+			return err
+		}
+		lastStableOffset, endOffset := stable[txnTopic][0].Offset, end[txnTopic][0].Offset
+		if lastStableOffset < endOffset {
+			return fmt.Errorf("the last stable offset is %d, want %d", lastStableOffset, endOffset)
+		}
+		return nil
+	})
 }
 
 // bumpLeaderEpochs moves the leadership of the user topics away from the victim and back, or restarts a single node.
