@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/prereq"
 )
 
@@ -71,9 +70,6 @@ type cell struct {
 }
 
 func (c *cell) group() string { return c.client + "." + c.level }
-
-// failsAtEmptyBatch reports whether the library cannot advance past a response that has only batches without records.
-func (c *cell) failsAtEmptyBatch() bool { return c.client == "kafka-go" || c.client == "kafkajs" }
 
 // check reports whether the consumer has read the log to its end, or has failed. A consumer is at the
 // end once it fetches from there.
@@ -154,15 +150,12 @@ func TestClientsReadRecoveredLogs(t *testing.T) {
 	for _, l := range logs {
 		l.append(t, producer, 1, time.Now())
 	}
-	awaitCells(proxy, slices.DeleteFunc(slices.Clone(cells), func(c *cell) bool {
-		// A write to the lock topic first appends a batch without records, and a fetch can return it alone.
-		return c.log.topic == topics.Locks && c.failsAtEmptyBatch()
-	}))
+	awaitCells(proxy, cells)
 
 	t.Log("cells:", len(cells), formatFailures(cells))
 	for _, c := range cells {
 		// Apache Kafka also serves the batches without records that Mini Kafka skips.
-		mayFail := isKafka && c.failsAtEmptyBatch()
+		mayFail := isKafka && (c.client == "kafka-go" || c.client == "kafkajs")
 		switch {
 		case c.isKnownFailure:
 			assert.NotEmpty(t, c.failure, "%s reads %s on Apache Kafka", c.group(), c.log.topic)
