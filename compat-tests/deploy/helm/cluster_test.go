@@ -207,16 +207,16 @@ func (c *cluster) pod(suffix string) pod {
 }
 
 // deploy installs or upgrades the release, and waits for its pods.
-func (c *cluster) deploy(chart string, args ...string) {
+func (c *cluster) deploy(args ...string) {
 	c.t.Helper()
-	c.helm(chart, args...)
+	c.helm(args...)
 	c.awaitRollouts()
 }
 
-func (c *cluster) helm(chart string, args ...string) string {
+func (c *cluster) helm(args ...string) string {
 	c.t.Helper()
 	c.t.Logf("%s: deploying with %v", time.Now().Format(time.TimeOnly), args)
-	common := []string{"upgrade", "--install", release, chart, "--namespace", c.namespace, testValues}
+	common := []string{"upgrade", "--install", release, chartDir, "--namespace", c.namespace, testValues}
 	return run(c.t, "helm", append(common, args...)...)
 }
 

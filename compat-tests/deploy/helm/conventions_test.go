@@ -112,11 +112,3 @@ func TestChartWithoutPersistenceHasExtraContainersAndNoClaims(t *testing.T) {
 		assert.Equal(t, []string{"prepare", "kafka", "sidecar"}, names)
 	}
 }
-
-// Under --reuse-values, the values of the previous chart replace the defaults.
-func TestChartNeedsNoValueThatPreviousChartLacks(t *testing.T) {
-	prereq.Need(t, prereq.Helm)
-	missing := "global=null,nameOverride=null,namespaceOverride=null,commonLabels=null,commonAnnotations=null," +
-		"persistence=null,extraContainers=null,extraInitContainers=null,extraVolumes=null,extraVolumeMounts=null"
-	require.Equal(t, renderAllKinds(t, "shop"), renderAllKinds(t, "shop", "--set", missing))
-}

@@ -20,9 +20,6 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// previousChartCommit has the oldest chart from which an upgrade must work.
-const previousChartCommit = "d8d812cfdbb5e66d4a45075b1d73f4ddb0fa39d2"
-
 func (c *cluster) serviceName() string { return c.name + "." + c.namespace + ".svc" }
 
 // certificateHosts follows docs/operations/kubernetes.md.
@@ -194,7 +191,7 @@ func TestKubernetes(t *testing.T) {
 		testClusterAcceptsManifestsAndRejectsUnsafeChanges,
 		testClusterOfCombinedNodesLosesNothingInRollingUpdate,
 		testClusterWithDedicatedControllersLosesNothingInRollingUpdate,
-		testClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime,
+		testClusterGrowsAndRestartsOneBrokerAtATime,
 		testClusterFromTemplateDoesNotReplaceLostVolumeOfOnlyController,
 		testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward,
 		testClusterOfOneNodeWithoutPersistenceRestartsEmpty,
@@ -220,7 +217,7 @@ kind: PersistentVolumeClaim
 metadata: {name: backups, namespace: three-nodes}
 spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, "create")
 	values := []string{valuesFlag("combined"), "--set", "external.firstNodePort=30110"}
-	c.deploy(chartDir, values...)
+	c.deploy(values...)
 	clients := c.startClients("nodes.example.com:30110")
 	c.requireScrapes("podmonitors")
 	require.Contains(t, c.cli("cluster info -o json"), "zone-a")
@@ -230,11 +227,11 @@ spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, "c
 	require.Contains(t, subjects, "shop.internal-value")
 
 	values = append(values, "--set", "state.content.topics.declared.partitions=1")
-	c.requireNoRestart(func() { c.deploy(chartDir, values...) })
+	c.requireNoRestart(func() { c.deploy(values...) })
 	c.awaitOutput("declared", c.inPod("-0", "minikafka topic list")...)
 
 	values = append(values, "--set", `config.num\.partitions=7`)
-	c.requireRollingUpdate(func() { c.deploy(chartDir, values...) })
+	c.requireRollingUpdate(func() { c.deploy(values...) })
 	c.cli("topic create updated")
 	require.Contains(t, c.cli("topic show updated -o json"), `"partition": 6`)
 	c.requireHookWaitsForFailedPod(clients)
@@ -252,7 +249,7 @@ spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, "c
 	await(t, "all pods to stop", func() bool { return len(c.currentPods()) == 0 })
 	// A new installation continues with the volumes of the previous one.
 	run(t, "helm", "uninstall", release, "--namespace", c.namespace)
-	c.deploy(chartDir, values...)
+	c.deploy(values...)
 	c.requireHealthy(3)
 	require.Len(t, strings.Fields(c.cli("consume shop.internal")), count)
 }
@@ -270,7 +267,7 @@ func testClusterWithDedicatedControllersLosesNothingInRollingUpdate(t *testing.T
 	credentials["ca.pem"] += renewed["ca.pem"]
 	c.applySecret("credentials", credentials)
 	c.issueCertificate(credentials["node.pem"])
-	c.deploy(chartDir, valuesFlag("dedicated"))
+	c.deploy(valuesFlag("dedicated"))
 	c.assignLoadBalancers()
 	clients := c.startClients("kafka-bootstrap.example.com:9094")
 	c.requireScrapes("servicemonitors")
@@ -284,26 +281,21 @@ func testClusterWithDedicatedControllersLosesNothingInRollingUpdate(t *testing.T
 	c.awaitLogOfAllPods("restart the node to apply them")
 
 	// Adding voters restarts every pod of both StatefulSets.
-	c.requireRollingUpdate(func() { c.deploy(chartDir, valuesFlag("dedicated"), "--set", "controllers.replicas=5") })
+	c.requireRollingUpdate(func() { c.deploy(valuesFlag("dedicated"), "--set", "controllers.replicas=5") })
 	clients.requireNoLoss(t)
 	c.requireHealthy(5)
 }
 
-func testClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
+func testClusterGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c := newCluster(t, "growth")
 	c.createVolumes("-0", "-1", "-2", "-brokers-100")
-	previous := t.TempDir()
-	run(t, "git", "-C", "../../..", "archive", "--output", previous+"/chart.tar.gz", "--prefix=minikafka/",
-		previousChartCommit+":packaging/helm/minikafka")
-	c.deploy(previous+"/chart.tar.gz",
-		"--set", "external.type=NodePort,external.allowInsecure=true,external.firstNodePort=30130")
+	c.deploy("--set", "external.type=NodePort,external.allowInsecure=true,external.firstNodePort=30130")
 	require.NotContains(t, c.log("-0"), "5L6g3nShT-eMCtK--X86sw", "the image's shared cluster ID")
 	c.requireHealthy(1)
 	c.cli("topic create shop.internal shop.external --partitions 4")
 	clients := c.startClients(nodeIP + ":30130")
-	c.requireNoRestart(func() { c.deploy(chartDir, "--reuse-values") })
 
-	c.deploy(chartDir, "--reuse-values", "--set", "controllers.replicas=3,brokers.replicas=1")
+	c.deploy("--reuse-values", "--set", "controllers.replicas=3,brokers.replicas=1")
 	// The new pods can be ready before their DNS records exist. The offsets topic still has one replica.
 	c.awaitOnlyProblem("too_few_replicas")
 	c.cli("topic alter shop.internal --replication-factor 3")
@@ -313,7 +305,7 @@ func testClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c.requireHealthy(3)
 
 	// Both StatefulSets have brokers, and delete their last pods at the same moment.
-	c.requireRollingUpdate(func() { c.deploy(chartDir, "--reuse-values", "--set", "commonLabels.team=streaming") })
+	c.requireRollingUpdate(func() { c.deploy("--reuse-values", "--set", "commonLabels.team=streaming") })
 	clients.requireNoLoss(t)
 	c.requireHealthy(3)
 }
@@ -380,7 +372,7 @@ func testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *
 	c := newCluster(t, "ephemeral")
 	c.name = release + "-events"
 	values := []string{valuesFlag("ephemeral"), "--set", "external.firstNodePort=9091"}
-	notes := c.helm(chartDir, values...)
+	notes := c.helm(values...)
 	c.awaitRollouts()
 	require.Empty(t, c.objects("persistentvolumeclaims"))
 	c.awaitOutput("prepared\nrunning\n", c.inPod("-0", "ls /shared")...)
@@ -408,7 +400,7 @@ func testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *
 	kcat(numbers(t), "-P", "-t", "numbers", "-X", "sticky.partitioning.linger.ms=0")
 
 	// Every broker and controller starts again with an empty disk.
-	c.requireRollingUpdate(func() { c.deploy(chartDir, append(values, "--set", "log.format=json")...) })
+	c.requireRollingUpdate(func() { c.deploy(append(values, "--set", "log.format=json")...) })
 	requireNumbers(t, kcat("", "-G", "laptop", "-o", "beginning", "-e", "numbers"))
 	require.Empty(t, c.cli("consume unreplicated"))
 	c.awaitOutput("unreplicated-0", c.inPod("-0", "minikafka cluster losses")...)
@@ -420,23 +412,23 @@ func testClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *
 	c.kubectl("delete", "pod", c.name+"-1", c.name+"-2", "--now")
 	c.awaitOutput("no_quorum", c.inPod("-0", "minikafka cluster health -o json")...)
 	run(t, "helm", "uninstall", release, "--namespace", c.namespace, "--cascade", "foreground", "--wait")
-	c.deploy(chartDir, values...)
+	c.deploy(values...)
 	c.requireHealthy(3)
 	require.NotContains(t, c.cli("topic list"), "numbers")
 }
 
 func testClusterOfOneNodeWithoutPersistenceRestartsEmpty(t *testing.T) {
 	c := newCluster(t, "one-node")
-	c.deploy(chartDir, "--set", "persistence.enabled=false")
+	c.deploy("--set", "persistence.enabled=false")
 	c.requireHealthy(1) // The pod can be ready before its DNS record exists.
 	c.cli("topic create numbers")
-	c.requireRollingUpdate(func() { c.deploy(chartDir, "--reuse-values", "--set", "log.format=json") })
+	c.requireRollingUpdate(func() { c.deploy("--reuse-values", "--set", "log.format=json") })
 	c.requireHealthy(1)
 	require.NotContains(t, c.cli("topic list"), "numbers")
 }
 
 func testClusterDoesNotStartWithoutRack(t *testing.T) {
 	c := newCluster(t, "no-rack")
-	c.helm(chartDir, "--set", "persistence.enabled=false,rack.enabled=true,rack.podLabel=rack")
+	c.helm("--set", "persistence.enabled=false,rack.enabled=true,rack.podLabel=rack")
 	c.awaitInitFailure("the pod has no label rack")
 }

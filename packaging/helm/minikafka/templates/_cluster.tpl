@@ -15,8 +15,8 @@ minikafka.describe takes (list $ $c), and fills the empty dict $c with the facts
   stateConfigMap     the ConfigMap with the state file, or ""
   identity           annotations of the claims, or else of the StatefulSets; _upgrade.tpl rejects a change of them
 
-`helm upgrade --reuse-values` omits the defaults of values that the previous chart lacked. So a value that
-values.schema.json does not require may be missing.
+`helm upgrade --reuse-values` omits the defaults of values that the previous chart lacked. So a new value must be
+optional, both in values.schema.json and in the templates.
 */}}
 {{- define "minikafka.describe" -}}
 {{- $ := first . -}}
@@ -25,7 +25,7 @@ values.schema.json does not require may be missing.
 {{- $name := include "minikafka.name" $ -}}
 {{- $_ := set $c "name" $name -}}
 {{- $_ = set $c "namespace" (include "minikafka.namespace" $) -}}
-{{- $_ = set $c "isPersistent" (dig "enabled" true (default dict $v.persistence)) -}}
+{{- $_ = set $c "isPersistent" $v.persistence.enabled -}}
 {{- $_ = set $c "domain" (printf "%s-nodes.$(NAMESPACE).svc" $name) -}}
 {{- $_ = set $c "protocol" (print (ternary "SASL_" "" $v.sasl.enabled) (ternary "SSL" "PLAINTEXT" $v.tls.enabled)) -}}
 {{- $tlsCredentials := ternary $v.tls.existingSecret "" (eq $v.tls.format "minikafka") -}}
@@ -114,7 +114,7 @@ omits the chart's version, so that a new version restarts only pods that have ch
 {{- $ := first . -}}
 {{- $labels := dict "app.kubernetes.io/instance" $.Release.Name
   "app.kubernetes.io/name" (default "minikafka" $.Values.nameOverride | include "minikafka.labelValue") -}}
-{{- merge $labels (default dict (last .)) (default dict $.Values.commonLabels) | toYaml -}}
+{{- merge $labels (default dict (last .)) $.Values.commonLabels | toYaml -}}
 {{- end -}}
 
 {{/* minikafka.labelValue takes a name or a version, and returns it as a valid label value. */}}
@@ -134,7 +134,7 @@ arguments override commonLabels and commonAnnotations. Selectors and claim templ
   "helm.sh/chart" (print $.Chart.Name "-" $.Chart.Version | include "minikafka.labelValue")) -}}
 namespace: {{ include "minikafka.namespace" $ | quote }}
 labels: {{- toYaml $labels | nindent 2 }}
-{{- with merge dict (last .) (default dict $.Values.commonAnnotations) }}
+{{- with merge dict (last .) $.Values.commonAnnotations }}
 annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
@@ -142,7 +142,7 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- define "minikafka.image" -}}
 {{- $image := .Values.image -}}
 {{- $repository := $image.repository -}}
-{{- with (.Values.global).imageRegistry -}}
+{{- with .Values.global.imageRegistry -}}
   {{- /* As in Docker, the first component is a registry if it is localhost, or has a dot or a port. */ -}}
   {{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll `^(localhost|[^/]*[.:][^/]*)/` $repository "") -}}
 {{- end -}}
@@ -165,7 +165,7 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch # keeps private files private across restarts
   seccompProfile: {type: RuntimeDefault}
 {{- $pullSecrets := list }}
-{{- range concat (default list (.Values.global).imagePullSecrets) .Values.image.pullSecrets }}
+{{- range concat (default list .Values.global.imagePullSecrets) .Values.image.pullSecrets }}
   {{- if kindIs "map" . }}
     {{- $pullSecrets = append $pullSecrets .name }}
   {{- else }}

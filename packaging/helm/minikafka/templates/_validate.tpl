@@ -126,13 +126,13 @@
 {{- end -}}
 {{- $ownLabels := `^(app|role|minikafka/.*|app\.kubernetes\.io/(name|instance))$` -}}
 {{- range $value, $pattern := dict "podLabels" $ownLabels "commonLabels" $ownLabels "commonAnnotations" `^minikafka/` -}}
-  {{- range $key, $_ := default dict (get $v $value) -}}
+  {{- range $key, $_ := get $v $value -}}
     {{- $rules = concat $rules (list (regexMatch $pattern $key)
       (printf "%s must not set %s, which the chart sets: use another key" $value $key)) -}}
   {{- end -}}
 {{- end -}}
 {{- /* The API server accepts a StatefulSet with these mistakes, and then creates no pods or ignores the volume. */ -}}
-{{- range concat (default list $v.extraContainers) (default list $v.extraInitContainers) -}}
+{{- range concat $v.extraContainers $v.extraInitContainers -}}
   {{- $rules = concat $rules (list (has .name (list "kafka" "check-volume" "check-rack"))
     (printf "the chart has its own container %s: rename the one in extraContainers or extraInitContainers" .name)) -}}
 {{- end -}}
