@@ -197,7 +197,6 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 		return position, true
 	}
 	position.EndOffset = p.log.LogEndOffset()
-	position.Flushed = p.log.Config().FlushMessages == 1 && p.log.Condition().EndLoss != logstore.LostEnd
 	end := position.EndOffset
 	for i := 0; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
 		epoch, start := p.log.EpochStartAt(end - 1)

@@ -229,51 +229,53 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 // offset wins. The result therefore keeps every record that Apache Kafka's election of the last
 // known leader keeps.
 //
-// It waits for every replica that may have a log. One that left the ISR early is no exception: it
-// may have flushed records that the others lost. It does not wait in an unclean election, or if the
-// last known leader flushed every record. comparison.go describes when it also waits briefly for
-// the running replicas. If a broker cannot report, chooseLeader decides as Apache Kafka does. It
-// also does if the last known leader has no usable log, except in an unclean election, in which
-// that log counts as empty.
+// comparison.go describes the comparisons that a waiting leader or an unclean election starts.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
 	logs, complete, canReport := c.reportedLogs(old.LeaderEpoch)
-	if !canReport || !slices.Contains(c.target.Replicas, lastLeader) {
-		return c.chooseLeader(old)
-	}
+	_, isReported := logs[lastLeader]
+	isLost := c.lacksLog(lastLeader)
 	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
 	isUnclean := c.election == electUnclean
-	// wasRequested is true if an earlier request for an unclean election started this comparison.
-	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
-	isLost := c.lacksLog(lastLeader)
-	if isLost && !isUnclean && !wasRequested {
+	// wasUnclean is true if an earlier request for an unclean election started this comparison.
+	wasUnclean := isComparison && old.LeaderRecoveryState == LeaderRecovering
+
+	// The first matching case decides. chooseLeader decides as Apache Kafka does.
+	switch {
+	case !canReport, !slices.Contains(c.target.Replicas, lastLeader):
+		// The logs cannot be compared.
 		return c.chooseLeader(old)
-	}
-
-	// First wait briefly for the running replicas.
-	if isComparison && c.isComparisonPending(comparison, complete) {
+	case isLost && !isUnclean && !wasUnclean:
+		// The last known leader has no usable log. Only an unclean election may count it as empty.
+		return c.chooseLeader(old)
+	case isComparison && c.isComparisonPending(comparison, complete):
+		// A running replica is about to report.
+		return metadata.NoLeader
+	case isUnclean && !isReported && !isLost && c.isAvailable(lastLeader):
+		// The last known leader can lead, and no log is known to extend its log.
+		return c.chooseLeader(old)
+	case isUnclean, wasUnclean && (isReported || isLost):
+		// An unclean election does not wait for stopped replicas.
+		isUnavailable := func(id int32) bool { return !c.isAvailable(id) }
+		return c.electLongestExtension(old, logs, slices.DeleteFunc(slices.Clone(c.target.Replicas), isUnavailable))
+	case !complete:
+		// Any replica may have flushed records that the others lost, even one that left the ISR early.
+		// flush.messages is no evidence to the contrary: it may have changed since the records were written.
 		return metadata.NoLeader
 	}
+	return c.electLongestExtension(old, logs, c.target.Replicas)
+}
 
-	// Then decide whether to wait for all replicas. A lost log is known: it counts as empty.
-	lastLeaderLog, isReported := logs[lastLeader]
-	isKnown := isReported || isLost
-	isRequestDecidable := wasRequested && isKnown
-	mayWait := !isUnclean && !lastLeaderLog.Flushed && !isRequestDecidable
-	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
-		return c.chooseLeader(old) // No log is known to extend the last known leader's.
-	}
-	if mayWait && !complete {
-		return metadata.NoLeader
-	}
-
-	// Elect the longest log that extends the last known leader's.
-	candidates := slices.DeleteFunc(slices.Clone(c.target.Replicas), func(id int32) bool {
+// electLongestExtension returns the replica whose log is the longest of those that extend the last known leader's,
+// or NoLeader while that replica is unavailable. It considers only the given replicas.
+func (c *partitionChange) electLongestExtension(
+	old *metadata.Partition, logs map[int32]metadata.LogPosition, replicas []int32,
+) int32 {
+	lastLeader := c.target.LastKnownELR[0]
+	lastLeaderLog := logs[lastLeader] // It is empty if the log is lost or was not reported.
+	candidates := slices.DeleteFunc(slices.Clone(replicas), func(id int32) bool {
 		log, reported := logs[id]
-		if !reported || !log.Extends(&lastLeaderLog) {
-			return true
-		}
-		return !mayWait && !c.isAvailable(id)
+		return !reported || !log.Extends(&lastLeaderLog)
 	})
 	if len(candidates) == 0 {
 		return c.chooseLeaderWithLog(old, len(logs) > 0)
@@ -285,7 +287,7 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	c.uncleanLeader = true
 	// Without the last known leader's log, deferUncleanElection must wait for the other running
 	// replicas.
-	c.hasComparedLogs = !isLost || !slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
+	c.hasComparedLogs = !c.lacksLog(lastLeader) || !slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
 	return leader
 }
 

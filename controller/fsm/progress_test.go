@@ -265,16 +265,6 @@ func TestUncleanRecoveryWaitsForResignedReplicaOnlyIfItsLogIsLongest(t *testing.
 	}
 }
 
-func TestUncleanRecoveryDoesNotWaitIfLastLeaderFlushedEveryRecord(t *testing.T) {
-	s := newPowerLossScenario(t)
-	flushed := logWithEpochs(metadata.EpochRange{End: 10})
-	flushed.Flushed = true
-	s.reportPosition(2, flushed)
-	require.EqualValues(t, metadata.NoLeader, s.partition().Leader)
-	s.reportPosition(3, flushed)
-	require.EqualValues(t, 3, s.partition().Leader)
-}
-
 func TestBrokerWithBlockedMetadataIsFencedOnlyIfPeersAreBetter(t *testing.T) {
 	for blocked, wantFenced := range map[int32]bool{1: true, 2: false, 3: false} {
 		s := newProgressScenario(t, "1/2/3")

@@ -295,3 +295,21 @@ func TestLongestLogWinsIfEligibleReplicasHaveLostTheirEnds(t *testing.T) {
 		})
 	}
 }
+
+// The config that a broker restarts with says nothing about the records that it had flushed before.
+func TestEnablingFlushesAfterPowerLossKeepsLongestLog(t *testing.T) {
+	s := startLostEndTestAt(t, testtier.CI)
+	s.keepRecords(1, 4, false)
+	s.keepRecords(3, 4, false)
+	for id := 1; id <= 3; id++ {
+		require.NoError(t, os.Remove(filepath.Join(s.dirs[id], ".running")))
+		require.NoError(t, os.RemoveAll(filepath.Join(s.dirs[id], "recovery-point-offset-checkpoint")))
+	}
+	s.StartNode(2) // It leaves the ELR when it registers.
+	s.StopNode(2)
+	s.AddProperties(durableMode)
+	s.StartNodes(1, 3)
+	time.Sleep(4 * time.Second) // Both report their logs. No event marks the absence of an election.
+	s.StartNode(2)
+	require.EqualValues(t, writtenRecords, s.awaitEnd(3))
+}

@@ -29,8 +29,8 @@ type LogPosition struct {
 	// Epochs holds the log's last leader epochs that have records, the latest first. Unused elements
 	// are zero.
 	Epochs [4]EpochRange
-	// Flushed is true if the replica flushes each record before it acknowledges it.
-	Flushed bool
+	// Reserved in the encoding. It must be zero: an older controller would elect without all logs otherwise.
+	_ byte
 }
 
 // EpochRange is the offset range [Start, End) of a log's records from one leader epoch.

@@ -25,10 +25,22 @@ func TestReplicaReportRoundTripAndTruncation(t *testing.T) {
 }
 
 func TestReplicaReportKeepsEpochsAndFlags(t *testing.T) {
-	position := LogPosition{EndOffset: 9, Epochs: [4]EpochRange{{3, 5, 9}, {1, 0, 5}}, Flushed: true}
+	position := LogPosition{EndOffset: 9, Epochs: [4]EpochRange{{3, 5, 9}, {1, 0, 5}}}
 	for _, want := range []ReplicaReport{{MetadataBlocked: true}, {Logs: []LogPosition{position}}} {
 		got, err := DecodeReplicaReport(want.Encode())
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
+}
+
+// The brokers and controllers of a rolling upgrade must agree on the size of a LogPosition.
+func TestLogPositionEndsWithIgnoredZeroByte(t *testing.T) {
+	report := ReplicaReport{Logs: []LogPosition{{EndOffset: 9}}}
+	const reserved = 3*4 + 116
+	encoded := report.Encode()
+	require.Equal(t, []byte{0}, encoded[reserved:])
+	encoded[reserved] = 1
+	decoded, err := DecodeReplicaReport(encoded)
+	require.NoError(t, err)
+	require.Equal(t, report, decoded)
 }
