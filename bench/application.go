@@ -24,9 +24,10 @@ type traffic struct {
 	partitions int
 	rate       int // Records per second over all producers, or unthrottled.
 	codec      string
-	durable    bool // durable sets flush.messages=1.
 	producers  int
 	linger     time.Duration
+	// countsWrites adds the diskWrites metric. It needs a fixed rate.
+	countsWrites bool
 }
 
 const (
@@ -37,58 +38,37 @@ const (
 )
 
 // applicationTraffic returns the traffic of four producers with a linger of 5 ms.
-func applicationTraffic(partitions, rate int, codec string, durable bool) traffic {
+func applicationTraffic(partitions, rate int, codec string) traffic {
 	return traffic{
 		partitions: partitions,
 		rate:       rate,
 		codec:      codec,
-		durable:    durable,
 		producers:  4,
 		linger:     5 * time.Millisecond,
 	}
 }
 
-// applicationWorkloads returns all combinations of partition count, durability, rate and codec.
-// Workloads that can share a topic are adjacent. All require the -full flag.
+// applicationWorkloads returns all combinations of partition count, rate and codec on three nodes, and the partition
+// counts on one node. Workloads that can share a topic are adjacent. All require the -full flag.
 func applicationWorkloads() []workload {
 	var list []workload
 	for _, partitions := range []int{1, 100, 1000} {
-		for _, durable := range []bool{false, true} {
-			for _, rate := range []int{200, 2000, 20_000, unthrottled} {
-				for _, codec := range []string{noCompression, "lz4", "zstd"} {
-					list = append(list, applicationTraffic(partitions, rate, codec, durable).workload())
-				}
+		for _, rate := range []int{200, 2000, 20_000, unthrottled} {
+			for _, codec := range []string{noCompression, "lz4", "zstd"} {
+				w := applicationTraffic(partitions, rate, codec).workload()
+				w.cluster = true
+				list = append(list, w)
 			}
 		}
+		w := applicationTraffic(partitions, pageRate, noCompression).workload()
+		w.name = "one node, " + w.name
+		list = append(list, w)
 	}
-	mixed := workload{name: mixedDurability, cluster: true, fullOnly: true, bytes: 50_000_000, run: runMixedDurability}
-	return append(list, mixed)
-}
-
-const mixedDurability = "application: topic that does not sync, with 100 durable partitions"
-
-// runMixedDurability measures 200 records per second without lingering, while a durable topic has traffic.
-func runMixedDurability(c *target, e *environment) (v metricValues, u resourceUsage, err error) {
-	durable := applicationTraffic(100, 2000, noCompression, true)
-	durableTopic, err := durable.prepareTopic(c, e)
-	if err != nil {
-		return nil, u, err
-	}
-	live := traffic{partitions: 1, rate: 200, codec: noCompression, producers: 1}
-	topic := e.newTopicName()
-	if err := c.createTopic(topic, 1); err != nil {
-		return nil, u, err
-	}
-	_, _, err = durable.measure(c, e, durableTopic, func() (err error) {
-		v, u, err = live.measure(c, e, topic, func() error { return sleep(e.duration) })
-		return err
-	})
-	delete(v, cpuPerRecord) // Most of the CPU time belongs to the other topic.
-	return v, u, errors.Join(err, c.requestTopicDeletion(topic))
+	return list
 }
 
 func (t traffic) workload() workload {
-	w := workload{name: t.name(), cluster: true, durable: t.durable, fullOnly: true, bytes: 50_000_000, run: t.run}
+	w := workload{name: t.name(), fullOnly: true, bytes: 50_000_000, run: t.run}
 	if t.rate == unthrottled {
 		w.bytesPerSecond = 600_000_000 // The sum over three replicas.
 	} else if t.writesMuch() {
@@ -98,9 +78,9 @@ func (t traffic) workload() workload {
 }
 
 // writesMuch reports whether the writeback of a run's records would disturb the next run.
-func (t traffic) writesMuch() bool { return t.rate == unthrottled || t.rate > 2000 }
+func (t traffic) writesMuch() bool { return t.rate == unthrottled || t.rate > pageRate }
 
-// name returns the workload name, such as "application: 100 partitions, 2000 records/s, lz4, durable".
+// name returns the workload name, such as "application: 100 partitions, 2000 records/s, lz4".
 func (t traffic) name() string {
 	name := fmt.Sprintf("application: %d partitions", t.partitions)
 	if t.partitions == 1 {
@@ -114,20 +94,13 @@ func (t traffic) name() string {
 	if t.codec != noCompression {
 		name += ", " + t.codec
 	}
-	if t.durable {
-		name += ", durable"
-	}
 	return name
 }
 
-// prepareTopic returns a topic with the partitions and durability of t.
+// prepareTopic returns a topic with the partitions of t.
 func (t traffic) prepareTopic(c *target, e *environment) (string, error) {
-	var configs []string
-	if t.durable {
-		configs = []string{"flush.messages=1"}
-	}
-	return c.reuseTopic(e, fmt.Sprint(t.partitions, configs), func(name string) error {
-		return c.createBalancedTopic(name, int32(t.partitions), configs...)
+	return c.reuseTopic(e, strconv.Itoa(t.partitions), func(name string) error {
+		return c.createBalancedTopic(name, int32(t.partitions))
 	})
 }
 
@@ -169,12 +142,8 @@ func (t traffic) measure(
 	defer fail(nil)
 	producers := make([]*kgo.Client, t.producers)
 	for i := range producers {
-		codec := t.codec
-		if codec == everyCodec {
-			codec = codecs[i]
-		}
 		cl, err := newClient(c, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(t.linger),
-			producerCompressionOption(codec))
+			producerCompressionOption(t.codec))
 		if err != nil {
 			return nil, resourceUsage{}, err
 		}
@@ -191,6 +160,7 @@ func (t traffic) measure(
 	}
 	defer consumer.Close()
 
+	writesBefore, hasDisk := t.diskWrites(e)
 	r := &trafficRun{traffic: t, values: jsonValues(), start: time.Now(), fail: fail}
 	var consuming, producing sync.WaitGroup
 	consuming.Go(func() { r.consume(ctx, consumer) })
@@ -203,11 +173,16 @@ func (t traffic) measure(
 		producing.Go(func() { r.produceAtRate(ctx, producers, &stop) })
 	}
 	time.Sleep(trafficWarmup(e.duration))
-	from := time.Since(r.start)
-	acknowledgedBefore := r.acknowledged.Load()
-	u, err := measureUsage(c, during)
-	acknowledged := r.acknowledged.Load() - acknowledgedBefore
-	to := time.Since(r.start)
+	var from, to time.Duration
+	var acknowledged, syncs int64
+	u, err := measureUsage(c, func() error {
+		from = time.Since(r.start)
+		acknowledgedBefore, syncsBefore := r.acknowledged.Load(), e.disk.syncCount()
+		err := during()
+		acknowledged, syncs = r.acknowledged.Load()-acknowledgedBefore, e.disk.syncCount()-syncsBefore
+		to = time.Since(r.start)
+		return err
+	})
 	stop.Store(true)
 	timeout := time.AfterFunc(drainTimeout, func() {
 		fail(fmt.Errorf("received only %d of %d records", r.received.Load(), r.sent.Load()))
@@ -223,7 +198,22 @@ func (t traffic) measure(
 	if err != nil {
 		return nil, u, err
 	}
-	return r.summarize(from, to, acknowledged, u), u, nil
+	v := r.summarize(from, to, acknowledged, u)
+	if e.disk != nil {
+		v[syncRate] = float64(syncs) / u.seconds
+	}
+	if writesAfter, ok := t.diskWrites(e); ok && hasDisk {
+		v[diskWrites] = (writesAfter - writesBefore) / to.Seconds()
+	}
+	return v, u, nil
+}
+
+// diskWrites returns the number of write operations that the brokers' disk has completed, if t counts them.
+func (t traffic) diskWrites(e *environment) (count float64, ok bool) {
+	if !t.countsWrites {
+		return 0, false
+	}
+	return completedWrites(e.dir)
 }
 
 // primePartitions appends a record to each partition, so that all replicas are open before the run,

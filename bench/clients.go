@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -221,11 +220,10 @@ func javaProducerPerfTest(size, count int) runFunc {
 		if err != nil {
 			return nil, u, err
 		}
-		summary, recordsPerSecond, err := parseProducerSummary(out, count)
+		recordsPerSecond, err := parseProducerSummary(out, count)
 		if err != nil {
 			return nil, u, err
 		}
-		u.toolOutput = fmt.Sprintf("$ kafka-producer-perf-test.sh %s\n%s", strings.Join(args, " "), summary)
 		v := transferMetrics(u, int64(size)*int64(count))
 		// The tool's own rate excludes the start of its JVM.
 		v[recordRate] = recordsPerSecond / 1e3
@@ -234,16 +232,15 @@ func javaProducerPerfTest(size, count int) runFunc {
 	}
 }
 
-// parseProducerSummary returns the summary line of kafka-producer-perf-test and the rate in it. It fails unless
+// parseProducerSummary returns the rate in the summary line of kafka-producer-perf-test. It fails unless
 // count records were sent, because the tool exits with status 0 after failed sends.
-func parseProducerSummary(out string, count int) (line string, recordsPerSecond float64, err error) {
+func parseProducerSummary(out string, count int) (recordsPerSecond float64, err error) {
 	match := regexp.MustCompile(fmt.Sprintf(`(?m)^%d records sent, ([\d.]+) records/sec.*99\.9th.*$`, count)).
 		FindStringSubmatch(out)
 	if match == nil {
-		return "", 0, fmt.Errorf("kafka-producer-perf-test printed no summary of %d records:\n%s", count, out)
+		return 0, fmt.Errorf("kafka-producer-perf-test printed no summary of %d records:\n%s", count, out)
 	}
-	recordsPerSecond, err = strconv.ParseFloat(match[1], 64)
-	return match[0], recordsPerSecond, err
+	return strconv.ParseFloat(match[1], 64)
 }
 
 // javaConsumerPerfTest runs kafka-consumer-perf-test.

@@ -50,12 +50,12 @@ func clusterWorkloads() []workload {
 		{
 			name:  "three replicas: one-record produce, 1 connection",
 			bytes: 50_000_000,
-			run:   singleRecordProduce(1, 5_000, nil),
+			run:   singleRecordProduce(1, 5_000),
 		},
 		{
 			name:  "three replicas: one-record produce, 64 connections",
 			bytes: 50_000_000,
-			run:   singleRecordProduce(64, 32_000, nil),
+			run:   singleRecordProduce(64, 32_000),
 		},
 		{
 			name:  "three replicas: acknowledged at 1,000 records/s",
@@ -91,10 +91,10 @@ func clusterWorkloads() []workload {
 // clusterWarmup returns shortened cluster workloads to run before measuring.
 func clusterWarmup() []runFunc {
 	return []runFunc{
-		applicationTraffic(100, 2000, noCompression, false).run, applicationTraffic(100, 2000, "zstd", false).run,
+		applicationTraffic(100, 2000, noCompression).run, applicationTraffic(100, 2000, "zstd").run,
 		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000),
-		singleRecordProduce(64, 3_200, nil),
-		singleRecordProduce(1, 500, nil), produceLatency(1000),
+		singleRecordProduce(64, 3_200),
+		singleRecordProduce(1, 500), produceLatency(1000),
 	}
 }
 

@@ -5,9 +5,6 @@ import "github.com/twmb/franz-go/pkg/kgo"
 // codecs lists the codecs of the compression workloads. The first is the uncompressed control.
 var codecs = []string{noCompression, "gzip", "snappy", "lz4", "zstd"}
 
-// everyCodec is the codec of a traffic whose producer i uses codecs[i].
-const everyCodec = "every codec"
-
 func producerCompressionOption(name string) kgo.Opt {
 	byName := map[string]kgo.CompressionCodec{
 		noCompression: kgo.NoCompression(),
@@ -22,7 +19,7 @@ func producerCompressionOption(name string) kgo.Opt {
 // compressionTraffic returns the traffic of an unthrottled application on one node.
 func compressionTraffic(codec string) traffic {
 	const partitions = 6
-	return applicationTraffic(partitions, unthrottled, codec, false /* durable */)
+	return applicationTraffic(partitions, unthrottled, codec)
 }
 
 // compressionWorkload measures the broker's CPU time per acknowledged record.
@@ -50,12 +47,4 @@ func compressionWorkloads() (list []workload) {
 		list = append(list, compressionWorkload(codec))
 	}
 	return list
-}
-
-// compressionWarmup returns traffic with one producer for each codec. The codecs share most of the
-// broker's code, so a separate warm-up for each would only take longer.
-func compressionWarmup() traffic {
-	t := compressionTraffic(everyCodec)
-	t.producers = len(codecs)
-	return t
 }

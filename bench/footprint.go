@@ -17,15 +17,18 @@ func (c *target) label() string {
 	if c.isBaseline() {
 		return "bound"
 	}
+	if c.syncsTopics {
+		return kafkaSyncTarget
+	}
 	return c.name
 }
 
 // setUpTopic calls createTopic, except on baselines, which have no topics.
-func (c *target) setUpTopic(name string, partitions int32, configs ...string) error {
+func (c *target) setUpTopic(name string, partitions int32) error {
 	if c.isBaseline() {
 		return nil
 	}
-	return c.createTopic(name, partitions, configs...)
+	return c.createTopic(name, partitions)
 }
 
 func (c *target) tearDownTopic(name string) error {

@@ -5,6 +5,7 @@
 //
 //	bench [-runs 5] [-workloads REGEXP] [-full] [-targets minikafka,kafka] [-out results/NAME]
 //	bench -page                measure and rewrite the tables of docs/performance.md
+//	bench tables               rewrite them from the stored results
 //	bench report FILE.json     regenerate the table and charts from stored results
 //
 // The internal subcommands "bound" and "loop" run the two baseline servers, and "read" runs the
@@ -16,6 +17,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,6 +43,8 @@ func run(args []string) error {
 			return serveRequestBaseline(args[1:])
 		case "read":
 			return readBacklog(args[1:])
+		case "tables":
+			return rewriteTables("..")
 		case "report":
 			return regenerateReport(args[1:])
 		}
@@ -88,23 +92,52 @@ type options struct {
 	quietWait time.Duration
 	roundTrip time.Duration // delay added to replication connections
 	profile   string        // pprof output directory; empty disables profiling
+	cpuOnly   bool
 
 	kafkaVersion string // The Apache Kafka release that Mini Kafka matches.
 	page, smoke  bool
+	publish      bool              // publish is true if -page stores its results and rewrites the documents.
 	binaries     map[string]string // Paths of further Mini Kafka executables, by target name.
 	scale        float64           // Factor for the bytes and requests of a run.
 	duration     time.Duration     // Measured period of the workloads with a fixed rate.
 	backlogBytes int64
 	fsyncDelay   time.Duration
+	syncLimit    int
 
-	// pageSection.options sets these fields.
-	pageWarmup []runFunc
-	setup      runSetup
+	disk       *slowDisk // runWorkloads sets it from fsyncDelay and syncLimit.
+	pageWarmup []runFunc // pageSection.options sets it.
 }
 
-// smokeDefaults holds the defaults of the flags with -smoke.
+// pageDefaults holds the defaults of the flags with -page. They keep the whole page within 15 minutes on two CPUs.
+var pageDefaults = map[string]string{
+	"runs": "3", "scale": "0.5", "duration": "1.5s", "warmup": "70s", "quiet-wait": "400ms",
+	"targets": strings.Join(pageTargets, ","),
+}
+
+// smokeDefaults overrides pageDefaults with -smoke.
 var smokeDefaults = map[string]string{
 	"runs": "1", "scale": "0.01", "duration": "300ms", "warmup": "0s", "quiet-wait": "0s",
+}
+
+// applyPageDefaults sets the flags that the command line has not set, and decides whether the run is published.
+func (o *options) applyPageDefaults(f *flag.FlagSet) error {
+	isSet := map[string]bool{}
+	f.Visit(func(set *flag.Flag) { isSet[set.Name] = true })
+	o.page = true
+	o.publish = !o.smoke && !isSet["workloads"] && !isSet["targets"] && !isSet["out"]
+	defaults := maps.Clone(pageDefaults)
+	if o.smoke {
+		maps.Copy(defaults, smokeDefaults)
+	}
+	for name, value := range defaults {
+		if isSet[name] {
+			continue
+		}
+		if err := f.Set(name, value); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func parseFlags(args []string) (options, error) {
@@ -118,13 +151,17 @@ func parseFlags(args []string) (options, error) {
 		"with -cluster, round-trip time that a proxy adds to replication connections")
 	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
 	targets := f.String("targets", "minikafka,kafka",
-		"comma-separated brokers to measure: minikafka, kafka, or NAME=PATH for another Mini Kafka executable")
-	f.BoolVar(&o.page, "page", false, "measure and rewrite the tables of docs/performance.md; resumes a previous run")
+		"comma-separated brokers to measure: minikafka, kafka, kafka-sync (kafka with flush.messages=1),\n"+
+			"or NAME=PATH for another Mini Kafka executable")
+	f.BoolVar(&o.page, "page", false,
+		"measure and rewrite the tables of docs/performance.md; resumes a run of the same build.\n"+
+			"With -workloads, -targets or -out, it only prints them")
 	f.BoolVar(&o.smoke, "smoke", false, "like -page with tiny runs, on any host, and without changing the page")
 	f.Float64Var(&o.scale, "scale", 1, "factor for the bytes and requests of a run")
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured period of the latency and application workloads")
 	f.Int64Var(&o.backlogBytes, "backlog-bytes", 3*gb, "size of the backlog that is read beside live traffic")
 	f.DurationVar(&o.fsyncDelay, "fsync-delay", 0, "time added to each fsync, fdatasync and syncfs call of the brokers")
+	f.IntVar(&o.syncLimit, "sync-limit", 0, "maximum of those calls per second, over all brokers; 0 is no limit")
 	f.StringVar(&o.root, "root", "..", "repository root")
 	f.StringVar(&o.binary, "binary", "", "path of the minikafka executable (default ROOT/bin/minikafka)")
 	f.StringVar(&o.cache, "cache", "",
@@ -133,12 +170,18 @@ func parseFlags(args []string) (options, error) {
 	f.StringVar(&o.out, "out", "", "result path without extension (default ROOT/bench/results/DATE-COMMIT)")
 	f.DurationVar(&o.warmup, "warmup", 30*time.Second,
 		"duration of Apache Kafka's JIT warm-up; other brokers get a tenth.\n"+
-			"With -page, its minimum on three nodes; the maximum for all brokers is twice as long")
+			"With -page, the duration on one node with the real disk")
 	f.DurationVar(&o.quietWait, "quiet-wait", 20*time.Second, "maximum wait for an idle host before each run")
 	f.StringVar(&o.profile, "profile", "",
 		"write CPU, heap, mutex and block profiles of minikafka to `directory` instead of comparing targets")
+	f.BoolVar(&o.cpuOnly, "cpu-only", false, "with -profile, write only CPU profiles")
 	if err := f.Parse(args); err != nil {
 		return o, err
+	}
+	if o.page || o.smoke {
+		if err := o.applyPageDefaults(f); err != nil {
+			return o, err
+		}
 	}
 	var err error
 	if o.workloads, err = regexp.Compile(*workloads); err != nil {
@@ -147,23 +190,8 @@ func parseFlags(args []string) (options, error) {
 	if err := o.parseTargets(*targets); err != nil {
 		return o, err
 	}
-	isSet := map[string]bool{}
-	f.Visit(func(set *flag.Flag) { isSet[set.Name] = true })
 	if o.profile != "" {
 		o.targets = []string{minikafkaTarget}
-	}
-	if o.smoke {
-		o.page = true
-		for name, value := range smokeDefaults {
-			if isSet[name] {
-				continue
-			}
-			if err := f.Set(name, value); err != nil {
-				return o, err
-			}
-		}
-	} else if o.page && (o.targets[0] != minikafkaTarget || !slices.Contains(o.targets, kafkaTarget)) {
-		return o, errors.New("-page needs -targets minikafka,kafka, optionally followed by NAME=PATH")
 	}
 	if o.root, err = filepath.Abs(o.root); err != nil {
 		return o, err
@@ -183,10 +211,10 @@ func parseFlags(args []string) (options, error) {
 	fallback(&o.binary, filepath.Join(o.root, "bin", "minikafka"))
 	fallback(&o.cache, os.Getenv("KAFKA_CACHE"), filepath.Join(o.root, "compat-tests", ".cache"))
 	fallback(&o.dir, filepath.Join(o.root, "bench", ".data"))
-	if o.smoke {
-		fallback(&o.out, filepath.Join(o.dir, "smoke"))
+	if o.publish {
+		fallback(&o.out, filepath.Join(o.root, pageResults))
 	} else if o.page {
-		fallback(&o.out, filepath.Join(o.root, "bench", "results", "performance"))
+		fallback(&o.out, filepath.Join(o.dir, "page"))
 	}
 	fallback(&o.out, filepath.Join(o.root, "bench", "results", time.Now().Format("2006-01-02")+"-"+gitRevision(o.root)))
 	for _, p := range []*string{&o.binary, &o.cache, &o.dir, &o.out, &o.profile} {
@@ -205,7 +233,8 @@ func (o *options) parseTargets(list string) error {
 	o.binaries = map[string]string{}
 	for entry := range strings.SplitSeq(list, ",") {
 		name, path, hasPath := strings.Cut(entry, "=")
-		if _, builtIn := ports[name]; hasPath && builtIn || slices.Contains(o.targets, name) {
+		isBuiltIn := ports[name] != 0 || name == kafkaSyncTarget
+		if hasPath && isBuiltIn || slices.Contains(o.targets, name) {
 			return fmt.Errorf("target name %q is taken; choose another", name)
 		}
 		o.targets = append(o.targets, name)
@@ -216,6 +245,9 @@ func (o *options) parseTargets(list string) error {
 			return fmt.Errorf("target %s: %w", name, err)
 		}
 		o.binaries[name] = path
+	}
+	if slices.Contains(o.targets, kafkaSyncTarget) && !slices.Contains(o.targets, kafkaTarget) {
+		return errors.New("target kafka-sync uses the processes of kafka; add kafka to -targets")
 	}
 	return nil
 }

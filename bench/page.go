@@ -8,34 +8,49 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 )
 
 // This file measures the tables of docs/performance.md (-page). pagetables.go renders them.
 
+// pageResults is the path of the stored results below the repository root, without the extension.
+const pageResults = "bench/results/performance"
+
+// pageTargets holds the columns of each table.
+var pageTargets = []string{minikafkaTarget, kafkaTarget, kafkaSyncTarget}
+
 // The names of the tables. They appear in the page's markers and are the prefixes of the workload names.
 const (
-	singleNodeTable  = "single-node"
-	perfTestTable    = "perf-test"
-	footprintTable   = "footprint"
-	compressionTable = "compression"
-	latencyTable     = "latency"
-	threeNodesTable  = "three-nodes"
-	durabilityTable  = "durability"
-	buildsTable      = "builds"
-	modesTable       = "modes"
+	footprintTable  = "footprint"
+	oneNodeTable    = "one-node"
+	threeNodesTable = "three-nodes"
+	realDiskTable   = "real-disk"
+	slowDiskTable   = "slow-disk"
+)
+
+// The labels of the rows.
+const (
+	idleLabel        = "empty broker"
+	rawProduceLabel  = "raw produce"
+	rawFetchLabel    = "raw fetch"
+	applicationLabel = "application"
+	awaitedLabel     = "awaited send"
+	endToEndLabel    = "end to end"
+)
+
+const (
+	pagePartitions = 12     // The partitions of the application and awaited send workloads.
+	pageRate       = 10_000 // The records per second of the end-to-end workloads.
+	// The simulated disk has the limit of a default volume on AWS.
+	slowDiskDelay, slowDiskLimit = time.Millisecond, 3000
 )
 
 // pageSection is a set of brokers and the rows that are measured on it. The brokers start and warm up once.
 type pageSection struct {
-	cluster    bool
-	fsyncDelay time.Duration
-	// versus names the targets that Mini Kafka is compared with. If it is empty, all NAME=PATH targets are.
-	versus []string
-	// warmup holds short forms of the rows' workloads.
-	warmup []runFunc
-	rows   []pageRow
+	cluster, slowDisk bool
+	warmupFactor      float64   // Factor for -warmup.
+	warmup            []runFunc // Short forms of the rows' workloads.
+	rows              []pageRow
 }
 
 // pageRow is a workload, and the metrics of it that a table shows.
@@ -48,252 +63,182 @@ type pageRow struct {
 // name returns the name of the row's result, which -workloads selects.
 func (row pageRow) name() string { return row.table + "/" + row.label }
 
-// namedWorkload returns the workload with the given name, which must exist.
-func namedWorkload(name string) workload {
-	all := allWorkloads()
-	return all[slices.IndexFunc(all, func(w workload) bool { return w.name == name })]
-}
-
-// The labels of the rows that the summary quotes.
-const (
-	rawProduceLabel   = "raw produce, 1 MB batches"
-	rawFetchLabel     = "raw fetch, 4 MB"
-	oneRecordLabel    = "one-record produce, 1 connection"
-	perfTestLabel     = "kafka-producer-perf-test"
-	idleLabel         = "start and idle"
-	acknowledgedLabel = "acknowledged at 1,000 records/s"
-)
-
-// pageFsyncDelay is typical of a network-attached SSD.
-const pageFsyncDelay = 2 * time.Millisecond
-
 // pageSections returns the contents of the page. Rows are measured in this order.
 func pageSections() []pageSection {
-	return []pageSection{
-		singleNodeSection(), modesSection(0), modesSection(pageFsyncDelay), compressionSection(), clusterSection(),
-		durabilitySection(0), durabilitySection(pageFsyncDelay), buildsSection(),
+	return []pageSection{oneNodeSection(), slowDiskSection(), threeNodesSection()}
+}
+
+// pageRows returns the rows of all sections.
+func pageRows() (rows []pageRow) {
+	for _, s := range pageSections() {
+		rows = append(rows, s.rows...)
+	}
+	return rows
+}
+
+// produceRows returns the rows that one node and three nodes have in common. A raw run writes 1 GB or more in all.
+func produceRows(table string, replicas int64) []pageRow {
+	total := max(gb, 2*gb/replicas)
+	raw := workload{bytes: total * replicas, run: rawProduce(1000, 1024, total, 5)}
+	application := applicationTraffic(pagePartitions, unthrottled, noCompression).workload()
+	return []pageRow{
+		{table, rawProduceLabel, raw, []string{throughput, cpuPerGB}},
+		{table, applicationLabel, application, []string{recordRate, cpuPerRecord}},
+		{table, awaitedLabel, workload{run: measureAwaitedSends}, []string{p50, p99}},
 	}
 }
 
-func singleNodeSection() pageSection {
-	perfTest := workload{bytes: 2 * gb, run: javaProducerPerfTest(1024, 2_000_000)}
+// produceWarmup returns the warm-up for produceRows and the end-to-end rows. JIT compilation depends on the number of
+// requests, so the first workload has the highest request rate.
+func produceWarmup() []runFunc {
+	steady := applicationTraffic(pagePartitions, pageRate, noCompression)
+	return []runFunc{
+		singleRecordProduce(8, 16_000), measureAwaitedSends, steady.run,
+		whileSyncing(measureAwaitedSends), rawProduce(1000, 1024, gb/10, 5),
+		applicationTraffic(pagePartitions, unthrottled, noCompression).run,
+	}
+}
+
+// partitionsLabel returns the label of a row of the disk tables.
+func partitionsLabel(partitions int) string {
+	if partitions == 1 {
+		return "1 partition"
+	}
+	return fmt.Sprintf("%d partitions", partitions)
+}
+
+// diskRow returns a row with the end-to-end latency, and with operations as the metric for the disk's load.
+func diskRow(table string, partitions int, operations string) pageRow {
+	t := applicationTraffic(partitions, pageRate, noCompression)
+	t.countsWrites = operations == diskWrites
+	return pageRow{table, partitionsLabel(partitions), t.workload(), []string{p50, operations}}
+}
+
+func oneNodeSection() pageSection {
+	idle := workload{fresh: true, run: measureIdleMemory}
+	fetch := workload{bytes: gb, readOnly: true, run: rawFetch(4*mib, 6*gb)}
 	return pageSection{
-		versus: []string{kafkaTarget},
-		warmup: []runFunc{
-			rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), singleRecordProduce(1, 10_000, nil),
-			javaProducerPerfTest(1024, 100_000),
-		},
-		rows: []pageRow{
-			{singleNodeTable, rawProduceLabel, namedWorkload(rawProduceLabel), []string{throughput, cpuPerGB}},
-			{singleNodeTable, rawFetchLabel, namedWorkload(rawFetchLabel), []string{throughput, cpuPerGB}},
-			{singleNodeTable, oneRecordLabel, namedWorkload(oneRecordLabel), []string{cpuPerRequest}},
-			{perfTestTable, perfTestLabel, perfTest, []string{recordRate, cpuPerGB}},
-			{footprintTable, idleLabel, namedWorkload("resident when idle"), []string{startupMs, memoryRSS}},
-		},
+		warmupFactor: 1,
+		warmup:       append(produceWarmup(), rawFetch(4*mib, 2*gb)),
+		rows: append(produceRows(oneNodeTable, 1),
+			pageRow{oneNodeTable, rawFetchLabel, fetch, []string{throughput, cpuPerGB}},
+			diskRow(realDiskTable, 1, diskWrites), diskRow(realDiskTable, 100, diskWrites),
+			pageRow{footprintTable, idleLabel, idle, []string{startupMs, memoryRSS}}),
 	}
 }
 
-func compressionSection() pageSection {
-	s := pageSection{versus: []string{kafkaTarget, beforeTarget}, warmup: []runFunc{compressionWarmup().run}}
-	for _, codec := range codecs {
-		metrics := []string{cpuPerRecord, recordRate}
-		s.rows = append(s.rows, pageRow{compressionTable, codec, compressionWorkload(codec), metrics})
-	}
-	return s
-}
-
-// latencyRates holds the records per second of the latency plot.
-var latencyRates = []int{2000, 10_000, 40_000, 100_000}
-
-// latencyTraffic returns the traffic of the latency plot. One producer and one partition per node keep the
-// request rate low enough for three JVMs on two CPUs.
-func latencyTraffic(rate int, durable bool) traffic {
-	t := applicationTraffic(clusterSize, rate, noCompression, durable)
-	t.producers = 1
-	return t
-}
-
-func latencyRow(rate int, durable bool) pageRow {
-	label := fmt.Sprintf("%d records/s", rate)
-	if durable {
-		label += ", durable"
-	}
-	return pageRow{latencyTable, label, latencyTraffic(rate, durable).workload(), []string{p50, p99}}
-}
-
-func clusterSection() pageSection {
-	s := pageSection{
-		cluster: true,
-		versus:  []string{kafkaTarget},
-		warmup: []runFunc{
-			// The first two have the highest request rates, so they trigger the compilation of the request path.
-			singleRecordProduce(1, 5_000, nil), produceLatency(5000),
-			produceLatency(1000), rawProduce(1000, 1024, gb/5, 5),
-			latencyTraffic(10_000, false).run, latencyTraffic(10_000, true).run,
-		},
-	}
-	for _, durable := range []bool{false, true} {
-		for i, rate := range latencyRates {
-			row := latencyRow(rate, durable)
-			if i > 0 {
-				row.workload.lowerRate = latencyRow(latencyRates[i-1], durable).name()
-			}
-			s.rows = append(s.rows, row)
-		}
-	}
-	// The summary quotes these rows, so they run last, when Apache Kafka has had the most load.
-	produce := namedWorkload("three replicas: " + rawProduceLabel + ", 1 GB a run")
-	acknowledged := namedWorkload("three replicas: " + acknowledgedLabel)
-	s.rows = append(s.rows,
-		pageRow{threeNodesTable, rawProduceLabel, produce, []string{throughput, cpuPerGB}},
-		pageRow{threeNodesTable, acknowledgedLabel, acknowledged, []string{p50, p99}})
-	return s
-}
-
-func durableRow(partitions int, fsyncDelay time.Duration) pageRow {
-	w := applicationTraffic(partitions, 2000, noCompression, true).workload()
-	label := resultName(strings.TrimPrefix(w.name, "application: "), fsyncDelay)
-	return pageRow{durabilityTable, label, w, []string{p50, p99, brokerCores}}
-}
-
-func unthrottledRow(durable bool) pageRow {
-	w := applicationTraffic(100, unthrottled, noCompression, durable).workload()
-	return pageRow{durabilityTable, strings.TrimPrefix(w.name, "application: "), w, []string{recordRate, cpuPerRecord}}
-}
-
-func durabilitySection(fsyncDelay time.Duration) pageSection {
-	s := pageSection{
-		cluster:    true,
-		fsyncDelay: fsyncDelay,
-		versus:     []string{beforeTarget},
-		warmup:     []runFunc{durableRow(1, fsyncDelay).workload.run},
-		rows:       []pageRow{durableRow(1, fsyncDelay), durableRow(100, fsyncDelay), durableRow(1000, fsyncDelay)},
-	}
-	if fsyncDelay == 0 {
-		s.rows = slices.Insert(s.rows, 0, unthrottledRow(false), unthrottledRow(true))
-	}
-	return s
-}
-
-func buildsSection() pageSection {
-	// Two builds differ by less than two brokers do, so these rows have more runs.
-	row := func(label string, runs int, metric string) pageRow {
-		w := namedWorkload(label)
-		w.minRuns = runs
-		w.goals = nil // They refer to Apache Kafka.
-		return pageRow{buildsTable, label, w, []string{metric}}
-	}
+// slowDiskSection needs its own brokers, because a seccomp filter cannot be added to a running process.
+func slowDiskSection() pageSection {
+	steady := applicationTraffic(1, pageRate, noCompression)
 	return pageSection{
-		warmup: []runFunc{rawFetch(4*mib, gb), singleRecordProduce(1, 10_000, nil)},
+		slowDisk:     true,
+		warmupFactor: 0.4,
+		warmup:       []runFunc{steady.run, measureAwaitedSends, whileSyncing(steady.run)},
 		rows: []pageRow{
-			row(rawFetchLabel, 9, cpuPerGB), row(oneRecordLabel, 9, cpuPerRequest),
-			row("exec to first Metadata", 15, startupMs),
+			diskRow(slowDiskTable, 1, syncRate), diskRow(slowDiskTable, 100, syncRate),
+			diskRow(slowDiskTable, 1000, syncRate),
 		},
 	}
 }
 
-// runSetup describes how a row was measured. A stored row is measured again if its setup differs.
-type runSetup struct {
-	Commit   string `json:"commit"`
-	Machine  string `json:"machine"`
-	Settings string `json:"settings"`
-	Java     string `json:"java,omitempty"`
-	Builds   string `json:"builds,omitempty"` // The names and versions of the NAME=PATH targets.
+func threeNodesSection() pageSection {
+	// One producer and one partition per node keep the request rate low enough for three JVMs on two CPUs.
+	steady := applicationTraffic(clusterSize, pageRate, noCompression)
+	steady.producers = 1
+	return pageSection{
+		cluster:      true,
+		warmupFactor: 2,
+		warmup:       produceWarmup(),
+		rows: append(produceRows(threeNodesTable, clusterSize),
+			pageRow{threeNodesTable, endToEndLabel, steady.workload(), []string{p50, p99}}),
+	}
 }
 
 // options returns o with the section's brokers and warm-up.
-func (s pageSection) options(o options) (options, error) {
+func (s pageSection) options(o options) options {
 	o.cluster = s.cluster
-	o.fsyncDelay = s.fsyncDelay
+	if s.slowDisk {
+		o.fsyncDelay, o.syncLimit = slowDiskDelay, slowDiskLimit
+	}
 	o.pageWarmup = s.warmup
-	if !s.cluster {
-		o.warmup /= 2 // One JVM has the CPUs to itself.
-	}
-	o.targets = slices.DeleteFunc(slices.Clone(o.targets), func(name string) bool {
-		isCompared := slices.Contains(s.versus, name)
-		if len(s.versus) == 0 {
-			isCompared = o.binaries[name] != ""
-		}
-		return name != minikafkaTarget && !isCompared
-	})
-	var builds []string
-	for _, name := range o.targets {
-		if path := o.binaries[name]; path != "" {
-			version, err := exec.Command(path, "version").Output()
-			if err != nil {
-				return o, fmt.Errorf("running %s version: %w", path, err)
-			}
-			builds = append(builds, fmt.Sprintf("`%s` is %s", name, strings.TrimSpace(string(version))))
-		}
-	}
-	o.setup.Builds = strings.Join(builds, ", ")
-	if !slices.Contains(s.versus, kafkaTarget) {
-		o.setup.Java = ""
-	}
-	return o, nil
+	o.warmup = time.Duration(s.warmupFactor * float64(o.warmup))
+	return o
 }
 
-// pendingWorkloads returns the section's selected workloads that have no complete result with o.setup in r.
+// pendingWorkloads returns the section's selected workloads that have no complete result in r.
 func (s pageSection) pendingWorkloads(r *report, o options) []workload {
 	var pending []workload
 	for _, row := range s.rows {
-		done := r.completeResult(row.name())
-		if done != nil && done.Setup == o.setup || !o.workloads.MatchString(row.name()) {
+		stored := r.result(row.name())
+		isDone := stored != nil && stored.Error == ""
+		if isDone || !o.workloads.MatchString(row.name()) {
 			continue
 		}
 		w := row.workload
 		w.name = row.name()
-		w.maxRuns = 0
-		if o.smoke {
-			w.minRuns = 0
-		}
 		pending = append(pending, w)
 	}
 	return pending
 }
 
-// maxIdleLoad is the fraction of the host's CPU that may be in use when a page run starts.
+// canResume reports whether the stored results r come from the same build, host and settings as the run next.
+func (r *report) canResume(next *report) bool {
+	return r.Build == next.Build && r.Machine == next.Machine && r.Java == next.Java && r.Settings == next.Settings
+}
+
+// openPageReport returns the stored results if a published run can resume them, and otherwise an empty report.
+func openPageReport(o options) (*report, error) {
+	executable, err := os.ReadFile(o.binary)
+	if err != nil {
+		return nil, fmt.Errorf("%w; run make build", err)
+	}
+	r := newReport(o)
+	r.Build = fmt.Sprintf("%x", sha256.Sum256(executable))
+	if !o.publish {
+		return r, nil
+	}
+	stored, err := readReport(o.out + ".json")
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	if err == nil && stored.canResume(r) {
+		return stored, nil
+	}
+	return r, nil
+}
+
+// maxIdleLoad is the fraction of the host's CPU that may be in use when a published run starts.
 const maxIdleLoad = 0.1
 
-// runPage measures the pending rows, keeps the other stored rows, and rewrites the generated blocks of the
-// documentation. With -smoke, it accepts a busy host and changes no documentation.
+// runPage measures the pending rows, and prints the tables and goals. A published run also rewrites the generated
+// blocks of the documentation.
 func runPage(o options) error {
-	current := newReport(o)
-	o.setup = runSetup{Commit: current.Commit, Machine: current.Machine, Settings: current.Settings, Java: current.Java}
-	r := &report{Page: true}
-	if _, err := os.Stat(o.out + ".json"); err == nil && !o.smoke {
-		if r, err = readReport(o.out + ".json"); err != nil {
-			return err
-		}
+	if !slices.ContainsFunc(pageRows(), func(row pageRow) bool { return o.workloads.MatchString(row.name()) }) {
+		return fmt.Errorf("no row matches %q; rows have names such as %q", o.workloads, pageRows()[0].name())
 	}
-	for _, name := range o.targets {
-		if !slices.Contains(r.Targets, name) {
-			r.Targets = append(r.Targets, name)
+	r, err := openPageReport(o)
+	if err != nil {
+		return err
+	}
+	if o.publish {
+		if err := requireIdleHost(); err != nil {
+			return err
 		}
 	}
 	var failed error
-	checkHost := !o.smoke
 	for _, s := range pageSections() {
-		so, err := s.options(o)
-		if err != nil {
-			return err
+		if pending := s.pendingWorkloads(r, o); len(pending) > 0 {
+			failed = errors.Join(failed, runWorkloads(s.options(o), r, pending))
 		}
-		pending := s.pendingWorkloads(r, so)
-		if len(pending) == 0 {
-			continue
-		}
-		if checkHost {
-			if err := requireIdleHost(); err != nil {
-				return err
-			}
-			checkHost = false
-		}
-		failed = errors.Join(failed, runWorkloads(so, r, pending))
+	}
+	fmt.Print(r.pageOverview())
+	if !o.publish {
+		return failed
 	}
 	if failed != nil {
 		failed = fmt.Errorf("%w\nrun the same command again to repeat only the failed workloads", failed)
 	}
-	return errors.Join(failed, r.printAndSave(o.out), updateDocuments(o.root, r, o.smoke))
+	return errors.Join(failed, r.writeJSON(o.out), updateDocuments(o.root, r))
 }
 
 // requireIdleHost waits briefly for the end of the build's writeback, and fails if the host stays busy.

@@ -49,7 +49,7 @@ func (t childThread) start(cmd *exec.Cmd) error {
 
 var defaultChildThread = sync.OnceValue(newChildThread)
 
-// startChild is childThread.start for a process without -fsync-delay.
+// startChild is childThread.start for a process that uses the real disk.
 func startChild(cmd *exec.Cmd) error { return defaultChildThread().start(cmd) }
 
 // sleep is time.Sleep for use with measureUsage.
@@ -82,14 +82,33 @@ func cpuSeconds(pid int) (float64, error) {
 	return float64(ts.Nano()) / 1e9, nil
 }
 
-// compilerCPUSeconds returns the CPU time of a JVM's JIT compiler threads, and 0 for any other process.
-func compilerCPUSeconds(pid int) (float64, error) {
-	paths, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+// compilerNameEnd ends the name of a JIT compiler thread in its stat file. The kernel truncates the names
+// "C1 CompilerThread0" and "C2 CompilerThread0".
+const compilerNameEnd = " CompilerThre) "
+
+// compilerThreads returns the stat files of the target's JIT compiler threads. The search is too slow to be part of
+// a measurement.
+func (c *target) compilerThreads() (paths []string) {
+	for _, node := range append([]*target{c}, c.peers...) {
+		if node.name != kafkaTarget || node.cmd == nil {
+			continue
+		}
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", node.cmd.Process.Pid))
+		for _, path := range threads {
+			if text, _ := os.ReadFile(path); strings.Contains(string(text), compilerNameEnd) {
+				paths = append(paths, path)
+			}
+		}
+	}
+	return paths
+}
+
+// compilerCPUSeconds returns the CPU time of compilerThreads, at clock tick resolution.
+func compilerCPUSeconds(paths []string) float64 {
 	ticks := 0.0
 	for _, path := range paths {
 		text, _ := os.ReadFile(path) // The thread may have exited.
-		// The kernel truncates the names "C1 CompilerThread0" and "C2 CompilerThread0".
-		if _, rest, found := strings.Cut(string(text), " CompilerThre) "); found {
+		if _, rest, found := strings.Cut(string(text), compilerNameEnd); found {
 			const utime, stime = 11, 12 // Indexes among the fields after the name.
 			for _, field := range strings.Fields(rest)[utime : stime+1] {
 				n, _ := strconv.ParseFloat(field, 64)
@@ -97,7 +116,7 @@ func compilerCPUSeconds(pid int) (float64, error) {
 			}
 		}
 	}
-	return ticks / 100, err
+	return ticks / 100
 }
 
 // harnessCPUSeconds returns the CPU time of this process and its reaped children.
@@ -177,20 +196,21 @@ func measureHostLoad(window time.Duration) float64 {
 // resourceUsage holds the time and CPU consumed during a measurement.
 type resourceUsage struct {
 	seconds        float64 // wall-clock time
-	brokerCPU      float64 // CPU seconds used by the broker
+	brokerCPU      float64 // CPU seconds used by the broker, without compilerCPU
+	compilerCPU    float64 // CPU seconds of the JIT compilers, which a broker that has run for hours no longer spends
 	clientCPU      float64
 	backgroundLoad float64 // fraction of the host's CPU used by other processes
-	// toolOutput holds the command line and summary of an external client, if the page quotes them.
-	toolOutput string
 }
 
 // hostPercent returns the share of all CPUs that the broker and the client used.
 func (u resourceUsage) hostPercent() float64 {
-	return 100 * (u.brokerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
+	return 100 * (u.brokerCPU + u.compilerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
 }
 
 // measureUsage runs f and returns the CPU used by the broker, the client and other processes.
 func measureUsage(c *target, f func() error) (resourceUsage, error) {
+	compilers := c.compilerThreads()
+	compilersBefore := compilerCPUSeconds(compilers)
 	broker, err := c.cpuSeconds()
 	if err != nil {
 		return resourceUsage{}, err
@@ -210,5 +230,8 @@ func measureUsage(c *target, f func() error) (resourceUsage, error) {
 	u.clientCPU = harnessCPUSeconds() - selfCPU
 	otherCPU := hostCPUSeconds() - busy - u.brokerCPU - u.clientCPU
 	u.backgroundLoad = max(0, otherCPU/u.seconds/float64(runtime.NumCPU()))
+	// The difference is negative if a compiler thread has exited.
+	u.compilerCPU = min(max(0, compilerCPUSeconds(compilers)-compilersBefore), u.brokerCPU)
+	u.brokerCPU -= u.compilerCPU
 	return u, nil
 }

@@ -15,7 +15,7 @@ import (
 func (c *target) pprofAddress() string { return "127.0.0.1:" + strconv.Itoa(9500+c.node) }
 
 // profileWorkload runs f repeatedly while it collects CPU, mutex and block profiles, then collects
-// a heap profile. The workload's measurements are discarded.
+// a heap profile. With -cpu-only, it collects only the first. The workload's measurements are discarded.
 func (e *environment) profileWorkload(c *target, workloadName string, f func() error) error {
 	if err := os.MkdirAll(e.profile, 0o755); err != nil {
 		return err
@@ -38,8 +38,12 @@ func (e *environment) profileWorkload(c *target, workloadName string, f func() e
 				return downloadProfile(p, "profile?seconds=4", path("follower.cpu"))
 			})
 		}()
-		done <- errors.Join(downloadProfile(c, "profile?seconds=4", path("cpu")), <-follower,
-			downloadProfile(c, "mutex?seconds=2", path("mutex")), downloadProfile(c, "block?seconds=2", path("block")))
+		err := errors.Join(downloadProfile(c, "profile?seconds=4", path("cpu")), <-follower)
+		if !e.cpuOnly {
+			err = errors.Join(err, downloadProfile(c, "mutex?seconds=2", path("mutex")),
+				downloadProfile(c, "block?seconds=2", path("block")), downloadProfile(c, "heap", path("heap")))
+		}
+		done <- err
 	}()
 	for {
 		if err := f(); err != nil {
@@ -47,7 +51,7 @@ func (e *environment) profileWorkload(c *target, workloadName string, f func() e
 		}
 		select {
 		case err := <-done:
-			return errors.Join(err, downloadProfile(c, "heap", path("heap")))
+			return err
 		default: // keep the load running until profiling finishes
 		}
 	}

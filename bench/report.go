@@ -25,8 +25,8 @@ type report struct {
 	Targets []string `json:"contenders"`
 	// Settings holds the flags that determine the size of a run.
 	Settings string `json:"settings,omitempty"`
-	// Page is true for the results of -page. Their date, commit and settings are stored with each workload.
-	Page    bool              `json:"page,omitempty"`
+	// Build is the SHA-256 of the minikafka executable. Only the results of -page have it.
+	Build   string            `json:"build,omitempty"`
 	Seconds int               `json:"seconds"`
 	Results []*workloadResult `json:"rows"`
 }
@@ -37,13 +37,6 @@ type workloadResult struct {
 	Goals    []performanceGoal `json:"-"`
 	Runs     []runResult       `json:"runs"`
 	Error    string            `json:"error,omitempty"` // the error that aborted the remaining runs
-
-	// The following fields are set only with -page.
-	Date    string         `json:"date,omitempty"`
-	Setup   runSetup       `json:"setup,omitzero"`
-	Warmups []warmupResult `json:"warmups,omitempty"`
-	// SaturatedEarlier lists the targets that did not run, because a lower rate had saturated them.
-	SaturatedEarlier []string `json:"saturatedEarlier,omitempty"`
 }
 
 // runResult holds the measurements of one run against one target.
@@ -52,7 +45,6 @@ type runResult struct {
 	Values metricValues `json:"values"`
 	// Fraction of the host's CPU used by other processes.
 	BackgroundLoad float64 `json:"foreign"`
-	Output         string  `json:"output,omitempty"` // See resourceUsage.toolOutput.
 }
 
 // noiseThreshold is the fraction of the host's CPU that other processes may use before a run is
@@ -100,7 +92,7 @@ func (r *report) setResult(w *workloadResult) {
 }
 
 func (w *workloadResult) addRun(targetName string, v metricValues, u resourceUsage) {
-	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad, u.toolOutput})
+	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad})
 }
 
 // runsOf returns a copy of a target's runs. w may be nil.
@@ -153,7 +145,7 @@ func orderedMetrics(v metricValues) []string {
 		cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord,
 		startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds,
 		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU, senderP99, deliveredShare, latencyGrowth,
-		compilerCores,
+		diskWrites, syncRate, compilerCores,
 	}
 	var list []string
 	for _, m := range order {
@@ -191,15 +183,15 @@ func formatMedianAndRange(list []float64) string {
 
 // printAndSave prints the result table and writes the report files.
 func (r *report) printAndSave(path string) error {
-	if len(r.Results) == 0 && !r.Page {
+	if len(r.Results) == 0 {
 		return nil
 	}
 	fmt.Print(r.markdown())
 	return r.writeFiles(path)
 }
 
-// writeFiles writes the JSON results, the Markdown table and the SVG charts.
-func (r *report) writeFiles(path string) error {
+// writeJSON writes the results to path.json.
+func (r *report) writeJSON(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -207,12 +199,16 @@ func (r *report) writeFiles(path string) error {
 	if err != nil {
 		return err
 	}
-	plot := r.ratioPlot
-	if r.Page {
-		plot = r.latencyPlot
+	return os.WriteFile(path+".json", append(text, '\n'), 0o644)
+}
+
+// writeFiles writes the JSON results, the Markdown table and the SVG charts.
+func (r *report) writeFiles(path string) error {
+	if err := r.writeJSON(path); err != nil {
+		return err
 	}
-	err = errors.Join(os.WriteFile(path+".json", append(text, '\n'), 0o644),
-		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(plot()), 0o644))
+	err := errors.Join(
+		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(r.ratioPlot()), 0o644))
 	if scaling := r.scalingPlot(); scaling != "" {
 		err = errors.Join(err, os.WriteFile(path+"-growth.svg", []byte(scaling), 0o644))
 	}
@@ -252,12 +248,7 @@ func readReport(path string) (*report, error) {
 // markdown returns the result table, with one line per workload and metric.
 func (r *report) markdown() string {
 	var b strings.Builder
-	if r.Page {
-		b.WriteString("# All values of the performance page\n\nThey include the latencies of saturated brokers.\n\n")
-	} else {
-		fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n",
-			r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
-	}
+	fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n", r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
 	b.WriteString(
 		"Values are median (min–max). The ratio is the median over paired runs of the first target to the second. ")
 	fmt.Fprintf(&b, "✗n: other processes used more than %.0f %% of the host's CPU in n runs.\n\n", noiseThreshold*100)
@@ -287,9 +278,6 @@ func (w *workloadResult) writeTableRows(b io.Writer, names []string, versus stri
 		label := ""
 		if i == 0 {
 			label = w.Workload + w.noisyRunsMarker()
-			if w.Setup.Commit != "" {
-				label += " (" + w.Setup.Commit + ")"
-			}
 		}
 		fmt.Fprintf(b, "| %s | %s |", label, m)
 		for _, n := range names {
@@ -362,4 +350,11 @@ func meetsLimit(metric string, x, limit float64) bool {
 		return x >= limit
 	}
 	return x <= limit
+}
+
+func formatVerdict(met bool) string {
+	if met {
+		return "met"
+	}
+	return "**missed**"
 }

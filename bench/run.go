@@ -19,7 +19,6 @@ type environment struct {
 	numCPU    float64
 	topics    int
 	baselines []*target
-	warmups   []warmupResult
 	total     int // number of selected workloads
 	done      int // number of workloads started
 	startTime time.Time
@@ -53,12 +52,22 @@ func runWorkloads(o options, r *report, workloads []workload) error {
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
+	if o.fsyncDelay > 0 || o.syncLimit > 0 {
+		var err error
+		if o.disk, err = newSlowDisk(o.fsyncDelay, o.syncLimit); err != nil {
+			return err
+		}
+		e.disk = o.disk
+	}
 	var list []*target
 	start := newTarget
 	if o.cluster {
 		start = newCluster
 	}
 	for _, name := range o.targets {
+		if name == kafkaSyncTarget {
+			continue
+		}
 		c, err := start(name, o)
 		if err != nil {
 			return err
@@ -92,13 +101,9 @@ func (e *environment) runAll(r *report, list []*target, workloads []workload) er
 	var failed error
 	if len(shared) > 0 {
 		for _, c := range slices.Concat(list, e.baselines) {
-			if _, err := c.start(e.dir); err != nil {
+			if err := e.startAndWarmUp(c); err != nil {
 				return err
 			}
-			if err := e.warmUp(c); err != nil {
-				return fmt.Errorf("warming up %s: %w", c.name, err)
-			}
-			c.suspendJVMs()
 		}
 		e.startTime = time.Now() // The estimate of the remaining time excludes the warm-up.
 		if e.profile != "" {
@@ -128,18 +133,7 @@ func (e *environment) runAll(r *report, list []*target, workloads []workload) er
 // runWorkload runs one workload, replaces its result in r and saves r. A failure is also recorded in the
 // result.
 func (e *environment) runWorkload(r *report, c *workload, list []*target) error {
-	result := &workloadResult{Workload: resultName(c.name, e.fsyncDelay), Goals: c.goals}
-	if e.page {
-		result = &workloadResult{Workload: c.name, Date: time.Now().UTC().Format(time.DateOnly), Setup: e.setup}
-		if !c.fresh {
-			result.Warmups = e.warmups
-		}
-	}
-	for _, b := range list {
-		if r.completeResult(c.lowerRate).saturated(b.name) {
-			result.SaturatedEarlier = append(result.SaturatedEarlier, b.name)
-		}
-	}
+	result := &workloadResult{Workload: c.name, Goals: c.goals}
 	e.done++
 	e.printProgress(e.done, result.Workload)
 	err := e.runInterleaved(result, c, list)
@@ -150,15 +144,7 @@ func (e *environment) runWorkload(r *report, c *workload, list []*target) error 
 	r.setResult(result)
 	r.Seconds += int(time.Since(e.lastSaved).Round(time.Second).Seconds())
 	e.lastSaved = time.Now()
-	return errors.Join(err, r.writeFiles(e.out))
-}
-
-// resultName returns the name under which the results of a workload are stored.
-func resultName(workload string, fsyncDelay time.Duration) string {
-	if fsyncDelay == 0 {
-		return workload
-	}
-	return fmt.Sprintf("%s, fsync +%s", workload, fsyncDelay)
+	return errors.Join(err, r.writeJSON(e.out))
 }
 
 // printProgress prints the next workload and the remaining time, estimated from the average so far.
@@ -173,26 +159,24 @@ func (e *environment) printProgress(n int, name string) {
 }
 
 func (e *environment) runInterleaved(result *workloadResult, c *workload, list []*target) error {
-	n := max(e.runs, c.minRuns)
+	n := e.runs
 	if c.maxRuns > 0 && c.fullOnly == e.full {
 		n = min(n, c.maxRuns)
 	}
-	targets := slices.DeleteFunc(slices.Concat(list, e.baselines), func(b *target) bool {
-		isOtherBaseline := b.isBaseline() && b.name != c.baseline
-		return isOtherBaseline || slices.Contains(result.SaturatedEarlier, b.name)
-	})
+	targets := c.targets(slices.Concat(list, e.baselines))
 	var failed error
 	for pair := range n {
-		// A target that fails leaves the list, and the others continue.
+		// A target that fails leaves the list and the result, and the others continue.
 		targets = slices.DeleteFunc(targets, func(b *target) bool {
 			v, u, err := e.runOnce(c, b)
 			if err != nil {
 				failed = errors.Join(failed,
-					fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.name, pair+1, err))
+					fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.label(), pair+1, err))
+				result.Runs = slices.DeleteFunc(result.Runs, func(r runResult) bool { return r.Target == b.label() })
 				return true
 			}
 			result.addRun(b.label(), v, u)
-			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.name, formatRun(v, u))
+			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.label(), formatRun(v, u))
 			return false
 		})
 		slices.Reverse(targets) // Neither target may always run first.
@@ -200,9 +184,29 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 	return failed
 }
 
+// targets returns the targets on which w runs, given the brokers and baselines.
+func (w *workload) targets(servers []*target) (list []*target) {
+	for _, c := range servers {
+		if !c.isBaseline() || c.name == w.baseline {
+			list = append(list, c)
+		}
+		if c.syncing != nil && w.dependsOnSyncs() {
+			list = append(list, c.syncing)
+		}
+	}
+	return list
+}
+
+// dependsOnSyncs reports whether kafkaSyncTarget can have another result than kafkaTarget.
+func (w *workload) dependsOnSyncs() bool { return !w.fresh && !w.readOnly }
+
 func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsage, error) {
 	b.resumeJVMs()
 	defer b.suspendJVMs()
+	// A broker that syncs would wait for the writeback that the previous run has left.
+	if err := syncFileSystem(e.dir); err != nil {
+		return nil, resourceUsage{}, err
+	}
 	awaitIdleHost(e.quietWait)
 	// Prefault memory last, immediately before the run uses it.
 	release, err := prefaultMemory(e.dir, e.bytesWritten(c))
@@ -210,6 +214,9 @@ func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsa
 		return nil, resourceUsage{}, err
 	}
 	v, u, err := c.run(b, e)
+	if err == nil && b.name == kafkaTarget && !c.fresh && u.seconds > 0 {
+		v[compilerCores] = u.compilerCPU / u.seconds
+	}
 	return v, u, errors.Join(err, release())
 }
 

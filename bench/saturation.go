@@ -18,13 +18,10 @@ func isSaturated(v metricValues) bool {
 	return delivered < minDeliveredPercent || v[hostUsage] > maxHostUsagePercent || v[latencyGrowth] > maxLatencyGrowth
 }
 
-// saturated reports whether the target was saturated in most of its runs, or at a lower rate. w may be nil.
+// saturated reports whether the target was saturated in most of its runs. w may be nil.
 func (w *workloadResult) saturated(targetName string) bool {
-	if w == nil {
-		return false
-	}
 	runs := w.runsOf(targetName)
 	total := len(runs)
 	healthy := len(slices.DeleteFunc(runs, func(r runResult) bool { return isSaturated(r.Values) }))
-	return 2*healthy < total || slices.Contains(w.SaturatedEarlier, targetName)
+	return 2*healthy < total
 }

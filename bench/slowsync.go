@@ -5,16 +5,20 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// This file delays the sync calls of a broker, to model a network-attached disk. A seccomp filter
-// suspends each call and notifies the harness, which resumes it after the delay (seccomp_unotify(2)).
-// Concurrent calls wait concurrently, and no other system call is affected. Unlike LD_PRELOAD, this
-// works for both Go and Java. It needs Linux 5.19.
+// This file models a network-attached disk, which has a latency and a limit on operations per second. A seccomp
+// filter suspends each fsync, fdatasync and syncfs call of a broker and notifies the harness, which resumes it when
+// the model says so (seccomp_unotify(2)). The real sync then follows. Unlike LD_PRELOAD, this works for both Go and
+// Java. It needs Linux 5.19.
+//
+// The model is optimistic. A sync counts as one operation, whatever it writes. Reads, background writeback, msync
+// and writes with O_DSYNC are neither counted nor delayed.
 
 // seccompRequest is struct seccomp_notif.
 type seccompRequest struct {
@@ -35,24 +39,51 @@ type suspendedCall struct {
 	due time.Time
 }
 
-// slowSyncThreads caches the results of slowSyncThread by delay. Only the main goroutine uses it.
-var slowSyncThreads = map[time.Duration]childThread{}
+// diskQueue decides when each sync completes. Syncs start in the order of their arrival, at most one per interval,
+// and then take delay each, concurrently.
+type diskQueue struct {
+	delay, interval time.Duration
+	nextStart       time.Time
+}
 
-// slowSyncThread returns a thread whose child processes wait for delay in each fsync, fdatasync and
-// syncfs call. All brokers share it.
-func slowSyncThread(delay time.Duration) (childThread, error) {
-	if thread, ok := slowSyncThreads[delay]; ok {
-		return thread, nil
+// admit returns the completion time of a sync that arrives at now. The results never decrease.
+func (q *diskQueue) admit(now time.Time) time.Time {
+	start := now
+	if start.Before(q.nextStart) {
+		start = q.nextStart
 	}
-	thread := newChildThread()
+	q.nextStart = start.Add(q.interval)
+	return start.Add(q.delay)
+}
+
+// slowDisk is a simulated disk. All processes that its thread starts share it.
+type slowDisk struct {
+	thread childThread
+	syncs  atomic.Int64
+}
+
+// newSlowDisk returns a disk that adds delay to each sync, and starts at most syncsPerSecond of them. 0 is no limit.
+func newSlowDisk(delay time.Duration, syncsPerSecond int) (*slowDisk, error) {
+	d := &slowDisk{thread: newChildThread()}
 	var listener uintptr
-	if err := thread.run(func() (err error) { listener, err = installSyncFilter(); return err }); err != nil {
-		return nil, fmt.Errorf("installing the seccomp filter for -fsync-delay, which needs Linux 5.19: %w", err)
+	if err := d.thread.run(func() (err error) { listener, err = installSyncFilter(); return err }); err != nil {
+		return nil, fmt.Errorf("installing the seccomp filter of the simulated disk, which needs Linux 5.19: %w", err)
+	}
+	queue := diskQueue{delay: delay}
+	if syncsPerSecond > 0 {
+		queue.interval = time.Second / time.Duration(syncsPerSecond)
 	}
 	reserveProcessor()
-	go delaySyncCalls(listener, delay)
-	slowSyncThreads[delay] = thread
-	return thread, nil
+	go d.delaySyncCalls(listener, queue)
+	return d, nil
+}
+
+// syncCount returns the number of syncs that the disk has completed. d may be nil.
+func (d *slowDisk) syncCount() int64 {
+	if d == nil {
+		return 0
+	}
+	return d.syncs.Load()
 }
 
 // installSyncFilter installs the filter on the calling thread and returns its notification descriptor.
@@ -82,13 +113,14 @@ func installSyncFilter() (listener uintptr, err error) {
 	return listener, nil
 }
 
-// delaySyncCalls resumes each suspended call after delay. It never returns.
-func delaySyncCalls(listener uintptr, delay time.Duration) {
+// delaySyncCalls resumes each suspended call when queue says so. It never returns.
+func (d *slowDisk) delaySyncCalls(listener uintptr, queue diskQueue) {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
-	var calls []suspendedCall // The delay is constant, so calls become due in the order of their arrival.
+	var calls []suspendedCall // Calls become due in the order of their arrival.
 	for {
 		for len(calls) > 0 && time.Until(calls[0].due) <= 0 {
+			d.syncs.Add(1)
 			resumeSyncCall(listener, calls[0].id)
 			calls = calls[1:]
 		}
@@ -101,7 +133,7 @@ func delaySyncCalls(listener uintptr, delay time.Duration) {
 			continue
 		}
 		if id, ok := receiveSyncCall(listener); ok {
-			calls = append(calls, suspendedCall{id, time.Now().Add(delay)})
+			calls = append(calls, suspendedCall{id, queue.admit(time.Now())})
 		}
 	}
 }

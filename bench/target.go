@@ -19,11 +19,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// The names of the built-in targets. kafkaSyncTarget uses the processes of kafkaTarget, and sets flush.messages=1 on
+// its topics.
+const minikafkaTarget, kafkaTarget, kafkaSyncTarget = "minikafka", "kafka", "kafka-sync"
+
 // target is a broker under test: its name, start command and running process.
 type target struct {
-	name     string
-	basePort int         // Client port of the first node.
-	thread   childThread // Starts the broker's processes.
+	name       string
+	basePort   int         // Client port of the first node.
+	thread     childThread // Starts the broker's processes.
+	properties string      // Additions to propertiesTemplate.
 	// prepare formats a new data directory. It is nil if the broker needs no formatting.
 	prepare func(dir, properties string) error
 	command func(dir, properties string, port int) *exec.Cmd
@@ -41,12 +46,20 @@ type target struct {
 	log  *os.File
 
 	reused struct{ key, topic string } // The topic of reuseTopic.
+
+	syncsTopics bool    // syncsTopics sets flush.messages=1 on each new topic.
+	syncing     *target // The same running processes with syncsTopics; nil unless kafkaSyncTarget is measured.
+}
+
+// shareAsSyncing sets c.syncing. The copy is valid only until c stops, and must not be started or stopped itself.
+func (c *target) shareAsSyncing() {
+	shared := *c
+	shared.syncsTopics = true
+	c.syncing = &shared
 }
 
 // propertiesTemplate is the server.properties shared by all targets. The short segment delete delay
-// keeps one run's cleanup out of the next run. Mini Kafka adapts the buffer and fetch sizes by default, so
-// they are set to give Apache Kafka the same advantage. Unlisted configs have Kafka's defaults, and so has
-// log.flush.interval.messages, which is listed because Mini Kafka's only voter would otherwise be durable.
+// keeps one run's cleanup out of the next run. Unlisted configs have each broker's own defaults.
 const propertiesTemplate = `process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:%[2]d
@@ -61,10 +74,13 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
-log.flush.interval.messages=9223372036854775807
 log.segment.delete.delay.ms=250
 log.retention.check.interval.ms=300000
-socket.send.buffer.bytes=-1
+`
+
+// kafkaTuning gives Apache Kafka the buffer and fetch sizes to which Mini Kafka adapts by itself. The page compares
+// defaults, so it does not use them.
+const kafkaTuning = `socket.send.buffer.bytes=-1
 socket.receive.buffer.bytes=-1
 replica.socket.receive.buffer.bytes=-1
 replica.fetch.max.bytes=8388608
@@ -80,11 +96,8 @@ const firstBinaryPort = 2092
 
 func newTarget(name string, o options) (*target, error) {
 	c := &target{name: name, basePort: ports[name], thread: defaultChildThread()}
-	if o.fsyncDelay > 0 {
-		var err error
-		if c.thread, err = slowSyncThread(o.fsyncDelay); err != nil {
-			return nil, err
-		}
+	if o.disk != nil {
+		c.thread = o.disk.thread
 	}
 	kind, executable := name, o.binary
 	if path, ok := o.binaries[name]; ok {
@@ -102,6 +115,9 @@ func newTarget(name string, o options) (*target, error) {
 			return exec.Command(executable, args...)
 		}
 	case kafkaTarget:
+		if !o.page {
+			c.properties = kafkaTuning
+		}
 		c.prepare = func(dir, file string) error {
 			format := []string{"format", "-t", "AAAAAAAAQACEAAAAAAAAAA", "-c", file}
 			if c.node <= 1 {
@@ -123,7 +139,7 @@ func newTarget(name string, o options) (*target, error) {
 			return exec.Command(self, name, strconv.Itoa(port), filepath.Join(dir, "data"))
 		}
 	default:
-		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka or NAME=PATH", name)
+		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka, kafka-sync or NAME=PATH", name)
 	}
 	return c, nil
 }
@@ -166,7 +182,7 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	port = c.basePort + portsPerNode*max(0, c.node-1)
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) +
-		c.replicationProperties(port)
+		c.properties + c.replicationProperties(port)
 	if c.name == kafkaTarget {
 		// By default, Apache Kafka deletes no files in its first 30 s, which would stall the warm-up.
 		text += "log.initial.task.delay.ms=1000\n"
@@ -316,13 +332,13 @@ func (c *target) sendRequest(req kmsg.Request) (kmsg.Response, error) {
 }
 
 // createTopic creates a topic that c leads and waits until it is ready.
-func (c *target) createTopic(name string, partitions int32, configs ...string) error {
-	return c.createAssignedTopic(name, partitions, false, configs)
+func (c *target) createTopic(name string, partitions int32) error {
+	return c.createAssignedTopic(name, partitions, false)
 }
 
 // createBalancedTopic is like createTopic, but all nodes lead partitions.
-func (c *target) createBalancedTopic(name string, partitions int32, configs ...string) error {
-	return c.createAssignedTopic(name, partitions, true, configs)
+func (c *target) createBalancedTopic(name string, partitions int32) error {
+	return c.createAssignedTopic(name, partitions, true)
 }
 
 // reuseTopic returns the topic of the previous call if that had the same key. Otherwise it deletes that
@@ -351,7 +367,11 @@ func (c *target) deleteReusedTopic() error {
 	return c.deleteTopic(c.reused.topic)
 }
 
-func (c *target) createAssignedTopic(name string, partitions int32, balanced bool, configs []string) error {
+func (c *target) createAssignedTopic(name string, partitions int32, balanced bool) error {
+	var configs []string
+	if c.syncsTopics {
+		configs = append(configs, "flush.messages=1")
+	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -360,7 +380,7 @@ func (c *target) createAssignedTopic(name string, partitions int32, balanced boo
 	t.ReplicationFactor = 1
 	if len(c.peers) > 0 {
 		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.replicaAssignment(partitions, balanced)
-		configs = append([]string{"min.insync.replicas=2"}, configs...)
+		configs = append(configs, "min.insync.replicas=2")
 	}
 	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{} // a null array makes Kafka's tools fail
 	for _, kv := range configs {

@@ -1,33 +1,29 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
 	"time"
 )
 
-const (
-	// levelRuns is the number of runs in each of the two groups that isLevel compares.
-	levelRuns = 3
-	// levelTolerance is the largest improvement between the two groups that counts as level.
-	levelTolerance = 0.05
-	// maxCompilerCores limits the CPU usage of the JIT compilers of a level broker. While they have a backlog,
-	// they use more, and the results can stay on a plateau.
-	maxCompilerCores = 0.2
-	// compilerCores is the metric for the CPU seconds per second of the JIT compilers. Only warm-up runs have it.
-	compilerCores = "JIT cores"
-)
-
-// warmupResult describes the warm-up of one target.
-type warmupResult struct {
-	Target  string `json:"contender"`
-	Seconds int    `json:"seconds"`
-	Level   bool   `json:"level"` // Level is false if the warm-up ended at its maximum duration.
+// startAndWarmUp starts a broker that several workloads share, and leaves it suspended.
+func (e *environment) startAndWarmUp(c *target) error {
+	if _, err := c.start(e.dir); err != nil {
+		return err
+	}
+	if c.name == kafkaTarget && slices.Contains(e.targets, kafkaSyncTarget) {
+		c.shareAsSyncing()
+	}
+	if err := e.warmUp(c); err != nil {
+		return fmt.Errorf("warming up %s: %w", c.name, err)
+	}
+	c.suspendJVMs()
+	return nil
 }
 
-// warmUp applies load so that the JVM compiles Apache Kafka's hot paths, and appends the outcome to
-// e.warmups.
+// warmUp applies load so that the JVM compiles Apache Kafka's hot paths.
 func (e *environment) warmUp(c *target) error {
 	if c.isBaseline() {
 		return nil
@@ -37,50 +33,24 @@ func (e *environment) warmUp(c *target) error {
 	defer func() { e.duration, e.scale = duration, scale }()
 	e.duration = 2 * time.Second
 	e.scale = 1
-	load := e.warmupWorkloads()
-	minimum, maximum := e.warmupLimits(c)
-	start := time.Now()
-	level, err := repeatUntilLevel(len(load), minimum, maximum, func(i int) (metricValues, error) {
-		v, u, err := e.runWarmup(load[i], c)
-		if e.page && err == nil {
-			fmt.Fprintf(os.Stderr, "warm-up %d at %3.0f s: %s\n", i+1, time.Since(start).Seconds(), formatRun(v, u))
-		}
-		return v, err
-	})
-	if err != nil {
-		return err
+	limit := e.warmup
+	if c.name != kafkaTarget {
+		limit /= 10
 	}
-	e.warmups = append(e.warmups, warmupResult{c.name, int(time.Since(start).Seconds()), level})
+	load := e.warmupWorkloads()
+	for i, start := 0, time.Now(); time.Since(start) < limit; i++ {
+		if _, _, err := load[i%len(load)](c, e); err != nil {
+			return err
+		}
+	}
 	return c.deleteReusedTopic()
 }
 
-// runWarmup calls run and adds compilerCores to its values.
-func (e *environment) runWarmup(run runFunc, c *target) (metricValues, resourceUsage, error) {
-	start := time.Now()
-	before, err := c.sumOverNodes(compilerCPUSeconds)
-	if err != nil {
-		return nil, resourceUsage{}, err
+// whileSyncing returns run for the topics of kafkaSyncTarget, so that the warm-up covers Apache Kafka's flush path.
+func whileSyncing(run runFunc) runFunc {
+	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		return run(cmp.Or(c.syncing, c), e)
 	}
-	v, u, err := run(c, e)
-	if err != nil {
-		return nil, u, err
-	}
-	after, err := c.sumOverNodes(compilerCPUSeconds)
-	v[compilerCores] = max(0, after-before) / time.Since(start).Seconds()
-	return v, u, err
-}
-
-// warmupLimits returns the minimum and maximum duration of a target's warm-up. They are equal without -page.
-func (e *environment) warmupLimits(c *target) (minimum, maximum time.Duration) {
-	switch {
-	case e.page && c.name == kafkaTarget:
-		return e.warmup, 2 * e.warmup
-	case e.page:
-		return 0, 2 * e.warmup
-	case c.name == kafkaTarget:
-		return e.warmup, e.warmup
-	}
-	return e.warmup / 10, e.warmup / 10
 }
 
 // warmupWorkloads returns short forms of the workloads that will be measured.
@@ -94,58 +64,10 @@ func (e *environment) warmupWorkloads() []runFunc {
 		return clusterWarmup()
 	}
 	return []runFunc{
-		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800, nil),
-		singleRecordProduce(1, 2_000, nil),
+		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800),
+		singleRecordProduce(1, 2_000),
 		rawFetch(4*mib, gb), measureMetadataRequests(64, 12_800), franzProduce(1024, 200_000),
 		franzConsume(1024, 200_000),
-		singleRecordProduce(64, 3_200, []string{"flush.messages=1"}),
+		whileSyncing(singleRecordProduce(64, 3_200)),
 	}
-}
-
-// repeatUntilLevel calls run for the workloads 0 to count-1 in rotation. After minimum, a workload leaves the
-// rotation when its results are level. It reports whether all have done so before maximum.
-func repeatUntilLevel(count int, minimum, maximum time.Duration, run func(int) (metricValues, error)) (bool, error) {
-	runs := make([][]metricValues, count)
-	level := make([]bool, count)
-	start := time.Now()
-	for i := 0; slices.Contains(level, false); i = (i + 1) % count {
-		if time.Since(start) >= maximum {
-			return false, nil
-		}
-		if level[i] {
-			continue
-		}
-		v, err := run(i)
-		if err != nil {
-			return false, err
-		}
-		runs[i] = append(runs[i], v)
-		level[i] = time.Since(start) >= minimum && isLevel(runs[i])
-	}
-	return true, nil
-}
-
-// isLevel reports whether CPU cost and median latency have stopped improving, and the JIT compilers have no
-// backlog. It compares the median of the latest runs with that of the runs before them. A test for agreement
-// between consecutive runs would accept a slow, steady improvement, and reject a noisy host.
-func isLevel(runs []metricValues) bool {
-	if len(runs) < 2*levelRuns {
-		return false
-	}
-	latest := runs[len(runs)-levelRuns:]
-	earlier := runs[len(runs)-2*levelRuns:][:levelRuns]
-	for _, metric := range []string{cpuPerGB, cpuPerRequest, cpuPerRecord, p50} {
-		if medianOf(latest, metric) < (1-levelTolerance)*medianOf(earlier, metric) {
-			return false
-		}
-	}
-	return medianOf(latest, compilerCores) <= maxCompilerCores
-}
-
-func medianOf(runs []metricValues, metric string) float64 {
-	var values []float64
-	for _, v := range runs {
-		values = append(values, v[metric])
-	}
-	return median(values)
 }

@@ -33,6 +33,9 @@ const (
 	deliveredShare = "delivered %"
 	// latencyGrowth is the ratio of the p50 in the last third of a run to that in the first third.
 	latencyGrowth = "p50 growth"
+	diskWrites    = "disk writes/s" // write operations of the real disk
+	syncRate      = "syncs/s"       // sync calls that the simulated disk completed
+	compilerCores = "JIT cores"     // CPU seconds per second of Apache Kafka's JIT compilers
 )
 
 // higherIsBetter is the set of rate metrics. For all other metrics, lower is better.
@@ -56,7 +59,6 @@ type workload struct {
 	cluster bool
 	// tls is true if the workload needs TLS listeners. The -tls flag selects these workloads.
 	tls      bool
-	durable  bool // durable is true if the brokers acknowledge records only after a sync.
 	fullOnly bool // fullOnly is true if the workload runs only with the -full flag.
 	// If nonzero, maxRuns caps -runs. With -full, the cap applies only to fullOnly workloads.
 	maxRuns int
@@ -66,9 +68,8 @@ type workload struct {
 	// rdkafka is true if the workload needs the librdkafka client built from rdkafka/client.c.
 	rdkafka bool
 	goals   []performanceGoal
-	minRuns int // minRuns raises -runs.
-	// lowerRate names the result at the next lower rate, if any. A target that it has saturated does not run.
-	lowerRate string
+	// readOnly is true if flush.messages cannot affect the result, so kafka-sync does not run.
+	readOnly bool
 	// bytesPerSecond is added to bytes for a workload that writes for -duration.
 	bytesPerSecond int64
 }
@@ -170,20 +171,19 @@ func throughputWorkloads() []workload {
 }
 
 func requestWorkloads() []workload {
-	durable := []string{"flush.messages=1"}
 	return []workload{
 		{
 			name:     "one-record produce, 1 connection",
 			bytes:    50_000_000,
 			baseline: requestBaseline,
-			run:      singleRecordProduce(1, 30_000, nil),
+			run:      singleRecordProduce(1, 30_000),
 			goals:    []performanceGoal{{cpuPerRequest, 1.0 / 3, 25, 0}},
 		},
 		{
 			name:     "one-record produce, 64 connections",
 			bytes:    50_000_000,
 			baseline: requestBaseline,
-			run:      singleRecordProduce(64, 128_000, nil),
+			run:      singleRecordProduce(64, 128_000),
 			goals:    []performanceGoal{{cpuPerRequest, 0.5, 12, 0}},
 		},
 		{
@@ -197,18 +197,6 @@ func requestWorkloads() []workload {
 			maxRuns:  secondaryRuns,
 			baseline: requestBaseline,
 			run:      measureMetadataRequests(64, 128_000),
-		},
-		{
-			name:    "durable one-record produce, 1 connection",
-			maxRuns: secondaryRuns,
-			bytes:   50_000_000,
-			run:     singleRecordProduce(1, 4_000, durable),
-		},
-		{
-			name:  "durable one-record produce, 64 connections",
-			bytes: 50_000_000,
-			run:   singleRecordProduce(64, 25_600, durable),
-			goals: []performanceGoal{{requestRate, 15, 45, 0}},
 		},
 		{name: "end to end at 1,000 records/s", bytes: 50_000_000, run: endToEndLatency(1000),
 			goals: []performanceGoal{{p50, 0.7, 0.35, 0}, {p99, 1.0 / 3, 0.8, 0}, {p999, 0.5, 4, 0}}},
@@ -348,11 +336,11 @@ func rawFetch(maxBytes int32, total int64) runFunc {
 
 // singleRecordProduce produces one 100-byte record per request, with one request in flight per
 // connection.
-func singleRecordProduce(connections, count int, configs []string) runFunc {
+func singleRecordProduce(connections, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		count := max(connections, scaled(e, count))
 		topic := e.newTopicName()
-		if err := c.setUpTopic(topic, 1, configs...); err != nil {
+		if err := c.setUpTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
 		request := produceFrame(topic, recordBatch(1, 100))

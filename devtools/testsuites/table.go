@@ -126,7 +126,7 @@ func conformanceSuites() []suite {
 			name: "bench-smoke", needs: "kafka rdkafka root", load: cpuBound,
 			command: `if [ "$MINIKAFKA_TEST_LEVEL" = endurance ]; then bench/run smoke; else ` +
 				`GOFLAGS=$development_goflags bench/run smoke ` +
-				`-targets minikafka -workloads '^builds/|/1 partition|^latency/10000 records/s$'; fi`,
+				`-targets minikafka -workloads '^footprint/|disk/1 partition|/awaited send'; fi`,
 		},
 		{
 			name: "kafka-inputs", needs: "kafka",
