@@ -4,8 +4,8 @@
 // and injects seeded faults for two hours. Node 1 of each cluster is never restarted, so that its
 // resource usage reveals leaks.
 //
-// TestUpgrade replaces the binary of each node under load, from the previous
-// release to the current one and back.
+// TestUpgrade replaces the binary of each node under load, from that of each
+// released commit to the current one.
 //
 // Package txncheck provides the transactional clients, and checks their complete history at the end.
 // Its topics must keep every record. The topics of this package have retention or compaction, so they

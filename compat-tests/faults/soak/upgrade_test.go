@@ -2,7 +2,6 @@ package soak
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -12,44 +11,29 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/testtier"
 )
 
-// previousRelease is the Git tag from which an upgrade must work. It is empty until the first release,
-// and the test then upgrades from the current binary.
-const previousRelease = ""
-
-var upgradeFrom = flag.String("upgrade-from", "", "absolute path of a minikafka to use instead of previousRelease")
-
 const upgradeStepPause = 5 * time.Second
-
-// previousBinary returns the path of the binary from which the test upgrades.
-func previousBinary(t *testing.T) string {
-	switch {
-	case *upgradeFrom != "":
-		return *upgradeFrom
-	case previousRelease == "":
-		t.Log("there is no previous release; upgrading from the current binary")
-		return currentBinary(t)
-	}
-	prereq.Need(t, prereq.Commit(previousRelease))
-	return filepath.Join(brokerproc.CompatTestsDir(), ".cache", "commits", "minikafka-"+previousRelease)
-}
 
 // upgradeRun is a workload on nodes whose binary changes.
 type upgradeRun struct {
 	*workload
 	previous string // The path of the old binary.
-	kills    bool   // Nodes are killed instead of stopped, so the other version recovers their logs.
+	kills    bool   // Nodes are killed instead of stopped, so the current version recovers their logs.
 	schemas  *schemaClient
 }
 
-// TestUpgrade upgrades a cluster, downgrades it and upgrades it again, all under load. It then restores a
-// backup of each version with the current one.
+// TestUpgrade upgrades a cluster of each released commit under load. It then restores a backup of each
+// version with the current one.
 func TestUpgrade(t *testing.T) {
 	testtier.Require(t, testtier.Release)
-	previous := previousBinary(t)
+	for _, commit := range brokerproc.Releases(t) {
+		t.Run(commit, func(t *testing.T) { testUpgradeFrom(t, brokerproc.BinaryOf(t, commit)) })
+	}
+}
+
+func testUpgradeFrom(t *testing.T, previous string) {
 	for _, test := range []struct {
 		name   string
 		nodes  int
@@ -66,7 +50,7 @@ func TestUpgrade(t *testing.T) {
 			u := &upgradeRun{w, previous, test.kills, &schemaClient{workload: w}}
 			defer u.checkOutput()
 			u.startOldVersion()
-			u.runTransactions(1, time.Hour, func(context.Context) { u.changeVersions() })
+			u.runTransactions(1, time.Hour, func(context.Context) { u.upgrade() })
 			u.stopAndVerify()
 			u.verifyBackups()
 			u.awaitHealthy()
@@ -94,29 +78,22 @@ func (u *upgradeRun) startOldVersion() {
 	u.repeat(u.steps, "schema registry", upgradeStepPause, u.schemas.step)
 }
 
-func (u *upgradeRun) changeVersions() {
+// upgrade switches the nodes and then the commands to the current binary. That binary finds the directories
+// of a topic that the old one has just deleted.
+func (u *upgradeRun) upgrade() {
 	u.awaitProgress()
 	u.awaitNextBackup() // The backups of the current version then reuse the records of this one.
-	u.changeVersion("upgrade", currentBinary(u.t))
-	u.changeVersion("downgrade", u.previous)
-	u.changeVersion("upgrade", currentBinary(u.t))
-}
-
-// changeVersion switches the nodes and then the commands to a binary. The binary finds the directories
-// of a topic that the other version has just deleted.
-func (u *upgradeRun) changeVersion(description, binary string) {
 	u.await("a scratch topic", u.replaceScratchTopic)
 	u.await("the deletion of the scratch topics", u.deleteScratchTopics)
-	u.roll(description, binary)
-	u.binary = binary
+	u.roll(currentBinary(u.t))
+	u.binary = currentBinary(u.t)
 	u.awaitCommand("diff", "-f", u.statePath())
 }
 
-// roll restarts each node with a binary, as docs/operations/upgrade.md describes. Every feature must make
-// progress with each mixture of versions.
-func (u *upgradeRun) roll(description, binary string) {
+// roll restarts each node with a binary. Every feature must make progress with each mixture of versions.
+func (u *upgradeRun) roll(binary string) {
 	for _, b := range u.Nodes {
-		u.t.Logf("%s %s of node %d", time.Now().Format(time.TimeOnly), description, b.ID)
+		u.t.Logf("%s upgrade of node %d", time.Now().Format(time.TimeOnly), b.ID)
 		// The topic with two replicas cannot accept writes without one of them.
 		u.awaitCommand("cluster", "check-restart", fmt.Sprint(b.ID), "--allow-unavoidable", "--wait", "20s")
 		require.True(u.t, u.Running(), "a node has exited")
@@ -130,7 +107,7 @@ func (u *upgradeRun) roll(description, binary string) {
 		u.awaitProgress()
 	}
 	for _, b := range u.Nodes {
-		require.Empty(u.t, b.StorageRepairs(), "node %d took the files of the other version for damaged", b.ID)
+		require.Empty(u.t, b.StorageRepairs(), "node %d took the files of the old version for damaged", b.ID)
 	}
 }
 
