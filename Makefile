@@ -53,7 +53,7 @@ WITH_BIN  = MINIKAFKA_TEST_BINARY="$(abspath $(BIN))"
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites
 
-.PHONY: help goflags all build build-dev run test test-fixtures race lint fuzz gen chart web sim mutate course
+.PHONY: help goflags all build build-dev run test test-fixtures race lint lint-go fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
 .PHONY: site site-preview adopt kafka-release
 
@@ -94,9 +94,12 @@ race: ## Run the unit tests with the race detector; needs a C compiler [LEVEL=qu
 # The linter shares no results between modules. In one workspace, it analyzes their dependencies only once.
 OTHER_MODULES  := compat-tests bench examples course
 LINT_WORKSPACE := GOWORK="$(abspath bin/lint.work)"
-lint: export GOGC ?= 400
-lint: export GOMEMLIMIT ?= 4GiB
-lint: ## Run golangci-lint, which includes go vet
+lint lint-go: export GOGC ?= 400
+lint lint-go: export GOMEMLIMIT ?= 4GiB
+lint: $(if $(NAME),,lint-go) ## Lint every language; installs the linters [NAME=ruff|mypy|biome|tsc|javac|shellcheck|golangci]
+	GOLANGCI="$(GOLANGCI)" OTHER_MODULES="$(OTHER_MODULES)" devtools/lint/run $(NAME)
+
+lint-go: ## Run only golangci-lint, which includes go vet; needs only Go
 	$(GOLANGCI) run ./...
 	@mkdir -p bin && rm -f bin/lint.work*
 	$(LINT_WORKSPACE) $(GO) work init $(OTHER_MODULES)

@@ -36,6 +36,13 @@ trap cleanup EXIT
 # need_binary builds the binary under test. A higher GOGC shortens compilation and does not change its output.
 need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make "${SUITE_BUILD:-build}"; }
 
+# need_linter builds golangci-lint. It may run at idle priority, where downloads time out, so they happen here.
+need_linter() {
+  GOBIN=$PWD/bin go install "$(sed -n 's/^LINTER *:= //p' Makefile)" || return
+  local file
+  for file in $(git ls-files go.mod '*/go.mod'); do go mod download -C "$(dirname "$file")" || return; done
+}
+
 # at_level CI RELEASE ENDURANCE: prints the argument for the level of this run.
 at_level() {
   case $MINIKAFKA_TEST_LEVEL in

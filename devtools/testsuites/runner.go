@@ -110,9 +110,9 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	var building sync.WaitGroup
 	for i, need := range needs {
 		install := func(command string) { installed[i] = r.runJob(ctx, "need-"+need, job{command: command}, false) }
-		// The build overlaps with the downloads, which are sequential because they may run apt-get.
-		if need == "binary" {
-			building.Go(func() { install("need_binary") })
+		// The builds overlap with the downloads, which are sequential because they may run apt-get.
+		if need == "binary" || need == "linter" {
+			building.Go(func() { install("need_" + need) })
 		} else {
 			install("compat-tests/prerequisites " + need)
 		}

@@ -20,9 +20,9 @@ type suite struct {
 	command string
 	// lowest is the lowest level of a command. Zero means ci.
 	lowest testtier.Level
-	// needs lists arguments of compat-tests/prerequisites, or "binary". They are installed before
-	// the first suite starts, because downloads can time out on a busy machine. A suite of packages
-	// lists those of its ci tests; its other tests install theirs when they run.
+	// needs lists arguments of compat-tests/prerequisites, "binary" or "linter". They are installed
+	// before the first suite starts, because downloads can time out on a busy machine. A suite of
+	// packages lists those of its ci tests; its other tests install theirs when they run.
 	needs string
 	load  load
 }

@@ -52,7 +52,10 @@ func sourceSuites() []suite {
 				`./broker/internal/network ./logstore/... ./controller ./groupcoord/... ./handlers' ` +
 				`./... ./...)"`,
 		},
-		{name: "lint", command: `make lint GOLANGCI="$PWD/bin/golangci-lint"`, needs: "linter", load: background},
+		{
+			name: "lint", needs: "linter linttools", load: background,
+			command: `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
+		},
 		{
 			name: "site", needs: "browser site",
 			command: `bin/site-venv/bin/python -B devtools/site/build_test.py && make site && ` +

@@ -1,0 +1,2 @@
+// The linter does not install the clients that programs import, so tsc treats them as untyped.
+declare module '*'
