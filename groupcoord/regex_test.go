@@ -118,6 +118,14 @@ func holdRegexPermit(t *testing.T, host string) (release func()) {
 
 // Regression test: 99 heartbeats queued for up to 102 s although their clients had disconnected.
 func TestQueuedRegexMatchHonorsTimeoutAndCancellation(t *testing.T) {
+	synctest.Test(t, testQueuedRegexMatch)
+}
+
+func testQueuedRegexMatch(t *testing.T) {
+	// Simulated time advances only while goroutines wait on channels that were created in the bubble.
+	shared := regexLimiter
+	regexLimiter = limit.NewKeyed(1, 1)
+	t.Cleanup(func() { regexLimiter = shared })
 	fx := newServiceFixture(t, nil)
 	fx.leadPartitions(0, 1, 2, 3)
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()

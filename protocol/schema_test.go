@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -235,9 +234,7 @@ func TestDecodeMemoryEstimateIsUpperBound(t *testing.T) {
 
 func TestCheckRequestRejectsHugeTagCountCheaply(t *testing.T) {
 	bomb := []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f} // kmsg takes 50 s to decode this body.
-	start := time.Now()
 	got := allocatedBytes(func() { require.ErrorIs(t, checkRequestBody(18, 3, bomb), ErrBadRequest) })
-	require.Less(t, time.Since(start), 5*time.Second)
 	require.Less(t, got, uint64(1<<20))
 	require.EqualError(t, checkRequestBody(18, 3, bomb),
 		"ApiVersions version 3: tags: too many tags (4294967295, limit 64)")

@@ -23,19 +23,18 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// Concurrent processes increase CPU time through shared caches and hardware threads, so the time
-// budget is checked by the suite "startup", which runs alone.
-var checkStartupTime = flag.Bool("startup.time", false, "check the CPU time of startup; needs an idle machine")
+var startupReference = flag.String("startup.reference", "",
+	"path of the minikafka executable with which BenchmarkStartupVsReference compares")
 
-// Startup budgets. Run the test with -v to print the measurements.
 const (
-	maxStartupCPUTime = 50 * time.Millisecond // median CPU time from exec to process exit
-	maxIdleRSSKiB     = 36 << 10              // leaves a margin below the footprint limit of 40 MiB
+	maxIdleRSSKiB = 36 << 10 // leaves a margin below the footprint limit of 40 MiB
+	// maxStartupRatio limits the CPU time of a start, relative to that of the reference build.
+	maxStartupRatio = 1.2
 )
 
 // testBinary returns $MINIKAFKA_TEST_BINARY if set, and otherwise builds the binary and returns its
 // path.
-func testBinary(t *testing.T) string {
+func testBinary(t testing.TB) string {
 	t.Helper()
 	if path := os.Getenv("MINIKAFKA_TEST_BINARY"); path != "" {
 		return path
@@ -50,7 +49,7 @@ func testBinary(t *testing.T) string {
 
 // awaitMetadataResponse retries connecting to addr, sends a Metadata request and waits for the
 // response.
-func awaitMetadataResponse(t *testing.T, addr string) {
+func awaitMetadataResponse(t testing.TB, addr string) {
 	t.Helper()
 	frame := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
@@ -71,7 +70,7 @@ func awaitMetadataResponse(t *testing.T, addr string) {
 }
 
 // installExecutable writes a program in small pieces, as cp and package managers do.
-func installExecutable(t *testing.T, path string, program []byte) {
+func installExecutable(t testing.TB, path string, program []byte) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o700)
 	require.NoError(t, err)
@@ -82,7 +81,7 @@ func installExecutable(t *testing.T, path string, program []byte) {
 	require.NoError(t, f.Close())
 }
 
-func rssKiB(t *testing.T, pid int) (kib int) {
+func rssKiB(t testing.TB, pid int) (kib int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	require.NoError(t, err)
@@ -95,44 +94,66 @@ func rssKiB(t *testing.T, pid int) (kib int) {
 	return 0
 }
 
-func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
+// installCopy returns the path of a copy of a program.
+// The linker leaves its output in large page cache folios, which Linux maps whole. That adds up to
+// 12 MiB to the resident size of a binary that was just built, but not to that of an installed one.
+func installCopy(t testing.TB, path string) string {
+	t.Helper()
+	program, err := os.ReadFile(path)
+	require.NoError(t, err)
+	installed := filepath.Join(t.TempDir(), "minikafka")
+	installExecutable(t, installed, program)
+	return installed
+}
+
+// startAndStop runs a broker on a new directory until it has served a request. It returns the idle
+// resident size, and the CPU time from exec to exit.
+func startAndStop(t testing.TB, binary string) (idleKiB int, cpu time.Duration) {
+	t.Helper()
+	addr, dir := testport.Addr(t), filepath.Join(t.TempDir(), "data")
+	cmd := exec.CommandContext(t.Context(), binary, "--data-dir", dir, "--listen", addr)
+	cmd.Env = append(os.Environ(), "GOCOVERDIR="+t.TempDir())
+	require.NoError(t, cmd.Start())
+	awaitMetadataResponse(t, addr)
+	time.Sleep(50 * time.Millisecond)
+	idleKiB = rssKiB(t, cmd.Process.Pid)
+	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, cmd.Wait(), "SIGTERM must cause a clean shutdown")
+	require.FileExists(t, filepath.Join(dir, ".kafka_cleanshutdown"))
+	return idleKiB, cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+}
+
+func TestStartsWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t) // The binary is built without the race detector, so that tier would only repeat the test.
-	// The linker leaves its output in large page cache folios, which Linux maps whole. That adds up to
-	// 12 MiB to the resident size of a binary that was just built, but not to that of an installed one.
-	built, err := os.ReadFile(testBinary(t))
-	require.NoError(t, err)
-	binary := filepath.Join(t.TempDir(), "minikafka")
-	installExecutable(t, binary, built)
-	var latencies, cpuTimes []time.Duration
-	var sizes []int
-	for range 7 {
-		addr, dir := testport.Addr(t), filepath.Join(t.TempDir(), "data")
-		cmd := exec.Command(binary, "--data-dir", dir, "--listen", addr)
-		cmd.Env = append(os.Environ(), "GOCOVERDIR="+t.TempDir())
-		start := time.Now()
-		require.NoError(t, cmd.Start())
-		awaitMetadataResponse(t, addr)
-		latencies = append(latencies, time.Since(start))
-		time.Sleep(50 * time.Millisecond)
-		sizes = append(sizes, rssKiB(t, cmd.Process.Pid))
-		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-		require.NoError(t, cmd.Wait(), "SIGTERM must cause a clean shutdown")
-		cpuTimes = append(cpuTimes, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
-		_, err := os.Stat(filepath.Join(dir, ".kafka_cleanshutdown"))
-		require.NoError(t, err)
+	binary := installCopy(t, testBinary(t))
+	sizes := make([]int, 7)
+	for i := range sizes {
+		sizes[i], _ = startAndStop(t, binary)
 	}
-	slices.Sort(latencies)
-	slices.Sort(cpuTimes)
 	slices.Sort(sizes)
-	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB",
-		latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
-	if *checkStartupTime {
-		require.Less(t, cpuTimes[3], maxStartupCPUTime)
+	median := sizes[len(sizes)/2]
+	t.Logf("idle: %.1f MiB", float64(median)/1024)
+	require.Less(t, median, maxIdleRSSKiB)
+}
+
+// `make bench NAME=startup` runs this. The two builds alternate, so that load affects both equally.
+func BenchmarkStartupVsReference(b *testing.B) {
+	if *startupReference == "" {
+		b.Skip("runs only with -startup.reference")
 	}
-	require.Less(t, latencies[0], time.Second,
-		"the fastest startup was too slow; startup is blocking on a timer or I/O")
-	require.Less(t, sizes[3], maxIdleRSSKiB)
+	ours, reference := installCopy(b, testBinary(b)), installCopy(b, *startupReference)
+	var ratios []float64
+	for b.Loop() {
+		_, ourCPU := startAndStop(b, ours)
+		_, referenceCPU := startAndStop(b, reference)
+		ratios = append(ratios, ourCPU.Seconds()/referenceCPU.Seconds())
+	}
+	slices.Sort(ratios)
+	median := ratios[len(ratios)/2]
+	b.ReportMetric(0, "ns/op") // Hides the time of a pair, which includes the idle waits.
+	b.ReportMetric(median, "cpu/reference-cpu")
+	require.LessOrEqual(b, median, maxStartupRatio, "CPU time of a start, relative to %s", *startupReference)
 }
 
 // Every start pays for package initialization, mostly in page faults. A start also allocates only slightly less

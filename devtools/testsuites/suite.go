@@ -41,8 +41,7 @@ const (
 	// assertsRates suites are mostlyWaiting at the ci level. Above it they need an idle machine, so
 	// they run alone.
 	assertsRates
-	// exclusive suites always run alone. They rewrite source files, measure time, or fail with a
-	// small share of the CPUs.
+	// exclusive suites always run alone. They rewrite source files, or fail with a small share of the CPUs.
 	exclusive
 )
 

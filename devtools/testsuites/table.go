@@ -37,10 +37,6 @@ const otherSuite = "other"
 func sourceSuites() []suite {
 	return []suite{
 		{name: "gen", command: `check_generated gen`, load: exclusive},
-		{
-			name: "startup", needs: "binary", load: exclusive,
-			command: `go test -count=1 -vet=off -v ./cmd/minikafka -run TestStartsFast -startup.time`,
-		},
 		// It inherits the level, so each test of the main module runs once, at its size for that level.
 		{name: "test", command: `make test VERBOSE=1`, needs: "binary", load: cpuBound},
 		{name: otherSuite, needs: "binary", load: cpuBound},

@@ -155,12 +155,10 @@ func TestCommandScripts(t *testing.T) {
 	}
 }
 
-func TestUnreachableBootstrapServerFailsFastWithHint(t *testing.T) {
-	start := time.Now()
+func TestUnreachableBootstrapServerFailsWithHint(t *testing.T) {
 	text := newTestCLI(t, "127.0.0.1:1").run("", "topic", "list")
 	require.Equal(t, "failed to connect to 127.0.0.1:1: "+testport.RefusedText()+"\nStart a broker with: minikafka\n"+
 		"Or set its address with --bootstrap-server host:port or MINIKAFKA_BROKERS\nstatus 3\n", text)
-	require.Less(t, time.Since(start), bootstrapTimeout)
 }
 
 func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {

@@ -324,9 +324,10 @@ func TestExportFlushesPeriodically(t *testing.T) {
 
 func TestExportWriteDeadlineAllowsSlowClients(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	start := time.Now()
 	_, err := (&deadlineWriter{ResponseWriter: w}).Write([]byte("tea"))
 	require.NoError(t, err)
-	require.Greater(t, time.Until(w.deadline), time.Minute-time.Second,
+	require.GreaterOrEqual(t, w.deadline.Sub(start), time.Minute,
 		"the deadline must allow a slow link to drain the socket buffer")
 }
 

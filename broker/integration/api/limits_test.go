@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -401,13 +402,18 @@ type costs struct {
 }
 
 // checkWorkloadCost runs clients and checks the broker's usage against allowed. Machine load adds
-// noise, so a run that exceeds a limit by less than 25% is repeated.
+// noise, so a run that exceeds a limit by less than 25% is repeated. Like latency, CPU time is
+// checked only with -wait-bound.
 func (c *child) checkWorkloadCost(t *testing.T, description string, idle int, allowed costs, clients func()) {
 	t.Helper()
+	isBenchmark := *waitBound > 0
+	if !isBenchmark {
+		allowed.cpu = math.MaxInt64
+	}
 	var used costs
 	for range 3 {
-		used = c.measureCosts(t, description, idle, *waitBound > 0, clients)
-		if *waitBound > 0 && used.cpu > allowed.cpu {
+		used = c.measureCosts(t, description, idle, isBenchmark, clients)
+		if used.cpu > allowed.cpu {
 			// The CPU time includes the latency probes, which alone exceed the limit during a
 			// JoinGroup that waits ten seconds.
 			used.cpu = c.measureCosts(t, description, idle, false, clients).cpu

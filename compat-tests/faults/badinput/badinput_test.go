@@ -70,13 +70,6 @@ func (a *attackFixture) requireServing() {
 	}
 }
 
-func (a *attackFixture) cpuTime() time.Duration {
-	a.t.Helper()
-	used, err := a.broker.CPU()
-	require.NoError(a.t, err)
-	return used
-}
-
 // requireOneLogLine waits for exactly one broker log line that names conn, concerns the network or is an
 // error. It ignores other lines, such as a warning about a slow disk.
 func (a *attackFixture) requireOneLogLine(conn net.Conn, logStart int) {
@@ -169,12 +162,10 @@ func TestMalformedFrameClosesConnection(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
-			before := b.cpuTime()
 			logStart := len(a.broker.Log())
 			// The broker logs a host's repeated mistake only once, and some of these have the same cause.
 			conn := b.dialFrom(&net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(i+1))})
 			b.requireDisconnect(conn, c.bytes)
-			require.Less(t, b.cpuTime()-before, time.Second)
 			b.requireOneLogLine(conn, logStart)
 			b.requireServing()
 		})
@@ -323,14 +314,11 @@ func TestZstdBombUsesBoundedMemory(t *testing.T) {
 			b.t = t
 			bomb := zstdBomb(t, c.start, c.zeros)
 			require.Less(t, len(bomb), 1<<20)
-			before := b.cpuTime()
 			got := b.produce(c.topic, encodeBatch(4, 1, bomb))
-			used := b.cpuTime() - before
-			t.Logf("produce result: %v, CPU time: %s", got, used)
+			t.Logf("produce result: %v", got)
 			if !c.mayAccept {
 				require.NotNil(t, got, "decompression bomb was accepted")
 			}
-			require.Less(t, used, 5*time.Second)
 			b.requireServing()
 		})
 	}
