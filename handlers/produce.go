@@ -88,6 +88,7 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 	} else if req.TransactionID != nil {
 		c.verifyTransaction(ctx, req)
 	}
+	defer c.actions.StartFlushes()
 
 	for t := range req.Topics {
 		// resolveTopic only reads the entry's name or ID. With a request error, it runs only to
@@ -232,7 +233,8 @@ func (c *produceCall) appendToPartition(
 		return ErrUnknownTopicID
 	case name == topics.Locks:
 		// The offsets of this topic are fencing tokens, which must not repeat after a data loss.
-		if err := c.h.advanceFencingTokens(partition); err != nil {
+		// The empty batch shares the record's flush, because some clients cannot read a log that ends with one.
+		if err := c.h.advanceFencingTokens(partition, c.actions); err != nil {
 			return err
 		}
 	}

@@ -93,7 +93,7 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 	var leaderEpoch int32
 	if topic.Name == topics.Locks && len(requested.Records) == 0 {
 		// The offsets of this topic are fencing tokens, which must not repeat after a restore.
-		logEnd, leaderEpoch, err = partition.SkipOffsets(header.From)
+		logEnd, leaderEpoch, err = partition.SkipOffsets(header.From, nil /* actions */)
 	} else {
 		logEnd, leaderEpoch, err = partition.AppendRestored(replication.RestoreRequest{
 			RestoreAppend: header,
@@ -117,14 +117,14 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 // advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to
 // the clock. No token then repeats even if a loss has left no evidence, as when the topic is lost
 // together with the metadata (ADR 0021).
-func (h *Handlers) advanceFencingTokens(partition *replication.Partition) error {
+func (h *Handlers) advanceFencingTokens(partition *replication.Partition, actions *replication.ActionQueue) error {
 	// Concurrent skips would add up, and move the tokens ahead of the clock.
 	h.fencingTokenMu.Lock()
 	defer h.fencingTokenMu.Unlock()
 	token := fsm.ClockFloor(h.Clock.Now())
-	logEnd, _, err := partition.SkipOffsets(0)
+	logEnd, _, err := partition.SkipOffsets(0, actions)
 	for err == nil && logEnd < token {
-		logEnd, _, err = partition.SkipOffsets(token)
+		logEnd, _, err = partition.SkipOffsets(token, actions)
 	}
 	return err
 }

@@ -15,9 +15,8 @@ import (
 // This file implements the append path. recover.go describes how a log is reopened after a crash,
 // and relies on the order of the writes described here.
 //
-// An append normally ends in the page cache, and only the records below the recovery point are
-// known to be synced. Durability comes from replication, unless flush.messages or flush.ms asks for
-// more.
+// An append ends in the page cache. Only the records below the recovery point are known to be synced in
+// the log's own files. The journal may have a durable copy of later ones (journal.go).
 //
 // Appends are serialized by appendMu. Readers do not take it: they load the immutable segment list,
 // a segment's size and the log end offset atomically, and ignore the bytes beyond that size. An

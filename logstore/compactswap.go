@@ -124,6 +124,9 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if hasChanged || l.corruption.first() != nil {
 		return errCompactionAborted
 	}
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	// After a crash, a manifest that lists the old segments would make the swap look like a loss.
 	if err := l.removeManifest(); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore/internal/epochs"
 	"minikafka/logstore/internal/layout"
 )
@@ -33,12 +34,8 @@ func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redun
 		return nil, err
 	}
 	l.topicID = topicID
-	// The deletion of an earlier log in another directory must be durable first. Otherwise a power
-	// failure could leave the partition with two logs.
-	for _, other := range s.dirs {
-		if other != d && other.renamed.contains(tp) {
-			other.syncRenames()
-		}
+	if err := s.dirs.syncRenamesOf(tp, d); err != nil {
+		return nil, err
 	}
 	if err := l.create(r); err != nil {
 		return nil, l.handleIOError("creating", err)
@@ -58,12 +55,8 @@ func (l *Log) create(r Redundancy) error {
 	if err != nil {
 		return l.undoCreate(created, err)
 	}
-	if l.topicID != (UUID{}) {
-		text := "version: 0\ntopic_id: " + layout.FormatUUID(l.topicID)
-		metadataPath := filepath.Join(dir, layout.PartitionMetadataFile)
-		if err := layout.WriteInPlace(l.fs, metadataPath, []byte(text), false); err != nil {
-			return l.undoCreate(created, err)
-		}
+	if err := writeNewPartitionMetadata(l.fs, dir, l.topicID); err != nil {
+		return l.undoCreate(created, err)
 	}
 	if !created {
 		return newLogLoader(l, checkpointState{cleanShutdown: true}, r).open()
@@ -72,6 +65,15 @@ func (l *Log) create(r Redundancy) error {
 		return l.undoCreate(created, err)
 	}
 	return nil
+}
+
+// writeNewPartitionMetadata writes partition.metadata without a sync, unless topicID is zero.
+func writeNewPartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
+	if topicID == (UUID{}) {
+		return nil
+	}
+	text := "version: 0\ntopic_id: " + layout.FormatUUID(topicID)
+	return layout.WriteInPlace(fsys, filepath.Join(dir, layout.PartitionMetadataFile), []byte(text), false)
 }
 
 // undoCreate handles an error of create, and returns the error to report. created is true if the
@@ -99,6 +101,7 @@ func (l *Log) initEmpty() error {
 		return err
 	}
 	l.setSegments(segmentList{s})
+	l.isNew = true
 	l.epochs = epochs.NewCache(l.fs, filepath.Join(l.path().get(), layout.EpochsFile))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
 	return nil

@@ -224,7 +224,7 @@ func TestResourceExhaustionNeverTakesDirOffline(t *testing.T) {
 
 func TestFailedFsyncIsNotRetried(t *testing.T) {
 	w := newDirtyLog(t, nil, "a")
-	reopenWithFaults(t, w, vfs.FailNth(vfs.OpSync, layout.LogSuffix, 1, false, syscall.ENOSPC))
+	reopenWithFaults(t, w, vfs.FailNth(vfs.OpSync, layout.LogSuffix, 1, false, syscall.EIO))
 	w.appendKey("b")
 	require.ErrorIs(t, w.l.Flush(), ErrStorage)
 	require.Equal(t, DirFailed, w.l.DirState())

@@ -5,16 +5,17 @@
 // A [Store] manages the log directories and the [Log] of each partition. [OpenLog] opens a
 // standalone log, which is used for the metadata log. An append assigns offsets, validates producer
 // state, rolls the segment if needed, writes, indexes and publishes (append.go). A read returns a
-// file range from an immutable segment list (read.go). Flushes run in the background,
-// concurrently for different logs (flushqueue.go).
+// file range from an immutable segment list (read.go). Flushes run in the background (flushqueue.go).
+// The small ones of a directory share one sync of its journal (journal.go).
 //
 // # Parts
 //
-// Four internal packages hold the file formats and the state that is derived from the batches. None
+// Five internal packages hold the file formats and the state that is derived from the batches. None
 // of them refers to this package, and aliases.go exports what other components need.
 //
 //	internal/layout       names in a log directory, checkpoint and properties files, atomic writes
 //	internal/segmentfile  reading a .log file; the offset, time and transaction indexes
+//	internal/journalfile  the frames and entries of a journal file
 //	internal/epochs       the leader epoch cache and its checkpoint
 //	internal/producers    sequence numbers, open transactions, snapshots and their memory limit
 //
@@ -22,6 +23,7 @@
 //
 //	Log         log.go, append.go, read.go, readcommitted.go, timestamp.go, flush.go, truncate.go
 //	Segments    segment.go, segmentindex.go, segmentscan.go, roll.go, filecache.go, tailcache.go
+//	Syncs       flushqueue.go, flushround.go, journal.go, journallog.go, journalreplay.go
 //	Producers   producerlog.go, producerlimit.go
 //	Cleanup     retention.go, cleaner.go, compact*.go
 //	Loading     open.go, load.go, lazyload.go, recover*.go, fastrecovery.go
@@ -51,9 +53,11 @@
 // # Lock order
 //
 //	Log.flushMu (held across fdatasync) → Log.appendMu → segment.txnVerifyMu → segment.indexMu, fileCache.mu
+//	Log.flushMu, Log.appendMu → journal.writeMu → journal.mu
 //	Store.createMu → logDir.checkpointMu → Store.mu
 //	any of these → StrayLogs.mu, setAsideFiles.mu
 //
+// A round of the journal holds the flushMu of many logs, but never waits for one.
 // Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a
 // truncation waits for it to finish, and one that needs an unverified transaction index takes txnVerifyMu.
 //

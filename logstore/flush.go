@@ -2,21 +2,31 @@ package logstore
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"math"
 	"path/filepath"
 
 	"minikafka/internal/lib/invariant"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore/internal/layout"
+	"minikafka/logstore/internal/segmentfile"
 )
 
-// Flush makes all records up to the log end offset durable. A failed sync takes the log
-// directory offline and is never retried, because the kernel may have dropped the dirty pages.
+// Flush makes all records up to the log end offset durable in the log's own files. It returns ErrDiskFull if the
+// sync lacks space, and can then be repeated. Any other failed sync takes the log directory offline and is never
+// retried, because the kernel may have dropped the dirty pages.
 func (l *Log) Flush() error {
 	if target := l.leo.Load(); l.recoveryPoint.Load() >= target {
 		return l.checkOnline()
 	}
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
+	return l.flushLocked()
+}
+
+// flushLocked implements Flush. The caller must hold flushMu.
+func (l *Log) flushLocked() error {
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
@@ -29,6 +39,19 @@ func (l *Log) Flush() error {
 	end, segments := l.leo.Load(), l.segments()
 	l.appendMu.Unlock()
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):], end)
+}
+
+// flushOrAwaitSpace is like Flush, but waits for space if a sync lacks it. Meanwhile the directory rejects
+// producers. It waits without locks, because only the deletion of segments may free any.
+func (l *Log) flushOrAwaitSpace() error {
+	lacksSpace := func(err error) bool { return errors.Is(err, ErrDiskFull) }
+	if err := l.Flush(); !lacksSpace(err) {
+		return err
+	}
+	awaiting := &l.logDir().health.flushesAwaitingSpace
+	awaiting.Add(1)
+	defer awaiting.Add(-1)
+	return l.env.retry.do(l.path().get(), lacksSpace, l.Flush)
 }
 
 // flushInactive syncs all inactive segments and their indexes.
@@ -46,30 +69,11 @@ func (l *Log) flushInactive() error {
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):len(segments)-1], end)
 }
 
-// flushSegments syncs the segments and advances the recovery point to end. It also syncs the
-// indexes of inactive segments, because recovery rebuilds indexes only from the segment that
-// contains the recovery point. The caller must hold flushMu.
+// flushSegments syncs the segments and advances the recovery point to end. The caller must hold flushMu.
 func (l *Log) flushSegments(segments segmentList, end int64) error {
-	if err := l.makeDirDurable(); err != nil {
-		return err
-	}
 	active := l.segments().active()
-	for _, s := range segments {
-		if err := s.sync(s != active /* indexes */); err != nil {
-			if errors.Is(err, errSegmentRemoved) {
-				continue
-			}
-			// With flush.messages=1, a restart must not find the unwritten pages in the cache.
-			if l.IsDurable() {
-				s.dropUnflushedPages()
-			}
-			return l.handleIOError("flushing", err)
-		}
-	}
-	if l.dirDirty.Swap(false) {
-		if err := l.fs.SyncDir(l.path().get()); err != nil {
-			return l.handleIOError("flushing the directory of", err)
-		}
+	if err := l.syncSegments(segments); err != nil {
+		return err
 	}
 	// Below the recovery point, recovery reads leader epochs only from the checkpoint file.
 	if err := l.epochs.Persist(end); err != nil {
@@ -89,6 +93,68 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
 	l.manifest.current.Store(false) // The manifest has the sizes of flushed segments only.
 	return nil
+}
+
+// syncSegments syncs the segments and their directory entries. It also syncs the indexes of inactive segments,
+// because recovery rebuilds indexes only from the segment that contains the recovery point. The caller must hold
+// flushMu.
+func (l *Log) syncSegments(segments segmentList) error {
+	if err := l.makeDirDurable(); err != nil {
+		return err
+	}
+	active := l.segments().active()
+	for _, s := range segments {
+		if err := s.sync(s != active /* indexes */); err != nil && !errors.Is(err, errSegmentRemoved) {
+			return l.handleSyncError(s, err)
+		}
+	}
+	if l.dirDirty.Swap(false) {
+		if err := l.fs.SyncDir(l.path().get()); err != nil {
+			return l.handleIOError("flushing the directory of", err)
+		}
+	}
+	return nil
+}
+
+// handleSyncError handles a failed sync of s. Some file systems allocate space only then, so a full disk leaves the
+// log online, provided that the bytes can be written again for the next sync.
+func (l *Log) handleSyncError(s *segment, cause error) error {
+	if vfs.IsDiskFull(cause) && !l.env.standalone {
+		l.logDir().markFull()
+		if s.rewriteUnsynced() == nil {
+			return fmt.Errorf("%w: flushing %s: %w", ErrDiskFull, l.tp, cause)
+		}
+	}
+	err := l.handleIOError("flushing", cause)
+	// A restart must not find the unwritten pages in the cache. It replays the journal, because the directory is
+	// offline by now.
+	if l.IsDurable() {
+		s.dropUnflushedPages()
+	}
+	return err
+}
+
+// rewriteUnsynced verifies the batches that a failed sync has not made durable, and writes them again. The kernel
+// has marked their pages as clean, or has dropped them.
+func (s *segment) rewriteUnsynced() error {
+	f, err := s.log.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	r := segmentfile.NewBatchReader(f, s.synced.Load(), s.size.Load(), nil)
+	for {
+		h, batch, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			_, err = f.WriteAt(batch, h.Position)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // IsDurable reports whether flush.messages is 1, so that nothing is acknowledged before it is durable.
@@ -132,7 +198,7 @@ func (l *Log) SaveLogStart() error {
 
 // dropUnflushedPages evicts a segment from the page cache after a failed sync. Linux marks the pages that
 // it could not write as clean, so a restarted process would read them and take its own sync for a success.
-// Only flush.messages=1 guarantees that these pages hold no acknowledged record, so other logs must keep them.
+// Only flush.messages=1 guarantees that the journal has their acknowledged records, so other logs must keep them.
 func (s *segment) dropUnflushedPages() {
 	if f, err := s.log.acquire(); err == nil {
 		f.DropCache(0, math.MaxInt64)
@@ -148,15 +214,14 @@ func (l *Log) makeDirDurable() error {
 		return nil
 	}
 	dir := l.path().get()
-	if l.topicID != (UUID{}) {
-		l.dirDirty.Store(false) // layout.WritePartitionMetadata syncs the partition directory.
-		if err := layout.WritePartitionMetadata(l.fs, dir, l.topicID); err != nil {
-			return l.handleIOError("writing partition.metadata of", err)
-		}
+	if err := layout.SyncFile(l.fs, filepath.Join(dir, layout.PartitionMetadataFile)); err != nil {
+		return l.handleIOError("flushing partition.metadata of", err)
 	}
+	l.dirDirty.Store(true) // The caller syncs the partition directory last.
 	if err := l.fs.SyncDir(filepath.Dir(dir)); err != nil {
 		return l.handleIOError("flushing the directory of", err)
 	}
 	l.dirDurable = true
+	l.isNew = false
 	return nil
 }

@@ -10,7 +10,11 @@ import (
 	"minikafka/internal/lib/clock"
 )
 
-// This file runs the flushes that flush.messages requires, outside the append path (ADR 0037).
+// This file runs the flushes that flush.messages requires, outside the append path. They take one of two ways:
+//
+//   - A round copies the new bytes of all waiting logs to the directory's journal, and syncs that once. One round
+//     runs at a time, and the requests that arrive during it share the next one.
+//   - A log that cannot use the journal, for example after a large write, syncs its own files.
 //
 // Invariants:
 //
@@ -18,16 +22,17 @@ import (
 //     next one (group commit), which waits behind the other logs of the directory.
 //   - Every request is followed by a flush that starts after it, and then by a call of the listener.
 //   - Flushes continue until the log needs none, or until one fails.
+//   - A round waits for no lock of a log, so a log that is busy or stalled delays only itself.
 //   - Directories share no queue, lock or limit, so a stalled directory delays only its own logs.
 
-// MaxConcurrentFlushes is the number of logs of one directory that are flushed at the same time. Each
+// MaxConcurrentFlushes is the number of logs of one directory that sync their own files at the same time. Each
 // flush occupies an operating system thread.
 const MaxConcurrentFlushes = 64
 
 // FlushListener receives the results of the flushes requested with Log.RequestFlush.
 type FlushListener interface {
 	// OnFlush is called without locks, and possibly concurrently. latency includes the time in the
-	// queue. If err is not nil, the log is offline and its unflushed records never become durable.
+	// queue. If err is not nil, the log's unflushed records must not be acknowledged.
 	OnFlush(latency time.Duration, err error)
 }
 
@@ -43,33 +48,36 @@ type flushRequest struct {
 type queuedFlush struct {
 	log      *Log
 	queuedAt time.Time
-	started  time.Duration // The value of flushQueue.checked when the flush left the queue.
 }
 
-// flushQueue limits the concurrent flushes of one directory.
+// flushQueue schedules the flushes of one directory.
 type flushQueue struct {
-	mu      sync.Mutex
-	waiting []queuedFlush
-	running []time.Duration // queuedFlush.started of each running flush, in ascending order.
-	checked time.Duration   // The sum of the intervals passed to checkRunning.
-	manual  bool            // Only Store.RunNextFlush starts flushes.
+	mu sync.Mutex
+	// forRound holds the logs that wait for a round, and forOwnSync those that wait to sync their own files.
+	forRound, forOwnSync []queuedFlush
+	isRoundRunning       bool
+	ownSyncs             int // The number of logs that are syncing their own files.
+	// running holds the value that checked had at the start of each running flush or round, in ascending order.
+	running []time.Duration
+	checked time.Duration // The sum of the intervals passed to checkRunning.
+	manual  bool          // Only Store.RunNextFlush starts flushes.
 
-	completed, latencyNanos atomic.Int64
+	pending, completed, latencyNanos atomic.Int64
 }
 
 // NeedsFlush reports whether flush.messages forbids acknowledging the records below end until they are
 // flushed. With flush.messages=1, that is so unless all of them are durable. It does not block.
 func (l *Log) NeedsFlush(end int64) bool {
-	return end-l.recoveryPoint.Load() >= l.config.Load().FlushMessages
+	return end-l.durableEnd() >= l.config.Load().FlushMessages
 }
 
 // AcknowledgeableEnd returns the offset below which flush.messages allows records to be acknowledged:
-// the recovery point while the log needs a flush, and otherwise the log end offset.
+// the end of the durable records while the log needs a flush, and otherwise the log end offset.
 func (l *Log) AcknowledgeableEnd() int64 {
 	if end := l.leo.Load(); !l.NeedsFlush(end) {
 		return end
 	}
-	return l.recoveryPoint.Load()
+	return l.durableEnd()
 }
 
 // AcknowledgeableStart returns the offset below which records may be acknowledged as deleted. With
@@ -101,25 +109,50 @@ func (l *Log) RequestFlush(listener FlushListener) {
 
 func (q *flushQueue) add(l *Log) {
 	f := queuedFlush{log: l, queuedAt: clock.WithoutOffset(l.clock).Now()}
+	q.pending.Add(1)
+	mayUseJournal := l.MayUseJournal()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, f)
+	if mayUseJournal {
+		q.forRound = append(q.forRound, f)
+	} else {
+		q.forOwnSync = append(q.forOwnSync, f)
+	}
 	q.startNextLocked()
 }
 
 func (q *flushQueue) startNextLocked() {
-	if !q.manual && len(q.waiting) > 0 && len(q.running) < MaxConcurrentFlushes {
-		go q.run(q.dequeueLocked())
+	if q.manual {
+		return
+	}
+	if len(q.forRound) > 0 && !q.isRoundRunning {
+		go q.runRound(q.beginRoundLocked())
+	}
+	for len(q.forOwnSync) > 0 && q.ownSyncs < MaxConcurrentFlushes {
+		go q.runOwnSync(q.beginOwnSyncLocked())
 	}
 }
 
-func (q *flushQueue) dequeueLocked() queuedFlush {
-	f := q.waiting[0]
-	q.waiting[0] = queuedFlush{}
-	q.waiting = q.waiting[1:]
-	f.started = q.checked
-	q.running = append(q.running, f.started)
-	return f
+func (q *flushQueue) beginRoundLocked() (started time.Duration) {
+	q.isRoundRunning = true
+	q.running = append(q.running, q.checked)
+	return q.checked
+}
+
+func (q *flushQueue) beginOwnSyncLocked() (f queuedFlush, started time.Duration) {
+	f = q.forOwnSync[0]
+	q.forOwnSync[0] = queuedFlush{}
+	q.forOwnSync = q.forOwnSync[1:]
+	q.ownSyncs++
+	q.running = append(q.running, q.checked)
+	return f, q.checked
+}
+
+// endLocked ends the flush or round that began at started, and starts the next ones.
+func (q *flushQueue) endLocked(started time.Duration) {
+	i := slices.Index(q.running, started)
+	q.running = slices.Delete(q.running, i, i+1)
+	q.startNextLocked()
 }
 
 // checkRunning must be called every interval. It returns for how many whole intervals, as a duration, the
@@ -134,54 +167,79 @@ func (q *flushQueue) checkRunning(interval time.Duration) (age time.Duration) {
 	return age
 }
 
-// run performs one flush. It calls the listener last, because that may send responses to slow clients.
-func (q *flushQueue) run(f queuedFlush) {
+// runOwnSync flushes one log.
+func (q *flushQueue) runOwnSync(f queuedFlush, started time.Duration) {
 	l := f.log
-	r := &l.flushRequest
-	r.mu.Lock()
-	r.pending = false
-	r.mu.Unlock()
-
-	err := l.Flush()
+	l.flushRequest.begin()
+	err := l.flushOrAwaitSpace()
 	if err == nil {
 		err = l.flushLogStart()
 	}
+	q.mu.Lock()
+	q.ownSyncs--
+	q.endLocked(started)
+	q.mu.Unlock()
+	q.complete(f, err).notify()
+}
+
+// begin records that a flush starts, and so covers the requests up to now.
+func (r *flushRequest) begin() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.pending = false
+}
+
+// flushResult is a pending call of a FlushListener.
+type flushResult struct {
+	listener FlushListener
+	latency  time.Duration
+	err      error
+}
+
+func (r flushResult) notify() { r.listener.OnFlush(r.latency, r.err) }
+
+// complete ends a flush, and queues the next one if the log needs it. The caller must notify the listener
+// last, because that sends responses.
+func (q *flushQueue) complete(f queuedFlush, err error) flushResult {
+	l := f.log
 	latency := clock.WithoutOffset(l.clock).Now().Sub(f.queuedAt)
 	q.completed.Add(1)
 	q.latencyNanos.Add(int64(latency))
-
-	q.mu.Lock()
-	i := slices.Index(q.running, f.started)
-	q.running = slices.Delete(q.running, i, i+1)
-	q.startNextLocked()
-	q.mu.Unlock()
-
+	r := &l.flushRequest
 	r.mu.Lock()
-	listener := r.listener
+	defer r.mu.Unlock()
 	// A roll during the flush keeps the recovery point low, so no new request need have arrived.
 	isIncomplete := err == nil && l.NeedsFlush(l.leo.Load())
 	r.active = r.pending || isIncomplete
 	if r.active {
 		l.logDir().flushes.add(l) // The log may have moved to another directory.
 	}
-	r.mu.Unlock()
-	listener.OnFlush(latency, err)
+	q.pending.Add(-1)
+	return flushResult{r.listener, latency, err}
 }
 
 // RunNextFlush performs the oldest requested flush of the first directory that has one, and reports
-// whether there was any. It requires Options.ManualFlushes.
+// whether there was any. If that flush may use the journal, it is a round. It requires Options.ManualFlushes.
 func (s *Store) RunNextFlush() bool {
+	// Simultaneous requests arrive in the order of a map, which would make a simulation irreproducible.
+	byAge := func(a, b queuedFlush) int {
+		return cmp.Or(a.queuedAt.Compare(b.queuedAt), cmp.Compare(a.log.tp.String(), b.log.tp.String()))
+	}
 	for _, d := range s.dirs {
 		q := &d.flushes
 		q.mu.Lock()
-		if len(q.waiting) > 0 {
-			// Simultaneous requests arrive in the order of a map, which would make a simulation irreproducible.
-			slices.SortStableFunc(q.waiting, func(a, b queuedFlush) int {
-				return cmp.Or(a.queuedAt.Compare(b.queuedAt), cmp.Compare(a.log.tp.String(), b.log.tp.String()))
-			})
-			f := q.dequeueLocked()
+		slices.SortStableFunc(q.forRound, byAge)
+		slices.SortStableFunc(q.forOwnSync, byAge)
+		switch {
+		case len(q.forRound) > 0 && (len(q.forOwnSync) == 0 || byAge(q.forRound[0], q.forOwnSync[0]) < 0):
+			started := q.beginRoundLocked()
 			q.mu.Unlock()
-			q.run(f)
+			q.runRound(started)
+			return true
+		case len(q.forOwnSync) > 0:
+			f, started := q.beginOwnSyncLocked()
+			q.mu.Unlock()
+			q.runOwnSync(f, started)
 			return true
 		}
 		q.mu.Unlock()
@@ -202,14 +260,12 @@ func (s *Store) FlushStats() []FlushStats {
 	list := make([]FlushStats, len(s.opts.Dirs))
 	for i, d := range s.dirs[:len(list)] {
 		q := &d.flushes
-		q.mu.Lock()
 		list[i] = FlushStats{
 			Dir:       d.path,
 			Completed: q.completed.Load(),
 			Latency:   time.Duration(q.latencyNanos.Load()),
-			Pending:   len(q.waiting) + len(q.running),
+			Pending:   int(q.pending.Load()),
 		}
-		q.mu.Unlock()
 	}
 	return list
 }

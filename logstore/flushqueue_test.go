@@ -3,6 +3,7 @@ package logstore
 import (
 	"errors"
 	"io/fs"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +21,11 @@ import (
 type flushResults chan error
 
 func (c flushResults) OnFlush(_ time.Duration, err error) { c <- err }
+
+// largeBatch returns a batch that is too large for the journal.
+func largeBatch(t *testing.T) []byte {
+	return testBatch(t, 1, 1, strings.Repeat("v", maxJournalEntryBytes))
+}
 
 func TestStalledDirectoryHoldsOnlyItsOwnFlushThreads(t *testing.T) {
 	var blocked atomic.Int32
@@ -41,7 +47,7 @@ func TestStalledDirectoryHoldsOnlyItsOwnFlushThreads(t *testing.T) {
 	for i := range int32(2 * perDir) {
 		l, err := s.Create(TopicPartition{Topic: "t", Partition: i}, UUID{1}, Config{FlushMessages: 1})
 		require.NoError(t, err)
-		_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
+		_, err = l.Append(largeBatch(t), 0, OriginClient, -1)
 		require.NoError(t, err)
 		logs[l.Dir()] = append(logs[l.Dir()], l)
 	}
@@ -76,7 +82,7 @@ func TestRequestedFlushIsRepeatedAfterConcurrentRoll(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{FlushMessages: 1})
 	require.NoError(t, err)
-	_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
+	_, err = l.Append(largeBatch(t), 0, OriginClient, -1)
 	require.NoError(t, err)
 	disk.beforeSync = func() {
 		disk.beforeSync = nil
@@ -87,9 +93,9 @@ func TestRequestedFlushIsRepeatedAfterConcurrentRoll(t *testing.T) {
 	l.RequestFlush(make(flushResults, 2))
 	require.True(t, s.RunNextFlush())
 	require.Zero(t, l.AcknowledgeableEnd())
-	require.True(t, s.RunNextFlush())
+	for s.RunNextFlush() {
+	}
 	require.Equal(t, l.LogEndOffset(), l.AcknowledgeableEnd())
-	require.False(t, s.RunNextFlush())
 	require.NoError(t, s.Close(1))
 }
 
@@ -223,12 +229,14 @@ func TestLogStartFlushWaitsForSpaceWithoutBlockingRetention(t *testing.T) {
 	require.EqualValues(t, 3, l.AcknowledgeableStart())
 }
 
-// startGatedFlushes requests the flushes of count logs. Each sync blocks until it receives from gate.
-// The disk probe is not affected.
+// startGatedFlushes requests the flushes of count logs, which the journal is too small for. Each sync blocks
+// until it receives from gate. The disk probe is not affected.
 func startGatedFlushes(t *testing.T, count int32) (s *Store, gate chan struct{}, results flushResults) {
 	gate, results = make(chan struct{}), make(flushResults, count)
 	disk := &syncHookFS{FS: vfs.NewMem()}
-	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{dirA}, NodeID: 1, ManualScheduling: true})
+	s, err := Open(t.Context(), Options{
+		FS: disk, Dirs: []string{dirA}, NodeID: 1, ManualScheduling: true, JournalBytes: 1,
+	})
 	require.NoError(t, err)
 	var logs []*Log
 	for i := range count {

@@ -55,6 +55,11 @@ var privateFiles = []privateFile{
 		"", "", "Startup if it is stale; any failure", "Ignores it",
 	},
 	{
+		"journalFilePrefix", ".journal-0`, `.journal-1",
+		"Acknowledged bytes that their segments have not synced; see [the journal](#the-journal)",
+		"", "CRC-32C", "A clean shutdown; startup, after its replay", "Ignores it",
+	},
+	{
 		"probeFile", ".probe",
 		"Written periodically to detect a stalled disk",
 		"", "", "Shutdown; a full disk", "Ignores it",

@@ -148,6 +148,9 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	if err := s.clearStaleCheckpoints(d, l.tp); err != nil {
 		return nil, err
 	}
+	if err := s.dirs.syncRenamesOf(l.tp, d); err != nil {
+		return nil, err
+	}
 	next := s.newLog(l.tp, filepath.Join(d.path, l.tp.SuffixedDirName(layout.FutureDirSuffix)), d, *l.config.Load())
 	next.topicID = l.topicID
 	if err := next.create(Redundancy{}); err != nil {
@@ -332,6 +335,9 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		return fmt.Errorf("moving %s: %w: future log ends at %d, current log at %d",
 			tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
 	}
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	unlock := next.lockWrites() // The future log has no readers.
 	err := next.renameDir(next.location.Load(), filepath.Join(next.Dir(), tp.DirName()))
 	unlock()
@@ -393,6 +399,7 @@ func (l *Log) adoptFutureLog(next *Log) {
 	l.logStart.Store(max(l.logStart.Load(), next.logStart.Load()))
 	l.flushedStart.Store(0) // Only a flush in the new directory raises it again.
 	l.recoveryPoint.Store(next.recoveryPoint.Load())
+	l.journaledEnd.Store(0)
 	l.dirDirty.Store(next.dirDirty.Load())
 	l.cleanedTo.Store(next.cleanedTo.Load())
 	l.dirDurable = next.dirDurable

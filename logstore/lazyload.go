@@ -184,7 +184,10 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 	if !canSalvage && !mayLoad {
 		return
 	}
-	if err := l.Close(); err != nil {
+	l.flushMu.Lock()
+	err := l.leaveJournal() // The next load may salvage the log.
+	l.flushMu.Unlock()
+	if err != nil || l.Close() != nil {
 		return
 	}
 	state := checkpointState{

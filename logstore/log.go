@@ -46,6 +46,9 @@ type Log struct {
 	unstable      atomic.Pointer[producers.UnstableTxns]
 	offline       atomic.Pointer[offlineState] // Nil while the log is Online.
 	recoveryPoint atomic.Int64                 // recoveryPoint is the offset below which all records are flushed.
+	// journaledEnd is an offset below which all records are durable, in the segments or in the journal. It is at
+	// most leo, and changes under flushMu.
+	journaledEnd atomic.Int64
 	// flushedStart is a lower bound of the log start offset after a power failure. It changes under flushMu.
 	flushedStart atomic.Int64
 	// cleanedTo is the first uncompacted offset, or -1 if the log is not known to be compacted.
@@ -94,6 +97,9 @@ type Log struct {
 	// dirDurable is set once partition.metadata and the partition's directory entry are synced.
 	// Guarded by flushMu.
 	dirDurable bool
+	// isNew is set while a replay of the journal can create the log, because this process has created it and has
+	// only appended to it. Guarded by flushMu.
+	isNew bool
 
 	endUnconfirmed atomic.Bool
 	lostEnd        atomic.Pointer[lostEnd] // Nil unless Condition.EndLoss is LostEnd.
@@ -156,9 +162,9 @@ func (l *Log) assertOffsets() {
 		return
 	}
 	start, base := l.logStart.Load(), l.segments().active().base
-	flushed, end := l.recoveryPoint.Load(), l.leo.Load()
+	flushed, end := l.durableEnd(), l.leo.Load()
 	if max(start, base, flushed) > end {
-		invariant.Check(false, "%s ends at %d, but has log start offset %d, active segment %d and recovery point %d",
+		invariant.Check(false, "%s ends at %d, but has log start offset %d, active segment %d and durable end %d",
 			l.tp, end, start, base, flushed)
 	}
 }

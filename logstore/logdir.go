@@ -27,6 +27,7 @@ type logDir struct {
 	failed    atomic.Pointer[error] // The reason why the directory is offline, or nil.
 
 	flushes flushQueue
+	journal *journal // Nil if the directory has none. It is immutable once the store is open.
 
 	health dirHealth
 	space  diskSpace
@@ -191,9 +192,9 @@ func acquireDeletionPermit(d *logDir) (release func()) {
 	return d.deletionPermits.acquire()
 }
 
-// Deleting a log renames its directory without syncing. The rename must be synced before the
-// partition is recreated in another log directory. Otherwise a power failure could leave two logs
-// that are indistinguishable if their topic IDs are lost.
+// Deleting a log renames its directory without syncing, and only queues the cancellation of its journal
+// entries. Both must be durable before the partition gets another log. Otherwise a power failure could leave two
+// logs that are indistinguishable if their topic IDs are lost, or replay the entries of one log into the other.
 
 // maxUnsyncedRenames is the number of tracked renames that forces a sync, to bound memory.
 const maxUnsyncedRenames = 10_000
@@ -224,13 +225,27 @@ func (d *logDir) trackRename(tp TopicPartition) {
 	full := len(r.logs) >= maxUnsyncedRenames
 	r.mu.Unlock()
 	if full {
-		d.syncRenames()
+		_ = d.syncRenames() // After an error, the next creation tries again or finds the directory offline.
 	}
 }
 
+// syncRenamesOf makes the removal of the partition's earlier logs durable, before it gets a log in target. It
+// returns an error if target is offline. A failure of another directory takes only that one offline.
+func (dirs dirList) syncRenamesOf(tp TopicPartition, target *logDir) error {
+	for _, d := range dirs {
+		if !d.renamed.contains(tp) {
+			continue
+		}
+		if err := d.syncRenames(); err != nil && d == target {
+			return err
+		}
+	}
+	return nil
+}
+
 // syncRenames fsyncs the log directory without holding a lock, so other logs can be created
-// concurrently. An error takes the directory offline.
-func (d *logDir) syncRenames() {
+// concurrently. An I/O error takes the directory offline.
+func (d *logDir) syncRenames() error {
 	r := &d.renamed
 	r.mu.Lock()
 	synced := r.count
@@ -238,9 +253,12 @@ func (d *logDir) syncRenames() {
 	if d.checkOnline() == nil {
 		if err := d.fs.SyncDir(d.path); err != nil {
 			d.markOffline(fmt.Errorf("syncing renames of deleted logs: %w", err))
+		} else if err := d.journal.writeCancellations(); err != nil {
+			return err
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.logs, func(_ TopicPartition, count int64) bool { return count <= synced })
+	return d.checkOnline()
 }

@@ -141,9 +141,13 @@ func (l *Log) closeFiles() {
 // open files.
 func (l *Log) closeAndRename(dir string) error {
 	defer l.lockWrites()()
+	err := l.cancelEntriesForRename(dir)
 	l.markClosed()
 	l.closeFiles()
-	dir, err := l.renameWhenIdle(l.location.Load(), dir)
+	if err != nil {
+		return err
+	}
+	dir, err = l.renameWhenIdle(l.location.Load(), dir)
 	if err != nil {
 		return l.handleIOError("renaming", classifyRenameError(l.fs, l.path().get(), err))
 	}

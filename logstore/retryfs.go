@@ -18,8 +18,7 @@ const exhaustionBackoff = 50 * time.Millisecond
 
 // retryFS retries operations that fail for lack of disk space or file descriptors. A roll, swap or
 // truncation cannot be abandoned halfway, but each of its steps can be repeated, so the shortage
-// becomes a delay. CheckDirs reports a long delay as a stall. A failed fsync is never retried,
-// because the kernel may have dropped the dirty pages.
+// becomes a delay. CheckDirs reports a long delay as a stall.
 //
 // Writes that can be abandoned fail instead, so that they do not block the deletions that free
 // space: appends to partition logs, compaction output and periodic checkpoints.
@@ -123,7 +122,7 @@ func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File,
 	if isPartitionSegment {
 		return f, nil
 	}
-	return &retryFile{f, r}, nil
+	return &retryFile{File: f, fs: r}, nil
 }
 
 func (r *retryFS) ReadFile(name string) (data []byte, err error) {
@@ -158,21 +157,7 @@ func (r *retryFS) RemoveAll(name string) error {
 	return r.do(name, vfs.IsTooManyOpenFiles, func() error { return r.FS.RemoveAll(name) })
 }
 
-// SyncDir retries only a failure to open the directory, which precedes the fsync.
+// SyncDir can simply be repeated, because a file system does not drop changes to a directory.
 func (r *retryFS) SyncDir(name string) error {
-	return r.do(name, vfs.IsTooManyOpenFiles, func() error { return r.FS.SyncDir(name) })
-}
-
-// retryFile retries writes. They are positional, so repeating a partial write is safe.
-type retryFile struct {
-	vfs.File
-	fs *retryFS
-}
-
-func (f *retryFile) WriteAt(p []byte, off int64) (n int, err error) {
-	err = f.fs.do(f.Name(), vfs.IsDiskFull, func() (err error) {
-		n, err = f.File.WriteAt(p, off)
-		return err
-	})
-	return n, err
+	return r.do(name, isExhaustion, func() error { return r.FS.SyncDir(name) })
 }

@@ -126,6 +126,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: producers.SweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.ProducerExpirationCheckInterval, fn: b.store.removeExpiredProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(layout.HighWatermarkFile)},
+		{interval: journalCheckpointInterval, fn: b.store.checkpointJournals},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(layout.RecoveryPointFile)},
 		{interval: o.LogStartInterval, fn: checkpoint(layout.LogStartFile)},
 		{interval: o.RetentionCheckInterval, fn: func(time.Time) { b.store.deleteOldSegments() }},

@@ -32,6 +32,7 @@ type segment struct {
 
 	size      atomic.Int64 // Bytes of complete batches visible to readers.
 	synced    atomic.Int64 // synced is the number of bytes of the .log file known to be durable.
+	journaled atomic.Int64 // journaled is the position up to which the journal has had the bytes after synced.
 	truncated atomic.Bool  // truncated is set if the .log file was truncated since the last sync.
 	// savedSize is the segment's size when its indexes were last saved for fast recovery.
 	savedSize atomic.Int64
@@ -262,6 +263,7 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 		s.reserved = 0
 		s.size.Store(h.Position)
 		s.synced.Store(min(s.synced.Load(), h.Position))
+		s.journaled.Store(0)
 		if err := errors.Join(f.Truncate(h.Position), f.Sync()); err != nil {
 			return 0, err
 		}

@@ -71,6 +71,8 @@ type Options struct {
 	ManualScheduling bool
 	// ManualFlushes keeps Log.RequestFlush from starting goroutines. The caller must call RunNextFlush.
 	ManualFlushes bool
+	// JournalBytes is the size at which one of the two files of a directory's journal is full. Zero means 64 MiB.
+	JournalBytes int64
 	// OnDirFailure is called once for each directory that went offline.
 	OnDirFailure func(dir string, cause error)
 	// OnLoss is called for each loss report, with the first lost offset. It must not block, and may be nil.
@@ -119,6 +121,7 @@ func (o Options) withDefaults() Options {
 		o.RetentionCheckInterval = 5 * time.Minute
 	}
 	o.FlushCheckInterval = cmp.Or(o.FlushCheckInterval, maintenanceInterval)
+	o.JournalBytes = cmp.Or(o.JournalBytes, defaultJournalBytes)
 	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, defaultInitialTaskDelay)
 	o.ProducerExpirationCheckInterval = cmp.Or(o.ProducerExpirationCheckInterval, 10*time.Minute)
 	o.HighWatermarkInterval = cmp.Or(o.HighWatermarkInterval, 5*time.Second)
@@ -231,6 +234,9 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		},
 	}
 	if err := s.open(ctx); err != nil {
+		for _, d := range s.logDirs {
+			d.journal.close()
+		}
 		s.dirs.unlock()
 		return nil, err
 	}

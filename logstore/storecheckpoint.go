@@ -168,7 +168,7 @@ func (s *Store) flushByTime(now time.Time) {
 		limit := l.config.Load().FlushMs
 		since := now.Sub(time.UnixMilli(l.lastFlush.Load()))
 		// The elapsed time is negative if the clock moved backward.
-		if l.recoveryPoint.Load() >= l.leo.Load() || since.Abs() < limit {
+		if l.durableEnd() >= l.leo.Load() || since.Abs() < limit {
 			return
 		}
 		if err := l.Flush(); err != nil && l.offline.Load() == nil {

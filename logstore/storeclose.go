@@ -43,6 +43,7 @@ func (s *Store) shutDown(brokerEpoch int64) error {
 func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 	for _, d := range dirs {
 		d.removeProbe()
+		d.journal.close()
 	}
 	hasOfflineLogs := s.dirsWithOfflineLogs()
 	failed := s.closeLogs(dirs)
@@ -52,7 +53,12 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		if err == nil {
 			err = d.checkOnline()
 		}
-		if err == nil && !hasOfflineLogs[d] && s.isRecovered(d) {
+		// An offline log has closed without a flush, so the journal may have its only durable bytes.
+		isFlushed := err == nil && !hasOfflineLogs[d]
+		if isFlushed {
+			err = d.journal.remove()
+		}
+		if isFlushed && err == nil && s.isRecovered(d) {
 			err = layout.WriteCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
 		}
 		errs = errors.Join(errs, err)

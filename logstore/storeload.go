@@ -16,26 +16,9 @@ import (
 // discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
 // the directory offline. A returned error must abort startup.
 func (s *Store) discoverLogs(d *logDir) error {
-	clean, marker, err := layout.ReadCleanShutdown(s.opts.FS, d.path)
-	if err == nil {
-		err = layout.RemoveCleanShutdown(s.opts.FS, d.path)
-	}
-	if err != nil {
+	if err := s.recoverShutdownState(d); err != nil {
 		d.markOffline(err)
 		return nil
-	}
-	d.hadCleanShutdown = clean
-	d.prevBrokerEpoch = marker.BrokerEpoch
-	d.unconfirmedLogs = marker.UnconfirmedLogs
-	// intact means that the previous process has lost no writes, even if it was killed.
-	intact, markerEpoch, err := d.readRunningMarker()
-	if err != nil {
-		d.markOffline(err)
-		return nil
-	}
-	d.writesIntact = intact
-	if intact && !clean {
-		d.prevBrokerEpoch = markerEpoch
 	}
 	d.logUncleanShutdown()
 	if err := d.readCheckpoints(); err != nil {
@@ -77,6 +60,35 @@ func (s *Store) discoverLogs(d *logDir) error {
 			}
 			s.futures[tp] = newFutureLog(d, path, d.startupState(tp))
 		}
+	}
+	return nil
+}
+
+// recoverShutdownState determines how the previous process ended, and replays its journal. It removes the clean
+// shutdown marker last, because that marker shows that a journal is outdated.
+func (s *Store) recoverShutdownState(d *logDir) error {
+	clean, marker, err := layout.ReadCleanShutdown(s.opts.FS, d.path)
+	if err != nil {
+		return err
+	}
+	// intact means that the previous process has lost no writes, even if it was killed.
+	intact, markerEpoch, err := d.readRunningMarker()
+	if err != nil {
+		return err
+	}
+	d.hadCleanShutdown = clean
+	d.writesIntact = intact
+	if err := s.recoverJournal(d); err != nil {
+		return err
+	}
+	// This also syncs the directory entries of the new journal.
+	if err := layout.RemoveCleanShutdown(s.opts.FS, d.path); err != nil {
+		return err
+	}
+	d.unconfirmedLogs = marker.UnconfirmedLogs
+	d.prevBrokerEpoch = marker.BrokerEpoch
+	if intact && !clean {
+		d.prevBrokerEpoch = markerEpoch
 	}
 	return nil
 }
@@ -236,10 +248,7 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 		return removedLog{}, err
 	}
 	removed.path = filepath.Join(removed.logDir.path, tp.SuffixedDirName(suffix))
-	if len(s.dirs) > 1 {
-		// The rename must be durable before the partition is created in another directory.
-		defer removed.logDir.trackRename(tp)
-	}
+	defer removed.logDir.trackRename(tp)
 	if l != nil {
 		err := l.closeAndRename(removed.path)
 		removed.path = l.path().get()

@@ -61,6 +61,9 @@ func (l *Log) truncateToLocked(offset int64) error {
 		return l.truncateEpochs(end)
 	}
 	l.logger.Info("truncating log", "to", offset, "logEndOffset", l.leo.Load())
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	// Otherwise a crash during the truncation would look like a loss.
 	if err := l.removeLogEndEvidence(offset); err != nil {
 		return err
@@ -81,6 +84,7 @@ func (l *Log) truncateToLocked(offset int64) error {
 		return l.handleReadError(err)
 	}
 	recoveryPoint := l.recoveryPoint.Load()
+	journaledEnd := l.journaledEnd.Load()
 	saved := l.logDir().checkpointedOffset(layout.RecoveryPointFile, l.tp)
 	if err := l.lowerCheckpoints(keep.active().safeRecoveryPoint(saved, offset), batchBase, offset); err != nil {
 		return err
@@ -114,6 +118,7 @@ func (l *Log) truncateToLocked(offset int64) error {
 	l.leo.Store(offset)
 	l.highWatermark.Store(min(l.highWatermark.Load(), offset))
 	l.recoveryPoint.Store(min(recoveryPoint, offset))
+	l.journaledEnd.Store(min(journaledEnd, offset))
 	l.assertOffsets()
 	if err := l.truncateEpochs(offset); err != nil {
 		return err
@@ -204,6 +209,9 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 // resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
 // batch spans the log start offset. The caller must hold flushMu and appendMu.
 func (l *Log) resetTo(base, logStart int64) error {
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	if err := l.removeLogEndEvidence(base); err != nil {
 		return err
 	}
@@ -259,6 +267,7 @@ func (l *Log) checkpointResetHighWatermark() error {
 // dirty keys, and new records would appear deleted. The caller must hold flushMu and appendMu.
 func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
 	l.flushedStart.Store(min(l.flushedStart.Load(), logStart))
+	l.journaledEnd.Store(min(l.journaledEnd.Load(), recovery))
 	if l.logStart.Load() > logStart {
 		l.logStart.Store(logStart)
 		if err := l.env.writeCheckpoint(l.logDir(), layout.LogStartFile, false); err != nil {

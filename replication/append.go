@@ -150,7 +150,7 @@ func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *Act
 		p.advanceLogEnd(logEnd, leaderEpoch, actions)
 		return false
 	}
-	p.requestFlush()
+	actions.requestFlush(p)
 	p.watchers.wake(actions) // Followers replicate the records during the flush.
 	return true
 }

@@ -60,7 +60,8 @@ type fetcher struct {
 	connected bool
 
 	// flushing holds the partitions whose records from the last response are being flushed.
-	flushing []*Partition
+	flushing   []*Partition
+	flushBatch flushBatch
 
 	nextLogStartPoll time.Time // See pollLogStarts.
 }
@@ -511,6 +512,7 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 		return nil
 	}
 	defer withdrawAnnouncements(f.announceDivergences(resp))
+	defer f.flushBatch.start()
 	bytes := 0
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
@@ -613,13 +615,12 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	f.requeuePartition(p, err)
 }
 
-// maybeStartFlush requests a flush if an append has reached flush.messages. It runs concurrently with
-// the appends and flushes of the response's other partitions.
+// maybeStartFlush requests a flush if an append has reached flush.messages.
 func (f *fetcher) maybeStartFlush(p *Partition) {
 	if !p.needsFlush() {
 		return
 	}
-	p.requestFlush()
+	f.flushBatch.add(p)
 	if f.flushes { // Otherwise the config has just changed, and p is about to move to another fetcher.
 		f.flushing = append(f.flushing, p)
 	}

@@ -36,6 +36,9 @@ func (l *flushListener) OnFlush(latency time.Duration, err error) {
 		p.failFlushWaiters(err)
 		return
 	}
+	if p.flushErr.Load() != nil { // A full disk has failed an earlier flush, but not the log.
+		p.flushErr.Store(nil)
+	}
 	var actions ActionQueue
 	p.publishFlushed(&actions)
 	actions.TryCompleteAll()
@@ -48,6 +51,45 @@ func (p *Partition) failFlushWaiters(err error) {
 
 // requestFlush starts a background flush of the log. It does not block.
 func (p *Partition) requestFlush() { p.log.RequestFlush((*flushListener)(p)) }
+
+// flushBatch delays the flushes that one request or response causes until its last append, so that they share one
+// sync of the journal. Otherwise the first partition would start a sync, and the others would wait for a second one.
+type flushBatch []*Partition
+
+// add requests a flush of p. It does so immediately if the log must sync its own files anyway.
+func (b *flushBatch) add(p *Partition) {
+	if p.log.MayUseJournal() {
+		*b = append(*b, p)
+	} else {
+		p.requestFlush()
+	}
+}
+
+// start requests the delayed flushes and empties the batch.
+func (b *flushBatch) start() {
+	for _, p := range *b {
+		p.requestFlush()
+	}
+	clear(*b)
+	*b = (*b)[:0]
+}
+
+// requestFlush requests a flush of p with the next StartFlushes, or immediately if o is nil.
+func (o *ActionQueue) requestFlush(p *Partition) {
+	if o == nil {
+		p.requestFlush()
+	} else {
+		o.flushes.add(p)
+	}
+}
+
+// StartFlushes requests the flushes that the appends with this queue need. It must follow the last of them, before
+// anything waits for their records. It does not block, and the receiver may be nil.
+func (o *ActionQueue) StartFlushes() {
+	if o != nil {
+		o.flushes.start()
+	}
+}
 
 // requestStartFlush starts a background flush if the log start offset must become durable. It does not block.
 func (p *Partition) requestStartFlush() {

@@ -21,7 +21,7 @@ import (
 	"minikafka/protocol"
 )
 
-// gatedSyncFS blocks each fsync of a segment until the test supplies its result.
+// gatedSyncFS blocks each fsync of a segment or of the journal until the test supplies its result.
 type gatedSyncFS struct {
 	vfs.FS
 	started atomic.Int32
@@ -36,7 +36,7 @@ type gatedSyncFile struct {
 
 func (g *gatedSyncFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := g.FS.OpenFile(name, flag, perm)
-	if err != nil || filepath.Ext(name) != ".log" {
+	if ext := filepath.Ext(name); err != nil || (ext != ".log" && !strings.HasPrefix(ext, ".journal")) {
 		return f, err
 	}
 	return gatedSyncFile{f, g}, nil
@@ -159,7 +159,7 @@ func TestFailedFlushFailsWaitersAndIsNotRetried(t *testing.T) {
 	require.ErrorIs(t, awaitCommit(t.Context(), p, second.LastOffset, second.LeaderEpoch), logstore.ErrStorage)
 	_, err := p.CheckFlushed(second.LastOffset, second.LeaderEpoch)
 	require.ErrorIs(t, err, logstore.ErrStorage)
-	require.Eventually(t, func() bool { return n.store.FlushStats()[0].Completed == 2 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return n.store.FlushStats()[0].Pending == 0 }, time.Minute, time.Millisecond)
 	require.EqualValues(t, 1, disk.started.Load())
 	require.Zero(t, p.log.HighWatermark())
 }

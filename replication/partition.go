@@ -207,7 +207,7 @@ type AppendRequest struct {
 	TransactionV2 bool
 	MarkerVersion int8
 	Verification  logstore.TxnVerification
-	// Collects unblocked delayed operations; may be nil.
+	// Collects unblocked delayed operations; may be nil. Otherwise the caller must call its StartFlushes.
 	Actions       *ActionQueue
 	Decompression *protocol.DecompressionBudget // The request's decompression budget; may be nil.
 }

@@ -224,8 +224,8 @@ func (w *restoreWriter) fillTo(offset int64) error {
 }
 
 // SkipOffsets moves the log end offset of a writable topic toward offset, by at most one empty batch. Its results
-// are those of AppendRestored.
-func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, err error) {
+// are those of AppendRestored. actions is as in AppendRequest.
+func (p *Partition) SkipOffsets(offset int64, actions *ActionQueue) (logEnd int64, leaderEpoch int32, err error) {
 	role := p.role.Load()
 	if err := role.checkLeader(-1); err != nil {
 		return 0, 0, err
@@ -235,7 +235,7 @@ func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, 
 		return logEnd, role.leaderEpoch, nil
 	}
 	filler := protocol.AppendFiller(nil, 0, min(offset-logEnd, protocol.MaxFillerOffsets), role.leaderEpoch)
-	result, err := p.Append(AppendRequest{Batch: filler, Acks: -1, Internal: true})
+	result, err := p.Append(AppendRequest{Batch: filler, Acks: -1, Internal: true, Actions: actions})
 	return result.LastOffset + 1, result.LeaderEpoch, err
 }
 

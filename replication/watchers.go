@@ -51,7 +51,10 @@ type ChangeRecorder interface {
 // ActionQueue collects the delayed operations unblocked by an append or a follower fetch. The
 // connection's goroutine completes them after releasing its locks, which saves a context switch per
 // response. It corresponds to Kafka's ActionQueue.
-type ActionQueue struct{ operations []DelayedOperation }
+type ActionQueue struct {
+	operations []DelayedOperation
+	flushes    flushBatch
+}
 
 // maxQueuedActions limits the size of an ActionQueue. Further operations complete asynchronously.
 const maxQueuedActions = 4

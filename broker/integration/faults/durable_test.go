@@ -45,6 +45,10 @@ func (s *storageTest) createPartitions(name string, count int32, flushMessages s
 // startProduce sends one request with a record for each partition to node 1, on a new connection. The
 // channel receives the first error or nil.
 func (s *storageTest) startProduce(topic string, partitions int32, acks int16) <-chan error {
+	return s.startProduceValue(topic, partitions, acks, []byte("v"))
+}
+
+func (s *storageTest) startProduceValue(topic string, partitions int32, acks int16, value []byte) <-chan error {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 9
 	req.Acks = acks
@@ -52,7 +56,7 @@ func (s *storageTest) startProduce(topic string, partitions int32, acks int16) <
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic}}
 	var b protocol.Builder
 	b.Reset(protocol.NoProducer())
-	b.Append(time.Now().UnixMilli(), nil, []byte("v"), nil)
+	b.Append(time.Now().UnixMilli(), nil, value, nil)
 	batch, _ := b.AppendTo(nil) // Encoding an uncompressed batch cannot fail.
 	for i := range partitions {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
@@ -71,10 +75,14 @@ func (s *storageTest) startProduce(topic string, partitions int32, acks int16) <
 	return result
 }
 
-// blockSyncs blocks the fsyncs of a topic's files on the three brokers. resume is indexed by node ID.
+// blockSyncs blocks the fsyncs that make a topic's records durable on the three brokers. resume is indexed by node ID.
 func (s *storageTest) blockSyncs(topic string) (resume [4]func()) {
+	return s.delayDisks(testcluster.DiskDelay{Path: "/" + topic + "-", WithJournal: true, SyncOnly: true})
+}
+
+func (s *storageTest) delayDisks(delay testcluster.DiskDelay) (resume [4]func()) {
 	for id := 1; id <= 3; id++ {
-		resume[id] = s.DelayDisk(id, testcluster.DiskDelay{Path: "/" + topic + "-", SyncOnly: true})
+		resume[id] = s.DelayDisk(id, delay)
 		s.t.Cleanup(resume[id])
 	}
 	return resume
@@ -89,14 +97,14 @@ func (s *storageTest) awaitBlockedSyncs(perNode int) {
 	})
 }
 
-// All fsyncs of a request are outstanding at the same time on all replicas, so it takes as long as one.
+// The partitions of a request share one fsync, which is outstanding on all replicas at the same time.
 func TestDurableRequestSyncsAllPartitionsAndReplicasConcurrently(t *testing.T) {
 	const partitions = 40
 	s := startStorageTest(t, longLag)
 	s.createPartitions("durable", partitions, "1")
 	resume := s.blockSyncs("durable")
 	result := s.startProduce("durable", partitions, -1)
-	s.awaitBlockedSyncs(partitions)
+	s.awaitBlockedSyncs(1)
 	for id := 1; id <= 3; id++ {
 		require.Empty(t, result)
 		resume[id]()
@@ -104,15 +112,16 @@ func TestDurableRequestSyncsAllPartitionsAndReplicasConcurrently(t *testing.T) {
 	require.NoError(t, <-result)
 }
 
+// A large write syncs its own segment.
 func TestBlockedSyncsDelayOnlyTheirOwnTopic(t *testing.T) {
 	s := startStorageTest(t, longLag)
 	s.createPartitions("blocked", 1, "1")
 	s.createPartitions("durable", 1, "1")
 	s.createPartitions("buffered", 1, "9223372036854775807")
-	resume := s.blockSyncs("blocked")
-	acksAll := s.startProduce("blocked", 1, -1)
+	resume := s.delayDisks(testcluster.DiskDelay{Path: "/blocked-", SyncOnly: true})
+	acksAll := s.startProduceValue("blocked", 1, -1, make([]byte, 500_000))
 	s.awaitBlockedSyncs(1)
-	acksOne := s.startProduce("blocked", 1, 1)
+	acksOne := s.startProduceValue("blocked", 1, 1, make([]byte, 500_000))
 	produceToOthers := func() {
 		for range 10 {
 			require.NoError(t, <-s.startProduce("buffered", 1, -1))
@@ -166,7 +175,9 @@ func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
 	s := startStorageTest(t, "replica.lag.time.max.ms=60000")
 	s.createPartitions("durable", 1, "1")
 	for id := 1; id <= 3; id++ {
-		delay := testcluster.DiskDelay{Path: "/durable-", SyncOnly: true, Delay: 1500 * time.Millisecond}
+		delay := testcluster.DiskDelay{
+			Path: "/durable-", WithJournal: true, SyncOnly: true, Delay: 1500 * time.Millisecond,
+		}
 		defer s.DelayDisk(id, delay)()
 	}
 	for range 24 {

@@ -193,7 +193,7 @@ func isTraced(b *brokerproc.Broker) bool {
 	})
 }
 
-// The test uses strace to fail one fdatasync of a log segment.
+// The test uses strace to fail one fdatasync of the journal.
 func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
@@ -202,9 +202,9 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	b, good, bad := startWithTwoLogDirs(t, d, "log.flush.interval.messages=1")
 	acked, err := produceUntilError(t, b, bad, 0, 1000, 20)
 	require.NoError(t, err)
-	segment := filepath.Join(d.Dir, "second", topic+"-"+strconv.Itoa(int(bad)), "00000000000000000000.log")
+	journal := filepath.Join(d.Dir, "second", ".journal-0")
 	trace := filepath.Join(t.TempDir(), "trace")
-	strace := exec.Command("strace", "-f", "-p", strconv.Itoa(b.Pid()), "-o", trace, "-P", segment,
+	strace := exec.Command("strace", "-f", "-p", strconv.Itoa(b.Pid()), "-o", trace, "-P", journal,
 		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1")
 	require.NoError(t, brokerproc.StartChild(strace))
 	t.Cleanup(func() { _ = strace.Process.Kill() })

@@ -32,7 +32,7 @@ func knownKinds(scope string) []string {
 	switch scope {
 	case "root":
 		return []string{
-			".incarnation", ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
+			".incarnation", ".journal-0", ".journal-1", ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
 			"bootstrap.checkpoint", "cleaner-offset-checkpoint", "log-start-offset-checkpoint", "meta.properties",
 			"meta.properties.copy", "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
 		}

@@ -15,6 +15,8 @@ import (
 type DiskDelay struct {
 	// Path selects the files whose path contains it.
 	Path string
+	// WithJournal also selects the journals, which take the place of a partition's files in most syncs.
+	WithJournal bool
 	// SyncOnly delays only fsync. Otherwise writes are delayed too.
 	SyncOnly bool
 	// Delay is added to each operation. Zero blocks it until the delay is removed.
@@ -39,7 +41,11 @@ type activeDelay struct {
 }
 
 func (d *activeDelay) wait(name string, isSync bool) {
-	if d == nil || d.SyncOnly && !isSync || !strings.Contains(name, d.Path) {
+	if d == nil || (d.SyncOnly && !isSync) {
+		return
+	}
+	isSelectedJournal := d.WithJournal && strings.Contains(name, ".journal-")
+	if !isSelectedJournal && !strings.Contains(name, d.Path) {
 		return
 	}
 	d.waiting.Add(1)

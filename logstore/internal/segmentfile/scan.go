@@ -307,3 +307,23 @@ func EachHeader(f vfs.File, position, end int64, fn func(h *Header) error) error
 		}
 	}
 }
+
+// EachBatch calls fn for each batch in data, which was read at position, and stops at the first error. It does
+// not verify checksums.
+func EachBatch(data []byte, position int64, fn func(h Header, batch []byte) error) error {
+	for len(data) > 0 {
+		h, err := ParseHeader(data, position)
+		if err != nil {
+			return err
+		}
+		if h.Size > int64(len(data)) {
+			return ErrPartialBatch
+		}
+		if err := fn(h, data[:h.Size]); err != nil {
+			return err
+		}
+		data = data[h.Size:]
+		position += h.Size
+	}
+	return nil
+}
