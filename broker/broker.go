@@ -282,6 +282,9 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	b.cluster.Subscribe("events", b.events.Apply)
 	b.cluster.Subscribe("config", b.currentConfig.Apply)
+	if b.opts.OnFlushConfig != nil {
+		b.cluster.Subscribe("flush configs", b.reportFlushConfigs)
+	}
 	// This needs the dynamic listener configs. It precedes registration, which blocks if the node's own password
 	// differs from the stored one.
 	initialusers.Reconcile(ctx, initialusers.Options{

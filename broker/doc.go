@@ -5,8 +5,7 @@
 //	if err := b.Start(ctx); err != nil { … }
 //	defer b.Stop(ctx)
 //
-// A node that is its quorum's only voter flushes each write before it acknowledges it, unless a flush config
-// or config.Sources.IsDevelopment is set.
+// A broker flushes each write before it acknowledges it, unless log.flush.interval.messages is above 1.
 //
 // This package links only the core. Each optional component is one import and one line before New:
 //

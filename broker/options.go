@@ -129,6 +129,9 @@ type Options struct {
 	TestKit *TestKit
 	// IsTestFixture means that the node exists only for a test, so that the test API needs no warning.
 	IsTestFixture bool
+	// OnFlushConfig, if not nil, is called before a config takes effect that makes the broker flush the records
+	// of applications, possibly more than once. It lets an FS skip its syncs until then. It must not block.
+	OnFlushConfig func()
 	// IsKillable enables Broker.Kill. It adds a check to each write to a file.
 	IsKillable bool
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the

@@ -44,7 +44,7 @@ func (o Options) securedStarter(t testing.TB, properties []string) testcluster.S
 			t.Fatalf("brokertest: Options.TLS and Options.Users cannot be combined with the property %s", name)
 		}
 	}
-	starter := o.starter()
+	starter := o.starter(properties)
 	maps.Copy(starter.Defaults, configs)
 	if o.HTTP != nil && o.TLS && len(o.Users) == 0 { // The console would require a login, and there is no user.
 		starter.Defaults[config.HTTPAnonymousConsoleEnable.Name()] = "true"

@@ -16,6 +16,8 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,14 +51,15 @@ type Options struct {
 	// Users maps user names to passwords. If it is not empty, all clients must log in, with PLAIN, SCRAM-SHA-256
 	// or SCRAM-SHA-512. The security protocol is then SASL_SSL with TLS, and otherwise SASL_PLAINTEXT.
 	Users map[string]string
-	// Fsync makes the brokers flush files to disk. Only a power failure of the test's host needs that;
-	// Cluster.KillNode loses no data without it.
+	// Fsync makes the brokers flush each write to disk before they acknowledge it, as they do outside tests.
+	// Without it, they flush only if a flush config asks for it, or if the test names their data directory.
+	// Cluster.KillNode loses no data in either case.
 	Fsync bool
 	// Timeout limits each setup method and each wait, such as AwaitRecords. The default is a minute.
 	Timeout time.Duration
 }
 
-func (o Options) starter() testcluster.Starter {
+func (o Options) starter(properties []string) testcluster.Starter {
 	const freePort = "127.0.0.1:0"
 	defaults := config.FixtureDefaults()
 	if o.SchemaRegistry != nil {
@@ -65,10 +68,19 @@ func (o Options) starter() testcluster.Starter {
 	if o.Metrics != nil || o.HTTP != nil {
 		defaults[config.HTTPListeners.Name()] = freePort
 	}
+	isTemporary := !slices.ContainsFunc(properties, namesLogDir)
 	return testcluster.Starter{
 		SchemaRegistry: o.SchemaRegistry, Metrics: o.Metrics, NewHTTP: o.HTTP, NewTasks: o.Tasks,
-		Defaults: defaults, SkipFsync: !o.Fsync, Timeout: o.Timeout, IsBrokertest: true,
+		Defaults: defaults, SkipFsync: isTemporary && !o.Fsync, Timeout: o.Timeout, IsBrokertest: true,
 	}
+}
+
+// namesLogDir reports whether a property puts records outside the temporary directory of the test.
+func namesLogDir(property string) bool {
+	name, dirs, _ := strings.Cut(property, "=")
+	isDirConfig := slices.Contains([]string{"log.dirs", "log.dir"}, strings.TrimSpace(name))
+	isNamed := func(dir string) bool { return !strings.Contains(dir, "{dir}") }
+	return isDirConfig && slices.ContainsFunc(strings.Split(dirs, ","), isNamed)
 }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
@@ -88,7 +100,7 @@ func (o Options) Start(t testing.TB, properties ...string) *Broker {
 }
 
 // StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
-// earlier broker.
+// earlier broker. That data can outlive the test, so the broker flushes as with Options.Fsync.
 func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
 	return Options{}.StartIn(t, dir, properties...)
@@ -97,6 +109,7 @@ func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 // StartIn is like the function [StartIn].
 func (o Options) StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
+	o.Fsync = true
 	b := newBroker(t, o.securedStarter(t, properties).StartIn(t, dir, properties...))
 	b.applySecurity(o)
 	return b
@@ -123,26 +136,26 @@ func (o Options) StartCluster(t testing.TB, n int, properties ...string) *Cluste
 // leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
 func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, Options{}.starter().StartWithSingleController(t, n, properties...))
+	return newCluster(t, Options{}.starter(properties).StartWithSingleController(t, n, properties...))
 }
 
 // StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
 // separate node, [ControllerID].
 func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, Options{}.starter().StartWithDedicatedController(t, n, properties...))
+	return newCluster(t, Options{}.starter(properties).StartWithDedicatedController(t, n, properties...))
 }
 
 // StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
 // (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
 func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, Options{}.starter().StartStaticQuorum(t, n, properties...))
+	return newCluster(t, Options{}.starter(properties).StartStaticQuorum(t, n, properties...))
 }
 
 // StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
 // can be started later; their controllers are observers until they are added as voters.
 func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, Options{}.starter().StartDynamicQuorum(t, n, properties...))
+	return newCluster(t, Options{}.starter(properties).StartDynamicQuorum(t, n, properties...))
 }

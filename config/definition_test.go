@@ -63,6 +63,10 @@ func TestDefinitionsMatchKafka(t *testing.T) {
 		require.NotNil(t, r, "%s %s: missing definition", k.kind, k.name)
 		seen[r.Scope]++
 		require.Equal(t, k.typ, r.Type.String(), k.name)
+		if r == FlushMessages.def || r == FlushMessages.def.topic { // Apache Kafka does not flush by default.
+			require.Equal(t, NeverFlush, k.def)
+			k.def = "1"
+		}
 		require.Equal(t, k.def, formatKafkaDefault(r), k.name)
 		valid := ""
 		if r.Validator != nil {

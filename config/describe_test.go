@@ -38,7 +38,7 @@ func recordedBrokerValues(t *testing.T) *Values {
 func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	want, err := os.ReadFile("testdata/describe-4.4.0.txt")
 	require.NoError(t, err)
-	v := recordedBrokerValues(t)
+	v := recordedBrokerValues(t).withKind(nodeKind{isTemporary: true}) // It has Apache Kafka's flush default.
 	var got strings.Builder
 	write := func(kind int, name string, entries []Entry) {
 		fmt.Fprintf(&got, "R %d %q err=0 msg= n=%d\n", kind, name, len(entries))

@@ -37,6 +37,8 @@ type Sources struct {
 	MayLackThirdBroker bool
 	// IsDevelopment is true for a node of `minikafka dev` or of a test fixture. See Values.IsDevelopmentBroker.
 	IsDevelopment bool
+	// IsTemporary is true if the node's data is removed when the node stops. It then does not flush by default.
+	IsTemporary bool
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -177,7 +179,7 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if v == nil {
 		return nil, Warnings{}, err
 	}
-	v = v.withKind(nodeKind{isDevelopment: s.isDevelopmentBroker(v)})
+	v = v.withKind(nodeKind{isDevelopment: s.isDevelopmentBroker(v), isTemporary: s.IsTemporary})
 	offsetsFactor := OffsetsTopicReplicationFactor.Name()
 	v.defaultsToSingleReplica = s.InImage && props[offsetsFactor] == "1" && explicit[offsetsFactor] == ""
 	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))

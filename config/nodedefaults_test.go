@@ -29,7 +29,7 @@ func requireFlushMessages(t *testing.T, want int64, v *Values, overrides map[str
 	}
 }
 
-func TestNodeKindSelectsDurabilityAndActivity(t *testing.T) {
+func TestNodeKindSelectsActivityButNotDurability(t *testing.T) {
 	controller := func(quorum ...string) []string {
 		return append(quorum,
 			"controller.listener.names=CONTROLLER", "listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093")
@@ -46,64 +46,59 @@ func TestNodeKindSelectsDurabilityAndActivity(t *testing.T) {
 		authorizer = []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 		sasl       = []string{"listeners=SASL_PLAINTEXT://:9092", "inter.broker.listener.name=SASL_PLAINTEXT"}
 	)
-	const development, durable, neither = "development", "durable", "neither"
 	for name, c := range map[string]struct {
-		sources    Sources
-		properties []string
-		voters     []int32
-		want       string
+		sources       Sources
+		properties    []string
+		isDevelopment bool
 	}{
-		"server":                      {server, nil, nil, durable},
-		"static voter":                {server, oneVoter, nil, durable},
-		"dynamic voter":               {server, oneServer, []int32{1}, durable},
-		"first of three voters":       {server, threeServers, []int32{1}, durable},
-		"two dynamic voters":          {server, threeServers, []int32{1, 2}, neither},
-		"observer of another voter":   {server, threeServers, []int32{2}, neither},
-		"three static voters":         {server, threeVoters, nil, neither},
-		"broker only":                 {server, brokerOnly, nil, neither},
-		"dev":                         {Sources{IsDevelopment: true}, nil, nil, development},
-		"dev with SASL":               {Sources{IsDevelopment: true}, sasl, nil, development},
-		"container":                   {image, nil, nil, development},
-		"container, static voter":     {image, oneVoter, nil, development},
-		"container, dynamic voter":    {image, oneServer, []int32{1}, development},
-		"container with SASL":         {image, sasl, nil, durable},
-		"container with authorizer":   {image, authorizer, nil, durable},
-		"container, first of three":   {image, threeServers, []int32{1}, durable},
-		"container with three voters": {image, threeVoters, nil, neither},
-		"broker-only container":       {image, brokerOnly, nil, neither},
+		"server":                      {server, nil, false},
+		"static voter":                {server, oneVoter, false},
+		"dynamic voter":               {server, oneServer, false},
+		"three dynamic voters":        {server, threeServers, false},
+		"three static voters":         {server, threeVoters, false},
+		"broker only":                 {server, brokerOnly, false},
+		"dev":                         {Sources{IsDevelopment: true}, nil, true},
+		"dev with SASL":               {Sources{IsDevelopment: true}, sasl, true},
+		"container":                   {image, nil, true},
+		"container, static voter":     {image, oneVoter, true},
+		"container, dynamic voter":    {image, oneServer, true},
+		"container with SASL":         {image, sasl, false},
+		"container with authorizer":   {image, authorizer, false},
+		"container, first of three":   {image, threeServers, false},
+		"container with three voters": {image, threeVoters, false},
+		"broker-only container":       {image, brokerOnly, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := loadNode(t, c.sources, c.properties...).WithVoters(c.voters)
-			v = v.WithDynamic(nil, map[string]string{"log.retention.ms": "1"})
-			require.Equal(t, c.want == development, v.IsDevelopmentBroker())
-			require.Equal(t, c.want == development, Get(v, ActivityEnable))
-			want := int64(math.MaxInt64)
-			if c.want == durable {
-				want = 1
-			}
-			requireFlushMessages(t, want, v, nil)
+			v := loadNode(t, c.sources, c.properties...).WithDynamic(nil, map[string]string{"log.retention.ms": "1"})
+			require.Equal(t, c.isDevelopment, v.IsDevelopmentBroker())
+			require.Equal(t, c.isDevelopment, Get(v, ActivityEnable))
+			requireFlushMessages(t, 1, v, nil)
 			e := v.describeBrokerConfig(FlushMessages.Name())
-			require.Equal(t, strconv.FormatInt(want, 10), *e.Value)
+			require.Equal(t, "1", *e.Value)
 			require.Equal(t, DefaultSource, e.Source)
 		})
 	}
 }
 
-func TestFlushConfigReplacesDurableDefault(t *testing.T) {
-	v := loadNode(t, Sources{}).WithVoters(nil)
-	for name, want := range map[string]int64{
-		"log.flush.interval.messages": 100,
-		"log.flush.interval.ms":       math.MaxInt64,
-	} {
+func TestTemporaryNodeFlushesOnlyIfAsked(t *testing.T) {
+	v := loadNode(t, Sources{IsTemporary: true})
+	requireFlushMessages(t, math.MaxInt64, v.WithDynamic(nil, map[string]string{"log.retention.ms": "1"}), nil)
+	require.Equal(t, DefaultSource, v.describeBrokerConfig(FlushMessages.Name()).Source)
+	requireFlushMessages(t, 1, v.WithDynamic(nil, map[string]string{"log.flush.interval.messages": "1"}), nil)
+	requireFlushMessages(t, 1, v, map[string]string{"flush.messages": "1"})
+}
+
+// A limit on the age of unflushed records asks for more flushes than Apache Kafka makes, so it must not remove any.
+func TestOnlyMessageCountReplacesDurableDefault(t *testing.T) {
+	v := loadNode(t, Sources{})
+	for name, want := range map[string]int64{"log.flush.interval.messages": 100, "log.flush.interval.ms": 1} {
 		set := map[string]string{name: "100"}
-		requireFlushMessages(t, want, loadNode(t, Sources{}, name+"=100").WithVoters(nil), nil)
+		requireFlushMessages(t, want, loadNode(t, Sources{}, name+"=100"), nil)
 		requireFlushMessages(t, want, v.WithDynamic(set, nil), nil)
 		requireFlushMessages(t, want, v.WithDynamic(nil, set), nil)
 		requireFlushMessages(t, 1, v.WithDynamic(nil, set).WithDynamic(nil, nil), nil)
 	}
-	requireFlushMessages(t, math.MaxInt64,
-		loadNode(t, Sources{}, "log.flush.scheduler.interval.ms=100").WithVoters(nil), nil)
-
+	requireFlushMessages(t, 1, loadNode(t, Sources{}, "log.flush.scheduler.interval.ms=100"), nil)
 	requireFlushMessages(t, 100, v, map[string]string{"flush.messages": "100"})
-	requireFlushMessages(t, 1, v, map[string]string{"flush.ms": "0"}) // It only limits the time until a flush.
+	requireFlushMessages(t, 1, v, map[string]string{"flush.ms": "0"})
 }

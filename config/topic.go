@@ -49,11 +49,13 @@ var (
 	FileDeleteDelayMs = durationKey("log.segment.delete.delay.ms", 60000,
 		"Delay before the files of a deleted segment are removed from disk.",
 		clusterWide, atLeast(0), topicConfig("file.delete.delay.ms"))
-	FlushMessages = longKey("log.flush.interval.messages", unlimited,
-		"Number of appended records that triggers a flush to disk. 1 is durable mode. It is the default on a broker "+
-			"that is its quorum's only voter, unless that is a development broker or has a log.flush config.",
+	FlushMessages = longKey("log.flush.interval.messages", 1,
+		"Number of appended records that triggers a flush to disk. With 1, a record is acknowledged only once it is "+
+			"on disk. With a higher value, a power failure can lose acknowledged records. "+NeverFlush+
+			" is the default of Apache Kafka, and of a test fixture with a temporary directory.",
 		clusterWide, atLeast(1), topicConfig("flush.messages"))
-	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
+	FlushMs = durationKey("log.flush.interval.ms", unlimited,
+		"Time after which unflushed records are flushed to disk. It matters only if flush.messages is above 1.",
 		clusterWide, withNullDefault, withFallbacks(LogFlushSchedulerIntervalMs.def),
 		topicConfig("flush.ms", withDefault("9223372036854775807"), atLeast(0)))
 	IndexIntervalBytes = intKey("log.index.interval.bytes", 4096, "Number of log bytes between offset index entries.",

@@ -386,7 +386,6 @@ func (a *activeController) proposeControlRecords(records []metadata.ControlRecor
 	}
 
 	a.proposed.ApplyControl(records)
-	a.config = a.config.WithVoters(a.proposed.Image().VoterIDs())
 	a.nextOffset += int64(len(records))
 	return a.enqueueProposal(encodeControlBatch(a.opts.Clock.Now().UnixMilli(), records...))
 }

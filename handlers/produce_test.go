@@ -33,6 +33,7 @@ func newTestBroker(t testing.TB) *testBroker {
 	properties := config.DevDefaults("/d")
 	// Prevent ISR shrinks, because the test has no controller.
 	properties["replica.lag.time.max.ms"] = "86400000"
+	properties[config.FlushMessages.Name()] = config.NeverFlush // An append then takes effect before it returns.
 	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
 	log := slog.New(slog.DiscardHandler)

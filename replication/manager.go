@@ -61,8 +61,6 @@ type Options struct {
 type Manager struct {
 	// defaultConfigs holds the cluster-default broker configs of the last image. Only applyConfigs uses it.
 	defaultConfigs map[string]string
-	// isDurableByDefault is the result of config.Values.IsDurableByDefault in the last Apply. applyMu guards it.
-	isDurableByDefault bool
 
 	o Options
 
@@ -205,7 +203,6 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if !first { // On the first call, topics were just created with their current configs.
 		m.applyConfigs(image, delta, values)
 	}
-	m.isDurableByDefault = values.IsDurableByDefault()
 	// Fetches wait for this, so that they never pair a new broker epoch with older partition state.
 	m.appliedRegistration.Store(image.Broker(m.o.NodeID))
 }
@@ -422,9 +419,7 @@ func (m *Manager) applyConfigs(image *metadata.Image, delta *metadata.Delta, val
 		m.defaultConfigs = image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
 		defaultChanged = !config.OnlySchemaIDsChanged(previous, m.defaultConfigs)
 	}
-	// The voter set selects the default of flush.messages.
-	durabilityChanged := values.IsDurableByDefault() != m.isDurableByDefault
-	if brokerChanged || defaultChanged || durabilityChanged {
+	if brokerChanged || defaultChanged {
 		m.reconfigureTopics(image, m.hostedTopics(), values)
 		return
 	}

@@ -39,7 +39,10 @@ func newTestNode(t testing.TB) *testNode {
 // newTestNodeWithFS is like newTestNode but wraps the in-memory file system with disk.
 func newTestNodeWithFS(t testing.TB, disk func(*vfs.Mem) vfs.FS) *testNode {
 	t.Helper()
-	values, err := config.FromProperties(config.DevDefaults("/d"))
+	properties := config.DevDefaults("/d")
+	// An append then takes effect before it returns. The tests of flushes set flush.messages on their topics.
+	properties[config.FlushMessages.Name()] = config.NeverFlush
+	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
 	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c"))}
 	n.values = new(atomic.Pointer[config.Values])

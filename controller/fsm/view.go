@@ -14,9 +14,9 @@ import (
 )
 
 // BrokerConfig returns a node's effective config: static, overlaid with the per-broker and
-// cluster-level dynamic configs in image, and with the defaults for its voter set.
+// cluster-level dynamic configs in image.
 func BrokerConfig(static *config.Values, image *metadata.Image, node int32) *config.Values {
-	return static.WithVoters(image.VoterIDs()).WithDynamic(
+	return static.WithDynamic(
 		image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: fmt.Sprint(node)}),
 		image.Configs(metadata.Resource{Type: metadata.ResourceBroker}))
 }

@@ -6,8 +6,8 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// MinDurableSeed is the seed from which scenarios with one site set log.flush.interval.messages=1. Any
-// number of their nodes may lose power at once, and the invariants of check.go must still hold.
+// MinDurableSeed is the seed from which scenarios with one site keep the default of flushing each write.
+// Any number of their nodes may lose power at once, and the invariants of check.go must still hold.
 const MinDurableSeed = 500_000
 
 // scheduleFlush performs the next requested flush after the disk's latency. Other events run in between,

@@ -272,8 +272,8 @@ func nodeConfig(id int32, maxLagMs int) *config.Values {
 // brokerConfig is like nodeConfig, but applies the scenario's durability.
 func (s *scenario) brokerConfig(id int32, maxLagMs int) *config.Values {
 	p := nodeProperties(id, maxLagMs)
-	if s.durable {
-		p["log.flush.interval.messages"] = "1"
+	if !s.durable {
+		p[config.FlushMessages.Name()] = config.NeverFlush
 	}
 	return config.New(p)
 }

@@ -9,15 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
-// The configs that turn on durable mode (ADR 0037) with the value 1.
+// The configs that turn off durable mode with a value above 1.
 const (
 	brokerFlushKey = "log.flush.interval.messages"
 	topicFlushKey  = "flush.messages"
@@ -39,7 +36,6 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 	}
 	byValue := map[string][]int32{}
-	isConfigured := false
 	for _, id := range brokers {
 		configs, err := kclient.DescribeResource(ctx, kclient.Broker(s.client, id),
 			kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{brokerFlushKey}})
@@ -48,12 +44,8 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
 		byValue[value] = append(byValue[value], id)
-		for _, e := range configs.Entries {
-			isConfigured = isConfigured || e.Source != kmsg.ConfigSourceDefaultConfig
-		}
 	}
-	// The defaults differ if one of several brokers is the only voter. That is not a mistake.
-	if len(byValue) > 1 && isConfigured {
+	if len(byValue) > 1 {
 		var groups []string
 		for _, value := range slices.Sorted(maps.Keys(byValue)) {
 			groups = append(groups, value+" on "+describeBrokerIDs(byValue[value]))
@@ -65,18 +57,18 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 				"overrides of single brokers: docs/operations/deploy.md#durability.",
 		}
 	}
-	others := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(byValue["1"], id) })
-	if len(others) > 0 {
-		message := "durable mode is off for " + describeBrokerIDs(others) + ": " + config.DescribeDurability(false)
-		return checkResult{OK: true, Message: message, Remedy: ""}
+	if len(byValue["1"]) == 0 {
+		return checkResult{OK: true, Message: "durable mode is off for " + describeBrokerIDs(brokers) +
+			": a power failure of all replicas can lose the latest acknowledged records, because " +
+			brokerFlushKey + " is not 1"}
 	}
 	names, err := s.nonDurableTopics(ctx, brokers[0])
 	if err != nil {
 		return unknown(err)
 	}
 	if len(names) == 0 {
-		message := "durable mode is on for " + describeBrokerIDs(brokers) + ": " + config.DescribeDurability(true)
-		return checkResult{OK: true, Message: message, Remedy: ""}
+		return checkResult{OK: true, Message: "durable mode is on for " + describeBrokerIDs(brokers) +
+			": a power failure loses no acknowledged record"}
 	}
 	return checkResult{
 		OK: true,

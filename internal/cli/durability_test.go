@@ -14,9 +14,8 @@ import (
 func TestDoctorReportsDurability(t *testing.T) {
 	t.Parallel()
 	servers := starter()
-	servers.IsServer = true
 	require.Contains(t, newTestCLI(t, servers.Start(t).Addr).run("", "doctor"),
-		"OK   durable mode is on for broker 1: a power failure of the broker loses no acknowledged record")
+		"OK   durable mode is on for broker 1: a power failure loses no acknowledged record")
 
 	addr := servers.StartWithSingleController(t, 2).Node(1).Addr
 	s := newTestCLI(t, addr)
@@ -36,9 +35,9 @@ func TestDoctorReportsDurability(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, errs[0])
 	}
-	await("OK   durable mode is off for broker 2: a power failure of all replicas can lose") // Broker 1 is the voter.
+	await("OK   durable mode is on for brokers 1, 2: ")
 	setFlushMessages(kclient.DefaultBrokerResource(), "9223372036854775807")
-	await("OK   durable mode is off for brokers 1, 2: ")
+	await("OK   durable mode is off for brokers 1, 2: a power failure of all replicas can lose")
 	setFlushMessages(kclient.BrokerResource(2), "1")
 	await("WARN brokers disagree on log.flush.interval.messages: 1 on broker 2; 9223372036854775807 on broker 1\n")
 	setFlushMessages(kclient.DefaultBrokerResource(), "1")

@@ -119,7 +119,9 @@ func newHarness(t *testing.T, partitions int, configs ...string) *harness {
 		replayer:        metadata.NewReplayer(metadata.Empty("local")),
 		maxFetchVersion: fetchByIDVersion,
 	}
-	discard, values := slog.New(slog.DiscardHandler), config.New(config.DevDefaults("/d"))
+	properties := config.DevDefaults("/d")
+	properties[config.FlushMessages.Name()] = config.NeverFlush // A flush would finish after the step that began it.
+	discard, values := slog.New(slog.DiscardHandler), config.New(properties)
 	store, err := logstore.Open(t.Context(), logstore.Options{
 		FS:               vfs.NewMem(),
 		Clock:            h.clock,

@@ -18,7 +18,7 @@ import (
 
 // These tests block fsyncs instead of timing them.
 
-// durableMode is the config that makes a whole cluster durable.
+// durableMode restores the default on a cluster that started with testcluster.NotDurable.
 const durableMode = "log.flush.interval.messages=1"
 
 // longLag keeps followers in the ISR while their fsyncs are blocked.
@@ -164,7 +164,8 @@ func TestDurableDeleteRecordsWaitsForTheSyncsOfEachReplica(t *testing.T) {
 
 // Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
 func TestFlushMsOfZeroSyncsInTheBackground(t *testing.T) {
-	s := startStorageTest(t, longLag, "log.flush.interval.ms=0", "log.flush.scheduler.interval.ms=10")
+	s := startStorageTest(t, longLag, testcluster.NotDurable,
+		"log.flush.interval.ms=0", "log.flush.scheduler.interval.ms=10")
 	s.createPartitions("timed", 1, "9223372036854775807")
 	s.blockSyncs("timed")
 	require.NoError(t, <-s.startProduce("timed", 1, -1))
@@ -192,7 +193,7 @@ func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
 }
 
 func TestDurableModeAppliesToCoordinatorTopics(t *testing.T) {
-	s := startStorageTest(t, durableMode, longLag, "offsets.topic.num.partitions=1",
+	s := startStorageTest(t, longLag, "offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		"offsets.commit.timeout.ms=120000")
 	s.createTopic("t")

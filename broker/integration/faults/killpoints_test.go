@@ -76,8 +76,8 @@ func TestKillWhileTopicIsRecreatedGivesNoLossReport(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
 	for name, properties := range map[string][]string{
-		"deleted logs are kept":    {"log.segment.delete.delay.ms=60000"},
-		"deleted logs are removed": {"log.segment.delete.delay.ms=0", "log.flush.interval.messages=1"},
+		"deleted logs are kept":    {"log.segment.delete.delay.ms=60000", testcluster.NotDurable},
+		"deleted logs are removed": {"log.segment.delete.delay.ms=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			properties = append(properties, "log.dirs=/a", "log.initial.task.delay.ms=0",

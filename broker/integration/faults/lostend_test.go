@@ -40,7 +40,7 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 // startLostEndTestAt is startLostEndTest for a test with the given lowest level.
 func startLostEndTestAt(t *testing.T, lowest testtier.Level) *lostEndTest {
 	t.Helper()
-	s := &lostEndTest{startStorageTestAt(t, lowest), map[int]string{}}
+	s := &lostEndTest{startStorageTestAt(t, lowest, testcluster.NotDurable), map[int]string{}}
 	s.createTopic("t", "min.insync.replicas=2")
 	for range writtenRecords - 2 {
 		s.produce("t")

@@ -86,17 +86,17 @@ func runtimeFaults() []runtimeFault {
 	return slices.Concat(diskFaults(), resourceFaults(), networkFaults(), clockFaults())
 }
 
-// durableDiskFaults returns the disk faults for a cluster that acknowledges only flushed records.
-func durableDiskFaults() []runtimeFault {
+// diskFaultsWithoutFlushes returns the disk faults for a cluster that acknowledges unflushed records.
+func diskFaultsWithoutFlushes() []runtimeFault {
 	faults := diskFaults()
 	for i := range faults {
 		f := &faults[i]
-		f.properties = append(f.properties, durableMode)
+		f.properties = append(f.properties, testcluster.NotDurable)
 		f.short = nil
-		// Every write waits for the faulty disks, so the service without self-repair is the reference.
-		f.servesOnAll = false
-		if f.name == "stalled-data-fsync" {
-			f.short = []target{onLeader, onFollower}
+		// No write waits for a sync, so the cluster serves writes even if all its disks have these faults.
+		f.servesOnAll = slices.Contains([]string{"stalled-data-fsync", "stalled-fsync", "slow-disk"}, f.name)
+		if f.name == "stalled-fsync" {
+			f.short = []target{onAll}
 		}
 	}
 	return faults
@@ -134,25 +134,22 @@ func diskFaults() []runtimeFault {
 		codes:   stalled,
 		short:   []target{onFollower},
 	}, {
-		name:        "stalled-data-fsync",
-		inject:      delay("data", testcluster.DiskDelay{SyncOnly: true}),
-		handled:     leftISRs(matrixPartitions),
-		codes:       stalled,
-		servesOnAll: true,
+		name:    "stalled-data-fsync",
+		inject:  delay("data", testcluster.DiskDelay{SyncOnly: true}),
+		handled: leftISRs(matrixPartitions),
+		codes:   stalled,
+		short:   []target{onLeader, onFollower},
 	}, {
-		name:        "stalled-fsync",
-		inject:      delay("", testcluster.DiskDelay{SyncOnly: true}),
-		handled:     leftISRs(matrixPartitions),
-		codes:       stalled,
-		servesOnAll: true,
-		short:       []target{onAll},
+		name:    "stalled-fsync",
+		inject:  delay("", testcluster.DiskDelay{SyncOnly: true}),
+		handled: leftISRs(matrixPartitions),
+		codes:   stalled,
 	}, {
-		name:        "slow-disk",
-		inject:      delay("data", testcluster.DiskDelay{Delay: 2 * time.Second}),
-		handled:     leftISRs(matrixPartitions),
-		codes:       []health.Code{health.DiskSlow},
-		servesOnAll: true,
-		short:       []target{onLeader},
+		name:    "slow-disk",
+		inject:  delay("data", testcluster.DiskDelay{Delay: 2 * time.Second}),
+		handled: leftISRs(matrixPartitions),
+		codes:   []health.Code{health.DiskSlow},
+		short:   []target{onLeader},
 	}, {
 		name:    "failed-directory",
 		inject:  fail("data2"),
@@ -281,10 +278,10 @@ func TestRuntimeFaultMatrix(t *testing.T) {
 	runRuntimeMatrix(t, runtimeFaults(), testtier.Size{CI: 6, Release: 12}.Get(t))
 }
 
-func TestDurableRuntimeFaultMatrix(t *testing.T) {
+func TestRuntimeFaultMatrixWithoutFlushes(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
-	runRuntimeMatrix(t, durableDiskFaults(), 6)
+	runRuntimeMatrix(t, diskFaultsWithoutFlushes(), 6)
 }
 
 // runRuntimeMatrix runs the cells of the given rows. They mostly wait, so more of them run at a
@@ -536,7 +533,8 @@ func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
-	c := startMatrixCluster(t, longSessions)
+	// By default, writes stop once all disks stall.
+	c := startMatrixCluster(t, longSessions, testcluster.NotDurable)
 	c.createTopic([]int32{1, 2, 3}, "segment.ms=2000") // The flush of a rolled segment blocks.
 	c.createNamedTopic(idleTopic, []int32{1, 2, 3})    // Its leader epochs have no records.
 	if testtier.AtLeast(t, testtier.Release) {
@@ -611,7 +609,7 @@ func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 func TestPowerLossOnAllNodesElectsLongestLogs(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
-	c := startMatrixCluster(t)
+	c := startMatrixCluster(t, testcluster.NotDurable)
 	c.createTopic([]int32{1, 2, 3})
 	c.startWriting()
 	c.awaitWrites()

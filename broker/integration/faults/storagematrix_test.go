@@ -48,12 +48,12 @@ func TestStorageFaultMatrix(t *testing.T) {
 	storagematrix.Run(t, &o)
 }
 
-func TestDurableStorageFaultMatrix(t *testing.T) {
+func TestStorageFaultMatrixWithoutFlushes(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
 	storagematrix.Run(t, &storagematrix.Options{
 		StartCluster: startStorageCluster,
-		Durable:      true,
+		NeverFlush:   true,
 		Default:      map[string]string{"partition/.log/last/shortened/leader/crash": "correct"},
 		Release:      storagematrix.EighthOfCover,
 		Endurance:    storagematrix.Cover,

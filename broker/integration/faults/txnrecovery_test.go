@@ -219,6 +219,7 @@ func committedValues(t *testing.T, addr, topic string) string {
 }
 
 // txnRecoveryTest runs a single node on a disk on which only the synced files survive a power failure.
+// The node does not flush unless a property says so.
 type txnRecoveryTest struct {
 	*txnProducer
 	disk       *vfs.Mem
@@ -230,7 +231,7 @@ func startTxnRecoveryTest(t *testing.T, isV2 bool, properties ...string) *txnRec
 	s := &txnRecoveryTest{txnProducer: &txnProducer{t: t, isV2: isV2}}
 	s.properties = append([]string{
 		"log.dirs=/data", "transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1",
-		"replica.high.watermark.checkpoint.interval.ms=3600000",
+		"replica.high.watermark.checkpoint.interval.ms=3600000", testcluster.NotDurable,
 	}, properties...)
 	s.start(vfs.NewMem())
 	testclient.CreateTopic(t, s.client, "a", 1)

@@ -48,8 +48,6 @@ type Manager struct {
 	// clusterConfigs holds the stored cluster-wide configs, which include the mirrors.
 	clusterConfigs atomic.Pointer[map[string]string]
 	unapplied      atomic.Int64
-	// loggedFlushMessages is the value that logDurability has logged last, or 0. It is guarded by mu.
-	loggedFlushMessages int64
 }
 
 // NewManager returns a Manager whose current configuration is the static one.
@@ -86,36 +84,10 @@ func (m *Manager) CheckStatic() error {
 	return nil
 }
 
-// Apply is a metadata.Subscriber that applies changes to dynamic broker configs and to the voter set.
+// Apply is a metadata.Subscriber that applies changes to dynamic broker configs.
 func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	current := m.currentConfig.Load()
-	if next := current.WithVoters(image.VoterIDs()); next != current {
-		m.currentConfig.Store(next) // Only a topic default changes, and replication reads that itself.
-	}
-	m.applyStored(image, delta)
-	m.logDurability()
-}
-
-// logDurability logs what a power failure can cost, at first and after each change. The caller must hold mu.
-func (m *Manager) logDurability() {
-	v := m.currentConfig.Load()
-	flushMessages := config.Get(v, config.FlushMessages)
-	if !config.IsBroker(v) || flushMessages == m.loggedFlushMessages {
-		return
-	}
-	m.loggedFlushMessages = flushMessages
-	if flushMessages == 1 {
-		m.opts.Logger.Info("durable mode is on: " + config.DescribeDurability(true) +
-			"; a topic's flush configs can override that")
-	} else {
-		m.opts.Logger.Info("durable mode is off: " + config.DescribeDurability(false))
-	}
-}
-
-// applyStored applies the dynamic broker configs of image, if delta changes them. The caller must hold mu.
-func (m *Manager) applyStored(image *metadata.Image, delta *metadata.Delta) {
 	perBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.opts.NodeID))}
 	clusterDefault := metadata.Resource{Type: metadata.ResourceBroker}
 	_, changed := delta.Configs[perBroker]

@@ -9,6 +9,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // flushOverrides returns the flush configs that are set on a topic.
@@ -27,7 +28,7 @@ func (s *site) flushOverrides(c require.TestingT, name string) map[string]string
 
 func TestCopyIsNeverLessDurableThanTheDestination(t *testing.T) {
 	t.Parallel()
-	east, west := startSite(t), startSite(t, "log.flush.interval.messages=1", "log.flush.interval.ms=1000")
+	east, west := startSite(t, testcluster.NotDurable), startSite(t, "log.flush.interval.ms=1000")
 	east.CreateTopic("orders", 1)
 	east.CreateTopic("logs", 1, "flush.messages=500", "flush.ms=5000")
 	west.create(east, mirrorspec.Mirror{})
@@ -49,8 +50,8 @@ func TestCopyIsNeverLessDurableThanTheDestination(t *testing.T) {
 
 func TestCopyOfDurableTopicIsDurable(t *testing.T) {
 	t.Parallel()
-	east, west := startSite(t), startSite(t)
-	east.CreateTopic("orders", 1, "flush.messages=1")
+	east, west := startSite(t), startSite(t, testcluster.NotDurable)
+	east.CreateTopic("orders", 1)
 	west.create(east, mirrorspec.Mirror{})
 	west.eventually(func(c *assert.CollectT) {
 		require.NoError(c, west.syncOnce())

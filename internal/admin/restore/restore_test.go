@@ -83,7 +83,7 @@ func TestSoleReplicaReportsNoGapAsLossAfterCrash(t *testing.T) {
 
 func TestRestoreCompletesOnlyAfterAFlush(t *testing.T) {
 	t.Parallel()
-	c := testcluster.WithoutTasks().StartCluster(t, 1)
+	c := testcluster.WithoutTasks().StartCluster(t, 1, testcluster.NotDurable)
 	s := newSite(t, c.Addrs()...)
 	l := newTestLog(0).plain(3, 1)
 	p, topic := s.create(newTestSource().add("orders", "", l))

@@ -128,7 +128,7 @@ func (d Defaults) addBroker(broker kclient.Configs, pending map[string]string) {
 		case e.Value == nil:
 			isHidden[e.Name] = e.IsSensitive && pending[e.Name] == ""
 		case e.Source == kmsg.ConfigSourceDefaultConfig && e.Name == config.FlushMessages.Name():
-			static[e.Name] = *e.Value // This default depends on the kind of node.
+			static[e.Name] = *e.Value // Apache Kafka and test fixtures have another default than ours.
 		case e.Source == kmsg.ConfigSourceStaticBrokerConfig:
 			static[e.Name] = *e.Value
 		case e.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig:

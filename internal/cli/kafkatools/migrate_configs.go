@@ -75,10 +75,12 @@ func (a *adminClient) checkConfigsMatch(brokerMap map[int32]int32) error {
 type brokerConfigs struct {
 	id     int32
 	values map[string]string
+	// setsFlushMessages is true if the value of log.flush.interval.messages is not a default.
+	setsFlushMessages bool
 }
 
 func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
-	s := brokerConfigs{id, map[string]string{}}
+	s := brokerConfigs{id: id, values: map[string]string{}}
 	resources, err := a.describeConfigs(kmsg.ConfigResourceTypeBroker, nil, strconv.Itoa(int(id)))
 	if err != nil {
 		return s, err
@@ -86,6 +88,9 @@ func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
 	for _, c := range resources[0].Configs {
 		if c.Value != nil {
 			s.values[c.Name] = *c.Value
+		}
+		if c.Name == config.FlushMessages.Name() {
+			s.setsFlushMessages = c.Source != kmsg.ConfigSourceDefaultConfig
 		}
 	}
 	return s, nil
@@ -108,6 +113,10 @@ func (s brokerConfigs) controllerAddresses() (addresses []string) {
 // Additional listeners are allowed.
 func (s brokerConfigs) diff(next brokerConfigs) (lines []string) {
 	for _, name := range comparedBrokerConfigs() {
+		// Apache Kafka's default differs from ours, and no value is safer than 1.
+		if name == config.FlushMessages.Name() && (!s.setsFlushMessages || next.values[name] == "1") {
+			continue
+		}
 		if oldValue, newValue := s.values[name], next.values[name]; oldValue != newValue {
 			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s",
 				s.id, name, oldValue, next.id, cmp.Or(newValue, "none")))

@@ -84,7 +84,7 @@ func TestMigrateCheckAcceptsOneBrokerWithDedicatedController(t *testing.T) {
 
 func TestMigrateCheckRequiresCommonControllerAddress(t *testing.T) {
 	parseAddresses := func(name, value string) []string {
-		return brokerConfigs{1, map[string]string{name: value}}.controllerAddresses()
+		return brokerConfigs{id: 1, values: map[string]string{name: value}}.controllerAddresses()
 	}
 	one := parseAddresses("controller.quorum.bootstrap.servers", "a:1, b:1")
 	other := parseAddresses("controller.quorum.bootstrap.servers", "c:1")
@@ -135,6 +135,20 @@ func TestMigrateCheckReportsReadOnlyTopics(t *testing.T) {
 	require.Contains(t, out, "STOP  topic orders is read-only (mirror state frozen)")
 }
 
+// A fixture has the flush default of Apache Kafka.
+func TestMigratePlanRejectsOnlyLossOfConfiguredFlushes(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartWithSingleController(t, 2)
+	s := toolRunner{t, c.Node(1).Addr}
+	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 1")
+	s.mustRun(Topics(), "", "$B --create --topic t2 --replica-assignment 2")
+	s.mustRun(Configs(), "", "$B --alter --broker 2 --add-config log.flush.interval.messages=1")
+	require.Eventually(t, c.Node(2).IsDurable, time.Minute, time.Millisecond)
+	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2"), `"t1"`)
+	_, err := s.execute(MigratePlan(), "", "$B --broker-map 2:1")
+	require.ErrorContains(t, err, "broker 2 has log.flush.interval.messages=1, broker 1 has 9223372036854775807")
+}
+
 func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartWithSingleController(t, 2)
@@ -151,7 +165,7 @@ func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 }
 
 func testBrokerConfigs(id int32, changes ...string) brokerConfigs {
-	s := brokerConfigs{id, map[string]string{}}
+	s := brokerConfigs{id: id, values: map[string]string{}}
 	for _, line := range append([]string{
 		"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER",
 		"ssl.client.auth=required",

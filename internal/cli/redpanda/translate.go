@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"maps"
-	"math"
 	"net"
 	"regexp"
 	"slices"
@@ -126,8 +125,8 @@ func (n *Node) translateScalars(s *settings) error {
 
 func (n *Node) setDefault(name, value string) { n.Configs[name] = cmp.Or(n.Configs[name], value) }
 
-// translateMode applies the defaults that depend on developer mode. Outside it, Redpanda flushes every write
-// before it acknowledges it, and does not create topics automatically.
+// translateMode applies the defaults that depend on developer mode. Outside it, Redpanda does not create topics
+// automatically. In it, Redpanda also does not flush, but we skip the flushes only for a setting that says so.
 func (n *Node) translateMode(s *settings) error {
 	mode := s.text(keyMode)
 	if mode != "" && mode != "dev-container" {
@@ -135,12 +134,10 @@ func (n *Node) translateMode(s *settings) error {
 	}
 	isDeveloper, developerErr := s.boolean(keyDeveloperMode, !s.hasFile)
 	isDeveloper = isDeveloper || mode != ""
-	cachesWrites, cachingErr := s.boolean(keyWriteCaching, isDeveloper)
+	cachesWrites, cachingErr := s.boolean(keyWriteCaching, false)
 	bypassesFsync, bypassErr := s.boolean(keyBypassFsync, false)
-	if !cachesWrites && !bypassesFsync {
-		n.Configs["log.flush.interval.messages"] = "1"
-	} else if bypassesFsync || !isDeveloper { // The user has asked for it, so it also holds for a secured node.
-		n.Configs["log.flush.interval.messages"] = strconv.FormatInt(math.MaxInt64, 10)
+	if cachesWrites || bypassesFsync {
+		n.Configs[config.FlushMessages.Name()] = config.NeverFlush
 	}
 	if isDeveloper {
 		n.setDefault("group.initial.rebalance.delay.ms", "0")

@@ -78,8 +78,10 @@ func TestStartFlagsTranslateToConfigs(t *testing.T) {
 				`--set;redpanda.kafka_api=[{"address": "h", "port": 5}];--set redpanda.enable_sasl=false`,
 			"auto.create.topics.enable=false num.partitions=3 listeners=PLAINTEXT://h:5",
 		},
-		{"start;--set redpanda.developer_mode=false", "log.flush.interval.messages=1 auto.create.topics.enable=false"},
-		{"start;--mode dev-container;--set write_caching_default=false", "log.flush.interval.messages=1"},
+		{"start;--set redpanda.developer_mode=false", "log.flush.interval.messages= auto.create.topics.enable=false"},
+		{"start;--mode dev-container;--set write_caching_default=false", "log.flush.interval.messages="},
+		{"start;--mode dev-container", "log.flush.interval.messages="},
+		{"start;--set write_caching_default=true", "log.flush.interval.messages=9223372036854775807"},
 		{"start;--unsafe-bypass-fsync=true", "log.flush.interval.messages=9223372036854775807"},
 		{
 			"start;--rpc-addr a:33145;--advertise-kafka-addr a",
@@ -159,7 +161,7 @@ rpk: {overprovisioned: true}
 	})
 	require.NoError(t, err)
 	requireConfigs(t, n, "node.id=4 log.dirs=/data listeners=IN://:1 advertised.listeners=IN://h:1 "+
-		"minikafka.http.listeners=:9 log.retention.ms=604800000000 log.flush.interval.messages=1")
+		"minikafka.http.listeners=:9 log.retention.ms=604800000000 log.flush.interval.messages=")
 	require.Equal(t, []string{"redpanda.enable_idempotence", "redpanda.organization", "rpk.overprovisioned"},
 		n.noEffect)
 }

@@ -69,7 +69,6 @@ func (s *serverFlags) printBanner(brokers []*broker.Broker, v *config.Values, di
 	if len(bound) > 0 {
 		lines = append(lines, "That is the address for clients. The broker is bound to "+strings.Join(bound, ", ")+".")
 	}
-	lines = append(lines, durabilityNote(len(brokers) > 0 && brokers[0].IsDurable()))
 	lines = append(lines, notes...)
 	lines = append(lines, s.securityNotes(servers)...)
 
@@ -100,14 +99,6 @@ Try in another terminal:
 %[4]s
 Press Ctrl-C to stop.
 `, strings.Join(lines, "\n"), program, flags, trace)
-}
-
-// durabilityNote returns the line of the banner that says what a power failure can cost.
-func durabilityNote(isDurable bool) string {
-	if isDurable {
-		return "A power failure loses no acknowledged record, because log.flush.interval.messages is 1."
-	}
-	return "A power failure can lose the latest records. To prevent that, set log.flush.interval.messages=1."
 }
 
 // bannerNode holds the addresses of a node. In a container, they are those for the container's host.

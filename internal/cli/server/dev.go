@@ -250,6 +250,7 @@ func (s *devFlags) newCluster(
 	clusterID := protocol.NewUUID()
 	for id := 1; id <= s.nodes; id++ {
 		node := s.nodeFlags(id, addresses)
+		node.isTemporary = c.isTemporary
 		values, err := node.loadConfig(log)
 		if err != nil {
 			return nil, err
@@ -285,8 +286,10 @@ func (s *devFlags) newCluster(
 			o.TestKit, o.Clock = kit, testClock
 		}
 		if c.isTemporary {
+			disk := nosync.OS()
+			o.FS, o.OnFlushConfig = disk, disk.EnableSyncs
 			// Without an ID, the voters first search for an existing cluster until a timeout.
-			o.FS, o.ClusterID = nosync.OS(), base64.RawURLEncoding.EncodeToString(clusterID[:])
+			o.ClusterID = base64.RawURLEncoding.EncodeToString(clusterID[:])
 		}
 		c.nodes = append(c.nodes, &devNode{id: id, options: o})
 	}

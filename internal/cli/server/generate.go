@@ -42,10 +42,6 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if err := options.check(args[0]); err != nil {
 				return err
 			}
-			if options.nodes == 1 && !options.durable && cmd.Flags().Changed("durable") {
-				return errors.New("--durable=false does not apply to one node: " +
-					"generate the file without it, and change log.flush.interval.messages there")
-			}
 			output, err := hosts.render(args[0], options.nodes)
 			if err == nil {
 				output, err = options.render(args[0], output)
@@ -63,9 +59,9 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	cmd.Flags().BoolVar(&options.tls, "tls", false, "compose, k8s and prometheus: encrypt all connections with TLS")
 	cmd.Flags().BoolVar(&options.sasl, "sasl", false,
 		"compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
-	cmd.Flags().BoolVar(&options.durable, "durable", false,
-		"deployment files: acknowledge writes only after fsync, so that they survive a power failure of all nodes; "+
-			"always on for one node")
+	cmd.Flags().BoolVar(&options.durable, "durable", true,
+		"compose, k8s and properties: acknowledge writes only after fsync; "+
+			"with --durable=false, a power failure can lose acknowledged records")
 	cmd.Flags().BoolVar(&options.registry, "schema-registry", false,
 		"deployment files: serve the schema registry on port 8081, and publish it")
 	cmd.Flags().StringVar(&options.autoscale, "autoscale", "",
@@ -102,11 +98,8 @@ func (o deploymentOptions) render(kind, text string) (_ string, err error) {
 	if text == "" {
 		text, err = readGeneratedFile(kind, o.nodes, o.tls, o.sasl)
 	}
-	// A single container would be a development broker, which is not durable by default.
-	hasConfigs := kind == "compose" || kind == "properties"
-	isDurable := o.durable || (o.nodes == 1 && hasConfigs)
-	if err == nil && isDurable {
-		text, err = addDurableMode(kind, text)
+	if err == nil && !o.durable {
+		text, err = disableFlushes(kind, text)
 	}
 	if err == nil && o.registry {
 		text, err = addSchemaRegistry(kind, text, o.tls)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -28,7 +29,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 		args      []string
 		variables int
 	}{
-		{[]string{"compose"}, 5},
+		{[]string{"compose"}, 4},
 		{[]string{"compose", "--nodes", "3"}, 6 + 3*2},
 		{[]string{"systemd"}, 0},
 	} {
@@ -109,28 +110,32 @@ func TestGeneratedAlertsMatchDocs(t *testing.T) {
 	require.Equal(t, string(source), string(inChart), "go generate ./internal/cli/server")
 }
 
-func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
-	setting := regexp.MustCompile(`(?m)^ *(- \{name: )?KAFKA_LOG_FLUSH_INTERVAL_MESSAGES(, value)?: "1"\}?\n`)
-	for _, nodes := range []string{"1", "3", "5"} {
-		for _, options := range []string{"compose", "compose --tls --sasl", "k8s", "k8s --tls", "k8s --sasl"} {
-			args := append(strings.Fields(options), "--nodes", nodes)
-			durable := runGenerate(t, append(args, "--durable")...)
-			require.Len(t, setting.FindAllString(durable, -1), 1, args)
-			want := strings.Replace(durable, ",durable=true", "", 1) // A comment lists the chart's values.
-			if nodes != "1" {
-				want = setting.ReplaceAllString(want, "")
-			}
-			require.Equal(t, want, runGenerate(t, args...), args)
+func TestGeneratedNodesFlushUnlessDurableIsFalse(t *testing.T) {
+	setting := regexp.MustCompile(`(?m)^ *(?:- \{name: )?KAFKA_LOG_FLUSH_INTERVAL_MESSAGES(?:, value)?: "(\d+)"`)
+	flushMessages := func(args ...string) string {
+		text := runGenerate(t, args...)
+		if args[0] == "properties" {
+			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), File: []byte(text)})
+			require.NoError(t, err)
+			return fmt.Sprint(config.Get(values, config.FlushMessages))
 		}
-		values, _, err := config.Load(config.Sources{
-			Defaults: config.DevDefaults("/d"),
-			File:     []byte(runGenerate(t, "properties", "--durable", "--nodes", nodes)),
-		})
-		require.NoError(t, err)
-		require.EqualValues(t, 1, config.Get(values, config.FlushMessages))
+		matches := setting.FindAllStringSubmatch(text, -1)
+		if len(matches) == 0 {
+			return fmt.Sprint(config.Get(config.New(nil), config.FlushMessages))
+		}
+		require.Len(t, matches, 1, args)
+		return matches[0][1]
 	}
-	_, err := addDurableMode("alerts", "")
-	require.ErrorContains(t, err, "--durable does not apply to alerts")
+	for _, nodes := range []string{"1", "3", "5"} {
+		for _, options := range []string{"properties", "compose", "compose --tls --sasl", "k8s", "k8s --tls --sasl"} {
+			args := append(strings.Fields(options), "--nodes", nodes)
+			require.Equal(t, "1", flushMessages(args...), args)
+			require.Equal(t, "1", flushMessages(append(args, "--durable")...), args)
+			require.Equal(t, config.NeverFlush, flushMessages(append(args, "--durable=false")...), args)
+		}
+	}
+	_, err := disableFlushes("alerts", "")
+	require.ErrorContains(t, err, "--durable=false does not apply to alerts")
 }
 
 func TestGenerateSchemaRegistryConfiguresAndPublishesEveryNode(t *testing.T) {

@@ -3,19 +3,21 @@ package server
 import (
 	"fmt"
 	"regexp"
+
+	"minikafka/config"
 )
 
-// addDurableMode sets log.flush.interval.messages=1 on every node of a generated deployment file.
-func addDurableMode(kind, text string) (string, error) {
+// disableFlushes applies --durable=false to every node of a generated deployment file.
+func disableFlushes(kind, text string) (string, error) {
 	const variable = "KAFKA_LOG_FLUSH_INTERVAL_MESSAGES"
 	switch kind {
 	case "properties":
-		return text + "\n# Durable mode: acknowledge writes only after fsync. See docs/operations/deploy.md.\n" +
-			"log.flush.interval.messages=1\n", nil
+		return text + "\n# Acknowledge writes without fsync. A power failure can lose acknowledged records.\n" +
+			"log.flush.interval.messages=" + config.NeverFlush + "\n", nil
 	case "compose":
 		// Every node's environment sets its listeners, directly or through a YAML anchor.
 		return regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
-			ReplaceAllString(text, "${0}${1}"+variable+": \"1\"\n"), nil
+			ReplaceAllString(text, "${0}${1}"+variable+`: "`+config.NeverFlush+"\"\n"), nil
 	}
-	return "", fmt.Errorf("--durable does not apply to %s: use it with compose, k8s or properties", kind)
+	return "", fmt.Errorf("--durable=false does not apply to %s: use it with compose, k8s or properties", kind)
 }

@@ -44,8 +44,8 @@ func (o deploymentOptions) chartValues(minBrokers, maxBrokers int) string {
 	if o.sasl {
 		values += ",sasl.enabled=true,sasl.existingSecret=minikafka"
 	}
-	if o.durable {
-		values += ",durable=true"
+	if !o.durable {
+		values += ",durable=false"
 	}
 	if o.registry {
 		values += ",schemaRegistry.enabled=true"

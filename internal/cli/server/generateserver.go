@@ -240,9 +240,6 @@ node.id=%d
 process.roles=broker,controller
 log.dirs=/var/lib/minikafka
 
-# Acknowledge writes only after fsync, so that they survive a power failure.
-log.flush.interval.messages=1
-
 # Clients and nodes connect with TLS, and log in with SCRAM.
 %sadvertised.listeners=SASL_SSL://%s
 inter.broker.listener.name=SASL_SSL

@@ -79,7 +79,8 @@ type serverFlags struct {
 	// usesImageDefaults is true if the image runs a node without a config file or a quorum. Set by readConfig.
 	usesImageDefaults bool
 	// isDevNode is true for a node of the development mode, including that of a fixture.
-	isDevNode bool
+	isDevNode   bool
+	isTemporary bool // See config.Sources.IsTemporary.
 
 	useTLS    bool          // Set by --tls or MINIKAFKA_TLS.
 	authority *devAuthority // The CA for useTLS; nil until the node is about to start.
@@ -440,6 +441,7 @@ func (s *serverFlags) readConfig(
 		InImage:   s.inContainer,
 
 		IsDevelopment: s.isDevNode,
+		IsTemporary:   s.isTemporary,
 	}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")

@@ -3,37 +3,63 @@ package nosync
 
 import (
 	"io/fs"
+	"sync/atomic"
 
 	"minikafka/internal/lib/vfs"
 )
 
-// OS returns the operating system's file system, except that its syncs return immediately.
-func OS() vfs.FS { return unsyncedFS{vfs.OSWithoutSyncProbe()} }
+// FS is a file system whose syncs return immediately until EnableSyncs is called.
+type FS struct {
+	vfs.FS
+	isEnabled atomic.Bool
+}
 
-type unsyncedFS struct{ vfs.FS }
+// OS returns an FS on the operating system's file system.
+func OS() *FS { return &FS{FS: vfs.OSWithoutSyncProbe()} }
 
-func (u unsyncedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+// EnableSyncs makes all later syncs real, including those of files that are already open.
+func (u *FS) EnableSyncs() { u.isEnabled.Store(true) }
+
+func (u *FS) syncIfEnabled(sync func() error) error {
+	if !u.isEnabled.Load() {
+		return nil
+	}
+	return sync()
+}
+
+// OpenFile implements vfs.FS.
+func (u *FS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	f, err := u.FS.OpenFile(name, flag, perm)
 	if err != nil {
 		return nil, err
 	}
-	return unsyncedFile{f}, nil
+	return unsyncedFile{f, u}, nil
 }
 
-func (u unsyncedFS) Lock(name string) (vfs.Lock, error) {
+// Lock implements vfs.FS.
+func (u *FS) Lock(name string) (vfs.Lock, error) {
 	lock, err := u.FS.Lock(name)
 	if err != nil {
 		return nil, err
 	}
-	return unsyncedLock{lock}, nil
+	return unsyncedLock{lock, u}, nil
 }
 
-func (unsyncedFS) SyncDir(string) error { return nil }
+// SyncDir implements vfs.FS.
+func (u *FS) SyncDir(name string) error {
+	return u.syncIfEnabled(func() error { return u.FS.SyncDir(name) })
+}
 
-type unsyncedFile struct{ vfs.File }
+type unsyncedFile struct {
+	vfs.File
+	fs *FS
+}
 
-func (unsyncedFile) Sync() error { return nil }
+func (f unsyncedFile) Sync() error { return f.fs.syncIfEnabled(f.File.Sync) }
 
-type unsyncedLock struct{ vfs.Lock }
+type unsyncedLock struct {
+	vfs.Lock
+	fs *FS
+}
 
-func (unsyncedLock) SyncFS() error { return nil }
+func (l unsyncedLock) SyncFS() error { return l.fs.syncIfEnabled(l.Lock.SyncFS) }

@@ -19,7 +19,7 @@ func OS() FS { return OSWithFallbackLog(nil) }
 // OSWithFallbackLog is like OS, and reports unsupported system calls to fallbacks.
 func OSWithFallbackLog(fallbacks *FallbackLog) FS { return osFS{&osSupport{fallbacks: fallbacks}} }
 
-// OSWithoutSyncProbe is like OS, for a caller that never syncs. Its Lock does not verify that syncs work.
+// OSWithoutSyncProbe is like OS, for a caller that rarely syncs. Its Lock does not verify that syncs work.
 func OSWithoutSyncProbe() FS { return osFS{&osSupport{skipsProbe: true}} }
 
 type osFS struct{ *osSupport }

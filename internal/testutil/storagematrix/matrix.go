@@ -52,8 +52,8 @@ type Options struct {
 	Release, Endurance Sample
 	// Parallel is the number of cells that run at a time.
 	Parallel testtier.Size
-	// Durable sets log.flush.interval.messages=1, and omits the cells with a clean stop.
-	Durable bool
+	// NeverFlush gives the brokers Apache Kafka's flush default, and omits the cells with a clean stop.
+	NeverFlush bool
 	// Timeout limits each step of a cell. Zero means one minute.
 	Timeout time.Duration
 }
@@ -241,7 +241,7 @@ func discoverCells(t *testing.T, o *Options, top topology) (cells []cell) {
 func selectCells(t *testing.T, o *Options, cells []cell) []cell {
 	t.Helper()
 	sample := o.sample(t)
-	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return o.Durable && !c.crash })
+	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return o.NeverFlush && !c.crash })
 	// The hash order spreads a partial run, and the choice of Cover, over all axes.
 	slices.SortFunc(cells, func(a, b cell) int { return cmp.Compare(a.hash(), b.hash()) })
 	covered := map[string]bool{}

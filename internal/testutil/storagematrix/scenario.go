@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/spec/topics"
 )
 
@@ -141,8 +142,8 @@ func (s *scenario) startCluster() {
 		"minikafka.schema.registry.listeners=127.0.0.1:0",
 		fmt.Sprint("minikafka.self.repair.enable=", !s.withoutSelfRepair),
 	}
-	if s.opts.Durable {
-		properties = append(properties, "log.flush.interval.messages=1")
+	if s.opts.NeverFlush {
+		properties = append(properties, "log.flush.interval.messages="+config.NeverFlush)
 	}
 	// A dedicated controller lets the victim lead alone while the other brokers are down.
 	s.cluster = s.opts.StartCluster(s.t, s.group.isMetadata(), properties)

@@ -29,6 +29,9 @@ const (
 	stopTimeout  = time.Minute
 )
 
+// NotDurable is the property with which a broker acknowledges records without flushing them, as Apache Kafka does.
+const NotDurable = "log.flush.interval.messages=" + config.NeverFlush
+
 // Starter starts brokers and clusters. The functions that add components may be nil.
 type Starter struct {
 	// Versions holds the broker.Options.Version of a cluster's nodes, by node ID.
@@ -42,9 +45,6 @@ type Starter struct {
 	// IsBrokertest selects the behavior for the tests of applications: the setup client is a super user on any
 	// listener, a cluster's ID is known in advance, and the cleanup kills its nodes.
 	IsBrokertest bool
-	// IsServer gives the nodes the defaults of `minikafka server`. Otherwise they are development brokers,
-	// which are not durable unless a property says so.
-	IsServer bool
 	// Timeout limits each setup method. The default is a minute.
 	Timeout time.Duration
 	// Customize, if not nil, may change a node's options before each of its starts.
@@ -52,7 +52,8 @@ type Starter struct {
 	// Defaults holds configs that the properties of a test override.
 	Defaults map[string]string
 	// SkipFsync makes the fsyncs of all nodes return immediately, so that a busy disk of the test
-	// machine adds no fault of its own.
+	// machine adds no fault of its own. The nodes still flush by default. With IsBrokertest they do not, and
+	// their fsyncs become real once a config asks for flushes.
 	SkipFsync bool
 	// InternalPartitions, if positive, is the default number of partitions of the coordinators' topics.
 	// Creating the 50 partitions of one such topic costs more than starting a broker.
@@ -104,7 +105,7 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	clock := newClock()
 	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock}
 	if s.SkipFsync {
-		options.FS = nosync.OS()
+		options.FS, options.OnFlushConfig = s.newUnsyncedDisk()
 	}
 	single, fixtures := new(singleNode), s.newFixtures(t)
 	options.Listen = single.listen
@@ -150,7 +151,18 @@ func TryStart(t testing.TB, o broker.Options, properties ...string) (*broker.Bro
 }
 
 func (s Starter) loadConfig(defaults map[string]string, properties []string) (*config.Values, config.Warnings, error) {
-	return config.Load(config.Sources{Defaults: defaults, Overrides: properties, IsDevelopment: !s.IsServer})
+	return config.Load(config.Sources{
+		Defaults: defaults, Overrides: properties, IsDevelopment: true, IsTemporary: s.IsBrokertest && s.SkipFsync,
+	})
+}
+
+// newUnsyncedDisk returns the FS and the OnFlushConfig of broker.Options that implement SkipFsync.
+func (s Starter) newUnsyncedDisk() (_ vfs.FS, onFlushConfig func()) {
+	disk := nosync.OS()
+	if s.IsBrokertest {
+		return disk, disk.EnableSyncs
+	}
+	return disk, nil
 }
 
 // TryStartOnFS is [TryStart] with a file system as the only option.

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 
@@ -294,16 +295,23 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		}
 		properties[i] = expandDir(p, dir)
 	}
+	var onFlushConfig func()
+	disk := vfs.OS()
+	if c.starter.SkipFsync {
+		disk, onFlushConfig = c.starter.newUnsyncedDisk()
+	}
 	b, err := c.starter.tryStart(c.Fixtures, c.nodeProperties(id, dir), properties, broker.Options{
 		Logger:     slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id),
 		Clock:      c.clock.offsetClock,
 		Version:    c.starter.Versions[id],
 		ClusterID:  c.id,
 		Standalone: c.dynamicQuorum && id == 1,
-		FS:         p.fileSystem(c.starter.SkipFsync),
+		FS:         p.fileSystem(disk),
 		Listen:     p.listen,
 		IsKillable: true,
 		Dial:       c.network.dialer(id, p.connected),
+
+		OnFlushConfig: onFlushConfig,
 	})
 	if err != nil {
 		return nil, err

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"minikafka/internal/lib/nosync"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -43,13 +42,8 @@ func (p *process) kill() {
 
 func (p *process) connected() bool { return !p.disconnected.Load() }
 
-// fileSystem returns the operating system's file system, wrapped so that operations can stall and
-// fail.
-func (p *process) fileSystem(skipFsync bool) vfs.FS {
-	disk := vfs.OS()
-	if skipFsync {
-		disk = nosync.OS()
-	}
+// fileSystem returns disk, wrapped so that operations can stall and fail.
+func (p *process) fileSystem(disk vfs.FS) vfs.FS {
 	faulty := vfs.Faulty(fillableFS{disk, &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
 			return p.readError(name)

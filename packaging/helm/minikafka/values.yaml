@@ -87,9 +87,9 @@ autoscaler:
 # Configs that other values determine, such as listeners, are rejected. So are literal passwords: see extraSecrets.
 config: {}
 
-# Whether writes are acknowledged only after fsync, so that they survive a power failure of all nodes: true, false or
-# auto, which is true for a single broker unless config sets log.flush.interval.ms.
-durable: auto
+# Whether writes are acknowledged only after fsync. With false, a power failure of all replicas can lose acknowledged
+# records. auto is the same as true.
+durable: true
 
 log:
   # debug, info, warn or error.

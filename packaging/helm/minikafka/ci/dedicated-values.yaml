@@ -12,7 +12,7 @@ brokers:
   nodeAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:
       nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/arch, operator: In, values: [amd64, arm64]}]}]
-durable: true
+durable: false
 log: {format: json}
 spread: {hosts: required, zones: required}
 tls: {enabled: true, existingSecret: certificate, format: kubernetes}

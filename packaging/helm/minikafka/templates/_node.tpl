@@ -61,14 +61,7 @@
 {{- range $minISRs }}
 - {name: KAFKA_{{ . }}, value: "{{ sub $replicas 1 | max 1 }}"}
 {{- end }}
-{{- $isSingle := eq (int $c.minBrokers) 1 }}
-{{- $durable := toString $v.durable }}
-{{- $flushesByTime := or (hasKey $v.config "log.flush.interval.ms") (hasKey $v.config "log.flush.scheduler.interval.ms") }}
-{{- if or (eq $durable "true") (and (eq $durable "auto") $isSingle (not $flushesByTime)) }}
-- {name: KAFKA_LOG_FLUSH_INTERVAL_MESSAGES, value: "1"}
-{{- else if and (eq $durable "false") $pool.isBroker }}{{/* The only voter would be durable. */}}
-- {name: KAFKA_LOG_FLUSH_INTERVAL_MESSAGES, value: "9223372036854775807"}
-{{- end }}
+- {name: KAFKA_LOG_FLUSH_INTERVAL_MESSAGES, value: "{{ ternary "9223372036854775807" "1" (eq (toString $v.durable) "false") }}"}
 - {name: KAFKA_CONFIG_PROVIDERS, value: "dir"}
 - {name: KAFKA_CONFIG_PROVIDERS_DIR_CLASS, value: "org.apache.kafka.common.config.provider.DirectoryConfigProvider"}
 - {name: KAFKA_MINIKAFKA_HTTP_LISTENERS, value: ":8080{{ if $v.tls.enabled }},https://:8443{{ end }}"}
