@@ -169,7 +169,7 @@ type TestKit = testapi.Kit
 // TestKitInfo holds the addresses and the client settings of a TestKit's nodes.
 type TestKitInfo = testapi.Info
 
-// Fault is a fault injection rule; see docs/guides/fault-injection.md.
+// Fault is a fault injection rule; see docs/reference/test-kit.md.
 type Fault = testapi.Fault
 
 func (o Options) validate() (Options, error) {

@@ -100,5 +100,5 @@ func (c *Clock) Now() time.Time { return c.clock.Now() }
 // not wait for their work to complete.
 func (c *Clock) Advance(d time.Duration) { c.clock.Advance(d) }
 
-// Fault is a fault injection rule; see docs/guides/fault-injection.md.
+// Fault is a fault injection rule; see docs/reference/test-kit.md.
 type Fault = broker.Fault

@@ -9,7 +9,7 @@
 // A failed test logs [Broker.Findings]: the probable mistakes of its clients, and what they did.
 //
 // The brokers have only the core, so that a test links and starts quickly. [Options] adds the schema registry,
-// metrics, the console and background tasks. See docs/guides/go-tests.md.
+// metrics, the console and background tasks. See docs/guides/test-fixtures.md.
 package brokertest
 
 import (

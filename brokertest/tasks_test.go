@@ -18,7 +18,7 @@ import (
 	"minikafka/brokertest/mirrortest"
 )
 
-// These tests use only the supported API, as docs/guides/go-tests.md describes it.
+// These tests use only the supported API, as docs/guides/test-fixtures.md describes it.
 
 var withTasks = brokertest.Options{Tasks: brokertasks.New}
 

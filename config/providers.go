@@ -18,7 +18,7 @@ var configProviders = listKey("config.providers", "",
 		"Unlike in Apache Kafka, dynamic updates are rejected.", clusterWide)
 
 var configRetryTimeoutMs = durationKey(extensionPrefix+"config.retry.timeout.ms", 60000,
-	"Time for which a starting node retries a remote config provider that is unavailable or lacks a key (docs/guides/config-centers.md).",
+	"Time for which a starting node retries a remote config provider that is unavailable or lacks a key (docs/guides/config-providers.md).",
 	atLeast(0), hiddenUnlessSet)
 
 var (

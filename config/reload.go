@@ -15,7 +15,7 @@ import (
 
 // ReloadMs is the interval at which a running node resolves its references again.
 var ReloadMs = durationKey(extensionPrefix+"config.reload.ms", 10000,
-	"Interval at which a running node reads its config providers again and applies changed values; 0 disables reloading (docs/guides/config-centers.md).",
+	"Interval at which a running node reads its config providers again and applies changed values; 0 disables reloading (docs/guides/config-providers.md).",
 	atLeast(0), hiddenUnlessSet)
 
 // maxResolvePasses limits the attempts to read local files that keep changing.

@@ -15,8 +15,8 @@ import (
 func TestCodeBlocksMatchExamples(t *testing.T) {
 	// On these pages, only commands and their output need no source.
 	strictPages := []string{
-		"first-application.md", "first-test.md", "ci.md", "go-tests.md", "test-fixtures.md", "fault-injection.md",
-		"testing-failures.md", "kafka-connect.md",
+		"first-application.md", "first-test.md", "ci.md", "test-fixtures.md", "testing-failures.md",
+		"streams-groups.md",
 	}
 	codeBlock := regexp.MustCompile("(?ms)^(?:<!-- (file|excerpt): (\\S+) -->\n+)?```(\\w*)\n(.*?)^```$")
 	indentation := regexp.MustCompile(`(?m)^[ \t]+`)

@@ -29,7 +29,7 @@ func TestCodeDoesNotRepeatKafkaVersion(t *testing.T) {
 func TestMavenDependenciesUseKafkaVersion(t *testing.T) {
 	// These concern products that have their own Kafka version, or compile against an old client on purpose.
 	independent := regexp.MustCompile(
-		`^(compat-tests/(clients/ecosystem|deploy/testcontainers)/|examples/connect/|docs/guides/kafka-connect|packaging/)`)
+		`^(compat-tests/(clients/ecosystem|deploy/testcontainers)/|examples/connect/|packaging/)`)
 	dependency := regexp.MustCompile(`<groupId>org\.apache\.kafka</groupId>\s*<artifactId>([^<]+)</artifactId>\s*` +
 		`<version>(\d[^<]*)</version>`)
 	checked := 0

@@ -36,7 +36,7 @@ func callTestAPI(t *testing.T, b *broker.Broker, method, path, body string) (sta
 	return resp.StatusCode, string(text)
 }
 
-// Runs the curl examples in docs/guides/fault-injection.md, with a producer and a consumer group
+// Runs the curl examples in docs/guides/testing-failures.md, with a producer and a consumer group
 // that trigger the faults.
 func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	t.Parallel()
@@ -46,7 +46,7 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)
 	testclient.CreateTopic(t, producer, "orders", 1)
-	doc, err := os.ReadFile("../../../docs/guides/fault-injection.md")
+	doc, err := os.ReadFile("../../../docs/guides/testing-failures.md")
 	require.NoError(t, err)
 	// The last group is the output, if the guide shows it.
 	examples := regexp.MustCompile(`(?m)^curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8079(/[\w/]+)\n`+

@@ -202,7 +202,7 @@ func (t *advertisedListenerCheck) warn(host, client, address string) {
 	const (
 		problem = "client has not connected to the advertised address"
 		fix     = "; if it is unreachable from the client, set advertised.listeners " +
-			"(in a container, set MINIKAFKA_HOST_PORT to the published port; see docs/guides/addresses.md)"
+			"(in a container, set MINIKAFKA_HOST_PORT to the published port; see docs/guides/docker.md)"
 	)
 	t.log.Warn(problem+fix, "remote", strings.TrimPrefix(host, "/"),
 		"clientId", activity.Truncate(client, activity.MaxNameBytes), "address", address)

@@ -21,7 +21,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Fault is a fault injection rule (see docs/guides/fault-injection.md). Its fields select requests,
+// Fault is a fault injection rule (see docs/reference/test-kit.md). Its fields select requests,
 // specify the effect, and limit how often it fires. An unset selector matches every request.
 type Fault struct {
 	ID int `json:"id"`

@@ -22,7 +22,7 @@ var (
 	closes     = cell{buggy: "closing", correct: "plain"}
 )
 
-// applications is the table "Group events in detail" of docs/reference/test-events.md.
+// applications is the table "Group events in detail" of docs/reference/test-kit.md.
 var applications = []struct {
 	kind                          string
 	level                         testtier.Level

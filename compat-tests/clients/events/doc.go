@@ -1,5 +1,5 @@
 // Package events applies each event of the test kit to a small pipeline in five client libraries,
-// and compares what the pipelines do with the table in docs/reference/test-events.md.
+// and compares what the pipelines do with the table in docs/reference/test-kit.md.
 //
 // A pipeline copies each record of one topic to another. For each library and group protocol, one
 // driver runs the pipelines of all events, one at a time. It reads commands from stdin:

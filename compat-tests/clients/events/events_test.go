@@ -203,7 +203,7 @@ func (p *pipeline) describeCallbacks() string {
 
 // readTable returns the documented cells of a group protocol by library and event.
 func readTable(t *testing.T, protocol string, libraries []string) map[string]map[string]string {
-	page, err := os.ReadFile("../../../docs/reference/test-events.md")
+	page, err := os.ReadFile("../../../docs/reference/test-kit.md")
 	require.NoError(t, err)
 	header := "| `" + protocol + "` | " + strings.Join(libraries, " | ") + " |\n"
 	_, table, found := strings.Cut(string(page), header)

@@ -101,7 +101,7 @@ func startStreams(a *application, configs ...string) {
 	a.startProgram(append(command, configs...)...)
 }
 
-// startConnect runs the worker of docs/guides/kafka-connect.md, with its source and its sink.
+// startConnect runs the worker of docs/guides/streams-groups.md, with its source and its sink.
 func startConnect(a *application) {
 	addr := brokerproc.MustFreeAddr(a)
 	worker := a.readFile("examples/connect/worker.properties") +

@@ -15,13 +15,15 @@ import (
 	"minikafka/internal/testutil/prereq"
 )
 
-// TestGuideShowsRealOutput runs the example in docs/getting-started/silent-consumer.md.
+// TestGuideShowsRealOutput runs the example in docs/getting-started/troubleshooting.md.
 func TestGuideShowsRealOutput(t *testing.T) {
 	prereq.Need(t, prereq.Kcat)
-	page, err := os.ReadFile("../../../docs/getting-started/silent-consumer.md")
+	page, err := os.ReadFile("../../../docs/getting-started/troubleshooting.md")
 	require.NoError(t, err)
+	_, section, found := strings.Cut(string(page), "\n## A consumer gets no records\n")
+	require.True(t, found, "the page lacks the example's section")
 	var blocks []string
-	for _, match := range regexp.MustCompile("(?s)```\\w+\n(.*?)\n```").FindAllStringSubmatch(string(page), -1) {
+	for _, match := range regexp.MustCompile("(?s)```\\w+\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, match[1])
 	}
 	trace, wantTrace := blocks[0], blocks[2]

@@ -53,7 +53,7 @@ func runDocumentedCommands(t *testing.T, e *engine) {
 		return // podman does not relay IPv6 to a container that has only IPv4, and has no BuildKit.
 	}
 	t.Run("README with IPv6", func(t *testing.T) {
-		text, err := os.ReadFile(filepath.Join(repository, "docs/guides/addresses.md"))
+		text, err := os.ReadFile(filepath.Join(repository, "docs/guides/docker.md"))
 		require.NoError(t, err)
 		mapping := regexp.MustCompile(`-p '\[::1\]:\S+'`).FindString(string(text))
 		require.NotEmpty(t, mapping)

@@ -15,7 +15,7 @@ import (
 const (
 	repository = "../../.."
 	image      = "localhost/minikafka"
-	// lanAddress stands for a host's address on its network in docs/guides/addresses.md.
+	// lanAddress stands for a host's address on its network in docs/guides/docker.md.
 	lanAddress = "192.0.2.10"
 )
 

@@ -19,7 +19,7 @@ func TestOperationsGuideCommandOutput(t *testing.T) {
 
 func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
 	// The delay would postpone the start of each mirror's sync task, which waits for a lock.
-	runOperationsPages(t, "export KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
+	runOperationsPages(t, "export KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "../guides/mirroring.md")
 }
 
 // startBroker starts the broker that a guide's reader runs in another terminal. The variables move it and the
@@ -29,16 +29,8 @@ minikafka >broker.log 2>&1 &
 minikafka cluster health --wait 1m`
 
 func TestRecipesCommandOutput(t *testing.T) {
-	runOperationsPages(t, startBroker, "../guides/recipes.md")
-}
-
-func TestDeadLetterRecipeCommandOutput(t *testing.T) {
 	prereq.Need(t, prereq.Kcat, prereq.Jq)
-	runOperationsPages(t, startBroker, "../guides/dead-letters.md")
-}
-
-func TestSeedingRecipeCommandOutput(t *testing.T) {
-	s := runOperationsPages(t, startBroker+"\ncp examples/seed/* .", "../guides/seeding.md")
+	s := runOperationsPages(t, startBroker+"\ncp examples/seed/* .", "../guides/recipes.md")
 	again := step{command: "sh seed.sh >/dev/null && minikafka consume products | wc -l", want: []string{"2"}}
 	if output, matched := s.runStep(t, again); !matched {
 		t.Errorf("after a second run of seed.sh, got %q, want 2 records", output)
@@ -52,7 +44,7 @@ func TestKafkaConnectGuideCommandOutput(t *testing.T) {
 	const saveFiles = `for file in pom.xml worker.properties; do
 		sed 's/127[.]0[.]0[.]/127.0.0./' examples/connect/$file >$file
 	done`
-	runOperationsPages(t, startBroker+"\n"+saveFiles, "../guides/kafka-connect.md")
+	runOperationsPages(t, startBroker+"\n"+saveFiles, "../guides/streams-groups.md")
 }
 
 // runOperationsPages runs the commands of the given pages in one shell, after the optional commands in setup.

@@ -30,7 +30,7 @@ const (
 const ArgsEnv = "MINIKAFKA_REDPANDA_ARGS"
 
 // seeGuide ends the errors that have no more specific fix.
-const seeGuide = "see \"Redpanda's image\" in docs/guides/integrations.md"
+const seeGuide = "see \"Redpanda's image\" in docs/guides/docker.md"
 
 // settings holds a node's Redpanda settings by name, such as redpanda.node_id. A value is a string from
 // the command line, or any value from YAML.

@@ -163,7 +163,7 @@ func (q *query) findRejection(e *activity.Event, f *Finding) bool {
 		f.Remedy = "Check the client's address and security settings; see docs/getting-started/troubleshooting.md."
 		if e.API == "Metadata" {
 			f.Problem = clientName(e.Client) + " has not connected to the broker's advertised address"
-			f.Remedy = "If the client cannot reach that address, set advertised.listeners; see docs/guides/addresses.md."
+			f.Remedy = "If the client cannot reach that address, set advertised.listeners; see docs/guides/docker.md."
 		}
 	default:
 		f.Remedy = q.remedyForError(e)

@@ -123,7 +123,7 @@ func (f Fixtures) WithClient(action string, fn func(context.Context, *kgo.Client
 	}
 }
 
-// Fault is a fault injection rule; see docs/guides/fault-injection.md.
+// Fault is a fault injection rule; see docs/reference/test-kit.md.
 type Fault = broker.Fault
 
 // InjectFault adds a rule, and returns a function that removes it. Unlike with brokertest, it need not fire.

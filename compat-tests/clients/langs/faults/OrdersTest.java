@@ -17,7 +17,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Client tests that use the HTTP test API of docs/guides/fault-injection.md. */
+/** Client tests that use the HTTP test API of docs/guides/testing-failures.md. */
 final class OrdersTest implements AutoCloseable {
     static final String KAFKA = System.getenv().getOrDefault("KAFKA", "localhost:9092");
     static final String HTTP = System.getenv().getOrDefault("HTTP", "http://localhost:8080");

@@ -1,4 +1,4 @@
-// Client tests that use the HTTP test API of docs/guides/fault-injection.md.
+// Client tests that use the HTTP test API of docs/guides/testing-failures.md.
 const assert = require('node:assert')
 const { afterEach, beforeEach, test } = require('node:test')
 const { Kafka, logLevel } = require('kafkajs')

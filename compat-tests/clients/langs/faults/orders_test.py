@@ -1,4 +1,4 @@
-"""Client tests that use the HTTP test API of docs/guides/fault-injection.md."""
+"""Client tests that use the HTTP test API of docs/guides/testing-failures.md."""
 
 import json
 import os
