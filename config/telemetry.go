@@ -10,7 +10,7 @@ import (
 var (
 	ClientTelemetryEnable = boolKey(extensionPrefix+"client.telemetry.enable", false,
 		"Whether the broker asks clients for the metrics of its client metrics subscriptions and exports them at /metrics "+
-			"(docs/operations/client-telemetry.md).", hiddenUnlessSet)
+			"(docs/operations/monitoring.md#client-telemetry).", hiddenUnlessSet)
 	TelemetryMaxBytes = intKey("telemetry.max.bytes", 1048576,
 		"Maximum size of the metrics in one PushTelemetry request, before and after decompression.", atLeast(1))
 )

@@ -172,7 +172,7 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 			if c.isGap() {
 				event = "records are missing"
 			}
-			l.logger.Error(event+"; see docs/operations/data-integrity.md",
+			l.logger.Error(event+"; see docs/operations/fault-model.md#damaged-files",
 				"file", c.File, "position", c.Position,
 				"offset", c.Offset, "endOffset", c.EndOffset, "error", c.Cause)
 		}

@@ -51,7 +51,7 @@ test('search has the right page among its first three results', async () => {
     ['difference between topic and partition', 'learn/en/04-partitions.html'],
     ['do I need zookeeper', 'getting-started/install.html#do-i-need-zookeeper-or-java'],
     ['backup', 'operations/backup.html'],
-    ['upgrading without downtime', 'operations/upgrade.html'],
+    ['upgrading without downtime', 'operations/balancing.html'],
     ['WSL2', 'guides/docker.html'],
     ['persist data', 'guides/docker.html'],
     ['Kafka Connect', 'guides/streams-groups.html'],

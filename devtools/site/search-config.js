@@ -5,7 +5,7 @@ import { stem } from 'porter2'
 const PAGE_WEIGHTS = [
   [/troubleshooting|recipes/, 1.25],
   [/^learn\/course\//, 0.45],
-  [/^(reference\/|glossary|performance|maturity)/, 0.7],
+  [/^(reference\/|glossary|performance)/, 0.7],
   [/^learn\//, 0.85],
 ]
 // A query in one language also finds pages in the other, with these weights.

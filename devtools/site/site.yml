@@ -35,28 +35,18 @@ nav:
       - getting-started/quickstart.md
       - getting-started/install.md
       - getting-started/first-*.md
-      - getting-started/silent-consumer.md
       - getting-started/troubleshooting.md
-      - maturity.md
       - limitations.md
   - Develop:
       - Run locally:
           - guides/docker.md
           - guides/development.md
-          - guides/addresses*.md
-          - guides/recipes*.md
-          - guides/seeding.md
-          - guides/dead-letters.md
+          - guides/recipes.md
           - guides/console.md
-          - guides/integrations.md
-          - guides/kafka-connect.md
       - Test:
-          - guides/group-test.md
-          - guides/testing-failures.md
-          - guides/go-tests.md
           - guides/test-fixtures.md
-          - guides/ci*.md
-          - guides/fault-injection.md
+          - guides/testing-failures.md
+          - guides/ci.md
       - Features:
           - guides/schema-registry.md
           - guides/share-groups.md
@@ -65,7 +55,6 @@ nav:
           - guides/mirroring.md
           - guides/declarative-state.md
           - guides/config-providers.md
-          - guides/config-centers.md
   - Learn:
       - How Kafka works: [learn/en/README.md, learn/en/*.md]
       - Build your own Mini Kafka: [learn/course/en/README.md, learn/course/en/*.md]
@@ -76,25 +65,14 @@ nav:
           - operations/kubernetes.md
           - operations/configuration.md
           - operations/security.md
-          - operations/multi-site.md
           - operations/migration.md
-      - Monitor:
+      - Maintain:
           - operations/monitoring.md
           - operations/runbook.md
-          - operations/logging.md
-          - operations/client-telemetry.md
-      - Maintain:
-          - operations/upgrade.md
-          - operations/growing.md
           - operations/balancing.md
-          - operations/autoscaling.md
-          - operations/replication.md
       - Recover:
           - operations/backup.md
           - operations/recovery.md
-          - operations/disaster-recovery.md
-          - operations/data-integrity.md
-          - operations/runtime-faults.md
           - operations/fault-model.md
   - Reference:
       - reference/cli.md
@@ -106,13 +84,27 @@ nav:
       - performance.md
       - glossary.md
   - Internals:
-      - design.md
       - architecture.md
+      - Design:
+          - design/README.md
+          - design/storage.md
+          - design/quorum.md
+          - design/replication.md
+          - design/recovery.md
+          - design/groups.md
+          - design/mirroring-and-backups.md
+          - design/administration.md
+          - design/security.md
+          - design/test-kit.md
+          - design/packaging.md
       - internals/node.md
-      - internals/*.md
+      - internals/storage-format.md
+      - internals/replica-recovery.md
+      - internals/protocol-extensions.md
+      - internals/extending.md
+      - internals/testing.md
       - roadmap.md
       - releasing.md
-      - Decision records: [adr/*.md]
   - 中文:
       - 入门:
           - getting-started/zh/quickstart*.md

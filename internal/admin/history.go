@@ -30,7 +30,7 @@ type HistoryQuery struct {
 type History struct {
 	IntervalMs int64     `json:"intervalMs"`
 	Times      []float64 `json:"times"` // Unix seconds.
-	// Series holds one value per time, which is nil if unknown. docs/reference/console-api.md lists the names.
+	// Series holds one value per time, which is nil if unknown. docs/reference/console.md lists the names.
 	Series map[string][]*float32 `json:"series"`
 	// Warnings describes the data that is missing.
 	Warnings []string `json:"warnings"`

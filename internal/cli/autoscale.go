@@ -32,7 +32,7 @@ func clusterAutoscaleCommand() *cobra.Command {
 		Use:   "autoscale --min N --max N",
 		Short: "Add and remove brokers as the load changes",
 		Long: `Add and remove brokers through a Kubernetes StatefulSet or a program, and balance the cluster, until
-interrupted. A broker is always drained before it is removed. See docs/operations/autoscaling.md.`,
+interrupted. A broker is always drained before it is removed. See docs/operations/balancing.md#autoscaling.`,
 		Example: "minikafka cluster autoscale --min 3 --max 9 --dry-run",
 	}
 	flags := cmd.Flags()

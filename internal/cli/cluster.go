@@ -222,7 +222,7 @@ func checkVersions(nodes []admin.Node) []checkResult {
 	}
 	return []checkResult{{
 		OK: true, Message: "the cluster runs different versions: " + versions,
-		Remedy: "Finish the upgrade or roll it back before you enable new features; see docs/operations/upgrade.md.",
+		Remedy: "Finish the upgrade or roll it back before you enable new features; see docs/operations/balancing.md.",
 	}}
 }
 

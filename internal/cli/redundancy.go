@@ -37,7 +37,7 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 	if len(report.LiveBrokers)+len(report.DownBrokers) == 1 {
 		return []checkResult{{
 			OK:      true,
-			Message: "the cluster has one broker; docs/operations/growing.md shows how to add more",
+			Message: "the cluster has one broker; docs/operations/deploy.md shows how to add more",
 			Remedy:  "",
 		}}
 	}

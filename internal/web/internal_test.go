@@ -165,10 +165,10 @@ func jsonShape(v any) any {
 	return v
 }
 
-// The test replays the curl examples of docs/reference/console-api.md and compares the shape of each
+// The test replays the curl examples of docs/reference/console.md and compares the shape of each
 // response with the documented one.
 func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/reference/console-api.md")
+	doc, err := os.ReadFile("../../docs/reference/console.md")
 	require.NoError(t, err)
 	// Without the sync task, the unreachable source of the mirror below adds no error to the responses.
 	starter := testcluster.WithoutTasksOrFsync()
@@ -273,7 +273,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	require.Equal(t, 1, strings.Count(w.Body.String(), "\n"), w.Body)
 	require.Equal(t, "attachment; filename=orders.jsonl", w.Result().Header.Get("Content-Disposition"))
 	for pattern := range console.queryRoutes() {
-		require.True(t, covered[pattern], "docs/reference/console-api.md has no example of %s", pattern)
+		require.True(t, covered[pattern], "docs/reference/console.md has no example of %s", pattern)
 	}
 }
 

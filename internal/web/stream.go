@@ -25,7 +25,7 @@ const (
 	maxReadRetries = 20
 )
 
-// streamRoutes returns the streaming endpoints by URL pattern. See docs/reference/console-api.md.
+// streamRoutes returns the streaming endpoints by URL pattern. See docs/reference/console.md.
 func streamRoutes() map[string]streamRoute {
 	return map[string]streamRoute{
 		"GET /api/v1/topics/{topic}/tail": {startTail, 4, 2},

@@ -1,5 +1,5 @@
 // Package web implements the broker's built-in web console: the browser UI and its JSON API (see
-// docs/reference/console-api.md).
+// docs/reference/console.md).
 //
 // The console is a regular Kafka client, subject to the broker's ACLs and quotas. Each login
 // session has its own client. Clients are created on demand, so an unused console does no work.
@@ -129,7 +129,7 @@ func New(o Options) *Console {
 	c.mux.HandleFunc("POST /api/v1/session", c.handleLogin)
 	c.mux.HandleFunc("DELETE /api/v1/session", func(w http.ResponseWriter, r *http.Request) { c.logOut(w, r, nil) })
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		writeError(w, httpErrorf(http.StatusNotFound, "unknown API endpoint %s %s; see docs/reference/console-api.md",
+		writeError(w, httpErrorf(http.StatusNotFound, "unknown API endpoint %s %s; see docs/reference/console.md",
 			r.Method, r.URL.Path))
 	})
 	c.mux.Handle("/", staticHandler())

@@ -320,7 +320,7 @@ func TestInvalidRequestsReturnDescriptiveErrors(t *testing.T) {
 		"/api/v1/topics?sort=colour":                      `400 {"error":"invalid sort=colour: must be one of name, partitions, replicationFactor, records, bytes, problems"}`,
 		"/api/v1/topics?order=up":                         `400 {"error":"invalid order=up: must be asc or desc"}`,
 		"/api/v1/brokers/77":                              `404 {"error":"broker 77 does not exist or is offline"}`,
-		"/api/v1/nothing":                                 `404 {"error":"unknown API endpoint GET /api/v1/nothing; see docs/reference/console-api.md"}`,
+		"/api/v1/nothing":                                 `404 {"error":"unknown API endpoint GET /api/v1/nothing; see docs/reference/console.md"}`,
 	} {
 		status, body := s.get(path)
 		require.Equal(t, want, fmt.Sprintf("%d %s", status, strings.TrimSpace(body)), path)

@@ -688,11 +688,11 @@ func (s *remedyTest) remedies(
 	return report.Status, text
 }
 
-// follow performs steps, which must be in the remedy, the runbook's section for its code or the page on data integrity.
+// follow performs steps, which must be in the remedy, the runbook's section for its code or the fault model.
 func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 	section, commands := runbookSection(s.t, code), findCommands(healthCommand, remedy)
 	requireTested(s.t, commands)
-	integrityPage, err := os.ReadFile("../../../docs/operations/data-integrity.md")
+	integrityPage, err := os.ReadFile("../../../docs/operations/fault-model.md")
 	require.NoError(s.t, err)
 	commands = append(commands, findCommands(runbookCommand, section)...)
 	arguments := strings.NewReplacer(append(s.arguments, "TOPIC", "t", "--partition N", "--partition 0")...)

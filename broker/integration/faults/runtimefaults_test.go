@@ -26,7 +26,7 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-// This file is the runtime fault matrix. docs/operations/runtime-faults.md describes its rows.
+// This file is the runtime fault matrix. docs/operations/fault-model.md describes its rows.
 
 const (
 	matrixTopic = "events"

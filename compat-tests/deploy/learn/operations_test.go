@@ -14,7 +14,7 @@ import (
 
 // TestOperationsGuideCommandOutput runs the pages of the operations guide in order, on one cluster.
 func TestOperationsGuideCommandOutput(t *testing.T) {
-	runOperationsPages(t, "", "deploy.md", "upgrade.md", "backup.md", "recovery.md")
+	runOperationsPages(t, "", "deploy.md", "balancing.md", "backup.md", "recovery.md")
 }
 
 func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {

@@ -86,7 +86,7 @@ func newSiteNamespace(t *testing.T, name, prefix string) (network, *os.File) {
 		ip address add NET.1/24 dev NAME
 		ip link set NAME up`))
 	// Reno replaces the host's default, which may be BBR, so that results are comparable. The buffer
-	// limits are those that docs/operations/multi-site.md recommends.
+	// limits are those that docs/operations/deploy.md recommends.
 	runCommand(t, n.wrapper, expand(`
 		for host in 11 12 13; do ip address add NET.$host/24 dev lan; done
 		ip link set lo up

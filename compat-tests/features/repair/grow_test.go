@@ -21,10 +21,13 @@ import (
 
 // guideCommands returns the arguments of the minikafka commands in the code blocks of the guide.
 func guideCommands(t *testing.T) (commands [][]string) {
-	guide, err := os.ReadFile("../../../docs/operations/growing.md")
+	guide, err := os.ReadFile("../../../docs/operations/deploy.md")
 	require.NoError(t, err)
-	for _, match := range regexp.MustCompile(`(?m)^ *minikafka ([^>#\n]*)`).FindAllSubmatch(guide, -1) {
-		commands = append(commands, strings.Fields(string(match[1])))
+	_, section, found := strings.Cut(string(guide), "\n## Grow one node to three\n")
+	require.True(t, found, "deploy.md has no section on growing a cluster")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, match := range regexp.MustCompile(`(?m)^ *minikafka ([^>#\n]*)`).FindAllStringSubmatch(section, -1) {
+		commands = append(commands, strings.Fields(match[1]))
 	}
 	return commands
 }

@@ -49,7 +49,7 @@ spec:
           ports: [{name: http, containerPort: 8080}]
           resources: {{- toYaml $v.autoscaler.resources | nindent 12 }}
           command: [minikafka, cluster, autoscale]
-          args: # see docs/operations/autoscaling.md
+          args: # see docs/operations/balancing.md#autoscaling
             - --bootstrap-server={{ $c.name }}.$(NAMESPACE).svc:9092
             - --min={{ int $v.autoscaler.minBrokers }}
             - --max={{ int $v.autoscaler.maxBrokers }}
