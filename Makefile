@@ -26,7 +26,7 @@ export CGO_ENABLED ?= 0
 RELEASE_GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 # `make run` and all tests use the same compiler flags, so that they share compiled packages. The flags
 # shorten compilation: the compiler collects garbage less often, writes no debug information, uses one
-# thread per package, and inlines only on the produce and fetch paths. See docs/adr/0048-development-builds.md.
+# thread per package, and inlines only on the produce and fetch paths. See docs/design/packaging.md.
 DEV_GCFLAGS := -dwarf=false -c=1
 INLINED := std github.com/twmb/franz-go/pkg/kmsg/... github.com/klauspost/compress/... github.com/pierrec/lz4/... \
   $(foreach dir,protocol handlers replication logstore broker/internal/network config internal/lib internal/spec \
@@ -146,7 +146,7 @@ devtools/site/node_modules/installed: devtools/site/package.json devtools/site/p
 	cd devtools/site && npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
-# Without arguments: 20 virtual hours, then every mutant. See docs/internals/simulation.md.
+# Without arguments: 20 virtual hours, then every mutant. See docs/internals/testing.md.
 sim: ## Run the deterministic cluster simulation [SEED=n HOURS=n MUTANT=regexp]
 	$(GO) run ./devtools/sim/run -seed $(or $(SEED),1) \
 	  $(if $(HOURS)$(SEED)$(MUTANT),-hours $(or $(HOURS),0) $(if $(MUTANT),-mutants '$(MUTANT)'),-hours 20 -mutants all)

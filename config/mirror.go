@@ -7,7 +7,7 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 )
 
-// Mirror configs store the state of mirroring (ADR 0025). They are not settings of a node: Values
+// Mirror configs store the state of mirroring. They are not settings of a node: Values
 // never holds them, DescribeConfigs omits them unless they are requested by name, and the controller
 // validates them. A tool that reconciles configs therefore cannot delete or copy them.
 

@@ -11,7 +11,7 @@ import (
 	"minikafka/config/provider"
 )
 
-// This file reloads the static configs that refer to config providers (ADR 0022).
+// This file reloads the static configs that refer to config providers (docs/design/administration.md).
 
 // ReloadMs is the interval at which a running node resolves its references again.
 var ReloadMs = durationKey(extensionPrefix+"config.reload.ms", 10000,

@@ -2,7 +2,7 @@ package config
 
 import "maps"
 
-// Configs of the built-in schema registry (ADR 0039).
+// Configs of the built-in schema registry (docs/design/groups.md).
 var (
 	SchemaRegistryListeners = listKey(extensionPrefix+"schema.registry.listeners", "",
 		"Addresses (host:port or https://host:port) of the schema registry's REST API. The cluster has a registry while "+

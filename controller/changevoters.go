@@ -311,7 +311,7 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 	}
 
 	// Without auto-join, only a node at the former voter's address may remove it. The leader has
-	// reached this node there, so the former disk is gone (ADR 0012).
+	// reached this node there, so the former disk is gone (docs/design/quorum.md).
 	if !autoJoin && !c.replica.hasVoterAddress(members) {
 		return nil
 	}

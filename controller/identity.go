@@ -19,8 +19,8 @@ import (
 )
 
 // A copy of a disk has the cluster ID, node ID and directory ID of the original, and its metadata
-// holds the original cluster's addresses. This file keeps such clones out of that cluster (ADR
-// 0010) while it runs; quorumBootstrap.checkNotClone is the check at startup.
+// holds the original cluster's addresses. This file keeps such clones out of that cluster
+// while it runs; quorumBootstrap.checkNotClone is the check at startup.
 
 // probeNodeID is the sender's node ID in a handshake that only queries the receiver's identity.
 const probeNodeID = -1

@@ -43,7 +43,7 @@ import (
 //   - An epoch has at most one activeController. A node that has resigned does not activate again
 //     in that epoch, even if the transfer fails, because it may have dropped a batch.
 //   - A batch enters the log only in the epoch that generated it. replica.propose drops all others.
-//   - At most one proposed batch is uncommitted (proposalPermit). Voter changes (ADR 0008) and
+//   - At most one proposed batch is uncommitted (proposalPermit). Voter changes (docs/design/quorum.md) and
 //     provenCommitIndex depend on this.
 //   - A write succeeds only when the loader has applied a batch of the write's own epoch at its end
 //     offset. Deposal alone does not fail it, because the next leader may still commit the batch.
@@ -159,7 +159,7 @@ const shutdownLingerTimeout = 2 * time.Second
 // It must be called while the listeners are still open. It first waits briefly for other brokers to
 // clear provisional ELRs and to finish their controlled shutdown, which both need a quorum.
 func (c *Controller) Resign(ctx context.Context) {
-	// A leader with a provisional ELR commits nothing until the controller clears it (ADR 0055).
+	// A leader with a provisional ELR commits nothing until the controller clears it (docs/design/replication.md).
 	// This node's shutdown creates such ELRs. If the quorum ends with it, they would block commits
 	// until it returns.
 	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {

@@ -2,7 +2,7 @@ package controller
 
 import "time"
 
-// This file decides when a quorum leader that raft considers healthy must resign (ADR 0032). Its
+// This file decides when a quorum leader that raft considers healthy must resign (docs/design/replication.md). Its
 // raft goroutine can keep sending heartbeats while the metadata loader or the active controller is
 // blocked.
 

@@ -17,7 +17,7 @@ import (
 // and if a cluster has one log. An operator can break each assumption with a copied, wiped or
 // restored disk, and the disk alone does not show it: an empty disk looks like a new cluster, and a
 // sole voter needs no votes. Startup therefore consults the other controllers before raft runs, to
-// maintain these invariants (ADRs 0007, 0010 and 0012):
+// maintain these invariants (docs/design/quorum.md):
 //
 //  1. One process per voter. A voter is a node ID and a directory ID. A dynamic voter with a new
 //     address does not start while that identity responds at the old address.

@@ -415,7 +415,7 @@ func (ob *Observer) updateLeader(
 		address = net.JoinHostPort(resp.Brokers[i].Host, strconv.Itoa(int(resp.Brokers[i].Port)))
 	}
 	// The configured address takes precedence. In a cloned cluster, the metadata has the original's
-	// addresses (ADR 0010).
+	// addresses (docs/design/quorum.md).
 	address = cmp.Or(ob.opts.staticAddress(leader.LeaderID), address)
 	ob.leader.set(leader.LeaderID, address)
 	ob.lastLeader.Store(&leaderAndEpoch{id: leader.LeaderID, epoch: leader.LeaderEpoch})

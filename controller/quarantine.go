@@ -15,8 +15,8 @@ import (
 )
 
 // A controller whose metadata files are damaged sets them aside and starts as if its metadata log
-// were lost. It keeps its directory ID, so it does not vote until it has caught up (ADR 0012). It
-// does so only if the other voters are known to have every committed record (ADR 0031).
+// were lost. It keeps its directory ID, so it does not vote until it has caught up (docs/design/quorum.md). It
+// does so only if the other voters are known to have every committed record (docs/design/recovery.md).
 
 const (
 	// replacementWait limits how long a damaged controller waits for its peers, which may be

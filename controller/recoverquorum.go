@@ -215,7 +215,7 @@ func (p *RecoveryPlan) checkPeers(peers []peerHandshake) error {
 // fenceRemovedVoters returns the batches that fence the brokers of the removed voters. Otherwise
 // the survivor's broker would leave each ISR first, when it restarts, and only lost replicas would
 // remain eligible to lead. The batches also raise all leader epochs, so that none is reused that
-// only the lost voters recorded (ADR 0046).
+// only the lost voters recorded (docs/design/quorum.md).
 func fenceRemovedVoters(
 	opts Options, replay *metadata.Replayer, removed []int32,
 ) (batches []protocol.Batch, err error) {
@@ -262,7 +262,7 @@ func fenceRemovedVoters(
 
 // raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that
 // the survivor has not received. Replicas could not detect that their records from such an epoch
-// differ (ADR 0046).
+// differ (docs/design/quorum.md).
 func raiseLeaderEpochs(image *metadata.Image) (records []metadata.Record) {
 	for t := range image.Topics() {
 		for i := range t.Partitions {

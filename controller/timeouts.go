@@ -66,7 +66,7 @@ func (o Options) retryBackoff() time.Duration {
 
 // electionTimer scales raft's logical clock while no leader is known. etcd raft has a single fixed
 // timeout, which is set to the fetch timeout; scaling provides a separate election timeout with
-// exponential backoff (ADR 0009).
+// exponential backoff (docs/design/quorum.md).
 type electionTimer struct {
 	epoch     int32
 	elections int     // elections counts the epoch changes since a leader was last known.

@@ -18,7 +18,7 @@ import (
 )
 
 // A voter whose disk was wiped or rolled back but kept its directory ID has lost votes and
-// acknowledged entries. It recovers in two phases (ADR 0012):
+// acknowledged entries. It recovers in two phases (docs/design/quorum.md):
 //
 //  1. It acknowledges nothing until the leader has confirmed a ReadIndex request with a majority
 //     that excludes it. It could otherwise help a deposed leader to commit.

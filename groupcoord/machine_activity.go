@@ -14,7 +14,7 @@ import (
 )
 
 // This file reports the changes of groups. The Machine emits each change once, and emit derives the log line
-// and the history's entry from it (ADR 0077). An event is emitted when the Machine decides, so it precedes
+// and the history's entry from it. An event is emitted when the Machine decides, so it precedes
 // the client's reaction. No decision depends on this file.
 
 // Parts of the reasons that clients send in LeaveGroup (KIP-800). librdkafka sends no reason, and a

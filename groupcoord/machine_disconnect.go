@@ -10,7 +10,7 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// This file tracks the members' connections, which Kafka ignores (ADR 0050). Nothing here is
+// This file tracks the members' connections, which Kafka ignores (docs/design/groups.md). Nothing here is
 // persisted, so a member that was loaded from the log is not disconnected.
 
 // ConnectionID identifies a client connection to this broker. The zero value is an unknown

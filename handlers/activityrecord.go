@@ -15,7 +15,7 @@ import (
 	"minikafka/replication"
 )
 
-// This file records successful requests in Handlers.Activity (ADR 0077). The coordinators record the
+// This file records successful requests in Handlers.Activity (docs/design/test-kit.md). The coordinators record the
 // events of groups, and the aborts that no client has asked for.
 
 // recordsReads reports whether the client's Fetch, ListOffsets and OffsetFetch requests are recorded.

@@ -12,8 +12,8 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// extension is an administrative operation in a private tag of a request and its response (ADR
-// 0049).
+// extension is an administrative operation in a private tag of a request and its response
+// (docs/internals/protocol-extensions.md).
 type extension struct {
 	api     kmsg.Key
 	handler extensionHandler

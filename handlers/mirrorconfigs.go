@@ -16,7 +16,7 @@ import (
 	"minikafka/replication"
 )
 
-// This file authorizes and describes the configs that store the state of mirroring (ADR 0025). The
+// This file authorizes and describes the configs that store the state of mirroring. The
 // controller validates their values.
 
 // authorizeMirrorState returns an error unless the client may set the mirror state of topics. The

@@ -19,7 +19,7 @@ import (
 	"minikafka/replication"
 )
 
-// This file implements the private tags with which a client restores a topic (ADR 0040). Each needs
+// This file implements the private tags with which a client restores a topic. Each needs
 // the ACLs of its API and also AlterConfigs on the cluster, because it bypasses checks that bind
 // other clients. It also keeps the producers and consumers that run during a restore in order.
 
@@ -116,7 +116,7 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 
 // advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to
 // the clock. No token then repeats even if a loss has left no evidence, as when the topic is lost
-// together with the metadata (ADR 0021).
+// together with the metadata (docs/design/groups.md).
 func (h *Handlers) advanceFencingTokens(partition *replication.Partition, actions *replication.ActionQueue) error {
 	// Concurrent skips would add up, and move the tokens ahead of the clock.
 	h.fencingTokenMu.Lock()

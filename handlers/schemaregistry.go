@@ -17,7 +17,7 @@ import (
 	"minikafka/replication"
 )
 
-// This file connects the Kafka protocol to the schema registry (ADR 0039).
+// This file connects the Kafka protocol to the schema registry (docs/design/groups.md).
 
 // SchemaRegistry is the broker's schemaregistry.Service.
 type SchemaRegistry interface {

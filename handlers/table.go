@@ -101,7 +101,7 @@ func (a Result) mapResponse(change func(kmsg.Response) kmsg.Response) Result {
 type API struct {
 	Key, Min, Max int16
 	// AdvertisedMin is the minimum that Apache Kafka advertises. It is below Min for Produce
-	// (KAFKA-18659), and above Min where a removed version is still served (ADR 0029).
+	// (KAFKA-18659), and above Min where a removed version is still served (docs/design/README.md).
 	AdvertisedMin int16
 	// MaxElements limits the total number of array elements in a request.
 	MaxElements int

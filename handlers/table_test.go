@@ -26,11 +26,11 @@ func renderAPIDocs() string {
 		"ApiVersions advertises exactly the supported versions, except that Produce is advertised from version 0\n")
 	b.WriteString("for librdkafka (KAFKA-18659). As in Apache Kafka, Produce versions 0 to 2 close the connection.\n")
 	b.WriteString("OffsetCommit v1 and DescribeConfigs v0, which Kafka 4.0 removed, are served but not advertised\n")
-	b.WriteString("([ADR 0029](../adr/0029-host-and-client-differences.md)).\n\n")
+	b.WriteString("([why](../design/README.md#kafkas-formats-are-the-specification)).\n\n")
 	b.WriteString("A request whose arrays together exceed the element limit is rejected with INVALID_REQUEST.\n")
 	b.WriteString("ACLs are checked only if an authorizer is configured (see [Security](../operations/security.md)). A cluster ACL often\n")
 	b.WriteString("replaces the same ACL on each topic, and some ACLs apply only to certain request options.\n")
-	b.WriteString("Produce and OffsetCommit need ALTER_CONFIGS only for a [restore](../adr/0040-restore.md).\n")
+	b.WriteString("Produce and OffsetCommit need ALTER_CONFIGS only for a [restore](../design/mirroring-and-backups.md#restores).\n")
 	b.WriteString("[Mini Kafka's extensions](../../handlers/extensiontable.go) can need further ACLs.\n\n")
 	b.WriteString("| Key | API | Supported | Advertised | Max elements | ACLs |\n|---|---|---|---|---|---|\n")
 	for _, a := range Table {

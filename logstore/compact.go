@@ -31,7 +31,7 @@ import (
 //     the active segment's base offset, and aborted records never enter the map.
 //   - A tombstone outlives the records that it deletes, and a marker the records of its
 //     transaction. Removal takes two passes: one sets the batch's delete horizon (KIP-534), and one
-//     after the horizon removes it, provided that every replica is in the ISR (ADR 0014).
+//     after the horizon removes it, provided that every replica is in the ISR (docs/design/recovery.md).
 //   - The header of each active producer's last batch stays, so that its sequence number survives a
 //     rebuild of producer state. So does that of the batch that ends at firstUncleanable, so that a
 //     reader of the cleaned range advances to its end.

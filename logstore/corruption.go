@@ -18,7 +18,7 @@ import (
 )
 
 // A log with known corruption stays online, because it may be the last copy of its other records.
-// Reads stop at the corrupt ranges, and the replication layer repairs them. See ADR 0014.
+// Reads stop at the corrupt ranges, and the replication layer repairs them. See docs/design/recovery.md.
 
 // corruptionFile lists a log's corrupt ranges, so that a restart does not forget them. It has the
 // checkpoint format, with the fields kind, segment, position, offset and end offset. Apache Kafka

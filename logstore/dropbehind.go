@@ -8,7 +8,7 @@ import (
 
 // This file keeps sequential reads of old data from filling the page cache, where they would replace
 // the pages that live consumers need. Backfills, replica catch-up and the scrubber all pass through it.
-// See ADR 0038.
+// See docs/design/storage.md.
 //
 // A segment is divided into extents. When a read enters an extent, the last page of the next extent is
 // probed, which is beyond the kernel's readahead. If that page is not cached, the extent will be read

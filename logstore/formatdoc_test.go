@@ -96,7 +96,7 @@ var privateFiles = []privateFile{
 	},
 	{
 		"manifestFile", "<partition>/09223372036854775807.manifest.deleted",
-		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md))",
+		"[Summary](../design/recovery.md#damage-does-not-spread) of the other files",
 		"", "CRC-32C", "Each removal of records, which then rewrites it", "Deletes it",
 	},
 	{

@@ -18,7 +18,7 @@ import (
 // Kafka's formats do not record which files a log must have, and its small files have no checksum.
 // A lost segment looks like retention or compaction, a lost transaction index like a segment without
 // aborts, and a flipped digit like DeleteRecords. The manifest is the missing evidence: a checksummed
-// summary of a log's files, with which loading compares them (manifestcheck.go, ADR 0031).
+// summary of a log's files, with which loading compares them (manifestcheck.go, docs/design/recovery.md).
 //
 // Invariants:
 //

@@ -14,7 +14,7 @@ import (
 
 // This file compares a log that is being loaded with its manifest (manifest.go). It reads no
 // records unless a comparison fails. Derived files are rebuilt. Missing records are recorded as
-// corruption, so the replica does not serve a gap and fetches them again (ADR 0014).
+// corruption, so the replica does not serve a gap and fetches them again (docs/design/recovery.md).
 
 var errNotAsInManifest = errors.New("a segment listed in " + manifestFile + " is missing or has another size")
 

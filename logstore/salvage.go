@@ -14,7 +14,7 @@ import (
 	"minikafka/protocol"
 )
 
-// A damaged log of which no better copy exists is made valid while it is loaded (ADR 0052). Its
+// A damaged log of which no better copy exists is made valid while it is loaded (docs/design/recovery.md). Its
 // segments are split at their corrupt bytes, which are set aside. Intact records keep their offsets,
 // and each range of lost offsets is reported. The position of a range decides the rest:
 //

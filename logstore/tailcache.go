@@ -9,7 +9,7 @@ import (
 
 // This file implements the tail cache, which holds copies of the newest small batches of a store's
 // logs. A reader that keeps up with a log finds and copies its batches there, without a system call.
-// See ADR 0038.
+// See docs/design/storage.md.
 //
 // The cache only accelerates reads. A Slice still refers to the file, and any miss reads the file, so
 // eviction needs no coordination with readers and a slow reader retains no memory.

@@ -19,7 +19,7 @@ import (
 
 // This file verifies stored batches. The checksum does not cover a batch's length, base offset or
 // leader epoch. A wrong length fails the checksum, a wrong offset overlaps an adjacent batch or
-// segment, and a wrong epoch contradicts the leader epoch cache. See ADR 0014.
+// segment, and a wrong epoch contradicts the leader epoch cache. See docs/design/recovery.md.
 
 // Positions of the checksum of a v2 batch and of the first byte that it covers.
 const crcPosition, crcDataPosition = 17, 21

@@ -10,7 +10,7 @@ import (
 	"minikafka/logstore"
 )
 
-// This file applies flush.messages to replication (ADR 0037). Appends do not flush. They request a
+// This file applies flush.messages to replication (docs/design/storage.md). Appends do not flush. They request a
 // background flush, and whatever would acknowledge their records waits for it:
 //
 //   - The leader gives the ISR tracker only offsets that need no flush, so the high watermark never

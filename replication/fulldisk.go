@@ -12,7 +12,7 @@ import (
 // A follower on a full disk does not fetch, so no fetch response carries the leader's log start offset
 // to it. It polls that offset instead, so that DeleteRecords and the leader's retention free its disk.
 //
-// The poll also reports where the follower's log ends, because a killed leader waits for that (ADR 0031).
+// The poll also reports where the follower's log ends, because a killed leader waits for that.
 // Unlike a fetch, it cannot make the follower join the ISR, whichever broker leads.
 //
 // A former leader also reports its last high watermark. If all disks are full, the leadership passes to a replica that
@@ -83,7 +83,7 @@ type CommittedEnd struct {
 func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
 	wasLeading := old != nil && old.isLeader && old.epochStarted
 	switch {
-	case next.recovery.LostEpoch > 0: // Other records may have the same leader epochs; see ADR 0046.
+	case next.recovery.LostEpoch > 0: // Other records may have the same leader epochs; see docs/design/quorum.md.
 		p.committedAsLeader.Store(nil)
 	case wasLeading && !next.isLeader && !old.recovery.AwaitsPeer:
 		end := p.log.HighWatermark()

@@ -41,7 +41,7 @@ import (
 //     replicas that leave it then keep all committed records, and stay electable as the ELR (KIP-966).
 //     Adding replicas are exempt from that minimum only while the leader knows the ELR to be empty.
 //   - Nor does it advance while there is an ELR. The controller puts each broker that stops there, in case the
-//     others have stopped with it. A running leader proposes its unchanged ISR, which clears the ELR (ADR 0055).
+//     others have stopped with it. A running leader proposes its unchanged ISR, which clears the ELR.
 //
 // The same rules fence a leader that was replaced in a clean election without knowing it. Its
 // successor no longer fetches from it, and the controller rejects its proposals. Either the successor

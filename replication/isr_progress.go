@@ -6,7 +6,7 @@ import (
 )
 
 // This file detects followers that delay every commit without ever lagging for
-// replica.lag.time.max.ms, and partitions whose commits are slow (ADR 0032).
+// replica.lag.time.max.ms, and partitions whose commits are slow (docs/design/replication.md).
 //
 // Each check samples the leader's log end offset, and the next one looks at who has reached it.
 // Checks are counted instead of timed, so a leader that was paused blames no follower.

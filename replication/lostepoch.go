@@ -11,7 +11,7 @@ import (
 	"minikafka/replication/internal/recovery"
 )
 
-// This file sends the request of recovery.RaiseEpoch, an AlterPartition request with a private tag (ADR 0046).
+// This file sends the request of recovery.RaiseEpoch, an AlterPartition request with a private tag.
 
 // errLostEpoch is the reason why a leader does not serve before its leader epoch is raised.
 var errLostEpoch = errors.New("the controllers have lost leader changes, or the log's last leader epoch is corrupt")

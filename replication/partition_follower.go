@@ -76,7 +76,7 @@ func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, hi
 		return err
 	}
 	if len(batches) >= minCatchUpBytes && highWatermark > requested.logEndOffset {
-		// Let another thread poll the network during the long write (ADR 0038).
+		// Let another thread poll the network during the long write (docs/design/storage.md).
 		runtime.Gosched()
 	}
 	if len(batches) > 0 && requested == p.currentFetchPosition(requested.leaderEpoch) {

@@ -5,7 +5,7 @@ import (
 	"minikafka/protocol"
 )
 
-// This file holds the writes to a topic that is a copy: a mirror (ADR 0025) or a restore (ADR 0040).
+// This file holds the writes to a topic that is a copy: a mirror or a restore.
 
 // truncateToCut performs the truncation of the state Truncating. Every leader repeats it before it
 // starts its epoch, and the followers then truncate as they do after any election. The caller holds

@@ -9,7 +9,7 @@ import (
 	"minikafka/protocol"
 )
 
-// This file appends the batches of a restore (ADR 0040).
+// This file appends the batches of a restore (docs/design/mirroring-and-backups.md).
 //
 // Invariants:
 //   - The log is a prefix of the source's, because a request is applied only at the log end offset that it

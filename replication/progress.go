@@ -13,7 +13,7 @@ import (
 	"minikafka/replication/internal/recovery"
 )
 
-// This file runs the periodic checks of ADR 0032. They perform no disk I/O.
+// This file runs the periodic progress checks (docs/design/replication.md). They perform no disk I/O.
 
 // startProgressChecks starts the checks, unless they are running.
 func (m *Manager) startProgressChecks() {

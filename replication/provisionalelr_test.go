@@ -10,7 +10,7 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// The controller may elect an ELR member until it has received the leader's proposal (ADR 0055).
+// The controller may elect an ELR member until it has received the leader's proposal (docs/design/replication.md).
 func TestLeaderCommitsOnlyAfterELRIsCleared(t *testing.T) {
 	for _, isNewEpoch := range []bool{false, true} {
 		n := newTestNode(t)

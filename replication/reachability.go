@@ -16,7 +16,7 @@ import (
 )
 
 // This file finds the brokers that this broker cannot reach, so that the controller can replace a
-// leader that its followers cannot use (ADR 0032).
+// leader that its followers cannot use (docs/design/replication.md).
 //
 // A broker is silent while a request to it is outstanding or has failed, and nothing has been received
 // since. A silent broker is probed with ApiVersions on a new connection, so one that is merely slow

@@ -24,7 +24,7 @@ func MirrorState(image *metadata.Image, topic string) (*mirrorspec.Topic, error)
 	return &t, nil
 }
 
-// topicMode tells how a topic's mirror state changes its replicas (ADR 0025). The zero value is an ordinary topic.
+// topicMode tells how a topic's mirror state changes its replicas. The zero value is an ordinary topic.
 //
 // The mode is part of a replica's role, because it changes only together with the leader epoch. A write that names its
 // leader epoch therefore cannot reach another mode.

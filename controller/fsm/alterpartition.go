@@ -60,7 +60,7 @@ func (m *Machine) alterPartition(
 }
 
 // alterOnePartition handles one entry of an AlterPartition request, which either raises the leader
-// epoch (ADR 0046) or changes the ISR. record is nil if nothing changes. It may accompany an error;
+// epoch (docs/design/quorum.md) or changes the ISR. record is nil if nothing changes. It may accompany an error;
 // see alterISR.
 func alterOnePartition(
 	v View, t *metadata.Topic, p *kmsg.AlterPartitionRequestTopicPartition, req *kmsg.AlterPartitionRequest,

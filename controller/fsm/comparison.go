@@ -10,7 +10,7 @@ import (
 // A leader that was killed does not serve until an ELR member has confirmed the end of its log
 // (recovery.AwaitingPeer), and reports its log while it waits. If the wait must end without that
 // confirmation, no replica is provably complete. The controller then compares the logs of the
-// replicas before any of them truncates (ADR 0031):
+// replicas before any of them truncates (docs/design/recovery.md):
 //
 //  1. It empties the ISR and ELR and makes the leader the last known leader. The partition now
 //     needs unclean recovery, so every replica reports its log, and no log can shrink.

@@ -190,7 +190,7 @@ func leadsAnyPartition(image *metadata.Image, id int32) bool {
 }
 
 // HasProvisionalELR reports whether a leader other than except cannot commit until its ELR is
-// cleared (ADR 0055).
+// cleared (docs/design/replication.md).
 func HasProvisionalELR(image *metadata.Image, except int32) bool {
 	return anyPartition(image, func(topic string, p metadata.Partition) bool {
 		hasOtherLeader := p.Leader != metadata.NoLeader && p.Leader != except

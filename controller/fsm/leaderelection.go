@@ -36,7 +36,7 @@ const (
 //     the whole ISR has the records, and proposes a new member only when it has caught up.
 //   - Every ELR member has all committed records. A replica enters the ELR only from the ISR, and
 //     only if the high watermark then stops: because the ISR is below min.insync.replicas
-//     (Partition.EffectiveMinISR), or because the leader first has the ELR cleared (ADR 0055). Any
+//     (Partition.EffectiveMinISR), or because the leader first has the ELR cleared (docs/design/replication.md). Any
 //     AlterPartition with that many members does.
 //   - A broker that may have lost unflushed records leaves both sets when it registers again.
 //   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds

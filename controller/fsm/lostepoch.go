@@ -12,7 +12,7 @@ import (
 )
 
 // raiseLeaderEpoch handles an AlterPartition entry whose tags have privatetag.LostLeaderEpoch. Any
-// replica may send one (ADR 0046). It returns FENCED_LEADER_EPOCH if another replica has already
+// replica may send one (docs/design/quorum.md). It returns FENCED_LEADER_EPOCH if another replica has already
 // had the epoch raised.
 func raiseLeaderEpoch(
 	t *metadata.Topic, partition, broker int32, tags *kmsg.Tags,

@@ -14,7 +14,7 @@ import (
 	"minikafka/protocol"
 )
 
-// This file enforces the rules for the configs that store the state of mirroring (ADR 0025).
+// This file enforces the rules for the configs that store the state of mirroring.
 
 // IsTopicReadOnly reports whether a topic's mirror state rejects writes. A state that this version
 // cannot parse counts as read-only.

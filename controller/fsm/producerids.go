@@ -40,7 +40,7 @@ const maxProducerIDFloor = 1_000_000_000_000
 //
 // An inherited log may have lost allocations, and a leader drops the batches of a reused producer
 // ID as duplicates. The floor exceeds the lost IDs as long as the clock is correct and the cluster
-// uses fewer than 1,000 IDs per second on average (ADR 0047).
+// uses fewer than 1,000 IDs per second on average (docs/design/quorum.md).
 func ClockFloor(now time.Time) int64 {
 	floor := now.Sub(time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)).Milliseconds()
 	if floor < 0 || floor > maxProducerIDFloor {

@@ -13,7 +13,7 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// This file judges brokers by their progress instead of their heartbeats (ADR 0032). The evidence
+// This file judges brokers by their progress instead of their heartbeats (docs/design/replication.md). The evidence
 // is the metadata offset and the metadata.ReplicaReport of each broker's latest heartbeat. It lives
 // in the sessions and is not replicated. Missing evidence never causes an action.
 

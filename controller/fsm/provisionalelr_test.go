@@ -11,7 +11,7 @@ import (
 	"minikafka/internal/server/metadata"
 )
 
-// newClearingScenario returns a partition with the replicas 1 to n, whose brokers clear the ELR (ADR 0055).
+// newClearingScenario returns a partition with the replicas 1 to n, whose brokers clear the ELR.
 func newClearingScenario(t *testing.T, n int32, minISR int) progressScenario {
 	s := progressScenario{newScenario(t), t}
 	var replicas []string

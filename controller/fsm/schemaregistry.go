@@ -14,7 +14,7 @@ import (
 )
 
 // This file protects the topic of the schema registry while the registry is enabled, and validates
-// the record of the IDs that it has issued (ADR 0039).
+// the record of the IDs that it has issued (docs/design/groups.md).
 
 // isRegistryTopic reports whether the enabled registry keeps its state in t. It cannot use a topic
 // with several partitions. An implicit registry owns t only once it has recorded IDs for it,

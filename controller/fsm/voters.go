@@ -15,7 +15,7 @@ import (
 
 // The voter set changes by one controller at a time (KIP-853), through a VotersRecord that lists
 // all voters. The active controller writes no batch until the previous one is committed, so at most
-// one change is in flight. ADR 0008 explains why this is safe and why a leader never removes
+// one change is in flight. docs/design/quorum.md explains why this is safe and why a leader never removes
 // itself.
 
 // validateVoterRequest checks the cluster ID and voter key of an add, remove or update request.
@@ -137,7 +137,7 @@ func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaf
 			kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID,
 		)
 	case req.VoterID == m.nodeID:
-		// On this error, package controller transfers leadership (ADR 0008).
+		// On this error, package controller transfers leadership (docs/design/quorum.md).
 		return protocol.NewAPIError(
 			kerr.NotController,
 			"Controller %d is the active controller and can only be removed by the next leader",

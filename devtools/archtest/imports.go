@@ -175,7 +175,7 @@ func LibraryViolations(sources []Source) []string {
 }
 
 // coreModules returns the modules that packages broker and brokertest may link. A user's test compiles and links
-// each of them, so a feature that needs another module belongs in an optional component (ADR 0056).
+// each of them, so a feature that needs another module belongs in an optional component (docs/architecture.md).
 // The list includes the dependencies of these modules.
 func coreModules() []string {
 	return []string{

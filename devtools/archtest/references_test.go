@@ -64,15 +64,3 @@ func TestMarkdownLinksPointToExistingFiles(t *testing.T) {
 		}
 	}
 }
-
-// The essay is the index of the decision records.
-func TestDesignEssayLinksEveryADR(t *testing.T) {
-	essay := read(t, "../../docs/design.md")
-	records, err := filepath.Glob("../../docs/adr/*.md")
-	require.NoError(t, err)
-	require.NotEmpty(t, records)
-	for _, path := range records {
-		link := "](adr/" + filepath.Base(path)
-		assert.True(t, strings.Contains(essay, link), "link %s in docs/design.md, where its topic comes up", path)
-	}
-}

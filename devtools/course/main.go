@@ -2,7 +2,7 @@
 //
 // The only source is the reference broker in course/. In a skeleton, a function marked //course:task
 // becomes a stub, and a declaration marked //course:solution is omitted. COMMENTS=en or COMMENTS=zh
-// keeps the comments in only that language. See ADR 0030.
+// keeps the comments in only that language. See docs/design/packaging.md.
 package main
 
 import (

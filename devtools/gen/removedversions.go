@@ -8,7 +8,7 @@ import (
 )
 
 // removedVersions holds the request layouts, from Apache Kafka 3.9, of the versions that Kafka 4.0
-// removed (KIP-896) and that Mini Kafka still accepts. See ADR 0029.
+// removed (KIP-896) and that Mini Kafka still accepts. See docs/design/README.md.
 const removedVersions = `
 == OffsetCommit key 8 versions 1-1 listeners [BROKER]
 request v1+ group_id string, generation_id_or_member_epoch int32, member_id string, topics [{name string, ` +

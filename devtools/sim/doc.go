@@ -23,5 +23,5 @@
 //	mirroroperator.go     state changes of mirror topics: resync, failover, promotion and failback
 //	mirrorcheck.go        invariants of mirroring
 //
-// See docs/internals/simulation.md for how to debug a failed run.
+// See docs/internals/testing.md for how to debug a failed run.
 package sim

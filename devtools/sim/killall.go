@@ -8,7 +8,7 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// MinKillAllSeed is the seed from which scenarios stop all brokers together (ADR 0055), up to MinDurableSeed. The
+// MinKillAllSeed is the seed from which scenarios stop all brokers together, up to MinDurableSeed. The
 // durable scenarios do so from MinDurableSeed+MinKillAllSeed.
 const MinKillAllSeed = 400_000
 

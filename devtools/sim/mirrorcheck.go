@@ -13,7 +13,7 @@ import (
 	"minikafka/replication"
 )
 
-// This file checks the consistency guarantee of ADR 0025.
+// This file checks the consistency guarantee of docs/design/mirroring-and-backups.md.
 
 // fingerprint identifies a batch at its offset in a partition. A batch and its copies have the same
 // fingerprint only if the producer ID was mapped.

@@ -182,7 +182,7 @@ func (s *scenario) startCluster() {
 // uses lower seeds, because five voters mask defects for longer.
 const minFiveVoterSeed = 1000
 
-// minProvisionalELRSeed is the seed from which brokers register as able to clear the ELR (ADR 0055). Lower seeds have
+// minProvisionalELRSeed is the seed from which brokers register as able to clear the ELR. Lower seeds have
 // Apache Kafka's ELR rules, as a mixed cluster does. Mutation testing uses them, because a larger ELR masks defects.
 const minProvisionalELRSeed = 1000
 

@@ -1,4 +1,4 @@
-"""Builds the documentation site into bin/site; run it with `make site`. See docs/adr/0059-documentation-site.md."""
+"""Builds the documentation site into bin/site; run it with `make site`. See docs/design/packaging.md."""
 
 import html
 import json

@@ -1,5 +1,5 @@
 // Connects MiniSearch to Zensical's search dialog. build.py bundles this file in place of the theme's search worker.
-// See docs/adr/0059-documentation-site.md.
+// See docs/design/packaging.md.
 import MiniSearch from 'minisearch'
 import { pageWeight, termsOf, wordsOf } from './search-config.js'
 

@@ -17,7 +17,7 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// This file decides which changes can lose data, for the CLI, the console and apply (ADR 0034).
+// This file decides which changes can lose data, for the CLI, the console and apply (docs/design/security.md).
 // Brokers accept these changes even for an internal topic, as in Apache Kafka, so the methods of
 // Cluster reject them for such a topic unless the Cluster comes from WithForce.
 

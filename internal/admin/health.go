@@ -434,7 +434,7 @@ func requestAddingReplicas(ctx context.Context, seed kmsg.Requestor) map[partiti
 }
 
 // ExemptsAddingReplicas reports whether all running brokers exempt the replicas that a reassignment is
-// adding from min.insync.replicas (ADR 0036). Apache Kafka's brokers do not.
+// adding from min.insync.replicas (docs/design/replication.md). Apache Kafka's brokers do not.
 func ExemptsAddingReplicas(ctx context.Context, from kmsg.Requestor) (bool, error) {
 	_, exempts, err := kclient.CallExtension(ctx, from, privatetag.ExemptsAdding, privatetag.Empty{})
 	return exempts, err

@@ -17,7 +17,7 @@ import (
 )
 
 // This file reads the members and offsets of many groups. Their clients choose how large those are, so one response
-// may not hold them all, and one group must not fail the others (ADR 0075). kadm is not suitable: it decodes every
+// may not hold them all, and one group must not fail the others. kadm is not suitable: it decodes every
 // subscription, keeps all results, and repeats the whole request if the coordinator has deferred one group.
 
 // The limits of the group names in one request.

@@ -14,7 +14,7 @@ import (
 	"minikafka/internal/kclient"
 )
 
-// This file serves what the clients have done recently (ADR 0077). The brokers remove from their
+// This file serves what the clients have done recently (docs/design/test-kit.md). The brokers remove from their
 // snapshots what the caller may not describe.
 
 const (

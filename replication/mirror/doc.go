@@ -1,5 +1,5 @@
 // Package mirror copies the partitions of mirror topics from another cluster, keeping their offsets,
-// batches and transactions (ADR 0025). It runs on the partition leaders and sends only consumer
+// batches and transactions. It runs on the partition leaders and sends only consumer
 // requests to the source. Followers replicate a copy like any other log.
 //
 //	machine.go     pure state machine of one partition: what to request, append or reject

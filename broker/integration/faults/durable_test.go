@@ -162,7 +162,7 @@ func TestDurableDeleteRecordsWaitsForTheSyncsOfEachReplica(t *testing.T) {
 	}
 }
 
-// Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
+// Each fsync outlasts the progress check, and the run outlasts the time to remove a follower.
 func TestFlushMsOfZeroSyncsInTheBackground(t *testing.T) {
 	s := startStorageTest(t, longLag, testcluster.NotDurable,
 		"log.flush.interval.ms=0", "log.flush.scheduler.interval.ms=10")

@@ -312,7 +312,7 @@ func runRuntimeMatrix(t *testing.T, faults []runtimeFault, parallel int) {
 	writeRuntimeReport(t, faults, &results)
 }
 
-// writeRuntimeReport writes the results, as docs/internals/fault-matrices.md describes.
+// writeRuntimeReport writes the results, as docs/internals/testing.md describes.
 func writeRuntimeReport(t *testing.T, faults []runtimeFault, results *sync.Map) {
 	table := []byte("| Fault | Leader | Follower | Active controller | All nodes |\n|---|---|---|---|---|\n")
 	for _, fault := range faults {

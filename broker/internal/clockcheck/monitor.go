@@ -1,6 +1,6 @@
 // Package clockcheck decides whether a node may delete data because of its age, and corrects its
 // timestamps. It compares the system clock with the monotonic clock and with the clocks of other brokers
-// (ADR 0031). On a dedicated controller, the other voters take the place of the brokers.
+// (docs/design/recovery.md). On a dedicated controller, the other voters take the place of the brokers.
 package clockcheck
 
 import (

@@ -55,7 +55,7 @@ func (p Peers) isSingleNode(self int32) bool {
 }
 
 // voterAddresses returns the addresses of the voters other than self. A configured address takes precedence, because
-// the metadata of a cloned cluster has those of the original (ADR 0010).
+// the metadata of a cloned cluster has those of the original (docs/design/quorum.md).
 func (p Peers) voterAddresses(self int32) (addresses []string) {
 	configured, _ := config.QuorumVoters(p.Config) // The config was validated at startup.
 	voters := p.Image().Voters

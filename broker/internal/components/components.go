@@ -1,5 +1,5 @@
 // Package components finds the configs that would have no effect, because the program does not link the
-// optional component that implements them (ADR 0056).
+// optional component that implements them (docs/architecture.md).
 package components
 
 import (

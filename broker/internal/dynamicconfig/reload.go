@@ -24,7 +24,7 @@ const (
 	readTimeout = time.Minute
 )
 
-// Reloader periodically applies the changed values of config providers (ADR 0022). After a failure,
+// Reloader periodically applies the changed values of config providers. After a failure,
 // the node keeps its last good configuration. A nil Reloader is valid and does nothing.
 type Reloader struct {
 	manager *Manager

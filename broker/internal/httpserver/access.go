@@ -13,7 +13,7 @@ import (
 	"minikafka/config"
 )
 
-// accessPolicy decides which routes a request may use (ADR 0018).
+// accessPolicy decides which routes a request may use (docs/design/security.md).
 type accessPolicy struct {
 	secured                         func() bool // See Options.Secured.
 	remoteConsole, anonymousMetrics bool

@@ -1,5 +1,5 @@
 // Package initialusers compares the SCRAM users that a node is configured with to the stored ones. It never
-// changes a stored user, because credentials can also be changed through the API (ADR 0079).
+// changes a stored user, because credentials can also be changed through the API (docs/design/packaging.md).
 package initialusers
 
 import (

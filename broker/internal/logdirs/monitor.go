@@ -65,7 +65,7 @@ type monitor struct {
 	wantsFence atomic.Bool
 }
 
-// StartMonitor starts checking the directories and acting on their states (ADR 0013). It returns
+// StartMonitor starts checking the directories and acting on their states (docs/design/replication.md). It returns
 // a function that stops the checks.
 func StartMonitor(opts MonitorOptions) (stop func()) {
 	m := &monitor{opts: opts}

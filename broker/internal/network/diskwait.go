@@ -13,7 +13,7 @@ import (
 //
 // That wake-up costs a tenth of a cached 1 MB fetch, so only connections that have recently waited for
 // the disk pay for it. A read is also slow if its thread is preempted, so one slow read only starts the
-// counting of I/O waits, which costs a system call per read. See ADR 0038.
+// counting of I/O waits, which costs a system call per read. See docs/design/storage.md.
 
 const (
 	// A read of records is slow if it took longer than maxCachedReadTime plus

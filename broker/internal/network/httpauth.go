@@ -37,7 +37,7 @@ const (
 var errInvalidLogin = errors.New("invalid credentials")
 
 // HTTPAuthenticator authenticates the clients of an HTTP API with the settings of the broker listeners. A client
-// gets a principal only if it could get that principal as a Kafka client (ADR 0039). It is safe for concurrent use.
+// gets a principal only if it could get that principal as a Kafka client. It is safe for concurrent use.
 type HTTPAuthenticator struct {
 	server *Server
 	// name stands for the listener in the audit log.

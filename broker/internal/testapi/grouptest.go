@@ -18,7 +18,7 @@ import (
 	"minikafka/internal/lib/humanize"
 )
 
-// This file runs the steps of `minikafka group test` (ADR 0078). Each step sends a copy of one record to a running
+// This file runs the steps of `minikafka group test`. Each step sends a copy of one record to a running
 // application, and compares its output with that of two undisturbed copies. grouptrial.go observes a step, and
 // groupverdict.go evaluates it.
 

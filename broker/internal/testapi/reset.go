@@ -16,7 +16,7 @@ import (
 	"minikafka/replication"
 )
 
-// Reset prepares the brokers for the next test of an application that keeps running (ADR 0071). It
+// Reset prepares the brokers for the next test of an application that keeps running (docs/design/test-kit.md). It
 // removes all fault rules, starts the stopped nodes, lets the live groups finish their work, deletes all
 // records, soft-deletes all subjects and removes the members and groups whose clients are gone.
 //

@@ -18,7 +18,7 @@ import (
 	"minikafka/internal/lib/humanize"
 )
 
-// This file proves that the event of a group has reached its clients (ADR 0078). Such an event is a rule whose
+// This file proves that the event of a group has reached its clients. Such an event is a rule whose
 // watcher sees each request before its handler does, until the requests show the event's effect. Until then,
 // the rule's nearMiss says what is missing, the rule has a warning, and the group's waits do not succeed.
 

@@ -1,5 +1,5 @@
 // Package txnlogs gives the transaction coordinator access to this broker's logs, so that it can
-// recover transactions after lost writes (ADR 0060).
+// recover transactions after lost writes (docs/design/recovery.md).
 package txnlogs
 
 import (

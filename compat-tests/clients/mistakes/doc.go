@@ -1,4 +1,4 @@
-// Package mistakes makes the mistakes of docs/internals/mistakes.md with real clients, and checks the
+// Package mistakes makes the mistakes of README.md with real clients, and checks the
 // state, finding or log line that explains each. It also checks that the suggested commands help, and
 // that correct applications get no finding and no warning.
 //

@@ -19,7 +19,7 @@ import (
 	"minikafka/compat-tests/harness/brokerproc"
 )
 
-// The libraries, in the order of the columns in docs/internals/mistakes.md.
+// The libraries, in the order of the columns in README.md.
 const (
 	java       = "Java"
 	librdkafka = "librdkafka"

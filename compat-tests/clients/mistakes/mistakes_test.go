@@ -62,7 +62,7 @@ func (o outcome) String() string {
 	return cmp.Or(strings.Join(parts, ", "), o.other)
 }
 
-// mistake is a row of docs/internals/mistakes.md.
+// mistake is a row of README.md.
 type mistake struct {
 	number, name string
 	want         outcome
@@ -521,7 +521,7 @@ func TestDocumentedResultsMatchTable(t *testing.T) {
 		}
 		table += "\n"
 	}
-	const path = "../../../docs/internals/mistakes.md"
+	const path = "README.md"
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	if !strings.Contains(string(page), table) {

@@ -304,7 +304,7 @@ func (c *roleCluster) killLeader() {
 	c.awaitLeadersAndISRs(leaderID, followerID)
 	c.connect(noReplicaID)
 	c.awaitTopic(survivingTopic, 1)
-	c.await("an empty ELR of "+survivingTopic, func() bool { // See ADR 0055.
+	c.await("an empty ELR of "+survivingTopic, func() bool { // See docs/design/replication.md.
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: survivingTopic}}
 		resp := c.sendUnrecorded(0, req).(*kmsg.DescribeTopicPartitionsResponse)

@@ -120,7 +120,7 @@ func documentedBlocks(t *testing.T) (blocks []block) {
 	files := os.DirFS(repository)
 	pages := []string{"README.md", "README.zh.md", "examples/README.md"}
 	require.NoError(t, fs.WalkDir(files, "docs", func(name string, _ fs.DirEntry, err error) error {
-		if path.Ext(name) == ".md" && !strings.HasPrefix(name, "docs/adr/") {
+		if path.Ext(name) == ".md" {
 			pages = append(pages, name)
 		}
 		return err

@@ -161,7 +161,7 @@ func TestRuntimeFaultsOnProcesses(t *testing.T) {
 	require.Positive(t, cells, "-run matches no cell")
 }
 
-// writeReport writes the table of docs/internals/fault-matrices.md.
+// writeReport writes the table of results, as docs/internals/testing.md describes.
 func (m *runtimeMatrix) writeReport(t *testing.T) {
 	table := []byte("| Fault | Broker | Active controller | All nodes |\n|---|---|---|---|\n")
 	for _, f := range runtimeFaults() {

@@ -1,3 +1,3 @@
-// Package storagefaults runs the storage fault matrix (docs/internals/fault-matrices.md) against node
+// Package storagefaults runs the storage fault matrix (docs/internals/testing.md) against node
 // processes.
 package storagefaults

@@ -1,6 +1,6 @@
 // Command course measures how many mistakes the checks of the course reject. It mutates the code that a learner
 // writes, and runs the check of the task that contains the mutant. It fails if a mutant survives that
-// survivors.txt does not list, or if a failure comes late or without an explanation. See ADR 0030.
+// survivors.txt does not list, or if a failure comes late or without an explanation. See docs/design/packaging.md.
 //
 //	go run ./devtools/mutate/course [-v] [-only REGEXP] [STAGE...]
 package main

@@ -1,5 +1,5 @@
 // Package apply reconciles a cluster with a declarative description of its topics, configs, ACLs,
-// quotas, users and schemas (docs/reference/state-file.md, ADR 0023). It uses only Kafka's admin APIs and
+// quotas, users and schemas (docs/reference/state-file.md). It uses only Kafka's admin APIs and
 // the schema registry's REST API.
 //
 // A round has four stages. [Sources.Load] parses the sources into a [Spec]. readSnapshot reads the cluster.

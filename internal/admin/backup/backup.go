@@ -1,5 +1,5 @@
 // Package backup makes online, incremental backups of a cluster in an object store, and reads them for a
-// restore (docs/operations/backup.md, ADR 0041). It is a Kafka client, so it also backs up Apache Kafka.
+// restore (docs/operations/backup.md). It is a Kafka client, so it also backs up Apache Kafka.
 //
 // A store holds these objects:
 //

@@ -19,7 +19,7 @@ import (
 	"minikafka/internal/spec/diskusage"
 )
 
-// This file decides which stray logs are redundant, and deletes stray logs (ADR 0033).
+// This file decides which stray logs are redundant, and deletes stray logs (docs/design/administration.md).
 
 // batchCheckInterval is the time for which a collector reuses the result of checkLastBatch.
 const batchCheckInterval = time.Minute

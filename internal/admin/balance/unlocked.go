@@ -15,7 +15,7 @@ import (
 	"minikafka/internal/kclient"
 )
 
-// This file lets an executor repair a cluster whose lock or state topic has an outage (ADR 0033). Such
+// This file lets an executor repair a cluster whose lock or state topic has an outage. Such
 // an executor is unlocked. It runs the usual rounds, but keeps its changes to the journal in memory. It
 // first restores the coordination partitions, and then returns to the lock. Only if they cannot be
 // restored does it serve drains, replication factor changes and repair.

@@ -16,7 +16,7 @@ import (
 )
 
 // This file keeps a move from interrupting writes on brokers that count adding replicas toward
-// min.insync.replicas (ADR 0036).
+// min.insync.replicas (docs/design/replication.md).
 
 // addMinISRs sets the partitions' MinISR unless all brokers exempt adding replicas. It omits the topics
 // whose configs the principal may not describe; the principal cannot throttle, and so cannot move, those.

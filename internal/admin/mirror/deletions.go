@@ -16,7 +16,7 @@ import (
 	"minikafka/internal/spec/privatetag"
 )
 
-// A copy keeps the records that its source has deleted until they are released (ADR 0035).
+// A copy keeps the records that its source has deleted until they are released (docs/design/mirroring-and-backups.md).
 //
 // Invariant: a deletion is released only by a checkpoint that started after the deletion was seen. An
 // application commits its offsets before it deletes its input, so that checkpoint has offsets beyond

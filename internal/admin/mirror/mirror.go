@@ -1,5 +1,5 @@
-// Package mirror manages mirrors: read-only copies of another cluster's topics with the same offsets
-// (ADR 0025). The partition leaders copy the records. This package does everything else as a Kafka
+// Package mirror manages mirrors: read-only copies of another cluster's topics with the same offsets.
+// The partition leaders copy the records. This package does everything else as a Kafka
 // client: it defines mirrors, runs the sync task that copies topics, configs, ACLs and group
 // offsets, and switches topics between clusters.
 //

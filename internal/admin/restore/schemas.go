@@ -97,7 +97,7 @@ func writeSchemaRecords(encoder *json.Encoder, b protocol.Batch) error {
 	it := b.Iterate()
 	defer it.Close()
 	for r := new(protocol.Record); it.Next(r); {
-		// Records may still have such an ID, which the cluster's registry can give to another schema (ADR 0039).
+		// Records may still have such an ID, which the cluster's registry can give to another schema.
 		if bytes.Contains(r.Key, []byte(`"minikafka.deleted.id:`)) {
 			return errors.New("the source has permanently deleted schemas, which cannot be compared")
 		}

@@ -1,4 +1,4 @@
-// Package restore creates topics from stored record batches, at their original offsets (ADR 0040). It is a
+// Package restore creates topics from stored record batches, at their original offsets. It is a
 // Kafka client of a Mini Kafka cluster. Package backup provides the Source.
 //
 // NewPlan compares a Source with the cluster and changes nothing. Plan.Run creates each topic in the read-only

@@ -52,8 +52,8 @@ func (o *Outage) Includes(topic string, partition int32) bool {
 	})
 }
 
-// Watchdog detects an Outage, so that a tool that repairs a cluster can continue without its lock
-// (ADR 0033). It acts only on what the brokers report. A slow or failed request is not an outage, and
+// Watchdog detects an Outage, so that a tool that repairs a cluster can continue without its lock.
+// It acts only on what the brokers report. A slow or failed request is not an outage, and
 // neither is a topic that does not exist yet.
 type Watchdog struct {
 	Client *kgo.Client

@@ -1,4 +1,5 @@
-// Package topicconfig gives a restored or mirrored topic the effective configs of its source (ADR 0040).
+// Package topicconfig gives a restored or mirrored topic the effective configs of its source
+// (docs/design/mirroring-and-backups.md).
 package topicconfig
 
 import (

@@ -1,4 +1,4 @@
-// Package redpanda lets the container image replace Redpanda's in development setups (ADR 0044). It
+// Package redpanda lets the container image replace Redpanda's in development setups (docs/design/packaging.md). It
 // translates `redpanda start` and its files to Kafka configs, and implements the admin endpoints and the
 // rpk commands that health checks and init containers use. tables.go lists the accepted flags and
 // settings; everything else is rejected by name.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// manifestArchiveFile holds a manifestArchive as gzipped JSON. See docs/adr/0043-helm-chart.md.
+// manifestArchiveFile holds a manifestArchive as gzipped JSON. See docs/design/packaging.md.
 const manifestArchiveFile = "generate/k8s.json.gz"
 
 // maxAutoscaledBrokers is the chart's limit. The archive has this number for both of the

@@ -24,7 +24,7 @@ const (
 	noBackups        = "none"
 )
 
-// installation describes a secured cluster on hosts with systemd (ADR 0079).
+// installation describes a secured cluster on hosts with systemd (docs/design/packaging.md).
 type installation struct {
 	hosts     []string // In node ID order.
 	backupURL string   // A directory, an S3 URL or noBackups.

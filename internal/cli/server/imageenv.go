@@ -18,7 +18,7 @@ import (
 )
 
 // imageEnv translates the environment of the Apache, Confluent, Bitnami, Debezium and wurstmeister images
-// to broker configs. See docs/adr/0020-image-compatibility.md.
+// to broker configs. See docs/design/packaging.md.
 type imageEnv struct {
 	root string            // prefix of the image's well-known paths; empty except in tests
 	vars map[string]string // variables that have not been consumed by a translation

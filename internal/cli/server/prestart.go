@@ -45,7 +45,7 @@ type volumeCheck struct {
 	phaseOf func(ctx context.Context, ip string) (string, error)
 }
 
-// preStartCommand returns an init container of the Helm chart. See docs/adr/0043-helm-chart.md.
+// preStartCommand returns an init container of the Helm chart. See docs/design/packaging.md.
 func preStartCommand() *cobra.Command {
 	c := volumeCheck{lookupHost: net.DefaultResolver.LookupHost}
 	c.phaseOf = func(ctx context.Context, ip string) (string, error) {

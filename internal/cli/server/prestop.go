@@ -55,7 +55,7 @@ type preStopHook struct {
 	lookupHost func(context.Context, string) ([]string, error)
 }
 
-// preStopCommand returns the preStop hook of the Helm chart. See docs/adr/0043-helm-chart.md.
+// preStopCommand returns the preStop hook of the Helm chart. See docs/design/packaging.md.
 func preStopCommand() *cobra.Command {
 	h := preStopHook{
 		nodeURL: "http://127.0.0.1:" + podHTTPPort, now: time.Now, lookupHost: net.DefaultResolver.LookupHost,

@@ -1,4 +1,4 @@
-// Package activity holds what each client and group has done recently, in bounded memory (ADR 0077).
+// Package activity holds what each client and group has done recently, in bounded memory (docs/design/test-kit.md).
 // Events use the application's terms, and contain no keys, values or headers.
 //
 // Each broker has a [Store] with the events that it has observed. Its [Snapshot] adds the current state of

@@ -1,4 +1,4 @@
-// Package explain says where an application's records stop (ADR 0077). It gives each reader of a topic a
+// Package explain says where an application's records stop (docs/design/test-kit.md). It gives each reader of a topic a
 // [State] with facts, and reports a few kinds of [Finding]. It lists possible causes, and asserts none.
 //
 // It consists of pure functions of an activity.Snapshot, so the CLI, the console, the test fixtures and the

@@ -1,5 +1,5 @@
-// Package membudget keeps the memory that clients can make a node hold within its memory limit (ADR
-// 0019). Connections and long-lived state borrow from one Pool. The rest of the limit is a reserve for
+// Package membudget keeps the memory that clients can make a node hold within its memory limit.
+// Connections and long-lived state borrow from one Pool. The rest of the limit is a reserve for
 // the buffers that requests, replication and the controller need to make progress.
 package membudget
 

@@ -1,4 +1,5 @@
-// Package objstore stores immutable objects by key, in a directory or in an S3-compatible bucket (ADR 0041).
+// Package objstore stores immutable objects by key, in a directory or in an S3-compatible bucket
+// (docs/design/mirroring-and-backups.md).
 // Every operation has a deadline, and no error or URL of this package contains a credential.
 package objstore
 

@@ -2,7 +2,7 @@
 // between their binary form and JSON. It follows the documented behavior of Confluent's Schema Registry.
 //
 // All input is treated as hostile: every function returns within bounded time and memory, does not
-// panic, and accesses neither files nor the network. ADR 0039 explains the choice of libraries.
+// panic, and accesses neither files nor the network. docs/design/groups.md explains the choice of libraries.
 package schemaformat
 
 import (

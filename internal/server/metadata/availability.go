@@ -46,7 +46,7 @@ func (p *Partition) IsReplicaDirOnline(b *Broker) bool {
 	}
 }
 
-// HasResigned reports whether a replica is unavailable at its own request (ADR 0013). A degraded
+// HasResigned reports whether a replica is unavailable at its own request (docs/design/replication.md). A degraded
 // replica has resigned only while the ISR consists of healthy replicas. Once the ISR has to contain
 // one degraded replica, excluding the others would only reduce redundancy.
 func (p *Partition) HasResigned(broker int32) bool {

@@ -4,7 +4,7 @@ import "math"
 
 // If the controllers lose the end of the metadata log, a partition's leader epoch can fall below the epoch of its
 // records. The controller then raises it, because replication needs leader epochs to be unique and increasing within a
-// log (ADR 0046).
+// log (docs/design/quorum.md).
 
 const (
 	// maxLostEpochs is the largest number of lost leader changes that is plausible. No checksum covers the leader epoch

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// ReplicaReport is what a broker observes and the controller cannot (ADR 0032). Every heartbeat
+// ReplicaReport is what a broker observes and the controller cannot (docs/design/replication.md). Every heartbeat
 // carries the complete report, so a new controller needs no state from its predecessor.
 type ReplicaReport struct {
 	// Suspected lists the brokers that have not responded to this broker for a few seconds, and

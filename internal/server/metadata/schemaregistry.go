@@ -7,7 +7,7 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// Features of the schema registry (ADR 0039). They are never finalized.
+// Features of the schema registry (docs/design/groups.md). They are never finalized.
 const (
 	// SchemaRegistryFeature is registered by every broker that can run the registry as the leader of its topic.
 	SchemaRegistryFeature = "minikafka.schema.registry"

@@ -1,5 +1,5 @@
 // Package schemaregistry is a schema registry with the REST API and the topic format of Confluent Schema
-// Registry (ADR 0039).
+// Registry (docs/design/groups.md).
 //
 // The state is a [Machine] over partition 0 of the topic _schemas, which only that partition's leader runs.
 // A [Service] on every broker serves a request in these steps:

@@ -6,7 +6,7 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// This file holds the authorization rule for internal state (ADR 0034). The brokers keep the state
+// This file holds the authorization rule for internal state (docs/design/security.md). The brokers keep the state
 // of their background tasks in ordinary topics and groups, and act on it with their own principal.
 // A client that Kafka's rules allow to change such a resource must therefore also be a cluster
 // administrator, or have an ACL that names the resource. The rule only ever denies.

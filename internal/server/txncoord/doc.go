@@ -58,7 +58,7 @@
 //
 // The order above assumes that committed records survive. An unreplicated log can lose them, as in a
 // power failure. The [Service] then aborts the transactions that the logs show to be incomplete or
-// without a coordinator; see recovery.go and docs/internals/transaction-recovery.md.
+// without a coordinator; see recovery.go and docs/design/recovery.md.
 //
 // # The partition's side
 //

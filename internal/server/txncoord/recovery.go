@@ -14,7 +14,7 @@ import (
 )
 
 // This file ends the transactions that lost writes have left incomplete or without a coordinator
-// (ADR 0060). It acts on two kinds of evidence, neither of which a kill can produce:
+// (docs/design/recovery.md). It acts on two kinds of evidence, neither of which a kill can produce:
 //
 //   - The only replica of a partition has reported a loss. The ongoing transactions that include it are
 //     aborted.

@@ -1,6 +1,6 @@
 // Package health is the cluster health model. Evaluate turns a Snapshot of the cluster into a
 // Report, and CheckRestart decides whether a node can be stopped. The CLI, the console, the metrics
-// and the HTTP probes differ only in how they collect the Snapshot (ADR 0015). The package performs
+// and the HTTP probes differ only in how they collect the Snapshot. The package performs
 // no I/O and reads no clock.
 package health
 

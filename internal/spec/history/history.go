@@ -1,5 +1,5 @@
 // Package history holds a broker's recent samples and cluster events in bounded memory, and merges
-// those of several brokers for the console's charts (ADR 0028). It performs no I/O and reads no
+// those of several brokers for the console's charts (docs/design/administration.md). It performs no I/O and reads no
 // clock.
 package history
 

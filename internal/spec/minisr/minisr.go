@@ -1,10 +1,10 @@
 // Package minisr defines the effective minimum ISR size. The partition leader, the controller's ELR
-// rules, resignation, health and the balancer all use it (ADR 0036).
+// rules, resignation, health and the balancer all use it (docs/design/replication.md).
 package minisr
 
 // Feature is the feature with which a broker registers if it exempts adding replicas. As a leader, such a broker
 // also commits nothing while its partition has an ELR, and asks the controller to clear an ELR that remains although
-// the ISR is large enough (ADR 0055). The feature is never finalized. Apache Kafka lacks it.
+// the ISR is large enough (docs/design/replication.md). The feature is never finalized. Apache Kafka lacks it.
 const Feature = "minikafka.exempt.adding.replicas"
 
 // Effective returns the ISR size that acks=all and the high watermark require: configured, the

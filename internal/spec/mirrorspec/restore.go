@@ -21,7 +21,7 @@ const (
 	FrozenForRestore = "restore"
 )
 
-// Restore describes the restore that created a topic (ADR 0040). A topic has one in Restoring, and in the
+// Restore describes the restore that created a topic. A topic has one in Restoring, and in the
 // Stopped state that follows.
 type Restore struct {
 	// ID identifies the restored data. Only a command that restores the same data resumes the restore.

@@ -11,7 +11,7 @@ type Status struct {
 }
 
 // Releases holds offsets by topic and partition. The leader of each copy may delete the records below its
-// offset that the source has deleted (ADR 0035).
+// offset that the source has deleted (docs/design/mirroring-and-backups.md).
 type Releases map[string]map[int32]int64
 
 // MirrorStatus holds a broker's counters for one mirror. They start at 0 when the broker starts.

@@ -1,7 +1,7 @@
 // Package privatetag declares and encodes the tagged fields (KIP-482) that Mini Kafka adds to Kafka's messages.
 // Apache Kafka and its clients ignore unknown tags, so a sender must work without a reply to its tag.
 //
-// Each tag is a constant whose type selects its encoding: Flag, Field, Call or Padded (ADR 0049).
+// Each tag is a constant whose type selects its encoding: Flag, Field, Call or Padded.
 //
 // The numbers are part of the wire format: never change or reuse one. Kafka numbers the tags of each
 // struct from 0, so private tags start at 10,000. They are unique across all messages.

@@ -1,4 +1,5 @@
-// Package registryspec carries requests to the built-in schema registry over the Kafka protocol (ADR 0039).
+// Package registryspec carries requests to the built-in schema registry over the Kafka protocol
+// (docs/design/groups.md).
 //
 // A request of the REST API travels in a private tagged field of DescribeCluster. Brokers forward requests
 // to the registry's leader in this way. Clients use it through kclient.RegistryTransport, and then need

@@ -17,7 +17,7 @@ type exception struct {
 	dependsOnTiming bool
 	// defects matches the "subject:kind" of each defect that Kafka does not have.
 	defects string
-	// behavior and protects are the columns of the table in docs/internals/fault-matrices.md.
+	// behavior and protects are the columns of the table in docs/internals/testing.md.
 	behavior, protects string
 }
 
@@ -98,7 +98,7 @@ func (e *exception) covers(excess observation) bool {
 
 func TestFaultMatricesPageListsExceptions(t *testing.T) {
 	const header = "| Where Apache Kafka continues and Mini Kafka does not | The copy that this protects |\n|---|---|\n"
-	page, err := os.ReadFile("../../../docs/internals/fault-matrices.md")
+	page, err := os.ReadFile("../../../docs/internals/testing.md")
 	require.NoError(t, err)
 	_, rest, _ := strings.Cut(string(page), header)
 	table, _, _ := strings.Cut(rest, "\n\n")

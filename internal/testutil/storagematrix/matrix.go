@@ -1,4 +1,4 @@
-// Package storagematrix runs the storage fault matrix (docs/internals/fault-matrices.md) against nodes in
+// Package storagematrix runs the storage fault matrix (docs/internals/testing.md) against nodes in
 // the test process or in processes of their own. It follows Ganesan et al., "Redundancy Does Not Imply
 // Fault Tolerance" (FAST 2017). Each cell starts a cluster, writes to four kinds of topics, stops one
 // node or all, damages one group of their files and starts them again. Run has the cells with three

@@ -18,7 +18,7 @@ import (
 	"minikafka/protocol"
 )
 
-// This file bounds the producer state of all logs of a store (ADR 0019). A client can use a new
+// This file bounds the producer state of all logs of a store (docs/design/security.md). A client can use a new
 // producer ID for every batch, and each is otherwise kept for producer.id.expiration.ms.
 //
 // Removing an entry makes the log append that producer's retries a second time. The limit therefore

@@ -9,7 +9,7 @@ import (
 
 // A broker that was killed keeps its place in the ELR, because the page cache survives. If its log has
 // nevertheless lost its last records, or is an older version, no local file need show that: checkpoints
-// lag by seconds, and can be as old as the log. Only another replica has the evidence (ADR 0031, 0055).
+// lag by seconds, and can be as old as the log. Only another replica has the evidence (docs/design/recovery.md).
 //
 // So when such a replica is elected and another one has all committed records, it waits for a fetch
 // from that peer before it accepts writes, admits other followers, or reports where its log ends:

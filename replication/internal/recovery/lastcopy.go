@@ -9,7 +9,7 @@ import (
 
 // The last eligible replica may fail to load its log because flushed records are missing or corrupt. It
 // then leads without serving, and compares the valid part of its log with the fetch offsets of all other
-// replicas, any of which may have committed records (ADR 0031):
+// replicas, any of which may have committed records (docs/design/recovery.md):
 //
 //   - If none has more, all replicas share the fault. The leader salvages the intact records of its log and
 //     continues. It gives up leadership meanwhile, because coordinators load a

@@ -5,7 +5,7 @@ import "minikafka/internal/server/metadata"
 // A log has a higher leader epoch than its partition if the controllers have lost leader changes. As a leader, the
 // replica would then append records whose epoch decreases, which recovery treats as corruption. As a follower, it could
 // not find the offset at which it diverges from the leader. So it does neither, and asks the controller to raise the
-// epoch with an AlterPartition request (ADR 0046). Each metadata update repeats the check.
+// epoch with an AlterPartition request (docs/design/quorum.md). Each metadata update repeats the check.
 //
 // A leader that lacks the follower's lost epoch may have reused the epochs before it for other records, so a comparison
 // of epochs would miss a divergence. That follower truncates its log as usual and then replaces it, which also repairs

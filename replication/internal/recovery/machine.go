@@ -2,7 +2,7 @@
 //
 // It is a pure state machine without locks, clocks or I/O. Package replication collects the Facts, calls Step for
 // each Event and carries out the Actions. docs/internals/replica-recovery.md shows the states and transitions, and
-// ADR 0051 explains the structure.
+// docs/design/recovery.md gives the reasons.
 package recovery
 
 import (

@@ -6,7 +6,7 @@ import (
 	"minikafka/internal/server/metadata"
 )
 
-// A replica stays offline only to protect a copy that may exist (ADR 0052). If there is none, it salvages a damaged log
+// A replica stays offline only to protect a copy that may exist. If there is none, it salvages a damaged log
 // or replaces a missing one while it opens it. For damage that is found later, and when Facts.IsStrict is turned off,
 // it acts as in LossShared with no peer to ask: it gives up leadership, and then opens the log again.
 

@@ -7,7 +7,7 @@ import (
 
 // After a power failure, a log can end below its checkpointed high watermark. That is ordinary if another replica
 // has the records. They are lost only if the replica still lacks them once it has all that the partition has: when
-// it serves as the leader, or has rejoined the ISR. The replica then writes a loss report (ADR 0031).
+// it serves as the leader, or has rejoined the ISR. The replica then writes a loss report (docs/design/recovery.md).
 //
 // The check only reports. It has no effect on elections, which compare the logs in any case.
 

@@ -6,7 +6,7 @@ import "time"
 // offset instead of its log end offset, and overwrites or restores the batches. If that is impossible,
 // its log is marked stray and replicated again. The last in-sync replica keeps leading. If that
 // replica has a fault too and cannot supply the records, no replica is better off: the follower
-// keeps its log and rejoins the ISR as a degraded replica. See ADR 0014.
+// keeps its log and rejoins the ISR as a degraded replica. See docs/design/recovery.md.
 
 // A leader that cannot supply records resigns within seconds if a peer can take over. If it keeps
 // failing for repairFailureTimeout, the ISR has no healthy replica, even if the metadata shows one: a

@@ -8,7 +8,7 @@ import (
 )
 
 // A replica with a fault reports it by assigning itself to a reserved directory ID (KIP-858), and
-// returns by reporting its real directory. See ADR 0013.
+// returns by reporting its real directory. See docs/design/replication.md.
 //
 //   - metadata.ResignedDirectory means that the replica cannot replicate. Any controller, including
 //     Apache Kafka's, treats it as offline: it removes the replica from the ISR, elects another

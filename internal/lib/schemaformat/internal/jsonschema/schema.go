@@ -1,7 +1,7 @@
 // Package jsonschema implements JSON Schema, drafts 4, 6, 7, 2019-09 and 2020-12.
 //
 // The compatibility check needs a graph of the schema, and Encode validates against the same graph.
-// The validation libraries cannot bound their work; see ADR 0039. "format" and the content keywords
+// The validation libraries cannot bound their work; see docs/design/groups.md. "format" and the content keywords
 // are annotations, as the specification allows.
 package jsonschema
 
