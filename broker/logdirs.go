@@ -76,6 +76,7 @@ func (b *Broker) startDirMonitor() {
 		CloseConnections: b.network.Broker.CloseConnections, Fatal: b.handleFatalError,
 		Listener: b.interBrokerListener, Dial: b.dialBroker, Clock: b.opts.Clock, Logger: b.opts.Logger,
 		SelfRepair: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },
+		IsDurable:  b.IsDurable,
 	}))
 }
 

@@ -241,12 +241,35 @@ func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 		return
 	}
 
-	r.enqueue(func() error {
+	c.startResignation(func() {
+		c.opts.Logger.Error("metadata disk does not respond; resigning as the active controller",
+			"dir", c.opts.Dir, "duration", outstanding)
+	})
+}
+
+// ResignForSlowDisk starts to transfer leadership if this node leads a multi-voter quorum, and reports whether it
+// did. It does not block.
+func (c *Controller) ResignForSlowDisk() bool {
+	if c.IsStandalone() {
+		return false
+	}
+	if leaderID, _ := c.Leader(); leaderID != c.opts.NodeID {
+		return false
+	}
+	return c.startResignation(func() {
+		c.opts.Logger.Warn("metadata disk is slow; resigning as the active controller", "dir", c.opts.Dir)
+	})
+}
+
+// startResignation queues a transfer of leadership, and reports whether the queue had room. onResigned is called if
+// this node was the active controller and has found a successor.
+func (c *Controller) startResignation(onResigned func()) bool {
+	r := c.replica
+	return r.enqueue(func() error {
 		wasActive := r.activeEpoch != nil
 		err := r.transferLeadership()
 		if wasActive && r.activeEpoch == nil {
-			c.opts.Logger.Error("metadata disk does not respond; resigning as the active controller",
-				"dir", c.opts.Dir, "duration", outstanding)
+			onResigned()
 		}
 		return err
 	})

@@ -183,7 +183,7 @@ groups:
         labels: {severity: warning}
         annotations:
           runbook_url: docs/operations/runbook.md#kafkaslowwrites
-          summary: "Writes on {{ $labels.instance }} take more than a second ({{ $labels.code }})."
+          summary: '{{ if eq $labels.code "disk_slow" }}A disk of {{ $labels.instance }} is slow.{{ else }}Writes on {{ $labels.instance }} take more than a second.{{ end }}'
           description: minikafka cluster health names the partitions or the disk. Check the disks, network and load of the replicas.
       - alert: KafkaHangingTransaction
         expr: minikafka_health_problems{code="hanging_transaction"} > 0

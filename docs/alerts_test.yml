@@ -139,6 +139,20 @@ tests:
           - {labels: '{alertname="KafkaUncleanLeaderElection"}', value: 1}
           - {labels: '{alertname="KafkaUnderMinISRPartitions"}', value: 1}
           - {labels: '{alertname="KafkaUnderReplicatedPartitions"}', value: 1}
+  - name: one node with a slow disk
+    interval: 1m
+    input_series:
+      - {series: 'minikafka_health_problems{instance="a",code="disk_slow"}', values: '0x10'}
+      - {series: 'minikafka_health_problems{instance="b",code="disk_slow"}', values: '1x10'}
+    alert_rule_test:
+      - alertname: KafkaSlowWrites
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: b, code: disk_slow, severity: warning}
+            exp_annotations:
+              runbook_url: docs/operations/runbook.md#kafkaslowwrites
+              summary: A disk of b is slow.
+              description: minikafka cluster health names the partitions or the disk. Check the disks, network and load of the replicas.
   - name: a node that is no longer scraped, and a target of another application
     interval: 1m
     input_series:

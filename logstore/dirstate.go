@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +46,8 @@ type DirStatus struct {
 	WriteOverdue time.Duration
 	// WritesSlow is true if buffered writes complete, but have taken a second or more for some time.
 	WritesSlow bool
+	// SyncsSlow is true if syncs complete, but have taken far longer than on other brokers for some time.
+	SyncsSlow bool
 	// WritesBlocked is true if a stall affects buffered writes. Otherwise only fsync is stalled, and
 	// appends that do not flush still complete.
 	WritesBlocked bool
@@ -69,6 +73,19 @@ const (
 	overdueLogInterval = time.Minute
 )
 
+// The limits of DirStatus.SyncsSlow.
+const (
+	// slowSync is the duration below which a sync is never slow, so that a sound hard disk can serve beside SSDs.
+	slowSync = 50 * time.Millisecond
+	// slowSyncFactor is how many times longer than on the other brokers a slow sync takes.
+	slowSyncFactor = 4
+	// slowSyncPeriod is for how long syncs must be slow, or prompt again. It exceeds the age of the other brokers'
+	// latency, which is one check and two heartbeats, so disks that become slow together are not mistaken for one.
+	slowSyncPeriod = 12 * time.Second
+	// maxSyncRecoveryPeriod limits the time for which syncs must be prompt again after repeated relapses.
+	maxSyncRecoveryPeriod = 15 * time.Minute
+)
+
 // dirHealth holds the recoverable conditions of a directory.
 type dirHealth struct {
 	// full stays set until half of the disk reserve is available to producers again, so that
@@ -76,7 +93,9 @@ type dirHealth struct {
 	full            atomic.Bool
 	durable         stallDetector // Watches writes including their fsync.
 	buffered        stallDetector // Watches writes excluding their fsync.
-	slow            slowDetector
+	slow            slowDetector  // Watches writes excluding their fsync.
+	syncLatency     latencyFilter // Of the probes, which also run while the directory has no traffic.
+	slowSyncs       slowSyncDetector
 	probing         atomic.Bool  // A probe is in flight.
 	syncing         atomic.Bool  // The probe in flight has reached its fsync.
 	probingBuffered atomic.Bool  // A second probe, which does not sync, is in flight.
@@ -124,9 +143,9 @@ func (s *stallDetector) update(overdue, timeout time.Duration) {
 	}
 }
 
-// slowDetector turns the durations of the probes' buffered writes into a condition with hysteresis.
+// slowDetector turns the durations of the probes' operations into a condition with hysteresis.
 type slowDetector struct {
-	lastWasSlow atomic.Bool // The last completed write was slow.
+	lastWasSlow atomic.Bool // The last completed operation was slow.
 	active      atomic.Bool
 	pending     time.Duration // For how long lastWasSlow has differed from active.
 }
@@ -144,6 +163,54 @@ func (s *slowDetector) observe(interval, period time.Duration) bool {
 	s.pending = 0
 	s.active.Store(slow)
 	return true
+}
+
+// slowSyncDetector is a slowDetector that recovers later after each relapse. A disk that is slow only under the load
+// of a leader seems to recover whenever it has yielded, and would otherwise move the leaderships indefinitely.
+type slowSyncDetector struct {
+	slowDetector
+	recoveryPeriod time.Duration // Zero unless the condition has been active recently.
+	inactiveFor    time.Duration
+}
+
+// observe records one check and reports whether the condition has changed.
+func (s *slowSyncDetector) observe(isSlow bool, interval time.Duration) bool {
+	s.lastWasSlow.Store(isSlow)
+	if s.active.Load() {
+		return s.slowDetector.observe(interval, s.recoveryPeriod)
+	}
+	s.inactiveFor += interval
+	if s.inactiveFor > maxSyncRecoveryPeriod {
+		s.recoveryPeriod = 0
+	}
+	if !s.slowDetector.observe(interval, slowSyncPeriod) {
+		return false
+	}
+	s.inactiveFor = 0
+	s.recoveryPeriod = min(max(4*s.recoveryPeriod, slowSyncPeriod), maxSyncRecoveryPeriod)
+	return true
+}
+
+// latencyFilter holds the latest samples of a latency. Their median ignores a single outlier.
+type latencyFilter struct {
+	mu      sync.Mutex
+	samples [3]time.Duration
+}
+
+func (f *latencyFilter) add(sample time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	copy(f.samples[1:], f.samples[:])
+	f.samples[0] = max(sample, 1) // A coarse clock can measure zero, which stands for no sample.
+}
+
+// median returns zero until there are two samples.
+func (f *latencyFilter) median() time.Duration {
+	f.mu.Lock()
+	sorted := f.samples
+	f.mu.Unlock()
+	slices.Sort(sorted[:])
+	return sorted[len(sorted)/2]
 }
 
 type dirStateChange struct {
@@ -184,6 +251,7 @@ func (s *Store) DirStatuses() []DirStatus {
 		status.Overdue = time.Duration(d.health.durable.overdue.Load())
 		status.WriteOverdue = time.Duration(d.health.buffered.overdue.Load())
 		status.WritesSlow = d.health.slow.active.Load()
+		status.SyncsSlow = d.health.slowSyncs.active.Load()
 		status.WritesBlocked = d.health.buffered.stalled.Load()
 		status.Full = d.health.full.Load()
 		status.Slow = status.State < DirStalled && status.Overdue > 0
@@ -256,6 +324,36 @@ func (d *logDir) checkWriteSpeed(interval, timeout time.Duration) {
 		d.logger.Warn("log directory is slow; its replicas yield to healthy ones until it recovers", "dir", d.path)
 	default:
 		d.logger.Info("log directory is no longer slow", "dir", d.path)
+	}
+}
+
+// SyncLatency returns how long a sync takes in the slowest online log directory, or zero if that is unknown.
+// It performs no I/O.
+func (s *Store) SyncLatency() (latency time.Duration) {
+	for _, d := range s.logDirs {
+		if d.failed.Load() == nil {
+			// A sync that hangs yields no sample.
+			latency = max(latency, d.health.syncLatency.median(), time.Duration(d.health.durable.overdue.Load()))
+		}
+	}
+	return latency
+}
+
+// CompareSyncLatency updates DirStatus.SyncsSlow and logs a change. peers is the SyncLatency of the other brokers.
+// If it is zero, no sync counts as slow. It must be called every interval, from one goroutine, and performs no I/O.
+func (s *Store) CompareSyncLatency(peers, interval time.Duration) {
+	for _, d := range s.logDirs {
+		latency := d.health.syncLatency.median()
+		isSlow := peers > 0 && latency >= slowSync && latency/slowSyncFactor >= peers
+		switch detector := &d.health.slowSyncs; {
+		case !detector.observe(isSlow, interval):
+		case isSlow:
+			d.logger.Warn("log directory syncs far slower than those of other brokers; check the disk",
+				"dir", d.path, "latency", latency, "peerLatency", peers, "recoveryPeriod", detector.recoveryPeriod)
+		default:
+			d.logger.Info("log directory no longer syncs slower than those of other brokers",
+				"dir", d.path, "latency", latency, "peerLatency", peers)
+		}
 	}
 }
 
@@ -368,7 +466,9 @@ func (d *logDir) writeProbe(size int, syncing *atomic.Bool) error {
 	}
 	if err == nil && syncing != nil {
 		syncing.Store(true)
+		start = monotonic.Now()
 		err = f.Sync()
+		d.health.syncLatency.add(monotonic.Now().Sub(start))
 		syncing.Store(false)
 	}
 	return errors.Join(err, f.Close())

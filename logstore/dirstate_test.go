@@ -257,6 +257,85 @@ func TestDirIsSlowOnlyWhileWritesArePersistentlySlow(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
+// syncSpeedTest is a store whose probes' syncs advance a fake clock.
+type syncSpeedTest struct {
+	*Store
+	latency time.Duration
+}
+
+func newSyncSpeedTest(t *testing.T) *syncSpeedTest {
+	s := new(syncSpeedTest)
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+	disk := slowProbeFS{vfs.NewMem(), func(op vfs.Op) {
+		if op == vfs.OpSync {
+			clk.Advance(s.latency)
+		}
+	}}
+	var err error
+	s.Store, err = testStore(t, disk, Options{Clock: clk, ManualScheduling: true})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close(1)) })
+	return s
+}
+
+// checksUntilChange runs one check a second, at most limit times. It returns after how many SyncsSlow changed, or 0.
+func (s *syncSpeedTest) checksUntilChange(latency, peers time.Duration, limit int) int {
+	s.latency = latency
+	wasSlow := s.DirStatuses()[0].SyncsSlow
+	for checks := 1; checks <= limit; checks++ {
+		checkDirsAndWait(s.Store)
+		s.CompareSyncLatency(peers, time.Second)
+		if s.DirStatuses()[0].SyncsSlow != wasSlow {
+			return checks
+		}
+	}
+	return 0
+}
+
+func TestSyncsAreSlowOnlyIfFarSlowerThanPeers(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		latency, peers time.Duration
+		wantSlow       bool
+	}{
+		"far slower":            {100 * ms, 25 * ms, true},
+		"somewhat slower":       {100 * ms, 26 * ms, false},
+		"equally slow":          {700 * ms, 700 * ms, false},
+		"hard disk beside SSDs": {49 * ms, ms, false},
+		"no peers":              {700 * ms, 0, false},
+	} {
+		s := newSyncSpeedTest(t)
+		require.Zero(t, s.SyncLatency(), name)
+		require.Equal(t, c.wantSlow, s.checksUntilChange(c.latency, c.peers, 60) > 0, name)
+		require.Equal(t, c.latency, s.SyncLatency(), name)
+	}
+}
+
+func TestSlowSyncsMustPersistAndRecoverLaterAfterEachRelapse(t *testing.T) {
+	const fast, slow = time.Millisecond, 100 * time.Millisecond
+	const hour = 3600
+	s := newSyncSpeedTest(t)
+	require.Zero(t, s.checksUntilChange(slow, fast, 11))
+	require.Zero(t, s.checksUntilChange(fast, fast, 3))
+	// The median follows one check late.
+	for _, recoveryChecks := range []int{13, 49, 193, 769, 901, 901} {
+		require.Equal(t, 13, s.checksUntilChange(slow, fast, hour))
+		require.Equal(t, recoveryChecks, s.checksUntilChange(fast, fast, hour))
+	}
+	require.Zero(t, s.checksUntilChange(fast, fast, 901))
+	require.Zero(t, s.checksUntilChange(slow, fast, 6))
+	require.Zero(t, s.checksUntilChange(fast, fast, 1))
+	require.Equal(t, 6, s.checksUntilChange(slow, fast, hour), "one prompt sync does not restart the period")
+	require.Equal(t, 13, s.checksUntilChange(fast, fast, hour), "the relapses are forgotten")
+}
+
+func TestHungSyncCountsTowardSyncLatency(t *testing.T) {
+	s := newSyncSpeedTest(t)
+	s.checksUntilChange(time.Millisecond, 0, 3)
+	s.dirs[0].health.durable.observe(true, time.Second, time.Minute)
+	require.Equal(t, time.Second, s.SyncLatency())
+}
+
 func TestDirWithOverdueWriteIsPreferredToStalledDir(t *testing.T) {
 	s, err := openTwoDirStore(t, vfs.NewMem())
 	require.NoError(t, err)

@@ -23,7 +23,8 @@ import (
 //   - With flush.messages=1, the low watermark that DeleteRecords waits for counts only durable log start
 //     offsets. A follower leaves the fetch session for these too.
 //
-// With flush.messages=1, every record below the high watermark is therefore durable on the entire ISR.
+// With flush.messages=1, every record below the high watermark is therefore durable on the entire ISR, unless
+// it was committed under another config. Recovery and elections must not infer durability from the config.
 
 // flushListener implements logstore.FlushListener for a Partition.
 type flushListener Partition

@@ -223,7 +223,7 @@ func (m *Manager) maybeSplitFetchersByDir(image *metadata.Image) {
 	dirs := m.o.Store.DirStatuses()
 	dirs = dirs[:min(len(dirs), len(config.Get(m.o.Config(), config.LogDirs)))] // Omit a metadata directory.
 	isStalled := func(d logstore.DirStatus) bool {
-		return d.Overdue >= dirStallToSplit || d.WritesBlocked || d.WritesSlow
+		return d.Overdue >= dirStallToSplit || d.WritesBlocked || d.WritesSlow || d.SyncsSlow
 	}
 	if len(dirs) < 2 || !slices.ContainsFunc(dirs, isStalled) {
 		return

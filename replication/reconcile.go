@@ -143,6 +143,9 @@ func (m *Manager) CheckReplicas() {
 	var uncreated recovery.Tick // The creation of a log may be blocked by any directory that is still in use.
 	for _, d := range m.o.Store.DirStatuses() {
 		condition := dirCondition(d.State, d.WritesBlocked, d.Full, d.WritesSlow)
+		if d.SyncsSlow {
+			condition = max(condition, recovery.Slow)
+		}
 		if condition != recovery.Healthy {
 			unhealthy[d.ID] = recovery.Tick{Dir: condition, IsDirStalled: d.State == logstore.DirStalled}
 		}

@@ -46,6 +46,9 @@ func (m *Machine) brokerHeartbeat(
 	if newEvidence(v).report(b.ID).support == reportsSupported {
 		privatetag.ComparesLogs.Set(&resp.UnknownTags)
 	}
+	if latency := v.Heartbeats.peerSyncLatency(v.Image, b.ID); latency > 0 {
+		privatetag.SyncLatency.Response().Set(&resp.UnknownTags, int64(latency))
+	}
 	hasComparisons := v.Heartbeats.hasComparisons(v.Image)
 
 	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)

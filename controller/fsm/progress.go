@@ -37,6 +37,7 @@ type brokerReport struct {
 	suspected, unreachable []int32
 	logs                   map[partitionID]metadata.LogPosition
 	metadataBlocked        bool
+	syncLatency            time.Duration // Zero if it is unknown.
 }
 
 // recordReport stores the report of a heartbeat and reports whether it may allow an election.
@@ -48,11 +49,13 @@ func (s *brokerSession) recordReport(req *kmsg.BrokerHeartbeatRequest) (mayElect
 		s.report = brokerReport{support: reportsUnsupported}
 		return isFirst
 	}
+	syncLatency, _, _ := privatetag.SyncLatency.Request().Get(&req.UnknownTags)
 	s.report = brokerReport{
 		support:         reportsSupported,
 		suspected:       r.Suspected,
 		unreachable:     r.Unreachable,
 		metadataBlocked: r.MetadataBlocked,
+		syncLatency:     time.Duration(syncLatency),
 	}
 	if len(r.Logs) > 0 {
 		s.report.logs = make(map[partitionID]metadata.LogPosition, len(r.Logs))
@@ -439,6 +442,23 @@ func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBett
 		}
 	}
 	return 2*better >= total
+}
+
+// peerSyncLatency returns the median sync latency of the unfenced brokers other than id, or zero if none has
+// reported one. Of two middle values it returns the higher. As in areHalfBetter, a broker that is far slower than
+// the result is thus far slower than at least half of the brokers, counting itself.
+func (h *HeartbeatManager) peerSyncLatency(image *metadata.Image, id int32) time.Duration {
+	var latencies []time.Duration
+	for peer, session := range h.unfencedSessions(image) {
+		if peer.ID != id && session.report.syncLatency > 0 {
+			latencies = append(latencies, session.report.syncLatency)
+		}
+	}
+	if len(latencies) == 0 {
+		return 0
+	}
+	slices.Sort(latencies)
+	return latencies[len(latencies)/2]
 }
 
 // hasStoppedApplying reports whether a broker's metadata offset has not advanced for three session

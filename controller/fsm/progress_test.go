@@ -265,6 +265,37 @@ func TestUncleanRecoveryWaitsForResignedReplicaOnlyIfItsLogIsLongest(t *testing.
 	}
 }
 
+func TestHeartbeatResponseHasSyncLatencyOfPeers(t *testing.T) {
+	for name, c := range map[string]struct {
+		latencies [3]int64 // Zero is not reported.
+		commands  []string
+		want      int64 // For broker 1.
+	}{
+		"one slow broker":  {latencies: [3]int64{100, 2, 1}, want: 2},
+		"two slow brokers": {latencies: [3]int64{100, 90, 1}, want: 90},
+		"fenced peer":      {latencies: [3]int64{100, 90, 1}, commands: []string{"disconnect 2"}, want: 1},
+		"one peer reports": {latencies: [3]int64{100, 0, 1}, want: 1},
+		"no peer reports":  {latencies: [3]int64{100, 0, 0}},
+	} {
+		s := newProgressScenario(t, "1/2/3")
+		heartbeat := func(id int32) (peers int64) {
+			req := &kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: s.image.Broker(id).Epoch}
+			privatetag.ReplicaReport.Set(&req.UnknownTags, nil)
+			if latency := c.latencies[id-1]; latency > 0 {
+				privatetag.SyncLatency.Request().Set(&req.UnknownTags, latency)
+			}
+			_, resp := s.machine.brokerHeartbeat(s.view(), req)
+			peers, _, err := privatetag.SyncLatency.Response().Get(&resp.UnknownTags)
+			require.NoError(t, err)
+			return peers
+		}
+		heartbeat(2)
+		heartbeat(3)
+		s.run(c.commands...)
+		require.Equal(t, c.want, heartbeat(1), name)
+	}
+}
+
 func TestBrokerWithBlockedMetadataIsFencedOnlyIfPeersAreBetter(t *testing.T) {
 	for blocked, wantFenced := range map[int32]bool{1: true, 2: false, 3: false} {
 		s := newProgressScenario(t, "1/2/3")

@@ -35,6 +35,8 @@ type MonitorOptions struct {
 	Config *config.Values
 	// SelfRepair returns the current value of minikafka.self.repair.enable.
 	SelfRepair func() bool
+	// IsDurable reports whether the broker currently syncs records before it acknowledges them.
+	IsDurable func() bool
 	// Standalone is true if this node is the only controller.
 	Standalone bool
 	Store      *logstore.Store
@@ -63,6 +65,8 @@ type monitor struct {
 	checksBehind int
 	// wantsFence is true while the broker asks to be fenced because it cannot apply metadata.
 	wantsFence atomic.Bool
+	// hasResignedAsSlow is true once the controller has resigned, until the metadata directory's syncs are prompt.
+	hasResignedAsSlow bool
 }
 
 // StartMonitor starts checking the directories and acting on their states (docs/design/replication.md). It returns
@@ -89,8 +93,10 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 				return
 			}
 			m.opts.Store.CheckDirs(interval, timeout)
+			m.compareSyncLatency(interval)
 			if m.opts.SelfRepair() {
 				m.handleStalledDirs(stalledChecks)
+				m.resignControllerIfSlow()
 			}
 			dir := m.reportDirStates()
 			unreported += interval
@@ -122,6 +128,33 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 		cancel()
 		<-checksDone
 		<-actionsDone
+	}
+}
+
+// compareSyncLatency reports the broker's sync latency to the controller, and compares its log directories with
+// those of the other brokers.
+func (m *monitor) compareSyncLatency(interval time.Duration) {
+	if m.opts.Lifecycle == nil {
+		return
+	}
+	peers := m.opts.Lifecycle.ExchangeSyncLatency(m.opts.Store.SyncLatency())
+	if !m.opts.IsDurable() {
+		peers = 0 // Writes do not wait for syncs, which take long on any disk that has much to write back.
+	}
+	m.opts.Store.CompareSyncLatency(peers, interval)
+}
+
+// resignControllerIfSlow moves the active controller away from a disk with slow syncs, for which every metadata
+// change waits. It does so only once, because the other voters may be slow too.
+func (m *monitor) resignControllerIfSlow() {
+	isSlow := slices.ContainsFunc(m.opts.Store.DirStatuses(), func(d logstore.DirStatus) bool {
+		return d.Metadata && d.SyncsSlow
+	})
+	switch {
+	case !isSlow || m.opts.Controller == nil:
+		m.hasResignedAsSlow = false
+	case !m.hasResignedAsSlow:
+		m.hasResignedAsSlow = m.opts.Controller.ResignForSlowDisk()
 	}
 }
 

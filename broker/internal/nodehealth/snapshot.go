@@ -357,6 +357,9 @@ func (m *Monitor) addDirFaults(n *health.Node, image *metadata.Image) {
 		if d.WritesSlow && d.State < logstore.DirStalled {
 			n.SlowDirs = append(n.SlowDirs, d.Path)
 		}
+		if d.SyncsSlow && !d.WritesSlow && d.State < logstore.DirStalled {
+			n.SlowSyncDirs = append(n.SlowSyncDirs, d.Path)
+		}
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
 			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
 			d.State = logstore.DirStalled

@@ -74,6 +74,9 @@ type Machine struct {
 	report          metadata.ReplicaReport
 	fenced          bool      // According to the last heartbeat response, or Manager.SetFenced.
 	due             time.Time // Time of the next request.
+	// syncLatency is this broker's, and peerSyncLatency that of the others in the last heartbeat response.
+	// Each is zero if it is unknown.
+	syncLatency, peerSyncLatency time.Duration
 	// ignoresLogs is true if the last request was a heartbeat whose response lacked privatetag.ComparesLogs.
 	ignoresLogs bool
 	// State has changed since the last request, so the next one is due immediately.
@@ -130,6 +133,13 @@ func (m *Machine) SetReport(r metadata.ReplicaReport) {
 	r.MetadataBlocked = m.report.MetadataBlocked
 	m.dirty = m.dirty || !bytes.Equal(r.Encode(), m.report.Encode())
 	m.report = r
+}
+
+// ExchangeSyncLatency sets the sync latency to send in the next heartbeats. It returns that of the other brokers,
+// according to the last response. Zero means unknown.
+func (m *Machine) ExchangeSyncLatency(latency time.Duration) (peers time.Duration) {
+	m.syncLatency = latency
+	return m.peerSyncLatency
 }
 
 // ControllerIgnoresLogs reports whether the last response came from a controller that does not compare the
@@ -215,6 +225,9 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req.WantFence = isStarting || m.metadataStalled
 	req.WantShutdown = m.stopping
 	privatetag.ReplicaReport.Set(&req.UnknownTags, m.report.Encode())
+	if m.syncLatency > 0 {
+		privatetag.SyncLatency.Request().Set(&req.UnknownTags, int64(m.syncLatency))
+	}
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
@@ -282,6 +295,8 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 	m.caughtUp = m.caughtUp || r.IsCaughtUp
 	m.fenced = r.IsFenced
 	m.ignoresLogs = !privatetag.ComparesLogs.IsSet(&r.UnknownTags)
+	peerSyncLatency, _, _ := privatetag.SyncLatency.Response().Get(&r.UnknownTags)
+	m.peerSyncLatency = time.Duration(peerSyncLatency)
 	m.due = now.Add(m.interval)
 	switch {
 	case r.ShouldShutdown:

@@ -90,6 +90,13 @@ func (mgr *Manager) SetMetadataStalled(blocked, stalled bool) {
 	mgr.updateMachine(func(m *Machine) { m.SetMetadataStalled(blocked, stalled) })
 }
 
+// ExchangeSyncLatency calls Machine.ExchangeSyncLatency.
+func (mgr *Manager) ExchangeSyncLatency(latency time.Duration) (peers time.Duration) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.ExchangeSyncLatency(latency)
+}
+
 // MetadataStalled reports whether the metadata directory is stalled and the broker is known to be fenced,
 // so that other brokers have newer metadata. If they have the same fault, the broker is not fenced.
 func (mgr *Manager) MetadataStalled() bool {

@@ -390,6 +390,7 @@ func TestSchemaRegistryFaultIsReportedOnce(t *testing.T) {
 func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
 	for code, inject := range map[Code]func(*Node){
 		PeerUnreachable:    func(n *Node) { n.UnreachableBrokers = []int32{1} },
+		DiskSlow:           func(n *Node) { n.SlowSyncDirs = []string{"/data"} },
 		SlowCommits:        func(n *Node) { n.SlowCommits.Add("t", 0) },
 		HangingTransaction: func(n *Node) { n.HangingTransactions.Add("t", 0) },
 		CompactionFailed:   func(n *Node) { n.Uncleanable.Add("t", 0) },

@@ -717,6 +717,10 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 		message := fmt.Sprintf("disk of node %d (%s) takes more than a second per write", n.ID, path)
 		r.add(Problem{Code: DiskSlow, Severity: Degraded, Node: &n.ID, Message: message})
 	}
+	for _, path := range n.SlowSyncDirs {
+		message := fmt.Sprintf("disk of node %d (%s) syncs far slower than those of the other brokers", n.ID, path)
+		r.add(Problem{Code: DiskSlow, Severity: Degraded, Node: &n.ID, Message: message})
+	}
 	for _, peer := range n.UnreachableBrokers {
 		if !s.isFenced(peer) && !s.isFenced(n.ID) { // Fencing is already reported.
 			message := fmt.Sprintf("broker %d cannot reach broker %d", n.ID, peer)

@@ -148,6 +148,8 @@ type Node struct {
 	FetchError     string       `json:"fetchError,omitempty"`
 	// SlowDirs lists the directories whose writes complete, but persistently take a second or more.
 	SlowDirs []string `json:"slowDirs,omitempty"`
+	// SlowSyncDirs lists the other directories whose syncs persistently take far longer than on other brokers.
+	SlowSyncDirs []string `json:"slowSyncDirs,omitempty"`
 	// UnreachableBrokers lists the unfenced brokers that do not respond to this one.
 	UnreachableBrokers []int32 `json:"unreachableBrokers,omitempty"`
 	// AwaitingPeer holds the partitions that the node leads after an unclean shutdown, but does not serve

@@ -136,6 +136,10 @@ const (
 	// ReplicaHighWatermark accompanies ReplicaLogEnd.
 	ReplicaHighWatermark Padded[HighWatermark] = 10_228
 
+	// SyncLatency is a field of BrokerHeartbeat, in nanoseconds. The request is how long a sync takes on the
+	// broker, and the response how long it takes on the other brokers. Either is absent if it is unknown.
+	SyncLatency Call[int64, int64] = 10_229
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change.
 	AppliedOffset Field[int64] = 0x6d6b

@@ -454,6 +454,19 @@ func TestPowerLossRules(t *testing.T) {
 	require.True(t, r.apply(uncleanlyElected()).Actions.Has(ReportPowerLoss))
 }
 
+func TestSlowReplicaKeepsFetchingAndLeavesAgainAfterRecall(t *testing.T) {
+	slow := Tick{Dir: Slow}
+	r := open(newPartition("123", "", "---"), intactLog())
+	require.Equal(t, DegradedDirectory, r.send(slow).Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("23", "", "D--")).send(slow).Directory)
+	require.Less(t, Slow, r.StopsFetchingAt)
+	require.Equal(t, RealDirectory, r.apply(newPartition("2", "", "D--")).send(slow).Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("2", "", "---")).send(slow).Directory)
+	require.Equal(t, DegradedDirectory, r.apply(newPartition("21", "", "---")).send(slow).Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("21", "", "D--")).send(slow).Directory, "it is needed")
+	require.Equal(t, DegradedDirectory, r.apply(newPartition("213", "", "D--")).send(slow).Directory)
+}
+
 func TestResignationRules(t *testing.T) {
 	stalled := Tick{Dir: Degraded, IsDirStalled: true}
 	r := open(newPartition("123", "", "---"), intactLog()).send(stalled)

@@ -28,6 +28,9 @@ type Condition int8
 // The values of a Condition.
 const (
 	Healthy Condition = iota
+	// Slow means that the replica's syncs take far longer than those of other brokers. It yields like a degraded
+	// replica, but keeps fetching outside the ISR, so that it can rejoin at once if the partition needs it.
+	Slow
 	// Degraded means that the replica can append and serve reads, but its fsyncs stall, its writes are slow, or it
 	// has corrupt records that no peer can repair.
 	Degraded
@@ -72,7 +75,8 @@ type resignationHistory struct {
 	// returning is true if the last decision was RealDirectory.
 	returning bool
 	// recalled is true if the replica had to return despite its fault. It does not report itself as
-	// degraded again until it has recovered, or it would leave and return indefinitely.
+	// degraded again until it has recovered, or it would leave and return indefinitely. A Slow replica is
+	// exempt: it leaves again when its peers are back. Only a controller that checks CanSpare compares sync latencies.
 	recalled bool
 }
 
@@ -91,7 +95,7 @@ func (s *stepper) resign(e Tick) {
 	})
 	history.returning = directory == RealDirectory
 	hasReturned := history.recalled || history.returning
-	history.recalled = condition != Healthy && hasReturned
+	history.recalled = condition > Slow && hasReturned
 	if !s.drainBeforeYield(directory, e.IsDirStalled) {
 		s.out.Directory = directory
 	}
@@ -113,7 +117,7 @@ type resignInput struct {
 //  2. Its directory has failed: it reports that directory.
 //  3. The partition has no leader, and the replica could lead: it returns.
 //  4. It is healthy: it returns.
-//  5. It is degraded: see decideDegraded.
+//  5. It is slow or degraded: see decideDegraded.
 //  6. It cannot replicate, and the ISR can spare it: it resigns.
 //  7. It is the last usable ISR member: it stays.
 //
@@ -138,7 +142,7 @@ func decideResignation(in resignInput) Directory {
 		return assignIf(marked || in.returning, RealDirectory)
 	case in.condition == Healthy:
 		return assignIf(marked, RealDirectory)
-	case in.condition == Degraded:
+	case in.condition <= Degraded:
 		return in.decideDegraded()
 	case hasSuccessor:
 		// This also applies to a resigned replica that a late fetch has put back in the ISR.
@@ -151,7 +155,7 @@ func decideResignation(in resignInput) Directory {
 	return assignIf(mustReport && slices.ContainsFunc(in.state.Directories, isFaultMarker), DegradedDirectory)
 }
 
-// decideDegraded is the part of decideResignation for Degraded.
+// decideDegraded is the part of decideResignation for Slow and Degraded.
 func (in *resignInput) decideDegraded() Directory {
 	state := in.state
 	self := in.self
