@@ -132,7 +132,7 @@ func doctorCommand() *cobra.Command {
 "cluster health" finds, and look for low disk space, clock skew, nodes with different versions, and a low
 open file limit on this host.
 Show whether the cluster survives the loss of any one node or rack, and what would stop. Show whether
-durable mode is on, and warn if the brokers disagree on it or topics turn it off. List the findings about
+the brokers sync each write, and warn if they disagree or topics opt out. List the findings about
 applications and the readers whose records have stopped, if the brokers record what their clients do.
 
 --bundle also writes an archive for a bug report, with the checks, health, quorum, partitions, groups,

@@ -56,7 +56,7 @@ func exceptions() []exception {
 	isEnabled := func(value, other string) bool { return value == "true" && other != "true" }
 	return []exception{
 		{[]string{"flush.messages", "flush.ms"}, [2]rule{unlessWeakerAndImplicit, unlessWeaker}, isHigher,
-			"a copy must not turn off the destination's durable mode"},
+			"a copy must not stop the destination from syncing each write"},
 		{[]string{"min.insync.replicas"}, [2]rule{unlessWeakerAndImplicit, never}, isLower,
 			"it depends on the number of replicas in the destination"},
 		{[]string{"unclean.leader.election.enable"}, [2]rule{unlessWeakerAndImplicit, never}, isEnabled,

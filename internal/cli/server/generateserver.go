@@ -267,7 +267,8 @@ minikafka.schema.registry.listeners=https://:8081
 # Keep the clients' recent activity in memory, for "minikafka trace" and the console's findings.
 minikafka.activity.enable=true
 
-# Make a backup every hour, and keep it for a week. An empty URL disables backups.
+# Make a backup every hour. An empty URL disables backups. A backup expires after a week, unless it is
+# the newest or all brokers have been down since. "minikafka backup adopt" lets the latter expire too.
 minikafka.backup.url=%s
 minikafka.backup.interval.ms=3600000
 minikafka.backup.retention.ms=604800000
