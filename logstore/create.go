@@ -34,7 +34,7 @@ func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redun
 		return nil, err
 	}
 	l.topicID = topicID
-	if err := s.dirs.syncRenamesOf(tp, d); err != nil {
+	if err := s.syncRenamesOf(tp, d); err != nil {
 		return nil, err
 	}
 	if err := l.create(r); err != nil {

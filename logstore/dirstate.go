@@ -101,8 +101,8 @@ type dirHealth struct {
 	probingBuffered atomic.Bool  // A second probe, which does not sync, is in flight.
 	retrying        atomic.Int32 // Number of operations that retryFS is retrying.
 	deleting        atomic.Int32 // Number of rolls that retention is waiting for.
-	// flushesAwaitingSpace is the number of logs whose last sync has failed for lack of space.
-	flushesAwaitingSpace atomic.Int32
+	// syncsAwaitingSpace is the number of syncs that retryFS is retrying.
+	syncsAwaitingSpace atomic.Int32
 	// usesReserveFiles is set from the release of a reserve file until all of them are restored.
 	usesReserveFiles atomic.Bool
 	hasBallast       atomic.Bool

@@ -75,7 +75,7 @@ func (d *logDir) accountWrite(n int64, sparesReserve bool) error {
 // while reserve files are in use, because the directory may have run out of inodes.
 func (l *Log) checkSpace(p *preparedAppend, c *Config, sparesReserve bool) error {
 	d := l.logDir()
-	if sparesReserve && d.health.flushesAwaitingSpace.Load() > 0 { // The free space does not show this.
+	if sparesReserve && d.health.syncsAwaitingSpace.Load() > 0 { // The free space does not show this.
 		return fmt.Errorf("%w: %s", ErrDiskFull, d.path)
 	}
 	if sparesReserve && d.isExhausted() {

@@ -43,6 +43,9 @@ var (
 	errCompactionOverflow = errors.New("compacted data is too large")
 )
 
+// isDiskFullError reports whether err is ErrDiskFull, after which the log and its directory are still online.
+func isDiskFullError(err error) bool { return errors.Is(err, ErrDiskFull) }
+
 // isContentError reports whether err was caused by the data in one partition rather than by the
 // disk. Such an error must never take the log directory offline: it would recur after a restart,
 // and possibly on every replica.

@@ -41,19 +41,6 @@ func (l *Log) flushLocked() error {
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):], end)
 }
 
-// flushOrAwaitSpace is like Flush, but waits for space if a sync lacks it. Meanwhile the directory rejects
-// producers. It waits without locks, because only the deletion of segments may free any.
-func (l *Log) flushOrAwaitSpace() error {
-	lacksSpace := func(err error) bool { return errors.Is(err, ErrDiskFull) }
-	if err := l.Flush(); !lacksSpace(err) {
-		return err
-	}
-	awaiting := &l.logDir().health.flushesAwaitingSpace
-	awaiting.Add(1)
-	defer awaiting.Add(-1)
-	return l.env.retry.do(l.path().get(), lacksSpace, l.Flush)
-}
-
 // flushInactive syncs all inactive segments and their indexes.
 func (l *Log) flushInactive() error {
 	l.flushMu.Lock()
@@ -121,7 +108,9 @@ func (l *Log) syncSegments(segments segmentList) error {
 func (l *Log) handleSyncError(s *segment, cause error) error {
 	if vfs.IsDiskFull(cause) && !l.env.standalone {
 		l.logDir().markFull()
-		if s.rewriteUnsynced() == nil {
+		l.logDir().invalidateRunningMarker() // After a kill, the page cache no longer proves that all writes survived.
+		// Writing them now also keeps the pages in the cache.
+		if err := s.rewriteUnsynced(); err == nil || vfs.IsDiskFull(err) {
 			return fmt.Errorf("%w: flushing %s: %w", ErrDiskFull, l.tp, cause)
 		}
 	}

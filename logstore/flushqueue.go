@@ -22,7 +22,7 @@ import (
 //     next one (group commit), which waits behind the other logs of the directory.
 //   - Every request is followed by a flush that starts after it, and then by a call of the listener.
 //   - Flushes continue until the log needs none, or until one fails.
-//   - A round waits for no lock of a log, so a log that is busy or stalled delays only itself.
+//   - A round waits for no log's flushMu or appendMu, so a log that is busy or stalled delays only itself.
 //   - Directories share no queue, lock or limit, so a stalled directory delays only its own logs.
 
 // MaxConcurrentFlushes is the number of logs of one directory that sync their own files at the same time. Each
@@ -171,7 +171,8 @@ func (q *flushQueue) checkRunning(interval time.Duration) (age time.Duration) {
 func (q *flushQueue) runOwnSync(f queuedFlush, started time.Duration) {
 	l := f.log
 	l.flushRequest.begin()
-	err := l.flushOrAwaitSpace()
+	// On a full disk it waits without locks, because only the deletion of segments may free space.
+	err := l.env.retry.doSync(l.path().get(), isDiskFullError, l.Flush)
 	if err == nil {
 		err = l.flushLogStart()
 	}

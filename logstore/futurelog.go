@@ -148,7 +148,7 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	if err := s.clearStaleCheckpoints(d, l.tp); err != nil {
 		return nil, err
 	}
-	if err := s.dirs.syncRenamesOf(l.tp, d); err != nil {
+	if err := s.syncRenamesOf(l.tp, d); err != nil {
 		return nil, err
 	}
 	next := s.newLog(l.tp, filepath.Join(d.path, l.tp.SuffixedDirName(layout.FutureDirSuffix)), d, *l.config.Load())

@@ -62,9 +62,8 @@ type journalHalf struct {
 // journal is the journal of one log directory.
 type journal struct {
 	dir      *logDir
-	retry    *retryFS
 	maxBytes int64
-	// isManual makes checkpoints run on the goroutine that requests them.
+	// isManual makes background work run on the goroutine that requests them.
 	isManual bool
 	// isClosed is set before the logs are closed. A closed log skips its syncs, so no checkpoint may complete.
 	isClosed    atomic.Bool
@@ -112,7 +111,7 @@ func (s *Store) openJournal(d *logDir) error {
 	//nolint:gosec // The global generator is ChaCha8, seeded by the operating system.
 	halves[0].Generation = rand.Uint64() >> 1
 	d.journal = &journal{
-		dir: d, retry: s.retry, maxBytes: s.opts.JournalBytes, isManual: s.opts.ManualFlushes,
+		dir: d, maxBytes: s.opts.JournalBytes, isManual: s.opts.ManualFlushes,
 		active: halves[0], previous: halves[1],
 	}
 	return nil
@@ -191,13 +190,25 @@ func (j *journal) hasEntriesOf(l *Log) bool {
 	return inActive || inPrevious
 }
 
-// queueCancellation cancels the entries of l with the next write. The caller must hold l.flushMu.
-func (j *journal) queueCancellation(l *Log) {
+// queueCancellation cancels the entries of l with the next write, and reports whether the queue was empty. The
+// caller must hold l.flushMu.
+func (j *journal) queueCancellation(l *Log) (isFirst bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	delete(j.active.logs, l)
 	delete(j.previous.logs, l)
 	j.cancellations = append(j.cancellations, l.tp)
+	return len(j.cancellations) == 1
+}
+
+// hasQueuedCancellation reports whether a cancellation of tp is not durable yet. j may be nil.
+func (j *journal) hasQueuedCancellation(tp TopicPartition) bool {
+	if j == nil {
+		return false
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Contains(j.cancellations, tp)
 }
 
 func (j *journal) queuedCancellations() []TopicPartition {
@@ -206,16 +217,33 @@ func (j *journal) queuedCancellations() []TopicPartition {
 	return j.cancellations
 }
 
-// writeCancellations makes the queued cancellations durable. On a full disk it waits for space. j may be nil.
+// writeCancellations makes the queued cancellations durable. j may be nil.
 func (j *journal) writeCancellations() error {
 	if j == nil || len(j.queuedCancellations()) == 0 {
 		return nil
 	}
-	return j.retry.do(journalPaths(j.dir.path)[0], vfs.IsDiskFull, func() error {
-		j.writeMu.Lock()
-		defer j.writeMu.Unlock()
-		return j.writeCancellationsLocked()
-	})
+	j.writeMu.Lock()
+	defer j.writeMu.Unlock()
+	return j.writeCancellationsLocked()
+}
+
+// startCancellation is like queueCancellation, but also writes the queue in the background. On a full disk,
+// the next write does that.
+func (j *journal) startCancellation(l *Log) {
+	if isFirst := j.queueCancellation(l); isFirst {
+		j.runInBackground(func() {
+			for len(j.queuedCancellations()) > 0 && j.writeCancellations() == nil {
+			}
+		})
+	}
+}
+
+func (j *journal) runInBackground(f func()) {
+	if j.isManual {
+		f()
+	} else {
+		go f()
+	}
 }
 
 func (j *journal) writeCancellationsLocked() error {
@@ -256,11 +284,7 @@ func (j *journal) rotateLocked() bool {
 
 // startCheckpoint empties the previous file in the background. It must follow each successful rotateLocked.
 func (j *journal) startCheckpoint(empty func(*journalfile.Writer) error) {
-	if j.isManual {
-		j.checkpoint(empty)
-	} else {
-		go j.checkpoint(empty)
-	}
+	j.runInBackground(func() { j.checkpoint(empty) })
 }
 
 // checkpoint flushes the logs of the previous file and then empties it. After an error, the next checkpoint

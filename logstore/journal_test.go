@@ -165,12 +165,15 @@ func TestCleanShutdownRemovesJournal(t *testing.T) {
 	require.Equal(t, want, readAll(t, reopenStore(t, disk).Log(f.logs[0].tp)))
 }
 
-func TestShutdownKeepsJournalForCorruptLog(t *testing.T) {
+func TestShutdownSyncsCorruptLog(t *testing.T) {
 	f := newJournalFixture(t, 1, Options{})
 	f.produce("a")
 	want := readAll(t, f.logs[0])
 	f.logs[0].markCorrupt(errors.New("injected"))
 	require.NoError(t, f.store.Close(1))
+	require.NoError(t, f.disk.SyncDir("/d"))
+	_, err := f.disk.Stat("/d/.journal-0")
+	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.Equal(t, want, readAll(t, reopenStore(t, f.cutPower()).Log(f.logs[0].tp)))
 }
 
@@ -323,13 +326,11 @@ func TestLogsSyncTheirOwnFilesIfJournalCannotGrow(t *testing.T) {
 	f.requireRecovered(f.cutPower())
 }
 
-func TestDeletionOfJournaledLogWritesNothing(t *testing.T) {
+func TestDeletedLogStaysDeleted(t *testing.T) {
 	f := newJournalFixture(t, 1, Options{})
 	f.produce("a")
-	f.fault = vfs.FailNth(vfs.OpWrite, "", 1, true, syscall.ENOSPC)
-	f.synced = nil
 	require.NoError(t, f.store.Delete(f.logs[0].tp))
-	require.Empty(t, f.synced)
+	require.Empty(t, reopenStore(t, f.cutPower()).Partitions())
 }
 
 // lateAllocationFS lacks space only in a sync. Like Linux, it then never writes the failed pages, and

@@ -15,10 +15,10 @@ import (
 //
 //   - An entry continues durable bytes of the active segment, whose directory entries are durable too. The only
 //     exception is a new log, which a replay can create from its first entry.
-//   - While a replay could write to a segment, that file only grows or is deleted. Before a log truncates or
-//     rewrites a segment, or moves, it syncs its files and durably cancels its entries (leaveJournal).
-//   - A deleted or stray log only queues its cancellation, which becomes durable with its rename
-//     (logDir.syncRenames). Both precede the next log of that name.
+//   - While a replay could write to a segment, its batches do not change, unless it is deleted. Before a log truncates
+//     or rewrites a segment, or moves, it syncs its files and durably cancels its entries (leaveJournal).
+//   - A deleted or stray log does not wait for its cancellation, so a crash can bring it back, as if it had not been
+//     renamed yet. The cancellation and the rename are durable before the next log of that name (logDir.syncRenames).
 //   - The journal does not advance the recovery point, so recovery verifies replayed bytes like any unflushed ones.
 
 // maxJournalEntryBytes is the amount of new bytes above which a log syncs its own segment. Writing more
@@ -58,7 +58,7 @@ func (l *Log) addJournalEntry(frame *journalfile.Frame) (r journaledRange, ok bo
 	s := l.segments().active()
 	isReachable := l.dirDurable && !l.dirDirty.Load()
 	canBeCreated := l.isNew && s.base == 0
-	continuesDurableBytes := s.base <= l.durableEnd() && !s.truncated.Load()
+	continuesDurableBytes := s.base <= l.durableEnd() && !s.truncated.Load() && !s.syncFailed.Load()
 	position := s.durableSize()
 	r = journaledRange{segment: s, size: s.size.Load()}
 	if (!isReachable && !canBeCreated) || !continuesDurableBytes || r.size == position {
@@ -100,7 +100,10 @@ func (l *Log) leaveJournal() error {
 		}
 		j.queueCancellation(l)
 	}
-	return j.writeCancellations()
+	if !j.hasQueuedCancellation(l.tp) { // A failed call leaves one.
+		return nil
+	}
+	return l.env.retry.do(l.path().get(), isDiskFullError, j.writeCancellations)
 }
 
 // syncJournaledFiles syncs what the log's entries cover. Unlike a flush, it creates no file, so it also works on
@@ -127,14 +130,14 @@ func (l *Log) flushJournaled(j *journal) error {
 	return l.flushLocked()
 }
 
-// cancelEntriesForRename prepares the rename of a deleted or stray log to dir. A deletion needs no disk space.
+// cancelEntriesForRename prepares the rename of a deleted or stray log to dir. A deletion does not wait for the disk.
 // The caller must hold flushMu.
 func (l *Log) cancelEntriesForRename(dir string) error {
 	j := l.logDir().journal
 	if !j.hasEntriesOf(l) {
 		return nil
 	}
-	defer j.queueCancellation(l)
+	defer j.startCancellation(l)
 	if strings.HasSuffix(dir, layout.DeleteDirSuffix) {
 		return nil
 	}

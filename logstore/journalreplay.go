@@ -31,7 +31,8 @@ import (
 //   - the file has the entry's anchor bytes, so that the entry continues it;
 //   - the file has no other valid batch where the entry has one, and no later segment has the entry's offsets.
 //
-// A damaged journal ends early. Its logs are then recovered like any that have lost their unflushed end.
+// A damaged journal ends early. Its logs are then recovered like any that have lost their unflushed end, or whose
+// truncation was interrupted.
 
 // journalSource is a journal file at startup.
 type journalSource struct {
@@ -60,6 +61,7 @@ type replayedSegment struct {
 type journalReplay struct {
 	dir      *logDir
 	files    *fileCache
+	retry    *retryFS
 	sources  [2]journalSource // The older file comes first.
 	segments map[segmentName]*replayedSegment
 	buf      []byte
@@ -71,7 +73,7 @@ var errOtherRecords = errors.New("the log has other records in its place")
 
 // recoverJournal replaces the journal of d with an empty one. The caller must then sync d.
 func (s *Store) recoverJournal(d *logDir) error {
-	r := &journalReplay{dir: d, files: s.files, segments: map[segmentName]*replayedSegment{}}
+	r := &journalReplay{dir: d, files: s.files, retry: s.retry, segments: map[segmentName]*replayedSegment{}}
 	err := r.run(s.syncFSThreshold)
 	if err == nil {
 		err = d.removeJournalFiles(r.sources[0].path, r.sources[1].path, r.sources[0].hasFrames)
@@ -213,8 +215,7 @@ func (r *journalReplay) replayEntry(e journalfile.Entry) error {
 	if err == nil && !s.isSkipped {
 		err = r.restore(s, e)
 	}
-	// A log that cannot be read is left to its load, which takes only that log offline if it can.
-	if errors.Is(err, errOtherRecords) || vfs.IsUnreadable(err) {
+	if errors.Is(err, errOtherRecords) {
 		s.isSkipped = true
 		r.dir.logger.Warn("not restoring records from the journal", "file", s.file.path(), "position", e.Position,
 			"reason", err)
@@ -256,7 +257,7 @@ func (r *journalReplay) prepareSegment(s *replayedSegment, e journalfile.Entry) 
 			return err
 		}
 		return writeNewPartitionMetadata(fsys, dir, e.TopicID)
-	case lacksID:
+	case lacksID, vfs.IsUnreadable(err):
 		return nil // Loading restores it.
 	}
 	return err
@@ -269,19 +270,41 @@ func (r *journalReplay) restore(s *replayedSegment, e journalfile.Entry) error {
 		return err
 	}
 	defer s.file.release()
+	isIntact, err := r.compare(f, e, s.nextBase)
+	// A sector that a power failure has torn can be unreadable until it is written again.
+	if err != nil && !vfs.IsUnreadable(err) {
+		return err
+	}
+	batches := e.Data[journalfile.AnchorSize(e.Position):]
+	if !isIntact {
+		r.restoredBytes += int64(len(batches))
+	}
+	// Even intact bytes are written, because after a failed sync they may be only in the page cache.
+	err = r.retry.do(f.Name(), vfs.IsDiskFull, func() error {
+		_, err := f.WriteAt(batches, e.Position)
+		return err
+	})
+	if isIntact && vfs.IsDiskFull(err) {
+		return nil // A copy-on-write file system needs space for that, but the broker must start to free any.
+	}
+	return err
+}
+
+// compare reports whether f already has the batches of e. It returns errOtherRecords if they must not be written.
+func (r *journalReplay) compare(f vfs.File, e journalfile.Entry, nextBase int64) (isIntact bool, err error) {
 	anchor := journalfile.AnchorSize(e.Position)
 	r.buf = slices.Grow(r.buf[:0], len(e.Data))[:len(e.Data)]
 	n, err := f.ReadAt(r.buf, e.Position-anchor)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return err
+		return false, err
 	}
 	stored := r.buf[:n]
 	if !bytes.HasPrefix(stored, e.Data[:anchor]) {
-		return errOtherRecords
+		return false, errOtherRecords
 	}
-	isIntact := bytes.Equal(stored, e.Data)
-	err = segmentfile.EachBatch(e.Data[anchor:], e.Position, func(h segmentfile.Header, batch []byte) error {
-		if h.LastOffset >= s.nextBase {
+	isIntact = bytes.Equal(stored, e.Data)
+	return isIntact, segmentfile.EachBatch(e.Data[anchor:], e.Position, func(h segmentfile.Header, batch []byte) error {
+		if h.LastOffset >= nextBase {
 			return errOtherRecords
 		}
 		isBeyondEnd := h.Position >= e.Position-anchor+int64(n)
@@ -290,15 +313,6 @@ func (r *journalReplay) restore(s *replayedSegment, e journalfile.Entry) error {
 		}
 		return checkMayOverwrite(f, h.Position, batch)
 	})
-	if err != nil {
-		return err
-	}
-	if !isIntact {
-		r.restoredBytes += int64(len(e.Data)) - anchor
-	}
-	// Even intact bytes are written, because after a failed sync they may be only in the page cache.
-	_, err = f.WriteAt(e.Data[anchor:], e.Position)
-	return err
 }
 
 // checkMayOverwrite returns errOtherRecords if f has a valid batch at position that is not batch. It ignores the base

@@ -184,10 +184,14 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 	if !canSalvage && !mayLoad {
 		return
 	}
-	l.flushMu.Lock()
-	err := l.leaveJournal() // The next load may salvage the log.
-	l.flushMu.Unlock()
-	if err != nil || l.Close() != nil {
+	leaveJournal := func() error {
+		l.flushMu.Lock()
+		defer l.flushMu.Unlock()
+		return l.leaveJournal()
+	}
+	// The next load may salvage the log. A corrupt one closes without a flush, and an online one can add
+	// entries until it is closed.
+	if leaveJournal() != nil || l.Close() != nil || leaveJournal() != nil {
 		return
 	}
 	state := checkpointState{

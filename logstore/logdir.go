@@ -230,13 +230,15 @@ func (d *logDir) trackRename(tp TopicPartition) {
 }
 
 // syncRenamesOf makes the removal of the partition's earlier logs durable, before it gets a log in target. It
-// returns an error if target is offline. A failure of another directory takes only that one offline.
-func (dirs dirList) syncRenamesOf(tp TopicPartition, target *logDir) error {
-	for _, d := range dirs {
+// ignores other directories that are offline.
+func (s *Store) syncRenamesOf(tp TopicPartition, target *logDir) error {
+	for _, d := range s.dirs {
 		if !d.renamed.contains(tp) {
 			continue
 		}
-		if err := d.syncRenames(); err != nil && d == target {
+		// A deletion of tp ends the wait for space.
+		err := s.retry.do(filepath.Join(d.path, tp.DirName()), isDiskFullError, d.syncRenames)
+		if err != nil && (d == target || d.checkOnline() == nil) {
 			return err
 		}
 	}
@@ -244,7 +246,7 @@ func (dirs dirList) syncRenamesOf(tp TopicPartition, target *logDir) error {
 }
 
 // syncRenames fsyncs the log directory without holding a lock, so other logs can be created
-// concurrently. An I/O error takes the directory offline.
+// concurrently. It returns ErrDiskFull if the journal lacks space. Any other error takes the directory offline.
 func (d *logDir) syncRenames() error {
 	r := &d.renamed
 	r.mu.Lock()

@@ -34,6 +34,9 @@ func (l *Log) Repair(batches []byte) error {
 	if _, _, err := protocol.NextBatch(batches); errors.Is(err, protocol.ErrShortBatch) {
 		return nil
 	}
+	if err := l.leaveJournal(); err != nil { // An entry may repeat the corrupt bytes as its anchor.
+		return err
+	}
 	c := ranges[0]
 	if c.isGap() {
 		return l.repairGap(c, batches)

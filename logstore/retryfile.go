@@ -58,13 +58,8 @@ func (f *retryFile) Truncate(size int64) error {
 func (f *retryFile) Sync() error {
 	f.syncMu.Lock()
 	defer f.syncMu.Unlock()
-	canRetry := func(err error) bool {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return vfs.IsDiskFull(err) && f.forgotten == 0
-	}
 	isRetry := false
-	return f.fs.do(f.Name(), canRetry, func() error {
+	return f.fs.doSync(f.Name(), f.prepareRetry, func() error {
 		if isRetry {
 			if err := f.repeatWrites(); err != nil {
 				return err
@@ -73,6 +68,29 @@ func (f *retryFile) Sync() error {
 		isRetry = true
 		return f.syncOnce()
 	})
+}
+
+// prepareRetry reports whether a sync that has failed with err can be repeated.
+func (f *retryFile) prepareRetry(err error) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !vfs.IsDiskFull(err) || f.forgotten > 0 {
+		return false
+	}
+	if len(f.unsynced) > 0 {
+		return true
+	}
+	// The file was written through another handle, so any part of it may be unsynced.
+	size, err := f.Size()
+	if err != nil || size > maxRememberedBytes {
+		return false
+	}
+	content := make([]byte, size)
+	if n, _ := f.ReadAt(content, 0); n < len(content) {
+		return false
+	}
+	f.unsynced = []rememberedWrite{{0, content}}
+	return true
 }
 
 func (f *retryFile) repeatWrites() error {

@@ -99,6 +99,23 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 	return err
 }
 
+// doSync is like do for a sync. While that waits for space, its directory rejects producers.
+func (r *retryFS) doSync(path string, retryable func(error) bool, sync func() error) error {
+	var awaiting *logDir
+	attempts := 0
+	err := r.do(path, retryable, func() error {
+		if attempts++; attempts == 2 { // do repeats an operation only inside a log directory.
+			awaiting = r.dirs.containing(path)
+			awaiting.health.syncsAwaitingSpace.Add(1)
+		}
+		return sync()
+	})
+	if awaiting != nil {
+		awaiting.health.syncsAwaitingSpace.Add(-1)
+	}
+	return err
+}
+
 // reclaim tries to release the resource that an operation on path lacks, and reports whether it did.
 func (r *retryFS) reclaim(d *logDir, path string, err error) bool {
 	if !vfs.IsDiskFull(err) {

@@ -34,6 +34,8 @@ type segment struct {
 	synced    atomic.Int64 // synced is the number of bytes of the .log file known to be durable.
 	journaled atomic.Int64 // journaled is the position up to which the journal has had the bytes after synced.
 	truncated atomic.Bool  // truncated is set if the .log file was truncated since the last sync.
+	// syncFailed is set if the last sync has failed. The log is online only if the reason was a full disk.
+	syncFailed atomic.Bool
 	// savedSize is the segment's size when its indexes were last saved for fast recovery.
 	savedSize atomic.Int64
 	// maxTimestamp is the largest record timestamp, -1 if there is none, or timestampUnknown if not
@@ -211,17 +213,8 @@ func (s *segment) finalize(sync bool) error {
 
 // sync fsyncs the .log file and, if indexes is set, the index files and producer snapshot.
 func (s *segment) sync(indexes bool) error {
-	if size := s.size.Load(); s.truncated.Swap(false) || s.synced.Load() < size {
-		f, err := s.log.acquire()
-		if err != nil {
-			return err
-		}
-		err = f.Sync()
-		s.log.release()
-		if err != nil {
-			return err
-		}
-		s.synced.Store(size)
+	if err := s.syncLog(); err != nil {
+		return err
 	}
 	if !indexes {
 		return nil
@@ -233,6 +226,31 @@ func (s *segment) sync(indexes bool) error {
 		}
 	}
 	return nil
+}
+
+// syncLog fsyncs the .log file if it has changed.
+func (s *segment) syncLog() error {
+	size := s.size.Load()
+	hasFailed := s.syncFailed.Load()
+	if !s.truncated.Swap(false) && s.synced.Load() >= size && !hasFailed {
+		return nil
+	}
+	if hasFailed { // The failure may also have affected an append that had not published its size.
+		if err := s.rewriteUnsynced(); err != nil {
+			return err
+		}
+	}
+	f, err := s.log.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	err = f.Sync()
+	s.syncFailed.Store(err != nil)
+	if err == nil {
+		s.synced.Store(size)
+	}
+	return err
 }
 
 // batchBaseOffset returns the base offset of the batch that contains offset, or offset if there is

@@ -46,6 +46,7 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		d.journal.close()
 	}
 	hasOfflineLogs := s.dirsWithOfflineLogs()
+	needsJournal := s.syncCorruptLogs(dirs)
 	failed := s.closeLogs(dirs)
 	errs := s.checkpointDirs(dirs, layout.RecoveryPointFile, layout.LogStartFile, layout.HighWatermarkFile)
 	for _, d := range dirs {
@@ -53,17 +54,31 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		if err == nil {
 			err = d.checkOnline()
 		}
-		// An offline log has closed without a flush, so the journal may have its only durable bytes.
-		isFlushed := err == nil && !hasOfflineLogs[d]
-		if isFlushed {
+		if err == nil && !needsJournal[d] {
 			err = d.journal.remove()
 		}
-		if isFlushed && err == nil && s.isRecovered(d) {
+		if err == nil && !hasOfflineLogs[d] && s.isRecovered(d) {
 			err = layout.WriteCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
 		}
 		errs = errors.Join(errs, err)
 	}
 	return errs
+}
+
+// syncCorruptLogs syncs what the journal has of the corrupt logs in dirs, because they close without a flush. It
+// returns the directories in which that has failed.
+func (s *Store) syncCorruptLogs(dirs []*logDir) map[*logDir]bool {
+	failed := map[*logDir]bool{}
+	for _, l := range s.Logs() {
+		d := l.logDir()
+		isCorrupt := l.Condition().IsCorrupt() && d.checkOnline() == nil
+		if isCorrupt && slices.Contains(dirs, d) && d.journal.hasEntriesOf(l) {
+			l.flushMu.Lock()
+			failed[d] = l.syncJournaledFiles() != nil || failed[d]
+			l.flushMu.Unlock()
+		}
+	}
+	return failed
 }
 
 // unconfirmedLogs returns the value of layout.CleanShutdownMarker.UnconfirmedLogs for d.

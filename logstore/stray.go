@@ -213,7 +213,7 @@ func (s *Store) restoreLargestStray(tp TopicPartition, topicID UUID, strays []st
 			return err
 		}
 	}
-	if err := s.dirs.syncRenamesOf(tp, best.logDir); err != nil {
+	if err := s.syncRenamesOf(tp, best.logDir); err != nil {
 		return err
 	}
 	// Disable fast recovery, because the stray log may not have been recovered since a power

@@ -37,7 +37,7 @@ func (l *flushListener) OnFlush(latency time.Duration, err error) {
 		p.failFlushWaiters(err)
 		return
 	}
-	if p.flushErr.Load() != nil { // A full disk has failed an earlier flush, but not the log.
+	if p.flushErr.Load() != nil { // An earlier flush lacked space during startup.
 		p.flushErr.Store(nil)
 	}
 	var actions ActionQueue

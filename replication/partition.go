@@ -60,7 +60,7 @@ type Partition struct {
 
 	copyRelease atomic.Pointer[copyRelease] // See ReleaseCopied.
 
-	flushErr     atomic.Pointer[error] // The error of a failed flush, after which the log is offline.
+	flushErr     atomic.Pointer[error] // The error of the last requested flush, or nil.
 	flushLatency atomic.Int64          // Latency of the last requested flush in nanoseconds.
 
 	lag   atomic.Int64 // Follower lag in records; see Lag.
