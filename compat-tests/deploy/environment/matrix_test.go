@@ -211,7 +211,10 @@ func optionalCalls() []optionalCall {
 		},
 		{name: "fdatasync", call: call{Number: unix.SYS_FDATASYNC}, errnos: errnos(noSys, invalid)},
 		{name: "fsync(directory)", call: call{Number: unix.SYS_FSYNC}, errnos: errnos(invalid), prepare: mountExt4},
-		{name: "syncfs", call: call{Number: unix.SYS_SYNCFS}, errnos: errnos(denied), trigger: writeManyPartitions},
+		{
+			name: "syncfs", call: call{Number: unix.SYS_SYNCFS}, errnos: errnos(denied), trigger: writeManyPartitions,
+			prepare: func(h *host) { h.override(brokerproc.NotDurable) },
+		},
 		{name: "fallocate", call: call{Number: unix.SYS_FALLOCATE}, errnos: errnos(notSupported), prepare: mountExt4},
 		{name: "fcntl(F_OFD_SETLK)", call: ofdLock, errnos: errnos(invalid), trigger: startSecondBroker},
 		{
@@ -275,7 +278,7 @@ func mountExt4(h *host) {
 	h.useMount(mountPoint)
 }
 
-// writeManyPartitions leaves so many logs unflushed that the shutdown syncs the file system.
+// writeManyPartitions writes to so many logs that, if they are unflushed, the shutdown syncs the file system.
 func writeManyPartitions(h *host) {
 	h.minikafka("", "topic", "create", "wide", "-p", "80")
 	var records strings.Builder

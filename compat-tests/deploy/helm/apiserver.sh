@@ -72,7 +72,7 @@ helm rollback -n "$namespace" shop 6 >/dev/null
 # Each manifest is applied over the previous one, which also checks that growth changes no immutable field.
 for security in "" --tls --sasl "--tls --sasl"; do
   use_namespace "generate${security// /}"
-  for options in "--nodes 1" "--nodes 3 --durable" "--nodes 5 --autoscale 5:9"; do
+  for options in "--nodes 1" "--nodes 3 --durable=false" "--nodes 5 --autoscale 5:9"; do
     # shellcheck disable=SC2086 # both hold several flags
     "$minikafka" generate k8s $options $security | apply || die "rejected: generate k8s $options $security"
   done

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -42,8 +41,8 @@ var (
 	burst = flag.Int("burst", 40,
 		"maximum records per burst of a non-transactional producer; the checker needs 2 GB per 5 million records")
 	faultFilter = flag.String("only", "", "inject only faults whose name contains this string")
-	synced      = flag.Bool("synced", false,
-		"set log.flush.interval.messages=1 and enable simultaneous power loss on all nodes")
+	synced      = flag.Bool("synced", true,
+		"flush each write, and cut the power of all nodes together; false gives Apache Kafka's flush default")
 	upgradeFrom = flag.String("upgrade-from", "",
 		"absolute path of an older minikafka; the nodes start with it and are upgraded under load before the first fault")
 	apacheKafka = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
@@ -68,9 +67,9 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 			f.name == clockSkewFault && *apacheKafka ||
 			f.name == clusterPowerLossFault && !*synced
 	})
-	flush := int64(math.MaxInt64)
+	flush := brokerproc.NotDurable
 	if *synced {
-		flush = 1
+		flush = "log.flush.interval.messages=1" // Apache Kafka and the binary of -upgrade-from have another default.
 	}
 	options := clusterOptions{
 		nodes:         *nodeCount,
@@ -80,7 +79,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		apacheKafka:   *apacheKafka,
 	}
 	c := newCluster(t, options,
-		fmt.Sprint("log.flush.interval.messages=", flush),
+		flush,
 		fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
 		fmt.Sprint("controller.quorum.fetch.timeout.ms=", quorumFetchTimeout.Milliseconds()),

@@ -26,8 +26,6 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-const durableMode = "log.flush.interval.messages=1"
-
 var errAcknowledgedWriteLost = errors.New("an acknowledged write is lost")
 
 func TestDurableClusterSurvivesOutages(t *testing.T) {
@@ -35,7 +33,7 @@ func TestDurableClusterSurvivesOutages(t *testing.T) {
 		return
 	}
 	outages := testtier.Size{CI: 3, Release: 10, Endurance: 100}.Get(t)
-	result, err := runOutages(t, outages, durableMode)
+	result, err := runOutages(t, outages)
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Summary(report))
@@ -45,11 +43,11 @@ func TestDurableClusterSurvivesOutages(t *testing.T) {
 }
 
 // The test above is not vacuous. It takes more than one outage only if the kernel has just written back.
-func TestDefaultClusterLosesWritesInOutages(t *testing.T) {
+func TestClusterWithoutFlushesLosesWritesInOutages(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	_, err := runOutages(t, 20)
+	_, err := runOutages(t, 20, brokerproc.NotDurable)
 	require.ErrorIs(t, err, errAcknowledgedWriteLost)
 	t.Log(err)
 }
@@ -86,7 +84,7 @@ func runOutages(t *testing.T, count int, properties ...string) (*txncheck.Result
 			diskMegabytes: 4096,
 		}, properties...),
 		rng:       rand.New(rand.NewPCG(seed, 9)),
-		isDurable: slices.Contains(properties, durableMode),
+		isDurable: !slices.Contains(properties, brokerproc.NotDurable),
 	}
 	o.recoveryTimeout = 5 * time.Minute
 	return txncheck.Run(t.Context(), txncheck.Config{

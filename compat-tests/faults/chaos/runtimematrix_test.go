@@ -72,10 +72,9 @@ func runtimeFaults() []runtimeFault {
 	return []runtimeFault{
 		{name: "slow-disk", inject: strace("pwrite64,pwritev", "delay_enter=1500000"), codes: []string{"disk_slow"}},
 		{
-			name:        "stalled-fsync",
-			inject:      strace("fsync,fdatasync", "delay_enter=600000000"),
-			codes:       []string{"disk_stalled"},
-			servesOnAll: true,
+			name:   "stalled-fsync",
+			inject: strace("fsync,fdatasync", "delay_enter=600000000"),
+			codes:  []string{"disk_stalled"},
 		},
 		{name: "stalled-disk", inject: (*runtimeMatrix).stallDisk, codes: []string{"disk_stalled", "broker_down"}},
 		{name: "full-disk", inject: (*runtimeMatrix).fillDisk, codes: []string{"disk_full", "disk_stalled"}},

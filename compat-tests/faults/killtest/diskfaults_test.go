@@ -27,12 +27,9 @@ import (
 // startWithTwoLogDirs starts a broker with its metadata and first log directory on the host's disk
 // and its second on d. It returns the partition on the host's disk as good and the partition on d
 // as bad.
-func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerproc.Broker, good, bad int32) {
+func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk) (b *brokerproc.Broker, good, bad int32) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(d.Dir, "second")
-	properties = append([]string{brokerproc.NotDurable}, properties...)
-	b, err := brokerproc.New(
-		t.TempDir(), append(properties, "log.dirs="+first+","+second, "metadata.log.dir="+first)...,
-	)
+	b, err := brokerproc.New(t.TempDir(), "log.dirs="+first+","+second, "metadata.log.dir="+first)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
 	require.NoError(t, b.Run())
@@ -138,7 +135,7 @@ func TestDiskFullRejectsProduceButAllowsTopicChanges(t *testing.T) {
 		return
 	}
 	d := loopdisk.New(t, 48)
-	b, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable,
+	b, err := brokerproc.New(t.TempDir(),
 		"log.dirs="+filepath.Join(d.Dir, "data"), "log.segment.delete.delay.ms=0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
@@ -199,7 +196,7 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 		return
 	}
 	d := loopdisk.New(t, 256)
-	b, good, bad := startWithTwoLogDirs(t, d, "log.flush.interval.messages=1")
+	b, good, bad := startWithTwoLogDirs(t, d)
 	acked, err := produceUntilError(t, b, bad, 0, 1000, 20)
 	require.NoError(t, err)
 	journal := filepath.Join(d.Dir, "second", ".journal-0")

@@ -93,13 +93,18 @@ type crashTest struct {
 // Every cycle runs one idempotent and one non-idempotent producer per partition. The package
 // comment lists the guarantees.
 func TestAcknowledgedRecordsSurviveKill(t *testing.T) {
+	t.Run("default", func(t *testing.T) { checkRecordsUnderKill(t) })
+	t.Run("without flushes", func(t *testing.T) { checkRecordsUnderKill(t, brokerproc.NotDurable) })
+}
+
+func checkRecordsUnderKill(t *testing.T, properties ...string) {
 	const cycles = 10
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
 	}
 	t.Logf("%d cycles, seed %d", cycles, s)
-	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.segment.bytes=1048576")
+	broker, err := brokerproc.New(t.TempDir(), append(properties, "log.segment.bytes=1048576")...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	r := &crashTest{t: t, broker: broker, crash: broker.Kill, cycles: cycles, rng: rand.New(rand.NewPCG(s, 1))}

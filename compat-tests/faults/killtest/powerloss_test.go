@@ -25,12 +25,12 @@ import (
 
 func powerFailures(t *testing.T) int { return testtier.Size{CI: 5, Release: 10, Endurance: 50}.Get(t) }
 
-// With log.flush.interval.messages=1, every acknowledged record must be durable.
+// With default settings, every acknowledged record must be durable.
 func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	p := newPowerLossTest(t, "log.flush.interval.messages=1")
+	p := newPowerLossTest(t)
 	cycles := powerFailures(t)
 	p.runCycles(cycles)
 	total, acked := p.countRecords()
@@ -47,7 +47,7 @@ func TestPowerLossWithoutFlushLosesASuffix(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	p := newPowerLossTest(t, "minikafka.sole.replica.strict.enable=true")
+	p := newPowerLossTest(t, brokerproc.NotDurable, "minikafka.sole.replica.strict.enable=true")
 	p.lossy = true
 	p.runCycles(max(powerFailures(t)/2, 5))
 	total, acked := p.countRecords()
@@ -78,7 +78,6 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	}
 	t.Logf("seed %d", s)
 	d := loopdisk.New(t, 4096)
-	properties = append([]string{brokerproc.NotDurable}, properties...)
 	broker, err := brokerproc.New(
 		t.TempDir(), append(properties, "log.segment.bytes=1048576", "log.dirs="+filepath.Join(d.Dir, "data"))...,
 	)
@@ -263,7 +262,7 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	cycles := powerFailures(t)
 	t.Logf("%d power failures, seed %d", cycles, s)
 	d := loopdisk.New(t, 4096)
-	broker, err := brokerproc.New(t.TempDir(), "log.flush.interval.messages=1", "log.segment.bytes=1048576",
+	broker, err := brokerproc.New(t.TempDir(), "log.segment.bytes=1048576",
 		"transaction.state.log.num.partitions=5", "log.dirs="+filepath.Join(d.Dir, "data"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })

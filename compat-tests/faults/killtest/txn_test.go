@@ -68,18 +68,22 @@ func TestTransactionsAreAtomicUnderKill(t *testing.T) {
 	checkTransactionsUnderKill(t, testtier.Size{CI: 20, Endurance: 1000}.Get(t))
 }
 
+func TestUnflushedTransactionsAreAtomicUnderKill(t *testing.T) {
+	checkTransactionsUnderKill(t, testtier.Size{CI: 10, Endurance: 200}.Get(t), brokerproc.NotDurable)
+}
+
 func TestTransactionsV1AreAtomicUnderKill(t *testing.T) {
 	brokerproc.UseTransactionsV1(t)
 	checkTransactionsUnderKill(t, testtier.Size{CI: 20, Endurance: 200}.Get(t))
 }
 
-func checkTransactionsUnderKill(t *testing.T, kills int) {
+func checkTransactionsUnderKill(t *testing.T, kills int, properties ...string) {
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())
 	}
 	t.Logf("%d kills, seed %d", kills, s)
-	broker, err := brokerproc.New(t.TempDir(), brokerproc.NotDurable, "log.segment.bytes=1048576")
+	broker, err := brokerproc.New(t.TempDir(), append(properties, "log.segment.bytes=1048576")...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	require.NoError(t, broker.Run())

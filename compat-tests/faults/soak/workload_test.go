@@ -26,8 +26,8 @@ import (
 )
 
 const (
-	eventsTopic  = "events"
-	durableTopic = "payments"
+	eventsTopic   = "events"
+	bufferedTopic = "payments"
 	// movingTopic has two replicas, so that the balancer can move them.
 	movingTopic  = "moving"
 	schemasTopic = topics.Schemas
@@ -44,10 +44,10 @@ const (
 )
 
 var (
-	partitionCounts = map[string]int32{eventsTopic: 3, durableTopic: 2, compactedTopic: 2, movingTopic: 9}
+	partitionCounts = map[string]int32{eventsTopic: 3, bufferedTopic: 2, compactedTopic: 2, movingTopic: 9}
 	sequenceTopics  = slices.Sorted(maps.Keys(partitionCounts))
 	// expiringTopics have retention. Consumers must receive each of their records.
-	expiringTopics = []string{eventsTopic, durableTopic, movingTopic}
+	expiringTopics = []string{eventsTopic, bufferedTopic, movingTopic}
 	txncheckTopics = []string{"tx-a", "tx-b", "tx-c", "copies", "plain"}
 
 	// appLogin authenticates the user whose ACLs and quotas are in the state file.
@@ -60,7 +60,7 @@ func stateFile(nodes int, retention time.Duration, revision int) string {
 	return fmt.Sprintf(`version: 1
 topics:
   events: {partitions: 3, config: {retention.ms: %[1]d}}
-  payments: {partitions: 2, config: {retention.ms: %[1]d, flush.messages: 1}}
+  payments: {partitions: 2, config: {retention.ms: %[1]d, flush.messages: 1000}}
   table: {partitions: 2, config: {cleanup.policy: compact, segment.ms: 10000}}
   moving: {partitions: 9, replicationFactor: %[2]d, config: {retention.ms: %[1]d}}
   throttled: {partitions: 1, config: {retention.ms: %[1]d}}
@@ -191,7 +191,7 @@ func (w *workload) awaitProgress(names ...string) {
 func (w *workload) startClients() {
 	for topic, codec := range map[string]kgo.CompressionCodec{
 		eventsTopic:    kgo.Lz4Compression(),
-		durableTopic:   kgo.NoCompression(),
+		bufferedTopic:  kgo.NoCompression(),
 		compactedTopic: kgo.ZstdCompression(),
 		movingTopic:    kgo.SnappyCompression(),
 	} {

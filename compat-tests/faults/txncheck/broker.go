@@ -36,6 +36,5 @@ func brokerProperties() []string {
 		"transaction.state.log.segment.bytes=1048576", "offsets.topic.segment.bytes=1048576",
 		"log.cleaner.backoff.ms=1000", "log.cleaner.min.cleanable.ratio=0.1",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
-		brokerproc.NotDurable,
 	}
 }

@@ -41,8 +41,8 @@ const BootstrapEnv = "MINIKAFKA_TEST_BOOTSTRAP"
 // unset, the tests build the binary.
 const BinaryEnv = "MINIKAFKA_TEST_BINARY"
 
-// NotDurable is the property that gives a quorum's only voter Apache Kafka's flush default. Without it, that
-// node is durable. Tests of the recovery of unflushed records need it, and so do comparisons of performance.
+// NotDurable is the property that gives a broker Apache Kafka's flush default. Tests of the recovery of unflushed
+// records need it, and so do comparisons with Apache Kafka.
 const NotDurable = "log.flush.interval.messages=9223372036854775807"
 
 // The default timeouts are long because the host may be busy and log recovery after a kill may be
