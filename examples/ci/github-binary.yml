@@ -13,7 +13,7 @@ jobs:
       - name: Start Mini Kafka
         run: |
           make -C ~/minikafka build
-          ~/minikafka/bin/minikafka >minikafka.log 2>&1 &
+          ~/minikafka/bin/minikafka --data-dir /dev/shm/minikafka >minikafka.log 2>&1 &
           ~/minikafka/bin/minikafka health --wait 30s
       - run: go run . # Your tests.
         env:

@@ -7,7 +7,9 @@ jobs:
       kafka:
         image: registry.example.com/minikafka
         ports: ['9092:9092']
-        options: --health-cmd "minikafka health" --health-interval 2s --health-retries 15
+        options: >-
+          --tmpfs /var/lib/kafka/data:mode=1777
+          --health-cmd "minikafka health" --health-interval 2s --health-retries 15
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6

@@ -3,6 +3,8 @@ test:
   services:
     - name: registry.example.com/minikafka
       alias: kafka
+      variables: # A job cannot give its service a tmpfs, so this skips the syncs instead.
+        KAFKA_LOG_FLUSH_INTERVAL_MESSAGES: '9223372036854775807'
   variables:
     BOOTSTRAP_SERVERS: kafka:9092
   script:

@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/testcontainers/testcontainers-go"
 	"github.com/testcontainers/testcontainers-go/modules/kafka"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -17,7 +18,8 @@ func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	startTime := time.Now()
-	container, err := kafka.Run(ctx, os.Getenv("IMAGE"), kafka.WithClusterID("test-cluster"))
+	container, err := kafka.Run(ctx, os.Getenv("IMAGE"), kafka.WithClusterID("test-cluster"),
+		testcontainers.WithTmpfs(map[string]string{"/var/lib/kafka/data": "mode=1777"}))
 	must(err)
 	started := time.Since(startTime)
 	brokers, err := container.Brokers(ctx)

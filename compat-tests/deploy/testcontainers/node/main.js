@@ -4,7 +4,8 @@ const { Kafka, logLevel } = require("kafkajs");
 
 async function main() {
   let startTime = Date.now();
-  const container = await new KafkaContainer(process.env.IMAGE).withKraft().withExposedPorts(9093).start();
+  const container = await new KafkaContainer(process.env.IMAGE).withKraft().withExposedPorts(9093)
+    .withTmpFs({ "/var/lib/kafka/data": "mode=1777" }).start();
   const started = Date.now() - startTime;
   const kafka = new Kafka({ brokers: [`${container.getHost()}:${container.getMappedPort(9093)}`], logLevel: logLevel.ERROR });
   const producer = kafka.producer();

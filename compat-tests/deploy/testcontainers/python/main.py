@@ -6,6 +6,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from testcontainers.community.kafka import KafkaContainer
 
 for name, container in ("with_kraft()", KafkaContainer(os.environ["IMAGE"]).with_kraft()), ("", KafkaContainer(os.environ["IMAGE"])):
+    container.with_tmpfs_mount("/var/lib/kafka/data", "mode=1777")
     start_time = time.time()
     container.start()
     started = time.time() - start_time

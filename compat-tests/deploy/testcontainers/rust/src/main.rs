@@ -8,7 +8,7 @@ use rskafka::{
 };
 use testcontainers_modules::{
     kafka::apache,
-    testcontainers::{runners::AsyncRunner, ImageExt},
+    testcontainers::{core::Mount, runners::AsyncRunner, ImageExt},
 };
 
 type Failure = Box<dyn std::error::Error>;
@@ -32,8 +32,9 @@ async fn produce_and_consume(address: String) -> Result<(), Failure> {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let (name, tag) = (env::var("IMAGE_NAME")?, env::var("IMAGE_TAG")?);
+    let data = Mount::tmpfs_mount("/var/lib/kafka/data").with_mode(0o1777);
     let start_time = Instant::now();
-    let node = apache::Kafka::default().with_name(&name).with_tag(&tag).start().await?;
+    let node = apache::Kafka::default().with_name(&name).with_tag(&tag).with_mount(data).start().await?;
     let started = start_time.elapsed();
     produce_and_consume(format!("127.0.0.1:{}", node.get_host_port_ipv4(apache::KAFKA_PORT).await?)).await?;
     let start_time = Instant::now();

@@ -29,6 +29,7 @@ public class Main {
     }
 
     static <C extends GenericContainer<?>> void run(String name, C container, Function<C, String> servers) throws Exception {
+        container.withTmpFs(Map.of("/var/lib/kafka/data", "mode=1777"));
         long startTime = System.currentTimeMillis();
         container.start();
         long started = System.currentTimeMillis() - startTime;

@@ -2,6 +2,7 @@ package example;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
@@ -14,7 +15,8 @@ import org.testcontainers.utility.DockerImageName;
 class OrdersTest {
     @ServiceConnection
     static KafkaContainer kafka = new KafkaContainer(
-        DockerImageName.parse("localhost/minikafka:8.0.0").asCompatibleSubstituteFor("apache/kafka"));
+        DockerImageName.parse("localhost/minikafka:8.0.0").asCompatibleSubstituteFor("apache/kafka"))
+        .withTmpFs(Map.of("/var/lib/kafka/data", "mode=1777"));
 
     @Autowired KafkaTemplate<String, String> template;
 
