@@ -220,7 +220,7 @@ func TestExpiredAssigneeIsNotGrantedLock(t *testing.T) {
 // A log that loses its tail issues the same tokens again.
 func TestTopicIsConfiguredAgainstLossOfTokens(t *testing.T) {
 	t.Parallel()
-	f := startFixture(t, "unclean.leader.election.enable=true")
+	f := startFixture(t, "unclean.leader.election.enable=true", testcluster.NotDurable)
 	f.acquire()
 	described, err := kadm.NewClient(f.client).DescribeTopicConfigs(f.ctx, Topic)
 	require.NoError(t, err)
@@ -233,7 +233,7 @@ func TestTopicIsConfiguredAgainstLossOfTokens(t *testing.T) {
 
 func TestUnsafeTopicIsCorrectedBeforeFirstToken(t *testing.T) {
 	t.Parallel()
-	f := startFixture(t, "unclean.leader.election.enable=true")
+	f := startFixture(t, "unclean.leader.election.enable=true", testcluster.NotDurable)
 	_, err := kadm.NewClient(f.client).CreateTopic(f.ctx, 1, 1, nil, Topic)
 	require.NoError(t, err)
 	f.acquire()
@@ -247,7 +247,7 @@ func TestUnsafeTopicIsCorrectedBeforeFirstToken(t *testing.T) {
 func TestUnsafeTopicIssuesNoTokenIfItCannotBeCorrected(t *testing.T) {
 	t.Parallel()
 	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"allow.everyone.if.no.acl.found=true")
+		"allow.everyone.if.no.acl.found=true", testcluster.NotDurable)
 	adm := kadm.NewClient(f.client)
 	_, err := adm.CreateTopic(f.ctx, 1, 1, nil, Topic)
 	require.NoError(t, err)

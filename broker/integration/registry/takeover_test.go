@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
 	"minikafka/broker/brokerregistry"
@@ -236,7 +237,10 @@ func TestTakeoverKeepsIDsAndTextAndDeletesEveryKeyForm(t *testing.T) {
 	configs, err := kadm.NewClient(n.kafka).DescribeTopicConfigs(t.Context(), topics.Schemas)
 	require.NoError(t, err)
 	for _, c := range configs[0].Configs {
-		require.True(t, c.Key != "flush.messages" || c.MaybeValue() == "1")
+		if c.Key == "flush.messages" { // The topic's own value also holds if the brokers stop flushing.
+			require.Equal(t, "1", c.MaybeValue())
+			require.Equal(t, kmsg.ConfigSourceDynamicTopicConfig, c.Source)
+		}
 	}
 }
 
