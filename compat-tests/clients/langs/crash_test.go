@@ -3,7 +3,6 @@ package langs
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -21,26 +20,32 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/compat-tests/harness/loopdisk"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/prereq"
 	"minikafka/internal/testutil/storagematrix"
 	"minikafka/internal/testutil/testtier"
 )
 
-var crashConfig = flag.String("crash-config", "",
-	"key=value for the broker of TestClientsSurvivePowerFailures, to check that the test can fail")
-
-// crashTest crashes a single broker repeatedly under clients that are never restarted.
+// crashTest crashes all nodes of a cluster repeatedly under clients that are never restarted.
 type crashTest struct {
-	t       *testing.T
-	broker  *brokerproc.Broker
-	dataDir string
-	client  *kgo.Client
-	admin   *kadm.Client
-	workers []*worker
+	t        *testing.T
+	cluster  *brokerproc.Cluster
+	broker   *brokerproc.Broker // The first node.
+	dataDirs []string           // The log directory of each node.
+	client   *kgo.Client
+	admin    *kadm.Client
+	workers  []*worker
 }
 
+func newCrashTest(t *testing.T, cluster *brokerproc.Cluster, dataDirs ...string) *crashTest {
+	client := newFranzClient(t, cluster.Addr())
+	return &crashTest{
+		t: t, cluster: cluster, broker: cluster.Nodes[0], dataDirs: dataDirs,
+		client: client, admin: kadm.NewClient(client),
+	}
+}
+
+// startCrashTest starts a single broker.
 func startCrashTest(t *testing.T, dataDir string, configure func(*brokerproc.Broker)) *crashTest {
 	b, err := brokerproc.New(t.TempDir(), "log.dirs="+dataDir)
 	require.NoError(t, err)
@@ -52,8 +57,18 @@ func startCrashTest(t *testing.T, dataDir string, configure func(*brokerproc.Bro
 		}
 	})
 	require.NoError(t, b.Run())
-	client := newFranzClient(t, b.Addr)
-	return &crashTest{t: t, broker: b, dataDir: dataDir, client: client, admin: kadm.NewClient(client)}
+	return newCrashTest(t, brokerproc.ClusterOf(t, b), dataDir)
+}
+
+// runAsDev makes b run `minikafka dev` with the given "key=value" overrides, instead of `minikafka server`.
+func runAsDev(b *brokerproc.Broker, dataDir string, overrides ...string) {
+	b.BeforeStart = func(cmd *exec.Cmd) {
+		cmd.Args = append(cmd.Args[:slices.Index(cmd.Args, "server")], "dev", "--listen", b.Addr,
+			"--data-dir", dataDir, "--http", "none", "--control-port", "0")
+		for _, override := range overrides {
+			cmd.Args = append(cmd.Args, "--override", override)
+		}
+	}
 }
 
 func crashCount(t *testing.T) int { return testtier.Size{CI: 3, Release: 100}.Get(t) }
@@ -62,7 +77,7 @@ func crashCount(t *testing.T) int { return testtier.Size{CI: 3, Release: 100}.Ge
 func sleepRandomly(limit time.Duration) { time.Sleep(rand.N(limit)) }
 
 func (c *crashTest) startWorker(program clientProgram, role string, args ...string) *worker {
-	w := program.startWorker(c.t, program.name+" "+role, role, append(args, "bootstrap="+c.broker.Addr)...)
+	w := program.startWorker(c.t, program.name+" "+role, role, append(args, "bootstrap="+c.cluster.Addr())...)
 	c.workers = append(c.workers, w)
 	return w
 }
@@ -93,9 +108,11 @@ func (c *crashTest) stopWorkers(workers ...*worker) {
 
 func (c *crashTest) requireNoLossReport() {
 	c.t.Helper()
-	reports, err := filepath.Glob(filepath.Join(c.dataDir, "*.lost"))
-	require.NoError(c.t, err)
-	require.Empty(c.t, reports, "the broker has reported a loss")
+	for _, dir := range c.dataDirs {
+		reports, err := filepath.Glob(filepath.Join(dir, "*.lost"))
+		require.NoError(c.t, err)
+		require.Empty(c.t, reports, "a broker has reported a loss")
+	}
 }
 
 func (c *crashTest) awaitHealthy() {
@@ -107,136 +124,6 @@ func (c *crashTest) awaitHealthy() {
 		}
 		return err
 	})
-}
-
-// A server with default settings loses power under exactly-once Kafka Streams, the idempotent producers of Java and
-// franz-go, and a share group with a Java and a librdkafka member. With Apache Kafka's default, the test fails:
-//
-//	go test -run TestClientsSurvivePowerFailures -crash-config log.flush.interval.messages=9223372036854775807
-func TestClientsSurvivePowerFailures(t *testing.T) {
-	prereq.Need(t, prereq.Langs, prereq.Root)
-	// Not parallel, like TestStreamsExactlyOnceUnderFailures.
-	disk := loopdisk.New(t, 4096)
-	c := startCrashTest(t, filepath.Join(disk.Dir, "data"), func(b *brokerproc.Broker) {
-		require.NoError(t, b.Configure(*crashConfig))
-	})
-	const app, queue, numbers = "app", "queue", "numbers"
-	createStreamsTopics(t, c.client, app)
-	createTopic(t, c.client, queue, 3)
-	createTopic(t, c.client, numbers, 3)
-	setGroupConfigs(t, c.client, queue, map[string]string{"share.auto.offset.reset": "earliest"})
-
-	input := startCustomProducer(t, c.broker.Addr, 50*time.Millisecond, 2, func(n int) []*kgo.Record {
-		task := []byte(strconv.Itoa(n))
-		return append(streamsInput(app, n), &kgo.Record{Topic: queue, Key: task, Value: task})
-	})
-	c.startWorker(streams, "streams", "prefix="+app, "state="+t.TempDir())
-	writer := c.startWorker(java, "write", "topic="+numbers, "partitions=3")
-	var shareMembers []*worker
-	for _, program := range []clientProgram{javaShare, confluent} {
-		member := c.startWorker(program, "share", "topic="+queue, "group="+queue, "mode=implicit")
-		shareMembers = append(shareMembers, member)
-	}
-
-	positions := func() (p acknowledgedPositions) {
-		c.await("the offsets", func(ctx context.Context) (err error) {
-			p, err = readPositions(ctx, c.admin, app, queue, numbers)
-			return err
-		})
-		return p
-	}
-	awaitProgress := func(from acknowledgedPositions) {
-		c.await("the progress of all clients", func(context.Context) error { return positions().checkAheadOf(from) })
-	}
-	awaitProgress(acknowledgedPositions{})
-	for failure := range crashCount(t) {
-		sleepRandomly(500 * time.Millisecond)
-		before := positions()
-		require.NoError(t, c.broker.CutPower(disk))
-		disk.Remount()
-		require.NoError(t, c.broker.Run())
-		after := positions()
-		require.NoError(t, after.checkNotBehind(before), "power failure %d", failure+1)
-		awaitProgress(after)
-		c.requireNoLossReport()
-	}
-
-	c.stopWorkers(writer)
-	written := requireNumberedRecords(t, c.broker.Addr, numbers, writer)
-	total := input.stop(t) / 4
-	verifyStreamsOutput(t, c.broker.Addr, app, total)
-	readCommittedRecords(t, c.broker.Addr, queue, total)
-	c.await("the delivery of every task", func(context.Context) error {
-		accepted := map[string]bool{}
-		for _, member := range shareMembers {
-			for _, event := range member.events("accept") {
-				accepted[event] = true
-			}
-		}
-		if len(accepted) != total {
-			return fmt.Errorf("%d of %d tasks were delivered", len(accepted), total)
-		}
-		return nil
-	})
-	c.awaitHealthy()
-	c.stopWorkers(c.workers...)
-	t.Logf("%d power failures: %d lines, pairs and tasks each, and %d records of the Java producer",
-		crashCount(t), total, written)
-}
-
-// acknowledgedPositions holds a sum of offsets for each kind of client. The broker returns only offsets that it has
-// acknowledged or could acknowledge, so no sum may decrease.
-type acknowledgedPositions struct{ streamsCommits, shareStarts, producerEnds int64 }
-
-func readPositions(
-	ctx context.Context, admin *kadm.Client, app, shareGroup, topic string,
-) (p acknowledgedPositions, _ error) {
-	commits, commitsErr := admin.FetchOffsets(ctx, app)
-	commits.Each(func(o kadm.OffsetResponse) { p.streamsCommits += max(o.At, 0) })
-	ends, endsErr := admin.ListEndOffsets(ctx, topic)
-	ends.Each(func(o kadm.ListedOffset) { p.producerEnds += o.Offset })
-	starts, startsErr := admin.DescribeShareGroupOffsets(ctx, shareGroup)
-	for _, partitions := range starts[shareGroup].Offsets {
-		for _, o := range partitions {
-			p.shareStarts += max(o.StartOffset, 0)
-			startsErr = errors.Join(startsErr, o.Err)
-		}
-	}
-	return p, errors.Join(commitsErr, commits.Error(), endsErr, ends.Error(), startsErr, starts.Error())
-}
-
-// leastGain returns the smallest increase of a sum since before.
-func (p acknowledgedPositions) leastGain(before acknowledgedPositions) int64 {
-	return min(p.streamsCommits-before.streamsCommits, p.shareStarts-before.shareStarts,
-		p.producerEnds-before.producerEnds)
-}
-
-func (p acknowledgedPositions) checkAheadOf(before acknowledgedPositions) error {
-	if p.leastGain(before) <= 0 {
-		return fmt.Errorf("a client has stalled: the offsets were %+v and are %+v", before, p)
-	}
-	return nil
-}
-
-func (p acknowledgedPositions) checkNotBehind(before acknowledgedPositions) error {
-	if p.leastGain(before) < 0 {
-		return fmt.Errorf("acknowledged writes are lost: the offsets were %+v and are %+v", before, p)
-	}
-	return nil
-}
-
-// requireNumberedRecords checks that each of three partitions has the records of a stopped "write" worker once and in
-// order. It returns their number.
-func requireNumberedRecords(t *testing.T, addr, topic string, writer *worker) int {
-	count, err := strconv.Atoi(strings.TrimPrefix(writer.events("wrote")[0], "wrote "))
-	require.NoError(t, err)
-	for partition, values := range readCommittedValues(t, addr, topic, 3*count) {
-		require.Len(t, values, count, "partition %d", partition)
-		for n, value := range values {
-			require.Equal(t, strconv.Itoa(n), value, "partition %d", partition)
-		}
-	}
-	return 3 * count
 }
 
 // A development broker is killed on tmpfs and restarts in a new mount namespace, so it cannot prove that
@@ -302,11 +189,7 @@ func startDevelopmentBrokerOnTmpfs(t *testing.T) *crashTest {
 	dataDir := filepath.Join(dir, "data")
 	return startCrashTest(t, dataDir, func(b *brokerproc.Broker) {
 		b.Wrapper = []string{"unshare", "--mount"}
-		b.BeforeStart = func(cmd *exec.Cmd) {
-			cmd.Args = append(cmd.Args[:slices.Index(cmd.Args, "server")], "dev", "--listen", b.Addr,
-				"--data-dir", dataDir, "--http", "none", "--control-port", "0",
-				"--override", "log.initial.task.delay.ms=0", "--override", "log.retention.check.interval.ms=100")
-		}
+		runAsDev(b, dataDir, "log.initial.task.delay.ms=0", "log.retention.check.interval.ms=100")
 	})
 }
 
@@ -340,7 +223,7 @@ func (c *crashTest) recreateScratchTopic() {
 func (c *crashTest) awaitCheckpoint(topic string) {
 	entry := regexp.MustCompile(`(?m)^` + topic + ` 0 [1-9]`)
 	c.await("a checkpoint of "+topic, func(context.Context) error {
-		data, err := os.ReadFile(filepath.Join(c.dataDir, "replication-offset-checkpoint"))
+		data, err := os.ReadFile(filepath.Join(c.dataDirs[0], "replication-offset-checkpoint"))
 		if err == nil && !entry.Match(data) {
 			err = fmt.Errorf("the checkpoint is %q", data)
 		}

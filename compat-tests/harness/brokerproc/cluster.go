@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -172,6 +173,15 @@ func (c *Cluster) Run() error {
 
 // Kill sends SIGKILL to all nodes and waits for them to exit.
 func (c *Cluster) Kill() error { return ForEachConcurrently(c.Nodes, (*Broker).Kill) }
+
+// CutPower is like Broker.CutPower for all nodes at once. No node executes when the first disk fails.
+func (c *Cluster) CutPower(disks interface{ CutPower() error }) error {
+	var err error
+	for _, b := range c.Nodes {
+		err = errors.Join(err, b.Signal(syscall.SIGKILL))
+	}
+	return errors.Join(err, disks.CutPower(), c.Kill())
+}
 
 // Stop sends SIGTERM to all nodes and waits for them to exit.
 func (c *Cluster) Stop() error { return ForEachConcurrently(c.Nodes, (*Broker).Stop) }
