@@ -106,7 +106,7 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 		len(after.Replicas) > 1 &&
 		(before.LeaderRecoveryState != fsm.LeaderRecovering || before.Leader != after.Leader):
 		event.level = slog.LevelWarn
-		event.message = "unclean leader election; acknowledged records that the new leader lacks are lost"
+		event.message = "unclean leader election; if the new leader lacks acknowledged records, they are lost"
 	case before.Leader == after.Leader:
 		return partitionEvent{}
 	case after.Leader == metadata.NoLeader:
