@@ -217,7 +217,8 @@ func (d *journalDriver) checkDisk(disk *vfs.Mem, mayBeTorn bool, point string, w
 		}
 		// A power failure can keep a new segment and lose the unacknowledged end of the previous one.
 		if condition := l.Condition(); condition.State == PartlyValid && mayBeTorn {
-			require.Greater(t, condition.ValidEnd, slices.Max(slices.AppendSeq([]int64{-1}, maps.Keys(m.required))), point)
+			lastRequired := slices.Max(slices.AppendSeq([]int64{-1}, maps.Keys(m.required)))
+			require.Greater(t, condition.ValidEnd, lastRequired, point)
 			continue
 		}
 		require.NoError(t, l.CheckOnline(), point)
@@ -259,11 +260,12 @@ func TestCrashAtEveryWriteKeepsExactlyTheAcknowledgedRecords(t *testing.T) {
 		require.NoError(t, err)
 		d.store = s
 		for partition := range int32(3) {
-			d.models = append(d.models, &journalModel{tp: TopicPartition{Topic: "t", Partition: partition}, topicID: UUID{1}})
+			tp := TopicPartition{Topic: "t", Partition: partition}
+			d.models = append(d.models, &journalModel{tp: tp, topicID: UUID{1}})
 		}
 		for range 150 {
 			d.step()
-			d.check(disk, vfs.CrashOptions{Unsynced: vfs.KeepNone}, fmt.Sprintf("seed %d, after step %d", seed, d.steps))
+			d.check(disk, vfs.CrashOptions{}, fmt.Sprintf("seed %d, after step %d", seed, d.steps))
 		}
 		require.NoError(t, s.Close(1))
 	}

@@ -152,7 +152,8 @@ func (r *journalReplay) eachFrame(path string, f func(generation uint64, entries
 	}
 	switch {
 	case vfs.IsUnreadable(err):
-		r.dir.logger.Warn("failed to read the journal; logs may have lost their last records", "file", path, "error", err)
+		r.dir.logger.Warn("failed to read the journal; logs may have lost their last records",
+			"file", path, "error", err)
 	case !errors.Is(err, io.EOF) && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
