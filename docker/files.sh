@@ -109,3 +109,5 @@ done
 chmod -R u=rwX,go=rX,a-s "$dest" # independent of the checkout's umask
 chmod 1777 "$root/tmp" "$root/var/tmp"
 chmod -R g=u "$user" # allow running as any UID with group 0
+# A tmpfs on this directory belongs to root and inherits the directory's mode. Before 1.1.8, runc ignores mode=.
+chmod 777 "$user/var/lib/kafka/data"

@@ -217,7 +217,8 @@ func (e *engine) checkLayout(t *testing.T) {
 		"0:0 755":  "/etc /home /mnt /opt /usr /usr/local/bin /var /var/lib /var/log",
 		"0:0 1777": "/tmp",
 		"1000:0 775": "/bitnami /etc/confluent/docker /etc/kafka /home/appuser /kafka /opt/kafka /tmp/kafka-logs " +
-			"/var/lib/kafka /var/lib/kafka/data /var/lib/redpanda/data /var/log/kafka",
+			"/var/lib/kafka /var/lib/redpanda/data /var/log/kafka",
+		"1000:0 777": "/var/lib/kafka/data",
 	} {
 		out := e.run(t, "docker run --rm --network none "+image+" stat -c '%u:%g %a %n' "+paths)
 		for line := range strings.Lines(out) {
