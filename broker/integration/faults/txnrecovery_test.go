@@ -539,7 +539,7 @@ func TestTransactionIsAbortedIfDamageRemovesItsRecords(t *testing.T) {
 	require.NoError(t, s.node.Stop(t.Context()))
 	require.NoError(t, s.disk.RemoveAll("/data/b-0"))
 	s.start(s.disk)
-	require.ErrorIs(t, s.end(true), kerr.ProducerFenced) // As after a timeout.
+	require.ErrorIs(t, s.end(true), kerr.InvalidTxnState) // As after a timeout.
 	require.Empty(t, committedValues(t, s.addr(), "a"))
 	require.Empty(t, committedValues(t, s.addr(), "b"))
 }

@@ -114,7 +114,9 @@ func startPowerWorkload(c *crashTest, disks loopdisk.Set) *powerWorkload {
 	})
 	w.wide = startCustomProducer(t, addr, 50*time.Millisecond, 1, w.wideRecords,
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	c.startWorker(streams, "streams", "prefix="+streamsApp, "state="+t.TempDir())
+	// An outage can outlast the default timeout of 10 s. As with Apache Kafka, the late commit would then get
+	// INVALID_TXN_STATE, which ends a Streams thread.
+	c.startWorker(streams, "streams", "prefix="+streamsApp, "state="+t.TempDir(), "transactionTimeoutMs=120000")
 	w.writer = c.startWorker(java, "write", "topic="+numbersTopic, "partitions=3")
 	for _, program := range []clientProgram{javaShare, confluent} {
 		member := c.startWorker(program, "share", "topic="+queueName, "group="+queueName, "mode=implicit")

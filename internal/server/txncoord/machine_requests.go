@@ -314,9 +314,6 @@ type endTxnTransitions struct{ commit, abort endTxnOutcome }
 // retry, and it allows an empty abort. Kafka fences the producer in the endPremature case, which is
 // fatal; here the request waits.
 //
-// A commit with the previous epoch of an aborted transaction has lost a race with the coordinator's abort, as
-// after a timeout. It is fenced, as in version 1, because INVALID_TXN_STATE ends a Kafka Streams thread (KAFKA-20785).
-//
 //nolint:gochecknoglobals // immutable lookup table
 var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{
 	Empty: {
@@ -337,7 +334,7 @@ var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{
 	PrepareAbort: {
 		v1:              endTxnTransitions{endInvalidState, endInProgress},
 		v2:              endTxnTransitions{endPremature, endPremature},
-		v2PreviousEpoch: endTxnTransitions{endFenced, endInProgress},
+		v2PreviousEpoch: endTxnTransitions{endInvalidState, endInProgress},
 	},
 	CompleteCommit: {
 		v1:              endTxnTransitions{endCompleted, endInvalidState},
@@ -347,7 +344,7 @@ var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{
 	CompleteAbort: {
 		v1:              endTxnTransitions{endInvalidState, endCompleted},
 		v2:              endTxnTransitions{endInvalidState, endAccepted},
-		v2PreviousEpoch: endTxnTransitions{endFenced, endCompleted},
+		v2PreviousEpoch: endTxnTransitions{endInvalidState, endCompleted},
 	},
 }
 

@@ -187,7 +187,8 @@ func TestTransactionAbortsOnTimeout(t *testing.T) {
 		require.Len(t, b.actions, 1)
 		require.False(t, b.actions[0].commit)
 		require.EqualValues(t, 1, b.actions[0].epoch)
-		require.Equal(t, errorResult(kerr.ProducerFenced), b.endTxn(EndTxnRequest{
+		code := map[int16]*kerr.Error{0: kerr.ProducerFenced, 2: kerr.InvalidTxnState}[version]
+		require.Equal(t, errorResult(code), b.endTxn(EndTxnRequest{
 			TransactionalID: "t",
 			Commit:          true,
 			TransactionV2:   version == 2,

@@ -47,6 +47,9 @@ public final class Streams {
         if (args.containsKey("fetchWaitMs")) {
             config.putAll(Map.of("main.consumer.fetch.min.bytes", 1 << 20, "main.consumer.fetch.max.wait.ms", args.get("fetchWaitMs")));
         }
+        if (args.containsKey("transactionTimeoutMs")) {
+            config.put("producer.transaction.timeout.ms", args.get("transactionTimeoutMs"));
+        }
         KafkaStreams streams = new KafkaStreams(topology(args.get("prefix")).build(), config);
         streams.setStateListener((now, before) -> Worker.emit("state", now));
         streams.setUncaughtExceptionHandler(e -> {
