@@ -42,6 +42,7 @@ func TestStorageFaultMatrix(t *testing.T) {
 		"partition/leader-epoch-checkpoint/flip-end/leader/clean": "correct",
 		"partition/partition.metadata/flip-middle/leader/clean":   "correct",
 		"partition/partition.metadata/read-error/all/crash":       "correct",
+		"root/.journal/truncated/leader/power":                    "correct",
 		"root/log-start-offset-checkpoint/flip-end/leader/clean":  "correct",
 		"root/meta.properties/zeroed/follower/clean":              "correct",
 	}

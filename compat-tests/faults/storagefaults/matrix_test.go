@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -67,7 +68,7 @@ func (c *cluster) Start(ids ...int) error {
 func (c *cluster) FailReads(_ int, path string) bool {
 	target := "/proc/self/mem"
 	if slices.Contains([]string{".index", ".timeindex", ".txnindex", ".lock", ".probe"}, filepath.Ext(path)) ||
-		filepath.Base(path) == "high-watermark" {
+		filepath.Base(path) == "high-watermark" || strings.HasPrefix(filepath.Base(path), ".journal") {
 		if c.unreadable == nil {
 			c.unreadable = mountUnreadableFS(c.t)
 		}

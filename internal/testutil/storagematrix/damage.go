@@ -32,7 +32,7 @@ func knownKinds(scope string) []string {
 	switch scope {
 	case "root":
 		return []string{
-			".incarnation", ".journal-0", ".journal-1", ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
+			".incarnation", journalKind, ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
 			"bootstrap.checkpoint", "cleaner-offset-checkpoint", "log-start-offset-checkpoint", "meta.properties",
 			"meta.properties.copy", "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
 		}
@@ -83,6 +83,8 @@ func listFiles(t *testing.T, dir string, isVoter bool) map[fileGroup][]string {
 		kind, position := e.Name(), ""
 		if strings.HasPrefix(kind, reserveKind) {
 			kind = reserveKind
+		} else if strings.HasPrefix(kind, journalKind) {
+			kind = journalKind
 		} else if kind[0] == '0' && kind != manifestName {
 			kind = filepath.Ext(kind)
 			position = segmentPosition(t, filepath.Join(dir, path))
@@ -197,12 +199,18 @@ func lastBatchPosition(segment []byte) (last int) {
 // apply damages a file and reports whether that changed anything.
 func (d damage) apply(t *testing.T, path string, stale []byte) bool {
 	t.Helper()
-	if d.name == damageDeleted {
+	switch d.name {
+	case damageNone:
+		return true
+	case damageDeleted:
 		require.NoError(t, os.RemoveAll(path))
 		return true
 	}
 	data, err := os.ReadFile(filepath.Clean(path))
 	require.NoError(t, err)
+	if strings.HasPrefix(filepath.Base(path), journalKind) {
+		data = journalFrames(data)
+	}
 	damaged := d.edit(path, data, stale)
 	require.NoError(t, os.WriteFile(path, damaged, 0o600))
 	return !bytes.Equal(data, damaged)

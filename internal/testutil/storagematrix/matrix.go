@@ -52,7 +52,7 @@ type Options struct {
 	Release, Endurance Sample
 	// Parallel is the number of cells that run at a time.
 	Parallel testtier.Size
-	// NeverFlush gives the brokers Apache Kafka's flush default, and omits the cells with a clean stop.
+	// NeverFlush gives the brokers Apache Kafka's flush default, and keeps only the cells with a kill.
 	NeverFlush bool
 	// Timeout limits each step of a cell. Zero means one minute.
 	Timeout time.Duration
@@ -145,11 +145,15 @@ type cell struct {
 	damage damage
 	role   role
 	crash  bool
+	// losesPower makes the crash of the damaged nodes a power failure. See journalcells.go.
+	losesPower bool
 }
 
 func (c cell) String() string {
 	stop := "clean"
-	if c.crash {
+	if c.losesPower {
+		stop = "power"
+	} else if c.crash {
 		stop = "crash"
 	}
 	return c.prefix + strings.Join([]string{string(c.group), c.damage.name, string(c.role), stop}, "/")
@@ -188,6 +192,9 @@ func runCells(t *testing.T, o *Options, cells []cell, run func(*scenario)) {
 				defer func() { j.record(t, c, s.outcome) }()
 				run(s)
 				require.Contains(t, passingOutcomes(), s.outcome)
+				if c.group == groupJournal {
+					s.checkJournalOutcome()
+				}
 				if want := o.Default[c.String()]; want != "" {
 					require.EqualValues(t, want, s.outcome)
 				}
@@ -235,20 +242,21 @@ func discoverCells(t *testing.T, o *Options, top topology) (cells []cell) {
 			}
 		}
 	}
-	return cells
+	return append(cells, powerFailureCells(top)...)
 }
 
 func selectCells(t *testing.T, o *Options, cells []cell) []cell {
 	t.Helper()
 	sample := o.sample(t)
-	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return o.NeverFlush && !c.crash })
+	isOmitted := func(c cell) bool { return o.NeverFlush && (!c.crash || c.losesPower) }
+	cells = slices.DeleteFunc(slices.Clone(cells), isOmitted)
 	// The hash order spreads a partial run, and the choice of Cover, over all axes.
 	slices.SortFunc(cells, func(a, b cell) int { return cmp.Compare(a.hash(), b.hash()) })
 	covered := map[string]bool{}
 	defaults := 0
 	var selected []cell
 	for _, c := range cells {
-		key := c.prefix + c.group.kind() + "/" + c.damage.name
+		key := fmt.Sprint(c.prefix, c.group.kind(), "/", c.damage.name, c.losesPower)
 		damagesThreeNodes := c.role == roleAll && len(c.nodes) == 3
 		smallestSample := AllCells
 		if !covered[key] && !damagesThreeNodes {

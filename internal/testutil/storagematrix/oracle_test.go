@@ -40,6 +40,9 @@ func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
 		"one-node/partition/.log/last/truncated/all/crash":                              "all copies lost",
 		"one-node/partition/.log/middle/zeroed/all/clean":                               "all copies lost",
 		"one-node/partition/09223372036854775807.manifest.deleted/read-error/all/clean": "correct",
+		"one-node/root/.journal/flip-middle/all/power":                                  "all copies lost",
+		"one-node/root/.journal/none/all/power":                                         "correct",
+		"one-node/root/.journal/zeroed/all/crash":                                       "correct",
 		"two-replicas/partition/.log/last/deleted/all/clean":                            "all copies lost",
 		"two-replicas/partition/.log/last/deleted/follower/crash":                       "correct",
 		"two-replicas/partition/directory/deleted/follower/clean":                       "correct",
@@ -79,6 +82,9 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 		s.outcome = outcomeUnchanged
 		return nil
 	}
+	if s.damagesAllJournaledCopies() {
+		kafka = s.lossOfJournaledRecords()
+	}
 	seen := s.restartAndObserve(s.t.Context())
 	s.t.Logf("Mini Kafka: %s\nApache Kafka: %s", seen, kafka)
 	hadDefects := len(seen) > 0
@@ -107,6 +113,16 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 		s.outcome = outcomeLost
 	}
 	return excess
+}
+
+// lossOfJournaledRecords returns what the power failure would cost without a journal, as in Apache Kafka.
+func (s *scenario) lossOfJournaledRecords() observation {
+	lost := observation{}
+	for _, topic := range journaledTopics() {
+		last := slices.Max(slices.Collect(maps.Keys(s.committed[topic])))
+		lost[defect{topic, defectLost, fmt.Sprint(last)}] = true
+	}
+	return lost
 }
 
 // excessDefects returns the defects in seen that Apache Kafka's result does not excuse. It excuses the same defect, and

@@ -68,6 +68,7 @@ func newTemplate(t *testing.T, host *nodeHost, c cell) *template {
 	t.Helper()
 	c.isKafka = true
 	c.group = groupAllLogs
+	c.losesPower = false
 	c.damage = damage{name: "stale"} // Saves the earlier versions of the files.
 	var cluster *kafkaCluster
 	o := Options{Timeout: startTimeout}

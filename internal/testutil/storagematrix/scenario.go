@@ -450,7 +450,9 @@ func (s *scenario) stopNodes() {
 	if s.role == roleLeader && len(s.nodes) == 3 {
 		s.cluster.Stop(3)
 	}
-	if s.crash && s.role != roleAll {
+	if s.group == groupJournal && !s.opts.NeverFlush {
+		s.writeJournaledRecords()
+	} else if s.crash && s.role != roleAll {
 		// No checkpoint has these records. If node 3 has stopped, only node 2 shares them.
 		client := s.newClient()
 		s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
@@ -467,6 +469,9 @@ func (s *scenario) stopNodes() {
 		stop(2)
 	}
 	stop(victim)
+	if s.losesPower {
+		s.dropJournaledWrites()
+	}
 	if s.needsMetadataShutdownFiles() {
 		s.awaitMetadataShutdownFiles()
 	}
