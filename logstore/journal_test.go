@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +20,7 @@ import (
 	"minikafka/protocol"
 )
 
-// journalFixture is a store with one directory, manual flushes and logs with flush.messages=1.
+// journalFixture is a store with manual flushes and logs with flush.messages=1.
 type journalFixture struct {
 	t     *testing.T
 	disk  *vfs.Mem
@@ -58,10 +59,14 @@ func newJournalFixture(t *testing.T, partitions int32, o Options) *journalFixtur
 
 // produce appends one record to every log, runs the flushes, and returns what they have synced.
 func (f *journalFixture) produce(value string) (synced []string) {
+	return f.produceBatch(testBatch(f.t, 1, 1, value))
+}
+
+func (f *journalFixture) produceBatch(batch []byte) (synced []string) {
 	f.synced = nil
 	results := make(flushResults, len(f.logs))
 	for _, l := range f.logs {
-		_, err := l.Append(testBatch(f.t, 1, 1, value), 0, OriginClient, -1)
+		_, err := l.Append(slices.Clone(batch), 0, OriginClient, -1)
 		require.NoError(f.t, err)
 		l.RequestFlush(results)
 	}
@@ -77,16 +82,16 @@ func (f *journalFixture) produce(value string) (synced []string) {
 func (f *journalFixture) cutPower() *vfs.Mem { return f.disk.CrashClone(vfs.CrashOptions{}) }
 
 // requireRecovered opens disk and compares its logs with those of f.
-func (f *journalFixture) requireRecovered(disk *vfs.Mem) {
-	s := reopenStore(f.t, disk)
+func (f *journalFixture) requireRecovered(disk vfs.FS) {
+	s := reopenStore(f.t, disk, f.store.opts.Dirs...)
 	for _, l := range f.logs {
 		require.Equal(f.t, readAll(f.t, l), readAll(f.t, s.Log(l.tp)))
 		require.Equal(f.t, l.topicID, s.Log(l.tp).TopicID())
 	}
 }
 
-func reopenStore(t *testing.T, disk vfs.FS) *Store {
-	s, err := testStore(t, disk, Options{ManualScheduling: true})
+func reopenStore(t *testing.T, disk vfs.FS, dirs ...string) *Store {
+	s, err := testStore(t, disk, Options{ManualScheduling: true, Dirs: dirs})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close(1)) })
 	return s
@@ -253,7 +258,7 @@ func TestReplayLeavesLogsThatOthersHaveChanged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newJournalFixture(t, 2, Options{})
 			f.produce("a")
-			require.NoError(t, errors.Join(f.logs[0].Flush(), f.logs[1].Flush()))
+			f.store.checkpointJournals(time.Time{})
 			f.produce("b")
 			f.produce("c")
 			disk := f.cutPower()
@@ -269,6 +274,142 @@ func TestReplayLeavesLogsThatOthersHaveChanged(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A replay cannot tell a stale entry by itself if the file ends where the entry starts, as in each of these cases.
+func TestRemovedRecordsAreNotReplayed(t *testing.T) {
+	recreate := func(f *journalFixture) (err error) {
+		tp := f.logs[0].tp
+		require.NoError(f.t, f.store.Delete(tp))
+		f.store.CheckDirs(time.Second, time.Minute)
+		f.logs[0], err = f.store.Create(tp, UUID{1}, Config{FlushMessages: 1})
+		return err
+	}
+	for name, remove := range map[string]func(f *journalFixture) error{
+		"truncation": func(f *journalFixture) error { return f.logs[0].Truncate(1, Discard) },
+		"reset":      func(f *journalFixture) error { return f.logs[0].TruncateFullyAndStartAt(0) },
+		"recreation": recreate,
+		"recreation after a full disk": func(f *journalFixture) error {
+			// The cancellation stays queued.
+			f.fault = vfs.FailNth(vfs.OpWrite, journalFilePrefix, 1, false, syscall.ENOSPC)
+			return recreate(f)
+		},
+	} {
+		large := strings.Repeat("v", maxJournalEntryBytes)
+		for next, value := range map[string]string{"journaled": "new", "large": large} {
+			t.Run(name+"/"+next, func(t *testing.T) {
+				f := newJournalFixture(t, 1, Options{})
+				f.produce("a")
+				f.produce("b")
+				require.NoError(t, remove(f))
+				if l := reopenStore(t, f.cutPower()).Log(f.logs[0].tp); l != nil {
+					require.Equal(t, readAll(t, f.logs[0]), readAll(t, l))
+				}
+				f.produce(value)
+				f.requireRecovered(f.cutPower())
+			})
+		}
+	}
+}
+
+func TestInterruptedTruncationKeepsEarlierRecords(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	want := readAll(t, f.logs[0])[0]
+	f.produce("b")
+	var crashes []*vfs.Mem
+	f.fault = func(vfs.Op, string, int) error {
+		crashes = append(crashes, f.cutPower())
+		return nil
+	}
+	require.NoError(t, f.logs[0].Truncate(1, Discard))
+	for _, disk := range crashes {
+		require.Contains(t, readAll(t, reopenStore(t, disk).Log(f.logs[0].tp)), want)
+	}
+}
+
+func TestCompactedRecordsAreNotReplayed(t *testing.T) {
+	f := newJournalFixture(t, 1, journalOptions())
+	l := f.logs[0]
+	l.SetConfig(journalConfig())
+	large := strings.Repeat("v", 1000) // Keeps the segments apart, so that the first ends where its last entry starts.
+	for _, segment := range [][][2]string{{{"kept", large}, {"key", "old"}}, {{"key", large}}} {
+		for _, record := range segment {
+			var builder protocol.Builder
+			builder.Reset(protocol.NoProducer())
+			builder.Append(1000, []byte(record[0]), []byte(record[1]), nil)
+			batch, err := builder.AppendTo(nil)
+			require.NoError(t, err)
+			f.produceBatch(batch)
+		}
+		_, err := l.Roll()
+		require.NoError(t, err)
+	}
+	l.SetHighWatermark(l.LogEndOffset())
+	require.NoError(t, f.store.Compact(l))
+	require.Len(t, readAll(t, l), 2)
+	f.requireRecovered(f.cutPower())
+}
+
+func TestMovedLogIsNotReplayedInItsFormerDirectory(t *testing.T) {
+	f := newJournalFixture(t, 1, journalOptions())
+	f.produce("a")
+	l := f.logs[0]
+	source := l.path().get()
+	moveToOtherDir(t, f.store, l)
+	disk := f.cutPower()
+	f.requireRecovered(disk)
+	_, err := disk.Stat(source)
+	require.ErrorIs(t, err, fs.ErrNotExist)
+}
+
+func TestFirstWriteAfterRollIsDurable(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	_, err := f.logs[0].Roll()
+	require.NoError(t, err)
+	f.produce("b")
+	f.requireRecovered(f.cutPower())
+}
+
+func TestBothFilesAreReplayedInOrder(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{JournalBytes: 1000})
+	checkpoints := 0
+	for checkpoints < 2 { // Each file is the older one once.
+		var beforeCheckpoint *vfs.Mem
+		f.fault = func(op vfs.Op, name string, _ int) error {
+			if op == vfs.OpSync && !strings.Contains(name, journalFilePrefix) && beforeCheckpoint == nil {
+				beforeCheckpoint = f.cutPower()
+			}
+			return nil
+		}
+		f.produce("a")
+		if beforeCheckpoint != nil {
+			checkpoints++
+			f.requireRecovered(beforeCheckpoint)
+		}
+	}
+}
+
+func TestFailedCheckpointKeepsItsEntries(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	f.fault = vfs.FailNth(vfs.OpSync, layout.LogSuffix, 1, false, syscall.ENOSPC)
+	f.store.checkpointJournals(time.Time{})
+	require.NoError(t, f.logs[0].CheckOnline())
+	f.requireRecovered(f.cutPower())
+}
+
+func TestKillNeedsNoJournal(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.store.createRunningMarkers()
+	f.produce("a")
+	killed := vfs.CrashOptions{Unsynced: vfs.KeepAll}
+	forbidWrites := vfs.FailNth(vfs.OpWrite, firstSegment, 1, true, syscall.EIO)
+	f.requireRecovered(vfs.Faulty(f.disk.CrashClone(killed), forbidWrites))
+	disk := f.disk.CrashClone(killed)
+	writeAt(t, disk, "/d/.journal-0", 0, []byte("damaged"))
+	f.requireRecovered(disk)
 }
 
 func TestDamagedJournalIsReportedAsLostEnd(t *testing.T) {

@@ -175,11 +175,15 @@ func (d *journalDriver) move(m *journalModel) {
 	if m.log.cleanedTo.Load() >= 0 {
 		return // catchUpFuture cannot copy a log that starts with an offset gap.
 	}
-	m.log.SetHighWatermark(m.log.AcknowledgeableEnd())
-	next, err := d.store.CreateFuture(m.log, map[string]string{dirA: dirB, dirB: dirA}[m.log.Dir()])
-	require.NoError(d.t, err)
-	catchUpFuture(d.t, m.log, next)
-	require.NoError(d.t, d.store.ReplaceCurrentWithFuture(m.tp))
+	moveToOtherDir(d.t, d.store, m.log)
+}
+
+func moveToOtherDir(t *testing.T, s *Store, l *Log) {
+	l.SetHighWatermark(l.AcknowledgeableEnd())
+	next, err := s.CreateFuture(l, map[string]string{dirA: dirB, dirB: dirA}[l.Dir()])
+	require.NoError(t, err)
+	catchUpFuture(t, l, next)
+	require.NoError(t, s.ReplaceCurrentWithFuture(l.tp))
 }
 
 func batchesByOffset(t *testing.T, l *Log) map[int64]string {

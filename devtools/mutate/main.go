@@ -35,7 +35,8 @@ type mutant struct {
 
 func allMutants() []mutant {
 	return slices.Concat(
-		brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, recoveryMutants, ruleMutants)
+		brokerMutants, coordinatorMutants, journalMutants, quorumMutants, lockMutants, mirrorMutants, recoveryMutants,
+		ruleMutants)
 }
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
