@@ -236,3 +236,16 @@ func (s *SimDriver) nextAlterPartition() *SimRequest {
 		},
 	}
 }
+
+// HasLogDirMoves reports whether a move between log directories is in progress.
+func (s *SimDriver) HasLogDirMoves() bool { return len(s.mover.moves) > 0 }
+
+// AdvanceLogDirMoves performs one step of each move between log directories.
+func (s *SimDriver) AdvanceLogDirMoves() {
+	byName := func(a, b *logDirMove) int { return cmp.Compare(a.p.tp.String(), b.p.tp.String()) }
+	for _, move := range slices.SortedFunc(maps.Values(s.mover.moves), byName) {
+		if s.advanceLogDirMove(move) {
+			s.mover.finishMove(move)
+		}
+	}
+}

@@ -61,6 +61,7 @@ type brokerState struct {
 	shuttingDown      bool // controlled shutdown was requested
 	staysDown         bool // the broker does not restart after its shutdown
 	flushScheduled    bool // scheduleFlush has a pending event
+	moveStepScheduled bool // scheduleDirMoveStep has a pending event
 	asyncTasks        []func()
 	pendingProduces   []*produceRequest
 	nextWakeup        time.Duration
@@ -68,6 +69,12 @@ type brokerState struct {
 	trackedReplicas []*trackedReplica
 	// verifiedOffset is the offset up to which the checker has verified the metadata log.
 	verifiedOffset int64
+
+	journalFiles []*journalFile
+	// interruptedDisk is what a power failure during the current event leaves of the disk, or nil.
+	interruptedDisk *vfs.Mem
+	// durableLogs is what the next process must find after a power failure in a durable scenario.
+	durableLogs []durableLog
 }
 
 func (b *brokerNode) currentProcess() *process { return b.process }
@@ -76,12 +83,13 @@ func (b *brokerNode) start() {
 	p := &process{scheduler: b.scenario.scheduler, host: b.host}
 	p.afterEvent = b.runPendingWork
 	b.clock.process = p
+	previous := b.brokerState
 	b.brokerState = &brokerState{}
 	store, err := logstore.Open(context.Background(), logstore.Options{
-		FS:               b.disk,
+		FS:               journalWatcher{b.disk, b},
 		Clock:            b.clock,
 		Logger:           slog.New(slog.DiscardHandler),
-		Dirs:             []string{"/data"},
+		Dirs:             b.logDirs(),
 		NodeID:           b.id,
 		ClusterID:        clusterID,
 		DefaultConfig:    logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1},
@@ -90,6 +98,7 @@ func (b *brokerNode) start() {
 		Lazy:             true,
 		ManualScheduling: true,
 		ManualFlushes:    true,
+		JournalBytes:     b.scenario.randomJournalBytes(),
 		OpenFiles:        1000,
 	})
 	if err != nil {
@@ -97,6 +106,9 @@ func (b *brokerNode) start() {
 		return
 	}
 	b.store = store
+	if previous != nil {
+		b.checkDurableLogs(previous.durableLogs)
+	}
 	b.observer, err = controller.OpenObserverSimDriver(controller.Options{
 		FS:          b.disk,
 		Clock:       b.clock,
@@ -122,9 +134,22 @@ func (b *brokerNode) start() {
 
 // kill terminates the process. unsynced selects which unflushed writes survive.
 func (b *brokerNode) kill(unsynced vfs.Unsynced) {
+	if b.scenario.durable && unsynced != vfs.KeepAll && b.interruptedDisk == nil {
+		b.durableLogs = b.readDurableLogs()
+	}
 	b.process.exited = true
 	b.process = nil
 	b.crash(b.scenario.scheduler, unsynced)
+}
+
+// openReplica returns the broker's replica of a partition if its log is open and online, and otherwise nil. A power
+// failure can leave a gap in the log, which is then offline until refetched.
+func (b *brokerNode) openReplica(id partitionID) *replication.Partition {
+	p, _ := b.replicas.Lookup(id.name, id.partition)
+	if p == nil || p.NeedsLogOpen() || p.TopicID() != id.topic || p.Log() == nil || p.Log().CheckOnline() != nil {
+		return nil
+	}
+	return p
 }
 
 // storeTaskInterval is the interval between runs of the store's tasks, such as checkpointing.
@@ -328,6 +353,7 @@ func (b *brokerNode) runPendingWork() {
 		b.completeProduces()
 		next = b.pollCoordinators(next)
 		b.scheduleFlush()
+		b.scheduleDirMoveStep()
 	}
 	if next.IsZero() {
 		return

@@ -55,6 +55,7 @@ type committedBatch struct {
 type trackedReplica struct {
 	*partitionHistory
 	replica                     *replication.Partition
+	logDir                      string
 	isLeader, mayCommit         bool
 	epoch                       int32
 	logEndOffset, highWatermark int64
@@ -101,6 +102,7 @@ func (c *checker) trackReplicas(b *brokerNode, image *metadata.Image) {
 			b.trackedReplicas = append(b.trackedReplicas, &trackedReplica{partitionHistory: c.historyFor(id)})
 		}
 	}
+	b.recordRemovedReplicas(old, image)
 	slices.SortFunc(b.trackedReplicas, func(x, y *trackedReplica) int {
 		return cmp.Or(cmp.Compare(x.id.name, y.id.name), cmp.Compare(x.id.partition, y.id.partition))
 	})
@@ -109,14 +111,14 @@ func (c *checker) trackReplicas(b *brokerNode, image *metadata.Image) {
 // checkReplicas verifies the broker's replicas that changed since the last call.
 func (c *checker) checkReplicas(b *brokerNode) {
 	for _, h := range b.trackedReplicas {
-		p, _ := b.replicas.Lookup(h.id.name, h.id.partition)
-		if p == nil || p.NeedsLogOpen() || p.TopicID() != h.id.topic || p.Log() == nil || p.Log().CheckOnline() != nil {
-			// A power failure can leave a gap in the log, which is then offline until refetched.
+		p := b.openReplica(h.id)
+		if p == nil {
 			continue
 		}
 		if p != h.replica {
 			*h = trackedReplica{partitionHistory: h.partitionHistory, replica: p}
 		}
+		b.recordLogChanges(h)
 		_, epoch, isLeader := p.Leader()
 		_, highWatermark, _, end := p.Offsets()
 		if epoch == h.epoch && isLeader == h.isLeader && end == h.logEndOffset && highWatermark == h.highWatermark {
@@ -192,6 +194,7 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 			h.batches = append(h.batches, got)
 			h.committedEnd = batch.NextOffset()
 			c.checkELR(h.id)
+			c.checkCommitIsDurable(h.partitionHistory)
 		}
 		next++
 		return c.violation

@@ -17,6 +17,9 @@
 //	faults.go             fault injection
 //	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs, DNS
 //	startupfaults.go      controller startup phase: a cloned disk, a wiped majority, a new directory ID
+//	durable.go            flushes, moves between log directories, and power failures of all nodes
+//	durablecheck.go       invariants of each replica in a durable scenario
+//	journal.go            counts of the cases that meet journal entries
 //	killall.go            all brokers stop together, and a majority restarts
 //	healthcheck.go        invariants of the health model
 //	mirror.go             two clusters that mirror each other, and the link between them

@@ -162,14 +162,15 @@ func (s *scenario) replaceControllerDisk(c *controllerNode, disk *vfs.Mem) (repa
 func (s *scenario) flipBit() (repair func()) {
 	t := s.latestImage.TopicByName(dataTopics[0])
 	b := s.brokers[t.Partitions[0].Replicas[s.random.IntN(replicationFactor)]]
-	dir := fmt.Sprintf("/data/%s-0/", t.Name)
+	id := partitionID{t.ID, t.Name, 0}
+	dir := b.partitionDir(id) + "/"
 	entries, err := b.disk.ReadDir(dir)
 	if err != nil || b.process == nil {
 		return nil
 	}
 	// Each record's value starts with the name of its partition. Use the newest segment that has
 	// records, because older ones may be below the log start offset.
-	marker := fmt.Appendf(nil, "%v ", partitionID{t.ID, t.Name, 0})
+	marker := fmt.Appendf(nil, "%v ", id)
 	for i := len(entries) - 1; i >= 0; i-- {
 		path := dir + entries[i].Name()
 		data, _ := b.disk.ReadFile(path) // A file that cannot be read has no marker.

@@ -56,6 +56,9 @@ func (b *brokerNode) handleProduce(req *produceRequest, reply func(any)) {
 		reply(produceResult{err: err})
 		return
 	}
+	if len(produce.batch) > largeValueBytes {
+		b.recordJournalEvent(produce.partition, JournalLargeWrite)
+	}
 	produce.replica = p
 	produce.lastOffset = r.LastOffset
 	produce.epoch = r.LeaderEpoch
@@ -118,7 +121,11 @@ func (p *producer) sendNextBatch() {
 	p.records = int32(1 + p.scenario.random.IntN(3))
 	now := p.scenario.client.clock.Now().UnixMilli()
 	for i := range p.records {
-		b.Append(now, nil, fmt.Appendf(nil, "%v %d", p.partition, p.sequence+i), nil)
+		value := fmt.Appendf(nil, "%v %d", p.partition, p.sequence+i)
+		if p.scenario.durable && p.scenario.chancePerMille(2) {
+			value = append(value, make([]byte, largeValueBytes)...)
+		}
+		b.Append(now, nil, value, nil)
 	}
 	p.batch, _ = b.AppendTo(nil) // Encoding an uncompressed batch cannot fail.
 	p.send()

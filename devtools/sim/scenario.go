@@ -80,9 +80,11 @@ type scenario struct {
 	dynamicQuorum bool
 
 	durable bool // See MinDurableSeed.
-	// outageArmedUntil is the virtual time until which maybeCutAllPower may cause one outage.
-	outageArmedUntil time.Duration
-	outages          int
+	// outagesUntil is the virtual time until which all nodes may lose power.
+	outagesUntil  time.Duration
+	isOutageArmed bool // maybeCutAllPower may cause one outage.
+	outages       int
+	journal       JournalCounts
 
 	killsAll         bool // See MinKillAllSeed.
 	minISR           int  // The min.insync.replicas of all topics except lossyTopic.
@@ -112,6 +114,7 @@ type Result struct {
 	SwitchOvers, Resyncs int
 	// Outages counts the power failures of all nodes in a durable scenario.
 	Outages int
+	Journal JournalCounts
 	// MajorityRestarts counts the rounds in which all brokers stopped together, and one stayed down.
 	MajorityRestarts int
 	// Digest is a hash of all event times, used to verify determinism.
@@ -134,7 +137,9 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	s.after(5*time.Second, func() { s.injectFaults(faultPhase) })
 	s.after(healthCheckInterval, func() { s.checkHealthPeriodically(false) })
 	if s.durable {
-		s.scheduleOutages(faultPhase)
+		s.outagesUntil = faultPhase
+		s.scheduleOutages()
+		s.scheduleDirMoves()
 	}
 	if s.killsAll {
 		s.scheduleKillAll(faultPhase)
@@ -158,6 +163,7 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 		ShardLoads:           s.checker.shardLoads,
 		ControllerElections:  len(s.checker.activeControllers),
 		Outages:              s.outages,
+		Journal:              s.journal,
 		MajorityRestarts:     s.majorityRestarts,
 		Digest:               s.digest,
 		Trace:                s.recentTrace(),
@@ -301,6 +307,9 @@ func (s *scenario) createTopics() {
 		minISR := fmt.Sprint(s.topicMinISR(name))
 		unclean := fmt.Sprint(name == lossyTopic)
 		segment := "60000"
+		if s.durable && name == "b" {
+			segment = "3600000" // The journal entries of a deleted log then name the same segment as its successor's.
+		}
 		t.Configs = []kmsg.CreateTopicsRequestTopicConfig{
 			{Name: "min.insync.replicas", Value: &minISR},
 			{Name: "unclean.leader.election.enable", Value: &unclean},

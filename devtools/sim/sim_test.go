@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,19 @@ func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
 	require.Greater(t, r.Acknowledged, 100)
 	again, _ := Run(MinDurableSeed+1, testFaultPhase)
 	require.Equal(t, r, again, "the run must be deterministic")
+}
+
+// One scenario may lack an event, and any change to the broker changes which.
+func TestDurableScenariosCoverEachJournalEvent(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	testtier.NoRace(t) // The simulation runs on one goroutine.
+	var counts JournalCounts
+	for seed := uint64(MinDurableSeed); slices.Contains(counts[:], 0); seed++ {
+		require.Less(t, seed, uint64(MinDurableSeed+6), "there are no %v", JournalEvent(slices.Index(counts[:], 0)))
+		r, err := Run(seed, DefaultFaultPhase)
+		require.NoError(t, err, "seed %d\n%s", seed, strings.Join(r.Trace, "\n"))
+		counts.Add(r.Journal)
+	}
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {

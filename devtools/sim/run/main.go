@@ -25,6 +25,7 @@ type summary struct {
 	elections, responses, shardLoads       int
 	switchOvers, resyncs, outages          int
 	majorityRestarts                       int
+	journal                                sim.JournalCounts
 }
 
 func (s *summary) add(r sim.Result) {
@@ -41,6 +42,7 @@ func (s *summary) add(r sim.Result) {
 	s.switchOvers += r.SwitchOvers
 	s.resyncs += r.Resyncs
 	s.outages += r.Outages
+	s.journal.Add(r.Journal)
 	s.majorityRestarts += r.MajorityRestarts
 }
 
@@ -102,7 +104,11 @@ func run() error {
 		_, _ = fmt.Fprintf(os.Stdout, "two sites: %d switch-overs, %d resyncs\n", sum.switchOvers, sum.resyncs)
 	}
 	if sum.outages > 0 {
-		_, _ = fmt.Fprintf(os.Stdout, "durable mode: %d power failures of all nodes\n", sum.outages)
+		_, _ = fmt.Fprintf(os.Stdout, "%d power failures of all nodes; journals:", sum.outages)
+		for event, n := range sum.journal {
+			_, _ = fmt.Fprintf(os.Stdout, "\n%8d %v", n, sim.JournalEvent(event))
+		}
+		_, _ = fmt.Fprintln(os.Stdout)
 	}
 	if sum.majorityRestarts > 0 {
 		_, _ = fmt.Fprintf(os.Stdout, "all brokers stopped together: %d restarts of a majority\n", sum.majorityRestarts)

@@ -1,7 +1,7 @@
 package main
 
 // mutants lists the defects that the simulation must detect. Each violates one rule of
-// replication, the controller quorum, the coordinators or mirroring.
+// replication, the journal, the controller quorum, the coordinators or mirroring.
 var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:   "truncate-to-high-watermark",
@@ -404,6 +404,71 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		pkg:     "replication",
 		old:     "\tp.watchers.wake(actions) // Followers replicate",
 		new:     "\tif mutantEnabled {\n\t\tp.advanceLogEnd(logEnd, leaderEpoch, actions)\n\t}\n\tp.watchers.wake(actions) // Followers replicate",
+		durable: true,
+	},
+	{
+		name:    "journal-unsynced",
+		defect:  "a round acknowledges without the journal's sync",
+		pkg:     "logstore/internal/journalfile",
+		old:     "\tif err := w.File.Sync(); err != nil {\n\t\treturn err\n\t}\n\tw.used +=",
+		new:     "\tif mutantEnabled {\n\t} else if err := w.File.Sync(); err != nil {\n\t\treturn err\n\t}\n\tw.used +=",
+		durable: true,
+	},
+	{
+		name:    "journal-no-replay",
+		defect:  "startup does not write the journal's entries back",
+		pkg:     "logstore",
+		old:     "isSkipped: r.dir.writesIntact}",
+		new:     "isSkipped: r.dir.writesIntact || mutantEnabled}",
+		durable: true,
+	},
+	{
+		name:    "journal-replay-order",
+		defect:  "the newer file of a journal is replayed first",
+		pkg:     "logstore",
+		old:     "r.sources[0].generation > r.sources[1].generation {",
+		new:     "(r.sources[0].generation > r.sources[1].generation) != (mutantEnabled && r.sources[0].hasFrames && r.sources[1].hasFrames) {",
+		durable: true,
+	},
+	{
+		name:    "journal-unflushed-checkpoint",
+		defect:  "a checkpoint empties a file without flushing its logs",
+		pkg:     "logstore",
+		old:     "\tcase !j.hasEntriesOf(l):\n",
+		new:     "\tcase !j.hasEntriesOf(l) || mutantEnabled:\n",
+		durable: true,
+	},
+	{
+		name:       "journal-truncation",
+		defect:     "a truncation does not cancel the log's entries",
+		likelySeed: 500004,
+		pkg:        "logstore",
+		old:        "\"logEndOffset\", l.leo.Load())\n\tif err := l.leaveJournal();",
+		new:        "\"logEndOffset\", l.leo.Load())\n\tif mutantEnabled {\n\t} else if err := l.leaveJournal();",
+		durable:    true,
+	},
+	{
+		name:    "journal-deletion",
+		defect:  "a deletion does not cancel the log's entries",
+		pkg:     "logstore",
+		old:     "\tdefer j.startCancellation(l)\n",
+		new:     "\tif !mutantEnabled {\n\t\tdefer j.startCancellation(l)\n\t}\n",
+		durable: true,
+	},
+	{
+		name:    "journal-move",
+		defect:  "a move to another directory does not cancel the log's entries",
+		pkg:     "logstore",
+		old:     "\tif err := l.leaveJournal(); err != nil {\n\t\treturn err\n\t}\n\tunlock :=",
+		new:     "\tif mutantEnabled {\n\t} else if err := l.leaveJournal(); err != nil {\n\t\treturn err\n\t}\n\tunlock :=",
+		durable: true,
+	},
+	{
+		name:    "journal-new-log",
+		defect:  "a replay does not create a log whose directory was not durable",
+		pkg:     "logstore",
+		old:     "createsSegment := s.isNew && len(bases) == 0",
+		new:     "createsSegment := s.isNew && len(bases) == 0 && !mutantEnabled",
 		durable: true,
 	},
 	{
