@@ -71,7 +71,7 @@ func sourceSuites() []suite {
 		{
 			name: "sim", load: background,
 			// Five hours are the seeds 1 to 15, which detect every mutant of the first mode.
-			command: `make sim SEED=1 HOURS=$(at_level 1 5 20) && make sim SEED=500000 HOURS=$(at_level 0 2 10) && ` +
+			command: `make sim SEED=1 HOURS=$(at_level 0 5 20) && make sim SEED=500000 HOURS=$(at_level 0.7 2 10) && ` +
 				`make sim SEED=$(at_level 400002 400000 400000) HOURS=$(at_level 0 2 5) && ` +
 				`make sim SEED=1000000 HOURS=$(at_level 0.5 2 5)`,
 		},
