@@ -14,6 +14,13 @@ import (
 
 // This file repeats the brokers' checks for the dry runs of APIs that have no ValidateOnly field.
 
+// WithDryRun returns a Cluster whose DryRun is set.
+func (c *Cluster) WithDryRun() *Cluster {
+	preview := *c
+	preview.DryRun = true
+	return &preview
+}
+
 // checkOperation returns denied if a broker has reported the authorized operations (KIP-430) and they lack op.
 func checkOperation(authorized []kadm.ACLOperation, op kadm.ACLOperation, denied error) error {
 	if len(authorized) > 0 && !slices.Contains(authorized, op) {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -60,6 +61,8 @@ type session struct {
 	registryErr error
 	required    []admin.ACL // The operations that the command needs, without a principal; see requireAccess.
 	noticeMu    sync.Mutex  // Serializes printAsyncNotice.
+	guard       guard
+	timeouts    []runningTimeout // Those of the active calls of withTimeout, outermost first.
 }
 
 // unreachableBroker records a failed connection to a broker's advertised address.
@@ -100,6 +103,7 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		}
 	}
 	s.servers = props["bootstrap.servers"]
+	s.guard = newGuard(cmd, s.describeTarget())
 	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
 	s.client, err = s.newClient()
 	if err != nil {
@@ -152,9 +156,39 @@ func (s *session) close() { s.client.Close() }
 // withTimeout runs fn with a timeout on s.ctx and prints a notice if it takes longer than
 // waitNoticeDelay.
 func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
+	s.startTimeout(timeout)
+	defer s.stopTimeout()
+	return fn()
+}
+
+// withoutTimeouts runs fn, which waits for the user, outside the active calls of withTimeout. Their timeouts then
+// start again.
+func (s *session) withoutTimeouts(fn func()) {
+	suspended := slices.Clone(s.timeouts)
+	for range suspended {
+		s.stopTimeout()
+	}
+	fn()
+	for _, t := range suspended {
+		s.startTimeout(t.duration)
+	}
+}
+
+type runningTimeout struct {
+	duration time.Duration
+	stop     func()
+}
+
+// stopTimeout ends the innermost timeout, and restores s.ctx.
+func (s *session) stopTimeout() {
+	last := len(s.timeouts) - 1
+	s.timeouts[last].stop()
+	s.timeouts = s.timeouts[:last]
+}
+
+func (s *session) startTimeout(timeout time.Duration) {
 	parent := s.ctx
 	ctx, cancel := context.WithTimeout(parent, timeout)
-	defer cancel()
 	printed := make(chan struct{})
 	notice := time.AfterFunc(waitNoticeDelay, func() {
 		defer close(printed)
@@ -166,14 +200,14 @@ func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
 		}
 		s.printAsyncNotice("waiting for a response from %s", s.servers)
 	})
-	defer func() {
+	s.ctx = ctx
+	s.timeouts = append(s.timeouts, runningTimeout{timeout, func() {
+		s.ctx = parent
 		if !notice.Stop() {
 			<-printed // Wait for the notice so that it does not interleave with later output.
 		}
-	}()
-	s.ctx = ctx
-	defer func() { s.ctx = parent }()
-	return fn()
+		cancel()
+	}})
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their
@@ -224,12 +258,16 @@ func (s *session) printHint(format string, args ...any) {
 }
 
 func isTerminal(stream any) bool {
-	file, ok := stream.(*os.File)
+	file, ok := stream.(interface{ Stat() (os.FileInfo, error) })
 	if !ok {
 		return false
 	}
 	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull) // It is a character device too, and the input of cron jobs and services.
+	return err != nil || !os.SameFile(info, null)
 }
 
 // lookupTopic returns a topic's metadata, or an error that suggests similar topic names.
