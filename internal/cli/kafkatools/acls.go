@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -131,20 +132,16 @@ func (r aclEntry) String() string {
 		r.principal, r.host, operationName(r.operation), r.permission)
 }
 
-// aclOperationTwoPhaseCommit is the TWO_PHASE_COMMIT operation (KIP-939), which kmsg does not
-// define yet.
-const aclOperationTwoPhaseCommit kmsg.ACLOperation = 15
-
 func parseOperation(name string) kmsg.ACLOperation {
 	if strings.EqualFold(name, "TwoPhaseCommit") {
-		return aclOperationTwoPhaseCommit
+		return admin.ACLOperationTwoPhaseCommit
 	}
 	operation, _ := kmsg.ParseACLOperation(name) // An invalid name yields 0 (UNKNOWN).
 	return operation
 }
 
 func operationName(o kmsg.ACLOperation) string {
-	if o == aclOperationTwoPhaseCommit {
+	if o == admin.ACLOperationTwoPhaseCommit {
 		return "TWO_PHASE_COMMIT"
 	}
 	return o.String()
@@ -246,7 +243,7 @@ func (l *commandLine) requestedACLs() ([]resourceACLs, error) {
 		if err != nil {
 			return nil, err
 		}
-		allowed := supportedOperations(r.kind)
+		allowed := admin.SupportedACLOperations(r.kind)
 		if slices.ContainsFunc(entries, func(r aclEntry) bool { return !slices.Contains(allowed, r.operation) }) {
 			names := make([]string, len(allowed))
 			for i, o := range allowed {
@@ -282,30 +279,6 @@ func (l *commandLine) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperat
 	}
 	slices.Sort(list)
 	return slices.Compact(list)
-}
-
-// supportedOperations returns the ACL operations that are valid for a resource type.
-func supportedOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
-	const (
-		read, write, create, remove = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate,
-			kmsg.ACLOperationDelete
-		alter, describe                = kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe
-		describeConfigs, alterConfigs  = kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs
-		clusterAction, idempotentWrite = kmsg.ACLOperationClusterAction, kmsg.ACLOperationIdempotentWrite
-		createTokens, describeTokens   = kmsg.ACLOperationCreateTokens, kmsg.ACLOperationDescribeTokens
-	)
-	return append(map[kmsg.ACLResourceType][]kmsg.ACLOperation{
-		kmsg.ACLResourceTypeTopic: {
-			read, write, create, remove, alter, describe, describeConfigs, alterConfigs,
-		},
-		kmsg.ACLResourceTypeGroup: {read, remove, describe, describeConfigs, alterConfigs},
-		kmsg.ACLResourceTypeCluster: {
-			create, alter, describe, clusterAction, describeConfigs, alterConfigs, idempotentWrite,
-		},
-		kmsg.ACLResourceTypeTransactionalId: {write, describe, aclOperationTwoPhaseCommit},
-		kmsg.ACLResourceTypeDelegationToken: {describe},
-		kmsg.ACLResourceTypeUser:            {createTokens, describeTokens},
-	}[kind], kmsg.ACLOperationAll)
 }
 
 func addACLs(l *commandLine) error {
