@@ -82,12 +82,19 @@ func (c *Cluster) Transaction(ctx context.Context, id string) (Transaction, erro
 	return found[0], nil
 }
 
-// AbortTransaction makes the coordinator abort the open transaction of a transactional ID on all
-// its partitions, which fences the producer. It returns ErrRejected if no transaction is ongoing. It honors DryRun.
-func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
+// AbortTransaction makes the coordinator abort an open transaction on all its partitions, which fences the
+// producer. It returns ErrRejected if seen, which its ID and start time identify, is not ongoing. It honors DryRun.
+//
+// The protocol names only the ID, so a transaction that starts between the check and the request is aborted instead.
+func (c *Cluster) AbortTransaction(ctx context.Context, seen Transaction) error {
+	id := seen.ID
 	t, err := c.Transaction(ctx, id)
 	if err != nil {
 		return err
+	}
+	if t.State == "Ongoing" && t.StartTimestamp != seen.StartTimestamp {
+		return Errorf(ErrRejected, "that transaction has ended, and %s has started another; nothing was aborted",
+			humanize.Name(id))
 	}
 	if t.State != "Ongoing" {
 		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s",

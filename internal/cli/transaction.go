@@ -98,7 +98,7 @@ func transactionAbortCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := s.AbortTransaction(s.ctx, t.ID); err != nil {
+		if err := s.AbortTransaction(s.ctx, t); err != nil {
 			return fmt.Errorf("failed to abort the transaction: %w", err)
 		}
 		if s.DryRun {

@@ -35,7 +35,11 @@ func handleAbortTransaction(ctx context.Context, c *clusterClient, r *http.Reque
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	return req, admin.MutationError(c.AbortTransaction(ctx, req.ID), "")
+	t, err := c.Transaction(ctx, req.ID)
+	if err != nil {
+		return nil, err
+	}
+	return req, admin.MutationError(c.AbortTransaction(ctx, t), "")
 }
 
 // handleListHangingTransactions lists the hanging transactions whose last write is at least
