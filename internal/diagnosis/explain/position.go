@@ -258,6 +258,17 @@ func (a *Analysis) isBeyondEnd(g *group, key partitionKey, offset int64) bool {
 		(p == nil || !slices.ContainsFunc(p.commits, isRecent))
 }
 
+// HasStandaloneConsumer reports whether a running consumer assigns a partition itself and uses the offsets of a
+// group that has no members.
+func (a *Analysis) HasStandaloneConsumer(groupName, topic string, partition int32) bool {
+	g := a.groups[groupName]
+	if g == nil || len(g.Members) > 0 {
+		return false
+	}
+	history := g.partitions[partitionKey{topic, partition}]
+	return history != nil && a.findAbsence(g, &position{progress: history}) == present
+}
+
 func (a *Analysis) findAbsence(g *group, p *position) absence {
 	if len(g.Members) == 0 {
 		isFetching := func(s *stream) bool {
