@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"minikafka/controller/fsm"
 	"minikafka/internal/lib/clock"
@@ -364,6 +365,11 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 	if len(messages) == 0 {
 		return nil
 	}
+	if c.replica.stalled() && slices.ContainsFunc(messages, isHeartbeat) {
+		// Raft cannot follow an election while it waits for the disk. The broker must still reach the active
+		// controller, or its session would expire.
+		c.forwarder.setLeader(leaderAndEpoch{id: sender.VoterID, raftID: batch.GetFrom()}, *known)
+	}
 	size := int64(len(content))
 	step := func() error {
 		c.replica.queuedBytes.Add(-size)
@@ -375,6 +381,8 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 	}
 	return nil
 }
+
+func isHeartbeat(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgHeartbeat }
 
 // watchVoterConn probes a voter for a process exit when its inbound connection closes.
 func (c *Controller) watchVoterConn(conn context.Context, v *metadata.KRaftVoter) {

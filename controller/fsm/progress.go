@@ -416,14 +416,16 @@ const minMetadataStall = 30 * time.Second
 // heartbeat. It must be called once for each heartbeat.
 //
 // Fencing a broker that cannot apply metadata helps only if the new leaders can. Its own request is
-// therefore granted only if at least half of the brokers do not have the fault.
+// therefore granted only if at least half of the brokers do not have the fault. Without its request,
+// it keeps serving if a partition would be left without a leader.
 func (h *HeartbeatManager) mustFence(v View, b *metadata.Broker, wantFence bool) bool {
 	if wantFence && !b.Fenced && h.brokers[b.ID].report.metadataBlocked {
 		wantFence = h.areHalfBetter(v.Image, b.ID, func(peer *brokerSession) bool {
 			return !peer.report.metadataBlocked
 		})
 	}
-	return h.hasStoppedApplying(v, b.ID) || wantFence
+	isStuck := h.hasStoppedApplying(v, b.ID)
+	return wantFence || isStuck && !v.Image.LeadsWithoutSuccessor(b.ID)
 }
 
 // areHalfBetter reports whether at least half of the unfenced brokers, counting id, are peers of id

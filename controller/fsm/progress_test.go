@@ -356,10 +356,13 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 		disabled       bool
 		controlRecords bool // The broker lacks only control records.
 		apacheKafka    bool
+		unreplicated   string // The assignment of a further topic.
 		wantFenced     bool
 	}{
 		"Apache Kafka broker":      {behind: [3]int64{2, 0, 0}, apacheKafka: true},
 		"one broker":               {behind: [3]int64{2, 0, 0}, wantFenced: true},
+		"leads the only replica":   {behind: [3]int64{2, 0, 0}, unreplicated: "1"},
+		"a peer leads one":         {behind: [3]int64{2, 0, 0}, unreplicated: "2", wantFenced: true},
 		"control records":          {behind: [3]int64{2, 0, 0}, controlRecords: true},
 		"most brokers":             {behind: [3]int64{2, 2, 0}},
 		"all brokers":              {behind: [3]int64{2, 2, 2}},
@@ -371,6 +374,9 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 			s := newProgressScenario(t, "1/2/3")
 			if c.disabled {
 				s.disableSelfRepair()
+			}
+			if c.unreplicated != "" {
+				s.run("create u assign=(0:" + c.unreplicated + ")")
 			}
 			offset := s.image.Offset
 			heartbeat := func(id int32, offset int64) {

@@ -204,7 +204,7 @@ func (m *monitor) reportDirStates() (unreported string) {
 		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
 			isControllerBlocked := m.opts.Controller != nil && d.Overdue >= logstore.OverdueWarning
 			blocked := d.WriteOverdue > 0 || isControllerBlocked
-			m.wantsFence.Store(m.cannotApplyMetadata(d) && m.opts.SelfRepair())
+			m.wantsFence.Store(m.cannotApplyMetadata(d) && m.opts.SelfRepair() && !m.mustKeepServing())
 			l.SetMetadataStalled(blocked, m.wantsFence.Load())
 		}
 		if d.State == logstore.DirFailed &&
@@ -214,6 +214,16 @@ func (m *monitor) reportDirStates() (unreported string) {
 		}
 	}
 	return unreported
+}
+
+// mustKeepServing reports whether fencing would take a partition offline that the broker can still serve.
+func (m *monitor) mustKeepServing() bool {
+	// DirStatuses lists a separate metadata directory last.
+	logDirs := m.opts.Store.DirStatuses()[:len(config.Get(m.opts.Config, config.LogDirs))]
+	isStalled := func(d logstore.DirStatus) bool { return d.State == logstore.DirStalled }
+	return !slices.ContainsFunc(logDirs, isStalled) &&
+		!m.opts.Lifecycle.IsFenced() &&
+		m.opts.Image().LeadsWithoutSuccessor(m.opts.NodeID)
 }
 
 // checksBehindToFence is the number of checks after which a node that is behind asks to be fenced.

@@ -105,6 +105,13 @@ func (mgr *Manager) MetadataStalled() bool {
 	return mgr.machine.metadataStalled && mgr.machine.fenced
 }
 
+// IsFenced reports whether the broker is known to be fenced.
+func (mgr *Manager) IsFenced() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.fenced
+}
+
 // SetFenced records that the broker is fenced, until a heartbeat response shows otherwise.
 func (mgr *Manager) SetFenced() { mgr.updateMachine(func(m *Machine) { m.fenced = true }) }
 

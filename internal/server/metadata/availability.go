@@ -16,6 +16,20 @@ func (i *Image) IsReplicaAvailable(p *Partition, broker int32) bool {
 	return b != nil && b.Active() && p.IsReplicaDirOnline(b)
 }
 
+// LeadsWithoutSuccessor reports whether a broker leads a partition that no other replica could take over.
+func (i *Image) LeadsWithoutSuccessor(broker int32) bool {
+	for t := range i.Topics() {
+		for index := range t.Partitions {
+			p := &t.Partitions[index]
+			isSuccessor := func(id int32) bool { return id != broker && i.IsReplicaAvailable(p, id) }
+			if p.Leader == broker && !slices.ContainsFunc(p.ISR, isSuccessor) && !slices.ContainsFunc(p.ELR, isSuccessor) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // ReplicasInOfflineDirs returns the replicas of p on registered brokers whose log directory is not
 // online, or nil if there are none.
 func (i *Image) ReplicasInOfflineDirs(p *Partition) (ids []int32) {
