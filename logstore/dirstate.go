@@ -351,7 +351,7 @@ func (s *Store) CompareSyncLatency(peers, interval time.Duration) {
 			d.logger.Warn("log directory syncs far slower than those of other brokers; check the disk",
 				"dir", d.path, "latency", latency, "peerLatency", peers, "recoveryPeriod", detector.recoveryPeriod)
 		default:
-			d.logger.Info("log directory no longer syncs slower than those of other brokers",
+			d.logger.Info("log directory no longer yields to those of other brokers",
 				"dir", d.path, "latency", latency, "peerLatency", peers)
 		}
 	}

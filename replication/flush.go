@@ -111,7 +111,7 @@ func flushIfSoleReplica(log *logstore.Log, state *metadata.Partition) error {
 	return log.Flush()
 }
 
-// flushesByCount reports whether the topic sets flush.messages.
+// flushesByCount reports whether flush.messages applies, as it does by default.
 func (p *Partition) flushesByCount() bool { return p.config.Load().log.FlushMessages != math.MaxInt64 }
 
 // publishFlushed reports the flushed records to the ISR tracker, if this replica leads, and wakes the

@@ -102,6 +102,18 @@ func TestNodeWithSlowSyncsServesOnlyWhereItIsNeeded(t *testing.T) {
 	c.requireAcknowledgedRecords()
 }
 
+func TestSlowSyncsOfOnlyControllerAreNoticed(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 3, durableMode, longSessions, longLag)
+	c := &matrixCluster{Cluster: nodes, t: t, observer: 2, seeds: nodes.Addrs()}
+	c.client = c.newClient()
+	c.createTopic([]int32{1, 2, 3})
+	c.slowDownSyncs(1)
+	c.awaitPlacement([]string{matrixTopic}, 2, 2, 3)
+	c.awaitSlowDisks(1)
+}
+
 func TestSlowSyncsMoveNothing(t *testing.T) {
 	const neverFlush = "log.flush.interval.messages=9223372036854775807"
 	for name, tc := range map[string]struct {

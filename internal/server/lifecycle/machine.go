@@ -244,6 +244,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 // err, or the error in resp.
 func (m *Machine) HandleResponse(now time.Time, resp kmsg.Response, err error) error {
 	m.ignoresLogs = false
+	m.peerSyncLatency = 0
 	if err == nil {
 		switch r := resp.(type) {
 		case *kmsg.BrokerRegistrationResponse:

@@ -92,9 +92,23 @@ func (mgr *Manager) SetMetadataStalled(blocked, stalled bool) {
 
 // ExchangeSyncLatency calls Machine.ExchangeSyncLatency.
 func (mgr *Manager) ExchangeSyncLatency(latency time.Duration) (peers time.Duration) {
-	mgr.mu.Lock()
-	defer mgr.mu.Unlock()
-	return mgr.machine.ExchangeSyncLatency(latency)
+	mgr.updateMachine(func(m *Machine) {
+		peers = m.ExchangeSyncLatency(latency)
+		// A standalone broker sends no periodic heartbeats, so both latencies would become stale.
+		if mgr.opts.Standalone && mgr.hasOtherBroker() {
+			m.dirty = true
+		}
+	})
+	return peers
+}
+
+func (mgr *Manager) hasOtherBroker() bool {
+	for b := range mgr.opts.Controller.Image().Brokers() {
+		if b.ID != mgr.machine.registration.BrokerID {
+			return true
+		}
+	}
+	return false
 }
 
 // MetadataStalled reports whether the metadata directory is stalled and the broker is known to be fenced,
