@@ -190,15 +190,13 @@ func (j *journal) hasEntriesOf(l *Log) bool {
 	return inActive || inPrevious
 }
 
-// queueCancellation cancels the entries of l with the next write, and reports whether the queue was empty. The
-// caller must hold l.flushMu.
-func (j *journal) queueCancellation(l *Log) (isFirst bool) {
+// queueCancellation cancels the entries of l with the next write. The caller must hold l.flushMu.
+func (j *journal) queueCancellation(l *Log) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	delete(j.active.logs, l)
 	delete(j.previous.logs, l)
 	j.cancellations = append(j.cancellations, l.tp)
-	return len(j.cancellations) == 1
 }
 
 // hasQueuedCancellation reports whether a cancellation of tp is not durable yet. j may be nil.
@@ -230,12 +228,8 @@ func (j *journal) writeCancellations() error {
 // startCancellation is like queueCancellation, but also writes the queue in the background. On a full disk,
 // the next write does that.
 func (j *journal) startCancellation(l *Log) {
-	if isFirst := j.queueCancellation(l); isFirst {
-		j.runInBackground(func() {
-			for len(j.queuedCancellations()) > 0 && j.writeCancellations() == nil {
-			}
-		})
-	}
+	j.queueCancellation(l)
+	j.runInBackground(func() { _ = j.writeCancellations() }) // After an error, it stays in the queue.
 }
 
 func (j *journal) runInBackground(f func()) {

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -106,6 +107,20 @@ func TestFullDiskFailsOnlyReplayThatHasRecordsToRestore(t *testing.T) {
 	f.produce("b")
 	disk := f.cutPower()
 	require.ErrorIs(t, open(disk), syscall.ENOSPC)
+	f.requireRecovered(disk)
+}
+
+func TestReplayUsesReserveIfItsSyncLacksSpace(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	disk := f.cutPower()
+	reserve, err := disk.OpenFile(f.store.dirs[0].reservePath(reserveFiles-1), os.O_CREATE|os.O_WRONLY, 0o644)
+	require.NoError(t, err)
+	require.NoError(t, reserve.Close())
+	full := vfs.Faulty(disk, vfs.FailNth(vfs.OpSync, layout.LogSuffix, 1, false, syscall.ENOSPC))
+	s, err := testStore(t, full, Options{ManualScheduling: true})
+	require.NoError(t, err)
+	require.NoError(t, s.Close(1))
 	f.requireRecovered(disk)
 }
 

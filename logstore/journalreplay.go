@@ -73,8 +73,16 @@ var errOtherRecords = errors.New("the log has other records in its place")
 
 // recoverJournal replaces the journal of d with an empty one. The caller must then sync d.
 func (s *Store) recoverJournal(d *logDir) error {
-	r := &journalReplay{dir: d, files: s.files, retry: s.retry, segments: map[segmentName]*replayedSegment{}}
-	err := r.run(s.syncFSThreshold)
+	r := &journalReplay{dir: d, files: s.files, retry: s.retry}
+	err := s.retry.do(journalPaths(d.path)[0], vfs.IsDiskFull, func() error {
+		err := r.run(s.syncFSThreshold)
+		if vfs.IsDiskFull(err) {
+			// A failed sync drops its pages, so the next replay must write them again.
+			d.writesIntact = false
+			d.invalidateRunningMarker()
+		}
+		return err
+	})
 	if err == nil {
 		err = d.removeJournalFiles(r.sources[0].path, r.sources[1].path, r.sources[0].hasFrames)
 	}
@@ -94,6 +102,7 @@ func (r *journalReplay) run(syncFSThreshold int) error {
 			"dir", d.path)
 		return nil
 	}
+	r.segments = map[segmentName]*replayedSegment{}
 	defer func() {
 		for _, s := range r.segments {
 			s.file.close()

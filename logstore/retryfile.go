@@ -82,7 +82,7 @@ func (f *retryFile) prepareRetry(err error) bool {
 	}
 	// The file was written through another handle, so any part of it may be unsynced.
 	size, err := f.Size()
-	if err != nil || size > maxRememberedBytes {
+	if err != nil {
 		return false
 	}
 	content := make([]byte, size)

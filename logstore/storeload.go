@@ -87,7 +87,7 @@ func (s *Store) recoverShutdownState(d *logDir) error {
 	}
 	d.unconfirmedLogs = marker.UnconfirmedLogs
 	d.prevBrokerEpoch = marker.BrokerEpoch
-	if intact && !clean {
+	if d.writesIntact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
 	return nil
