@@ -90,7 +90,7 @@ func (b *Broker) httpURL(wildcardHost string) string {
 	return scheme + "://" + net.JoinHostPort(host, port)
 }
 
-// IsDurable reports whether the node is in durable mode: its log.flush.interval.messages is 1. A topic
+// IsDurable reports whether the node syncs each write: its log.flush.interval.messages is 1. A topic
 // can override that. It is valid after Start.
 func (b *Broker) IsDurable() bool {
 	return config.Get(b.currentConfig.Load(), config.FlushMessages) == 1

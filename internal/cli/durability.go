@@ -14,7 +14,7 @@ import (
 	"minikafka/internal/lib/humanize"
 )
 
-// The configs that turn off durable mode with a value above 1.
+// The configs that turn off syncing with a value above 1.
 const (
 	brokerFlushKey = "log.flush.interval.messages"
 	topicFlushKey  = "flush.messages"
@@ -23,15 +23,15 @@ const (
 // durabilityCheckTimeout keeps a broker that stops responding from delaying the other results.
 const durabilityCheckTimeout = 5 * time.Second
 
-// checkDurability reports whether the given brokers run in durable mode. It warns if their configs
-// disagree, or if topics of a durable cluster turn the mode off.
+// checkDurability reports whether the given brokers sync each write. It warns if their configs
+// disagree, or if topics opt out.
 func (s *session) checkDurability(brokers []int32) checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, durabilityCheckTimeout)
 	defer cancel()
 	unknown := func(err error) checkResult {
 		return checkResult{
 			OK:      true,
-			Message: "failed to check durable mode: " + admin.ErrorMessage(err),
+			Message: "failed to check whether writes are synced: " + admin.ErrorMessage(err),
 			Remedy:  "The brokers must respond, and the principal needs DescribeConfigs on the cluster and the topics.",
 		}
 	}
@@ -58,7 +58,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 	}
 	if len(byValue["1"]) == 0 {
-		return checkResult{OK: true, Message: "durable mode is off for " + describeBrokerIDs(brokers) +
+		return checkResult{OK: true, Message: "writes are not synced on " + describeBrokerIDs(brokers) +
 			": a power failure of all replicas can lose the latest acknowledged records, because " +
 			brokerFlushKey + " is not 1"}
 	}
@@ -67,12 +67,12 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		return unknown(err)
 	}
 	if len(names) == 0 {
-		return checkResult{OK: true, Message: "durable mode is on for " + describeBrokerIDs(brokers) +
+		return checkResult{OK: true, Message: "writes are synced on " + describeBrokerIDs(brokers) +
 			": a power failure loses no acknowledged record"}
 	}
 	return checkResult{
 		OK: true,
-		Message: fmt.Sprintf("durable mode is on, but %s turns it off for %s: %s",
+		Message: fmt.Sprintf("writes are synced, but %s turns that off for %s: %s",
 			topicFlushKey, humanize.Count(len(names), "topic"), admin.ListNames(names, maxExamples)),
 		Remedy: "A power failure can lose their acknowledged records. Unless that is intended, run: " +
 			"minikafka topic alter TOPIC -c flush.messages=1",

@@ -15,7 +15,7 @@ func TestDoctorReportsDurability(t *testing.T) {
 	t.Parallel()
 	servers := starter()
 	require.Contains(t, newTestCLI(t, servers.Start(t).Addr).run("", "doctor"),
-		"OK   durable mode is on for broker 1: a power failure loses no acknowledged record")
+		"OK   writes are synced on broker 1: a power failure loses no acknowledged record")
 
 	addr := servers.StartWithSingleController(t, 2).Node(1).Addr
 	s := newTestCLI(t, addr)
@@ -35,14 +35,14 @@ func TestDoctorReportsDurability(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, errs[0])
 	}
-	await("OK   durable mode is on for brokers 1, 2: ")
+	await("OK   writes are synced on brokers 1, 2: ")
 	setFlushMessages(kclient.DefaultBrokerResource(), "9223372036854775807")
-	await("OK   durable mode is off for brokers 1, 2: a power failure of all replicas can lose")
+	await("OK   writes are not synced on brokers 1, 2: a power failure of all replicas can lose")
 	setFlushMessages(kclient.BrokerResource(2), "1")
 	await("WARN brokers disagree on log.flush.interval.messages: 1 on broker 2; 9223372036854775807 on broker 1\n")
 	setFlushMessages(kclient.DefaultBrokerResource(), "1")
-	await("OK   durable mode is on")
+	await("OK   writes are synced on")
 	s.run("", "topic", "create", "orders", "-c", "flush.messages=1")
 	s.run("", "topic", "create", "logs", "-c", "flush.messages=100")
-	await("WARN durable mode is on, but flush.messages turns it off for 1 topic: logs\n")
+	await("WARN writes are synced, but flush.messages turns that off for 1 topic: logs\n")
 }
