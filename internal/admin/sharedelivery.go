@@ -155,7 +155,7 @@ func diagnoseShareDelivery(partitions []sharestats.Partition) (all []Finding) {
 		}},
 		{hasFault(sharestats.DeadLetterFailed), Finding{
 			Problem: "Writes to the dead-letter topic failed",
-			Cause:   "Records wait while the topic is unavailable. If it is missing or misconfigured, they are archived without a dead-letter record.",
+			Cause:   "Failed records wait while the topic is unavailable, missing or misconfigured, and can pause delivery.",
 			Remedy:  "minikafka cluster health and the partition leader's log show the error.",
 		}},
 		{hasFault(sharestats.Discarded), Finding{

@@ -61,16 +61,17 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	b.Clock().Advance(31 * time.Second)
 
 	want := []sharestats.Partition{{
-		Topic:          "queue",
-		StartOffset:    2,
-		EndOffset:      3,
-		MaxRecordLocks: 2000,
-		Acquired:       1,
-		Accepted:       1,
-		Rejected:       1,
-		Redelivered:    1,
-		LockExpired:    1,
-		Faults:         []sharestats.Fault{sharestats.DeadLetterFailed, sharestats.LockExpired},
+		Topic:              "queue",
+		StartOffset:        1,
+		EndOffset:          3,
+		MaxRecordLocks:     2000,
+		AwaitingDeadLetter: 1,
+		Acquired:           1,
+		Accepted:           1,
+		Rejected:           1,
+		Redelivered:        1,
+		LockExpired:        1,
+		Faults:             []sharestats.Fault{sharestats.DeadLetterFailed, sharestats.LockExpired},
 	}}
 	requireDelivery := func() {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -87,7 +88,7 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 		`kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total{group="workers",topic="queue",partition="0"} 1`,
 		`minikafka_share_acquired_records{group="workers",topic="queue",partition="0"} 1`,
 		"minikafka_share_delivered_records_total 4", "minikafka_share_redelivered_records_total 1",
-		"minikafka_share_dead_letter_dropped_records_total 1",
+		"minikafka_share_dead_letter_dropped_records_total 0",
 	})
 	findings, err := cluster.diagnoseShareGroup(ctx, &GroupDetail{
 		Group:   Group{Name: "workers", Type: "share"},

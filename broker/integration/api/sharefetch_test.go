@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/sharestats"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -525,25 +526,51 @@ func TestShareDeadLettersOmitMarkersAndAbortedRecords(t *testing.T) {
 		readDeadLetters(t, b.Addr, "dlq.queue", 2))
 }
 
-func TestShareDeadLetterTopicMustOptIn(t *testing.T) {
-	t.Parallel()
-	b, q := startShareQueue(t, "errors.deadletterqueue.topic.name=dlq.other")
-	adm := kadm.NewClient(q.client)
-	_, err := adm.CreateTopic(t.Context(), 1, 1, nil, "dlq.other")
-	require.NoError(t, err)
+// rejectIntoUnusableTopic rejects a record and waits until health reports why its dead letter was not written.
+func rejectIntoUnusableTopic(t *testing.T, b *testcluster.Broker, q *shareQueue, cause string) {
 	q.produce("bad")
 	m := q.member(b.Addr, "first")
 	m.fetch()
 	require.Zero(t, m.ack(0, 0, shareReject))
+	awaitHealthProblem(t, q, cause)
+}
+
+func awaitHealthProblem(t *testing.T, q *shareQueue, cause string) {
 	q.eventually(func() bool {
-		state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
-			GroupID: "workers",
-		}}}).RequestWith(t.Context(), q.client)
-		return err == nil && state.Groups[0].Topics[0].Partitions[0].Lag == 0
-	}, "the record to be archived")
+		report, err := admin.NewCluster(q.client).Health(t.Context())
+		return err == nil && strings.Contains(fmt.Sprint(report.Problems), cause)
+	}, "health to report that "+cause)
+}
+
+func TestShareDeadLettersWaitUntilTheirTopicExistsAndOptsIn(t *testing.T) {
+	t.Parallel()
+	b, q := startShareQueue(t, "errors.deadletterqueue.topic.name=dlq.other")
+	rejectIntoUnusableTopic(t, b, q, "dlq.other does not exist")
+	b.CreateTopic("dlq.other", 1)
+	awaitHealthProblem(t, q, "dlq.other does not have")
+	adm := kadm.NewClient(q.client)
 	ends, err := adm.ListEndOffsets(t.Context(), "dlq.other")
 	require.NoError(t, err)
 	require.Zero(t, ends["dlq.other"][0].Offset)
+
+	optIn := kadm.AlterConfig{Name: "errors.deadletterqueue.group.enable", Value: new("true")}
+	_, err = adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{optIn}, "dlq.other")
+	require.NoError(t, err)
+	require.Equal(t, []string{" 0 1 Offset rejected by client."}, readDeadLetters(t, b.Addr, "dlq.other", 1))
+}
+
+func TestShareGroupThatDropsItsDeadLetterTopicArchivesWaitingRecords(t *testing.T) {
+	t.Parallel()
+	b, q := startShareQueue(t, "errors.deadletterqueue.topic.name=dlq.missing")
+	rejectIntoUnusableTopic(t, b, q, "dlq.missing does not exist")
+	require.NoError(t, kclient.AlterResource(t.Context(), q.client, kclient.ConfigChange{
+		Resource: kclient.GroupResource("workers"),
+		Ops:      []kclient.ConfigOp{kclient.SetConfig("errors.deadletterqueue.topic.name", nil)},
+	}))
+	q.eventually(func() bool {
+		delivery, err := admin.NewCluster(q.client).ShareDelivery(t.Context(), "workers")
+		return err == nil && len(delivery.Partitions) == 1 && delivery.Partitions[0].StartOffset == 1
+	}, "the record to be archived")
 }
 
 // The dead-letter topic is on another broker, which is down when the record is rejected. The

@@ -53,7 +53,7 @@ func sharePartitionMetrics() []metric {
 		},
 		{
 			"minikafka_share_dead_letter_dropped_records_total", counter, "",
-			"Records archived without a dead-letter record because the dead-letter topic is misconfigured.",
+			"Records archived without a dead-letter record because the group stopped using its dead-letter topic.",
 			shareEventCounter(sharefetch.DeadLetterDropped),
 		},
 		{

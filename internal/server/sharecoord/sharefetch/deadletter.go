@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
@@ -61,8 +59,12 @@ func (m *Manager) DeadLetterFailure() *DeadLetterFailure {
 	return nil
 }
 
-// errDeadLetterConfig marks a failure that only an administrator can fix.
-var errDeadLetterConfig = errors.New("invalid dead-letter topic")
+var (
+	// errDeadLetterConfig marks a failure that only an administrator can fix.
+	errDeadLetterConfig = errors.New("invalid dead-letter topic")
+	// errDeadLettersDisabled means that an administrator has given up the records that were waiting.
+	errDeadLettersDisabled = errors.New("the group's errors.deadletterqueue.topic.name is no longer set")
+)
 
 // startDeadLetters starts a goroutine for m's archiving records, if necessary. The caller must hold
 // mu.
@@ -74,8 +76,8 @@ func (p *Partition) startDeadLetters(m *machine) {
 }
 
 // writeDeadLetters runs until no record is archiving. Kafka archives records after five failed
-// attempts. Here a transient failure is retried indefinitely, and only a configuration error
-// archives records without a dead-letter record, because it would otherwise stall the partition.
+// attempts, or at once if the topic is unusable. Here they wait for as long as the group names a
+// dead-letter topic, because nothing else remembers which records have failed.
 func (p *Partition) writeDeadLetters() {
 	backoff := minDeadLetterBackoff
 	for {
@@ -84,8 +86,8 @@ func (p *Partition) writeDeadLetters() {
 			return
 		}
 		covered, records, err := p.writeDeadLetterBatch(letters)
-		permanent := err != nil && isPermanentDeadLetterError(err)
-		if permanent && covered == nil {
+		permanent := errors.Is(err, errDeadLettersDisabled)
+		if permanent {
 			covered = letters
 			for _, l := range letters {
 				records += l.last - l.first + 1
@@ -109,18 +111,6 @@ func (p *Partition) writeDeadLetters() {
 		}
 		backoff = min(2*backoff, maxDeadLetterBackoff)
 	}
-}
-
-func isPermanentDeadLetterError(err error) bool {
-	for _, permanent := range []error{
-		errDeadLetterConfig, kerr.TopicAuthorizationFailed, kerr.InvalidTopicException, kerr.PolicyViolation,
-		kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp,
-	} {
-		if errors.Is(err, permanent) {
-			return true
-		}
-	}
-	return false
 }
 
 func (p *Partition) reportDeadLetterFailure(err error, permanent bool, letters []deadLetter) {
@@ -207,8 +197,7 @@ func (m *Manager) findDeadLetterTopic(ctx context.Context, name string) (*metada
 	c := m.opts.Config().DeadLetterQueue()
 	switch {
 	case name == "":
-		return nil, nil, fmt.Errorf("%w: the group's errors.deadletterqueue.topic.name is no longer set",
-			errDeadLetterConfig)
+		return nil, nil, errDeadLettersDisabled
 	case topics.IsReserved(name):
 		return nil, nil, fmt.Errorf("%w: %s is reserved for internal topics", errDeadLetterConfig, name)
 	case !strings.HasPrefix(name, c.TopicPrefix):

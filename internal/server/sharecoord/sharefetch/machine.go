@@ -88,7 +88,7 @@ const (
 	LockExpired                    // Not acknowledged within the lock duration.
 	LimitReached                   // Not delivered again because of the delivery count limit.
 	DeadLettered                   // Written to the dead-letter topic.
-	DeadLetterDropped              // Archived although the dead-letter topic could not be written.
+	DeadLetterDropped              // Archived while waiting, because the group no longer has a dead-letter topic.
 	eventCount
 )
 
