@@ -37,6 +37,7 @@ func backupTasks(v *config.Values) []broker.Task {
 		if err != nil {
 			return err
 		}
+		schedule.Session = backup.SessionOf(config.Get(v, config.LogDirs)[0])
 		return schedule.Run(ctx, env, lockOptions("backup", node.Config()))
 	}
 	return []broker.Task{clientTask("backup", fmt.Sprintf("%x", credentials), run)}

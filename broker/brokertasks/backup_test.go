@@ -278,7 +278,23 @@ func TestScheduleReportsGapUntilNextBackup(t *testing.T) {
 	eventually(t, func(c *assert.CollectT) { require.NoError(c, report()) })
 }
 
-// A restart from the same disks at the same addresses is all that a clone can observe of itself.
+func TestRestartedNodeExpiresItsEarlierBackups(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := backup.NewRepository(openDir(t, dir))
+	c := startWithTasks().StartCluster(t, 1, scheduleConfigs(dir)...)
+	awaitBackups(t, connect(t, c.Addrs()...), 1)
+	c.StopNode(1)
+	last, err := r.Open(t.Context(), backup.Latest, backup.OpenOptions{})
+	require.NoError(t, err)
+	c.StartNode(1)
+	eventually(t, func(c *assert.CollectT) {
+		_, err := r.Open(t.Context(), string(last.Details().ID), backup.OpenOptions{})
+		require.ErrorIs(c, err, admin.ErrNotFound)
+	})
+}
+
+// The clone has a copy of the files at the same path, and the same addresses.
 func TestIdenticalCloneExpiresNothingOfOriginalUnlessAdopted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -289,7 +305,10 @@ func TestIdenticalCloneExpiresNothingOfOriginalUnlessAdopted(t *testing.T) {
 	_, err := backup.Adopt(t.Context(), client, false) // The clone inherits this.
 	require.NoError(t, err)
 	require.False(t, backup.IsScheduleOff(t.Context(), client))
+	dataDir, saved := c.Node(1).Dir, filepath.Join(t.TempDir(), "original")
 	c.StopNode(1)
+	require.NoError(t, os.Rename(dataDir, saved))
+	require.NoError(t, os.CopyFS(dataDir, os.DirFS(saved)))
 	original, err := r.List(t.Context())
 	require.NoError(t, err)
 	original = slices.DeleteFunc(original, func(e *backup.Entry) bool { return e.State != backup.Complete })

@@ -191,61 +191,6 @@ func TestExpiryKeepsLastBackupOfEachOmittedTopic(t *testing.T) {
 	require.Equal(t, catalog{h.catalog[0], h.catalog[1], h.catalog[3], h.catalog[5]}, expire)
 }
 
-func TestSessionOutlastsRollingRestartButNotCloning(t *testing.T) {
-	records := map[string]memberRecord{}
-	exchange := func(members ...*sessionMember) {
-		for range 3 {
-			for _, m := range members {
-				records[m.key] = m.observe(records)
-			}
-		}
-	}
-	a, b := newSessionMember("a"), newSessionMember("b")
-	session := a.ensureSession()
-	exchange(a, b)
-	a = newSessionMember("a")
-	exchange(a, b)
-	b = newSessionMember("b")
-	exchange(a, b)
-	require.Equal(t, []string{session, session}, []string{a.ensureSession(), b.ensureSession()})
-
-	a, b = newSessionMember("a"), newSessionMember("b")
-	exchange(a, b)
-	require.NotContains(t, []string{a.ensureSession(), b.ensureSession()}, session)
-}
-
-// A restarted broker can acquire the lock, and start a session, before a running broker has offered its own.
-func TestSessionsOfConcurrentBrokersMerge(t *testing.T) {
-	records := map[string]memberRecord{}
-	exchange := func(members ...*sessionMember) {
-		for range 3 {
-			for _, m := range members {
-				records[m.key] = m.observe(records)
-			}
-		}
-	}
-	a := newSessionMember("a")
-	sessions := []string{a.ensureSession()}
-	for range 2 * maxSessions {
-		b := newSessionMember("b")
-		exchange(b)
-		sessions = append(sessions, b.ensureSession())
-		exchange(a, b)
-		for _, session := range sessions[max(len(sessions)-2, 0):] {
-			require.True(t, a.isMember(session) && b.isMember(session))
-		}
-		require.True(t, b.isMember(sessions[0]) || len(sessions) > maxSessions)
-		require.LessOrEqual(t, len(records[a.key].Merged), maxSessions)
-	}
-
-	clone := newSessionMember("b")
-	exchange(clone)
-	clone.ensureSession()
-	for _, session := range append(sessions, "") {
-		require.False(t, clone.isMember(session))
-	}
-}
-
 func TestLatestNamesBetterBackups(t *testing.T) {
 	for want, change := range map[string]func(*Summary){
 		"is partial":           func(s *Summary) { s.Only = []string{"orders"} },

@@ -51,6 +51,8 @@ type Schedule struct {
 	Exclude        string
 	// MemoryBudget is the broker's memory budget in bytes, of which a backup takes a share. Zero means unlimited.
 	MemoryBudget int64
+	// Session is the result of SessionOf for the broker. If it is empty, a restart looks like a clone.
+	Session string
 }
 
 // Validate returns an error if Exclude is invalid.
@@ -67,7 +69,7 @@ func (s *Schedule) Run(ctx context.Context, env *task.Env, lock task.Options) er
 	}
 	store := state.NewStore(env.Client)
 	r := &reporter{env: env}
-	member := newSessionMember(lock.Value)
+	member := newSessionMember(lock.Value, s.Session)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -131,7 +133,7 @@ func (m *monitor) run(ctx context.Context) {
 		delay = interval
 		if exists {
 			status = current
-			_ = m.member.sync(ctx, m.state) // Without a session, this broker would only expire less.
+			_ = m.member.sync(ctx, m.state) // After a failure, this broker only expires less.
 		} else {
 			delay = min(interval, time.Second)
 		}
@@ -225,7 +227,7 @@ func (e *executor) run(ctx context.Context, holder string) (err error) {
 	if err := e.member.sync(ctx, e.state); err != nil {
 		return fmt.Errorf("failed to join the session of the scheduled backups: %w", err)
 	}
-	e.status.Session = e.member.ensureSession()
+	e.status.Session = e.member.session
 	e.status.URL = e.Repository.URL()
 	e.status.IntervalMs = e.Interval.Milliseconds()
 	e.status.RetentionMs = max(e.Retention.Milliseconds(), -1)
@@ -351,8 +353,8 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 	expire, remove = expire.filter(isOwn), remove.filter(isOwn)
 	s.Unadopted = due - len(expire) - len(remove)
 	if s.Unadopted > 0 {
-		s.Warnings = append(s.Warnings, "backups from before all brokers were restarted do not expire, because a "+
-			"restarted cluster could be a clone; if it is the original, run minikafka backup adopt")
+		s.Warnings = append(s.Warnings, "backups that this cluster made from other hosts or directories do not "+
+			"expire, because it could be a clone; if it is the original, run minikafka backup adopt")
 	}
 	return e.Repository.expire(ctx, c, newest, expire, remove)
 }

@@ -1,15 +1,19 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -17,60 +21,73 @@ import (
 	"minikafka/internal/admin/state"
 )
 
-// A clone can have the disks, the configs and the addresses of its original, so nothing that is stored tells it from
-// the original after a restart. It cannot have the memory of the original's processes. A session is therefore a
-// random name that passes only between brokers that run at the same time, and a schedule expires only the backups of
-// its own session.
+// A clone can have the files, the configs and the addresses of its original. It does not have the same directories on
+// the same hosts, so each broker names its session after those; see SessionOf. A schedule expires only the backups of
+// the sessions that its broker has joined, which are its own and those of the other brokers in its cluster.
 //
-// Each broker publishes a random nonce when it starts. A broker that has a session publishes it with the nonces that
-// it has read. A broker joins a session only through a record with its own nonce.
+// Each broker publishes a random nonce when it starts, with its sessions and the nonces that it has read. A broker
+// joins the sessions of a record only if that has its own nonce, or its own session.
 //
-// Invariant: such a record was written after the broker started, to the state topic that it reads. So every member
-// of a session is linked to the first one by processes that ran concurrently in one cluster.
-//
-// A restarted broker can acquire the lock and start a session before it is offered one. A broker therefore joins every
-// session that it is offered, and offers all of them in turn, which preserves the invariant.
+// Invariant: a record with the nonce was written after the broker started, to the state topic that it reads, and a
+// record with the session was written by the broker itself. So all sessions of a broker are linked by processes that
+// ran concurrently in one cluster.
 const (
 	memberKeyPrefix = "backup/member/"
-	// adoptionKey holds the session that may also expire the backups of earlier sessions. It is void in a clone,
+	// adoptionKey holds the session that may also expire the backups of other sessions. It is void in a clone,
 	// which cannot join that session.
 	adoptionKey = "backup/adoption"
-	// maxSessions bounds the merged sessions in a record. A broker forgets the oldest ones, and so only expires less.
+	// maxSessions bounds the merged sessions in a record. A broker forgets the others, and so only expires less.
 	maxSessions = 100
 )
+
+// SessionOf returns a name for a broker's log directory on this host. It outlasts restarts and reboots, and differs for
+// a copy of the files. It is empty if the directory cannot be identified.
+func SessionOf(logDir string) string {
+	path, err := filepath.Abs(logDir)
+	if err != nil {
+		return ""
+	}
+	directory, err := identifyDirectory(path)
+	if err != nil {
+		return ""
+	}
+	machine, _ := os.ReadFile("/etc/machine-id") // A container may have none.
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", bytes.TrimSpace(machine), path, directory))
+	return hex.EncodeToString(sum[:16])
+}
 
 // memberRecord is the value of a broker's key under memberKeyPrefix.
 type memberRecord struct {
 	Nonce   string   `json:"nonce"`
 	Session string   `json:"session,omitempty"`
-	Peers   []string `json:"peers,omitempty"` // The nonces of the other brokers, if Session is set.
-	// Merged holds the sessions that the broker has joined, oldest first.
+	Peers   []string `json:"peers,omitempty"` // The nonces of the other brokers.
+	// Merged holds the sessions that the broker has joined.
 	Merged []string `json:"merged,omitempty"`
 }
 
-// sessionMember is the part of one broker in a session. It is safe for concurrent use.
+// sessionMember holds the sessions of one broker. It is safe for concurrent use.
 type sessionMember struct {
 	key, nonce string
+	session    string // The session of the backups that this broker makes.
 
-	mu      sync.Mutex
-	session string   // The session of the backups that this broker makes.
-	merged  []string // Sorted. It is replaced and never modified, because records share it.
+	mu     sync.Mutex
+	merged []string // Sorted. It is replaced and never modified, because records share it.
 }
 
-func newSessionMember(broker string) *sessionMember {
-	return &sessionMember{key: memberKeyPrefix + broker, nonce: rand.Text()}
+// newSessionMember returns a member with the given session or, if that is empty, one that ends with the process.
+func newSessionMember(broker, session string) *sessionMember {
+	return &sessionMember{key: memberKeyPrefix + broker, nonce: rand.Text(), session: cmp.Or(session, rand.Text())}
 }
 
 // observe joins the sessions that records offer, and returns the record that the broker should have.
 func (m *sessionMember) observe(records map[string]memberRecord) memberRecord {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	own := memberRecord{Nonce: m.nonce}
+	own := memberRecord{Nonce: m.nonce, Session: m.session}
 	for _, key := range slices.Sorted(maps.Keys(records)) {
 		r := records[key]
-		if r.Session != "" && slices.Contains(r.Peers, m.nonce) {
-			m.session = cmp.Or(m.session, r.Session)
-			merged := slices.Concat(m.merged, r.Merged, []string{m.session, r.Session})
+		if r.Session == m.session || slices.Contains(r.Peers, m.nonce) {
+			merged := slices.Concat(m.merged, r.Merged, []string{r.Session})
 			slices.Sort(merged)
 			merged = slices.Compact(merged)
 			m.merged = merged[max(len(merged)-maxSessions, 0):]
@@ -79,23 +96,8 @@ func (m *sessionMember) observe(records map[string]memberRecord) memberRecord {
 			own.Peers = append(own.Peers, r.Nonce)
 		}
 	}
-	own.Session = m.session
 	own.Merged = m.merged
-	if own.Session == "" {
-		own.Peers = nil
-	}
 	return own
-}
-
-// ensureSession returns the broker's session, and starts one if it has none.
-func (m *sessionMember) ensureSession() string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.session == "" {
-		// The time only sorts the sessions by age.
-		m.session = fmt.Sprintf("%016x-%s", time.Now().UnixNano(), rand.Text())
-	}
-	return m.session
 }
 
 // isMember reports whether the broker belongs to a session.
@@ -131,9 +133,8 @@ func (m *sessionMember) sync(ctx context.Context, store *state.Store) error {
 	return store.Put(ctx, m.key, own)
 }
 
-// Adopt declares that the cluster is not a clone. Until all its brokers are down at the same time, its schedule then
-// also expires the backups of its series from before it started. It returns the status of the schedule, and with
-// dryRun it changes nothing.
+// Adopt declares that the cluster is not a clone. Its schedule then also expires the backups of its series from before
+// its files were moved. It returns the status of the schedule, and with dryRun it changes nothing.
 func Adopt(ctx context.Context, client *kgo.Client, dryRun bool) (*Status, error) {
 	store := state.NewStore(client)
 	status, _, err := readStatus(ctx, store)
