@@ -438,6 +438,9 @@ func planMigration(l *commandLine, a *adminClient) error {
 			"retry as a user with Describe permission on all topics, and do not stop any broker until then",
 			humanize.Count(len(stored), "topic"), slices.Min(slices.Collect(maps.Keys(stored))))
 	}
+	if err := a.checkOldBrokersExist(brokerMap, topics); err != nil {
+		return err
+	}
 	// This verifies that all target brokers exist.
 	if _, err := a.currentAssignment(plan); err != nil {
 		return err
@@ -453,6 +456,31 @@ func planMigration(l *commandLine, a *adminClient) error {
 	text, err := plan.toJSON()
 	l.printf("%s\n", text)
 	return err
+}
+
+// checkOldBrokersExist returns an error for a mistyped ID. Its empty plan would say that a broker
+// can be stopped.
+func (a *adminClient) checkOldBrokersExist(brokerMap map[int32]int32, topics []kmsg.MetadataResponseTopic) error {
+	cluster, err := a.describeCluster(true)
+	if err != nil {
+		return err
+	}
+	unknown := maps.Clone(brokerMap)
+	for _, b := range cluster.Brokers {
+		delete(unknown, b.NodeID)
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				delete(unknown, id)
+			}
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	return fmt.Errorf("--broker-map names broker %d, which is not registered and has no replicas: "+
+		"correct the ID, or remove its pair", slices.Min(slices.Collect(maps.Keys(unknown))))
 }
 
 // remapReplicas returns replicas with each old broker ID replaced according to brokerMap, and

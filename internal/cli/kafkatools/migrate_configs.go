@@ -77,6 +77,8 @@ type brokerConfigs struct {
 	values map[string]string
 	// setsFlushMessages is true if the value of log.flush.interval.messages is not a default.
 	setsFlushMessages bool
+	// mayAllowEveryone is true if allow.everyone.if.no.acl.found is set. Its value is hidden.
+	mayAllowEveryone bool
 }
 
 func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
@@ -89,6 +91,7 @@ func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
 		if c.Value != nil {
 			s.values[c.Name] = *c.Value
 		}
+		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound
 		if c.Name == config.FlushMessages.Name() {
 			s.setsFlushMessages = c.Source != kmsg.ConfigSourceDefaultConfig
 		}
@@ -112,6 +115,10 @@ func (s brokerConfigs) controllerAddresses() (addresses []string) {
 // diff returns one line for each config or listener in which the replacement broker differs.
 // Additional listeners are allowed.
 func (s brokerConfigs) diff(next brokerConfigs) (lines []string) {
+	if next.mayAllowEveryone && !s.mayAllowEveryone {
+		lines = append(lines, fmt.Sprintf("broker %d sets %s, broker %d does not",
+			next.id, config.AllowEveryoneIfNoACLFound, s.id))
+	}
 	for _, name := range comparedBrokerConfigs() {
 		// Apache Kafka's default differs from ours, and no value is safer than 1.
 		if name == config.FlushMessages.Name() && (!s.setsFlushMessages || next.values[name] == "1") {

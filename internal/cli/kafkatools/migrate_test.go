@@ -39,6 +39,7 @@ func TestMigrateCheckAndPlan(t *testing.T) {
 	for words, want := range map[string]string{
 		"$B --broker-map 1:2":     "t1-0 has replicas 1,2 and would have 2,2: --broker-map puts two replicas on one broker",
 		"$B --broker-map 1:9":     "Unknown broker id 9",
+		"$B --broker-map 11:3":    "broker 11, which is not registered",
 		"$B --broker-map 1":       "--broker-map must be old:new",
 		"$B --broker-map 1:3;2:3": "--broker-map must be old:new",
 		"$B --broker-map 1:2,1:3": "--broker-map lists broker 1 twice",
@@ -162,6 +163,13 @@ func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2 --allow-config-mismatch"), `"t1"`)
 	s.mustRun(Configs(), "", "$B --alter --broker 2 --add-config log.retention.ms=-1")
 	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2"), `"t1"`)
+}
+
+func TestMigratePlanDetectsNewBrokerThatMayAllowEveryone(t *testing.T) {
+	closed, open := testBrokerConfigs(1), testBrokerConfigs(2)
+	open.mayAllowEveryone = true
+	require.Equal(t, []string{"broker 2 sets allow.everyone.if.no.acl.found, broker 1 does not"}, closed.diff(open))
+	require.Empty(t, open.diff(closed))
 }
 
 func testBrokerConfigs(id int32, changes ...string) brokerConfigs {
