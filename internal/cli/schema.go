@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/lib/humanize"
 )
@@ -236,6 +237,9 @@ func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, fil
 	if err != nil {
 		return nil, err
 	}
+	if err := s.rejectFileAsSubject(registry, subject, def); err != nil {
+		return nil, err
+	}
 	def.References, err = registry.ParseReferences(s.ctx, subject, d.references)
 	return def, err
 }
@@ -306,6 +310,9 @@ func schemaCheckCommand() *cobra.Command {
 			return err
 		}
 		verdict, err := registry.Preview(s.ctx, args[0], def, flags.normalize)
+		if err == nil && verdict.IsFirst {
+			err = s.rejectMisspelledSubject(registry, args[0])
+		}
 		if err != nil {
 			return err
 		}
@@ -330,8 +337,8 @@ func schemaCheckCommand() *cobra.Command {
 
 // schemaDeleteCmd holds the flags of schema delete.
 type schemaDeleteCmd struct {
-	version                  string
-	permanent, allowDataLoss bool
+	version   string
+	permanent bool
 }
 
 func schemaDeleteCommand() *cobra.Command {
@@ -349,13 +356,10 @@ After a permanent deletion they cannot, unless another subject has the same sche
 	f := cmd.Flags()
 	f.StringVar(&c.version, "version", "", "delete only this version, or latest")
 	f.BoolVar(&c.permanent, "permanent", false, "delete permanently; requires --allow-data-loss")
-	f.BoolVar(&c.allowDataLoss, "allow-data-loss", false, "accept that records with these schemas become undecodable")
+	withGuard(cmd, admin.DataLoss)
 	return registryCommand(withDryRun(cmd), func(s *session, registry *schema.Client, args []string) error {
-		switch {
-		case f.Changed("version") && c.version == "": // An unset shell variable must not select all versions.
+		if f.Changed("version") && c.version == "" { // An unset shell variable must not select all versions.
 			return usageError("--version must not be empty")
-		case c.permanent && !c.allowDataLoss && !s.DryRun:
-			return usageError("after --permanent, the records with these schemas cannot be decoded; add --allow-data-loss")
 		}
 		return c.run(s, registry, args[0])
 	})
@@ -383,6 +387,12 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 			if version != schema.AllVersions || referrer.Subject != subject {
 				return fmt.Errorf("cannot delete %s: %s refers to it", name, referrer)
 			}
+		}
+	}
+	if c.permanent && !s.DryRun {
+		if err := s.confirm(admin.Effectf(admin.DataLoss, "permanently deleting %s of %s makes their records undecodable",
+			humanize.Count(len(names), "version"), humanize.Name(subject))); err != nil {
+			return err
 		}
 	}
 	if hasLive && !s.DryRun { // The API requires a soft deletion before a permanent one.
@@ -505,6 +515,9 @@ func (c *settingCmd) register(cmd *cobra.Command) *cobra.Command {
 			return usageError("the subject must not be empty")
 		}
 		changes, err := c.parseChanges(f, scope)
+		if err == nil && scope != schema.Global {
+			err = c.checkSubject(s, registry, scope, changes)
+		}
 		if err != nil {
 			return err
 		}
@@ -515,6 +528,24 @@ func (c *settingCmd) register(cmd *cobra.Command) *cobra.Command {
 		}
 		return c.show(s, registry, scope)
 	})
+}
+
+// checkSubject returns an error if subject is probably a value without its flag, or a misspelled name.
+func (c *settingCmd) checkSubject(s *session, registry *schema.Client, subject string, changes []settingChange) error {
+	first := c.flags[0]
+	isValue := slices.Contains(first.setting.Values, strings.ToUpper(subject))
+	if isValue && len(changes) == 0 && s.isNewSubject(registry, subject) {
+		return usageError("%s is not a subject; to set the registry's %s, use --%s %[1]s",
+			subject, first.setting.Name, first.name)
+	}
+	// An alias and an import need a subject without versions.
+	needsVersions := slices.ContainsFunc(changes, func(change settingChange) bool {
+		return change.setting.Name == first.setting.Name && change.value != "" && change.value != schema.Importing
+	})
+	if !needsVersions {
+		return nil
+	}
+	return s.rejectMisspelledSubject(registry, subject)
 }
 
 // parseChanges validates all flags, so that a mistake in one changes nothing.

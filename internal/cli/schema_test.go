@@ -107,7 +107,7 @@ func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 		{"", "schema mode orders-value --set IMPORT --force", `is IMPORT.\n$`},
 		{"", "schema mode orders-value --unset", `is READWRITE \(inherited\)`},
 		{"", "schema delete orders-value --version=", `status 2`},
-		{"", "schema delete orders-value --permanent", `--allow-data-loss\nstatus 2`},
+		{"", "schema delete orders-value --permanent", `--allow-data-loss\n.*\nstatus 1`},
 		{"", "schema delete orders-value --dry-run", `^Would soft-delete 1 version`},
 		{"", "schema delete orders-value --version latest", `^Soft-deleted 1 version`},
 		{"", "schema delete orders-value", `already soft-deleted.*\nstatus 4`},
