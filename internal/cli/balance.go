@@ -158,7 +158,7 @@ func (c *balanceCmd) run(s *session) error {
 	err = b.Balance(ctx, settings, bar.update)
 	bar.finish()
 	if ctx.Err() != nil {
-		return errInterrupted
+		return bar.interruption()
 	} else if err != nil {
 		return err
 	}
@@ -216,6 +216,11 @@ func registerPlanFile(flags *pflag.FlagSet, path *string) {
 
 var errInterrupted = errors.New("interrupted; running moves continue with their throttle\n" +
 	"Run the command again to continue, or revert them with: minikafka cluster balance cancel")
+
+// interruption returns errInterrupted, with the moves that have completed.
+func (p *moveProgress) interruption() error {
+	return fmt.Errorf("%w\nCompleted so far: %s", errInterrupted, humanize.Count(p.result().Moves, "move"))
+}
 
 func (c *balanceCmd) runWatch(ctx context.Context, s *session, b *balance.Balancer, settings balance.Settings) error {
 	// A misspelled name or a missing ACL should end the command instead of being retried.

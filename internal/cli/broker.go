@@ -161,7 +161,7 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 	case err == nil:
 		return s.printDecommissioned(ctx, b, bar, ids)
 	case ctx.Err() != nil:
-		return errInterrupted
+		return fmt.Errorf("%w\nThe brokers are not safe to stop yet", bar.interruption())
 	case waitCtx.Err() != nil:
 		return exitErrorf(exitMismatch,
 			"the brokers are not drained after %v; running moves continue with their throttle\n"+
