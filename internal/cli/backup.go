@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -150,10 +151,17 @@ func backupCreateCommand() *cobra.Command {
 		// Stopping on a signal saves the progress.
 		ctx, stop := s.interruptible()
 		defer stop()
-		opts.OnProgress = s.backupProgressPrinter("copying", "partition")
+		var progress atomic.Pointer[backup.Progress]
+		progress.Store(new(backup.Progress))
+		printProgress := s.backupProgressPrinter("copying", "partition")
+		opts.OnProgress = func(p backup.Progress) {
+			progress.Store(&p)
+			printProgress(p)
+		}
 		details, err := repository.Create(ctx, s.client, opts)
 		if err != nil && ctx.Err() != nil {
-			return exitErrorf(exitFailure, "interrupted; run the command again to resume the backup")
+			return exitErrorf(exitFailure, "interrupted after %s; the backup cannot be restored until you run the "+
+				"command again to resume it", humanize.Bytes(progress.Load().Bytes))
 		} else if err != nil {
 			return err
 		}
@@ -266,8 +274,15 @@ func backupDeleteCommand() *cobra.Command {
 		Example: "minikafka backup delete 41 42 --url /mnt/backups --dry-run",
 	}
 	force := cmd.Flags().Bool("force", false, "also delete a backup that may still be running")
+	withGuard(cmd, admin.Deletion, admin.DataLoss)
 	return storeCommand(withDryRun(cmd), func(s *session, repository *backup.Repository, args []string) error {
-		d, err := repository.Delete(s.ctx, args, backup.DeleteOptions{DryRun: s.DryRun, Force: *force})
+		d, err := repository.Delete(s.ctx, args, backup.DeleteOptions{DryRun: true, Force: *force})
+		if err == nil {
+			err = newGuard(cmd, "backup store "+repository.URL()).confirm(s.ctx, d.Effects)
+		}
+		if err == nil && !s.DryRun {
+			d, err = repository.Delete(s.ctx, args, backup.DeleteOptions{Force: *force})
+		}
 		if err != nil {
 			return err
 		}
@@ -280,9 +295,9 @@ func backupDeleteCommand() *cobra.Command {
 
 func backupAdoptCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "adopt", Short: "Let the schedule expire its backups from before all brokers were restarted",
-		Long: "Let the schedule expire its backups from before all brokers were restarted. A cluster that starts " +
-			"from its disks could be a clone, so it expires only the backups that it has made since. " +
+		Use: "adopt", Short: "Let the schedule expire its backups from before the cluster's files were moved",
+		Long: "Let the schedule expire its backups from before the cluster's files were moved. A cluster that starts " +
+			"from copied files could be a clone, so it expires only the backups that it has made since. " +
 			"Run this command only against the original cluster.",
 		Example: "minikafka backup adopt --dry-run",
 	}
@@ -354,7 +369,7 @@ func backupRestoreCommand() *cobra.Command {
 		if err := b.CheckObjects(s.ctx, own.topics); err != nil {
 			return err
 		}
-		own.state.AllowDataLoss = opts.AllowDataLoss
+		own.state.AllowDataLoss = s.consent().DataLoss
 		own.state.Caller.Principal, own.state.Caller.SCRAMPassword = s.props.Identity()
 		own.state.LockClientID = s.lockClientID()
 		state, err := b.PlanState(s.ctx, s.client, kinds, own.state)
@@ -366,7 +381,6 @@ func backupRestoreCommand() *cobra.Command {
 		opts.AllowSchemaMismatch, opts.BrokerConfigs = own.allowSchemaMismatch, state.BrokerConfigs
 		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
 		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
-		s.warnAboutRenamedACLs(opts.As)
 		if err := s.runRestore(b, opts); err != nil || s.DryRun {
 			return err
 		}
@@ -383,17 +397,6 @@ func (f *backupRestoreFlags) resumeFlags() (flags string) {
 		flags += " --ignore-summary"
 	}
 	return flags
-}
-
-// warnAboutRenamedACLs warns that a topic's ACLs do not follow it to a new name, if the cluster may have ACLs.
-func (s *session) warnAboutRenamedACLs(newName string) {
-	if newName == "" {
-		return
-	}
-	if acls, err := admin.NewCluster(s.client).ACLs(s.ctx); len(acls) > 0 || admin.IsAuthorizationError(err) {
-		s.printNotice("warning: the ACLs of the original topic, including its Deny ACLs, do not apply to the name %s; "+
-			"check minikafka acl list", newName)
-	}
 }
 
 // stateKinds returns the kinds of resources to restore besides topics and offsets.

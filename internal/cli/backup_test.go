@@ -44,7 +44,7 @@ func TestBackupRestoresClusterWithACLsQuotasAndOffsets(t *testing.T) {
 	state := s.runLine("backup show --state-file")
 	require.Equal(t, "No differences.\n", s.run(state, "diff", "-f", "-"))
 	require.Contains(t, s.runLine("backup restore latest"), "status 1", "a restore never overwrites a topic")
-	require.Regexp(t, "Restored 1 topic(?s:.*)Deny ACLs", s.runLine("backup restore 1 --topic orders --as copy"))
+	require.Regexp(t, "Restored 1 topic", s.runLine("backup restore 1 --topic orders --as copy"))
 	require.Equal(t, "a\nb\nc\n", s.runLine("consume copy -o value"))
 
 	open := newTestCLI(t, startBroker(t).Addr)
@@ -145,6 +145,26 @@ func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {
 		s.runLine("backup verify"))
 	require.Regexp(t, pack+" is missing.*\nstatus 1", s.runLine("backup restore 1 --topic orders --as copy"))
 	require.NotContains(t, s.runLine("topic list"), "copy")
-	require.Contains(t, s.runLine("backup delete 1"), "Complete backups left: 0.")
+	require.Contains(t, s.runLine("backup delete 1 --allow-data-loss"), "Complete backups left: 0.")
 	require.Equal(t, dir+" has no backups.\n", s.runLine("backup list"))
+}
+
+func TestBackupDeleteAsksOnTerminalAndKeepsLastBackupInScript(t *testing.T) {
+	t.Parallel()
+	s, other, dir := startBrokerAndCLI(t), startBrokerAndCLI(t), t.TempDir()
+	url := " --url " + dir
+	s.runLine("produce orders a")
+	for _, flags := range []string{"", "", "", " --topic orders"} {
+		require.Contains(t, s.runLine("backup create"+url+flags), "Created backup")
+	}
+	require.Contains(t, other.runLine("backup create"+url), "Created backup")
+
+	require.Regexp(t, `backup store .*\n.*deletes backup 000001-.* 1 topic(?s:.*)status 1`,
+		s.runOnTerminal("n\n", "backup", "delete", "1", "--url", dir))
+	require.Contains(t, s.runOnTerminal("y\n", "backup", "delete", "1", "--url", dir), "Deleted backup 000001")
+	// Neither the partial backup nor that of another cluster replaces them.
+	require.Regexp(t, `^this deletes backup 000003-.*last complete backup.*--allow-data-loss\n.*\nstatus 1`,
+		s.runLine("backup delete 2 3 --yes"+url))
+	require.Contains(t, s.runLine("backup delete 2 4"+url), "Deleted backup 000002")
+	require.Contains(t, s.runLine("backup delete 3 --allow-data-loss"+url), "Deleted backup 000003")
 }

@@ -57,19 +57,44 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 		// An interrupted promotion unfreezes its source. A second signal ends the process.
 		interruptible, stop := s.interruptible()
 		defer stop()
-		ctx, cancel := context.WithTimeout(interruptible, wait)
-		defer cancel()
-		parent := s.ctx
-		s.ctx = ctx
-		err = run(s, a, args)
-		s.ctx = parent
-		waitExpired := errors.Is(ctx.Err(), context.DeadlineExceeded) && cmd.Flags().Lookup("wait") != nil
+		var hasExpired bool
+		attempt := func() error {
+			ctx, cancel := context.WithTimeout(interruptible, wait)
+			defer cancel()
+			parent := s.ctx
+			s.ctx = ctx
+			err := run(s, a, args)
+			s.ctx, hasExpired = parent, errors.Is(ctx.Err(), context.DeadlineExceeded)
+			return err
+		}
+		a.Consent = s.consent()
+		err = attempt()
+		if refused, ok := errors.AsType[*admin.RefusedError](err); ok {
+			if err := s.confirm(refused.Effects); err != nil {
+				return withCopyACLsRemedy(err)
+			}
+			a.Consent.WiderAccess = true
+			err = attempt()
+		}
+		if err != nil && interruptible.Err() != nil {
+			return exitErrorf(exitFailure, "interrupted: %w\nAny steps above are done; run the same command again to "+
+				"complete the rest", err)
+		}
+		waitExpired := hasExpired && cmd.Flags().Lookup("wait") != nil
 		timedOut := waitExpired || errors.Is(err, mirror.ErrWaitExpired)
 		if err != nil && !errors.As(err, new(*exitError)) && timedOut {
 			return &exitError{exitMismatch, err}
 		}
 		return withExitCode(err, admin.ErrInvalidArgument, admin.ErrUnavailable, admin.ErrRejected)
 	})
+}
+
+// withCopyACLsRemedy adds the alternative to accepting wider access, if err is a refusal.
+func withCopyACLsRemedy(err error) error {
+	if !errors.As(err, new(*admin.RefusedError)) {
+		return err
+	}
+	return fmt.Errorf("%w\nTo protect the copies, enable this cluster's authorizer, and create their ACLs or add --acls", err)
 }
 
 // mirrorNameCommand returns a command whose only argument is the name of an existing mirror.
@@ -138,7 +163,7 @@ type definitionFlags struct {
 }
 
 func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
-	f := withDryRun(cmd).Flags()
+	f := withDryRun(withGuard(cmd, admin.WiderAccess)).Flags()
 	o := &definitionFlags{flags: f, sourceConfig: addSourceConfigFlag(cmd)}
 	f.StringVar(&o.from, "from", "", "comma-separated host:port list of brokers in the source cluster")
 	f.StringVar(&o.topics, "topics", "",

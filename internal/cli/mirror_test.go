@@ -1,13 +1,18 @@
 package cli
 
 import (
+	"context"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testcluster"
 )
 
 func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
@@ -24,6 +29,8 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 		{[]string{"create", "dr", "--from", source.Addr, "--rate", "fast"}, `invalid --rate fast.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--topics", "("}, `invalid regular expression.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--prefix", "a b"}, `invalid prefix.*\nstatus 2`},
+		{[]string{"create", "dr", "--from", source.Addr, "--topics", "orders,tax"}, `selects no topic.*\nstatus 4`},
+		{[]string{"create", "dr", "--from", source.Addr, "--topics", "new.*", "--dry-run"}, `no source topic is selected`},
 		{[]string{"show", "dr"}, `mirror "dr" does not exist.*\nstatus 4`},
 		{[]string{"create", "dr", "--from", source.Addr}, `orders +orders +1\n(.*\n)+Created mirror dr`},
 		{[]string{"alter", "dr", "--rate", "50MB"}, `^Changed mirror dr`},
@@ -68,6 +75,9 @@ func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
 	require.Contains(t, c.run("", "mirror", "alter", "dr", "--from", "attacker:9092"),
 		"a new address needs --source-config")
 	require.Contains(t, c.run("", "mirror", "promote", "dr"), "set --source-config")
+	require.Contains(t, c.runLine("mirror alter dr --exclude salaries"), "Changed mirror dr")
+	require.Regexp(t, "without --source-config; this requires --allow-wider-access(?s:.*)status 1",
+		c.runLine("mirror alter dr --exclude other"))
 }
 
 func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
@@ -109,4 +119,51 @@ func TestPromoteSaysHowToContinueWithFrozenSource(t *testing.T) {
 	reversed := c.runLine("mirror promote dr --reverse")
 	require.Contains(t, reversed, "The old source now mirrors this cluster")
 	require.NotContains(t, reversed, "stay frozen")
+}
+
+func TestMirrorKeepsDenialsOfItsSource(t *testing.T) {
+	t.Parallel()
+	_, source := startClusterThatDeniesSalaries(t)
+	create := "mirror create dr --from " + source.Addr
+	const refusal = ".*requires --allow-wider-access\n(?s:.*)status 1"
+
+	open := startBrokerAndCLI(t)
+	require.Regexp(t, "open to everyone"+refusal, open.runLine(create))
+	require.NotContains(t, open.runLine("topic list")+open.runLine("mirror list"), "salaries")
+	require.Regexp(t, "^TOPIC(?s:.*)requires --allow-wider-access\n", open.runLine(create+" --dry-run"))
+	require.Contains(t, open.runOnTerminal("y\n", strings.Fields(create)...), "Created mirror dr")
+	require.Regexp(t, "notice: .*open to everyone", open.runLine("mirror verify dr"))
+
+	secured := startBrokerAndCLI(t, standardAuthorizer, "super.users=User:ANONYMOUS")
+	require.NotContains(t, secured.runLine(create+" --dry-run"), "wider", "nobody may read the copies")
+	secured.runLine("acl allow bob read --topic *")
+	require.Regexp(t, "salaries.*User:bob"+refusal, secured.runLine(create))
+	require.Contains(t, secured.runLine(create+" --exclude salaries"), "Created mirror dr")
+	require.Regexp(t, "salaries.*User:bob"+refusal, secured.runLine("mirror alter dr --exclude other"))
+	require.Contains(t, secured.runLine("mirror alter dr --exclude other --acls"), "Changed mirror dr")
+}
+
+func TestInterruptedMirrorCommandSaysHowToContinue(t *testing.T) {
+	t.Parallel()
+	source := startBroker(t)
+	source.CreateTopic("orders", 1)
+	b := startBroker(t)
+	s := newTestCLI(t, b.Addr)
+	require.Contains(t, s.runLine("mirror create dr --from "+source.Addr), "Created mirror dr")
+	source.InjectFault(testcluster.Fault{API: "ListOffsets", Error: "LEADER_NOT_AVAILABLE"})
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	root := s.newRootCommand()
+	root.SetContext(ctx)
+	root.SetOut(io.Discard)
+	root.SetErr(interruptingWriter(interrupt))
+	require.Regexp(t, "^interrupted(?s:.*)run the same command again", Execute(root, []string{"mirror", "promote", "dr"}))
+}
+
+// interruptingWriter cancels a command at its first line of progress.
+type interruptingWriter context.CancelFunc
+
+func (w interruptingWriter) Write(p []byte) (int, error) {
+	w()
+	return len(p), nil
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"strings"
@@ -22,30 +23,28 @@ const restoreProgressInterval = 2 * time.Second
 
 // restoreFlags holds the flags of backup restore that correspond to restore.Options.
 type restoreFlags struct {
-	set                       *pflag.FlagSet
-	as, until, rate           string
-	configs, skippedGroups    []string
-	replicationFactor         int16
-	retryTimeout              time.Duration
-	skipGroups, allowDataLoss bool
-	allowActiveGroups         bool
+	set                    *pflag.FlagSet
+	as, until, rate        string
+	configs, skippedGroups []string
+	replicationFactor      int16
+	retryTimeout           time.Duration
+	skipGroups             bool
+	allowActiveGroups      bool
 }
 
 func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
-	f := &restoreFlags{set: withDryRun(cmd).Flags()}
+	f := &restoreFlags{set: withDryRun(withGuard(cmd, admin.DataLoss, admin.WiderAccess)).Flags()}
 	f.set.StringVar(&f.as, "as", "", "name of the restored topic (default: its original name)")
 	f.set.StringVar(&f.until, "until", "",
 		"end each partition before its first batch after this time, such as 2026-03-01T12:00, or 2h for two hours ago")
 	f.set.Int16VarP(&f.replicationFactor, "replication-factor", "r", 0,
-		"replication factor (default: as before, or the number of brokers if that is lower)")
+		"replication factor (default: as before, or the cluster's default for a single broker's backup)")
 	f.set.StringArrayVarP(&f.configs, "config", "c", nil,
 		"topic config as name=value that replaces the saved one, such as retention.ms=30d (repeatable)")
 	f.set.BoolVar(&f.skipGroups, "skip-groups", false, "do not restore the offsets of groups")
 	f.set.StringArrayVar(&f.skippedGroups, "skip-group", nil, "do not restore the offsets of this group (repeatable)")
 	f.set.BoolVar(&f.allowActiveGroups, "allow-active-groups", false,
 		"restore although a group has members, which skip records if they had read beyond the restored ones")
-	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false,
-		"restore even if a retention that --config lowers will delete restored records")
 	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")
@@ -55,7 +54,7 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 // options returns the restore options of the flags. The caller selects the topics.
 func (f *restoreFlags) options() (opts restore.Options, err error) {
 	opts = restore.Options{
-		As: f.as, ReplicationFactor: f.replicationFactor, SkipGroups: f.skipGroups, AllowDataLoss: f.allowDataLoss,
+		As: f.as, ReplicationFactor: f.replicationFactor, SkipGroups: f.skipGroups,
 		SkippedGroups: f.skippedGroups, Timeout: f.retryTimeout, Configs: map[string]string{},
 		AllowActiveGroups: f.allowActiveGroups,
 	}
@@ -94,7 +93,7 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 	}
 	for _, name := range []string{
 		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
-		"allow-active-groups", "allow-schema-mismatch",
+		"allow-wider-access", "allow-active-groups", "allow-schema-mismatch",
 	} {
 		flag := f.set.Lookup(name)
 		if flag == nil || !flag.Changed {
@@ -128,6 +127,7 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 	var stopProgress func()
 	opts.OnProgress, stopProgress = s.startRestoreProgress()
 	defer stopProgress()
+	opts.Confirm = s.confirm
 	plan, err := restore.NewPlan(s.ctx, s.client, source, opts)
 	if err != nil {
 		return err
@@ -137,9 +137,10 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 		_ = s.out.Flush() // Write errors are reported by the final flush.
 	}
 	planned := len(plan.Warnings)
-	err = plan.Err()
-	if err == nil && !s.DryRun {
-		err = plan.Run(s.ctx)
+	if s.DryRun {
+		err = plan.Err()
+	} else {
+		err = s.runInterruptibly(plan)
 	}
 	stopProgress()
 	printErr := s.printResult(restoreResult{s.DryRun, &plan.Report}, func() {
@@ -149,6 +150,18 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 		}
 	})
 	return cmp.Or(err, printErr)
+}
+
+// runInterruptibly runs plan until a signal arrives. The error then names the topics that are incomplete.
+func (s *session) runInterruptibly(plan *restore.Plan) error {
+	ctx, stop := s.interruptible()
+	defer stop()
+	err := plan.Run(ctx)
+	if err == nil || ctx.Err() == nil || errors.Is(err, errDeclined) {
+		return err
+	}
+	return exitErrorf(exitFailure, "interrupted; run the same command again to resume the restore\n%s",
+		strings.TrimPrefix(err.Error(), ctx.Err().Error()+"\n"))
 }
 
 func (s *session) printRestorePlan(r *restore.Report) {

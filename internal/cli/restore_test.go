@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"bytes"
+	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
 )
 
 func TestRestoreReplacesUnusedTopicAndFollowsRestoredDefault(t *testing.T) {
@@ -120,4 +124,71 @@ func TestTopicThatInterruptedRestoreHasFrozenNamesItsRemedy(t *testing.T) {
 	require.Regexp(t, "A restore has frozen it(?s:.*)"+remedy, s.runLine("topic show orders"))
 	require.Contains(t, s.runLine(remedy), "Unfroze 1 topic")
 	require.NotContains(t, s.runLine("produce orders tea"), "status")
+}
+
+// startClusterThatDeniesSalaries returns a cluster in which bob may read every topic except salaries.
+func startClusterThatDeniesSalaries(t *testing.T) (testCLI, *testcluster.Broker) {
+	b := startBroker(t, standardAuthorizer, "super.users=User:ANONYMOUS")
+	s := newTestCLI(t, b.Addr)
+	for _, line := range []string{
+		"produce salaries secret", "produce orders tea", "acl allow bob read --topic *",
+		"acl deny bob read --topic salaries",
+	} {
+		require.NotContains(t, s.runLine(line), "\nstatus", line)
+	}
+	return s, b
+}
+
+const standardAuthorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+func TestRestoreOfSingleTopicsKeepsTheirDenials(t *testing.T) {
+	t.Parallel()
+	s, _ := startClusterThatDeniesSalaries(t)
+	url := " --url " + t.TempDir()
+	require.Contains(t, s.runLine("backup create"+url), "Created backup")
+	restore := "backup restore 1" + url + " --topic "
+	const refusal = ".*requires --allow-wider-access\n.*\nstatus 1"
+
+	require.Contains(t, s.runLine(restore+"orders --as orders-old"), "Restored 1 topic")
+	require.Regexp(t, "salaries-old.*User:bob"+refusal, s.runLine(restore+"salaries --as salaries-old"))
+	require.NotContains(t, s.runLine("topic list"), "salaries-old")
+	s.runLine("acl deny bob read --topic salaries-old")
+	require.Contains(t, s.runLine(restore+"salaries --as salaries-old"), "Restored 1 topic")
+	s.runLine("topic delete salaries")
+	require.Contains(t, s.runLine(restore+"salaries"), "Restored 1 topic")
+
+	open := startBrokerAndCLI(t)
+	require.Regexp(t, "open to everyone"+refusal, open.runLine(restore+"salaries"))
+	require.Contains(t, open.runLine(restore+"salaries --allow-wider-access"), "Restored 1 topic")
+}
+
+func TestInterruptedRestoreNamesIncompleteTopicsAndResumes(t *testing.T) {
+	t.Parallel()
+	s, url := startBrokerAndCLI(t), " --url "+t.TempDir()
+	s.runLine("produce orders " + strings.Repeat("tea", 100))
+	require.Contains(t, s.runLine("backup create"+url), "Created backup")
+	line := "backup restore 1 --topic orders --as copy" + url
+	slowly := strings.Fields(line + " --rate 1")
+	ctx, interrupt := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- s.execute(ctx, "", new(bytes.Buffer), new(bytes.Buffer), slowly...) }()
+	require.Eventually(t, func() bool { return strings.Contains(s.runLine("topic list"), "restore incomplete") },
+		time.Minute, 10*time.Millisecond)
+	interrupt()
+	require.Regexp(t, "^interrupted; run the same command again(?s:.*)0 of 1 topics are restored; not restored: copy",
+		<-result)
+	require.Contains(t, s.runLine(line), "Restored 1 topic")
+}
+
+func TestRestoreUnderNewNameKeepsTopicClosedIfOthersAreOpen(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, standardAuthorizer, "super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true")
+	url := " --url " + t.TempDir()
+	for _, line := range []string{
+		"produce salaries secret", "produce orders tea", "acl allow hr read --topic salaries", "backup create" + url,
+		"backup restore 1 --topic orders --as orders-old" + url,
+	} {
+		require.NotContains(t, s.runLine(line), "\nstatus", line)
+	}
+	require.Regexp(t, "open to everyone(?s:.*)status 1", s.runLine("backup restore 1 --topic salaries --as old"+url))
 }

@@ -42,6 +42,7 @@ func startSecuredSite(t *testing.T) securedSite {
 func (s securedSite) allowMirroring() {
 	s.mustRun("acl", "allow", brokerproc.User, "read", "describe-configs", "--topic", "*")
 	s.mustRun("acl", "allow", brokerproc.User, "describe", "--group", "*")
+	s.mustRun("acl", "allow", brokerproc.User, "describe", "--cluster")
 }
 
 func (s *site) mustRun(args ...string) string {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/objstore"
 )
 
@@ -56,6 +57,8 @@ type Deletion struct {
 	Bytes   int64 `json:"bytes"`
 	// Remaining is the number of backups without gaps afterwards.
 	Remaining int `json:"remaining"`
+	// Effects names the backups. Deleting the last one of its records is data loss.
+	Effects admin.Effects `json:"-"`
 }
 
 // Delete removes backups, given by their IDs or sequence numbers, and the packs that only they need. It deletes
@@ -96,11 +99,31 @@ func (s *sweep) result() *Deletion {
 		if e.isListed() {
 			d.Backups = append(d.Backups, e.ID)
 		}
+		d.Effects = append(d.Effects, s.effectsOf(e)...)
 	}
 	for _, o := range s.packs {
 		d.Bytes += o.Size
 	}
 	return d
+}
+
+// effectsOf returns what is lost with a doomed backup. That is nothing unless it can be restored.
+func (s *sweep) effectsOf(e *Entry) admin.Effects {
+	if !e.isRestorable() || !e.hasSummary() {
+		return nil
+	}
+	replaces := func(other *Entry) bool {
+		isSameCluster := other.ClusterID == e.ClusterID && other.Incarnation == e.Incarnation
+		isAsComplete := len(other.AllGaps()) == 0 || len(e.AllGaps()) > 0
+		return other.State == Complete && isSameCluster && isAsComplete && other.covers(e.Selection)
+	}
+	isNewer := func(other *Entry) bool { return compareIDs(other.ID, e.ID) > 0 && replaces(other) }
+	what := fmt.Sprintf("backup %s from %s, with %s (%s)", e.ID, formatTime(e.Start),
+		humanize.Count(e.TopicCount, "topic"), humanize.Bytes(e.Bytes))
+	if slices.ContainsFunc(s.kept, replaces) || slices.ContainsFunc(s.doomed, isNewer) {
+		return admin.Effectf(admin.Deletion, "this deletes %s", what)
+	}
+	return admin.Effectf(admin.DataLoss, "this deletes %s, the last complete backup of its topics", what)
 }
 
 func (r *Repository) deleteEntries(ctx context.Context, targets catalog, dryRun bool) (*Deletion, error) {
@@ -275,6 +298,7 @@ func (r *Repository) readReleased(ctx context.Context, e *Entry, refs *reference
 	} else if err != nil {
 		return err
 	}
+	e.Summary = x.Summary
 	for _, owner := range x.Uses {
 		refs.released[owner] = true
 	}

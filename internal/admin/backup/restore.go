@@ -30,11 +30,21 @@ func (*Damage) Is(target error) bool { return target == restore.ErrDamagedSource
 // Describe implements restore.Source.
 func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 	x := b.index
-	contents := &restore.Contents{ID: "backup " + string(x.ID), Time: x.Start, LockOffset: x.LockOffset}
+	contents := &restore.Contents{
+		ID: "backup " + string(x.ID), Time: x.Start, LockOffset: x.LockOffset, IsSingleBroker: len(x.Addresses) == 1,
+	}
+	if text, ok := x.State[apply.ACLs]; ok {
+		// ACLs that cannot be parsed are one of the backup's gaps, which must not keep its records from being restored.
+		if spec, err := apply.ParseExport(apply.ACLs, []byte(text)); err == nil {
+			contents.ACLs = spec.ACLs()
+		}
+	}
 	for _, t := range x.Topics {
 		defaults := map[string]string{}
 		maps.Copy(defaults, x.TopicDefaults)
 		maps.Copy(defaults, t.Defaults)
+		// A cluster of which only one broker was running can have topics with more replicas.
+		contents.IsSingleBroker = contents.IsSingleBroker && t.ReplicationFactor <= 1
 		described := restore.Topic{
 			Name: t.Name, ID: t.ID, ReplicationFactor: t.ReplicationFactor, Configs: t.Configs, Defaults: defaults,
 			Command: fmt.Sprintf("minikafka backup restore %s --url %s", x.ID, humanize.ShellQuote(b.repository.URL())),

@@ -89,7 +89,7 @@ func (a *Admin) Create(
 	l := a.newLink(name, &def, source)
 	plan, result, err := l.preflight(ctx, secret, dryRun)
 	if err == nil && isNew {
-		err = l.checkSchemaMismatch(ctx, plan.source)
+		err = cmp.Or(l.checkNamedTopics(plan), l.checkSchemaMismatch(ctx, plan.source), l.checkAccess(ctx, plan))
 	}
 	if err != nil {
 		return nil, err
@@ -138,7 +138,16 @@ func (a *Admin) Alter(
 	}
 	readsSameData := isSameSource && isSameSelection
 	skipsSourceCheck := hasSecret || readsSameData
+	replaces := func(old, next string) bool { return old != "" && old != next } // A first pattern only selects less.
+	mayAddTopics := replaces(old.Topics, def.Topics) || replaces(old.Exclude, def.Exclude)
 	if secret == nil && skipsSourceCheck {
+		if mayAddTopics && !def.ACLs {
+			unknown := admin.Effectf(admin.WiderAccess, "newly selected topics may be open to more clients than in the "+
+				"source, whose ACLs cannot be read without --source-config")
+			if err := unknown.Check(a.Consent); err != nil {
+				return nil, err
+			}
+		}
 		result := &DefineResult{
 			Name:            name,
 			DryRun:          dryRun,
@@ -160,6 +169,9 @@ func (a *Admin) Alter(
 	l := a.newLink(name, &def, source)
 	l.tolerateProblems = isSameSelection // A name clash must not prevent a change of the password.
 	plan, result, err := l.preflight(ctx, secret, dryRun)
+	if err == nil && mayAddTopics && len(plan.missing) > 0 {
+		err = l.checkAccess(ctx, plan)
+	}
 	if err != nil || dryRun {
 		return result, err
 	}
@@ -232,6 +244,19 @@ func (l *link) preflight(
 	slices.SortFunc(result.Topics, func(a, b DefinedTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 	result.Warnings = append(l.selectionWarnings(ctx, plan), errorMessages(problems)...)
 	return plan, result, nil
+}
+
+// checkNamedTopics returns an error if the selection only lists names, and the source has none of them. A pattern with
+// a wildcard can be meant for future topics.
+func (l *link) checkNamedTopics(plan *topicPlan) error {
+	isList := l.def.Topics != "" && !strings.ContainsAny(l.def.Topics, `*+?[{\`)
+	if !isList || slices.ContainsFunc(plan.source.sortedTopics(), func(t *topic) bool {
+		return l.selector.selectsTopic(t.name)
+	}) {
+		return nil
+	}
+	return admin.Errorf(admin.ErrNotFound, "--topics %q selects no topic that the source principal may describe; "+
+		"check the names, and separate them with |", l.def.Topics)
 }
 
 // omitsSchemas reports whether the source has a schema registry's topic that is not copied under its name.

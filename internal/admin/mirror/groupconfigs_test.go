@@ -25,6 +25,7 @@ func TestUnreadableShareGroupConfigsAreNamedAndSurviveReversal(t *testing.T) {
 		ResourceType: "group", ResourceName: "workers", PatternType: "literal",
 	}
 	east.setACL(read, true)
+	west.Consent.WiderAccess = true // Only east has an authorizer.
 	west.create(east, mirrorspec.Mirror{})
 	const notice = "the configs of share group workers"
 	west.eventually(func(c *assert.CollectT) { require.Contains(c, west.verify(VerifyOptions{}), "notice "+notice) })

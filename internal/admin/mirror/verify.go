@@ -101,7 +101,15 @@ func (a *Admin) Verify(ctx context.Context, name string, opts VerifyOptions) (*V
 	if err != nil {
 		return nil, err
 	}
-	return &VerifyResult{name, len(topics), append(append(selection, roles...), contents...)}, nil
+	exposures, err := l.compareAccess(ctx, sourceNames(topics))
+	if err != nil {
+		return nil, err
+	}
+	found := append(append(selection, roles...), contents...)
+	for _, e := range exposures { // The copies are readable already, so a switch-over makes this no worse.
+		found = append(found, Difference{Notice, e.Message})
+	}
+	return &VerifyResult{name, len(topics), found}, nil
 }
 
 // compareSelection reports the copies without a source topic and, if isWhole is set, the source topics

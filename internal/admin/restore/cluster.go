@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
@@ -97,6 +99,15 @@ func (c *cluster) brokers(ctx context.Context) ([]int32, error) {
 		return nil, kerr.BrokerNotAvailable
 	}
 	return view.BrokerIDs, nil
+}
+
+// readDefaultReplicas returns a broker's default.replication.factor.
+func (c *cluster) readDefaultReplicas(ctx context.Context, broker int32) (int, error) {
+	key := config.DefaultReplicationFactor.Name()
+	query := kclient.ConfigQuery{Resource: kclient.BrokerResource(broker), Keys: []string{key}}
+	configs, err := kclient.DescribeResource(ctx, c.client, query)
+	n, _ := strconv.Atoi(configs.Values()[key]) // A config provider hides the value.
+	return max(n, 1), err
 }
 
 func stateQuery(name string, partitions int) kclient.ConfigQuery {

@@ -1,23 +1,18 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/lib/humanize"
-	"minikafka/protocol"
 )
 
 const (
@@ -34,6 +29,11 @@ func (p *Plan) defineNewTopic(ctx context.Context, t *topicRestore) error {
 		t.warnf("gets the replication factor %d instead of %d, because the cluster has no more brokers",
 			brokers, t.ReplicationFactor)
 		t.ReplicationFactor = int16(brokers)
+	}
+	if p.opts.ReplicationFactor == 0 && p.contents.IsSingleBroker && p.registeredBrokers > 1 {
+		t.ReplicationFactor = int16(min(p.defaultReplicas, p.registeredBrokers))
+		t.warnf("comes from a single broker and gets this cluster's default replication factor, %d; "+
+			"--replication-factor sets another", t.ReplicationFactor)
 	}
 	p.planConfigs(t)
 	_, err := p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, p.newState(t), true)
@@ -105,72 +105,4 @@ func (t *topicRestore) withoutExpiry(configs map[string]string) map[string]strin
 		}
 	}
 	return configs
-}
-
-// checkRetention reports the topics from which retention can delete restored records.
-func (p *Plan) checkRetention(ctx context.Context) error {
-	return p.forEachTopic(ctx, MaxOpenPartitions, func(ctx context.Context, t *topicRestore) error {
-		if !t.isPending() || !strings.Contains(t.effective[cleanupPolicy], "delete") {
-			return nil
-		}
-		largest := slices.MaxFunc(t.Partitions, func(a, b PartitionPlan) int { return cmp.Compare(a.Bytes, b.Bytes) })
-		if maxBytes, ok := parseLimit(t.effective, retentionBytes); ok && largest.Bytes > maxBytes {
-			p.reportExpiry(t, retentionBytes, "a partition of "+humanize.Bytes(largest.Bytes))
-		}
-		maxAge, ok := parseLimit(t.effective, retentionMs)
-		if !ok {
-			return nil
-		}
-		oldest, err := p.oldestTimestamp(ctx, t)
-		if err == nil && oldest >= 0 && time.Now().UnixMilli()-oldest > maxAge {
-			p.reportExpiry(t, retentionMs, "records from "+time.UnixMilli(oldest).UTC().Format(time.RFC3339))
-		}
-		return err
-	})
-}
-
-// reportExpiry reports that t has contents beyond the retention config key. That is a conflict only if the source
-// had a higher limit or none, because it would otherwise have deleted the same records.
-func (p *Plan) reportExpiry(t *topicRestore, key, contents string) {
-	isLowered := config.DataLossCheck(key)(t.original[key], t.effective[key]) ||
-		!strings.Contains(t.original[cleanupPolicy], "delete")
-	if isLowered && !p.opts.AllowDataLoss {
-		t.conflictf("has %s and would get %s=%s, so retention would delete records that the source kept; raise it "+
-			"with --config %[2]s=-1 or another value, or add --allow-data-loss", contents, key, t.effective[key])
-		return
-	}
-	t.warnf("has %s and %s=%s, so retention can delete restored records; to keep them, restore it with "+
-		"--config %[2]s=-1", contents, key, t.effective[key])
-}
-
-// parseLimit returns the value of a retention config. ok is false if it is unlimited or missing.
-func parseLimit(configs map[string]string, key string) (value int64, ok bool) {
-	value, err := strconv.ParseInt(configs[key], 10, 64)
-	return value, err == nil && value >= 0
-}
-
-// oldestTimestamp returns the lowest timestamp among the first batches of the partitions, or -1. Later batches do
-// not matter, because retention deletes only a prefix of a log.
-func (p *Plan) oldestTimestamp(ctx context.Context, t *topicRestore) (int64, error) {
-	oldest := int64(-1)
-	for i, partition := range t.Partitions {
-		if partition.Start == partition.End {
-			continue
-		}
-		timestamp := t.source.Partitions[i].FirstTimestampMs
-		if timestamp == 0 {
-			timestamp = -1
-			err := p.scanBatches(ctx, t, int32(i), partition.Start, func(b protocol.Batch) bool {
-				timestamp = b.MaxTimestamp()
-				return b.Count() == 0 && timestamp < 0
-			})
-			if err != nil {
-				return 0, fmt.Errorf("source partition %s-%d: %w", t.SourceName, i, err)
-			}
-		}
-		if timestamp >= 0 && (oldest < 0 || timestamp < oldest) {
-			oldest = timestamp
-		}
-	}
-	return oldest, nil
 }

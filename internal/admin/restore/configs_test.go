@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -30,11 +31,73 @@ func parseConfigs(text string) map[string]string {
 	return configs
 }
 
-func TestRetentionConflictsOnlyIfTheRestoreLowersIt(t *testing.T) {
+func acceptEffects(admin.Effects) error { return nil }
+
+// logOfAges returns a log with one batch of each age.
+func logOfAges(ages ...time.Duration) *testLog {
+	l := newTestLog(0)
+	for _, age := range ages {
+		l.timestamp = time.Now().Add(-age).UnixMilli()
+		l.plain(10, 100)
+	}
+	return l
+}
+
+func TestExpiryNeedsConsentUnlessItIsRoutine(t *testing.T) {
 	t.Parallel()
 	s, _ := startBroker(t)
-	l := newTestLog(0).plain(10, 100) // The records are an hour old.
-	const expires, conflict = "can delete restored records", "add --allow-data-loss"
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		backupAge        time.Duration
+		orders           *testLog
+		isAlone, isNamed bool
+		isRefused        bool
+	}{
+		"yesterday, at the retention":          {backupAge: day, orders: logOfAges(8*day, day)},
+		"yesterday, at the retention, by name": {backupAge: day, orders: logOfAges(13*day, day), isNamed: true},
+		"one topic ran out overnight":          {backupAge: day, orders: logOfAges(7*day + time.Hour)},
+		"old backup, nothing has expired":      {backupAge: 5 * day, orders: logOfAges(6 * day)},
+		"old backup":                           {backupAge: 5 * day, orders: logOfAges(8*day, 5*day), isRefused: true},
+		"expired before the backup":            {orders: logOfAges(8 * day), isRefused: true},
+		"the named topic ran out": {
+			backupAge: day, orders: logOfAges(7*day + time.Hour), isNamed: true, isRefused: true,
+		},
+		"every topic ran out": {backupAge: day, orders: logOfAges(7*day + time.Hour), isAlone: true, isRefused: true},
+	} {
+		source, opts := newTestSource().add("orders", "", newTestLog(0), c.orders), Options{}
+		source.Time = time.Now().Add(-c.backupAge)
+		if !c.isAlone {
+			source.add("ledger", "retention.ms=-1", logOfAges(30*day))
+		}
+		if c.isNamed {
+			opts.Topics = []string{"ledger", "orders"}
+		}
+		if err := s.plan(source, opts).Err(); !c.isRefused {
+			require.NoError(t, err, name)
+			continue
+		}
+		require.ErrorContains(t, s.plan(source, opts).Run(s.ctx), "requires --allow-data-loss", name)
+		opts.Configs = parseConfigs("retention.ms=-1")
+		require.NoError(t, s.plan(source, opts).Err(), name)
+	}
+}
+
+func TestTopicOfSingleBrokerGetsDefaultReplicationFactor(t *testing.T) {
+	t.Parallel()
+	s, _ := startCluster(t, "default.replication.factor=3")
+	source := newTestSource().add("orders", "", newTestLog(0))
+	source.Topics[0].ReplicationFactor = 1
+	require.EqualValues(t, 1, s.plan(source, Options{}).Topics[0].ReplicationFactor, "a cluster's choice")
+	source.IsSingleBroker = true
+	require.EqualValues(t, 3, s.plan(source, Options{}).Topics[0].ReplicationFactor)
+	require.EqualValues(t, 1, s.plan(source, Options{ReplicationFactor: 1}).Topics[0].ReplicationFactor)
+}
+
+func TestLoweredRetentionNeedsConsent(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	l := logOfAges(time.Hour, 0)
+	const expires, conflict = "can delete restored records", "requires --allow-data-loss"
 	for _, c := range []struct{ source, option, want, message string }{
 		{"retention.ms=60000", "", "retention.ms=60000", expires},
 		{"retention.bytes=100", "", "retention.bytes=100", expires},
@@ -50,8 +113,8 @@ func TestRetentionConflictsOnlyIfTheRestoreLowersIt(t *testing.T) {
 		source := newTestSource().add("orders", c.source, l)
 		p := s.plan(source, Options{Configs: parseConfigs(c.option)})
 		require.Equal(t, c.message == conflict, p.Err() != nil, "%+v: %v", c, p.Err())
-		require.Contains(t, strings.Join(append(p.Warnings, p.Conflicts...), "\n"), c.message, "%+v", c)
-		p = s.plan(source, Options{Configs: parseConfigs(c.option), AllowDataLoss: true})
+		require.Contains(t, fmt.Sprint(p.Warnings, p.Err()), c.message, "%+v", c)
+		p = s.plan(source, Options{Configs: parseConfigs(c.option), Confirm: acceptEffects})
 		require.NoError(t, p.Err())
 		require.Equal(t, parseConfigs(c.want), p.Topics[0].Configs, "%+v", c)
 	}
@@ -62,7 +125,7 @@ func TestResumedRestoreKeepsUnlimitedRetention(t *testing.T) {
 	s, _ := startBroker(t)
 	source := newTestSource().add("ledger", "max.message.bytes=100", mixedLog(0, 12, 300))
 	source.Topics[0].Defaults = parseConfigs("retention.ms=-1")
-	opts := Options{Configs: parseConfigs("retention.ms=1000"), AllowDataLoss: true}
+	opts := Options{Configs: parseConfigs("retention.ms=1000"), Confirm: acceptEffects}
 	s.interrupt(source, opts, 10<<10)
 	s.restore(source, opts)
 	require.Equal(t, Complete, s.restore(source, opts).Topics[0].Action)

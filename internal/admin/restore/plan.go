@@ -39,6 +39,7 @@ type Plan struct {
 
 	brokers           []int32 // The unfenced brokers.
 	registeredBrokers int
+	defaultReplicas   int // It is read only if Contents.IsSingleBroker is true.
 	defaults          topicconfig.Defaults
 
 	largeBatches *semaphore.Weighted
@@ -61,6 +62,8 @@ type topicRestore struct {
 	offsets             []Group
 	omitsOffsets        bool // See mirrorspec.Restore.
 	conflicts, warnings []string
+	effects             admin.Effects
+	expiry              expiry
 	// replacedPartitions is the partition count of the empty topic that the restore replaces, or 0.
 	replacedPartitions int
 
@@ -75,6 +78,17 @@ func (t *topicRestore) conflictf(format string, args ...any) {
 
 func (t *topicRestore) warnf(format string, args ...any) {
 	t.warnings = append(t.warnings, "topic "+t.Name+" "+fmt.Sprintf(format, args...))
+}
+
+// Err returns an admin.ErrRejected that lists the conflicts or, if there are none, the result of Options.Confirm.
+func (p *Plan) Err() error {
+	switch {
+	case len(p.Conflicts) > 0:
+		return admin.Errorf(admin.ErrRejected, "cannot restore: %s", strings.Join(p.Conflicts, "\n"))
+	case p.opts.Confirm == nil:
+		return p.Effects.Check(admin.Consent{})
+	}
+	return p.opts.Confirm(p.Effects)
 }
 
 // isPending reports whether Run has work to do for the topic.
@@ -104,7 +118,7 @@ func NewPlan(ctx context.Context, client *kgo.Client, source Source, opts Option
 	}
 	for _, step := range []func(context.Context) error{
 		p.readBrokers, p.defineTopics, p.applyUntil, p.checkRetention, p.checkCompleteTopics, p.planGroups,
-		p.checkSchemas,
+		p.checkSchemas, p.checkAccess,
 	} {
 		if err := step(ctx); errors.Is(err, kerr.ClusterAuthorizationFailed) {
 			return nil, admin.Errorf(err, "a restore needs the AlterConfigs ACL on the cluster")
@@ -129,6 +143,9 @@ func (p *Plan) readBrokers(ctx context.Context) error {
 		}
 		registered, err := admin.RegisteredBrokers(ctx, p.cluster.client)
 		p.registeredBrokers = max(len(registered), len(p.brokers))
+		if err == nil && p.contents.IsSingleBroker {
+			p.defaultReplicas, err = p.cluster.readDefaultReplicas(ctx, p.brokers[0])
+		}
 		return err
 	})
 }
@@ -419,25 +436,29 @@ func (p *Plan) reportOmittedOffsets(created []*topicRestore) {
 			t.warnf("ends at --until, without the last %s", humanize.Count(omitted, "offset"))
 		}
 	}
-	hasRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
-		return t.Action != Skip &&
-			slices.ContainsFunc(t.Partitions, func(p PartitionPlan) bool { return p.Start < p.End })
-	})
+	hasRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool { return t.Action != Skip && t.hasRecords() })
 	if isTruncated && !hasRecords {
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf("--until %s precedes every record; choose a later time",
 			p.opts.Until.UTC().Format(time.RFC3339)))
 	}
 }
 
+// offsetBefore returns an offset of a partition below which no batch is later than limit.
+func (p *Plan) offsetBefore(ctx context.Context, t *topicRestore, partition int32, limit time.Time) (int64, error) {
+	start := t.Partitions[partition].Start
+	index, ok := p.source.(TimeIndex)
+	if !ok {
+		return start, nil
+	}
+	offset, err := index.OffsetBefore(ctx, t.SourceName, partition, limit)
+	return max(start, offset), err
+}
+
 func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) error {
 	plan := &t.Partitions[partition]
-	end := plan.Start
-	if index, ok := p.source.(TimeIndex); ok {
-		offset, err := index.OffsetBefore(ctx, t.SourceName, partition, p.opts.Until)
-		if err != nil {
-			return err
-		}
-		end = max(end, offset)
+	end, err := p.offsetBefore(ctx, t, partition, p.opts.Until)
+	if err != nil {
+		return err
 	}
 	return p.scanBatches(ctx, t, partition, end, func(b protocol.Batch) bool {
 		if b.MaxTimestamp() > p.opts.Until.UnixMilli() {
@@ -541,6 +562,7 @@ func (p *Plan) summarize(ctx context.Context) {
 			newBytes += t.Bytes * int64(t.ReplicationFactor)
 		}
 		p.Conflicts, p.Warnings = append(p.Conflicts, t.conflicts...), append(p.Warnings, t.warnings...)
+		p.Effects = append(p.Effects, t.effects...)
 	}
 	if free, ok := p.cluster.usableBytes(ctx, p.brokers); ok && newBytes > free {
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(

@@ -1,10 +1,6 @@
 package restore
 
-import (
-	"strings"
-
-	"minikafka/internal/admin"
-)
+import "minikafka/internal/admin"
 
 // Action is the effect of a restore on a topic.
 type Action string
@@ -30,6 +26,8 @@ type Report struct {
 	HasLocks bool `json:"-"`
 	// Conflicts lists the reasons why the restore cannot run, each with its fix.
 	Conflicts []string `json:"conflicts"`
+	// Effects lists the restored records that expire, and those that more clients can read.
+	Effects admin.Effects `json:"effects,omitempty"`
 	// Warnings lists the differences between the source and the restored state.
 	Warnings []string `json:"warnings"`
 }
@@ -63,12 +61,4 @@ type GroupPlan struct {
 	Clamped int `json:"clamped,omitempty"`
 	// Active is true if the group had members when the restore was planned.
 	Active bool `json:"active,omitempty"`
-}
-
-// Err returns an admin.ErrRejected that lists the conflicts, or nil if there are none.
-func (r *Report) Err() error {
-	if len(r.Conflicts) == 0 {
-		return nil
-	}
-	return admin.Errorf(admin.ErrRejected, "cannot restore: %s", strings.Join(r.Conflicts, "\n"))
 }

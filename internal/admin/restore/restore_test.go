@@ -139,7 +139,7 @@ func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 	s, _ := startBroker(t)
 	l := mixedLog(100, 12, 300)
 	source := newTestSource().add("orders", "", l)
-	opts := Options{AllowDataLoss: true, Flags: "--allow-data-loss", Configs: map[string]string{retentionMs: "1000"}}
+	opts := Options{Confirm: acceptEffects, Flags: "--allow-data-loss", Configs: map[string]string{retentionMs: "1000"}}
 	s.interrupt(source, opts, 10<<10)
 
 	require.ErrorIs(t, s.produceSequence("orders", 0), kerr.NotEnoughReplicas)
@@ -189,7 +189,7 @@ func TestRetentionAndCompactionWaitForTheRestore(t *testing.T) {
 		return offsetOf(s.poll(consumer, func(*kgo.Record) bool { return true })[0])
 	}
 	for i, configs := range []string{"retention.bytes=1000 segment.ms=1", "cleanup.policy=compact segment.ms=1"} {
-		held, canary, opts := fmt.Sprint("held", i), fmt.Sprint("canary", i), Options{AllowDataLoss: true}
+		held, canary, opts := fmt.Sprint("held", i), fmt.Sprint("canary", i), Options{Confirm: acceptEffects}
 		source := newTestSource().add(held, configs, l)
 		s.interrupt(source, opts, 20<<10)
 		for step, source := range []*testSource{newTestSource().add(canary, configs, l), source} {
@@ -381,7 +381,7 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	require.Equal(t, map[string]string{"segment.ms": "5000", "cleanup.policy": "compact"}, p.Topics[2].Configs)
 
 	for want, opts := range map[string]Options{
-		"topic old has records from":  {Topics: []string{"old"}, Configs: map[string]string{retentionMs: "60000"}},
+		"topic old has only expired":  {Topics: []string{"old"}, Configs: map[string]string{retentionMs: "60000"}},
 		"--config retention.bytes=-1": {Topics: []string{"large"}, Configs: map[string]string{retentionBytes: "100"}},
 		"is internal to the cluster":  {Topics: []string{"fine"}, As: "__consumer_offsets"},
 		"cannot be created":           {Topics: []string{"fine"}, As: "a b"},

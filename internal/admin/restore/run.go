@@ -28,7 +28,7 @@ const renameRemedy = "restore it under another name with --as"
 
 var errForeignTopic = errors.New("another client has created a topic with this name")
 
-// Run performs the restore. It fails with Report.Err before any change if the plan has conflicts. A topic that
+// Run performs the restore. It fails with Plan.Err before any change. A topic that
 // fails stays read-only, and does not keep the other topics from being restored; TopicPlan.Restored tells them
 // apart. Run must be called at most once. After a failure, a new Plan resumes the restore.
 func (p *Plan) Run(ctx context.Context) error {

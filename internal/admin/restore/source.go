@@ -12,6 +12,7 @@ import (
 	"io"
 	"time"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -52,6 +53,10 @@ type Contents struct {
 	Time   time.Time
 	Topics []Topic
 	Groups []Group
+	// ACLs holds the ACLs of the source's cluster, as far as they are known.
+	ACLs []admin.ACL
+	// IsSingleBroker is true if that cluster had one broker, so that nobody chose its replication factors.
+	IsSingleBroker bool
 	// LockOffset is the log end offset of topics.Locks, or 0 if it did not exist. A restore of all topics
 	// advances the cluster's fencing tokens far beyond it in either case.
 	LockOffset int64
@@ -126,8 +131,8 @@ type Options struct {
 	SkippedGroups []string
 	// AllowActiveGroups permits a restore although members of a group may be beyond the restored records.
 	AllowActiveGroups bool
-	// AllowDataLoss permits a restore although retention will delete records that the source would have kept.
-	AllowDataLoss bool
+	// Confirm decides whether the restore may have Report.Effects. If it is nil, it may have none.
+	Confirm func(admin.Effects) error
 	// AllowSchemaMismatch permits a restore without the source's schemas although the cluster has schemas of its own.
 	AllowSchemaMismatch bool
 	// BytesPerSecond limits the rate at which the source is read. Zero means unlimited.
