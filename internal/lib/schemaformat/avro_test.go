@@ -234,6 +234,13 @@ func TestAvroEncodeErrorsNameField(t *testing.T) {
 		{avroDecimal, `{"f":0.001}`, `does not fit a decimal with 20 digits, 2 of them`},
 		{avroDecimal, `{"f":1e999999999}`, `does not fit`},
 		{avroDecimal, `{"f":"12.50"}`, `write the number without quotes`},
+		{`["null",` + avroDecimal + `]`, `{"f":"12"}`, `write the number without quotes`},
+		{`["null",` + avroDecimal + `]`, `{"f":"1,5"}`, `"1,5" is not a decimal`},
+		{avroDecimal, `{"f":"£12"}`, `is not a decimal`},
+		{avroDecimal, `{"f":"12 €"}`, `is not a decimal`},
+		{avroDecimal, `{"f":" 1.5\n"}`, `is not a decimal`},
+		{avroDecimal, `{"f":"BOI="}`, `is not a decimal`},
+		{avroDecimal, `{"f":""}`, `is not a decimal`},
 		{avroTimestamp, `{"f":"yesterday"}`, `such as "2030-01-31T09:30:00Z"`},
 		{avroTimestamp, `{"f":"2030-01-31T09:30:00.0001Z"}`, `more decimal places`},
 	} {

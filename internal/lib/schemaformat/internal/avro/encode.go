@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
@@ -172,6 +173,12 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 	if data, ok := parseUUID(v.Text); ok && n.logical.name == "uuid" && !c.standardOnly {
 		return data, nil
 	}
+	// In the standard encoding, the string "1,5" holds the three bytes of the number 3222581.
+	mayBeTyped := n.logical.isDecimal() && !c.inDefault && !strings.ContainsFunc(v.Text, isUntypable)
+	isNumber := mayBeTyped && strings.Trim(v.Text, "-.0123456789") == "" && json.Valid([]byte(v.Text))
+	if mayBeTyped && !isNumber {
+		return nil, path.Errorf("%s is not a decimal; write a number such as 1234.50, without quotes", v)
+	}
 	data := make([]byte, 0, len(v.Text))
 	for _, r := range v.Text {
 		if r > 0xff {
@@ -180,9 +187,7 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 		data = append(data, byte(r))
 	}
 	sizeMatches := n.kind == "bytes" || len(data) == n.size
-	// In the standard encoding, the string "12.5" holds the four bytes of the number 825372213.
-	// A person means 12.5, so a guess would corrupt one of the two.
-	if n.logical.isDecimal() && !c.inDefault && strings.Trim(v.Text, "-.0123456789") == "" && json.Valid(data) {
+	if isNumber { // If its bytes are a valid decimal too, a guess would corrupt one of the two.
 		if _, valid := n.logical.formatDecimal(data); valid && sizeMatches {
 			return nil, path.Errorf("%s could be a number or the bytes of a decimal; write the number without quotes", v)
 		}
@@ -193,6 +198,8 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 	}
 	return data, nil
 }
+
+func isUntypable(r rune) bool { return !unicode.IsGraphic(r) && r != '\t' && r != '\r' && r != '\n' }
 
 func (c *converter) convertDecimal(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	if err := c.charge(8 * min(n.size+n.logical.precision/16, base.MaxRecordBytes+1)); err != nil {
@@ -289,7 +296,8 @@ func (c *converter) candidates(n *node, v *jsontree.Value) []candidate {
 	for _, preferred := range []bool{true, false} {
 		for _, branch := range n.branches {
 			if (c.inDefault || branch.prefers(v.Kind)) == preferred {
-				candidates = append(candidates, candidate{branch, v, preferred})
+				isQuotedDecimal := branch.logical.isDecimal() && v.Kind == jsontree.String
+				candidates = append(candidates, candidate{branch, v, preferred || isQuotedDecimal})
 			}
 		}
 	}
