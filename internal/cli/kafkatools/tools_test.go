@@ -73,6 +73,14 @@ func TestTopicsToolCreatesDescribesAndDeletesTopics(t *testing.T) {
 	require.Empty(t, s.mustRun(Topics(), "", "$B --delete --topic t.*"))
 }
 
+func TestConsoleProducerSendsRecordsUpToDefaultRequestSize(t *testing.T) {
+	t.Parallel()
+	s := startBroker(t)
+	s.mustRun(Topics(), "", "$B --create --topic t1")
+	s.mustRun(ConsoleProducer(), strings.Repeat("x", 1_048_000)+"\n", "$B --topic t1")
+	require.Equal(t, "t1:0:1\n", s.mustRun(GetOffsets(), "", "$B --topic t1"))
+}
+
 func TestConsoleProducerAndConsumerRoundTrip(t *testing.T) {
 	t.Parallel()
 	s := startBroker(t)

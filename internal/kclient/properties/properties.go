@@ -4,6 +4,7 @@
 package properties
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -170,7 +171,8 @@ func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
 			p["compression.type"])
 	}
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
-	if size, err := strconv.ParseInt(p["max.request.size"], 10, 32); err == nil {
+	const defaultMaxRequestSize = "1048576" // The default of franz-go is lower than that of Apache Kafka.
+	if size, err := strconv.ParseInt(cmp.Or(p["max.request.size"], defaultMaxRequestSize), 10, 32); err == nil {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(size)))
 	}
 	return opts, nil
