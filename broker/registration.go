@@ -19,6 +19,11 @@ import (
 func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Incarnation) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	last := b.cluster.Image().Broker(b.nodeID)
+	// A new cluster may not have committed its first records, which include min.insync.replicas.
+	isBootstrapped := len(b.cluster.Image().Features()) > 0
+	if last == nil && isBootstrapped {
+		b.currentConfig.RaiseUnusedMinISR(ctx, b.cluster.Image(), b.cluster.Request)
+	}
 	// An earlier disk is an exception, because the broker may still be running with its replacement.
 	reportsFirst := last != nil && !current.HasOldLogs()
 	if reportsFirst {
@@ -72,7 +77,13 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 	if err := b.network.Broker.ResumeListening(); err != nil {
 		return err
 	}
-	return l.Unfence(ctx)
+	if err := l.Unfence(ctx); err != nil {
+		return err
+	}
+	if !isBootstrapped {
+		b.currentConfig.RaiseUnusedMinISR(ctx, b.cluster.Image(), b.cluster.Request)
+	}
+	return nil
 }
 
 // reportMismatchedDirs reports the replicas whose log directory differs from the metadata.

@@ -105,9 +105,9 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	}
 	static := config.Get(m.opts.Config, config.MinInsyncReplicas)
 	n := config.Get(v, config.MinInsyncReplicas)
-	if n < static &&
-		n != config.Get(previous, config.MinInsyncReplicas) {
-		m.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
+	isLowered := n < static && n != config.Get(previous, config.MinInsyncReplicas)
+	if isLowered && !hasUnusedMinISR(image) {
+		m.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; change it with `minikafka config set`",
 			"static", static, "dynamic", n)
 	}
 	m.applyConfig(v)

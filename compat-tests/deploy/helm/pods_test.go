@@ -301,7 +301,6 @@ func testClusterGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c.cli("topic alter shop.internal --replication-factor 3")
 	c.cli("topic alter shop.external --replication-factor 3")
 	c.cli("cluster balance --max-disk 100") // The volumes share the disk of the host.
-	c.cli("config set min.insync.replicas=2")
 	c.requireHealthy(3)
 
 	// Both StatefulSets have brokers, and delete their last pods at the same moment.
