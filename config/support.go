@@ -155,6 +155,8 @@ func (v *Values) classify(scope Scope, name, value string) Finding {
 	case scope != BrokerScope:
 	case f.Support == Unknown && value != "" && v.misspellsSecurityConfig(name):
 		return Finding{name, Rejected, "unknown name that resembles the security setting " + Suggest(name)}
+	case f.Support == Unknown && value != "" && v.misspellsDataConfig(name):
+		return Finding{name, Rejected, "unknown name that resembles " + Suggest(name) + ", whose default can lose records"}
 	case f.Support == Applied:
 		if reason := v.nodeProblem(name, value); reason != "" {
 			return Finding{name, Ignored, reason}
@@ -171,6 +173,14 @@ func (v *Values) misspellsSecurityConfig(name string) bool {
 	r := Lookup(BrokerScope, base)
 	isRelevant := r == nil || r.Support != Irrelevant
 	return matchesAny(securityConfigs, base) && isRelevant && !v.IsSet(intended)
+}
+
+// misspellsDataConfig reports whether an unknown static name of a server is probably a typo for a config that keeps
+// records, and that is not set. A development broker is exempt, because it inherits its application's variables.
+func (v *Values) misspellsDataConfig(name string) bool {
+	_, isStatic := v.static[name]
+	intended := Suggest(name)
+	return isStatic && !v.IsDevelopmentBroker() && matchesAny(dataConfigs, intended) && !v.IsSet(intended)
 }
 
 // nodeProblem explains why an applied broker config has no effect on this node, or returns "".

@@ -93,8 +93,8 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 		support Support
 		reason  string
 	}{
-		{"log.retention.hour", Unknown, "did you mean log.retention.hours?"},
-		{"retention.ms", Unknown, "did you mean log.retention.ms?"},
+		{"log.segment.byte", Unknown, "did you mean log.segment.bytes?"},
+		{"segment.bytes", Unknown, "did you mean log.segment.bytes?"},
 		{"authorizer.class", Rejected, "security setting authorizer.class.name"},
 		{"super.user", Rejected, "security setting super.users"},
 		{"listener.name.ssl.ssl.client.auht", Rejected, "security setting listener.name.ssl.ssl.client.auth"},
@@ -154,11 +154,21 @@ func TestMisspelledSecurityConfigStopsStartUnlessHarmless(t *testing.T) {
 		"Invalid config ssl.client.auht: unknown name that resembles the security setting ssl.client.auth")
 	for _, lines := range [][]string{
 		{typo, "ssl.client.auth=none"}, {typo, "minikafka.ignored.configs=ssl.client.auht"},
-		{"ssl.client.auht="}, {"sasl.kerberos.service.nam=kafka"}, {"log.retention.hour=1"},
+		{"ssl.client.auht="}, {"sasl.kerberos.service.nam=kafka"}, {"num.partition=1"},
+		{"log.retention.hour=1", "minikafka.ignored.configs=log.retention.hour"},
 	} {
 		_, w, err := loadFile(lines...)
 		require.NoError(t, err, lines)
 		require.Len(t, w.Findings, 1, lines)
+	}
+}
+
+func TestMisspelledDataConfigStopsOnlyServer(t *testing.T) {
+	for _, typo := range []string{"log.retention.hour=-1", "retention.ms=-1", "min.insync.replica=2"} {
+		_, _, err := loadFile(typo)
+		require.ErrorContains(t, err, "whose default can lose records", typo)
+		_, _, err = Load(Sources{Defaults: DevDefaults("/d"), File: []byte(typo), IsDevelopment: true})
+		require.NoError(t, err, typo)
 	}
 }
 

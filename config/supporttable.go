@@ -181,6 +181,9 @@ const (
 	// securityConfigs must not be misspelled; see Values.misspellsSecurityConfig.
 	securityConfigs = "ssl.* sasl.* authorizer.class.name super.users allow.everyone.if.no.acl.found principal.builder.class " +
 		"security.inter.broker.protocol listener.security.protocol.map connections.max.reauth.ms delegation.token.* minikafka.http.*"
+	// dataConfigs must not be misspelled; see Values.misspellsDataConfig.
+	dataConfigs = "log.retention.ms log.retention.minutes log.retention.hours log.cleanup.policy " +
+		"default.replication.factor min.insync.replicas"
 )
 
 // matchesAny reports whether name is in a set written like supportRule.names.

@@ -25,9 +25,9 @@ func TestConfigCheckReportsFindingsWithoutStarting(t *testing.T) {
 		err := cmd.Execute()
 		return out.String(), err
 	}
-	out, err := check("num.io.threads=4", "log.retention.hour=1", "num.partitions=2")
-	require.ErrorContains(t, err, "but ignore log.retention.hour;")
-	require.Regexp(t, `unknown +log.retention.hour +did you mean log.retention.hours`, out)
+	out, err := check("num.io.threads=4", "log.segment.byte=1", "num.partitions=2")
+	require.ErrorContains(t, err, "but ignore log.segment.byte;")
+	require.Regexp(t, `unknown +log.segment.byte +did you mean log.segment.bytes`, out)
 	require.Regexp(t, `irrelevant +num.io.threads +there are no thread pools`, out)
 	require.NotContains(t, out, "num.partitions")
 	require.NoDirExists(t, filepath.Join(dir, "data"))
