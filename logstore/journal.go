@@ -94,7 +94,7 @@ func journalPaths(dir string) (paths [2]string) {
 func (s *Store) openJournal(d *logDir) error {
 	var halves [2]*journalHalf
 	for i, path := range journalPaths(d.path) {
-		f, err := d.directFS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
+		f, err := d.directFS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, recordFileMode)
 		if err != nil {
 			if i > 0 {
 				_ = halves[0].File.Close() // Nothing was written.

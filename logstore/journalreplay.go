@@ -263,7 +263,7 @@ func (r *journalReplay) prepareSegment(s *replayedSegment, e journalfile.Entry) 
 	case err == nil && id != e.TopicID:
 		return errOtherRecords
 	case lacksID && s.isNew:
-		if err := fsys.MkdirAll(dir, 0o755); err != nil {
+		if err := fsys.MkdirAll(dir, dirMode); err != nil {
 			return err
 		}
 		return writeNewPartitionMetadata(fsys, dir, e.TopicID)

@@ -37,7 +37,7 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
+	if err := o.FS.MkdirAll(o.Dir, dirMode); err != nil {
 		return nil, err
 	}
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger, clock: o.Clock}

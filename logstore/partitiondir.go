@@ -35,7 +35,7 @@ func unusableNameError(path, reason string) error {
 // makeDir creates a log's directory and reports whether it is new. An existing directory is
 // accepted if it can belong to this log, for example because an operator has just restored it.
 func makeDir(fsys vfs.FS, path string, topicID UUID) (created bool, err error) {
-	err = fsys.Mkdir(path, 0o755)
+	err = fsys.Mkdir(path, dirMode)
 	switch {
 	case err == nil:
 		return true, nil
@@ -58,7 +58,7 @@ func rejectedNameError(path string, cause error) error {
 // reject names with many different errors, so this tells a rejected name from a failed disk.
 func canCreateOtherDir(fsys vfs.FS, parent string) bool {
 	path := temporaryDirPath(parent)
-	return fsys.Mkdir(path, 0o755) == nil && fsys.Remove(path) == nil
+	return fsys.Mkdir(path, dirMode) == nil && fsys.Remove(path) == nil
 }
 
 // temporaryDirPath returns an unused path in a log directory. After a crash, both Mini Kafka and

@@ -254,7 +254,7 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 			ErrDiskFull, l.tp, size-start)
 	}
 	fsys := l.env.retry.FS // The underlying file system, which does not retry.
-	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, recordFileMode)
 	if err == nil {
 		err = copyRange(out, f, start, size)
 		err = errors.Join(err, out.Sync(), out.Close(), fsys.SyncDir(l.logDir().path))

@@ -21,6 +21,13 @@ const bootstrapFile = "bootstrap.checkpoint"
 
 const lockFile = ".lock"
 
+// Other users cannot read records. A log directory that already exists, such as a mount point, keeps its mode, so
+// the directories and record files directly in it have these modes too.
+const (
+	dirMode        = 0o750
+	recordFileMode = 0o640
+)
+
 // dirIdentity establishes which cluster and node the directories belong to, and where the metadata log is.
 // Only Open uses it, so it needs no lock.
 type dirIdentity struct {
@@ -230,7 +237,9 @@ func (s *dirIdentity) verifyMetaProperties() error {
 		}
 		if m.NodeID != s.opts.NodeID {
 			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: "+
-				"if it is this node's directory, set node.id (KAFKA_NODE_ID) to %[2]d", d.path, m.NodeID, s.opts.NodeID)
+				"to add this host to a cluster as node %[3]d, move the directory's content aside. "+
+				"To continue as node %[2]d with this data, set node.id (KAFKA_NODE_ID) to %[2]d, unless another node has that ID",
+				d.path, m.NodeID, s.opts.NodeID)
 		}
 		if other, duplicate := ids[m.DirectoryID]; duplicate && m.DirectoryID != (UUID{}) {
 			return fmt.Errorf("log directories %s and %s have the same directory.id: one is a copy", other, d.path)
@@ -330,7 +339,11 @@ func (s *dirIdentity) metadataDir() *logDir { return s.dirs.byPath(s.opts.Metada
 
 // createAndLock creates and locks a directory that was empty or missing during the scan.
 func (d *logDir) createAndLock() error {
-	if err := d.fs.MkdirAll(d.path, 0o755); err != nil {
+	err := d.fs.MkdirAll(filepath.Dir(d.path), 0o755) // Other users may need the parents.
+	if err == nil {
+		err = d.fs.MkdirAll(d.path, dirMode)
+	}
+	if err != nil {
 		d.markOffline(err)
 		return nil
 	}

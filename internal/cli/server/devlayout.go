@@ -108,7 +108,7 @@ func (s *devFlags) createNodeDirs() error {
 		return nil
 	}
 	for id := s.nodes; id > 0; id-- {
-		if err := os.MkdirAll(s.nodeDir(id), 0o755); err != nil { //nolint:gosec // the mode of log directories
+		if err := os.MkdirAll(s.nodeDir(id), 0o750); err != nil {
 			return err
 		}
 	}
@@ -126,6 +126,6 @@ func ignoreInGit(dir string) {
 		return
 	}
 	// The broker reports a directory that it cannot write.
-	_ = os.MkdirAll(dir, 0o755)                  //nolint:gosec // the mode of log directories
+	_ = os.MkdirAll(dir, 0o750)
 	_ = os.WriteFile(file, []byte("*\n"), 0o644) //nolint:gosec // not a secret
 }

@@ -125,7 +125,7 @@ func (s *serverFlags) openAuthority(dir string, v *config.Values, log *slog.Logg
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // the mode of log directories
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return withErrorHint([]string{dir}, err)
 	}
 	var ca *certs.Authority
