@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -42,16 +43,20 @@ type zooKeeperClient interface {
 	Children(path string) ([]string, *zk.Stat, error)
 	Get(path string) ([]byte, *zk.Stat, error)
 	Create(path string, data []byte, flags int32, acl []zk.ACL) (string, error)
+	Delete(path string, version int32) error
 }
 
 // zooKeeperGuard keeps brokers that share a zookeeper.connect from running as separate single-node
-// clusters. It holds one ephemeral znode as a lock and stores nothing else in ZooKeeper.
+// clusters. It stores two znodes. The lock is ephemeral. The claim is persistent, so that it excludes a different
+// broker even while this one is cut off from ZooKeeper and has lost the lock. A clean stop deletes both.
 type zooKeeperGuard struct {
 	client zooKeeperClient
 	chroot string // empty, or a path with a leading slash
 	// owner is the content of the lock. Its first line describes this broker in the error of another broker.
 	// Its second line is the result of plaintextBrokerAddress.
 	owner string
+	// identity is the content of the claim. It is the same after a restart, and differs between the brokers of a cluster.
+	identity string
 }
 
 // zooKeeperLockPath returns the path of the lock for a chroot, which need not exist.
@@ -59,8 +64,13 @@ func zooKeeperLockPath(chroot string) string {
 	return "/minikafka" + strings.ReplaceAll(chroot, "/", "-")
 }
 
-// tryLock acquires or confirms the lock. It returns errZooKeeperConflict if another Mini Kafka
-// broker holds it or an Apache Kafka broker is registered.
+// claimPath returns the path of the claim. No chroot has it as the path of its lock.
+func (g *zooKeeperGuard) claimPath() string {
+	return "/claim-" + strings.TrimPrefix(zooKeeperLockPath(g.chroot), "/")
+}
+
+// tryLock acquires or confirms the lock and the claim. It returns errZooKeeperConflict if another Mini Kafka
+// broker holds either, or an Apache Kafka broker is registered.
 func (g *zooKeeperGuard) tryLock() error {
 	if g.client.State() != zk.StateHasSession {
 		return zk.ErrNoServer
@@ -68,14 +78,41 @@ func (g *zooKeeperGuard) tryLock() error {
 	if ids, _, err := g.client.Children(g.chroot + "/brokers/ids"); err == nil && len(ids) > 0 {
 		return fmt.Errorf("%w (Apache Kafka broker %s)", errZooKeeperConflict, ids[0])
 	}
+	claimant, _, err := g.client.Get(g.claimPath())
+	isClaimed := err == nil
+	if !isClaimed && !errors.Is(err, zk.ErrNoNode) {
+		return err
+	}
+	if isClaimed && string(claimant) != g.identity {
+		return fmt.Errorf("%w (%.200q, which has not stopped cleanly)", errZooKeeperConflict, claimant)
+	}
+	if err := g.holdLock(); err != nil || isClaimed {
+		return err
+	}
+	return g.create(g.claimPath(), g.identity, zk.FlagPersistent)
+}
+
+func (g *zooKeeperGuard) create(path, content string, flags int32) error {
+	_, err := g.client.Create(path, []byte(content), flags, zk.WorldACL(zk.PermAll))
+	if errors.Is(err, zk.ErrNodeExists) {
+		return errZooKeeperConflict
+	}
+	return err
+}
+
+// releaseClaim deletes the claim if this broker holds it. A claim that remains only excludes other brokers.
+func (g *zooKeeperGuard) releaseClaim() {
+	if g.tryLock() == nil {
+		_ = g.client.Delete(g.claimPath(), -1 /* any version */)
+	}
+}
+
+// holdLock acquires or confirms the lock.
+func (g *zooKeeperGuard) holdLock() error {
 	lock := zooKeeperLockPath(g.chroot)
 	owner, stat, err := g.client.Get(lock)
 	if errors.Is(err, zk.ErrNoNode) {
-		_, err = g.client.Create(lock, []byte(g.owner), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
-		if errors.Is(err, zk.ErrNodeExists) {
-			return errZooKeeperConflict
-		}
-		return err
+		return g.create(lock, g.owner, zk.FlagEphemeral)
 	}
 	if err == nil && stat.EphemeralOwner != g.client.SessionID() {
 		description, _, _ := strings.Cut(string(owner), "\n")
@@ -105,19 +142,14 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 	}
 }
 
-// checkAtStartup returns an error if the broker with the given ID must not start. probe is zooKeeperHosts.probe.
+// checkAtStartup returns an error if the broker must not start. probe is zooKeeperHosts.probe.
 //
-// Unless ZooKeeper is absent, a broker starts only with the znode, which excludes every broker with the same
-// zookeeper.connect. For loopback addresses, the caller's lock from lockLoopback excludes them too.
+// A broker starts only with the znodes, which exclude every broker with the same zookeeper.connect. If ZooKeeper is
+// absent, isAlone tells whether there is other evidence that no such broker exists.
 func (g *zooKeeperGuard) checkAtStartup(
-	ctx context.Context, id int32, probe func(context.Context) zooKeeperState, log *slog.Logger,
+	ctx context.Context, isAlone bool, probe func(context.Context) zooKeeperState, log *slog.Logger,
 ) error {
-	if probe(ctx) == zooKeeperAbsent {
-		if id > 1 {
-			return fmt.Errorf("broker.id=%d suggests several brokers, and no ZooKeeper is running to confirm otherwise",
-				id)
-		}
-		log.Warn("ZooKeeper is not running; starting as a single-node cluster, which no other broker can join")
+	if isAlone && probe(ctx) == zooKeeperAbsent {
 		return nil
 	}
 	log.Info("waiting for ZooKeeper, to check that no other broker uses it; remove zookeeper.connect to skip the check",
@@ -126,18 +158,19 @@ func (g *zooKeeperGuard) checkAtStartup(
 	if err == nil || errors.Is(err, errZooKeeperConflict) {
 		return err
 	}
-	cause := "is unreachable"
-	if probe(ctx) == zooKeeperListening {
-		cause = "may require TLS or authentication"
-	}
+	cause := map[zooKeeperState]string{
+		zooKeeperAbsent:      "is not running",
+		zooKeeperUnreachable: "is unreachable",
+		zooKeeperListening:   "may require TLS or authentication",
+	}[probe(ctx)]
 	return fmt.Errorf("other brokers cannot be detected, because ZooKeeper %s (%w)", cause, err)
 }
 
 // lockLoopback excludes the other brokers whose zookeeper.connect has the same loopback ports and chroot,
 // whether or not ZooKeeper runs. The lock is an abstract socket, which has the scope of a loopback address,
-// the network namespace, and ends with the process. Only Linux has such sockets.
+// the network namespace, and ends with the process.
 func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
-	if len(ports) == 0 || runtime.GOOS != "linux" {
+	if !canLockLoopback(ports) {
 		return func() {}, nil
 	}
 	name := fmt.Sprintf("@minikafka-zookeeper-%x", sha256.Sum256([]byte(strings.Join(ports, ",")+chroot)))
@@ -149,6 +182,27 @@ func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
 		return nil, fmt.Errorf("other brokers on this host cannot be detected: %w", err)
 	}
 	return func() { _ = socket.Close() }, nil
+}
+
+// canLockLoopback reports whether lockLoopback has an effect. Only Linux has abstract sockets.
+func canLockLoopback(ports []string) bool { return len(ports) > 0 && runtime.GOOS == "linux" }
+
+// hasOwnIDOrAddress reports whether v changes a default of the image that a second broker would have to change.
+func hasOwnIDOrAddress(v *config.Values) bool {
+	listeners, _ := v.Raw("listeners")
+	return config.Get(v, config.NodeID) != 1 || v.IsSet("advertised.listeners") || listeners != "PLAINTEXT://:9092"
+}
+
+// brokerIdentity returns the node ID and the advertised addresses.
+func brokerIdentity(v *config.Values, hostname string) string {
+	identity := fmt.Sprint("broker ", config.Get(v, config.NodeID), " at")
+	listeners, _ := config.Listeners(v)
+	for _, l := range listeners {
+		if l.Advertised {
+			identity += " " + advertisedAddress(l, hostname)
+		}
+	}
+	return identity
 }
 
 // watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
@@ -186,24 +240,32 @@ func guardZooKeeper(
 	id := config.Get(v, config.NodeID)
 	hostname, _ := os.Hostname()
 	owner := fmt.Sprintf("broker %d on %s\n%s", id, hostname, plaintextBrokerAddress(v, hostname))
-	g := &zooKeeperGuard{client, chroot, owner}
+	g := &zooKeeperGuard{client, chroot, owner, brokerIdentity(v, hostname)}
+	isAlone := canLockLoopback(hosts.loopbackPorts()) || !hasOwnIDOrAddress(v)
 	unlock, err := lockLoopback(hosts.loopbackPorts(), chroot)
 	if err != nil {
 		client.Close()
 		return nil, zooKeeperClusterError(v, err)
 	}
-	if err := g.checkAtStartup(ctx, id, hosts.probe, log.With("zookeeper", connect)); err != nil {
+	if err := g.checkAtStartup(ctx, isAlone, hosts.probe, log.With("zookeeper", connect)); err != nil {
 		client.Close()
 		unlock()
 		return nil, zooKeeperClusterError(v, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	go func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		if err := g.watch(ctx); err != nil {
 			exit(zooKeeperClusterError(v, err))
 		}
-	}()
-	return func() { cancel(); client.Close(); unlock() }, nil
+	})
+	return func() {
+		cancel()
+		watcher.Wait() // It would create the claim again.
+		g.releaseClaim()
+		client.Close()
+		unlock()
+	}, nil
 }
 
 // connectZooKeeper returns a client that connects in the background to the servers of a zookeeper.connect

@@ -18,6 +18,7 @@ import (
 type fakeZooKeeper struct {
 	session int64
 	owners  map[string]int64
+	claims  map[string][]byte // The persistent znodes.
 	brokers []string
 	// expiry is the time at which the znodes of other sessions are deleted; zero means never.
 	expiry time.Time
@@ -29,6 +30,9 @@ func (f *fakeZooKeeper) SessionID() int64 { return f.session }
 func (f *fakeZooKeeper) Children(string) ([]string, *zk.Stat, error) { return f.brokers, nil, nil }
 
 func (f *fakeZooKeeper) Get(path string) ([]byte, *zk.Stat, error) {
+	if data, ok := f.claims[path]; ok {
+		return data, &zk.Stat{}, nil
+	}
 	owner, ok := f.owners[path]
 	if !ok || owner != f.session && !f.expiry.IsZero() && time.Now().After(f.expiry) {
 		return nil, nil, zk.ErrNoNode
@@ -36,16 +40,64 @@ func (f *fakeZooKeeper) Get(path string) ([]byte, *zk.Stat, error) {
 	return nil, &zk.Stat{EphemeralOwner: owner}, nil
 }
 
-func (f *fakeZooKeeper) Create(path string, _ []byte, _ int32, _ []zk.ACL) (string, error) {
-	f.owners[path] = f.session
+func (f *fakeZooKeeper) Create(path string, data []byte, flags int32, _ []zk.ACL) (string, error) {
+	if flags == zk.FlagEphemeral {
+		f.owners[path] = f.session
+	} else {
+		f.claims[path] = data
+	}
 	return path, nil
+}
+
+func (f *fakeZooKeeper) Delete(path string, _ int32) error {
+	delete(f.claims, path)
+	return nil
+}
+
+func TestZooKeeperGuardExcludesOtherBrokerAfterSessionExpires(t *testing.T) {
+	owners, claims := map[string]int64{}, map[string][]byte{}
+	newSession := func(session int64, identity string) *zooKeeperGuard {
+		clear(owners) // All earlier sessions have expired.
+		return &zooKeeperGuard{client: &fakeZooKeeper{session: session, owners: owners, claims: claims}, identity: identity}
+	}
+	require.NoError(t, newSession(1, "broker 0 at a:9092").tryLock())
+
+	other := newSession(2, "broker 1 at b:9092")
+	require.ErrorContains(t, other.tryLock(), "broker 0 at a:9092")
+	require.Empty(t, owners, "the first broker must be able to take the lock again")
+	other.releaseClaim()
+	require.ErrorIs(t, other.tryLock(), errZooKeeperConflict)
+
+	restarted := newSession(3, "broker 0 at a:9092")
+	require.NoError(t, restarted.tryLock())
+	restarted.releaseClaim()
+	require.NoError(t, newSession(4, "broker 1 at b:9092").tryLock())
+}
+
+func TestBrokerWithOwnIDOrAddressMayBeOneOfSeveral(t *testing.T) {
+	identities := map[string]bool{}
+	for environ, want := range map[string]bool{
+		"":                                true,
+		"KAFKA_BROKER_ID=0":               false,
+		"KAFKA_NODE_ID=2":                 false,
+		"KAFKA_ADVERTISED_HOST_NAME=b":    false,
+		"KAFKA_LISTENERS=PLAINTEXT://:93": false,
+	} {
+		s := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=zk:2181 " + environ)}
+		s.applyContainerDefaults()
+		v, _, err := s.readConfig(nil)
+		require.NoError(t, err)
+		require.Equal(t, want, !hasOwnIDOrAddress(v), environ)
+		require.False(t, identities[brokerIdentity(v, "host")], environ)
+		identities[brokerIdentity(v, "host")] = true
+	}
 }
 
 func TestZooKeeperGuardAdmitsOneBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		owners := map[string]int64{}
+		owners, claims := map[string]int64{}, map[string][]byte{}
 		lock := func(f fakeZooKeeper, chroot string) error {
-			f.owners = owners
+			f.owners, f.claims = owners, claims
 			return (&zooKeeperGuard{client: &f, chroot: chroot}).awaitLock(t.Context(), 0)
 		}
 		require.NoError(t, lock(fakeZooKeeper{session: 1}, ""))
@@ -57,7 +109,7 @@ func TestZooKeeperGuardAdmitsOneBroker(t *testing.T) {
 			lock(fakeZooKeeper{session: 4, expiry: time.Now().Add(zooKeeperSessionTimeout + 2*time.Second)}, ""),
 			"restart after a kill")
 
-		replaced := zooKeeperGuard{client: &fakeZooKeeper{session: 1, owners: owners}}
+		replaced := zooKeeperGuard{client: &fakeZooKeeper{session: 1, owners: owners, claims: claims}}
 		require.ErrorIs(t, replaced.watch(t.Context()), errZooKeeperConflict)
 	})
 }
@@ -69,16 +121,15 @@ func (sessionlessZooKeeper) State() zk.State { return zk.StateConnecting }
 
 func TestZooKeeperThatGrantsNoLockStopsStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		check := func(state zooKeeperState) error {
+		check := func(state zooKeeperState, isAlone bool) error {
 			g := &zooKeeperGuard{client: sessionlessZooKeeper{}}
 			probe := func(context.Context) zooKeeperState { return state }
-			return g.checkAtStartup(t.Context(), 1, probe, slog.New(slog.NewTextHandler(&log, nil)))
+			return g.checkAtStartup(t.Context(), isAlone, probe, slog.New(slog.DiscardHandler))
 		}
-		require.ErrorContains(t, check(zooKeeperListening), "may require TLS or authentication")
-		require.ErrorContains(t, check(zooKeeperUnreachable), "ZooKeeper is unreachable")
-		require.NoError(t, check(zooKeeperAbsent))
-		require.Contains(t, log.String(), `WARN msg="ZooKeeper is not running`)
+		require.ErrorContains(t, check(zooKeeperListening, true), "may require TLS or authentication")
+		require.ErrorContains(t, check(zooKeeperUnreachable, true), "ZooKeeper is unreachable")
+		require.ErrorContains(t, check(zooKeeperAbsent, false), "ZooKeeper is not running")
+		require.NoError(t, check(zooKeeperAbsent, true))
 	})
 }
 
@@ -120,9 +171,8 @@ func TestAbsentLoopbackZooKeeperAdmitsOneBroker(t *testing.T) {
 
 func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
 	for environ, want := range map[string]string{
-		"KAFKA_BROKER_ID=1": "",
-		"KAFKA_BROKER_ID=2": "broker.id=2",
-		"KAFKA_BROKER_ID=0 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3":                                                                                       "offsets.topic.replication.factor=3",
+		"KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1":                   "",
+		"KAFKA_BROKER_ID=0 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3": "offsets.topic.replication.factor=3",
 		"KAFKA_BROKER_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS=2@h:1 KAFKA_LISTENERS=PLAINTEXT://:2,CONTROLLER://:1 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER": "",
 	} {
 		err := startZooKeeperGuard(t, "127.0.0.1:1/"+rand.Text(), environ)

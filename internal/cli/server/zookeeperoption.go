@@ -104,14 +104,18 @@ func plaintextBrokerAddress(v *config.Values, hostname string) string {
 	name, _ := config.InterBrokerListener(v)
 	listeners, _ := config.Listeners(v)
 	for _, l := range listeners {
-		if l.Name != name || !l.Advertised || l.Protocol.String() != "PLAINTEXT" {
-			continue
+		if l.Name == name && l.Advertised && l.Protocol.String() == "PLAINTEXT" {
+			return advertisedAddress(l, hostname)
 		}
-		host, port := cmp.Or(l.AdvertisedHost, hostname), cmp.Or(l.AdvertisedPort, l.Port)
-		if l.AutoAdvertise {
-			host = hostname
-		}
-		return net.JoinHostPort(host, strconv.Itoa(int(port)))
 	}
 	return ""
+}
+
+// advertisedAddress returns the host:port at which other containers reach l.
+func advertisedAddress(l config.Listener, hostname string) string {
+	host, port := cmp.Or(l.AdvertisedHost, hostname), cmp.Or(l.AdvertisedPort, l.Port)
+	if l.AutoAdvertise {
+		host = hostname
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
