@@ -272,6 +272,37 @@ func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
 	}
 }
 
+func TestChartReservesNodePortsByDefault(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
+	type rule struct {
+		From  []any
+		Ports []struct{ Port, EndPort int }
+	}
+	rules := specOf[struct{ Ingress []rule }](t, ofKind(render(t, "shop"), "NetworkPolicy")[0]).Ingress
+	require.Len(t, rules, 2)
+	require.Empty(t, rules[1].From)
+	for port, want := range map[int]bool{8080: true, 9091: false, 9092: true, 9093: false, 9094: true, 15090: true} {
+		isOpen := false
+		for _, p := range rules[1].Ports {
+			isOpen = isOpen || p.Port <= port && port <= max(p.Port, p.EndPort)
+		}
+		assert.Equal(t, want, isOpen, port)
+	}
+	assert.Empty(t, ofKind(render(t, "shop", "--set", "networkPolicy.enabled=false"), "NetworkPolicy"))
+}
+
+// Both StatefulSets delete a pod at once. If the replacement of one fails, the other pod must keep serving.
+func TestChartPodOutlastsFailedUpdateOfAnother(t *testing.T) {
+	prereq.Need(t, prereq.Helm)
+	sets := ofKind(render(t, "shop", "--set", "controllers.replicas=3,brokers.replicas=1"), "StatefulSet")
+	require.Len(t, sets, 2)
+	for _, set := range sets {
+		hook := specOf[workloadSpec](t, set).Template.Spec.Containers[0].Lifecycle.PreStop
+		assert.Contains(t, hook.Exec.Command, "--timeout=31536000s")
+		assert.Contains(t, string(set.Spec), `"terminationGracePeriodSeconds":31536060`)
+	}
+}
+
 func TestChartAlertsAreValidAndSelectOwnJob(t *testing.T) {
 	prereq.Need(t, prereq.Helm, prereq.Prometheus)
 	objects := render(t, "shop", valuesFlag("combined"))

@@ -98,6 +98,7 @@ func kubernetesInstructions(o deploymentOptions, values string) string {
 	lines := []string{
 		"Deploy with kubectl apply -f. Clients connect to minikafka.NAMESPACE.svc:9092.",
 		"The image is local: push it to a registry that the cluster can pull from, and update its name.",
+		"The NetworkPolicy admits every pod to the client ports. If your own policies restrict them, omit it.",
 		"For more options, see docs/operations/kubernetes.md. This is the output of the Helm chart with",
 		"  --set " + values,
 	}

@@ -109,8 +109,9 @@ rack:
   podLabel: topology.kubernetes.io/zone
 
 restart:
-  # How long a terminating pod waits until it can stop without an outage. It then stops regardless.
-  timeoutSeconds: 1800
+  # How long a terminating pod waits until it can stop without an outage. It then stops regardless. The default, a
+  # year, outlasts a failed update of another pod.
+  timeoutSeconds: 31536000
   # How long a restarted pod must be ready before the next one is restarted. Older Kubernetes versions ignore it.
   minReadySeconds: 15
 
@@ -153,11 +154,13 @@ external:
 
 # Allows only this cluster's pods to reach the replication and controller ports. The lists hold NetworkPolicy peers.
 networkPolicy:
-  enabled: false
+  # auto: all other ports stay open. In a namespace that has policies of its own, there is no policy.
+  # true: only the peers below may connect. false: there is no policy.
+  enabled: auto
   # The peers that may use Kafka and the schema registry. The default is all pods of the namespace.
   clients:
     - podSelector: {}
-  # The peers that may use the HTTP ports: metrics, probes and the console.
+  # The peers that may use the HTTP ports: metrics and probes.
   monitoring: []
 
 # Objects for the Prometheus Operator.

@@ -8,6 +8,7 @@
 {{- $external := $v.external -}}
 {{- $isNodePort := eq $external.type "NodePort" -}}
 {{- $isExposed := has $external.type (list "NodePort" "LoadBalancer") -}}
+{{- $limitsPeers := eq (toString $v.networkPolicy.enabled) "true" -}}
 {{- $endpoints := rest $c.endpoints -}}
 {{- $ids := list -}}
 {{- $hosts := list -}}
@@ -67,11 +68,11 @@
 
   (and $v.metrics.alerts (not $v.metrics.monitor))
   "metrics.alerts needs metrics.monitor, because the rules select the monitor's job"
-  (and $v.metrics.monitor $v.networkPolicy.enabled (not $v.networkPolicy.monitoring))
+  (and $v.metrics.monitor $limitsPeers (not $v.networkPolicy.monitoring))
   "networkPolicy.enabled would block Prometheus: list it in networkPolicy.monitoring"
-  (and (not $v.networkPolicy.enabled)
+  (and (not $limitsPeers)
     (or $v.networkPolicy.monitoring (ne (toJson $v.networkPolicy.clients) `[{"podSelector":{}}]`)))
-  "networkPolicy.clients and networkPolicy.monitoring have no effect without networkPolicy.enabled: every pod could connect"
+  "networkPolicy.clients and networkPolicy.monitoring have no effect without networkPolicy.enabled=true: every pod could connect"
   (and (not $v.rack.enabled) (ne $v.rack.podLabel "topology.kubernetes.io/zone"))
   "rack.podLabel has no effect without rack.enabled"
 

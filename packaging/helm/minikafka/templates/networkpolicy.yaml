@@ -1,11 +1,18 @@
 {{- $v := .Values -}}
 {{- $name := include "minikafka.name" . -}}
-{{- if $v.networkPolicy.enabled }}
+{{- $mode := toString $v.networkPolicy.enabled -}}
+{{- /* Policies add up, so a rule that admits everybody would undo the restrictions of another policy. */ -}}
+{{- if eq $mode "auto" -}}
+  {{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" (include "minikafka.namespace" $) "").items -}}
+    {{- if not (dig "metadata" "annotations" "minikafka/chart" "" .) }}{{ $mode = "false" }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- if ne $mode "false" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ quote $name }}
-  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
+  {{- include "minikafka.metadata" (list $ dict (dict "minikafka/chart" $.Chart.Name)) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {app: {{ quote $name }}}
@@ -14,6 +21,15 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app: {{ quote $name }}}
+    {{- if eq $mode "auto" }}
+    - ports: # all but 9091 and 9093; the single ports are for network plugins that ignore endPort
+        {{- range list 8080 8081 8443 9092 }}
+        - {port: {{ . }}, protocol: TCP}
+        {{- end }}
+        - {port: 1, endPort: 9090, protocol: TCP}
+        - {port: 9094, endPort: 65535, protocol: TCP}
+        - {protocol: UDP}
+    {{- else }}
     {{- if $v.autoscaler.enabled }}
     - from:
         - podSelector:
@@ -38,5 +54,6 @@ spec:
     {{- end }}
     {{- if has $v.external.type (list "NodePort" "LoadBalancer") }}
     - ports: [{port: 9094, protocol: TCP}] # from any address, because a Service may replace the client's
+    {{- end }}
     {{- end }}
 {{- end }}
