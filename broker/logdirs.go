@@ -19,6 +19,9 @@ import (
 func (b *Broker) openStore(ctx context.Context) (err error) {
 	v := b.opts.Config
 	defer close(b.storeOpened)
+	if id := b.opts.FormerClusterID; id != "" && !b.mayReplaceMetadata(ctx, id) {
+		return ErrFormerClusterNotFound
+	}
 	files, _ := network.FileDescriptorLimits()
 	clusterID := b.opts.ClusterID
 	formatter := logstore.MetadataLog(&b.metadataLog)

@@ -41,6 +41,9 @@ type Options struct {
 	// ClusterID is the ID with which new log directories are formatted. If it is empty, the
 	// existing ID is used or a new one is generated.
 	ClusterID string
+	// FormerClusterID, if not empty, is the cluster that a controller belonged to before it lost all its directories.
+	// Start then creates no new cluster. It returns ErrFormerClusterNotFound unless another controller has the metadata.
+	FormerClusterID string
 	// Standalone makes a new node bootstrap a cluster as its only controller, even if
 	// controller.quorum.bootstrap.servers lists others.
 	Standalone bool

@@ -47,6 +47,9 @@ func (b *Broker) mayReplaceMetadata(ctx context.Context, clusterID string) bool 
 	return controller.AwaitPeerLog(ctx, o)
 }
 
+// ErrFormerClusterNotFound is returned by Start; see Options.FormerClusterID.
+var ErrFormerClusterNotFound = errors.New("found no controller with the metadata of this node's cluster")
+
 // WrongClusterIDError is returned by Start if a static voter with empty directories and no
 // configured cluster ID assumed a new cluster, and then found an existing one. The directories are
 // empty again, so a new Broker with the error's ClusterID can join.

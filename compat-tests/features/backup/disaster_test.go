@@ -220,7 +220,7 @@ func backUpAndErase(t *testing.T, impl brokerproc.Implementation, url string, ki
 	require.NoError(t, s.Kill())
 	stop()
 	for _, node := range s.Nodes {
-		require.NoError(t, os.RemoveAll(filepath.Join(node.Dir, "data")))
+		require.NoError(t, node.Erase())
 	}
 	return l, g, bytes
 }

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"syscall"
 
@@ -50,7 +49,7 @@ func (s *site) deleteRecords(topic string, before int64) error {
 func (s *site) replaceCluster() {
 	s.t.Helper()
 	s.kill()
-	require.NoError(s.t, os.RemoveAll(filepath.Join(s.Nodes[0].Dir, "data")))
+	require.NoError(s.t, s.Nodes[0].Erase())
 	if kafkaSource {
 		s.ID = "BBBBBBBBQACEAAAAAAAAAA"
 	}

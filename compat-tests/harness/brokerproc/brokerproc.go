@@ -226,6 +226,16 @@ func (b *Broker) Configure(lines ...string) error {
 // PropertiesPath returns the path of server.properties.
 func (b *Broker) PropertiesPath() string { return filepath.Join(b.Dir, "server.properties") }
 
+// Erase deletes the default log directory of a stopped node, and the files beside server.properties that would keep
+// it from creating a new cluster there.
+func (b *Broker) Erase() error {
+	records, err := filepath.Glob(filepath.Join(b.Dir, "*.formatted"))
+	for _, path := range append(records, filepath.Join(b.Dir, "data")) {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return err
+}
+
 // portReservations keeps the reservations reachable until this process exits.
 var portReservations struct {
 	sync.Mutex

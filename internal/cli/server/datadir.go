@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path"
 	"path/filepath"
@@ -46,6 +47,16 @@ func hasUserVolume(mounts []mount, paths ...string) bool {
 	return slices.ContainsFunc(mounts, func(m mount) bool {
 		return !m.readOnly && !m.anonymous && slices.Contains(paths, m.path)
 	})
+}
+
+// isOnUserVolume reports whether dir is on a writable volume that the user mounted.
+func isOnUserVolume(mounts []mount, dir string) bool {
+	for dir, _ = filepath.Abs(dir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if slices.ContainsFunc(mounts, func(m mount) bool { return m.path == dir }) {
+			return hasUserVolume(mounts, dir)
+		}
+	}
+	return false
 }
 
 // fallbackDataDirs returns the data directories of other Kafka images. Each entry lists the data
@@ -99,6 +110,25 @@ func unusedDataVolumes(mounts []mount, dirs []string) (unused []string) {
 		}
 	}
 	return unused
+}
+
+// checkDataVolumes returns an error if the broker would format one of dirs in the container, although the user has
+// mounted a volume for the data.
+func checkDataVolumes(mounts []mount, dirs []string, log *slog.Logger) error {
+	unused := unusedDataVolumes(mounts, dirs)
+	for _, dir := range dirs {
+		if len(unused) == 0 || isOnUserVolume(mounts, dir) {
+			continue
+		}
+		if !isFormatted(dir) {
+			return fmt.Errorf("log directory %s is on no volume, so its records would be lost with the container, "+
+				"and the volume at %s would stay unused; set KAFKA_LOG_DIRS=%[2]s, or remove that volume", dir, unused[0])
+		}
+		// Stopping the node would not save the records that it already has.
+		log.Warn("log directory is on no volume, and the mounted volume receives no data; "+
+			"copy the directory there, and set KAFKA_LOG_DIRS", "dir", dir, "volume", unused[0])
+	}
+	return nil
 }
 
 // configFileCandidates returns the paths at which Kafka images read server.properties, followed by

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -103,4 +104,18 @@ func TestDanglingLinksAreNotTakenForAbsentConfigFiles(t *testing.T) {
 	require.NoError(t, os.MkdirAll(filepath.Dir(jaasFile), 0o700))
 	require.NoError(t, os.Symlink("absent", jaasFile))
 	require.Equal(t, jaasFile, newImageEnv(root, nil).findBitnamiFile("kafka_jaas.conf"))
+}
+
+func TestContainerRejectsLogDirOutsideItsVolume(t *testing.T) {
+	skipImageTestOnWindows(t)
+	dir := t.TempDir()
+	check := func(mounts ...mount) error {
+		return checkDataVolumes(append(mounts, mount{path: "/"}), []string{dir}, slog.New(slog.DiscardHandler))
+	}
+	volume := mount{path: containerDataDir}
+	require.ErrorContains(t, check(volume), "set KAFKA_LOG_DIRS="+containerDataDir)
+	require.NoError(t, check(mount{path: containerDataDir, anonymous: true}))
+	require.NoError(t, check(volume, mount{path: filepath.Dir(dir)}))
+	writeFile(t, dir, metaPropertiesFile, "")
+	require.NoError(t, check(volume), "a container that has data must restart")
 }

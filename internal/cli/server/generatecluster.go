@@ -96,7 +96,7 @@ advertised.listeners=PLAINTEXT://%[6]s
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 
-# Health probes, metrics and the web console.
+# Health probes, metrics and, for local clients, the web console.
 minikafka.http.listeners=%[7]s
 
 # Data directories. They must be owned by the user minikafka.

@@ -129,6 +129,9 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 		return err
 	}
 	s.logContainerMounts(log, values)
+	if err := checkDataVolumes(s.mounts, storageDirs(values), log); err != nil {
+		return err
+	}
 	applyCgroupMemoryLimit(log)
 	if s.config == "" && s.defaultHTTP == "" {
 		s.defaultHTTP = defaultConsoleAddress
@@ -141,6 +144,14 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	if config.Get(values, config.HTTPTestAPIEnable) {
 		options.TestKit = s.newTestKit()
 	}
+	records := s.formatRecords(values)
+	lost, err := records.check(options.ClusterID)
+	if err != nil {
+		return err
+	}
+	if len(lost) > 0 {
+		options.FormerClusterID = lost[0].clusterID
+	}
 	releaseZooKeeper, err := guardZooKeeper(ctx, values, log, s.output.exitWithMessage)
 	if err != nil {
 		return err
@@ -151,6 +162,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 		ignoreInGit(dirs[0])
 	}
 	err = runBroker(ctx, options, func(b *broker.Broker) {
+		records.save(b.ClusterID(), log)
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if s.redpanda != nil {
 			_, _ = fmt.Fprintln(options.Announce, redpanda.StartupLine)
@@ -162,6 +174,10 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 			s.printBanner([]*broker.Broker{b}, values, dirs, nil)
 		}
 	})
+	if errors.Is(err, broker.ErrFormerClusterNotFound) {
+		return fmt.Errorf("%w; if this node has a new disk, start the other controllers first.\nOtherwise %w",
+			err, lostVolumeError(lost))
+	}
 	return withErrorHint(dirs, err)
 }
 

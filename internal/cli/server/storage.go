@@ -98,8 +98,9 @@ func formatCommand() *cobra.Command {
 // loadStorageConfig loads the configuration as the broker would in the same environment.
 func (s *serverFlags) loadStorageConfig(cmd *cobra.Command) (*config.Values, error) {
 	s.environ = os.Environ()
-	s.dataDir = containerDataDir
+	s.dataDir = defaultDataDir
 	if runsInImage() {
+		s.dataDir = containerDataDir
 		if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
 			return nil, err
 		}
@@ -199,6 +200,11 @@ func printStorageInfo(out io.Writer, dirs []string) error {
 	return nil
 }
 
+// isOnlyController reports whether the node is a controller that expects no others.
+func isOnlyController(v *config.Values) bool {
+	return config.IsController(v) && len(config.QuorumServers(v)) <= 1 && !config.ExpectsDynamicQuorum(v)
+}
+
 // isMetadataLogMissing reports whether a controller has a formatted directory, but no segment or snapshot of
 // the metadata log.
 func isMetadataLogMissing(values *config.Values) bool {
@@ -247,10 +253,11 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if isLogMissing {
-		cmd.PrintErrln("Warning: some directories are formatted, but none has the metadata log. Unless another " +
-			"controller has it, formatting creates a new cluster without the topics, users and ACLs. " +
-			"If the metadata volume is only not mounted, mount it before you start the node.")
+	// Any other controller formats only if a peer has the log.
+	if isLogMissing && isOnlyController(values) && !f.allowDataLoss {
+		return fmt.Errorf("some log directories are formatted, but none has the metadata log; nothing was changed. "+
+			"Mount the volume of %s. To start over without the topics, users and ACLs, add --allow-data-loss",
+			strings.Join(unformatted, ", "))
 	}
 	verb := "Formatting"
 	if f.dryRun { // Formatting a temporary directory makes the same checks.

@@ -129,8 +129,8 @@ install_service() {
   # systemd fails to start a service whose StateDirectory is a symbolic link.
   if [ -L $data ]; then
     mkdir -p /etc/systemd/system/minikafka.service.d
-    printf '[Unit]\nRequiresMountsFor="%s"\n[Service]\nStateDirectory=\n' "$(realpath $data)" \
-      >/etc/systemd/system/minikafka.service.d/data-link.conf
+    printf '[Unit]\nRequiresMountsFor="%s"\n[Service]\nStateDirectory=\nStateDirectory=minikafka-state\n' \
+      "$(realpath $data)" >/etc/systemd/system/minikafka.service.d/data-link.conf
   fi
   systemctl daemon-reload
 }
@@ -147,9 +147,12 @@ create_backup_dir() {
       "Hosts that share the directory need the same ID for that user"
 }
 
-# set_data_aside empties the data directory. The Debian package starts a node at once, whose cluster ID would keep
-# this node out of the new cluster.
+# set_data_aside empties the data directory, and lets the node format it again. The cluster ID of a node that has run
+# here would keep this node out of the new cluster.
 set_data_aside() {
+  if $start_over || [ -e $data/meta.properties ]; then
+    rm -f $etc/node*.formatted /var/lib/minikafka-state/minikafka/node*.formatted
+  fi
   [ -e $data/meta.properties ] || return 0
   old=$(mktemp -d "$(realpath $data).old.XXXX")
   find $data/ -mindepth 1 -maxdepth 1 ! -name lost+found -exec mv -t "$old" {} +
@@ -217,6 +220,9 @@ END
       minikafka user create $user --bootstrap-server $address --command-config "$temp/client.properties" 2>&1) ||
       die "$output"
   done
+  others=$(minikafka user list --bootstrap-server $address --command-config "$temp/client.properties" 2>/dev/null |
+    awk 'NR > 1 && $1 != "node" && $1 != "admin" { print $1 }' | paste -sd ' ')
+  [ -z "$others" ] || echo "These users keep their passwords: $others. To remove one, run: minikafka user delete USER"
   kill $pid
   wait $pid
   rm -r "$temp"
