@@ -6,6 +6,9 @@ set -euo pipefail
 
 deb() {
   dpkg -i /dist/*_amd64.deb
+  assert_stopped
+  ! systemctl -q is-enabled minikafka || die "the package enabled the service"
+  systemctl enable --now minikafka
   assert_started 1
   produce
   kafka-topics --bootstrap-server localhost:9092 --list | grep -x greetings
@@ -19,17 +22,27 @@ deb() {
   dpkg --remove minikafka
   assert_stopped
   dpkg -i /next/*.deb
+  systemctl start minikafka
   assert_started 3
   assert_upgraded
 
-  # An upgrade must not start a service that the administrator disabled.
-  systemctl disable --now minikafka
+  # An upgrade must not start a service that the administrator stopped.
+  systemctl stop minikafka
   dpkg -i /next/*.deb
   assert_stopped
 
+  # An empty data directory stands for a volume that is not mounted.
+  mv /var/lib/minikafka /var/lib/volume
+  systemctl start minikafka
+  ! minikafka health --wait 5s || die "the node started a new cluster"
+  systemctl stop minikafka
+  mv -T /var/lib/volume /var/lib/minikafka
+
   dpkg --purge minikafka
-  ! ls -d /etc/minikafka /var/lib/minikafka /etc/systemd/system/*/minikafka.service 2>/dev/null ||
-    die "purge left files behind"
+  ls -d /var/lib/minikafka/greetings-0
+  for path in /etc/minikafka /var/lib/minikafka-state /etc/systemd/system/*/minikafka.service; do
+    [ ! -e "$path" ] && [ ! -L "$path" ] || die "purge left $path behind"
+  done
 }
 
 rpm() {
@@ -50,6 +63,7 @@ rpm() {
 
 deb_secured() {
   dpkg -i /dist/*_amd64.deb
+  systemctl start minikafka
   assert_started 1
   produce
   install_secured
