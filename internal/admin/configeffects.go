@@ -265,7 +265,7 @@ func (a *configAssessment) weakenedDefaults() (found []weakening) {
 // listUserTopics includes the topics that the principal may not describe, which Metadata would omit.
 func (a *configAssessment) listUserTopics(ctx context.Context) ([]string, error) {
 	names, err := ListConfigResources(ctx, a.raw, kmsg.ConfigResourceTypeTopic)
-	return slices.DeleteFunc(names, topics.IsReserved), err
+	return slices.DeleteFunc(names, topics.IsInternal), err
 }
 
 // weakenedTopics returns those of the named topics that exist and to which a weakening applies.

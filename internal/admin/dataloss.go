@@ -17,15 +17,11 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// This file decides which changes can lose data, for the CLI, the console and apply (docs/design/security.md).
-// Brokers accept these changes even for an internal topic, as in Apache Kafka, so the methods of
-// Cluster reject them for such a topic unless the Cluster comes from WithForce.
+// This file protects the internal topics (docs/design/security.md). Brokers accept changes that lose their data, as in
+// Apache Kafka, so the methods of Cluster reject those unless the Cluster comes from WithForce.
 
 // ErrNeedsForce is wrapped, together with ErrRejected, by the errors that WithForce overrides.
 var ErrNeedsForce = errors.New("change needs an explicit override")
-
-// TopicDeletionDataLoss explains how deleting a topic loses data.
-const TopicDeletionDataLoss = "deletes all records of the topic, which only a backup can restore"
 
 // ConfigDataLoss explains how changing the config name to value can delete records, or returns "".
 // topicKey is name, or for a broker config the topic config that inherits from it. current holds the
@@ -41,11 +37,9 @@ func ConfigDataLoss(name, topicKey string, value *string, current ...string) str
 	if value == nil {
 		return fmt.Sprintf("unsetting %s can delete records", name)
 	}
-	// Brokers ignore spaces around values and list elements, and the case of booleans.
-	normalize := func(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
 	for _, old := range current {
 		switch {
-		case !check(normalize(old), normalize(*value)):
+		case !check(normalizeValue(old), normalizeValue(*value)):
 		case old == "":
 			return fmt.Sprintf("setting %s to %s can delete records", name, *value)
 		default:

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/config"
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/lib/humanize"
@@ -161,14 +162,10 @@ func applyCommand() *cobra.Command {
 		Example: "minikafka apply -f cluster.yaml\nminikafka apply -f state/ --prune --allow-data-loss\n" +
 			"minikafka apply -f consul:kafka/cluster.yaml --watch --command-config admin.properties",
 	}
-	flags := addRegistryFlag(withDryRun(cmd)).Flags()
+	flags := addRegistryFlag(withGuard(withDryRun(cmd), admin.DataLoss, admin.WiderAccess)).Flags()
 	f.register(flags)
-	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false,
-		"allow changes that can delete records, such as deleting a topic or lowering its retention")
 	flags.BoolVar(&f.opts.AllowLockout, "allow-lockout", false,
 		"allow ACL and user changes that can revoke the access of the caller or the brokers")
-	flags.BoolVar(&f.opts.AllowWiderAccess, "allow-wider-access", false,
-		"allow pruning a deny ACL, or a resource's last ACL if allow.everyone.if.no.acl.found is set")
 	flags.StringVar(&principal, "principal", "",
 		"the caller's principal for the lockout check, if it authenticates with a certificate or a token")
 	flags.StringVar(&throttle, "throttle", "",
@@ -193,6 +190,7 @@ func applyCommand() *cobra.Command {
 		if principal != "" {
 			f.opts.Caller.Principal = principal
 		}
+		f.opts.AllowDataLoss, f.opts.AllowWiderAccess = s.consent().DataLoss, s.consent().WiderAccess
 		f.opts.LockClientID = s.lockClientID()
 		if watch {
 			f.opts.LockTimeout = apply.WatchLockTimeout
@@ -225,6 +223,9 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			s.printf("Dry run: nothing was changed.\n")
 		}), reconciler.Validate(ctx, spec))
 	}
+	if err := s.confirmState(ctx, reconciler, spec); err != nil {
+		return err
+	}
 	total := &apply.Result{Applied: []*apply.Change{}}
 	err = reconciler.Complete(ctx, spec, func(round *apply.Result) {
 		if s.output == "table" {
@@ -239,6 +240,7 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			_, _ = fmt.Fprintf(s.stderr, "warning: applying without lock %s: %s\n", apply.LockName, round.Unlocked)
 		}
 		total.Applied = append(total.Applied, round.Applied...)
+		total.Unconfirmed = append(total.Unconfirmed, round.Unconfirmed...)
 		total.Deferred = round.Deferred
 		total.PasswordsWritten = total.PasswordsWritten + round.PasswordsWritten
 		total.Reassigning = round.Reassigning
@@ -246,6 +248,9 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 	printErr := s.printResult(total, func() {
 		s.printChanges(total.Deferred)
 		switch {
+		case len(total.Unconfirmed) > 0:
+			s.printf("Applied at least %s; %d more got no response, and may have been applied too.\n",
+				humanize.Count(len(total.Applied), "change"), len(total.Unconfirmed))
 		case len(total.Applied) > 0:
 			s.printf("Applied %s.\n", humanize.Count(len(total.Applied), "change"))
 		case err == nil:
@@ -266,6 +271,29 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			humanize.Count(len(total.Deferred), "change"))
 	}
 	return errors.Join(err, printErr)
+}
+
+// confirmState asks about the side effects of applying spec, if there is a terminal. Otherwise the reconciler refuses
+// them, with their positions in the sources.
+func (s *session) confirmState(ctx context.Context, reconciler *apply.Reconciler, spec *apply.Spec) error {
+	if !s.guard.canAsk() {
+		return nil
+	}
+	changes, _, err := reconciler.Diff(ctx, spec)
+	var effects admin.Effects
+	for _, c := range changes {
+		for _, effect := range c.Effects() {
+			effects = append(effects, admin.Effectf(effect.Kind, "%s: %s", c, effect.Message)...)
+		}
+	}
+	if err != nil || effects.Check(s.consent()) == nil {
+		return err
+	}
+	reconciler.Confirm(changes)
+	if err := reconciler.Validate(ctx, spec); err != nil {
+		return err
+	}
+	return s.confirm(effects)
 }
 
 // watchState runs rounds until ctx is done. It fails only if the sources are invalid at the start.

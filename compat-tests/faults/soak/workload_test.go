@@ -79,6 +79,7 @@ brokers:
 groups:
   app.share: {share.auto.offset.reset: earliest}
   app.streams: {streams.initial.rebalance.delay.ms: 0}
+...
 `, max(retention.Milliseconds(), -1), min(nodes, 2), revision)
 }
 

@@ -91,6 +91,7 @@ quotas: [{user: alice, producer_byte_rate: 10MB}, {clientId: <default>, request_
 users: {alice: {password: hunter2}}
 brokers: {default: {log.retention.ms: 10d}, 2: {log.cleaner.backoff.ms: 20s}}
 groups: {shop.billing: {consumer.session.timeout.ms: 50s}}
+...
 `
 
 func TestApplyConverges(t *testing.T) {
@@ -122,8 +123,10 @@ func testApplyConverges(t *testing.T, address string) {
 	exported := c.run(0, "", "export")
 	require.Contains(t, exported, "shop.billing")
 	c.run(0, exported, "diff -f -")
-	require.Contains(t, c.run(1, strings.Replace(state, "10d", "9d", 1), "apply -f -"),
-		"<stdin>:9: broker default: changing log.retention.ms")
+	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "shop.other"}).FirstErr())
+	require.Contains(t, c.run(1, strings.Replace(state, "10d", "1m", 1), "apply -f -"),
+		"<stdin>:9: broker default: changing log.retention.ms from 10d to 1m deletes up to 1 record of topic shop.other")
+	c.run(0, strings.Replace(state, "10d", "9d", 1), "apply -f - --dry-run")
 
 	// Each fetch copies about 1 MB, so the throttle keeps the reassignment running.
 	for range 30 {
@@ -149,7 +152,7 @@ func testApplyConverges(t *testing.T, address string) {
 	// diff reports the change, and a file that reverts it may not interfere with it.
 	require.Contains(t, c.run(5, replicated, "diff -f - --prune"), "in progress, throttled to 1000 bytes/s")
 	require.Equal(t, 1, strings.Count(c.run(5, c.run(0, "", "export"), "diff -f -"), "update "))
-	c.killAt("Waiting for the reassignment", state+"...", "apply -f - --prune --allow-data-loss", func() {
+	c.killAt("Waiting for the reassignment", state, "apply -f - --prune --allow-data-loss", func() {
 		time.Sleep(time.Second)
 	})
 	require.Equal(t, throttles, describeThrottles(t, adm))
@@ -261,7 +264,8 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 	ca, keystore, err := brokerproc.WriteCertificates(dir)
 	require.NoError(t, err)
 	secrets := write("secrets", "deploy=hunter2-deploy")
-	source := write("acls.yaml", string(acls[1])+"users: {deploy: {password: '${file:"+secrets+":deploy}'}}\n")
+	source := write("acls.yaml", "version: 1\nusers: {deploy: {password: '${file:"+secrets+":deploy}'}}\n---\n"+
+		string(acls[1]))
 	address, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	b, err := brokerproc.New(dir, "listeners=SASL_SSL://"+address, "advertised.listeners=SASL_SSL://"+address,
@@ -297,7 +301,7 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}\n..."
 	require.Contains(t, c.run(1, pruned, "apply -f - --prune --allow-data-loss"),
 		"on topic shop.orders from User:deploy, which is the caller")
-	c.run(0, pruned+"\n---\n"+string(acls[1])+"...", "apply -f - --prune --allow-data-loss")
+	c.run(0, pruned+"\n---\n"+string(acls[1]), "apply -f - --prune --allow-data-loss")
 	c.run(0, pruned+"\n---\n"+string(acls[1]), "diff -f - --prune")
 
 	// A missing permission or a lockout is detected before anything changes.

@@ -164,6 +164,7 @@ scope: {prefixes: [shop.]}
 topics: {shop.orders: {partitions: 1}}
 users: {alice: {password: %q}}
 acls: [{principal: "User:alice", allow: [write], topic: shop., patternType: prefixed}]
+...
 `, s.reference("users", "alice")))
 	await(n.t, func() error {
 		if out, err := apply(); err != nil {

@@ -2,99 +2,79 @@ package apply
 
 import (
 	"context"
-	"errors"
 	"slices"
+	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-
-	"minikafka/config"
 	"minikafka/internal/admin"
-	"minikafka/internal/kclient"
 )
 
-// dataLossReason explains how setting a config of r to value can delete records, or returns "".
-// A nil value unsets the config.
-func (s *snapshot) dataLossReason(r resource, key string, value *string) string {
-	switch {
-	case r.kind == Topics && s.topics[r.name] != nil:
-		return admin.ConfigDataLoss(key, key, value, s.topicValues(r, key)...)
-	case r.kind == Brokers && s.hasUserTopics:
-		return admin.DefaultDataLoss(key, value, s.brokerConfigs(r, key)...)
+// markDataLoss sets DataLoss of the changed configs and the deleted topics, from the records that the cluster holds.
+func (p *plan) markDataLoss(ctx context.Context, cluster *admin.Cluster) error {
+	var deleted []string
+	for _, c := range p.changes {
+		if c.step == stepDeleteTopics {
+			deleted = append(deleted, c.Name)
+		}
 	}
-	return ""
+	records := cluster.TopicRecordCounts(ctx, deleted...)
+	for _, c := range p.changes {
+		if count, exists := records[c.Name]; exists && c.step == stepDeleteTopics {
+			c.DataLoss = admin.TopicDeletionLoss(c.Name, count)
+		}
+	}
+	updates := slices.DeleteFunc(slices.Clone(p.changes), func(c *Change) bool {
+		hasTopicConfigs := c.Kind == Topics || c.Kind == Brokers
+		return !hasTopicConfigs || c.Action != Update
+	})
+	losses, err := cluster.ConfigLosses(ctx, configChanges(updates))
+	for _, loss := range losses {
+		for _, c := range updates {
+			c.addLoss(loss)
+		}
+	}
+	return wrapError("check the changed configs for data loss", err)
 }
 
-// topicValues returns the values of an existing topic's config on the brokers. "" is an unknown value.
-func (s *snapshot) topicValues(r resource, key string) []string {
-	values := []string{s.effective[r][key]}
-	if _, isSet := s.settings[r][key]; isSet {
-		return values
-	}
-	for _, configs := range s.inherited[r] {
-		values = append(values, configs[key])
-	}
-	// A stopped replica follows the log start offset of a running one, whatever its own default is.
-	isRunning := func(id int32) bool { return !slices.Contains(s.fencedBrokers, id) }
-	for _, p := range s.topics[r.name].partitions {
-		if !slices.ContainsFunc(p.Replicas, isRunning) {
-			return append(values, "")
+// configChanges merges the changes of each resource, because a new default and a new override can offset each other.
+func configChanges(updates []*Change) admin.ConfigChanges {
+	changes := admin.ConfigChanges{}
+	for _, c := range updates {
+		r := c.resource.configResource()
+		merged := changes[r]
+		if merged.Set == nil {
+			merged.Set = map[string]*string{}
 		}
+		for key, value := range c.set {
+			merged.Set[key] = &value
+		}
+		merged.Unset = append(merged.Unset, c.unset...)
+		changes[r] = merged
 	}
-	return values
+	return changes
 }
 
-// readInheritedConfigs fills inherited for the topics in which spec overrides an inherited config that can lose
-// data. Each broker reports only its own defaults.
-func (r *snapshotReader) readInheritedConfigs(ctx context.Context, spec *Spec) error {
-	var queries []kclient.ConfigQuery
-	for res, want := range spec.resources {
-		if res.kind != Topics || r.topics[res.name] == nil {
-			continue
-		}
-		query := kclient.ConfigQuery{Resource: res.configResource()}
-		for key := range want.settings {
-			if _, isSet := r.settings[res][key]; !isSet && config.DataLossCheck(key) != nil {
-				query.Keys = append(query.Keys, key)
-			}
-		}
-		if len(query.Keys) > 0 {
-			queries = append(queries, query)
-		}
+// addLoss adds loss to DataLoss if c causes it.
+func (c *Change) addLoss(loss admin.ConfigLoss) {
+	if c.resource.configResource() != loss.Resource {
+		return
 	}
-	for _, b := range r.brokers[1:] {
-		if err := r.readInheritedFrom(ctx, b, queries); err != nil {
-			return wrapError("describe the configs of topics on "+brokerResource(b.NodeID).String(), err)
-		}
+	_, isSet := c.set[loss.Name]
+	if !isSet && !slices.Contains(c.unset, loss.Name) {
+		return
 	}
-	return nil
+	if isSet && c.DataLoss == "" {
+		c.pos = c.spec.settings[loss.Name].pos
+	}
+	c.DataLoss = strings.TrimPrefix(c.DataLoss+"; "+loss.Message, "; ")
 }
 
-func (r *snapshotReader) readInheritedFrom(
-	ctx context.Context, b kadm.BrokerDetail, queries []kclient.ConfigQuery,
-) error {
-	results, err := kclient.DescribeConfigs(ctx, kclient.RetryingBroker(r.client, b.NodeID), queries...)
-	for _, result := range results {
-		switch res := (resource{kind: Topics, name: result.Name}); {
-		case result.Err == nil:
-			r.inherited[res] = append(r.inherited[res], result.Values())
-		case !errors.Is(result.Err, kerr.UnknownTopicOrPartition): // Such a broker has none of its records.
-			return result.Err
-		}
+// Effects returns the side effects of c, without its resource.
+func (c *Change) Effects() (effects admin.Effects) {
+	if c.DataLoss != "" {
+		effects = append(effects, admin.Effect{Kind: admin.DataLoss, Message: c.DataLoss})
 	}
-	return err
-}
-
-// brokerConfigs returns the effective configs of the brokers whose config key a change of r affects.
-// A nil map stands for the unknown static configs of stopped brokers.
-func (s *snapshot) brokerConfigs(r resource, key string) (configs []map[string]string) {
-	for _, b := range s.brokers {
-		if broker := brokerResource(b.NodeID); r == broker || r.name == defaultBroker {
-			configs = append(configs, s.effective[broker])
-		}
+	if c.WiderAccess != "" {
+		effects = append(effects, admin.Effect{Kind: admin.WiderAccess, Message: c.WiderAccess})
 	}
-	if _, isSet := s.settings[r][key]; !isSet && r.name == defaultBroker && len(s.fencedBrokers) > 0 {
-		configs = append(configs, nil)
-	}
-	return configs
+	return effects
 }

@@ -32,6 +32,8 @@ const (
 	// changeTimeout bounds a request that changes the cluster, like the Java client's
 	// default.api.timeout.ms. A change that times out is not retried, because it may have been made.
 	changeTimeout = time.Minute
+	// cancelGrace is the time for which a canceled round awaits the response to a change, in order to report it.
+	cancelGrace = 5 * time.Second
 )
 
 // executor sends changes to the cluster.
@@ -48,6 +50,8 @@ type executor struct {
 	requested []balance.FactorRequest
 	// failed maps each change that the cluster rejected to its error.
 	failed map[*Change]error
+	// unconfirmed holds the changes that were sent, but got no response.
+	unconfirmed []*Change
 }
 
 func (e *executor) cluster() kmsg.Requestor { return kclient.WithTimeout(e.client, changeTimeout) }
@@ -62,7 +66,7 @@ func (e *executor) run(ctx context.Context, changes []*Change) (done []*Change, 
 		}
 		batch := nextBatch(changes)
 		changes = changes[len(batch):]
-		if err := e.send(ctx, batch); err != nil {
+		if err := e.sendAndAwait(ctx, batch); err != nil {
 			return done, fmt.Errorf("failed to %s: %w", batch[0], err)
 		}
 		done = append(done, slices.DeleteFunc(slices.Clone(batch), func(c *Change) bool {
@@ -70,6 +74,28 @@ func (e *executor) run(ctx context.Context, changes []*Change) (done []*Change, 
 		})...)
 	}
 	return done, e.failure()
+}
+
+// sendAndAwait is like send, but outlasts ctx by cancelGrace, because the cluster makes a change that it has received.
+func (e *executor) sendAndAwait(ctx context.Context, batch []*Change) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if e.validateOnly {
+		return e.send(ctx, batch)
+	}
+	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		kclient.Sleep(sendCtx, cancelGrace)
+		cancel()
+	})()
+	err := e.send(sendCtx, batch)
+	mayBeRejection := batch[0].Kind == Schemas || batch[0].step == stepReassign
+	if err != nil && (!mayBeRejection || sendCtx.Err() != nil) {
+		e.unconfirmed = batch
+	}
+	return err
 }
 
 // nextBatch returns the leading changes that fit in one request.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.yaml.in/yaml/v3"
 
+	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 )
@@ -23,8 +24,9 @@ const SchemaIDsComment = "# Schema IDs are not exported: another registry assign
 
 // Export returns a state file with the cluster's resources of the given kinds. prefix limits
 // topics, groups, ACLs and subjects to the names that start with it. The file has no passwords,
-// internal topics, throttles, or listener and security configs. It also returns the file's gaps, which
-// comments at its top repeat. A nil registry means the cluster's built-in one.
+// internal topics, throttles, or listener and security configs. Nor has it the values that would give a larger
+// cluster the redundancy of a single broker. It also returns the file's gaps, which comments at its top repeat.
+// A nil registry means the cluster's built-in one.
 func Export(
 	ctx context.Context, client *kgo.Client, registry *schema.Client, kinds []Kind, prefix string,
 ) ([]byte, admin.Gaps, error) {
@@ -107,6 +109,7 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	err := errors.Join(encoder.Encode(root), encoder.Close())
+	out.WriteString("...\n") // See needsEndMarker.
 	return out.Bytes(), err
 }
 
@@ -153,7 +156,7 @@ func (s *snapshot) exportSection(kind Kind, prefix string) *yaml.Node {
 		settings := s.exportSettings(r)
 		switch {
 		case kind == Topics:
-			addEntry(section, r.name, exportTopic(s.topics[r.name], settings))
+			addEntry(section, r.name, s.exportTopic(s.topics[r.name], settings))
 		case kind == Quotas:
 			settings.Style, section.Content = yaml.FlowStyle, append(section.Content, settings)
 		case len(settings.Content) > 0:
@@ -171,17 +174,21 @@ func (s *snapshot) exportSettings(r resource) *yaml.Node {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.settings[r])) {
-		if unmanagedReason(r.kind, key) == "" && s.settings[r][key] != hiddenValue {
-			addEntry(n, key, plainNode(s.settings[r][key]))
+		value := s.settings[r][key]
+		// The controller stores the default even if nobody has set it (KIP-966).
+		isDefaultMinISR := r.kind == Brokers && key == config.MinInsyncReplicas.Name() && value == "1"
+		if unmanagedReason(r.kind, key) == "" && value != hiddenValue && !isDefaultMinISR {
+			addEntry(n, key, plainNode(value))
 		}
 	}
 	return n
 }
 
-func exportTopic(topic *topicState, configs *yaml.Node) *yaml.Node {
+func (s *snapshot) exportTopic(topic *topicState, configs *yaml.Node) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	addEntry(n, "partitions", plainNode(strconv.Itoa(len(topic.partitions))))
-	if factors := topic.replicationFactors(); len(factors) == 1 { // No single value describes a mix.
+	hasChoice := len(s.brokers)+len(s.fencedBrokers) > 1
+	if factors := topic.replicationFactors(); hasChoice && len(factors) == 1 { // No single value describes a mix.
 		addEntry(n, "replicationFactor", plainNode(strconv.Itoa(factors[0])))
 	}
 	if len(configs.Content) > 0 {

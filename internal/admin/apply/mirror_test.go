@@ -32,7 +32,7 @@ func TestPruneAndExportIgnoreMirrorConfigs(t *testing.T) {
 	require.NoError(t, err)
 	require.NotContains(t, export(t, client), "mirror")
 	_, err = NewReconciler(client, Options{Prune: true}).Apply(
-		t.Context(), mustLoad(t, before+"scope: {prefixes: [\"\"]}\n"),
+		t.Context(), mustLoad(t, "scope: {prefixes: [\"\"]}\n"+before),
 	)
 	require.NoError(t, err)
 

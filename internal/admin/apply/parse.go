@@ -119,6 +119,9 @@ func (p *parser) addSyntaxError(err error) {
 	if strings.Contains(message, "anchor '") { // The name may be an unquoted password.
 		message = "unknown or recursive alias; quote values that start with *"
 	}
+	if strings.Contains(message, "expected <document start>") {
+		message += "; if the source has a line of three dots (...), move it to the end"
+	}
 	p.addf(pos, "invalid YAML: %s", message)
 }
 
@@ -482,7 +485,7 @@ func (p *parser) addACL(n *yaml.Node, acl admin.ACL) {
 		c.Principal, c.Host, c.ResourceType, c.ResourceName, c.ResourcePatternType, c.Operation, c.PermissionType,
 	)
 	if other, ok := p.spec.acls[acl]; ok {
-		p.errorf(n, "ACL %s is already defined at %s", formatACL(acl), other)
+		p.errorf(n, "ACL %s is already defined at %s", admin.FormatACL(acl), other)
 	}
 	p.spec.acls[acl] = p.position(n)
 }

@@ -55,7 +55,7 @@ type Change struct {
 	Kind    Kind     `json:"kind"`
 	Name    string   `json:"name"`
 	Details []string `json:"details,omitempty"` // Such as "partitions: 3 -> 6".
-	// DataLoss explains how the change can delete records. It is empty if it cannot.
+	// DataLoss explains how the change loses records or their durability. It is empty if it does not.
 	DataLoss string `json:"dataLoss,omitempty"`
 	// WiderAccess explains how deleting an ACL can grant access. It is empty if it cannot.
 	WiderAccess string `json:"widerAccess,omitempty"`
@@ -202,7 +202,7 @@ func (p *planner) planTopic(r resource) {
 	case spec == nil:
 		c := p.addChange(stepDeleteTopics, Delete, r)
 		c.topicID = topic.id
-		c.DataLoss = admin.TopicDeletionDataLoss
+		c.DataLoss = admin.TopicDeletionLoss(r.name, -1) // Until markDataLoss has counted its records.
 		if topic.reassigning {
 			c.Deferred = reassignmentRunning
 		}
@@ -298,9 +298,6 @@ func (p *planner) addSetOps(c *Change) {
 		} else {
 			c.Details = append(c.Details, fmt.Sprintf("%s: %s", key, want.value))
 		}
-		if reason := p.state.dataLossReason(c.resource, key, &want.value); reason != "" && c.DataLoss == "" {
-			c.DataLoss, c.pos = reason, want.pos
-		}
 	}
 }
 
@@ -323,21 +320,7 @@ func (p *planner) addUnsetOps(c *Change) {
 		}
 		c.unset = append(c.unset, key)
 		c.Details = append(c.Details, fmt.Sprintf("%s: %s -> unset", key, current[key]))
-		c.DataLoss = cmp.Or(c.DataLoss, p.state.dataLossReason(c.resource, key, nil))
 	}
-}
-
-func formatACL(acl admin.ACL) string {
-	text := fmt.Sprintf("%s %s %s on %s %s",
-		humanize.Name(acl.Principal), acl.PermissionType, acl.Operation, acl.ResourceType,
-		humanize.Name(acl.ResourceName))
-	if acl.PatternType != "literal" {
-		text += " [" + acl.PatternType + "]"
-	}
-	if acl.Host != "*" {
-		text += " from " + acl.Host
-	}
-	return text
 }
 
 func compareACLs(a, b admin.ACL) int {
@@ -367,13 +350,13 @@ func (p *planner) planACLs() {
 			return
 		}
 		if !p.state.acls[acl] {
-			c := p.addChange(stepCreateACLs, Create, resource{kind: ACLs, name: formatACL(acl)})
+			c := p.addChange(stepCreateACLs, Create, resource{kind: ACLs, name: admin.FormatACL(acl)})
 			c.acl, c.pos = acl, p.spec.acls[acl]
 		}
 	}
 	for _, acl := range slices.SortedFunc(maps.Keys(p.state.acls), compareACLs) {
 		if _, listed := p.spec.acls[acl]; !listed && p.opts.Prune && p.pruned[ACLs].containsACL(acl) {
-			p.addChange(stepDeleteACLs, Delete, resource{kind: ACLs, name: formatACL(acl)}).acl = acl
+			p.addChange(stepDeleteACLs, Delete, resource{kind: ACLs, name: admin.FormatACL(acl)}).acl = acl
 		}
 	}
 }
@@ -408,18 +391,22 @@ func (p *planner) planUsers() {
 func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 	var found problems
 	changes := slices.Concat(p.executable(), p.rewrites)
+	consent := admin.Consent{DataLoss: opts.AllowDataLoss, WiderAccess: opts.AllowWiderAccess}
+	remedies := map[admin.EffectKind]string{
+		admin.DataLoss: cmp.Or(opts.DataLossHint, "--allow-data-loss"), admin.WiderAccess: widerAccessRemedy,
+	}
 	for _, c := range p.changes {
-		if c.DataLoss != "" && !opts.AllowDataLoss {
-			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.DataLoss,
-				cmp.Or(opts.DataLossHint, "--allow-data-loss"))
-		}
-		if c.WiderAccess != "" && !opts.AllowWiderAccess {
-			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.WiderAccess, widerAccessRemedy)
+		for _, effect := range c.Effects() {
+			if !consent.Accepts(effect.Kind) && !opts.confirmed[c.fingerprint()] {
+				found.addf(c.pos, "%s: %s; this requires %s", c.resource, effect.Message, remedies[effect.Kind])
+			}
 		}
 	}
-	for _, source := range unsafeSources(spec, p.changes, opts.Prune) {
-		found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
-			"access; if the source is complete, end it with a line of three dots (...)")
+	if needsEndMarker(p.changes, opts.Prune) {
+		for _, source := range spec.unterminated {
+			found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
+				"access; if the source is complete, end it with a line of three dots (...)")
+		}
 	}
 	// These requests have no ValidateOnly that would detect the missing permission.
 	i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users })

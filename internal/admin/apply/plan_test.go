@@ -43,11 +43,6 @@ func snapshotOf(spec *Spec) *snapshot {
 		s.brokers = append(s.brokers, kadm.BrokerDetail{NodeID: id + 1})
 		s.placement.Brokers = append(s.placement.Brokers, placement.Broker{ID: id + 1})
 		s.settings[brokerResource(id+1)] = map[string]string{}
-		s.effective[brokerResource(id+1)] = map[string]string{
-			"log.retention.hours": "168",
-			"log.retention.bytes": "-1",
-			"log.cleanup.policy":  "delete",
-		}
 	}
 	for r, want := range spec.resources {
 		s.settings[r] = map[string]string{}
@@ -57,14 +52,7 @@ func snapshotOf(spec *Spec) *snapshot {
 		if r.kind != Topics {
 			continue
 		}
-		s.hasUserTopics, s.topics[r.name] = true, &topicState{partitions: kadm.PartitionDetails{}}
-		s.effective[r] = map[string]string{
-			"retention.ms":                   "604800000",
-			"retention.bytes":                "-1",
-			"cleanup.policy":                 "delete",
-			"unclean.leader.election.enable": "false",
-		}
-		maps.Copy(s.effective[r], s.settings[r])
+		s.topics[r.name] = &topicState{partitions: kadm.PartitionDetails{}}
 		for p := range int32(max(1, want.partitions.value)) {
 			replicas := []int32{1, 2, 3}[:max(1, want.replicationFactor.value)]
 			s.topics[r.name].partitions[p] = kadm.PartitionDetail{Partition: p, Replicas: replicas, ISR: replicas}
@@ -191,34 +179,49 @@ func TestErrorsNeverContainPasswords(t *testing.T) {
 	}
 }
 
-func TestShortenedSourceCreatesNoAllowACL(t *testing.T) {
-	const (
-		anyHost = "version: 1\nacls:\n  - principal: User:a\n    allow: read\n    topic: a\n"
-		oneHost = anyHost + "    host: 10.0.0.1\n"
-		other   = "version: 1\nacls: [{principal: 'User:b', allow: read, topic: b}]\n"
-		deny    = "version: 1\nacls: [{principal: 'User:b', deny: read, topic: b}]\n"
-	)
-	path := filepath.Join(t.TempDir(), "state.yaml")
-	sources := &Sources{Names: []string{path}}
-	for i, version := range []struct {
-		text       string
-		isRejected bool
-	}{
-		{anyHost, false}, {oneHost, false}, {oneHost, false}, {anyHost, true}, {anyHost, true}, {other, false},
-		{oneHost + "...\n", false}, {other, true}, {deny, false}, {other, true}, {anyHost + "...\n", false},
-	} {
-		require.NoError(t, os.WriteFile(path, []byte(version.text), 0o600))
-		spec, err := sources.Load(t.Context())
-		require.NoError(t, err)
-		state, opts := snapshotOf(mustLoad(t, "version: 1\nacls: []")), &Options{AllowLockout: true}
-		p, err := buildPlan(spec, state, opts)
-		require.NoError(t, err)
-		if err := checkPermitted(spec, p, state, opts); version.isRejected {
-			require.ErrorContains(t, err, "the source may be truncated", i)
-		} else {
-			require.NoError(t, err, i)
+func TestNoTruncationOfSourceCreatesAllowACL(t *testing.T) {
+	const text = "version: 1\nacls:\n  - principal: User:a\n    allow: read\n    topic: '*'\n    host: 10.0.0.1\n" +
+		"topics: {a: {}}\n---\nversion: 1\nacls: [{principal: 'User:a', deny: read, topic: b}]\n..."
+	state, opts := snapshotOf(mustLoad(t, "version: 1\nacls: []")), &Options{AllowLockout: true, AllowWiderAccess: true}
+	for n := range len(text) + 1 {
+		var p *plan
+		spec, err := loadText(t, text[:n])
+		if err == nil {
+			p, err = buildPlan(spec, state, opts)
+		}
+		if err == nil {
+			err = checkPermitted(spec, p, state, opts)
+		}
+		if n == len(text) {
+			require.NoError(t, err)
+			require.Len(t, p.changes, 3)
+		} else if err == nil {
+			require.Empty(t, p.changes, text[:n])
 		}
 	}
+}
+
+func TestExportOfEarlierReleaseNeedsNoEndMarker(t *testing.T) {
+	spec, err := ParseExport(ACLs, []byte("version: 1\nacls: [{principal: 'User:a', allow: read, topic: a}]\n"))
+	require.NoError(t, err)
+	state, opts := snapshotOf(newSpec()), new(Options)
+	p, err := buildPlan(spec, state, opts)
+	require.NoError(t, err)
+	require.NoError(t, checkPermitted(spec, p, state, opts))
+}
+
+func TestExportOmitsRedundancyOfSingleBroker(t *testing.T) {
+	state := snapshotOf(mustLoad(t, "version: 1\ntopics: {a: {}}\nbrokers: {default: {min.insync.replicas: 1}}"))
+	export := func() string {
+		text, err := state.encode(Kinds(), "")
+		require.NoError(t, err)
+		return string(text)
+	}
+	require.Equal(t, "version: 1\ntopics:\n  a:\n    partitions: 1\n    replicationFactor: 1\n...\n", export())
+	state.brokers = state.brokers[:1]
+	require.Equal(t, "version: 1\ntopics:\n  a:\n    partitions: 1\n...\n", export())
+	state.settings[resource{kind: Brokers, name: defaultBroker}]["min.insync.replicas"] = "2"
+	require.Contains(t, export(), "min.insync.replicas: 2")
 }
 
 func TestTruncationNeverShortensPassword(t *testing.T) {
@@ -355,6 +358,7 @@ version: 1
 brokers:
   default:
     log.cleaner.threads: 2
+...
 `, string(text))
 	p, err := buildPlan(mustLoad(t, string(text)+"scope: {brokers: [default]}\n"), state, &Options{Prune: true})
 	require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/config"
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/admin/task"
@@ -50,7 +51,7 @@ const (
 type Options struct {
 	// Prune deletes the resources and settings that are in the Spec's scope but not in the Spec.
 	Prune bool
-	// AllowDataLoss permits changes that can delete records.
+	// AllowDataLoss permits changes that lose records or their durability.
 	AllowDataLoss bool
 	// DataLossHint tells the user how to set AllowDataLoss. The default is the command-line flag.
 	DataLossHint string
@@ -75,12 +76,16 @@ type Options struct {
 	LockClientID string
 	// Registry holds the subjects of the schemas section. Nil means the cluster's built-in registry.
 	Registry *schema.Client
+
+	confirmed map[string]bool // The fingerprints of the changes that were passed to Reconciler.Confirm.
 }
 
 // Result describes one round.
 type Result struct {
 	Applied  []*Change `json:"applied"`  // In the order of execution.
 	Deferred []*Change `json:"deferred"` // Changes that a later round must make.
+	// Unconfirmed holds the changes that got no response, so that they may have been made.
+	Unconfirmed []*Change `json:"unconfirmed,omitempty"`
 	// PasswordsWritten counts the existing users whose password was written. Passwords cannot be
 	// compared, so they may have been unchanged.
 	PasswordsWritten int `json:"passwordsWritten"`
@@ -122,6 +127,9 @@ func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot
 		}
 	}
 	p, err := buildPlan(spec, state, &r.opts)
+	if err == nil {
+		err = p.markDataLoss(ctx, admin.NewCluster(r.client))
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -143,6 +151,14 @@ func (r *Reconciler) Diff(ctx context.Context, spec *Spec) (changes []*Change, r
 		rewritten = append(rewritten, c.Name)
 	}
 	return append([]*Change{}, p.changes...), rewritten, nil
+}
+
+// Confirm permits the side effects of changes that Diff has returned, and of no others.
+func (r *Reconciler) Confirm(changes []*Change) {
+	r.opts.confirmed = map[string]bool{}
+	for _, c := range changes {
+		r.opts.confirmed[c.fingerprint()] = len(c.Effects()) > 0
+	}
 }
 
 // Validate returns the error with which Apply would reject spec, and changes nothing.
@@ -343,6 +359,10 @@ func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *sn
 		}
 	}
 	done, err := e.run(ctx, changes)
+	// A change of an earlier attempt that is planned again was not made.
+	result.Unconfirmed = append(slices.DeleteFunc(result.Unconfirmed, func(sent *Change) bool {
+		return slices.ContainsFunc(changes, func(c *Change) bool { return c.fingerprint() == sent.fingerprint() })
+	}), e.unconfirmed...)
 	result.requests = slices.Concat(p.awaited, e.requested)
 	result.Reassigning = len(result.requests) > 0
 	for _, c := range done {

@@ -73,7 +73,8 @@ groups:
     consumer.session.timeout.ms: 1
 brokers: {1: {num.io.threads: 1000}}
 users: {alice: {password: secret}}
-acls: [{principal: "User:a", allow: read, topic: a}]`))
+acls: [{principal: "User:a", allow: read, topic: a}]
+...`))
 	require.ErrorIs(t, err, ErrInvalid)
 	require.Regexp(t,
 		`^<stdin>:[467]: cannot create topic invalid: INVALID_CONFIG: .*\n<stdin>:8: cannot create quota user=a: .*\n`+
@@ -446,17 +447,53 @@ func TestDataLossCheckCoversDefaultsOfEveryBroker(t *testing.T) {
 		}, 30*time.Second, 20*time.Millisecond)
 	}
 	const topic, brokers = "topics: {t: {config: {retention.ms: 30d}}}", "brokers: {default: {log.retention.ms: 30d}}"
+	old := &kgo.Record{Topic: "t", Timestamp: time.Now().AddDate(0, 0, -40)}
+	require.NoError(t, client.ProduceSync(t.Context(), old).FirstErr())
 	awaitDataLoss(topic, "")
 	awaitDataLoss(brokers, "")
 
 	unlimited := []kadm.AlterConfig{{Name: "log.retention.ms", Value: new("-1")}}
 	_, err = kadm.NewClient(client).AlterBrokerConfigs(t.Context(), unlimited, 2)
 	require.NoError(t, err)
-	awaitDataLoss(topic, "changing retention.ms from -1 to 2592000000 can delete records")
+	awaitDataLoss(topic, "changing retention.ms from unlimited to 30d deletes up to 1 record of topic t")
+	awaitDataLoss("topics: {t: {config: {retention.ms: 50d}}}", "")
 
 	cluster.StopNode(2)
-	awaitDataLoss(topic, "setting retention.ms to 2592000000 can delete records")
-	awaitDataLoss(brokers, "setting log.retention.ms to 2592000000 can delete records")
+	const unknown = " from an unknown value to 30d can delete records of topic t, whose contents cannot be read"
+	awaitDataLoss(topic, "changing retention.ms"+unknown)
+	awaitDataLoss(brokers, "changing log.retention.ms"+unknown)
+}
+
+func TestOverrideOffsetsLowerDefaultInSameFile(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, startBroker(t).Addr)
+	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "t")
+	require.NoError(t, err)
+	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	const lowered = "version: 1\nbrokers: {default: {log.retention.ms: 1s}}\n"
+	r := NewReconciler(client, Options{})
+	require.ErrorContains(t, r.Validate(t.Context(), mustLoad(t, lowered)), "deletes up to 1 record of topic t")
+	require.NoError(t, r.Validate(t.Context(), mustLoad(t, lowered+"topics: {t: {config: {retention.ms: 7d}}}")))
+}
+
+func TestCanceledRoundReportsChangeThatItHasSent(t *testing.T) {
+	t.Parallel()
+	addr := startBroker(t).Addr
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	client := newClient(t, addr, kgo.WithHooks(requestHook(func(key kmsg.Key) {
+		if key == kmsg.CreateTopics {
+			cancel()
+		}
+	})))
+	r, result := NewReconciler(client, Options{}), new(Result)
+	spec := mustLoad(t, "version: 1\ntopics: {a: {}}\nquotas: [{user: a, producer_byte_rate: 1MB}]")
+	p, state, err := r.readPlan(ctx, spec)
+	require.NoError(t, err)
+	require.ErrorIs(t, r.execute(ctx, spec, p, state, result), context.Canceled)
+	require.Len(t, result.Applied, 1)
+	require.Empty(t, result.Unconfirmed)
+	require.NotContains(t, export(t, newClient(t, addr)), "producer_byte_rate")
 }
 
 func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {

@@ -42,10 +42,8 @@ type snapshot struct {
 	topics    map[string]*topicState
 	// settings holds the configs and quotas that are set on a resource itself.
 	settings map[resource]map[string]string
-	// effective holds the values of the configs that dataLossReason checks, wherever they are set.
+	// effective holds the values of the brokers' configs, wherever they are set.
 	effective map[resource]map[string]string
-	// inherited holds the values that brokers other than the first report for a topic; see readInheritedConfigs.
-	inherited map[resource][]map[string]string
 	acls      map[admin.ACL]bool // Nil if the cluster has no authorizer.
 	users     map[string][]int8  // SCRAM mechanisms by user name.
 	schemas   *schemaState       // Nil without a schemas section.
@@ -58,8 +56,6 @@ type snapshot struct {
 	factorChanges    map[string]balance.FactorRequest
 	balancerObstacle string
 
-	// hasUserTopics is false only if no topic exists, including topics hidden from the caller.
-	hasUserTopics bool
 	// hasRegistry is true if the built-in schema registry owns topics.Schemas.
 	// It is read only if that topic is selected.
 	hasRegistry bool
@@ -79,7 +75,7 @@ func newSnapshot() *snapshot {
 	return &snapshot{
 		topics: map[string]*topicState{}, settings: map[resource]map[string]string{},
 		effective: map[resource]map[string]string{}, users: map[string][]int8{},
-		inherited: map[resource][]map[string]string{}, nodePrincipals: map[string]bool{},
+		nodePrincipals: map[string]bool{},
 	}
 }
 
@@ -199,8 +195,7 @@ func (r *snapshotReader) readSections(ctx context.Context, spec *Spec, prune boo
 			return err
 		}
 	}
-	err = r.readInheritedConfigs(ctx, spec)
-	if err == nil && !spec.sections[Brokers] && spec.sections[ACLs] {
+	if !spec.sections[Brokers] && spec.sections[ACLs] {
 		err = r.readBrokerConfigs(ctx)
 	}
 	if err == nil && r.needsPlacement(spec) {
@@ -276,9 +271,6 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 	case Users:
 		return wrapError("describe users", r.readUsers(ctx))
 	case Brokers:
-		listed, err := r.listConfigResources(ctx, kmsg.ConfigResourceTypeTopic)
-		r.hasUserTopics = err != nil ||
-			slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
 		return r.readBrokerConfigs(ctx)
 	case Topics:
 		err = r.readTopics(ctx)
@@ -290,7 +282,7 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 		}
 		names = slices.Collect(maps.Keys(r.topics))
 	case Groups:
-		names, err = r.listConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
+		names, err = admin.ListConfigResources(ctx, r.broker, kmsg.ConfigResourceTypeGroupConfig)
 	}
 	if err != nil {
 		return wrapError("list "+string(kind), err)
@@ -364,24 +356,6 @@ func (r *snapshotReader) listReassignments(
 		kclient.ResponseError(resp.ErrorCode, nil))
 }
 
-func (r *snapshotReader) listConfigResources(
-	ctx context.Context, resourceType kmsg.ConfigResourceType,
-) (names []string, err error) {
-	req := kmsg.NewPtrListConfigResourcesRequest()
-	req.ResourceTypes = []int8{int8(resourceType)}
-	resp, err := kclient.Send(ctx, r.broker, req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.Version == 0 {
-		return nil, errors.New("the broker is older than Apache Kafka 4.1")
-	}
-	for _, res := range resp.ConfigResources {
-		names = append(names, res.Name)
-	}
-	return names, kclient.ResponseError(resp.ErrorCode, nil)
-}
-
 // configResource returns the protocol's name of a topic, broker or group.
 func (r resource) configResource() kclient.Resource {
 	switch {
@@ -453,8 +427,7 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 				s.settings[r][c.Name] = hiddenValue
 			}
 		}
-		needsEffective := r.kind == Brokers || config.DataLossCheck(c.Name) != nil
-		if c.Value != nil && needsEffective {
+		if c.Value != nil && r.kind == Brokers {
 			s.effective[r][c.Name] = value
 		}
 		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound

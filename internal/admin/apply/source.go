@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,6 @@ type Sources struct {
 	Stdin     io.Reader         // May be nil if Names does not contain "-".
 
 	readStdin func() ([]byte, error)
-	// previous holds the latest version of each source that was not shortened.
-	previous map[string][]byte
 }
 
 // Load reads and validates all sources. The error wraps config.ErrRemoteProvider if a retry may
@@ -74,7 +71,6 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 				p.addf(position{source: name}, "%v", err)
 			default:
 				p.parseSource(name, data)
-				s.recordVersion(p.spec, name, data)
 			}
 		}
 	}
@@ -88,22 +84,6 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 	return p.spec, nil
 }
 
-// recordVersion adds the source to spec.shortened if it has lost its end marker, or is a proper prefix of its
-// previous version. Such a version is not recorded, so that the next Load has the same result.
-func (s *Sources) recordVersion(spec *Spec, name string, data []byte) {
-	previous := s.previous[name]
-	isPrefix := len(data) < len(previous) && bytes.HasPrefix(previous, data)
-	looksTruncated := isPrefix || isTerminated(previous)
-	if looksTruncated && !isTerminated(data) {
-		spec.shortened = append(spec.shortened, name)
-		return
-	}
-	if s.previous == nil {
-		s.previous = map[string][]byte{}
-	}
-	s.previous[name] = data
-}
-
 // ParseExport returns the Spec of a file that Export has written for one kind other than Users and Schemas. Its values
 // come from a cluster, so ${...} is ordinary text, and its size is not limited. The error wraps ErrInvalid.
 func ParseExport(kind Kind, data []byte) (*Spec, error) {
@@ -111,6 +91,7 @@ func ParseExport(kind Kind, data []byte) (*Spec, error) {
 	p.isLiteral = true
 	p.maxVisited += len(data) // Only aliases can exceed this.
 	p.parseSource(string(kind), data)
+	p.spec.unterminated = nil // Earlier releases wrote no end marker, and a backup has its own checksums.
 	for other := range p.spec.sections {
 		if other != kind {
 			p.addf(position{source: string(kind)}, "unexpected section %s", other)

@@ -123,8 +123,6 @@ type Spec struct {
 	documents []*document
 	// unterminated names the sources whose syntax does not show that they are complete.
 	unterminated []string
-	// shortened names those of them whose previous version suggests that they are truncated.
-	shortened []string
 	// sections holds the kinds that have a section in any document.
 	sections  map[Kind]bool
 	resources map[resource]*resourceSpec
