@@ -79,7 +79,8 @@ func (c *Cluster) checkRecordsDeletable(ctx context.Context, topic string) error
 	configs, _ := c.topicConfigs(ctx, topic) // DeleteRecords does not need the ACL to describe them.
 	if configValue(configs, "cleanup.policy") == "compact" {
 		return Errorf(kerr.PolicyViolation, "records cannot be deleted while cleanup.policy is only compact; "+
-			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete", humanize.Arg(topic, "TOPIC"))
+			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete --allow-data-loss",
+			humanize.Arg(topic, "TOPIC"))
 	}
 	return c.CheckWritable(ctx, topic)
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -89,6 +91,29 @@ func (r *aclResourceFlags) newBuilder(args []string) (*kadm.ACLBuilder, error) {
 		ResourcePatternType(pattern).Operations(operations...), nil
 }
 
+// newACLs returns the ACLs that a builder of newBuilder creates.
+func (r *aclResourceFlags) newACLs(args []string, permission string) (acls []admin.ACL) {
+	acl := admin.ACL{
+		Principal: "User:" + strings.TrimPrefix(args[0], "User:"), PermissionType: permission,
+		PatternType: "literal", Host: "*",
+	}
+	if r.prefix {
+		acl.PatternType = "prefixed"
+	}
+	resources := map[string][]string{"topic": r.topics, "group": r.groups, "transactional-id": r.transactions}
+	if r.cluster {
+		resources["cluster"] = []string{clusterResource}
+	}
+	for _, acl.ResourceType = range slices.Sorted(maps.Keys(resources)) {
+		for _, acl.ResourceName = range resources[acl.ResourceType] {
+			for _, acl.Operation = range args[1:] {
+				acls = append(acls, acl)
+			}
+		}
+	}
+	return acls
+}
+
 // aclCreateCommand returns the "acl allow" command, or "acl deny" if allow is false.
 func aclCreateCommand(allow bool) *cobra.Command {
 	var resource aclResourceFlags
@@ -107,6 +132,9 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		b, err := resource.newBuilder(args)
 		if err != nil {
 			return err
+		}
+		if err := s.CheckNewACLs(s.ctx, resource.newACLs(args, cmd.Name())...); err != nil {
+			return withExitCode(err, admin.ErrInvalidArgument)
 		}
 		b.Allow(args[0])
 		if !allow {
@@ -138,6 +166,7 @@ func aclDeleteCommand() *cobra.Command {
 		Short:   "Delete a user's ACLs on resources, for all operations unless some are given",
 		Example: "minikafka acl delete alice read --topic orders",
 	}
+	withGuard(cmd, admin.Deletion, admin.WiderAccess)
 	resource.register(cmd.Flags())
 	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		b, err := resource.newBuilder(args)
@@ -170,8 +199,18 @@ func (s *session) deleteACLs(filter *kadm.ACLBuilder) (acls []admin.ACL, _ error
 			acls = append(acls, admin.NewACL(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
 		}
 	}
-	if err != nil || s.DryRun {
-		return acls, cmp.Or(err, s.CheckAlterCluster(s.ctx))
+	if err == nil {
+		err = s.CheckAlterCluster(s.ctx)
+	}
+	if err != nil || len(acls) == 0 {
+		return nil, err
+	}
+	var effects admin.Effects
+	for _, acl := range acls {
+		effects = append(effects, admin.Effectf(admin.Deletion, "this deletes the ACL %s", admin.FormatACL(acl))...)
+	}
+	if err := s.confirm(append(effects, s.ACLDeletionEffects(s.ctx, acls...)...)); err != nil || s.DryRun {
+		return acls, err
 	}
 	results, err := s.DeleteACLs(s.ctx, filter)
 	for _, r := range results {

@@ -355,7 +355,7 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2", "--dry-run"), "Would change 3 partitions")
 	require.Contains(t, s.run("", "topic", "list", "orders", "-o", "json"), `"replicationFactor": 1,`)
 	for _, replicas := range []string{"3", "2"} {
-		require.Contains(t, s.run("", "topic", "alter", "orders", "-r", replicas), "Changed topic orders.\n")
+		require.Contains(t, s.runLine("topic alter orders --allow-data-loss -r "+replicas), "Changed topic orders.\n")
 		require.Eventually(t, func() bool {
 			text := s.run("", "topic", "list", "orders", "-o", "json")
 			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) &&

@@ -74,7 +74,7 @@ func configSetCommand() *cobra.Command {
 		Short:   "Set dynamic broker configs, cluster-wide or per broker",
 		Example: "minikafka config set log.retention.ms=7d",
 	}
-	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
+	force := addBrokerConfigFlags(withGuard(cmd, admin.DataLoss).Flags(), &brokers)
 	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		configValues, err := parseConfigs(args)
 		if err != nil {
@@ -125,7 +125,7 @@ func configUnsetCommand() *cobra.Command {
 		Short:   "Remove dynamic broker configs",
 		Example: "minikafka config unset log.retention.ms",
 	}
-	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
+	force := addBrokerConfigFlags(withGuard(cmd, admin.DataLoss).Flags(), &brokers)
 	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		return s.alterBrokerConfigs(admin.ConfigChange{Unset: args, AllowUnknown: *force}, brokers)
 	})
@@ -149,14 +149,19 @@ func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32)
 	}
 	// The whole change is sent, because the description can be outdated.
 	effective, absent := s.EffectiveChange(s.ctx, change, resources...)
-	dataLoss := s.BrokerConfigDataLoss(s.ctx, effective, brokers...)
-	if err := s.ChangeBrokerConfigs(s.ctx, change, brokers...); errors.Is(err, admin.ErrInvalidArgument) {
-		return usageError("%w\nNothing was changed. For the config of a broker plugin, add --force", err)
-	} else if err != nil {
-		return fmt.Errorf("failed to alter broker configs: %w%s", err, brokerConfigRemedy(err))
+	alter := func(c *admin.Cluster) error {
+		if err := c.ChangeBrokerConfigs(s.ctx, change, brokers...); errors.Is(err, admin.ErrInvalidArgument) {
+			return usageError("%w\nNothing was changed. For the config of a broker plugin, add --force", err)
+		} else if err != nil {
+			return fmt.Errorf("failed to alter broker configs: %w%s", err, brokerConfigRemedy(err))
+		}
+		return nil
 	}
-	if dataLoss != "" {
-		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the topics that do not override it.\n", dataLoss)
+	if err := s.confirmValid(s.BrokerConfigEffects(s.ctx, change, brokers...), alter); err != nil {
+		return err
+	}
+	if err := alter(s.Cluster); err != nil {
+		return err
 	}
 	if reason := admin.DefaultRejectsRecords(change); reason != "" {
 		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the internal topics, and so stop groups and locks.\n", reason)

@@ -198,12 +198,6 @@ func TestDataLossOnInternalTopicNeedsForce(t *testing.T) {
 		require.NotContains(t, s.run("", strings.Fields(command+" --force")...), "status", command)
 	}
 	require.Contains(t, s.run("", "topic", "alter", "__minikafka_state", "-p", "2", "--force"), "must not change")
-	require.Contains(t, s.run("", "topic", "alter", "orders", "-c", "retention.ms=1s"),
-		"warning: topic orders: changing retention.ms from 604800000 to 1000 can delete records.")
-	require.NotContains(t, s.run("", "config", "set", "log.retention.ms=30d"), "warning")
-	require.Contains(t, s.run("", "config", "set", "log.retention.ms=1d", "--broker", "1"),
-		"warning: changing log.retention.ms from 2592000000 to 86400000 can delete records of the topics")
-	require.Contains(t, s.run("", "config", "set", "log.cleanup.policy=compact"), "can delete records")
 }
 
 func TestChangesAndConnectionErrorsNameTheProfile(t *testing.T) {

@@ -159,6 +159,7 @@ minikafka group reset reports --create --to latest --topic orders`,
 	f.Int32SliceVarP(&reset.Partitions, "partition", "p", nil, "reset only these partitions of --topic, such as 0,3")
 	f.BoolVar(&reset.Create, "create", false, "create the consumer group if it does not exist; requires --topic")
 	f.BoolVar(&reset.DryRun, "dry-run", false, "print the new offsets without committing them")
+	withGuard(cmd, admin.Deletion)
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) (err error) {
 		isShift := f.Changed("shift-by")
 		needsAbsolutePosition := f.Changed("to") || reset.Create
@@ -221,10 +222,18 @@ minikafka group delete-offsets billing --topic orders --partition 0`,
 	f := cmd.Flags()
 	topic := f.String("topic", "", "topic whose offsets to delete")
 	partitions := f.Int32SliceP("partition", "p", nil, "delete only the offsets of these partitions, such as 0,3")
+	withGuard(cmd, admin.Deletion)
 	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		if *topic == "" {
 			return usageError("%s: --topic is required; to delete all offsets, use minikafka group delete",
 				cmd.CommandPath())
+		}
+		if s.guard.asksAboutDeletion() {
+			if _, err := s.confirmOffsetChanges(args[0], func() ([]admin.OffsetChange, error) {
+				return s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, true)
+			}); err != nil {
+				return err
+			}
 		}
 		changes, err := s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, s.DryRun)
 		if err != nil {
@@ -249,15 +258,47 @@ func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.O
 			return nil, err
 		}
 	}
+	if s.guard.asksAboutDeletion() {
+		preview := reset
+		preview.DryRun = true
+		changes, err := s.confirmOffsetChanges(group, func() ([]admin.OffsetChange, error) {
+			return s.ResetGroupOffsets(s.ctx, group, preview)
+		})
+		if err != nil {
+			return nil, err
+		}
+		reset.Previewed = map[string]map[int32]int64{} // The records that arrive during the question are not skipped.
+		for _, c := range changes {
+			if reset.Previewed[c.Topic] == nil {
+				reset.Previewed[c.Topic] = map[int32]int64{}
+			}
+			reset.Previewed[c.Topic][c.Partition] = c.To
+		}
+	}
 	return s.ResetGroupOffsets(s.ctx, group, reset)
 }
 
+// confirmOffsetChanges asks about the changes that preview returns, and returns them.
+func (s *session) confirmOffsetChanges(
+	group string, preview func() ([]admin.OffsetChange, error),
+) ([]admin.OffsetChange, error) {
+	changes, err := preview()
+	if err != nil {
+		return nil, err
+	}
+	return changes, s.confirm(s.OffsetChangeEffects(s.ctx, group, changes))
+}
+
 func groupDeleteCommand() *cobra.Command {
-	return withCompletion(adminCommand(withDryRun(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "delete GROUP…",
 		Short:   "Delete inactive groups and their committed offsets",
 		Example: "minikafka group delete billing --dry-run\nminikafka group delete billing",
-	}), func(s *session, args []string) error {
+	}
+	return withCompletion(adminCommand(withGuard(withDryRun(cmd), admin.Deletion), func(s *session, args []string) error {
+		if err := s.confirmDeletion(func() admin.Effects { return s.GroupDeletionEffects(s.ctx, args...) }); err != nil {
+			return err
+		}
 		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
 			err := s.DeleteInactiveGroup(s.ctx, name)
 			if err == nil && s.DryRun {

@@ -72,7 +72,7 @@ minikafka group test billing --yes --value '{"id": {n}}' --output-topic bills`,
 		if err := api.post("/group-test/input", map[string]any{"group": args[0]}, &result.Input); err != nil {
 			return notTested(err)
 		}
-		if !*isConfirmed && !s.confirmGroupTest(result, *malformed) {
+		if !*isConfirmed && !askYesNo(cmd.Context(), s.in, s.stderr, describeGroupTest(result, *malformed)) {
 			return usageError("nothing was sent; answer y, or pass --yes")
 		}
 		request := map[string]any{
@@ -96,19 +96,16 @@ func notTested(err error) error {
 	return err
 }
 
-// confirmGroupTest describes the effects of the test on standard error, and reports whether the user agrees.
-func (s *session) confirmGroupTest(r *groupTestResult, sendsMalformed bool) bool {
+// describeGroupTest returns the effects of the test, for the question that precedes it.
+func describeGroupTest(r *groupTestResult, sendsMalformed bool) string {
 	warning := ""
 	if sendsMalformed {
 		warning = "So does a malformed record, which can block every group that reads it. "
 	}
-	_, _ = fmt.Fprintf(s.stderr, "This sends copies of %[1]s-%[2]d offset %[3]d to %[1]s. %[4]s handles each as a real "+
+	return fmt.Sprintf("This sends copies of %[1]s-%[2]d offset %[3]d to %[1]s. %[4]s handles each as a real "+
 		"record: it may write\nto a database, send mail or charge a card, and it may exit. The copies stay in the "+
-		"topic.\n%[5]sContinue? [y/N] ",
+		"topic.\n%[5]s",
 		humanize.Name(r.Input.Topic), r.Input.Partition, r.Input.Offset, humanize.Name(r.Group), warning)
-	answer, _ := bufio.NewReader(s.in).ReadString('\n') // Without input, the answer is no.
-	_, _ = fmt.Fprintln(s.stderr)
-	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
 }
 
 // runGroupTest prints each step as it ends, or the whole result as JSON or YAML.

@@ -158,6 +158,7 @@ func lockBreakCommand() *cobra.Command {
 	}
 	cmd.Flags().Int64Var(&token, "token", 0,
 		"revoke the lock only if it is held with this token (default: the current token)")
+	withGuard(cmd, admin.Deletion)
 	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		status, err := s.lookupLock(args[0])
 		if err != nil {
@@ -165,6 +166,13 @@ func lockBreakCommand() *cobra.Command {
 		}
 		if !cmd.Flags().Changed("token") {
 			token = status.Token
+		}
+		if status.Holder != nil && token == status.Token {
+			if err := s.confirm(admin.Effectf(admin.Deletion,
+				"this revokes lock %s from %s, whose work can then overlap with that of the next holder",
+				humanize.Name(status.Name), humanize.Name(status.Holder.ClientID))); err != nil {
+				return err
+			}
 		}
 		action := lock.Break
 		outcome := "Revoked the lock."

@@ -46,8 +46,14 @@ was listed, and never a later loss. See docs/operations/runbook.md#kafkarecordsl
 		Example: "minikafka cluster losses acknowledge --dry-run\nminikafka cluster losses acknowledge",
 	}
 	deleteData := cmd.Flags().Bool("delete-data", false, "also delete the removed data, which may be the only copy")
-	return adminCommand(withDryRun(cmd), func(s *session, names []string) error {
+	return adminCommand(withGuard(withDryRun(cmd), admin.Deletion), func(s *session, names []string) error {
 		s.requireAccess("cluster", "alter", clusterResource) // It implies Describe.
+		if *deleteData && s.guard.asksAboutDeletion() {
+			var err error
+			if names, err = s.confirmLossDeletion(names); err != nil {
+				return err
+			}
+		}
 		result, err := s.AcknowledgeLosses(s.ctx, names, *deleteData)
 		if err != nil {
 			return err
@@ -60,6 +66,24 @@ was listed, and never a later loss. See docs/operations/runbook.md#kafkarecordsl
 			}
 		})
 	})
+}
+
+// confirmLossDeletion asks about the removed data that names select. It returns the IDs of the selected losses, which
+// exclude those that occur during the question.
+func (s *session) confirmLossDeletion(names []string) (ids []string, _ error) {
+	preview, err := s.WithDryRun().AcknowledgeLosses(s.ctx, names, true)
+	if err != nil {
+		return nil, err
+	}
+	var effects admin.Effects
+	for _, l := range preview.Acknowledged {
+		ids = append(ids, l.ID)
+		if l.HasData {
+			effects = append(effects, admin.Effectf(admin.Deletion,
+				"this deletes removed data of %s-%d, which may be the only copy", l.Topic, l.Partition)...)
+		}
+	}
+	return ids, s.confirm(effects)
 }
 
 // printLosses prints a table unless there are no losses. It returns the IDs of the reports, each after a space.

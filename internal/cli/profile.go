@@ -144,6 +144,7 @@ func localCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 		s := &session{
 			Cluster: admin.NewCluster(nil), ctx: cmd.Context(),
 			output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
+			guard: newGuard(cmd, "this computer"),
 		}
 		s.DryRun, _ = cmd.Flags().GetBool("dry-run") // It is false for a command without the flag.
 		return cmp.Or(run(s, args), s.out.Flush())
@@ -273,11 +274,21 @@ func profileUseCommand() *cobra.Command {
 }
 
 func profileDeleteCommand() *cobra.Command {
-	return localCommand(withDryRun(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "delete PROFILE…",
 		Short:   "Delete profiles",
 		Example: "minikafka profile delete prod",
-	}), func(s *session, args []string) error {
+	}
+	return localCommand(withGuard(withDryRun(cmd), admin.Deletion), func(s *session, args []string) error {
+		var effects admin.Effects
+		for _, name := range args {
+			if slices.Contains(profileNames(), name) {
+				effects = append(effects, admin.Effectf(admin.Deletion, "this deletes profile %s and its credentials", name)...)
+			}
+		}
+		if err := s.confirm(effects); err != nil {
+			return err
+		}
 		return s.applyToEach("Deleted profile %s.\n", args, func(name string) error {
 			path, err := profileFile(name)
 			if err != nil {

@@ -199,6 +199,7 @@ func topicAlterCommand() *cobra.Command {
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	var allowWriteOutage bool
 	registerAllowWriteOutage(f, &allowWriteOutage)
+	withGuard(cmd, admin.DataLoss)
 	withGuards := addForceFlag(cmd, "alter it", "allow changes that can lose the data of an internal topic")
 	return withCompletion(withOutputFlag(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
@@ -223,6 +224,9 @@ func topicAlterCommand() *cobra.Command {
 		var absent []string
 		err = s.withTimeout(requestTimeout, func() error {
 			effective, absent = s.EffectiveChange(s.ctx, change, kclient.TopicResource(args[0]))
+			if force, _ := f.GetBool("force"); force && s.IsInternalTopic(s.ctx, args[0]) {
+				s.guard.consent.DataLoss = true
+			}
 			return s.alterTopic(args[0], change, effective, partitions, replicas)
 		})
 		if err != nil {
@@ -260,22 +264,30 @@ func (s *session) alterTopic(topic string, configs, effective admin.ConfigChange
 	if err := admin.GuardPartitionCount(topic); err != nil && partitions > 0 {
 		return err
 	}
+	effects := s.TopicConfigEffects(s.ctx, topic, configs)
 	if replicas > 0 {
 		if err := s.GuardReplicationFactor(s.ctx, topic, replicas); err != nil {
 			return err
 		}
+		effects = append(effects, s.ReplicationFactorEffects(s.ctx, topic, replicas)...)
 	}
-	if len(configs.Set)+len(configs.Unset) > 0 {
-		dataLoss := s.TopicConfigDataLoss(s.ctx, topic, effective)
-		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
+	changeConfigs := func(c *admin.Cluster) error {
+		if len(configs.Names()) == 0 {
+			return nil
+		}
+		if err := c.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
 			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)
 		}
-		if names := effective.Names(); len(names) > 0 {
-			s.printDryRun("Would change %s of topic %s.", strings.Join(names, ", "), topic)
-		}
-		if dataLoss != "" {
-			_, _ = fmt.Fprintf(s.stderr, "warning: topic %s: %s.\n", topic, dataLoss)
-		}
+		return nil
+	}
+	if err := s.confirmValid(effects, changeConfigs); err != nil {
+		return err
+	}
+	if err := changeConfigs(s.Cluster); err != nil {
+		return err
+	}
+	if names := effective.Names(); len(names) > 0 {
+		s.printDryRun("Would change %s of topic %s.", strings.Join(names, ", "), topic)
 	}
 	if partitions > 0 {
 		if err := s.GrowTopic(s.ctx, topic, partitions); err != nil {
@@ -413,18 +425,29 @@ func topicPurgeCommand() *cobra.Command {
 		Short:   "Delete all records of topics but keep the topics",
 		Example: "minikafka topic purge orders --dry-run\nminikafka topic purge orders",
 	}
+	withGuard(cmd, admin.Deletion)
 	withGuards := addForceFlag(cmd, "purge it", forceInternalUsage)
 	return withCompletion(adminCommand(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		if err := s.GuardRecords(s.ctx, args...); err != nil {
+			return err
+		}
+		// The plans end where the question was asked, so that later records remain.
+		plans, planErrs := map[string][]admin.OffsetChange{}, map[string]error{}
+		var effects admin.Effects
+		for _, name := range args {
+			plans[name], planErrs[name] = s.PlanRecordDeletion(s.ctx, name, nil, "newest")
+			effects = append(effects, admin.RecordDeletionEffects(plans[name])...)
+		}
+		if err := s.confirm(effects); err != nil {
 			return err
 		}
 		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
 			if _, err := s.lookupTopic(name); err != nil {
 				return err
 			}
-			plan, err := s.PlanRecordDeletion(s.ctx, name, nil, "newest")
+			err := planErrs[name]
 			if err == nil {
-				err = s.ApplyRecordDeletion(s.ctx, plan)
+				err = s.ApplyRecordDeletion(s.ctx, plans[name])
 			}
 			if err != nil {
 				return fmt.Errorf("failed to purge topic %s: %w", name, err)
@@ -460,12 +483,16 @@ minikafka topic trim orders --before 1 --partition 0`,
 	before := f.String("before", "",
 		"first position to keep: an offset, -10 (last ten of each partition), @7d (seven days ago), @2026-01-31T12:00:00Z or latest")
 	partitions := f.Int32SliceP("partition", "p", nil, "trim only these partitions, such as 0,3")
+	withGuard(cmd, admin.Deletion)
 	withGuards := addForceFlag(cmd, "trim it", forceInternalUsage)
 	return withCompletion(adminCommand(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		if !f.Changed("before") {
 			return usageError("%s: missing --before, such as --before @7d", cmd.CommandPath())
 		}
 		plan, err := s.planTrim(args[0], *partitions, *before)
+		if err == nil {
+			err = s.confirm(admin.RecordDeletionEffects(plan))
+		}
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/admin"
 )
 
 // permanentDeletionHint follows the preview of a topic's deletion.
@@ -21,7 +23,7 @@ minikafka topic delete orders --dry-run`,
 		s.requireAccess("topic", "delete", names...)
 		return s.withTimeout(requestTimeout, func() error { return s.deleteTopics(names, *ifExists) })
 	})
-	return withCompletion(withOutputFlag(withDryRun(cmd), run), (*session).topicNames)
+	return withCompletion(withOutputFlag(withGuard(withDryRun(cmd), admin.Deletion), run), (*session).topicNames)
 }
 
 // deleteTopics deletes the named topics, or previews their deletion in a dry run. If ifExists is
@@ -29,8 +31,13 @@ minikafka topic delete orders --dry-run`,
 func (s *session) deleteTopics(names []string, ifExists bool) error {
 	var results kadm.DeleteTopicResponses
 	if !s.DryRun {
-		var err error
-		results, err = s.DeleteTopics(s.ctx, names...)
+		err := s.GuardRecords(s.ctx, names...)
+		if err == nil {
+			err = s.confirmDeletion(func() admin.Effects { return s.TopicDeletionEffects(s.ctx, names...) })
+		}
+		if err == nil {
+			results, err = s.DeleteTopics(s.ctx, names...)
+		}
 		if err != nil {
 			return err
 		}

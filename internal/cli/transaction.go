@@ -93,8 +93,13 @@ func transactionAbortCommand() *cobra.Command {
 		Short:   "Abort an ongoing transaction and fence its producer",
 		Example: "minikafka transaction abort payments-1 --dry-run\nminikafka transaction abort payments-1",
 	}
-	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
+	return adminCommand(withGuard(withDryRun(cmd), admin.Deletion), func(s *session, args []string) error {
 		t, err := s.Transaction(s.ctx, args[0])
+		if err == nil && t.State == "Ongoing" {
+			err = s.confirm(admin.Effectf(admin.Deletion,
+				"this discards what %s has written to %s since %s, and fences its producer", humanize.Name(t.ID),
+				humanize.Count(len(t.Partitions), "topic"), formatUnixMillis(t.StartTimestamp)))
+		}
 		if err != nil {
 			return err
 		}
@@ -147,12 +152,21 @@ func abortHangingCommand() *cobra.Command {
 	}
 	partition := cmd.Flags().Int32P("partition", "p", -1, "partition of the transaction")
 	offset := cmd.Flags().Int64("start-offset", -1, "first offset of the transaction")
+	withGuard(cmd, admin.Deletion)
 	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		if *partition < 0 || *offset < 0 {
 			return usageError("%s: --partition and --start-offset are required; see minikafka transaction find-hanging",
 				cmd.CommandPath())
 		}
-		if err := s.AbortHangingTransaction(s.ctx, args[0], *partition, *offset); err != nil {
+		abort := func(c *admin.Cluster) error { return c.AbortHangingTransaction(s.ctx, args[0], *partition, *offset) }
+		if s.guard.asksAboutDeletion() {
+			if err := s.confirmValid(admin.Effectf(admin.Deletion,
+				"this discards the records of the transaction at offset %d of %s-%d", *offset, args[0], *partition,
+			), abort); err != nil {
+				return err
+			}
+		}
+		if err := abort(s.Cluster); err != nil {
 			return err
 		}
 		s.printDryRun("Would abort the transaction at offset %d of %s-%d.", *offset, args[0], *partition)

@@ -139,7 +139,7 @@ func TestAcknowledgmentKeepsTruncatedRecordsUnlessAskedToDeleteThem(t *testing.T
 
 // truncateCommittedRecord makes broker 1 truncate a committed record of topic t after an unclean election.
 func (s *storageTest) truncateCommittedRecord() {
-	s.run("topic alter t -c unclean.leader.election.enable=true")
+	s.run("topic alter t -c unclean.leader.election.enable=true --allow-data-loss")
 	s.StopNode(3)
 	s.StopNode(2)
 	s.produce("t")

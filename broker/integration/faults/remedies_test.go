@@ -113,7 +113,7 @@ func (s *remedyTest) awaitEligibleReplica() {
 	s.StartNode(3)
 	s.awaitWait()
 	s.actions["Start broker 2"] = func() { s.StartNode(2) }
-	s.actions[electByConfig] = func() { s.run("topic alter t -c unclean.leader.election.enable=true") }
+	s.actions[electByConfig] = func() { s.run("topic alter t -c unclean.leader.election.enable=true --allow-data-loss") }
 }
 
 func (s *remedyTest) loseEligibleReplica() {
@@ -261,7 +261,7 @@ func diskRemedies() []remedyCase {
 		},
 		{
 			name: "full disk with old records", code: health.DiskFull,
-			produce: (*remedyTest).fillDisk, steps: []string{"minikafka topic alter TOPIC -c retention.ms=MS"},
+			produce: (*remedyTest).fillDisk, steps: []string{"minikafka topic alter TOPIC -c retention.ms=MS --allow-data-loss"},
 		},
 		{
 			name: "full disk with unused topic", code: health.DiskFull,
@@ -411,7 +411,7 @@ func partitionRemedies() []remedyCase {
 		{
 			name: "writes before followers return", code: health.UnderMinISR,
 			steps: []string{
-				"minikafka topic alter TOPIC -c min.insync.replicas=1", "accept writes",
+				"minikafka topic alter TOPIC -c min.insync.replicas=1 --allow-data-loss", "accept writes",
 				"Bring the out-of-sync replicas back",
 			},
 			produce: func(s *remedyTest) {
@@ -623,7 +623,7 @@ func (s *remedyTest) failCompaction() {
 		segments, _ := filepath.Glob(filepath.Join(s.dirs[1], "sole-0", "*.log"))
 		require.Greater(c, len(segments), 1)
 	})
-	s.run("topic alter sole -c cleanup.policy=compact,delete -c min.cleanable.dirty.ratio=0")
+	s.run("topic alter sole -c cleanup.policy=compact,delete -c min.cleanable.dirty.ratio=0 --allow-data-loss")
 	s.arguments = append(s.arguments, "OFFSET", "latest")
 	s.actions["restart the broker"] = func() {
 		s.StopNode(1)
