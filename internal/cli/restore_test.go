@@ -32,9 +32,10 @@ func TestRestoreReplacesUnusedTopicAndFollowsRestoredDefault(t *testing.T) {
 
 	s = startBrokerAndCLI(t, secured...)
 	s.runLine("topic create orders -p 3 -c retention.ms=1h")
-	// The lower default retention needs consent if a topic that it affects is not replaced.
+	// The lower default retention needs consent if it deletes records of a topic that is not replaced.
 	s.runLine("topic create __other")
-	require.NotContains(t, s.runLine("produce __other a"), "status")
+	old := `{"value":"a","timestamp":"` + time.Now().AddDate(0, 0, -3).Format(time.RFC3339) + `"}`
+	require.NotContains(t, s.run(old, "produce", "__other", "--json"), "status")
 	require.Contains(t, s.runLine("backup restore latest"), "requires --allow-data-loss")
 	require.NotContains(t, s.runLine("topic delete __other --force"), "status")
 	require.Contains(t, s.runLine("backup restore latest"), "Restored 1 topic")

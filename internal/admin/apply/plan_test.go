@@ -360,7 +360,7 @@ brokers:
     log.cleaner.threads: 2
 ...
 `, string(text))
-	p, err := buildPlan(mustLoad(t, string(text)+"scope: {brokers: [default]}\n"), state, &Options{Prune: true})
+	p, err := buildPlan(mustLoad(t, "scope: {brokers: [default]}\n\n"+string(text)), state, &Options{Prune: true})
 	require.NoError(t, err)
 	require.Empty(t, p.changes)
 }
