@@ -73,7 +73,7 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 			if err := s.confirm(refused.Effects); err != nil {
 				return withCopyACLsRemedy(err)
 			}
-			a.Consent.WiderAccess = true
+			a.Consent = admin.Consent{DataLoss: true, WiderAccess: true} // No command has both kinds.
 			err = attempt()
 		}
 		if err != nil && interruptible.Err() != nil {
@@ -89,9 +89,9 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 	})
 }
 
-// withCopyACLsRemedy adds the alternative to accepting wider access, if err is a refusal.
+// withCopyACLsRemedy adds the alternative to accepting wider access, if err refuses that.
 func withCopyACLsRemedy(err error) error {
-	if !errors.As(err, new(*admin.RefusedError)) {
+	if refused, ok := errors.AsType[*admin.RefusedError](err); !ok || refused.Effects[0].Kind != admin.WiderAccess {
 		return err
 	}
 	return fmt.Errorf("%w\nTo protect the copies, enable this cluster's authorizer, and create their ACLs or add --acls", err)

@@ -167,3 +167,27 @@ func (w interruptingWriter) Write(p []byte) (int, error) {
 	w()
 	return len(p), nil
 }
+
+func TestFailoverKeepsExpiredRecordsOfDeletedSource(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "log.initial.task.delay.ms=3600000")
+	source, s := newTestCLI(t, b.Addr), startBrokerAndCLI(t)
+	for topic, retention := range map[string]string{"expired": "1", "followed": "1", "recent": "3600000"} {
+		b.CreateTopic(topic, 1, "retention.ms="+retention)
+		b.Seed(topic, "tea")
+	}
+	require.Contains(t, s.runLine("mirror create dr --from "+b.Addr), "Created mirror dr")
+	await := func(pattern string) {
+		require.EventuallyWithT(t, func(t *assert.CollectT) { require.Regexp(t, pattern, s.runLine("mirror show dr")) },
+			time.Minute, 50*time.Millisecond)
+	}
+	await(`(?s)(.* complete\n){3}`)
+	require.NotContains(t, source.runLine("topic delete expired recent"), "status")
+	await(`(?s)expired[^\n]*source_deleted.*recent[^\n]*source_deleted`)
+
+	require.Regexp(t, "^retention deletes all records of topic expired.*--allow-data-loss\nNothing was changed\nstatus 1",
+		s.runLine("mirror failover dr"))
+	require.NotContains(t, s.runLine("topic alter expired -c retention.ms=-1"), "status")
+	require.Contains(t, s.runLine("mirror failover dr"), "Failed over 3 topics")
+	require.Equal(t, "tea\n", s.runLine("consume expired -o value"))
+}

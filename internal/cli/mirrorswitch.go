@@ -3,6 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/lib/humanize"
 )
@@ -99,7 +100,7 @@ func failoverCommand() *cobra.Command {
 		"minikafka mirror failback can save them. The source is neither contacted nor fenced.\n\n" +
 		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
-	addWaitFlag(withDryRun(cmd))
+	addWaitFlag(withDryRun(withGuard(cmd, admin.DataLoss)))
 	force := cmd.Flags().Bool("force", false,
 		"continue if a group cannot be moved back or a topic is incomplete; groups may then skip records")
 	allowIncomplete := cmd.Flags().Bool("allow-incomplete-topics", false,

@@ -96,6 +96,9 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	var stopped []*topic
 	var groupWarnings []string
 	if !opts.isRewound {
+		if err := a.checkExpiry(ctx, topics, before, state.status.CheckpointTime); err != nil {
+			return nil, err
+		}
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
 		r := rewind{

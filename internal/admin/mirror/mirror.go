@@ -52,7 +52,7 @@ type Admin struct {
 	QuietPeriod time.Duration
 	// AllowSchemaMismatch lets Create leave out the source's schemas although this cluster has schemas of its own.
 	AllowSchemaMismatch bool
-	// Consent holds the side effects that Create and Alter may have. For others, they return an *admin.RefusedError.
+	// Consent holds the side effects that an operation may have. For others, it returns an *admin.RefusedError.
 	Consent admin.Consent
 
 	local *cluster

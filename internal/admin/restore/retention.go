@@ -11,13 +11,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/lib/humanize"
 	"minikafka/protocol"
 )
-
-// maxRoutineAge covers yesterday's backup. Every topic that is at its retention loses some records in the restore of
-// such a backup, as it would have in the source. An older backup is restored for records that have expired since.
-const maxRoutineAge = 48 * time.Hour
 
 // expiry describes the restored records of a topic that retention.ms deletes.
 type expiry struct {
@@ -43,7 +40,7 @@ func (p *Plan) checkRetention(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	isRecent := time.Since(p.contents.Time) < maxRoutineAge
+	isRecent := time.Since(p.contents.Time) < topicconfig.MaxRoutineAge
 	keepsRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
 		return t.Action != Skip && t.hasRecords() && !t.expiry.isAll
 	})

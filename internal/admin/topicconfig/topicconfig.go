@@ -20,6 +20,11 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 )
 
+// MaxRoutineAge covers yesterday's backup or recovery point. Every topic that is at its retention loses some records
+// when such a copy becomes writable, as it would have in the source. An older copy is used for records that have
+// expired since.
+const MaxRoutineAge = 48 * time.Hour
+
 // Purpose is the reason for which a topic is copied.
 type Purpose int
 
