@@ -268,7 +268,7 @@ minikafka.schema.registry.listeners=https://:8081
 minikafka.activity.enable=true
 
 # Make a backup every hour. An empty URL disables backups. A backup expires after a week, unless it is
-# the newest or all brokers have been down since. "minikafka backup adopt" lets the latter expire too.
+# the newest.
 minikafka.backup.url=%s
 minikafka.backup.interval.ms=3600000
 minikafka.backup.retention.ms=604800000
