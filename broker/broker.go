@@ -287,10 +287,14 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	// This needs the dynamic listener configs. It precedes registration, which blocks if the node's own password
 	// differs from the stored one.
-	initialusers.Reconcile(ctx, initialusers.Options{
-		Users: b.opts.Users, KnownUsers: b.opts.KnownUsers, Config: b.currentConfig.Load(),
-		IsOnlyVoter: b.standalone, Image: b.cluster.Image, Request: b.cluster.Request, Logger: b.opts.Logger,
+	err = initialusers.Reconcile(ctx, initialusers.Options{
+		Users: b.opts.Users, Logins: b.opts.logins, Config: b.currentConfig.Load(), IsOnlyVoter: b.standalone,
+		FS: b.store.FS(), MetadataDir: b.store.MetadataDir(),
+		Image: b.cluster.Image, Request: b.cluster.Request, Logger: b.opts.Logger,
 	})
+	if err != nil {
+		return err
+	}
 	b.cluster.Subscribe("health", b.health.TrackFencing)
 	b.cluster.Subscribe("addresses", prefetcher.Apply)
 	b.cluster.Subscribe("address conflicts", b.health.LogSharedAddresses)

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"minikafka/broker/internal/components"
@@ -61,14 +63,13 @@ type Options struct {
 	Topics []Topic
 	// DeferTopics leaves the creation of Topics to CreateTopics, for a caller that starts several brokers.
 	DeferTopics bool
-	// Users lists the initial SCRAM users of a new cluster in the format of kafka-storage
-	// --add-scram: SCRAM-SHA-256=[name=alice,password=pw]. An existing cluster keeps its stored
-	// credentials, and the node logs a warning if they differ. A single node that accepts only SCRAM
-	// and has no user at all also creates them.
+	// Users lists SCRAM users in the format of kafka-storage --add-scram:
+	// SCRAM-SHA-256=[name=alice,password=pw]. A start applies what has changed in the list since the
+	// previous start, and keeps the changes of clients. A start without any deletes none.
 	Users []string
-	// KnownUsers, if not empty, names the users that may have SCRAM credentials in addition to Users.
-	// The node then logs a warning if any other user has one.
-	KnownUsers []string
+	// Logins maps user names to their password for both SCRAM mechanisms. It is applied like Users,
+	// but a start without any deletes those of the previous start.
+	Logins map[string]string
 
 	FS     vfs.FS       // Defaults to the OS file system.
 	Clock  clock.Clock  // Defaults to the system clock.
@@ -142,7 +143,9 @@ type Options struct {
 	// the broker logs the error and stops.
 	Fatal func(error)
 
-	// credentials holds the SCRAM credentials parsed from Users.
+	// logins holds Logins in the format of Users.
+	logins []string
+	// credentials holds the SCRAM credentials parsed from Users and Logins.
 	credentials []*metadata.UserScramCredentialRecord
 	// killSwitch is nil unless IsKillable is true.
 	killSwitch *killswitch.Switch
@@ -179,13 +182,20 @@ func (o Options) validate() (Options, error) {
 	if o.Config == nil {
 		return o, errors.New("broker: Options.Config is required")
 	}
-	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported()); err != nil {
+	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported(), security.CheckClientTrust(o.Config)); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
 	}
 	if o.SchemaRegistryDefault != "" && o.SchemaRegistry == nil {
 		return o, components.MissingError{Name: "Options.SchemaRegistryDefault", Fix: components.AddSchemaRegistry}
 	}
-	for _, user := range o.Users {
+	for _, name := range slices.Sorted(maps.Keys(o.Logins)) {
+		users, err := security.PairedScramUsers(name, o.Logins[name])
+		if err != nil {
+			return o, fmt.Errorf("broker: %w", err)
+		}
+		o.logins = append(o.logins, users...)
+	}
+	for _, user := range slices.Concat(o.Users, o.logins) {
 		credential, err := security.ParseScramUser(user)
 		if err != nil {
 			return o, fmt.Errorf("broker: %w", err)

@@ -16,6 +16,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/lib/certs"
+	"minikafka/internal/spec/userspec"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -89,19 +90,16 @@ func (o Options) securityConfigs() (map[string]string, error) {
 	return configs, nil
 }
 
-// plainLogin returns the JAAS entry that accepts the users. The brokers log in to each other as the setup
+// plainLogin returns the JAAS entry that accepts the stored users. The brokers log in to each other as the setup
 // user, so that the users of a test need no ACLs for replication.
 func plainLogin(users map[string]string) (string, error) {
-	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`).Replace
-	login := fmt.Sprintf(`org.apache.kafka.common.security.plain.PlainLoginModule required `+
-		`username="%s" password="%s" "user_%[1]s"="%[2]s"`, testcluster.SetupUser, rand.Text())
 	for name, password := range users {
 		if name == "" || password == "" {
 			return "", fmt.Errorf("invalid user %q in Options.Users: the name and the password must not be empty", name)
 		}
-		login += ` "user_` + escape(name) + `"="` + escape(password) + `"`
 	}
-	return login + ";", nil
+	return fmt.Sprintf(`%s required username="%s" password="%s" "user_%[2]s"="%[3]s";`,
+		userspec.StoredUsersModule, testcluster.SetupUser, rand.Text()), nil
 }
 
 // applySecurity records o for ClientOptions, and stores the SCRAM credentials of its users.

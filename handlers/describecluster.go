@@ -141,16 +141,8 @@ func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool,
 		}
 	}
 
-	for _, listener := range config.InterNodeListeners(values) {
-		mechanism := config.Get(values, config.SaslMechanismInterBrokerProtocol)
-		if listener.Name == config.ControllerListener(values) {
-			mechanism = config.Get(values, config.SaslMechanismControllerProtocol)
-		}
-		login, _ := security.FindJAASEntry(values.StaticOnly(), listener.Name, mechanism)
-		principal, scramPassword := login.Identity(mechanism)
-		if listener.Protocol.UsesSASL() && scramPassword != "" {
-			principals[principal] = true
-		}
+	for _, user := range security.NodeScramUsers(values) {
+		principals["User:"+user] = true
 	}
 	return principals, true
 }

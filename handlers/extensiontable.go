@@ -50,6 +50,12 @@ var extensions = []extension{
 		acl: customACL(authorizeNodePrincipals, opDescribe, opAlter), maxBytes: anySize, reject: omitResponseTag,
 	},
 	{
+		// The response confirms a password, so it needs the permission to set one.
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.JAASUsers, serveJAASUsers),
+		acl: customACL(authorizeNodePrincipals, opDescribe, opAlter), maxBytes: maxJAASQueryBytes,
+		reject: omitResponseTag, isAsync: true,
+	},
+	{
 		// Every principal may list its groups and transactions, and must know if that list is complete.
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.OfflineCoordinators, serveOfflineCoordinators),
 		acl: noExtensionACL(), maxBytes: anySize,

@@ -50,6 +50,11 @@ var privateFiles = []privateFile{
 		"", "", "Never", "Ignores it",
 	},
 	{
+		"", ".configured-users",
+		"Password hashes of the users in the previous start's settings",
+		"", "", "Never", "Ignores it",
+	},
+	{
 		"runningMarkerFile", ".running",
 		"Boot and mount identity and broker epoch, for [fast recovery](#fast-recovery)",
 		"", "", "Startup if it is stale; any failure", "Ignores it",

@@ -1,10 +1,13 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/userspec"
 	"minikafka/protocol"
 )
 
@@ -69,7 +72,28 @@ func (*Machine) alterUserScramCredentials(
 		record := metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations)
 		addResult(u.Name, apiErr, record)
 	}
-	return append(records, removeTokensOfDeletedUsers(v, records)...), resp
+	return slices.Concat(records, removeReplacedPasswords(v, records), removeTokensOfDeletedUsers(v, records)), resp
+}
+
+// removeReplacedPasswords returns the records that delete the other half of a paired credential, of which
+// changes replaces only one mechanism. The old password would otherwise still work with the other.
+func removeReplacedPasswords(v View, changes []metadata.Record) (records []metadata.Record) {
+	for _, change := range changes {
+		r, ok := change.(*metadata.UserScramCredentialRecord)
+		if !ok || userspec.IsPairedSalt(r.Salt) { // The client sets the other half in its next request.
+			continue
+		}
+		other := v.Image.ScramCredential(otherScramMechanism(r.Mechanism), r.Name)
+		if other != nil && userspec.IsPairedSalt(other.Salt) {
+			records = append(records,
+				&metadata.RemoveUserScramCredentialRecord{Name: r.Name, Mechanism: other.Mechanism})
+		}
+	}
+	return records
+}
+
+func otherScramMechanism(mechanism int8) int8 {
+	return metadata.ScramSHA256 + metadata.ScramSHA512 - mechanism
 }
 
 // removeTokensOfDeletedUsers returns the records that delete the delegation tokens owned or
@@ -79,8 +103,7 @@ func removeTokensOfDeletedUsers(v View, changes []metadata.Record) (records []me
 	deleted := map[string]bool{}
 	for _, change := range changes {
 		if r, ok := change.(*metadata.RemoveUserScramCredentialRecord); ok {
-			otherMechanism := metadata.ScramSHA256 + metadata.ScramSHA512 - r.Mechanism
-			deleted["User:"+r.Name] = v.Image.ScramCredential(otherMechanism, r.Name) == nil
+			deleted["User:"+r.Name] = v.Image.ScramCredential(otherScramMechanism(r.Mechanism), r.Name) == nil
 		}
 	}
 	if len(deleted) == 0 {

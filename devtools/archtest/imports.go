@@ -33,7 +33,7 @@ const (
 	registrySpec = "internal/spec/registryspec "
 	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember " +
 		"internal/spec/health internal/spec/history internal/spec/minisr internal/spec/privatetag " +
-		"internal/spec/sharestats internal/spec/topics " + activity
+		"internal/spec/sharestats internal/spec/topics internal/spec/userspec " + activity
 
 	nodeBase    = coreSpecs + "protocol config internal/server/metadata "
 	coordinator = "internal/server/coordinator "

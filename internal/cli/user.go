@@ -41,31 +41,62 @@ func userListCommand() *cobra.Command {
 }
 
 func userCreateCommand() *cobra.Command {
-	return adminCommand(&cobra.Command{
+	return adminCommand(withGuard(&cobra.Command{
 		Use:     "create USER",
 		Short:   "Create a SCRAM user or change its password, read from standard input",
 		Example: "minikafka user create alice < password.txt",
-	}, func(s *session, args []string) error {
-		if isTerminal(s.in) {
-			s.printHint("Password for %s (input is not hidden):", humanize.Name(args[0]))
+	}, admin.Deletion), func(s *session, args []string) error {
+		name := humanize.Name(args[0])
+		_, err := s.DescribeUser(s.ctx, args[0])
+		exists := err == nil
+		if !exists && !admin.IsNotFound(err) {
+			return fmt.Errorf("failed to create user %s: %w", name, err)
 		}
-		password, err := bufio.NewReader(s.in).ReadString('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
+		var inherited []admin.ACL
+		if exists {
+			err = s.confirm(admin.Effectf(admin.Deletion,
+				"user %s exists; replacing its password closes its connections", name))
+		} else {
+			inherited, err = s.UserACLs(s.ctx, args[0])
+		}
+		if err != nil {
 			return err
 		}
-		password = strings.TrimRight(password, "\r\n")
-		if password == "" {
-			return usageError("user create %s: expected a password on standard input", args[0])
+		password, err := s.readPassword(args[0])
+		if err != nil {
+			return err
 		}
 		u, err := s.SetPassword(s.ctx, args[0], password)
 		if err != nil {
-			return fmt.Errorf("failed to create user %s: %w", humanize.Name(args[0]), err)
+			return fmt.Errorf("failed to set the password of user %s: %w", name, err)
+		}
+		for _, acl := range inherited {
+			s.printNotice("The new user has an existing ACL: %s", admin.FormatACL(acl))
 		}
 		return s.printResult(u, func() {
-			s.printf("Set the password of user %s.\n", humanize.Name(args[0]))
+			s.printf("Set the password of user %s.\n", name)
+			if exists {
+				s.printf("The user existed, and its previous password no longer works.\n")
+			}
 			s.printSCRAMProperties(args[0])
 		})
 	})
+}
+
+// readPassword returns the first line of the input. The time until it arrives does not count toward the timeout.
+func (s *session) readPassword(user string) (password string, err error) {
+	if isTerminal(s.in) {
+		s.printHint("Password for %s (input is not hidden):", humanize.Name(user))
+	}
+	s.withoutTimeouts(func() { password, err = bufio.NewReader(s.in).ReadString('\n') })
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
+	}
+	password = strings.TrimRight(password, "\r\n")
+	if password == "" {
+		return "", usageError("user create %s: expected a password on standard input", user)
+	}
+	return password, nil
 }
 
 // printSCRAMProperties prints client properties for each listener that offers SCRAM.
@@ -90,23 +121,52 @@ func (s *session) printSCRAMProperties(user string) {
 }
 
 func userDeleteCommand() *cobra.Command {
-	return withCompletion(adminCommand(withDryRun(&cobra.Command{
+	return withCompletion(adminCommand(withGuard(withDryRun(&cobra.Command{
 		Use:     "delete USER…",
-		Short:   "Delete the SCRAM credentials of users",
+		Short:   "Delete users and their allow ACLs",
 		Example: "minikafka user delete alice",
-	}), func(s *session, args []string) error {
+	}), admin.Deletion), func(s *session, args []string) error {
+		var effects admin.Effects
+		plans, errs := map[string]*admin.UserDeletion{}, map[string]error{}
+		for _, name := range args {
+			plans[name], errs[name] = s.PlanUserDeletion(s.ctx, name)
+			if errs[name] == nil {
+				effects = append(effects, plans[name].Effects()...)
+			}
+		}
+		if err := s.confirm(effects); err != nil {
+			return err
+		}
 		return s.applyToEach("Deleted user %s.\n", args, func(name string) error {
-			err := s.DeleteUser(s.ctx, name)
+			err := errs[name]
+			if err == nil {
+				err = s.DeleteUser(s.ctx, name)
+			}
 			switch {
 			case admin.IsNotFound(err):
 				return exitErrorf(exitNotFound, "user %q does not exist; see minikafka user list", name)
 			case err != nil:
 				return fmt.Errorf("failed to delete user %s: %w", humanize.Name(name), err)
 			}
-			s.printDryRun("Would delete the SCRAM credentials of user %s.", humanize.Name(name))
+			s.printUserDeletion(plans[name])
 			return nil
 		})
 	}), (*session).userNames)
+}
+
+func (s *session) printUserDeletion(d *admin.UserDeletion) {
+	s.printDryRun("Would delete the SCRAM credentials of user %s.", humanize.Name(d.Name))
+	if s.DryRun {
+		return
+	}
+	for _, acl := range d.ACLs {
+		s.printNotice("%s the ACL %s.", s.outcome("Deleted", "Would delete"), admin.FormatACL(acl))
+	}
+	if len(d.KeptACLs) > 0 {
+		s.printNotice("%s %s for %s, because a resource without any ACL may be open to everyone.",
+			s.outcome("Kept", "Would keep"), humanize.Count(len(d.KeptACLs), "ACL"),
+			humanize.Name(admin.DeletedUserPrefix+d.Name))
+	}
 }
 
 func (s *session) userNames() []string {

@@ -1,12 +1,13 @@
-// Package initialusers compares the SCRAM users that a node is configured with to the stored ones. It never
-// changes a stored user, because credentials can also be changed through the API (docs/design/packaging.md).
+// Package initialusers applies the users in a node's settings to the cluster metadata. Clients can change the same
+// users, so a start applies only what has changed in the settings since the previous one (docs/design/packaging.md).
 package initialusers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -15,54 +16,75 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/security"
 )
 
 const (
-	// maxLoggedUsers limits the names in one warning.
+	// maxLoggedUsers limits the names in one log line.
 	maxLoggedUsers = 50
-	createTimeout  = 30 * time.Second
+	// pollInterval is the wait for the first records of a new cluster, and retryInterval that for a controller.
+	pollInterval  = 2 * time.Millisecond
+	retryInterval = time.Second
 )
 
 // Options describes a node that has caught up with the cluster metadata.
 type Options struct {
-	Users       []string // The configured users, in --add-scram syntax.
-	KnownUsers  []string // If not empty, stored users that are in neither list are reported.
-	Config      *config.Values
-	IsOnlyVoter bool
-	Image       func() *metadata.Image
+	// Users and Logins are those of broker.Options, both in --add-scram syntax.
+	Users, Logins []string
+	Config        *config.Values
+	IsOnlyVoter   bool
+	FS            vfs.FS
+	MetadataDir   string
+	Image         func() *metadata.Image
 	// Request sends a request to the active controller.
 	Request func(context.Context, kmsg.Request) (kmsg.Response, error)
 	Logger  *slog.Logger
 }
 
-// Reconcile creates the configured users if the node is the whole cluster, accepts only SCRAM and has no user,
-// so that no client could create one. In all other cases it only logs what differs, and how to correct that.
-func Reconcile(ctx context.Context, o Options) {
-	image := o.Image()
-	if len(image.Features()) == 0 { // A new cluster may not have committed its first records.
-		return
+// Reconcile creates, changes and deletes the users that differ from the settings of the previous start. After an
+// error, a replaced password may still work, so the node must not serve clients.
+func Reconcile(ctx context.Context, o Options) error {
+	users, err := parseUsers(o.Users, o.Logins)
+	if err != nil {
+		return err
 	}
-	isLockedOut := acceptsOnlyScram(o.Config) && !hasUsers(image)
-	switch {
-	case !isLockedOut:
-		logDifferences(o.Logger, image, o.Users, o.KnownUsers)
-	case !o.IsOnlyVoter || hasOtherBrokers(image, config.Get(o.Config, config.NodeID)):
-		o.Logger.Warn("no client can log in to this node, because it accepts only SCRAM and the cluster has no user; " +
-			"restart the nodes with their settings from before SASL, run `minikafka user create USER` " +
-			"for the nodes' user and for a super user, and then enable SASL again")
-	case len(o.Users) == 0:
-		o.Logger.Warn("no client can log in, because the node accepts only SCRAM and has no user; " +
-			"restart it with --add-scram @FILE, where FILE has lines such as SCRAM-SHA-512=[name=admin,password=...]")
-	default:
-		names, err := create(ctx, o)
-		if err != nil {
-			o.Logger.Error("failed to create the configured SCRAM users; restart the node to retry", "error", err)
-			return
+	previous, err := readHistory(o.FS, o.MetadataDir)
+	if err != nil {
+		return err
+	}
+	for len(o.Image().Features()) == 0 { // A new cluster may not have committed its first records.
+		if len(users)+len(previous) == 0 {
+			return nil
 		}
-		warn(o.Logger, names, "created the configured SCRAM users, because the node accepts only SCRAM and had no user")
+		if !clock.Sleep(ctx, clock.Real(), pollInterval) {
+			return ctx.Err()
+		}
 	}
+	image := o.Image()
+	hasNoLogin := acceptsOnlyScram(o.Config) && !hasUsers(image)
+	isWholeCluster := o.IsOnlyVoter && !hasOtherBrokers(image, config.Get(o.Config, config.NodeID))
+	p, err := planner{
+		image: image, previous: previous, nodeUsers: security.NodeScramUsers(o.Config),
+		hasInitialUsers: len(o.Users) > 0,
+		isLockedOut:     hasNoLogin && isWholeCluster, isDevelopment: o.Config.IsDevelopmentBroker(),
+	}.plan(users)
+	if err != nil {
+		return err
+	}
+	if err := execute(ctx, o, p); err != nil {
+		return fmt.Errorf("failed to apply the configured users: %w", err)
+	}
+	logPlan(o.Logger, p)
+	if hasNoLogin && len(p.upsertions) == 0 {
+		logLockout(o.Logger, isWholeCluster)
+	}
+	if len(p.next)+len(previous) == 0 || reflect.DeepEqual(p.next, previous) {
+		return nil
+	}
+	return writeHistory(o.FS, o.MetadataDir, p.next)
 }
 
 // acceptsOnlyScram reports whether the node has client listeners, and all of them require a SCRAM login.
@@ -94,81 +116,79 @@ func hasOtherBrokers(image *metadata.Image, nodeID int32) bool {
 	return false
 }
 
-// create stores the configured users and returns their names. A request may name a user only once, so it sends
-// one for each mechanism. As in a new cluster, the last of a user's entries for a mechanism applies.
-func create(ctx context.Context, o Options) (names map[string]bool, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, createTimeout)
-	defer cancel()
-	names = map[string]bool{}
-	byMechanism := map[int8]map[string]kmsg.AlterUserSCRAMCredentialsRequestUpsertion{}
-	for _, user := range o.Users {
-		u, err := security.ScramUpsertion(user)
-		if err != nil {
-			return nil, err
-		}
-		if byMechanism[u.Mechanism] == nil {
-			byMechanism[u.Mechanism] = map[string]kmsg.AlterUserSCRAMCredentialsRequestUpsertion{}
-		}
-		byMechanism[u.Mechanism][u.Name] = *u
-		names[u.Name] = true
+// execute sends the changes of p. A request may name a user only once, so each has one kind of change and one
+// mechanism.
+func execute(ctx context.Context, o Options, p *plan) error {
+	var deletions, upsertions [metadata.ScramSHA512 + 1]kmsg.AlterUserSCRAMCredentialsRequest
+	for _, d := range p.deletions {
+		deletions[d.Mechanism].Deletions = append(deletions[d.Mechanism].Deletions, d)
 	}
-	for _, upsertions := range byMechanism {
-		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-		req.Upsertions = slices.Collect(maps.Values(upsertions))
-		resp, err := o.Request(ctx, req)
-		if err != nil {
-			return nil, err
+	for _, u := range p.upsertions {
+		upsertions[u.Mechanism].Upsertions = append(upsertions[u.Mechanism].Upsertions, u)
+	}
+	// A user that moves to another mechanism always has a credential, and so keeps its delegation tokens.
+	for _, req := range slices.Concat(upsertions[:], deletions[:]) {
+		if len(req.Deletions)+len(req.Upsertions) == 0 {
+			continue
 		}
-		for _, result := range resp.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
-			if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-				return nil, fmt.Errorf("user %s: %w", result.User, err)
-			}
+		if err := send(ctx, o, &req); err != nil {
+			return err
 		}
 	}
-	return names, nil
+	return nil
 }
 
-// logDifferences logs a warning for each kind of difference between users, which are in --add-scram syntax, and
-// the credentials in image. If known is not empty, it also reports the stored users that are in neither list.
-func logDifferences(log *slog.Logger, image *metadata.Image, users, known []string) {
-	if len(users) == 0 {
+// send repeats req until a controller responds. The other nodes may be restarting with a new password too.
+func send(ctx context.Context, o Options, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	resp, err := o.Request(ctx, req)
+	for err != nil {
+		o.Logger.Warn("failed to send the configured users to the active controller; retrying", "error", err)
+		if !clock.Sleep(ctx, clock.Real(), retryInterval) {
+			return err
+		}
+		resp, err = o.Request(ctx, req)
+	}
+	for _, result := range resp.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
+		switch err := kerr.ErrorForCode(result.ErrorCode); {
+		case errors.Is(err, kerr.ClusterAuthorizationFailed):
+			return fmt.Errorf("user %s: %w; add the nodes' principal to super.users on the controllers",
+				result.User, err)
+		case err != nil && !errors.Is(err, kerr.ResourceNotFound): // Another node may have deleted the user.
+			return fmt.Errorf("user %s: %w", result.User, err)
+		}
+	}
+	return nil
+}
+
+func logPlan(log *slog.Logger, p *plan) {
+	var set, deleted []string
+	for _, u := range p.upsertions {
+		set = append(set, u.Name)
+	}
+	for _, d := range p.deletions {
+		deleted = append(deleted, d.Name)
+	}
+	logUsers(log.Info, slices.Compact(set), "stored the passwords of new and changed users in the settings")
+	logUsers(log.Info, slices.Compact(deleted), "deleted the passwords that were removed from the settings")
+	logUsers(log.Warn, p.overridden, "configured passwords do not work, because the users were changed or deleted "+
+		"at run time, or never created; to set one, configure a different password and restart")
+	logUsers(log.Warn, p.released, "users that were removed from the settings remain, because their passwords "+
+		"were set at run time; to delete one, run `minikafka user delete USER`")
+}
+
+func logUsers(log func(string, ...any), names []string, message string) {
+	if len(names) > 0 {
+		log(message, "users", names[:min(len(names), maxLoggedUsers)], "count", len(names))
+	}
+}
+
+func logLockout(log *slog.Logger, isWholeCluster bool) {
+	if isWholeCluster {
+		log.Warn("no client can log in, because the node accepts only SCRAM and has no user; " +
+			"restart it with --add-scram @FILE, where FILE has lines such as SCRAM-SHA-512=[name=admin,password=...]")
 		return
 	}
-	missing := map[string]bool{}
-	changed := map[string]bool{}
-	unlisted := map[string]bool{}
-	if len(known) > 0 {
-		for stored := range image.ScramCredentials() {
-			if !slices.Contains(known, stored.Name) {
-				unlisted[stored.Name] = true
-			}
-		}
-	}
-	for _, user := range users {
-		configured, err := security.ParseScramUser(user)
-		if err != nil {
-			continue // The broker's options are already validated.
-		}
-		delete(unlisted, configured.Name)
-		switch stored := image.ScramCredential(configured.Mechanism, configured.Name); {
-		case stored == nil:
-			missing[configured.Name] = true
-		case !security.MatchesScramUser(user, stored):
-			changed[configured.Name] = true
-		}
-	}
-	warn(log, missing, "configured SCRAM users do not exist, because they are created only with a new cluster; "+
-		"run `minikafka user create USER` as a super user. If none can log in, first add PLAIN to "+
-		"sasl.enabled.mechanisms, with a super user in listener.name.LISTENER.plain.sasl.jaas.config "+
-		"(see docs/operations/security.md#initial-users)")
-	warn(log, changed, "configured SCRAM passwords differ from the stored ones, which remain in effect; "+
-		"run `minikafka user create USER`, or configure the stored password if the nodes authenticate as that user")
-	warn(log, unlisted, "stored SCRAM users are not in the configured list but can still authenticate; "+
-		"to revoke one, run `minikafka user delete USER`")
-}
-
-func warn(log *slog.Logger, users map[string]bool, message string) {
-	if names := slices.Sorted(maps.Keys(users)); len(names) > 0 {
-		log.Warn(message, "users", names[:min(len(names), maxLoggedUsers)], "count", len(names))
-	}
+	log.Warn("no client can log in to this node, because it accepts only SCRAM and the cluster has no user; " +
+		"restart the nodes with their settings from before SASL, run `minikafka user create USER` " +
+		"for the nodes' user and for a super user, and then enable SASL again")
 }

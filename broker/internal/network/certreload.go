@@ -34,12 +34,8 @@ func (sec *listenerSecurity) initTLS() (err error) {
 	if err := sec.initStores(); err != nil {
 		return err
 	}
-	loaded := sec.stores.Load().server
 	if skipped := security.UnsupportedTLSEntries(view); len(skipped) > 0 {
 		sec.log.Warn("skipping unsupported entries of ssl.enabled.protocols and ssl.cipher.suites", "entries", skipped)
-	}
-	if loaded.ClientAuth != tls.NoClientCert && loaded.ClientCAs == nil {
-		sec.log.Warn("no truststore configured; client certificates from any system-trusted CA are accepted; set ssl.truststore.location")
 	}
 	sec.baseTLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: sec.getConfigForClient}
 	sec.warnIfCertExpiring(time.Now())

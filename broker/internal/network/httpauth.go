@@ -226,7 +226,7 @@ func (a *HTTPAuthenticator) findLogin(listeners []*listener, hash [sha256.Size]b
 		if found.identity.StoredKey == nil { // Other credentials are not stored in the metadata.
 			return found
 		}
-		current, _ := a.server.scramCredential(found.mechanism, found.identity.Name)
+		current, _ := a.server.scramCredential(found.identity.StoredMechanism, found.identity.Name)
 		if bytes.Equal(current.StoredKey, found.identity.StoredKey) {
 			return found
 		}

@@ -55,13 +55,10 @@ func newTestListenerSecurity(
 	return d
 }
 
-// Without a truststore, both Java and Go trust every system CA.
-func TestClientAuthWithoutTruststoreLogsWarning(t *testing.T) {
-	for auth, warned := range map[string]bool{"required": true, "none": false} {
-		var out strings.Builder
-		newTestListenerSecurity(t, config.SSL, &out, auth)
-		require.Equal(t, warned, strings.Contains(out.String(), "ssl.truststore.location"), auth)
-	}
+// A stored dynamic config is applied although it lacks a truststore.
+func TestClientAuthWithoutTruststoreTrustsNoCertificate(t *testing.T) {
+	sec := newTestListenerSecurity(t, config.SSL, io.Discard, "required")
+	require.True(t, x509.NewCertPool().Equal(sec.stores.Load().server.ClientCAs), "nil selects the system CAs")
 }
 
 func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {

@@ -53,6 +53,10 @@ func (s *Server) CheckStored(next *config.Values) error {
 func (s *Server) ValidateChange(
 	ctx context.Context, next *config.Values, touched []string, peers func(listener string) []string,
 ) error {
+	// A stored config that already lacks a truststore must not block other changes.
+	if err := security.CheckClientTrust(next); err != nil && security.CheckClientTrust(s.opts.Config()) == nil {
+		return err
+	}
 	if err := s.checkRetainedListeners(next, touched, false); err != nil {
 		return err
 	}

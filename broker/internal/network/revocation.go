@@ -47,7 +47,7 @@ func (c *conn) watchCredential(identity *security.Identity) error {
 		return nil // Other credentials are not stored in the metadata.
 	}
 	s := c.security.server
-	cred := &sessionCredential{server: s, identity: identity, mechanism: scramMechanismID(c.sasl.mechanism)}
+	cred := &sessionCredential{server: s, identity: identity, mechanism: scramMechanismID(identity.StoredMechanism)}
 	cred.interNode = !identity.TokenAuthenticated && s.isInterNodeUser(c.listener, c.sasl.mechanism, identity.Name)
 	cred.validAt.Store(-2) // An empty image has offset -1.
 	cred.timer = c.group.clock.AfterFunc(time.Hour, c.closeIfRevoked)
@@ -186,6 +186,13 @@ func (s *Server) CloseRevoked(_ *metadata.Image, delta *metadata.Delta) {
 // WatchUser returns a function that reports whether a user's credential for a SASL mechanism has
 // been changed or deleted since this call.
 func (s *Server) WatchUser(mechanism, user string) (revoked func() bool) {
+	if mechanism == security.Plain { // It may be verified against the strongest stored credential.
+		for _, stored := range []string{security.ScramSHA256, security.ScramSHA512} {
+			if _, ok := s.scramCredential(stored, user); ok {
+				mechanism = stored
+			}
+		}
+	}
 	if mechanism != security.ScramSHA256 && mechanism != security.ScramSHA512 {
 		return func() bool { return false } // Other credentials change only with a restart.
 	}

@@ -146,10 +146,7 @@ chmod 755 /usr/local/sbin/minikafka`)
 	p.expect("minikafka generate server other --hosts kafka1; scp other kafka1:; ssh kafka1 sh other/kafka1/install.sh",
 		"belongs to another installation")
 
-	// Without any user, the node creates the generated ones again.
-	p.expect("minikafka user delete shop node admin; ssh kafka1 systemctl restart minikafka; "+
-		"minikafka cluster health --wait 2m", "Cluster is healthy")
-	p.expect("cat /var/log/minikafka.log", "created the configured SCRAM users")
+	p.expect("minikafka user delete node", "the nodes authenticate to each other as this user")
 
 	// Replacing topics needs --start-over, unless they are all internal.
 	p.expect("ssh kafka1 sh kafka1/install.sh --start-over", "Cluster is healthy")

@@ -217,6 +217,9 @@ func (s *serverFlags) securityNotes(servers string) (lines []string) {
 		lines = append(lines, "Log in as "+s.loginName+", with its password in place of PASSWORD. Clients use "+
 			s.clientProtocol()+" with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.")
 	}
+	if s.hasDefaultACLRules {
+		lines = append(lines, s.loginName+" is a super user. Other users may use any resource until it has an ACL.")
+	}
 	switch protocol := s.clientProtocol(); {
 	case protocol == "SASL_PLAINTEXT" && s.inContainer:
 		lines = append(lines, "To log in to the console and the schema registry from the container's host, add --tls.")

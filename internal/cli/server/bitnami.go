@@ -12,6 +12,7 @@ import (
 
 	"minikafka/internal/lib/optionalfile"
 	"minikafka/internal/server/security"
+	"minikafka/internal/spec/userspec"
 )
 
 // bitnamiCredential is a SASL username and password.
@@ -223,47 +224,39 @@ func (e *imageEnv) configureBitnamiListener(name string, c bitnamiSASL) error {
 	) {
 		key := prefix + strings.ToLower(mechanism) + ".sasl.jaas.config"
 		entry := security.JAASEntry{Options: map[string]string{}}
-		users := accepted
-		switch {
-		case mechanism != loginMechanism:
-		case login.password != "":
+		hasLogin := mechanism == loginMechanism && login.password != ""
+		hasOwnJAAS := hasJAASFile || e.get(key) != ""
+		if hasLogin {
 			entry.Options["username"] = login.user
 			entry.Options["password"] = login.password
-			users = append(slices.Clone(users), login)
-		case !hasJAASFile && e.get(key) == "":
+		} else if mechanism == loginMechanism && !hasOwnJAAS {
 			return fmt.Errorf("listener %s uses SASL between nodes; set %s, which has no default in this image",
 				name, loginVariable)
 		}
-		entry.Module = e.addBitnamiUsers(mechanism, users, entry.Options)
-		if entry.Module != "" && !hasJAASFile {
-			e.setDefault(key, entry.String())
+		switch {
+		case mechanism == security.Plain && !hasOwnJAAS:
+			entry.Module = plainLoginModule
+			if hasLogin { // Nodes connect before they have loaded the stored users.
+				entry.Options["user_"+login.user] = login.password
+			}
+			if len(accepted) > 0 {
+				entry.Module = userspec.StoredUsersModule
+			}
+		case mechanism == security.ScramSHA256 || mechanism == security.ScramSHA512:
+			entry.Module = "org.apache.kafka.common.security.scram.ScramLoginModule"
+			if hasLogin {
+				e.passwords[login.user] = login.password
+			}
+		default:
+			continue
 		}
-		if len(accepted) > 0 && strings.HasPrefix(mechanism, "SCRAM-") {
-			// The nodes' users may be configured only on other nodes.
-			e.knownUsers = []string{c.interBroker.user, c.controller.user}
+		for _, client := range accepted {
+			// The default names of a client and of the nodes are the same, and the nodes must be able to log in.
+			e.passwords[client.user] = cmp.Or(e.passwords[client.user], client.password)
+		}
+		if !hasJAASFile {
+			e.setDefault(key, entry.String())
 		}
 	}
 	return nil
-}
-
-// addBitnamiUsers adds users to the JAAS options for PLAIN, or to the initial users for SCRAM. It
-// returns the mechanism's login module, or "" for other mechanisms.
-func (e *imageEnv) addBitnamiUsers(mechanism string, users []bitnamiCredential, options map[string]string) string {
-	switch mechanism {
-	case security.Plain:
-		for _, u := range users {
-			options["user_"+u.user] = u.password
-		}
-		return "org.apache.kafka.common.security.plain.PlainLoginModule"
-	case security.ScramSHA256, security.ScramSHA512:
-		for _, u := range users {
-			if user := fmt.Sprintf(
-				`%s=[name="%s",password="%s"]`, mechanism, u.user, u.password,
-			); !slices.Contains(e.users, user) {
-				e.users = append(e.users, user)
-			}
-		}
-		return "org.apache.kafka.common.security.scram.ScramLoginModule"
-	}
-	return ""
 }

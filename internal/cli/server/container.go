@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -126,7 +127,8 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 		}
 	}
 	s.environ, s.published = e.environ(), e.published
-	s.users, s.knownUsers = append(s.users, e.users...), e.knownUsers
+	maps.Copy(e.passwords, s.passwords) // Those of --user take precedence.
+	s.passwords = e.passwords
 	sources.Environ, sources.Overrides = s.environ, append(slices.Clone(sources.Overrides), e.overrides()...)
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
 		sources.File = nil // The image's placeholder file must not disable the image's defaults.

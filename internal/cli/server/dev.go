@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -20,6 +21,7 @@ import (
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/nosync"
 	"minikafka/internal/server/security"
+	"minikafka/internal/spec/userspec"
 	"minikafka/protocol"
 )
 
@@ -50,8 +52,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
 	own.StringArrayVar(&s.topics, "topic", nil, "create a missing topic, as NAME or NAME:PARTITIONS (repeatable)")
-	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in; the "+
-		"controller port, the control port, health probes and local scrapes of /metrics need no login (repeatable)")
+	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in; "+
+		"the first is a super user; the controller port, the control port, health probes and local scrapes of /metrics need no login (repeatable)")
 	own.BoolVar(&s.useTLS, "tls", false, "make all clients use TLS, with a CA that is generated in the data directory")
 	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
@@ -241,9 +243,7 @@ func (s *devFlags) newCluster(
 		return nil, err
 	}
 	c := &devCluster{isTemporary: slices.Equal(config.Get(base, config.LogDirs), []string{s.output.tempDir})}
-	c.authority = s.authority
-	c.passwords, err = s.requireLogin(base)
-	if err != nil {
+	if err := s.requireLogin(base); err != nil {
 		return nil, err
 	}
 	kit, testClock := s.newTestKit(), clock.NewOffsetClock()
@@ -345,32 +345,34 @@ const (
 	plainLoginModule  = "org.apache.kafka.common.security.plain.PlainLoginModule"
 )
 
-// requireLogin applies --user: the listener requires SASL, and the nodes authenticate to each other as the
-// first user. It returns the passwords, by user name, that must be stored after the start.
-func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) {
+// devNodeUser is the user as which the nodes of the development mode authenticate to each other. It is in no
+// way tied to --user, so that deleting a user or changing its ACLs cannot stop replication.
+const devNodeUser = "minikafka-node"
+
+// requireLogin applies --user: the listener requires SASL, and ACLs are enforced.
+func (s *devFlags) requireLogin(base *config.Values) error {
 	if len(s.logins) == 0 {
-		return nil, nil //nolint:nilnil // There are no passwords.
+		return nil
 	}
 	if base.IsSet(protocolMapConfig) {
-		return nil, fmt.Errorf("--user cannot be combined with %s; use --add-scram instead", protocolMapConfig)
+		return fmt.Errorf("--user cannot be combined with %s; use --add-scram instead", protocolMapConfig)
 	}
 	s.loginName, _, _ = strings.Cut(s.logins[0], ":")
-	plain := security.JAASEntry{Module: plainLoginModule, Options: map[string]string{}}
-	passwords := map[string]string{}
+	s.passwords = map[string]string{}
 	for _, login := range slices.Backward(s.logins) {
 		name, password, _ := strings.Cut(login, ":")
 		if name == "" || password == "" || strings.Contains(login, `"`) || config.HasPlaceholder(login) {
-			return nil, fmt.Errorf("invalid --user %q: expected NAME:PASSWORD, without double quotes or ${...}", name)
+			return fmt.Errorf("invalid --user %q: expected NAME:PASSWORD, without double quotes or ${...}", name)
 		}
-		plain.Options["username"], plain.Options["password"], plain.Options["user_"+name] = name, password, password
-		if isFormatted(s.nodeDir(1)) { // --add-scram applies only to a new cluster.
-			passwords[name] = password
-			continue
+		if name == devNodeUser || strings.Contains(name, ";") { // super.users has no escape for its separator.
+			return fmt.Errorf("invalid --user %q: the name must not be %s or contain a semicolon", name, devNodeUser)
 		}
-		for _, mechanism := range []string{security.ScramSHA256, security.ScramSHA512} {
-			s.users = append(s.users, fmt.Sprintf(`%s=[name="%s",password="%s"]`, mechanism, name, password))
-		}
+		s.passwords[name] = password
 	}
+	nodePassword := rand.Text()
+	plain := security.JAASEntry{Module: userspec.StoredUsersModule, Options: map[string]string{
+		"username": devNodeUser, "password": nodePassword, "user_" + devNodeUser: nodePassword,
+	}}
 	defaults := map[string]string{
 		// The listener keeps its name, so that --listen and advertised.listeners still apply.
 		protocolMapConfig:                                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -379,7 +381,30 @@ func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) 
 		"sasl.mechanism.inter.broker.protocol":           "PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config": plain.String(),
 	}
+	s.enableACLs(base, defaults)
 	maps.Copy(defaults, s.defaults)
 	s.defaults = defaults
-	return passwords, nil
+	return nil
+}
+
+// enableACLs adds an authorizer that denies nothing until a resource has an ACL. The first user is a super user,
+// so that no ACL can lock everyone out. Authorizer configs that are set in base keep their meaning.
+func (s *devFlags) enableACLs(base *config.Values, defaults map[string]string) {
+	authorizer := config.AuthorizerClassName.Name()
+	hasOwnRules := base.IsSet(config.SuperUsers) || base.IsSet(config.AllowEveryoneIfNoACLFound)
+	if !base.IsSet(authorizer) {
+		defaults[authorizer] = security.StandardAuthorizer
+		defaults[config.AllowEveryoneIfNoACLFound] = "true"
+		s.hasDefaultACLRules = !hasOwnRules
+	}
+	superUsers := []string{"User:" + devNodeUser}
+	if s.hasNodeDirs { // Only the controller listener has anonymous clients.
+		superUsers = append(superUsers, security.Anonymous)
+	}
+	if configured, _ := base.Static(config.SuperUsers); hasOwnRules {
+		superUsers = append(superUsers, configured)
+	} else {
+		superUsers = append(superUsers, "User:"+s.loginName)
+	}
+	s.overrides = append(slices.Clone(s.overrides), config.SuperUsers+"="+strings.Join(superUsers, ";"))
 }

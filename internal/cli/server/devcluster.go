@@ -2,12 +2,10 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -16,11 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-
 	"minikafka/broker"
-	"minikafka/internal/admin"
 	"minikafka/internal/lib/loopback"
 )
 
@@ -104,10 +98,6 @@ type devCluster struct {
 	kit *broker.TestKit
 	// hasDefaultTestAPI is true if no config has enabled the test API, which then needs unsecured nodes.
 	hasDefaultTestAPI bool
-	// passwords maps user names to the SCRAM passwords that Start stores.
-	passwords map[string]string
-	// authority is nil without --tls.
-	authority *devAuthority
 	// isTemporary is true if the data is removed after Stop, which therefore needs no controlled shutdown.
 	isTemporary bool
 }
@@ -128,38 +118,10 @@ func (c *devCluster) Start(ctx context.Context) (err error) {
 			err = c.nodes[i].broker.CreateTopics(ctx)
 		}
 	}
-	if err == nil {
-		err = c.storePasswords(ctx)
-	}
 	if err != nil {
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
 		return errors.Join(err, c.Stop(stopCtx))
-	}
-	return nil
-}
-
-// storePasswords sets each user's SCRAM credentials. It logs in with PLAIN, whose passwords are configs.
-func (c *devCluster) storePasswords(ctx context.Context) error {
-	for name, password := range c.passwords {
-		// The advertised address may be unreachable from here.
-		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-			address := c.nodes[0].broker.BoundAddress("PLAINTEXT").String()
-			if c.authority == nil {
-				return new(net.Dialer).DialContext(ctx, network, address)
-			}
-			dialer := tls.Dialer{Config: c.authority.ClientConfig()}
-			dialer.Config.ServerName = loopback.Host
-			return dialer.DialContext(ctx, network, address)
-		}
-		client, err := kgo.NewClient(kgo.Dialer(dial), kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism()))
-		if err == nil {
-			_, err = admin.NewCluster(client).SetPassword(ctx, name, password)
-			client.Close()
-		}
-		if err != nil {
-			return fmt.Errorf("failed to store the password of --user %s: %w", name, err)
-		}
 	}
 	return nil
 }

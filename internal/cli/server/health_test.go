@@ -113,8 +113,7 @@ func TestGroupCheckDoesNotFailAuthentication(t *testing.T) {
 	require.NotContains(t, log, "request rejected")
 
 	dev := devFlags{logins: []string{"alice:secret"}}
-	_, err := dev.requireLogin(v)
-	require.NoError(t, err)
+	require.NoError(t, dev.requireLogin(v))
 	log, problem = check(dev.defaults)
 	require.NoError(t, problem)
 	require.NotContains(t, log, "before SASL handshake")

@@ -27,14 +27,14 @@ type imageEnv struct {
 	// explicit holds the configs that the user set in the file, the environment or an override.
 	explicit map[string]string
 	derived  map[string]string // configs that result from the translation
-	users    []string          // SCRAM users of a new cluster, in --add-scram syntax
-	// knownUsers is the value for broker.Options. It is set only if Bitnami's variables list SCRAM clients.
-	knownUsers []string
-	published  map[string]broker.PublishedAddress // See broker.Options.Published.
+	// passwords holds the users of Bitnami's variables; see broker.Options.Logins.
+	passwords map[string]string
+	published map[string]broker.PublishedAddress // See broker.Options.Published.
 }
 
 func newImageEnv(root string, environ []string) *imageEnv {
 	e := &imageEnv{root: root, vars: map[string]string{}, derived: map[string]string{}}
+	e.passwords = map[string]string{}
 	e.published = map[string]broker.PublishedAddress{}
 	// serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.
 	serviceLinkPattern := regexp.MustCompile(

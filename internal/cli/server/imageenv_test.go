@@ -9,6 +9,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/security"
+	"minikafka/internal/spec/userspec"
 )
 
 // loadImageEnv translates and loads a space-separated environment.
@@ -63,15 +64,14 @@ func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 			" KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=3 KAFKA_CONTROLLER_USER=c KAFKA_CONTROLLER_PASSWORD=4")
 	require.Empty(t, warnings.Unknown)
 	for listener, want := range map[string]string{
-		"client":     `user_a="1" user_b="2";`,
-		"internal":   `password="3" user_a="1" user_b="2" user_i="3" username="i";`,
-		"controller": `password="4" user_c="4" username="c";`,
+		"client":     userspec.StoredUsersModule + ` required;`,
+		"internal":   userspec.StoredUsersModule + ` required password="3" user_i="3" username="i";`,
+		"controller": plainLoginModule + ` required password="4" user_c="4" username="c";`,
 	} {
 		got, _ := v.Raw("listener.name." + listener + ".plain.sasl.jaas.config")
-		require.Equal(t, "org.apache.kafka.common.security.plain.PlainLoginModule required "+want, got)
+		require.Equal(t, want, got)
 	}
-	require.Len(t, e.users, 4, "two clients with two SCRAM mechanisms")
-	require.NotEmpty(t, e.knownUsers, "stored users that the variables omit must be reported")
+	require.Equal(t, map[string]string{"a": "1", "b": "2"}, e.passwords)
 }
 
 func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
@@ -88,7 +88,7 @@ func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
 	}
 	_, v, _ := loadImageEnv(t, root, credentials+option+generated)
 	client, _ := v.Raw("listener.name.client.plain.sasl.jaas.config")
-	require.Contains(t, client, `user_a="1"`)
+	require.Contains(t, client, userspec.StoredUsersModule)
 	require.Empty(t, jaasFile(credentials+option+generated))
 	require.Empty(t, jaasFile(option+generated), "no listener uses SASL")
 	require.Equal(t, generated, jaasFile(bitnamiSASLListeners+option+generated), "nothing else supplies credentials")

@@ -14,7 +14,7 @@ import (
 // used in config keys.
 func loginModuleMechanisms(module string) []string {
 	switch module[strings.LastIndexByte(module, '.')+1:] {
-	case "PlainLoginModule":
+	case "PlainLoginModule", "StoredUsersLoginModule":
 		return []string{"plain"}
 	case "ScramLoginModule":
 		return []string{"scram-sha-256", "scram-sha-512"}

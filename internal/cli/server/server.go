@@ -71,9 +71,9 @@ type serverFlags struct {
 	inContainer      bool    // whether the variables of other Kafka images apply
 	mounts           []mount // the container's mounts; nil outside a container
 	// redpanda is nil unless the container's deployment was written for Redpanda's image.
-	redpanda   *redpanda.Node
-	knownUsers []string                           // See broker.Options.KnownUsers.
-	published  map[string]broker.PublishedAddress // See broker.Options.Published.
+	redpanda  *redpanda.Node
+	passwords map[string]string                  // See broker.Options.Logins.
+	published map[string]broker.PublishedAddress // See broker.Options.Published.
 	// describesDevMode is true if inheritContainerConfig has copied the flags of the development mode.
 	describesDevMode bool
 	// usesImageDefaults is true if the image runs a node without a config file or a quorum. Set by readConfig.
@@ -85,6 +85,8 @@ type serverFlags struct {
 	useTLS    bool          // Set by --tls or MINIKAFKA_TLS.
 	authority *devAuthority // The CA for useTLS; nil until the node is about to start.
 	loginName string        // The first --user, or "".
+	// hasDefaultACLRules is true if --user has chosen all configs of the authorizer.
+	hasDefaultACLRules bool
 
 	output serverOutput // Set by startOutput.
 }
@@ -100,7 +102,7 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	f.StringArrayVar(&s.features, "feature", strings.Fields(os.Getenv(featuresEnv)),
 		"feature level of a new cluster, as name=level (like kafka-storage format); also read from "+featuresEnv)
 	f.StringArrayVar(&s.users, "add-scram", nil,
-		"SCRAM user of a new cluster, or of a single node that accepts only SCRAM and has no user, "+
+		"SCRAM user, created or changed when its entry changes, "+
 			"as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
 	f.StringVar(&s.dataDir, "data-dir", defaultDataDir, "data directory to use if log.dirs is not set")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
@@ -197,7 +199,7 @@ func (s *serverFlags) brokerOptions(
 		Config:            values,
 		Version:           s.version,
 		ClusterID:         s.clusterID(values),
-		KnownUsers:        s.knownUsers,
+		Logins:            s.passwords,
 		Published:         s.published,
 		IsOpenByChoice:    strings.EqualFold(lookupEnv(s.environ, consoleWriteEnv), "true"),
 		Logger:            log,

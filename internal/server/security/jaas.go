@@ -16,15 +16,15 @@ import (
 var ErrInvalidResolvedJAAS = errors.New("invalid JAAS configuration after resolving config provider references; " +
 	"check the syntax, enclose each reference in double quotes, and escape quotes and backslashes in its value")
 
-// JAASEntry is one JAAS login module with its options. The module's class name is only a label; no
-// class is loaded.
+// JAASEntry is one JAAS login module with its options. No class is loaded, and any module name other than
+// userspec.StoredUsersModule is only a label.
 type JAASEntry struct {
 	Module  string
 	Options map[string]string
 }
 
-// plainUsers returns the SASL/PLAIN passwords by username, from the user_NAME="password" options.
-func (l JAASEntry) plainUsers() map[string]string {
+// PlainUsers returns the SASL/PLAIN passwords by username, from the user_NAME="password" options.
+func (l JAASEntry) PlainUsers() map[string]string {
 	users := map[string]string{}
 	for option, value := range l.Options {
 		if name, ok := strings.CutPrefix(option, "user_"); ok {

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/userspec"
 )
 
 // SASLServer is the server side of one SASL authentication exchange.
@@ -26,9 +27,10 @@ type Identity struct {
 	Expires            time.Time // Credential expiry; zero if it never expires.
 	TokenAuthenticated bool      // Authenticated with a delegation token.
 	TokenID            string    // ID of that delegation token.
-	// StoredKey identifies the SCRAM credential that the user authenticated with. It is nil for
-	// other mechanisms and for delegation tokens.
-	StoredKey []byte
+	// StoredKey identifies the SCRAM credential that verified the password, and StoredMechanism is
+	// its mechanism. They are empty for the users of a JAAS config and for tokens.
+	StoredKey       []byte
+	StoredMechanism string
 }
 
 // ClaimedUser returns the username or token ID that the client sent in an exchange, or "" if it is
@@ -161,8 +163,12 @@ func newSASLServerFactory(
 		if err != nil {
 			return nil, err
 		}
-		passwords := jaas.plainUsers()
-		return func() SASLServer { return &plainServer{passwords: passwords} }, nil
+		passwords := jaas.PlainUsers()
+		var stored *storedPasswords
+		if jaas.Module == userspec.StoredUsersModule {
+			stored = newStoredPasswords(sources.Users)
+		}
+		return func() SASLServer { return &plainServer{passwords: passwords, stored: stored} }, nil
 	case ScramSHA256, ScramSHA512:
 		return newScramServerFactory(name, sources), nil
 	case OAuthBearer:
@@ -199,6 +205,22 @@ func FindJAASEntry(v *config.Values, listener, mechanism string) (JAASEntry, err
 		return JAASEntry{}, fmt.Errorf("%s: %w", name, err)
 	}
 	return jaas, nil
+}
+
+// NodeScramUsers returns the SCRAM users that a node authenticates as to other nodes. It ignores invalid
+// configs, because they fail the startup.
+func NodeScramUsers(v *config.Values) (names []string) {
+	for _, l := range config.InterNodeListeners(v) {
+		mechanism := config.Get(v, config.SaslMechanismInterBrokerProtocol)
+		if l.Name == config.ControllerListener(v) {
+			mechanism = config.Get(v, config.SaslMechanismControllerProtocol)
+		}
+		login, _ := FindJAASEntry(v.StaticOnly(), l.Name, mechanism)
+		if _, password := login.Identity(mechanism); l.Protocol.UsesSASL() && password != "" {
+			names = append(names, login.Options["username"])
+		}
+	}
+	return names
 }
 
 // SASLClient is the client side of a SASL exchange between nodes. Call it with an empty message to

@@ -11,7 +11,8 @@ import (
 // NUL password.
 type plainServer struct {
 	passwords map[string]string
-	user      string // The username that the client sent.
+	stored    *storedPasswords // Nil unless the JAAS entry has userspec.StoredUsersModule.
+	user      string           // The username that the client sent.
 }
 
 func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
@@ -25,6 +26,22 @@ func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	user := parts[1]
 	password := parts[2]
 	p.user = user
+	identity := p.verify(user, password)
+	switch {
+	case user == "":
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: username not specified"}
+	case password == "":
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: password not specified"}
+	case identity == nil:
+		return nil, nil, &AuthenticationError{Message: "Authentication failed: Invalid username or password"}
+	case authzID != "" && authzID != user:
+		return nil, nil, errAuthzIDMismatch
+	}
+	return []byte{}, identity, nil
+}
+
+// verify returns nil unless password is that of user.
+func (p *plainServer) verify(user, password string) *Identity {
 	expected, known := p.passwords[user]
 	// Compare fixed-length hashes, so that timing reveals neither the password nor whether the user
 	// exists.
@@ -32,14 +49,10 @@ func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	wantHash := sha256.Sum256([]byte(expected))
 	matches := subtle.ConstantTimeCompare(gotHash[:], wantHash[:]) == 1
 	switch {
-	case user == "":
-		return nil, nil, &AuthenticationError{Message: "Authentication failed: username not specified"}
-	case password == "":
-		return nil, nil, &AuthenticationError{Message: "Authentication failed: password not specified"}
-	case !known || !matches:
-		return nil, nil, &AuthenticationError{Message: "Authentication failed: Invalid username or password"}
-	case authzID != "" && authzID != user:
-		return nil, nil, errAuthzIDMismatch
+	case known && matches:
+		return &Identity{Name: user}
+	case p.stored != nil:
+		return p.stored.verify(user, password)
 	}
-	return []byte{}, &Identity{Name: user}, nil
+	return nil
 }

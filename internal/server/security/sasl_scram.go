@@ -34,6 +34,7 @@ var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, S
 // headers, but the scram library does. The server therefore runs two conversations with the same
 // nonce: with the header as sent, and without the authorization ID.
 type scramServer struct {
+	mechanism       string
 	newConversation func(scram.CredentialLookup) *scram.ServerConversation
 	users           func(name string) ScramCredential
 	tokens          func(id string) (ScramCredential, *Identity)
@@ -76,7 +77,8 @@ func newScramServerFactory(mechanism string, sources CredentialSources) func() S
 	return func() SASLServer {
 		nonce := rand.Text()
 		return &scramServer{
-			users: users,
+			mechanism: mechanism,
+			users:     users,
 			tokens: func(id string) (ScramCredential, *Identity) {
 				return delegationTokenCredential(mechanism, sources.Token, id)
 			},
@@ -118,7 +120,9 @@ func (s *scramServer) Next(message []byte) ([]byte, *Identity, error) {
 	case s.tokenAuth:
 		return []byte(response), s.tokenOwner, nil
 	}
-	return []byte(response), &Identity{Name: conversation.Username(), StoredKey: s.credential.StoredKey}, nil
+	return []byte(response), &Identity{
+		Name: conversation.Username(), StoredKey: s.credential.StoredKey, StoredMechanism: s.mechanism,
+	}, nil
 }
 
 func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {

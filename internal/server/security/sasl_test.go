@@ -9,6 +9,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/userspec"
 )
 
 // The syntax and error messages follow Kafka's JaasConfig.
@@ -24,7 +25,7 @@ func TestParseJAASConfigMatchesKafka(t *testing.T) {
 		"user_a.b": "",
 		"é":        "\t",
 	}, jaas.Options)
-	require.Equal(t, map[string]string{"*": `p"w`, "a.b": ""}, jaas.plainUsers())
+	require.Equal(t, map[string]string{"*": `p"w`, "a.b": ""}, jaas.PlainUsers())
 	for text, wantErr := range map[string]string{
 		"":                                   "Login module not specified",
 		"Module;":                            "control flag not specified",
@@ -182,4 +183,31 @@ func FuzzSASL(f *testing.F) {
 			t.Fatalf("%q authenticated without the password", identity.Name)
 		}
 	})
+}
+
+func TestPlainVerifiesStoredPasswordsOnlyWithOwnModule(t *testing.T) {
+	stored := scramUsers(t)
+	m, err := NewMechanisms(config.New(map[string]string{
+		"sasl.enabled.mechanisms":                  "PLAIN",
+		"listener.name.ext.plain.sasl.jaas.config": userspec.StoredUsersModule + ` required user_node="pw";`,
+	}), "EXT", CredentialSources{Users: func(mechanism, user string) (ScramCredential, bool) {
+		return stored(mechanism, user)
+	}})
+	require.NoError(t, err)
+	accepts := func(m *Mechanisms, user, password string) bool {
+		identity, _ := m.VerifyPassword(user, password)
+		return identity != nil
+	}
+	for range 2 { // The second round uses the cache.
+		require.True(t, accepts(m, "node", "pw"))
+		require.True(t, accepts(m, "alice", "alice-secret"))
+		require.True(t, accepts(m, "a,b", "x,y"))
+		require.False(t, accepts(m, "alice", "x,y"))
+		require.False(t, accepts(m, "unknown", "alice-secret"))
+	}
+	_, _, err = newTestMechanisms(t).NewServer(Plain).Next([]byte("\x00a,b\x00x,y"))
+	require.Error(t, err, "Kafka's module accepts no SCRAM user")
+
+	stored = func(string, string) (c ScramCredential, ok bool) { return c, false }
+	require.False(t, accepts(m, "alice", "alice-secret"))
 }

@@ -10,18 +10,20 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/userspec"
 )
 
 // Patterns for the --add-scram argument of kafka-storage.
 //
 //nolint:gochecknoglobals // read-only
 var (
-	addScramPattern       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
+	addScramPattern       = lazyRegexp(`(?s)^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
 	addScramOptionPattern = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
 )
 
@@ -30,6 +32,25 @@ var (
 // may replace password. Errors never include the password.
 func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	return deriveScramCredential(text, nil)
+}
+
+// PairedScramUsers returns the --add-scram arguments that give a user one password for both mechanisms.
+func PairedScramUsers(name, password string) (users []string, _ error) {
+	if strings.Contains(name+password, `"`) { // The syntax has no escape for it.
+		return nil, fmt.Errorf("user %q: the name and the password must not contain double quotes", name)
+	}
+	for _, mechanism := range []string{ScramSHA256, ScramSHA512} {
+		salt := base64.StdEncoding.EncodeToString(userspec.PairedSalt([]byte(rand.Text())))
+		users = append(users, fmt.Sprintf(`%s=[name="%s",password="%s",salt=%s]`, mechanism, name, password, salt))
+	}
+	return users, nil
+}
+
+// HasDefaultSalt reports whether c has the kind of salt that an --add-scram argument without one gets. Kafka's
+// tools and the clients make other salts, so such a credential has not been changed through the API.
+func HasDefaultSalt(c *metadata.UserScramCredentialRecord) bool {
+	const randTextLength, randTextAlphabet = 26, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
+	return len(c.Salt) == randTextLength && strings.Trim(string(c.Salt), randTextAlphabet) == ""
 }
 
 // ScramUpsertion is like ParseScramUser, but returns the entry of a request that creates the user.

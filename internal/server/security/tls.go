@@ -22,7 +22,9 @@ func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config,
 	if len(c.Certificates) == 0 {
 		return nil, errors.New("TLS requires a certificate: set ssl.keystore.location and ssl.keystore.password, or configure a keystore with ssl.keystore.type=PEM")
 	}
-	c.ClientCAs = trust.roots
+	// Without a truststore, Go and Java accept the client certificates of every system CA. CheckClientTrust
+	// rejects that configuration, but one that is already in the metadata log must be applied.
+	c.ClientCAs = cmp.Or(trust.roots, x509.NewCertPool())
 	switch clientAuth {
 	case "required":
 		c.ClientAuth = tls.RequireAndVerifyClientCert
@@ -30,6 +32,23 @@ func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config,
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	return c, nil
+}
+
+// CheckClientTrust returns an error if a listener or the HTTP server asks for client certificates, but has no
+// truststore to verify them with.
+func CheckClientTrust(v *config.Values) error {
+	listeners, _ := config.BoundListeners(v) // Loading the config has validated them.
+	for _, l := range append(listeners, config.Listener{Name: config.HTTPSListener, Protocol: config.SASLSSL}) {
+		view := v.Listener(l.Name, "")
+		hasTruststore := config.Get(view, config.SSLTruststoreLocation) != "" ||
+			config.Get(view, config.SSLTruststoreCertificates) != ""
+		if auth := config.ClientAuth(v, l); l.Protocol.UsesTLS() && auth != "none" && !hasTruststore {
+			return fmt.Errorf("listener %s has ssl.client.auth=%s but no truststore, so anyone with a certificate "+
+				"of a public CA could log in; set ssl.truststore.location to a file with your clients' CA "+
+				"(and ssl.truststore.type=PEM for a PEM file)", l.Name, auth)
+		}
+	}
+	return nil
 }
 
 // ClientTLS returns the TLS configuration for connecting to host, a DNS name or IP address. An

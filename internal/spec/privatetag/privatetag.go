@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/sharestats"
+	"minikafka/internal/spec/userspec"
 )
 
 // The administrative extensions. handlers/extensiontable.go gives their ACLs and limits.
@@ -44,6 +45,10 @@ const (
 	// DisconnectedMembers is a field of a DescribeGroups request without groups. The request is the ID of a group
 	// of any type. The response has the field if the broker coordinates the group and the client may describe it.
 	DisconnectedMembers Call[string, []groupmember.Disconnected] = 10_205
+
+	// JAASUsers is a field of DescribeCluster. The response maps each user that a JAAS config of the broker defines
+	// for PLAIN to the names of its listeners. No request can change or delete such a user.
+	JAASUsers Call[userspec.JAASQuery, map[string][]string] = 10_208
 
 	// WallClock is a field of ApiVersions. The response is the node's time in Unix ms.
 	WallClock Call[Empty, int64] = 10_230
