@@ -25,7 +25,8 @@ var (
 		"IP addresses or CIDR ranges of the reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted.",
 		hiddenUnlessSet)
 	HTTPRemoteConsoleEnable = boolKey(extensionPrefix+"http.remote.console.enable", false,
-		"Whether other hosts can use the console of a node that has TLS, SASL or an authorizer. They must log in over HTTPS.",
+		"Whether other hosts can use the console. With TLS, SASL or an authorizer, they must log in over HTTPS. "+
+			"Without them, a development broker and minikafka.http.anonymous.write.enable imply it.",
 		hiddenUnlessSet)
 	HTTPAnonymousConsoleEnable = boolKey(extensionPrefix+"http.anonymous.console.enable", false,
 		"Whether local clients can use the console without a login on a node that has TLS, SASL or an authorizer. "+

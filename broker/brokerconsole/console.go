@@ -327,7 +327,21 @@ func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r
 		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
 			"log in, or connect from the broker host via localhost (for example with ssh -L 9580:127.0.0.1:8080)")
 	}
+	if !isRemoteConsoleEnabled(v) {
+		return fmt.Errorf("the console serves only the broker host; connect via localhost (for example with "+
+			"ssh -L 9580:127.0.0.1:8080), or set %s=true to let anyone who reaches this port read all records",
+			config.HTTPRemoteConsoleEnable.Name())
+	}
 	return nil
+}
+
+// isRemoteConsoleEnabled reports whether other hosts may use the console of a node without TLS, SASL or an
+// authorizer. A server needs an opt-in, because a firewall may open its HTTP port to hosts that only read metrics.
+func isRemoteConsoleEnabled(v *config.Values) bool {
+	if v.IsSet(config.HTTPRemoteConsoleEnable.Name()) {
+		return config.Get(v, config.HTTPRemoteConsoleEnable)
+	}
+	return v.IsDevelopmentBroker() || config.Get(v, config.HTTPAnonymousWriteEnable)
 }
 
 // authorizeAnonymousWrite returns an error unless r, which authorizeAnonymous has admitted, may make changes.
@@ -371,7 +385,7 @@ func WarnIfExposed(log *slog.Logger, o *broker.Options, b consoleNode) {
 		report = log.Info
 	}
 	l, err := consoleListener(v)
-	if err != nil || b.HTTPAddress() == "" {
+	if err != nil || b.HTTPAddress() == "" || !isRemoteConsoleEnabled(v) {
 		return
 	}
 	bound, ok := b.BoundAddress(l.Name).(*net.TCPAddr)

@@ -38,10 +38,25 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 		bound      string // bind address of the Kafka listener
 		httpAddr   string // local address that received the HTTP request
 		forwarded  string
+		isServer   bool // not a development broker
 		wantDenied bool
 		properties []string
 	}{
 		{name: "wildcard listener, remote client", from: remote, bound: all, httpAddr: wan},
+		{name: "server, local client", from: local, bound: all, httpAddr: loopback, isServer: true},
+		{name: "server, remote client", from: remote, bound: all, httpAddr: wan, isServer: true, wantDenied: true},
+		{
+			name: "server, remote console", from: remote, bound: all, httpAddr: wan, isServer: true,
+			properties: []string{"minikafka.http.remote.console.enable=true"},
+		},
+		{
+			name: "server, anonymous writes", from: remote, bound: all, httpAddr: wan, isServer: true,
+			properties: []string{anonymousWrite},
+		},
+		{
+			name: "remote console disabled", from: remote, bound: all, httpAddr: wan, wantDenied: true,
+			properties: []string{"minikafka.http.remote.console.enable=false"},
+		},
 		{name: "loopback listener, remote client", from: remote, bound: loopback, httpAddr: wan, wantDenied: true},
 		{name: "loopback listener, local client", from: local, bound: loopback, httpAddr: loopback},
 		{
@@ -99,7 +114,8 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 						"controller.quorum.bootstrap.servers": "127.0.0.1:3",
 						"listeners":                           "PLAINTEXT://:1",
 					},
-					Overrides: c.properties,
+					Overrides:     c.properties,
+					IsDevelopment: !c.isServer,
 				})
 			require.NoError(t, err)
 			if _, err = consoleListener(v); err == nil {

@@ -42,6 +42,9 @@ func TestConsoleWarningNamesExposedAddresses(t *testing.T) {
 		var out strings.Builder
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		WarnIfExposed(log, &broker.Options{Config: config.New(props)}, c.node)
+		require.Empty(t, out.String(), "a server's console is not exposed by default")
+		props[config.HTTPRemoteConsoleEnable.Name()] = "true"
+		WarnIfExposed(log, &broker.Options{Config: config.New(props)}, c.node)
 		require.Regexp(t, c.want, out.String(), c.node)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/web"
 )
 
 // startConsoleBehindProxy starts a broker, and returns a function that sends a request from a client address
@@ -57,8 +58,17 @@ const (
 	remoteClient   = "192.0.2.7"
 )
 
-func TestConsoleRefusalNamesAnonymousWriteConfig(t *testing.T) {
+func TestMetricsPortOfServerServesNoDataToRemoteClients(t *testing.T) {
 	send := startConsoleBehindProxy(t)
+	requests := append(web.ReadRoutes(), createTopic, "POST /api/v1/topics/t/export/protobuf")
+	for _, request := range requests {
+		require.Regexp(t, "^403 .*minikafka.http.remote.console.enable=true", send(remoteClient, request, "{}"), request)
+	}
+	require.Regexp(t, "^200 ", send(remoteClient, "GET /livez", ""))
+}
+
+func TestConsoleRefusalNamesAnonymousWriteConfig(t *testing.T) {
+	send := startConsoleBehindProxy(t, "minikafka.http.remote.console.enable=true")
 	require.Regexp(t, "^403 .*--override "+anonymousWrite, send(remoteClient, createTopic, `{"name":"t"}`))
 	require.Regexp(t, `^200 .*"readOnlyReason":".*`+anonymousWrite, send(remoteClient, "GET /api/v1/session", ""))
 
