@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net"
+	"time"
 
 	"minikafka/broker/internal/nodehealth"
 	"minikafka/internal/server/metadata"
@@ -27,6 +28,9 @@ func (b *Broker) AcceptsConnectionsFrom(ip string) bool { return b.network.Accep
 func (b *Broker) ClientTLSConfig(listener, host string) (*tls.Config, error) {
 	return b.network.ClientTLSConfig(listener, host)
 }
+
+// Now returns the time of Options.Clock, by which the node's sessions and tokens expire.
+func (b *Broker) Now() time.Time { return b.opts.Clock.Now() }
 
 // WatchUser returns a function that reports whether a user's credential for a SASL mechanism has
 // been changed or deleted since this call.

@@ -58,6 +58,7 @@ func consoleHandler(
 		}
 		return web.New(web.Options{
 			Logger:        log,
+			Now:           b.Now,
 			ReadOnly:      readOnly,
 			Registry:      registry,
 			NodeID:        config.Get(v, config.NodeID),

@@ -23,8 +23,6 @@ type DocumentedConfig struct {
 	Documentation string  `json:"documentation"`
 	// Choices lists all valid values. It is empty if the config is not a boolean or an enumeration.
 	Choices []string `json:"choices,omitempty"`
-	// CanLoseData is true if some change of the config can delete records.
-	CanLoseData bool `json:"canLoseData,omitempty"`
 }
 
 // TopicConfigs returns a topic's configs, sorted by name. It needs DESCRIBE_CONFIGS on the topic.
@@ -56,7 +54,6 @@ func (c *Cluster) documentedConfigs(
 			ReadOnly:      e.ReadOnly,
 			Documentation: stringOrEmpty(e.Documentation),
 			Choices:       configChoices(config.Lookup(scope, e.Name)),
-			CanLoseData:   canLoseData(scope, e.Name),
 		})
 	}
 	slices.SortFunc(list, func(a, b DocumentedConfig) int { return strings.Compare(a.Name, b.Name) })

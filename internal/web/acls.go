@@ -23,7 +23,9 @@ func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any
 	if errors.Is(err, kerr.SecurityDisabled) {
 		return aclsResponse{
 			listResponse[admin.ACL]{Items: []admin.ACL{}},
-			"ACLs are disabled because authorizer.class.name is not set. All clients have full access.",
+			"ACLs are disabled because authorizer.class.name is not set. All clients have full access. " +
+				"Start a development broker with --user NAME:PASSWORD, or set authorizer.class.name together with " +
+				"super.users; see docs/operations/security.md.",
 		}, nil
 	}
 	if err != nil {
@@ -45,12 +47,21 @@ func handleCreateACL(ctx context.Context, c *clusterClient, r *http.Request) (an
 	if err := decodeJSONBody(r, &acl); err != nil {
 		return nil, err
 	}
+	if err := c.CheckNewACLs(ctx, acl); err != nil {
+		return nil, err
+	}
 	return c.CreateACL(ctx, acl)
 }
 
 func handleDeleteACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var acl admin.ACL
 	if err := decodeJSONBody(r, &acl); err != nil {
+		return nil, err
+	}
+	if _, err := acl.ToCreation(); err != nil { // It also fills in the defaults.
+		return nil, err
+	}
+	if err := c.confirm(r, c.ACLDeletionEffects(ctx, acl)); err != nil {
 		return nil, err
 	}
 	return c.DeleteACL(ctx, acl)

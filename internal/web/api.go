@@ -111,10 +111,12 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		} else {
 			result, err = handle(ctx, client, r)
 			// Another broker may have handled the Kafka request, and audited it with this node's address.
-			c.audit(
-				clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error",
-				admin.ErrorMessage(err),
-			)
+			if !isSet(r, "check") {
+				c.audit(
+					clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error",
+					admin.ErrorMessage(err),
+				)
+			}
 		}
 		// The Kafka client reconnected with an outdated password.
 		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {
@@ -168,13 +170,28 @@ func writeResult(w http.ResponseWriter, status int, body any, gaps admin.Gaps) {
 	_, _ = w.Write(text) //nolint:gosec // The content type is JSON, which browsers do not render as HTML.
 }
 
+type errorResponse struct {
+	Error string `json:"error"`
+	// Effects is set if the change needs the caller's consent.
+	Effects admin.Effects `json:"effects,omitempty"`
+	// IsOutcomeUnknown is true if the change may have been made.
+	IsOutcomeUnknown bool `json:"outcomeUnknown,omitempty"`
+}
+
 func writeError(w http.ResponseWriter, err error) {
 	if errors.Is(err, admin.ErrNeedsForce) {
 		err = fmt.Errorf("%w; only the minikafka command can override this, with --force", err)
 	}
-	writeJSON(w, httpStatus(err), struct {
-		Error string `json:"error"`
-	}{admin.ErrorMessage(err)})
+	resp := errorResponse{Error: admin.ErrorMessage(err)}
+	if refused, ok := errors.AsType[*admin.RefusedError](err); ok {
+		resp.Error = describeRefusal(refused.Effects)
+		resp.Effects = refused.Effects
+	}
+	if errors.As(err, new(unknownOutcomeError)) {
+		resp.Error = "it is unknown whether the change was made: " + resp.Error
+		resp.IsOutcomeUnknown = true
+	}
+	writeJSON(w, httpStatus(err), resp)
 }
 
 // httpStatus returns the HTTP status code for err.

@@ -67,8 +67,19 @@ func expandUnits(configs map[string]*string) map[string]*string {
 // changedConfigsResponse omits the values, which can be secrets.
 type changedConfigsResponse struct {
 	Changed []string `json:"changed"`
-	// DataLoss explains how the change can delete records, if it can.
-	DataLoss string `json:"dataLoss,omitempty"`
+}
+
+// changeConfigs calls apply if the request accepts the effects.
+func (c *clusterClient) changeConfigs(r *http.Request, effects admin.Effects, apply func(*admin.Cluster) error) error {
+	if len(effects) > 0 { // Do not ask about a change that would fail.
+		if err := apply(c.dryRun()); err != nil {
+			return admin.MutationError(err, "")
+		}
+	}
+	if err := c.confirm(r, effects); err != nil {
+		return err
+	}
+	return admin.MutationError(apply(c.Cluster), "")
 }
 
 func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -77,8 +88,10 @@ func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Req
 		return nil, err
 	}
 	topic := r.PathValue("topic")
-	resp := changedConfigsResponse{change.Names(), c.TopicConfigDataLoss(ctx, topic, change)}
-	return resp, admin.MutationError(c.ChangeTopicConfigs(ctx, topic, change), "")
+	err = c.changeConfigs(r, c.TopicConfigEffects(ctx, topic, change), func(cluster *admin.Cluster) error {
+		return cluster.ChangeTopicConfigs(ctx, topic, change)
+	})
+	return changedConfigsResponse{change.Names()}, err
 }
 
 // handleChangeBrokerConfigs changes one broker's configs, or the cluster-wide defaults if the
@@ -96,6 +109,8 @@ func handleChangeBrokerConfigs(ctx context.Context, c *clusterClient, r *http.Re
 		}
 		brokers = append(brokers, id)
 	}
-	resp := changedConfigsResponse{change.Names(), c.BrokerConfigDataLoss(ctx, change, brokers...)}
-	return resp, admin.MutationError(c.ChangeBrokerConfigs(ctx, change, brokers...), "")
+	err = c.changeConfigs(r, c.BrokerConfigEffects(ctx, change, brokers...), func(cluster *admin.Cluster) error {
+		return cluster.ChangeBrokerConfigs(ctx, change, brokers...)
+	})
+	return changedConfigsResponse{change.Names()}, err
 }

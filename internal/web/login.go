@@ -94,16 +94,29 @@ func (c *Console) touchSession(r *http.Request) *session {
 	if err != nil {
 		return nil
 	}
+	now := c.now()
 	c.sessions.mu.Lock()
-	defer c.sessions.mu.Unlock()
 	s := c.sessions.byID[cookie.Value]
 	if s == nil || !sameHost(s.host, clientHost(r)) {
+		c.sessions.mu.Unlock()
 		return nil
 	}
-	s.lastUsed = time.Now()
-	s.resetExpiry()
+	// The timer alone would miss the time for which the host was suspended.
+	isIdle := now.Sub(s.lastUsed) >= sessionIdleTimeout && !s.inUse()
+	hasExpired := isIdle || now.Sub(s.createdAt) >= sessionMaxLifetime
+	if !hasExpired {
+		s.resetExpiry(now)
+	}
+	c.sessions.mu.Unlock()
+	if hasExpired {
+		c.closeSession(cookie.Value, reasonExpired)
+		return nil
+	}
 	return s
 }
+
+// now returns the time without its monotonic reading, which stands still while the host is suspended.
+func (c *Console) now() time.Time { return c.opts.Now().Round(0) }
 
 // sameHost reports whether two addresses are equal, or both loopback: a browser can resolve
 // localhost to IPv4 and IPv6 alternately.
@@ -142,8 +155,9 @@ func (c *Console) audit(host, user, message string, attrs ...any) {
 }
 
 // resetExpiry restarts the idle timeout, capped at the session's maximum lifetime.
-func (s *session) resetExpiry() {
-	s.expiryTimer.Reset(min(sessionIdleTimeout, time.Until(s.createdAt.Add(sessionMaxLifetime))))
+func (s *session) resetExpiry(now time.Time) {
+	s.lastUsed = now
+	s.expiryTimer.Reset(min(sessionIdleTimeout, s.createdAt.Add(sessionMaxLifetime).Sub(now)))
 }
 
 // expireSession closes a session whose timer has fired. A session with a request in flight, such as
@@ -151,9 +165,9 @@ func (s *session) resetExpiry() {
 func (c *Console) expireSession(id string) {
 	c.sessions.mu.Lock()
 	s := c.sessions.byID[id]
-	busy := s != nil && time.Since(s.createdAt) < sessionMaxLifetime && s.inUse()
+	busy := s != nil && c.now().Sub(s.createdAt) < sessionMaxLifetime && s.inUse()
 	if busy {
-		s.resetExpiry()
+		s.resetExpiry(c.now())
 	}
 	c.sessions.mu.Unlock()
 	if !busy {
@@ -187,7 +201,7 @@ func (c *Console) closeSession(id, reason string) {
 
 // createSession registers a new session and returns its ID.
 func (c *Console) createSession(s *session) string {
-	id, now := rand.Text(), time.Now()
+	id, now := rand.Text(), c.now()
 	c.sessions.mu.Lock()
 	evicted := c.sessions.evictionCandidate(s.user)
 	s.createdAt, s.lastUsed, s.expiryTimer = now, now, time.AfterFunc(sessionIdleTimeout, func() {

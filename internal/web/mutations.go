@@ -14,35 +14,41 @@ const maxRequestBodyBytes = 1 << 20
 
 // mutationRoutes returns the API handlers that modify the cluster, by URL pattern.
 // Options.AuthorizeWrite controls anonymous access to them.
-func (c *Console) mutationRoutes() map[string]handlerFunc {
-	return map[string]handlerFunc{
-		"POST /api/v1/topics":                        handleCreateTopic,
-		"DELETE /api/v1/topics/{topic}":              handleDeleteTopic,
-		"POST /api/v1/topics/{topic}/messages":       handleProduce,
-		"PATCH /api/v1/topics/{topic}/configs":       handleChangeTopicConfigs,
-		"POST /api/v1/topics/{topic}/partitions":     handleAddPartitions,
-		"POST /api/v1/topics/{topic}/replication":    handleSetReplicationFactor,
-		"POST /api/v1/topics/{topic}/delete-records": handleDeleteRecords,
-		"PATCH /api/v1/brokers/{broker}/configs":     handleChangeBrokerConfigs,
-		"POST /api/v1/balance/control":               handleBalanceControl,
-		"POST /api/v1/losses/acknowledge":            handleAcknowledgeLosses,
-		"POST /api/v1/elections":                     handleElectLeaders,
-		"POST /api/v1/transactions/abort":            handleAbortTransaction,
-		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,
-		"POST /api/v1/groups/{group}/reset":          handleResetOffsets,
-		"POST /api/v1/groups/{group}/remove-members": handleRemoveMembers,
-		"DELETE /api/v1/groups/{group}":              handleDeleteGroup,
-		"POST /api/v1/mirrors/{mirror}/pause":        handlePauseMirror,
-		"POST /api/v1/mirrors/{mirror}/resume":       handleResumeMirror,
-		"POST /api/v1/schemas/{subject}/versions":    handleRegisterSchema,
-		"DELETE /api/v1/schemas/{subject}":           handleDeleteSchema,
-		"PUT /api/v1/schemas/{subject}/config":       handleSetCompatibility,
-		"PUT /api/v1/schema-config":                  handleSetCompatibility,
-		"POST /api/v1/users":                         c.handleUpsertUser,
-		"DELETE /api/v1/users/{user}":                handleDeleteUser,
-		"POST /api/v1/acls":                          handleCreateACL,
-		"DELETE /api/v1/acls":                        handleDeleteACL,
-		"POST /api/v1/quotas":                        handleAlterQuota,
+func (c *Console) mutationRoutes() map[string]mutation {
+	const (
+		adds       = "it only adds"
+		isExplicit = "it sets only the value that the request names, and the opposite request undoes it"
+		moves      = "the partitions keep all their records and replicas"
+	)
+	return map[string]mutation{
+		"DELETE /api/v1/topics/{topic}":              guarded(handleDeleteTopic, admin.Deletion),
+		"POST /api/v1/topics/{topic}/delete-records": guarded(handleDeleteRecords, admin.Deletion),
+		"PATCH /api/v1/topics/{topic}/configs":       guarded(handleChangeTopicConfigs, admin.DataLoss),
+		"PATCH /api/v1/brokers/{broker}/configs":     guarded(handleChangeBrokerConfigs, admin.DataLoss),
+		"POST /api/v1/topics/{topic}/replication":    guarded(handleSetReplicationFactor, admin.DataLoss),
+		"POST /api/v1/elections":                     guarded(handleElectLeaders, admin.Deletion),
+		"POST /api/v1/transactions/abort":            guarded(handleAbortTransaction, admin.Deletion),
+		"POST /api/v1/transactions/hanging/abort":    guarded(handleAbortHangingTransaction, admin.Deletion),
+		"POST /api/v1/groups/{group}/reset":          guarded(handleResetOffsets, admin.Deletion),
+		"DELETE /api/v1/groups/{group}":              guarded(handleDeleteGroup, admin.Deletion),
+		"DELETE /api/v1/schemas/{subject}":           guarded(handleDeleteSchema, admin.Deletion),
+		"DELETE /api/v1/users/{user}":                guarded(handleDeleteUser, admin.Deletion),
+		"DELETE /api/v1/acls":                        guarded(handleDeleteACL, admin.WiderAccess),
+
+		"POST /api/v1/topics":                        harmless(handleCreateTopic, adds),
+		"POST /api/v1/topics/{topic}/messages":       harmless(handleProduce, adds),
+		"POST /api/v1/topics/{topic}/partitions":     harmless(handleAddPartitions, adds),
+		"POST /api/v1/schemas/{subject}/versions":    harmless(handleRegisterSchema, adds),
+		"POST /api/v1/balance/control":               harmless(handleBalanceControl, moves),
+		"POST /api/v1/losses/acknowledge":            harmless(handleAcknowledgeLosses, "it keeps the removed data"),
+		"POST /api/v1/groups/{group}/remove-members": harmless(handleRemoveMembers, "a running member rejoins"),
+		"POST /api/v1/mirrors/{mirror}/pause":        harmless(handlePauseMirror, isExplicit),
+		"POST /api/v1/mirrors/{mirror}/resume":       harmless(handleResumeMirror, isExplicit),
+		"PUT /api/v1/schemas/{subject}/config":       harmless(handleSetCompatibility, isExplicit),
+		"PUT /api/v1/schema-config":                  harmless(handleSetCompatibility, isExplicit),
+		"POST /api/v1/users":                         harmless(c.handleUpsertUser, isExplicit),
+		"POST /api/v1/acls":                          harmless(handleCreateACL, isExplicit),
+		"POST /api/v1/quotas":                        harmless(handleAlterQuota, isExplicit),
 	}
 }
 
@@ -81,7 +87,9 @@ type resetOffsetsRequest struct {
 	ShiftBy    int64   `json:"shiftBy"`
 	DryRun     bool    `json:"dryRun"`
 	// Previewed holds the new offsets of a dry run by topic and partition; see admin.OffsetReset.
-	Previewed map[string]map[int32]int64 `json:"previewed"`
+	Previewed offsetsByPartition `json:"previewed"`
+	// Committed, if not nil, holds the old offsets of that dry run, which must not have changed.
+	Committed offsetsByPartition `json:"committed"`
 }
 
 type offsetChangesResponse struct {
@@ -95,13 +103,25 @@ func handleResetOffsets(ctx context.Context, c *clusterClient, r *http.Request) 
 		return nil, err
 	}
 	reset := admin.OffsetReset{
-		Partitions: req.Partitions, To: req.To, ShiftBy: req.ShiftBy, DryRun: req.DryRun, Previewed: req.Previewed,
+		Partitions: req.Partitions, To: req.To, ShiftBy: req.ShiftBy, DryRun: true, Previewed: req.Previewed,
 	}
 	if req.Topic != "" {
 		reset.Topics = []string{req.Topic}
 	}
-	changes, err := c.ResetGroupOffsets(ctx, r.PathValue("group"), reset)
-	return offsetChangesResponse{changes, !req.DryRun}, err
+	group := r.PathValue("group")
+	changes, err := c.ResetGroupOffsets(ctx, group, reset)
+	if err != nil || req.DryRun {
+		return offsetChangesResponse{changes, false}, err
+	}
+	if err := checkCommitted(req.Committed, changes); err != nil {
+		return nil, err
+	}
+	if err := c.confirm(r, c.OffsetChangeEffects(ctx, group, changes)); err != nil {
+		return nil, err
+	}
+	reset.DryRun = false
+	changes, err = c.ResetGroupOffsets(ctx, group, reset)
+	return offsetChangesResponse{changes, true}, err
 }
 
 type removedMembersResponse struct {
@@ -114,13 +134,41 @@ func handleRemoveMembers(ctx context.Context, c *clusterClient, r *http.Request)
 	if err := decodeJSONBody(r, &removal); err != nil {
 		return nil, err
 	}
+	c.isWriting = !removal.DryRun
 	members, err := c.RemoveGroupMembers(ctx, r.PathValue("group"), removal)
 	return removedMembersResponse{members, !removal.DryRun}, err
 }
 
 func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("group")
+	if r.ContentLength > 0 {
+		if err := c.checkSeenGroup(ctx, name, r); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.confirm(r, c.GroupDeletionEffects(ctx, name)); err != nil {
+		return nil, err
+	}
 	return resourceNameResponse{name}, c.DeleteInactiveGroup(ctx, name)
+}
+
+// checkSeenGroup returns an error unless a group has the committed offsets in the request's body.
+func (c *clusterClient) checkSeenGroup(ctx context.Context, name string, r *http.Request) error {
+	var req struct {
+		Committed offsetsByPartition `json:"committed"`
+	}
+	if err := decodeJSONBody(r, &req); err != nil {
+		return err
+	}
+	g, err := c.VisibleGroup(ctx, name)
+	if err != nil {
+		return err
+	}
+	var current []admin.OffsetChange
+	for _, o := range g.Offsets {
+		current = append(current, admin.OffsetChange{Topic: o.Topic, Partition: o.Partition, From: o.Committed})
+	}
+	return checkCommitted(req.Committed, current)
 }
 
 func handleAcknowledgeLosses(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

@@ -201,18 +201,6 @@ func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
 		s.request(http.MethodPost, "/api/v1/topics", `{"name":"__consumer_offsets"}`))
 }
 
-func TestConfigChangesReportDataLoss(t *testing.T) {
-	s := startConsole(t, "log.retention.hours=2")
-	s.createTopic("t", 1)
-	require.Contains(t, s.request(http.MethodPatch, "/api/v1/topics/t/configs", `{"configs":{"retention.ms":"1s"}}`),
-		`"dataLoss":"changing retention.ms from 7200000 to 1000 can delete records"`)
-	require.Contains(t,
-		s.request(http.MethodPatch, "/api/v1/brokers/default/configs", `{"configs":{"log.retention.ms":"1h"}}`),
-		`"dataLoss":"changing log.retention.ms from 7200000 to 3600000 can delete records"`)
-	require.Regexp(t, `"name":"unclean.leader.election.enable"[^}]*"canLoseData":true`,
-		s.request(http.MethodGet, "/api/v1/brokers/1/configs", ""))
-}
-
 func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 	s := startConsole(t, "log.retention.hours=2")
 	s.createTopic("t", 1)

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -49,6 +50,9 @@ type sourceRecord struct {
 	Partition     int32  `json:"partition"`
 	Offset        int64  `json:"offset"`
 	SchemaContext string `json:"schemaContext"` // The context of the record's schema IDs; see schema.Decoder.
+	// TopicID and Timestamp, if set, must still be those of the record. Its offset can pass to another record.
+	TopicID   string     `json:"topicId"`
+	Timestamp *time.Time `json:"timestamp"`
 }
 
 // bytesInput is a key, value or header value in a request: a string, null or {"base64":"..."}.
@@ -121,6 +125,9 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 	if p == nil {
 		return c.editRecord(ctx, m, &admin.Record{Headers: new(protocol.Record).AllHeaders()})
 	}
+	if err := c.checkTopicID(ctx, p.Topic, p.TopicID); err != nil {
+		return nil, err
+	}
 	t, err := c.FindTopic(ctx, p.Topic)
 	buildErr := httpErrorf(http.StatusNotFound, "%s-%d has no readable record at offset %d", p.Topic, p.Partition,
 		p.Offset)
@@ -129,7 +136,9 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 	}
 	reader := &topicReader{clusterClient: c, topic: t, permit: readPermit{limiter: c.readLimiter}}
 	_, err = reader.readRange(ctx, p.Partition, p.Offset, p.Offset+1, func(v *recordView) bool {
-		if v.Error == "" && v.Control == "" {
+		if p.Timestamp != nil && !p.Timestamp.Equal(v.Timestamp) {
+			buildErr = changedError("%s-%d now has another record at offset %d", p.Topic, p.Partition, p.Offset)
+		} else if v.Error == "" && v.Control == "" {
 			record, buildErr = c.editRecord(ctx, m, &reader.scanned.Record)
 		}
 		return false

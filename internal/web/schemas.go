@@ -3,11 +3,16 @@ package web
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/lib/humanize"
 )
 
 type schemasResponse struct {
@@ -156,13 +161,22 @@ func handleRegisterSchema(ctx context.Context, c *clusterClient, r *http.Request
 		return nil, err
 	}
 	if req.DryRun {
+		c.isWriting = false
 		return c.registry.Preview(ctx, subject, def, false)
 	}
 	v, err := c.registry.Register(ctx, subject, def, false)
 	if err != nil {
-		return nil, err
+		return nil, registryWriteError(err)
 	}
 	return registeredSchemaResponse{v.Version, v.ID}, nil
+}
+
+// registryWriteError marks the error of a write to which the registry has sent no verdict.
+func registryWriteError(err error) error {
+	if errors.Is(err, admin.ErrUnavailable) {
+		return unknownOutcomeError{err}
+	}
+	return err
 }
 
 // handleDeleteSchema soft-deletes a subject, or the version in the parameter version. The console offers no
@@ -172,8 +186,38 @@ func handleDeleteSchema(ctx context.Context, c *clusterClient, r *http.Request) 
 	if err != nil {
 		return nil, err
 	}
+
 	subject := r.PathValue("subject")
-	return resourceNameResponse{subject}, c.registry.Delete(ctx, subject, int(version), false)
+	what, newest := "all versions", schema.Latest
+	if version != schema.AllVersions {
+		what, newest = fmt.Sprint("version ", version), int(version)
+	}
+	if err := c.checkSeenSchema(ctx, subject, newest, r.URL.Query()); err != nil {
+		return nil, err
+	}
+	effects := admin.Effectf(admin.Deletion, "producers can no longer look up %s of %s", what, humanize.Name(subject))
+	if err := c.confirm(r, effects); err != nil {
+		return nil, err
+	}
+	return resourceNameResponse{subject}, registryWriteError(c.registry.Delete(ctx, subject, int(version), false))
+}
+
+// checkSeenSchema returns an error unless a version has the values of the optional parameters schemaId and
+// latestVersion.
+func (c *clusterClient) checkSeenSchema(ctx context.Context, subject string, version int, seen url.Values) error {
+	if !seen.Has("schemaId") && !seen.Has("latestVersion") {
+		return nil
+	}
+	v, err := c.registry.Version(ctx, subject, version)
+	if err != nil {
+		return err
+	}
+	for name, value := range map[string]int{"schemaId": v.ID, "latestVersion": v.Version} {
+		if seen.Has(name) && seen.Get(name) != strconv.Itoa(value) {
+			return changedError("the versions of %s have changed", humanize.Name(subject))
+		}
+	}
+	return nil
 }
 
 type compatibilityBody struct {
@@ -201,5 +245,6 @@ func handleSetCompatibility(ctx context.Context, c *clusterClient, r *http.Reque
 	} else if subject == schema.Global {
 		return nil, httpErrorf(http.StatusBadRequest, "missing field compatibility")
 	}
-	return resourceNameResponse{subject}, c.registry.Set(ctx, schema.Compatibility(), subject, level, false)
+	err = c.registry.Set(ctx, schema.Compatibility(), subject, level, false)
+	return resourceNameResponse{subject}, registryWriteError(err)
 }

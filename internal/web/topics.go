@@ -53,6 +53,9 @@ func handleDeleteTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 	if err != nil {
 		return nil, err
 	}
+	if err := c.confirm(r, c.TopicDeletionEffects(ctx, t.Topic)); err != nil {
+		return nil, err
+	}
 	deleted, err := c.DeleteTopic(ctx, t.Topic)
 	return resourceNameResponse{t.Topic}, admin.MutationError(err, deleted.ErrMessage)
 }
@@ -99,6 +102,9 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	if req.DryRun {
 		_, plan, err := b.CheckReplicationFactor(ctx, topic, req.ReplicationFactor)
 		return newReplicaChangesResponse(topic, plan, false), admin.MutationError(err, "")
+	}
+	if err := c.confirm(r, c.ReplicationFactorEffects(ctx, topic, req.ReplicationFactor)); err != nil {
+		return nil, err
 	}
 	plan, requests, err := b.RequestReplicationFactor(ctx, topic, req.ReplicationFactor, 0)
 	switch {
@@ -151,20 +157,52 @@ func handleDeleteRecords(ctx context.Context, c *clusterClient, r *http.Request)
 	if slices.ContainsFunc(plan, func(change admin.OffsetChange) bool { return change.Topic != t.Topic }) {
 		return nil, httpErrorf(http.StatusBadRequest, "every entry of offsets must have the topic %s", t.Topic)
 	}
-	if err == nil && !req.DryRun {
-		err = admin.MutationError(c.ApplyRecordDeletion(ctx, plan), "")
+	if err != nil || req.DryRun {
+		return offsetChangesResponse{plan, false}, err
 	}
-	return offsetChangesResponse{plan, !req.DryRun}, err
+	if err := c.confirm(r, admin.RecordDeletionEffects(plan)); err != nil {
+		return nil, err
+	}
+	return offsetChangesResponse{plan, true}, admin.MutationError(c.ApplyRecordDeletion(ctx, plan), "")
 }
 
 func handleElectLeaders(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var req struct {
 		Topic   string `json:"topic"` // If empty, all topics are included.
 		Unclean bool   `json:"unclean"`
+		// Offline, if not nil, holds the offline partitions of Topic that the caller has seen.
+		Offline []int32 `json:"offline"`
 	}
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
+	if err := c.checkTopicID(ctx, req.Topic, r.URL.Query().Get("topicId")); err != nil {
+		return nil, err
+	}
+	var effects admin.Effects
+	if req.Unclean {
+		if err := c.checkOffline(ctx, req.Topic, req.Offline); err != nil {
+			return nil, err
+		}
+		effects = c.UncleanElectionEffects(ctx, req.Topic)
+	}
+	if err := c.confirm(r, effects); err != nil {
+		return nil, err
+	}
 	election, err := c.RunElection(ctx, req.Topic, req.Unclean)
 	return election, admin.MutationError(err, "")
+}
+
+// checkOffline returns an error if seen is not nil and lacks an offline partition of the topic.
+func (c *clusterClient) checkOffline(ctx context.Context, topic string, seen []int32) error {
+	if seen == nil {
+		return nil
+	}
+	t, err := c.FindTopic(ctx, topic)
+	for _, p := range t.Partitions.Sorted() {
+		if p.Leader < 0 && !slices.Contains(seen, p.Partition) {
+			return changedError("%s-%d is now offline too", topic, p.Partition)
+		}
+	}
+	return err
 }

@@ -1,13 +1,19 @@
 package web
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 // handleListTransactions lists transactional IDs. The query parameters are filter (a substring of
@@ -31,12 +37,23 @@ func handleListTransactions(ctx context.Context, c *clusterClient, r *http.Reque
 func handleAbortTransaction(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	var req struct {
 		ID string `json:"transactionalId"`
+		// StartTimestamp, if not zero, selects one transaction of the ID.
+		StartTimestamp int64 `json:"startTimestamp,omitempty"`
 	}
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
 	t, err := c.Transaction(ctx, req.ID)
 	if err != nil {
+		return nil, err
+	}
+	t.StartTimestamp = cmp.Or(req.StartTimestamp, t.StartTimestamp)
+	if err := c.dryRun().AbortTransaction(ctx, t); err != nil {
+		return nil, err
+	}
+	effects := admin.Effectf(admin.Deletion, "aborting the transaction of %s discards its records in %s",
+		humanize.Name(t.ID), humanize.Names(slices.Sorted(maps.Keys(t.Partitions)), ", "))
+	if err := c.confirm(r, effects); err != nil {
 		return nil, err
 	}
 	return req, admin.MutationError(c.AbortTransaction(ctx, t), "")
@@ -63,8 +80,28 @@ func handleAbortHangingTransaction(ctx context.Context, c *clusterClient, r *htt
 		Topic       string `json:"topic"`
 		Partition   int32  `json:"partition"`
 		StartOffset int64  `json:"startOffset"`
+		// ProducerID, if not nil, tells the transaction from one at the same offset of a topic of the same name.
+		ProducerID *int64 `json:"producerId,string,omitempty"`
 	}
 	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	if req.ProducerID != nil {
+		set := kadm.TopicsSet{}
+		set.Add(req.Topic, req.Partition)
+		described, err := c.DescribeProducers(ctx, set)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range described.SortedProducers() {
+			if p.CurrentTxnStartOffset == req.StartOffset && p.ProducerID != *req.ProducerID {
+				return nil, changedError("another transaction now starts at that offset")
+			}
+		}
+	}
+	effects := admin.Effectf(admin.Deletion, "aborting the transaction at offset %d discards its records in %s-%d",
+		req.StartOffset, humanize.Name(req.Topic), req.Partition)
+	if err := c.confirm(r, effects); err != nil {
 		return nil, err
 	}
 	return req, admin.MutationError(c.AbortHangingTransaction(ctx, req.Topic, req.Partition, req.StartOffset), "")

@@ -3,9 +3,11 @@ package web
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
 )
 
 // handleListUsers lists SCRAM users. The filter parameter matches a substring of the name.
@@ -26,6 +28,8 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 	var u struct {
 		Name     string `json:"name"`
 		Password string `json:"password"`
+		// Exists, if not nil, restricts the request to changing a password, or to creating a user.
+		Exists *bool `json:"exists"`
 	}
 	if err := decodeJSONBody(r, &u); err != nil {
 		return nil, err
@@ -33,10 +37,26 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 	if u.Name == "" || u.Password == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name and password are required")
 	}
+	if u.Exists != nil {
+		users, err := cluster.Users(ctx)
+		exists := slices.ContainsFunc(users, func(other admin.User) bool { return other.Name == u.Name })
+		switch {
+		case err != nil:
+			return nil, err
+		case exists && !*u.Exists:
+			return nil, httpErrorf(http.StatusConflict, "user %q already exists; use Change password", u.Name)
+		case !exists && *u.Exists:
+			return nil, changedError("user %q has been deleted", u.Name)
+		}
+	}
 	return cluster.SetPassword(ctx, u.Name, u.Password)
 }
 
 func handleDeleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
+	effects := admin.Effectf(admin.Deletion, "user %s can no longer authenticate", humanize.Name(name))
+	if err := c.confirm(r, effects); err != nil {
+		return nil, err
+	}
 	return resourceNameResponse{name}, c.DeleteUser(ctx, name)
 }

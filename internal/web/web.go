@@ -68,6 +68,8 @@ type Options struct {
 	// Login enables console login if it is not nil. Logged-in users are subject to ACLs instead of
 	// AuthorizeRead and AuthorizeWrite.
 	Login *LoginOptions
+	// Now returns the time by which sessions expire. If nil, it is time.Now.
+	Now func() time.Time
 	// ReadOnly, if not nil, is the error with which the changes of all callers are rejected, whether
 	// or not they are logged in.
 	ReadOnly error
@@ -94,10 +96,14 @@ type Console struct {
 	anonymous  *lazyClient
 	sessions   sessionStore
 	background *backgroundJobs
+	writes     recentWrites
 }
 
 // New returns a Console. It does not connect to the cluster until the first API request.
 func New(o Options) *Console {
+	if o.Now == nil {
+		o.Now = time.Now
+	}
 	c := &Console{
 		opts:           o,
 		mux:            http.NewServeMux(),
@@ -116,8 +122,8 @@ func New(o Options) *Console {
 	for pattern, handle := range c.queryRoutes() {
 		c.mux.Handle(pattern, c.apiHandler(handle))
 	}
-	for pattern, handle := range c.mutationRoutes() {
-		c.mux.Handle(pattern, c.apiHandler(requireWriteAccess(handle)))
+	for pattern, m := range c.mutationRoutes() {
+		c.mux.Handle(pattern, c.apiHandler(requireWriteAccess(c.writes.once(m.run))))
 	}
 	for pattern, route := range streamRoutes() {
 		c.mux.Handle(pattern, c.streamHandler(route))
@@ -160,6 +166,9 @@ type clusterClient struct {
 	// readOnlyErr explains why the caller cannot make changes. It is nil if the caller has write
 	// access.
 	readOnlyErr error
+	user        string // Empty for an anonymous caller.
+	// isWriting is true once the request may have changed the cluster.
+	isWriting bool
 
 	searchMu    sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
 	background  *backgroundJobs
@@ -232,6 +241,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	cluster := &clusterClient{
 		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr, smallReadClient: v.smallReadClient,
 		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client), readLimiter: c.readLimiter,
+		user: v.user,
 	}
 	if c.opts.Registry != nil {
 		cluster.registry = c.opts.Registry

@@ -1,8 +1,8 @@
 import {
   api,
-  mutate,
   useApi,
   type Acl,
+  type AclList,
   type Connection,
   type ConnectionList,
   type Quota,
@@ -11,6 +11,7 @@ import {
 import { Badge, formatCount, formatTime, PageHeader } from './components'
 import { Action, Input, Select, text } from './forms'
 import { PagedTable } from './table'
+import type { Write } from './write'
 
 function ConnectionScope() {
   const broker = useApi<ConnectionList>(`${api('connections')}?limit=1`, 60).data?.broker
@@ -66,8 +67,14 @@ export const Connections = () => (
   </>
 )
 
-async function savePassword(name: string, form: FormData) {
-  await mutate('POST', api('users'), { name, password: form.get('password') })
+// savePassword changes the password of an existing user, or creates the user that the form names.
+const savePassword = (existing?: string) => async (form: FormData, write: Write) => {
+  const name = existing ?? text(form, 'name')
+  await write('POST', api('users'), {
+    name,
+    password: form.get('password'),
+    exists: existing !== undefined,
+  })
   return `Saved the password for ${name}.`
 }
 
@@ -78,13 +85,8 @@ const PasswordInput = () => (
 export const Users = () => (
   <>
     <PageHeader title="Users">
-      <Action primary label="Create user" onSubmit={form => savePassword(text(form, 'name'), form)}>
-        <Input
-          label="Name"
-          name="name"
-          required
-          hint="If the user exists, the password is replaced."
-        />
+      <Action primary label="Create user" onSubmit={savePassword()}>
+        <Input label="Name" name="name" required />
         <PasswordInput />
       </Action>
     </PageHeader>
@@ -110,7 +112,7 @@ export const Users = () => (
                 quiet
                 label="Change password"
                 title={`Change password of ${u.name}`}
-                onSubmit={form => savePassword(u.name, form)}
+                onSubmit={savePassword(u.name)}
               >
                 <PasswordInput />
               </Action>
@@ -119,12 +121,13 @@ export const Users = () => (
                 danger
                 label="Delete"
                 title={`Delete user ${u.name}`}
-                onSubmit={async () => {
-                  await mutate('DELETE', api('users', u.name))
+                check={(_, write) => write('DELETE', api('users', u.name))}
+                onSubmit={async (_, write) => {
+                  await write('DELETE', api('users', u.name))
                   return `Deleted user ${u.name}.`
                 }}
               >
-                <p>The user can no longer authenticate. The user's ACLs and quotas remain.</p>
+                <p>The user's connections and console sessions end.</p>
               </Action>
             </>
           ),
@@ -151,31 +154,45 @@ const operations = [
   'all',
 ]
 
+function CreateAcl() {
+  const response = useApi<AclList>(`${api('acls')}?limit=1`, 60)
+  const isLoading = !response.data && !response.error
+  if (isLoading || response.data?.disabledReason) return null
+  return (
+    <Action
+      primary
+      label="Create ACL"
+      onSubmit={async (form, write) => {
+        const acl = Object.fromEntries([...form].map(([name]) => [name, text(form, name)]))
+        const created = await write<Acl>('POST', api('acls'), acl)
+        return `Created the ACL for ${created.principal}.`
+      }}
+    >
+      <Input label="Principal" name="principal" required placeholder="User:alice or User:*" />
+      <div class="row">
+        <Select label="Permission" name="permissionType" options={['allow', 'deny']} />
+        <Select label="Operation" name="operation" options={operations} />
+      </div>
+      <div class="row">
+        <Select label="Resource type" name="resourceType" options={resourceTypes} />
+        <Select label="Pattern type" name="patternType" options={['literal', 'prefixed']} />
+      </div>
+      <div class="row">
+        <Input label="Resource name" name="resourceName" placeholder="* for all" />
+        <Input label="Host" name="host" placeholder="*, or an IP address" />
+      </div>
+      <p class="muted">
+        Once a resource has an ACL, even a denial, only super users and the users whom an ACL allows
+        can use it.
+      </p>
+    </Action>
+  )
+}
+
 export const Acls = () => (
   <>
     <PageHeader title="ACLs">
-      <Action
-        primary
-        label="Create ACL"
-        onSubmit={async form => {
-          const created = await mutate<Acl>('POST', api('acls'), Object.fromEntries(form))
-          return `Created the ACL for ${created.principal}.`
-        }}
-      >
-        <Input label="Principal" name="principal" required placeholder="User:alice or User:*" />
-        <div class="row">
-          <Select label="Permission" name="permissionType" options={['allow', 'deny']} />
-          <Select label="Operation" name="operation" options={operations} />
-        </div>
-        <div class="row">
-          <Select label="Resource type" name="resourceType" options={resourceTypes} />
-          <Select label="Pattern type" name="patternType" options={['literal', 'prefixed']} />
-        </div>
-        <div class="row">
-          <Input label="Resource name" name="resourceName" placeholder="* for all" />
-          <Input label="Host" name="host" placeholder="*" />
-        </div>
-      </Action>
+      <CreateAcl />
     </PageHeader>
     <PagedTable<Acl>
       label="ACLs"
@@ -213,8 +230,9 @@ export const Acls = () => (
               danger
               label="Delete"
               title={`Delete ACL: ${a.permissionType} ${a.principal} to ${a.operation} ${a.resourceType} ${a.resourceName}`}
-              onSubmit={async () => {
-                await mutate('DELETE', api('acls'), a)
+              check={(_, write) => write('DELETE', api('acls'), a)}
+              onSubmit={async (_, write) => {
+                await write('DELETE', api('acls'), a)
                 return `Deleted the ACL for ${a.principal}.`
               }}
             >
@@ -250,7 +268,7 @@ export const Quotas = () => (
       <Action
         primary
         label="Set quota"
-        onSubmit={async form => {
+        onSubmit={async (form, write) => {
           const named = Object.keys(entityLabels)
             .map(kind => [kind, text(form, kind)])
             .filter(([, name]) => name)
@@ -260,7 +278,7 @@ export const Quotas = () => (
             ),
             limits: { [text(form, 'limit')]: Number(form.get('value')) },
           }
-          await mutate('POST', api('quotas'), q)
+          await write('POST', api('quotas'), q)
           return `Updated the quota for ${formatEntity(q)}.`
         }}
       >
@@ -306,15 +324,15 @@ export const Quotas = () => (
               danger
               label="Delete"
               title={`Delete the quota of ${formatEntity(q)}`}
-              onSubmit={async () => {
-                await mutate('POST', api('quotas'), {
+              onSubmit={async (_, write) => {
+                await write('POST', api('quotas'), {
                   entity: q.entity,
                   limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])),
                 })
                 return `Deleted the quota of ${formatEntity(q)}.`
               }}
             >
-              <p>All limits of this entity are removed.</p>
+              <p>Remove {Object.keys(q.limits).join(' and ')}.</p>
             </Action>
           ),
         },

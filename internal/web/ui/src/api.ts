@@ -1,5 +1,5 @@
 import { useCallback, useEffect, useLayoutEffect, useState } from 'preact/hooks'
-import type { Message, Progress, SkippedOffsets } from './api_gen'
+import type { ErrorResponse, Message, Progress, SkippedOffsets } from './api_gen'
 
 // The response types are generated from the Go structs; see apitypes_test.go in package web.
 export type * from './api_gen'
@@ -13,38 +13,28 @@ export const withBody = (body?: string): RequestInit =>
 export const get = <T>(url: string, signal?: AbortSignal, body?: string) =>
   request<T>(url, { signal, ...withBody(body) })
 
-// mutate sends a write request with an optional JSON body.
-export const mutate = <T>(
-  method: 'POST' | 'PUT' | 'PATCH' | 'DELETE',
-  url: string,
-  body?: object,
-) =>
-  request<T>(url, {
-    method,
-    headers: { 'Content-Type': 'application/json' },
-    body: body && JSON.stringify(body),
-  })
-
 export class HttpError extends Error {
   constructor(
     message: string,
     readonly status: number,
+    readonly body?: ErrorResponse, // Undefined if the response is not the console's.
   ) {
     super(message)
   }
 }
 
-async function request<T>(url: string, init: RequestInit): Promise<T> {
+export async function request<T>(url: string, init: RequestInit): Promise<T> {
   const response = await fetch(url, init)
   if (response.status === 401) dispatchEvent(new Event('sessionexpired')) // Makes App reload the session.
   const text = await response.text()
-  let body: T & { error: string }
+  let body: T & ErrorResponse
   try {
     body = JSON.parse(text)
   } catch {
     throw new HttpError(text || response.statusText, response.status)
   }
-  if (!response.ok) throw new HttpError(body.error, response.status)
+  if (!response.ok)
+    throw new HttpError(body.error ?? text, response.status, body.error ? body : undefined)
   return body
 }
 

@@ -141,12 +141,6 @@ export type BrokerLoad = {
   after: Load
 }
 
-export type ChangedConfigs = {
-  // web.changedConfigsResponse
-  changed: string[]
-  dataLoss?: string
-}
-
 export type Client = {
   // activity.Client
   id: string
@@ -258,7 +252,6 @@ export type DocumentedConfig = {
   readOnly: boolean
   documentation: string
   choices?: string[]
-  canLoseData?: boolean
 }
 
 export type DrainStatus = {
@@ -270,11 +263,29 @@ export type DrainStatus = {
   requestId: string
 }
 
+export type Effect = {
+  // admin.Effect
+  kind: string
+  message: string
+}
+
+export type Effects = {
+  // web.effectsResponse
+  effects: Effect[]
+}
+
 export type Election = {
   // admin.Election
   elected: number
   failed: number
   firstError: string
+}
+
+export type ErrorResponse = {
+  // web.errorResponse
+  error: string
+  effects?: Effect[]
+  outcomeUnknown?: boolean
 }
 
 export type EventsResponse = {

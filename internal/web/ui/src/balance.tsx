@@ -1,6 +1,5 @@
 import {
   api,
-  mutate,
   useApi,
   type BalanceBlocked,
   type BalanceMove,
@@ -24,6 +23,7 @@ import {
 import { Action, Select } from './forms'
 import { link, useQuery } from './router'
 import { DataTable } from './table'
+import type { Write } from './write'
 
 const partitionName = (p: { topic: string; partition: number }) =>
   p.topic ? `${p.topic}-${p.partition}` : '–'
@@ -79,8 +79,8 @@ const BlockedTable = ({ label, rows }: { label: string; rows: BalanceBlocked[] }
     </>
   ) : null
 
-const control = (action: string, message: string) => async () => {
-  await mutate('POST', api('balance', 'control'), { action })
+const control = (action: string, message: string) => async (_: FormData, write: Write) => {
+  await write('POST', api('balance', 'control'), { action })
   return message
 }
 

@@ -1,19 +1,12 @@
 import { useRef, useState } from 'preact/hooks'
-import {
-  api,
-  mutate,
-  useApi,
-  type ChangedConfigs,
-  type Config,
-  type Configs,
-  type DocumentedConfig,
-} from './api'
+import { api, useApi, type Config, type Configs, type DocumentedConfig } from './api'
 import { Badge, bytes, formatDuration, Pending } from './components'
 import { Action, Checkbox, Input, Select, text } from './forms'
 import { useQuery } from './router'
 import { DataTable, Filter } from './table'
+import { withParams, type Write } from './write'
 
-type Resource = { kind: 'topics' | 'brokers'; name: string }
+type Resource = { kind: 'topics' | 'brokers'; name: string; topicId?: string }
 
 const sourceNames: { [source: string]: string } = {
   DEFAULT_CONFIG: 'default',
@@ -62,17 +55,15 @@ function Value({ name, value }: { name: string; value: string | null }) {
   )
 }
 
-// dataLossWarning returns a warning for a config that can make the broker delete records.
-const dataLossWarning = (c: DocumentedConfig) =>
-  c.canLoseData && <p class="notice">A change of this config can delete records permanently.</p>
-
 function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Resource }) {
-  // change returns a warning to append to the success message, or "".
-  const change = async (target: string, value: string | null) => {
-    const url = api(resource.kind, target, 'configs')
-    const result = await mutate<ChangedConfigs>('PATCH', url, { configs: { [c.name]: value } })
-    return result.dataLoss ? ` Warning: ${result.dataLoss}.` : ''
+  const change = (write: Write, target: string, value: string | null) => {
+    const url = withParams(api(resource.kind, target, 'configs'), {
+      topicId: resource.topicId ?? '',
+    })
+    return write('PATCH', url, { configs: { [c.name]: value } })
   }
+  const reset = (_: FormData, write: Write) =>
+    change(write, clusterWide ? 'default' : resource.name, null)
   const isBroker = resource.kind === 'brokers',
     clusterWide = isBroker && c.source === 'DYNAMIC_DEFAULT_BROKER_CONFIG'
   const overridden = isBroker ? c.source.startsWith('DYNAMIC') : c.source === 'DYNAMIC_TOPIC_CONFIG'
@@ -91,9 +82,10 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
           danger
           label="Reset"
           title={`Reset ${c.name}`}
-          onSubmit={async () => {
-            const warning = await change(clusterWide ? 'default' : resource.name, null)
-            return `Reset ${c.name}.${warning}`
+          check={reset}
+          onSubmit={async (form, write) => {
+            await reset(form, write)
+            return `Reset ${c.name}.`
           }}
         >
           <p>
@@ -104,7 +96,6 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
               : 'The value returns to'}{' '}
             {formatValue(c.name, c.default)}.
           </p>
-          {dataLossWarning(c)}
         </Action>
       )}
       <Action
@@ -113,12 +104,13 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
         label="Edit"
         title={`Edit ${c.name}`}
         submitLabel="Save"
-        onSubmit={async form => {
-          const warning = await change(
+        onSubmit={async (form, write) => {
+          await change(
+            write,
             text(form, 'target') || resource.name,
             c.sensitive ? String(form.get('value')) : text(form, 'value'),
           )
-          return `Saved ${c.name}.${warning}`
+          return `Saved ${c.name}.`
         }}
       >
         <p>
@@ -126,7 +118,6 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
         </p>
         <ValueField of={c} />
         {isBroker && <TargetField broker={resource.name} clusterWide={clusterWide} />}
-        {dataLossWarning(c)}
       </Action>
     </>
   )

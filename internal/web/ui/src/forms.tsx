@@ -1,7 +1,15 @@
 import { createContext, type ComponentChildren, type ComponentProps } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { errorMessage, refreshAll } from './api'
+import { errorMessage, HttpError, refreshAll, type Effect, type Effects } from './api'
 import { ErrorMessage, SessionContext } from './components'
+import {
+  checkOnly,
+  confirmedWrite,
+  sentence,
+  UnknownOutcome,
+  type LostWrite,
+  type Write,
+} from './write'
 
 type Labeled = { label: string; hint?: ComponentChildren }
 
@@ -165,7 +173,6 @@ export function Menu({ label, children }: { label: string; children: ComponentCh
     menu.current!.lastElementChild!.addEventListener('click', close, { signal, capture: true })
     return () => controller.abort()
   }, [open])
-  // The children stay mounted, because they hold their dialogs.
   return (
     <div ref={menu} class="dropdown">
       <button
@@ -194,11 +201,14 @@ type ActionButtonProps = {
 type ActionProps = ActionButtonProps & {
   submitLabel?: string // Defaults to label.
   wide?: boolean
-  confirmText?: string // Text that the user must type to confirm.
+  confirmText?: string // Text that the user must type if the action has effects.
   // preview runs before the first submission and after each edit. The user confirms its result.
   preview?: (form: FormData) => Promise<ComponentChildren>
+  // check sends the action's request through write and returns the response. The dialog then shows the effects
+  // when it opens, or with the preview. Without check, it shows them if the broker refuses the submission.
+  check?: (form: FormData, write: Write) => Promise<unknown>
   // onSubmit performs the action and returns the success message. The dialog shows its error.
-  onSubmit: (form: FormData) => Promise<ComponentChildren>
+  onSubmit: (form: FormData, write: Write) => Promise<ComponentChildren>
   // errorField returns the name of the CodeEditor that shows an error, if it belongs to one.
   errorField?: (message: string) => string | undefined
   children?: ComponentChildren // The explanation and the form fields.
@@ -209,16 +219,25 @@ export const FieldErrorContext = createContext<{ field: string; message: string 
   undefined,
 )
 
+const OpenActionContext = createContext<((action: ActionProps) => void) | undefined>(undefined)
+
+// ActionHost holds the dialog of the Actions among its children. The dialog keeps the properties with
+// which it was opened, so that polling neither closes it nor changes what it applies to.
+export function ActionHost({ children }: { children: ComponentChildren }) {
+  const [action, open] = useState<ActionProps>()
+  return (
+    <OpenActionContext.Provider value={open}>
+      {children}
+      {action && <ActionDialog {...action} onClose={() => open(undefined)} />}
+    </OpenActionContext.Provider>
+  )
+}
+
 // Action is a button that opens a dialog for a write operation. After a successful operation, all
 // data on the page is reloaded.
 export function Action(props: ActionProps) {
-  const [open, setOpen] = useState(false)
-  return (
-    <>
-      <ActionButton {...props} onClick={() => setOpen(true)} />
-      {open && <ActionDialog {...props} onClose={() => setOpen(false)} />}
-    </>
-  )
+  const open = useContext(OpenActionContext)!
+  return <ActionButton {...props} onClick={() => open(props)} />
 }
 
 // ActionButton is disabled for read-only callers.
@@ -253,12 +272,33 @@ export const ActionDialog = (props: ActionProps & { onClose: () => void }) => (
   </Dialog>
 )
 
+// EffectList shows what a change destroys or opens up, and the field with which the user accepts that.
+function EffectList({ of, confirmText }: { of: Effect[]; confirmText?: string }) {
+  const hasSideEffect = of.some(e => e.kind !== 'deletion')
+  const accepted = of.some(e => e.kind === 'widerAccess') ? 'wider access' : 'data loss'
+  return (
+    <>
+      <div class="notice effects" role="status">
+        {of.map(e => (
+          <p>{sentence(e.message)}</p>
+        ))}
+      </div>
+      {confirmText !== undefined ? (
+        <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />
+      ) : (
+        hasSideEffect && <Checkbox label={`Allow ${accepted}`} name="consent" required />
+      )}
+    </>
+  )
+}
+
 function ActionForm({
   label,
   submitLabel = label,
   danger,
   confirmText,
   preview,
+  check,
   onSubmit,
   errorField,
   children,
@@ -266,20 +306,42 @@ function ActionForm({
   const [busy, setBusy] = useState(false)
   const [error, setError] = useState<string>()
   const [previewed, setPreviewed] = useState<ComponentChildren>()
-  const edits = useRef(0)
+  const [effects, setEffects] = useState<Effect[]>([])
+  const [isChecking, setChecking] = useState(!!check && !preview)
+  const edits = useRef(0),
+    lost = useRef<LostWrite>({})
   const field = error && errorField?.(error)
   const needsPreview = preview && previewed === undefined
+  const readEffects = async (data: FormData) =>
+    check ? ((await check(data, checkOnly)) as Effects).effects : []
+  // biome-ignore lint/correctness/useExhaustiveDependencies: it runs once, when the dialog opens
+  useLayoutEffect(() => {
+    if (!isChecking) return
+    readEffects(new FormData())
+      .then(setEffects, e => setError(errorMessage(e)))
+      .finally(() => setChecking(false))
+  }, [])
   const submit = async (form: HTMLFormElement) => {
     const data = new FormData(form),
       editsAtSubmit = edits.current
     if (needsPreview) {
-      const result = await preview(data)
-      if (edits.current === editsAtSubmit) setPreviewed(result ?? null)
+      const result = await preview(data),
+        found = await readEffects(data)
+      if (edits.current !== editsAtSubmit) return
+      setPreviewed(result ?? null)
+      setEffects(found)
       return
     }
-    if (confirmText !== undefined && data.get('confirmation') !== confirmText)
+    if (effects.length && confirmText !== undefined && data.get('confirmation') !== confirmText)
       throw new Error(`The confirmation does not match “${confirmText}”.`)
-    notify(await onSubmit(data))
+    try {
+      notify(await onSubmit(data, confirmedWrite(effects, lost.current)))
+    } catch (e) {
+      const refused = e instanceof HttpError && e.body?.effects
+      if (!refused || !form.isConnected) throw e
+      if (edits.current === editsAtSubmit) setEffects(refused)
+      return
+    }
     form.closest('dialog')?.close()
     refreshAll()
   }
@@ -294,17 +356,24 @@ function ActionForm({
         try {
           await submit(form)
         } catch (e) {
+          const isUnknown = e instanceof UnknownOutcome
+          // The dialog may have been closed during the request.
           if (form.isConnected) setError(errorMessage(e))
-          else notify(`${label} failed: ${errorMessage(e)}`) // The dialog was closed during the request.
+          else if (isUnknown) notify(`${label}: it is unknown whether the change was made.`)
+          else notify(`${label} failed: ${errorMessage(e)}`)
+          // The page may be what is out of date.
+          if (isUnknown || (e instanceof HttpError && e.status === 409)) refreshAll()
         }
         setBusy(false)
       }}
     >
       <div
         class="fields"
+        aria-busy={isChecking}
         onInput={() => {
           edits.current++
           setPreviewed(undefined)
+          setEffects([])
         }}
       >
         <FieldErrorContext.Provider value={field ? { field, message: error } : undefined}>
@@ -312,15 +381,16 @@ function ActionForm({
         </FieldErrorContext.Provider>
       </div>
       {previewed && <div class="fields">{previewed}</div>}
-      {confirmText !== undefined && !needsPreview && (
-        <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />
+      {effects.length > 0 && (
+        // The key discards a consent that was given for other effects.
+        <EffectList key={JSON.stringify(effects)} of={effects} confirmText={confirmText} />
       )}
       {!field && <ErrorMessage of={error} reveal />}
       <div class="buttons">
         <CancelButton />
         <button
           type="submit"
-          class={danger && !needsPreview ? 'primary danger' : 'primary'}
+          class={(danger && !needsPreview) || effects.length ? 'primary danger' : 'primary'}
           aria-busy={busy}
         >
           {needsPreview ? 'Preview' : submitLabel}

@@ -1,11 +1,11 @@
 import { useRef, useState } from 'preact/hooks'
 import {
   api,
-  mutate,
   useApi,
   type Group,
   type GroupDetail,
   type List,
+  type OffsetChange,
   type OffsetChanges,
   type RemovedMembers,
   type Topic,
@@ -21,6 +21,7 @@ import { link, queryString } from './router'
 import { ShareGroup } from './sharegroups'
 import { DataTable, PagedTable, type Column } from './table'
 import { GroupTimeline } from './timeline'
+import { send, type Write } from './write'
 
 export const GroupState = ({ of }: { of: string }) => (
   <Badge kind={of === 'Stable' ? 'good' : of === 'Empty' || of === 'Dead' ? 'plain' : 'warn'}>
@@ -151,32 +152,45 @@ function ResetFields({ topics }: { topics: string[] }) {
   )
 }
 
+// byPartition returns a value of each row by topic and partition.
+function byPartition<T extends { topic: string; partition: number }>(
+  rows: T[],
+  value: (row: T) => number,
+) {
+  const topics: Record<string, Record<number, number>> = Object.create(null) // A topic can be named __proto__.
+  for (const row of rows) {
+    const partitions = topics[row.topic] ?? {}
+    partitions[row.partition] = value(row)
+    topics[row.topic] = partitions
+  }
+  return topics
+}
+
 function ResetOffsets({ of: g }: { of: GroupDetail }) {
   // The confirmation commits the offsets that the preview showed, although the position may have moved.
-  const previewed = useRef<Record<string, Record<number, number>>>({})
-  const requests = useRef(0)
-  const request = async (form: FormData, dryRun: boolean) => {
-    requests.current++
-    const sequence = requests.current,
-      to = readPosition(form),
+  const previewed = useRef<OffsetChange[]>([])
+  const previews = useRef(0)
+  const request = (form: FormData, write: Write, dryRun = false) => {
+    const to = readPosition(form),
       shiftBy = Number(form.get('shift'))
     if (!to && !shiftBy) throw new Error('Enter a number of offsets other than 0.')
     const topic = text(form, 'otherTopic') || text(form, 'topic')
-    const { offsets } = await mutate<OffsetChanges>('POST', api('groups', g.name, 'reset'), {
+    return write<OffsetChanges>('POST', api('groups', g.name, 'reset'), {
       topic,
       partitions: readPartitions(form),
       to,
       shiftBy,
       dryRun,
-      previewed: dryRun ? undefined : previewed.current,
+      previewed: dryRun ? undefined : byPartition(previewed.current, o => o.to),
+      committed: dryRun ? undefined : byPartition(previewed.current, o => o.from),
     })
-    if (sequence !== requests.current) return offsets // Its dialog was closed, and another is open.
-    previewed.current = Object.create(null) // A topic can be named __proto__.
-    for (const o of offsets) {
-      const partitions = previewed.current[o.topic] ?? {}
-      partitions[o.partition] = o.to
-      previewed.current[o.topic] = partitions
-    }
+  }
+  const preview = async (form: FormData) => {
+    previews.current++
+    const sequence = previews.current
+    const { offsets } = await request(form, send, true)
+    // Its dialog may have been closed, and another may be open.
+    if (sequence === previews.current) previewed.current = offsets
     return offsets
   }
   return (
@@ -188,7 +202,7 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
       preview={async form => (
         <DataTable
           label="New offsets"
-          rows={await request(form, true)}
+          rows={await preview(form)}
           rowKey={o => `${o.topic}:${o.partition}`}
           empty="No offsets would change."
           columns={[
@@ -214,8 +228,9 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
           ]}
         />
       )}
-      onSubmit={async form =>
-        `Reset the offsets of ${pluralize((await request(form, false)).length, 'partition')}.`
+      check={request}
+      onSubmit={async (form, write) =>
+        `Reset the offsets of ${pluralize((await request(form, write)).offsets.length, 'partition')}.`
       }
     >
       <ResetFields topics={topicsOf(g)} />
@@ -224,14 +239,18 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
   )
 }
 
+const deleteGroup = (g: GroupDetail, write: Write) =>
+  write('DELETE', api('groups', g.name), { committed: byPartition(g.offsets, o => o.committed) })
+
 export const DeleteGroup = ({ of: g }: { of: GroupDetail }) => (
   <Action
     danger
     label="Delete group"
     disabledReason={activeReason(g)}
     confirmText={g.name || undefined}
-    onSubmit={async () => {
-      await mutate('DELETE', api('groups', g.name))
+    check={(_, write) => deleteGroup(g, write)}
+    onSubmit={async (_, write) => {
+      await deleteGroup(g, write)
       location.hash = link('groups')
       return `Deleted group ${g.name}.`
     }}
@@ -250,9 +269,11 @@ const RemoveDisconnected = ({ of: g }: { of: GroupDetail }) =>
     <Action
       label="Remove disconnected members"
       submitLabel="Remove"
-      onSubmit={async () => {
+      onSubmit={async (_, write) => {
         const url = api('groups', g.name, 'remove-members')
-        const { members } = await mutate<RemovedMembers>('POST', url, { disconnected: true })
+        const { members } = await write<RemovedMembers>('POST', url, {
+          members: g.disconnectedMembers!.map(m => m.memberId),
+        })
         return `Removed ${pluralize(members.length, 'member')}.`
       }}
     >

@@ -1,30 +1,29 @@
-import { useState } from 'preact/hooks'
-import { api, mutate, useApi, type List, type Loss, type LossAcknowledgment } from './api'
+import { api, useApi, type List, type Loss, type LossAcknowledgment } from './api'
 import { formatCount, formatTime, Pending } from './components'
-import { Action, text } from './forms'
+import { Action } from './forms'
 import { DataTable } from './table'
 
 const partitionName = (l: Loss) => `${l.topic}-${l.partition}`
 const countLosses = (n: number) => (n === 1 ? '1 loss' : `${formatCount(n)} losses`)
 
-async function acknowledge(form: FormData) {
-  const result = await mutate<LossAcknowledgment>('POST', api('losses', 'acknowledge'), {
-    ids: text(form, 'ids').split(','),
-  })
-  return `Acknowledged ${countLosses(result.acknowledged.length)}.`
-}
+type AcknowledgeProps = { of: Loss[]; label: string; title?: string; quiet?: boolean }
 
-// Selection keeps the losses that were listed when the dialog opened, so that a refresh adds none.
-function Selection({ of }: { of: Loss[] }) {
-  const [losses] = useState(of)
-  return (
+const Acknowledge = ({ of: losses, ...button }: AcknowledgeProps) => (
+  <Action
+    {...button}
+    onSubmit={async (_, write) => {
+      const result = await write<LossAcknowledgment>('POST', api('losses', 'acknowledge'), {
+        ids: losses.map(l => l.id),
+      })
+      return `Acknowledged ${countLosses(result.acknowledged.length)}.`
+    }}
+  >
     <p>
-      <input type="hidden" name="ids" value={losses.map(l => l.id).join()} />
       Stop reporting {countLosses(losses.length)}. This restores no records, and keeps the files
       with removed data.
     </p>
-  )
-}
+  </Action>
+)
 
 export function Losses() {
   const response = useApi<List<Loss>>(api('losses')),
@@ -58,14 +57,12 @@ export function Losses() {
               class: 'row-actions',
               render: l =>
                 !l.hasData && (
-                  <Action
+                  <Acknowledge
                     quiet
+                    of={[l]}
                     label="Acknowledge"
                     title={`Acknowledge the loss in ${partitionName(l)}`}
-                    onSubmit={acknowledge}
-                  >
-                    <Selection of={[l]} />
-                  </Action>
+                  />
                 ),
             },
           ]}
@@ -73,9 +70,7 @@ export function Losses() {
       )}
       {reports.length > 0 && (
         <p>
-          <Action label="Acknowledge all" onSubmit={acknowledge}>
-            <Selection of={reports} />
-          </Action>
+          <Acknowledge of={reports} label="Acknowledge all" />
         </p>
       )}
     </>

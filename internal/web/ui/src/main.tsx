@@ -2,14 +2,15 @@ import { render, type ComponentChildren } from 'preact'
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import 'uplot/dist/uPlot.min.css'
 import './style.css'
-import { api, mutate, errorMessage, useApi, type Session } from './api'
+import { api, errorMessage, useApi, type Session } from './api'
 import { Badge, ErrorMessage, IncompleteNotice, SessionContext } from './components'
-import { Input, Notifications } from './forms'
+import { ActionHost, Input, Notifications, notify } from './forms'
 import { Navigation } from './navigation'
 import { homePage, pages } from './pages'
 import { currentPath } from './router'
+import { send } from './write'
 
-function LoginForm({ onLogin }: { onLogin: () => void }) {
+function LoginForm({ hasExpired, onLogin }: { hasExpired: boolean; onLogin: () => void }) {
   const [error, setError] = useState<string>()
   const [busy, setBusy] = useState(false)
   return (
@@ -22,7 +23,7 @@ function LoginForm({ onLogin }: { onLogin: () => void }) {
         setBusy(true)
         setError(undefined)
         try {
-          await mutate('POST', api('session'), {
+          await send('POST', api('session'), {
             user: credentials.get('user'),
             password: credentials.get('password'),
           })
@@ -39,6 +40,11 @@ function LoginForm({ onLogin }: { onLogin: () => void }) {
       <p class="muted">
         Use your Kafka SASL credentials. Your ACLs determine what you can view and change.
       </p>
+      {hasExpired && (
+        <p class="notice" role="status">
+          Your session has ended.
+        </p>
+      )}
       <Input label="User" name="user" required autocomplete="username" />
       <Input
         label="Password"
@@ -93,6 +99,8 @@ function App() {
     if (!main.current!.contains(document.activeElement))
       main.current!.focus({ preventScroll: true })
   }, [resource])
+  const wasLoggedIn = useRef(false)
+  if (session?.user) wasLoggedIn.current = true
   const showLogin = session?.login && !session.user && (session.deniedReason || path[0] === 'login')
   return (
     <>
@@ -127,7 +135,9 @@ function App() {
                 type="button"
                 class="quiet"
                 onClick={async () => {
-                  await mutate('DELETE', api('session'))
+                  await send('DELETE', api('session')).catch(e =>
+                    notify(`You may still be logged in. ${errorMessage(e)}`),
+                  )
                   refresh()
                 }}
               >
@@ -143,11 +153,13 @@ function App() {
         <IncompleteNotice />
         <div key={resource}>
           {showLogin ? (
-            <LoginForm onLogin={refresh} />
+            <LoginForm hasExpired={wasLoggedIn.current} onLogin={refresh} />
           ) : (
             (session || error) && (
               <SessionContext.Provider value={session}>
-                <ErrorBoundary>{page.render(path[1], path[2])}</ErrorBoundary>
+                <ErrorBoundary>
+                  <ActionHost>{page.render(path[1], path[2])}</ActionHost>
+                </ErrorBoundary>
               </SessionContext.Provider>
             )
           )}

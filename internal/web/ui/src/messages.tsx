@@ -336,7 +336,7 @@ type Results = {
 // useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
 // After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
 function useRecords(
-  topic: string,
+  { name: topic, id: topicId }: TopicDetail,
   endpoint: 'messages' | 'search' | 'tail',
   query: string,
   protobuf: string,
@@ -409,7 +409,7 @@ function useRecords(
       removeEventListener('changed', reload)
       active.current?.abort()
     }
-  }, [endpoint, load])
+  }, [endpoint, load, topicId])
   return {
     ...results,
     load,
@@ -518,7 +518,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     start = from === 'offset' ? offset || '0' : live ? '' : from
   const protobuf = useProtobuf(t.name)
   const r = useRecords(
-    t.name,
+    t,
     live ? 'tail' : queryString(filters) ? 'search' : 'messages',
     queryString({ ...filters, partition, schemaContext, from: start }),
     protobuf,

@@ -1,6 +1,5 @@
 import {
   api,
-  mutate,
   useApi,
   type Mirror,
   type MirrorDetail,
@@ -21,6 +20,7 @@ import {
 import { Action } from './forms'
 import { link } from './router'
 import { DataTable, PagedTable } from './table'
+import type { Write } from './write'
 
 const maxErrorsShown = 5
 
@@ -190,8 +190,8 @@ export function MirrorPage({ name }: { name: string }) {
   const response = useApi<MirrorDetail>(api('mirrors', name)),
     mirror = response.data,
     topics = mirror?.topics ?? []
-  const change = (action: string, message: string) => async () => {
-    await mutate('POST', api('mirrors', name, action), {})
+  const change = (action: string, message: string) => async (_: FormData, write: Write) => {
+    await write('POST', api('mirrors', name, action), {})
     return message
   }
   return (

@@ -3,7 +3,6 @@ import {
   api,
   errorMessage,
   get,
-  mutate,
   useApi,
   type Content,
   type List,
@@ -33,7 +32,8 @@ import { indentJson, startsLikeJson } from './json'
 import { parseChoices, useProtobuf, type ProtobufChoice } from './protobuf'
 import { link, queryString } from './router'
 import { formatName } from './schemas'
-import { internalReason } from './topicactions'
+import { internalReason, topicUrl } from './topicactions'
+import type { Write } from './write'
 
 type FieldName = 'key' | 'value'
 
@@ -386,7 +386,7 @@ function headersRequest(drafts: HeaderDraft[], reencoded: FieldName[], source?: 
 
 // ProduceDialog produces a new record to t, or an edited copy of source, which is a record of t.
 export function ProduceDialog({
-  of: t,
+  of,
   source,
   schemaContext,
   onClose,
@@ -396,6 +396,7 @@ export function ProduceDialog({
   schemaContext?: string
   onClose: () => void
 }) {
+  const [t] = useState(of) // Polling must not replace it with a new topic of the same name.
   const subjects = useSubjects(t.name)
   const protobuf = parseChoices(useProtobuf(t.name))
   const [target, setTarget] = useState({ topic: t.name, partition: '' })
@@ -416,7 +417,7 @@ export function ProduceDialog({
       drafts[field].encoding ??
       (protobuf[field] ? 'protobuf' : defaultEncoding(names, t.name, field)),
   })
-  const produce = async () => {
+  const produce = async (_: FormData, write: Write) => {
     // A topic with a schema must not receive plain text because the subjects were slow to load.
     const names =
       subjects.loading && !source
@@ -431,6 +432,8 @@ export function ProduceDialog({
         topic: t.name,
         partition: source.partition,
         offset: source.offset,
+        topicId: t.id,
+        timestamp: source.timestamp,
         schemaContext,
       },
       ...fieldRequest('key', resolve('key', names), protobuf.key, source),
@@ -439,7 +442,9 @@ export function ProduceDialog({
     }
     // Submitting the same record again overrides a warning.
     const submitted = JSON.stringify([target.topic, request])
-    const created = await mutate<Produced>('POST', api('topics', target.topic, 'messages'), {
+    const url =
+      target.topic === t.name ? topicUrl(t, 'messages') : api('topics', target.topic, 'messages')
+    const created = await write<Produced>('POST', url, {
       ...request,
       warn: warned.current !== submitted,
     }).catch(error => {

@@ -1,7 +1,6 @@
 import { useState } from 'preact/hooks'
 import {
   api,
-  mutate,
   useApi,
   type DecodedContent,
   type DefaultCompatibility,
@@ -17,6 +16,7 @@ import { CopyButton } from './copy'
 import { Action, Checkbox, Input, Select, text, TextArea } from './forms'
 import { link, queryString, useQuery } from './router'
 import { DataTable, PagedTable } from './table'
+import { send, withParams, type Write } from './write'
 
 const formatNames: { [format: string]: string } = {
   AVRO: 'Avro',
@@ -120,8 +120,8 @@ function SchemaFields({ base }: { base?: SubjectDetail }) {
 // compatibility check.
 function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReason?: string }) {
   const subject = (form: FormData) => base?.subject ?? text(form, 'subject')
-  const request = <T,>(form: FormData, dryRun: boolean) =>
-    mutate<T>('POST', api('schemas', subject(form), 'versions'), {
+  const request = <T,>(form: FormData, write: Write, dryRun: boolean) =>
+    write<T>('POST', api('schemas', subject(form), 'versions'), {
       type: form.get('type'),
       schema: form.get('schema'),
       references: text(form, 'references')
@@ -140,9 +140,9 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
       errorField={message =>
         /invalid schema|schema is too large/i.test(message) ? 'schema' : undefined
       }
-      preview={async form => <Verdict of={await request<SchemaVerdict>(form, true)} />}
-      onSubmit={async form => {
-        const { version, id } = await request<RegisteredSchema>(form, false)
+      preview={async form => <Verdict of={await request<SchemaVerdict>(form, send, true)} />}
+      onSubmit={async (form, write) => {
+        const { version, id } = await request<RegisteredSchema>(form, write, false)
         location.hash = subjectLink(subject(form))
         return `Registered ${subject(form)} version ${version} with ID ${id}.`
       }}
@@ -187,9 +187,9 @@ const SetCompatibility = ({
     label={of ? 'Set compatibility' : 'Default compatibility'}
     submitLabel="Save"
     disabledReason={disabledReason}
-    onSubmit={async form => {
+    onSubmit={async (form, write) => {
       const level = text(form, 'level')
-      await mutate('PUT', of ? api('schemas', of.subject, 'config') : api('schema-config'), {
+      await write('PUT', of ? api('schemas', of.subject, 'config') : api('schema-config'), {
         compatibility: level || null,
       })
       return `The compatibility level is now ${level || 'inherited'}.`
@@ -255,6 +255,11 @@ export function Schemas() {
 function Delete({ of: s, version }: { of: SubjectDetail; version?: number }) {
   const isDeleted = version ? s.deleted : s.versions.every(v => v.deleted)
   const name = version ? `version ${version} of ${s.subject}` : s.subject
+  const seen: Record<string, string> = version
+    ? { version: String(version), schemaId: String(s.id) }
+    : { latestVersion: String(s.versions.filter(v => !v.deleted).at(-1)?.version) }
+  const remove = (_: FormData, write: Write) =>
+    write('DELETE', withParams(api('schemas', s.subject), seen))
   return (
     <Action
       danger
@@ -262,15 +267,16 @@ function Delete({ of: s, version }: { of: SubjectDetail; version?: number }) {
       title={`Delete ${name}`}
       confirmText={s.subject}
       disabledReason={isDeleted ? 'It is already deleted.' : undefined}
-      onSubmit={async () => {
-        await mutate('DELETE', api('schemas', s.subject) + (version ? `?version=${version}` : ''))
+      check={remove}
+      onSubmit={async (form, write) => {
+        await remove(form, write)
         if (!version) location.hash = link('schemas')
         return `Deleted ${name}.`
       }}
     >
       <p>
-        The deletion is soft: existing records can still be decoded. Producers that look up a
-        deleted schema fail, unless they register it again.
+        The deletion is soft: existing records can still be decoded, and a schema can be registered
+        again.
       </p>
     </Action>
   )

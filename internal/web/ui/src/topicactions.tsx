@@ -1,7 +1,6 @@
 import { useRef } from 'preact/hooks'
 import {
   api,
-  mutate,
   type OffsetChange,
   type OffsetChanges,
   type TopicDetail,
@@ -14,6 +13,7 @@ import { Action, Input, text } from './forms'
 import { PartitionsField, PositionFields, readPartitions, readPosition } from './positions'
 import { link } from './router'
 import { DataTable } from './table'
+import { send, withParams, type Write } from './write'
 
 type Props = { of: TopicDetail }
 
@@ -23,13 +23,17 @@ export const replicationFactor = (t: TopicDetail) =>
 export const internalReason = (t: TopicDetail) =>
   t.internal ? 'This topic is internal and holds cluster state.' : undefined
 
+// topicUrl returns an endpoint that rejects a change if the topic has been created again.
+export const topicUrl = (t: TopicDetail, ...path: string[]): string =>
+  withParams(api('topics', t.name, ...path), { topicId: t.id })
+
 export const CreateTopic = () => (
   <Action
     primary
     label="Create topic"
-    onSubmit={async form => {
+    onSubmit={async (form, write) => {
       const name = text(form, 'name')
-      await mutate('POST', api('topics'), {
+      await write('POST', api('topics'), {
         name,
         partitions: Number(form.get('partitions')),
         replicationFactor: Number(form.get('replicas')),
@@ -74,9 +78,9 @@ export const AddPartitions = ({ of: t }: Props) => (
   <Action
     label="Add partitions"
     disabledReason={internalReason(t)}
-    onSubmit={async form => {
+    onSubmit={async (form, write) => {
       const partitions = Number(form.get('partitions'))
-      await mutate('POST', api('topics', t.name, 'partitions'), { partitions })
+      await write('POST', topicUrl(t, 'partitions'), { partitions })
       return `${t.name} now has ${pluralize(partitions, 'partition')}.`
     }}
   >
@@ -96,18 +100,17 @@ export const AddPartitions = ({ of: t }: Props) => (
 )
 
 export function ChangeReplication({ of: t }: Props) {
-  const request = (form: FormData, dryRun: boolean) =>
-    mutate<ReplicaChanges>('POST', api('topics', t.name, 'replication'), {
+  const request = (form: FormData, write: Write, dryRun = false) =>
+    write<ReplicaChanges>('POST', topicUrl(t, 'replication'), {
       replicationFactor: Number(form.get('factor')),
       dryRun,
     })
-  const minIsr = Number(t.configs.find(c => c.name === 'min.insync.replicas')?.value)
   return (
     <Action
       label="Change replication"
       submitLabel="Start reassignment"
       preview={async form => {
-        const { partitions, warning } = await request(form, true)
+        const { partitions, warning } = await request(form, send, true)
         return (
           <>
             <DataTable
@@ -122,17 +125,12 @@ export function ChangeReplication({ of: t }: Props) {
               ]}
             />
             {warning && <p class="notice">{warning}</p>}
-            {Number(form.get('factor')) < minIsr && (
-              <p class="notice">
-                The new factor is below min.insync.replicas ({minIsr}), so acknowledged records will
-                have fewer copies than configured.
-              </p>
-            )}
           </>
         )
       }}
-      onSubmit={async form =>
-        `Started reassigning ${pluralize((await request(form, false)).partitions.length, 'partition')}.`
+      check={request}
+      onSubmit={async (form, write) =>
+        `Started reassigning ${pluralize((await request(form, write)).partitions.length, 'partition')}.`
       }
     >
       <Input
@@ -147,11 +145,16 @@ export function ChangeReplication({ of: t }: Props) {
   )
 }
 
-// ElectLeaders covers one topic, or all topics if topic is unset. Unclean election is offered only
+// ElectLeaders covers one topic, or all topics if it has none. Unclean election is offered only
 // for a topic with offline partitions.
-export function ElectLeaders({ topic, offline = 0 }: { topic?: string; offline?: number }) {
-  const elect = async (unclean: boolean) => {
-    const e = await mutate<Election>('POST', api('elections'), { topic, unclean })
+export function ElectLeaders({ of: t }: Partial<Props>) {
+  const topic = t?.name,
+    offline = t?.partitions.filter(p => p.leader < 0).map(p => p.partition) ?? []
+  const url = withParams(api('elections'), { topicId: t?.id ?? '' })
+  const request = (write: Write, unclean: boolean) =>
+    write<Election>('POST', url, { topic, unclean, offline })
+  const elect = async (write: Write, unclean: boolean) => {
+    const e = await request(write, unclean)
     if (e.failed)
       throw new Error(
         `Elected ${pluralize(e.elected, 'leader')}; ${formatCount(e.failed)} failed. ${e.firstError}`,
@@ -162,20 +165,24 @@ export function ElectLeaders({ topic, offline = 0 }: { topic?: string; offline?:
   }
   return (
     <>
-      <Action label="Elect leaders" onSubmit={() => elect(false)}>
+      <Action label="Elect leaders" onSubmit={(_, write) => elect(write, false)}>
         <p>
           Move the leadership of {topic ? `each partition of ${topic}` : 'every partition'} to its
           preferred replica, if that replica is in sync. No records are lost.
         </p>
       </Action>
-      {offline > 0 && (
-        <Action danger label="Unclean election" confirmText={topic} onSubmit={() => elect(true)}>
+      {offline.length > 0 && (
+        <Action
+          danger
+          label="Unclean election"
+          confirmText={topic}
+          check={(_, write) => request(write, true)}
+          onSubmit={(_, write) => elect(write, true)}
+        >
           <p>
-            Elect an out-of-sync replica as the leader of {pluralize(offline, 'offline partition')}.
-          </p>
-          <p class="notice">
-            Acknowledged records that the new leader lacks are lost permanently. If possible,
-            restart the failed brokers instead.
+            Elect an out-of-sync replica as the leader of{' '}
+            {pluralize(offline.length, 'offline partition')}. If possible, restart the failed
+            brokers instead.
           </p>
         </Action>
       )}
@@ -185,7 +192,8 @@ export function ElectLeaders({ topic, offline = 0 }: { topic?: string; offline?:
 
 export function DeleteRecords({ of: t }: Props) {
   const plan = useRef<OffsetChange[]>([])
-  const url = api('topics', t.name, 'delete-records')
+  const url = topicUrl(t, 'delete-records')
+  const remove = (_: FormData, write: Write) => write('POST', url, { offsets: plan.current })
   const total = () => plan.current.reduce((sum, o) => sum + o.to - o.from, 0)
   return (
     <Action
@@ -195,31 +203,29 @@ export function DeleteRecords({ of: t }: Props) {
       confirmText={t.name}
       preview={async form => {
         plan.current = (
-          await mutate<OffsetChanges>('POST', url, {
+          await send<OffsetChanges>('POST', url, {
             before: readPosition(form),
             partitions: readPartitions(form),
             dryRun: true,
           })
         ).offsets
         return (
-          <>
-            <DataTable
-              label="Records to delete"
-              rows={plan.current}
-              rowKey={o => o.partition}
-              columns={[
-                { title: 'Partition', value: o => o.partition },
-                { title: 'Log start offset', numeric: true, value: o => o.from },
-                { title: 'New start offset', numeric: true, value: o => o.to },
-                { title: 'Deleted', numeric: true, value: o => o.to - o.from },
-              ]}
-            />
-            <p class="notice">Up to {pluralize(total(), 'record')} will be deleted permanently.</p>
-          </>
+          <DataTable
+            label="Records to delete"
+            rows={plan.current}
+            rowKey={o => o.partition}
+            columns={[
+              { title: 'Partition', value: o => o.partition },
+              { title: 'Log start offset', numeric: true, value: o => o.from },
+              { title: 'New start offset', numeric: true, value: o => o.to },
+              { title: 'Deleted', numeric: true, value: o => o.to - o.from },
+            ]}
+          />
         )
       }}
-      onSubmit={async () => {
-        await mutate('POST', url, { offsets: plan.current })
+      check={remove}
+      onSubmit={async (form, write) => {
+        await remove(form, write)
         return `Deleted up to ${pluralize(total(), 'record')}.`
       }}
     >
@@ -242,15 +248,13 @@ export const DeleteTopic = ({ of: t }: Props) => (
     label="Delete topic"
     disabledReason={internalReason(t)}
     confirmText={t.name}
-    onSubmit={async () => {
-      await mutate('DELETE', api('topics', t.name))
+    check={(_, write) => write('DELETE', topicUrl(t))}
+    onSubmit={async (_, write) => {
+      await write('DELETE', topicUrl(t))
       location.hash = link('topics')
       return `Deleted topic ${t.name}.`
     }}
   >
-    <p>
-      The topic, its records and the offsets that groups have committed for it are deleted. This is
-      permanent: only a backup can restore them.
-    </p>
+    <p>The topic, its configs and the offsets that groups have committed for it are deleted.</p>
   </Action>
 )

@@ -253,7 +253,7 @@ export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: stri
             <Menu label="Manage">
               <AddPartitions of={t} />
               <ChangeReplication of={t} />
-              <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
+              <ElectLeaders of={t} />
               <DeleteRecords of={t} />
               <DeleteTopic of={t} />
             </Menu>
@@ -277,7 +277,7 @@ export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: stri
         (tab === 'overview' ? (
           <TopicOverview of={t} />
         ) : tab === 'configs' ? (
-          <ConfigTable kind="topics" name={topic} />
+          <ConfigTable kind="topics" name={topic} topicId={t.id} />
         ) : tab === 'consumers' ? (
           <PagedTable<Group>
             label="Groups"

@@ -1,10 +1,28 @@
-import { api, mutate, useApi, type List, type HangingTransaction, type Transaction } from './api'
+import { api, useApi, type List, type HangingTransaction, type Transaction } from './api'
 import { Badge, formatCount, formatDuration, formatTime, PageHeader, Pending } from './components'
 import { Action, Checkbox, Select } from './forms'
 import { link, useQuery } from './router'
 import { DataTable, PagedTable } from './table'
+import type { Write } from './write'
 
 const maxHangingShown = 500
+
+// Abort identifies one transaction by the fields of its request.
+function Abort(props: { title: string; url: string; body: object; done: string; note: string }) {
+  const abort = (_: FormData, write: Write) => write('POST', props.url, props.body)
+  return (
+    <Action
+      quiet
+      danger
+      label="Abort"
+      title={props.title}
+      check={abort}
+      onSubmit={(form, write) => abort(form, write).then(() => props.done)}
+    >
+      <p>{props.note}</p>
+    </Action>
+  )
+}
 
 function HangingTransactions() {
   const [query, setQuery] = useQuery({ minAgeMs: '900000' })
@@ -63,26 +81,14 @@ function HangingTransactions() {
             {
               title: 'Actions',
               class: 'row-actions',
-              render: ({ topic, partition, startOffset }) => (
-                <Action
-                  quiet
-                  danger
-                  label="Abort"
+              render: ({ topic, partition, startOffset, producerId }) => (
+                <Abort
                   title={`Abort the transaction at offset ${startOffset} of ${topic}-${partition}`}
-                  onSubmit={async () => {
-                    await mutate('POST', api('transactions', 'hanging', 'abort'), {
-                      topic,
-                      partition,
-                      startOffset,
-                    })
-                    return `Aborted the transaction on ${topic}-${partition}.`
-                  }}
-                >
-                  <p>
-                    Consumers with isolation.level=read_committed will never see the transaction's
-                    records in this partition.
-                  </p>
-                </Action>
+                  url={api('transactions', 'hanging', 'abort')}
+                  body={{ topic, partition, startOffset, producerId }}
+                  done={`Aborted the transaction on ${topic}-${partition}.`}
+                  note="Consumers with isolation.level=read_committed then continue past it."
+                />
               ),
             },
           ]}
@@ -152,23 +158,15 @@ export function Transactions() {
           {
             title: 'Actions',
             class: 'row-actions',
-            render: ({ state, transactionalId }) =>
+            render: ({ state, transactionalId, startTimestamp }) =>
               state === 'Ongoing' && (
-                <Action
-                  quiet
-                  danger
-                  label="Abort"
+                <Abort
                   title={`Abort the transaction of ${transactionalId}`}
-                  onSubmit={async () => {
-                    await mutate('POST', api('transactions', 'abort'), { transactionalId })
-                    return `Aborted the transaction of ${transactionalId}.`
-                  }}
-                >
-                  <p>
-                    The transaction is aborted on all of its partitions. Its producer is fenced and
-                    must be restarted.
-                  </p>
-                </Action>
+                  url={api('transactions', 'abort')}
+                  body={{ transactionalId, startTimestamp }}
+                  done={`Aborted the transaction of ${transactionalId}.`}
+                  note={`The transaction started at ${formatTime(startTimestamp)}. Its producer is fenced and must be restarted.`}
+                />
               ),
           },
         ]}

@@ -51,9 +51,11 @@ const hasExited = child => child.exitCode !== null || child.signalCode !== null
 
 // startCluster starts nodes that are both brokers and controllers. A secure cluster has an
 // authorizer and a SCRAM listener; anonymous clients and the user admin are super users. host is the
-// address of the Kafka listener, and httpHost that of the console.
+// address of the Kafka listener, and httpHost that of the console. With users, each NAME:PASSWORD,
+// it starts a development broker that has only those and properties.
 export async function startCluster({
-  nodes = 3,
+  users,
+  nodes = users ? 1 : 3,
   secure = true,
   host = '127.0.0.1',
   httpHost = '127.0.0.1',
@@ -120,6 +122,12 @@ export async function startCluster({
     // cli and tool run a minikafka command or an Apache Kafka tool and return its output.
     cli: (...args) => runCommand(binary, withBootstrap(args, bootstrap)),
     json: async (...args) => JSON.parse(await cluster.cli(...args, '-o', 'json')),
+    // values returns the values of a topic's records.
+    values: async topic =>
+      (await cluster.cli('consume', topic))
+        .split('\n')
+        .filter(Boolean)
+        .map(line => JSON.parse(line).value),
     tool: (name, args, input) =>
       runCommand(toolPath(name), ['--bootstrap-server', bootstrap, ...args], input),
     // spawnCli and spawnTool start a process that runs until it is killed or the cluster stops.
@@ -155,6 +163,7 @@ export async function startCluster({
         }),
         ...properties,
       }
+      const development = users && ['--listen', kafka(id), ...users.flatMap(u => ['--user', u])]
       const broker = background(
         binary,
         [
@@ -164,7 +173,11 @@ export async function startCluster({
           http(id),
           '--log-level',
           'error',
-          ...Object.entries(all).flatMap(([name, value]) => ['--override', `${name}=${value}`]),
+          ...(development ?? []),
+          ...Object.entries(users ? properties : all).flatMap(([name, value]) => [
+            '--override',
+            `${name}=${value}`,
+          ]),
         ],
         ['ignore', 'ignore', 'inherit'],
       )
@@ -194,9 +207,10 @@ export async function startCluster({
   }
   try {
     await Promise.all(ids.map(cluster.startNode))
-    await eventually(async () =>
-      assert.equal((await cluster.json('cluster', 'info')).brokers.length, nodes),
-    )
+    if (!users)
+      await eventually(async () =>
+        assert.equal((await cluster.json('cluster', 'info')).brokers.length, nodes),
+      )
   } catch (e) {
     await cluster.stop()
     throw e

@@ -94,6 +94,8 @@ async function openDialog(page, path, fields = {}) {
   await page.getByRole('button', { name: button, exact: true, disabled: false }).waitFor()
   await press(page, button)
   const dialog = page.getByRole('dialog')
+  await dialog.waitFor()
+  await page.waitForFunction(() => !document.querySelector('dialog div[aria-busy=true]'))
   await fill(dialog, fields)
   return dialog
 }
@@ -118,7 +120,11 @@ async function submit(page, label) {
         if (!button) return { error: '' }
         if (button.ariaBusy === 'true') return false
         const error = document.querySelector('dialog [role=alert]')?.textContent
-        return error ? { error } : button.textContent !== name && {}
+        if (error) return { error }
+        // Only a test that expects a side effect accepts it.
+        if (document.querySelector('dialog [name=consent]:invalid'))
+          return { error: document.querySelector('dialog .effects').textContent }
+        return button.textContent !== name && {}
       }, name)
     ).jsonValue()
     if ('error' in outcome) return outcome.error
@@ -156,6 +162,8 @@ const column = (scope, label, index) =>
     .getByRole('region', { name: label, exact: true })
     .locator(`tbody td:nth-child(${index + 1})`)
     .allInnerTexts()
+
+/** @typedef {Record<string, any>} Harness The helpers that withHarness passes to a test. */
 
 // withHarness starts a browser and a three-node cluster, and calls run with the helpers.
 export async function withHarness({ screenshotDir, cluster: options }, run) {

@@ -7,7 +7,17 @@ import { privateAddress } from './cluster.mjs'
 async function openReadOnly(t) {
   if (privateAddress) {
     const options = { nodes: 1, secure: false, host: '0.0.0.0', httpHost: privateAddress }
-    const cluster = await t.startCluster(options)
+    const closed = await t.startCluster(options)
+    const refused = await t.newPage(closed)
+    await t.open(refused, 'topics')
+    await refused.getByText('minikafka.http.remote.console.enable=true').first().waitFor()
+    await t.check(refused, 'remote-console-disabled')
+    assert.ok((await refused.request.get(`${closed.url()}/metrics`)).ok())
+    await refused.close()
+    await closed.stop()
+
+    const properties = { 'minikafka.http.remote.console.enable': true }
+    const cluster = await t.startCluster({ ...options, properties })
     const page = await t.newPage(cluster)
     assert.equal(
       (
@@ -52,7 +62,6 @@ export default async function (t) {
     'groups/browsers',
     'schemas',
     'users',
-    'acls',
     'quotas',
     'topics/catalog/overview',
   ]) {

@@ -96,7 +96,7 @@ export default async function (t) {
   assert.equal(await remainingRecords(), 7)
   await t.openDialog(page, 'Manage > Delete records')
   await t.press(dialog, 'Preview')
-  await dialog.getByText('Up to 7 records will be deleted').waitFor()
+  await dialog.getByText('deletes up to 7 records').waitFor()
   await t.check(page, 'topic-delete-records')
   await t.tool('kafka-console-producer', ['--topic', 'invoices'], 'produced after the preview\n')
   assert.equal(await t.submit(page), '')
