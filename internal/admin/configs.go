@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
@@ -206,17 +205,7 @@ func configValue(configs []Config, name string) string {
 // MaxMessageBytes returns the size limit of a topic's record batches. For a topic that does not
 // exist it returns the limit that the topic would get. ok is false if the limit cannot be described.
 func (c *Cluster) MaxMessageBytes(ctx context.Context, topic string) (limit int32, ok bool) {
-	const key = "max.message.bytes"
-	var value string
-	if err := c.CheckTopicOperation(ctx, topic, kadm.OpDescribeConfigs); err == nil {
-		configs, _ := c.topicConfigs(ctx, topic)
-		value = configValue(configs, key)
-	} else if IsNotFound(err) {
-		// Unlike a request for the broker's configs, this needs no other ACL than the topic's creation.
-		validated, _ := c.ValidateCreateTopics(ctx, -1, -1, nil, topic)
-		value = stringOrEmpty(validated[topic].Configs[key].Value)
-	}
-	n, err := strconv.ParseInt(value, 10, 32)
+	n, err := strconv.ParseInt(c.effectiveTopicConfigs(ctx, topic)("max.message.bytes"), 10, 32)
 	return int32(n), err == nil
 }
 

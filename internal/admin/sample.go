@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -44,6 +45,8 @@ type Sample struct {
 	// plain counts the values without a schema ID. plainExample is the location of one.
 	plain        int
 	plainExample string
+	// hasContent is true if a record has a key, or a value of anything but lowercase letters.
+	hasContent bool
 }
 
 type sampledKey struct {
@@ -148,6 +151,8 @@ func (s *Sample) addBatches(partition int32, from int64, batches []byte) {
 }
 
 func (s *Sample) addRecord(partition int32, offset int64, r *protocol.Record) {
+	isNoLetter := func(c rune) bool { return c < 'a' || c > 'z' }
+	s.hasContent = s.hasContent || len(r.Key) > 0 || bytes.ContainsFunc(r.Value, isNoLetter)
 	if len(r.Key) > 0 { // librdkafka spreads empty keys at random.
 		hash := maphash.Bytes(s.seed, r.Key)
 		key := cmp.Or(s.keys[hash], &sampledKey{
@@ -234,6 +239,18 @@ func (s *Sample) CheckKey(key []byte) string {
 	return fmt.Sprintf("the topic's newest keys are where librdkafka's partitioner (CRC-32) puts them; "+
 		"that selects partition %d for this key, but murmur2 selects %d",
 		CRC32Partition(key, s.partitions), murmur2Partition(key, s.partitions))
+}
+
+// LoadTestEffects returns the harm of filling a topic with random letters. There is none if it has only such records.
+func (c *Cluster) LoadTestEffects(ctx context.Context, topic string) Effects {
+	const harm = "its consumers would get random ones, which count toward its retention.bytes"
+	switch s := c.SampleRecords(ctx, topic); {
+	case s.hasContent:
+		return Effectf(DataLoss, "topic %s has an application's records; %s", humanize.Name(topic), harm)
+	case s.partitions == 0 || len(s.Gaps) > 0:
+		return Effectf(DataLoss, "the records of topic %s cannot be read; %s", humanize.Name(topic), harm)
+	}
+	return nil
 }
 
 // LacksSchemaID reports whether a record that is no tombstone has no schema ID for its value.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,6 +46,7 @@ type consumeCmd struct {
 	topics   kadm.TopicDetails
 	print    recordPrinter
 	offsets  map[string]map[int32]int64 // Next offset to read in each selected partition.
+	pipe     *outputPipe                // Nil unless a group's records are printed to a pipe.
 	// isIncomplete is true if an open transaction has withheld records that may be committed.
 	isIncomplete bool
 }
@@ -58,7 +60,7 @@ func consumeCommand() *cobra.Command {
 
 By default, consume reads one partition after another from the earliest offset to the current high
 watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
-the group's committed offsets and commits the records it prints.
+the group's committed offsets and commits the records it prints; to a pipe on Linux, once they are read.
 
 Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
 open one. If that withholds any record outside the open transactions, it reads the other partitions
@@ -71,8 +73,8 @@ acknowledges each record after printing it. A new share group starts at the late
 
 On a terminal, records with a schema ID are decoded with the schema registry. Redirected output keeps the
 original bytes, so that it can be produced again, unless --decode is set. --search, --key and --field match
-the decoded record in both cases, unless --decode=false is set. A group also commits or acknowledges the
-records that a filter omits.
+the decoded record in both cases, unless --decode=false is set. A group would skip the records that a filter
+omits, which requires --allow-data-loss.
 
 For Protobuf records without a schema ID, name a local .proto file or a subject with --proto or --key-proto.
 Both imply --decode. A record that fails to decode is printed with its bytes, and a warning gives the reason.`,
@@ -106,7 +108,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
 	c.decoding.register(addRegistryFlag(cmd).Flags())
-	return withCompletion(withSession(cmd, func(s *session, args []string) (err error) {
+	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
 		s.IsConsumer = true
 		if err := cmp.Or(
@@ -115,12 +117,34 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		); err != nil {
 			return err
 		}
+		if group := cmp.Or(c.group, c.share.group); group != "" {
+			if err := c.confirmFilter(group); err != nil {
+				return err
+			}
+			if c.pipe = openOutputPipe(cmd.OutOrStdout()); c.pipe != nil {
+				defer c.pipe.release()
+				c.out.Reset(c.pipe)
+			}
+		}
 		err = c.run()
 		if errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
 		return cmp.Or(err, c.out.Flush(), c.decodingResult())
 	}), (*session).topicNames)
+}
+
+// confirmFilter refuses a filter, unless the user accepts that the group skips the records that it omits.
+func (c *consumeCmd) confirmFilter(group string) error {
+	if c.decoding.filter.IsEmpty() {
+		return nil
+	}
+	err := c.confirm(admin.Effectf(admin.DataLoss, "group %s would skip every record that the filter omits",
+		humanize.Name(group)))
+	if err != nil {
+		return fmt.Errorf("%w\nTo search the topic and leave the group as it is, omit the group", err)
+	}
+	return nil
 }
 
 // parseSelection validates the flags that select topics, partitions and offsets.
@@ -258,7 +282,7 @@ func (c *consumeCmd) run() error {
 	}
 	switch {
 	case c.group != "":
-		return cmp.Or(c.commitOffsets(), err)
+		return c.explainGroupResult(err, c.commitOffsets())
 	case err == nil && c.isIncomplete && c.remaining != 0:
 		return exitErrorf(exitUnavailable,
 			"the output is incomplete: records follow an open transaction; see minikafka transaction list --open")
@@ -266,6 +290,34 @@ func (c *consumeCmd) run() error {
 		return err
 	}
 	return c.followPartitions()
+}
+
+// errSignaled ends a command that has not finished its input, its topics or its --count.
+var errSignaled = exitErrorf(exitFailure, "interrupted")
+
+// explainGroupResult returns the error of a run with --group, which says where the next run starts.
+func (c *consumeCmd) explainGroupResult(readErr, commitErr error) error {
+	if errors.Is(readErr, context.Canceled) {
+		readErr = errSignaled
+	}
+	group := humanize.Name(c.group)
+	switch {
+	case commitErr != nil:
+		return c.withOutcome(commitErr,
+			"The commit of group "+group+" failed, so the next run may print the same records again")
+	case errors.As(readErr, new(outputError)):
+		return c.withOutcome(readErr, "Group "+group+" has not committed the last records, so the next run repeats them")
+	case errors.Is(readErr, errSignaled):
+		return c.withOutcome(readErr, "Group "+group+" has committed the printed records; run the command again for the rest")
+	}
+	return readErr
+}
+
+// withOutcome adds a line to err that says what the failed command has done. It annotates err first, because
+// that may replace the message.
+func (s *session) withOutcome(err error, outcome string) error {
+	err = s.annotateError(admin.WithoutShardDetails(err))
+	return exitErrorf(ExitCode(err), "%w\n%s", err, outcome)
 }
 
 // loadTopics loads the metadata of the selected topics.
@@ -406,8 +458,10 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 	if c.readCommitted {
 		opts.IsolationLevel = kgo.ReadCommitted()
 	}
-	// A signal stops the loop; the caller then commits the printed offsets.
-	for offsets[p] < end && c.remaining != 0 && c.ctx.Err() == nil {
+	for offsets[p] < end && c.remaining != 0 {
+		if err := c.ctx.Err(); err != nil { // After a signal, the caller commits the printed offsets.
+			return err
+		}
 		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
 		// The partition leader may have changed.
 		if kclient.IsRetriable(err) {
@@ -432,7 +486,11 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 			return nil
 		}
 		read.Records = slices.DeleteFunc(read.Records, func(r *kgo.Record) bool { return r.Offset >= end })
-		if all, err := c.printRecords(read.Records); err != nil || !all {
+		handled, err := c.printRecords(read.Records)
+		if handled > 0 {
+			offsets[p] = read.Records[handled-1].Offset + 1
+		}
+		if err != nil || handled < len(read.Records) {
 			return err
 		}
 		offsets[p] = min(next, end)
@@ -496,27 +554,60 @@ func (c *consumeCmd) awaitLeader(topic string, p int32) error {
 	}
 }
 
-// printRecords prints the records that pass the filter until --count is reached, and reports whether it
-// handled all of them.
-func (c *consumeCmd) printRecords(records []*kgo.Record) (all bool, err error) {
+// printRecords prints the records that pass the filter until --count is reached. It returns the number of records
+// that a group may commit, which is 0 if the output has failed.
+func (c *consumeCmd) printRecords(records []*kgo.Record) (handled int, err error) {
 	for _, r := range records {
 		if c.remaining == 0 {
-			return false, c.out.Flush()
+			break
 		}
-		selected, err := c.selectRecord(r)
-		if selected != nil {
-			err = c.print(c.out, selected)
-			c.remaining--
+		var selected *admin.Record
+		if selected, err = c.selectRecord(r); err != nil {
+			break
 		}
-		if err != nil {
-			// The caller commits the preceding records, so they must have been written.
-			return false, cmp.Or(c.out.Flush(), err)
+		handled++
+		if selected == nil {
+			continue
 		}
-		if offsets := c.offsets[r.Topic]; offsets != nil {
-			offsets[r.Partition] = r.Offset + 1
+		// A reader such as head discards the rest of what it has read. If it comes back for the last record, it
+		// has used the earlier ones.
+		isLast := handled == len(records) || c.remaining == 1
+		if isLast && c.pipe != nil {
+			if err := c.deliverOutput(); err != nil {
+				return 0, err
+			}
 		}
+		if err := c.print(c.out, selected); err != nil {
+			return 0, outputError{err}
+		}
+		c.remaining--
 	}
-	return true, c.out.Flush()
+	if err := c.deliverOutput(); err != nil {
+		return 0, err
+	}
+	return handled, err
+}
+
+// deliverOutput writes the buffered records, and waits until the reader of a group's pipe has taken them.
+func (c *consumeCmd) deliverOutput() error {
+	err := c.out.Flush()
+	if err == nil && c.pipe != nil {
+		err = c.pipe.awaitRead(c.ctx)
+	}
+	if err != nil {
+		return outputError{err}
+	}
+	return nil
+}
+
+// outputError is a failure to deliver printed records to standard output.
+type outputError struct{ cause error }
+
+func (e outputError) Error() string {
+	if errors.Is(e.cause, syscall.EPIPE) {
+		return "the pipe was closed before all records were read; to read only some, use --count"
+	}
+	return "failed to print records: " + e.cause.Error()
 }
 
 // commitOffsets commits the offsets that follow the last printed records.
@@ -608,11 +699,22 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 		defer cancel()
 		go c.discoverPartitions(ctx, client, c.topics.TopicsSet())
 	}
+	err = c.printPolledRecords(client)
+	if c.group == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
+	defer cancel()
+	return cmp.Or(c.explainGroupResult(err, client.CommitMarkedOffsets(ctx)), client.LeaveGroupContext(ctx))
+}
+
+// printPolledRecords prints the records of client and marks them for a commit, until --count or a signal.
+func (c *consumeCmd) printPolledRecords(client *kgo.Client) error {
 	for c.remaining != 0 {
 		// A limit below 1 returns all buffered records.
 		fetches := client.PollRecords(c.ctx, c.remaining)
 		if c.ctx.Err() != nil {
-			break
+			return c.signalResult()
 		}
 		for _, e := range fetches.Errors() {
 			// The client joins again after an eviction, such as that of a host that has slept.
@@ -622,15 +724,19 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 			c.printNotice("warning: %v", e.Err)
 		}
 		records := fetches.Records()
-		if _, err := c.printRecords(records); err != nil {
+		handled, err := c.printRecords(records)
+		client.MarkCommitRecords(records[:handled]...)
+		if err != nil {
 			return err
 		}
-		client.MarkCommitRecords(records...)
 	}
-	if c.group == "" {
-		return nil
+	return nil
+}
+
+// signalResult returns the result of a waiting consumer after a signal. Without --count, that is its normal end.
+func (c *consumeCmd) signalResult() error {
+	if c.remaining > 0 {
+		return errSignaled
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
-	defer cancel()
-	return cmp.Or(client.CommitMarkedOffsets(ctx), client.LeaveGroupContext(ctx))
+	return nil
 }

@@ -103,3 +103,18 @@ func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
 	}
 	require.Equal(t, before, s.run("", "lock", "show", "job", "-o", "json"))
 }
+
+func TestFilterSkipsRecordsOfGroupOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.run("tea\ncake\npen\n", "produce", "orders")
+	for _, flags := range []string{
+		"--group g --search cake", "--group g --follow --key k", "--group g -H trace", "--share-group w --field a",
+	} {
+		require.Regexp(t, `(?s)^group . would skip.*--allow-data-loss.*status 1`, s.runLine("consume orders "+flags))
+	}
+	require.Equal(t, "cake\n", s.runLine("consume orders -o value --search cake"))
+	require.Equal(t, "tea\n", s.runLine("consume orders -o value --group g -n 1"))
+	require.Equal(t, "cake\n", s.runLine("consume orders -o value --group g --search cake --allow-data-loss"))
+	require.Empty(t, s.runLine("consume orders --group g"))
+}

@@ -83,9 +83,6 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 	d.isRequested = d.decode
 	decodesByDefault := toTerminal && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
-	if ack, _ := f.GetString("ack"); ack == "reject" && !d.filter.IsEmpty() {
-		return usageError("--ack reject cannot be combined with a filter: it would also reject the omitted records")
-	}
 	isDisabled := f.Changed("decode") && !d.decode
 	isNeeded := d.printDecoded || !d.filter.IsEmpty()
 	if isDisabled || !isNeeded {

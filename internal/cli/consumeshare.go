@@ -76,7 +76,8 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	if err := c.withTimeout(requestTimeout, c.prepareShareGroup); err != nil {
 		return err
 	}
-	ctx, stop := c.interruptible()
+	var stop func()
+	c.ctx, stop = c.interruptible()
 	defer stop()
 	ackErrs := make(chan error, 1)
 	maxRecords := shareFetchRecords
@@ -100,16 +101,24 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	}
 	defer client.Close()
 	c.reportOutages.Store(true)
+	released := releasedRecords{}
 	for c.remaining != 0 {
-		fetches := client.PollRecords(ctx, c.remaining)
-		if ctx.Err() != nil {
+		fetches := client.PollRecords(c.ctx, c.remaining)
+		if c.ctx.Err() != nil {
 			client.MarkAcks(kgo.AckRelease)
-			return nil
+			return c.signalResult()
 		}
-		_, err = c.printRecords(fetches.Records())
+		records := fetches.Records()
+		if c.share.status == kgo.AckRelease && !released.add(records) {
+			client.MarkAcks(kgo.AckRelease)
+			return fmt.Errorf("stopped because share group %s delivers the released records again, and drops a record "+
+				"after its last attempt\nTo look at a queue, omit --share-group", humanize.Name(c.share.group))
+		}
+		_, err = c.printRecords(records)
 		if err != nil {
 			client.MarkAcks(kgo.AckRelease)
-			return err
+			return c.withOutcome(err, "The last records were released, so share group "+
+				humanize.Name(c.share.group)+" delivers them again")
 		}
 		client.MarkAcks(c.share.status)
 		if err := cmp.Or(c.flushShareAcks(client, ackErrs), fetches.Err()); err != nil {
@@ -117,6 +126,24 @@ func (c *consumeCmd) consumeAsShareMember() error {
 		}
 	}
 	return nil
+}
+
+// releasedRecords holds the positions of the records that --ack release has printed.
+type releasedRecords map[recordPosition]bool
+
+type recordPosition struct {
+	topic     string
+	partition int32
+	offset    int64
+}
+
+// add adds records, and reports whether all of them are new.
+func (released releasedRecords) add(records []*kgo.Record) bool {
+	before := len(released)
+	for _, r := range records {
+		released[recordPosition{r.Topic, r.Partition, r.Offset}] = true
+	}
+	return len(released) == before+len(records)
 }
 
 // flushShareAcks waits for the acknowledgements. A failure, for example after a leader change, is

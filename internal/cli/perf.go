@@ -37,6 +37,7 @@ type perfRun struct {
 	partitions     int32
 	topic          string
 	tempTopic      bool // Whether the topic is created for this run and deleted afterward.
+	writesToTopic  bool // Whether the run also writes to a topic that is not temporary.
 
 	mu         sync.Mutex
 	total      *kafkatools.Meter
@@ -103,8 +104,16 @@ func (l *perfRun) run(s *session, args []string, fn func(context.Context) error)
 		if _, err := s.lookupTopic(l.topic); err != nil {
 			return err
 		}
+		if l.writesToTopic {
+			if err := s.confirm(s.LoadTestEffects(s.ctx, l.topic)); err != nil {
+				return fmt.Errorf("%w\nTo use a temporary topic, omit the topic", err)
+			}
+		}
 	}
 	err := fn(ctx)
+	if err == nil && ctx.Err() != nil && l.flags.Changed("count") {
+		err = errSignaled
+	}
 	if l.tempTopic {
 		err = errors.Join(err, l.deleteTempTopic())
 	}

@@ -73,3 +73,16 @@ func TestPerfCountsProduceErrors(t *testing.T) {
 	require.Regexp(t, `(?s)"records": 1,.*"errors": 9\n}\nfailed to produce 9 records to topic load: TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow.*status 1`,
 		s.run("", "perf", "produce", "load", "-n", "10", "--linger", "1m", "-o", "json"))
 }
+
+func TestPerfProducesToApplicationTopicOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create load")
+	for range 2 {
+		require.NotContains(t, s.runLine("perf produce load -n 2"), "status")
+	}
+	s.run(`{"item":"tea"}`, "produce", "orders")
+	require.Regexp(t, `(?s)^topic orders has an application's records.*status 1`, s.runLine("perf produce orders -n 2"))
+	require.Equal(t, "0,", s.run("", "consume", "orders", "-f", "%o,"))
+	require.NotContains(t, s.runLine("perf produce orders -n 2 --allow-data-loss"), "status")
+}

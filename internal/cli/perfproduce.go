@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/cli/kafkatools"
 	"minikafka/internal/lib/humanize"
 )
@@ -53,10 +54,10 @@ minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,
 	f.StringVarP(&w.compression, "compression", "z", "none", "compression codec: none, gzip, snappy, lz4 or zstd")
 	f.StringVar(&w.batchSize, "batch-size", "1MB", "maximum batch size")
 	f.DurationVar(&w.linger, "linger", 0, "how long a batch waits for more records")
-	return withCompletion(
-		withOutputFlag(cmd, func(s *session, args []string) error { return w.run(s, args, w.produceAll) }),
-		(*session).topicNames,
-	)
+	w.writesToTopic = true
+	return withCompletion(withOutputFlag(withGuard(cmd, admin.DataLoss), func(s *session, args []string) error {
+		return w.run(s, args, w.produceAll)
+	}), (*session).topicNames)
 }
 
 // produceAll generates the payload and runs the producers.

@@ -1,18 +1,15 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -33,6 +31,8 @@ const (
 	maxBufferedBytes = 16 << 20
 	// maxBatchBytes keeps a request below the default socket.request.max.bytes.
 	maxBatchBytes = 99 << 20
+	// defaultBatchBytes is franz-go's limit, which applies if that of the topic is unknown.
+	defaultBatchBytes = 1_000_012
 )
 
 // produceCmd holds the flags of the produce command.
@@ -47,6 +47,9 @@ type produceCmd struct {
 
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
+	batchBytes     int32 // The client's limit for a batch.
+	// retention is that of the topic, for the timestamps of --json.
+	retention admin.Retention
 	// isDefaultPartitioner is true if no flag has chosen the partition or the partitioner.
 	isDefaultPartitioner bool
 }
@@ -59,6 +62,9 @@ func produceCommand() *cobra.Command {
 		Long: `Produce records to a topic: one per VALUE argument, or else one per line of standard input.
 
 A missing topic is created, unless the broker sets auto.create.topics.enable=false.
+
+After a failure or an interruption, the error says which records were stored, and how to resume. With --json, a
+record that is older than the topic's retention requires --allow-data-loss.
 
 With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
 With --proto, it is encoded as Protobuf without a schema ID, with a local .proto file or a subject.
@@ -93,7 +99,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
-	return withCompletion(withSession(cmd, withGuards(func(s *session, args []string) error {
+	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), withGuards(func(s *session, args []string) error {
 		hasRecordFlag := p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0
 		if p.json && hasRecordFlag {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
@@ -146,67 +152,79 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		return err
 	}
 	defer client.Close()
-	var firstErr atomic.Pointer[error]
-	var delivered atomic.Int64
-	var promises sync.WaitGroup
-	parent := s.ctx
-	defer p.failOnStall(s, topic, client, &delivered, &firstErr)()
-	sent := 0
-	warn := p.newWarner(s, topic)
+	interrupt, stop := s.interruptible()
+	defer stop()
+	d := newDelivery(s, client, topic)
+	defer d.abandon(nil)
+	if missing {
+		d.onFirstStored = func() { s.printAsyncNotice("created topic %s with the broker's default settings", topic) }
+	}
+	go p.failOnStall(interrupt, d)
+
+	check := p.newChecker(s, topic)
 	send := func(line []byte) error {
-		if err := firstErr.Load(); err != nil {
-			return *err
+		if interrupt.Err() != nil {
+			return errSignaled
 		}
-		sent++
-		number := sent
 		r, err := p.parseRecord(line)
+		if err == nil {
+			err = cmp.Or(p.checkRetention(s, r), check(r))
+		}
 		if err != nil {
-			return fmt.Errorf("record %d: %w", number, err)
+			return fmt.Errorf("record %d: %w", d.sent+1, err)
 		}
 		r.Topic = topic
-		warn(r)
-		promises.Add(1)
-		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
-			defer promises.Done()
-			if err != nil && firstErr.Load() == nil { // ProduceError sends requests.
-				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
-					number, humanize.Bytes(recordSize(r)), topic, s.ProduceError(parent, topic, err))
-				firstErr.CompareAndSwap(nil, &err)
-			} else if err == nil && delivered.Add(1) == 1 && missing {
-				s.printAsyncNotice("created topic %s with the broker's default settings", topic)
-			}
-		})
-		return nil
+		return d.send(r, mayExceedBatch(r, p.batchBytes))
 	}
-	if len(values) > 0 {
-		for _, value := range values {
-			err = cmp.Or(err, send([]byte(value)))
-		}
-	} else {
-		err = forEachInputLine(s, send)
+	if len(values) == 0 {
+		err = forEachInputLine(interrupt, d.sending, s, send)
 	}
-	// Flush even after an input error, so that earlier records are delivered. Each record has its
-	// own delivery timeout.
-	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error {
-		return client.Flush(s.ctx)
-	})
-	if flushErr == nil {
-		promises.Wait() // Flush does not wait for a record that was too large to be buffered.
+	for i := 0; i < len(values) && err == nil; i++ {
+		err = send([]byte(values[i]))
 	}
-	if failed := firstErr.Load(); failed != nil {
-		err = *failed
+	// The records before an input error or a signal are still delivered, so that they leave no gap.
+	if err = cmp.Or(d.finish(), err); err != nil {
+		return p.reportFailure(d, err, len(values))
 	}
-	err = cmp.Or(err, flushErr)
-	if err != nil {
-		return p.explainFailure(parent, s, topic, err)
-	}
-	s.printHint("%s written to %s", humanize.Count(sent, "record"), topic)
+	s.printHint("%s written to %s", humanize.Count(d.sent, "record"), topic)
 	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
-	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && sent > 0 {
+	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && d.sent > 0 {
 		s.printNotice("note: used Java's partitioner, murmur2; if kcat or another librdkafka client wrote the key, " +
 			"repeat with --partitioner crc32")
 	}
 	return nil
+}
+
+// reportFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
+func (p *produceCmd) reportFailure(d *delivery, err error, arguments int) error {
+	s := d.session
+	if failed, ok := errors.AsType[*recordError](err); ok {
+		failed.cause = s.ProduceError(s.ctx, d.topic, failed.cause)
+	}
+	err = p.explainFailure(s.ctx, s, d.topic, err)
+	if arguments == 1 && !d.ledger.hasUnknown {
+		return err
+	}
+	return s.withOutcome(err, d.ledger.describe(d.topic, arguments == 0))
+}
+
+// checkRetention refuses a record that the topic would delete at its next retention check. It cannot ask, because
+// standard input has the records.
+func (p *produceCmd) checkRetention(s *session, r *kgo.Record) error {
+	if r.Timestamp.IsZero() { // The client sets the current time.
+		return nil
+	}
+	if err := p.retention.ExpiryEffects(r.Timestamp, time.Now()).Check(s.consent()); err != nil {
+		return exitErrorf(exitFailure, "%w\nTo keep it, set a longer retention.ms with minikafka topic create or "+
+			"topic alter, or remove its timestamp", err)
+	}
+	return nil
+}
+
+// mayExceedBatch reports whether r may be too large for a batch of batchBytes.
+func mayExceedBatch(r *kgo.Record, batchBytes int32) bool {
+	const batchOverhead, headerOverhead = 128, 10 // Upper bounds.
+	return recordSize(r)+batchOverhead+int64(len(r.Headers))*headerOverhead > int64(batchBytes)
 }
 
 // recordSize returns the number of bytes in r's key, value and headers.
@@ -218,9 +236,9 @@ func recordSize(r *kgo.Record) int64 {
 	return int64(size)
 }
 
-// newWarner returns a function that warns, once for each, before a record goes to another partition than its
-// key's earlier ones, and before one without a schema ID goes to a topic that has a subject.
-func (p *produceCmd) newWarner(s *session, topic string) func(*kgo.Record) {
+// newChecker returns a function that refuses a record that would go to another partition than its key's earlier
+// ones. It also warns once before a record without a schema ID goes to a topic that has a subject.
+func (p *produceCmd) newChecker(s *session, topic string) func(*kgo.Record) error {
 	const maxCheckedKeys = 100 // The hashes agree on a key in at most half of the cases.
 	keysToCheck := 0
 	if p.isDefaultPartitioner && p.partitionCount > 1 {
@@ -228,12 +246,12 @@ func (p *produceCmd) newWarner(s *session, topic string) func(*kgo.Record) {
 	}
 	sample := sync.OnceValue(func() *admin.Sample { return s.SampleRecords(s.ctx, topic) })
 	checksSchema := p.encoding.value.encodeJSON == nil && p.partitionCount > 0
-	return func(r *kgo.Record) {
+	return func(r *kgo.Record) error {
 		if keysToCheck > 0 && len(r.Key) > 0 {
 			keysToCheck--
-			if warning := sample().CheckKey(r.Key); warning != "" {
-				keysToCheck = 0
-				s.printAsyncNotice("warning: %s; to keep each key in one partition, use --partitioner crc32", warning)
+			if mismatch := sample().CheckKey(r.Key); mismatch != "" {
+				return exitErrorf(exitFailure, "%s\nTo keep each key in one partition, use --partitioner crc32; "+
+					"otherwise, --partitioner murmur2", mismatch)
 			}
 		}
 		if checksSchema && admin.LacksSchemaID(r) {
@@ -244,6 +262,7 @@ func (p *produceCmd) newWarner(s *session, topic string) func(*kgo.Record) {
 					humanize.Name(subject), humanize.Arg(subject, "SUBJECT"))
 			}
 		}
+		return nil
 	}
 }
 
@@ -314,14 +333,17 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 	if p.json {
 		// franz-go measures the delivery timeout from a record's timestamp, which --json preserves.
 		opts = append(opts, kgo.RecordDeliveryTimeout(0))
+		p.retention = s.RetentionOf(ctx, topic)
 	}
 	size, err := strconv.ParseInt(s.props["max.request.size"], 10, 32)
 	limit, ok := int32(size), err == nil
 	if !ok {
 		limit, ok = s.MaxMessageBytes(ctx, topic)
 	}
+	p.batchBytes = defaultBatchBytes
 	if ok {
 		limit = min(max(limit, 512), maxBatchBytes) // franz-go requires at least 512 bytes.
+		p.batchBytes = limit
 		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), limitRequestSize(limit),
 			kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
 	}
@@ -335,65 +357,32 @@ func limitRequestSize(batchBytes int32) kgo.Opt {
 	return kgo.BrokerMaxWriteBytes(min(batchBytes+1<<20, maxWriteBytes))
 }
 
-var errNoAcknowledgement = errors.New("no acknowledgement")
+var errNoAcknowledgement = admin.Errorf(admin.ErrUnavailable, "no acknowledgement")
 
-// failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered, either
-// because the topic's name is unusable or, with --json, for delivery.timeout.ms. The caller must call
-// stop.
-func (p *produceCmd) failOnStall(
-	s *session, topic string, client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error],
-) (stop func()) {
-	parent := s.ctx
-	timeout := s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
-	ctx, cancel := context.WithCancel(parent)
-	s.ctx = ctx
-	go func() {
-		defer cancel()
-		count := int64(0)
-		since := time.Now()
-		checkedAt := since
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			var cause error
-			switch n := delivered.Load(); {
-			case n != count || client.BufferedProduceRecords() == 0:
-				count = n
-				since = time.Now()
-				checkedAt = since
-			case p.json && time.Since(since) > timeout:
-				cause = fmt.Errorf("%w for %v", errNoAcknowledgement, timeout)
-			case time.Since(checkedAt) > retryTimeout: // The delay lets another replica take over.
-				if l := p.findUnavailableLog(ctx, s, topic); l != nil && l.UnusableName {
-					cause = errUnusableName
-				}
-				checkedAt = time.Now()
+// failOnStall abandons d if records are buffered and none is stored. The client itself retries a request forever once
+// it has sent it. The cases are:
+//   - The delivery timeout has elapsed.
+//   - The user has interrupted the command, and retryTimeout has elapsed.
+//   - The topic's name is unusable.
+func (p *produceCmd) failOnStall(interrupt context.Context, d *delivery) {
+	count := int64(0)
+	since := time.Now()
+	checkedAt := since
+	for kclient.Sleep(d.waiting, 100*time.Millisecond) {
+		switch n := d.stored.Load(); {
+		case n != count || d.client.BufferedProduceRecords() == 0:
+			count = n
+			since = time.Now()
+			checkedAt = since
+		case time.Since(since) > d.timeout:
+			d.abandon(fmt.Errorf("failed to produce to topic %s: %w for %v", d.topic, errNoAcknowledgement, d.timeout))
+		case time.Since(since) > retryTimeout && interrupt.Err() != nil:
+			d.abandon(errSignaled)
+		case time.Since(checkedAt) > retryTimeout: // The delay lets another replica take over.
+			if l := p.findUnavailableLog(d.waiting, d.session, d.topic); l != nil && l.UnusableName {
+				d.abandon(fmt.Errorf("failed to produce to topic %s: %w", d.topic, errUnusableName))
 			}
-			if cause != nil {
-				err := fmt.Errorf("failed to produce after %s: %w", humanize.Count(count, "record"), cause)
-				firstErr.CompareAndSwap(nil, &err)
-				return
-			}
-		}
-	}()
-	return func() { cancel(); s.ctx = parent }
-}
-
-func forEachInputLine(s *session, fn func([]byte) error) error {
-	if isTerminal(s.in) {
-		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
-	}
-	in := bufio.NewReaderSize(s.in, 64<<10)
-	for {
-		line, err := in.ReadBytes('\n')
-		if len(line) > 0 {
-			if err := fn(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))); err != nil {
-				return err
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
+			checkedAt = time.Now()
 		}
 	}
 }

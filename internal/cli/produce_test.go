@@ -1,10 +1,15 @@
 package cli
 
 import (
+	"fmt"
 	"io"
+	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -125,5 +130,102 @@ func TestTombstoneNamesPartitionerThatItAssumes(t *testing.T) {
 		"produce prices --key tea 3",
 	} {
 		require.Empty(t, s.runLine(line), line)
+	}
+}
+
+// numberLines returns the output of seq.
+func numberLines(first, last int) string {
+	var text strings.Builder
+	for i := first; i <= last; i++ {
+		text.WriteString(strconv.Itoa(i) + "\n")
+	}
+	return text.String()
+}
+
+func TestProduceStopsAtOversizedRecord(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create orders -c max.message.bytes=10000")
+	fitting := strings.Repeat("x", 9900) + "\n"
+	input := numberLines(1, 498) + fitting + strings.Repeat("x", 9990) + "\n" + numberLines(501, 5000)
+	require.Regexp(t, `(?s)^failed to produce record 500 .*\nStored 499 records \(1-499\)\n.* sed '1,499d'\nstatus 1`,
+		s.run(input, "produce", "orders"))
+	require.Equal(t, numberLines(1, 498)+fitting, s.runLine("consume orders -o value"))
+}
+
+func TestProduceResumesWithoutGapsOrDuplicatesAfterRejection(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	b := startBroker(t)
+	b.CreateTopic("orders", 3)
+	b.InjectFault(testcluster.Fault{API: "Produce", Partition: new(int32(1)), Error: "INVALID_RECORD", Times: 1})
+	s := newTestCLI(t, b.Addr)
+	var lines []string
+	for i := range 3000 {
+		lines = append(lines, fmt.Sprintf("%d:x", i))
+	}
+	output := s.run(strings.Join(lines, "\n"), "produce", "orders", "-K", ":")
+	require.Regexp(t, `(?s)INVALID_RECORD.*status 1`, output)
+	require.NotContains(t, output, "may be stored")
+
+	script := output
+	if path := regexp.MustCompile(`sed -f '?([^'\n]+)`).FindStringSubmatch(output); path != nil {
+		text, err := os.ReadFile(path[1])
+		require.NoError(t, err)
+		script = string(text)
+	}
+	var reported []string
+	for _, match := range regexp.MustCompile(`(\d+),(\d+)d`).FindAllStringSubmatch(script, -1) {
+		first, _ := strconv.Atoi(match[1])
+		last, _ := strconv.Atoi(match[2])
+		reported = append(reported, lines[first-1:last]...)
+	}
+	stored := strings.Fields(s.run("", "consume", "orders", "-f", `%k:%s\n`))
+	require.Equal(t, slices.Sorted(slices.Values(stored)), slices.Sorted(slices.Values(reported)), output)
+}
+
+func TestProduceGivesUpOnUnacknowledgedRecords(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	b.InjectFault(testcluster.Fault{API: "Produce", Disconnect: "after"})
+	// The input exceeds the client's buffer.
+	output := newTestCLI(t, b.Addr).run(numberLines(1, 60_000), "produce", "orders", "-X", "delivery.timeout.ms=1000")
+	require.Regexp(t, `records \(1-\d+\) got no acknowledgement, but may be stored.*\nstatus 3\n$`, output)
+	require.NotContains(t, output, "No record was stored")
+}
+
+func TestLedgerDescribesRecordsOutOfOrder(t *testing.T) {
+	t.Parallel()
+	var ledger produceLedger
+	require.Equal(t, "No record was stored", ledger.describe("orders", true))
+	for _, number := range []int{2, 7, 1, 6} {
+		ledger.set(number, recordStored)
+	}
+	ledger.set(3, recordNotStored)
+	ledger.set(4, recordUnknown)
+	require.Regexp(t, `^Stored 4 records \(1-2, 6-7\)\n1 record \(4\) got no ack.*\n.* sed '1,2d;6,7d'$`,
+		ledger.describe("orders", true))
+}
+
+func TestProduceRefusesExpiredRecord(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	line := func(days int) string {
+		return fmt.Sprintf(`{"key":"k","value":"v","timestamp":%q}`+"\n",
+			time.Now().AddDate(0, 0, -days).Format(time.RFC3339))
+	}
+	require.Regexp(t, `(?s)^record 1: .*retention of topic new .*--allow-data-loss.*No record was stored\nstatus 1`,
+		s.run(line(8), "produce", "new", "--json"))
+	require.NotContains(t, s.runLine("topic list"), "new")
+
+	s.runLine("topic create short -c retention.ms=2d")
+	require.Regexp(t, `(?s)^record 2: .*Stored 1 record `, s.run(line(1)+line(3), "produce", "short", "--json"))
+	require.Empty(t, s.run(line(3), "produce", "short", "--json", "--allow-data-loss"))
+	for i, config := range []string{
+		"retention.ms=-1", "retention.ms=30d", "cleanup.policy=compact", "message.timestamp.type=LogAppendTime",
+	} {
+		topic := fmt.Sprint("kept", i)
+		s.run("", "topic", "create", topic, "-c", config)
+		require.Empty(t, s.run(line(8), "produce", topic, "--json"), config)
 	}
 }

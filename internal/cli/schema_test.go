@@ -62,7 +62,7 @@ func TestRecordsRoundTripInEachFormat(t *testing.T) {
 			"--decode=false")
 	}
 	require.Equal(t, "2", s.run("", "consume", "AVRO", "--share-group", "g", "--from-beginning", "-n", "1", "--decode",
-		"--field", "price.total=50", "-f", "%k"))
+		"--field", "price.total=50", "-f", "%k", "--allow-data-loss"))
 	require.Regexp(t, `cannot delete money version 1: PROTOBUF version 1 refers to it\nstatus 1`,
 		s.run("", "schema", "delete", "money", "--dry-run"))
 	require.Regexp(t, `^id\n.*money\n:4\n`, strings.NewReplacer("AVRO\n", "", "JSON\n", "", "PROTOBUF\n", "").Replace(
@@ -171,7 +171,7 @@ func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
 	require.NotContains(t, s.run("", "consume", "orders"), "registry")
 	require.Regexp(t, `(?s)"offset":2,.*"valueSchemaId":1,"valueError":".*unavailable.*failed to decode 2 records.*status 3`,
 		s.run("", "consume", "orders", "--decode"))
-	filter := []string{"consume", "orders", "--field", "total", "-f", "%o,", "--group", "g"}
+	filter := []string{"consume", "orders", "--field", "total", "-f", "%o,", "--group", "g", "--allow-data-loss"}
 	require.Regexp(t, `^0,failed to filter orders-0 at offset 1 .*\nstatus 3`, s.run("", filter...))
 
 	// The group resumes at that record, and waits for the registry.

@@ -100,7 +100,9 @@ func TestCommandsReportKeysInTwoPartitions(t *testing.T) {
 	produce := "produce orders -K : " + strings.ReplaceAll(keys, "\n", " ")
 	require.NotContains(t, s.runLine(produce+" --partitioner crc32"), "warning")
 	require.NotContains(t, s.runLine("topic show orders"), "more than one partition")
-	require.Contains(t, s.runLine(produce), "use --partitioner crc32")
+	require.Regexp(t, `(?s)use --partitioner crc32.*status 1`, s.runLine(produce))
+	require.NotContains(t, s.runLine("topic show orders"), "more than one partition")
+	require.Empty(t, s.runLine(produce+" --partitioner murmur2"))
 	require.Regexp(t, `more than one partition: \d of the newest 8\n.*murmur2.*CRC-32`, s.runLine("topic show orders"))
 
 	s.runLine("topic create parcels -p 3")
@@ -280,6 +282,6 @@ func TestKeysInTwoPartitionsAreNoted(t *testing.T) {
 	require.Empty(t, s.run(records, "produce", "orders", "-K", ":", "--partitioner", "crc32"))
 	require.NotContains(t, s.runLine("topic show orders"), "more than one partition")
 
-	require.Contains(t, s.run(records, "produce", "orders", "-K", ":"), "use --partitioner crc32")
+	require.Empty(t, s.run(records, "produce", "orders", "-K", ":", "--partitioner", "murmur2"))
 	require.Regexp(t, `more than one partition: \d of the newest 6\n.*murmur2.*CRC-32`, s.runLine("topic show orders"))
 }
