@@ -48,7 +48,7 @@ func Attach(t testing.TB, url string) *Attachment {
 func (o AttachOptions) Attach(t testing.TB, url string) *Attachment {
 	t.Helper()
 	url = cmp.Or(url, defaultControlURL)
-	f := fixtures{t: t, setup: testcluster.Attach(t, url, o.Timeout), rules: new(activeRules)}
+	f := fixtures{t: t, setup: testcluster.Attach(t, url, o.Timeout)}
 	f.forbidsReset = !o.AllowReset
 	var info struct {
 		BootstrapServers, SchemaRegistryURL string

@@ -1,39 +1,33 @@
 package brokertest
 
 import (
-	"fmt"
+	"cmp"
+	"crypto/rand"
 	"net/http"
-	"slices"
-	"sync"
+	"sync/atomic"
 )
 
 // FaultRule is a [Fault] or an event that a test has added. It is removed when that test finishes.
 //
-// A rule that has never fired means that the test has not tested what it says, so it fails the test: when
-// the test finishes, or when Reset removes the rule. That does not apply to a rule with a
-// Probability, or after [FaultRule.Remove].
+// A rule that has never fired means that the test has not tested what it says, so it fails the test when that
+// finishes. That does not apply to a rule with a Probability, or after [FaultRule.Remove].
 type FaultRule struct {
-	fixtures  fixtures
-	id        int
-	isRemoved bool // Guarded by activeRules.mu.
-	fired     int  // The final count if isRemoved is true.
-}
-
-// activeRules holds the rules that the tests have added to some brokers, and that have not been removed.
-type activeRules struct {
-	mu    sync.Mutex
-	rules []*FaultRule
+	fixtures fixtures
+	id       int
+	owner    string       // The name under which the brokers keep the rule's verdict.
+	fired    atomic.Int64 // The latest count, which remains after the removal.
 }
 
 // AddFault adds a rule to every node, or only to fault.Node. Its Times are counted across all nodes. It
 // fails the test if the rule is invalid.
 func (f fixtures) AddFault(fault Fault) *FaultRule {
 	f.t.Helper()
-	var added Fault
-	if err := f.setup.Send(http.MethodPost, "/faults", fault, &added); err != nil {
-		f.t.Fatalf("brokertest: invalid fault: %v", err)
-	}
-	return f.trackRule(added.ID)
+	return f.addRule(func(query string, added *Fault) {
+		f.t.Helper()
+		if err := f.setup.Send(http.MethodPost, "/faults"+query, fault, added); err != nil {
+			f.t.Fatalf("brokertest: invalid fault: %v", err)
+		}
+	})
 }
 
 // WriteFaultOption selects the writes for LoseAck and Reject. The default is the next write to any partition.
@@ -73,48 +67,35 @@ func (f fixtures) addWriteFault(path, topic string, opts []WriteFaultOption) *Fa
 // addEvent runs an operation that returns a rule.
 func (f fixtures) addEvent(path string, request fields) *FaultRule {
 	f.t.Helper()
-	var added Fault
-	f.call(path, request, &added)
-	return f.trackRule(added.ID)
+	return f.addRule(func(query string, added *Fault) {
+		f.t.Helper()
+		f.call(path+query, request, added)
+	})
 }
 
-func (f fixtures) trackRule(id int) *FaultRule {
+// addRule calls add with the query that names the rule's owner, and checks the rule when the test finishes.
+func (f fixtures) addRule(add func(query string, added *Fault)) *FaultRule {
 	f.t.Helper()
-	rule := &FaultRule{fixtures: f, id: id}
-	f.rules.mu.Lock()
-	defer f.rules.mu.Unlock()
-	f.rules.rules = append(f.rules.rules, rule)
+	rule := &FaultRule{fixtures: f, owner: rand.Text()}
+	var added Fault
+	add("?owner="+rule.owner, &added)
+	rule.id = added.ID
 	f.t.Cleanup(func() {
 		f.t.Helper()
-		rule.removeAndCheck()
+		if failure := rule.remove(); failure != "" && !f.t.Skipped() {
+			f.t.Errorf("brokertest: %s", failure)
+		}
 	})
 	return rule
-}
-
-// removeRules removes the rules of all tests, and fails those tests whose rules have never fired.
-func (f fixtures) removeRules() {
-	f.t.Helper()
-	f.rules.mu.Lock()
-	rules := slices.Clone(f.rules.rules)
-	f.rules.mu.Unlock()
-	for _, rule := range rules {
-		rule.removeAndCheck()
-	}
 }
 
 // Fired returns the number of requests for which the rule has fired.
 func (r *FaultRule) Fired() int {
 	r.fixtures.t.Helper()
-	r.fixtures.rules.mu.Lock()
-	defer r.fixtures.rules.mu.Unlock()
-	if r.isRemoved {
-		return r.fired
+	if err := r.readFired(); err != nil {
+		r.fixtures.t.Fatalf("brokertest: reading fault rule %d: %v", r.id, err)
 	}
-	state, err := r.read()
-	if err != nil {
-		r.fixtures.t.Fatalf("brokertest: %v", err)
-	}
-	return state.Fired
+	return int(r.fired.Load())
 }
 
 // AwaitFired waits until the rule has fired Times times, or once if it is unlimited.
@@ -126,51 +107,31 @@ func (r *FaultRule) AwaitFired() {
 // Remove removes the rule and ends its running delays. It does nothing if the rule has been removed.
 func (r *FaultRule) Remove() {
 	r.fixtures.t.Helper()
-	if _, err := r.remove(); err != nil {
-		r.fixtures.t.Errorf("brokertest: %v", err)
-	}
+	r.remove()
 }
 
-func (r *FaultRule) removeAndCheck() {
-	t := r.fixtures.t
-	t.Helper()
-	warning, err := r.remove()
-	switch {
-	case err != nil:
-		t.Errorf("brokertest: %v", err)
-	case warning != "" && !t.Skipped():
-		t.Errorf("brokertest: %s If that is expected, call Remove.", warning)
+// remove returns the message for a rule that has never fired, or "" if it has or was removed before.
+func (r *FaultRule) remove() (failure string) {
+	r.fixtures.t.Helper()
+	var response struct{ Failure string }
+	request := fields{"owner": r.owner, "remove": true}
+	err := cmp.Or(r.readFired(), r.fixtures.setup.Send(http.MethodPost, "/check-faults", request, &response))
+	if err != nil {
+		r.fixtures.t.Errorf("brokertest: removing fault rule %d: %v", r.id, err)
 	}
+	return response.Failure
 }
 
-// remove returns the rule's warning, or "" if it has none or was removed before.
-func (r *FaultRule) remove() (warning string, err error) {
-	active := r.fixtures.rules
-	active.mu.Lock()
-	defer active.mu.Unlock()
-	if r.isRemoved {
-		return "", nil
-	}
-	r.isRemoved = true
-	active.rules = slices.DeleteFunc(active.rules, func(other *FaultRule) bool { return other == r })
-	state, err := r.read()
-	if err != nil || state.ID == 0 {
-		return "", err
-	}
-	r.fired = state.Fired
-	return state.Warning, r.fixtures.setup.Send(http.MethodDelete, fmt.Sprint("/faults/", r.id), nil, nil)
-}
-
-// read returns the state of the rule, which is zero if a client of the HTTP API has removed it.
-func (r *FaultRule) read() (Fault, error) {
+// readFired updates fired, unless the rule has been removed.
+func (r *FaultRule) readFired() error {
 	var all []Fault
-	if err := r.fixtures.setup.Send(http.MethodGet, "/faults", nil, &all); err != nil {
-		return Fault{}, fmt.Errorf("reading fault rule %d: %w", r.id, err)
+	err := r.fixtures.setup.Send(http.MethodGet, "/faults?owner="+r.owner, nil, &all)
+	for _, fault := range all {
+		if fault.ID == r.id {
+			r.fired.Store(int64(fault.Fired))
+		}
 	}
-	if i := slices.IndexFunc(all, func(fault Fault) bool { return fault.ID == r.id }); i >= 0 {
-		return all[i], nil
-	}
-	return Fault{}, nil
+	return err
 }
 
 // LeaderMove is the change of a partition's leader, with the IDs of both brokers.

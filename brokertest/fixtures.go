@@ -23,7 +23,6 @@ type fixtures struct {
 	t        testing.TB
 	setup    testcluster.Fixtures
 	reporter *failureReporter
-	rules    *activeRules
 	since    time.Time // The start of t's findings; zero if t has started the brokers.
 
 	tlsConfig    *tls.Config // Nil without TLS.
@@ -36,7 +35,7 @@ func newFixtures(t testing.TB, setup testcluster.Fixtures) fixtures {
 	t.Helper()
 	reporter := newFailureReporter(setup)
 	since := reporter.watch(t, time.Time{})
-	return fixtures{t: t, setup: setup, reporter: reporter, rules: new(activeRules), since: since}
+	return fixtures{t: t, setup: setup, reporter: reporter, since: since}
 }
 
 // forTest returns the same fixtures for a test that begins to use the brokers now.

@@ -213,9 +213,18 @@ func TestRuleThatNeverFiredFailsTest(t *testing.T) {
 		require.Contains(t, recorder.errors[i], want[i])
 	}
 
-	b.Reject("orders")
+	recorder.errors, recorder.cleanups = nil, nil
+	b.Reject("ordres")
+	used := b.Reject("orders")
+	record := &kgo.Record{Topic: "orders"}
+	require.ErrorIs(t, shared.Client().ProduceSync(t.Context(), record).FirstErr(), kerr.InvalidRecord)
 	shared.Reset()
-	require.Len(t, recorder.errors, len(want)+1, "a reset must not hide the rule")
+	require.Equal(t, 1, used.Fired())
+	for _, cleanup := range recorder.cleanups {
+		cleanup()
+	}
+	require.Len(t, recorder.errors, 1, "a reset must not hide the rule")
+	require.Contains(t, recorder.errors[0], "topic ordres does not exist")
 }
 
 // leaders returns the leader of each partition of a topic, as one node reports it.

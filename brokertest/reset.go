@@ -11,6 +11,5 @@ func (f fixtures) Reset() {
 	if f.forbidsReset {
 		f.t.Fatalf("brokertest: Reset would delete the data of an attached broker; set AttachOptions.AllowReset")
 	}
-	f.removeRules()
 	f.call("/reset", nil, nil)
 }

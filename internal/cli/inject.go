@@ -49,7 +49,7 @@ func injectFailCommitCommand() *cobra.Command {
 		Example: "minikafka inject fail-commit billing",
 	}, func(api controlAPI, args []string) (string, error) {
 		var rule struct{ ID int }
-		err := api.post("/fail-commit", map[string]any{"group": args[0]}, &rule)
+		err := api.post("/fail-commit", map[string]any{"group": args[0], "mustExist": true}, &rule)
 		return fmt.Sprintf("The next commit of a record by group %s will fail (fault rule %d).",
 			humanize.Name(args[0]), rule.ID), err
 	})
@@ -129,6 +129,7 @@ func injectWriteFaultCommand(cmd *cobra.Command, effect string) *cobra.Command {
 		}
 		request := topicRequest(args[0])
 		request["times"] = *times
+		request["mustExist"] = true
 		var rule struct{ ID int }
 		err := api.post("/"+cmd.Name(), request, &rule)
 

@@ -28,6 +28,18 @@ func TestInjectAddsRuleToBroker(t *testing.T) {
 		inject("lose-ack orders --times 2"))
 	require.Equal(t, 2, b.Kit.Faults.List()[1].Times)
 
+	s.run("", "consume", "orders", "--group", "billing")
+	for line, want := range map[string]string{
+		"reject ordres":        "topic ordres does not exist; the existing topics are orders\n",
+		"lose-ack ordres":      "topic ordres does not exist; the existing topics are orders\n",
+		"lose-ack orders -p 1": "the last partition of topic orders is 0",
+		"fail-commit biling":   "the group does not exist; the existing groups are billing\n",
+	} {
+		require.Regexp(t, "(?s)"+want+".*status 1\n$", inject(line))
+	}
+	require.Len(t, b.Kit.Faults.List(), 2)
+	require.Contains(t, inject("fail-commit billing"), "will fail (fault rule 3)")
+
 	require.Regexp(t, "start three nodes: minikafka dev --nodes 3.*\nstatus 1\n$", inject("move-leader orders"))
 	require.Regexp(t, "^a node cannot be killed.* control port .*\nstatus 1\n$", inject("kill-node 1"))
 	require.Contains(t, inject("kill-node one"), "status 2")

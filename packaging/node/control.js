@@ -1,6 +1,8 @@
 'use strict'
 
-// The client of the test API. It remembers the faults and waits that outlive a call, for the end of a test.
+// The client of the test API. It remembers the waits that outlive a call, for the end of a test.
+
+const { randomUUID } = require('node:crypto')
 
 // This limit only detects hangs. It exceeds the broker's own limit for a request, and is added to that of a wait.
 const TIMEOUT_MS = 90_000
@@ -21,9 +23,10 @@ class MiniKafkaError extends Error {
 
 class ControlClient {
   #url
-  #faultIds = new Set() // The faults that this client has added and not removed.
-  #uncheckedFaultIds = new Set() // Those of them that may still cause a warning.
-  #missedEvents = [] // The warnings of group events that no test has reported yet.
+  #faultOwner = `${randomUUID()}/` // The broker keeps this client's faults under this prefix.
+  #hasAddedFaults = false
+  /** @type {string} A unique name of the running tests, which own the faults that are added meanwhile, or ''. */
+  runningTest = ''
   #waits = new Set()
   #lastTimeout // The message of the last operation that has timed out.
 
@@ -115,50 +118,29 @@ class ControlClient {
     if (error) wait.reject(error)
   }
 
-  get faultIds() {
-    return new Set(this.#faultIds)
+  /**
+   * Sends an operation that adds a rule, and resolves to its ID.
+   * @param {string} path
+   * @param {object} body
+   * @returns {Promise<number>}
+   */
+  async addFault(path, body) {
+    const { id } = await this.request('POST', `${path}?owner=${this.#faultOwner}${this.runningTest}`, { body })
+    this.#hasAddedFaults = true
+    return id
   }
 
-  trackFault(id) {
-    this.#faultIds.add(id)
-    this.#uncheckedFaultIds.add(id)
-  }
-
-  forgetFaults(ids = this.faultIds) {
-    for (const id of ids) {
-      this.#faultIds.delete(id)
-      this.#uncheckedFaultIds.delete(id)
-    }
-  }
-
-  // Removes the faults that this client has added.
-  async removeFaults() {
-    const ids = this.faultIds
-    this.forgetFaults(ids)
-    for (const id of ids) {
-      await this.send('DELETE', `/faults/${id}`).catch((error) => {
-        if (error.status !== 404) throw error // A reset or another client may have removed it.
-      })
-    }
-  }
-
-  // Warns once of each fault that this client has added and that has not fired, except those in exempt.
-  async warnOfUnfiredFaults(exempt = new Set()) {
-    const ids = [...this.#uncheckedFaultIds].filter((id) => !exempt.has(id))
-    if (ids.length === 0) return
-    for (const id of ids) this.#uncheckedFaultIds.delete(id)
-    // The broker may have exited, or the test may have blocked sockets. That must not fail the test.
-    const rules = await this.request('GET', '/faults', { timeoutMs: REPORT_TIMEOUT_MS }).catch(() => [])
-    for (const { id, warning, groupEvent } of rules) {
-      if (!warning || !ids.includes(id)) continue
-      process.emitWarning(warning, 'UnfiredFaultWarning')
-      if (groupEvent) this.#missedEvents.push(warning)
-    }
-  }
-
-  // Returns and forgets the warnings of the group events that have had no effect.
-  takeMissedEvents() {
-    return this.#missedEvents.splice(0)
+  /**
+   * Rejects if a fault of the test has never fired. Without a test, it checks and removes all faults of this client.
+   * @param {string} [test]
+   * @returns {Promise<void>}
+   */
+  async checkFaults(test = '') {
+    if (!this.#hasAddedFaults) return
+    if (!test) this.#hasAddedFaults = false
+    const body = { owner: this.#faultOwner + test, remove: !test }
+    const { failure } = await this.request('POST', '/check-faults', { body })
+    if (failure) throw new MiniKafkaError(failure)
   }
 }
 

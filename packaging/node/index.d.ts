@@ -126,8 +126,8 @@ export interface FaultRule {
 }
 
 /**
- * A fault that never fires causes a process warning with the name `UnfiredFaultWarning`. With `useKafka`, the event of
- * a group that has had no effect also fails the test.
+ * A fault without `probability` that never fires fails its test with `useKafka`, and otherwise makes `stop` reject.
+ * Removing it prevents that.
  */
 export interface Fault {
   readonly id: number

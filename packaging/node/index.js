@@ -90,8 +90,10 @@ class MiniKafka {
   }
 
   async stop() {
-    if (this.#started) this.#stopped = this.#release(controlClients.get(this), this.#process)
-    await this.#stopped
+    if (!this.#started) return this.#stopped
+    const released = this.#release(controlClients.get(this), this.#process)
+    this.#stopped = released.catch(() => {}) // Only this call reports the error.
+    await released
   }
 
   async #release(control, brokerProcess) {
@@ -102,9 +104,12 @@ class MiniKafka {
       for (const wait of control.pendingWaits) {
         control.cancelWait(wait, wait.isAbandoned ? undefined : new MiniKafkaError('stop() was called during a wait'))
       }
-      await control.warnOfUnfiredFaults()
     }
-    await (this.#attachUrl ? control?.removeFaults() : brokerProcess?.stop())
+    try {
+      await control?.checkFaults()
+    } finally {
+      await brokerProcess?.stop()
+    }
   }
 
   [Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')]() {
@@ -223,9 +228,7 @@ class MiniKafka {
   }
 
   async clearFaults() {
-    const control = this.#control
-    await control.send('DELETE', '/faults')
-    control.forgetFaults()
+    await this.#control.send('DELETE', '/faults')
   }
 
   async advanceClock(ms) {
@@ -236,7 +239,6 @@ class MiniKafka {
     if (!this.#allowReset) {
       throw new MiniKafkaError('reset would delete the data of an attached broker; pass allowReset: true')
     }
-    await this.#control.warnOfUnfiredFaults()
     await this.#post('/reset', {})
   }
 
@@ -247,9 +249,7 @@ class MiniKafka {
   }
 
   async #addFault(path, body) {
-    const control = this.#control
-    const { id } = await control.request('POST', path, { body })
-    control.trackFault(id)
+    const id = await this.#control.addFault(path, body)
     return {
       id,
       fired: async () => {
@@ -260,7 +260,6 @@ class MiniKafka {
       awaitFired: (options) => this.#wait('/await-fault', { id }, options, (rule) => rule.fired),
       remove: async () => {
         await this.#control.send('DELETE', `/faults/${id}`)
-        control.forgetFaults([id])
       },
     }
   }

@@ -2,9 +2,10 @@
 
 // The part of useKafka that all test runners share.
 
+const { randomUUID } = require('node:crypto')
 const { performance } = require('node:perf_hooks')
 const { setImmediate } = require('node:timers')
-const { MiniKafkaError, controlClients } = require('./control.js')
+const { controlClients } = require('./control.js')
 const { MiniKafka } = require('./index.js')
 
 // The broker has its own limits for a start and a stop. Jest's default of 5 s is too short for a busy CI host.
@@ -21,7 +22,6 @@ const formatWaits = (errors) =>
 class Suite {
   #hasBegunTest = false
   #runningTests = new Set() // Tests may be nested or concurrent.
-  #earlierFaultIds // The faults that existed before the running tests. They may be meant for a later test.
 
   constructor(options) {
     this.kafka = new MiniKafka(options)
@@ -41,13 +41,14 @@ class Suite {
     // The findings of the first test include the suite's setup. Fake timers replace Date.now.
     const test = { since: this.#hasBegunTest ? new Date(performance.timeOrigin + performance.now()) : undefined }
     this.#hasBegunTest = true
-    if (this.#runningTests.size === 0) this.#earlierFaultIds = this.#control?.faultIds
+    // A fault from before the test may be meant for a later one, so reportLeftovers checks it.
+    if (this.#control) this.#control.runningTest ||= randomUUID()
     this.#runningTests.add(test)
     return test
   }
 
   // Resolves to the text to show under a test that has failed with errors, and otherwise to ''. It rejects only
-  // to fail a test that has passed although the event of a group has had no effect. test is undefined if an earlier
+  // to fail a test that has passed although one of its faults has never fired. test is undefined if an earlier
   // hook has failed.
   //
   // A wait that the test has left pending has these cases:
@@ -60,12 +61,14 @@ class Suite {
     const isLastRunning = this.#runningTests.size === 0
     const control = this.#control
     const waits = control?.pendingWaits.filter((wait) => !wait.isAbandoned) ?? []
-    if (isLastRunning) {
-      for (const wait of waits) control.abandonWait(wait)
-      await control?.warnOfUnfiredFaults(this.#earlierFaultIds)
+    if (isLastRunning) for (const wait of waits) control.abandonWait(wait)
+    if (isLastRunning && control?.runningTest) {
+      const owner = control.runningTest
+      control.runningTest = ''
+      await control.checkFaults(owner).catch((error) => {
+        if (errors.length === 0) throw error // The findings of a failed test list its unused faults.
+      })
     }
-    const missedEvents = control?.takeMissedEvents() ?? []
-    if (errors.length === 0 && missedEvents.length > 0) throw new MiniKafkaError(missedEvents.join('\n'))
     if (errors.length === 0) return ''
 
     const hasFindings = errors.some((error) => control?.hasFindings(error))
@@ -82,7 +85,7 @@ class Suite {
   }
 
   // Reports and ends the waits that no test has reported, such as that of a hook that has timed out, or a call without
-  // await. It also reports the remaining faults.
+  // await. It also removes the remaining faults, and rejects if one has never fired.
   async reportLeftovers() {
     const control = this.#control
     if (!control) return
@@ -90,16 +93,11 @@ class Suite {
     for (const wait of waits) control.cancelWait(wait)
     const explanations = await Promise.all(waits.map((wait) => control.explainWait(wait)))
     if (explanations.length > 0) console.error(formatWaits(explanations))
-    await control.warnOfUnfiredFaults()
-  }
-
-  async removeFaults() {
-    await this.#control?.removeFaults()
+    await control.checkFaults()
   }
 
   async stop() {
-    await this.reportLeftovers()
-    await this.kafka.stop()
+    await this.reportLeftovers().finally(() => this.kafka.stop())
   }
 
   async #formatFindings(since) {

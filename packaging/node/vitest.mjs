@@ -17,10 +17,7 @@ function stopAfterFile(suite, file) {
 export function useKafka(options) {
   const suite = new Suite(options)
   let isStopScheduled = false
-  const finish = async () => {
-    await suite.reportLeftovers()
-    if (options?.attach) await suite.removeFaults() // The worker may exit before the poll.
-  }
+  const finish = () => suite.reportLeftovers()
   beforeAll(async () => {
     await suite.start()
     return finish // Vitest calls it after the suite's afterAll hooks, whose waits it would otherwise end.

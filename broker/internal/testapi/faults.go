@@ -54,8 +54,6 @@ type Fault struct {
 	// why the event of a group has not had its effect.
 	Fired   int    `json:"fired"`
 	Warning string `json:"warning,omitempty"`
-	// IsGroupEvent is set by the broker for failCommit, rebalance and replay. Their Warning fails a test.
-	IsGroupEvent bool `json:"groupEvent,omitempty"`
 }
 
 const (
@@ -72,8 +70,8 @@ const (
 	eventReplay     = "replay"
 )
 
-// faultRule is a Fault that has been added. Faults.mu guards Fired, nearMiss, hasMetAcks0 and
-// isWatching; the other fields do not change.
+// faultRule is a Fault that has been added. Faults.mu guards Fired, nearMiss, hasMetAcks0, owner,
+// isJudged and isWatching; the other fields do not change.
 type faultRule struct {
 	Fault
 	code    int16         // The numeric value of Error.
@@ -83,6 +81,9 @@ type faultRule struct {
 	nearMiss string
 	// hasMetAcks0 is true if the rule has fired for a Produce request with acks=0.
 	hasMetAcks0 bool
+	// owner names the test that fails unless the rule fires, or is empty; see faultcheck.go.
+	owner    string
+	isJudged bool // The rule's verdict has been recorded.
 
 	// watcher is set for the event of a group. Such a rule selects no entries; see watch.go.
 	watcher    *lockedWatcher
@@ -119,7 +120,6 @@ func newFaultRule(f Fault, event string) (*faultRule, error) {
 	}
 	f.Fired = 0
 	f.Warning = ""
-	f.IsGroupEvent = false
 	return &faultRule{Fault: f, code: code, event: event, removed: make(chan struct{})}, nil
 }
 
@@ -173,6 +173,8 @@ type Faults struct {
 	mu     sync.Mutex
 	lastID int // ID of the most recently added fault.
 	rules  []*faultRule
+	// verdicts holds copies of the judged rules, with their warnings, until their owners check them.
+	verdicts []faultRule
 }
 
 // Add validates and adds a rule, and returns it with its ID.
@@ -313,6 +315,8 @@ type WriteFaultRequest struct {
 	Partition *int32 `json:"partition"` // Nil selects all partitions.
 	// Times is the number of Produce requests to affect. Nil means 1, and 0 means unlimited.
 	Times *int `json:"times"`
+	// MustExist refuses a topic or partition that does not exist yet. It is for a caller that checks no rule later.
+	MustExist bool `json:"mustExist"`
 }
 
 // LoseAck adds a rule that stores the next write to a topic, and then closes the connection instead
@@ -338,6 +342,12 @@ func (k *Kit) addWriteFault(req WriteFaultRequest, event string, fault Fault) (F
 	fault.Times = 1
 	if req.Times != nil {
 		fault.Times = *req.Times
+	}
+	if req.MustExist {
+		if reason := k.explainMissingTarget(&faultRule{Fault: fault}); reason != "" {
+			return Fault{}, conflictError(fmt.Sprintf("%s failed: %s; %s\nIf your application creates it later, "+
+				"create it first with minikafka topic create", event, reason, k.listTopicNames()))
+		}
 	}
 	return k.Faults.add(fault, event)
 }
@@ -367,12 +377,13 @@ func (k *Kit) AwaitFault(ctx context.Context, req AwaitFaultRequest) (Fault, err
 	return rule.Fault, err
 }
 
-// serveFaults implements /faults: GET lists the faults, POST adds one and DELETE removes all.
+// serveFaults implements /faults: GET lists the faults, POST adds one and DELETE removes all. With an owner, GET
+// also lists its rules that a reset has removed.
 func (k *Kit) serveFaults(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodGet:
 		k.awaitReactions(r.Context())
-		httpserver.WriteJSON(w, http.StatusOK, k.listFaults(r.Context()))
+		httpserver.WriteJSON(w, http.StatusOK, append(k.listFaults(r.Context()), k.Faults.discarded(ownerOf(r))...))
 	case http.MethodPost:
 		var rule Fault
 		_, err := readRequest(w, r, &rule)
@@ -383,6 +394,7 @@ func (k *Kit) serveFaults(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
+		k.Faults.setOwner(rule.ID, ownerOf(r))
 		httpserver.WriteJSON(w, http.StatusCreated, rule)
 	case http.MethodDelete:
 		k.Faults.clear()

@@ -44,12 +44,26 @@ var (
 	errNoCommit     = errors.New("the group has committed none of those records; call awaitCaughtUp first")
 )
 
+// FailCommitRequest is the request of FailCommit.
+type FailCommitRequest struct {
+	Group string `json:"group"`
+	// MustExist refuses a group that does not exist yet. It is for a caller that checks no rule later.
+	MustExist bool `json:"mustExist"`
+}
+
 // FailCommit adds a rule for the group's next commit that covers a record, plain or transactional. The
 // member that sends it is evicted first, so that the coordinator rejects it. The group need not exist yet.
-func (k *Kit) FailCommit(ctx context.Context, req GroupRequest) (Fault, error) {
+func (k *Kit) FailCommit(ctx context.Context, req FailCommitRequest) (Fault, error) {
 	g, err := k.awaitMembership(ctx, req.Group)
 	if err != nil {
 		return Fault{}, err
+	}
+	if req.MustExist {
+		if described, err := k.describeMembership(ctx, req.Group); err == nil && described == nil {
+			return Fault{}, conflictError(fmt.Sprintf("%s failed for group %s: the group does not exist; %s\n"+
+				"Start its consumers first, and produce the record afterward",
+				eventFailCommit, humanize.Name(req.Group), k.listGroupNames(ctx)))
+		}
 	}
 	if g.IsShare() {
 		return Fault{}, k.eventError(ctx, eventFailCommit, req.Group, groupcoord.ErrGroupType)
@@ -332,19 +346,41 @@ func (k *Kit) listGroups(ctx context.Context) (all []kmsg.ListGroupsResponseGrou
 
 // listGroupNames returns a clause that names the existing groups.
 func (k *Kit) listGroupNames(ctx context.Context) string {
-	const maxNames = 20
 	groups, err := k.listGroups(ctx)
+	if err != nil {
+		return err.Error()
+	}
 	var ids []string
 	for _, g := range groups {
 		ids = append(ids, humanize.Name(g.Group))
 	}
-	switch {
-	case err != nil:
+	return describeExisting("groups", ids)
+}
+
+// listTopicNames returns a clause that names the existing topics, except the internal ones.
+func (k *Kit) listTopicNames() string {
+	n, err := k.latestBroker()
+	if err != nil {
 		return err.Error()
-	case len(ids) == 0:
-		return "there are no groups"
-	case len(ids) > maxNames:
-		ids = append(ids[:maxNames], fmt.Sprintf("and %d more", len(ids)-maxNames))
 	}
-	return "the existing groups are " + strings.Join(ids, ", ")
+	image := n.Cluster.Image()
+	var names []string
+	for topic := range image.Topics() {
+		if !image.IsInternalTopic(topic.Name) {
+			names = append(names, topic.Name)
+		}
+	}
+	slices.Sort(names)
+	return describeExisting("topics", names)
+}
+
+func describeExisting(kind string, names []string) string {
+	const maxNames = 20
+	switch {
+	case len(names) == 0:
+		return "there are no " + kind
+	case len(names) > maxNames:
+		names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
+	}
+	return "the existing " + kind + " are " + strings.Join(names, ", ")
 }

@@ -479,7 +479,7 @@ func (t *groupTest) rejectWrite(ctx context.Context, topic string, in input) (St
 
 // failCommit sends a copy, and fails its commit.
 func (t *groupTest) failCommit(ctx context.Context) (Step, error) {
-	fault, err := t.kit.FailCommit(ctx, GroupRequest{t.req.Group})
+	fault, err := t.kit.FailCommit(ctx, FailCommitRequest{Group: t.req.Group})
 	if err != nil {
 		return Step{}, err
 	}

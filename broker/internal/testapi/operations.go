@@ -31,10 +31,10 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 
 		// Observe and disturb groups.
 		"/await-assigned": serveAction(k, k.AwaitAssigned),
-		"/rebalance":      serveQuery(k, k.Rebalance),
+		"/rebalance":      serveRule(k, k.Rebalance),
 		"/evict":          serveQuery(k, k.Evict),
-		"/fail-commit":    serveQuery(k, k.FailCommit),
-		"/replay":         serveQuery(k, k.Replay),
+		"/fail-commit":    serveRule(k, k.FailCommit),
+		"/replay":         serveRule(k, k.Replay),
 
 		// Test a running application.
 		"/group-test/input": serveQuery(k, k.ChooseInput),
@@ -43,9 +43,10 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 		// Disturb requests, partitions and the clock.
 		"/faults":             k.serveFaults,
 		"DELETE /faults/{id}": k.serveRemoveFault,
-		"/lose-ack":           serveQuery(k, k.LoseAck),
-		"/reject":             serveQuery(k, k.Reject),
+		"/lose-ack":           serveRule(k, k.LoseAck),
+		"/reject":             serveRule(k, k.Reject),
 		"/await-fault":        serveQuery(k, k.AwaitFault),
+		"/check-faults":       serveQuery(k, k.CheckFaults),
 		"/move-leader":        serveQuery(k, k.MoveLeader),
 		"/clock":              k.serveClock,
 

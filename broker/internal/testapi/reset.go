@@ -99,6 +99,7 @@ func hasRegistryTopic(image *metadata.Image) bool {
 
 // removeFaults removes the rules, starts the stopped nodes, and waits until the cluster has recovered.
 func (k *Kit) removeFaults(ctx context.Context) error {
+	k.judgeRules(ctx, "" /* owner */)
 	k.Faults.clear()
 	if err := k.startStoppedNodes(ctx); err != nil {
 		return err

@@ -57,7 +57,7 @@ type lockedWatcher struct {
 func (f *Faults) addEvent(event, group string, w watcher) (Fault, error) {
 	_, missing := w.progress()
 	return f.addRule(&faultRule{
-		Fault: Fault{Group: group, Times: 1, IsGroupEvent: true}, event: event, removed: make(chan struct{}),
+		Fault: Fault{Group: group, Times: 1}, event: event, removed: make(chan struct{}),
 		watcher: &lockedWatcher{watcher: w}, isWatching: true, nearMiss: missing,
 	})
 }

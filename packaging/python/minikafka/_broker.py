@@ -6,8 +6,8 @@ import os
 import sys
 import threading
 import traceback
-import warnings
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, NamedTuple
@@ -26,6 +26,8 @@ _REPORT_TIMEOUT_SECONDS = 5
 
 # The pytest plugin reports on these brokers after a test. It removes those that a test has stopped.
 started_brokers: set[MiniKafka] = set()
+# The pytest plugin keeps a unique name of the running test here. That test owns the faults that are added meanwhile.
+running_tests: list[str] = []
 
 
 def _is_in_pytest() -> bool:
@@ -41,7 +43,7 @@ def _omit_none(values: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class UnfiredFaultWarning(UserWarning):
-    """A fault has matched no request, so the test has not met the failure that it was written for."""
+    """A fault has matched no request, so the test has not met the failure that it was written for. stop() raises it."""
 
 
 class Listener(NamedTuple):
@@ -127,11 +129,8 @@ class MiniKafka:
         self._info: dict[str, Any] = {}  # The ready line. It is empty unless the broker is running.
         self._findings_at_exit: str | None = None  # Set if an exception has ended the with statement.
         self._last_timeout: str | None = None  # The message of the last operation that has timed out.
-        self._faults_lock = threading.Lock()
-        self._fault_ids: set[int] = set()  # The faults that this object has added and not removed.
-        # The file and line that added each of them, by ID, while it may still cause a warning.
-        self._unchecked_faults: dict[int, tuple[str, int]] = {}
-        self._missed_events: list[str] = []  # The warnings of group events, with which the pytest plugin fails a test.
+        self._fault_owner = os.urandom(8).hex() + "/"  # The broker keeps this object's faults under this prefix.
+        self._has_added_faults = False
 
     @classmethod
     def attach(
@@ -168,7 +167,11 @@ class MiniKafka:
         return self
 
     def stop(self) -> None:
-        """Stops the broker if it is running, and waits until its temporary directory is removed."""
+        """Stops the broker if it is running, and waits until its temporary directory is removed.
+
+        Raises:
+            UnfiredFaultWarning: A fault has never fired, and no test has failed for it. The broker has stopped.
+        """
         if self._owner_pid != os.getpid():  # A forked child must not stop its parent's broker.
             return
         with self._lifecycle_lock:
@@ -177,9 +180,13 @@ class MiniKafka:
             if not _is_in_pytest():
                 started_brokers.discard(self)
             try:
-                self._warn_of_unfired_faults()  # It raises if warnings are errors.
+                if failure := self._check_faults(remove=True):
+                    raise UnfiredFaultWarning(failure)
             finally:
-                self._release_broker()
+                self._info = {}
+                self._has_added_faults = False
+                if self._process:
+                    self._process.stop()
 
     def __enter__(self) -> MiniKafka:
         return self.start()
@@ -191,7 +198,9 @@ class MiniKafka:
             if has_failed:
                 self._findings_at_exit = self._describe_failure(None)
         finally:
-            self.stop()
+            # The error explains why a fault has not fired, and must not be replaced.
+            with suppress(UnfiredFaultWarning, MiniKafkaError) if error else suppress():
+                self.stop()
         if has_failed and not _is_in_pytest():
             print(f"Mini Kafka log:\n{self.log}", file=sys.stderr)
             if not self._has_findings(error):
@@ -313,11 +322,11 @@ class MiniKafka:
 
     def fail_commit(self, group: str) -> Fault:
         """Fails the group's next commit of a record, plain or transactional, by evicting its sender."""
-        return self._track_fault(self._post("/fail-commit", group=group))
+        return self._add_fault("/fail-commit", group=group)
 
     def rebalance(self, group: str) -> Fault:
         """Makes the members of a group revoke their partitions and get them again, under any assignor."""
-        return self._track_fault(self._post("/rebalance", group=group))
+        return self._add_fault("/rebalance", group=group)
 
     def evict(self, group: str, member: str | None = None) -> list[str]:
         """Removes members as if their sessions had expired, and returns their member IDs.
@@ -331,15 +340,15 @@ class MiniKafka:
 
         The group receives the last committed records of each partition again; by default all of them.
         """
-        return self._track_fault(self._post("/replay", group=group, topic=topic, last=last))
+        return self._add_fault("/replay", group=group, topic=topic, last=last)
 
     def lose_ack(self, topic: str, *, partition: int | None = None, times: int = 1) -> Fault:
         """Stores the next writes to a topic, but loses their acknowledgements."""
-        return self._track_fault(self._post("/lose-ack", topic=topic, partition=partition, times=times))
+        return self._add_fault("/lose-ack", topic=topic, partition=partition, times=times)
 
     def reject(self, topic: str, *, partition: int | None = None, times: int = 1) -> Fault:
         """Rejects the next batches for a topic with an error that producers do not retry."""
-        return self._track_fault(self._post("/reject", topic=topic, partition=partition, times=times))
+        return self._add_fault("/reject", topic=topic, partition=partition, times=times)
 
     def move_leader(self, topic: str, partition: int | None = None) -> list[LeaderChange]:
         """Elects another leader for a partition, by default for each partition. Requires several nodes."""
@@ -379,16 +388,15 @@ class MiniKafka:
 
         api, topic, partition, client_id, group and node select the requests. error, disconnect, leader and delay_ms
         are the effects; with after, the broker processes a request before it returns the error. times and
-        probability limit how often the fault fires. A fault that never fires causes an UnfiredFaultWarning.
+        probability limit how often the fault fires. Without probability, a fault that never fires fails the test.
         """
         selectors = dict(api=api, topic=topic, partition=partition, clientId=client_id, group=group, node=node)
         effects = dict(error=error, after=after or None, disconnect=disconnect, leader=leader, delayMs=delay_ms)
-        return self._track_fault(self._post("/faults", **selectors, **effects, times=times, probability=probability))
+        return self._add_fault("/faults", **selectors, **effects, times=times, probability=probability)
 
     def clear_faults(self) -> None:
         """Removes all faults."""
         self._request("DELETE", "/faults")
-        self._forget_faults()
 
     def advance_clock(self, duration: timedelta) -> None:
         """Advances the clock of retention, group sessions and transaction timeouts on all nodes."""
@@ -400,7 +408,6 @@ class MiniKafka:
         """Empties all topics, removes all faults and starts all nodes. Running clients continue, and so do offsets."""
         if not self._allow_reset:
             raise MiniKafkaError("reset would delete the data of an attached broker; pass allow_reset=True")
-        self._warn_of_unfired_faults()
         self._post("/reset")
 
     @property
@@ -419,61 +426,17 @@ class MiniKafka:
         url = self._address("controlUrl") + "/findings?" + urlencode(query)
         return _send_http("GET", url, None, _REPORT_TIMEOUT_SECONDS).rstrip()
 
-    def _release_broker(self) -> None:
-        """Stops the process, or removes this object's faults from an attached broker."""
-        fault_ids = self._forget_faults()
-        try:
-            if self._attach_url:
-                for fault_id in fault_ids:
-                    self._remove_fault_if_present(fault_id)
-        finally:
-            self._info = {}
-            if self._process:
-                self._process.stop()
-
-    def _track_fault(self, rule: Mapping[str, Any]) -> Fault:
-        caller = sys._getframe(2)  # The frame that called the public method.
-        with self._faults_lock:
-            self._fault_ids.add(rule["id"])
-            self._unchecked_faults[rule["id"]] = caller.f_code.co_filename, caller.f_lineno
+    def _add_fault(self, path: str, **arguments: object) -> Fault:
+        __tracebackhide__ = True
+        rule = self._post(f"{path}?owner={self._fault_owner}{''.join(running_tests[-1:])}", **arguments)
+        self._has_added_faults = True
         return Fault(rule["id"], self)
 
-    def _forget_faults(self, ids: Collection[int] | None = None) -> set[int]:
-        """Stops tracking the given faults, by default all, and returns their IDs."""
-        with self._faults_lock:
-            forgotten = set(self._fault_ids if ids is None else ids)
-            self._fault_ids -= forgotten
-            for fault_id in forgotten:
-                self._unchecked_faults.pop(fault_id, None)
-        return forgotten
-
-    def _remove_fault_if_present(self, fault_id: int) -> None:
-        try:
-            self._request("DELETE", f"/faults/{fault_id}")
-        except MiniKafkaError as error:
-            if error.status != 404:  # A reset or another client may have removed it.
-                raise
-
-    def _list_fault_ids(self) -> set[int]:
-        with self._faults_lock:
-            return set(self._fault_ids)
-
-    def _warn_of_unfired_faults(self, exempt: Collection[int] = ()) -> None:
-        """Warns once of each fault that this object has added and that has not fired, except those in exempt."""
-        with self._faults_lock:
-            ids = self._unchecked_faults.keys() - exempt
-            origins = {fault_id: self._unchecked_faults.pop(fault_id) for fault_id in ids}
-        if not origins:
-            return
-        try:
-            rules = self._request("GET", "/faults", timeout=_REPORT_TIMEOUT_SECONDS)
-        except Exception:  # The broker may have exited, or sockets may be blocked. That must not fail the test.
-            return
-        for rule in rules:
-            if rule["id"] in origins and "warning" in rule:
-                if rule.get("groupEvent"):
-                    self._missed_events.append(rule["warning"])
-                warnings.warn_explicit(rule["warning"], UnfiredFaultWarning, *origins[rule["id"]])
+    def _check_faults(self, test: str = "", *, remove: bool = False) -> str:
+        """Returns the broker's message if a fault of the test, by default any of this object's, has never fired."""
+        if not self._info or not self._has_added_faults:
+            return ""
+        return str(self._post("/check-faults", owner=self._fault_owner + test, remove=remove)["failure"])
 
     def _require_info(self) -> dict[str, Any]:
         info = self._info
@@ -571,4 +534,3 @@ class Fault:
     def remove(self) -> None:
         """Removes the fault."""
         self._broker._request("DELETE", f"/faults/{self.id}")
-        self._broker._forget_faults([self.id])

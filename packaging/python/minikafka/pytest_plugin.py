@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ._binary import MiniKafkaError
-from ._broker import MiniKafka, started_brokers
+from ._broker import MiniKafka, running_tests, started_brokers
 
 _SETUP_TIME = pytest.StashKey[float]()
 _SETUP_DATETIME = pytest.StashKey[datetime]()
@@ -64,15 +64,15 @@ def _minikafka_session_cleanup() -> Iterator[ExitStack]:
 
 @pytest.fixture(autouse=True)
 def _minikafka_test_cleanup(request: pytest.FixtureRequest) -> Iterator[ExitStack]:
-    # A fault that a fixture of a wider scope has added may be meant for a later test.
-    earlier_faults = {broker: broker._list_fault_ids() for broker in list(started_brokers)}
+    # A fault that a fixture of a wider scope has added may be meant for a later test, so the broker's stop checks it.
+    test = os.urandom(8).hex()
     with ExitStack() as stack:
+        running_tests.append(test)
         yield stack
-    for broker in list(started_brokers):
-        broker._warn_of_unfired_faults(exempt=earlier_faults.get(broker, ()))
-    missed_events = [warning for broker in list(started_brokers) for warning in broker._missed_events]
-    if missed_events and request.node.stash.get(_HAS_PASSED, False):
-        pytest.fail("\n".join(missed_events), pytrace=False)
+        running_tests.remove(test)
+        failures = [failure for broker in list(started_brokers) if (failure := broker._check_faults(test))]
+    if failures and request.node.stash.get(_HAS_PASSED, False):
+        pytest.fail("\n".join(failures), pytrace=False)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -84,8 +84,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[_SETUP_TIME] = time.monotonic()
     item.stash[_SETUP_DATETIME] = datetime.now(timezone.utc)
     started_brokers.difference_update([broker for broker in started_brokers if not broker._info])
-    for broker in list(started_brokers):
-        broker._missed_events.clear()
 
 
 @pytest.hookimpl(hookwrapper=True)

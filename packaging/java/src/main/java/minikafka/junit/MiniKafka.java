@@ -12,15 +12,12 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
-import java.util.NavigableSet;
-import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
 import java.util.stream.Collectors;
@@ -60,12 +57,13 @@ public class MiniKafka implements AutoCloseable {
     private final ReentrantLock resetLock = new ReentrantLock(true);
     /** The lock that a reset acquires. It is null unless the thread is running a test. */
     private final ThreadLocal<ReentrantLock> resetLockOfTest = new ThreadLocal<>();
-    /** The IDs of the group events that the thread's test has caused. It is null unless the thread runs a test. */
-    private final ThreadLocal<Set<Integer>> eventsOfTest = new ThreadLocal<>();
-    /** The IDs of the fault rules that this object has added and not removed. */
-    private final NavigableSet<Integer> ownFaults = new ConcurrentSkipListSet<>();
-    /** The subset of ownFaults for which no warning has been considered yet. */
-    private final NavigableSet<Integer> uncheckedFaults = new ConcurrentSkipListSet<>();
+    /** The broker keeps this object's fault rules under owners with this prefix. */
+    private final String faultOwner = UUID.randomUUID() + "/";
+    /** The owner of the rules that a thread adds outside a test, as in the setup of a class. */
+    private final ThreadLocal<String> setupOwner = ThreadLocal.withInitial(() -> faultOwner + UUID.randomUUID());
+    /** The owner of the rules of each thread's running test. */
+    private final Map<Thread, String> testOwners = new ConcurrentHashMap<>();
+    private volatile boolean hasAddedFaults;
     /** The latest process, which keeps its log after it has stopped. It is null for an attached broker. */
     private volatile BrokerProcess process;
     /** The message of the last operation that has timed out, or null. */
@@ -244,7 +242,7 @@ public class MiniKafka implements AutoCloseable {
     public void endTest() {
         ReentrantLock lock = resetLockOfTest.get();
         resetLockOfTest.remove();
-        eventsOfTest.remove();
+        testOwners.remove(Thread.currentThread());
         if (lock != null && lock.isHeldByCurrentThread()) {
             lock.unlock();
         }
@@ -257,14 +255,22 @@ public class MiniKafka implements AutoCloseable {
     public synchronized TestReport beginTest() {
         resetLockOfTest.set(
             isAttached() ? ATTACHED_RESET_LOCKS.computeIfAbsent(settings.attachUrl, url -> resetLock) : resetLock);
-        eventsOfTest.set(new HashSet<>());
+        String owner = faultOwner + UUID.randomUUID();
+        testOwners.put(Thread.currentThread(), owner);
         // The first test's findings include the setup of its class, such as the start of a Spring application.
         // Those of an attached broker would also include the clients of earlier runs.
         Instant since = isUsed || isAttached() ? Instant.now() : Instant.EPOCH;
         isUsed = true;
-        Integer lastFaultId = ownFaults.floor(Integer.MAX_VALUE);
-        return new TestReport(this, since, lastFaultId == null ? 0 : lastFaultId);
+        return new TestReport(this, since, owner);
     }
+
+    /**
+     * Ends a test class of the current thread. Only the integration with a test framework needs to call it, and only
+     * if {@link #close} cannot fail the run.
+     *
+     * @throws AssertionError if a fault rule from the setup of the class has never fired
+     */
+    public void endTestClass() { checkFaults(setupOwner.get(), false); }
 
     // Topics and records.
 
@@ -340,9 +346,9 @@ public class MiniKafka implements AutoCloseable {
      * Fails the group's next commit of a record, plain or transactional, by evicting its sender. No event waits for the
      * clients. A group's waits fail unless its events have had their effects.
      */
-    public Fault.Handle failCommit(String group) { return trackFault(post("/fail-commit", "group", group)); }
+    public Fault.Handle failCommit(String group) { return addEvent("/fail-commit", "group", group); }
     /** Makes the members revoke their partitions and get them again, under any assignor. */
-    public Fault.Handle rebalance(String group) { return trackFault(post("/rebalance", "group", group)); }
+    public Fault.Handle rebalance(String group) { return addEvent("/rebalance", "group", group); }
     /** Removes all members as if their sessions had expired, and returns their member IDs. */
     public List<String> evict(String group) { return evict(group, null); }
 
@@ -354,15 +360,15 @@ public class MiniKafka implements AutoCloseable {
 
     /** Evicts the members and rewinds the group to the topic's start, unless a transaction has committed it. */
     public Fault.Handle replay(String group, String topic) {
-        return trackFault(post("/replay", "group", group, "topic", topic));
+        return addEvent("/replay", "group", group, "topic", topic);
     }
 
     /** Is like {@link #replay(String, String)}, for only the last committed records of each partition. */
     public Fault.Handle replay(String group, String topic, int last) {
-        return trackFault(post("/replay", "group", group, "topic", topic, "last", last));
+        return addEvent("/replay", "group", group, "topic", topic, "last", last);
     }
 
-    // Faults. A rule that never fired causes a warning on System.err, unless it was removed.
+    // Faults. A rule without a probability that never fires fails its test, or else close, unless it was removed.
 
     /** Stores the next write to the topic, but closes the connection instead of responding. */
     public Fault.Handle loseAck(String topic) { return loseAck(topic, null, 1); }
@@ -370,7 +376,7 @@ public class MiniKafka implements AutoCloseable {
 
     /** Is like {@link #loseAck(String)}, for a number of writes. A null partition matches all partitions. */
     public Fault.Handle loseAck(String topic, Integer partition, int times) {
-        return trackFault(post("/lose-ack", "topic", topic, "partition", partition, "times", times));
+        return addEvent("/lose-ack", "topic", topic, "partition", partition, "times", times);
     }
 
     /** Rejects the next batch for the topic with an error that a producer does not retry. */
@@ -379,18 +385,15 @@ public class MiniKafka implements AutoCloseable {
 
     /** Is like {@link #reject(String)}, for a number of writes. A null partition matches all partitions. */
     public Fault.Handle reject(String topic, Integer partition, int times) {
-        return trackFault(post("/reject", "topic", topic, "partition", partition, "times", times));
+        return addEvent("/reject", "topic", topic, "partition", partition, "times", times);
     }
 
     public Fault.Handle addFault(Fault fault) {
-        return trackFault((Map<?, ?>) Json.parse(request("POST", "/faults", fault.toString(), SOCKET_TIMEOUT)));
+        return addRule("/faults", fault.toString());
     }
 
     /** Removes all fault rules, including those of other users of the broker. */
-    public void clearFaults() {
-        request("DELETE", "/faults", null, SOCKET_TIMEOUT);
-        forgetFaults();
-    }
+    public void clearFaults() { request("DELETE", "/faults", null, SOCKET_TIMEOUT); }
 
     // Nodes and state.
 
@@ -425,25 +428,28 @@ public class MiniKafka implements AutoCloseable {
         if (lock != null && !lock.isHeldByCurrentThread()) {
             lock.lock();
         }
-        requireEventEffects();
-        warnOfUnfiredFaults(0);
         post("/reset");
     }
 
     /**
      * Stops the broker if it is running, and waits until its temporary directory is removed. An attached broker
      * continues, without the fault rules that this object has added.
+     *
+     * @throws AssertionError if a rule has never fired, and no test has failed for it
      */
     @Override
     public synchronized void close() {
         if (info == null) {
             return;
         }
-        releaseFaults();
-        info = null;
-        isUsed = false;
-        if (process != null) {
-            process.stop();
+        try {
+            releaseFaults();
+        } finally {
+            info = null;
+            isUsed = false;
+            if (process != null) {
+                process.stop();
+            }
         }
     }
 
@@ -481,63 +487,23 @@ public class MiniKafka implements AutoCloseable {
     }
 
     /** Returns the fault rules of the broker. */
-    List<Map<?, ?>> listFaults() { return listFaults(SOCKET_TIMEOUT); }
+    List<Map<?, ?>> listFaults() { return Json.objects(Json.parse(request("GET", "/faults", null, SOCKET_TIMEOUT))); }
 
-    void removeFault(int id) {
-        ownFaults.remove(id);
-        uncheckedFaults.remove(id);
-        request("DELETE", "/faults/" + id, null, SOCKET_TIMEOUT);
-    }
+    void removeFault(int id) { request("DELETE", "/faults/" + id, null, SOCKET_TIMEOUT); }
 
-    /** Throws an AssertionError if a group event of the current thread's test has had no effect and was not removed. */
-    void requireEventEffects() {
-        Set<Integer> events = eventsOfTest.get();
-        if (events == null || events.isEmpty() || !isRunning()) {
+    /** Throws an AssertionError if a rule of the owner has never fired. The broker reports each rule once. */
+    void checkFaults(String owner, boolean removes) {
+        if (!hasAddedFaults || !isRunning()) {
             return;
         }
-        eventsOfTest.set(new HashSet<>());
-        for (Map<?, ?> rule : listFaults(REPORT_TIMEOUT)) {
-            int id = Json.intField(rule, "id");
-            if (events.contains(id) && rule.get("warning") != null) {
-                uncheckedFaults.remove(id);
-                throw new AssertionError(rule.get("warning"));
-            }
+        String failure = (String) post("/check-faults", "owner", owner, "remove", removes).get("failure");
+        if (!failure.isEmpty()) {
+            throw new AssertionError(failure);
         }
     }
 
-    /** Prints the broker's warnings for this object's rules with IDs above afterId, at most once for each rule. */
-    void warnOfUnfiredFaults(int afterId) {
-        Set<Integer> candidates = uncheckedFaults.tailSet(afterId, false);
-        if (candidates.isEmpty()) {
-            return;
-        }
-        try {
-            for (Map<?, ?> rule : listFaults(REPORT_TIMEOUT)) {
-                boolean isCandidate = candidates.remove(Json.intField(rule, "id"));
-                if (isCandidate && rule.get("warning") != null) {
-                    warn(rule.get("warning"));
-                }
-            }
-        } catch (IllegalStateException | UncheckedIOException e) { // It must not hide the test's own result.
-            warn("failed to check whether the fault rules have fired: " + e.getMessage());
-        }
-        candidates.clear();
-    }
-
-    /** Warns of this object's rules that never fired, and removes all its rules from an attached broker. */
-    void releaseFaults() {
-        warnOfUnfiredFaults(0);
-        if (isAttached() && !ownFaults.isEmpty()) {
-            try {
-                // Another user of the broker may have removed some.
-                listFaults(REPORT_TIMEOUT).stream().map(rule -> Json.intField(rule, "id"))
-                    .filter(ownFaults::contains).forEach(this::removeFault);
-            } catch (IllegalStateException | UncheckedIOException e) {
-                warn("failed to remove the fault rules: " + e.getMessage());
-            }
-        }
-        forgetFaults();
-    }
+    /** Checks and removes all rules of this object. */
+    void releaseFaults() { checkFaults(faultOwner, true); }
 
     /** Is like {@link #post}, with the operation's timeout. The broker applies its default for null. */
     Map<?, ?> await(String path, Duration timeout, Object... fields) {
@@ -580,26 +546,21 @@ public class MiniKafka implements AutoCloseable {
             + " password=" + Json.format(password) + ";";
     }
 
-    private Fault.Handle trackFault(Map<?, ?> rule) {
-        int id = Json.intField(rule, "id");
-        ownFaults.add(id);
-        uncheckedFaults.add(id);
-        if (rule.get("groupEvent") != null && eventsOfTest.get() != null) {
-            eventsOfTest.get().add(id);
-        }
-        return new Fault.Handle(this, id);
+    private Fault.Handle addEvent(String path, Object... fields) {
+        return addRule(path, Json.format(Json.object(fields)));
     }
 
-    private void forgetFaults() {
-        ownFaults.clear();
-        uncheckedFaults.clear();
+    private Fault.Handle addRule(String path, String json) {
+        String response = request("POST", path + "?owner=" + currentOwner(), json, SOCKET_TIMEOUT);
+        hasAddedFaults = true;
+        return new Fault.Handle(this, Json.intField((Map<?, ?>) Json.parse(response), "id"));
     }
 
-    private List<Map<?, ?>> listFaults(Duration timeout) {
-        return Json.objects(Json.parse(request("GET", "/faults", null, timeout)));
+    /** Returns the owner of a new rule. Another thread, as of a timeout, acts for the test if only one is running. */
+    private String currentOwner() {
+        List<String> running = List.copyOf(testOwners.values());
+        return testOwners.getOrDefault(Thread.currentThread(), running.size() == 1 ? running.get(0) : setupOwner.get());
     }
-
-    private static void warn(Object message) { System.err.println("Mini Kafka warning: " + message); }
 
     private static List<KafkaRecord> recordsOf(Map<?, ?> response) {
         return convert(response.get("records"), KafkaRecord::new);

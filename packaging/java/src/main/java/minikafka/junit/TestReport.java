@@ -13,14 +13,14 @@ public final class TestReport {
 
     private final MiniKafka broker;
     private final Instant since;
-    /** The fault rules with higher IDs belong to this test. */
-    private final int lastEarlierFaultId;
+    /** The name under which the broker keeps this test's fault rules. */
+    private final String faultOwner;
     private String findings;
 
-    TestReport(MiniKafka broker, Instant since, int lastEarlierFaultId) {
+    TestReport(MiniKafka broker, Instant since, String faultOwner) {
         this.broker = broker;
         this.since = since;
-        this.lastEarlierFaultId = lastEarlierFaultId;
+        this.faultOwner = faultOwner;
     }
 
     /** Reads the findings of a failed test before its teardown, which may reset the broker. Later calls do nothing. */
@@ -31,20 +31,22 @@ public final class TestReport {
     }
 
     /**
-     * Warns of the test's fault rules that never fired. Unless failure is null, it also adds the broker's log and
-     * findings to it as a suppressed exception. It omits the findings if the failure's message has them.
+     * Checks the test's fault rules. Unless failure is null, it adds the broker's log and findings to it as a
+     * suppressed exception. It omits the findings if the failure's message has them.
      *
-     * @throws AssertionError if failure is null, and the event of a group has had no effect
+     * @throws AssertionError if failure is null, and a rule of the test has never fired
      */
     public void finish(Throwable failure) {
         if (failure == null) {
-            broker.requireEventEffects();
-        }
-        broker.warnOfUnfiredFaults(lastEarlierFaultId);
-        if (failure == null) {
+            broker.checkFaults(faultOwner, false);
             return;
         }
         captureFindings();
+        try {
+            broker.checkFaults(faultOwner, false);
+        } catch (AssertionError | RuntimeException e) { // It must not hide the test's own failure.
+            failure.addSuppressed(e);
+        }
         Exception report = new Exception("Mini Kafka log:\n" + broker.lastLogLines(REPORTED_LOG_LINES)
             + (broker.hasFindings(failure) ? "" : "\nMini Kafka findings:\n" + findings));
         report.setStackTrace(new StackTraceElement[0]);

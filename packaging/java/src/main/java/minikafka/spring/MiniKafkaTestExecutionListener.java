@@ -4,6 +4,7 @@ import minikafka.junit.MiniKafka;
 import minikafka.junit.TestReport;
 import org.springframework.test.context.TestContext;
 import org.springframework.test.context.TestExecutionListener;
+import org.springframework.util.ClassUtils;
 
 /**
  * Resets the broker of {@link EmbeddedMiniKafka} if requested, and reports on each test. It is a default listener, so
@@ -48,6 +49,16 @@ public final class MiniKafkaTestExecutionListener implements TestExecutionListen
             report.finish(test.getTestException());
         } finally {
             broker.endTest();
+        }
+    }
+
+    /** Spring only logs an error of closing a context, so the rules from the setup of a class are checked here. */
+    @Override
+    public void afterTestClass(TestContext test) {
+        boolean isAnnotated = MiniKafkaContextCustomizerFactory.findAnnotation(test.getTestClass()) != null;
+        boolean isOutermost = !ClassUtils.isInnerClass(test.getTestClass());
+        if (isAnnotated && isOutermost && test.hasApplicationContext()) {
+            test.getApplicationContext().getBean(MiniKafkaContextCustomizer.BEAN_NAME, MiniKafka.class).endTestClass();
         }
     }
 }
