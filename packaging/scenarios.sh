@@ -41,7 +41,7 @@ deb() {
   dpkg --purge minikafka
   ls -d /var/lib/minikafka/greetings-0
   for path in /etc/minikafka /var/lib/minikafka-state /etc/systemd/system/*/minikafka.service; do
-    [ ! -e "$path" ] && [ ! -L "$path" ] || die "purge left $path behind"
+    ! ls -d "$path" 2>/dev/null || die "purge left $path behind"
   done
 }
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/broker"
 )
 
 // startupWatcher is an io.Writer that cancels a server's context once the server has started.
@@ -59,6 +61,18 @@ func TestServerStartsNoNewClusterOnMissingVolume(t *testing.T) {
 			require.NoError(t, startAndStopServer(t, args...))
 		})
 	}
+}
+
+// A controller that expects others may have a new disk, so it looks for them before it fails.
+func TestControllerOfLargerQuorumStartsNoNewClusterOnMissingVolume(t *testing.T) {
+	volume := t.TempDir()
+	file := writeFile(t, t.TempDir(), "server.properties", "controller.quorum.auto.join.enable=true")
+	require.NoError(t, startAndStopServer(t, "--config", file, "--data-dir", volume))
+	require.NoError(t, os.RemoveAll(volume))
+	err := startAndStopServer(t, "--config", file, "--data-dir", volume)
+	require.ErrorIs(t, err, broker.ErrFormerClusterNotFound)
+	require.ErrorContains(t, err, "Mount its volume")
+	require.NoDirExists(t, volume)
 }
 
 const threeVoters = `

@@ -84,7 +84,7 @@ func (g *zooKeeperGuard) tryLock() error {
 		return err
 	}
 	if isClaimed && string(claimant) != g.identity {
-		return fmt.Errorf("%w (%.200q, which has not stopped cleanly)", errZooKeeperConflict, claimant)
+		return fmt.Errorf("%w (%.200q, which runs or has crashed)", errZooKeeperConflict, claimant)
 	}
 	if err := g.holdLock(); err != nil || isClaimed {
 		return err
