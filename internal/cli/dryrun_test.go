@@ -57,7 +57,7 @@ func TestDryRunChecksAndChangesNothing(t *testing.T) {
 		"group delete-offsets billing --topic orders": `orders +0 +2 +none\nDry run`,
 		"group reset billing --to earliest":           `orders +0 +2 +0\nDry run`,
 		"acl delete alice describe --cluster":         `^Would delete 1 ACL:\n.*\nUser:alice .* cluster.*\n$`,
-		"user delete alice":                           `^Would delete the SCRAM credentials of user alice.\n$`,
+		"user delete alice":                           `^Would delete the SCRAM credentials of user alice.\nWould delete the ACL `,
 		"quota unset producer_byte_rate --user alice": `^Would unset producer_byte_rate for user=alice.\n$`,
 		"config set log.retention.ms=1s":              `^Would change log.retention.ms.\n.* requires --allow-data-loss`,
 		"config unset log.retention.ms":               `^Would unset log.retention.ms.\n$`,

@@ -156,9 +156,6 @@ func userDeleteCommand() *cobra.Command {
 
 func (s *session) printUserDeletion(d *admin.UserDeletion) {
 	s.printDryRun("Would delete the SCRAM credentials of user %s.", humanize.Name(d.Name))
-	if s.DryRun {
-		return
-	}
 	for _, acl := range d.ACLs {
 		s.printNotice("%s the ACL %s.", s.outcome("Deleted", "Would delete"), admin.FormatACL(acl))
 	}

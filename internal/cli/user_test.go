@@ -54,6 +54,7 @@ func TestNextUserOfANameInheritsNoACLSilently(t *testing.T) {
 	require.NotContains(t, s.runOnTerminal("pw\n", "user", "create", "eve"), "Continue?")
 
 	require.Regexp(t, "(?s)"+allow+".*nothing was changed", s.runOnTerminal("n\n", "user", "delete", "bob"))
+	require.Contains(t, s.runLine("user delete bob --dry-run"), "Would delete the ACL "+allow)
 	require.Equal(t, "Deleted user bob.\nDeleted the ACL "+allow+".\n", s.runLine("user delete bob"))
 	require.Regexp(t, `^PRINCIPAL.*\nUser:bob +deny.*\nUser:eve +allow.*\n$`, s.runLine("acl list"))
 }
