@@ -23,6 +23,7 @@ import (
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/userspec"
 )
 
 const (
@@ -381,11 +382,23 @@ func scramMechanisms() map[int8]func() hash.Hash {
 // alterUsers sends one request per mechanism, because a user may appear only once in a request.
 func (e *executor) alterUsers(ctx context.Context, batch []*Change) error {
 	byName := indexByName(batch)
+	passwords := map[string]string{}
+	for _, c := range batch {
+		passwords[c.Name] = string(c.password)
+	}
+	inJAAS, err := admin.CheckJAASUsers(ctx, e.cluster(), passwords)
+	if err != nil {
+		return err
+	}
+	for name, err := range inJAAS {
+		e.failed[byName[name]] = err
+	}
 	for mechanism, newHash := range scramMechanisms() {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 		for _, c := range batch {
 			if c.Action == Delete {
-				if slices.Contains(c.mechanisms, mechanism) {
+				// Without its credentials, a user of a JAAS config would be missing from the next plan.
+				if slices.Contains(c.mechanisms, mechanism) && inJAAS[c.Name] == nil {
 					req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{
 						Name:      c.Name,
 						Mechanism: mechanism,
@@ -395,14 +408,14 @@ func (e *executor) alterUsers(ctx context.Context, batch []*Change) error {
 			}
 			// The salt is the same in every round. Rewriting an unchanged password then stores the
 			// same credential, and the user's connections stay open.
-			salt := sha256.Sum256(fmt.Appendf(nil, "minikafka apply\x00%s\x00%x\x00%d\x00%s",
+			salt := userspec.PairedSalt(fmt.Appendf(nil, "minikafka apply\x00%s\x00%x\x00%d\x00%s",
 				e.clusterID, e.saltSecret, mechanism, c.Name))
-			salted, err := pbkdf2.Key(newHash, string(c.password), salt[:], scramIterations, newHash().Size())
+			salted, err := pbkdf2.Key(newHash, string(c.password), salt, scramIterations, newHash().Size())
 			if err != nil {
 				return err
 			}
 			req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-				Name: c.Name, Mechanism: mechanism, Iterations: scramIterations, Salt: salt[:], SaltedPassword: salted,
+				Name: c.Name, Mechanism: mechanism, Iterations: scramIterations, Salt: salt, SaltedPassword: salted,
 			})
 		}
 		if len(req.Deletions)+len(req.Upsertions) == 0 {
