@@ -133,9 +133,11 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := s.CheckNewACLs(s.ctx, resource.newACLs(args, cmd.Name())...); err != nil {
+		planned := resource.newACLs(args, cmd.Name())
+		if err := s.CheckNewACLs(s.ctx, planned...); err != nil {
 			return withExitCode(err, admin.ErrInvalidArgument)
 		}
+		closed := s.ResourcesClosedBy(s.ctx, planned...)
 		b.Allow(args[0])
 		if !allow {
 			b.MaybeAllow().Deny(args[0])
@@ -154,6 +156,10 @@ func aclCreateCommand(allow bool) *cobra.Command {
 			} else {
 				acls = append(acls, r)
 			}
+		}
+		if len(closed) > 0 && len(errs) == 0 {
+			s.printNotice("This is the first ACL of %s. There, all but super users now need an allow ACL.",
+				strings.Join(closed, ", "))
 		}
 		return errors.Join(s.printACLs(acls), errors.Join(errs...))
 	}), (*session).userNames)

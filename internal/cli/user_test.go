@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,4 +58,16 @@ func TestNextUserOfANameInheritsNoACLSilently(t *testing.T) {
 	require.Contains(t, s.runLine("user delete bob --dry-run"), "Would delete the ACL "+allow)
 	require.Equal(t, "Deleted user bob.\nDeleted the ACL "+allow+".\n", s.runLine("user delete bob"))
 	require.Regexp(t, `^PRINCIPAL.*\nUser:bob +deny.*\nUser:eve +allow.*\n$`, s.runLine("acl list"))
+}
+
+func TestFirstACLOfOpenResourceSaysThatItClosesIt(t *testing.T) {
+	t.Parallel()
+	for property, isOpen := range map[string]bool{"allow.everyone.if.no.acl.found=true": true, "num.partitions=1": false} {
+		b := startBroker(t, "super.users=User:ANONYMOUS", property,
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+		s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
+		out := s.runLine("acl deny bob read write --topic orders")
+		require.Equal(t, isOpen, strings.Contains(out, "first ACL of topic orders."), out)
+		require.NotContains(t, s.runLine("acl allow eve read --topic orders"), "first ACL")
+	}
 }
