@@ -10,10 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/kclient"
 	"minikafka/internal/spec/topics"
 )
 
@@ -84,60 +82,6 @@ func topicKeyForDefault(brokerKey string) string {
 	for _, def := range config.Definitions(config.TopicScope) {
 		if slices.ContainsFunc(def.Synonyms(), func(s *config.Definition) bool { return s.Name == brokerKey }) {
 			return def.Name
-		}
-	}
-	return ""
-}
-
-// canLoseData reports whether some change of a topic or broker config can delete records.
-func canLoseData(scope config.Scope, name string) bool {
-	if scope == config.BrokerScope {
-		name = topicKeyForDefault(name)
-	}
-	return config.DataLossCheck(name) != nil
-}
-
-// DefaultDataLoss explains how changing the broker config name to value can delete the records of the
-// topics that inherit it, or returns "". brokers holds the effective configs of each affected broker.
-func DefaultDataLoss(name string, value *string, brokers ...map[string]string) string {
-	current := make([]string, len(brokers))
-	for i, effective := range brokers {
-		current[i] = effective[name]
-		if name == config.RetentionMs.Name() && effective != nil { // It is null if given in minutes or hours.
-			retention := config.Get(config.New(effective), config.RetentionMs)
-			current[i] = strconv.FormatInt(max(retention.Milliseconds(), -1), 10)
-		}
-	}
-	return ConfigDataLoss(name, topicKeyForDefault(name), value, current...)
-}
-
-// BrokerConfigDataLoss explains how a change of the configs of the given brokers, or of the cluster-wide
-// default if there are none, can delete records, or returns "". If the current values cannot be
-// described, it assumes that they retain all records.
-func (c *Cluster) BrokerConfigDataLoss(ctx context.Context, change ConfigChange, brokers ...int32) string {
-	names := slices.DeleteFunc(change.Names(), func(name string) bool { return !canLoseData(config.BrokerScope, name) })
-	if len(names) == 0 {
-		return ""
-	}
-	if len(brokers) == 0 {
-		m, _ := c.BrokerMetadata(ctx)
-		brokers = m.Brokers.NodeIDs()
-	}
-	described, _ := kclient.EachBroker(ctx, c.raw, brokers, kclient.DefaultTimeout,
-		func(ctx context.Context, id int32, broker kmsg.Requestor) (map[string]string, error) {
-			r, err := kclient.DescribeResource(ctx, broker, kclient.ConfigQuery{Resource: kclient.BrokerResource(id)})
-			if err != nil {
-				return nil, err
-			}
-			return r.Values(), nil
-		})
-	effective := make([]map[string]string, max(len(brokers), 1))
-	for i, id := range brokers {
-		effective[i] = described[id]
-	}
-	for _, name := range names {
-		if reason := DefaultDataLoss(name, change.Set[name], effective...); reason != "" {
-			return reason
 		}
 	}
 	return ""

@@ -147,7 +147,9 @@ func TestScriptNeedsConsentOnlyForSideEffects(t *testing.T) {
 	s.produce(&kgo.Record{Topic: "t"})
 	s.mustSend("POST acls", aclBody("allow", "*"))
 	s.mustSend("POST acls", aclBody("deny", "t"))
+	s.commit("minikafka.lock.nightly", "t", 1)
 	for _, c := range [][4]string{
+		{"DELETE groups/minikafka.lock.nightly", "", "allowDataLoss", "allowWiderAccess"},
 		{"PATCH topics/t/configs", `{"configs":{"retention.ms":"30"}}`, "allowDataLoss", "allowWiderAccess"},
 		{"DELETE acls", aclBody("deny", "t"), "allowWiderAccess", "allowDataLoss"},
 	} {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
+	"minikafka/lock"
 )
 
 // maxRequestBodyBytes is the size limit of a JSON request body.
@@ -30,7 +32,7 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"POST /api/v1/transactions/abort":            guarded(handleAbortTransaction, admin.Deletion),
 		"POST /api/v1/transactions/hanging/abort":    guarded(handleAbortHangingTransaction, admin.Deletion),
 		"POST /api/v1/groups/{group}/reset":          guarded(handleResetOffsets, admin.Deletion),
-		"DELETE /api/v1/groups/{group}":              guarded(handleDeleteGroup, admin.Deletion),
+		"DELETE /api/v1/groups/{group}":              guarded(handleDeleteGroup, admin.Deletion, admin.DataLoss),
 		"DELETE /api/v1/schemas/{subject}":           guarded(handleDeleteSchema, admin.Deletion),
 		"DELETE /api/v1/users/{user}":                guarded(handleDeleteUser, admin.Deletion),
 		"DELETE /api/v1/acls":                        guarded(handleDeleteACL, admin.WiderAccess),
@@ -146,7 +148,12 @@ func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (
 			return nil, err
 		}
 	}
-	if err := c.confirm(r, c.GroupDeletionEffects(ctx, name)); err != nil {
+	effects := c.GroupDeletionEffects(ctx, name)
+	if lockName, isLock := strings.CutPrefix(name, lock.GroupPrefix); isLock && len(effects) > 0 {
+		effects = admin.Effectf(admin.DataLoss, "the group holds the fencing token of lock %s, so tokens can repeat",
+			humanize.Name(lockName))
+	}
+	if err := c.confirm(r, effects); err != nil {
 		return nil, err
 	}
 	return resourceNameResponse{name}, c.DeleteInactiveGroup(ctx, name)

@@ -3,11 +3,9 @@ package web
 import (
 	"context"
 	"net/http"
-	"slices"
 	"strings"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/lib/humanize"
 )
 
 // handleListUsers lists SCRAM users. The filter parameter matches a substring of the name.
@@ -38,10 +36,9 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 		return nil, httpErrorf(http.StatusBadRequest, "name and password are required")
 	}
 	if u.Exists != nil {
-		users, err := cluster.Users(ctx)
-		exists := slices.ContainsFunc(users, func(other admin.User) bool { return other.Name == u.Name })
-		switch {
-		case err != nil:
+		_, err := cluster.DescribeUser(ctx, u.Name)
+		switch exists := err == nil; {
+		case !exists && !admin.IsNotFound(err):
 			return nil, err
 		case exists && !*u.Exists:
 			return nil, httpErrorf(http.StatusConflict, "user %q already exists; use Change password", u.Name)
@@ -54,8 +51,11 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 
 func handleDeleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
-	effects := admin.Effectf(admin.Deletion, "user %s can no longer authenticate", humanize.Name(name))
-	if err := c.confirm(r, effects); err != nil {
+	plan, err := c.PlanUserDeletion(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.confirm(r, plan.Effects()); err != nil {
 		return nil, err
 	}
 	return resourceNameResponse{name}, c.DeleteUser(ctx, name)

@@ -127,7 +127,7 @@ export const Users = () => (
                   return `Deleted user ${u.name}.`
                 }}
               >
-                <p>The user's connections and console sessions end.</p>
+                <p>The user can no longer authenticate. Its denials and quotas remain.</p>
               </Action>
             </>
           ),

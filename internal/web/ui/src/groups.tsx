@@ -83,14 +83,6 @@ const activeReason = (g: GroupDetail) =>
     ? `The group has ${pluralize(g.members.length, 'active member')}. Stop its consumers first.`
     : undefined
 
-const LockWarning = ({ of }: { of: GroupDetail }) =>
-  of.name.startsWith(lockGroupPrefix) ? (
-    <p class="notice">
-      This group's committed offset is a lock's fencing token. Changing or deleting it can make
-      tokens repeat.
-    </p>
-  ) : null
-
 // otherTopic is not a valid topic name.
 const otherTopic = '*'
 
@@ -234,7 +226,6 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
       }
     >
       <ResetFields topics={topicsOf(g)} />
-      <LockWarning of={g} />
     </Action>
   )
 }
@@ -260,7 +251,6 @@ export const DeleteGroup = ({ of: g }: { of: GroupDetail }) => (
         ? "The group's start offsets and acknowledgements are deleted. A consumer that joins later starts according to the group's share.auto.offset.reset."
         : "The group's committed offsets are deleted. A consumer that joins later starts according to its auto.offset.reset."}
     </p>
-    <LockWarning of={g} />
   </Action>
 )
 
