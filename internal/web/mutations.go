@@ -143,7 +143,7 @@ func handleRemoveMembers(ctx context.Context, c *clusterClient, r *http.Request)
 
 func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("group")
-	if r.ContentLength > 0 {
+	if r.ContentLength != 0 {
 		if err := c.checkSeenGroup(ctx, name, r); err != nil {
 			return nil, err
 		}

@@ -357,8 +357,9 @@ function ActionForm({
           await submit(form)
         } catch (e) {
           const isUnknown = e instanceof UnknownOutcome
-          // The dialog may have been closed during the request.
-          if (form.isConnected) setError(errorMessage(e))
+          // The dialog may have been closed during the request, and the login form replaces it after a 401.
+          const hasSessionEnded = e instanceof HttpError && e.status === 401
+          if (form.isConnected && !hasSessionEnded) setError(errorMessage(e))
           else if (isUnknown) notify(`${label}: it is unknown whether the change was made.`)
           else notify(`${label} failed: ${errorMessage(e)}`)
           // The page may be what is out of date.
