@@ -157,6 +157,15 @@ func TestDeletionsAskOnlyOnTerminal(t *testing.T) {
 	require.Equal(t, "Deleted topic other.\n", s.run("n\n", "topic", "delete", "other"))
 }
 
+func TestSoftDeletionOfSchemaAsks(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
+	require.NotContains(t, s.run(`"string"`, "schema", "register", "orders-value", "-"), "\nstatus ")
+	require.Regexp(t, `(?s)soft-deleting 1 version of orders-value.*status 1`,
+		s.runOnTerminal("n\n", "schema", "delete", "orders-value"))
+	require.Contains(t, s.runLine("schema delete orders-value"), "Soft-deleted 1 version")
+}
+
 func TestDenialThatMatchesNothingIsRejected(t *testing.T) {
 	t.Parallel()
 	s, _ := startWithACLs(t)

@@ -356,7 +356,7 @@ After a permanent deletion they cannot, unless another subject has the same sche
 	f := cmd.Flags()
 	f.StringVar(&c.version, "version", "", "delete only this version, or latest")
 	f.BoolVar(&c.permanent, "permanent", false, "delete permanently; requires --allow-data-loss")
-	withGuard(cmd, admin.DataLoss)
+	withGuard(cmd, admin.Deletion, admin.DataLoss)
 	return registryCommand(withDryRun(cmd), func(s *session, registry *schema.Client, args []string) error {
 		if f.Changed("version") && c.version == "" { // An unset shell variable must not select all versions.
 			return usageError("--version must not be empty")
@@ -389,9 +389,13 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 			}
 		}
 	}
-	if c.permanent && !s.DryRun {
-		if err := s.confirm(admin.Effectf(admin.DataLoss, "permanently deleting %s of %s makes their records undecodable",
-			humanize.Count(len(names), "version"), humanize.Name(subject))); err != nil {
+	what := humanize.Count(len(names), "version") + " of " + humanize.Name(subject)
+	effects := admin.Effectf(admin.Deletion, "soft-deleting %s stops the producers that look them up", what)
+	if c.permanent {
+		effects = admin.Effectf(admin.DataLoss, "permanently deleting %s makes their records undecodable", what)
+	}
+	if !s.DryRun {
+		if err := s.confirm(effects); err != nil {
 			return err
 		}
 	}
