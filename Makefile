@@ -17,7 +17,7 @@ LEVEL    := $(MINIKAFKA_TEST_LEVEL)
 # Some systems export NAME as the host name; only the command line may set it.
 NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
-LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 GOLANGCI ?= $(GO) run $(LINTER)
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 export CGO_ENABLED ?= 0

@@ -9,7 +9,7 @@
 # To download the Go modules from a mirror, pass --build-arg GOPROXY=URL.
 
 # Only BuildKit sets BUILDPLATFORM and TARGETARCH. Without them, the build is for the host's architecture.
-FROM --platform=${BUILDPLATFORM:-linux} golang:1.26 AS build
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.27 AS build
 ARG GOPROXY
 WORKDIR /src
 COPY go.mod go.sum ./

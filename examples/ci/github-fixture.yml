@@ -6,7 +6,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
-        with: {go-version: '1.26', cache: false}
+        with: {go-version: '1.27', cache: false}
       - run: git clone --depth 1 "$BROKER_REPO" ~/minikafka
         env:
           BROKER_REPO: ${{ secrets.BROKER_REPO }}

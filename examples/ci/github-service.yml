@@ -13,7 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
-        with: {go-version: '1.26'}
+        with: {go-version: '1.27'}
       - run: go run . # Your tests.
         env:
           BOOTSTRAP_SERVERS: 127.0.0.1:9092

@@ -1,5 +1,5 @@
 test:
-  image: golang:1.26
+  image: golang:1.27
   variables:
     BOOTSTRAP_SERVERS: localhost:9092
   script:

@@ -1,5 +1,5 @@
 test:
-  image: golang:1.26
+  image: golang:1.27
   script:
     - apt-get update && apt-get install -y python3-venv
     - git clone --depth 1 "$BROKER_REPO" ~/minikafka

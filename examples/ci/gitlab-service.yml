@@ -1,5 +1,5 @@
 test:
-  image: golang:1.26
+  image: golang:1.27
   services:
     - name: registry.example.com/minikafka
       alias: kafka

@@ -133,7 +133,7 @@ func (e *engine) startDocker(t *testing.T) {
 	e.writeFile(t, "golang/LICENSE", "The Go Authors") // packaging/licenses.sh looks for these words.
 	e.writeFile(t, "golang/Dockerfile", "FROM debian:13-slim\nCOPY . /go\nENV PATH=/go:/usr/bin\n")
 	e.run(t, "docker import '"+dockerDir+"/debian.tar' debian:13-slim")
-	e.run(t, "cp bin/minikafka golang/; docker build -t golang:1.26 golang")
+	e.run(t, "cp bin/minikafka golang/; docker build -t golang:1.27 golang")
 }
 
 // startHostBroker runs a broker's command line outside a container, until the test ends.
