@@ -41,11 +41,11 @@ func (r Retention) ExpiryEffects(timestamp, now time.Time) Effects {
 	}
 	text := timestamp.UTC().Format(time.RFC3339)
 	if r.isUnknown {
-		return Effectf(DataLoss, "its timestamp %s is older than the default retention, and that of topic %s cannot be "+
-			"read, so it may be deleted at once", text, humanize.Name(r.topic))
+		return Effectf(DataLoss, "its timestamp %s is older than the default retention, and that of topic %s "+
+			"cannot be read, so it may be deleted at once", text, humanize.Name(r.topic))
 	}
-	return Effectf(DataLoss, "its timestamp %s is older than the retention of topic %s (%s), so it can be deleted at once",
-		text, humanize.Name(r.topic), formatMillis(r.ms))
+	return Effectf(DataLoss, "its timestamp %s is older than the retention of topic %s (%s), "+
+		"so it can be deleted at once", text, humanize.Name(r.topic), formatMillis(r.ms))
 }
 
 // effectiveTopicConfigs returns the lookup of a topic's configs, or of those that it would get if it does not exist.

@@ -123,7 +123,12 @@ func testApplyConverges(t *testing.T, address string) {
 	exported := c.run(0, "", "export")
 	require.Contains(t, exported, "shop.billing")
 	c.run(0, exported, "diff -f -")
-	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "shop.other"}).FirstErr())
+	old := &kgo.Record{Topic: "shop.other", Timestamp: time.Now().AddDate(0, 0, -8)}
+	require.NoError(t, client.ProduceSync(t.Context(), old).FirstErr())
+	require.Contains(t, c.run(1, "", "config unset log.retention.ms"), "from 10d to 7d deletes up to 1 record")
+	require.Contains(t, c.run(1, "", "topic alter shop.other -c retention.bytes=1"), "deletes up to 1 record")
+	c.run(0, "", "topic alter shop.other -c retention.bytes=1GB")
+	c.run(0, "", "topic alter shop.other --unset retention.bytes")
 	require.Contains(t, c.run(1, strings.Replace(state, "10d", "1m", 1), "apply -f -"),
 		"<stdin>:9: broker default: changing log.retention.ms from 10d to 1m deletes up to 1 record of topic shop.other")
 	c.run(0, strings.Replace(state, "10d", "9d", 1), "apply -f - --dry-run")
