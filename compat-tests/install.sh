@@ -12,6 +12,22 @@ need() {
   { "${install[@]}" || { apt-get update -q && "${install[@]}"; }; } >&2
 }
 
+# need_java: fails unless PATH has the JDK and the Maven that the project requires. Debian 12 has neither.
+need_java() {
+  javac --release 25 --version >/dev/null 2>&1 || {
+    echo "JDK 25 or later is required, but 'javac --version' prints: $(javac --version 2>&1)" >&2
+    echo "Install it from https://adoptium.net, and put its bin directory first in PATH." >&2
+    return 1
+  }
+  local maven
+  maven=$(mvn -q -B --version 2>&1) || true
+  [[ $maven =~ ^(3\.[1-9][0-9]|[4-9])\. ]] || {
+    echo "Maven 3.10 or later is required, but 'mvn -q --version' prints: $maven" >&2
+    echo "Install it from https://maven.apache.org, and put its bin directory first in PATH." >&2
+    return 1
+  }
+}
+
 # once NAME FILE... -- COMMAND...: empties $cache/NAME and runs the command, unless the files are
 # unchanged since its last successful run.
 once() {

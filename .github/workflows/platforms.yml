@@ -37,7 +37,7 @@ jobs:
       - uses: actions/setup-java@b6effb05e454b25005698d916606bdc6ffcbf961 # v5.7.0
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
       - run: make test
       - if: ${{ !cancelled() }}
         run: make test-fixtures

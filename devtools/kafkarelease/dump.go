@@ -45,7 +45,7 @@ type property struct{ name, value string }
 // which it empties first. root is the repository root.
 func dumpRelease(ctx context.Context, root, version, dir string) (*release, error) {
 	if _, err := exec.LookPath("javac"); err != nil {
-		return nil, fmt.Errorf("%w; install a JDK, such as Debian's openjdk-17-jdk-headless", err)
+		return nil, fmt.Errorf("%w; install JDK 25 or later", err)
 	}
 	jars, err := output(ctx, filepath.Join(root, "compat-tests", "apache-kafka"), "jars", version)
 	if err != nil {

@@ -9,8 +9,6 @@ jars=$("$here/../../apache-kafka" jars)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-command -v javac >/dev/null || apt-get install -y -q openjdk-17-jdk-headless ||
-  { apt-get update -q && apt-get install -y -q openjdk-17-jdk-headless; }
 (cd "$groupcoord" && go test -count=1 -run TestAssignorsAgainstKafka . -args -cases "$work/cases")
 javac -Xlint:all -Werror -d "$work" -cp "$jars/*" "$here/Assignors.java"
 java -Dlog4j2.configurationFile="$here/../../harness/kafka/log4j2.properties" -cp "$work:$jars/*" Assignors <"$work/cases" >"$work/results"
