@@ -133,11 +133,12 @@ func installKit(t *testing.T) string {
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
+	// The affected clients need a Python that is older than the wheel allows; see setup.
 	const script = `"$PACKAGE" python,node && tar -xzf ./*_npm.tgz && ` +
-		`"$PIP" install -q --no-index --no-deps --target python ./*.whl`
+		`"$PIP" install -q --ignore-requires-python --no-index --no-deps --target python ./*.whl`
 	env := []string{
 		"PACKAGE=" + filepath.Join(brokerproc.CompatTestsDir(), "../packaging/package.sh"),
-		"PIP=" + cachePath("python/venv/bin/pip"),
+		"PIP=" + cachePath("python/runtime/bin/pip"),
 		"BINARY=" + binary,
 		"OUT=" + dir,
 	}
@@ -155,13 +156,13 @@ func (b bug) run(t *testing.T, kit, version string, source []byte) (output strin
 
 	if filepath.Ext(name) == ".py" {
 		path := "PYTHONPATH=" + cachePath("python/"+installed) + ":" + filepath.Join(kit, "python")
-		return runCommand(t, dir, []string{path}, cachePath("python/venv/bin/python"), "-m", "pytest", name)
+		return runCommand(t, dir, []string{path}, cachePath("python/runtime/bin/python"), "-m", "pytest", name)
 	}
 	clientLink := filepath.Join(dir, "node_modules", b.client)
 	require.NoError(t, os.MkdirAll(filepath.Dir(clientLink), 0o755))
 	require.NoError(t, os.Symlink(cachePath("node/node_modules/"+installed), clientLink))
 	require.NoError(t, os.Symlink(filepath.Join(kit, "package"), filepath.Join(dir, "node_modules/minikafka")))
-	return runCommand(t, dir, nil, cachePath("node/runtime/bin/node"), "--test-reporter=tap", name)
+	return runCommand(t, dir, nil, "node", "--test-reporter=tap", name)
 }
 
 func runCommand(t *testing.T, dir string, env []string, args ...string) (output string, status int) {
