@@ -125,13 +125,13 @@ chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; 
 
 # internal/web/dist is checked in, so only changes to the console need Node.js. A test uses
 # internal/web/built.sha256 to detect a stale build.
-web: ## Rebuild the console, internal/web/dist, from internal/web/ui; needs Node.js 20
+web: ## Rebuild the console, internal/web/dist, from internal/web/ui; needs Node.js 26
 	cd internal/web/ui && npm ci --no-audit --no-fund && npm run check && npm run build
 	cd internal/web && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' ! -name api_gen.ts | \
 	  LC_ALL=C sort | xargs sha256sum >built.sha256
 
 SITE_TOOLS := bin/site-venv/installed devtools/site/node_modules/installed
-site: $(SITE_TOOLS) ## Build the documentation site into bin/site; needs Python 3.11 and Node.js 20
+site: $(SITE_TOOLS) ## Build the documentation site into bin/site; needs Python 3.14 and Node.js 26
 	bin/site-venv/bin/python -B devtools/site/build.py
 
 site-preview: site ## Build the documentation site and serve it on http://localhost:8000

@@ -28,6 +28,26 @@ need_java() {
   }
 }
 
+# need_node: fails unless PATH has the Node.js that the project requires. Debian 12 has an older one.
+need_node() {
+  command node -e 'process.exitCode = +(parseInt(process.versions.node) < 26)' 2>/dev/null || {
+    echo "Node.js 26 or later is required, but 'node --version' prints: $(command node --version 2>&1)" >&2
+    echo "Install it from https://nodejs.org, and put its bin directory first in PATH." >&2
+    return 1
+  }
+}
+
+# create_venv DIRECTORY: creates a virtual environment with the Python of .python-version.
+# That is not 3.15 yet, because lz4 has no build for it.
+create_venv() {
+  local version
+  version=$(<"$(dirname "${BASH_SOURCE[0]}")/../.python-version")
+  "python$version" -m venv "$1" || {
+    echo "Python $version is required. Install it from https://www.python.org, and put python$version in PATH." >&2
+    return 1
+  }
+}
+
 # once NAME FILE... -- COMMAND...: empties $cache/NAME and runs the command, unless the files are
 # unchanged since its last successful run.
 once() {

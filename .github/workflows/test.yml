@@ -48,7 +48,11 @@ jobs:
       - uses: ./.github/actions/setup
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 20
+          node-version: 26
+      - name: Install Python, which actions/setup-python has no build of for Debian
+        run: |
+          micromamba create -y -q -p /opt/python -c conda-forge "python=$(cat .python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - run: .ci/run ${{ matrix.group }}
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

@@ -37,7 +37,7 @@ Name: minikafka
 Version: %s
 Summary: A Kafka-compatible broker for tests, without Docker or Java
 License: Apache-2.0
-Requires-Python: >=3.9
+Requires-Python: >=3.14
 Classifier: Framework :: Pytest
 Classifier: Typing :: Typed
 Description-Content-Type: text/markdown

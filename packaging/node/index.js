@@ -112,7 +112,7 @@ class MiniKafka {
     }
   }
 
-  [Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')]() {
+  [Symbol.asyncDispose]() {
     return this.stop()
   }
 

@@ -1,3 +1,4 @@
+# compat-tests/clients/publishedbugs loads this package in Python 3.11, which evaluates annotations at once.
 from __future__ import annotations
 
 import json
@@ -9,7 +10,7 @@ import traceback
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
@@ -422,7 +423,7 @@ class MiniKafka:
         """
         query = {"format": "text"}
         if since:
-            query["since"] = since.astimezone(timezone.utc).isoformat()
+            query["since"] = since.astimezone(UTC).isoformat()
         url = self._address("controlUrl") + "/findings?" + urlencode(query)
         return _send_http("GET", url, None, _REPORT_TIMEOUT_SECONDS).rstrip()
 

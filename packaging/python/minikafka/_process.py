@@ -1,7 +1,5 @@
 """The launcher contract of docs/reference/test-kit.md."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

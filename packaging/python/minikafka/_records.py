@@ -1,13 +1,11 @@
 """Records, and their conversion to and from the JSON of the test API (docs/reference/test-kit.md)."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Optional, TypedDict, Union
+from typing import Any, TypedDict
 
 
 @dataclass(frozen=True)
@@ -18,7 +16,7 @@ class Encoded:
     json: Any
 
 
-Data = Optional[Union[str, bytes, Encoded]]
+Data = str | bytes | Encoded | None
 
 
 class NewRecord(TypedDict, total=False):

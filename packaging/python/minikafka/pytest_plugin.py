@@ -1,12 +1,10 @@
 """The pytest plugin: the fixtures, the marker ``minikafka``, and the log and findings under a failed test."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -82,7 +80,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[_SETUP_TIME] = time.monotonic()
-    item.stash[_SETUP_DATETIME] = datetime.now(timezone.utc)
+    item.stash[_SETUP_DATETIME] = datetime.now(UTC)
     started_brokers.difference_update([broker for broker in started_brokers if not broker._info])
 
 
