@@ -7,6 +7,8 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with: {go-version: '1.27', cache: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: '3.15'}
       - run: git clone --depth 1 "$BROKER_REPO" ~/minikafka
         env:
           BROKER_REPO: ${{ secrets.BROKER_REPO }}

@@ -1,9 +1,15 @@
-test:
+fixture:
+  stage: build
   image: golang:1.27
   script:
-    - apt-get update && apt-get install -y python3-venv
     - git clone --depth 1 "$BROKER_REPO" ~/minikafka
     - make -C ~/minikafka package NAME=python
-    - python3 -m venv .venv
-    - .venv/bin/pip install ~/minikafka/bin/packages/minikafka-*.whl confluent-kafka pytest
-    - .venv/bin/pytest
+    - cp ~/minikafka/bin/packages/minikafka-*.whl .
+  artifacts:
+    paths: [minikafka-*.whl]
+
+test:
+  image: python:3.15
+  script:
+    - pip install minikafka-*.whl confluent-kafka pytest
+    - pytest
