@@ -2,11 +2,13 @@ package admin
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/base64"
-	"encoding/json"
+	"encoding/binary"
 	"iter"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -37,8 +39,9 @@ type Decoded struct {
 	Err        error // The reason why data that refers to a schema was not decoded.
 }
 
-// jsonChunkBytes is the number of bytes of a field that are JSON-encoded at a time.
-const jsonChunkBytes = 32 << 10
+// jsonChunkBytes is the number of bytes of a field that are encoded at a time. It is a multiple of 3, so that
+// base64 pads only the last chunk.
+const jsonChunkBytes = 3 << 10
 
 // WriteJSON writes the record as one line of JSON: the output format of `minikafka consume` and
 // console exports, and the input format of `minikafka produce --json`. Its extra memory use does
@@ -48,83 +51,126 @@ const jsonChunkBytes = 32 << 10
 // A decoded value is written as JSON, with "valueFormat" and "valueSchemaId" or "valueSchemaGuid". A value
 // that failed to decode keeps its bytes and has "valueError". The same applies to keys.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
-	l := jsonLineWriter{Writer: w}
-	isBinary := func(decoded Decoded, raw []byte) bool { return decoded.JSON == nil && !utf8.Valid(raw) }
-	l.base64 = isBinary(r.DecodedKey, r.Key) || isBinary(r.DecodedValue, r.Value)
-	for _, value := range r.Headers {
-		l.base64 = l.base64 || !utf8.Valid(value)
-	}
-	l.encoder = json.NewEncoder(&l.chunk)
-	l.encoder.SetEscapeHTML(false)
+	l := jsonLineWriters.Get().(*jsonLineWriter)
+	defer jsonLineWriters.Put(l)
+	l.out, l.hasHeaders = w, false
+	isBinary := func(decoded *Decoded, raw []byte) bool { return decoded.JSON == nil && !utf8.Valid(raw) }
+	l.base64 = isBinary(&r.DecodedKey, r.Key) || isBinary(&r.DecodedValue, r.Value)
+	r.Headers(l.visitToCheck)
 	timestamp := r.Timestamp.UTC()
 	if y := timestamp.Year(); y < 1 || y > 9999 { // RFC 3339 timestamps have four-digit years.
 		timestamp = time.Time{}
 	}
 	l.writeRaw(`{"topic":`)
-	l.writeQuoted([]byte(r.Topic))
-	l.writeRaw(`,"partition":`, strconv.Itoa(int(r.Partition)), `,"offset":`, strconv.FormatInt(r.Offset, 10),
-		`,"timestamp":"`, timestamp.Format(time.RFC3339Nano), `"`)
-	l.writeField("key", r.Key, &r.DecodedKey)
-	l.writeField("value", r.Value, &r.DecodedValue)
-	prefix := `,"headers":[`
-	for name, value := range r.Headers {
-		if utf8.Valid(name) {
-			l.writeRaw(prefix, `{"name":`)
-			l.writeQuoted(name)
-		} else {
-			l.writeRaw(prefix, `{"nameBase64":`)
-			l.writeBase64(name)
-		}
-		l.writeRaw(`,"value":`)
-		l.writeNullableBytes(value)
-		l.writeRaw(`}`)
-		prefix = `,`
-	}
-	if prefix == `,` {
+	l.writeText(r.Topic)
+	l.writeRaw(`,"partition":`)
+	l.line = strconv.AppendInt(l.line, int64(r.Partition), 10)
+	l.writeRaw(`,"offset":`)
+	l.line = strconv.AppendInt(l.line, r.Offset, 10)
+	l.writeRaw(`,"timestamp":"`)
+	l.line = timestamp.AppendFormat(l.line, time.RFC3339Nano)
+	l.writeRaw(`"`)
+	l.writeField(`,"key`, r.Key, &r.DecodedKey)
+	l.writeField(`,"value`, r.Value, &r.DecodedValue)
+	r.Headers(l.visitToWrite)
+	if l.hasHeaders {
 		l.writeRaw(`]`)
 	}
 	if r.Transaction != "" {
 		l.writeRaw(`,"transaction":`)
-		l.writeQuoted([]byte(r.Transaction))
+		l.writeText(r.Transaction)
 	}
 	if l.base64 {
 		l.writeRaw(`,"base64":true`)
 	}
-	_, err := l.WriteString("}\n") // bufio.Writer also reports any earlier write error here.
+	l.writeRaw("}\n")
+	err := l.flush() // bufio.Writer also reports any earlier write error here.
+	l.out = nil
 	return err
 }
 
 // jsonLineWriter streams the fields of one record as JSON.
 type jsonLineWriter struct {
-	*bufio.Writer
-	base64  bool
-	chunk   bytes.Buffer
-	encoder *json.Encoder // encoder writes its JSON output to chunk.
+	out        *bufio.Writer
+	line       []byte // The part of the line that has not been written to out.
+	base64     bool
+	hasHeaders bool
+	// These are checkHeader and writeHeader. A loop over Record.Headers would allocate for each record.
+	visitToCheck, visitToWrite func(name, value []byte) bool
 }
 
-func (l *jsonLineWriter) writeRaw(tokens ...string) {
-	for _, token := range tokens {
-		_, _ = l.WriteString(token)
+var jsonLineWriters = sync.Pool{New: func() any {
+	l := new(jsonLineWriter)
+	l.visitToCheck, l.visitToWrite = l.checkHeader, l.writeHeader
+	return l
+}}
+
+func (l *jsonLineWriter) flush() error {
+	_, err := l.out.Write(l.line)
+	l.line = l.line[:0]
+	return err
+}
+
+func (l *jsonLineWriter) flushIfLong() {
+	if len(l.line) >= jsonChunkBytes {
+		_ = l.flush()
 	}
 }
 
-func (l *jsonLineWriter) writeField(name string, raw []byte, d *Decoded) {
-	l.writeRaw(`,"`, name, `":`)
+func (l *jsonLineWriter) writeRaw(token string) { l.line = append(l.line, token...) }
+
+func (l *jsonLineWriter) checkHeader(_, value []byte) bool {
+	l.base64 = l.base64 || !utf8.Valid(value)
+	return true
+}
+
+func (l *jsonLineWriter) writeHeader(name, value []byte) bool {
+	if l.hasHeaders {
+		l.writeRaw(`,`)
+	} else {
+		l.writeRaw(`,"headers":[`)
+	}
+	l.hasHeaders = true
+	if utf8.Valid(name) {
+		l.writeRaw(`{"name":`)
+		l.writeQuoted(name)
+	} else {
+		l.writeRaw(`{"nameBase64":`)
+		l.writeBase64(name)
+	}
+	l.writeRaw(`,"value":`)
+	l.writeNullableBytes(value)
+	l.writeRaw(`}`)
+	l.flushIfLong()
+	return true
+}
+
+// writeField writes the members of a key or value. Each starts with prefix.
+func (l *jsonLineWriter) writeField(prefix string, raw []byte, d *Decoded) {
+	writeName := func(suffix string) {
+		l.writeRaw(prefix)
+		l.writeRaw(suffix)
+	}
+	writeName(`":`)
 	if d.JSON == nil {
 		l.writeNullableBytes(raw)
 	} else {
-		_, _ = l.Write(d.JSON)
-		l.writeRaw(`,"`, name, `Format":"`, d.Format, `"`)
+		_ = l.flush()
+		_, _ = l.out.Write(d.JSON)
+		writeName(`Format":`)
+		l.writeText(d.Format)
 	}
 	if d.SchemaID != 0 {
-		l.writeRaw(`,"`, name, `SchemaId":`, strconv.Itoa(d.SchemaID))
+		writeName(`SchemaId":`)
+		l.line = strconv.AppendInt(l.line, int64(d.SchemaID), 10)
 	}
 	if d.SchemaGUID != "" {
-		l.writeRaw(`,"`, name, `SchemaGuid":"`, d.SchemaGUID, `"`)
+		writeName(`SchemaGuid":`)
+		l.writeText(d.SchemaGUID)
 	}
 	if d.Err != nil {
-		l.writeRaw(`,"`, name, `Error":`)
-		l.writeQuoted([]byte(d.Err.Error()))
+		writeName(`Error":`)
+		l.writeText(d.Err.Error())
 	}
 }
 
@@ -141,26 +187,66 @@ func (l *jsonLineWriter) writeNullableBytes(b []byte) {
 
 func (l *jsonLineWriter) writeBase64(b []byte) {
 	l.writeRaw(`"`)
-	e := base64.NewEncoder(base64.StdEncoding, l)
-	_, _ = e.Write(b)
-	_ = e.Close()
+	for chunk := range slices.Chunk(b, jsonChunkBytes) {
+		l.line = base64.StdEncoding.AppendEncode(l.line, chunk)
+		l.flushIfLong()
+	}
 	l.writeRaw(`"`)
 }
 
-// writeQuoted writes b as a JSON string. It encodes in chunks, split at rune boundaries, because
+func (l *jsonLineWriter) writeText(text string) {
+	l.writeQuoted([]byte(strings.ToValidUTF8(text, string(utf8.RuneError))))
+}
+
+// writeQuoted writes valid UTF-8 as a JSON string. It encodes in chunks, split at rune boundaries, because
 // escaping expands a control character to six bytes.
 func (l *jsonLineWriter) writeQuoted(b []byte) {
 	l.writeRaw(`"`)
 	for len(b) > 0 {
 		n := min(len(b), jsonChunkBytes)
-		for n < len(b) && n > jsonChunkBytes-utf8.UTFMax && !utf8.RuneStart(b[n]) {
-			n--
+		for n < len(b) && !utf8.RuneStart(b[n]) {
+			n++
 		}
-		l.chunk.Reset()
-		_ = l.encoder.Encode(string(b[:n])) // Encoding a string cannot fail.
-		quoted := l.chunk.Bytes()
-		_, _ = l.Write(quoted[1 : len(quoted)-2]) // Strip the quotes and the trailing newline.
+		l.line = appendEscaped(l.line, b[:n])
+		l.flushIfLong()
 		b = b[n:]
 	}
 	l.writeRaw(`"`)
+}
+
+// shortEscapes holds the form of each byte in a JSON string: up to two bytes in little-endian order, and their number
+// in the third. It is zero for a byte that may start a \u escape.
+var shortEscapes = func() (table [256]uint32) {
+	for c := uint32(' '); c < 256; c++ {
+		table[c] = 1<<16 | c
+	}
+	for i, c := range []byte("\"\\\b\f\n\r\t") {
+		table[c] = 2<<16 | uint32(`"\bfnrt`[i])<<8 | '\\'
+	}
+	table["\u2028"[0]] = 0
+	return table
+}()
+
+// appendEscaped appends valid UTF-8 with the escapes of encoding/json, except those for HTML. That package
+// allocates, and branches on each quote, of which a JSON value has many.
+func appendEscaped(dst, text []byte) []byte {
+	const hexDigits, maxExpansion = "0123456789abcdef", len(`\u0000`)
+	n := len(dst)
+	dst = slices.Grow(dst, maxExpansion*len(text))
+	dst = dst[:cap(dst)]
+	for i := 0; i < len(text); i++ {
+		if short := shortEscapes[text[i]]; short != 0 {
+			binary.LittleEndian.PutUint16(dst[n:n+2], uint16(short))
+			n += int(short >> 16)
+			continue
+		}
+		r, size := utf8.DecodeRune(text[i:])
+		if r < ' ' || r == '\u2028' || r == '\u2029' {
+			n = len(append(dst[:n], '\\', 'u', hexDigits[r>>12], '0', hexDigits[r>>4&0xf], hexDigits[r&0xf]))
+		} else {
+			n += copy(dst[n:], text[i:i+size])
+		}
+		i += size - 1
+	}
+	return dst[:n]
 }
