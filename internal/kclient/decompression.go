@@ -1,0 +1,91 @@
+package kclient
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// The size limit of a response adapts, so that its records need about targetExpandedBytes of memory.
+	firstFetchBytes     = 1 << 20
+	maxFetchBytes       = 8 << 20
+	targetExpandedBytes = 12 << 20
+	// maxExpandedBytes is the memory of a response's records after which no further batch is decompressed.
+	maxExpandedBytes = 32 << 20
+	// recordOverheadBytes approximates the size of a kgo.Record.
+	recordOverheadBytes = 200
+)
+
+// errExpansionLimit is retriable, so the client does not report it, and fetches the partition again after a delay.
+var errExpansionLimit = fmt.Errorf("the batches of the response are too large: %w", kerr.RequestTimedOut)
+
+// LimitDecompression returns the options with which a consumer fetches less if its records are highly compressed.
+// If a response still expands too much, it fetches the rest again. The options are for one client.
+//
+// A member of a share group decompresses each response in full, because the rest would lose a delivery attempt.
+func LimitDecompression() []kgo.Opt {
+	d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), fetchBytes: firstFetchBytes}
+	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d), kgo.FetchMaxBytes(firstFetchBytes)}
+}
+
+type limitedDecompressor struct {
+	kgo.Decompressor
+	client *kgo.Client
+
+	mu         sync.Mutex
+	fetchBytes int64
+	// These describe the last response, as far as it has been decoded.
+	storedBytes, expandedBytes int64
+	canFetchAgain              bool
+}
+
+// OnNewClient implements kgo.HookNewClient.
+func (d *limitedDecompressor) OnNewClient(client *kgo.Client) { d.client = client }
+
+// OnBrokerRead implements kgo.HookBrokerRead.
+func (d *limitedDecompressor) OnBrokerRead(_ kgo.BrokerMetadata, key int16, size int, _, _ time.Duration, _ error) {
+	if key != kmsg.Fetch.Int16() && key != kmsg.ShareFetch.Int16() {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.storedBytes, d.expandedBytes = 0, 0
+	d.canFetchAgain = key == kmsg.Fetch.Int16()
+	d.fetchBytes = min(max(d.fetchBytes, 2*int64(size)), maxFetchBytes)
+}
+
+func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	d.mu.Lock()
+	mustStop := d.canFetchAgain && d.expandedBytes >= maxExpandedBytes
+	d.mu.Unlock()
+	if mustStop {
+		return nil, errExpansionLimit
+	}
+	out, err := d.Decompressor.Decompress(src, codec)
+	d.addBatch(len(src), len(out))
+	return out, err
+}
+
+// OnFetchBatchRead implements kgo.HookFetchBatchRead. It adds what Decompress has not seen.
+func (d *limitedDecompressor) OnFetchBatchRead(_ kgo.BrokerMetadata, _ string, _ int32, m kgo.FetchBatchMetrics) {
+	plainBytes := 0
+	if m.CompressionType == uint8(kgo.CodecNone) {
+		plainBytes = m.UncompressedBytes
+	}
+	d.addBatch(plainBytes, plainBytes+m.NumRecords*recordOverheadBytes)
+}
+
+// addBatch sets the size limit of the next response from the ratio in this one.
+func (d *limitedDecompressor) addBatch(storedBytes, expandedBytes int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.storedBytes += int64(storedBytes)
+	d.expandedBytes += int64(expandedBytes)
+	limit := min(d.fetchBytes, targetExpandedBytes*d.storedBytes/max(d.expandedBytes, 1))
+	d.client.UpdateFetchMaxBytes(int32(limit), firstFetchBytes)
+}
