@@ -1,0 +1,267 @@
+package recordreader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/protocol"
+)
+
+const (
+	// A chunk ends with the record that reaches one of these limits.
+	chunkRecords = 2048
+	chunkHeaders = 16 * chunkRecords
+	chunkBytes   = 1 << 20
+	// chunkBuffers is the number of chunks that exist at a time.
+	chunkBuffers = 3
+	// maxRecordBytes limits a record after decompression, and a batch, as franz-go does.
+	maxRecordBytes = 1 << 30
+)
+
+// chunkBuffer is a Chunk with the memory that is reused for the next one.
+type chunkBuffer struct {
+	Chunk
+	records []kgo.Record
+	headers []kgo.RecordHeader
+	copies  []byte // The fields of records from compressed batches.
+	bytes   int
+}
+
+func (b *chunkBuffer) reset() {
+	// Stale records would retain their responses.
+	clear(b.records)
+	clear(b.headers)
+	clear(b.Records)
+	if cap(b.copies) > 4*chunkBytes {
+		b.copies = nil
+	}
+	*b = chunkBuffer{
+		Chunk: Chunk{Records: b.Records[:0]}, records: b.records[:0], headers: b.headers[:0], copies: b.copies[:0],
+	}
+}
+
+func (b *chunkBuffer) isFull() bool {
+	return len(b.records) >= chunkRecords || len(b.headers) >= chunkHeaders || b.bytes >= chunkBytes
+}
+
+// keep returns field in a form that outlasts the iterator of its batch.
+func (b *chunkBuffer) keep(field []byte, isCompressed bool) []byte {
+	b.bytes += len(field)
+	switch {
+	case field == nil || !isCompressed:
+		return field
+	case len(field) == 0:
+		return []byte{}
+	}
+	b.copies = append(b.copies, field...)
+	return slices.Clip(b.copies[len(b.copies)-len(field):])
+}
+
+// parser converts segments to chunks.
+type parser struct {
+	ranges        []Range
+	readCommitted bool
+	free, full    chan *chunkBuffer
+
+	segment     segment
+	buffer      *chunkBuffer
+	headerNames []string // Those of the previous record, which the next one usually repeats.
+}
+
+func newParser(ranges []Range, readCommitted bool) *parser {
+	p := &parser{
+		ranges: ranges, readCommitted: readCommitted, buffer: new(chunkBuffer),
+		free: make(chan *chunkBuffer, chunkBuffers), full: make(chan *chunkBuffer, chunkBuffers),
+	}
+	for range chunkBuffers - 1 {
+		p.free <- new(chunkBuffer)
+	}
+	return p
+}
+
+// run sends the chunks of segments to p.full. It returns the first error of a segment or a batch.
+func (p *parser) run(ctx context.Context, segments <-chan segment) error {
+	for p.segment = range segments {
+		if p.segment.err != nil {
+			return p.segment.err
+		}
+		err := p.parseSegment(ctx)
+		if err != nil {
+			return cmp.Or(p.flush(ctx), readError(p.ranges[p.segment.index], p.segment.from, err))
+		}
+		p.segment.from = p.segment.to
+		p.buffer.IsBlocked, p.buffer.LastStableOffset = p.segment.isBlocked, p.segment.lastStableOffset
+		if err := p.flush(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// flush passes the chunk on, and waits for a free buffer.
+func (p *parser) flush(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	b := p.buffer
+	b.Index, b.Next = p.segment.index, p.segment.from
+	for i := range b.records {
+		b.Records = append(b.Records, &b.records[i])
+	}
+	p.full <- b // It has room for all buffers.
+	select {
+	case p.buffer = <-p.free:
+		p.buffer.reset()
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// parseSegment adds the records of p.segment to chunks, and advances its first offset past them.
+func (p *parser) parseSegment(ctx context.Context) error {
+	s := &p.segment
+	aborted := newAbortedTransactions(s.aborted)
+	for data := s.batches; len(data) > 0; {
+		raw, next, err := nextBatch(data)
+		if err != nil {
+			return err
+		}
+		data = data[len(raw):]
+		switch batch := protocol.Batch(raw); {
+		case isLegacy(raw):
+			err = p.parseLegacyMessage(ctx, raw)
+		case !batch.CheckCRC():
+			err = errors.New("the checksum of the batch does not match")
+		case batch.IsControl():
+			err = aborted.applyMarker(batch)
+		case !p.readCommitted || !aborted.contains(batch):
+			err = p.parseBatch(ctx, batch)
+		}
+		if err != nil {
+			return err
+		}
+		s.from = min(max(s.from, next), s.to)
+	}
+	return nil
+}
+
+func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	span := &p.ranges[p.segment.index]
+	record := kgo.Record{
+		Topic: span.Topic, Partition: span.Partition,
+		ProducerID: batch.ProducerID(), ProducerEpoch: batch.ProducerEpoch(), LeaderEpoch: batch.LeaderEpoch(),
+		Attrs:     kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: batch.IsTransactional()}),
+		Timestamp: time.UnixMilli(batch.MaxTimestamp()),
+	}
+	isCompressed := batch.Codec() != protocol.CodecNone
+	records := batch.IterateWithLimit(maxRecordBytes)
+	defer records.Close()
+	for r := new(protocol.Record); records.Next(r); {
+		record.Offset = batch.BaseOffset() + int64(r.OffsetDelta)
+		if record.Offset < p.segment.from {
+			continue
+		}
+		if record.Offset >= p.segment.to {
+			return nil
+		}
+		if !batch.IsLogAppendTime() {
+			record.Timestamp = time.UnixMilli(batch.BaseTimestamp() + r.TimestampDelta)
+		}
+		record.Key = p.buffer.keep(r.Key, isCompressed)
+		record.Value = p.buffer.keep(r.Value, isCompressed)
+		record.Headers = p.keepHeaders(r, isCompressed)
+		if err := p.add(ctx, &record); err != nil {
+			return err
+		}
+	}
+	return records.Err()
+}
+
+func (p *parser) keepHeaders(r *protocol.Record, isCompressed bool) []kgo.RecordHeader {
+	if r.HeaderCount == 0 {
+		return nil
+	}
+	b := p.buffer
+	first := len(b.headers)
+	for name, value := range r.AllHeaders() {
+		i := len(b.headers) - first
+		if i == len(p.headerNames) {
+			p.headerNames = append(p.headerNames, "")
+		}
+		if p.headerNames[i] != string(name) {
+			p.headerNames[i] = string(name)
+		}
+		b.bytes += len(name)
+		b.headers = append(b.headers, kgo.RecordHeader{Key: p.headerNames[i], Value: b.keep(value, isCompressed)})
+	}
+	p.headerNames = p.headerNames[:r.HeaderCount]
+	return slices.Clip(b.headers[first:])
+}
+
+func (p *parser) parseLegacyMessage(ctx context.Context, message []byte) error {
+	span := &p.ranges[p.segment.index]
+	opts := kgo.ProcessFetchPartitionOpts{Topic: span.Topic, Partition: span.Partition, Offset: p.segment.from}
+	resp := &kmsg.FetchResponseTopicPartition{Partition: span.Partition, RecordBatches: message}
+	parsed, _ := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+	for _, r := range parsed.Records {
+		if r.Offset >= p.segment.to {
+			break
+		}
+		p.buffer.bytes += len(r.Key) + len(r.Value)
+		if err := p.add(ctx, r); err != nil {
+			return err
+		}
+	}
+	return parsed.Err
+}
+
+func (p *parser) add(ctx context.Context, r *kgo.Record) error {
+	p.buffer.records = append(p.buffer.records, *r)
+	p.segment.from = r.Offset + 1
+	if p.buffer.isFull() {
+		return p.flush(ctx)
+	}
+	return nil
+}
+
+// abortedTransactions holds, for each producer, the sorted first offsets of the aborted transactions whose marker
+// has not been read.
+type abortedTransactions map[int64][]int64
+
+func newAbortedTransactions(list []kmsg.FetchResponseTopicPartitionAbortedTransaction) abortedTransactions {
+	a := abortedTransactions{}
+	for _, t := range list {
+		a[t.ProducerID] = append(a[t.ProducerID], t.FirstOffset)
+	}
+	for _, offsets := range a {
+		slices.Sort(offsets)
+	}
+	return a
+}
+
+func (a abortedTransactions) contains(batch protocol.Batch) bool {
+	offsets := a[batch.ProducerID()]
+	return batch.IsTransactional() && len(offsets) > 0 && offsets[0] <= batch.LastOffset()
+}
+
+// applyMarker ends the producer's aborted transaction if batch is an abort marker.
+func (a abortedTransactions) applyMarker(batch protocol.Batch) error {
+	if !a.contains(batch) {
+		return nil
+	}
+	marker, ok, err := protocol.ParseMarker(batch)
+	for ok && !marker.Commit && a.contains(batch) {
+		a[batch.ProducerID()] = a[batch.ProducerID()][1:]
+	}
+	return err
+}

@@ -1,0 +1,94 @@
+// Package recordreader reads offset ranges of many partitions in order, with the Kafka protocol.
+//
+// One goroutine fetches ahead across partitions, with one request per broker at a time. A second decompresses and
+// parses the batches, while the caller works on earlier records. Memory use depends on the largest batch and the
+// largest record, but not on the size of the ranges or on the compression ratio.
+package recordreader
+
+import (
+	"context"
+	"iter"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Range is the offsets [Start, End) of a partition. End must not exceed the high watermark.
+type Range struct {
+	Topic      string
+	Partition  int32
+	Start, End int64
+}
+
+// Chunk holds consecutive records of one range. It has no transaction markers, and may have no records.
+type Chunk struct {
+	Index int // The position of the range in the argument of Read.
+	// Records and their bytes are valid until the next chunk.
+	Records []*kgo.Record
+	// Next is the offset at which a later read continues after Records.
+	Next int64
+	// IsBlocked is true if an open transaction, which starts at LastStableOffset, withholds the rest of the range.
+	IsBlocked        bool
+	LastStableOffset int64
+}
+
+// Reader reads the records of Topics.
+type Reader struct {
+	Client *kgo.Client
+	Topics kadm.TopicDetails
+	// FindTopic returns the current metadata of a topic after a leader has changed. Another goroutine calls it.
+	FindTopic func(ctx context.Context, name string) (kadm.TopicDetail, error)
+	// ReadCommitted omits aborted transactions, and ends a range at the first open one.
+	ReadCommitted bool
+}
+
+// Read yields the records of ranges, one range after another. A partition may have only one range. An error ends
+// the sequence, and follows all records that precede the failed offset.
+func (r *Reader) Read(ctx context.Context, ranges []Range) iter.Seq2[*Chunk, error] {
+	return func(yield func(*Chunk, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+
+		f := newFetcher(r, ranges)
+		segments := make(chan segment, 1)
+		wg.Go(func() {
+			defer close(segments)
+			f.run(ctx, segments)
+		})
+		p := newParser(ranges, r.ReadCommitted)
+		var err error
+		wg.Go(func() {
+			defer close(p.full)
+			err = p.run(ctx, segments)
+		})
+
+		for buffer := range p.full {
+			if ctx.Err() != nil {
+				continue
+			}
+			if !yield(&buffer.Chunk, nil) {
+				return
+			}
+			p.free <- buffer
+		}
+		if ctx.Err() != nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// send reports whether it has sent value before ctx was done.
+func send[T any](ctx context.Context, to chan<- T, value T) bool {
+	select {
+	case to <- value:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
