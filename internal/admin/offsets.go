@@ -154,6 +154,36 @@ func (c *Cluster) ResolveOffsets(
 	return offsets, err
 }
 
+// PartitionOffsets holds an offset for each partition of some topics.
+type PartitionOffsets map[string]map[int32]int64
+
+// ListBounds returns the log start offsets and the high watermarks of topics, with two requests per broker. Both omit
+// a partition whose request fails.
+func (c *Cluster) ListBounds(ctx context.Context, topics kadm.TopicDetails) (starts, ends PartitionOffsets) {
+	var wg sync.WaitGroup
+	wg.Go(func() { starts = groupByTopic(c.listOffsets(ctx, topics, earliestTimestamp, false)) })
+	ends = groupByTopic(c.listOffsets(ctx, topics, latestTimestamp, false))
+	wg.Wait()
+	return starts, ends
+}
+
+// ListOffsetsAt returns the offset of each partition's first record at or after a time, or -1 if all are older. It
+// omits a partition whose request fails.
+func (c *Cluster) ListOffsetsAt(ctx context.Context, topics kadm.TopicDetails, at time.Time) PartitionOffsets {
+	return groupByTopic(c.listOffsets(ctx, topics, max(at.UnixMilli(), 0), false))
+}
+
+func groupByTopic(offsets map[partitionKey]int64) PartitionOffsets {
+	grouped := PartitionOffsets{}
+	for key, offset := range offsets {
+		if grouped[key.topic] == nil {
+			grouped[key.topic] = map[int32]int64{}
+		}
+		grouped[key.topic][key.partition] = offset
+	}
+	return grouped
+}
+
 // IsEndPosition reports whether a position of SeekOffsets is the end of a partition.
 func IsEndPosition(position string) bool { return position == "newest" || position == "latest" }
 

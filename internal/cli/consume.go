@@ -29,6 +29,9 @@ import (
 // topicDiscoveryInterval is how often --follow looks for new topics and partitions.
 const topicDiscoveryInterval = 2 * time.Second
 
+// consumeBufferBytes is the size of the output buffer, and that of a pipe on Linux.
+const consumeBufferBytes = 64 << 10
+
 // consumeCmd holds the flags and the progress of the consume command.
 type consumeCmd struct {
 	from, until, group, format string
@@ -45,8 +48,10 @@ type consumeCmd struct {
 	patterns []*regexp.Regexp // The compiled patterns.
 	topics   kadm.TopicDetails
 	print    recordPrinter
-	offsets  map[string]map[int32]int64 // Next offset to read in each selected partition.
-	pipe     *outputPipe                // Nil unless a group's records are printed to a pipe.
+	record   printedRecord
+	times    timeRange
+	offsets  admin.PartitionOffsets // Next offset to read in each selected partition.
+	pipe     *outputPipe            // Nil unless a group's records are printed to a pipe.
 	// isIncomplete is true if an open transaction has withheld records that may be committed.
 	isIncomplete bool
 }
@@ -111,6 +116,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
 		s.IsConsumer = true
+		s.out = bufio.NewWriterSize(cmd.OutOrStdout(), consumeBufferBytes)
 		if err := cmp.Or(
 			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
 			c.decoding.parse(s, f, logguard.IsTerminal(cmd.OutOrStdout())),
@@ -127,6 +133,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 			}
 		}
 		err = c.run()
+		c.reportMissingField()
 		if errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
@@ -246,7 +253,7 @@ func parsePosition(text string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf(
-		"%q: must be earliest, latest, an offset, -N for the last N offsets, or a time such as @15m or @2026-01-31T12:00:00Z",
+		"%q: must be earliest, latest, an offset, -N for the last N records, or a time such as @15m or @2026-01-31T12:00:00Z",
 		text)
 }
 
@@ -269,17 +276,11 @@ func (c *consumeCmd) run() error {
 			return c.consumeAsGroupMember()
 		}
 	}
-	endOffsets, err := c.initOffsets()
+	ranges, err := c.initRanges()
 	if err != nil {
 		return err
 	}
-	for _, topic := range c.topics.Names() {
-		for _, p := range slices.Sorted(maps.Keys(c.offsets[topic])) {
-			if err == nil {
-				err = c.consumePartition(topic, p, endOffsets[topic][p])
-			}
-		}
-	}
+	err = c.printRanges(ranges)
 	switch {
 	case c.group != "":
 		return c.explainGroupResult(err, c.commitOffsets())
@@ -289,6 +290,7 @@ func (c *consumeCmd) run() error {
 	case err != nil || !c.follow || c.remaining == 0:
 		return err
 	}
+	c.reportMissingField()
 	return c.followPartitions()
 }
 
@@ -361,59 +363,6 @@ func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
 	return t, err
 }
 
-// initOffsets sets the starting offset of each selected partition and returns the end offsets.
-func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err error) {
-	c.offsets = map[string]map[int32]int64{}
-	endOffsets = map[string]map[int32]int64{}
-	for _, t := range c.topics.Sorted() {
-		err := c.withTimeout(requestTimeout, func() (err error) {
-			c.offsets[t.Topic], endOffsets[t.Topic], err = c.resolveRange(t)
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	if c.group != "" {
-		err = c.withTimeout(requestTimeout, c.seekToCommitted)
-		if err == nil {
-			err = c.commitOffsets() // A group that cannot commit must fail before any record is printed.
-		}
-	}
-	return endOffsets, err
-}
-
-// resolveRange returns the start and end offsets of a topic's selected partitions.
-func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int64, err error) {
-	selected := c.partitions
-	if len(selected) == 0 {
-		selected = t.Partitions.Numbers()
-	}
-	start, err = c.ResolveOffsets(c.ctx, t, c.from)
-	if err != nil {
-		return nil, nil, err
-	}
-	end, err = c.ResolveOffsets(c.ctx, t, c.until)
-	if err != nil {
-		return nil, nil, err
-	}
-	maps.DeleteFunc(start, func(p int32, _ int64) bool { return !slices.Contains(selected, p) })
-	for _, p := range selected {
-		_, exists := t.Partitions[p]
-		_, hasStart := start[p]
-		_, hasEnd := end[p]
-		if !exists {
-			return nil, nil, errNoPartition(t, p)
-		} else if !hasStart || !hasEnd {
-			// annotateError replaces this message if the leader's advertised address is unreachable.
-			return nil, nil, admin.Errorf(admin.ErrUnavailable,
-				"partition %d of %s has no leader; run minikafka topic show %s for diagnostics, or select another with --partition",
-				p, t.Topic, humanize.Arg(t.Topic, "TOPIC"))
-		}
-	}
-	return start, end, nil
-}
-
 func errNoPartition(t kadm.TopicDetail, p int32) error {
 	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0",
 		t.Topic, p, humanize.Count(len(t.Partitions), "partition"))
@@ -449,109 +398,6 @@ func (c *consumeCmd) seekToCommitted() error {
 		}
 	}
 	return nil
-}
-
-// consumePartition prints the records of partition p up to, but not including, offset end.
-func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
-	offsets := c.offsets[topic]
-	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p}
-	if c.readCommitted {
-		opts.IsolationLevel = kgo.ReadCommitted()
-	}
-	for offsets[p] < end && c.remaining != 0 {
-		if err := c.ctx.Err(); err != nil { // After a signal, the caller commits the printed offsets.
-			return err
-		}
-		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
-		// The partition leader may have changed.
-		if kclient.IsRetriable(err) {
-			err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) })
-			if err == nil {
-				continue
-			}
-		}
-		if err != nil {
-			return err
-		}
-		opts.Offset = offsets[p]
-		read, next := admin.DecodeFetch(opts, resp)
-		if read.Err != nil {
-			return read.Err
-		}
-		// The remaining offsets are blocked by an open transaction or were removed by compaction.
-		if next == offsets[p] {
-			if c.readCommitted && resp.LastStableOffset <= next && next < resp.HighWatermark && !c.follow {
-				c.reportOpenTransaction(topic, p, resp.LastStableOffset, end)
-			}
-			return nil
-		}
-		read.Records = slices.DeleteFunc(read.Records, func(r *kgo.Record) bool { return r.Offset >= end })
-		handled, err := c.printRecords(read.Records)
-		if handled > 0 {
-			offsets[p] = read.Records[handled-1].Offset + 1
-		}
-		if err != nil || handled < len(read.Records) {
-			return err
-		}
-		offsets[p] = min(next, end)
-	}
-	return nil
-}
-
-// reportOpenTransaction warns that partition p cannot be read up to offset end, and sets isIncomplete.
-// A group resumes at the blocked offset, so its output is never incomplete.
-func (c *consumeCmd) reportOpenTransaction(topic string, p int32, lastStableOffset, end int64) {
-	start := c.offsets[topic][p]
-	_, _ = fmt.Fprintf(c.stderr,
-		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
-			"use --isolation-level read_uncommitted\n", topic, p, lastStableOffset)
-	if c.group == "" && !c.isIncomplete {
-		c.isIncomplete = !c.hasOnlyOpenRecords(topic, p, start, end)
-	}
-}
-
-// hasOnlyOpenRecords reports whether every record of partition p in [start, end) belongs to an open
-// transaction. It returns false if a request fails.
-func (c *consumeCmd) hasOnlyOpenRecords(topic string, p int32, start, end int64) bool {
-	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
-	defer cancel()
-	described, err := c.DescribeProducers(ctx, kadm.TopicsSet{topic: {p: {}}})
-	if err != nil {
-		return false
-	}
-	producers := described[topic].Partitions[p].ActiveProducers
-	mayBeCommitted := func(r *kgo.Record) bool {
-		producer, ok := producers[r.ProducerID]
-		isOpen := ok && 0 <= producer.CurrentTxnStartOffset && producer.CurrentTxnStartOffset <= r.Offset
-		return r.Offset < end && !isOpen
-	}
-	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p, Offset: start}
-	for opts.Offset < end {
-		resp, err := c.Fetch(c.ctx, c.topics[topic], p, opts.Offset, false)
-		if err != nil {
-			return false
-		}
-		read, next := admin.DecodeFetch(opts, resp)
-		if read.Err != nil || next == opts.Offset || slices.ContainsFunc(read.Records, mayBeCommitted) {
-			return false
-		}
-		opts.Offset = next
-	}
-	return true
-}
-
-// awaitLeader polls the topic metadata until partition p has a leader.
-func (c *consumeCmd) awaitLeader(topic string, p int32) error {
-	for {
-		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
-			return c.ctx.Err()
-		}
-		t, err := c.FindTopic(c.ctx, topic)
-		if err != nil || t.Partitions[p].Leader >= 0 {
-			c.topics[topic] = t
-			return err
-		}
-	}
 }
 
 // printRecords prints the records that pass the filter until --count is reached. It returns the number of records
@@ -675,6 +521,8 @@ func (c *consumeCmd) consumeAsGroupMember() error {
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.names...), kgo.ConsumeResetOffset(resetOffset),
 		kgo.AutoCommitMarks(),
+		// All members need a common assignor. By default, Java offers the first two, and librdkafka the last two.
+		kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer(), kgo.RoundRobinBalancer()),
 		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)),
 		kgo.MetadataMaxAge(topicDiscoveryInterval),
 	}
@@ -688,6 +536,7 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 	if c.readCommitted {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
+	opts = append(opts, kclient.LimitDecompression()...)
 	client, err := c.newClient(append(opts, kclient.RetryClosedConnections())...)
 	if err != nil {
 		return err

@@ -24,23 +24,23 @@ func (h listOffsetsHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _,
 	}
 }
 
-func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
+func TestConsumeFailsIfOffsetOfTimeIsUnavailable(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first")
 	var responses atomic.Int32
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0),
 		kgo.WithHooks(listOffsetsHook(func() {
-			if responses.Add(1) == 2 { // Resolving the start offsets takes two requests.
+			if responses.Add(1) == 2 { // Listing the bounds takes two requests.
 				s.run("", "topic", "delete", "orders")
 			}
 		})))
 	require.NoError(t, err)
 	defer client.Close()
-	c := &consumeCmd{from: "oldest", until: "newest", names: []string{"orders"}, remaining: -1}
+	c := &consumeCmd{from: "2001-01-01T00:00:00Z", until: "newest", names: []string{"orders"}, remaining: -1}
 	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: io.Discard}
 	require.NoError(t, c.loadTopics())
-	_, err = c.initOffsets()
+	_, err = c.initRanges()
 	require.ErrorContains(t, err, "partition 0 of orders has no leader")
 }
 

@@ -39,6 +39,7 @@ type recordDecoding struct {
 	warned       map[string]bool // The reasons that a warning has named.
 	failures     int             // The records that failed to decode.
 	lookupErr    error           // The first failure of the registry.
+	missingField string          // The path that a warning has named.
 }
 
 func (d *recordDecoding) register(f *pflag.FlagSet) {
@@ -100,16 +101,23 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 // error if the registry is needed to tell, so that the record is neither skipped nor committed.
 func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 	d := &c.decoding
-	record := newAdminRecord(r, c.readCommitted)
-	var decode func(*admin.Record)
-	isDecoded := false
+	if !c.times.contains(r) {
+		return nil, nil //nolint:nilnil // The record is filtered out.
+	}
+	record := c.record.reset(r, c.readCommitted)
+	var decodeKey, decodeValue func()
+	var isKeyDecoded, isValueDecoded bool
 	if d.decoder != nil {
-		decode = func(record *admin.Record) {
-			d.decoder.Decode(c.ctx, record)
-			isDecoded = true
+		decodeKey = func() {
+			d.decoder.DecodeKey(c.ctx, record)
+			isKeyDecoded = true
+		}
+		decodeValue = func() {
+			d.decoder.DecodeValue(c.ctx, record)
+			isValueDecoded = true
 		}
 	}
-	matches, unknown := d.filter.Match(record, decode)
+	matches, unknown := d.filter.Match(record, decodeKey, decodeValue)
 	for attempt := 0; c.follow && errors.Is(unknown, admin.ErrUnavailable); attempt++ {
 		if attempt == 0 {
 			_ = c.out.Flush() // Write errors are reported by the final flush.
@@ -118,7 +126,7 @@ func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 		if !kclient.Sleep(c.ctx, registryRetryInterval) {
 			break
 		}
-		matches, unknown = d.filter.Match(record, decode)
+		matches, unknown = d.filter.Match(record, decodeKey, decodeValue)
 	}
 	switch {
 	case schema.MayBeDecodable(unknown):
@@ -130,8 +138,10 @@ func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 		return nil, nil //nolint:nilnil // The record is filtered out.
 	case !d.printDecoded:
 		record.DecodedKey, record.DecodedValue = admin.Decoded{}, admin.Decoded{}
-	case !isDecoded:
-		decode(record)
+	case !isKeyDecoded:
+		d.decoder.Decode(c.ctx, record)
+	case !isValueDecoded:
+		d.decoder.DecodeValue(c.ctx, record)
 	}
 	c.reportDecodeFailure(r, cmp.Or(record.DecodedValue.Err, record.DecodedKey.Err))
 	return record, nil
@@ -160,6 +170,15 @@ func (c *consumeCmd) reportDecodeFailure(r *kgo.Record, err error) {
 		_ = c.out.Flush() // Write errors are reported by the final flush.
 		_, _ = fmt.Fprintf(c.stderr, "warning: cannot decode %s-%d at offset %d: %s\n",
 			r.Topic, r.Partition, r.Offset, humanize.Line(reason))
+	}
+}
+
+// reportMissingField warns once about a --field path that no record had.
+func (c *consumeCmd) reportMissingField() {
+	d := &c.decoding
+	if path := d.filter.MissingField(); path != "" && path != d.missingField {
+		d.missingField = path
+		c.printNotice("warning: the field %s is in none of the records that were tested for it; check the path", path)
 	}
 }
 

@@ -86,7 +86,8 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	}
 	// A strict limit avoids acquiring records that are not printed, which would use up one of their
 	// delivery attempts.
-	client, err := c.newClient(kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...),
+	opts := []kgo.Opt{
+		kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...),
 		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(), kclient.RetryClosedConnections(),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
@@ -95,7 +96,12 @@ func (c *consumeCmd) consumeAsShareMember() error {
 				default:
 				}
 			}
-		}))
+		}),
+	}
+	if c.share.status != kgo.AckRelease { // Released records return in the next response, so one must hold them all.
+		opts = append(opts, kclient.LimitDecompression()...)
+	}
+	client, err := c.newClient(opts...)
 	if err != nil {
 		return err
 	}

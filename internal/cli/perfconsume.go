@@ -72,20 +72,20 @@ func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
 	if err := c.loadTopics(); err != nil {
 		return err
 	}
-	endOffsets, err := c.initOffsets()
+	ranges, err := c.initRanges()
 	if err != nil {
 		return err
 	}
-	r.endOffsets = endOffsets[r.topic]
+	r.endOffsets = map[int32]int64{}
 	from := map[int32]kgo.Offset{}
-	for p, offset := range c.offsets[r.topic] {
+	for _, span := range ranges {
 		if r.follow {
-			r.endOffsets[p] = math.MaxInt64
-		} else if offset == r.endOffsets[p] { // The partition is empty.
-			delete(r.endOffsets, p)
-			continue
+			span.End = math.MaxInt64
 		}
-		from[p] = kgo.NewOffset().At(offset)
+		if span.Start < span.End {
+			r.endOffsets[span.Partition] = span.End
+			from[span.Partition] = kgo.NewOffset().At(span.Start)
+		}
 	}
 	if len(from) == 0 {
 		return fmt.Errorf("topic %s is empty; produce records with minikafka perf produce %[1]s", r.topic)

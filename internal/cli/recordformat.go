@@ -1,21 +1,16 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"minikafka/internal/admin"
 )
 
 // jsonRecord is an input line of "produce --json", as written by consume or a console export.
@@ -110,97 +105,4 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name + string(h.NameBase64), Value: decode(h.Value)})
 	}
 	return r, decodeErr
-}
-
-// recordPrinter writes one formatted record.
-type recordPrinter func(*bufio.Writer, *admin.Record) error
-
-// newAdminRecord converts a fetched record. readCommitted is the isolation level that it was read with.
-func newAdminRecord(r *kgo.Record, readCommitted bool) *admin.Record {
-	record := &admin.Record{
-		Topic:     r.Topic,
-		Partition: r.Partition,
-		Offset:    r.Offset,
-		Timestamp: r.Timestamp,
-		Key:       r.Key,
-		Value:     r.Value,
-		Headers: func(yield func(name, value []byte) bool) {
-			for _, h := range r.Headers {
-				if !yield([]byte(h.Key), h.Value) {
-					return
-				}
-			}
-		},
-	}
-	if r.Attrs.IsTransactional() && !readCommitted {
-		record.Transaction = "unknown"
-	}
-	return record
-}
-
-// newRecordPrinter parses a kcat-style format such as "%t-%p %o: %s".
-func newRecordPrinter(format string) (recordPrinter, error) {
-	quoted := strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(format)
-	text, err := strconv.Unquote(`"` + quoted + `"`)
-	if err != nil {
-		return nil, usageError(`invalid --format %s: bad escape sequence; use \n, \t, \\ or \x00`, format)
-	}
-	fields := map[byte]func(*admin.Record) string{
-		't': func(r *admin.Record) string { return r.Topic },
-		'p': func(r *admin.Record) string { return strconv.Itoa(int(r.Partition)) },
-		'o': func(r *admin.Record) string { return strconv.FormatInt(r.Offset, 10) },
-		'T': func(r *admin.Record) string { return strconv.FormatInt(r.Timestamp.UnixMilli(), 10) },
-		'k': func(r *admin.Record) string { return formatField(r.Key, &r.DecodedKey) },
-		's': func(r *admin.Record) string { return formatField(r.Value, &r.DecodedValue) },
-		'K': func(r *admin.Record) string { return formatLength(r.Key) },
-		'S': func(r *admin.Record) string { return formatLength(r.Value) },
-		'h': formatHeaders,
-		'%': func(*admin.Record) string { return "%" },
-	}
-	var parts []func(*admin.Record) string
-	for {
-		before, after, found := strings.Cut(text, "%")
-		parts = append(parts, func(*admin.Record) string { return before })
-		if !found {
-			break
-		}
-		if after == "" || fields[after[0]] == nil {
-			return nil, usageError("invalid --format %s: unknown placeholder %%%.1s; use %%t topic, %%p partition, %%o offset, %%T timestamp in ms, "+
-				"%%k key, %%s value, %%h headers, %%K and %%S lengths, and %%%%", format, after)
-		}
-		parts = append(parts, fields[after[0]])
-		text = after[1:]
-	}
-	return func(out *bufio.Writer, r *admin.Record) error {
-		for _, part := range parts {
-			if _, err := out.WriteString(part(r)); err != nil {
-				return err
-			}
-		}
-		return nil
-	}, nil
-}
-
-// formatField returns the JSON of a key or value that was decoded, and otherwise its bytes.
-func formatField(raw []byte, decoded *admin.Decoded) string {
-	if decoded.JSON != nil {
-		return string(decoded.JSON)
-	}
-	return string(raw)
-}
-
-// formatLength returns the length of a key or value, or "-1" if it is null, as kcat does.
-func formatLength(field []byte) string {
-	if field == nil {
-		return "-1"
-	}
-	return strconv.Itoa(len(field))
-}
-
-func formatHeaders(r *admin.Record) string {
-	var all []string
-	for name, value := range r.Headers {
-		all = append(all, string(name)+"="+string(value))
-	}
-	return strings.Join(all, ",")
 }

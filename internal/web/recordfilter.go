@@ -59,7 +59,9 @@ type scannedRecord struct {
 	admin.Record
 	source    *protocol.Record
 	isDecoded bool
-	gaps      admin.Gaps // The reasons why earlier records could not be searched.
+	// isKeyDecoded can be true before isDecoded is.
+	isKeyDecoded bool
+	gaps         admin.Gaps // The reasons why earlier records could not be searched.
 }
 
 func (s *scannedRecord) reset(topic string, r *protocol.Record) {
@@ -68,7 +70,7 @@ func (s *scannedRecord) reset(topic string, r *protocol.Record) {
 		headers = func(yield func(name, value []byte) bool) { s.source.AllHeaders()(yield) }
 	}
 	s.Record = admin.Record{Topic: topic, Key: r.Key, Value: r.Value, Headers: headers}
-	s.source, s.isDecoded = r, false
+	s.source, s.isDecoded, s.isKeyDecoded = r, false, false
 }
 
 func (s *scannedRecord) decodedBytes() int { return len(s.DecodedKey.JSON) + len(s.DecodedValue.JSON) }
@@ -96,14 +98,28 @@ func (r *topicReader) initDecoder(q url.Values) error {
 }
 
 func (r *topicReader) decodeScanned(ctx context.Context) {
+	r.decodeScannedKey(ctx)
 	if r.decoder != nil && !r.scanned.isDecoded {
-		r.decoder.Decode(ctx, &r.scanned.Record)
+		r.decoder.DecodeValue(ctx, &r.scanned.Record)
 		r.scanned.isDecoded = true
-		// A few bytes can expand to maxDecodedBytes, so other searches must not wait for the whole batch.
-		if r.scanLock != nil && r.scanned.decodedBytes() > 0 {
-			r.scanLock.Unlock()
-			r.scanLock.Lock()
-		}
+		r.yieldScanLock(&r.scanned.DecodedValue)
+	}
+}
+
+func (r *topicReader) decodeScannedKey(ctx context.Context) {
+	if r.decoder != nil && !r.scanned.isKeyDecoded {
+		r.decoder.DecodeKey(ctx, &r.scanned.Record)
+		r.scanned.isKeyDecoded = true
+		r.yieldScanLock(&r.scanned.DecodedKey)
+	}
+}
+
+// yieldScanLock lets other searches run after a field was decoded. A few bytes can expand to maxDecodedBytes, so
+// they must not wait for the whole batch.
+func (r *topicReader) yieldScanLock(decoded *admin.Decoded) {
+	if r.scanLock != nil && len(decoded.JSON) > 0 {
+		r.scanLock.Unlock()
+		r.scanLock.Lock()
 	}
 }
 
@@ -113,7 +129,7 @@ func (r *topicReader) match(ctx context.Context, f *recordFilter, timestamp int6
 	if timestamp < f.since || isTooLate {
 		return false, nil
 	}
-	return f.Match(&r.scanned.Record, func(*admin.Record) { r.decodeScanned(ctx) })
+	return f.Match(&r.scanned.Record, func() { r.decodeScannedKey(ctx) }, func() { r.decodeScanned(ctx) })
 }
 
 // matchOrReport is like match, but records a gap for a record that could not be searched.

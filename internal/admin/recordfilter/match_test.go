@@ -31,11 +31,32 @@ func TestMatchDistinguishesUnknownFromMismatch(t *testing.T) {
 		f, err := New(c.conditions)
 		require.NoError(t, err)
 		r := &admin.Record{Key: []byte{0, 0, 0, 42}, Value: []byte("\x00raw"), Headers: func(func(_, _ []byte) bool) {}}
-		matches, unknown := f.Match(r, func(r *admin.Record) {
-			r.DecodedKey, r.DecodedValue = admin.Decoded{JSON: []byte("42")}, c.value
-		})
+		matches, unknown := f.Match(r, func() { r.DecodedKey.JSON = []byte("42") }, func() { r.DecodedValue = c.value })
 		require.Equal(t, c.matches, matches, name)
 		require.Equal(t, c.unknown, unknown, name)
+	}
+}
+
+func TestMatchDecodesValueOnlyIfKeyMatches(t *testing.T) {
+	f, err := New(Conditions{Key: "42", Fields: []string{"total"}})
+	require.NoError(t, err)
+	for key, wantsValue := range map[string]bool{"42": true, "43": false} {
+		r := recordWithValue("")
+		decodeKey := func() { r.DecodedKey.JSON = []byte(key) }
+		matches, _ := f.Match(r, decodeKey, func() { r.DecodedValue.JSON = []byte(`{"total":1}`) })
+		require.Equal(t, wantsValue, matches)
+		require.Equal(t, wantsValue, r.DecodedValue.JSON != nil)
+	}
+}
+
+func TestLowerASCIIChangesOnlyLetters(t *testing.T) {
+	const eachByte = 0x0101010101010101
+	for c := range uint64(256) {
+		want := c
+		if 'A' <= c && c <= 'Z' {
+			want += 'a' - 'A'
+		}
+		require.Equal(t, want*eachByte, lowerASCII(c*eachByte), c)
 	}
 }
 
@@ -44,7 +65,7 @@ func TestTextMatchesBytesOfKeyWithoutSchema(t *testing.T) {
 	require.NoError(t, err)
 	r := &admin.Record{Key: []byte("user\x00123"), Headers: func(func(_, _ []byte) bool) {}}
 	r.DecodedKey = admin.Decoded{Format: "INT64", JSON: []byte("8463219665868435000")}
-	matches, _ := f.Match(r, nil)
+	matches, _ := f.Match(r, nil, nil)
 	require.True(t, matches)
 }
 
@@ -60,7 +81,7 @@ func TestFieldConditionsCompareTimesAsInstants(t *testing.T) {
 	} {
 		f, err := New(Conditions{Fields: []string{field}})
 		require.NoError(t, err)
-		matches, _ := f.Match(&admin.Record{Value: value}, nil)
+		matches, _ := f.Match(&admin.Record{Value: value}, nil, nil)
 		require.Equal(t, want, matches, field)
 	}
 }

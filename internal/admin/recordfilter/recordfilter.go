@@ -28,7 +28,8 @@ type Conditions struct {
 // Filter matches records against Conditions. It is not safe for concurrent use.
 type Filter struct {
 	headers []func(*admin.Record) bool
-	content []condition // The conditions that need the decoded record.
+	key     condition   // Nil if any key matches.
+	content []condition // The conditions that need the decoded value.
 	fields  []*fieldCondition
 }
 
@@ -48,7 +49,7 @@ func New(c Conditions) (*Filter, error) {
 	}
 	// The cheapest conditions come first.
 	if c.Key != "" {
-		f.content = append(f.content, keyCondition(c.Key))
+		f.key = keyCondition(c.Key)
 	}
 	if c.Text != "" {
 		f.content = append(f.content, textCondition(c.Text))
@@ -65,7 +66,7 @@ func New(c Conditions) (*Filter, error) {
 }
 
 // IsEmpty reports whether f matches every record.
-func (f *Filter) IsEmpty() bool { return len(f.headers)+len(f.content) == 0 }
+func (f *Filter) IsEmpty() bool { return len(f.headers)+len(f.content) == 0 && f.key == nil }
 
 // MissingField returns a path that none of the records had that passed the conditions before it, or "". Such a path
 // is often misspelled.
@@ -78,18 +79,29 @@ func (f *Filter) MissingField() string {
 	return ""
 }
 
-// Match reports whether r meets all conditions. It calls decode, unless that is nil, before the first
-// condition that depends on r.DecodedKey or r.DecodedValue.
+// Match reports whether r meets all conditions. It calls decodeKey before the first condition that may depend on
+// r.DecodedKey, and likewise decodeValue. Both may be nil. The value of a record with another key is not decoded.
 //
 // A non-nil error means that the result is unknown: r could match, but failed to decode for that reason.
-func (f *Filter) Match(r *admin.Record, decode func(*admin.Record)) (matches bool, unknown error) {
+func (f *Filter) Match(r *admin.Record, decodeKey, decodeValue func()) (matches bool, unknown error) {
 	for _, hasHeader := range f.headers {
 		if !hasHeader(r) {
 			return false, nil
 		}
 	}
-	if decode != nil && len(f.content) > 0 {
-		decode(r)
+	needsKey := f.key != nil || len(f.content) > 0
+	if needsKey && decodeKey != nil {
+		decodeKey()
+	}
+	if f.key != nil {
+		if matches, unknown = f.key(r); matches {
+			unknown = nil
+		} else if unknown == nil {
+			return false, nil
+		}
+	}
+	if len(f.content) > 0 && decodeValue != nil {
+		decodeValue()
 	}
 	for _, condition := range f.content {
 		matches, err := condition(r)

@@ -16,7 +16,7 @@ func recordWithValue(value string) *admin.Record {
 func matchesValue(t *testing.T, c Conditions, value string) bool {
 	f, err := New(c)
 	require.NoError(t, err)
-	matches, unknown := f.Match(recordWithValue(value), nil)
+	matches, unknown := f.Match(recordWithValue(value), nil, nil)
 	require.NoError(t, unknown)
 	return matches
 }
@@ -58,7 +58,7 @@ func TestMissingFieldNamesPathThatNoRecordHad(t *testing.T) {
 	for _, step := range []struct{ value, want string }{
 		{`{}`, "total"}, {`{"total":0}`, ""}, {`{"total":2}`, "items[*].sku"}, {`{"total":2,"items":[{"sku":"B"}]}`, ""},
 	} {
-		_, _ = f.Match(recordWithValue(step.value), nil)
+		_, _ = f.Match(recordWithValue(step.value), nil, nil)
 		require.Equal(t, step.want, f.MissingField(), step.value)
 	}
 }
@@ -94,6 +94,6 @@ func BenchmarkFieldCondition(b *testing.B) {
 	f, err := New(Conditions{Fields: []string{"total>100"}})
 	require.NoError(b, err)
 	for b.Loop() {
-		_, _ = f.Match(r, nil)
+		_, _ = f.Match(r, nil, nil)
 	}
 }

@@ -3,6 +3,7 @@ package recordfilter
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"strings"
 	"unicode/utf8"
 
@@ -57,22 +58,24 @@ func (s *textSearch) occursLiterally(data []byte) bool {
 		return bytes.Contains(bytes.ToLower(data), s.lower)
 	}
 	// ASCII text needs no decoding or allocation.
-	s.lowered = append(s.lowered[:0], data...)
-	for i, c := range s.lowered {
-		s.lowered[i] = asciiToLower[c]
+	const wordBytes = 8
+	s.lowered = append(append(s.lowered[:0], data...), make([]byte, wordBytes)...)
+	for rest := s.lowered; len(rest) >= wordBytes; rest = rest[wordBytes:] {
+		binary.LittleEndian.PutUint64(rest, lowerASCII(binary.LittleEndian.Uint64(rest)))
 	}
-	return bytes.Contains(s.lowered, s.lower)
+	return bytes.Contains(s.lowered[:len(data)], s.lower)
 }
 
-var asciiToLower = func() (table [256]byte) {
-	for c := range table {
-		table[c] = byte(c)
-		if 'A' <= c && c <= 'Z' {
-			table[c] += 'a' - 'A'
-		}
-	}
-	return table
-}()
+// lowerASCII converts the letters A to Z among eight bytes to lower case.
+func lowerASCII(word uint64) uint64 {
+	const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
+	// A sum has its high bit set if the byte has reached the bound. It cannot carry into the next byte.
+	low := word &^ highBits
+	fromA := low + (0x80-'A')*eachByte
+	afterZ := low + (0x80-'Z'-1)*eachByte
+	isUpper := fromA &^ afterZ &^ word & highBits
+	return word | isUpper>>2
+}
 
 // appendUnescaped appends text to dst, with the content of each JSON string in place of its escaped form.
 func appendUnescaped(dst []byte, text string) []byte {

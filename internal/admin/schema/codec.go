@@ -94,6 +94,7 @@ type Decoder struct {
 	now        func() time.Time // Nil means time.Now.
 	cache      map[schemaKey]*cacheEntry
 	cacheBytes int64
+	headers    schemaHeaders
 	misses     [2]missWindow // For values and keys.
 	outage     cacheEntry    // The error that every lookup returns until it expires.
 }
@@ -101,12 +102,23 @@ type Decoder struct {
 // Decode sets r.DecodedKey and r.DecodedValue. Without a PlainCodec, data that is not framed remains undecoded
 // without an error, except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
 func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
-	keyPrefix, valuePrefix := schemaHeaders(r)
+	d.DecodeValue(ctx, r)
+	d.DecodeKey(ctx, r)
+}
+
+// DecodeValue is like Decode, but sets only r.DecodedValue.
+func (d *Decoder) DecodeValue(ctx context.Context, r *admin.Record) {
+	_, valuePrefix := d.headers.find(r)
 	if d.PlainValue.appliesTo(valuePrefix, r.Value) {
 		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
 	} else {
 		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
 	}
+}
+
+// DecodeKey is like Decode, but sets only r.DecodedKey.
+func (d *Decoder) DecodeKey(ctx context.Context, r *admin.Record) {
+	keyPrefix, _ := d.headers.find(r)
 	if d.PlainKey.appliesTo(keyPrefix, r.Key) {
 		r.DecodedKey = d.PlainKey.decode(r.Key, d.MaxBytes)
 		return
@@ -122,23 +134,35 @@ func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 	}
 }
 
-// schemaHeaders returns the values of the schema ID headers, or nil. The last header with a name applies.
-func schemaHeaders(r *admin.Record) (keyPrefix, valuePrefix []byte) {
-	for name, value := range r.Headers {
-		switch string(name) {
-		case registryspec.KeySchemaHeader:
-			keyPrefix = value
-		case registryspec.ValueSchemaHeader:
-			valuePrefix = value
+// schemaHeaders finds the schema ID headers of records.
+type schemaHeaders struct {
+	keyPrefix, valuePrefix []byte
+	visit                  func(name, value []byte) bool // It is reused, because a loop would allocate.
+}
+
+// find returns the values of the schema ID headers, or nil. The last header with a name applies.
+func (h *schemaHeaders) find(r *admin.Record) (keyPrefix, valuePrefix []byte) {
+	if h.visit == nil {
+		h.visit = func(name, value []byte) bool {
+			switch string(name) {
+			case registryspec.KeySchemaHeader:
+				h.keyPrefix = value
+			case registryspec.ValueSchemaHeader:
+				h.valuePrefix = value
+			}
+			return true
 		}
 	}
+	r.Headers(h.visit)
+	keyPrefix, valuePrefix = h.keyPrefix, h.valuePrefix
+	h.keyPrefix, h.valuePrefix = nil, nil
 	return keyPrefix, valuePrefix
 }
 
 // Reencode encodes JSON text as a replacement for the key or the value of r, with the same schema, Protobuf
 // message and framing.
 func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, text []byte) (_ []byte, err error) {
-	keyPrefix, header := schemaHeaders(r)
+	keyPrefix, header := d.headers.find(r)
 	key, data := schemaKey{topic: r.Topic, isKey: isKey}, r.Value
 	if isKey {
 		header, data = keyPrefix, r.Key

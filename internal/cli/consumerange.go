@@ -1,0 +1,238 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordreader"
+	"minikafka/internal/lib/humanize"
+)
+
+// This file reads the records that exist when consume starts.
+
+// timeRange selects records by timestamp: [since, until) in Unix milliseconds. A nil bound is open.
+type timeRange struct{ since, until *int64 }
+
+func (t timeRange) contains(r *kgo.Record) bool {
+	ms := r.Timestamp.UnixMilli()
+	isTooOld := t.since != nil && ms < *t.since
+	isTooNew := t.until != nil && ms >= *t.until
+	return !isTooOld && !isTooNew
+}
+
+// positionMillis returns the time of a result of parsePosition, or nil if it is no time.
+func positionMillis(position string) *int64 {
+	t, err := time.Parse(time.RFC3339, position)
+	if err != nil {
+		return nil
+	}
+	return new(t.UnixMilli())
+}
+
+func (c *consumeCmd) newReader() *recordreader.Reader {
+	return &recordreader.Reader{
+		Client: c.client, Topics: c.topics, FindTopic: c.FindTopic, ReadCommitted: c.readCommitted,
+	}
+}
+
+// initRanges returns the offsets to read in each selected partition, in the order of the output.
+func (c *consumeCmd) initRanges() ([]recordreader.Range, error) {
+	ranges, err := c.listPartitions()
+	if err != nil {
+		return nil, err
+	}
+	// Timestamps can be out of order, so each record is tested, up to the end of the partition. A group would commit
+	// the records that this omits, so for a group a time only stands for the first record that reaches it.
+	until := c.until
+	if c.group == "" {
+		c.times = timeRange{positionMillis(c.from), positionMillis(c.until)}
+	}
+	if c.times.until != nil {
+		until = "newest"
+	}
+	starts, err := c.resolvePosition(ranges, c.from)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := c.resolvePosition(ranges, until)
+	if err != nil {
+		return nil, err
+	}
+
+	c.offsets = admin.PartitionOffsets{}
+	for topic := range c.topics {
+		c.offsets[topic] = map[int32]int64{}
+	}
+	for i, r := range ranges {
+		c.offsets[r.Topic][r.Partition] = starts[i]
+	}
+	if c.group != "" {
+		err = c.withTimeout(requestTimeout, c.seekToCommitted)
+		if err == nil {
+			err = c.commitOffsets() // A group that cannot commit must fail before any record is printed.
+		}
+	}
+	for i, r := range ranges {
+		ranges[i].Start, ranges[i].End = c.offsets[r.Topic][r.Partition], ends[i]
+	}
+	return ranges, err
+}
+
+// listPartitions returns the readable offsets of each selected partition.
+func (c *consumeCmd) listPartitions() (ranges []recordreader.Range, err error) {
+	var starts, ends admin.PartitionOffsets
+	if err := c.withTimeout(requestTimeout, func() error {
+		starts, ends = c.ListBounds(c.ctx, c.topics)
+		return c.ctx.Err()
+	}); err != nil {
+		return nil, err
+	}
+	for _, t := range c.topics.Sorted() {
+		selected := slices.Compact(slices.Sorted(slices.Values(c.partitions)))
+		if len(selected) == 0 {
+			selected = slices.Sorted(maps.Keys(t.Partitions))
+		}
+		for _, p := range selected {
+			_, exists := t.Partitions[p]
+			start, hasStart := starts[t.Topic][p]
+			end, hasEnd := ends[t.Topic][p]
+			if !exists {
+				return nil, errNoPartition(t, p)
+			} else if !hasStart || !hasEnd {
+				return nil, errNoLeader(t.Topic, p)
+			}
+			ranges = append(ranges, recordreader.Range{Topic: t.Topic, Partition: p, Start: start, End: max(start, end)})
+		}
+	}
+	return ranges, nil
+}
+
+// resolvePosition returns the offset of a result of parsePosition within each range.
+func (c *consumeCmd) resolvePosition(ranges []recordreader.Range, position string) ([]int64, error) {
+	target, err := strconv.ParseInt(position, 10, 64)
+	switch {
+	case position == "oldest":
+		target = 0
+	case position == "newest":
+		target = math.MaxInt64
+	case err != nil:
+		return c.resolveTime(ranges, time.UnixMilli(*positionMillis(position)))
+	case target < 0:
+		return c.newReader().FindLast(c.ctx, ranges, -max(target, -math.MaxInt64))
+	}
+	offsets := make([]int64, len(ranges))
+	for i, r := range ranges {
+		offsets[i] = min(max(target, r.Start), r.End)
+	}
+	return offsets, nil
+}
+
+// resolveTime returns the offset of each range's first record at or after a time, or else its end.
+func (c *consumeCmd) resolveTime(ranges []recordreader.Range, at time.Time) ([]int64, error) {
+	var listed admin.PartitionOffsets
+	if err := c.withTimeout(requestTimeout, func() error {
+		listed = c.ListOffsetsAt(c.ctx, c.topics, at)
+		return c.ctx.Err()
+	}); err != nil {
+		return nil, err
+	}
+	offsets := make([]int64, len(ranges))
+	for i, r := range ranges {
+		offset, ok := listed[r.Topic][r.Partition]
+		if !ok {
+			return nil, errNoLeader(r.Topic, r.Partition)
+		}
+		if offset < 0 {
+			offset = r.End
+		}
+		offsets[i] = min(max(offset, r.Start), r.End)
+	}
+	return offsets, nil
+}
+
+// errNoLeader returns an error whose message annotateError replaces if the leader's advertised address is unreachable.
+func errNoLeader(topic string, p int32) error {
+	return admin.Errorf(admin.ErrUnavailable,
+		"partition %d of %s has no leader; run minikafka topic show %s for diagnostics, or select another with --partition",
+		p, topic, humanize.Arg(topic, "TOPIC"))
+}
+
+// printRanges prints the records of ranges until --count is reached, and advances c.offsets.
+func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
+	if c.remaining == 0 {
+		return nil
+	}
+	for chunk, err := range c.newReader().Read(c.ctx, ranges) {
+		if err != nil {
+			return err
+		}
+		r := ranges[chunk.Index]
+		handled, err := c.printRecords(chunk.Records)
+		if handled > 0 {
+			c.offsets[r.Topic][r.Partition] = chunk.Records[handled-1].Offset + 1
+		}
+		if err != nil || handled < len(chunk.Records) {
+			return err
+		}
+		c.offsets[r.Topic][r.Partition] = chunk.Next
+
+		isFirstFetch := chunk.Index == 0 && chunk.Next == r.Start
+		switch {
+		case !chunk.IsBlocked || c.follow || c.remaining == 0:
+		case isFirstFetch:
+			c.reportOpenTransaction(r, chunk.LastStableOffset)
+		default: // The transaction may have ended while earlier records were printed.
+			r.Start = chunk.Next
+			err = c.printRanges([]recordreader.Range{r})
+		}
+		if err != nil || c.remaining == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportOpenTransaction warns that a range cannot be read, and sets isIncomplete.
+// A group resumes at the blocked offset, so its output is never incomplete.
+func (c *consumeCmd) reportOpenTransaction(withheld recordreader.Range, lastStableOffset int64) {
+	_, _ = fmt.Fprintf(c.stderr,
+		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
+			"use --isolation-level read_uncommitted\n", withheld.Topic, withheld.Partition, lastStableOffset)
+	if c.group == "" && !c.isIncomplete {
+		c.isIncomplete = !c.hasOnlyOpenRecords(withheld)
+	}
+}
+
+// hasOnlyOpenRecords reports whether every selected record of a range belongs to an open transaction. It returns
+// false if a request fails.
+func (c *consumeCmd) hasOnlyOpenRecords(withheld recordreader.Range) bool {
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	defer cancel()
+	described, err := c.DescribeProducers(ctx, kadm.TopicsSet{withheld.Topic: {withheld.Partition: {}}})
+	if err != nil {
+		return false
+	}
+	producers := described[withheld.Topic].Partitions[withheld.Partition].ActiveProducers
+	mayBeCommitted := func(r *kgo.Record) bool {
+		producer, ok := producers[r.ProducerID]
+		isOpen := ok && 0 <= producer.CurrentTxnStartOffset && producer.CurrentTxnStartOffset <= r.Offset
+		return !isOpen && c.times.contains(r)
+	}
+	reader := c.newReader()
+	reader.ReadCommitted = false
+	for chunk, err := range reader.Read(c.ctx, []recordreader.Range{withheld}) {
+		if err != nil || slices.ContainsFunc(chunk.Records, mayBeCommitted) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
+)
+
+func TestConsumeGroupSkipsNoRecordOutsideTimeRange(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1, "retention.ms=-1")
+	producer := b.NewClient()
+	for _, ms := range []int64{1000, 3000, 1500} {
+		record := &kgo.Record{Topic: "orders", Value: fmt.Append(nil, ms), Timestamp: time.UnixMilli(ms)}
+		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
+	}
+	consume := func(flags ...string) string {
+		return newTestCLI(t, b.Addr).run("", append([]string{"consume", "orders", "-f", "%s "}, flags...)...)
+	}
+	require.Equal(t, "1000 1500 ", consume("--until", "@2000"))
+	require.Equal(t, "1000 ", consume("--until", "@2000", "--group", "billing"))
+	require.Equal(t, "3000 1500 ", consume("--group", "billing"))
+}
+
+func TestConsumeWarnsAboutFieldThatNoRecordHas(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.run("", "produce", "orders", `{"total":5}`)
+	require.Empty(t, s.run("", "consume", "orders", "--field", "total>9"))
+	require.Equal(t, "warning: the field totl is in none of the records that were tested for it; check the path\n",
+		s.run("", "consume", "orders", "--field", "totl>9"))
+}
+
+func TestConsumeJoinsGroupWithEachUsualAssignor(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "group.initial.rebalance.delay.ms=0")
+	b.CreateTopic("orders", 1)
+	b.CreateTopic("refunds", 1)
+	b.Seed("orders", "order")
+	b.Seed("refunds", "refund")
+	for _, balancer := range []kgo.GroupBalancer{
+		kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer(),
+	} {
+		group := balancer.ProtocolName()
+		application := b.NewClient(kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.Balancers(balancer),
+			kgo.HeartbeatInterval(50*time.Millisecond))
+		require.NoError(t, application.PollFetches(t.Context()).Err())
+		require.Equal(t, "refund\n",
+			newTestCLI(t, b.Addr).run("", "consume", "refunds", "-g", group, "--follow", "-n", "1", "-o", "value"))
+	}
+}
+
+// requestCounter counts the requests of a client by API key.
+type requestCounter [kmsg.MaxKey + 1]atomic.Int32
+
+func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	c[key].Add(1)
+}
+
+// newValueConsumer returns a command that is ready to print the values of topics to out.
+func newValueConsumer(t *testing.T, client *kgo.Client, out io.Writer, topics ...string) *consumeCmd {
+	c := &consumeCmd{from: "oldest", until: "newest", names: topics, remaining: -1, output: "value", readCommitted: true}
+	c.session = &session{
+		Cluster: admin.NewCluster(client), client: client, ctx: t.Context(), out: bufio.NewWriter(out), stderr: io.Discard,
+	}
+	c.decoding.filter = new(recordfilter.Filter)
+	require.NoError(t, c.parseOutput(true))
+	require.NoError(t, c.loadTopics())
+	return c
+}
+
+func TestConsumeReadsManyPartitionsWithFewRequests(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	producer := b.NewClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	topics := []string{"a", "b", "c"}
+	var records []*kgo.Record
+	var want strings.Builder
+	for _, topic := range topics {
+		b.CreateTopic(topic, 10)
+		for p := range int32(10) {
+			records = append(records, &kgo.Record{Topic: topic, Partition: p, Value: fmt.Append(nil, topic, p)})
+			_, _ = fmt.Fprint(&want, topic, p, "\n")
+		}
+	}
+	require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+	var requests requestCounter
+	var out bytes.Buffer
+	require.NoError(t, newValueConsumer(t, b.NewClient(kgo.WithHooks(&requests)), &out, topics...).run())
+	require.Equal(t, want.String(), out.String())
+	require.EqualValues(t, 2, requests[kmsg.ListOffsets].Load())
+	require.EqualValues(t, 1, requests[kmsg.Fetch].Load())
+}
+
+func TestConsumeFindsNewLeaders(t *testing.T) {
+	t.Parallel()
+	cluster := starter().StartWithSingleController(t, 2)
+	cluster.CreateTopic("orders", 4)
+	records := testcluster.NewRecords("orders", []string{"0", "1", "2", "3"})
+	for p, r := range records {
+		r.Partition = int32(p)
+	}
+	client := cluster.NewClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	require.NoError(t, client.ProduceSync(t.Context(), records...).FirstErr())
+	var out bytes.Buffer
+	c := newValueConsumer(t, client, &out, "orders")
+	ranges, err := c.initRanges()
+	require.NoError(t, err)
+	brokers, err := c.ListBrokers(t.Context())
+	require.NoError(t, err)
+	for id, p := range c.topics["orders"].Partitions {
+		p.Leader = brokers.NodeIDs()[1-slices.Index(brokers.NodeIDs(), p.Leader)]
+		c.topics["orders"].Partitions[id] = p
+	}
+	require.NoError(t, c.printRanges(ranges))
+	require.Equal(t, "0\n1\n2\n3\n", out.String())
+
+	var cancel func()
+	c.ctx, cancel = context.WithCancel(t.Context())
+	cancel()
+	require.ErrorIs(t, c.printRanges(ranges), context.Canceled)
+}
+
+func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {
+	testtier.NoRace(t)
+	records := []*kgo.Record{{Topic: "orders", Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "name"}}}}
+	for _, output := range []string{"json", "value"} {
+		c := &consumeCmd{session: &session{out: bufio.NewWriter(io.Discard)}, remaining: -1, output: output}
+		c.decoding.filter = new(recordfilter.Filter)
+		require.NoError(t, c.parseOutput(true))
+		require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = c.printRecords(records) }), output)
+	}
+}
