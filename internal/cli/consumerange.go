@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/admin/recordreader"
+	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 )
 
