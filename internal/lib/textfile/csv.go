@@ -1,0 +1,116 @@
+package textfile
+
+import (
+	"bufio"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// CSVReader reads the rows of a CSV file (RFC 4180) as spreadsheets save it. The separator is a comma, a
+// semicolon or a tab: the one that is most frequent outside quotes in the first line, or the one that Excel's
+// first line "sep=;" names. Rows of blank fields are skipped. All other rows have the same number of fields.
+type CSVReader struct {
+	name      string
+	input     *rowLimiter
+	rows      *csv.Reader // Nil until the first line is read.
+	skipped   int         // The number of lines before the first one that rows reads.
+	line      int         // The first line of the last row.
+	firstLine int         // The line of the first row.
+	width     int         // The number of fields of the first row.
+}
+
+// NewCSVReader returns a reader of r that rejects a row of more than about maxRowBytes before it buffers it.
+func NewCSVReader(name string, r io.Reader, maxRowBytes int64) *CSVReader {
+	return &CSVReader{name: name, input: &rowLimiter{text: NewReader(name, r), name: name, maxBytes: maxRowBytes}}
+}
+
+// Line returns the line on which the last row of Read starts.
+func (r *CSVReader) Line() int { return r.line }
+
+// Read returns the next row, or io.EOF. Fields keep their white space. Other errors name the file and the line.
+func (r *CSVReader) Read() ([]string, error) {
+	if r.rows == nil {
+		if err := r.readSeparator(); err != nil {
+			return nil, err
+		}
+	}
+	for {
+		r.input.rowBytes = 0
+		fields, err := r.rows.Read()
+		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
+			return nil, fmt.Errorf("%s: line %d: %w; put the field in quotes, and double each quote in it",
+				r.name, r.skipped+syntax.StartLine, syntax.Err)
+		} else if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(fields, func(field string) bool { return strings.TrimSpace(field) != "" }) {
+			continue
+		}
+		line, _ := r.rows.FieldPos(0)
+		r.line = r.skipped + line
+		if r.width == 0 {
+			r.firstLine, r.width = r.line, len(fields)
+		}
+		if len(fields) != r.width {
+			return nil, fmt.Errorf("%s: line %d has %d fields separated by %q, but line %d has %d; "+
+				"remove any title or note, and quote fields that contain the separator",
+				r.name, r.line, len(fields), r.rows.Comma, r.firstLine, r.width)
+		}
+		return fields, nil
+	}
+}
+
+const separators = ",;\t"
+
+func (r *CSVReader) readSeparator() error {
+	input := bufio.NewReader(r.input)
+	first, err := input.ReadString('\n')
+	for err == nil && strings.TrimSpace(first) == "" {
+		r.skipped++
+		first, err = input.ReadString('\n')
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	var counts [len(separators)]int
+	isQuoted := false
+	for _, c := range first {
+		isQuoted = isQuoted != (c == '"')
+		if i := strings.IndexRune(separators, c); i >= 0 && !isQuoted {
+			counts[i]++
+		}
+	}
+	highest := slices.Max(counts[:])
+	choice := slices.Index(counts[:], highest)
+	if highest > 0 && slices.Contains(counts[choice+1:], highest) {
+		return fmt.Errorf("%s: line %d has several of the separators comma, semicolon and tab; "+
+			"quote the fields that contain one", r.name, r.skipped+1)
+	}
+	separator := separators[choice : choice+1]
+	if strings.TrimRight(first, "\r\n") == "sep="+separator {
+		first = "\n"
+	}
+	r.rows = csv.NewReader(io.MultiReader(strings.NewReader(first), input))
+	r.rows.Comma, r.rows.FieldsPerRecord = rune(separator[0]), -1
+	return nil
+}
+
+// rowLimiter fails when more than maxBytes were read for one row.
+type rowLimiter struct {
+	text               io.Reader
+	name               string
+	rowBytes, maxBytes int64
+}
+
+func (l *rowLimiter) Read(p []byte) (int, error) {
+	if l.rowBytes > l.maxBytes {
+		return 0, TooLarge(l.name+": a row", l.maxBytes)
+	}
+	n, err := l.text.Read(p)
+	l.rowBytes += int64(n)
+	return n, err
+}

@@ -1,0 +1,117 @@
+// Package textfile reads the text that users supply: configs, schemas, passwords, JSON and CSV.
+//
+// Text is UTF-8, or UTF-16 with a byte order mark. Every function returns UTF-8 without the mark, and
+// rejects other encodings rather than guess. Its errors start with name, which is a path or a phrase
+// such as "standard input". Raw records keep their bytes, and do not belong here.
+package textfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"minikafka/internal/lib/humanize"
+)
+
+// MaxConfigBytes is the limit for a file of settings or credentials.
+const MaxConfigBytes = 4 << 20
+
+var (
+	// ErrEncoding is wrapped by the error for input that is not text.
+	ErrEncoding = errors.New("is not UTF-8 text; save it as UTF-8")
+	// ErrTooLarge is wrapped by the error for input that exceeds its limit.
+	ErrTooLarge = errors.New("is larger than the limit")
+)
+
+// NewReader returns the text of a stream. It returns all text that precedes an invalid byte, and then
+// the error. It returns nothing until it has three bytes or the stream ends.
+func NewReader(name string, r io.Reader) io.Reader {
+	decoder := transform.Chain(unicode.BOMOverride(transform.Nop), encoding.UTF8Validator)
+	return &reader{name: name, text: transform.NewReader(r, decoder), line: 1}
+}
+
+type reader struct {
+	name string
+	text io.Reader
+	line int   // The line of the next byte.
+	err  error // Returned by every further call.
+}
+
+func (r *reader) Read(p []byte) (n int, err error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, r.err = r.text.Read(p)
+	// NUL is valid UTF-8 but not text. Without this check, UTF-16 that lacks a mark would pass.
+	if i := bytes.IndexByte(p[:n], 0); i >= 0 {
+		n, r.err = i, encoding.ErrInvalidUTF8
+	}
+	r.line += bytes.Count(p[:n], []byte{'\n'})
+	if errors.Is(r.err, encoding.ErrInvalidUTF8) {
+		r.err = fmt.Errorf("%s: line %d %w", r.name, r.line, ErrEncoding)
+	}
+	return n, r.err
+}
+
+// Decode returns the text of bytes that are already in memory.
+func Decode(name string, data []byte) ([]byte, error) {
+	text := bytes.NewBuffer(make([]byte, 0, len(data)+bytes.MinRead))
+	if _, err := text.ReadFrom(NewReader(name, bytes.NewReader(data))); err != nil {
+		return nil, err
+	}
+	return text.Bytes(), nil
+}
+
+// Read returns the whole text of a stream of at most maxBytes.
+func Read(name string, r io.Reader, maxBytes int64) ([]byte, error) {
+	data, err := readBytes(name, r, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	return Decode(name, data)
+}
+
+// ReadFile returns the text of a file of at most maxBytes.
+func ReadFile(path string, maxBytes int64) ([]byte, error) {
+	data, err := ReadBytes(path, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	return Decode(path, data)
+}
+
+// ReadBytes is like ReadFile, but does not decode. It is for a file that may be binary, such as a key store.
+func ReadBytes(path string, maxBytes int64) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err == nil && info.Size() > maxBytes {
+		return nil, TooLarge(path, maxBytes)
+	}
+	return readBytes(path, file, maxBytes) // A pipe or a device has no size.
+}
+
+func readBytes(name string, r io.Reader, maxBytes int64) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
+	if int64(len(data)) > maxBytes {
+		return nil, TooLarge(name, maxBytes)
+	}
+	return data, err
+}
+
+// TooLarge returns the error for input that exceeds maxBytes. It wraps ErrTooLarge.
+func TooLarge(name string, maxBytes int64) error {
+	limit := humanize.Bytes(maxBytes)
+	if maxBytes%(1<<20) == 0 {
+		limit = fmt.Sprintf("%d MiB", maxBytes>>20)
+	}
+	return fmt.Errorf("%s %w of %s", name, ErrTooLarge, limit)
+}

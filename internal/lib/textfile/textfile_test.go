@@ -1,0 +1,103 @@
+package textfile
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestDecodeHonorsByteOrderMark(t *testing.T) {
+	for _, data := range []string{
+		"é=1\n", "\ufeffé=1\n", "\xff\xfe\xe9\x00=\x001\x00\n\x00", "\xfe\xff\x00\xe9\x00=\x001\x00\n",
+	} {
+		text, err := Decode("f", []byte(data))
+		require.NoError(t, err)
+		require.Equal(t, "é=1\n", string(text))
+		text, err = io.ReadAll(NewReader("f", iotest.OneByteReader(strings.NewReader(data))))
+		require.NoError(t, err)
+		require.Equal(t, "é=1\n", string(text))
+	}
+}
+
+func TestDecodeRejectsOtherEncodings(t *testing.T) {
+	for data, line := range map[string]string{
+		"a\ncaf\xe9\nb":                       "2",
+		"\ufeffa\n\ncaf\xe9":                  "3",
+		"a\x00=\x001\x00":                     "1", // UTF-16 without a mark.
+		"\xff\xfe\x00\x00a\x00\x00\x00":       "1", // UTF-32.
+		strings.Repeat("é\n", 9999) + "\xffa": "10000",
+	} {
+		_, err := Decode("f", []byte(data))
+		require.EqualError(t, err, "f: line "+line+" is not UTF-8 text; save it as UTF-8")
+	}
+}
+
+// endless is a stream of one line that never ends.
+type endless struct{}
+
+func (endless) Read(p []byte) (int, error) { return copy(p, strings.Repeat("a", len(p))), nil }
+
+func TestLimitsAreEnforcedAndNamed(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "f")
+	require.NoError(t, os.WriteFile(path, []byte("12345"), 0o600))
+	text, err := ReadFile(path, 5)
+	require.NoError(t, err)
+	require.Equal(t, "12345", string(text))
+	_, err = ReadFile(path, 4)
+	require.EqualError(t, err, path+" is larger than the limit of 4 B")
+
+	_, err = Read("f", endless{}, 1<<20)
+	require.EqualError(t, err, "f is larger than the limit of 1 MiB")
+	_, err = readCSV(endless{})
+	require.ErrorIs(t, err, ErrTooLarge)
+	_, err = readCSV(io.MultiReader(strings.NewReader("a,b\n1,\""), endless{}))
+	require.ErrorIs(t, err, ErrTooLarge)
+	rows, err := readCSV(strings.NewReader(strings.Repeat("a,b\n", 9999)))
+	require.NoError(t, err)
+	require.Len(t, rows, 9999)
+}
+
+func readCSV(input io.Reader) (rows [][]string, _ error) {
+	r := NewCSVReader("f", input, 1000)
+	for {
+		row, err := r.Read()
+		if errors.Is(err, io.EOF) {
+			return rows, nil
+		} else if err != nil {
+			return rows, err
+		}
+		rows = append(rows, row)
+	}
+}
+
+func TestCSVReaderReadsSpreadsheetForms(t *testing.T) {
+	for _, data := range []string{
+		"a,\"b,c\"\n1,\n",
+		"\ufeffa,\"b,c\"\r\n1,",
+		"\n \na;\"b,c\"\n;\n\n1;\n",
+		"sep=;\r\na;b,c\r\n1;\r\n",
+		"a\t\"b,c\"\n1\t\n",
+	} {
+		rows, err := readCSV(strings.NewReader(data))
+		require.NoError(t, err, data)
+		require.Equal(t, [][]string{{"a", "b,c"}, {"1", ""}}, rows, data)
+	}
+}
+
+func TestCSVReaderNamesTheLine(t *testing.T) {
+	for data, want := range map[string]string{
+		"\nTitle\na,b\n":  "f: line 3 has 2 fields separated by ',', but line 2 has 1",
+		"a;b,c\n":         "f: line 1 has several of the separators",
+		"a,b\n1,\"2\n3\n": `f: line 2: extraneous or missing "`,
+		"a,b\n1,\xe9\n":   "f: line 2 is not UTF-8",
+	} {
+		_, err := readCSV(strings.NewReader(data))
+		require.ErrorContains(t, err, want)
+	}
+}
