@@ -13,6 +13,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/cli/kafkatools"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -78,13 +79,12 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 		w.remaining.Store(math.MaxInt64)
 	}
 	w.props["acks"] = w.acks
-	p := produceCmd{compression: w.compression, partition: -1}
 	batchBytes := int32(max(batch, w.recordSize+maxBatchOverhead))
 	err = w.runClients(ctx, func() (*kgo.Client, error) {
-		return p.newProducer(
-			w.session,
+		return w.newProducer(
+			w.compression,
 			kgo.ProducerBatchMaxBytes(batchBytes),
-			limitRequestSize(batchBytes),
+			recordwriter.LimitRequestSize(batchBytes),
 			kgo.ProducerLinger(w.linger),
 			kgo.AllowIdempotentProduceCancellation(),
 		)

@@ -6,33 +6,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/kclient"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
-)
-
-const (
-	// defaultDeliveryTimeout applies if delivery.timeout.ms is not set.
-	defaultDeliveryTimeout = 15 * time.Second
-	// maxBufferedBytes limits the input read ahead, so that a slow network can drain it within the
-	// delivery timeout.
-	maxBufferedBytes = 16 << 20
-	// maxBatchBytes keeps a request below the default socket.request.max.bytes.
-	maxBatchBytes = 99 << 20
-	// defaultBatchBytes is franz-go's limit, which applies if that of the topic is unknown.
-	defaultBatchBytes = 1_000_012
 )
 
 // produceCmd holds the flags of the produce command.
@@ -43,11 +27,11 @@ type produceCmd struct {
 	json, tombstone             bool
 	keepPartitions              bool
 	allowUncommitted            bool
+	rate                        float64
 	encoding                    recordEncoding
 
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
-	batchBytes     int32 // The client's limit for a batch.
 	// retention is that of the topic, for the timestamps of --json.
 	retention admin.Retention
 	// isDefaultPartitioner is true if no flag has chosen the partition or the partitioner.
@@ -97,6 +81,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		"with --json, produce each record to the partition in its line; the topic must exist")
 	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
+	addRateFlag(f, &p.rate)
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), withGuards(func(s *session, args []string) error {
@@ -143,41 +128,40 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error
 
 func (p *produceCmd) run(s *session, topic string, values []string) error {
 	s.reportOutages.Store(true)
-	opts, missing, err := p.topicOpts(s, topic)
+	missing, err := p.loadTopic(s, topic)
 	if err != nil {
 		return err
 	}
-	client, err := p.newProducer(s, append(opts, kgo.WithLogger(newRetryReporter(s)))...)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
 	interrupt, stop := s.interruptible()
 	defer stop()
-	d := newDelivery(s, client, topic)
-	defer d.abandon(nil)
-	if missing {
-		d.onFirstStored = func() { s.printAsyncNotice("created topic %s with the broker's default settings", topic) }
+	config := deliveryConfig{
+		topic: topic, compression: p.compression, partitioner: p.partitioner, keepsTimestamps: p.json, rate: p.rate,
 	}
-	go p.failOnStall(interrupt, d)
+	if p.partition >= 0 {
+		config.onlyPartition = &p.partition
+	}
+	if missing {
+		notify := sync.OnceFunc(func() { s.printAsyncNotice("created topic %s with the broker's default settings", topic) })
+		config.onStored = func(int, *kgo.Record) { notify() }
+	}
+	d, err := s.startDelivery(interrupt, config)
+	if err != nil {
+		return err
+	}
 
 	check := p.newChecker(s, topic)
 	send := func(line []byte) error {
-		if interrupt.Err() != nil {
-			return errSignaled
-		}
 		r, err := p.parseRecord(line)
 		if err == nil {
 			err = cmp.Or(p.checkRetention(s, r), check(r))
 		}
 		if err != nil {
-			return fmt.Errorf("record %d: %w", d.sent+1, err)
+			return fmt.Errorf("record %d: %w", d.Sent()+1, err)
 		}
-		r.Topic = topic
-		return d.send(r, mayExceedBatch(r, p.batchBytes))
+		return d.send(r)
 	}
 	if len(values) == 0 {
-		err = forEachInputLine(interrupt, d.sending, s, send)
+		err = forEachInputLine(interrupt, d.Sending(), s, send)
 	}
 	for i := 0; i < len(values) && err == nil; i++ {
 		err = send([]byte(values[i]))
@@ -186,9 +170,9 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	if err = cmp.Or(d.finish(), err); err != nil {
 		return p.reportFailure(d, err, len(values))
 	}
-	s.printHint("%s written to %s", humanize.Count(d.sent, "record"), topic)
+	s.printHint("%s written to %s", humanize.Count(d.Sent(), "record"), topic)
 	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
-	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && d.sent > 0 {
+	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && d.Sent() > 0 {
 		s.printNotice("note: used Java's partitioner, murmur2; if kcat or another librdkafka client wrote the key, " +
 			"repeat with --partitioner crc32")
 	}
@@ -197,15 +181,11 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 
 // reportFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
 func (p *produceCmd) reportFailure(d *delivery, err error, arguments int) error {
-	s := d.session
-	if failed, ok := errors.AsType[*recordError](err); ok {
-		failed.cause = s.ProduceError(s.ctx, d.topic, failed.cause)
-	}
-	err = p.explainFailure(s.ctx, s, d.topic, err)
-	if arguments == 1 && !d.ledger.hasUnknown {
+	err = d.explain(err)
+	if arguments == 1 && len(d.Ledger().Ranges(recordwriter.Unknown)) == 0 {
 		return err
 	}
-	return s.withOutcome(err, d.ledger.describe(d.topic, arguments == 0))
+	return d.session.withOutcome(err, describeLedger(d.Ledger(), d.topic, arguments == 0))
 }
 
 // checkRetention refuses a record that the topic would delete at its next retention check. It cannot ask, because
@@ -219,21 +199,6 @@ func (p *produceCmd) checkRetention(s *session, r *kgo.Record) error {
 			"topic alter, or remove its timestamp", err)
 	}
 	return nil
-}
-
-// mayExceedBatch reports whether r may be too large for a batch of batchBytes.
-func mayExceedBatch(r *kgo.Record, batchBytes int32) bool {
-	const batchOverhead, headerOverhead = 128, 10 // Upper bounds.
-	return recordSize(r)+batchOverhead+int64(len(r.Headers))*headerOverhead > int64(batchBytes)
-}
-
-// recordSize returns the number of bytes in r's key, value and headers.
-func recordSize(r *kgo.Record) int64 {
-	size := len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		size += len(h.Key) + len(h.Value)
-	}
-	return int64(size)
 }
 
 // newChecker returns a function that refuses a record that would go to another partition than its key's earlier
@@ -266,60 +231,13 @@ func (p *produceCmd) newChecker(s *session, topic string) func(*kgo.Record) erro
 	}
 }
 
-// errUnusableName is the error for records that wait for a partition whose directory cannot be created.
-var errUnusableName = errors.New("the broker cannot store the topic's name")
-
-// findUnavailableLog returns a target partition whose leader cannot use its log, or nil. The Kafka
-// client retries the storage error and does not report the message of the Produce response.
-func (p *produceCmd) findUnavailableLog(ctx context.Context, s *session, topic string) *admin.UnavailableLog {
-	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
-	defer cancel()
-	t, err := s.FindTopic(ctx, topic)
-	if err != nil {
-		return nil
-	}
-	for _, l := range s.UnavailableLogs(ctx, kadm.TopicDetails{topic: t}) {
-		if p.partition < 0 || p.partition == l.Partition {
-			return &l
-		}
-	}
-	return nil
-}
-
-// explainFailure appends the remedy to err if a size limit, a restore or an unavailable log has caused it.
-func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic string, err error) error {
-	if own, _ := strconv.Atoi(s.props["max.request.size"]); own > 0 && errors.Is(err, kerr.MessageTooLarge) {
-		if limit, _ := s.MaxMessageBytes(ctx, topic); own < int(limit) {
-			return exitErrorf(exitFailure, "%w\nRaise the client's max.request.size, which is %d", err, own)
-		}
-	}
-	causes := []error{
-		errUnusableName, errNoAcknowledgement, kerr.KafkaStorageError, kgo.ErrRecordTimeout, kgo.ErrRecordRetries,
-		context.DeadlineExceeded,
-	}
-	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
-		return err
-	}
-	lookupCtx, cancel := context.WithTimeout(ctx, retryTimeout)
-	defer cancel()
-	if cause := s.CheckWritable(lookupCtx, topic); cause != nil {
-		return exitErrorf(exitFailure, "%w: %w", err, cause)
-	}
-	l := p.findUnavailableLog(ctx, s, topic)
-	if l == nil {
-		return err
-	}
-	f := l.Finding()
-	return exitErrorf(exitFailure, "%w\n%s %s", err, f.Cause, f.Remedy)
-}
-
-// topicOpts returns the producer options that depend on the topic, and whether the topic is missing.
-func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missing bool, err error) {
+// loadTopic reads what p needs to know of the topic, and reports whether it is missing.
+func (p *produceCmd) loadTopic(s *session, topic string) (missing bool, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
 	defer cancel()
 	t, err := s.FindTopic(ctx, topic) // Producing reports any other error.
 	if err == nil && int(p.partition) >= len(t.Partitions) {
-		return nil, false, errNoPartition(t, p.partition)
+		return false, errNoPartition(t, p.partition)
 	}
 	s.requireAccess("topic", "write", topic)
 	missing = admin.IsNotFound(err)
@@ -327,80 +245,13 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 		s.requireAccess("topic", "create", topic)
 	}
 	if p.keepPartitions && err != nil { // An auto-created topic may have too few partitions.
-		return nil, false, fmt.Errorf("--keep-partitions needs a topic with the partitions of the source: %w", err)
+		return false, fmt.Errorf("--keep-partitions needs a topic with the partitions of the source: %w", err)
 	}
 	p.partitionCount = int32(len(t.Partitions))
 	if p.json {
-		// franz-go measures the delivery timeout from a record's timestamp, which --json preserves.
-		opts = append(opts, kgo.RecordDeliveryTimeout(0))
 		p.retention = s.RetentionOf(ctx, topic)
 	}
-	size, err := strconv.ParseInt(s.props["max.request.size"], 10, 32)
-	limit, ok := int32(size), err == nil
-	if !ok {
-		limit, ok = s.MaxMessageBytes(ctx, topic)
-	}
-	p.batchBytes = defaultBatchBytes
-	if ok {
-		limit = min(max(limit, 512), maxBatchBytes) // franz-go requires at least 512 bytes.
-		p.batchBytes = limit
-		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), limitRequestSize(limit),
-			kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
-	}
-	return opts, missing, nil
-}
-
-// limitRequestSize limits a producer's requests to 1 MiB more than its largest batch. A node with little memory
-// accepts that much above message.max.bytes, whereas franz-go by default combines batches up to 100 MiB.
-func limitRequestSize(batchBytes int32) kgo.Opt {
-	const maxWriteBytes = 1 << 30 // The largest value that franz-go accepts.
-	return kgo.BrokerMaxWriteBytes(min(batchBytes+1<<20, maxWriteBytes))
-}
-
-var errNoAcknowledgement = admin.Errorf(admin.ErrUnavailable, "no acknowledgement")
-
-// failOnStall abandons d if records are buffered and none is stored. The client itself retries a request forever once
-// it has sent it. The cases are:
-//   - The delivery timeout has elapsed.
-//   - The user has interrupted the command, and retryTimeout has elapsed.
-//   - The topic's name is unusable.
-func (p *produceCmd) failOnStall(interrupt context.Context, d *delivery) {
-	count := int64(0)
-	since := time.Now()
-	checkedAt := since
-	for kclient.Sleep(d.waiting, 100*time.Millisecond) {
-		switch n := d.stored.Load(); {
-		case n != count || d.client.BufferedProduceRecords() == 0:
-			count = n
-			since = time.Now()
-			checkedAt = since
-		case time.Since(since) > d.timeout:
-			d.abandon(fmt.Errorf("failed to produce to topic %s: %w for %v", d.topic, errNoAcknowledgement, d.timeout))
-		case time.Since(since) > retryTimeout && interrupt.Err() != nil:
-			d.abandon(errSignaled)
-		case time.Since(checkedAt) > retryTimeout: // The delay lets another replica take over.
-			if l := p.findUnavailableLog(d.waiting, d.session, d.topic); l != nil && l.UnusableName {
-				d.abandon(fmt.Errorf("failed to produce to topic %s: %w", d.topic, errUnusableName))
-			}
-			checkedAt = time.Now()
-		}
-	}
-}
-
-// newProducer creates a producer client from the client properties and the flags.
-func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client, error) {
-	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"], "none")
-	s.props["delivery.timeout.ms"] = cmp.Or(
-		s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()),
-	)
-	opts, err := s.props.ProducerOpts()
-	if err != nil {
-		return nil, usageError("%w", err)
-	}
-	if p.partitioner != nil {
-		opts = append(opts, kgo.RecordPartitioner(p.partitioner))
-	}
-	return s.newClient(append(append(opts, kgo.MaxBufferedBytes(maxBufferedBytes)), extraOpts...)...)
+	return missing, nil
 }
 
 func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -196,15 +197,15 @@ func TestProduceGivesUpOnUnacknowledgedRecords(t *testing.T) {
 
 func TestLedgerDescribesRecordsOutOfOrder(t *testing.T) {
 	t.Parallel()
-	var ledger produceLedger
-	require.Equal(t, "No record was stored", ledger.describe("orders", true))
+	var ledger recordwriter.Ledger
+	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", true))
 	for _, number := range []int{2, 7, 1, 6} {
-		ledger.set(number, recordStored)
+		ledger.Set(number, recordwriter.Stored)
 	}
-	ledger.set(3, recordNotStored)
-	ledger.set(4, recordUnknown)
+	ledger.Set(3, recordwriter.NotStored)
+	ledger.Set(4, recordwriter.Unknown)
 	require.Regexp(t, `^Stored 4 records \(1-2, 6-7\)\n1 record \(4\) got no ack.*\n.* sed '1,2d;6,7d'$`,
-		ledger.describe("orders", true))
+		describeLedger(&ledger, "orders", true))
 }
 
 func TestProduceRefusesExpiredRecord(t *testing.T) {

@@ -1,131 +1,194 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
-	"sync"
-	"sync/atomic"
+	"slices"
+	"strconv"
 	"time"
 
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/lib/humanize"
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient/recordwriter"
 )
 
-// delivery sends the records of the produce command until the first failure, and keeps the outcome of each.
+// defaultDeliveryTimeout applies if delivery.timeout.ms is not set.
+const defaultDeliveryTimeout = 15 * time.Second
+
+var (
+	errNoAcknowledgement = admin.Errorf(admin.ErrUnavailable, "no acknowledgement")
+	// errUnusableName is the error for records that wait for a partition whose directory cannot be created.
+	errUnusableName = errors.New("the broker cannot store the topic's name")
+)
+
+// deliveryConfig describes how a command writes records to one topic.
+type deliveryConfig struct {
+	topic       string
+	compression string          // If it is empty, compression.type applies.
+	partitioner kgo.Partitioner // Nil selects that of franz-go.
+	// onlyPartition, unless nil, is the partition of all records. It narrows the diagnosis of a failure.
+	onlyPartition *int32
+	// keepsTimestamps must be true if records can have old timestamps.
+	keepsTimestamps bool
+	// rate and onStored are those of recordwriter.Options.
+	rate     float64
+	onStored func(number int, r *kgo.Record)
+}
+
+// delivery is a recordwriter.Writer with the properties, the timeouts and the diagnoses of a session.
 type delivery struct {
-	session *session
-	client  *kgo.Client
-	topic   string
-	timeout time.Duration // The delivery timeout.
-	// onFirstStored, unless nil, is called for the first acknowledgement.
-	onFirstStored func()
-
-	// waiting ends when the responses are no longer awaited. sending ends with it, or at the first failure, which
-	// also drops the records that the client has not sent yet. Their causes are the errors.
-	waiting, sending     context.Context //nolint:containedctx // They are the state of the delivery.
-	abandon, stopSending context.CancelCauseFunc
-
-	sent     int
-	stored   atomic.Int64
-	promises sync.WaitGroup
-	// ledger belongs to the client's promises, which run one at a time, until finish returns.
-	ledger produceLedger
+	*recordwriter.Writer
+	deliveryConfig
+	session   *session
+	interrupt context.Context //nolint:containedctx // It lasts as long as the delivery.
+	timeout   time.Duration   // The delivery timeout.
+	checkedAt time.Time       // When checkStall last looked at the logs.
 }
 
-// recordError is the failure of the record with a number, which counts from 1.
-type recordError struct {
-	number int
-	size   int64
-	topic  string
-	cause  error
-}
-
-func (e *recordError) Error() string {
-	return fmt.Sprintf("failed to produce record %d (%s) to topic %s: %v",
-		e.number, humanize.Bytes(e.size), e.topic, e.cause)
-}
-
-func (e *recordError) Unwrap() error { return e.cause }
-
-// newDelivery returns a delivery whose abandon the caller must call.
-func newDelivery(s *session, client *kgo.Client, topic string) *delivery {
-	d := &delivery{session: s, client: client, topic: topic}
-	d.timeout = s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
-	d.waiting, d.abandon = context.WithCancelCause(s.ctx)
-	d.sending, d.stopSending = context.WithCancelCause(d.waiting)
-	return d
-}
-
-// send passes r to the client, unless a record has failed. With isAlone, no other record is in flight meanwhile, so
-// the failure of r leaves no gap.
-func (d *delivery) send(r *kgo.Record, isAlone bool) error {
-	if isAlone {
-		d.flush()
-	}
-	if d.sending.Err() != nil {
-		return context.Cause(d.sending)
-	}
-	d.sent++
-	number := d.sent
-	d.promises.Add(1)
-	d.client.Produce(d.sending, r, func(r *kgo.Record, err error) {
-		d.recordOutcome(number, r, err)
-		d.promises.Done()
+// addRateFlag adds --rate, for deliveryConfig.
+func addRateFlag(f *pflag.FlagSet, rate *float64) {
+	f.Func("rate", "write at most this `number` of records per second, such as 50 or 0.5", func(text string) (err error) {
+		*rate, err = strconv.ParseFloat(text, 64)
+		if isPositive := *rate > 0; err != nil || !isPositive {
+			return errors.New("must be a number above 0")
+		}
+		return nil
 	})
-	if isAlone {
-		d.flush()
+}
+
+// startDelivery returns a delivery whose finish the caller must call. The end of interrupt refuses further records,
+// and gives the earlier ones retryTimeout.
+func (s *session) startDelivery(interrupt context.Context, config deliveryConfig) (*delivery, error) {
+	opts := []kgo.Opt{kgo.WithLogger(newRetryReporter(s))}
+	if config.partitioner != nil {
+		opts = append(opts, kgo.RecordPartitioner(config.partitioner))
+	}
+	if config.keepsTimestamps { // franz-go measures the delivery timeout from a record's timestamp.
+		opts = append(opts, kgo.RecordDeliveryTimeout(0))
+	}
+	if limit, ok := s.findBatchLimit(config.topic); ok {
+		opts = append(opts, recordwriter.SizeOpts(limit)...)
+	}
+	client, err := s.newProducer(config.compression, opts...)
+	if err != nil {
+		return nil, err
+	}
+	d := &delivery{deliveryConfig: config, session: s, interrupt: interrupt}
+	d.timeout = s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
+	d.Writer = recordwriter.New(s.ctx, client,
+		recordwriter.Options{Rate: config.rate, OnStored: config.onStored, OnStall: d.checkStall})
+	return d, nil
+}
+
+// findBatchLimit returns max.request.size if it is set, and otherwise the topic's max.message.bytes.
+func (s *session) findBatchLimit(topic string) (limit int32, ok bool) {
+	if size, err := strconv.ParseInt(s.props["max.request.size"], 10, 32); err == nil {
+		return int32(size), true
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+	defer cancel()
+	return s.MaxMessageBytes(ctx, topic)
+}
+
+// newProducer creates a producer client from the client properties. compression may be empty.
+func (s *session) newProducer(compression string, extraOpts ...kgo.Opt) (*kgo.Client, error) {
+	s.props["compression.type"] = cmp.Or(compression, s.props["compression.type"], "none")
+	s.props["delivery.timeout.ms"] = cmp.Or(
+		s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()),
+	)
+	opts, err := s.props.ProducerOpts()
+	if err != nil {
+		return nil, usageError("%w", err)
+	}
+	return s.newClient(append(append(opts, kgo.MaxBufferedBytes(recordwriter.MaxBufferedBytes)), extraOpts...)...)
+}
+
+// send writes r to the topic. After an interruption it returns errSignaled.
+func (d *delivery) send(r *kgo.Record) error {
+	r.Topic = d.topic
+	err := d.Write(d.interrupt, r)
+	if err != nil && d.interrupt.Err() != nil {
+		return errSignaled
+	}
+	return err
+}
+
+// finish is Close with a notice if it takes long.
+func (d *delivery) finish() error {
+	return d.session.withTimeout(math.MaxInt64, d.Close) // checkStall ends the wait.
+}
+
+// checkStall returns an error in these cases:
+//   - The delivery timeout has elapsed.
+//   - The user has interrupted the command, and retryTimeout has elapsed.
+//   - The topic's name is unusable.
+func (d *delivery) checkStall(ctx context.Context, stalled time.Duration) error {
+	switch {
+	case stalled > d.timeout:
+		return fmt.Errorf("failed to produce to topic %s: %w for %v", d.topic, errNoAcknowledgement, d.timeout)
+	case stalled > retryTimeout && d.interrupt.Err() != nil:
+		return errSignaled
+	case min(stalled, time.Since(d.checkedAt)) > retryTimeout: // The delay lets another replica take over.
+		if l := d.findUnavailableLog(ctx); l != nil && l.UnusableName {
+			return fmt.Errorf("failed to produce to topic %s: %w", d.topic, errUnusableName)
+		}
+		d.checkedAt = time.Now()
 	}
 	return nil
 }
 
-func (d *delivery) recordOutcome(number int, r *kgo.Record, err error) {
-	if err == nil {
-		d.ledger.set(number, recordStored)
-		if d.stored.Add(1) == 1 && d.onFirstStored != nil {
-			d.onFirstStored()
+// findUnavailableLog returns a target partition whose leader cannot use its log, or nil. The Kafka
+// client retries the storage error and does not report the message of the Produce response.
+func (d *delivery) findUnavailableLog(ctx context.Context) *admin.UnavailableLog {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	t, err := d.session.FindTopic(ctx, d.topic)
+	if err != nil {
+		return nil
+	}
+	for _, l := range d.session.UnavailableLogs(ctx, kadm.TopicDetails{d.topic: t}) {
+		if d.onlyPartition == nil || *d.onlyPartition == l.Partition {
+			return &l
 		}
-		return
 	}
-	if d.sending.Err() == nil {
-		d.stopSending(&recordError{number, recordSize(r), d.topic, err})
-	}
-	// An idempotent client cancels only a batch that is not in flight.
-	isDropped := errors.Is(err, context.Canceled) && d.waiting.Err() == nil && isRefusal(context.Cause(d.sending)) &&
-		d.client.OptValue(kgo.DisableIdempotentWrite) == false
-	if isRefusal(err) || isDropped {
-		d.ledger.set(number, recordNotStored)
-	} else {
-		d.ledger.set(number, recordUnknown)
-	}
+	return nil
 }
 
-// isRefusal reports whether the error of a record rules out that it was stored. A timeout may follow a lost response.
-func isRefusal(err error) bool {
-	return errors.As(err, new(*kerr.Error)) && !errors.Is(err, kgo.ErrRecordTimeout) &&
-		!errors.Is(err, kgo.ErrRecordRetries)
-}
-
-// flush waits until each record has an outcome, or the delivery is abandoned.
-func (d *delivery) flush() {
-	if d.client.Flush(d.waiting) == nil {
-		d.promises.Wait() // Flush does not wait for a record that was too large to be buffered.
+// explain adds the remedy to an error of send or finish, if the topic's configs, a size limit, a restore or an
+// unavailable log has caused it.
+func (d *delivery) explain(err error) error {
+	s := d.session
+	if failed, ok := errors.AsType[*recordwriter.RecordError](err); ok {
+		failed.Cause = s.ProduceError(s.ctx, d.topic, failed.Cause)
 	}
-}
-
-// finish waits for the remaining records, closes the client, and returns the first failure.
-func (d *delivery) finish() error {
-	_ = d.session.withTimeout(math.MaxInt64, func() error { // It prints the notice. abandon ends the wait.
-		d.flush()
-		return nil
-	})
-	d.client.Close() // It fails the records that are still buffered.
-	d.promises.Wait()
-	if d.stored.Load() == int64(d.sent) {
-		return nil
+	if own, _ := strconv.Atoi(s.props["max.request.size"]); own > 0 && errors.Is(err, kerr.MessageTooLarge) {
+		if limit, _ := s.MaxMessageBytes(s.ctx, d.topic); own < int(limit) {
+			return exitErrorf(exitFailure, "%w\nRaise the client's max.request.size, which is %d", err, own)
+		}
 	}
-	return context.Cause(d.sending)
+	causes := []error{
+		errUnusableName, errNoAcknowledgement, kerr.KafkaStorageError, kgo.ErrRecordTimeout, kgo.ErrRecordRetries,
+		context.DeadlineExceeded,
+	}
+	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+	defer cancel()
+	if cause := s.CheckWritable(ctx, d.topic); cause != nil {
+		return exitErrorf(exitFailure, "%w: %w", err, cause)
+	}
+	l := d.findUnavailableLog(s.ctx)
+	if l == nil {
+		return err
+	}
+	f := l.Finding()
+	return exitErrorf(exitFailure, "%w\n%s %s", err, f.Cause, f.Remedy)
 }
