@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
@@ -48,8 +49,8 @@ type consumeCmd struct {
 	patterns []*regexp.Regexp // The compiled patterns.
 	topics   kadm.TopicDetails
 	print    recordPrinter
-	record   printedRecord
-	times    timeRange
+	record   admin.FetchedRecord
+	times    recordfilter.TimeRange
 	offsets  admin.PartitionOffsets // Next offset to read in each selected partition.
 	pipe     *outputPipe            // Nil unless a group's records are printed to a pipe.
 	// isIncomplete is true if an open transaction has withheld records that may be committed.

@@ -101,10 +101,10 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 // error if the registry is needed to tell, so that the record is neither skipped nor committed.
 func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 	d := &c.decoding
-	if !c.times.contains(r) {
+	if !c.times.Contains(r.Timestamp) {
 		return nil, nil //nolint:nilnil // The record is filtered out.
 	}
-	record := c.record.reset(r, c.readCommitted)
+	record := c.record.Reset(r, c.readCommitted)
 	var decodeKey, decodeValue func()
 	var isKeyDecoded, isValueDecoded bool
 	if d.decoder != nil {

@@ -13,30 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
 	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 )
 
 // This file reads the records that exist when consume starts.
-
-// timeRange selects records by timestamp: [since, until) in Unix milliseconds. A nil bound is open.
-type timeRange struct{ since, until *int64 }
-
-func (t timeRange) contains(r *kgo.Record) bool {
-	ms := r.Timestamp.UnixMilli()
-	isTooOld := t.since != nil && ms < *t.since
-	isTooNew := t.until != nil && ms >= *t.until
-	return !isTooOld && !isTooNew
-}
-
-// positionMillis returns the time of a result of parsePosition, or nil if it is no time.
-func positionMillis(position string) *int64 {
-	t, err := time.Parse(time.RFC3339, position)
-	if err != nil {
-		return nil
-	}
-	return new(t.UnixMilli())
-}
 
 func (c *consumeCmd) newReader() *recordreader.Reader {
 	return &recordreader.Reader{
@@ -54,9 +36,9 @@ func (c *consumeCmd) initRanges() ([]recordreader.Range, error) {
 	// the records that this omits, so for a group a time only stands for the first record that reaches it.
 	until := c.until
 	if c.group == "" {
-		c.times = timeRange{positionMillis(c.from), positionMillis(c.until)}
+		c.times = recordfilter.TimeRange{Since: recordfilter.ParseBound(c.from), Until: recordfilter.ParseBound(c.until)}
 	}
-	if c.times.until != nil {
+	if c.times.Until != nil {
 		until = "newest"
 	}
 	starts, err := c.resolvePosition(ranges, c.from)
@@ -125,7 +107,7 @@ func (c *consumeCmd) resolvePosition(ranges []recordreader.Range, position strin
 	case position == "newest":
 		target = math.MaxInt64
 	case err != nil:
-		return c.resolveTime(ranges, time.UnixMilli(*positionMillis(position)))
+		return c.resolveTime(ranges, time.UnixMilli(*recordfilter.ParseBound(position)))
 	case target < 0:
 		return c.newReader().FindLast(c.ctx, ranges, -max(target, -math.MaxInt64))
 	}
@@ -225,7 +207,7 @@ func (c *consumeCmd) hasOnlyOpenRecords(withheld recordreader.Range) bool {
 	mayBeCommitted := func(r *kgo.Record) bool {
 		producer, ok := producers[r.ProducerID]
 		isOpen := ok && 0 <= producer.CurrentTxnStartOffset && producer.CurrentTxnStartOffset <= r.Offset
-		return !isOpen && c.times.contains(r)
+		return !isOpen && c.times.Contains(r.Timestamp)
 	}
 	reader := c.newReader()
 	reader.ReadCommitted = false

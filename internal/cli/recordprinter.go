@@ -5,48 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"minikafka/internal/admin"
 )
-
-// printedRecord is the record that consume is filtering or printing. It is reused, so that a record costs no
-// allocation.
-type printedRecord struct {
-	admin.Record
-	headers []kgo.RecordHeader
-	name    []byte // The name of the current header.
-}
-
-// reset converts a fetched record. readCommitted is the isolation level that it was read with.
-func (p *printedRecord) reset(r *kgo.Record, readCommitted bool) *admin.Record {
-	if p.Headers == nil {
-		p.Headers = p.visitHeaders
-	}
-	p.headers = r.Headers
-	p.Record = admin.Record{
-		Topic:     r.Topic,
-		Partition: r.Partition,
-		Offset:    r.Offset,
-		Timestamp: r.Timestamp,
-		Key:       r.Key,
-		Value:     r.Value,
-		Headers:   p.Headers,
-	}
-	if r.Attrs.IsTransactional() && !readCommitted {
-		p.Transaction = "unknown"
-	}
-	return &p.Record
-}
-
-func (p *printedRecord) visitHeaders(yield func(name, value []byte) bool) {
-	for _, h := range p.headers {
-		p.name = append(p.name[:0], h.Key...)
-		if !yield(p.name, h.Value) {
-			return
-		}
-	}
-}
 
 // recordPrinter writes one formatted record.
 type recordPrinter func(*bufio.Writer, *admin.Record) error
