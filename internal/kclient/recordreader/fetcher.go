@@ -21,8 +21,9 @@ const (
 	maxFetchBytes   = 4 << 20
 	// minPartitionBytes is the smallest size limit for one partition of a request.
 	minPartitionBytes = 64 << 10
-	// maxAheadBytes limits the batches that are held or requested for the ranges after the current one.
-	maxAheadBytes = 16 << 20
+	// maxAheadFetches limits the batches that are held or requested for the ranges after the current one, in units of
+	// the largest response.
+	maxAheadFetches = 4
 	// maxAheadRanges limits how many ranges, from the current one on, are fetched.
 	maxAheadRanges = 2048
 
@@ -40,6 +41,7 @@ type segment struct {
 	// isBlocked is true if an open transaction withholds the offsets after the segment.
 	isBlocked        bool
 	lastStableOffset int64
+	isUnstable       bool // See cursor.
 	err              error
 }
 
@@ -49,6 +51,7 @@ type cursor struct {
 	topicID     [16]byte
 	leader      int32
 	isRequested bool
+	isUnstable  bool // Inspect has reached the last stable offset, and continues with read_uncommitted.
 	fetched     []segment
 	// err is the failure of the last fetch. It is handled once the range is the current one.
 	err          error
@@ -66,6 +69,7 @@ type fetcher struct {
 	busy       map[int32]bool // The brokers that have a request.
 	responses  chan *exchange
 	fetchBytes int
+	maxBytes   int // The limit of fetchBytes.
 	aheadBytes int // The size of all cursors' segments, and the limits of the requests that lack the current range.
 	// The sizes in the last response predict how many ranges fill the next one.
 	bytesPerOffset float64
@@ -76,7 +80,8 @@ type fetcher struct {
 type exchange struct {
 	broker        int32
 	indexes       []int
-	reservedBytes int // Its part of aheadBytes.
+	isUnstable    bool // That of its cursors, because a request has one isolation level.
+	reservedBytes int  // Its part of aheadBytes.
 	expectedBytes float64
 	req           *kmsg.FetchRequest
 	resp          *kmsg.FetchResponse
@@ -86,8 +91,9 @@ type exchange struct {
 func newFetcher(r *Reader, ranges []Range) *fetcher {
 	f := &fetcher{
 		Reader: r, cursors: make([]cursor, len(ranges)), busy: map[int32]bool{}, responses: make(chan *exchange),
-		fetchBytes: firstFetchBytes, bytesPerOffset: 100,
+		maxBytes: cmp.Or(r.Limits.FetchBytes, maxFetchBytes), bytesPerOffset: 100,
 	}
+	f.fetchBytes = min(firstFetchBytes, f.maxBytes)
 	for i, span := range ranges {
 		topic := r.Topics[span.Topic]
 		f.cursors[i] = cursor{Range: span, topicID: topic.ID, leader: topic.Partitions[span.Partition].Leader}
@@ -102,7 +108,7 @@ func (f *fetcher) run(ctx context.Context, out chan<- segment) {
 		switch {
 		case len(c.fetched) > 0:
 			for _, s := range c.fetched {
-				if !send(ctx, out, s) {
+				if !send(ctx, out, s) || f.Limits.OneResponse && s.to > s.from {
 					return
 				}
 				f.aheadBytes -= len(s.batches)
@@ -137,15 +143,15 @@ func (f *fetcher) sendRequests(ctx context.Context) {
 		if c.Start >= c.End || c.isRequested || c.err != nil || f.busy[c.leader] {
 			continue
 		}
-		if i > f.current && f.aheadBytes >= maxAheadBytes {
+		if i > f.current && f.aheadBytes >= maxAheadFetches*f.maxBytes {
 			break
 		}
 		e := exchanges[c.leader]
 		if e == nil {
-			e = f.newExchange(c.leader, i == f.current)
+			e = f.newExchange(c, i == f.current)
 			exchanges[c.leader] = e
 		}
-		if e.expectedBytes < 2*float64(e.req.MaxBytes) {
+		if e.isUnstable == c.isUnstable && e.expectedBytes < 2*float64(e.req.MaxBytes) {
 			f.addRange(e, i)
 		}
 	}
@@ -160,15 +166,15 @@ func (f *fetcher) sendRequests(ctx context.Context) {
 	}
 }
 
-func (f *fetcher) newExchange(broker int32, hasCurrent bool) *exchange {
-	e := &exchange{broker: broker, req: kmsg.NewPtrFetchRequest()}
+func (f *fetcher) newExchange(first *cursor, hasCurrent bool) *exchange {
+	e := &exchange{broker: first.leader, isUnstable: first.isUnstable, req: kmsg.NewPtrFetchRequest()}
 	e.req.MaxBytes = int32(f.fetchBytes)
 	if !hasCurrent {
-		e.req.MaxBytes = firstFetchBytes
-		e.reservedBytes = firstFetchBytes
+		e.reservedBytes = min(firstFetchBytes, f.maxBytes)
+		e.req.MaxBytes = int32(e.reservedBytes)
 		f.aheadBytes += e.reservedBytes
 	}
-	if f.ReadCommitted {
+	if f.ReadCommitted && !e.isUnstable {
 		e.req.IsolationLevel = 1
 	}
 	return e
@@ -204,7 +210,7 @@ type partitionKey struct {
 func (f *fetcher) receive(e *exchange) {
 	delete(f.busy, e.broker)
 	f.aheadBytes -= e.reservedBytes
-	f.fetchBytes = min(2*f.fetchBytes, maxFetchBytes)
+	f.fetchBytes = min(2*f.fetchBytes, f.maxBytes)
 	partitions := map[partitionKey]*kmsg.FetchResponseTopicPartition{}
 	if e.err == nil {
 		e.err = kclient.ResponseError(e.resp.ErrorCode, nil)
@@ -243,7 +249,8 @@ func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isF
 	found, err := measureBatches(p.RecordBatches, c.Start, c.End)
 	s.batches = p.RecordBatches[:found.bytes]
 	s.to = min(found.next, c.End)
-	s.isBlocked = f.ReadCommitted && p.LastStableOffset <= s.to && s.to < min(c.End, p.HighWatermark)
+	s.isUnstable = c.isUnstable
+	s.isBlocked = f.ReadCommitted && !c.isUnstable && p.LastStableOffset <= s.to && s.to < min(c.End, p.HighWatermark)
 	switch {
 	case s.to > s.from:
 		f.bytesPerOffset = float64(found.bytes) / float64(found.next-found.first)
@@ -258,7 +265,10 @@ func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isF
 	case found.count == 0 && len(p.RecordBatches) > 0:
 		return readError(c.Range, c.Start, errors.New("the broker has returned only a part of the batch"))
 	default: // Compaction has removed the remaining records.
-		c.End = c.Start
+		s.to = c.End
+	}
+	if s.isBlocked && f.Inspect {
+		s.isBlocked, c.isUnstable = false, true
 	}
 	if index != f.current { // A segment that waits must not retain the entire response.
 		s.batches = bytes.Clone(s.batches)

@@ -22,6 +22,8 @@ const (
 	chunkBuffers = 3
 	// maxRecordBytes limits a record after decompression, and a batch, as franz-go does.
 	maxRecordBytes = 1 << 30
+	// headerBytes is the memory that a parsed header needs in addition to its name and value.
+	headerBytes = 56
 )
 
 // chunkBuffer is a Chunk with the memory that is reused for the next one.
@@ -42,7 +44,8 @@ func (b *chunkBuffer) reset() {
 		b.copies = nil
 	}
 	*b = chunkBuffer{
-		Chunk: Chunk{Records: b.Records[:0]}, records: b.records[:0], headers: b.headers[:0], copies: b.copies[:0],
+		Chunk:   Chunk{Records: b.Records[:0], Transactions: b.Transactions[:0]},
+		records: b.records[:0], headers: b.headers[:0], copies: b.copies[:0],
 	}
 }
 
@@ -65,18 +68,19 @@ func (b *chunkBuffer) keep(field []byte, isCompressed bool) []byte {
 
 // parser converts segments to chunks.
 type parser struct {
-	ranges        []Range
-	readCommitted bool
-	free, full    chan *chunkBuffer
+	*Reader
+	ranges     []Range
+	free, full chan *chunkBuffer
 
 	segment     segment
 	buffer      *chunkBuffer
-	headerNames []string // Those of the previous record, which the next one usually repeats.
+	state       TransactionState // That of the current batch.
+	headerNames []string         // Those of the previous record, which the next one usually repeats.
 }
 
-func newParser(ranges []Range, readCommitted bool) *parser {
+func newParser(r *Reader, ranges []Range) *parser {
 	p := &parser{
-		ranges: ranges, readCommitted: readCommitted, buffer: new(chunkBuffer),
+		Reader: r, ranges: ranges, buffer: new(chunkBuffer),
 		free: make(chan *chunkBuffer, chunkBuffers), full: make(chan *chunkBuffer, chunkBuffers),
 	}
 	for range chunkBuffers - 1 {
@@ -134,15 +138,11 @@ func (p *parser) parseSegment(ctx context.Context) error {
 			return err
 		}
 		data = data[len(raw):]
-		switch batch := protocol.Batch(raw); {
-		case isLegacy(raw):
+		if isLegacy(raw) {
+			p.state = ""
 			err = p.parseLegacyMessage(ctx, raw)
-		case !batch.CheckCRC():
-			err = errors.New("the checksum of the batch does not match")
-		case batch.IsControl():
-			err = aborted.applyMarker(batch)
-		case !p.readCommitted || !aborted.contains(batch):
-			err = p.parseBatch(ctx, batch)
+		} else if err = p.selectBatch(ctx, raw, aborted); err != nil && ctx.Err() == nil {
+			err = &BatchError{Next: next, MaxTimestamp: protocol.Batch(raw).MaxTimestamp(), Err: err}
 		}
 		if err != nil {
 			return err
@@ -150,6 +150,45 @@ func (p *parser) parseSegment(ctx context.Context) error {
 		s.from = min(max(s.from, next), s.to)
 	}
 	return nil
+}
+
+// selectBatch parses batch if the caller wants its records.
+func (p *parser) selectBatch(ctx context.Context, batch protocol.Batch, aborted abortedTransactions) error {
+	if !batch.CheckCRC() {
+		return errors.New("the checksum of the batch does not match")
+	}
+	switch {
+	case !batch.IsTransactional():
+		p.state = ""
+	case !p.ReadCommitted || p.segment.isUnstable:
+		p.state = Open
+	case aborted.contains(batch):
+		p.state = Aborted
+	default:
+		p.state = Committed
+	}
+	if batch.IsControl() {
+		if err := aborted.applyMarker(batch); err != nil {
+			return err
+		}
+	}
+	if !p.Inspect && (batch.IsControl() || p.state == Aborted) {
+		return nil
+	}
+	return p.parseBatch(ctx, batch)
+}
+
+// iterate returns the records of batch, and whether the iterator reuses their memory.
+func (p *parser) iterate(batch protocol.Batch) (_ protocol.RecordIterator, isReused bool) {
+	isCompressed := batch.Codec() != protocol.CodecNone
+	if p.Limits.BatchBytes == 0 {
+		return batch.IterateWithLimit(maxRecordBytes), isCompressed
+	}
+	if lock := p.Limits.DecompressLock; isCompressed && lock != nil {
+		lock.Lock()
+		defer lock.Unlock()
+	}
+	return batch.IterateBuffered(p.Limits.BatchBytes), false
 }
 
 func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
@@ -160,11 +199,10 @@ func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
 	record := kgo.Record{
 		Topic: span.Topic, Partition: span.Partition,
 		ProducerID: batch.ProducerID(), ProducerEpoch: batch.ProducerEpoch(), LeaderEpoch: batch.LeaderEpoch(),
-		Attrs:     kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: batch.IsTransactional()}),
+		Attrs:     kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: batch.IsTransactional(), Control: batch.IsControl()}),
 		Timestamp: time.UnixMilli(batch.MaxTimestamp()),
 	}
-	isCompressed := batch.Codec() != protocol.CodecNone
-	records := batch.IterateWithLimit(maxRecordBytes)
+	records, isCompressed := p.iterate(batch)
 	defer records.Close()
 	for r := new(protocol.Record); records.Next(r); {
 		record.Offset = batch.BaseOffset() + int64(r.OffsetDelta)
@@ -173,6 +211,9 @@ func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
 		}
 		if record.Offset >= p.segment.to {
 			return nil
+		}
+		if limit := p.Limits.BatchBytes; limit > 0 && r.HeaderCount > limit/headerBytes {
+			return protocol.ErrTooLarge
 		}
 		if !batch.IsLogAppendTime() {
 			record.Timestamp = time.UnixMilli(batch.BaseTimestamp() + r.TimestampDelta)
@@ -227,6 +268,9 @@ func (p *parser) parseLegacyMessage(ctx context.Context, message []byte) error {
 
 func (p *parser) add(ctx context.Context, r *kgo.Record) error {
 	p.buffer.records = append(p.buffer.records, *r)
+	if p.Inspect {
+		p.buffer.Transactions = append(p.buffer.Transactions, p.state)
+	}
 	p.segment.from = r.Offset + 1
 	if p.buffer.isFull() {
 		return p.flush(ctx)

@@ -28,7 +28,7 @@ func buildBatch(t *testing.T, offset int64, codec protocol.Codec, count int, val
 
 // parse returns the offsets of each chunk that has records.
 func parse(t *testing.T, s segment) (chunks [][]int64, err error) {
-	p := newParser([]Range{{Topic: "orders"}}, true)
+	p := newParser(&Reader{ReadCommitted: true}, []Range{{Topic: "orders"}})
 	segments := make(chan segment, 1)
 	segments <- s
 	close(segments)

@@ -21,17 +21,53 @@ type Range struct {
 	Start, End int64
 }
 
-// Chunk holds consecutive records of one range. It has no transaction markers, and may have no records.
+// Chunk holds consecutive records of one range, or none. It has transaction markers only with Reader.Inspect.
 type Chunk struct {
 	Index int // The position of the range in the argument of Read.
 	// Records and their bytes are valid until the next chunk.
 	Records []*kgo.Record
+	// Transactions holds the state of each record's transaction with Reader.Inspect, and is otherwise empty.
+	Transactions []TransactionState
 	// Next is the offset at which a later read continues after Records.
 	Next int64
 	// IsBlocked is true if an open transaction, which starts at LastStableOffset, withholds the rest of the range.
 	IsBlocked        bool
 	LastStableOffset int64
 }
+
+// TransactionState is the outcome of a record's transaction. It is empty for a record outside of transactions.
+type TransactionState string
+
+// The states of a transaction. Open applies to all transactional records from the last stable offset on.
+const (
+	Committed TransactionState = "committed"
+	Aborted   TransactionState = "aborted"
+	Open      TransactionState = "open"
+)
+
+// Limits lowers the memory use of a Reader that runs within a broker. The zero value has no effect.
+type Limits struct {
+	// FetchBytes replaces the size limit of a response, and scales the batches that are fetched ahead.
+	FetchBytes int
+	// BatchBytes limits a batch after decompression, and the memory for a record's headers. Beyond it, Read fails
+	// with a BatchError that wraps protocol.ErrTooLarge.
+	BatchBytes int
+	// DecompressLock, if not nil, is held while a batch is decompressed within BatchBytes. A decoder's window can be
+	// much larger than its output.
+	DecompressLock sync.Locker
+	// OneResponse ends Read after the first response that advances a range. The caller continues at Chunk.Next.
+	OneResponse bool
+}
+
+// BatchError is the cause of a failed Read if a batch is corrupt or too large. The batches after it may be readable.
+type BatchError struct {
+	Next         int64 // The offset that follows the batch.
+	MaxTimestamp int64
+	Err          error
+}
+
+func (e *BatchError) Error() string { return e.Err.Error() }
+func (e *BatchError) Unwrap() error { return e.Err }
 
 // Reader reads the records of Topics.
 type Reader struct {
@@ -41,6 +77,10 @@ type Reader struct {
 	FindTopic func(ctx context.Context, name string) (kadm.TopicDetail, error)
 	// ReadCommitted omits aborted transactions, and ends a range at the first open one.
 	ReadCommitted bool
+	// Inspect yields all that the log holds: markers, and the records of aborted and open transactions. It needs
+	// ReadCommitted, without which a broker does not list the aborted transactions.
+	Inspect bool
+	Limits  Limits
 }
 
 // Read yields the records of ranges, one range after another. A partition may have only one range. An error ends
@@ -58,7 +98,7 @@ func (r *Reader) Read(ctx context.Context, ranges []Range) iter.Seq2[*Chunk, err
 			defer close(segments)
 			f.run(ctx, segments)
 		})
-		p := newParser(ranges, r.ReadCommitted)
+		p := newParser(r, ranges)
 		var err error
 		wg.Go(func() {
 			defer close(p.full)
