@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -43,6 +44,7 @@ type consumeCmd struct {
 	isolationLevel, output     string
 	share                      shareFlags
 	decoding                   recordDecoding
+	question                   question
 
 	*session
 	names    []string         // The arguments: topic names, or patterns with --regex.
@@ -52,6 +54,7 @@ type consumeCmd struct {
 	record   admin.FetchedRecord
 	times    recordfilter.TimeRange
 	offsets  admin.PartitionOffsets // Next offset to read in each selected partition.
+	progress *progressLine          // Nil unless the command shows how much it has read.
 	pipe     *outputPipe            // Nil unless a group's records are printed to a pipe.
 	// isIncomplete is true if an open transaction has withheld records that may be committed.
 	isIncomplete bool
@@ -83,29 +86,35 @@ the decoded record in both cases, unless --decode=false is set. A group would sk
 omits, which requires --allow-data-loss.
 
 For Protobuf records without a schema ID, name a local .proto file or a subject with --proto or --key-proto.
-Both imply --decode. A record that fails to decode is printed with its bytes, and a warning gives the reason.`,
+Both imply --decode. A record that fails to decode is printed with its bytes, and a warning gives the reason.
+
+--count-by, --sum and --select take columns, separated by commas: the path of a field, as for --field, or @key,
+@value, @header:NAME, @topic, @partition, @offset, @time, or an interval in UTC such as @time:1h. They decode records.
+--latest-per-key applies before the filters, so these select from the current state. --count limits the printed rows.
+Counting stops with an error at about a million different values. --latest-per-key and --sort keep what exceeds
+64 MiB in a temporary file in TMPDIR.`,
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10
 minikafka consume orders -p 0 --offset 100 --until 200
 minikafka consume --regex 'order.*' --offset @1h --until @15m -n 100
 minikafka consume orders --decode --field 'total>100'
+minikafka consume orders --count-by status --sum total
+minikafka consume orders payments --key o-77 --sort time
+minikafka consume prices --latest-per-key --select sku,price.amount -o csv
 minikafka consume orders --group billing
 minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
-	f.StringVar(&c.from, "offset", "earliest",
-		"start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
-	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
+	c.registerRange(f)
 	f.StringVarP(&c.output, "output", "o", "json",
-		"output format: json (one line per record) or value (only the values)")
+		"output format: json (one line per record), value (only the values) or csv; counts are a table by default")
 	f.StringVarP(&c.format, "format", "f", "",
 		`kcat-style format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %s value, %h headers, %K and %S lengths; \n newline`)
 	f.IntVarP(&c.remaining, "count", "n", -1, "exit after this many records")
 	f.StringVarP(&c.group, "group", "g", "",
 		"resume from and commit this group's offsets; with --follow, join the group")
-	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these partitions, such as 0,3")
 	f.BoolVarP(&c.regex, "regex", "r", false,
 		"treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
@@ -113,14 +122,16 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
+	c.question.register(f)
 	c.decoding.register(addRegistryFlag(cmd).Flags())
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
 		s.IsConsumer = true
 		s.out = bufio.NewWriterSize(cmd.OutOrStdout(), consumeBufferBytes)
 		if err := cmp.Or(
-			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
-			c.decoding.parse(s, f, logguard.IsTerminal(cmd.OutOrStdout())),
+			c.parseSelection(), c.parseQuestion(f), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(),
+			c.share.parse(f, c.from),
+			c.decoding.parse(s, f, c.question.columns != nil || logguard.IsTerminal(cmd.OutOrStdout())),
 		); err != nil {
 			return err
 		}
@@ -135,11 +146,20 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		}
 		err = c.run()
 		c.reportMissingField()
+		c.reportColumnWarnings()
 		if errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
 		return cmp.Or(err, c.out.Flush(), c.decodingResult())
 	}), (*session).topicNames)
+}
+
+// registerRange adds the flags that select partitions and offsets.
+func (c *consumeCmd) registerRange(f *pflag.FlagSet) {
+	f.StringVar(&c.from, "offset", "earliest",
+		"start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
+	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "read only these partitions, such as 0,3")
 }
 
 // confirmFilter refuses a filter, unless the user accepts that the group skips the records that it omits.
@@ -198,14 +218,18 @@ func (c *consumeCmd) parseSelection() (err error) {
 // parseOutput selects the record printer from --output and --format.
 func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 	if _, err := parsePosition(c.output); err == nil {
-		return usageError("invalid --output %s: must be json or value; for a start position, use --offset %[1]s",
+		return usageError("invalid --output %s: must be json, value or csv; for a start position, use --offset %[1]s",
 			c.output)
 	}
 	switch {
-	case c.output != "json" && c.output != "value":
-		return usageError("invalid --output %s: must be json or value", c.output)
+	case c.output == "table" && c.question.tally != nil:
+	case !slices.Contains([]string{"json", "value", "csv"}, c.output):
+		return usageError("invalid --output %s: must be json, value or csv", c.output)
 	case outputSet && c.format != "":
 		return usageError("--output cannot be combined with --format")
+	case c.question.columns != nil:
+		c.print = c.printColumns
+		return nil
 	case c.output == "value":
 		c.format = `%s\n`
 	}
@@ -232,6 +256,9 @@ func (c *consumeCmd) run() error {
 	if err != nil {
 		return err
 	}
+	if c.question.selection != nil {
+		c.question.writeRow = c.newRowWriter()
+	}
 	if c.share.group != "" {
 		return c.consumeAsShareMember()
 	}
@@ -249,11 +276,15 @@ func (c *consumeCmd) run() error {
 	if err != nil {
 		return err
 	}
-	err = c.printRanges(ranges)
+	if c.question.needsAllRecords() {
+		err = c.answerQuestion(ranges)
+	} else {
+		err = c.readRanges(ranges, c.printRecords)
+	}
 	switch {
 	case c.group != "":
 		return c.explainGroupResult(err, c.commitOffsets())
-	case err == nil && c.isIncomplete && c.remaining != 0:
+	case err == nil && c.isIncomplete && (c.remaining != 0 || c.question.needsAllRecords()):
 		return exitErrorf(exitUnavailable,
 			"the output is incomplete: records follow an open transaction; see minikafka transaction list --open")
 	case err != nil || !c.follow || c.remaining == 0:

@@ -40,6 +40,8 @@ type recordDecoding struct {
 	failures     int             // The records that failed to decode.
 	lookupErr    error           // The first failure of the registry.
 	missingField string          // The path that a warning has named.
+
+	isKeyDecoded, isValueDecoded bool // Of the current record.
 }
 
 func (d *recordDecoding) register(f *pflag.FlagSet) {
@@ -53,16 +55,16 @@ func (d *recordDecoding) register(f *pflag.FlagSet) {
 	f.StringVar(&d.value.message, "message", "", "the Protobuf message of --proto (default: the only one)")
 	f.StringVar(&d.key.message, "key-message", "", "like --message, for --key-proto")
 	f.StringVar(&d.conditions.Text, "search", "",
-		"print only records whose key, value or a header value contains this text, ignoring case")
-	f.StringVarP(&d.conditions.Key, "key", "k", "", "print only records with this key")
+		"select only records whose key, value or a header value contains this text, ignoring case")
+	f.StringVarP(&d.conditions.Key, "key", "k", "", "select only records with this key")
 	f.StringArrayVarP(&d.conditions.Headers, "header", "H", nil,
-		"print only records with this header, as name or name=value (repeatable)")
+		"select only records with this header, as name or name=value (repeatable)")
 	f.StringArrayVar(&d.conditions.Fields, "field", nil,
-		"print only records whose JSON or decoded value has this field, such as customer.id=42 or 'total>100' (repeatable)")
+		"select only records whose JSON or decoded value has this field, such as customer.id=42 or 'total>100' (repeatable)")
 }
 
-// parse validates the flags. toTerminal reports whether the records are printed to a terminal.
-func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (err error) {
+// parse validates the flags. showsDecoded reports whether the output shows decoded records without --decode.
+func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, showsDecoded bool) (err error) {
 	d.filter, err = recordfilter.New(d.conditions)
 	if err != nil {
 		return usageError("%w", err)
@@ -82,7 +84,7 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 		d.decode = true
 	}
 	d.isRequested = d.decode
-	decodesByDefault := toTerminal && !f.Changed("decode")
+	decodesByDefault := showsDecoded && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
 	isDisabled := f.Changed("decode") && !d.decode
 	isNeeded := d.printDecoded || !d.filter.IsEmpty()
@@ -100,24 +102,41 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 // selectRecord returns r in the form in which it is printed, or nil if it does not pass the filter. It returns an
 // error if the registry is needed to tell, so that the record is neither skipped nor committed.
 func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
+	if matches, err := c.matchRecord(r); !matches {
+		return nil, err
+	}
+	return &c.record.Record, c.decodeForOutput(r)
+}
+
+// setRecord makes c.record hold r.
+func (c *consumeCmd) setRecord(r *kgo.Record) *admin.Record {
+	c.decoding.isKeyDecoded, c.decoding.isValueDecoded = false, false
+	return c.record.Reset(r, c.readCommitted)
+}
+
+// decodeKey decodes the key of c.record, unless that has succeeded or failed before.
+func (c *consumeCmd) decodeKey() {
+	if d := &c.decoding; d.decoder != nil && !d.isKeyDecoded {
+		d.decoder.DecodeKey(c.ctx, &c.record.Record)
+		d.isKeyDecoded = true
+	}
+}
+
+// decodeValue is like decodeKey for the value.
+func (c *consumeCmd) decodeValue() {
+	if d := &c.decoding; d.decoder != nil && !d.isValueDecoded {
+		d.decoder.DecodeValue(c.ctx, &c.record.Record)
+		d.isValueDecoded = true
+	}
+}
+
+// matchRecord reports whether r is in the time range and passes the filter. If so, c.record holds it.
+func (c *consumeCmd) matchRecord(r *kgo.Record) (bool, error) {
 	d := &c.decoding
 	if !c.times.Contains(r.Timestamp) {
-		return nil, nil //nolint:nilnil // The record is filtered out.
+		return false, nil
 	}
-	record := c.record.Reset(r, c.readCommitted)
-	var decodeKey, decodeValue func()
-	var isKeyDecoded, isValueDecoded bool
-	if d.decoder != nil {
-		decodeKey = func() {
-			d.decoder.DecodeKey(c.ctx, record)
-			isKeyDecoded = true
-		}
-		decodeValue = func() {
-			d.decoder.DecodeValue(c.ctx, record)
-			isValueDecoded = true
-		}
-	}
-	matches, unknown := d.filter.Match(record, decodeKey, decodeValue)
+	matches, unknown := d.filter.Match(c.setRecord(r), c.decodeKey, c.decodeValue)
 	for attempt := 0; c.follow && errors.Is(unknown, admin.ErrUnavailable); attempt++ {
 		if attempt == 0 {
 			_ = c.out.Flush() // Write errors are reported by the final flush.
@@ -126,25 +145,44 @@ func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 		if !kclient.Sleep(c.ctx, registryRetryInterval) {
 			break
 		}
-		matches, unknown = d.filter.Match(record, decodeKey, decodeValue)
+		matches, unknown = d.filter.Match(c.setRecord(r), c.decodeKey, c.decodeValue)
 	}
-	switch {
-	case schema.MayBeDecodable(unknown):
-		return nil, annotateRegistryError(fmt.Errorf(
+	if unknown != nil && schema.MayBeDecodable(unknown) {
+		return false, annotateRegistryError(fmt.Errorf(
 			"failed to filter %s-%d at offset %d (to filter the raw bytes, add --decode=false): %w",
 			r.Topic, r.Partition, r.Offset, unknown))
-	case !matches:
-		c.reportDecodeFailure(r, unknown)
-		return nil, nil //nolint:nilnil // The record is filtered out.
-	case !d.printDecoded:
-		record.DecodedKey, record.DecodedValue = admin.Decoded{}, admin.Decoded{}
-	case !isKeyDecoded:
-		d.decoder.Decode(c.ctx, record)
-	case !isValueDecoded:
-		d.decoder.DecodeValue(c.ctx, record)
+	}
+	c.reportDecodeFailure(r, unknown)
+	return matches, nil
+}
+
+// decodeForOutput decodes the parts of c.record, which holds r, that the output shows.
+func (c *consumeCmd) decodeForOutput(r *kgo.Record) error {
+	columns, record := c.question.columns, &c.record
+	showsKey, showsValue := c.decoding.printDecoded, c.decoding.printDecoded
+	if columns != nil {
+		showsKey, showsValue = columns.NeedsKey(), columns.NeedsValue()
+	}
+	if showsKey {
+		c.decodeKey()
+	} else {
+		record.DecodedKey = admin.Decoded{}
+	}
+	if showsValue {
+		c.decodeValue()
+	} else {
+		record.DecodedValue = admin.Decoded{}
+	}
+	for _, err := range []error{record.DecodedValue.Err, record.DecodedKey.Err} {
+		// A row cannot show that a cell is unknown.
+		if columns != nil && err != nil && schema.MayBeDecodable(err) {
+			return annotateRegistryError(fmt.Errorf(
+				"failed to decode %s-%d at offset %d (to use the raw bytes, add --decode=false): %w",
+				r.Topic, r.Partition, r.Offset, err))
+		}
 	}
 	c.reportDecodeFailure(r, cmp.Or(record.DecodedValue.Err, record.DecodedKey.Err))
-	return record, nil
+	return nil
 }
 
 // needsRegistry reports whether a record failed to decode because of the registry rather than its own bytes.

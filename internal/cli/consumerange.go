@@ -148,8 +148,9 @@ func errNoLeader(topic string, p int32) error {
 		p, topic, humanize.Arg(topic, "TOPIC"))
 }
 
-// printRanges prints the records of ranges until --count is reached, and advances c.offsets.
-func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
+// readRanges passes the records of ranges to handle until --count is reached, and advances c.offsets past those that
+// it has handled.
+func (c *consumeCmd) readRanges(ranges []recordreader.Range, handle func([]*kgo.Record) (int, error)) error {
 	if c.remaining == 0 {
 		return nil
 	}
@@ -158,7 +159,7 @@ func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
 			return err
 		}
 		r := ranges[chunk.Index]
-		handled, err := c.printRecords(chunk.Records)
+		handled, err := handle(chunk.Records)
 		if handled > 0 {
 			c.offsets[r.Topic][r.Partition] = chunk.Records[handled-1].Offset + 1
 		}
@@ -166,6 +167,7 @@ func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
 			return err
 		}
 		c.offsets[r.Topic][r.Partition] = chunk.Next
+		c.progress.update()
 
 		isFirstFetch := chunk.Index == 0 && chunk.Next == r.Start
 		switch {
@@ -174,7 +176,7 @@ func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
 			c.reportOpenTransaction(r, chunk.LastStableOffset)
 		default: // The transaction may have ended while earlier records were printed.
 			r.Start = chunk.Next
-			err = c.printRanges([]recordreader.Range{r})
+			err = c.readRanges([]recordreader.Range{r}, handle)
 		}
 		if err != nil || c.remaining == 0 {
 			return err

@@ -129,13 +129,13 @@ func TestConsumeFindsNewLeaders(t *testing.T) {
 		p.Leader = brokers.NodeIDs()[1-slices.Index(brokers.NodeIDs(), p.Leader)]
 		c.topics["orders"].Partitions[id] = p
 	}
-	require.NoError(t, c.printRanges(ranges))
+	require.NoError(t, c.readRanges(ranges, c.printRecords))
 	require.Equal(t, "0\n1\n2\n3\n", out.String())
 
 	var cancel func()
 	c.ctx, cancel = context.WithCancel(t.Context())
 	cancel()
-	require.ErrorIs(t, c.printRanges(ranges), context.Canceled)
+	require.ErrorIs(t, c.readRanges(ranges, c.printRecords), context.Canceled)
 }
 
 func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {

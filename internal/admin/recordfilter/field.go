@@ -17,7 +17,7 @@ import (
 // fieldCondition compares the values at a path with an operand.
 type fieldCondition struct {
 	pathText string
-	path     path
+	path     Path
 	// accepted says whether a value may be less than, equal to and greater than the operand.
 	accepted [3]bool
 

@@ -13,8 +13,8 @@ import (
 // maxPathSteps limits the steps of a path, each of which scans the value again.
 const maxPathSteps = 16
 
-// path selects values in a JSON document.
-type path []step
+// Path selects values in a JSON document. The empty Path selects the document.
+type Path []step
 
 // step selects children of an object or an array.
 type step struct {
@@ -31,8 +31,34 @@ var pathStep = regexp.MustCompile(`^(?:\.([^."\[\]=!<>][^.\[\]=!<>]*)|\.(` + quo
 
 const quotedName = `"(?:[^"\\]|\\.)*"`
 
+// ParsePath parses a path as Conditions.Fields has it, without a comparison.
+func ParsePath(text string) (Path, error) {
+	p, rest, err := parsePath(text)
+	if err == nil && rest != "" {
+		return nil, fmt.Errorf("%s is not part of a path", rest)
+	}
+	return p, err
+}
+
+// Visit calls visit for each value at p, in the order of the document. It does not validate the document.
+func (p Path) Visit(document gjson.Result, visit func(gjson.Result)) {
+	p.contains(document, func(value gjson.Result) bool {
+		visit(value)
+		return false
+	})
+}
+
+// CutWildcards splits p after its last step that selects all children. elements is empty if it has no such step.
+func (p Path) CutWildcards() (elements, rest Path) {
+	n := len(p)
+	for n > 0 && !p[n-1].isAny {
+		n--
+	}
+	return p[:n], p[n:]
+}
+
 // parsePath parses a path in the notation of jq or JSONPath at the start of text, and returns the rest.
-func parsePath(text string) (p path, rest string, err error) {
+func parsePath(text string) (p Path, rest string, err error) {
 	rest = strings.TrimSpace(text)
 	if strings.HasPrefix(rest, "$.") || strings.HasPrefix(rest, "$[") {
 		rest = rest[1:]
@@ -77,7 +103,7 @@ func newStep(name string) step {
 
 // contains reports whether a value at p satisfies accept. It does not validate value, and its memory does not grow
 // with the number of children.
-func (p path) contains(value gjson.Result, accept func(gjson.Result) bool) (found bool) {
+func (p Path) contains(value gjson.Result, accept func(gjson.Result) bool) (found bool) {
 	if len(p) == 0 {
 		return accept(value)
 	}

@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"minikafka/internal/kclient/recordreader"
+)
+
+// progressLine shows the progress of a read on standard error: in place on a terminal, and otherwise in lines.
+// Its methods do nothing on nil.
+type progressLine struct {
+	s          *session
+	text       func() string
+	isTerminal bool
+	printedAt  time.Time
+	isShown    bool
+}
+
+func (s *session) newProgressLine(text func() string) *progressLine {
+	return &progressLine{s: s, text: text, isTerminal: isTerminal(s.stderr), printedAt: time.Now()}
+}
+
+func (p *progressLine) update() {
+	switch {
+	case p == nil:
+		return
+	case p.isTerminal && time.Since(p.printedAt) >= time.Second:
+		// With the cursor at the start, a warning overwrites the line.
+		_, _ = fmt.Fprintf(p.s.stderr, "\x1b[K%s\r", p.text())
+		p.isShown = true
+	case time.Since(p.printedAt) >= progressLineInterval:
+		p.s.printAsyncNotice("%s", p.text())
+	default:
+		return
+	}
+	p.printedAt = time.Now()
+}
+
+func (p *progressLine) clear() {
+	if p != nil && p.isShown {
+		_, _ = fmt.Fprint(p.s.stderr, "\x1b[K")
+	}
+}
+
+// percentRead returns the share of the offsets of ranges that readRanges has passed.
+func (c *consumeCmd) percentRead(ranges []recordreader.Range) int64 {
+	var read, total int64
+	for _, r := range ranges {
+		read += c.offsets[r.Topic][r.Partition] - r.Start
+		total += max(0, r.End-r.Start)
+	}
+	return 100 * read / max(1, total)
+}
