@@ -142,7 +142,8 @@ func (p *parser) parseSegment(ctx context.Context) error {
 			p.state = ""
 			err = p.parseLegacyMessage(ctx, raw)
 		} else if err = p.selectBatch(ctx, raw, aborted); err != nil && ctx.Err() == nil {
-			err = &BatchError{Next: next, MaxTimestamp: protocol.Batch(raw).MaxTimestamp(), Err: err}
+			batch := protocol.Batch(raw)
+			err = &BatchError{First: batch.BaseOffset(), Next: next, MaxTimestamp: batch.MaxTimestamp(), Err: err}
 		}
 		if err != nil {
 			return err

@@ -2,6 +2,7 @@ package recordreader
 
 import (
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"slices"
 	"testing"
@@ -27,8 +28,10 @@ func buildBatch(t *testing.T, offset int64, codec protocol.Codec, count int, val
 }
 
 // parse returns the offsets of each chunk that has records.
-func parse(t *testing.T, s segment) (chunks [][]int64, err error) {
-	p := newParser(&Reader{ReadCommitted: true}, []Range{{Topic: "orders"}})
+func parse(t *testing.T, s segment) (chunks [][]int64, err error) { return parseWithin(t, s, Limits{}) }
+
+func parseWithin(t *testing.T, s segment, limits Limits) (chunks [][]int64, err error) {
+	p := newParser(&Reader{ReadCommitted: true, Limits: limits}, []Range{{Topic: "orders"}})
 	segments := make(chan segment, 1)
 	segments <- s
 	close(segments)
@@ -68,6 +71,27 @@ func TestParserYieldsRecordsBeforeCorruptBatch(t *testing.T) {
 	chunks, err := parse(t, segment{to: 3, batches: batches})
 	require.EqualError(t, err, "failed to read orders-0 at offset 2: the checksum of the batch does not match")
 	require.Equal(t, [][]int64{{0, 1}}, chunks)
+}
+
+func TestLimitsRejectLargeBatchesAndManyHeaders(t *testing.T) {
+	limits := Limits{BatchBytes: 10_000}
+	for codec := protocol.CodecGzip; codec <= protocol.CodecZstd; codec++ {
+		batches := slices.Concat(
+			buildBatch(t, 0, codec, 2, make([]byte, 4000)), buildBatch(t, 2, codec, 3, make([]byte, 4000)))
+		chunks, err := parseWithin(t, segment{to: 5, batches: batches}, limits)
+		require.Equal(t, [][]int64{{0, 1}}, chunks, codec)
+		require.ErrorIs(t, err, protocol.ErrTooLarge, codec)
+		batch, _ := errors.AsType[*BatchError](err)
+		require.Equal(t, []int64{2, 5}, []int64{batch.First, batch.Next}, codec)
+	}
+
+	var b protocol.Builder
+	b.Reset(protocol.NoProducer())
+	b.Append(1, nil, nil, make([]protocol.RecordHeader, 1000))
+	batch, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	_, err = parseWithin(t, segment{to: 1, batches: batch}, limits)
+	require.ErrorIs(t, err, protocol.ErrTooLarge)
 }
 
 func TestLegacyMessagesAreRead(t *testing.T) {
@@ -111,7 +135,7 @@ func TestEmptyResponseEndsRangeOnlyIfNoRecordCanRemain(t *testing.T) {
 			require.ErrorContains(t, err, c.err, name)
 		}
 		cursor := f.cursors[0]
-		require.EqualValues(t, 5, cursor.Start, name)
+		require.Equal(t, c.isDone && !c.isBlocked, cursor.Start != 5, name)
 		require.Equal(t, c.isDone, cursor.Start >= cursor.End, name)
 		require.Equal(t, c.isBlocked, len(cursor.fetched) > 0 && cursor.fetched[0].isBlocked, name)
 	}

@@ -61,7 +61,7 @@ type Limits struct {
 
 // BatchError is the cause of a failed Read if a batch is corrupt or too large. The batches after it may be readable.
 type BatchError struct {
-	Next         int64 // The offset that follows the batch.
+	First, Next  int64 // The first offset of the batch, and the one that follows it.
 	MaxTimestamp int64
 	Err          error
 }
