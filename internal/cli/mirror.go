@@ -338,12 +338,22 @@ func mirrorToggleCommand(
 func mirrorDeleteCommand() *cobra.Command {
 	cmd := mirrorNameCommand("delete", "Delete a mirror whose topics are stopped; the topics remain",
 		"minikafka mirror delete dr --dry-run\nminikafka mirror delete dr")
+	withGuard(cmd, admin.Deletion)
 	return withMirrorAdmin(withDryRun(cmd), func(s *session, a *mirror.Admin, args []string) error {
-		result, err := a.Delete(s.ctx, args[0], s.DryRun)
+		mustAsk := s.guard.asksAboutDeletion() && !a.Consent.DataLoss
+		result, err := a.Delete(s.ctx, args[0], s.DryRun || mustAsk)
 		if err != nil {
 			return err
 		}
 		kept := humanize.Count(len(result.Topics), "topic")
+		if mustAsk { // withMirrorAdmin asks about the effects, if there are any, and then repeats the command.
+			refusal := &admin.RefusedError{}
+			if len(result.Topics) > 0 {
+				refusal.Effects = admin.Effectf(admin.Deletion, "deleting mirror %s prevents a failback of %s, which "+
+					"recovers the records that were not copied", humanize.Name(result.Name), kept)
+			}
+			return refusal
+		}
 		s.printDryRun("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.",
 			result.Name, kept)
 		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s. A failback is no longer possible; "+
