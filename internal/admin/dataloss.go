@@ -159,16 +159,8 @@ func (c *Cluster) GuardReplicationFactor(ctx context.Context, topic string, fact
 	if !c.guards(ctx, topic) {
 		return nil
 	}
-	t, err := c.FindTopic(ctx, topic)
-	if err != nil {
-		return err
-	}
-	highest := 0
-	for _, p := range t.Partitions {
-		highest = max(highest, len(p.Replicas))
-	}
-	if reason := ReplicationFactorDataLoss(fmt.Sprint(highest), highest, factor); reason != "" {
-		return needsForceError(describeInternalTopic(topic) + "; " + reason)
+	if effects := c.ReplicationFactorEffects(ctx, topic, factor); len(effects) > 0 {
+		return needsForceError(describeInternalTopic(topic) + "; " + effects[0].Message)
 	}
 	return nil
 }

@@ -147,6 +147,22 @@ func (c *Cluster) ReplicationFactorEffects(ctx context.Context, topic string, fa
 		highest, factor, humanize.Name(topic))
 }
 
+// GrowthEffects returns the DataLoss effect of adding partitions to a topic. Compaction works within a partition, so
+// neither a new value nor a tombstone replaces the value that a key has left behind.
+func (c *Cluster) GrowthEffects(ctx context.Context, topic string) Effects {
+	configs, err := c.topicConfigs(ctx, topic)
+	mayCompact := err != nil || hasPolicy(normalizeValue(configValue(configs, cleanupPolicyKey)), "compact")
+	if !mayCompact || c.TopicRecordCounts(ctx, topic)[topic] == 0 {
+		return nil
+	}
+	if err != nil {
+		return Effectf(DataLoss, "adding partitions moves keys of topic %s, which may be compacted, as its configs "+
+			"cannot be read (%s)", humanize.Name(topic), ErrorMessage(err))
+	}
+	return Effectf(DataLoss, "adding partitions moves keys of compacted topic %s, so readers can miss their updates "+
+		"and deletions", humanize.Name(topic))
+}
+
 // UncleanElectionEffects returns a Deletion if a topic, or any topic if it is empty, may have an offline partition.
 func (c *Cluster) UncleanElectionEffects(ctx context.Context, topic string) Effects {
 	all, err := c.TopicSummaries(ctx, topic, true)

@@ -258,13 +258,17 @@ func topicAlterCommand() *cobra.Command {
 // replication factor that the caller sets next, or 0. A guard that rejects one change prevents all.
 // effective is the part of configs that the output describes.
 func (s *session) alterTopic(topic string, configs, effective admin.ConfigChange, partitions, replicas int) error {
-	if _, err := s.lookupTopic(topic); err != nil {
+	t, err := s.lookupTopic(topic)
+	if err != nil {
 		return err
 	}
 	if err := admin.GuardPartitionCount(topic); err != nil && partitions > 0 {
 		return err
 	}
 	effects := s.TopicConfigEffects(s.ctx, topic, configs)
+	if partitions > len(t.Partitions) {
+		effects = append(effects, s.GrowthEffects(s.ctx, topic)...)
+	}
 	if replicas > 0 {
 		if err := s.GuardReplicationFactor(s.ctx, topic, replicas); err != nil {
 			return err

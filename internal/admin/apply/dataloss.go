@@ -8,7 +8,7 @@ import (
 	"minikafka/internal/admin"
 )
 
-// markDataLoss sets DataLoss of the changed configs and the deleted topics, from the records that the cluster holds.
+// markDataLoss sets DataLoss of the changed configs and of the deleted and grown topics, from the cluster's records.
 func (p *plan) markDataLoss(ctx context.Context, cluster *admin.Cluster) error {
 	var deleted []string
 	for _, c := range p.changes {
@@ -20,6 +20,11 @@ func (p *plan) markDataLoss(ctx context.Context, cluster *admin.Cluster) error {
 	for _, c := range p.changes {
 		if count, exists := records[c.Name]; exists && c.step == stepDeleteTopics {
 			c.DataLoss = admin.TopicDeletionLoss(c.Name, count)
+		}
+		if c.step == stepAddPartitions {
+			for _, effect := range cluster.GrowthEffects(ctx, c.Name) {
+				c.DataLoss = effect.Message
+			}
 		}
 	}
 	updates := slices.DeleteFunc(slices.Clone(p.changes), func(c *Change) bool {
