@@ -12,6 +12,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
 )
 
@@ -257,7 +258,15 @@ func (h *Handlers) describeBroker(values *config.Values, name string) ([]config.
 		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) +
 			" or empty string, but received " + name)
 	}
-	return values.DescribeBroker(), nil
+	entries := values.DescribeBroker()
+	// Apache Kafka hides this value, like that of every config of a plugin. Admin tools need it to tell whether a
+	// change of the ACLs opens a resource.
+	isDefaultAccess := func(e config.Entry) bool { return e.Name == config.AllowEveryoneIfNoACLFound }
+	if i := slices.IndexFunc(entries, isDefaultAccess); i >= 0 {
+		entries[i].Sensitive = false
+		entries[i].Value = new(strconv.FormatBool(security.AllowsEveryoneIfNoACL(values)))
+	}
+	return entries, nil
 }
 
 func parseBrokerID(name string) (int32, error) {

@@ -241,7 +241,6 @@ func interBrokerCaller(v *config.Values) (c apply.Caller) {
 	}
 	c.IsBroker = true
 	c.SuperUser = c.Principal != "" && slices.Contains(c.SuperUsers, c.Principal)
-	allowEveryone, _ := v.Static(config.AllowEveryoneIfNoACLFound)
-	c.DenyByDefault = !strings.EqualFold(strings.TrimSpace(allowEveryone), "true")
+	c.DenyByDefault = !security.AllowsEveryoneIfNoACL(v)
 	return c
 }

@@ -3,14 +3,9 @@ package admin
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/config"
-	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -39,26 +34,13 @@ func (c *Cluster) ACLDeletionEffects(ctx context.Context, acls ...ACL) (effects 
 	remaining := slices.DeleteFunc(slices.Clone(all), func(acl ACL) bool { return slices.Contains(acls, acl) })
 	// Reading the brokers' configs needs another permission, so it is avoided where they do not matter.
 	mayAllowEveryone := slices.ContainsFunc(acls, func(acl ACL) bool { return isLastACL(acl, remaining) }) &&
-		c.mayAllowEveryone(ctx)
+		c.defaultAccess(ctx).MayBeOpen()
 	for _, acl := range acls {
 		if reason := ACLDeletionAccess(acl, remaining, mayAllowEveryone); reason != "" && slices.Contains(all, acl) {
 			effects = append(effects, Effectf(WiderAccess, "ACL %s: %s", FormatACL(acl), reason)...)
 		}
 	}
 	return effects
-}
-
-// mayAllowEveryone reports whether a broker sets allow.everyone.if.no.acl.found, whose value it hides, or cannot be
-// described.
-func (c *Cluster) mayAllowEveryone(ctx context.Context) bool {
-	m, err := c.BrokerMetadata(ctx)
-	isSet, _ := kclient.EachBroker(ctx, c.raw, m.Brokers.NodeIDs(), nodeTimeout,
-		func(ctx context.Context, id int32, broker kmsg.Requestor) (bool, error) {
-			r, err := kclient.DescribeResource(ctx, broker, kclient.ConfigQuery{Resource: kclient.BrokerResource(id)})
-			_, isSet := r.Values()[config.AllowEveryoneIfNoACLFound]
-			return isSet, err
-		})
-	return err != nil || len(isSet) == 0 || slices.Contains(slices.Collect(maps.Values(isSet)), true)
 }
 
 // ACLDeletionAccess explains how deleting an ACL grants access if the other ACLs remain, or returns "".

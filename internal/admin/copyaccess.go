@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/config"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -19,8 +18,7 @@ const maxExposedNames = 5
 type Access struct {
 	ACLs          []ACL
 	HasAuthorizer bool
-	// DeniesByDefault is true if a topic without ACLs is known to be closed.
-	DeniesByDefault bool
+	Default       DefaultAccess
 	// IsHidden is true if the cluster has an authorizer, and the principal may not list the ACLs.
 	IsHidden bool
 }
@@ -36,19 +34,16 @@ func (c *Cluster) ReadAccess(ctx context.Context) (Access, error) {
 	case err != nil:
 		return Access{}, err
 	}
-	// A broker shows only that the config is set. One that shows no configs is assumed to have Kafka's default.
-	configs, err := c.anyBrokerConfigs(ctx)
-	if err != nil && !IsAuthorizationError(err) {
-		return Access{}, err
-	}
-	isSet := slices.ContainsFunc(configs, func(c Config) bool { return c.Name == config.AllowEveryoneIfNoACLFound })
-	return Access{ACLs: acls, HasAuthorizer: true, DeniesByDefault: !isSet}, nil
+	return Access{ACLs: acls, HasAuthorizer: true, Default: c.defaultAccess(ctx)}, nil
 }
 
-// isOpen reports whether everyone may be able to read a topic.
-func (a Access) isOpen(topic string) bool {
+// isOpen reports whether everyone is known to be able to read a topic.
+func (a Access) isOpen(topic string) bool { return a.Default == OpenByDefault && a.mayBeOpen(topic) }
+
+// mayBeOpen is like isOpen, but counts an unknown default as open.
+func (a Access) mayBeOpen(topic string) bool {
 	hasACL := slices.ContainsFunc(a.ACLs, func(acl ACL) bool { return acl.MatchesResource("topic", topic) })
-	return !a.IsHidden && !a.DeniesByDefault && !hasACL
+	return !a.IsHidden && a.Default.MayBeOpen() && !hasACL
 }
 
 // readRules returns the ACLs with a permission type that decide who reads a topic.
@@ -101,7 +96,7 @@ func findExposures(source, destination Access, c TopicCopy) (found []string) {
 	denies, allows := source.readRules("deny", c.Source), destination.readRules("allow", c.Copy)
 	losesAuthorizer := source.HasAuthorizer && !destination.HasAuthorizer
 	switch {
-	case losesAuthorizer, destination.isOpen(c.Copy) && !source.isOpen(c.Source):
+	case losesAuthorizer, destination.mayBeOpen(c.Copy) && !source.isOpen(c.Source):
 		return []string{"may be open to everyone, because no ACL protects it as in the source"}
 	case source.IsHidden && (destination.IsHidden || len(allows) > 0), destination.IsHidden && len(denies) > 0:
 		return []string{"may lack a Deny ACL of the source, and comparing them needs the Describe ACL on the cluster"}

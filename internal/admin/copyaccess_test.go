@@ -9,7 +9,7 @@ import (
 
 // closedAccess returns a cluster that denies by default, with ACLs such as "allow bob read orders*".
 func closedAccess(rules ...string) Access {
-	a := Access{HasAuthorizer: true, DeniesByDefault: true}
+	a := Access{HasAuthorizer: true, Default: ClosedByDefault}
 	for _, rule := range rules {
 		f := strings.Fields(rule)
 		acl := ACL{"User:" + f[1], f[0], f[2], "topic", f[3], "literal", "*"}
@@ -28,6 +28,7 @@ func TestCopyAccessEffectsNameOnlyWiderAccess(t *testing.T) {
 	prefixDenial := closedAccess("allow bob read *", "deny bob all pay*")
 	public := closedAccess("allow hr read pay", "allow * read public*")
 	openByDefault := Access{HasAuthorizer: true, ACLs: closedAccess("allow hr read pay").ACLs}
+	noACLs := func(d DefaultAccess) Access { return Access{HasAuthorizer: true, Default: d} }
 	for name, c := range map[string]struct {
 		source, destination Access
 		copy, want          string
@@ -38,6 +39,9 @@ func TestCopyAccessEffectsNameOnlyWiderAccess(t *testing.T) {
 		"hidden source, open copy":     {hidden, open, "pay", everyone},
 		"source that may be open":      {openByDefault, open, "pay", everyone},
 		"name without ACLs":            {openByDefault, openByDefault, "pay-old", everyone},
+		"both open by default":         {noACLs(OpenByDefault), noACLs(OpenByDefault), "pay", ""},
+		"unknown default of source":    {noACLs(UnknownByDefault), noACLs(OpenByDefault), "pay", everyone},
+		"unknown default of copy":      {closedAccess(), noACLs(UnknownByDefault), "pay", everyone},
 		"same name":                    {denial, denial, "pay", ""},
 		"renamed past a Deny":          {denial, denial, "pay-old", denied},
 		"renamed within a Deny":        {prefixDenial, prefixDenial, "pay-old", ""},

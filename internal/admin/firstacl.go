@@ -21,7 +21,7 @@ func (c *Cluster) ResourcesClosedBy(ctx context.Context, acls ...ACL) (resources
 			resources = append(resources, resource)
 		}
 	}
-	if err != nil || len(resources) == 0 || !c.mayAllowEveryone(ctx) {
+	if err != nil || len(resources) == 0 || !c.defaultAccess(ctx).MayBeOpen() {
 		return nil
 	}
 	return resources

@@ -76,7 +76,7 @@ func (c *Cluster) PlanUserDeletion(ctx context.Context, name string) (*UserDelet
 	}
 	d := &UserDeletion{User: user, KeptACLs: []ACL{}}
 	d.ACLs = slices.DeleteFunc(acls, func(acl ACL) bool { return acl.PermissionType != "allow" })
-	if len(d.ACLs) == 0 || !c.mayAllowEveryone(ctx) {
+	if len(d.ACLs) == 0 || !c.defaultAccess(ctx).MayBeOpen() {
 		return d, nil
 	}
 	remaining, err := c.ACLs(ctx)

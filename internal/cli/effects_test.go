@@ -44,6 +44,7 @@ func TestSideEffectsAreRefusedOrAskedAbout(t *testing.T) {
 		"acl allow bob read --topic *", "acl deny bob read --topic orders")
 	s.awaitOutput("acl list bob", "deny")
 	file := s.writeFile("version: 1\ntopics: {orders: {config: {retention.ms: 30}}}\n")
+	growth := s.writeFile("version: 1\ntopics: {table: {partitions: 2, config: {cleanup.policy: compact}}}\n")
 	before := s.run("", "export")
 	const loses, opens = "--allow-data-loss", "--allow-wider-access"
 	for _, c := range []struct{ line, effect, flag string }{
@@ -54,6 +55,8 @@ func TestSideEffectsAreRefusedOrAskedAbout(t *testing.T) {
 		{"topic alter table -c cleanup.policy=delete", "deletes up to 1 record of topic table", loses},
 		{"topic alter table --unset cleanup.policy", "resetting cleanup.policy from compact to delete", loses},
 		{"topic alter table -c delete.retention.ms=1", "deletes up to 1 record of topic table", loses},
+		{"topic alter table -p 2", "moves keys of compacted topic table", loses},
+		{"apply -f " + growth, "moves keys of compacted topic table", loses},
 		{"topic alter orders -c flush.messages=1000", "lets a power failure lose acknowledged records", loses},
 		{"config set log.retention.ms=30", "deletes up to 3 records of topic orders", loses},
 		{"config set log.retention.ms=30 --broker 1", "deletes up to 3 records of topic orders", loses},
@@ -125,6 +128,16 @@ func TestUnreadableStateCountsAsLoss(t *testing.T) {
 	require.Contains(t, asAlice("config set log.retention.ms=6d"),
 		"can delete records of topic secret, whose contents cannot be read; this requires --allow-data-loss")
 	require.Contains(t, asAlice("config set log.retention.ms=8d"), "Changed")
+}
+
+func TestClusterThatDeniesByDefaultExplicitlyRevokesWithoutConsent(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, standardAuthorizer, "super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=false")
+	s.prepare("acl allow bob read --topic orders", "acl allow bob read --topic shop.orders")
+	s.awaitOutput("acl list bob", `(?s)allow.*allow`)
+	pruning := s.writeFile("version: 1\nscope: {prefixes: [shop.]}\ntopics: {shop.kept: {}}\nacls: []\n...\n")
+	s.prepare("acl delete bob --topic orders", "apply --prune -f "+pruning)
+	s.awaitOutput("acl list bob -o json", `^\[\]`)
 }
 
 func TestDeletionsAskOnlyOnTerminal(t *testing.T) {
@@ -216,6 +229,7 @@ func TestRoutineDayMeetsNoRefusalAndNoQuestion(t *testing.T) {
 		"topic alter orders -c min.compaction.lag.ms=0 -c delete.retention.ms=1", "topic alter orders -p 2",
 		"topic alter orders -c min.insync.replicas=1 -c unclean.leader.election.enable=true",
 		"topic alter table -c retention.ms=1", "topic alter empty -c retention.ms=1 -c cleanup.policy=compact,delete",
+		"topic alter empty -p 2",
 		"config set log.retention.ms=14d", "config set log.retention.ms=1d log.retention.bytes=1GB",
 		"config unset log.retention.ms log.retention.bytes", "config set message.max.bytes=10MB",
 		"topic purge empty", "topic trim orders --before @7d", "topic delete unused",

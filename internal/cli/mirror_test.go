@@ -168,6 +168,19 @@ func (w interruptingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+func TestMirrorKeepsClosedTopicFromClusterThatAllowsEveryone(t *testing.T) {
+	t.Parallel()
+	start := func(allowsEveryone string) testCLI {
+		return startBrokerAndCLI(t, standardAuthorizer, "super.users=User:ANONYMOUS",
+			"allow.everyone.if.no.acl.found="+allowsEveryone)
+	}
+	closed, open, s := start("false"), start("true"), start("true")
+	closed.prepare("topic create salaries")
+	open.prepare("topic create orders")
+	require.Regexp(t, "salaries.*open to everyone(?s:.*)status 1", s.runLine("mirror create hr --from "+closed.broker))
+	s.prepare("mirror create shop --from " + open.broker)
+}
+
 func TestFailoverKeepsExpiredRecordsOfDeletedSource(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, "log.initial.task.delay.ms=3600000")
@@ -190,4 +203,8 @@ func TestFailoverKeepsExpiredRecordsOfDeletedSource(t *testing.T) {
 	require.NotContains(t, s.runLine("topic alter expired -c retention.ms=-1"), "status")
 	require.Contains(t, s.runLine("mirror failover dr"), "Failed over 3 topics")
 	require.Equal(t, "tea\n", s.runLine("consume expired -o value"))
+
+	declined := s.runOnTerminal("n\n", "mirror", "delete", "dr")
+	require.Regexp(t, `(?s)failback of 3 topics.*Continue\? .*canceled`, declined)
+	require.Contains(t, s.runOnTerminal("y\n", "mirror", "delete", "dr"), "Deleted mirror dr")
 }

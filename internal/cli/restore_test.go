@@ -163,6 +163,18 @@ func TestRestoreOfSingleTopicsKeepsTheirDenials(t *testing.T) {
 	require.Contains(t, open.runLine(restore+"salaries --allow-wider-access"), "Restored 1 topic")
 }
 
+func TestRestoreKeepsTopicWithoutACLsFromClusterWithoutAuthorizer(t *testing.T) {
+	t.Parallel()
+	s, open := startBrokerAndCLI(t, standardAuthorizer, "super.users=User:ANONYMOUS"), startBrokerAndCLI(t)
+	url := " --url " + t.TempDir()
+	s.prepare("produce salaries secret", "acl allow bob read --topic orders")
+	s.awaitOutput("acl list bob", "allow")
+	s.prepare("backup create" + url)
+	for _, name := range []string{"", " --as copy"} {
+		require.Regexp(t, "open to everyone(?s:.*)status 1", open.runLine("backup restore 1 --topic salaries"+name+url))
+	}
+}
+
 func TestInterruptedRestoreNamesIncompleteTopicsAndResumes(t *testing.T) {
 	t.Parallel()
 	s, url := startBrokerAndCLI(t), " --url "+t.TempDir()

@@ -62,7 +62,11 @@ func TestNextUserOfANameInheritsNoACLSilently(t *testing.T) {
 
 func TestFirstACLOfOpenResourceSaysThatItClosesIt(t *testing.T) {
 	t.Parallel()
-	for property, isOpen := range map[string]bool{"allow.everyone.if.no.acl.found=true": true, "num.partitions=1": false} {
+	for property, isOpen := range map[string]bool{
+		"allow.everyone.if.no.acl.found=true":  true,
+		"allow.everyone.if.no.acl.found=false": false,
+		"num.partitions=1":                     false,
+	} {
 		b := startBroker(t, "super.users=User:ANONYMOUS", property,
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 		s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())

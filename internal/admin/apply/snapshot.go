@@ -61,7 +61,7 @@ type snapshot struct {
 	hasRegistry bool
 	// hasStateTopic is true if the balancer's state topic is visible to the caller and has a leader.
 	hasStateTopic bool
-	// mayAllowEveryone is true if a broker sets allow.everyone.if.no.acl.found. Its value is hidden.
+	// mayAllowEveryone is true if a broker's allow.everyone.if.no.acl.found is true or hidden.
 	mayAllowEveryone bool
 	mayAlterCluster  bool
 	// brokersMayUseSCRAM is true unless nodes are known to authenticate to each other without SCRAM.
@@ -430,8 +430,8 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 		if c.Value != nil && r.kind == Brokers {
 			s.effective[r][c.Name] = value
 		}
-		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound
 	}
+	s.mayAllowEveryone = s.mayAllowEveryone || admin.DefaultAccessOf(configs).MayBeOpen()
 }
 
 func (r *snapshotReader) readACLs(ctx context.Context) error {

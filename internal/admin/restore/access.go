@@ -29,6 +29,7 @@ func (p *Plan) checkAccess(ctx context.Context) error {
 			source = current
 			source.ACLs = slices.Concat(current.ACLs, p.contents.ACLs)
 		}
+		source.HasAuthorizer = source.HasAuthorizer || len(p.contents.ACLs) > 0
 		p.Effects = admin.CopyAccessEffects(source, current, copies)
 		return err
 	})

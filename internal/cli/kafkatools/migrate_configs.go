@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/admin"
 )
 
 // comparedBrokerConfigs returns the configs that control which records a broker accepts and how
@@ -77,7 +78,7 @@ type brokerConfigs struct {
 	values map[string]string
 	// setsFlushMessages is true if the value of log.flush.interval.messages is not a default.
 	setsFlushMessages bool
-	// mayAllowEveryone is true if allow.everyone.if.no.acl.found is set. Its value is hidden.
+	// mayAllowEveryone is true if allow.everyone.if.no.acl.found is true or hidden.
 	mayAllowEveryone bool
 }
 
@@ -87,11 +88,11 @@ func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
 	if err != nil {
 		return s, err
 	}
+	s.mayAllowEveryone = admin.DefaultAccessOf(resources[0].Configs).MayBeOpen()
 	for _, c := range resources[0].Configs {
 		if c.Value != nil {
 			s.values[c.Name] = *c.Value
 		}
-		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound
 		if c.Name == config.FlushMessages.Name() {
 			s.setsFlushMessages = c.Source != kmsg.ConfigSourceDefaultConfig
 		}

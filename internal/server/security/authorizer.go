@@ -27,6 +27,12 @@ type Authorizer struct {
 	acls atomic.Pointer[ACLIndex]
 }
 
+// AllowsEveryoneIfNoACL returns the value of allow.everyone.if.no.acl.found.
+func AllowsEveryoneIfNoACL(v *config.Values) bool {
+	value, _ := v.Static(config.AllowEveryoneIfNoACLFound)
+	return strings.EqualFold(strings.TrimSpace(value), "true")
+}
+
 // NewAuthorizer returns the configured authorizer, or nil if authorization is disabled. It fails on
 // an unsupported class or a malformed super.users.
 func NewAuthorizer(v *config.Values) (*Authorizer, error) {
@@ -38,9 +44,7 @@ func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 		return nil, fmt.Errorf("authorizer.class.name=%s: custom classes are not supported. Use %s, or remove the config to disable authorization",
 			class, StandardAuthorizer)
 	}
-	a := &Authorizer{superUsers: map[string]bool{}}
-	everyone, _ := v.Static(config.AllowEveryoneIfNoACLFound)
-	a.allowIfNoACL = strings.EqualFold(strings.TrimSpace(everyone), "true")
+	a := &Authorizer{superUsers: map[string]bool{}, allowIfNoACL: AllowsEveryoneIfNoACL(v)}
 	users, _ := v.Static(config.SuperUsers)
 	for user := range strings.SplitSeq(users, ";") {
 		user = strings.TrimSpace(user)
