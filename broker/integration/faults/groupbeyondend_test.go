@@ -35,7 +35,7 @@ func startGroupEndTest(t *testing.T) *groupEndTest {
 	t.Parallel()
 	s := &groupEndTest{t: t}
 	s.Cluster = testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1, "min.insync.replicas=1",
-		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", testcluster.NotDurable)
 	s.client = testclient.ForCluster(t, s.Cluster, kgo.DisableIdempotentWrite())
 	testclient.CreateTopic(t, s.client, "t", 1)
 	testclient.ProduceRange(t, s.client, "t", 0, 10)
