@@ -326,7 +326,15 @@ func (s *session) withOutcome(err error, outcome string) error {
 func (c *consumeCmd) loadTopics() (err error) {
 	c.topics = kadm.TopicDetails{}
 	if !c.regex {
+		var listed kadm.TopicDetails
+		if len(c.names) > 1 {
+			listed, _ = c.ListTopics(c.ctx, c.names...) // awaitTopic explains a failure.
+		}
 		for _, name := range c.names {
+			if t, ok := listed[name]; ok && t.Err == nil {
+				c.topics[name] = t
+				continue
+			}
 			c.topics[name], err = c.awaitTopic(name)
 			if err != nil {
 				return err
@@ -566,6 +574,9 @@ func (c *consumeCmd) printPolledRecords(client *kgo.Client) error {
 			return c.signalResult()
 		}
 		for _, e := range fetches.Errors() {
+			if errors.Is(e.Err, kclient.ErrExpansionLimit) {
+				continue
+			}
 			// The client joins again after an eviction, such as that of a host that has slept.
 			if !kclient.IsLogTruncation(e.Err) && !errors.Is(e.Err, kerr.UnknownMemberID) {
 				return e.Err

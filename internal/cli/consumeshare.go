@@ -98,7 +98,9 @@ func (c *consumeCmd) consumeAsShareMember() error {
 			}
 		}),
 	}
-	if c.share.status != kgo.AckRelease { // Released records return in the next response, so one must hold them all.
+	if c.share.status == kgo.AckRelease {
+		opts = append(opts, kclient.CapDecompression()...)
+	} else {
 		opts = append(opts, kclient.LimitDecompression()...)
 	}
 	client, err := c.newClient(opts...)
@@ -127,7 +129,13 @@ func (c *consumeCmd) consumeAsShareMember() error {
 				humanize.Name(c.share.group)+" delivers them again")
 		}
 		client.MarkAcks(c.share.status)
-		if err := cmp.Or(c.flushShareAcks(client, ackErrs), fetches.Err()); err != nil {
+		err = c.flushShareAcks(client, ackErrs)
+		for _, e := range fetches.Errors() {
+			if !errors.Is(e.Err, kclient.ErrExpansionLimit) { // Those records return in a smaller response.
+				err = cmp.Or(err, e.Err)
+			}
+		}
+		if err != nil {
 			return fmt.Errorf("share group %s: %w", humanize.Name(c.share.group), err)
 		}
 	}

@@ -13,8 +13,9 @@ import (
 
 func TestLimitDecompressionSplitsResponseAndSkipsNothing(t *testing.T) {
 	t.Parallel()
-	const partitions, perPartition, valueBytes = 3, 4, 8 << 20
-	b := startBroker(t)
+	// The limit falls within the first partition, and before the second.
+	const partitions, perPartition, valueBytes = 2, 5, 8 << 20
+	b := startBroker(t, "group.initial.rebalance.delay.ms=0")
 	b.CreateTopic("large", partitions)
 	producer := b.NewClient(kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(2*valueBytes))
@@ -30,7 +31,7 @@ func TestLimitDecompressionSplitsResponseAndSkipsNothing(t *testing.T) {
 	next := map[int32]int64{}
 	for remaining := partitions * perPartition; remaining > 0; {
 		fetches := consumer.PollFetches(ctx)
-		require.NoError(t, fetches.Err())
+		fetches.EachError(func(_ string, _ int32, err error) { require.ErrorIs(t, err, kclient.ErrExpansionLimit) })
 		require.LessOrEqual(t, fetches.NumRecords()*valueBytes, 32<<20)
 		for _, r := range fetches.Records() {
 			require.Equal(t, next[r.Partition], r.Offset)
@@ -38,6 +39,8 @@ func TestLimitDecompressionSplitsResponseAndSkipsNothing(t *testing.T) {
 			remaining--
 		}
 	}
+	printed := newTestCLI(t, b.Addr).run("", "consume", "large", "-g", "g", "--follow", "-n", "10", "-f", "%o")
+	require.ElementsMatch(t, []byte("0123401234"), []byte(printed))
 }
 
 func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testing.T) {
@@ -70,4 +73,19 @@ func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testi
 			remaining--
 		}
 	}
+}
+
+func TestShareMemberPrintsEachRecordOfResponseThatExpandsTooMuch(t *testing.T) {
+	t.Parallel()
+	const records, valueBytes = 10, 8 << 20
+	b := startBroker(t, "share.coordinator.state.topic.num.partitions=1")
+	b.CreateTopic("large", 1)
+	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(2*valueBytes))
+	for range records {
+		record := &kgo.Record{Topic: "large", Value: make([]byte, valueBytes)}
+		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
+	}
+	s := newTestCLI(t, b.Addr)
+	require.Equal(t, "0123456789",
+		s.run("", "consume", "large", "--share-group", "g", "--from-beginning", "-n", "10", "-f", "%o"))
 }

@@ -1,11 +1,10 @@
 package kclient
 
 import (
-	"fmt"
+	"errors"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -17,31 +16,42 @@ const (
 	targetExpandedBytes = 12 << 20
 	// maxExpandedBytes is the memory of a response's records after which no further batch is decompressed.
 	maxExpandedBytes = 32 << 20
+	// maxShareExpandedBytes applies to a share group instead, where the rest loses a delivery attempt.
+	maxShareExpandedBytes = 2 * maxExpandedBytes
 	// recordOverheadBytes approximates the size of a kgo.Record.
 	recordOverheadBytes = 200
 )
 
-// errExpansionLimit is retriable, so the client does not report it, and fetches the partition again after a delay.
-var errExpansionLimit = fmt.Errorf("the batches of the response are too large: %w", kerr.RequestTimedOut)
+// ErrExpansionLimit is a partition's error in a poll if some of its batches were not decompressed. The caller handles
+// the records and ignores the error: a consumer fetches the rest again, and a member of a share group releases it.
+//
+// It must not be retriable. The client would then drop the partition's decoded records, but advance past them.
+var ErrExpansionLimit = errors.New("the batches of the response are too large")
 
 // LimitDecompression returns the options with which a consumer fetches less if its records are highly compressed.
-// If a response still expands too much, it fetches the rest again. The options are for one client.
-//
-// A member of a share group decompresses each response in full, because the rest would lose a delivery attempt.
+// If a response still expands too much, a poll has ErrExpansionLimit. The options are for one client.
 func LimitDecompression() []kgo.Opt {
 	d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), fetchBytes: firstFetchBytes}
 	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d), kgo.FetchMaxBytes(firstFetchBytes)}
 }
 
+// CapDecompression is like LimitDecompression, but keeps the size of the responses. It is for a member of a share
+// group that releases its records: they return in the next response, so it never sees more than one holds.
+func CapDecompression() []kgo.Opt {
+	d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), hasFixedFetchBytes: true}
+	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d)}
+}
+
 type limitedDecompressor struct {
 	kgo.Decompressor
-	client *kgo.Client
+	client             *kgo.Client
+	hasFixedFetchBytes bool
 
 	mu         sync.Mutex
 	fetchBytes int64
 	// These describe the last response, as far as it has been decoded.
 	storedBytes, expandedBytes int64
-	canFetchAgain              bool
+	isShareFetch               bool
 }
 
 // OnNewClient implements kgo.HookNewClient.
@@ -55,16 +65,19 @@ func (d *limitedDecompressor) OnBrokerRead(_ kgo.BrokerMetadata, key int16, size
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.storedBytes, d.expandedBytes = 0, 0
-	d.canFetchAgain = key == kmsg.Fetch.Int16()
+	d.isShareFetch = key == kmsg.ShareFetch.Int16()
 	d.fetchBytes = min(max(d.fetchBytes, 2*int64(size)), maxFetchBytes)
 }
 
 func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
-	mustStop := d.canFetchAgain && d.expandedBytes >= maxExpandedBytes
+	mustStop := d.expandedBytes >= maxExpandedBytes
+	if d.isShareFetch {
+		mustStop = d.expandedBytes >= maxShareExpandedBytes
+	}
 	d.mu.Unlock()
 	if mustStop {
-		return nil, errExpansionLimit
+		return nil, ErrExpansionLimit
 	}
 	out, err := d.Decompressor.Decompress(src, codec)
 	d.addBatch(len(src), len(out))
@@ -86,6 +99,9 @@ func (d *limitedDecompressor) addBatch(storedBytes, expandedBytes int) {
 	defer d.mu.Unlock()
 	d.storedBytes += int64(storedBytes)
 	d.expandedBytes += int64(expandedBytes)
+	if d.hasFixedFetchBytes {
+		return
+	}
 	limit := min(d.fetchBytes, targetExpandedBytes*d.storedBytes/max(d.expandedBytes, 1))
 	d.client.UpdateFetchMaxBytes(int32(limit), firstFetchBytes)
 }

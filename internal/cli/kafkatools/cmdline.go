@@ -20,6 +20,9 @@ import (
 	"minikafka/internal/lib/logguard"
 )
 
+// outputBufferBytes is the size of a pipe on Linux.
+const outputBufferBytes = 64 << 10
+
 // commandLine holds the parsed flags and standard streams of one tool invocation.
 type commandLine struct {
 	ctx    context.Context
@@ -32,7 +35,8 @@ type commandLine struct {
 
 func newCommandLine(cmd *cobra.Command, args []string) *commandLine {
 	l := &commandLine{
-		cmd.Context(), cmd.Flags(), args, cmd.InOrStdin(), bufio.NewWriter(cmd.OutOrStdout()), cmd.ErrOrStderr(),
+		cmd.Context(), cmd.Flags(), args, cmd.InOrStdin(),
+		bufio.NewWriterSize(cmd.OutOrStdout(), outputBufferBytes), cmd.ErrOrStderr(),
 	}
 	if l.ctx == nil {
 		l.ctx = context.Background()

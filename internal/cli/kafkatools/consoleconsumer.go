@@ -79,6 +79,7 @@ func runConsoleConsumer(l *commandLine) error {
 	if err != nil {
 		return err
 	}
+	opts = append(opts, kclient.LimitDecompression()...)
 	client, err := props.NewClient(append(opts, kclient.RetryClosedConnections())...)
 	if err != nil {
 		return err
@@ -270,7 +271,8 @@ func pollRecords(
 		cancel()
 		for _, e := range fetches.Errors() {
 			isPollOver := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled)
-			if !isPollOver && !kclient.IsLogTruncation(e.Err) {
+			isFetchedAgain := kclient.IsLogTruncation(e.Err) || errors.Is(e.Err, kclient.ErrExpansionLimit)
+			if !isPollOver && !isFetchedAgain {
 				l.printErrf("Error processing message, terminating consumer process: %v\n", e.Err)
 				return count // Kafka's tool also exits with status 0 here.
 			}

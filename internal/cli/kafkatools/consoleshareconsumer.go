@@ -116,18 +116,22 @@ func (l *commandLine) shareConsumerOpts(props properties.Properties) []kgo.Opt {
 	if n := l.intFlag("max-messages"); n > 0 {
 		maxRecords = min(maxRecords, n)
 	}
-	return []kgo.Opt{
+	limits := kclient.LimitDecompression()
+	if l.hasFlag("release") {
+		limits = kclient.CapDecompression()
+	}
+	return append(limits,
 		kgo.ShareGroup(props["group.id"]), kgo.ConsumeTopics(l.stringFlag("topic")),
 		// A record that is acquired but not printed loses one of its delivery attempts.
 		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(),
 		kgo.FetchMaxWait(max(10*time.Millisecond, props.Millis("fetch.max.wait.ms", 500*time.Millisecond))),
-		kgo.MetadataMinAge(100 * time.Millisecond), kgo.AllowAutoTopicCreation(), kclient.RetryClosedConnections(),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.AllowAutoTopicCreation(), kclient.RetryClosedConnections(),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				l.warnAboutAcks(err)
 			}
 		}),
-	}
+	)
 }
 
 func (l *commandLine) warnAboutAcks(err error) {

@@ -135,50 +135,58 @@ func (f *messageFormatter) print(out *bufio.Writer, r *kgo.Record) (err error) {
 	if f.silent {
 		return nil
 	}
-	var fields []func() error
-	text := func(shown bool, format string, args ...any) {
-		if shown {
-			fields = append(fields, func() error {
-				_, _ = fmt.Fprintf(out, format, args...) // Flush reports errors.
-				return nil
-			})
-		}
-	}
-	switch r.Attrs.TimestampType() {
-	case 0:
-		text(f.timestamp, "CreateTime:%d", r.Timestamp.UnixMilli())
-	case 1:
-		text(f.timestamp, "LogAppendTime:%d", r.Timestamp.UnixMilli())
-	default:
-		text(f.timestamp, "NO_TIMESTAMP")
-	}
-	text(f.partition, "Partition:%d", r.Partition)
-	text(f.offset, "Offset:%d", r.Offset)
-	if count := r.DeliveryCount(); count > 0 {
-		text(f.delivery, "Delivery:%d", count)
-	} else {
-		text(f.delivery, "Delivery:NOT_PRESENT")
-	}
-	// Kafka's console consumer drops the leader epoch before formatting.
-	text(f.epoch, "Epoch:NOT_PRESENT")
-	if f.headers {
-		fields = append(fields, func() error { return f.printHeaders(out, r.Headers) })
-	}
-	if f.key {
-		fields = append(fields, func() error { return f.printField(out, r.Key, f.readKey) })
-	}
-	if f.value {
-		fields = append(fields, func() error { return f.printField(out, r.Value, f.readValue) })
-	}
-	for i, print := range fields {
-		err = cmp.Or(err, print())
-		if i < len(fields)-1 {
+	hasField := false
+	// start reports whether a field is shown, and writes the separator before it. Flush reports errors.
+	start := func(isShown bool) bool {
+		if isShown && hasField {
 			_, _ = out.WriteString(f.keySeparator)
-		} else {
-			_, _ = out.WriteString(f.lineSeparator)
 		}
+		hasField = hasField || isShown
+		return isShown
+	}
+	if start(f.timestamp) {
+		switch r.Attrs.TimestampType() {
+		case 0:
+			printNumber(out, "CreateTime:", r.Timestamp.UnixMilli())
+		case 1:
+			printNumber(out, "LogAppendTime:", r.Timestamp.UnixMilli())
+		default:
+			_, _ = out.WriteString("NO_TIMESTAMP")
+		}
+	}
+	if start(f.partition) {
+		printNumber(out, "Partition:", int64(r.Partition))
+	}
+	if start(f.offset) {
+		printNumber(out, "Offset:", r.Offset)
+	}
+	if start(f.delivery) {
+		if count := r.DeliveryCount(); count > 0 {
+			printNumber(out, "Delivery:", int64(count))
+		} else {
+			_, _ = out.WriteString("Delivery:NOT_PRESENT")
+		}
+	}
+	if start(f.epoch) { // Kafka's console consumer drops the leader epoch before formatting.
+		_, _ = out.WriteString("Epoch:NOT_PRESENT")
+	}
+	if start(f.headers) {
+		err = f.printHeaders(out, r.Headers)
+	}
+	if start(f.key) {
+		err = cmp.Or(err, f.printField(out, r.Key, f.readKey))
+	}
+	if start(f.value) {
+		err = cmp.Or(err, f.printField(out, r.Value, f.readValue))
+	}
+	if hasField {
+		_, _ = out.WriteString(f.lineSeparator)
 	}
 	return err
+}
+
+func printNumber(out *bufio.Writer, label string, n int64) {
+	_, _ = out.Write(strconv.AppendInt(append(out.AvailableBuffer(), label...), n, 10))
 }
 
 func (f *messageFormatter) printHeaders(out *bufio.Writer, headers []kgo.RecordHeader) (err error) {
