@@ -23,6 +23,10 @@ import (
 func (c *consumeCmd) newReader() *recordreader.Reader {
 	return &recordreader.Reader{
 		Client: c.client, Topics: c.topics, FindTopic: c.FindTopic, ReadCommitted: c.readCommitted,
+		OnDeleted: func(r recordreader.Range) {
+			c.printNotice("warning: offsets %d to %d of %s-%d were deleted before they were read",
+				r.Start, r.End-1, r.Topic, r.Partition)
+		},
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -146,5 +150,92 @@ func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {
 		c.decoding.filter = new(recordfilter.Filter)
 		require.NoError(t, c.parseOutput(true))
 		require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = c.printRecords(records) }), output)
+	}
+}
+
+func TestConsumeContinuesAfterRecordsAreDeletedDuringRead(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	b.Seed("orders", "0", "1", "2", "3")
+	var out, warnings bytes.Buffer
+	c := newValueConsumer(t, b.NewClient(), &out, "orders")
+	c.stderr = &warnings
+	ranges, err := c.initRanges()
+	require.NoError(t, err)
+	_, err = c.Client.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 3}}})
+	require.NoError(t, err)
+	require.NoError(t, c.readRanges(ranges, c.printRecords))
+	require.Equal(t, "3\n", out.String())
+	require.Equal(t, "warning: offsets 0 to 2 of orders-0 were deleted before they were read\n", warnings.String())
+
+	strict := c.newReader()
+	strict.OnDeleted = nil
+	_, err = strict.FindLast(t.Context(), ranges, 2)
+	require.ErrorIs(t, err, kerr.OffsetOutOfRange)
+	require.ErrorContains(t, err, "the records before offset 3 were deleted during the read")
+}
+
+func TestPositionInMicrosecondsIsRejected(t *testing.T) {
+	_, err := parsePosition("@1769860800000000")
+	require.ErrorContains(t, err, "in milliseconds")
+}
+
+func TestConsumeSelectsWhatNaiveScanDoes(t *testing.T) {
+	t.Parallel()
+	const partitions, maxMillis = 3, 50
+	rng := rand.New(rand.NewPCG(1, 2))
+	b := startBroker(t)
+	b.CreateTopic("orders", partitions, "retention.ms=-1")
+	var committed [partitions][]*kgo.Record
+	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression(), kgo.SnappyCompression()} {
+		producer := b.NewClient(kgo.TransactionalID(fmt.Sprint("producer", i)), kgo.ProducerBatchCompression(codec),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
+		for range 5 {
+			records := make([]*kgo.Record, 1+rng.IntN(12))
+			for j := range records {
+				records[j] = &kgo.Record{
+					Topic: "orders", Partition: rng.Int32N(partitions), Timestamp: time.UnixMilli(1 + rng.Int64N(maxMillis)),
+				}
+			}
+			commits := rng.IntN(3) > 0
+			require.NoError(t, producer.BeginTransaction())
+			require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+			require.NoError(t, producer.EndTransaction(t.Context(), kgo.TransactionEndTry(commits)))
+			for _, r := range records {
+				if commits {
+					committed[r.Partition] = append(committed[r.Partition], r)
+				}
+			}
+		}
+	}
+	client := b.NewClient()
+	require.Eventually(t, func() bool { // The markers follow the response to EndTxn.
+		stable, err := kadm.NewClient(client).ListCommittedOffsets(t.Context(), "orders")
+		ends, _ := kadm.NewClient(client).ListEndOffsets(t.Context(), "orders")
+		return err == nil && reflect.DeepEqual(stable.Offsets(), ends.Offsets())
+	}, time.Minute, 10*time.Millisecond)
+
+	for range 40 {
+		last, since, until := 1+rng.IntN(30), rng.Int64N(maxMillis), rng.Int64N(maxMillis)
+		byTime := rng.IntN(2) == 0
+		var want, got bytes.Buffer
+		for _, records := range committed {
+			for i, r := range records {
+				ms := r.Timestamp.UnixMilli()
+				if isAfterStart := byTime && ms >= since || !byTime && i >= len(records)-last; isAfterStart && ms < until {
+					_, _ = fmt.Fprintf(&want, "%d@%d ", r.Partition, r.Offset)
+				}
+			}
+		}
+		c := newValueConsumer(t, client, &got, "orders")
+		c.print, _ = newRecordPrinter("%p@%o ")
+		c.from, c.until = fmt.Sprint(-last), fmt.Sprint("@", until)
+		if byTime {
+			c.from = fmt.Sprint("@", since)
+		}
+		require.NoError(t, c.parseSelection())
+		require.NoError(t, c.run())
+		require.Equal(t, want.String(), got.String(), "from %s until %s", c.from, c.until)
 	}
 }

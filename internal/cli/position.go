@@ -28,6 +28,9 @@ func parsePosition(text string) (string, error) {
 	} else if ago, ok := admin.ParseDuration(strings.TrimPrefix(since, "-")); ok {
 		return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano), nil
 	} else if ms, err := strconv.ParseInt(since, 10, 64); err == nil {
+		if year := time.UnixMilli(ms).UTC().Year(); year < 1 || year > 9999 {
+			return "", fmt.Errorf("%q: a number after @ must be a time in milliseconds since 1970", text)
+		}
 		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano), nil
 	} else {
 		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {

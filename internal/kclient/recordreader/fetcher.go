@@ -26,10 +26,6 @@ const (
 	maxAheadFetches = 4
 	// maxAheadRanges limits how many ranges, from the current one on, are fetched.
 	maxAheadRanges = 2048
-
-	// leaderTimeout limits the retries of a range that makes no progress.
-	leaderTimeout = 15 * time.Second
-	retryInterval = 100 * time.Millisecond
 )
 
 // segment is the part of a fetch response that belongs to one range.
@@ -38,6 +34,9 @@ type segment struct {
 	from, to int64  // The offsets that the segment covers.
 	batches  []byte // Only complete batches.
 	aborted  []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	isLast   bool // The range has no further segment.
+	// isDeleted is true if the log start offset has passed the offsets of the segment.
+	isDeleted bool
 	// isBlocked is true if an open transaction withholds the offsets after the segment.
 	isBlocked        bool
 	lastStableOffset int64
@@ -53,6 +52,9 @@ type cursor struct {
 	isRequested bool
 	isUnstable  bool // Inspect has reached the last stable offset, and continues with read_uncommitted.
 	fetched     []segment
+	totalBytes  int // The size of all batches so far.
+	// readableEnd is the offset up to which the last response could have had records.
+	readableEnd int64
 	// err is the failure of the last fetch. It is handled once the range is the current one.
 	err          error
 	isErrStale   bool // The range was not the current one at that time, so the cause may be gone.
@@ -119,7 +121,7 @@ func (f *fetcher) run(ctx context.Context, out chan<- segment) {
 		case c.err != nil && c.isErrStale:
 			c.err = nil
 		case c.err != nil:
-			if err := f.prepareRetry(ctx, c); err != nil {
+			if err := f.handleFailure(ctx, c); err != nil {
 				send(ctx, out, segment{err: err})
 				return
 			}
@@ -158,24 +160,51 @@ func (f *fetcher) sendRequests(ctx context.Context) {
 	for broker, e := range exchanges {
 		f.busy[broker] = true
 		go func() {
-			// A quota can delay the request for longer than any fixed timeout.
-			leader := kclient.WithTimeout(kclient.RetryingBroker(f.Client, broker), kclient.NoTimeout)
-			e.resp, e.err = kclient.Send(ctx, leader, e.req)
+			e.resp, e.err = kclient.Send(ctx, f.broker(broker), e.req)
 			send(ctx, f.responses, e)
 		}()
 	}
 }
 
+func (f *fetcher) broker(id int32) kmsg.Requestor {
+	if f.RequestTimeout > 0 {
+		return kclient.WithTimeout(kclient.Broker(f.Client, id), f.RequestTimeout)
+	}
+	// A quota can delay a request for longer than any fixed timeout.
+	return kclient.WithTimeout(kclient.RetryingBroker(f.Client, id), kclient.NoTimeout)
+}
+
+func (f *fetcher) readsCommitted(c *cursor) bool { return f.ReadCommitted && !c.isUnstable }
+
+// newRequest returns a request with the isolation level of c.
+func (f *fetcher) newRequest(c *cursor, maxBytes int) *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxBytes = int32(maxBytes)
+	if f.readsCommitted(c) {
+		req.IsolationLevel = 1
+	}
+	return req
+}
+
+// addPartition adds the partition of c to req.
+func addPartition(req *kmsg.FetchRequest, c *cursor, offset int64, maxBytes int32) {
+	partition := kmsg.NewFetchRequestTopicPartition()
+	partition.Partition = c.Partition
+	partition.FetchOffset = offset
+	partition.PartitionMaxBytes = maxBytes
+	if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != c.Topic {
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: c.Topic, TopicID: c.topicID})
+	}
+	topic := &req.Topics[len(req.Topics)-1]
+	topic.Partitions = append(topic.Partitions, partition)
+}
+
 func (f *fetcher) newExchange(first *cursor, hasCurrent bool) *exchange {
-	e := &exchange{broker: first.leader, isUnstable: first.isUnstable, req: kmsg.NewPtrFetchRequest()}
-	e.req.MaxBytes = int32(f.fetchBytes)
+	e := &exchange{broker: first.leader, isUnstable: first.isUnstable, req: f.newRequest(first, f.fetchBytes)}
 	if !hasCurrent {
 		e.reservedBytes = min(firstFetchBytes, f.maxBytes)
 		e.req.MaxBytes = int32(e.reservedBytes)
 		f.aheadBytes += e.reservedBytes
-	}
-	if f.ReadCommitted && !e.isUnstable {
-		e.req.IsolationLevel = 1
 	}
 	return e
 }
@@ -187,16 +216,12 @@ func (f *fetcher) addRange(e *exchange, index int) {
 	e.expectedBytes += expectedBytes
 	e.indexes = append(e.indexes, index)
 
-	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition = c.Partition
-	partition.FetchOffset = c.Start
 	// The broker does not know End, so the records after a short range could fill the response.
-	partition.PartitionMaxBytes = int32(min(max(2*expectedBytes, minPartitionBytes), float64(e.req.MaxBytes)))
-	if n := len(e.req.Topics); n == 0 || e.req.Topics[n-1].Topic != c.Topic {
-		e.req.Topics = append(e.req.Topics, kmsg.FetchRequestTopic{Topic: c.Topic, TopicID: c.topicID})
+	maxBytes := int32(min(max(2*expectedBytes, minPartitionBytes), float64(e.req.MaxBytes)))
+	if f.Limits.RangeBytes > 0 {
+		maxBytes = min(maxBytes, int32(f.Limits.RangeBytes))
 	}
-	topic := &e.req.Topics[len(e.req.Topics)-1]
-	topic.Partitions = append(topic.Partitions, partition)
+	addPartition(e.req, c, c.Start, maxBytes)
 }
 
 // partitionKey names a partition of a response, which has either the names or the IDs of topics.
@@ -224,22 +249,21 @@ func (f *fetcher) receive(e *exchange) {
 		c := &f.cursors[index]
 		c.isRequested = false
 		c.isErrStale = index != f.current
-		isFirst := position == 0
 		p := cmp.Or(partitions[partitionKey{topicID: c.topicID, partition: c.Partition}],
 			partitions[partitionKey{topic: c.Topic, partition: c.Partition}])
 		switch {
 		case e.err != nil:
 			c.err = e.err
 		case p != nil:
-			c.err = f.addSegment(index, p, isFirst)
-		case isFirst && e.resp.ThrottleMillis == 0: // The client waits out a throttle time before the retry.
+			c.err = f.addSegment(index, p, position == 0 && e.resp.ThrottleMillis == 0)
+		case position == 0 && e.resp.ThrottleMillis == 0: // The client waits out a throttle time before the retry.
 			c.err = fmt.Errorf("fetch response is missing partition %s-%d", c.Topic, c.Partition)
 		}
 	}
 }
 
 // addSegment advances a cursor. isFirst is true for the first partition of a request, which no size limit can
-// leave without a batch.
+// leave without a batch, unless a quota has.
 func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isFirst bool) error {
 	if err := kclient.ResponseError(p.ErrorCode, nil); err != nil {
 		return err
@@ -250,7 +274,7 @@ func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isF
 	s.batches = p.RecordBatches[:found.bytes]
 	s.to = min(found.next, c.End)
 	s.isUnstable = c.isUnstable
-	s.isBlocked = f.ReadCommitted && !c.isUnstable && p.LastStableOffset <= s.to && s.to < min(c.End, p.HighWatermark)
+	s.isBlocked = f.readsCommitted(c) && p.LastStableOffset <= s.to && s.to < min(c.End, p.HighWatermark)
 	switch {
 	case s.to > s.from:
 		f.bytesPerOffset = float64(found.bytes) / float64(found.next-found.first)
@@ -264,8 +288,12 @@ func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isF
 		return kerr.OffsetNotAvailable
 	case found.count == 0 && len(p.RecordBatches) > 0:
 		return readError(c.Range, c.Start, errors.New("the broker has returned only a part of the batch"))
-	default: // Compaction has removed the remaining records.
-		s.to = c.End
+	default:
+		c.readableEnd = min(c.End, p.HighWatermark)
+		if f.readsCommitted(c) {
+			c.readableEnd = min(c.readableEnd, p.LastStableOffset)
+		}
+		return errEmptyResponse
 	}
 	if s.isBlocked && f.Inspect {
 		s.isBlocked, c.isUnstable = false, true
@@ -273,51 +301,19 @@ func (f *fetcher) addSegment(index int, p *kmsg.FetchResponseTopicPartition, isF
 	if index != f.current { // A segment that waits must not retain the entire response.
 		s.batches = bytes.Clone(s.batches)
 	}
-	f.aheadBytes += len(s.batches)
-	c.fetched = append(c.fetched, s)
-	c.Start = s.to
-	c.failingSince = time.Time{}
-	if s.isBlocked {
-		c.End = s.to
-	}
+	f.advance(c, s)
 	return nil
 }
 
-// prepareRetry updates the leaders after a failure of the current range, or returns the error that ends the read.
-func (f *fetcher) prepareRetry(ctx context.Context, failed *cursor) error {
-	if kclient.IsRejection(failed.err) {
-		return failed.err
+func (f *fetcher) advance(c *cursor, s segment) {
+	f.aheadBytes += len(s.batches)
+	c.totalBytes += len(s.batches)
+	c.Start = s.to
+	c.err, c.failingSince = nil, time.Time{}
+	isAtLimit := f.Limits.RangeBytes > 0 && c.totalBytes >= f.Limits.RangeBytes
+	if s.isBlocked || isAtLimit {
+		c.End = s.to
 	}
-	if failed.failingSince.IsZero() {
-		failed.failingSince = time.Now()
-	}
-	ctx, cancel := context.WithDeadline(ctx, failed.failingSince.Add(leaderTimeout))
-	defer cancel()
-	for kclient.Sleep(ctx, retryInterval) {
-		topic, err := f.FindTopic(ctx, failed.Topic)
-		leader := topic.Partitions[failed.Partition].Leader
-		hasMoved := err == nil && leader >= 0 && leader != failed.leader
-		switch {
-		case !kclient.IsRetriable(failed.err) && !hasMoved: // The client has already waited for this broker.
-			return failed.err
-		case err != nil && ctx.Err() == nil:
-			return err
-		case err != nil || leader < 0:
-			continue
-		case topic.ID != failed.topicID:
-			return readError(failed.Range, failed.Start, errors.New("the topic was deleted and created again"))
-		}
-		for i := f.current; i < len(f.cursors) && f.cursors[i].Topic == failed.Topic; i++ {
-			c := &f.cursors[i]
-			if p, ok := topic.Partitions[c.Partition]; ok && p.Leader >= 0 {
-				c.leader, c.err = p.Leader, nil
-			}
-		}
-		return nil
-	}
-	return readError(failed.Range, failed.Start, fmt.Errorf("%w: %w", failed.err, ctx.Err()))
-}
-
-func readError(r Range, offset int64, err error) error {
-	return fmt.Errorf("failed to read %s-%d at offset %d: %w", r.Topic, r.Partition, offset, err)
+	s.isLast = c.Start >= c.End
+	c.fetched = append(c.fetched, s)
 }

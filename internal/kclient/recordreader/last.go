@@ -17,6 +17,9 @@ func (r *Reader) FindLast(ctx context.Context, ranges []Range, n int64) ([]int64
 	for width := n; ; {
 		widest := int64(0)
 		for i, span := range ranges {
+			if starts[i]-span.Start <= missing[i] { // The rest cannot have too many, so it need not be read.
+				starts[i] = span.Start
+			}
 			windows[i] = Range{span.Topic, span.Partition, starts[i], starts[i]}
 			if missing[i] > 0 {
 				windows[i].Start -= min(width, starts[i]-span.Start)

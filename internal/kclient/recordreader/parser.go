@@ -33,6 +33,7 @@ type chunkBuffer struct {
 	headers []kgo.RecordHeader
 	copies  []byte // The fields of records from compressed batches.
 	bytes   int
+	deleted Range // The argument of Reader.OnDeleted, or empty.
 }
 
 func (b *chunkBuffer) reset() {
@@ -99,7 +100,11 @@ func (p *parser) run(ctx context.Context, segments <-chan segment) error {
 		if err != nil {
 			return cmp.Or(p.flush(ctx), readError(p.ranges[p.segment.index], p.segment.from, err))
 		}
+		if span := p.ranges[p.segment.index]; p.segment.isDeleted {
+			p.buffer.deleted = Range{span.Topic, span.Partition, p.segment.from, p.segment.to}
+		}
 		p.segment.from = p.segment.to
+		p.buffer.IsLast = p.segment.isLast
 		p.buffer.IsBlocked, p.buffer.LastStableOffset = p.segment.isBlocked, p.segment.lastStableOffset
 		if err := p.flush(ctx); err != nil {
 			return err
@@ -197,11 +202,16 @@ func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
 		return err
 	}
 	span := &p.ranges[p.segment.index]
+	attrs := kgo.RecordAttrsOpts{
+		Codec: kgo.CompressionCodecType(batch.Codec()), Transactional: batch.IsTransactional(), Control: batch.IsControl(),
+	}
+	if batch.IsLogAppendTime() {
+		attrs.TimestampType = 1
+	}
 	record := kgo.Record{
 		Topic: span.Topic, Partition: span.Partition,
 		ProducerID: batch.ProducerID(), ProducerEpoch: batch.ProducerEpoch(), LeaderEpoch: batch.LeaderEpoch(),
-		Attrs:     kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: batch.IsTransactional(), Control: batch.IsControl()}),
-		Timestamp: time.UnixMilli(batch.MaxTimestamp()),
+		Attrs: kgo.NewRecordAttrs(attrs), Timestamp: time.UnixMilli(batch.MaxTimestamp()),
 	}
 	records, isCompressed := p.iterate(batch)
 	defer records.Close()

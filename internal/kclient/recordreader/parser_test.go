@@ -120,7 +120,7 @@ func TestEmptyResponseEndsRangeOnlyIfNoRecordCanRemain(t *testing.T) {
 		err                        string
 	}{
 		"full response":    {highWatermark: 9, lastStable: 9, batches: partial},
-		"compacted":        {highWatermark: 9, lastStable: 9, isFirst: true, isDone: true},
+		"empty":            {highWatermark: 9, lastStable: 9, isFirst: true, err: "returns no records"},
 		"open transaction": {highWatermark: 9, lastStable: 5, isDone: true, isBlocked: true},
 		"new leader":       {highWatermark: 5, lastStable: 5, isFirst: true, err: kerr.OffsetNotAvailable.Message},
 		"partial batch":    {highWatermark: 9, lastStable: 9, batches: partial, isFirst: true, err: "only a part"},

@@ -9,6 +9,7 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -30,6 +31,8 @@ type Chunk struct {
 	Transactions []TransactionState
 	// Next is the offset at which a later read continues after Records.
 	Next int64
+	// IsLast is true for the last chunk of a range. An empty range has no chunks.
+	IsLast bool
 	// IsBlocked is true if an open transaction, which starts at LastStableOffset, withholds the rest of the range.
 	IsBlocked        bool
 	LastStableOffset int64
@@ -55,6 +58,8 @@ type Limits struct {
 	// DecompressLock, if not nil, is held while a batch is decompressed within BatchBytes. A decoder's window can be
 	// much larger than its output.
 	DecompressLock sync.Locker
+	// RangeBytes ends a range early, after the batches that reach this stored size.
+	RangeBytes int
 	// OneResponse ends Read after the first response that advances a range. The caller continues at Chunk.Next.
 	OneResponse bool
 }
@@ -74,13 +79,19 @@ type Reader struct {
 	Client *kgo.Client
 	Topics kadm.TopicDetails
 	// FindTopic returns the current metadata of a topic after a leader has changed. Another goroutine calls it.
+	// If it is nil, the first failed request ends the read.
 	FindTopic func(ctx context.Context, name string) (kadm.TopicDetail, error)
 	// ReadCommitted omits aborted transactions, and ends a range at the first open one.
 	ReadCommitted bool
 	// Inspect yields all that the log holds: markers, and the records of aborted and open transactions. It needs
 	// ReadCommitted, without which a broker does not list the aborted transactions.
 	Inspect bool
-	Limits  Limits
+	// OnDeleted, if not nil, lets a read continue if retention or DeleteRecords has overtaken it. It receives the
+	// skipped offsets, in order with the chunks. Otherwise, the read fails with kerr.OffsetOutOfRange.
+	OnDeleted func(Range)
+	// RequestTimeout, if positive, bounds each request, which then does not wait for a broker that is down.
+	RequestTimeout time.Duration
+	Limits         Limits
 }
 
 // Read yields the records of ranges, one range after another. A partition may have only one range. An error ends
@@ -108,6 +119,9 @@ func (r *Reader) Read(ctx context.Context, ranges []Range) iter.Seq2[*Chunk, err
 		for buffer := range p.full {
 			if ctx.Err() != nil {
 				continue
+			}
+			if buffer.deleted.Start < buffer.deleted.End {
+				r.OnDeleted(buffer.deleted)
 			}
 			if !yield(&buffer.Chunk, nil) {
 				return
