@@ -2,11 +2,9 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
@@ -54,37 +52,4 @@ func (c *Cluster) Fetch(
 	}
 	partitionResp := &resp.Topics[0].Partitions[0]
 	return partitionResp, kclient.ResponseError(partitionResp.ErrorCode, nil)
-}
-
-// maxDecodedBytes is the decompressed size after which DecodeFetch starts no further batch.
-const maxDecodedBytes = 16 << 20
-
-// DecodeFetch is like kgo.ProcessFetchPartition, but may stop before the end of resp; the caller continues at next.
-// One response can hold hundreds of small batches that each decompress to hundreds of megabytes.
-func DecodeFetch(
-	opts kgo.ProcessFetchPartitionOpts, resp *kmsg.FetchResponseTopicPartition,
-) (decoded kgo.FetchPartition, next int64) {
-	d := limitedDecompressor{Decompressor: kgo.DefaultDecompressor()}
-	decoded, next = kgo.ProcessFetchPartition(opts, resp, &d, nil)
-	if d.hasStopped && next > opts.Offset {
-		decoded.Err = nil
-	}
-	return decoded, next
-}
-
-// limitedDecompressor fails once its total output has reached maxDecodedBytes.
-type limitedDecompressor struct {
-	kgo.Decompressor
-	totalBytes int
-	hasStopped bool
-}
-
-func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
-	if d.totalBytes >= maxDecodedBytes {
-		d.hasStopped = true
-		return nil, errors.New("the batches of the response are too large")
-	}
-	out, err := d.Decompressor.Decompress(src, codec)
-	d.totalBytes += len(out)
-	return out, err
 }

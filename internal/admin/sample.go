@@ -16,21 +16,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/registryspec"
-	"minikafka/protocol"
 )
 
 // This file derives facts from the newest records of a topic. Each can be intended.
 
 const (
-	// A sample has one fetch of the last sampleOffsets offsets in each of the first samplePartitions partitions.
+	// A sample has the last sampleOffsets offsets, up to about sampleBytes, of the first samplePartitions partitions.
+	sampleBytes      = 1 << 20
 	sampleOffsets    = 200
 	samplePartitions = 64
 	// SampleTimeout limits the time of SampleRecords.
 	SampleTimeout = 2 * time.Second
 	// maxSampledBatchBytes limits a batch after decompression.
-	maxSampledBatchBytes = 4 * FetchMaxBytes
+	maxSampledBatchBytes = 4 * sampleBytes
 )
 
 // Sample describes the newest records of a topic. The zero value has none.
@@ -64,12 +65,6 @@ func murmur2Partition(key []byte, partitions int) int {
 	return kgo.StickyKeyPartitioner(nil).ForTopic("").Partition(&kgo.Record{Key: key}, partitions)
 }
 
-// hasSchemaID reports whether a record's value has the registry's framing, or an ID in a header.
-func hasSchemaID(value, header []byte) bool {
-	_, isFramed, _ := registryspec.ParseFramed(header, value)
-	return isFramed
-}
-
 // SampleRecords reads the newest records of a topic, if the principal may. It omits what it cannot read.
 func (c *Cluster) SampleRecords(ctx context.Context, topic string) *Sample {
 	ctx, cancel := context.WithTimeout(ctx, SampleTimeout)
@@ -88,15 +83,28 @@ func (c *Cluster) SampleRecords(ctx context.Context, topic string) *Sample {
 		return s
 	}
 	defer client.Close()
-	reader := NewCluster(client)
 
 	s.partitions = len(t.Partitions)
 	s.seed = maphash.MakeSeed()
-	stats := reader.fetchPartitionOffsets(ctx, kadm.TopicDetails{topic: t})[topic]
+	reader := recordreader.Reader{
+		Client: client, Topics: kadm.TopicDetails{topic: t}, OnDeleted: func(recordreader.Range) {},
+		RequestTimeout: SampleTimeout,
+		Limits:         recordreader.Limits{RangeBytes: sampleBytes, BatchBytes: maxSampledBatchBytes},
+	}
+	starts, ends := NewCluster(client).ListBounds(ctx, reader.Topics)
+	var ranges []recordreader.Range
 	for id := range int32(min(s.partitions, samplePartitions)) {
-		if err := s.addPartition(ctx, reader, t, id, stats[id]); err != nil {
-			s.Gaps = append(s.Gaps, SampleGap(fmt.Sprintf("%s-%d", topic, id), err))
+		start, hasStart := starts[topic][id]
+		end, hasEnd := ends[topic][id]
+		r := recordreader.Range{Topic: topic, Partition: id, Start: max(start, end-sampleOffsets), End: end}
+		if !hasStart || !hasEnd {
+			s.addGap(r, errors.New("its offsets are unavailable"))
+		} else if start < end {
+			ranges = append(ranges, r)
 		}
+	}
+	for len(ranges) > 0 {
+		ranges = s.addRanges(ctx, &reader, ranges)
 	}
 	return s
 }
@@ -106,19 +114,31 @@ func SampleGap(subject string, err error) Gap {
 	return Gap{Action: "check the newest records of", Subject: subject, Cause: ErrorMessage(err), OmitsEntries: true}
 }
 
-func (s *Sample) addPartition(ctx context.Context, c *Cluster, t kadm.TopicDetail, id int32, e *partitionStats) error {
-	switch {
-	case e == nil || min(e.logStartOffset, e.highWatermark) < 0:
-		return errors.New("its offsets are unavailable")
-	case e.highWatermark <= e.logStartOffset:
-		return nil
+func (s *Sample) addGap(r recordreader.Range, err error) {
+	s.Gaps = append(s.Gaps, SampleGap(fmt.Sprintf("%s-%d", r.Topic, r.Partition), err))
+}
+
+// addRanges adds the records of ranges until one fails, and returns those after it.
+func (s *Sample) addRanges(
+	ctx context.Context, reader *recordreader.Reader, ranges []recordreader.Range,
+) (rest []recordreader.Range) {
+	rest = ranges
+	for chunk, err := range reader.Read(ctx, ranges) {
+		if err != nil {
+			if len(rest) == 0 { // The time has run out after the last record.
+				return nil
+			}
+			s.addGap(rest[0], err)
+			return rest[1:]
+		}
+		for _, r := range chunk.Records {
+			s.addRecord(r)
+		}
+		if rest = ranges[chunk.Index:]; chunk.IsLast {
+			rest = rest[1:]
+		}
 	}
-	from := max(e.logStartOffset, e.highWatermark-sampleOffsets)
-	fetched, err := c.Fetch(ctx, t, id, from, false /* readCommitted */)
-	if err == nil {
-		s.addBatches(id, from, fetched.RecordBatches)
-	}
-	return err
+	return nil
 }
 
 // mayRead asks for the principal's operations, so that a missing permission is not logged as a denial.
@@ -130,27 +150,7 @@ func (c *Cluster) mayRead(ctx context.Context, topic string) bool {
 	return err == nil && len(resp.Topics) == 1 && resp.Topics[0].AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
 }
 
-func (s *Sample) addBatches(partition int32, from int64, batches []byte) {
-	for {
-		batch, rest, err := protocol.NextBatch(batches)
-		if err != nil {
-			return
-		}
-		batches = rest
-		if batch.IsControl() {
-			continue
-		}
-		records := batch.IterateBuffered(maxSampledBatchBytes)
-		for r := new(protocol.Record); records.Next(r); {
-			if offset := batch.BaseOffset() + int64(r.OffsetDelta); offset >= from && offset < from+sampleOffsets {
-				s.addRecord(partition, offset, r)
-			}
-		}
-		records.Close()
-	}
-}
-
-func (s *Sample) addRecord(partition int32, offset int64, r *protocol.Record) {
+func (s *Sample) addRecord(r *kgo.Record) {
 	isNoLetter := func(c rune) bool { return c < 'a' || c > 'z' }
 	s.hasContent = s.hasContent || len(r.Key) > 0 || bytes.ContainsFunc(r.Value, isNoLetter)
 	if len(r.Key) > 0 { // librdkafka spreads empty keys at random.
@@ -158,24 +158,18 @@ func (s *Sample) addRecord(partition int32, offset int64, r *protocol.Record) {
 		key := cmp.Or(s.keys[hash], &sampledKey{
 			murmur2: int32(murmur2Partition(r.Key, s.partitions)), crc32: int32(CRC32Partition(r.Key, s.partitions)),
 		})
-		if !slices.Contains(key.partitions, partition) {
-			key.partitions = append(key.partitions, partition)
+		if !slices.Contains(key.partitions, r.Partition) {
+			key.partitions = append(key.partitions, r.Partition)
 		}
 		s.keys[hash] = key
 	}
 	if r.Value == nil {
 		return
 	}
-	var header []byte
-	for name, value := range r.AllHeaders() {
-		if string(name) == registryspec.ValueSchemaHeader {
-			header = value
-		}
-	}
 	s.values++
-	if !hasSchemaID(r.Value, header) {
+	if LacksSchemaID(r) {
 		s.plain++
-		s.plainExample = fmt.Sprintf("offset %d of partition %d", offset, partition)
+		s.plainExample = fmt.Sprintf("offset %d of partition %d", r.Offset, r.Partition)
 	}
 }
 
@@ -261,5 +255,6 @@ func LacksSchemaID(r *kgo.Record) bool {
 			header = h.Value
 		}
 	}
-	return r.Value != nil && !hasSchemaID(r.Value, header)
+	_, isFramed, _ := registryspec.ParseFramed(header, r.Value)
+	return r.Value != nil && !isFramed
 }

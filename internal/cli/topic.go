@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -144,6 +145,8 @@ func topicShowCommand() *cobra.Command {
 		Short:   "Show a topic's partitions, configs and diagnostics",
 		Example: "minikafka topic show orders",
 	}, func(s *session, args []string) error {
+		sample := make(chan *admin.Sample, 1)
+		go func(ctx context.Context) { sample <- s.SampleRecords(ctx, args[0]) }(s.ctx)
 		summary, err := s.ExplainTopic(s.ctx, args[0])
 		var t *admin.TopicDetail
 		if err == nil {
@@ -152,7 +155,7 @@ func topicShowCommand() *cobra.Command {
 		if err != nil {
 			return withSummary(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, summary)
 		}
-		summary.Findings = append(summary.Findings, s.SampleRecords(s.ctx, t.Name).Findings(func() string {
+		summary.Findings = append(summary.Findings, (<-sample).Findings(func() string {
 			return s.optionalRegistry().FindValueSubject(s.ctx, t.Name)
 		})...)
 		return s.printResult(topicDescription{t, summary}, func() {

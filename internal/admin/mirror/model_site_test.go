@@ -312,7 +312,10 @@ func (s *modelSite) readRecords(ctx context.Context, v *topicView) error {
 	}
 	open := map[int64][]*kgo.Record{}
 	err := r.scan(ctx, v.stable, v.end, func(b *batch) error {
-		records, err := decodeBatch(b)
+		opts := kgo.ProcessFetchPartitionOpts{Offset: b.FirstOffset, KeepControlRecords: true}
+		resp := &kmsg.FetchResponseTopicPartition{RecordBatches: b.raw}
+		decoded, _ := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		records, err := decoded.Records, decoded.Err
 		if b.isControl() && err == nil {
 			isCommit := records[0].Key[3] == 1
 			if records = open[b.ProducerID]; !isCommit {

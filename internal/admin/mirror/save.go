@@ -11,12 +11,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"time"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/protocol"
 )
 
 // prepareSaveDir creates dir and checks that it is writable, unless dir is empty.
@@ -66,13 +65,34 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		f.count += int64(b.NumRecords)
 		return nil
 	}
-	records, err := decodeBatch(b)
+	raw, err := b.verified()
 	if err != nil {
 		return err
 	}
-	records = slices.DeleteFunc(records, func(r *kgo.Record) bool { return r.Offset < f.from || r.Offset >= f.to })
-	f.count += int64(len(records))
-	if f.path == "" || len(records) == 0 {
+	records := raw.Iterate()
+	defer records.Close()
+	for r := new(protocol.Record); records.Next(r); {
+		offset := b.FirstOffset + int64(r.OffsetDelta)
+		if offset < f.from || offset >= f.to {
+			continue
+		}
+		timestamp := b.FirstTimestamp + r.TimestampDelta
+		if raw.IsLogAppendTime() {
+			timestamp = b.MaxTimestamp
+		}
+		if err := f.write(&admin.Record{
+			Topic: topic, Partition: partition, Offset: offset, Timestamp: time.UnixMilli(timestamp),
+			Key: r.Key, Value: r.Value, Headers: r.AllHeaders(), Transaction: f.transaction,
+		}); err != nil {
+			return err
+		}
+	}
+	return b.decodeError(records.Err())
+}
+
+func (f *recordFile) write(r *admin.Record) (err error) {
+	f.count++
+	if f.path == "" {
 		return nil
 	}
 	if f.file == nil {
@@ -82,28 +102,7 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		}
 		f.writer = bufio.NewWriter(f.file)
 	}
-	for _, r := range records {
-		line := admin.Record{
-			Topic:       topic,
-			Partition:   partition,
-			Offset:      r.Offset,
-			Timestamp:   r.Timestamp,
-			Key:         r.Key,
-			Value:       r.Value,
-			Transaction: f.transaction,
-			Headers: func(yield func([]byte, []byte) bool) {
-				for _, h := range r.Headers {
-					if !yield([]byte(h.Key), h.Value) {
-						return
-					}
-				}
-			},
-		}
-		if err := line.WriteJSON(f.writer); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.WriteJSON(f.writer)
 }
 
 // createTempFile creates the temporary file for path. It first removes those of killed runs, which
@@ -145,18 +144,20 @@ func (f *recordFile) discard() {
 	}
 }
 
-func decodeBatch(b *batch) ([]*kgo.Record, error) {
-	opts := kgo.ProcessFetchPartitionOpts{Offset: b.FirstOffset, KeepControlRecords: true}
-	decoded, _ := kgo.ProcessFetchPartition(
-		opts, &kmsg.FetchResponseTopicPartition{RecordBatches: b.raw}, kgo.DefaultDecompressor(), nil,
-	)
-	if decoded.Err == nil && len(decoded.Records) != int(b.NumRecords) {
-		decoded.Err = fmt.Errorf("found %d of %d records", len(decoded.Records), b.NumRecords)
+// verified returns the bytes of b, or an error if its checksum does not match.
+func (b *batch) verified() (protocol.Batch, error) {
+	if !protocol.Batch(b.raw).CheckCRC() {
+		return nil, b.decodeError(protocol.ErrCorrupt)
 	}
-	if decoded.Err != nil {
-		return nil, fmt.Errorf("failed to decode the batch at offset %d: %w", b.FirstOffset, decoded.Err)
+	return b.raw, nil
+}
+
+// decodeError returns nil if cause is nil.
+func (b *batch) decodeError(cause error) error {
+	if cause == nil {
+		return nil
 	}
-	return decoded.Records, nil
+	return fmt.Errorf("failed to decode the batch at offset %d: %w", b.FirstOffset, cause)
 }
 
 // marker ends a transaction.
@@ -172,14 +173,15 @@ func (r *logReader) readMarkers(ctx context.Context, offset int64) (map[int64][]
 		if !b.isControl() {
 			return nil
 		}
-		records, err := decodeBatch(b)
-		for _, record := range records {
-			var key kmsg.ControlRecordKey
-			if key.ReadFrom(record.Key) == nil && key.Type <= 1 {
-				markers[b.ProducerID] = append(markers[b.ProducerID], marker{record.Offset, key.Type == 1})
-			}
+		raw, err := b.verified()
+		if err != nil {
+			return err
 		}
-		return err
+		m, isMarker, err := protocol.ParseMarker(raw)
+		if isMarker {
+			markers[b.ProducerID] = append(markers[b.ProducerID], marker{b.FirstOffset, m.Commit})
+		}
+		return b.decodeError(err)
 	})
 }
 

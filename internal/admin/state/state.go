@@ -22,8 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/kclient/systemtopic"
 	"minikafka/internal/spec/topics"
 )
@@ -224,41 +224,29 @@ func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache, o
 		}
 		*c = cache{topicID: topic.ID, nextOffset: start, entries: map[string][]byte{}}
 	}
-	for c.readAt = time.Now(); c.nextOffset < end; {
-		if err := s.fetch(ctx, topic, c); err != nil {
+	c.readAt = time.Now()
+	reader := recordreader.Reader{
+		Client: s.client, Topics: kadm.TopicDetails{Topic: topic}, RequestTimeout: requestTimeout,
+	}
+	for chunk, err := range reader.Read(ctx, []recordreader.Range{{Topic: Topic, Start: c.nextOffset, End: end}}) {
+		if errors.Is(err, kerr.OffsetOutOfRange) {
+			*c = cache{}
+			return kerr.OffsetNotAvailable
+		}
+		if err != nil {
 			return err
 		}
+		for _, r := range chunk.Records {
+			if r.Value == nil {
+				delete(c.entries, string(r.Key))
+			} else {
+				c.entries[string(r.Key)] = slices.Clone(r.Value)
+			}
+		}
+		c.nextOffset = chunk.Next
 		onProgress()
 	}
 	return nil
-}
-
-// fetch applies the next batches to c.
-func (s *Store) fetch(ctx context.Context, topic kadm.TopicDetail, c *cache) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	resp, err := admin.NewCluster(s.client).Fetch(ctx, topic, 0, c.nextOffset, false)
-	if errors.Is(err, kerr.OffsetOutOfRange) {
-		*c = cache{}
-		return kerr.OffsetNotAvailable
-	}
-	if err != nil {
-		return err
-	}
-	opts := kgo.ProcessFetchPartitionOpts{Offset: c.nextOffset, Topic: Topic}
-	fetched, next := admin.DecodeFetch(opts, resp)
-	for _, r := range fetched.Records {
-		if r.Value == nil {
-			delete(c.entries, string(r.Key))
-		} else {
-			c.entries[string(r.Key)] = slices.Clone(r.Value) // A clone does not retain the response.
-		}
-	}
-	if fetched.Err == nil && next <= c.nextOffset {
-		return kerr.OffsetNotAvailable
-	}
-	c.nextOffset = next
-	return fetched.Err
 }
 
 func (s *Store) leader(topic kadm.TopicDetail) kmsg.Requestor {
