@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/big"
+	"regexp"
 	"strings"
 	"time"
 
@@ -67,7 +68,7 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 }
 
 func (c *fieldCondition) match(r *admin.Record) (bool, error) {
-	document := content(r.Value, &r.DecodedValue)
+	document := replaceNonFinite(content(r.Value, &r.DecodedValue))
 	c.wasTested = true
 	c.wasFound = c.wasFound || r.DecodedValue.Err != nil
 	// Validation costs far more than the lookup, and most records do not match.
@@ -99,6 +100,26 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 		return c.accepted[n.Cmp(c.number)+1]
 	}
 	return c.accepted == comparisons["!="] // Other values have no order relative to a number.
+}
+
+// stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.
+var stringOrNonFinite = regexp.MustCompile(quotedName + `|NaN|Infinity`)
+
+// replaceNonFinite returns document with the string "NaN" in place of NaN, and a huge number in place of Infinity.
+func replaceNonFinite(document []byte) []byte {
+	mayHaveOne := bytes.Contains(document, []byte("NaN")) || bytes.Contains(document, []byte("Infinity"))
+	if !mayHaveOne || json.Valid(document) {
+		return document
+	}
+	return stringOrNonFinite.ReplaceAllFunc(document, func(token []byte) []byte {
+		switch string(token) {
+		case "NaN":
+			return []byte(`"NaN"`)
+		case "Infinity":
+			return []byte("1e999")
+		}
+		return token
+	})
 }
 
 // jsonText returns the content of a JSON string, and any other input unchanged.

@@ -50,7 +50,6 @@ func TestMatchDecodesValueOnlyIfKeyMatches(t *testing.T) {
 }
 
 func TestLowerASCIIChangesOnlyLetters(t *testing.T) {
-	const eachByte = 0x0101010101010101
 	for c := range uint64(256) {
 		want := c
 		if 'A' <= c && c <= 'Z' {

@@ -74,6 +74,24 @@ func TestTextMatchesHoweverJSONEscapesIt(t *testing.T) {
 	}
 }
 
+func TestTextIgnoresCaseInEveryScript(t *testing.T) {
+	const doc = `{"city":"İSTANBUL","street":"ΟΔΟΣ","name":"Ёлка","word":"STRAẞE"}`
+	for text, want := range map[string]bool{
+		"istanbul": true, "İstanbul": true, "οδος": true, "ёЛКА": true, "straße": true, "елка": false, "οδοι": false,
+	} {
+		require.Equal(t, want, matchesValue(t, Conditions{Text: text}, doc), text)
+	}
+}
+
+func TestFieldsMatchInPythonJSONWithNaN(t *testing.T) {
+	const doc = `{"mean": NaN, "min": -Infinity, "max": Infinity, "id": 7}`
+	for field, want := range map[string]bool{
+		"id=7": true, "mean=NaN": true, "mean<1": false, "mean>1": false, "mean!=1": true, "min<0": true, "max>1e9": true,
+	} {
+		require.Equal(t, want, matchesValue(t, Conditions{Fields: []string{field}}, doc), field)
+	}
+}
+
 func FuzzFilter(f *testing.F) {
 	f.Add(`a[*]."b"=1`, `{"a":[{"b":1}],"c":"\u00e4`)
 	f.Add(`[-1]`, `["\`)

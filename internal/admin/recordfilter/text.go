@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
@@ -14,14 +15,28 @@ import (
 
 // textSearch finds text, ignoring case. It reuses its buffers.
 type textSearch struct {
-	lower   []byte
-	isASCII bool
+	lower []byte
+	// variants holds the letters outside ASCII that stand for a letter of lower. Converting only those is much
+	// faster than converting a record.
+	variants []caseVariant
 
 	lowered, unescaped []byte
 }
 
+type caseVariant struct{ letter, lower []byte }
+
 func textCondition(text string) condition {
-	s := &textSearch{lower: []byte(strings.ToLower(text)), isASCII: utf8.RuneCountInString(text) == len(text)}
+	// The detour gives the two lower-case forms of a Greek sigma, or of a Turkish i, one form.
+	fold := func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
+	lower := strings.Map(fold, text)
+	s := &textSearch{lower: []byte(lower)}
+	for _, letters := range unicode.CaseRanges {
+		for r := max(rune(letters.Lo), utf8.RuneSelf); r <= rune(letters.Hi); r++ {
+			if fold(r) != r && strings.ContainsRune(lower, fold(r)) {
+				s.variants = append(s.variants, caseVariant{[]byte(string(r)), []byte(string(fold(r)))})
+			}
+		}
+	}
 	return s.match
 }
 
@@ -54,21 +69,29 @@ func (s *textSearch) occursIn(data []byte) bool {
 }
 
 func (s *textSearch) occursLiterally(data []byte) bool {
-	if !s.isASCII {
-		return bytes.Contains(bytes.ToLower(data), s.lower)
-	}
-	// ASCII text needs no decoding or allocation.
 	const wordBytes = 8
 	s.lowered = append(append(s.lowered[:0], data...), make([]byte, wordBytes)...)
+	allBits := uint64(0)
 	for rest := s.lowered; len(rest) >= wordBytes; rest = rest[wordBytes:] {
-		binary.LittleEndian.PutUint64(rest, lowerASCII(binary.LittleEndian.Uint64(rest)))
+		word := binary.LittleEndian.Uint64(rest)
+		allBits |= word
+		binary.LittleEndian.PutUint64(rest, lowerASCII(word))
 	}
-	return bytes.Contains(s.lowered[:len(data)], s.lower)
+	lowered := s.lowered[:len(data)]
+	if isASCII := allBits&highBits == 0; !isASCII {
+		for _, v := range s.variants {
+			if bytes.Contains(lowered, v.letter) {
+				lowered = bytes.ReplaceAll(lowered, v.letter, v.lower)
+			}
+		}
+	}
+	return bytes.Contains(lowered, s.lower)
 }
+
+const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
 
 // lowerASCII converts the letters A to Z among eight bytes to lower case.
 func lowerASCII(word uint64) uint64 {
-	const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
 	// A sum has its high bit set if the byte has reached the bound. It cannot carry into the next byte.
 	low := word &^ highBits
 	fromA := low + (0x80-'A')*eachByte
