@@ -33,13 +33,7 @@ func schemaListCommand() *cobra.Command {
 	}
 	deleted := cmd.Flags().Bool("deleted", false, "also list soft-deleted subjects")
 	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
-		subjects, err := registry.Subjects(s.ctx, *deleted)
-		if err != nil {
-			return err
-		}
-		summaries, err := registry.Summarize(s.ctx, slices.DeleteFunc(subjects, func(subject string) bool {
-			return !strings.Contains(subject, strings.Join(args, ""))
-		}))
+		summaries, err := registry.List(s.ctx, strings.Join(args, ""), *deleted)
 		if err != nil {
 			return err
 		}

@@ -54,6 +54,8 @@ type schemaReader struct {
 	spec     *Spec
 	pruned   *scope
 	sources  map[*versionSpec]*schemaformat.Source
+	// found holds the versions of the entries that lookUpEntries has found.
+	found map[*versionSpec]int
 	// evolved holds, for each subject with a missing entry, its versions after those visited so far.
 	evolved map[string][]*schemaformat.Schema
 }
@@ -97,6 +99,7 @@ func (r *schemaReader) read(ctx context.Context) (err error) {
 		}
 	}
 	order, _ := r.spec.schemaOrder()
+	r.lookUpEntries(ctx, order)
 	for _, v := range order {
 		err := r.readEntry(ctx, v)
 		if isRejection(err) {
@@ -116,7 +119,7 @@ func isRejection(err error) bool {
 
 func (s *schemaState) readLevels(ctx context.Context, registry *schema.Client, subjects []string) error {
 	levels := make([]string, len(subjects))
-	err := schema.ForEach(ctx, len(subjects), func(ctx context.Context, i int) (err error) {
+	err := schema.ForEachRequest(ctx, len(subjects), func(ctx context.Context, i int) (err error) {
 		levels[i], err = registry.Own(ctx, schema.Compatibility(), subjects[i])
 		return err
 	})
@@ -125,6 +128,39 @@ func (s *schemaState) readLevels(ctx context.Context, registry *schema.Client, s
 		s.levels[subject] = levels[i]
 	}
 	return err
+}
+
+// lookUpEntries finds the registered entries concurrently, in one round for each level of references. It leaves the
+// other entries, and all errors, to readEntry.
+func (r *schemaReader) lookUpEntries(ctx context.Context, pending []*versionSpec) {
+	r.found = map[*versionSpec]int{}
+	known := schemaState{numbers: r.found}
+	for {
+		var ready, waiting []*versionSpec
+		for _, v := range pending {
+			if _, isResolved := known.definition(v); isResolved {
+				ready = append(ready, v)
+			} else {
+				waiting = append(waiting, v)
+			}
+		}
+		numbers := make([]int, len(ready))
+		err := schema.ForEachRequest(ctx, len(ready), func(ctx context.Context, i int) error {
+			def, _ := known.definition(ready[i])
+			found, err := r.registry.Lookup(ctx, ready[i].subject, def, false)
+			if found != nil {
+				numbers[i] = found.Version
+			}
+			return err
+		})
+		for i, v := range ready {
+			r.found[v] = numbers[i]
+		}
+		if err != nil || len(ready) == 0 {
+			return
+		}
+		pending = waiting
+	}
 }
 
 // readEntry finds the version of an entry, or validates its registration. Its dependencies have been read.
@@ -139,6 +175,10 @@ func (r *schemaReader) readEntry(ctx context.Context, v *versionSpec) error {
 		source.References = append(source.References, schemaformat.Reference{Name: reference.Name, Source: target})
 	}
 	r.sources[v] = source
+	if number := r.found[v]; number != 0 {
+		r.numbers[v] = number
+		return r.checkPredecessor(ctx, v)
+	}
 	def, isResolved := r.definition(v)
 	if isResolved {
 		found, err := r.registry.Lookup(ctx, v.subject, def, false)
@@ -363,23 +403,14 @@ func (r *schemaReader) readReferrers(ctx context.Context, subject string) (all [
 
 // readExport reads the subjects that start with prefix and, without a prefix, the default level.
 func (s *schemaState) readExport(ctx context.Context, registry *schema.Client, prefix string) error {
-	subjects, err := registry.Subjects(ctx, false)
+	histories, err := registry.Histories(ctx, prefix)
 	if err != nil {
 		return err
 	}
-	subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !strings.HasPrefix(subject, prefix) })
-	histories := make([][]*schema.Version, len(subjects))
-	err = schema.ForEach(ctx, len(subjects), func(ctx context.Context, i int) (err error) {
-		histories[i], err = registry.History(ctx, subjects[i], false)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	s.histories = map[string][]*schema.Version{}
-	scopes := slices.Clone(subjects)
-	for i, subject := range subjects {
-		s.histories[subject] = histories[i]
+	s.histories = histories
+	var scopes []string
+	for subject := range histories {
+		scopes = append(scopes, subject)
 		if contextPrefix, _ := schema.SplitContext(subject); prefix == "" {
 			scopes = append(scopes, contextPrefix, schema.Global)
 		}

@@ -34,6 +34,8 @@ const (
 	maxMessageBytes = 8 << 10
 	// maxConcurrentReads bounds the requests of one operation that reads many subjects.
 	maxConcurrentReads = 8
+	// maxConcurrentRequests applies instead if each subject takes one request, and its response is not kept.
+	maxConcurrentRequests = 32
 )
 
 // Error categories, for use with errors.Is.

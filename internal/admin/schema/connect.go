@@ -58,7 +58,7 @@ func New(props properties.Properties) (*Client, error) {
 		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
 		TLSHandshakeTimeout: dialTimeout,
 		IdleConnTimeout:     idleTimeout,
-		MaxIdleConnsPerHost: maxConcurrentReads,
+		MaxIdleConnsPerHost: maxConcurrentRequests,
 	}
 	ssl := properties.Properties{}
 	for name, value := range props {

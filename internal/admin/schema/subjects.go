@@ -100,8 +100,17 @@ func Qualify(parent, reference string) string {
 
 // ForEach calls read for each index below n, with bounded concurrency, and returns the first error.
 func ForEach(ctx context.Context, n int, read func(ctx context.Context, i int) error) error {
+	return forEach(ctx, n, maxConcurrentReads, read)
+}
+
+// ForEachRequest is like ForEach with more concurrency, for a read that sends one request and keeps little.
+func ForEachRequest(ctx context.Context, n int, read func(ctx context.Context, i int) error) error {
+	return forEach(ctx, n, maxConcurrentRequests, read)
+}
+
+func forEach(ctx context.Context, n, concurrency int, read func(ctx context.Context, i int) error) error {
 	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(maxConcurrentReads)
+	group.SetLimit(concurrency)
 	for i := range n {
 		group.Go(func() error {
 			if groupCtx.Err() != nil {
@@ -131,12 +140,14 @@ func (c *Client) contextPrefixes(ctx context.Context) ([]string, error) {
 
 // Subjects returns the sorted subjects of all contexts that the caller may describe.
 func (c *Client) Subjects(ctx context.Context, includeDeleted bool) ([]string, error) {
+	all := map[string]bool{}
+	defaultErr := make(chan error, 1)
+	go func() { defaultErr <- c.addSubjects(ctx, all, "", includeDeleted) }()
 	prefixes, err := c.contextPrefixes(ctx)
-	if err != nil {
+	if err := cmp.Or(err, <-defaultErr); err != nil {
 		return nil, err
 	}
-	all := map[string]bool{}
-	for _, prefix := range prefixes {
+	for _, prefix := range prefixes[1:] {
 		if err := c.addSubjects(ctx, all, prefix, includeDeleted); err != nil {
 			return nil, err
 		}
@@ -447,8 +458,18 @@ type Summary struct {
 
 // Summarize describes subjects that Subjects has returned. It omits those that no longer exist.
 func (c *Client) Summarize(ctx context.Context, subjects []string) ([]Summary, error) {
+	return c.summarize(ctx, subjects, nil)
+}
+
+// summarize reads only the subjects that are missing in listed, a result of listSchemas.
+func (c *Client) summarize(ctx context.Context, subjects []string, listed map[string][]*Version) ([]Summary, error) {
 	summaries := make([]Summary, len(subjects))
 	err := ForEach(ctx, len(subjects), func(ctx context.Context, i int) error {
+		if versions := listed[subjects[i]]; len(versions) > 0 {
+			v := versions[len(versions)-1]
+			summaries[i] = Summary{Subject: subjects[i], Type: v.Type, Version: v.Version, ID: v.ID}
+			return nil
+		}
 		v, err := c.readVersion(ctx, SubjectVersion{subjects[i], Latest})
 		isDeleted := errors.Is(err, admin.ErrNotFound)
 		if isDeleted {
