@@ -221,7 +221,7 @@ func (c *partitionCopy) copyResponse(ctx context.Context, isDone func() bool) er
 		return c.checkAnchor(ctx, c.copiedAnchor)
 	}
 	if c.firstRead.IsZero() {
-		c.firstRead = time.Now()
+		c.firstRead = resp.readAt
 	}
 	// A response can report a high watermark that it was too early to read up to.
 	emptyUntil := min(c.seenHighWatermark, resp.highWatermark)

@@ -61,6 +61,7 @@ type copyTask struct {
 	isChangelog bool
 	// wasOvertaken is true if the copy had to start again after the log had lost records that it had when it began.
 	wasOvertaken bool
+	prefetched   *prefetched // Nil unless the partition is small, and is about to be copied.
 }
 
 func (t *copyTask) String() string     { return fmt.Sprintf("%s-%d", t.topic.Name, t.partition) }
@@ -271,7 +272,11 @@ func (j *job) copyPhase(tasks []*copyTask, current phase) {
 			}
 		})
 	}
+	prefetches := j.limiter.bytesPerSecond <= 0 // With a rate, round trips are not the limit.
 	for i := 0; i < len(tasks) && j.ctx.Err() == nil; i++ {
+		if prefetches && i%prefetchTasks == 0 {
+			prefetches = j.prefetch(tasks[i:min(i+prefetchTasks, len(tasks))])
+		}
 		queue <- tasks[i]
 	}
 	close(queue)
@@ -280,6 +285,8 @@ func (j *job) copyPhase(tasks []*copyTask, current phase) {
 
 // copyPartition runs a task. If that skips consumed records, it moves the task to bulkPhase.
 func (j *job) copyPartition(client *fetchClient, writer *packWriter, t *copyTask) (err error) {
+	reader := newPartitionReader(j.cluster, client, t.topic, int32(t.partition))
+	reader.prefetched, t.prefetched = t.prefetched, nil
 	j.mu.Lock()
 	isDropped := j.dropped[t.topic]
 	j.mu.Unlock()
@@ -287,7 +294,6 @@ func (j *job) copyPartition(client *fetchClient, writer *packWriter, t *copyTask
 		return nil
 	}
 	stored := t.stored()
-	reader := newPartitionReader(j.cluster, client, t.topic, int32(t.partition))
 	c := partitionCopy{job: j, reader: reader, writer: writer, stored: stored}
 	// The open transactions must be known if their coordinators cannot be asked, so nothing is skipped then.
 	if t.phase == unconsumedPhase && t.position > t.start && !j.hasHiddenTransactions {

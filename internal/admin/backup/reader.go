@@ -57,6 +57,10 @@ type partitionReader struct {
 	// interrupted is set by a failed request or a new connection. The log may then have lost batches that were
 	// read before.
 	interrupted bool
+	// prefetched, if not nil, serves the fetches until one has taken its batches or needs others.
+	prefetched *prefetched
+	// hasUsedPrefetched is true if the previous result came from prefetched.
+	hasUsedPrefetched bool
 }
 
 func newPartitionReader(c *cluster, client *fetchClient, t *topic, partition int32) *partitionReader {
@@ -82,11 +86,22 @@ func (r *partitionReader) findLeader(m *admin.ClusterView) error {
 type fetched struct {
 	batches                         []protocol.Batch
 	highWatermark, lastStableOffset int64
+	readAt                          time.Time
 }
 
 // fetch returns up to maxBytes of batches from offset on, and at least one if there is any below the high
 // watermark. It returns errTopicDeleted, or kerr.OffsetOutOfRange.
 func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int32) (result fetched, err error) {
+	if result, ok := r.prefetched.from(offset); ok {
+		r.hasUsedPrefetched = true
+		if isProbe := maxBytes == 1; !isProbe {
+			r.prefetched = nil // A copy that starts again must see the log as it is then.
+		}
+		return result, nil
+	}
+	r.interrupted = r.interrupted || r.hasUsedPrefetched
+	r.prefetched, r.hasUsedPrefetched = nil, false
+
 	var failedAt time.Time
 	connections := r.client.connections.Load()
 	err = r.cluster.retry(ctx, func(ctx context.Context) (err error) {
@@ -139,18 +154,11 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 	if r.leader.id < 0 {
 		return fetched{}, kerr.LeaderNotAvailable
 	}
-	entry := kmsg.NewFetchRequestTopicPartition()
-	entry.Partition = r.partition
-	entry.CurrentLeaderEpoch = r.leader.epoch
-	entry.FetchOffset = offset
-	entry.PartitionMaxBytes = maxBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis = int32(fetchWait.Milliseconds())
 	req.MinBytes = 1
 	req.MaxBytes = maxBytes
-	req.Topics = []kmsg.FetchRequestTopic{
-		{Topic: r.topic.Name, TopicID: r.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{entry}},
-	}
+	addFetchEntry(req, r.topic, r.partition, r.leader, offset, maxBytes)
 	// A quota can delay the request for long. The client closes a connection that does not respond.
 	broker := kclient.WithTimeout(kclient.Broker(r.client.Client, r.leader.id), kclient.NoTimeout)
 	for {
@@ -174,12 +182,25 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 			return fetched{}, err
 		}
 		batches, err := splitBatches(p.RecordBatches)
-		result := fetched{batches, p.HighWatermark, p.LastStableOffset}
+		result := fetched{batches, p.HighWatermark, p.LastStableOffset, time.Now()}
 		if r.cluster.onFetch != nil {
 			r.cluster.onFetch(offset, &result)
 		}
 		return result, err
 	}
+}
+
+func addFetchEntry(req *kmsg.FetchRequest, t *topic, partition int32, l leader, offset int64, maxBytes int32) {
+	entry := kmsg.NewFetchRequestTopicPartition()
+	entry.Partition = partition
+	entry.CurrentLeaderEpoch = l.epoch
+	entry.FetchOffset = offset
+	entry.PartitionMaxBytes = maxBytes
+	i := slices.IndexFunc(req.Topics, func(added kmsg.FetchRequestTopic) bool { return added.Topic == t.Name })
+	if i < 0 {
+		i, req.Topics = len(req.Topics), append(req.Topics, kmsg.FetchRequestTopic{Topic: t.Name, TopicID: t.ID})
+	}
+	req.Topics[i].Partitions = append(req.Topics[i].Partitions, entry)
 }
 
 func isEmpty(p *kmsg.FetchResponseTopicPartition) bool {
