@@ -302,7 +302,7 @@ func (s *syncStatus) cause(isPaused bool, now time.Time) string {
 		return s.BlockedBy
 	case isPaused:
 		return "the mirror to be resumed"
-	case now.Sub(s.WatermarksTime) < overdueCheckpointAge:
+	case now.Sub(s.WatermarksTime) < overdueCheckpointAge+maxIdlePause:
 		return "the next listing of the source's topics, which is less frequent for a large source"
 	}
 	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339)

@@ -61,6 +61,7 @@ type syncer struct {
 	// Only the goroutine of completeCheckpoints uses these fields.
 	state       *syncState
 	tracker     checkpointTracker
+	pause       idlePause
 	copier      offsetCopier
 	recommitAt  time.Time
 	recheckAt   time.Time // When to look for copied offsets that this cluster has lost.
@@ -303,6 +304,9 @@ func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint)
 		select {
 		case c := <-in:
 			s.tracker.add(c)
+			if s.pause.defers(c, time.Now()) {
+				continue
+			}
 		case <-time.After(delay):
 		case <-ctx.Done():
 			return
@@ -321,6 +325,7 @@ func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint)
 
 // runRound completes a checkpoint if the leaders have reached one, and stores the status.
 func (s *syncer) runRound(ctx context.Context) error {
+	s.pause = idlePause{}
 	local, err := s.snapshot(ctx, s.local, nil)
 	if err != nil {
 		return err
@@ -380,7 +385,15 @@ func (s *syncer) runRound(ctx context.Context) error {
 	s.mu.Lock()
 	s.summary = sum
 	s.mu.Unlock()
-	return s.writeStatus(ctx, topics, sum)
+	if err := s.writeStatus(ctx, topics, sum); err != nil {
+		return err
+	}
+	hasProblem := len(sum.errors) > 0 || sum.blockedBy != "" || sum.failedPartitions > 0
+	isCaughtUp := c != nil && s.tracker.newest == nil && sum.initialCopies == 0
+	if isCaughtUp && !hasProblem {
+		s.pause = newIdlePause(c, time.Now())
+	}
+	return nil
 }
 
 // noteUncopied updates the status with the source topics that have no copy.
