@@ -39,25 +39,30 @@ func (c *target) replicationProperties(port int) string {
 // startDelayProxy serves the node's advertised replication port until the process exits.
 func (c *target) startDelayProxy() error {
 	port := c.basePort + portsPerNode*(c.node-1)
-	ln, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port+proxyPortOffset))
+	return startDelayProxy(port+proxyPortOffset, port+replicationPortOffset, c.roundTrip)
+}
+
+// startDelayProxy forwards the connections to port to serverPort, until the process exits.
+func startDelayProxy(port, serverPort int, roundTrip time.Duration) error {
+	ln, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
 	if err != nil {
 		return fmt.Errorf("starting the delay proxy: %w", err)
 	}
 	chunks := &sync.Pool{New: func() any { return new([proxyChunkBytes]byte) }}
-	delay := c.roundTrip / 2
+	delay := roundTrip / 2
 	go func() {
 		for {
-			follower, err := ln.Accept()
+			client, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			leader, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(port+replicationPortOffset))
+			server, err := net.Dial("tcp", "127.0.0.1:"+strconv.Itoa(serverPort))
 			if err != nil {
-				_ = follower.Close()
+				_ = client.Close()
 				continue
 			}
-			go copyDelayed(leader, follower, delay, chunks)
-			go copyDelayed(follower, leader, delay, chunks)
+			go copyDelayed(server, client, delay, chunks)
+			go copyDelayed(client, server, delay, chunks)
 		}
 	}()
 	return nil

@@ -6,6 +6,7 @@
 //	bench [-runs 5] [-workloads REGEXP] [-full] [-targets minikafka,kafka] [-out results/NAME]
 //	bench -page                measure and rewrite the tables of docs/performance.md
 //	bench tables               rewrite them from the stored results
+//	bench tools                compare the record tools with kcat, and rewrite their tables
 //	bench report FILE.json     regenerate the table and charts from stored results
 //
 // The internal subcommands "bound" and "loop" run the two baseline servers, and "read" runs the
@@ -45,6 +46,8 @@ func run(args []string) error {
 			return readBacklog(args[1:])
 		case "tables":
 			return rewriteTables("..")
+		case "tools":
+			return runTools(args[1:])
 		case "report":
 			return regenerateReport(args[1:])
 		}

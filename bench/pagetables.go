@@ -68,22 +68,26 @@ func rewriteTables(root string) error {
 // updateDocuments replaces the generated blocks of the documents under root.
 func updateDocuments(root string, r *report) error {
 	for name, blocks := range r.generatedBlocks() {
-		path := filepath.Join(root, name)
-		old, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		text := string(old)
-		for block, content := range blocks {
-			if text, err = replaceBlock(text, block, content); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-		}
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		if err := updateDocument(filepath.Join(root, name), blocks); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// updateDocument replaces blocks of one document, by name.
+func updateDocument(path string, blocks map[string]string) error {
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	text := string(old)
+	for block, content := range blocks {
+		if text, err = replaceBlock(text, block, content); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return os.WriteFile(path, []byte(text), 0o644)
 }
 
 // replaceBlock replaces the text between the markers of a block.
