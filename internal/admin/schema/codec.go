@@ -175,7 +175,7 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 	key.id = framed.ID
 	key.guid = framed.GUID
 	parsed := d.cache[key].schema
-	d.Registry.budget.run(func() { data, err = parsed.Encode(text, parsed.MessageName(framed.Payload)) })
+	d.Registry.budget.run(func() { data, err = parsed.Reencode(text, framed.Payload) })
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", &key, err)
 	}

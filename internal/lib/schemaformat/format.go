@@ -154,7 +154,7 @@ func (s *Schema) Format(name string) (_ string, err error) {
 // Avro unions are unwrapped unless that loses the branch; decimals are exact numbers; dates, times
 // and timestamps are ISO 8601 strings; bytes are strings of the code points 0 to 255. Protobuf uses
 // the standard JSON mapping, with the field names of the schema and with zero values. Fields that the
-// schema does not declare appear in base64 as the member "@unknown", which Encode rejects.
+// schema does not declare appear in base64 as the member "@unknown", which Encode writes back.
 // A JSON record is not validated, because its producer need not have validated it either.
 func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 	return decode(s.parsed.Decode, payload, maxBytes)
@@ -182,6 +182,20 @@ func (s *Schema) Encode(json []byte, message string) (payload []byte, err error)
 		return nil, fmt.Errorf("a message name applies only to Protobuf, and this schema is %s", s.typ)
 	}
 	return s.parsed.Encode(json, message)
+}
+
+// Reencode is like Encode for an edited form of the record original. The result has the same Protobuf message. A JSON
+// record keeps its text wherever json has the same values.
+func (s *Schema) Reencode(json, original []byte) (payload []byte, err error) {
+	p, ok := s.parsed.(*jsonschema.Schema)
+	if !ok {
+		return s.Encode(json, s.MessageName(original))
+	}
+	defer classifyError("record", &err)
+	if err := checkRecordSize(json); err != nil {
+		return nil, err
+	}
+	return p.Reencode(json, original)
 }
 
 func checkRecordSize(json []byte) error {

@@ -143,3 +143,41 @@ func TestCanReadComparesReferencesOfEqualTexts(t *testing.T) {
 		require.Len(t, CanRead(reader, writer), 1, typ)
 	}
 }
+
+func TestEncodeRefusesTextThatIsNotUnicode(t *testing.T) {
+	for typ, text := range map[Type]string{
+		Avro:     avroRecord(`{"name":"s","type":"string"}`),
+		Protobuf: `syntax = "proto3"; message R { string s = 1; }`,
+		JSON:     `{}`,
+	} {
+		s := mustParse(t, typ, text)
+		_, err := s.Encode([]byte("{\"s\":\"K\xf6ln\"}"), "")
+		require.ErrorContains(t, err, "not UTF-8", typ)
+		_, err = s.Encode([]byte(`{"s":"\ud83d"}`), "")
+		require.ErrorContains(t, err, "surrogate", typ)
+		require.JSONEq(t, `{"s":"😀"}`, roundTrip(t, s, `{"s":"\ud83d\ude00"}`))
+	}
+}
+
+func TestReencodeKeepsWhatWasNotEdited(t *testing.T) {
+	const original = "{\n  \"z\": \"\\u00fc\",\n  \"a\": [1.50, {\"b\": 2}],\n  \"e\": { }\n}\n"
+	s := mustParse(t, JSON, `{"properties":{"z":{"type":"string"}}}`)
+	for edited, want := range map[string]string{
+		`{"z":"ü","a":[1.50,{"b":2}],"e":{}}`:     original,
+		`{"z":"ü","a":[1.50,{"b":3}],"e":{}}`:     strings.Replace(original, "2", "3", 1),
+		`{"z":"ü","a":[1.50],"e":{"n":1},"n":[]}`: "{\n  \"z\": \"\\u00fc\",\n  \"a\": [1.50],\n  \"e\": {\"n\":1},\"n\":[]\n}\n",
+		`{"e":{},"z":"x"}`:                        "{\"e\":{ },\"z\":\"x\"\n}\n",
+	} {
+		got, err := s.Reencode([]byte(edited), []byte(original))
+		require.NoError(t, err)
+		require.Equal(t, want, string(got))
+	}
+	got, err := s.Reencode([]byte(`{"a":2,"b":3}`), []byte(`{"a": 0, "b": 1, "a": 2}`))
+	require.NoError(t, err)
+	require.JSONEq(t, `{"a":2,"b":3}`, string(got))
+	_, err = s.Reencode([]byte(`{"z":1}`), []byte(original))
+	require.ErrorIs(t, err, ErrInvalid)
+
+	const unsorted = `{"z":1,"a":2}`
+	require.Equal(t, unsorted, roundTrip(t, mustParse(t, Avro, `{"type":"map","values":"int"}`), unsorted))
+}

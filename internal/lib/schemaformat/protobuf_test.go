@@ -3,17 +3,21 @@ package schemaformat
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/bufbuild/protocompile"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/structpb"
 )
 
@@ -351,7 +355,7 @@ func TestProtobufRecordErrorsNameField(t *testing.T) {
 	for input, want := range map[string]string{
 		`{"items":[{"s":"é"},{"s":1}]}`: `field "items[1].s": invalid value for string field`,
 		`{"items":[{"t":1}]}`:           `field "items[0].t": unknown field`,
-		`{"items":1}`:                   `field "items": the value starts with 1`,
+		`{"items":1}`:                   `field "items": expected an array`,
 		`{"counts":{"a":1e999999999}}`:  `field "counts.a"`,
 		`{"price":1e999999999}`:         `field "price": the decimal`,
 		`{"raw":"","d":1}`:              `field "d"`,
@@ -397,7 +401,6 @@ func TestProtobufRedefinedWellKnownTypesRejectRecords(t *testing.T) {
 	require.Equal(t, `{"a":[1,null,{}]}`, roundTrip(t, mustParse(t, Protobuf, copied), `{"a":[1,null,{}]}`))
 }
 
-// Encode uses protojson, so the round trip compares the renderer with the standard mapping.
 func TestProtobufRendersStandardMapping(t *testing.T) {
 	s := mustParse(t, Protobuf, `import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
 		import "google/protobuf/duration.proto"; import "google/protobuf/field_mask.proto";
@@ -474,6 +477,43 @@ func TestProtobufDecodeShowsAllData(t *testing.T) {
 		assert.Equal(t, c.decoded, string(decoded))
 		assert.Equal(t, c.message, s.MessageName(payload))
 	}
-	_, err := s.Encode([]byte(`{"@unknown":"EAE="}`), "A")
-	require.ErrorContains(t, err, `field "@unknown": unknown field`)
+	payload, err := s.Encode([]byte(`{"@unknown":"EAE=","a":2}`), "A")
+	require.NoError(t, err)
+	require.Equal(t, "04000208021001", hex.EncodeToString(payload))
+	_, err = s.Encode([]byte(`{"@unknown":"EA=="}`), "A")
+	require.ErrorContains(t, err, `field "@unknown": expected Protobuf fields`)
+}
+
+func TestProtobufEncodesAsProtojsonDoes(t *testing.T) {
+	kinds := strings.Fields("double float int32 int64 uint32 uint64 sint32 sint64 fixed32 fixed64 sfixed32 sfixed64 " +
+		"bool string bytes E N google.protobuf.Value google.protobuf.Int64Value google.protobuf.Timestamp")
+	values := strings.Fields(`null true false 0 -0 1 -1 1.0 1.5 1e2 1e39 2147483648 -2147483649 4294967296 "true"
+		9223372036854775807 9223372036854775808 18446744073709551616 "" "1" "-1" "+1" "01" "1e2" "0x1" "1,5" "NaN" "nan"
+		"-Infinity" "B" "b" "AP8=" "AP8" "_-8" "é" "2030-01-31T09:30:00.5Z" {} [] {"a_b":1} {"aB":0,"c":null}
+		{"a_b":1,"aB":1} {"x":0} {"x":1,"y":1} {"x":1,"y":null} {"z":1}`)
+	values = append(values, `{"c":"`+strings.Repeat("long", 50)+`"}`)
+	for _, kind := range kinds {
+		text := strings.ReplaceAll(`syntax = "proto3"; import "google/protobuf/struct.proto";
+			import "google/protobuf/wrappers.proto"; import "google/protobuf/timestamp.proto";
+			message M { T one = 1; optional T set = 2; repeated T list = 3; map<sint32, T> map = 4; }
+			message N { int32 a_b = 1; string c = 2; oneof o { int32 x = 3; int32 y = 4; } }
+			enum E { A = 0; B = 1; }`, " T", " "+kind)
+		s := mustParse(t, Protobuf, text)
+		files, err := (&protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{
+			Accessor: protocompile.SourceAccessorFromMap(map[string]string{"m": text}),
+		})}).Compile(t.Context(), "m")
+		require.NoError(t, err)
+		for _, value := range values {
+			for _, form := range []string{`{"one":%s}`, `{"set":%s}`, `{"list":[%s,%[1]s]}`, `{"map":{"-7":%s}}`} {
+				record := fmt.Appendf(nil, form, value)
+				message := dynamicpb.NewMessage(files[0].Messages().Get(0))
+				wantErr := protojson.Unmarshal(record, message)
+				got, err := s.Encode(record, "")
+				require.Equal(t, wantErr == nil, err == nil, "%s %s: %v, %v", kind, record, wantErr, err)
+				if want, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(message); err == nil && value != `"NaN"` {
+					require.Equal(t, hex.EncodeToString(want), hex.EncodeToString(got[1:]), "%s %s", kind, record)
+				}
+			}
+		}
+	}
 }

@@ -150,7 +150,8 @@ func (c *checker) compareFields(r, w *node, path *base.Path) base.Problems {
 }
 
 func (c *checker) checkDefault(f *field, path *base.Path) base.Problems {
-	_, err := c.defaults.convert(f.typ, f.defaultValue, nil)
+	c.defaults.out = c.defaults.out[:0]
+	err := c.defaults.convert(f.typ, f.defaultValue, nil)
 	if err == nil {
 		return nil
 	}

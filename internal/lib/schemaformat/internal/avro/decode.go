@@ -1,108 +1,139 @@
 package avro
 
 import (
+	"encoding/binary"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/twmb/avro"
-
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
 )
 
-// Decode converts a binary record to JSON.
+// Decode converts a binary record to JSON. The entries of a map keep their order.
 func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
-	r := renderer{tagged: s.tagged, maxBytes: maxBytes}
-	var value any = payload
+	r := renderer{data: payload, tagged: s.tagged, maxBytes: maxBytes}
+	r.out = make([]byte, 0, r.clamp(len(payload)+len(payload)/2+64))
 	// Confluent's serializers write a top-level bytes value without its length.
-	if s.root.kind != "bytes" {
-		var err error
-		value, err = s.decodeValue(payload, maxBytes)
-		if err != nil {
-			return nil, err
-		}
+	if s.root.kind == "bytes" {
+		r.renderBytes(s.root, payload)
+		return r.out, nil
 	}
-	r.render(s.root, value)
-	if len(r.out) > maxBytes {
-		return nil, base.DecodedTooLarge(maxBytes)
+	if err := r.render(s.root, nil, 0); err != nil {
+		return nil, err
+	}
+	if len(r.data) > 0 {
+		return nil, fmt.Errorf("%d bytes remain after the value; it may have been written with another schema",
+			len(r.data))
 	}
 	return r.out, nil
 }
 
-func (s *Schema) decodeValue(payload []byte, maxBytes int) (any, error) {
-	m := measurer{data: payload, budget: base.NewDecodeBudget(maxBytes), tagged: s.tagged}
-	if err := m.skipValue(s.root, nil, 0); err != nil {
-		return nil, err
-	}
-	if len(m.data) > 0 {
-		return nil, fmt.Errorf("%d bytes remain after the value; it may have been written with another schema",
-			len(m.data))
-	}
-	codec, err := s.codec()
-	if err != nil {
-		return nil, err
-	}
-	var options []avro.Opt
-	if s.tagged {
-		options = append(options, avro.TaggedUnions())
-	}
-	var value any
-	_, err = codec.Decode(payload, &value, options...)
-	return value, err
-}
-
-// renderer prints the library's values as JSON. It stops early once the output exceeds maxBytes.
+// renderer prints a binary record as JSON. Nulls and empty records take no bytes, so the length of the payload does
+// not bound the work. Each value prints at least one byte, so maxBytes does.
 type renderer struct {
+	data     []byte // What remains to be read.
 	out      []byte
 	maxBytes int
 	tagged   bool
+	// memberCount and lastKey describe the last record or map that was completed.
+	memberCount int
+	lastKey     string
 }
 
-func (r *renderer) render(n *node, value any) {
+func (r *renderer) render(n *node, path *base.Path, depth int) error {
+	if depth >= base.MaxDepth {
+		return base.TooDeep(base.MaxDepth)
+	}
 	if len(r.out) > r.maxBytes {
-		return
+		return base.DecodedTooLarge(r.maxBytes)
 	}
-	if n.kind == "union" {
-		r.renderUnion(n, value)
-		return
-	}
-	switch value := value.(type) {
-	case nil:
+	switch n.kind {
+	case "null":
 		r.out = append(r.out, "null"...)
-	case bool:
-		r.out = strconv.AppendBool(r.out, value)
-	case int32:
-		r.renderInteger(n, int64(value))
-	case int64:
-		r.renderInteger(n, value)
-	case float32:
-		r.renderFloat(float64(value), 32)
-	case float64:
-		r.renderFloat(value, 64)
-	case string:
-		r.out = jsontree.AppendString(r.out, value[:r.clamp(len(value))])
-	case []byte:
-		r.renderBytes(n, value)
-	case []any:
-		r.out = append(r.out, '[')
-		for i, item := range value {
-			r.separate(i)
-			r.render(n.element, item)
-		}
-		r.out = append(r.out, ']')
-	case map[string]any:
-		r.renderObject(n, value)
-	default:
-		panic(fmt.Sprintf("unexpected %T for %s", value, n))
+		return nil
+	case "record":
+		return r.renderRecord(n, path, depth)
+	case "array", "map":
+		return r.renderBlocks(n, path, depth)
+	case "union":
+		return r.renderUnion(n, path, depth)
+	case "int", "long", "enum":
+		return r.renderVarint(n, path)
 	}
+	data, err := r.readContent(n, path)
+	switch {
+	case err != nil:
+	case n.kind == "string":
+		r.renderString(string(data[:r.clamp(len(data))]))
+	case n.kind == "boolean":
+		r.out = strconv.AppendBool(r.out, data[0] != 0)
+	case n.kind == "float":
+		r.renderFloat(float64(math.Float32frombits(binary.LittleEndian.Uint32(data))), 32)
+	case n.kind == "double":
+		r.renderFloat(math.Float64frombits(binary.LittleEndian.Uint64(data)), 64)
+	default:
+		r.renderBytes(n, data)
+	}
+	return err
+}
+
+func (r *renderer) readLong(path *base.Path) (int64, error) {
+	value, length := binary.Varint(r.data)
+	if length <= 0 {
+		return 0, path.Errorf("the record is truncated or has a malformed number")
+	}
+	r.data = r.data[length:]
+	return value, nil
+}
+
+// readContent reads the bytes of a value that has a fixed size or a length.
+func (r *renderer) readContent(n *node, path *base.Path) (data []byte, err error) {
+	length := int64(n.size)
+	switch n.kind {
+	case "boolean":
+		length = 1
+	case "float":
+		length = 4
+	case "double":
+		length = 8
+	case "bytes", "string", "map": // A map stands for its key.
+		length, err = r.readLong(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if length < 0 || length > int64(len(r.data)) {
+		return nil, path.Errorf("the value has the length %d, but %d bytes remain", length, len(r.data))
+	}
+	data, r.data = r.data[:length], r.data[length:]
+	return data, nil
+}
+
+func (r *renderer) renderVarint(n *node, path *base.Path) error {
+	value, err := r.readLong(path)
+	switch {
+	case err != nil:
+	case n.kind == "int" && value != int64(int32(value)):
+		return path.Errorf("%d is outside the range of an int", value)
+	case n.kind != "enum":
+		r.renderInteger(n, value)
+	case value < 0 || value >= int64(len(n.symbols)):
+		return path.Errorf("%s has no symbol with the index %d", n, value)
+	default:
+		r.renderString(n.symbols[value])
+	}
+	return err
 }
 
 // clamp shortens the length of a value that exceeds the limit in any case.
 func (r *renderer) clamp(length int) int { return min(length, max(r.maxBytes, 0)) }
+
+func (r *renderer) renderString(text string) {
+	r.out = jsontree.AppendString(r.out, text[:r.clamp(len(text))])
+}
 
 func (r *renderer) separate(index int) {
 	if index > 0 {
@@ -110,75 +141,87 @@ func (r *renderer) separate(index int) {
 	}
 }
 
-func (r *renderer) renderObject(n *node, members map[string]any) {
+func (r *renderer) renderRecord(n *node, path *base.Path, depth int) error {
 	r.out = append(r.out, '{')
 	for i, f := range n.fields {
-		r.renderMember(i, f.name, f.typ, members[f.name])
-	}
-	if n.kind == "map" {
-		for i, key := range slices.Sorted(maps.Keys(members)) {
-			r.renderMember(i, key, n.element, members[key])
+		r.separate(i)
+		r.renderString(f.name)
+		r.out = append(r.out, ':')
+		if err := r.render(f.typ, path.Field(f.name), depth+1); err != nil {
+			return err
 		}
+		r.lastKey = f.name
 	}
-	r.out = append(r.out, '}')
+	r.out, r.memberCount = append(r.out, '}'), len(n.fields)
+	return nil
 }
 
-func (r *renderer) renderMember(index int, key string, n *node, value any) {
-	if len(r.out) <= r.maxBytes {
-		r.separate(index)
-		r.out = append(jsontree.AppendString(r.out, key[:r.clamp(len(key))]), ':')
-		r.render(n, value)
+// renderBlocks prints an array or a map: blocks that start with their item count, and then a zero.
+func (r *renderer) renderBlocks(n *node, path *base.Path, depth int) error {
+	brackets := "[]"
+	if n.kind == "map" {
+		brackets = "{}"
 	}
+	r.out = append(r.out, brackets[0])
+	for itemPath, total := path.Items(), 0; ; {
+		count, err := r.readLong(path)
+		if count < 0 { // the block's size in bytes follows
+			count = -max(count, -math.MaxInt64)
+			_, err = r.readLong(path)
+		}
+		if err != nil || count == 0 {
+			r.out, r.memberCount = append(r.out, brackets[1]), total
+			return err
+		}
+		for range count {
+			r.separate(total)
+			total++
+			if err := r.renderItem(n, itemPath, depth); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (r *renderer) renderItem(n *node, path *base.Path, depth int) error {
+	if n.kind == "array" {
+		return r.render(n.element, path, depth+1)
+	}
+	data, err := r.readContent(n, path)
+	if err != nil {
+		return err
+	}
+	key := string(data[:r.clamp(len(data))])
+	r.renderString(key)
+	r.out = append(r.out, ':')
+	err = r.render(n.element, path, depth+1)
+	r.lastKey = key
+	return err
 }
 
 // renderUnion omits the wrapper {"branch": value} if Encode selects the same branch without it:
 // no other branch accepts this kind of JSON value, and the value does not look like a wrapper.
-func (r *renderer) renderUnion(n *node, value any) {
-	if value == nil {
-		r.out = append(r.out, "null"...)
-		return
+func (r *renderer) renderUnion(n *node, path *base.Path, depth int) error {
+	index, err := r.readLong(path)
+	if err != nil {
+		return err
 	}
-	branch := n.branches[0]
-	if r.tagged {
-		for tag, inner := range value.(map[string]any) {
-			branch, value = n.branches[n.members[tag]], inner
-		}
-	} else if branch.kind == "null" {
-		branch = n.branches[1]
+	if index < 0 || index >= int64(len(n.branches)) {
+		return path.Errorf("the union %s has no branch with the index %d", n, index)
 	}
-	start := len(r.out)
-	r.render(branch, value)
-	if len(r.out) > r.maxBytes {
-		return
+	branch, start := n.branches[index], len(r.out)
+	if err := r.render(branch, path, depth+1); err != nil || branch.kind == "null" {
+		return err
 	}
-	kind := kindOfJSON(r.out[start])
-	ambiguous := false
-	if r.tagged {
-		ambiguous = n.preferring[kind] > 1 || !branch.prefers(kind)
-	}
-	if members, ok := value.(map[string]any); ok && len(members) == 1 {
-		for key := range members {
-			ambiguous = ambiguous || n.branchByTag(key) != nil
-		}
-	}
-	if ambiguous {
+	kind := jsontree.KindOf(r.out[start])
+	isAmbiguous := r.tagged && (n.preferring[kind] > 1 || !branch.prefers(kind))
+	hasMembers := branch.kind == "record" || branch.kind == "map"
+	looksWrapped := hasMembers && r.memberCount == 1 && n.branchByTag(r.lastKey) != nil
+	if isAmbiguous || looksWrapped {
 		wrapper := append(jsontree.AppendString([]byte{'{'}, branch.tag()), ':')
 		r.out = append(slices.Insert(r.out, start, wrapper...), '}')
 	}
-}
-
-func kindOfJSON(first byte) jsontree.Kind {
-	switch first {
-	case '{':
-		return jsontree.Object
-	case '[':
-		return jsontree.Array
-	case '"':
-		return jsontree.String
-	case 't', 'f':
-		return jsontree.Bool
-	}
-	return jsontree.Number
+	return nil
 }
 
 // prefers reports whether kind is the usual JSON form of n.

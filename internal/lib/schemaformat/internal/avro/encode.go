@@ -1,9 +1,10 @@
 package avro
 
 import (
-	"encoding/json"
+	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -18,28 +19,30 @@ func (s *Schema) Encode(text []byte, _ string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := converter{budget: 8 * base.MaxRecordBytes}
-	value, err := c.convert(s.root, input, nil)
-	if err != nil {
+	c := converter{budget: 8 * base.MaxRecordBytes, out: make([]byte, 0, len(text))}
+	if err := c.convert(s.root, input, nil); err != nil {
 		return nil, err
 	}
-	if s.root.kind == "bytes" { // see Decode
-		return value.([]byte), nil
-	}
-	codec, err := s.codec()
-	if err != nil {
-		return nil, err
-	}
-	payload, err := codec.Encode(value)
-	if len(payload) > base.MaxRecordBytes {
+	if len(c.out) > base.MaxRecordBytes {
 		return nil, base.TooLargef("its encoded form exceeds %d bytes", base.MaxRecordBytes)
 	}
-	return payload, err
+	if s.root.kind == "bytes" { // see Decode
+		_, lengthBytes := binary.Varint(c.out)
+		return c.out[lengthBytes:], nil
+	}
+	return c.out, nil
 }
 
-// converter validates JSON and builds the library's values from it.
+// The costs of a value, and in addition of a record or a union. Each byte of text costs 1.
+const (
+	valueCost     = 128
+	compositeCost = 336
+)
+
+// converter validates JSON and appends its binary encoding to out.
 type converter struct {
-	// budget is the memory that remains, in bytes. It also bounds the time, which is otherwise
+	out []byte
+	// budget is the cost that remains. It bounds the output and the time, which are otherwise
 	// exponential in nested unions and in defaults that contain defaults.
 	budget int
 	depth  int
@@ -49,6 +52,8 @@ type converter struct {
 	standardOnly bool
 	// loss grows with each number that is rounded, and more for a float than for a double.
 	loss int
+	// choices counts the enclosing unions that have several branches besides null. Only they need loss.
+	choices int
 }
 
 func (c *converter) charge(bytes int) error {
@@ -60,12 +65,12 @@ func (c *converter) charge(bytes int) error {
 	return nil
 }
 
-func (c *converter) convert(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convert(n *node, v *jsontree.Value, path *base.Path) error {
 	if c.depth >= base.MaxDepth {
-		return nil, base.TooDeep(base.MaxDepth)
+		return base.TooDeep(base.MaxDepth)
 	}
-	if err := c.charge(2*entryMemory + len(v.Text)); err != nil {
-		return nil, err
+	if err := c.charge(valueCost + len(v.Text)); err != nil {
+		return err
 	}
 	c.depth++
 	defer func() { c.depth-- }()
@@ -74,63 +79,82 @@ func (c *converter) convert(n *node, v *jsontree.Value, path *base.Path) (any, e
 		return c.convertUnion(n, v, path)
 	case n.kind == "record" && v.Kind == jsontree.Object:
 		return c.convertRecord(n, v, path)
-	case n.kind == "map" && v.Kind == jsontree.Object:
-		return c.convertMap(n, v, path)
-	case n.kind == "array" && v.Kind == jsontree.Array:
-		return c.convertArray(n, v, path)
+	case n.kind == "map" && v.Kind == jsontree.Object, n.kind == "array" && v.Kind == jsontree.Array:
+		return c.convertItems(n, v, path)
 	case n.kind == "bytes" || n.kind == "fixed":
-		return c.convertBytes(n, v, path)
+		data, err := c.convertBytes(n, v, path)
+		if n.kind == "bytes" {
+			c.writeLong(int64(len(data)))
+		}
+		c.out = append(c.out, data...)
+		return err
 	}
 	return c.convertScalar(n, v, path)
+}
+
+func (c *converter) writeLong(value int64) { c.out = binary.AppendVarint(c.out, value) }
+
+func (c *converter) writeString(text string) {
+	c.writeLong(int64(len(text)))
+	c.out = append(c.out, text...)
 }
 
 func typeMismatch(n *node, v *jsontree.Value, path *base.Path) error {
 	return path.Errorf("expected %s, but got %s", n, v)
 }
 
-func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) error {
 	isInteger := n.kind == "int" || n.kind == "long"
 	switch {
-	case n.kind == "null" && v.Kind == jsontree.Null:
-		return nil, nil
-	case n.kind == "boolean" && v.Kind == jsontree.Bool:
-		return v.Text == "true", nil
 	case n.kind == "string" && v.Kind == jsontree.String:
-		return v.Text, nil
-	case n.kind == "enum" && v.Kind == jsontree.String:
-		if _, ok := n.members[v.Text]; !ok {
-			return nil, path.Errorf("%s is not a symbol of %s, such as %q", v, n, n.symbols[:min(len(n.symbols), 10)])
+		c.writeString(v.Text)
+	case n.kind == "null" && v.Kind == jsontree.Null:
+	case n.kind == "boolean" && v.Kind == jsontree.Bool:
+		c.out = append(c.out, 0)
+		if v.Text == "true" {
+			c.out[len(c.out)-1] = 1
 		}
-		return v.Text, nil
+	case n.kind == "enum" && v.Kind == jsontree.String:
+		index, ok := n.members[v.Text]
+		if !ok {
+			return path.Errorf("%s is not a symbol of %s, such as %q", v, n, n.symbols[:min(len(n.symbols), 10)])
+		}
+		c.writeLong(int64(index))
 	case n.logical.layout != "" && v.Kind == jsontree.String && !c.standardOnly:
-		return n.logical.parseTime(v, path)
+		count, err := n.logical.parseTime(v, path)
+		c.writeLong(count)
+		return err
 	case isInteger && v.Kind == jsontree.Number:
-		return convertInteger(n, v, path)
+		return c.convertInteger(n, v, path)
 	case n.kind == "float" || n.kind == "double":
 		return c.convertFloat(n, v, path)
+	default:
+		return typeMismatch(n, v, path)
 	}
-	return nil, typeMismatch(n, v, path)
+	return nil
 }
 
-func convertInteger(n *node, v *jsontree.Value, path *base.Path) (any, error) {
-	number := jsontree.ParseDecimal(v.Text)
-	if !number.IsInteger() {
-		return nil, path.Errorf("expected %s, but got the fraction %s", n, v)
+func (c *converter) convertInteger(n *node, v *jsontree.Value, path *base.Path) error {
+	bits := 64
+	if n.kind == "int" {
+		bits = 32
 	}
-	value := number.Unscaled(0, 19)
-	fitsLong := value != nil && value.IsInt64()
-	overflowsInt := fitsLong && n.kind == "int" && value.Int64() != int64(int32(value.Int64()))
-	if !fitsLong || overflowsInt {
-		return nil, path.Errorf("%s is outside the range of the type %s", v, n)
+	value, ok := jsontree.ParseInt(v.Text, bits)
+	switch {
+	case ok:
+		c.writeLong(value)
+		return nil
+	case !jsontree.ParseDecimal(v.Text).IsInteger():
+		return path.Errorf("expected %s, but got the fraction %s", n, v)
 	}
-	return value.Int64(), nil
+	return path.Errorf("%s is outside the range of the type %s", v, n)
 }
 
-func (c *converter) convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertFloat(n *node, v *jsontree.Value, path *base.Path) error {
 	isNonFinite := v.Text == "NaN" || strings.TrimPrefix(v.Text, "-") == "Infinity"
 	special := v.Kind == jsontree.String && isNonFinite
 	if v.Kind != jsontree.Number && !special {
-		return nil, typeMismatch(n, v, path)
+		return typeMismatch(n, v, path)
 	}
 	bits := 64
 	if n.kind == "float" {
@@ -138,18 +162,20 @@ func (c *converter) convertFloat(n *node, v *jsontree.Value, path *base.Path) (a
 	}
 	value, err := strconv.ParseFloat(v.Text, bits)
 	if err != nil {
-		return nil, path.Errorf("%s is outside the range of the type %s", v, n)
+		return path.Errorf("%s is outside the range of the type %s", v, n)
 	}
 	if math.IsNaN(value) {
 		value = math.Float64frombits(0x7ff8 << 48) // Java's NaN
 	}
-	if !special && !c.inDefault && isRounded(v.Text, value, bits) {
+	if c.choices > 0 && !special && !c.inDefault && isRounded(v.Text, value, bits) {
 		c.loss += 64 / bits
 	}
 	if bits == 32 {
-		return float32(value), nil
+		c.out = binary.LittleEndian.AppendUint32(c.out, math.Float32bits(float32(value)))
+	} else {
+		c.out = binary.LittleEndian.AppendUint64(c.out, math.Float64bits(value))
 	}
-	return value, nil
+	return nil
 }
 
 // isRounded reports whether value differs from the integer literal, or prints as another fraction.
@@ -161,7 +187,7 @@ func isRounded(literal string, value float64, bits int) bool {
 	return number != jsontree.ParseDecimal(strconv.FormatFloat(value, 'e', -1, bits))
 }
 
-func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) ([]byte, error) {
 	switch {
 	case n.logical.isDecimal() && v.Kind == jsontree.Number && !c.standardOnly:
 		return c.convertDecimal(n, v, path)
@@ -175,7 +201,7 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 	}
 	// In the standard encoding, the string "1,5" holds the three bytes of the number 3222581.
 	mayBeTyped := n.logical.isDecimal() && !c.inDefault && !strings.ContainsFunc(v.Text, isUntypable)
-	isNumber := mayBeTyped && strings.Trim(v.Text, "-.0123456789") == "" && json.Valid([]byte(v.Text))
+	isNumber := mayBeTyped && strings.Trim(v.Text, "-.0123456789") == "" && jsontree.IsNumber(v.Text)
 	if mayBeTyped && !isNumber {
 		return nil, path.Errorf("%s is not a decimal; write a number such as 1234.50, without quotes", v)
 	}
@@ -201,7 +227,7 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 
 func isUntypable(r rune) bool { return !unicode.IsGraphic(r) && r != '\t' && r != '\r' && r != '\n' }
 
-func (c *converter) convertDecimal(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertDecimal(n *node, v *jsontree.Value, path *base.Path) ([]byte, error) {
 	if err := c.charge(8 * min(n.size+n.logical.precision/16, base.MaxRecordBytes+1)); err != nil {
 		return nil, err
 	}
@@ -216,65 +242,59 @@ func (c *converter) convertDecimal(n *node, v *jsontree.Value, path *base.Path) 
 	return jsontree.ToTwosComplement(unscaled, n.size), nil
 }
 
-func (c *converter) convertArray(n *node, v *jsontree.Value, path *base.Path) (any, error) {
-	items := []any{}
+// convertItems writes an array or a map as one block, in the order of v.
+func (c *converter) convertItems(n *node, v *jsontree.Value, path *base.Path) error {
+	if len(v.Items) > 0 {
+		c.writeLong(int64(len(v.Items)))
+	}
 	for i, item := range v.Items {
-		value, err := c.convert(n.element, item, path.Index(i))
-		if err != nil {
-			return nil, err
+		var itemPath *base.Path
+		if n.kind == "map" {
+			c.budget -= len(item.Key) // The value checks it.
+			c.writeString(item.Key)
+			itemPath = path.Field(item.Key)
+		} else {
+			itemPath = path.Index(i)
 		}
-		items = append(items, value)
-	}
-	return items, nil
-}
-
-func (c *converter) convertMap(n *node, v *jsontree.Value, path *base.Path) (_ any, err error) {
-	members := map[string]any{}
-	for _, member := range v.Items {
-		if err := c.charge(entryMemory + len(member.Key)); err != nil {
-			return nil, err
-		}
-		members[member.Key], err = c.convert(n.element, member, path.Field(member.Key))
-		if err != nil {
-			return nil, err
+		if err := c.convert(n.element, item, itemPath); err != nil {
+			return err
 		}
 	}
-	return members, nil
+	c.writeLong(0)
+	return nil
 }
 
-func (c *converter) convertRecord(n *node, v *jsontree.Value, path *base.Path) (_ any, err error) {
-	if err := c.charge(mapMemory + 8*len(v.Items)); err != nil {
-		return nil, err
+func (c *converter) convertRecord(n *node, v *jsontree.Value, path *base.Path) error {
+	if err := c.charge(compositeCost + 8*len(v.Items)); err != nil {
+		return err
 	}
 	for _, member := range v.Items {
 		if _, ok := n.members[member.Key]; !ok && !c.inDefault {
-			return nil, path.Field(member.Key).Errorf("%s has no such field", n)
+			return path.Field(member.Key).Errorf("%s has no such field", n)
 		}
 	}
-	members := map[string]any{}
 	for _, f := range n.fields {
-		members[f.name], err = c.convertField(f, v.Get(f.name), path.Field(f.name))
-		if err != nil {
-			return nil, err
+		if err := c.convertField(f, v.Get(f.name), path.Field(f.name)); err != nil {
+			return err
 		}
 	}
-	return members, nil
+	return nil
 }
 
-func (c *converter) convertField(f *field, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertField(f *field, v *jsontree.Value, path *base.Path) error {
 	if v != nil {
 		return c.convert(f.typ, v, path)
 	}
 	if f.defaultValue == nil {
-		return nil, path.Errorf("the field is missing and has no default value; its type is %s", f.typ)
+		return path.Errorf("the field is missing and has no default value; its type is %s", f.typ)
 	}
 	defer func(previous bool) { c.inDefault = previous }(c.inDefault)
 	c.inDefault = true
-	value, err := c.convert(f.typ, f.defaultValue, path)
+	err := c.convert(f.typ, f.defaultValue, path)
 	if err != nil && !errors.Is(err, base.ErrTooLarge) {
-		return nil, path.Errorf("the field is missing, and its default value is not a valid %s", f.typ)
+		return path.Errorf("the field is missing, and its default value is not a valid %s", f.typ)
 	}
-	return value, err
+	return err
 }
 
 // candidate is a way to read a JSON value as a branch of a union.
@@ -284,10 +304,9 @@ type candidate struct {
 	likely bool // its error explains why the value does not match
 }
 
-// candidates returns the branch that a wrapper {"branch": value} names, then the branches whose usual
+// appendCandidates appends the branch that a wrapper {"branch": value} names, then the branches whose usual
 // JSON form is that of v, and then the remaining branches.
-func (c *converter) candidates(n *node, v *jsontree.Value) []candidate {
-	var candidates []candidate
+func (c *converter) appendCandidates(candidates []candidate, n *node, v *jsontree.Value) []candidate {
 	if v.Kind == jsontree.Object && len(v.Items) == 1 && !c.inDefault {
 		if branch := n.branchByTag(v.Items[0].Key); branch != nil {
 			candidates = append(candidates, candidate{branch, v.Items[0], true})
@@ -306,36 +325,40 @@ func (c *converter) candidates(n *node, v *jsontree.Value) []candidate {
 
 // convertUnion selects the branch that a wrapper names. Otherwise it selects the first of the
 // candidates that accept v with the least rounding.
-func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) (any, error) {
-	if err := c.charge(mapMemory + 8*len(n.branches)); err != nil {
-		return nil, err
+func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) error {
+	if err := c.charge(compositeCost + 8*len(n.branches)); err != nil {
+		return err
+	}
+	// A map or a record can look like a wrapper, but that choice does not depend on rounding.
+	if isOptionalValue := len(n.branches) == 2 && n.branchByTag("null") != nil; !isOptionalValue {
+		c.choices++
+		defer func() { c.choices-- }()
 	}
 	var firstErr error
-	var best map[string]any
-	before, bestLoss := c.loss, math.MaxInt
-	for _, candidate := range c.candidates(n, v) {
-		c.loss = before
-		value, err := c.convert(candidate.branch, candidate.value, path)
+	var best []byte
+	start, before, bestLoss := len(c.out), c.loss, math.MaxInt
+	for _, candidate := range c.appendCandidates(make([]candidate, 0, 4), n, v) {
+		c.out, c.loss = c.out[:start], before
+		c.writeLong(int64(n.members[candidate.branch.tag()]))
+		err := c.convert(candidate.branch, candidate.value, path)
 		isExactOrNamed := c.loss == before || candidate.value != v
 		switch {
-		case err == nil && candidate.branch.kind == "null":
-			return nil, nil
 		case err == nil && isExactOrNamed:
-			return map[string]any{candidate.branch.tag(): value}, nil
+			return nil
 		case err == nil && c.loss < bestLoss:
-			best, bestLoss = map[string]any{candidate.branch.tag(): value}, c.loss
+			best, bestLoss = slices.Clone(c.out[start:]), c.loss
 		case errors.Is(err, base.ErrTooLarge):
-			return nil, err
+			return err
 		case firstErr == nil && candidate.likely:
 			firstErr = err
 		}
 	}
 	if best != nil {
-		c.loss = bestLoss
-		return best, nil
+		c.out, c.loss = append(c.out[:start], best...), bestLoss
+		return nil
 	}
 	if firstErr != nil {
-		return nil, firstErr
+		return firstErr
 	}
-	return nil, typeMismatch(n, v, path)
+	return typeMismatch(n, v, path)
 }

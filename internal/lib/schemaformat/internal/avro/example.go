@@ -67,7 +67,7 @@ func (g *exampleGenerator) generateMember(name string, n *node, enclosing []*nod
 func (g *exampleGenerator) generateRecord(n *node, enclosing []*node) string {
 	var members []string
 	for _, f := range n.fields {
-		if _, err := g.defaults.convertField(f, nil, nil); err != nil {
+		if g.defaults.convertField(f, nil, nil) != nil {
 			members = append(members, g.generateMember(f.name, f.typ, enclosing))
 			if members[len(members)-1] == "" {
 				return ""

@@ -1,8 +1,7 @@
 // Package avro implements Avro schemas with the behavior of Apache Avro 1.12 for Java.
 //
-// github.com/twmb/avro validates schemas and reads and writes the binary encoding. This package adds
-// what that library lacks: Java's printed form and leniency, a report of all incompatibilities,
-// limits on the size of decoded records, and readable JSON.
+// github.com/twmb/avro validates schemas. This package adds what that library lacks: Java's printed form and
+// leniency, a report of all incompatibilities, and conversion between records and readable JSON within limits.
 package avro
 
 import (
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/twmb/avro"
 
@@ -26,10 +24,9 @@ type Schema struct {
 	// imported holds the named types that only references define.
 	imported map[*node]bool
 	named    map[string]*node // by full name
-	// tagged is set if a union has several branches besides null. The library must then name the
-	// branch of each union value, which costs a map for each.
+	// tagged is set if a union has several branches besides null. Decode then names each branch that its JSON does
+	// not imply.
 	tagged bool
-	codec  func() (*avro.Schema, error)
 }
 
 // node is a type. All uses of a named type share one node.
@@ -133,24 +130,23 @@ func Parse(files []base.File, strict bool) (*Schema, error) {
 	for _, union := range p.unions {
 		union.countBranchKinds()
 	}
-	// Most parsed schemas are only compared, so the codec is not retained until a record needs it.
-	s.codec = sync.OnceValues(func() (*avro.Schema, error) { return s.compile(func(string) error { return nil }) })
 	if strict {
-		if _, err := s.compile(avro.JavaNaming); err != nil {
+		if err := s.checkStructure(); err != nil {
 			return nil, err
 		}
 	}
 	return s, nil
 }
 
-// compile passes the structure of the schema to the library, which checks names and uniqueness.
+// checkStructure passes the structure of the schema to the library, which checks names and uniqueness.
 // Defaults and logical types are left out: the library rejects invalid ones, and Java ignores them.
-func (s *Schema) compile(checkName func(string) error) (*avro.Schema, error) {
+func (s *Schema) checkStructure() error {
 	text, err := s.print(printer{structureOnly: true})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return avro.Parse(text, avro.WithLaxNames(checkName))
+	_, err = avro.Parse(text, avro.WithLaxNames(avro.JavaNaming))
+	return err
 }
 
 func (p *parser) parseFile(value *jsontree.Value) (*node, error) {

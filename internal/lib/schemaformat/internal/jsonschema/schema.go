@@ -7,6 +7,7 @@ package jsonschema
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"strings"
 
@@ -191,17 +192,32 @@ func (*Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 
 // Encode validates text against the schema, and compacts it.
 func (s *Schema) Encode(text []byte, _ string) ([]byte, error) {
+	value, err := s.parseValid(text)
+	if err != nil {
+		return nil, err
+	}
+	return value.Append(make([]byte, 0, len(text)), jsontree.Style{}), nil
+}
+
+// Reencode is like Encode, but keeps the white space and the escapes of original where text has not changed it.
+func (s *Schema) Reencode(text, original []byte) ([]byte, error) {
+	value, err := s.parseValid(text)
+	if err != nil {
+		return nil, err
+	}
+	old, err := jsontree.Parse(string(original), new(base.MaxRecordValues))
+	if err != nil {
+		return nil, err
+	}
+	return jsontree.Splice(string(original), old, value), nil
+}
+
+func (s *Schema) parseValid(text []byte) (*jsontree.Value, error) {
 	value, err := jsontree.ParseRecord(text)
 	if err != nil {
 		return nil, err
 	}
 	v := validator{tracksEvaluation: s.tracksEvaluation, steps: maxValidationSteps}
 	_, err = v.validate(s.root, value, nil)
-	if v.abort != nil {
-		return nil, v.abort
-	}
-	if err != nil {
-		return nil, err
-	}
-	return value.Append(nil, jsontree.Style{}), nil
+	return value, cmp.Or(v.abort, err)
 }

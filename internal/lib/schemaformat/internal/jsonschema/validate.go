@@ -341,6 +341,9 @@ func (v *validator) validateMember(k *keywords, member *jsontree.Value, path *ba
 			return path.Errorf(`the name does not match "propertyNames"`)
 		}
 	}
+	if len(k.patternProperties) == 0 { // The usual case needs no list.
+		return v.descend(cmp.Or(k.properties.byName[member.Key], k.additionalProperties), member, path, seen)
+	}
 	for _, schema := range k.memberSchemas(member.Key, v.matches) {
 		if err := v.descend(schema, member, path, seen); err != nil {
 			return err

@@ -2,6 +2,7 @@ package jsontree
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
 	"math/big"
 	"strconv"
 	"strings"
@@ -71,6 +72,37 @@ func (d Decimal) Unscaled(scale, maxDigits int) *big.Int {
 		n.Neg(n)
 	}
 	return n
+}
+
+// IsNumber reports whether text is a JSON number without white space.
+func IsNumber(text string) bool {
+	return text != "" && strings.Trim(text, "+-.0123456789eE") == "" && jsontext.Value(text).IsValid()
+}
+
+// ParseInt converts a valid JSON number, such as 12 or 1.2e1. ok is false unless it is an integer of that size.
+func ParseInt(literal string, bits int) (n int64, ok bool) {
+	n, err := strconv.ParseInt(literal, 10, bits)
+	if err != nil {
+		n, err = strconv.ParseInt(integerDigits(literal), 10, bits)
+	}
+	return n, err == nil
+}
+
+// ParseUint is like ParseInt for an unsigned integer.
+func ParseUint(literal string, bits int) (n uint64, ok bool) {
+	n, err := strconv.ParseUint(literal, 10, bits)
+	if err != nil {
+		n, err = strconv.ParseUint(integerDigits(literal), 10, bits)
+	}
+	return n, err == nil
+}
+
+// integerDigits returns a number without fraction and exponent, or "" if that takes more digits than 64 bits have.
+func integerDigits(literal string) string {
+	if n := ParseDecimal(literal).Unscaled(0, 20); n != nil {
+		return n.String()
+	}
+	return ""
 }
 
 // IsMultipleOf reports whether d divided by the positive number divisor is an integer.

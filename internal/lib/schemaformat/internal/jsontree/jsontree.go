@@ -3,7 +3,9 @@ package jsontree
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,7 +30,8 @@ const (
 
 // Value is a JSON value.
 type Value struct {
-	Kind Kind
+	Kind          Kind
+	hasDuplicates bool // A member has replaced another.
 	// Text is the content of a string, or the literal of another scalar.
 	Text string
 	// Key is the value's name in the enclosing object.
@@ -36,6 +39,8 @@ type Value struct {
 	// Items holds the elements of an array or the members of an object.
 	Items []*Value
 	index map[string]*Value // members of a large object
+	// start and end are the offsets of the value in the parsed text.
+	start, end int32
 }
 
 // Parse parses text and deducts the number of values from *budget.
@@ -44,13 +49,24 @@ func Parse(text string, budget *int) (*Value, error) {
 	if err := Validate([]byte(text)); err != nil {
 		return nil, err
 	}
-	return (&scanner{rest: text, budget: budget}).scanValue()
+	return (&scanner{text: text, budget: budget}).scanValue()
 }
 
-// ParseRecord parses the input of Encode.
-func ParseRecord(text []byte) (*Value, error) {
-	budget := base.MaxRecordValues
-	return Parse(string(text), &budget)
+// ParseRecord parses the input of Encode. Unlike Parse, it rejects text that is not Unicode.
+func ParseRecord(text []byte) (*Value, error) { return ParseRecordOf(text, base.MaxRecordValues) }
+
+// ParseRecordOf is like ParseRecord for a record of at most maxValues values.
+func ParseRecordOf(text []byte, maxValues int) (*Value, error) {
+	if !jsontext.Value(text).IsValid(jsontext.AllowDuplicateNames(true)) {
+		if !utf8.Valid(text) {
+			return nil, errors.New("the text is not UTF-8; save it as UTF-8")
+		}
+		return nil, cmp.Or(Validate(text), errors.New(`a \u escape is half of a surrogate pair, and so no character`))
+	}
+	const maxReserved = 32
+	reserved := min(bytes.Count(text, []byte(","))+2, maxReserved)
+	s := scanner{text: string(text), budget: &maxValues, reserve: make([]Value, reserved)}
+	return s.scanValue()
 }
 
 // Validate checks that text is one JSON value of at most base.MaxDepth levels. It does not recurse.
@@ -87,70 +103,100 @@ func Validate(text []byte) error {
 // scanner splits valid JSON into values. json.Decoder.Token would allocate for each of them
 // several times, and every decoded Protobuf record passes through here.
 type scanner struct {
-	rest   string
-	budget *int
+	text    string
+	next    int // The offset of the next byte.
+	depth   int
+	budget  *int
+	reserve []Value // Unused values, which save an allocation for each.
 }
 
 // peek skips whitespace and separators, and returns the first byte of the next token.
 func (s *scanner) peek() byte {
-	for s.rest[0] <= ' ' || s.rest[0] == ',' || s.rest[0] == ':' {
-		s.rest = s.rest[1:]
+	for s.text[s.next] <= ' ' || s.text[s.next] == ',' || s.text[s.next] == ':' {
+		s.next++
 	}
-	return s.rest[0]
+	return s.text[s.next]
 }
 
-func (s *scanner) scanValue() (*Value, error) {
+func (s *scanner) scanValue() (v *Value, err error) {
 	*s.budget--
 	if *s.budget < 0 {
 		return nil, base.TooLargef("it has too many JSON values")
 	}
-	v := &Value{Kind: Number}
-	switch s.peek() {
-	case '[':
-		return s.scanItems(&Value{Kind: Array})
+	if len(s.reserve) > 0 {
+		v, s.reserve = &s.reserve[0], s.reserve[1:]
+	} else {
+		v = new(Value)
+	}
+	first := s.peek()
+	v.start = int32(s.next)
+	switch v.Kind = KindOf(first); v.Kind {
+	case Array, Object:
+		err = s.scanItems(v)
+	case String:
+		v.Text = s.scanString()
+	case Null, Bool, Number:
+		for s.next < len(s.text) && !endsLiteral(s.text[s.next]) {
+			s.next++
+		}
+		v.Text = s.text[v.start:s.next]
+	}
+	v.end = int32(s.next)
+	return v, err
+}
+
+func endsLiteral(c byte) bool { return c <= ' ' || c == ',' || c == ']' || c == '}' }
+
+// KindOf returns the kind of the valid JSON value that starts with first.
+func KindOf(first byte) Kind {
+	switch first {
 	case '{':
-		return s.scanItems(&Value{Kind: Object})
+		return Object
+	case '[':
+		return Array
 	case '"':
-		return &Value{Kind: String, Text: s.scanString()}, nil
+		return String
 	case 't', 'f':
-		v.Kind = Bool
+		return Bool
 	case 'n':
-		v.Kind = Null
+		return Null
 	}
-	length := strings.IndexFunc(s.rest, func(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' })
-	if length < 0 {
-		length = len(s.rest)
-	}
-	v.Text, s.rest = s.rest[:length], s.rest[length:]
-	return v, nil
+	return Number
 }
 
 func (s *scanner) scanString() string {
-	end, escaped := 1, false
-	for ; s.rest[end] != '"'; end++ {
-		if s.rest[end] == '\\' {
-			end, escaped = end+1, true
+	start := s.next
+	end := start + 1 + strings.IndexByte(s.text[start+1:], '"')
+	if content := s.text[start+1 : end]; strings.IndexByte(content, '\\') < 0 && utf8.ValidString(content) {
+		s.next = end + 1
+		return content
+	}
+	for end = start + 1; s.text[end] != '"'; end++ {
+		if s.text[end] == '\\' {
+			end++
 		}
 	}
-	literal := s.rest[:end+1]
-	s.rest = s.rest[end+1:]
-	if !escaped && utf8.ValidString(literal) {
-		return literal[1:end]
-	}
-	var text string
-	_ = json.Unmarshal([]byte(literal), &text) // the literal is valid
-	return text
+	s.next = end + 1
+	text, _ := jsontext.AppendUnquote(nil, s.text[start:s.next]) // It replaces what is not Unicode.
+	return string(text)
 }
 
-func (s *scanner) scanItems(v *Value) (*Value, error) {
-	for s.rest = s.rest[1:]; s.peek() != ']' && s.peek() != '}'; {
+func (s *scanner) scanItems(v *Value) error {
+	if s.depth == 0 && len(s.reserve) > 0 {
+		v.Items = make([]*Value, 0, len(s.reserve))
+	}
+	s.depth++
+	if s.depth > base.MaxDepth {
+		return base.TooDeep(base.MaxDepth)
+	}
+	for s.next++; s.peek() != ']' && s.peek() != '}'; {
 		var key string
 		if v.Kind == Object {
 			key = s.scanString()
 		}
 		item, err := s.scanValue()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if v.Kind == Object {
 			v.SetMember(key, item)
@@ -158,15 +204,16 @@ func (s *scanner) scanItems(v *Value) (*Value, error) {
 			v.Items = append(v.Items, item)
 		}
 	}
-	s.rest = s.rest[1:]
-	return v, nil
+	s.next++
+	s.depth--
+	return nil
 }
 
 // SetMember adds or replaces a member of an object, and sets the Key of item.
 func (v *Value) SetMember(key string, item *Value) {
 	item.Key = key
 	if existing := v.Get(key); existing != nil {
-		*existing = *item
+		*existing, v.hasDuplicates = *item, true
 		return
 	}
 	v.Items = append(v.Items, item)
@@ -248,15 +295,20 @@ func (v *Value) Append(dst []byte, style Style) []byte {
 	}
 	dst = append(dst, brackets[0])
 	for i, item := range items {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		if v.Kind == Object {
-			dst = append(AppendString(dst, item.Key), ':')
-		}
-		dst = item.Append(dst, style)
+		dst = item.Append(v.appendItemPrefix(dst, i, item), style)
 	}
 	return append(dst, brackets[1])
+}
+
+// appendItemPrefix appends what precedes the item of v at an index.
+func (v *Value) appendItemPrefix(dst []byte, index int, item *Value) []byte {
+	if index > 0 {
+		dst = append(dst, ',')
+	}
+	if v.Kind == Object {
+		dst = append(AppendString(dst, item.Key), ':')
+	}
+	return dst
 }
 
 // SortMembers returns a copy of members, ordered by name.
@@ -268,7 +320,12 @@ func SortMembers(members []*Value) []*Value {
 // Invalid UTF-8 becomes U+FFFD.
 func AppendString(dst []byte, s string) []byte {
 	dst = append(dst, '"')
-	for _, r := range s {
+	plain := 0
+	for plain < len(s) && s[plain]-' ' < utf8.RuneSelf-' ' && s[plain] != '"' && s[plain] != '\\' {
+		plain++
+	}
+	dst = append(dst, s[:plain]...)
+	for _, r := range s[plain:] {
 		if r >= ' ' && r != '"' && r != '\\' {
 			dst = utf8.AppendRune(dst, r)
 		} else if i := strings.IndexRune("\"\\\b\f\n\r\t", r); i >= 0 {

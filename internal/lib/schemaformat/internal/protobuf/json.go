@@ -1,13 +1,7 @@
 package protobuf
 
 import (
-	"encoding/base64"
-	"fmt"
-	"regexp"
-	"strconv"
-	"strings"
-	"unicode/utf8"
-
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"minikafka/internal/lib/schemaformat/internal/base"
@@ -18,80 +12,6 @@ import (
 // other formats: 64-bit integers are not quoted, and a confluent.type.Decimal is a number.
 
 const decimalName = "confluent.type.Decimal"
-
-// standardizeMessage converts the decimals in the JSON form of a message to the standard mapping.
-// It skips what does not match the descriptor, which the library reports. anys counts the enclosing
-// values of google.protobuf.Any.
-func (s *Schema) standardizeMessage(v *jsontree.Value, message messageDescriptor, path *base.Path, anys int) error {
-	switch {
-	case !v.Is(jsontree.Object):
-		return nil
-	case message.FullName() == anyName:
-		return s.standardizeAny(v, path, anys+1)
-	case specialMessage(message.FullName()) != nil:
-		return nil
-	}
-	for _, member := range v.Items {
-		if field := s.fieldByKey(message, member.Key); field != nil {
-			if err := s.standardizeField(member, field, path.Field(member.Key), anys); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (s *Schema) standardizeAny(v *jsontree.Value, path *base.Path, anys int) error {
-	if anys > maxAnyNesting {
-		return base.TooLargef("it nests google.protobuf.Any more than %d levels deep", maxAnyNesting)
-	}
-	typeURL, _ := v.GetString("@type")
-	typ, _ := s.types.FindMessageByURL(typeURL)
-	if typ == nil {
-		return nil
-	}
-	if typ.Descriptor().FullName() == anyName {
-		v = v.Get("value")
-	}
-	return s.standardizeMessage(v, typ.Descriptor(), path, anys)
-}
-
-// fieldByKey returns the field or extension that a JSON member names, or nil. The order of the
-// lookups is that of protojson.
-func (s *Schema) fieldByKey(message messageDescriptor, key string) fieldDescriptor {
-	if strings.HasPrefix(key, "[") && strings.HasSuffix(key, "]") {
-		if extension, err := s.types.FindExtensionByName(protoreflect.FullName(key[1 : len(key)-1])); err == nil {
-			return extension.TypeDescriptor()
-		}
-		return nil
-	}
-	if field := message.Fields().ByJSONName(key); field != nil {
-		return field
-	}
-	return message.Fields().ByTextName(key)
-}
-
-func (s *Schema) standardizeField(v *jsontree.Value, field fieldDescriptor, path *base.Path, anys int) error {
-	values := []*jsontree.Value{v}
-	if field.IsList() || field.IsMap() {
-		values, path = v.Items, path.Items()
-	}
-	if field.IsMap() {
-		field = field.MapValue()
-	}
-	if field.Message() == nil {
-		return nil
-	}
-	for _, value := range values {
-		if err := s.standardizeMessage(value, field.Message(), path, anys); err != nil {
-			return err
-		}
-		if err := standardizeDecimal(value, field.Message(), path); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 func isDecimal(message messageDescriptor) bool {
 	has := func(name protoreflect.Name, kind protoreflect.Kind) bool {
@@ -118,68 +38,17 @@ func formatDecimal(m protoreflect.Message) (string, bool) {
 // maxDecimalDigits bounds the growth of a decimal. Longer ones keep the form of a message.
 const maxDecimalDigits = 150
 
-// standardizeDecimal is the inverse of formatDecimal. A decimal gets the precision 0, which means unlimited.
-func standardizeDecimal(v *jsontree.Value, message messageDescriptor, path *base.Path) error {
-	if !isDecimal(message) || v.Kind != jsontree.Number {
-		return nil
-	}
+// encodeDecimal is the inverse of formatDecimal. A decimal gets the precision 0, which means unlimited.
+func (e *encoder) encodeDecimal(v *jsontree.Value, message messageDescriptor, path *base.Path) error {
 	unscaled, scale := jsontree.ParseScaled(v.Text, maxDecimalDigits)
 	if unscaled == nil {
 		return path.Errorf("the decimal %s has more than %d digits", v, maxDecimalDigits)
 	}
-	encoded := base64.StdEncoding.EncodeToString(jsontree.ToTwosComplement(unscaled, 0))
-	*v = jsontree.Value{Kind: jsontree.Object, Key: v.Key, Items: []*jsontree.Value{
-		{Kind: jsontree.String, Key: "value", Text: encoded},
-		{Kind: jsontree.Number, Key: "scale", Text: strconv.Itoa(scale)},
-	}}
+	e.out = protowire.AppendTag(e.out, message.Fields().ByName("value").Number(), protowire.BytesType)
+	e.out = protowire.AppendBytes(e.out, jsontree.ToTwosComplement(unscaled, 0))
+	if scale != 0 {
+		e.out = protowire.AppendTag(e.out, message.Fields().ByName("scale").Number(), protowire.VarintType)
+		e.out = protowire.AppendVarint(e.out, uint64(scale))
+	}
 	return nil
-}
-
-// locateError replaces the column in an error of protojson, which refers to the compact form of root,
-// with the path of the field.
-func locateError(err error, root *jsontree.Value) error {
-	err = libraryError(err)
-	if strings.Contains(err.Error(), "exceeded max recursion depth") {
-		return base.TooDeep(maxNesting)
-	}
-	match := regexp.MustCompile(`(?s)^(?:syntax error )?\(line 1:(\d+)\): (.*)`).FindStringSubmatch(err.Error())
-	if match == nil {
-		return err
-	}
-	column, _ := strconv.Atoi(match[1])
-	remaining := column - 1
-	path, _ := findColumn(root, nil, &remaining)
-	detail := match[2]
-	if token, ok := strings.CutPrefix(detail, "unexpected token "); ok {
-		detail = fmt.Sprintf("the value starts with %s, which does not match the type in the schema", token)
-	}
-	return path.Errorf("%s", detail)
-}
-
-// findColumn returns the path of the innermost member that covers the character at *remaining in the
-// compact form of v. If v ends before that character, it deducts the length of v and returns false.
-func findColumn(v *jsontree.Value, path *base.Path, remaining *int) (*base.Path, bool) {
-	consume := func(characters int) bool {
-		*remaining -= characters
-		return *remaining < 0
-	}
-	if len(v.Items) == 0 {
-		return path, consume(utf8.RuneCount(v.Append(nil, jsontree.Style{})))
-	}
-	for i, item := range v.Items {
-		if consume(1) { // the opening bracket or a comma
-			return path, true
-		}
-		itemPath := path.Index(i)
-		if v.Kind == jsontree.Object {
-			itemPath = path.Field(item.Key)
-			if consume(utf8.RuneCount(jsontree.AppendString(nil, item.Key)) + 1) {
-				return itemPath, true
-			}
-		}
-		if found, ok := findColumn(item, itemPath, remaining); ok {
-			return found, true
-		}
-	}
-	return path, consume(1)
 }

@@ -23,7 +23,7 @@ const (
 	maxLinkWork = 100_000_000
 	// maxScanWork is the same bound for the input of Encode.
 	maxScanWork = 100_000_000
-	// maxAnyNesting limits the input of Encode, which protojson scans again for each enclosing Any.
+	// maxAnyNesting limits the google.protobuf.Any values around a value in the input of Encode.
 	maxAnyNesting = 10
 )
 

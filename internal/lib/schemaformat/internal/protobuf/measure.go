@@ -56,21 +56,25 @@ func (m *measurer) skipMessage(data []byte, message messageDescriptor, path *bas
 }
 
 func acceptsWireType(field fieldDescriptor, wireType protowire.Type) bool {
-	want := protowire.VarintType
-	switch encodingGroup(field.Kind()) { //nolint:exhaustive // the other groups are varints
-	case protoreflect.GroupKind:
-		return wireType == protowire.StartGroupType
-	case protoreflect.BytesKind, protoreflect.MessageKind:
-		want = protowire.BytesType
-	case protoreflect.Fixed32Kind, protoreflect.FloatKind:
-		want = protowire.Fixed32Type
-	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
-		want = protowire.Fixed64Type
-	}
-	if wireType == want {
+	if wireType == wireTypeOf(field.Kind()) {
 		return true
 	}
-	return field.IsList() && wireType == protowire.BytesType // The list is packed.
+	return field.IsList() && wireType == protowire.BytesType && field.Kind() != protoreflect.GroupKind // It is packed.
+}
+
+// wireTypeOf returns the wire type of one value.
+func wireTypeOf(kind protoreflect.Kind) protowire.Type {
+	switch encodingGroup(kind) { //nolint:exhaustive // the other groups are varints
+	case protoreflect.GroupKind:
+		return protowire.StartGroupType
+	case protoreflect.BytesKind, protoreflect.MessageKind:
+		return protowire.BytesType
+	case protoreflect.Fixed32Kind, protoreflect.FloatKind:
+		return protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
+		return protowire.Fixed64Type
+	}
+	return protowire.VarintType
 }
 
 // consumeValue returns the content of a length-delimited value or a group, and the value's length.

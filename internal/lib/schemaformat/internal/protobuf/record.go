@@ -7,12 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/runtime/protoiface"
-	"google.golang.org/protobuf/types/dynamicpb"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
@@ -172,30 +167,32 @@ func (s *Schema) Encode(text []byte, name string) ([]byte, error) {
 
 // AppendEncoded converts JSON to a binary message, and appends it to dst.
 func (m Message) AppendEncoded(dst, text []byte) ([]byte, error) {
-	s, descriptor := m.schema, m.descriptor
-	values := min(base.MaxRecordValues, maxScanWork/max(s.scanWidth, 1))
-	value, err := jsontree.Parse(string(text), &values)
+	value, err := jsontree.ParseRecordOf(text, min(base.MaxRecordValues, maxScanWork/max(m.schema.scanWidth, 1)))
 	if err != nil {
 		return nil, err
 	}
-	if err := s.standardizeMessage(value, descriptor, nil, 0); err != nil {
+	e := encoder{schema: m.schema, out: slices.Grow(dst, len(text))}
+	if err := e.encodeMessage(value, m.descriptor, nil); err != nil {
 		return nil, err
 	}
-	message := dynamicpb.NewMessage(descriptor)
-	options := protojson.UnmarshalOptions{Resolver: anyResolver{s.types}, RecursionLimit: maxNesting + 1}
-	if err := options.Unmarshal(value.Append(nil, jsontree.Style{}), message); err != nil {
-		return nil, locateError(err, value)
-	}
-	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, message)
+	return e.out, nil
 }
 
 // findMessage returns the message with the given full name or unique suffix, or for "" the first.
 func (s *Schema) findMessage(name string) (protoreflect.MessageDescriptor, error) {
-	all := allMessages(s.file.Messages())
-	if len(all) == 0 {
+	if s.file.Messages().Len() == 0 {
 		return nil, errors.New("the schema defines no message")
 	}
 	name = strings.TrimPrefix(name, ".")
+	if first := s.file.Messages().Get(0); name == "" && !first.IsMapEntry() {
+		return first, nil
+	}
+	if typ, err := s.types.FindMessageByName(protoreflect.FullName(name)); err == nil {
+		if message := typ.Descriptor(); message.ParentFile() == s.file && !message.IsMapEntry() {
+			return message, nil
+		}
+	}
+	all := allMessages(s.file.Messages())
 	var matches []protoreflect.MessageDescriptor
 	for _, message := range all {
 		if name == "" || string(message.FullName()) == name {
@@ -210,44 +207,4 @@ func (s *Schema) findMessage(name string) (protoreflect.MessageDescriptor, error
 			base.Quote(name), strings.Join(s.Messages(), ", "))
 	}
 	return matches[0], nil
-}
-
-// anyResolver resolves the type of a google.protobuf.Any. A type that the schema does not import is
-// shown as {"@type": url, "value": base64}, so that the rest of the record remains readable.
-type anyResolver struct{ *dynamicpb.Types }
-
-func (r anyResolver) FindMessageByURL(url string) (protoreflect.MessageType, error) {
-	if typ, err := r.Types.FindMessageByURL(url); err == nil {
-		return typ, nil
-	}
-	return opaqueType{(&wrapperspb.BytesValue{}).ProtoReflect().Type()}, nil
-}
-
-type opaqueType struct{ protoreflect.MessageType }
-
-func (opaqueType) New() protoreflect.Message {
-	value := &wrapperspb.BytesValue{}
-	return opaqueMessage{value.ProtoReflect(), value}
-}
-
-// opaqueMessage has the JSON form of a BytesValue, and its value as its binary form.
-type opaqueMessage struct {
-	protoreflect.Message
-	value *wrapperspb.BytesValue
-}
-
-func (m opaqueMessage) Interface() protoreflect.ProtoMessage { return m }
-func (m opaqueMessage) ProtoReflect() protoreflect.Message   { return m }
-
-func (m opaqueMessage) ProtoMethods() *protoiface.Methods {
-	return &protoiface.Methods{
-		Flags: protoiface.SupportMarshalDeterministic | protoiface.SupportUnmarshalDiscardUnknown,
-		Marshal: func(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
-			return protoiface.MarshalOutput{Buf: append(in.Buf, m.value.GetValue()...)}, nil
-		},
-		Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
-			m.value.Value = in.Buf
-			return protoiface.UnmarshalOutput{}, nil
-		},
-	}
 }
