@@ -36,7 +36,9 @@ type Decoded struct {
 	// SchemaID or SchemaGUID names the schema that the data refers to, if any.
 	SchemaID   int
 	SchemaGUID string
-	Err        error // The reason why data that refers to a schema was not decoded.
+	Message    string // The Protobuf message of JSON, unless it is the schema's first.
+	SchemaHash string // It identifies the schema of data that was not decoded; see schema.Exporter.
+	Err        error  // The reason why data that refers to a schema was not decoded.
 }
 
 // jsonChunkBytes is the number of bytes of a field that are encoded at a time. It is a multiple of 3, so that
@@ -49,7 +51,8 @@ const jsonChunkBytes = 3 << 10
 // of them are base64-encoded. A header name that is not valid UTF-8 is written as "nameBase64".
 //
 // A decoded value is written as JSON, with "valueFormat" and "valueSchemaId" or "valueSchemaGuid". A value
-// that failed to decode keeps its bytes and has "valueError". The same applies to keys.
+// that failed to decode keeps its bytes and has "valueError". "valueMessage" and "valueSchemaHash" are the fields of
+// Decoded. The same applies to keys.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l := jsonLineWriters.Get().(*jsonLineWriter)
 	defer jsonLineWriters.Put(l)
@@ -167,6 +170,14 @@ func (l *jsonLineWriter) writeField(prefix string, raw []byte, d *Decoded) {
 	if d.SchemaGUID != "" {
 		writeName(`SchemaGuid":`)
 		l.writeText(d.SchemaGUID)
+	}
+	if d.Message != "" {
+		writeName(`Message":`)
+		l.writeText(d.Message)
+	}
+	if d.SchemaHash != "" {
+		writeName(`SchemaHash":`)
+		l.writeText(d.SchemaHash)
 	}
 	if d.Err != nil {
 		writeName(`Error":`)

@@ -38,6 +38,8 @@ const (
 type Sample struct {
 	// Gaps names what could not be read in time. A sample only adds notes, so the caller may ignore that.
 	Gaps Gaps
+	// Keys holds some of the keys that are short.
+	Keys [][]byte
 
 	partitions int
 	seed       maphash.Seed
@@ -154,6 +156,7 @@ func (s *Sample) addRecord(r *kgo.Record) {
 	isNoLetter := func(c rune) bool { return c < 'a' || c > 'z' }
 	s.hasContent = s.hasContent || len(r.Key) > 0 || bytes.ContainsFunc(r.Value, isNoLetter)
 	if len(r.Key) > 0 { // librdkafka spreads empty keys at random.
+		s.addKey(r.Key)
 		hash := maphash.Bytes(s.seed, r.Key)
 		key := cmp.Or(s.keys[hash], &sampledKey{
 			murmur2: int32(murmur2Partition(r.Key, s.partitions)), crc32: int32(CRC32Partition(r.Key, s.partitions)),
@@ -170,6 +173,13 @@ func (s *Sample) addRecord(r *kgo.Record) {
 	if LacksSchemaID(r) {
 		s.plain++
 		s.plainExample = fmt.Sprintf("offset %d of partition %d", r.Offset, r.Partition)
+	}
+}
+
+func (s *Sample) addKey(key []byte) {
+	const maxKeys, maxKeyBytes = 1000, 4 << 10
+	if len(s.Keys) < maxKeys && len(key) <= maxKeyBytes {
+		s.Keys = append(s.Keys, bytes.Clone(key))
 	}
 }
 

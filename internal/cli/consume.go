@@ -234,7 +234,12 @@ func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 		c.format = `%s\n`
 	}
 	if c.format == "" {
-		c.print = func(out *bufio.Writer, r *admin.Record) error { return r.WriteJSON(out) }
+		c.print = func(out *bufio.Writer, r *admin.Record) error {
+			if exporter := c.decoding.exporter; exporter != nil {
+				exporter.Identify(c.ctx, r)
+			}
+			return r.WriteJSON(out)
+		}
 		return nil
 	}
 	c.print, err = newRecordPrinter(c.format)

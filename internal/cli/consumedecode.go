@@ -32,9 +32,10 @@ type recordDecoding struct {
 	conditions recordfilter.Conditions
 	key, value protoFlags
 
-	isRequested  bool            // --decode is set, so a failed lookup fails the command.
-	printDecoded bool            // The output shows decoded records.
-	decoder      *schema.Decoder // Nil with --decode=false.
+	isRequested  bool             // --decode is set, so a failed lookup fails the command.
+	printDecoded bool             // The output shows decoded records.
+	decoder      *schema.Decoder  // Nil with --decode=false.
+	exporter     *schema.Exporter // Nil unless the output has the bytes of records, and may use the registry.
 	filter       *recordfilter.Filter
 	warned       map[string]bool // The reasons that a warning has named.
 	failures     int             // The records that failed to decode.
@@ -87,6 +88,9 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, showsDecoded bool) 
 	decodesByDefault := showsDecoded && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
 	isDisabled := f.Changed("decode") && !d.decode
+	if !isDisabled && !d.printDecoded {
+		d.exporter = s.optionalRegistry().NewExporter(d.context)
+	}
 	isNeeded := d.printDecoded || !d.filter.IsEmpty()
 	if isDisabled || !isNeeded {
 		return nil

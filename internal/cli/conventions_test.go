@@ -27,9 +27,6 @@ func TestProduceAcceptsRecordsUpToTopicLimit(t *testing.T) {
 	require.Contains(t, s.run(`{"value":"`+strings.Repeat(`\n`, 3e6)+`"}`, "produce", "large", "--json"), "(3.0 MB)")
 	largeHeader := `{"value":"x","headers":[{"name":"h","value":"` + strings.Repeat("x", 3e6) + `"}]}`
 	require.Contains(t, s.run(largeHeader, "produce", "large", "--json"), "(3.0 MB)")
-	require.Contains(t, s.run(`{"value":{}}`, "produce", "large", "--json"), `unexpected object in field "value"`)
-	require.Contains(t, s.run(`{"value":"v","headers":[["k","v"]]}`, "produce", "large", "--json"),
-		`unexpected array in field "headers"`)
 }
 
 func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {

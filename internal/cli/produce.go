@@ -1,14 +1,15 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,6 +19,9 @@ import (
 	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 )
+
+// produceGCPercent trades memory for time. The live heap is little more than the client's buffer.
+const produceGCPercent = 200
 
 // produceCmd holds the flags of the produce command.
 type produceCmd struct {
@@ -30,6 +34,8 @@ type produceCmd struct {
 	rate                        float64
 	encoding                    recordEncoding
 
+	separatorBytes []byte
+	parsedHeaders  []recordwriter.Header
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
 	// retention is that of the topic, for the timestamps of --json.
@@ -48,7 +54,10 @@ func produceCommand() *cobra.Command {
 A missing topic is created, unless the broker sets auto.create.topics.enable=false.
 
 After a failure or an interruption, the error says which records were stored, and how to resume. With --json, a
-record that is older than the topic's retention requires --allow-data-loss.
+record requires --allow-data-loss if it is older than the topic's retention, or if its schema ID means something
+else in this registry. The input of a record is limited to 16 MiB, or 8 times max.message.bytes if that is more.
+
+JSON input is UTF-8, or UTF-16 with a byte order mark. It can be indented, have blank lines, or be an array of records.
 
 With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
 With --proto, it is encoded as Protobuf without a schema ID, with a local .proto file or a subject.
@@ -62,17 +71,20 @@ echo 42:tea | minikafka produce orders -K :
 minikafka produce orders '{"id":1,"item":"tea"}' --schema orders-value
 minikafka produce orders --key 42 --tombstone
 minikafka produce orders --key 42 --tombstone --partitioner crc32
+minikafka produce orders --key 42 --tombstone --key-format int64
+minikafka produce orders --json '{"key":42,"value":{"item":"tea"}}'
 minikafka consume orders | minikafka produce copy --json
 minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	}
 	f := cmd.Flags()
 	f.StringVarP(&p.key, "key", "k", "", "key for every record")
-	f.StringVarP(&p.separator, "key-separator", "K", "", "split each line into key and value at this separator")
+	f.StringVarP(&p.separator, "key-separator", "K", "",
+		`split each line into key and value at this separator, such as : or \t`)
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "header for every record, as name=value (repeatable)")
 	f.Int32VarP(&p.partition, "partition", "p", -1, "target partition; -1 partitions by key")
 	f.StringVarP(&p.compression, "compression", "z", "", "compression codec: none, gzip, snappy, lz4 or zstd")
 	f.BoolVar(&p.json, "json", false,
-		"parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
+		"read records as the JSON that consume prints, with their key, value, headers and timestamp")
 	f.BoolVarP(&p.tombstone, "tombstone", "Z", false,
 		"produce a null value for --key, or with --key-separator for each empty value")
 	partitioner := f.String("partitioner", "murmur2",
@@ -98,14 +110,34 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 			}
 			args = append(args, "")
 		}
+		if err := p.parseRecordFlags(); err != nil {
+			return err
+		}
 		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(s.ctx, args[0])); err != nil {
 			return err
 		}
-		if err := p.encoding.load(s, f); err != nil {
+		if err := p.encoding.load(s, f, args[0]); err != nil {
 			return err
 		}
 		return p.run(s, args[0], args[1:])
 	})), (*session).topicNames)
+}
+
+// parseRecordFlags parses --key-separator and --header.
+func (p *produceCmd) parseRecordFlags() error {
+	p.separatorBytes = []byte(p.separator)
+	if unescaped, err := strconv.Unquote(`"` + p.separator + `"`); err == nil && strings.Contains(p.separator, `\`) {
+		p.separatorBytes = []byte(unescaped)
+	}
+	for _, h := range p.headers {
+		name, value, found := strings.Cut(h, "=")
+		if !found {
+			return usageError("invalid --header %s: must be name=value", h)
+		}
+		p.parsedHeaders = append(p.parsedHeaders,
+			recordwriter.Header{Name: name, Value: recordwriter.Field{Data: []byte(value)}})
+	}
+	return nil
 }
 
 // selectPartitioner sets p.partitioner from the flags that choose a record's partition.
@@ -127,6 +159,7 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error
 }
 
 func (p *produceCmd) run(s *session, topic string, values []string) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(produceGCPercent))
 	s.reportOutages.Store(true)
 	missing, err := p.loadTopic(s, topic)
 	if err != nil {
@@ -149,26 +182,11 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		return err
 	}
 
-	check := p.newChecker(s, topic)
-	send := func(line []byte) error {
-		r, err := p.parseRecord(line)
-		if err == nil {
-			err = cmp.Or(p.checkRetention(s, r), check(r))
-		}
-		if err != nil {
-			return fmt.Errorf("record %d: %w", d.Sent()+1, err)
-		}
-		return d.send(r)
-	}
-	if len(values) == 0 {
-		err = forEachInputLine(interrupt, d.Sending(), s, send)
-	}
-	for i := 0; i < len(values) && err == nil; i++ {
-		err = send([]byte(values[i]))
-	}
+	var lines lineIndex
+	err = p.sendAll(d, values, &lines)
 	// The records before an input error or a signal are still delivered, so that they leave no gap.
 	if err = cmp.Or(d.finish(), err); err != nil {
-		return p.reportFailure(d, err, len(values))
+		return reportFailure(d, err, len(values), &lines)
 	}
 	s.printHint("%s written to %s", humanize.Count(d.Sent(), "record"), topic)
 	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
@@ -179,56 +197,54 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	return nil
 }
 
+// sendAll sends the records of values, or if there are none those of standard input, and adds them to lines.
+func (p *produceCmd) sendAll(d *delivery, values []string, lines *lineIndex) error {
+	s := d.session
+	// The wait for input ends with an interruption or the first failure.
+	ctx, cancel := context.WithCancelCause(d.Sending())
+	defer cancel(nil)
+	defer context.AfterFunc(d.interrupt, func() { cancel(errSignaled) })()
+
+	checker := p.newChecker(s, d.topic)
+	pipeline := recordwriter.Pipeline{
+		Open: func(in io.Reader) recordwriter.Source {
+			if len(values) > 0 {
+				return p.openArguments(values, d.InputLimit())
+			}
+			return p.openInput(in, d.InputLimit())
+		},
+		Encode: func(r *recordwriter.Record, out *kgo.Record) error {
+			out.Topic = d.topic
+			if err := p.applyFlags(r); err != nil {
+				return err
+			}
+			return cmp.Or(p.encoding.Encode(r, out), p.setPartition(r, out))
+		},
+		Write: func(r *recordwriter.Record, out *kgo.Record) error {
+			if err := checker.check(r, out); err != nil {
+				return &recordwriter.InputError{Number: d.Sent() + 1, Line: r.Position.Line, Cause: err}
+			}
+			lines.add(r.Position)
+			return d.send(out)
+		},
+	}
+	if len(values) == 0 && isTerminal(s.in) {
+		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
+	}
+	err := pipeline.Run(ctx, newSignalReader(ctx, s.in))
+	if errors.Is(err, errSignaled) {
+		return errSignaled
+	}
+	return explainInput(err)
+}
+
 // reportFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
-func (p *produceCmd) reportFailure(d *delivery, err error, arguments int) error {
+func reportFailure(d *delivery, err error, arguments int, lines *lineIndex) error {
 	err = d.explain(err)
 	if arguments == 1 && len(d.Ledger().Ranges(recordwriter.Unknown)) == 0 {
 		return err
 	}
-	return d.session.withOutcome(err, describeLedger(d.Ledger(), d.topic, arguments == 0))
-}
-
-// checkRetention refuses a record that the topic would delete at its next retention check. It cannot ask, because
-// standard input has the records.
-func (p *produceCmd) checkRetention(s *session, r *kgo.Record) error {
-	if r.Timestamp.IsZero() { // The client sets the current time.
-		return nil
-	}
-	if err := p.retention.ExpiryEffects(r.Timestamp, time.Now()).Check(s.consent()); err != nil {
-		return exitErrorf(exitFailure, "%w\nTo keep it, set a longer retention.ms with minikafka topic create or "+
-			"topic alter, or remove its timestamp", err)
-	}
-	return nil
-}
-
-// newChecker returns a function that refuses a record that would go to another partition than its key's earlier
-// ones. It also warns once before a record without a schema ID goes to a topic that has a subject.
-func (p *produceCmd) newChecker(s *session, topic string) func(*kgo.Record) error {
-	const maxCheckedKeys = 100 // The hashes agree on a key in at most half of the cases.
-	keysToCheck := 0
-	if p.isDefaultPartitioner && p.partitionCount > 1 {
-		keysToCheck = maxCheckedKeys
-	}
-	sample := sync.OnceValue(func() *admin.Sample { return s.SampleRecords(s.ctx, topic) })
-	checksSchema := p.encoding.value.encodeJSON == nil && p.partitionCount > 0
-	return func(r *kgo.Record) error {
-		if keysToCheck > 0 && len(r.Key) > 0 {
-			keysToCheck--
-			if mismatch := sample().CheckKey(r.Key); mismatch != "" {
-				return exitErrorf(exitFailure, "%s\nTo keep each key in one partition, use --partitioner crc32; "+
-					"otherwise, --partitioner murmur2", mismatch)
-			}
-		}
-		if checksSchema && admin.LacksSchemaID(r) {
-			checksSchema = false
-			if subject := s.optionalRegistry().FindValueSubject(s.ctx, topic); subject != "" {
-				s.printAsyncNotice("warning: the value has no schema ID, but the subject %s exists; "+
-					"to encode it for the topic's deserializers, use --schema %s",
-					humanize.Name(subject), humanize.Arg(subject, "SUBJECT"))
-			}
-		}
-		return nil
-	}
+	return d.session.withOutcome(err, describeLedger(d.Ledger(), d.topic, lines))
 }
 
 // loadTopic reads what p needs to know of the topic, and reports whether it is missing.
@@ -254,43 +270,12 @@ func (p *produceCmd) loadTopic(s *session, topic string) (missing bool, err erro
 	return missing, nil
 }
 
-func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
-	r := &kgo.Record{Value: line}
-	if p.json {
-		var err error
-		r, err = parseJSONRecord(line, p.allowUncommitted)
-		if err != nil {
-			return nil, err
-		}
-	}
-	if p.separator != "" {
-		key, value, found := bytes.Cut(line, []byte(p.separator))
-		if !found {
-			return nil, fmt.Errorf("line %.60q is missing the key separator %q", line, p.separator)
-		}
-		r.Key, r.Value = key[:len(key):len(key)], value
-	} else if p.key != "" {
-		r.Key = []byte(p.key)
-	}
-	if p.tombstone && len(r.Value) == 0 {
-		r.Value = nil
-	}
-	for _, h := range p.headers {
-		name, value, found := strings.Cut(h, "=")
-		if !found {
-			return nil, fmt.Errorf("invalid --header %s: must be name=value", h)
-		}
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
-	}
-	return r, cmp.Or(p.encoding.encode(r), p.setPartition(r))
-}
-
 // setPartition validates the partition that r has from its JSON line, or replaces it with --partition.
-func (p *produceCmd) setPartition(r *kgo.Record) error {
+func (p *produceCmd) setPartition(r *recordwriter.Record, out *kgo.Record) error {
 	switch {
 	case !p.keepPartitions:
-		r.Partition = max(p.partition, 0)
-	case r.Partition < 0:
+		out.Partition = max(p.partition, 0)
+	case !r.HasPartition || r.Partition < 0:
 		return errors.New(`--keep-partitions needs a "partition" field that is not negative`)
 	case r.Partition >= p.partitionCount:
 		return fmt.Errorf("it belongs to partition %d, but the topic has %s; add more with minikafka topic alter -p",

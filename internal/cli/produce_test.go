@@ -75,8 +75,8 @@ func TestCopyKeepsHeaderNamesThatAreNotUTF8(t *testing.T) {
 	require.Equal(t, "a\xff=1,b=2", s.run("", "consume", "copy", "-f", "%h"))
 
 	for line, want := range map[string]string{
-		"{\"value\":\"\xff\"}": "not valid UTF-8",
-		`{"value":"","headers":[{"name":"a","nameBase64":"/w=="}]}`: "both name and nameBase64",
+		"{\"value\":\"\xff\"}": "line 1 is not UTF-8",
+		`{"value":"","headers":[{"name":"a","nameBase64":"/w=="}]}`: "two names",
 	} {
 		require.Contains(t, s.run(line, "produce", "copy", "--json"), want)
 	}
@@ -198,14 +198,14 @@ func TestProduceGivesUpOnUnacknowledgedRecords(t *testing.T) {
 func TestLedgerDescribesRecordsOutOfOrder(t *testing.T) {
 	t.Parallel()
 	var ledger recordwriter.Ledger
-	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", true))
+	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", new(lineIndex)))
 	for _, number := range []int{2, 7, 1, 6} {
 		ledger.Set(number, recordwriter.Stored)
 	}
 	ledger.Set(3, recordwriter.NotStored)
 	ledger.Set(4, recordwriter.Unknown)
 	require.Regexp(t, `^Stored 4 records \(1-2, 6-7\)\n1 record \(4\) got no ack.*\n.* sed '1,2d;6,7d'$`,
-		describeLedger(&ledger, "orders", true))
+		describeLedger(&ledger, "orders", new(lineIndex)))
 }
 
 func TestProduceRefusesExpiredRecord(t *testing.T) {
@@ -229,4 +229,86 @@ func TestProduceRefusesExpiredRecord(t *testing.T) {
 		s.run("", "topic", "create", topic, "-c", config)
 		require.Empty(t, s.run(line(8), "produce", topic, "--json"), config)
 	}
+}
+
+func TestProduceResumesAtLinesOfIndentedRecords(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create orders")
+	const good = "\n{\n  \"value\": 1\n}\n\n{\"value\":2}\n{\"value\":3}\n"
+	require.Regexp(t, `(?s)^record 4 \(line 8\): .*"vaule".*Stored 3 records \(1-3\)\n.* sed '2,7d'\nstatus 1`,
+		s.run(good+`{"vaule":4}`, "produce", "orders", "--json"))
+	require.Regexp(t, `(?s)^record 2 \(line 3\): .*Stored 1 record \(1\)\nstatus 1`,
+		s.run("[\n{\"value\":4},\n{}\n]", "produce", "orders", "--json"))
+	require.Equal(t, "1\n2\n3\n4\n", s.runLine("consume orders -o value"))
+}
+
+func TestProduceSplitsAtEscapedSeparator(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create orders")
+	require.Empty(t, s.run("\ufeffa\t\xff\n", "produce", "orders", "-K", `\t`))
+	require.Empty(t, s.run(`b\c`, "produce", "orders", "-K", `\`))
+	require.Equal(t, "\ufeffa=\xff b=c ", s.run("", "consume", "orders", "-f", "%k=%s "))
+}
+
+func TestProduceSplitsArrayUnlessSchemaAllowsIt(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.runLine("topic create orders")
+	s.run(orderSchema, "schema", "register", "order", "-")
+	s.run(`{"type":"array","items":`+orderSchema+`}`, "schema", "register", "list", "-", "--type", "avro")
+	const input = "\ufeff[\n  {\"total\": 1},\n  {\"total\": 2}\n]\n\n"
+	require.Empty(t, s.run(input, "produce", "orders", "--schema", "order"))
+	require.Empty(t, s.run(input, "produce", "orders", "--schema", "list"))
+	require.Equal(t, `{"total":1} {"total":2} [{"total":1},{"total":2}] `,
+		s.run("", "consume", "orders", "--decode", "-f", "%s "))
+	require.Regexp(t, `^record 1 \(line 2\): .*field "total"`,
+		s.run("\n{\"total\":\"1,5\"}", "produce", "orders", "--schema", "order"))
+}
+
+func TestTombstoneMustBeEncodedLikeTopicKeys(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.runLine("topic create longs members")
+	require.Empty(t, s.runLine("produce longs a --key 4242 --key-format int64"))
+	require.Regexp(t, `(?s)delete none.*--key-format int64.*status 1`, s.runLine("produce longs --key 4242 -Z"))
+	require.Regexp(t, `^warning: .*--key-format int64\n$`, s.runLine("produce longs b --key 4242 -p 0 -H a=b"))
+	require.Empty(t, s.runLine("produce longs --key 4242 -Z --key-format int64"))
+	require.Empty(t, s.runLine("produce longs --key 4242 -Z --key-format text"))
+	require.Equal(t, "8 4 8 4 ", s.run("", "consume", "longs", "-f", "%K "))
+
+	s.run(`"int"`, "schema", "register", "members-key", "-")
+	require.Empty(t, s.runLine("produce members a --key 7 --key-schema members-key"))
+	s.run(`"long"`, "schema", "register", "members-key", "-")
+	for _, flags := range []string{"", " --key-schema members-key"} {
+		require.Regexp(t, `(?s)delete none.*--key-schema '?members-key'?@1.*status 1`,
+			s.runLine("produce members --key 7 -Z"+flags))
+	}
+	require.Empty(t, s.runLine("produce members --key 7 -Z --key-schema members-key@1"))
+}
+
+func TestPipeKeepsMeaningOfSchemaIDs(t *testing.T) {
+	t.Parallel()
+	from, to := startBrokerAndCLI(t, withSchemaRegistry), startBrokerAndCLI(t, withSchemaRegistry)
+	from.runLine("topic create orders copy")
+	to.runLine("topic create orders users")
+	from.run(orderSchema, "schema", "register", "orders-value", "-")
+	require.Empty(t, from.runLine(`produce orders {"total":5} --schema orders-value --key 7 --key-format int32`))
+	raw, decoded := from.runLine("consume orders"), from.runLine("consume orders --decode")
+	require.Empty(t, from.run(raw+decoded, "produce", "copy", "--json"))
+	require.Equal(t, strings.Repeat(from.run("", "consume", "orders", "-f", "%k%s"), 2),
+		from.run("", "consume", "copy", "-f", "%k%s"))
+
+	require.Regexp(t, `(?s)ID 1, which this registry lacks.*status 1`, to.run(raw, "produce", "orders", "--json"))
+	to.run(strings.Replace(orderSchema, "total", "age", 1), "schema", "register", "orders-value", "-")
+	require.Regexp(t, `(?s)another schema.*minikafka copy.*status 1`, to.run(raw, "produce", "orders", "--json"))
+	require.Regexp(t, `(?s)"total".*--schema.*status`, to.run(decoded, "produce", "orders", "--json"))
+	require.Empty(t, to.runLine("consume orders"))
+
+	to.run(orderSchema, "schema", "register", "right", "-")
+	require.Empty(t, to.run(decoded, "produce", "orders", "--json", "--schema", "right"))
+	require.Equal(t, `7 {"total":5}`, to.run("", "consume", "orders", "--decode", "-f", "%k %s"))
+	unidentified := strings.Replace(from.runLine("consume orders --decode=false"), `"orders"`, `"payments"`, 1)
+	require.Regexp(t, `^warning: .*ID 1.*orders-value`, to.run(unidentified, "produce", "users", "--json"))
 }

@@ -1,70 +1,98 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
+
+	"minikafka/internal/kclient/recordwriter"
 )
 
-// forEachInputLine calls fn for each line of standard input. It stops waiting for input once either context is done.
-func forEachInputLine(interrupt, sending context.Context, s *session, fn func([]byte) error) error {
-	if isTerminal(s.in) {
-		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
+// openInput returns the source of the records of in, as the flags describe them.
+func (p *produceCmd) openInput(in io.Reader, maxBytes int) recordwriter.Source {
+	hasJSONValues := p.encoding.Value != nil
+	switch {
+	case p.json:
+		return recordwriter.JSONRecords(in, maxBytes)
+	case hasJSONValues && p.separator == "":
+		return recordwriter.JSONValues(in, maxBytes, !p.encoding.value.acceptsArray())
+	case hasJSONValues:
+		return recordwriter.TextLines(in, maxBytes)
 	}
-	// Ctrl-C also ends the writer of a pipe, perhaps within a line. That end of the input can overtake interrupt,
-	// but not a channel that signal.Stop has settled.
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	defer context.AfterFunc(interrupt, func() { signal.Stop(signals) })() // A second signal ends the process.
+	return recordwriter.Lines(in, maxBytes)
+}
 
-	in := bufio.NewReaderSize(cancelableReader{s.in, interrupt, sending}, 64<<10)
-	for {
-		line, err := in.ReadBytes('\n')
-		isEnd := errors.Is(err, io.EOF)
-		if isEnd {
-			signal.Stop(signals)
+// openArguments returns a source with a record for each argument.
+func (p *produceCmd) openArguments(values []string, maxBytes int) recordwriter.Source {
+	return func(r *recordwriter.Record) error {
+		if len(values) == 0 {
+			return io.EOF
 		}
-		switch {
-		case isEnd && len(signals) > 0:
-			return errSignaled
-		case isEnd && len(line) == 0:
+		value := values[0]
+		values = values[1:]
+		if !p.json {
+			r.Value.Data = []byte(value)
 			return nil
-		case err != nil && !isEnd: // The line is incomplete.
-			return err
 		}
-		if err := fn(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))); err != nil || isEnd {
-			return err
+		next := recordwriter.JSONRecords(strings.NewReader(value), maxBytes)
+		err := next(r)
+		r.Position = recordwriter.Position{}
+		if errors.Is(err, io.EOF) || err == nil && !errors.Is(next(new(recordwriter.Record)), io.EOF) {
+			return errors.New("an argument must be one JSON record; pass several on standard input")
 		}
+		return err
 	}
 }
 
-// cancelableReader abandons a blocked read once either context is done. It must not be used after that.
-type cancelableReader struct {
-	in                 io.Reader
-	interrupt, sending context.Context //nolint:containedctx // Read has no parameter for them.
+// applyFlags gives r the key and the headers that the flags specify.
+func (p *produceCmd) applyFlags(r *recordwriter.Record) error {
+	if p.separator != "" {
+		key, value, found := bytes.Cut(r.Value.Data, p.separatorBytes)
+		if !found {
+			return fmt.Errorf("line %.60q is missing the key separator %q", r.Value.Data, p.separatorBytes)
+		}
+		r.Key.Data, r.Value.Data = key[:len(key):len(key)], value
+	} else if p.key != "" {
+		r.Key.Data = []byte(p.key)
+	}
+	if p.tombstone && len(r.Value.Data) == 0 {
+		r.Value.Data = nil
+	}
+	if len(p.parsedHeaders) > 0 {
+		r.Headers = p.parsedHeaders
+	}
+	return nil
+}
+
+// signalReader reports the end of the input as errSignaled if a signal has caused it. Ctrl-C also ends the writer of a
+// pipe, perhaps within a line. That end can overtake a context, but not a channel that signal.Stop has settled.
+type signalReader struct {
+	in      io.Reader
+	signals chan os.Signal
+}
+
+// newSignalReader returns a reader that watches for signals until ctx ends. A second signal then ends the process.
+func newSignalReader(ctx context.Context, in io.Reader) *signalReader {
+	r := &signalReader{in, make(chan os.Signal, 1)}
+	signal.Notify(r.signals, os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, func() { signal.Stop(r.signals) })
+	return r
 }
 
 // Read implements io.Reader.
-func (r cancelableReader) Read(p []byte) (int, error) {
-	var n int
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		n, err = r.in.Read(p)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return n, err
-	case <-r.interrupt.Done():
-		return 0, errSignaled
-	case <-r.sending.Done():
-		return 0, context.Cause(r.sending)
+func (r *signalReader) Read(p []byte) (int, error) {
+	n, err := r.in.Read(p)
+	if errors.Is(err, io.EOF) {
+		signal.Stop(r.signals)
+		if len(r.signals) > 0 {
+			return n, errSignaled
+		}
 	}
+	return n, err
 }

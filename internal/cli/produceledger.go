@@ -4,13 +4,50 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 )
 
-// sedScript returns the sed commands that delete the lines of the records.
+// lineIndex maps the numbers of records to their lines. The zero value is empty.
+type lineIndex struct {
+	count, lastLine int
+	// irregular holds the records that are not simply on the line after their predecessor.
+	irregular []recordLines
+	// isUnusable is true if a record has no lines, or if they cannot be deleted from the input.
+	isUnusable bool
+}
+
+type recordLines struct{ number, first, last int }
+
+// add appends the next record.
+func (x *lineIndex) add(p recordwriter.Position) {
+	const maxIrregular = 1 << 20
+	x.count++
+	x.isUnusable = x.isUnusable || p.Line == 0 || p.IsEmbedded || len(x.irregular) == maxIrregular
+	if isRegular := p.Line == x.lastLine+1 && p.LastLine == p.Line; !isRegular && !x.isUnusable {
+		x.irregular = append(x.irregular, recordLines{x.count, p.Line, p.LastLine})
+	}
+	x.lastLine = p.LastLine
+}
+
+// find returns the first and the last line of a record.
+func (x *lineIndex) find(number int) (first, last int) {
+	i, isIrregular := slices.BinarySearchFunc(x.irregular, number,
+		func(r recordLines, n int) int { return r.number - n })
+	switch {
+	case isIrregular:
+		return x.irregular[i].first, x.irregular[i].last
+	case i == 0:
+		return number, number
+	}
+	line := x.irregular[i-1].last + number - x.irregular[i-1].number
+	return line, line
+}
+
+// sedScript returns the sed commands that delete ranges of lines.
 func sedScript(ranges recordwriter.Ranges, separator string) string {
 	commands := make([]string, len(ranges))
 	for i, r := range ranges {
@@ -19,8 +56,9 @@ func sedScript(ranges recordwriter.Ranges, separator string) string {
 	return strings.Join(commands, separator)
 }
 
-// describeLedger says which records are stored, and for records from lines, how to produce the others.
-func describeLedger(l *recordwriter.Ledger, topic string, isFromLines bool) string {
+// describeLedger says which records are stored, and if index has their lines, how to produce the others.
+// index may be nil.
+func describeLedger(l *recordwriter.Ledger, topic string, index *lineIndex) string {
 	stored, unknown := l.Ranges(recordwriter.Stored), l.Ranges(recordwriter.Unknown)
 	var lines []string
 	if len(stored) > 0 {
@@ -32,7 +70,11 @@ func describeLedger(l *recordwriter.Ledger, topic string, isFromLines bool) stri
 		lines = append(lines, fmt.Sprintf("%v got no acknowledgement, but may be stored. To avoid duplicates, see where "+
 			"each partition ends: minikafka consume %s --offset -1", unknown, humanize.Arg(topic, "TOPIC")))
 	}
-	if len(stored) > 0 && isFromLines {
+	if len(stored) > 0 && index != nil && !index.isUnusable {
+		for i, records := range stored {
+			stored[i][0], _ = index.find(records[0])
+			_, stored[i][1] = index.find(records[1])
+		}
 		lines = append(lines, describeResumption(stored))
 	}
 	return strings.Join(lines, "\n")

@@ -1,21 +1,33 @@
 package cli
 
 import (
+	"strings"
+
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient/recordwriter"
+	"minikafka/internal/lib/schemaformat"
 )
 
-// fieldEncoding holds the flags and the encoder for the keys or the values that produce reads as JSON.
+// fieldEncoding holds the flags and the schema for the keys or the values that produce reads as JSON.
 type fieldEncoding struct {
 	subject string
 	protoFlags
-	encodeJSON func(text []byte) ([]byte, error) // Nil if the field has no schema.
+	shape *schemaformat.Shape // Nil if the field has no schema.
 }
 
-// recordEncoding encodes the JSON keys and values of produce with schemas.
-type recordEncoding struct{ key, value fieldEncoding }
+// acceptsArray reports whether the schema, which must exist, allows an array as a whole value.
+func (e *fieldEncoding) acceptsArray() bool { return e.shape.Allows(schemaformat.ArrayKind) }
+
+// recordEncoding holds the flags that encode the keys and values of produce, and their result.
+type recordEncoding struct {
+	key, value fieldEncoding
+	keyFormat  string
+
+	recordwriter.Encoding
+	importer *schema.Importer
+}
 
 func (e *recordEncoding) register(f *pflag.FlagSet) {
 	f.StringVar(&e.value.subject, "schema", "",
@@ -27,56 +39,73 @@ func (e *recordEncoding) register(f *pflag.FlagSet) {
 	f.StringVar(&e.value.message, "message", "",
 		"the Protobuf message of --schema (default: the first) or --proto (default: the only one)")
 	f.StringVar(&e.key.message, "key-message", "", "like --message, for --key-schema or --key-proto")
+	f.StringVar(&e.keyFormat, "key-format", "",
+		"encode each key as text, or in binary as int32, int64 (Java's Integer and Long) or uuid")
 }
 
-// load reads the schemas that the flags name.
-func (e *recordEncoding) load(s *session, f *pflag.FlagSet) error {
-	if err := e.value.load(s, f, ""); err != nil {
+// load reads the schemas that the flags name, for records of a topic.
+func (e *recordEncoding) load(s *session, f *pflag.FlagSet, topic string) (err error) {
+	e.importer = s.optionalRegistry().NewImporter(topic, func(warning string) {
+		s.printAsyncNotice("warning: %s", warning)
+	})
+	e.FindSchema = e.importer.FindSchema(s.ctx)
+	e.Value, err = e.value.load(s, f, "")
+	if err != nil {
 		return err
 	}
-	return e.key.load(s, f, "key-")
+	e.Key, err = e.key.load(s, f, "key-")
+	switch {
+	case err != nil || e.keyFormat == "":
+		return err
+	case e.Key != nil:
+		return usageError("--key-format cannot be combined with --key-schema or --key-proto")
+	}
+	e.Key = recordwriter.PrimitiveEncoder(strings.ToUpper(e.keyFormat))
+	if e.Key == nil && e.keyFormat != "text" {
+		return usageError("invalid --key-format %s: must be text, int32, int64 or uuid", e.keyFormat)
+	}
+	return nil
 }
 
-func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) error {
+// load returns the encoder that the flags select, or nil.
+func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) (recordwriter.Encoder, error) {
+	var codec interface {
+		Encode(text []byte) ([]byte, error)
+		Shape() (*schemaformat.Shape, error)
+	}
+	var err error
 	hasSchema, hasProto := f.Changed(flagPrefix+"schema"), f.Changed(flagPrefix+"proto")
 	switch {
 	case hasSchema && hasProto:
-		return usageError("--%sschema cannot be combined with --%[1]sproto", flagPrefix)
+		return nil, usageError("--%sschema cannot be combined with --%[1]sproto", flagPrefix)
 	case hasProto:
-		codec, err := e.loadCodec(s, f, flagPrefix)
-		e.encodeJSON = codec.Encode
-		return err
-	case !hasSchema && e.message != "":
-		return usageError("--%smessage requires --%[1]sschema or --%[1]sproto", flagPrefix)
-	case !hasSchema:
-		return nil
+		codec, err = e.loadCodec(s, f, flagPrefix)
+	case hasSchema:
+		codec, err = e.loadEncoder(s, flagPrefix)
+	case e.message != "":
+		return nil, usageError("--%smessage requires --%[1]sschema or --%[1]sproto", flagPrefix)
+	default:
+		return nil, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+	e.shape, err = codec.Shape()
+	return codec.Encode, err
+}
+
+func (e *fieldEncoding) loadEncoder(s *session, flagPrefix string) (*schema.Encoder, error) {
 	name, err := schema.ParseSubjectVersion(e.subject)
 	if err != nil {
-		return usageError("invalid --%sschema: %w", flagPrefix, err)
+		return nil, usageError("invalid --%sschema: %w", flagPrefix, err)
 	}
 	registry, err := s.registry()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if _, err := s.subjectVersions(registry, name.Subject); err != nil {
-		return annotateRegistryError(err)
+		return nil, annotateRegistryError(err)
 	}
 	encoder, err := registry.NewEncoder(s.ctx, name, e.message)
-	e.encodeJSON = encoder.Encode
-	return annotateRegistryError(err)
-}
-
-// encode replaces the key and the value of r by their encodings. A null key or value stays null.
-func (e *recordEncoding) encode(r *kgo.Record) (err error) {
-	if e.key.encodeJSON != nil && r.Key != nil {
-		r.Key, err = e.key.encodeJSON(r.Key)
-		if err != nil {
-			return err
-		}
-	}
-	if e.value.encodeJSON != nil && r.Value != nil {
-		r.Value, err = e.value.encodeJSON(r.Value)
-	}
-	return err
+	return encoder, annotateRegistryError(err)
 }

@@ -51,15 +51,17 @@ func TestRecordsRoundTripInEachFormat(t *testing.T) {
 		require.Regexp(t, `^record 1: failed to encode with \w+ version 1: .*price`,
 			s.run(`4={"price":"x"}`, produce...))
 		require.Regexp(t, `^{.*"key":2,"keyFormat":"AVRO","keySchemaId":1,"value":{"price":{"total":50}},`+
-			`"valueFormat":"`+topic+`","valueSchemaId":\d}\n$`, s.run("", "consume", topic, "--decode", "--field",
-			"price.total>9"))
+			`"valueFormat":"`+topic+`","valueSchemaId":\d(,"valueMessage":"O")?}\n$`,
+			s.run("", "consume", topic, "--decode", "--field",
+				"price.total>9"))
 		require.Equal(t, "3 -1", s.run("", "consume", topic, "--decode", "--key", "3", "-f", "%k %S"))
 
 		// Filtered output stays raw, and the copy decodes although its topic has no subject.
 		s.run(s.run("", "consume", topic, "--search", `"TOTAL":5}`), "produce", "dead-"+topic, "--json")
 		require.Equal(t, `{"price":{"total":5}}`+"\n", s.run("", "consume", "dead-"+topic, "--decode", "-o", "value"))
-		require.Contains(t, s.run(s.run("", "consume", topic, "--decode"), "produce", "copy", "--json"),
-			"--decode=false")
+		s.run(s.run("", "consume", topic, "--decode"), "produce", "copy-"+topic, "--json")
+		require.Equal(t, s.run("", "consume", topic, "-f", "%k %S %s"),
+			s.run("", "consume", "copy-"+topic, "-f", "%k %S %s"))
 	}
 	require.Equal(t, "2", s.run("", "consume", "AVRO", "--share-group", "g", "--from-beginning", "-n", "1", "--decode",
 		"--field", "price.total=50", "-f", "%k", "--allow-data-loss"))

@@ -206,6 +206,9 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 		return decoded
 	}
 	decoded.JSON, decoded.Format = text, string(entry.schema.Type())
+	if isFirstMessage := len(data) == 0 || data[0] == 0; !isFirstMessage {
+		decoded.Message = entry.schema.MessageName(data)
+	}
 	return decoded
 }
 
@@ -434,14 +437,24 @@ func (c *Client) NewEncoder(ctx context.Context, name SubjectVersion, message st
 }
 
 // Encode validates JSON text and returns its framed encoding. The error wraps admin.ErrInvalidArgument.
-func (e *Encoder) Encode(text []byte) (_ []byte, err error) {
-	var payload []byte
+func (e *Encoder) Encode(text []byte) ([]byte, error) {
+	payload, err := e.encodePayload(text)
+	if err != nil {
+		return nil, err
+	}
+	return registryspec.Frame(e.ID, payload), nil
+}
+
+func (e *Encoder) encodePayload(text []byte) (payload []byte, err error) {
 	e.budget.run(func() { payload, err = e.schema.Encode(text, e.message) })
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", e.Name(), err)
 	}
-	return registryspec.Frame(e.ID, payload), nil
+	return payload, nil
 }
+
+// Shape describes the JSON that Encode accepts.
+func (e *Encoder) Shape() (*schemaformat.Shape, error) { return e.schema.Shape(e.message) }
 
 // Example returns JSON for Encode; see schemaformat.Schema.Example.
 func (e *Encoder) Example() (text []byte, err error) {

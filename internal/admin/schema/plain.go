@@ -224,6 +224,9 @@ func (p *PlainCodec) Encode(text []byte) (data []byte, err error) {
 	return data, nil
 }
 
+// Shape describes the JSON that Encode accepts.
+func (p *PlainCodec) Shape() (*schemaformat.Shape, error) { return p.message.Shape(), nil }
+
 // appliesTo reports whether p, which may be nil, decodes data. header is the value of its schema ID header, or nil.
 // A plain message never looks framed, because no field has the number 0.
 func (p *PlainCodec) appliesTo(header, data []byte) bool {

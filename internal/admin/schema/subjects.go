@@ -551,14 +551,19 @@ func (c *Client) Preview(ctx context.Context, subject string, def *Definition, n
 
 // FindValueSubject returns the subject of a topic's values, or "" if it has none or that is unknown.
 func (c *Client) FindValueSubject(ctx context.Context, topic string) string {
+	if subject := TopicSubject(topic, false /* isKey */); c.HasSubject(ctx, subject) {
+		return subject
+	}
+	return ""
+}
+
+// HasSubject reports whether a subject is known to exist.
+func (c *Client) HasSubject(ctx context.Context, subject string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // It only serves a hint.
 	defer cancel()
-	subject := TopicSubject(topic, false /* isKey */)
 	// Unlike a lookup, a listing is no error for a missing or denied subject.
 	var found []string
 	err := c.send(ctx, request{path: []string{"subjects"}, query: url.Values{"subjectPrefix": {subject}}}, &found)
-	if err != nil || !slices.Contains(found, subject) || c.guard.check(ctx, kmsg.ACLOperationDescribe, subject) != nil {
-		return ""
-	}
-	return subject
+	return err == nil && slices.Contains(found, subject) &&
+		c.guard.check(ctx, kmsg.ACLOperationDescribe, subject) == nil
 }

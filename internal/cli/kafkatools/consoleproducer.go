@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/kclient/recordwriter"
 )
 
 // ConsoleProducer returns the kafka-console-producer command.
@@ -189,22 +189,23 @@ func (r *lineMessageReader) produceLines(l *commandLine, client *kgo.Client) err
 		info, err := file.Stat()
 		prompt = err == nil && info.Mode()&os.ModeCharDevice != 0
 	}
-	in := bufio.NewReaderSize(l.in, 64<<10)
+	readLine := recordwriter.Lines(l.in, recordwriter.InputLimit(client))
+	var line recordwriter.Record
 	var failed atomic.Pointer[error]
 	for {
 		if prompt {
 			l.printf(">")
 			_ = l.out.Flush()
 		}
-		text, err := in.ReadBytes('\n')
-		if len(text) == 0 && err != nil {
-			if !errors.Is(err, io.EOF) {
-				return err
-			}
+		err := readLine(&line)
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		r.lineNumber++
-		record, err := r.parseRecord(bytes.TrimSuffix(bytes.TrimSuffix(text, []byte("\n")), []byte("\r")))
+		if err != nil {
+			return errors.Join(fmt.Errorf("line %d: %w", r.lineNumber, err), client.Flush(l.ctx))
+		}
+		record, err := r.parseRecord(line.Value.Data)
 		if err != nil {
 			return errors.Join(err, client.Flush(l.ctx))
 		}

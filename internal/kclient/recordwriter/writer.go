@@ -1,6 +1,7 @@
 // Package recordwriter writes records to Kafka for every tool that takes them from a user.
 //
-// A Writer delivers records in order, at a limited rate, and knows the outcome of each.
+// A Source reads Records from an input, often with the Parser of their one JSON form. An Encoding turns them into
+// Kafka records, and a Pipeline does so on all cores. A Writer delivers those in order, and knows the outcome of each.
 package recordwriter
 
 import (
@@ -192,6 +193,9 @@ func (w *Writer) watchForStall() {
 
 // Sending returns a context that ends, with the error as its cause, once Write refuses all records.
 func (w *Writer) Sending() context.Context { return w.sending }
+
+// InputLimit returns the InputLimit of the client.
+func (w *Writer) InputLimit() int { return InputLimit(w.client) }
 
 // Sent returns the number of records that Write has accepted.
 func (w *Writer) Sent() int { return w.sent }

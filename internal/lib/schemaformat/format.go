@@ -54,6 +54,7 @@ type parsedSchema interface {
 	Decode(payload []byte, maxBytes int) ([]byte, error)
 	Encode(json []byte, message string) ([]byte, error)
 	Example(message string) (payload []byte, err error)
+	Shape(message string) (*base.Shape, error)
 }
 
 // Parse parses a schema that is about to be registered. Errors match ErrInvalid or ErrTooLarge.

@@ -163,10 +163,11 @@ func TestReencodeKeepsWhatWasNotEdited(t *testing.T) {
 	const original = "{\n  \"z\": \"\\u00fc\",\n  \"a\": [1.50, {\"b\": 2}],\n  \"e\": { }\n}\n"
 	s := mustParse(t, JSON, `{"properties":{"z":{"type":"string"}}}`)
 	for edited, want := range map[string]string{
-		`{"z":"ü","a":[1.50,{"b":2}],"e":{}}`:     original,
-		`{"z":"ü","a":[1.50,{"b":3}],"e":{}}`:     strings.Replace(original, "2", "3", 1),
-		`{"z":"ü","a":[1.50],"e":{"n":1},"n":[]}`: "{\n  \"z\": \"\\u00fc\",\n  \"a\": [1.50],\n  \"e\": {\"n\":1},\"n\":[]\n}\n",
-		`{"e":{},"z":"x"}`:                        "{\"e\":{ },\"z\":\"x\"\n}\n",
+		`{"z":"ü","a":[1.50,{"b":2}],"e":{}}`: original,
+		`{"z":"ü","a":[1.50,{"b":3}],"e":{}}`: strings.Replace(original, "2", "3", 1),
+		`{"z":"ü","a":[1.50],"e":{"n":1},"n":[]}`: "{\n  \"z\": \"\\u00fc\",\n  \"a\": [1.50],\n" +
+			"  \"e\": {\"n\":1},\"n\":[]\n}\n",
+		`{"e":{},"z":"x"}`: "{\"e\":{ },\"z\":\"x\"\n}\n",
 	} {
 		got, err := s.Reencode([]byte(edited), []byte(original))
 		require.NoError(t, err)

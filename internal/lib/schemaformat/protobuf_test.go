@@ -510,7 +510,8 @@ func TestProtobufEncodesAsProtojsonDoes(t *testing.T) {
 				wantErr := protojson.Unmarshal(record, message)
 				got, err := s.Encode(record, "")
 				require.Equal(t, wantErr == nil, err == nil, "%s %s: %v, %v", kind, record, wantErr, err)
-				if want, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(message); err == nil && value != `"NaN"` {
+				want, _ := proto.MarshalOptions{Deterministic: true}.Marshal(message)
+				if err == nil && value != `"NaN"` {
 					require.Equal(t, hex.EncodeToString(want), hex.EncodeToString(got[1:]), "%s %s", kind, record)
 				}
 			}

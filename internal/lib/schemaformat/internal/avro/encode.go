@@ -330,7 +330,7 @@ func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) er
 		return err
 	}
 	// A map or a record can look like a wrapper, but that choice does not depend on rounding.
-	if isOptionalValue := len(n.branches) == 2 && n.branchByTag("null") != nil; !isOptionalValue {
+	if !n.isOptionalValue() {
 		c.choices++
 		defer func() { c.choices-- }()
 	}

@@ -363,7 +363,8 @@ func (e *encoder) encodeAnyValue(v *jsontree.Value, typeURL string, path *base.P
 	}
 	data, ok := parseBytes(value)
 	if !ok {
-		return path.Field("value").Errorf("expected base64 for a type that the schema does not import, but got %s", value)
+		return path.Field("value").Errorf("expected base64 for a type that the schema does not import, but got %s",
+			value)
 	}
 	e.out = append(e.out, data...)
 	return nil

@@ -1,0 +1,196 @@
+package recordwriter
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json/jsontext"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/lib/textfile"
+)
+
+const (
+	// readBytes is the size of a read of the input.
+	readBytes = 64 << 10
+	// inputName starts the errors of package textfile.
+	inputName = "the input"
+)
+
+// Source reads the next record into r, which is zero, or returns io.EOF. After another error, r has the position.
+// The bytes of a record remain valid.
+type Source func(r *Record) error
+
+// InputLimit returns the limit on the input of one record, which follows from a client's limit on a batch. JSON
+// can take six times as many bytes as its content.
+func InputLimit(client *kgo.Client) int {
+	return max(16<<20, 8*int(client.OptValue(kgo.ProducerBatchMaxBytes).(int32)))
+}
+
+func tooLarge(maxBytes int) error {
+	return fmt.Errorf("%w; put each record on its own line",
+		textfile.TooLarge("its input", int64(maxBytes)))
+}
+
+// Lines returns a source of the lines of in as values, with all their bytes except the line break.
+func Lines(in io.Reader, maxBytes int) Source {
+	var buffer []byte // What was read but not returned.
+	var readErr error
+	line := 0
+	return func(r *Record) error {
+		line++
+		r.Position = Position{Line: line, LastLine: line}
+		end := bytes.IndexByte(buffer, '\n')
+		for end < 0 && readErr == nil && len(buffer) <= maxBytes {
+			searched := len(buffer)
+			if cap(buffer)-searched < readBytes/16 { // Earlier records still use the memory.
+				buffer = append(make([]byte, 0, min(2*searched, maxBytes)+readBytes), buffer...)
+			}
+			var n int
+			n, readErr = in.Read(buffer[searched:cap(buffer)])
+			buffer = buffer[:searched+n]
+			if end = bytes.IndexByte(buffer[searched:], '\n'); end >= 0 {
+				end += searched
+			}
+		}
+		switch {
+		case end > maxBytes, end < 0 && len(buffer) > maxBytes:
+			return tooLarge(maxBytes)
+		case end < 0 && (len(buffer) == 0 || !errors.Is(readErr, io.EOF)): // After an error, the line is incomplete.
+			return readErr
+		case end < 0:
+			end = len(buffer)
+		}
+		r.Value = Field{Data: slices.Clip(bytes.TrimSuffix(buffer[:end], []byte("\r"))), IsSet: true}
+		buffer = buffer[min(end+1, len(buffer)):]
+		return nil
+	}
+}
+
+// TextLines is like Lines for text, as package textfile reads it. It skips blank lines.
+func TextLines(in io.Reader, maxBytes int) Source {
+	next := Lines(newTextReader(in), maxBytes)
+	return func(r *Record) error {
+		for {
+			if err := next(r); err != nil || len(bytes.TrimSpace(r.Value.Data)) > 0 {
+				return err
+			}
+		}
+	}
+}
+
+func newTextReader(in io.Reader) io.Reader {
+	return textfile.NewReader(inputName, bufio.NewReaderSize(in, readBytes))
+}
+
+// JSONRecords returns a source of records in the JSON form of Parser. Each record, or each array of records, starts
+// on a new line. The value is required, because a typing error would otherwise write a tombstone.
+func JSONRecords(in io.Reader, maxBytes int) Source {
+	var p Parser
+	return newJSONSource(in, maxBytes, true /* splitsArrays */, func(d *jsontext.Decoder, r *Record) error {
+		err := p.Parse(d, r)
+		if err == nil && !r.Value.IsSet {
+			return fmt.Errorf(`%w: missing field "value"`, ErrForm)
+		}
+		return err
+	})
+}
+
+// JSONValues is like JSONRecords, but each JSON value is the text of a record's value. Unless splitsArrays is true,
+// so is an array.
+func JSONValues(in io.Reader, maxBytes int, splitsArrays bool) Source {
+	return newJSONSource(in, maxBytes, splitsArrays, func(d *jsontext.Decoder, r *Record) error {
+		value, err := d.ReadValue()
+		if err != nil {
+			return fmt.Errorf("malformed JSON: %w", plainSyntaxError(err))
+		}
+		r.Value = Field{Data: value.Clone(), IsSet: true}
+		return nil
+	})
+}
+
+func newJSONSource(in io.Reader, maxBytes int, splitsArrays bool, parse func(*jsontext.Decoder, *Record) error) Source {
+	feeder := &lineFeeder{in: bufio.NewReader(newTextReader(in)), maxBytes: maxBytes, isLineComplete: true}
+	d := jsontext.NewDecoder(feeder, DecoderOptions())
+	return func(r *Record) error {
+		lastLine := feeder.line
+		feeder.recordBytes = 0
+		kind := d.PeekKind()
+		for splitsArrays && isOuterBracket(kind, d.StackDepth()) {
+			_, _ = d.ReadToken() // PeekKind has read it.
+			kind = d.PeekKind()
+		}
+		isInArray := d.StackDepth() > 0
+		if kind == jsontext.KindInvalid && !isInArray && feeder.isAtEnd && isBlank(d.UnreadBuffer()) {
+			return io.EOF
+		}
+		r.Position = Position{Line: feeder.line, IsEmbedded: isInArray || feeder.line == lastLine}
+		err := parse(d, r)
+		r.Position.LastLine = feeder.line
+		switch {
+		case feeder.failure != nil:
+			return feeder.failure
+		case err != nil && feeder.line > r.Position.Line:
+			return fmt.Errorf("at line %d: %w", feeder.line, err)
+		case err == nil && !isInArray && (!isBlank(d.UnreadBuffer()) || !isBlank(feeder.pending)):
+			return errors.New("unexpected text after the JSON value; start each record on a new line")
+		}
+		return err
+	}
+}
+
+func isOuterBracket(kind jsontext.Kind, depth int) bool {
+	if depth == 0 {
+		return kind == '['
+	}
+	return kind == ']'
+}
+
+func isBlank(text []byte) bool { return len(bytes.TrimLeft(text, " \t\r\n")) == 0 }
+
+// lineFeeder reads no further than the end of a line at a time, and so knows the line that its reader has reached.
+type lineFeeder struct {
+	in             *bufio.Reader
+	line           int
+	pending        []byte // The unread part of the line, or of a piece of a long line.
+	isLineComplete bool   // pending includes the line break.
+	readErr        error  // It follows pending.
+
+	recordBytes, maxBytes int
+	// isAtEnd or failure is set once Read has returned io.EOF or another error.
+	isAtEnd bool
+	failure error
+}
+
+// Read implements io.Reader.
+func (f *lineFeeder) Read(p []byte) (int, error) {
+	if len(f.pending) == 0 && f.readErr == nil {
+		f.pending, f.readErr = f.in.ReadSlice('\n')
+		if len(f.pending) > 0 && f.isLineComplete {
+			f.line++
+		}
+		f.isLineComplete = f.readErr == nil
+		if errors.Is(f.readErr, bufio.ErrBufferFull) {
+			f.readErr = nil
+		}
+	}
+	switch {
+	case f.recordBytes > f.maxBytes:
+		f.failure = tooLarge(f.maxBytes)
+		return 0, f.failure
+	case len(f.pending) == 0 && errors.Is(f.readErr, io.EOF):
+		f.isAtEnd = true
+		return 0, io.EOF
+	case len(f.pending) == 0:
+		f.failure = f.readErr
+		return 0, f.failure
+	}
+	n := copy(p, f.pending)
+	f.pending = f.pending[n:]
+	f.recordBytes += n
+	return n, nil
+}
