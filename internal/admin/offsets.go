@@ -127,11 +127,6 @@ func (c *Cluster) LogStartOffsets(ctx context.Context, topic kadm.TopicDetail) m
 	return c.listTopicOffsets(ctx, topic, earliestTimestamp, false)
 }
 
-// LastStableOffsets returns the last stable offset of each partition whose leader is available.
-func (c *Cluster) LastStableOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
-	return c.listTopicOffsets(ctx, topic, latestTimestamp, true)
-}
-
 // OffsetRange is the half-open range of offsets that consumers can read from a partition.
 type OffsetRange struct {
 	LogStartOffset, HighWatermark int64

@@ -55,6 +55,7 @@ func apiTypes() map[string]any {
 		"Election":             admin.Election{},
 		"ErrorResponse":        errorResponse{},
 		"EventsResponse":       admin.Events{},
+		"ExportSummary":        exportSummary{},
 		"Findings":             explain.Summary{},
 		"TopicSummary":         explain.Topic{},
 		"Flow":                 flowResponse{},

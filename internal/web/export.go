@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
 	"minikafka/internal/admin/schema"
-	"minikafka/internal/kclient"
-	"minikafka/protocol"
+	"minikafka/internal/kclient/recordreader"
 )
 
 const (
@@ -34,21 +34,31 @@ func exportFileExtensions() map[string]string {
 	return map[string]string{"json": ".jsonl", "keys": ".keys", "values": ".values"}
 }
 
-// exporter streams a range of a topic to an HTTP response.
+// exporter streams a range of a topic to an HTTP response, one partition after another.
 type exporter struct {
 	*topicReader
-	endOffsets         map[int32]int64
-	remaining          int64 // Number of records left before the limit is reached.
-	includeUncommitted bool  // Also export records of aborted and open transactions.
-	format             string
-	out                *bufio.Writer
-	response           *deadlineWriter
-	wroteRecord        bool  // Whether at least one record has been written.
-	err                error // Decode or write error that stops the export.
+	conditions *recordFilter
+	ranges     []recordreader.Range
+	visible    visibility
+	limit      int64 // Maximum number of records.
+	format     string
+	hasSummary bool // The response ends with a line that holds summary, whether or not the export fails.
+	summary    exportSummary
+	out        *bufio.Writer
+	response   *deadlineWriter
 }
 
-// startExport validates an export request and returns the function that streams it. The query
-// parameters are from, to, partition, limit, format, uncommitted, decode and those of a recordFilter.
+// exportSummary is the result of an export. A browser needs it in the body, because it discards the end of an
+// aborted response.
+type exportSummary struct {
+	Records int64 `json:"records"`
+	// Blocked lists the partitions in which an open transaction has withheld records.
+	Blocked []int32 `json:"blocked,omitempty"`
+	Error   string  `json:"error,omitempty"`
+}
+
+// startExport validates an export request and returns the function that streams it. The query parameters are
+// from, to, partition, limit, format, uncommitted, decode, summary and those of a recordFilter.
 func startExport(
 	ctx context.Context, c *clusterClient, r *http.Request,
 ) (func(context.Context, http.ResponseWriter), error) {
@@ -58,14 +68,13 @@ func startExport(
 		return nil, err
 	}
 	x := &exporter{
-		remaining:          limit,
-		includeUncommitted: q.Get("uncommitted") == "true",
-		format:             cmp.Or(q.Get("format"), "json"),
+		limit: limit, format: cmp.Or(q.Get("format"), "json"),
+		visible: visibility(isSet(r, "uncommitted")), hasSummary: isSet(r, "summary"),
 	}
 	if exportFileExtensions()[x.format] == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
 	}
-	conditions, err := parseRecordFilter(q)
+	x.conditions, err = parseRecordFilter(q)
 	if err != nil {
 		return nil, err
 	}
@@ -74,8 +83,8 @@ func startExport(
 	q.Set("bytes", "0")
 	r.URL.RawQuery = q.Encode()
 	defaultToOldest(r)
-	var ranges map[int32]admin.OffsetRange
-	x.topicReader, ranges, err = newTopicReader(ctx, c, r)
+	var bounds map[int32]admin.OffsetRange
+	x.topicReader, bounds, err = newTopicReader(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
@@ -83,56 +92,33 @@ func startExport(
 		return nil, httpErrorf(http.StatusBadRequest,
 			"an export reads forward: from must be oldest, an offset or a timestamp")
 	}
-	x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest"))
-	if err != nil {
-		return nil, err
+	x.showDecoded = isSet(r, "decode") // An export is raw by default, so that it can be produced again.
+	return x.run, x.initRanges(ctx, bounds, q.Get("to"))
+}
+
+// initRanges selects the offsets from the cursor to a position.
+func (x *exporter) initRanges(ctx context.Context, bounds map[int32]admin.OffsetRange, to string) error {
+	if to == "" || recordfilter.ParseBound(to) != nil { // The filter applies a timestamp.
+		to = "newest"
 	}
-	if !x.includeUncommitted {
-		x.limitToLastStableOffsets(ctx)
+	ends := maps.Clone(x.offsets)
+	if err := cmp.Or(x.SeekOffsets(ctx, x.topic, ends, to), x.seekToLast(ctx, ends, bounds, to)); err != nil {
+		return err
 	}
-	for _, p := range x.selectedPartitions() {
-		_, ok := ranges[p]
-		if _, hasEnd := x.endOffsets[p]; !ok || !hasEnd {
-			return nil, httpErrorf(http.StatusServiceUnavailable,
+	x.skipOlderRecords(ctx, bounds, x.conditions.times)
+	for _, p := range slices.Sorted(slices.Values(x.selectedPartitions())) {
+		b, ok := bounds[p]
+		if !ok {
+			return httpErrorf(http.StatusServiceUnavailable,
 				"cannot export: %s-%d has no leader; select another partition with partition=",
 				x.topic.Topic, p)
 		}
+		x.ranges = append(x.ranges, recordreader.Range{
+			Topic: x.topic.Topic, Partition: p,
+			Start: max(x.offsets[p], b.LogStartOffset), End: min(ends[p], b.HighWatermark),
+		})
 	}
-	x.showDecoded = q.Get("decode") == "true" // An export is raw by default, so that it can be produced again.
-	x.setFilter(conditions)
-	return x.run, nil
-}
-
-// setFilter restricts the export to the matching records. The filter also flushes the output
-// periodically, so that sparse matches are not delayed.
-func (x *exporter) setFilter(conditions *recordFilter) {
-	// Setting a filter also excludes control records.
-	x.filter = func(ctx context.Context, timestamp int64, _ *protocol.Record) bool {
-		if time.Since(x.response.lastWrite) > exportFlushInterval {
-			x.flush()
-		}
-		matches, unknown := x.match(ctx, conditions, timestamp)
-		if schema.MayBeDecodable(unknown) {
-			x.err = fmt.Errorf("failed to filter the records of %s (to filter the raw bytes, add decode=false): %w",
-				x.topic.Topic, unknown)
-			return true // writeRecord stops the export.
-		}
-		return matches
-	}
-}
-
-// limitToLastStableOffsets caps each partition's end offset at its last stable offset, as for a
-// read_committed consumer, because the outcome of an open transaction is not known yet. Leaderless
-// partitions are removed from endOffsets.
-func (x *exporter) limitToLastStableOffsets(ctx context.Context) {
-	stable := x.LastStableOffsets(ctx, x.topic)
-	for p, end := range x.endOffsets {
-		if last, ok := stable[p]; ok {
-			x.endOffsets[p] = min(end, last)
-		} else {
-			delete(x.endOffsets, p)
-		}
-	}
+	return nil
 }
 
 // run streams the export. If an error occurs after the response has started, it aborts the
@@ -151,7 +137,15 @@ func (x *exporter) run(ctx context.Context, w http.ResponseWriter) {
 	h.Set("X-Accel-Buffering", "no") // Keep nginx from buffering the entire export.
 	x.response = &deadlineWriter{ResponseWriter: w, lastWrite: time.Now()}
 	x.out = bufio.NewWriterSize(x.response, exportBufferBytes)
-	err := x.writePartitions(ctx)
+	err := x.scan(ctx, x.writeRecord)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if x.hasSummary {
+		x.summary.Error = admin.ErrorMessage(err)
+		line, _ := json.Marshal(x.summary)
+		_, err = fmt.Fprintf(x.out, "\n%s", line)
+	}
 	switch {
 	case err == nil:
 		if x.out.Flush() == nil {
@@ -196,81 +190,81 @@ func (x *exporter) flush() {
 	_ = http.NewResponseController(x.response.ResponseWriter).Flush()
 }
 
-// writePartitions exports the partitions sequentially, retrying across leader changes.
-func (x *exporter) writePartitions(ctx context.Context) error {
-	for _, p := range slices.Sorted(maps.Keys(x.offsets)) {
-		for failures := 0; x.offsets[p] < x.endOffsets[p] && x.remaining > 0; {
-			next, err := x.readRange(ctx, p, x.offsets[p], x.endOffsets[p], x.writeRecord)
-			if next > x.offsets[p] {
-				failures = 0
+// flushIfIdle keeps sparse matches from being delayed.
+func (x *exporter) flushIfIdle() {
+	if time.Since(x.response.lastWrite) > exportFlushInterval {
+		x.flush()
+	}
+}
+
+// scan calls use with each matching record, until the limit.
+func (x *exporter) scan(ctx context.Context, use func(*admin.Record) error) error {
+	for chunk, err := range x.readRanges(ctx, x.topic, x.ranges, x.visible) {
+		if err != nil {
+			return err
+		}
+		for i := range chunk.Records {
+			selected, err := x.selectRecord(ctx, chunk, i)
+			if selected != nil {
+				err = use(selected)
+				x.summary.Records++
 			}
-			x.offsets[p] = next
-			switch {
-			case x.err != nil:
-				return x.err
-			case ctx.Err() != nil:
-				return context.Cause(ctx)
-			case err == nil:
-				continue
-			case kclient.IsRejection(err) || failures == maxReadRetries:
-				return err
-			}
-			failures++
-			if !kclient.Sleep(ctx, pollInterval) {
-				return context.Cause(ctx)
-			}
-			x.topic, err = x.FindTopic(ctx, x.topic.Topic)
-			if err != nil {
+			if err != nil || x.summary.Records == x.limit {
 				return err
 			}
 		}
+		if chunk.IsBlocked {
+			x.summary.Blocked = append(x.summary.Blocked, x.ranges[chunk.Index].Partition)
+		}
+		x.flushIfIdle()
 	}
 	return nil
 }
 
-// writeRecord writes one record and reports whether the export should continue.
-func (x *exporter) writeRecord(m *recordView) bool {
-	key, value := &x.scanned.DecodedKey, &x.scanned.DecodedValue
-	if !x.showDecoded {
-		*key, *value = admin.Decoded{}, admin.Decoded{}
+// selectRecord returns a record of chunk in the form in which it is exported, or nil if it does not match.
+func (x *exporter) selectRecord(ctx context.Context, chunk *recordreader.Chunk, i int) (_ *admin.Record, err error) {
+	if chunk.Records[i].Attrs.IsControl() {
+		return nil, ctx.Err()
 	}
-	field, decoded := x.scanned.Value, value
+	x.scanned.reset(chunk.Records[i])
+	matches, unknown := x.match(ctx, x.conditions)
+	if schema.MayBeDecodable(unknown) {
+		return nil, fmt.Errorf("failed to filter the records of %s (to filter the raw bytes, add decode=false): %w",
+			x.topic.Topic, unknown)
+	}
+	if !matches || ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	r := &x.scanned.Record
+	if x.showDecoded {
+		x.decodeScanned(ctx)
+	} else {
+		r.DecodedKey, r.DecodedValue = admin.Decoded{}, admin.Decoded{}
+	}
+	if x.visible == entireLog && chunk.Transactions[i] != recordreader.Committed {
+		r.Transaction = string(chunk.Transactions[i])
+	}
+	return r, nil
+}
+
+func (x *exporter) writeRecord(r *admin.Record) error {
+	if x.format == "json" {
+		return r.WriteJSON(x.out)
+	}
+	field, decoded := r.Value, &r.DecodedValue
 	if x.format == "keys" {
-		field, decoded = x.scanned.Key, key
+		field, decoded = r.Key, &r.DecodedKey
 	}
-	isUncommitted := m.Transaction == "aborted" || m.Transaction == "open"
-	switch {
-	case x.err != nil:
-		return false
-	case m.Error != "":
-		x.err = fmt.Errorf("failed to read %s-%d at offset %d: %s", x.topic.Topic, m.Partition, m.Offset, m.Error)
-		return false
-	case isUncommitted && !x.includeUncommitted:
-		return true
-	case x.format != "json" && decoded.Err != nil: // Only a JSON line can hold the reason.
-		x.err = fmt.Errorf("failed to decode %s-%d at offset %d: %w", x.topic.Topic, m.Partition, m.Offset, decoded.Err)
-		return false
-	case x.format == "json":
-		r := admin.Record{
-			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Timestamp: m.Timestamp,
-			Key: m.source.Key, Value: m.source.Value, Headers: m.source.AllHeaders(),
-			DecodedKey: *key, DecodedValue: *value,
-		}
-		if m.Transaction == "aborted" || m.Transaction == "open" {
-			r.Transaction = m.Transaction
-		}
-		x.err = r.WriteJSON(x.out)
-	default:
-		if decoded.JSON != nil {
-			field = decoded.JSON
-		}
-		if x.wroteRecord {
-			// Newlines only separate records, so a single-record export is byte-exact.
-			_ = x.out.WriteByte('\n')
-		}
-		_, x.err = x.out.Write(field)
+	if decoded.Err != nil { // Only a JSON line can hold the reason.
+		return fmt.Errorf("failed to decode %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, decoded.Err)
 	}
-	x.wroteRecord = true
-	x.remaining--
-	return x.err == nil && x.remaining > 0
+	if decoded.JSON != nil {
+		field = decoded.JSON
+	}
+	if x.summary.Records > 0 {
+		// Newlines only separate records, so a single-record export is byte-exact.
+		_ = x.out.WriteByte('\n')
+	}
+	_, err := x.out.Write(field)
+	return err
 }

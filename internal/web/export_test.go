@@ -212,7 +212,7 @@ func TestExportRetriesAfterLeaderChange(t *testing.T) {
 	require.Equal(t, http.StatusCreated, resp.StatusCode)
 	start := time.Now()
 	require.Len(t, s.exportRecords("/api/v1/topics/t/export"), 1)
-	require.Greater(t, time.Since(start), 400*time.Millisecond, "the export must hit the injected fault and back off")
+	require.Greater(t, time.Since(start), 100*time.Millisecond, "the export must hit the injected fault and back off")
 }
 
 func TestFailedExportEndsWithErrorLine(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -19,11 +18,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
-	"minikafka/protocol"
 )
 
 // hangingProduceConn discards all responses once a Produce request has been written.
@@ -304,21 +301,14 @@ func (c *deadlineRecorder) SetWriteDeadline(t time.Time) error {
 
 func TestExportFlushesPeriodically(t *testing.T) {
 	w := httptest.NewRecorder()
-	x := &exporter{
-		response:    &deadlineWriter{ResponseWriter: w, lastWrite: time.Now().Add(-time.Minute)},
-		topicReader: &topicReader{},
-	}
+	x := &exporter{response: &deadlineWriter{ResponseWriter: w, lastWrite: time.Now().Add(-time.Minute)}}
 	x.out = bufio.NewWriter(x.response)
-	conditions, err := parseRecordFilter(url.Values{"q": {"tea"}})
-	require.NoError(t, err)
-	x.setFilter(conditions)
 	_, _ = x.out.WriteString("found before")
-	x.scanned.reset("t", &protocol.Record{})
-	require.False(t, x.filter(t.Context(), 0, &protocol.Record{}))
+	x.flushIfIdle()
 	require.Equal(t, "found before", w.Body.String())
 	require.True(t, w.Flushed)
 	_, _ = x.out.WriteString(", and now")
-	require.False(t, x.filter(t.Context(), 1, &protocol.Record{}))
+	x.flushIfIdle()
 	require.Equal(t, "found before", w.Body.String(), "output must stay buffered until the next flush interval")
 }
 
@@ -329,39 +319,4 @@ func TestExportWriteDeadlineAllowsSlowClients(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, w.deadline.Sub(start), time.Minute,
 		"the deadline must allow a slow link to drain the socket buffer")
-}
-
-func TestReadRangeReturnsOffsetNotAvailableWhenHighWatermarkLags(t *testing.T) {
-	b := StartBroker(t)
-	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
-	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	topic, err := client.FindTopic(t.Context(), "t")
-	require.NoError(t, err)
-	r := &topicReader{clusterClient: client, topic: topic}
-	// Simulate a previous leader whose high watermark was 2.
-	next, err := r.readRange(t.Context(), 0, 0, 2, func(*recordView) bool { return true })
-	require.ErrorIs(t, err, kerr.OffsetNotAvailable)
-	require.EqualValues(t, 1, next, "the returned offset must allow resuming")
-}
-
-func TestReadRangeStopsWithinBatchWhenCanceled(t *testing.T) {
-	b := StartBroker(t)
-	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
-	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic("t"), kgo.ManualFlushing())
-	require.NoError(t, err)
-	defer producer.Close()
-	for range 3 {
-		producer.Produce(t.Context(), new(kgo.Record), nil)
-	}
-	require.NoError(t, producer.Flush(t.Context()))
-	topic, err := client.FindTopic(t.Context(), "t")
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	next, err := (&topicReader{clusterClient: client, topic: topic}).readRange(ctx, 0, 0, 3, func(*recordView) bool {
-		cancel()
-		return true
-	})
-	require.ErrorIs(t, err, context.Canceled)
-	require.EqualValues(t, 1, next, "the cursor must not pass the records that were not visited")
 }

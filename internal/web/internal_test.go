@@ -1,10 +1,8 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -25,83 +22,17 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/brokerregistry"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/testutil/testcluster"
-	"minikafka/internal/testutil/testtier"
 	"minikafka/lock"
-	"minikafka/protocol"
 )
 
 // withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
 const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
-
-// newTestBatch wraps encoded records in a batch header. It does not set the CRC.
-func newTestBatch(codec int16, count int32, records []byte) protocol.Batch {
-	length := int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(records))
-	return (&kmsg.RecordBatch{
-		Length:     length,
-		Magic:      2,
-		Attributes: codec,
-		NumRecords: count,
-		Records:    records,
-	}).AppendTo(nil)
-}
-
-// encodeRecordOfSize returns a record whose encoding is size bytes long, and the record's value.
-func encodeRecordOfSize(size int) (encoded, value []byte) {
-	if size == 0 {
-		return nil, nil
-	}
-	const oneByteFields = 5 // Attributes, timestamp delta, offset delta, key length, header count.
-	varintLen := func(n int) int { return len(binary.AppendVarint(nil, int64(n))) }
-	length := size - varintLen(size-oneByteFields)
-	value = bytes.Repeat([]byte("a"), length-oneByteFields-varintLen(length))
-	return (&kmsg.Record{Length: int32(length), Value: value}).AppendTo(nil), value
-}
-
-func TestBatchDecompressionEnforcesSizeLimit(t *testing.T) {
-	testtier.Require(t, testtier.Release)
-	testtier.NoRace(t)
-	for codec, option := range map[int16]kgo.CompressionCodec{
-		1: kgo.GzipCompression(), 2: kgo.SnappyCompression(), 3: kgo.Lz4Compression(), 4: kgo.ZstdCompression(),
-	} {
-		c, err := kgo.DefaultCompressor(option)
-		require.NoError(t, err)
-		for _, size := range []int{0, 100, maxBatchBytes, maxBatchBytes + 1, 8 * maxBatchBytes} {
-			encoded, text := encodeRecordOfSize(size)
-			require.Len(t, encoded, size)
-			compressed, _ := c.Compress(new(bytes.Buffer), encoded)
-			var got []byte
-			batch := newTestBatch(codec, int32(min(size, 1)), compressed)
-			err := eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
-				got = bytes.Clone(r.Value)
-				return true
-			})
-			if size > maxBatchBytes {
-				require.ErrorIs(t, err, errBatchTooLarge, "codec %d, %d bytes", codec, size)
-				continue
-			}
-			require.NoError(t, err, "codec %d, %d bytes", codec, size)
-			require.True(t, bytes.Equal(text, got), "codec %d, %d bytes", codec, size)
-		}
-	}
-}
-
-func FuzzDecodeUntrustedBatches(f *testing.F) {
-	f.Add(make([]byte, protocol.BatchHeaderSize))
-	f.Fuzz(func(_ *testing.T, b []byte) {
-		_ = eachBatch(b, func(batch protocol.Batch) bool {
-			return eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
-				return newRecordView(0, batch, r, 10) != nil
-			}) == nil
-		})
-	})
-}
 
 func TestBytesPreviewChoosesTextOrBase64(t *testing.T) {
 	text := func(s string) *string { return &s }
@@ -302,27 +233,6 @@ func TestBuiltAssetsMatchSourceChecksums(t *testing.T) {
 	lines := func(s string) []string { return slices.Sorted(strings.Lines(s)) }
 	require.Equal(t, lines(string(sums)), lines(got.String()),
 		"internal/web/ui or internal/web/dist has changed; run make web")
-}
-
-func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
-	// An odd size, so that two-byte headers fill the record.
-	records := make([]byte, maxBatchBytes-1)
-	n := binary.PutVarint(records, int64(len(records)-4)) // The length varint itself takes 4 bytes.
-	// Skip the attributes, timestamp delta, offset delta, key and value.
-	headerCountPos := n + 5
-	binary.PutVarint(records[headerCountPos:], int64(len(records)-headerCountPos-4)/2)
-	batch := newTestBatch(0, 1, records)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	var view *recordView
-	require.NoError(t, eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
-		view = newRecordView(0, batch, r, 100)
-		return true
-	}))
-	runtime.ReadMemStats(&after)
-	require.Len(t, view.Headers, maxHeaders)
-	require.Greater(t, view.SkippedHeaders, 8<<20-100)
-	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
 
 // awaitClockStep returns when the clock has advanced, which takes up to 16 ms on Windows.

@@ -1,9 +1,13 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
+	"math"
 	"net/http"
+	"reflect"
 	"strings"
 
 	"minikafka/internal/admin"
@@ -72,10 +76,31 @@ func decodeJSONBody(r *http.Request, dst any) error {
 	}
 	d := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxRequestBodyBytes))
 	d.DisallowUnknownFields()
-	if err := d.Decode(dst); err != nil {
+	err := d.Decode(dst)
+	if mismatch, ok := err.(*json.UnmarshalTypeError); ok { //nolint:errorlint // A wrapper has its own explanation.
+		return httpErrorf(http.StatusBadRequest, "invalid %s: must be %s, but is the JSON %s",
+			cmp.Or(mismatch.Field, "request body"), describeType(mismatch.Type), mismatch.Value)
+	} else if err != nil {
 		return httpErrorf(http.StatusBadRequest, "invalid request body: %v", err)
 	}
 	return nil
+}
+
+// describeType names the JSON values that a Go type accepts.
+func describeType(t reflect.Type) string {
+	switch zero := reflect.Zero(t); {
+	case zero.CanInt():
+		return fmt.Sprint("an integer of at most ", int64(math.MaxInt64>>(64-t.Bits())))
+	case zero.CanFloat() || zero.CanUint():
+		return "a number"
+	case t.Kind() == reflect.Bool:
+		return "true or false"
+	case t.Kind() == reflect.String:
+		return "a string"
+	case t.Kind() == reflect.Slice:
+		return "an array"
+	}
+	return "an object"
 }
 
 type resourceNameResponse struct {

@@ -134,14 +134,12 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 	if _, ok := t.Partitions[p.Partition]; !ok {
 		return nil, cmp.Or(err, buildErr)
 	}
-	reader := &topicReader{clusterClient: c, topic: t, permit: readPermit{limiter: c.readLimiter}}
-	_, err = reader.readRange(ctx, p.Partition, p.Offset, p.Offset+1, func(v *recordView) bool {
-		if p.Timestamp != nil && !p.Timestamp.Equal(v.Timestamp) {
+	err = c.readRecord(ctx, t, p.Partition, p.Offset, func(source *admin.Record) {
+		if p.Timestamp != nil && !p.Timestamp.Equal(timestampToTime(source.Timestamp.UnixMilli())) {
 			buildErr = changedError("%s-%d now has another record at offset %d", p.Topic, p.Partition, p.Offset)
-		} else if v.Error == "" && v.Control == "" {
-			record, buildErr = c.editRecord(ctx, m, &reader.scanned.Record)
+		} else {
+			record, buildErr = c.editRecord(ctx, m, source)
 		}
-		return false
 	})
 	return record, cmp.Or(err, buildErr)
 }

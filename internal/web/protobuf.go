@@ -27,6 +27,8 @@ type protobufChoice struct {
 type protobufChoices struct {
 	Key   *protobufChoice `json:"key"`
 	Value *protobufChoice `json:"value"`
+	// Cursor replaces the query parameter, which is too long for a URL if the topic has many partitions.
+	Cursor string `json:"cursor"`
 }
 
 // protobufChoicesKey is the context key of a func() (*protobufChoices, error).

@@ -9,7 +9,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/recordreader"
 )
 
 func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
@@ -28,36 +31,39 @@ func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
 	produce(smallReadBytes/2, kgo.Lz4Compression())
 	topic, err := client.FindTopic(t.Context(), "t")
 	require.NoError(t, err)
-	limiter := newReadLimiter(256 << 20)
-	read := func(ctx context.Context, from, to int64) (offsets []int64, next int64, err error) {
-		r := &topicReader{clusterClient: client, topic: topic, permit: readPermit{limiter: limiter}}
-		next, err = r.readRange(ctx, 0, from, to, func(m *recordView) bool {
-			require.Empty(t, m.Error)
-			offsets = append(offsets, m.Offset)
-			return true
-		})
-		return offsets, next, err
-	}
+	client.readLimiter = newReadLimiter(256 << 20)
 
-	other := readPermit{limiter: limiter}
-	require.NoError(t, other.acquire(t.Context()))
+	release, err := client.readLimiter.acquire(t.Context())
+	require.NoError(t, err)
 	for offset := range int64(2) {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		offsets, next, err := read(ctx, offset, offset+1)
+		offsets, err := readOffsets(ctx, client, topic, offset, offset+1)
 		cancel()
-		require.Error(t, err)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Empty(t, offsets)
-		require.Equal(t, offset, next, "the cursor must stay before the batch")
 	}
-	offsets, _, err := read(t.Context(), 2, 3)
+	offsets, err := readOffsets(t.Context(), client, topic, 2, 3)
 	require.NoError(t, err)
 	require.Equal(t, []int64{2}, offsets)
 
-	time.AfterFunc(100*time.Millisecond, other.release)
-	offsets, _, err = read(t.Context(), 0, 3)
+	time.AfterFunc(100*time.Millisecond, release)
+	offsets, err = readOffsets(t.Context(), client, topic, 0, 3)
 	require.NoError(t, err)
 	require.Equal(t, []int64{0, 1, 2}, offsets)
-	require.Empty(t, limiter.permits)
+	require.Empty(t, client.readLimiter.permits)
+}
+
+// readOffsets returns the offsets of the records in [from, to) of partition 0.
+func readOffsets(ctx context.Context, c *clusterClient, t kadm.TopicDetail, from, to int64) (offsets []int64, _ error) {
+	for chunk, err := range c.readRanges(ctx, t, []recordreader.Range{{Topic: t.Topic, Start: from, End: to}}, entireLog) {
+		if err != nil {
+			return offsets, err
+		}
+		for _, r := range chunk.Records {
+			offsets = append(offsets, r.Offset)
+		}
+	}
+	return offsets, nil
 }
 
 // readSizeConn notes whether a client has allocated a buffer for a large response. If so, or if the client closes the
@@ -111,11 +117,11 @@ func TestLargeResponseIsNotReceivedWithoutPermit(t *testing.T) {
 	require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	topic, err := client.FindTopic(t.Context(), "t")
 	require.NoError(t, err)
-	other := readPermit{limiter: newReadLimiter(256 << 20)}
-	require.NoError(t, other.acquire(t.Context()))
+	client.readLimiter = newReadLimiter(256 << 20)
+	_, err = client.readLimiter.acquire(t.Context())
+	require.NoError(t, err)
 
-	r := &topicReader{clusterClient: client, topic: topic, permit: readPermit{limiter: other.limiter}}
-	_, err = r.fetchWithinLimit(ctx, &partitionRange{to: 1}, true)
+	_, err = readOffsets(ctx, client, topic, 0, 1)
 	require.ErrorIs(t, err, context.Canceled)
 	require.False(t, allocated.Load())
 }

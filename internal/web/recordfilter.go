@@ -1,17 +1,17 @@
 package web
 
 import (
+	"cmp"
 	"context"
-	"math"
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/recordfilter"
 	"minikafka/internal/admin/schema"
-	"minikafka/protocol"
 )
 
 const (
@@ -25,24 +25,28 @@ const (
 // conditions. A recordFilter is not safe for concurrent use.
 type recordFilter struct {
 	*recordfilter.Filter
-	since, until int64 // Timestamp range [since, until) in Unix milliseconds.
+	times recordfilter.TimeRange
 }
 
-// parseRecordFilter reads the query parameters q, key, header, field, since and until.
+// parseRecordFilter reads the query parameters q, key, header, field, since and until. A timestamp in from or to
+// narrows the time range, like one in the --offset or --until of consume.
 func parseRecordFilter(q url.Values) (_ *recordFilter, err error) {
-	f := &recordFilter{since: math.MinInt64, until: math.MaxInt64}
-	for name, bound := range map[string]*int64{"since": &f.since, "until": &f.until} {
-		if q.Get(name) == "" {
-			continue
-		}
-		t, err := time.Parse(time.RFC3339, q.Get(name))
-		if err != nil {
+	for _, name := range []string{"since", "until"} {
+		if q.Get(name) != "" && recordfilter.ParseBound(q.Get(name)) == nil {
 			return nil, httpErrorf(http.StatusBadRequest,
 				"invalid %s=%s: must be a timestamp such as 2026-01-31T12:00:00Z",
 				name, q.Get(name))
 		}
-		*bound = t.UnixMilli()
 	}
+	bound := func(name, alias string, narrowest func([]int64) int64) *int64 {
+		a, b := recordfilter.ParseBound(q.Get(name)), recordfilter.ParseBound(q.Get(alias))
+		if a == nil || b == nil {
+			return cmp.Or(a, b)
+		}
+		return new(narrowest([]int64{*a, *b}))
+	}
+	f := new(recordFilter)
+	f.times = recordfilter.TimeRange{Since: bound("since", "from", slices.Max), Until: bound("until", "to", slices.Min)}
 	f.Filter, err = recordfilter.New(
 		recordfilter.Conditions{Text: q.Get("q"), Key: q.Get("key"), Headers: q["header"], Fields: q["field"]},
 	)
@@ -50,27 +54,22 @@ func parseRecordFilter(q url.Values) (_ *recordFilter, err error) {
 }
 
 func (f *recordFilter) isEmpty() bool {
-	return f.IsEmpty() && f.since == math.MinInt64 && f.until == math.MaxInt64
+	return f.IsEmpty() && f.times == recordfilter.TimeRange{}
 }
 
 // scannedRecord is the record that a topicReader is visiting. It is reused, so that a search allocates
 // nothing for a record without a schema, and a record is decoded at most once.
 type scannedRecord struct {
-	admin.Record
-	source    *protocol.Record
+	admin.FetchedRecord
 	isDecoded bool
 	// isKeyDecoded can be true before isDecoded is.
 	isKeyDecoded bool
 	gaps         admin.Gaps // The reasons why earlier records could not be searched.
 }
 
-func (s *scannedRecord) reset(topic string, r *protocol.Record) {
-	headers := s.Headers
-	if headers == nil {
-		headers = func(yield func(name, value []byte) bool) { s.source.AllHeaders()(yield) }
-	}
-	s.Record = admin.Record{Topic: topic, Key: r.Key, Value: r.Value, Headers: headers}
-	s.source, s.isDecoded, s.isKeyDecoded = r, false, false
+func (s *scannedRecord) reset(r *kgo.Record) {
+	s.Reset(r, true)
+	s.isDecoded, s.isKeyDecoded = false, false
 }
 
 func (s *scannedRecord) decodedBytes() int { return len(s.DecodedKey.JSON) + len(s.DecodedValue.JSON) }
@@ -115,7 +114,7 @@ func (r *topicReader) decodeScannedKey(ctx context.Context) {
 }
 
 // yieldScanLock lets other searches run after a field was decoded. A few bytes can expand to maxDecodedBytes, so
-// they must not wait for the whole batch.
+// they must not wait for the whole chunk.
 func (r *topicReader) yieldScanLock(decoded *admin.Decoded) {
 	if r.scanLock != nil && len(decoded.JSON) > 0 {
 		r.scanLock.Unlock()
@@ -124,17 +123,16 @@ func (r *topicReader) yieldScanLock(decoded *admin.Decoded) {
 }
 
 // match reports whether the scanned record passes f. See recordfilter.Filter.Match for unknown.
-func (r *topicReader) match(ctx context.Context, f *recordFilter, timestamp int64) (matches bool, unknown error) {
-	isTooLate := timestamp >= f.until && f.until != math.MaxInt64
-	if timestamp < f.since || isTooLate {
+func (r *topicReader) match(ctx context.Context, f *recordFilter) (matches bool, unknown error) {
+	if !f.times.Contains(r.scanned.Timestamp) {
 		return false, nil
 	}
 	return f.Match(&r.scanned.Record, func() { r.decodeScannedKey(ctx) }, func() { r.decodeScanned(ctx) })
 }
 
 // matchOrReport is like match, but records a gap for a record that could not be searched.
-func (r *topicReader) matchOrReport(ctx context.Context, f *recordFilter, timestamp int64) bool {
-	matches, unknown := r.match(ctx, f, timestamp)
+func (r *topicReader) matchOrReport(ctx context.Context, f *recordFilter) bool {
+	matches, unknown := r.match(ctx, f)
 	limit := maxDecodeGaps
 	if schema.IsLookupFailure(unknown) {
 		limit *= 2 // Corrupt records must not hide an outage.

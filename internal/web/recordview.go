@@ -1,16 +1,17 @@
 package web
 
 import (
+	"context"
 	"encoding/binary"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
-	"minikafka/protocol"
+	"minikafka/internal/kclient/recordreader"
 )
 
 // maxHeaders is the maximum number of headers returned per record.
@@ -36,7 +37,7 @@ type recordView struct {
 	// Error is set if this entry is a placeholder for an unreadable batch that starts at Offset.
 	Error string `json:"error,omitempty"`
 
-	source *protocol.Record // The untruncated record. Valid only during the visit callback.
+	next int64 // The offset that follows this entry.
 	// sortKey orders records from different partitions. It is the timestamp, adjusted to be
 	// monotonic within the partition.
 	sortKey int64
@@ -106,15 +107,16 @@ func newBytesPreview(b []byte, limit int) *bytesPreview {
 }
 
 // unreadableBatchView returns the placeholder entry for a batch that cannot be decoded.
-func unreadableBatchView(partition int32, batch protocol.Batch, err error) *recordView {
+func unreadableBatchView(batch *unreadableError) *recordView {
 	return &recordView{
-		Partition:  partition,
-		Offset:     batch.BaseOffset(),
-		Timestamp:  timestampToTime(batch.MaxTimestamp()),
-		sortKey:    batch.MaxTimestamp(),
+		Partition:  batch.at.Partition,
+		Offset:     max(batch.at.Start, batch.First),
+		Timestamp:  timestampToTime(batch.MaxTimestamp),
+		sortKey:    batch.MaxTimestamp,
 		Headers:    []headerView{},
-		ProducerID: batch.ProducerID(),
-		Error:      err.Error(),
+		ProducerID: -1,
+		Error:      batch.Err.Error(),
+		next:       batch.Next,
 	}
 }
 
@@ -128,44 +130,48 @@ func timestampToTime(ms int64) time.Time {
 	return t
 }
 
-// recordTimestamp returns a record's timestamp in Unix milliseconds.
-func recordTimestamp(batch protocol.Batch, r *protocol.Record) int64 {
-	if batch.IsLogAppendTime() {
-		return batch.MaxTimestamp()
+// newView returns the scanned record for display, decoded if the request asks for that.
+func (r *topicReader) newView(ctx context.Context, record *kgo.Record, state recordreader.TransactionState) *recordView {
+	v := newRecordView(record, r.previewBytes)
+	v.Transaction = string(state)
+	if r.showDecoded && v.Control == "" {
+		r.decodeScanned(ctx)
+		v.Key.setDecoded(&r.scanned.DecodedKey, r.previewBytes)
+		v.Value.setDecoded(&r.scanned.DecodedValue, r.previewBytes)
 	}
-	return batch.BaseTimestamp() + r.TimestampDelta
+	return v
 }
 
 // newRecordView copies a record for display. The key, the value and the combined headers are each
 // truncated to limit bytes.
-func newRecordView(partition int32, batch protocol.Batch, r *protocol.Record, limit int) *recordView {
-	ms := recordTimestamp(batch, r)
+func newRecordView(r *kgo.Record, limit int) *recordView {
+	ms := r.Timestamp.UnixMilli()
 	v := &recordView{
-		Partition:  partition,
-		Offset:     batch.BaseOffset() + int64(r.OffsetDelta),
+		Partition:  r.Partition,
+		Offset:     r.Offset,
 		Timestamp:  timestampToTime(ms),
 		sortKey:    ms,
 		Headers:    []headerView{},
-		ProducerID: batch.ProducerID(),
-		source:     r,
+		ProducerID: r.ProducerID,
+		next:       r.Offset + 1,
 	}
-	if batch.IsControl() {
+	if r.Attrs.IsControl() {
 		v.Control = controlRecordType(r.Key)
 		return v
 	}
 	v.Key = newBytesPreview(r.Key, limit)
 	v.Value = newBytesPreview(r.Value, limit)
 	remaining := limit
-	for key, value := range r.AllHeaders() {
+	for _, h := range r.Headers {
 		if remaining <= 0 || len(v.Headers) == maxHeaders {
 			break
 		}
-		name := strings.ToValidUTF8(string(key[:min(remaining, len(key))]), "�")
+		name := strings.Clone(strings.ToValidUTF8(h.Key[:min(remaining, len(h.Key))], "�"))
 		remaining -= len(name)
-		v.Headers = append(v.Headers, headerView{name, newBytesPreview(value, max(remaining, 0))})
-		remaining -= len(value)
+		v.Headers = append(v.Headers, headerView{name, newBytesPreview(h.Value, max(remaining, 0))})
+		remaining -= len(h.Value)
 	}
-	v.SkippedHeaders = r.HeaderCount - len(v.Headers)
+	v.SkippedHeaders = len(r.Headers) - len(v.Headers)
 	return v
 }
 
@@ -180,29 +186,4 @@ func controlRecordType(key []byte) string {
 		}
 	}
 	return "other"
-}
-
-// abortedTxns holds the aborted transactions of a fetch response.
-type abortedTxns []kmsg.FetchResponseTopicPartitionAbortedTransaction
-
-// txnState returns "committed", "aborted" or "open" for a transactional batch, and "" otherwise. It
-// must be called in offset order.
-func (a *abortedTxns) txnState(batch protocol.Batch, readCommitted bool) string {
-	if !batch.IsTransactional() {
-		return ""
-	}
-	if !readCommitted {
-		return "open"
-	}
-	i := slices.IndexFunc(*a, func(t kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
-		return t.ProducerID == batch.ProducerID() && t.FirstOffset <= batch.BaseOffset()
-	})
-	if i < 0 {
-		return "committed"
-	}
-	// This is the abort marker; the producer's next transaction may have a different outcome.
-	if batch.IsControl() {
-		*a = slices.Delete(*a, i, i+1)
-	}
-	return "aborted"
 }

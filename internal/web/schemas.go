@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -24,7 +25,7 @@ type schemasResponse struct {
 // handleListSchemas lists the subjects. With deleted=true it includes soft-deleted ones, id selects those that
 // have a schema ID, and details=false returns only their names.
 func handleListSchemas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	subjects, err := listSubjects(ctx, c, r)
+	subjects, versions, err := listSubjects(ctx, c, r)
 	if errors.Is(err, schema.ErrNoRegistry) {
 		return schemasResponse{
 			listResponse[schema.Summary]{Items: []schema.Summary{}},
@@ -41,7 +42,7 @@ func handleListSchemas(ctx context.Context, c *clusterClient, r *http.Request) (
 	}
 	result := schemasResponse{listResponse: listResponse[schema.Summary]{Total: page.Total, Items: []schema.Summary{}}}
 	if r.URL.Query().Get("details") != "false" {
-		result.Items, err = c.registry.Summarize(ctx, page.Items)
+		result.Items, err = c.summarize(ctx, page.Items, versions)
 		return result, err
 	}
 	for _, subject := range page.Items {
@@ -50,20 +51,43 @@ func handleListSchemas(ctx context.Context, c *clusterClient, r *http.Request) (
 	return result, nil
 }
 
-func listSubjects(ctx context.Context, c *clusterClient, r *http.Request) (subjects []string, _ error) {
+// listSubjects returns the selected subjects. With the parameter id, versions holds their version that has the ID.
+func listSubjects(
+	ctx context.Context, c *clusterClient, r *http.Request,
+) (subjects []string, versions map[string]int, _ error) {
 	q := r.URL.Query()
 	id, err := parseIntParam(q, "id", 0, 1, math.MaxInt32)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if id == 0 {
-		return c.registry.Subjects(ctx, q.Get("deleted") == "true")
+		subjects, err = c.registry.Subjects(ctx, q.Get("deleted") == "true")
+		return subjects, nil, err
 	}
 	uses, err := c.registry.UsesOfID(ctx, int(id), schema.ContextPrefix(q.Get("schemaContext")))
+	versions = map[string]int{}
 	for _, use := range uses {
-		subjects = append(subjects, use.Subject)
+		versions[use.Subject] = max(versions[use.Subject], use.Version)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(subjects))), err
+	return slices.Sorted(maps.Keys(versions)), versions, err
+}
+
+// summarize describes the given version of each subject, or its latest if versions is nil.
+func (c *clusterClient) summarize(
+	ctx context.Context, subjects []string, versions map[string]int,
+) ([]schema.Summary, error) {
+	if versions == nil {
+		return c.registry.Summarize(ctx, subjects)
+	}
+	items := []schema.Summary{}
+	for _, subject := range subjects {
+		v, err := c.registry.Version(ctx, subject, versions[subject])
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, schema.Summary{Subject: subject, Type: v.Type, Version: v.Version, ID: v.ID, Deleted: v.Deleted})
+	}
+	return items, nil
 }
 
 type subjectResponse struct {

@@ -299,3 +299,37 @@ func TestLiveTailWithFilterFindsMatchInBurst(t *testing.T) {
 	require.Contains(t, data, `"offset":7,`)
 	require.Equal(t, 1, strings.Count(data, `"offset"`))
 }
+
+func TestLiveTailResumesAtCursorAndReportsDeletedRecords(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 2)
+	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
+	s.produce(&kgo.Record{Topic: "t", Partition: 1})
+	_, err := kadm.NewClient(s.client).DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 2}}})
+	require.NoError(t, err)
+	// The cursor is from before partition 1 was added.
+	event := s.openEventStream("/api/v1/topics/t/tail?cursor=newer-0:1")
+	event()
+	name, data := event()
+	require.Equal(t, `skipped {"offsets":1}`, name+" "+data)
+	_, data = event()
+	var found []recordJSON
+	require.NoError(t, json.Unmarshal([]byte(data), &found))
+	require.Len(t, found, 2)
+	require.ElementsMatch(t, []string{"0:2", "1:0"}, []string{found[0].id(), found[1].id()})
+}
+
+func TestPagesShowUnreadableBatchOnce(t *testing.T) {
+	s := startConsole(t, "message.max.bytes=30000000")
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t"})
+	large := s.newKafkaClient(
+		kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ProducerBatchMaxBytes(28<<20), kgo.ManualFlushing())
+	for range 9 {
+		large.Produce(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 2<<20)}, nil)
+	}
+	require.NoError(t, large.Flush(t.Context()))
+	s.produce(&kgo.Record{Topic: "t"})
+	require.Equal(t, []string{"0:0", "0:1", "0:10"}, s.readAllPages("/api/v1/topics/t/messages?limit=2&from=oldest"))
+	require.Equal(t, []string{"0:10", "0:1", "0:0"}, s.readAllPages("/api/v1/topics/t/messages?limit=2"))
+}

@@ -157,6 +157,9 @@ func handleDeleteRecords(ctx context.Context, c *clusterClient, r *http.Request)
 	if slices.ContainsFunc(plan, func(change admin.OffsetChange) bool { return change.Topic != t.Topic }) {
 		return nil, httpErrorf(http.StatusBadRequest, "every entry of offsets must have the topic %s", t.Topic)
 	}
+	if err == nil && len(plan) > 0 && (req.DryRun || isSet(r, "check")) {
+		err = admin.MutationError(c.dryRun().ApplyRecordDeletion(ctx, plan), "")
+	}
 	if err != nil || req.DryRun {
 		return offsetChangesResponse{plan, false}, err
 	}

@@ -88,7 +88,7 @@ type Console struct {
 	loginPermits   chan struct{} // Semaphore for login attempts in progress.
 	loginsByClient *limit.Keyed  // Limits running and queued login attempts per client address.
 
-	searchMu     sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
+	searchMu     sync.Mutex // See topicReader.scanLock.
 	schemaBudget schema.Budget
 	readLimiter  *readLimiter // Nil without a memory limit.
 
@@ -170,7 +170,7 @@ type clusterClient struct {
 	// isWriting is true once the request may have changed the cluster.
 	isWriting bool
 
-	searchMu    sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
+	searchMu    sync.Locker // See topicReader.scanLock.
 	background  *backgroundJobs
 	readLimiter *readLimiter
 	// smallReadClient is the caller's lazyClient.smallReadClient.

@@ -113,7 +113,19 @@ func (d *Decoder) DecodeValue(ctx context.Context, r *admin.Record) {
 		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
 	} else {
 		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+		// A 64-bit integer from 2^24 on looks framed.
+		if len(r.Value) == 8 && mayBePrimitive(&r.DecodedValue, valuePrefix) {
+			r.DecodedValue = admin.Decoded{}
+		}
 	}
+}
+
+// mayBePrimitive reports whether data that has no JSON may have no schema either, although it can look framed. That
+// holds unless a failed lookup hides whether its ID exists. Too many misses are evidence of the opposite: one in 512
+// random UUIDs looks framed.
+func mayBePrimitive(d *admin.Decoded, header []byte) bool {
+	isUnknown := IsLookupFailure(d.Err) && !errors.Is(d.Err, errTooManyMisses)
+	return d.JSON == nil && header == nil && !isUnknown
 }
 
 // DecodeKey is like Decode, but sets only r.DecodedKey.
@@ -124,10 +136,7 @@ func (d *Decoder) DecodeKey(ctx context.Context, r *admin.Record) {
 		return
 	}
 	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
-	// An integer can look framed. It counts as one unless a failed lookup hides whether its ID exists. Too many
-	// misses are evidence of the opposite: one in 512 random UUIDs looks framed.
-	isUnknown := IsLookupFailure(r.DecodedKey.Err) && !errors.Is(r.DecodedKey.Err, errTooManyMisses)
-	if r.DecodedKey.JSON == nil && keyPrefix == nil && !isUnknown {
+	if mayBePrimitive(&r.DecodedKey, keyPrefix) {
 		if primitive := decodePrimitive(r.Key); primitive.JSON != nil {
 			r.DecodedKey = primitive
 		}

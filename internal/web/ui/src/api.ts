@@ -23,8 +23,10 @@ export class HttpError extends Error {
   }
 }
 
-export async function request<T>(url: string, init: RequestInit): Promise<T> {
-  const response = await fetch(url, init)
+export const request = async <T>(url: string, init: RequestInit): Promise<T> =>
+  readJson(await fetch(url, init))
+
+async function readJson<T>(response: Response): Promise<T> {
   if (response.status === 401) dispatchEvent(new Event('sessionexpired')) // Makes App reload the session.
   const text = await response.text()
   let body: T & ErrorResponse
@@ -42,6 +44,7 @@ type StreamEvents = {
   records: Message[]
   progress: Progress
   skipped: SkippedOffsets
+  position: object
   incomplete: string[]
 }
 
@@ -76,21 +79,27 @@ export function usePageGaps(): string[] {
   return messages
 }
 
-// stream dispatches server-sent events until the response ends. It uses fetch because EventSource
-// does not expose error responses.
-export async function stream(
-  url: string,
-  signal: AbortSignal,
-  on: { [E in keyof StreamEvents]?: (data: StreamEvents[E]) => void },
-  body?: string,
-) {
+// open returns the successful response of a streaming endpoint.
+export async function open(url: string, signal: AbortSignal, body?: string): Promise<Response> {
   let response = await fetch(url, { signal, ...withBody(body) })
   // The broker may not have noticed yet that the caller's previous stream was canceled.
   for (let retries = 0; response.status === 503 && retries < 5; retries++) {
     await new Promise(resolve => setTimeout(resolve, 200))
     response = await fetch(url, { signal, ...withBody(body) })
   }
-  if (!response.ok) throw new Error((await response.json()).error)
+  if (!response.ok) await readJson(response) // It throws the error.
+  return response
+}
+
+// stream dispatches server-sent events, with their IDs, until the response ends. It uses fetch because
+// EventSource does not expose error responses.
+export async function stream(
+  url: string,
+  signal: AbortSignal,
+  on: { [E in keyof StreamEvents]?: (data: StreamEvents[E], id: string) => void },
+  body?: string,
+) {
+  const response = await open(url, signal, body)
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
   for (let rest = ''; ; ) {
     const { done, value } = await reader.read()
@@ -98,9 +107,9 @@ export async function stream(
     const events = (rest + value).split('\n\n')
     rest = events.pop()!
     for (const e of events) {
-      const [event, data] = e.split('\n').map(line => line.slice(line.indexOf(' ') + 1))
+      const [event, data, id = ''] = e.split('\n').map(line => line.slice(line.indexOf(' ') + 1))
       if (event === 'problem') throw new Error(JSON.parse(data!))
-      on[event as keyof StreamEvents]?.(JSON.parse(data!))
+      on[event as keyof StreamEvents]?.(JSON.parse(data!), id)
     }
   }
 }

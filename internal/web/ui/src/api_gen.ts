@@ -295,6 +295,13 @@ export type EventsResponse = {
   warnings: string[]
 }
 
+export type ExportSummary = {
+  // web.exportSummary
+  records: number
+  blocked?: number[]
+  error?: string
+}
+
 export type Finding = {
   // explain.Finding
   problem: string
@@ -706,6 +713,7 @@ export type Progress = {
   found: number
   done: boolean
   next: string
+  missingField?: string
 }
 
 export type QuorumReplica = {

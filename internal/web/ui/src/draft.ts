@@ -19,7 +19,21 @@ export type Encoding =
   | `subject:${string}`
 
 // Draft is the state of a form field. The line breaks of text are "\n".
-export type Draft = { encoding: Encoding; text: string }
+export type Draft = {
+  encoding: Encoding
+  text: string
+  // origin is the draft from which text was converted, until the user edits text.
+  origin?: Draft
+  // problem says why the encoding cannot show the bytes of origin. Such a draft cannot be sent.
+  problem?: string
+}
+
+// editText returns the change of a draft whose text the user has replaced.
+export const editText = (text: string): Partial<Draft> & { text: string } => ({
+  text,
+  origin: undefined,
+  problem: undefined,
+})
 
 // Bytes is a key, value or header value in a produce request.
 export type Bytes = string | null | { base64: string }
@@ -88,7 +102,8 @@ function fromInteger(text: string, bits: number) {
   return fromHex(unsigned.toString(16).padStart(bits / 4, '0'))
 }
 
-function encode({ encoding, text }: Draft, original?: Content | null): Bytes {
+function encode({ encoding, text, problem }: Draft, original?: Content | null): Bytes {
+  if (problem) throw new Error(problem)
   switch (encoding) {
     case 'null':
       return null
@@ -107,6 +122,61 @@ function encode({ encoding, text }: Draft, original?: Content | null): Bytes {
     default:
       return text // The broker encodes it.
   }
+}
+
+const byteEncodings: Partial<Record<Encoding, string>> = {
+  text: 'text',
+  hex: 'hex',
+  INT32: 'a 32-bit integer',
+  INT64: 'a 64-bit integer',
+  UUID: 'a UUID',
+}
+
+// tryEncode returns undefined if the text of draft is invalid.
+function tryEncode(draft: Draft, original?: Content | null): Uint8Array | undefined {
+  try {
+    const b = encode(draft, original)!
+    return contentBytes({ size: 0, ...(typeof b === 'string' ? { text: b } : b) })
+  } catch {
+    return undefined
+  }
+}
+
+// decode returns undefined if b has no exact form in the encoding.
+function decode(b: Uint8Array, encoding: Encoding): string | undefined {
+  const view = new DataView(b.buffer),
+    digits = hexLine(b).replaceAll(' ', '')
+  switch (encoding) {
+    case 'INT32':
+      return b.length === 4 ? String(view.getInt32(0)) : undefined
+    case 'INT64':
+      return b.length === 8 ? String(view.getBigInt64(0)) : undefined
+    case 'UUID':
+      return b.length === 16
+        ? digits.replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
+        : undefined
+    case 'text': {
+      const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(b)
+      return /[\0\r\uFFFD]/.test(text) ? undefined : text
+    }
+    default:
+      return hexLine(b)
+  }
+}
+
+// changeEncoding shows the bytes of draft in another encoding. It converts from what the user last entered, so
+// that passing through other encodings loses nothing. A number or a UUID that was entered keeps its meaning.
+export function changeEncoding(draft: Draft, encoding: Encoding, original?: Content | null): Draft {
+  const origin = draft.origin ?? { encoding: draft.encoding, text: draft.text }
+  const unconverted = { encoding, text: origin.text, origin, problem: undefined }
+  const hasBytes = !!origin.text && origin.encoding in byteEncodings && encoding in byteEncodings
+  const isLiteral =
+    encoding !== 'text' && ![encoding, origin.encoding].includes('hex') && tryEncode(unconverted)
+  const b = hasBytes && encoding !== origin.encoding && !isLiteral && tryEncode(origin, original)
+  if (!b) return unconverted
+  const text = decode(b, encoding)
+  const problem = `the bytes are not ${byteEncodings[encoding]}; enter new content, or select Hex`
+  return text === undefined ? { ...unconverted, text: '', problem } : { ...unconverted, text }
 }
 
 // toBytes converts a draft of original. An error starts with name, like those of the broker.

@@ -123,24 +123,46 @@ export function Notifications() {
 }
 
 // Dialog is a modal dialog that is open while it is mounted. The browser traps the focus in it,
-// closes it on Escape and then restores the focus.
+// closes it on Escape and then restores the focus. With holdsDraft, Escape asks before it discards any input.
 export function Dialog({
   title,
   wide,
+  holdsDraft,
   onClose,
   children,
 }: {
   title: string
   wide?: boolean
+  holdsDraft?: boolean
   onClose: () => void
   children: ComponentChildren
 }) {
   const dialog = useRef<HTMLDialogElement>(null)
   const id = useId()
   useLayoutEffect(() => dialog.current!.showModal(), [])
+  const [draft, setDraft] = useState<'edited' | 'asked'>()
   return (
-    <dialog ref={dialog} class={wide ? 'wide' : undefined} aria-labelledby={id} onClose={onClose}>
+    <dialog
+      ref={dialog}
+      class={wide ? 'wide' : undefined}
+      aria-labelledby={id}
+      onClose={onClose}
+      onInput={() => holdsDraft && setDraft('edited')}
+      onCancel={e => {
+        if (draft !== 'edited' || e.target !== e.currentTarget) return
+        e.preventDefault()
+        setDraft('asked')
+      }}
+    >
       <h2 id={id}>{title}</h2>
+      <ErrorMessage
+        reveal
+        of={
+          draft === 'asked'
+            ? 'Discard what you have entered? Press Escape again to discard it.'
+            : undefined
+        }
+      />
       {children}
     </dialog>
   )
@@ -198,12 +220,19 @@ type ActionButtonProps = {
   disabledReason?: string
 }
 
+// DeadEnd is a preview that explains why there is nothing to submit.
+export class DeadEnd {
+  constructor(readonly explanation: ComponentChildren) {}
+}
+
 type ActionProps = ActionButtonProps & {
   submitLabel?: string // Defaults to label.
   wide?: boolean
+  holdsDraft?: boolean // See Dialog.
   confirmText?: string // Text that the user must type if the action has effects.
-  // preview runs before the first submission and after each edit. The user confirms its result.
-  preview?: (form: FormData) => Promise<ComponentChildren>
+  // preview runs before the first submission and after each edit. The user confirms its result,
+  // unless that is a DeadEnd.
+  preview?: (form: FormData) => Promise<ComponentChildren | DeadEnd>
   // check sends the action's request through write and returns the response. The dialog then shows the effects
   // when it opens, or with the preview. Without check, it shows them if the broker refuses the submission.
   check?: (form: FormData, write: Write) => Promise<unknown>
@@ -267,7 +296,12 @@ export function ActionButton(props: ActionButtonProps & { onClick: () => void })
 }
 
 export const ActionDialog = (props: ActionProps & { onClose: () => void }) => (
-  <Dialog title={props.title ?? props.label} wide={props.wide} onClose={props.onClose}>
+  <Dialog
+    title={props.title ?? props.label}
+    wide={props.wide}
+    holdsDraft={props.holdsDraft}
+    onClose={props.onClose}
+  >
     <ActionForm {...props} />
   </Dialog>
 )
@@ -305,13 +339,13 @@ function ActionForm({
 }: ActionProps) {
   const [busy, setBusy] = useState(false)
   const [error, setError] = useState<string>()
-  const [previewed, setPreviewed] = useState<ComponentChildren>()
+  const [previewed, setPreviewed] = useState<ComponentChildren | DeadEnd>()
   const [effects, setEffects] = useState<Effect[]>([])
   const [isChecking, setChecking] = useState(!!check && !preview)
   const edits = useRef(0),
     lost = useRef<LostWrite>({})
   const field = error && errorField?.(error)
-  const needsPreview = preview && previewed === undefined
+  const needsPreview = preview && (previewed === undefined || previewed instanceof DeadEnd)
   const readEffects = async (data: FormData) =>
     check ? ((await check(data, checkOnly)) as Effects).effects : []
   // biome-ignore lint/correctness/useExhaustiveDependencies: it runs once, when the dialog opens
@@ -381,7 +415,9 @@ function ActionForm({
           {children}
         </FieldErrorContext.Provider>
       </div>
-      {previewed && <div class="fields">{previewed}</div>}
+      {previewed && (
+        <div class="fields">{previewed instanceof DeadEnd ? previewed.explanation : previewed}</div>
+      )}
       {effects.length > 0 && (
         // The key discards a consent that was given for other effects.
         <EffectList key={JSON.stringify(effects)} of={effects} confirmText={confirmText} />

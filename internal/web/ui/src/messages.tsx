@@ -1,20 +1,24 @@
-import { useCallback, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { RefObject } from 'preact'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import {
-  api,
   errorMessage,
   get,
-  stream,
-  useReportGaps,
-  withBody,
   type Content,
-  type Gaps,
   type Message,
   type Messages as Page,
-  type Progress,
   type TopicDetail,
 } from './api'
 import { ColumnChooser, FieldCell, formatColumns, parseColumns } from './columns'
-import { Badge, bytes, Empty, ErrorMessage, formatCount, formatTime } from './components'
+import {
+  Badge,
+  bytes,
+  Empty,
+  ErrorMessage,
+  formatCount,
+  formatTime,
+  pluralize,
+  sumKnown,
+} from './components'
 import {
   clipboardText,
   ContentView,
@@ -25,98 +29,17 @@ import {
   type Format,
 } from './content'
 import { CopyButton } from './copy'
-import { ActionButton, CancelButton, Checkbox, Dialog, Input, Select, text } from './forms'
+import { ExportDialog, exportUrl } from './export'
+import { ActionButton, Input, Select, text } from './forms'
 import { ProduceDialog } from './produce'
 import { ProtobufButton, recordsPath, useProtobuf } from './protobuf'
+import { maxRows, useRecords, type Results } from './records'
 import { RecordTraceView } from './recordtrace'
 import { queryString, useQuery } from './router'
 import { DecodingNote } from './schemas'
+import { sentence } from './write'
 
 const partitionOptions = (t: TopicDetail) => t.partitions.map(p => String(p.partition))
-
-const exportUrl = (topic: string, params: { [name: string]: string }) =>
-  `${api('topics', topic, 'export')}?${queryString(params)}`
-
-// downloadWithProtobuf saves an export that a link cannot request, because it needs a body.
-async function downloadWithProtobuf(
-  topic: string,
-  params: { [name: string]: string },
-  protobuf: string,
-) {
-  const url = `${recordsPath(topic, 'export', protobuf)}?${queryString(params)}`
-  const response = await fetch(url, withBody(protobuf))
-  if (!response.ok) throw new Error((await response.json()).error)
-  const a = document.createElement('a')
-  a.href = URL.createObjectURL(await response.blob())
-  a.download = response.headers.get('Content-Disposition')!.replace(/.*filename=/, '')
-  a.click()
-  setTimeout(() => URL.revokeObjectURL(a.href), 60_000)
-}
-
-function Export({ topic, params }: { topic: string; params: { [name: string]: string } }) {
-  const [open, setOpen] = useState(false)
-  const [format, setFormat] = useState('json')
-  // The parameter decode. By default, only the filters apply to decoded records.
-  const [decode, setDecode] = useState('')
-  const [error, setError] = useState<string>()
-  const protobuf = useProtobuf(topic)
-  const download = (e: MouseEvent) => {
-    if (!protobuf) return
-    e.preventDefault()
-    setError(undefined)
-    downloadWithProtobuf(topic, { ...params, format, decode }, protobuf).catch(e =>
-      setError(errorMessage(e)),
-    )
-  }
-  return (
-    <>
-      <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>
-        Export
-      </button>
-      {open && (
-        <Dialog title="Export records" onClose={() => setOpen(false)}>
-          <div class="fields">
-            <p>
-              Download all records that match the current partition, start offset and filters,
-              oldest first. Open and aborted transactions are excluded.
-            </p>
-            <Select
-              label="Format"
-              value={format}
-              onInput={e => setFormat(e.currentTarget.value)}
-              options={[
-                ['json', 'JSON lines'],
-                ['values', 'Raw values'],
-                ['keys', 'Raw keys'],
-              ]}
-            />
-            <Checkbox
-              label="Decode with schemas (the file cannot be produced again)"
-              onChange={e => setDecode(e.currentTarget.checked ? 'true' : '')}
-              checked={decode === 'true'}
-            />
-            <Checkbox
-              label="Filter the raw bytes"
-              onChange={e => setDecode(e.currentTarget.checked ? 'false' : '')}
-              checked={decode === 'false'}
-            />
-            <ErrorMessage of={error} />
-            <div class="buttons">
-              <CancelButton label="Close" />
-              <a
-                class="button primary"
-                href={exportUrl(topic, { ...params, format, decode })}
-                onClick={download}
-              >
-                Download
-              </a>
-            </div>
-          </div>
-        </Dialog>
-      )}
-    </>
-  )
-}
 
 type View = {
   topic: string
@@ -183,7 +106,7 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
             {bytes(c.size)}
             {c.decoded && <DecodingNote of={c.decoded} schemaContext={schemaContext} />}
             <CopyButton quiet name={name} read={() => readField(name)} />
-            <a aria-label={`Download ${name}`} href={recordUrl(`${name}s`)}>
+            <a aria-label={`Download ${name}`} href={recordUrl(`${name}s`)} download>
               Download
             </a>
           </>
@@ -278,7 +201,7 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
           {m.partition}
         </td>
         <td class="n">{m.offset}</td>
-        <td class="nowrap optional" title={m.timestamp}>
+        <td class="time optional" title={m.timestamp}>
           {formatTime(m.timestamp)}
         </td>
         <td class="cell optional">{expandable && <Preview of={m.key} {...view} />}</td>
@@ -320,106 +243,6 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
   )
 }
 
-// maxRows is the maximum number of records kept in the table.
-const maxRows = 2000
-
-type Results = {
-  rows: Message[]
-  next: string
-  busy: boolean
-  skipped: number
-  progress?: Progress
-  incomplete?: string[]
-  error?: string
-}
-
-// useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
-// After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
-function useRecords(
-  { name: topic, id: topicId }: TopicDetail,
-  endpoint: 'messages' | 'search' | 'tail',
-  query: string,
-  protobuf: string,
-) {
-  const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
-  useReportGaps(results.incomplete)
-  const active = useRef<AbortController | undefined>(undefined)
-  const load = useCallback(
-    async (cursor?: string, keepsRows = false) => {
-      active.current?.abort()
-      active.current = new AbortController()
-      const { signal } = active.current
-      const update = (change: (r: Results) => Partial<Results>) => {
-        if (!signal.aborted) set(r => ({ ...r, ...change(r) }))
-      }
-      const append = (found: Message[]) =>
-        update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
-      const url = `${recordsPath(topic, endpoint, protobuf)}?${query}${cursor ? `&${queryString({ cursor })}` : ''}`
-      set(r => ({
-        rows: cursor || (keepsRows && endpoint === 'messages') ? r.rows : [],
-        next: cursor ?? '',
-        busy: true,
-        skipped: 0,
-      }))
-      try {
-        if (endpoint === 'search') {
-          await stream(
-            url,
-            signal,
-            {
-              records: append,
-              incomplete: incomplete => update(() => ({ incomplete })),
-              progress: progress => update(() => ({ progress, next: progress.next })),
-            },
-            protobuf,
-          )
-        } else if (endpoint === 'tail') {
-          await stream(
-            `${url}&limit=200`,
-            signal,
-            {
-              records: found =>
-                update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
-              incomplete: incomplete => update(() => ({ incomplete })),
-              skipped: s => update(r => ({ skipped: r.skipped + s.offsets })),
-            },
-            protobuf,
-          )
-          throw new Error('The broker closed the live tail.')
-        } else {
-          const page = await get<Page & Gaps>(url, signal, protobuf)
-          if (cursor) append(page.records)
-          else update(() => ({ rows: page.records }))
-          update(() => ({ next: page.next, incomplete: page.incomplete }))
-        }
-      } catch (e) {
-        update(() => ({ error: errorMessage(e) }))
-      }
-      update(() => ({ busy: false }))
-    },
-    [topic, endpoint, query, protobuf],
-  )
-  useLayoutEffect(() => {
-    const reload = () => {
-      if (endpoint !== 'tail') void load(undefined, true)
-    }
-    void load()
-    addEventListener('changed', reload)
-    return () => {
-      removeEventListener('changed', reload)
-      active.current?.abort()
-    }
-  }, [endpoint, load, topicId])
-  return {
-    ...results,
-    load,
-    stop: () => {
-      active.current?.abort()
-      set(r => ({ ...r, busy: false }))
-    },
-  }
-}
-
 const noFilters = { q: '', key: '', header: '', field: '', since: '', until: '' }
 type Filters = typeof noFilters
 
@@ -430,13 +253,14 @@ const fromLocalInput = (value: string) => value && new Date(value).toISOString()
 const isTime = (name: string) => name === 'since' || name === 'until'
 
 function FilterForm({
+  form,
   filters,
   onChange,
 }: {
+  form: RefObject<HTMLFormElement | null>
   filters: Filters
   onChange: (filters: Filters) => void
 }) {
-  const form = useRef<HTMLFormElement>(null)
   const count = Object.entries(filters).filter(([name, value]) => value && name !== 'q').length
   const [open, setOpen] = useState(count > 0)
   // biome-ignore lint/correctness/useExhaustiveDependencies: an equal object must not discard typed text
@@ -454,11 +278,16 @@ function FilterForm({
       onSubmit={e => {
         e.preventDefault()
         const data = new FormData(e.currentTarget)
+        // An untouched time keeps the milliseconds that the field does not show.
+        const readTime = (name: string, value = filters[name as keyof Filters]) =>
+          fromLocalInput(text(data, name)) === fromLocalInput(toLocalInput(value))
+            ? value
+            : fromLocalInput(text(data, name))
         onChange(
           Object.fromEntries(
             Object.keys(noFilters).map(name => [
               name,
-              isTime(name) ? fromLocalInput(text(data, name)) : data.get(name),
+              isTime(name) ? readTime(name) : data.get(name),
             ]),
           ) as Filters,
         )
@@ -495,15 +324,56 @@ function FilterForm({
   )
 }
 
-// maxMergedPartitions is the API's limit on the partitions of one request.
-const maxMergedPartitions = 100
+// describeCount says how many records an export has, from a search that has seen them or else from the offsets.
+function describeCount(t: TopicDetail, partition: string, start: number, search?: Results): string {
+  if (search) {
+    const count = search.rows.filter(
+      m => !m.error && !transactionBadges[m.transaction ?? ''],
+    ).length
+    const isExact =
+      search.progress?.done && !search.next && !search.removed && !search.incomplete?.length
+    if (isExact) return pluralize(count, 'record')
+    if (count) return `At least ${pluralize(count, 'record')}`
+  }
+  const total = sumKnown(
+    t.partitions
+      .filter(p => !partition || String(p.partition) === partition)
+      .map(p =>
+        p.highWatermark < 0 ? -1 : Math.max(p.highWatermark - Math.max(p.logStartOffset, start), 0),
+      ),
+  )
+  return total < 0 ? 'An unknown number of records' : `Up to ${pluralize(total, 'record')}`
+}
+
+function TailStatus({ of: r }: { of: Results }) {
+  return (
+    <p class="muted" role="status">
+      {r.disconnected ? (
+        <>
+          <Badge kind="warn">reconnecting</Badge> {sentence(r.disconnected)}
+        </>
+      ) : r.busy && r.next ? (
+        <>
+          <Badge kind="good">live</Badge> New records appear here as they arrive.
+        </>
+      ) : r.busy ? (
+        'Connecting…'
+      ) : (
+        <>
+          <Badge kind="plain">paused</Badge> Resume continues at this position.
+        </>
+      )}
+      {r.skipped > 0 &&
+        ` ${formatCount(r.skipped)} skipped: they arrived too fast, or were deleted before they were read.`}
+    </p>
+  )
+}
 
 export function Messages({ of: t }: { of: TopicDetail }) {
-  const canMerge = t.partitions.length <= maxMergedPartitions
   const [query, setQuery] = useQuery({
     from: 'newest',
     offset: '',
-    partition: canMerge ? '' : '0',
+    partition: '',
     format: 'auto',
     schemaContext: '',
     columns: '',
@@ -512,14 +382,18 @@ export function Messages({ of: t }: { of: TopicDetail }) {
   const { from, offset, partition, format, schemaContext, columns: paths, ...filters } = query
   const columns = parseColumns(paths)
   const [choosesColumns, setChoosesColumns] = useState(false)
+  const [exports, setExports] = useState(false)
+  const filterForm = useRef<HTMLFormElement>(null)
   // The dialog belongs to the table, because a live tail can remove the record's row.
   const [resent, setResent] = useState<Message>()
   const live = from === 'live',
     start = from === 'offset' ? offset || '0' : live ? '' : from
   const protobuf = useProtobuf(t.name)
+  const endpoint = live ? 'tail' : queryString(filters) ? 'search' : 'messages'
+  const exportStart = from === 'offset' ? start : ''
   const r = useRecords(
     t,
-    live ? 'tail' : queryString(filters) ? 'search' : 'messages',
+    endpoint,
     queryString({ ...filters, partition, schemaContext, from: start }),
     protobuf,
   )
@@ -564,10 +438,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
             label="Partition"
             value={partition}
             onInput={e => setQuery({ partition: e.currentTarget.value })}
-            options={[
-              ...(canMerge ? [['', 'All'] as [string, string]] : []),
-              ...partitionOptions(t),
-            ]}
+            options={[['', 'All'], ...partitionOptions(t)]}
           />
           <Select
             label="Show as"
@@ -582,11 +453,11 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           <div class="actions">
             {live && r.busy ? (
               <button type="button" onClick={r.stop}>
-                Stop
+                Pause
               </button>
             ) : (
-              <button type="button" onClick={() => r.load()}>
-                {live ? 'Restart' : 'Refresh'}
+              <button type="button" onClick={() => r.load(live ? r.next : '')}>
+                {live ? 'Resume' : 'Refresh'}
               </button>
             )}
             <button
@@ -597,19 +468,19 @@ export function Messages({ of: t }: { of: TopicDetail }) {
               Columns{columns.length > 0 && ` (${columns.length})`}
             </button>
             <ProtobufButton topic={t.name} />
-            <Export
-              topic={t.name}
-              params={{
-                ...filters,
-                partition,
-                schemaContext,
-                from: from === 'offset' ? start : filters.since,
-                to: filters.until,
+            <button
+              type="button"
+              aria-haspopup="dialog"
+              onClick={() => {
+                filterForm.current!.requestSubmit() // What was typed applies too.
+                setExports(true)
               }}
-            />
+            >
+              Export
+            </button>
           </div>
         </div>
-        <FilterForm filters={filters} onChange={setQuery} />
+        <FilterForm form={filterForm} filters={filters} onChange={setQuery} />
         {choosesColumns && (
           <ColumnChooser
             records={r.rows}
@@ -618,6 +489,19 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           />
         )}
       </div>
+      {exports && (
+        <ExportDialog
+          topic={t.name}
+          params={{ ...filters, partition, schemaContext, from: exportStart }}
+          count={describeCount(
+            t,
+            partition,
+            Number(exportStart),
+            endpoint === 'search' ? r : undefined,
+          )}
+          onClose={() => setExports(false)}
+        />
+      )}
       {resent && (
         <ProduceDialog
           of={t}
@@ -648,10 +532,17 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           )}
         </p>
       )}
-      {live && r.busy && (
+      {r.progress?.missingField && !r.progress.found && (
+        <p class="notice" role="status">
+          None of the records that were tested has the field {r.progress.missingField}. Check the
+          path.
+        </p>
+      )}
+      {live && <TailStatus of={r} />}
+      {r.removed > 0 && (
         <p class="muted" role="status">
-          <Badge kind="good">live</Badge> New records appear here as they arrive.
-          {r.skipped > 0 && ` ${formatCount(r.skipped)} skipped to keep up with the produce rate.`}
+          The table holds {formatCount(maxRows)} records, so {formatCount(r.removed)} that it showed
+          earlier were removed.
         </p>
       )}
       {r.rows.length > 0 ? (
@@ -680,7 +571,8 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         </div>
       ) : (
         !r.busy &&
-        !r.error && (
+        !r.error &&
+        !live && (
           <Empty>
             {r.incomplete?.length
               ? 'No records found among those that could be read.'
@@ -692,7 +584,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
       )}
       <div class="pager">
         {r.rows.length > 0 && <span>{formatCount(r.rows.length)} shown</span>}
-        {r.next && (
+        {r.next && !live && (
           <button type="button" aria-busy={r.busy} onClick={() => r.busy || r.load(r.next)}>
             {r.next.startsWith('older') ? 'Load older' : 'Load more'}
           </button>

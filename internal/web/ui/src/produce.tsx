@@ -18,6 +18,8 @@ import {
 import { CodeEditor } from './codeeditor'
 import { bytes, pluralize } from './components'
 import {
+  changeEncoding,
+  editText,
   hasSchema,
   isCompactJson,
   isEdited,
@@ -33,12 +35,12 @@ import { parseChoices, useProtobuf, type ProtobufChoice } from './protobuf'
 import { link, queryString } from './router'
 import { formatName } from './schemas'
 import { internalReason, topicUrl } from './topicactions'
-import type { Write } from './write'
+import { sentence, type Write } from './write'
 
 type FieldName = 'key' | 'value'
 
 // FieldDraft has no encoding until the user or an original record selects one; see defaultEncoding.
-type FieldDraft = { encoding?: Encoding; text: string; message?: string }
+type FieldDraft = Partial<Draft> & { text: string; message?: string }
 
 const subjectsUrl = (filter: string) =>
   `${api('schemas')}?${queryString({ details: 'false', limit: '500', filter })}`
@@ -143,13 +145,18 @@ function RecordField({
   const example = useExample(
     subject && `${api('schemas', subject, 'example')}?${queryString({ message })}`,
     text,
-    text => onChange({ text }),
+    text => onChange(editText(text)),
   )
   const encodingSelect = (
     <select
       aria-label={`${label} encoding`}
       value={encoding}
-      onInput={e => onChange({ encoding: e.currentTarget.value as Encoding, message: '' })}
+      onInput={e =>
+        onChange({
+          ...changeEncoding(draft, e.currentTarget.value as Encoding, original),
+          message: '',
+        })
+      }
     >
       <Options of={encodingOptions(field, subjects, hasProtobuf, original)} />
     </select>
@@ -164,13 +171,14 @@ function RecordField({
         label={label}
         name={field}
         value={text}
-        onInput={text => onChange({ text })}
+        onInput={text => onChange(editText(text))}
         language={hasText && isJson ? 'json' : 'text'}
         autofocus={field === 'value'}
         rows={field === 'key' ? 1 : 7}
         placeholder={field === 'key' && !original && encoding !== 'hex' ? 'null' : ''}
         hint={
           example.error ??
+          (draft.problem && sentence(draft.problem)) ??
           (encoding === 'unchanged'
             ? `At ${bytes(original!.size)}, the ${field} is too large to edit. It is sent unchanged.`
             : isCompacted && 'Valid JSON is sent without indentation, like the original.')
@@ -249,12 +257,14 @@ function HeaderFields({
             spellcheck={false}
             disabled={h.encoding === 'null'}
             value={h.encoding === 'null' ? '' : h.text}
-            onInput={e => change(i, { text: e.currentTarget.value })}
+            onInput={e => change(i, editText(e.currentTarget.value))}
           />
           <select
             aria-label={`Header ${i + 1} encoding`}
             value={h.encoding}
-            onInput={e => change(i, { encoding: e.currentTarget.value as Encoding })}
+            onInput={e =>
+              change(i, changeEncoding(h, e.currentTarget.value as Encoding, h.original?.value))
+            }
           >
             <Options
               of={[
@@ -354,7 +364,8 @@ function fieldRequest(
   source?: Message,
 ) {
   if (source && !isEdited(draft, initialDraft(source, field))) return {}
-  const isBlankKey = field === 'key' && !source?.key && !draft.text && draft.encoding !== 'hex'
+  const isBlankKey =
+    field === 'key' && !source?.key && !draft.text && !draft.problem && draft.encoding !== 'hex'
   if (isBlankKey) return { key: null }
   const schema =
     draft.encoding === 'protobuf'
@@ -371,7 +382,7 @@ function fieldRequest(
 function headersRequest(drafts: HeaderDraft[], reencoded: FieldName[], source?: Message) {
   if (source && !hasExactHeaders(source)) return
   const isStale = (h: HeaderDraft) => reencoded.some(f => h.original?.name === `__${f}_schema_id`)
-  const isBlank = (h: HeaderDraft) => !h.original && !h.name && !h.text
+  const isBlank = (h: HeaderDraft) => !h.original && !h.name && !h.text && !h.problem
   const headers = drafts.filter(h => !isStale(h) && !isBlank(h))
   const isOriginal = (h: HeaderDraft, i: number) =>
     h.original === source?.headers[i] &&
@@ -462,6 +473,7 @@ export function ProduceDialog({
   return (
     <ActionDialog
       wide
+      holdsDraft
       label={source ? 'Send' : 'Produce'}
       title={source ? 'Edit and send again' : `Produce to ${t.name}`}
       errorField={message => /^(key|value): /.exec(message)?.[1]}
@@ -516,16 +528,19 @@ export function ProduceDialog({
   )
 }
 
-export function Produce({ of: t }: { of: TopicDetail }) {
+// Produce keeps an open dialog, and the draft in it, when the topic is deleted.
+export function Produce({ of: t, isDeleted }: { of: TopicDetail; isDeleted: boolean }) {
   const [open, setOpen] = useState(false)
   return (
     <>
-      <ActionButton
-        primary
-        label="Produce"
-        disabledReason={internalReason(t)}
-        onClick={() => setOpen(true)}
-      />
+      {!isDeleted && (
+        <ActionButton
+          primary
+          label="Produce"
+          disabledReason={internalReason(t)}
+          onClick={() => setOpen(true)}
+        />
+      )}
       {open && <ProduceDialog of={t} onClose={() => setOpen(false)} />}
     </>
   )

@@ -13,7 +13,7 @@ import {
 import { CodeEditor } from './codeeditor'
 import { Badge, PageHeader, Pending, Tile } from './components'
 import { CopyButton } from './copy'
-import { Action, Checkbox, Input, Select, text, TextArea } from './forms'
+import { Action, Checkbox, DeadEnd, Input, Select, text, TextArea } from './forms'
 import { link, queryString, useQuery } from './router'
 import { DataTable, PagedTable } from './table'
 import { send, withParams, type Write } from './write'
@@ -47,7 +47,11 @@ const subjectLink = (subject: string, params: { [name: string]: string } = {}) =
 
 function Verdict({ of: v }: { of: SchemaVerdict }) {
   if (v.existingVersion)
-    return <p role="status">This schema is already version {v.existingVersion}.</p>
+    return (
+      <p role="status">
+        This schema is already version {v.existingVersion}, so there is nothing to register.
+      </p>
+    )
   if (v.first) return <p role="status">The schema is valid and will be the first version.</p>
   if (v.compatible)
     return (
@@ -133,6 +137,7 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
     <Action
       primary
       wide
+      holdsDraft
       label={base ? 'New version' : 'Register schema'}
       title={base && `New version of ${base.subject}`}
       submitLabel="Register"
@@ -140,7 +145,14 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
       errorField={message =>
         /invalid schema|schema is too large/i.test(message) ? 'schema' : undefined
       }
-      preview={async form => <Verdict of={await request<SchemaVerdict>(form, send, true)} />}
+      preview={async form => {
+        // A URL cannot have these as a path segment.
+        if (/^\.{0,2}$/.test(subject(form)))
+          throw new Error('Enter a subject, such as orders-value.')
+        const v = await request<SchemaVerdict>(form, send, true)
+        const canRegister = !v.existingVersion && (v.first || v.compatible)
+        return canRegister ? <Verdict of={v} /> : new DeadEnd(<Verdict of={v} />)
+      }}
       onSubmit={async (form, write) => {
         const { version, id } = await request<RegisteredSchema>(form, write, false)
         location.hash = subjectLink(subject(form))
@@ -226,14 +238,21 @@ export function Schemas() {
             class: 'wrap',
             render: s => (
               <>
-                <a href={subjectLink(s.subject)}>{s.subject}</a>{' '}
+                <a href={subjectLink(s.subject, { version: query.id && String(s.version) })}>
+                  {s.subject}
+                </a>{' '}
                 {s.deleted && <Badge kind="plain">Deleted</Badge>}
               </>
             ),
           },
           { title: 'Format', render: s => formatName(s.type) },
-          { title: 'Latest version', numeric: true, render: s => s.version },
-          { title: 'Latest ID', numeric: true, optional: true, render: s => s.id },
+          { title: query.id ? 'Version' : 'Latest version', numeric: true, render: s => s.version },
+          {
+            title: query.id ? 'ID' : 'Latest ID',
+            numeric: true,
+            optional: true,
+            render: s => s.id,
+          },
         ]}
       >
         {query.id ? (

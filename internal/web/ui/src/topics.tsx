@@ -229,8 +229,8 @@ function topicSummary(t: TopicDetail) {
 }
 
 export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: string }) {
-  const response = useApi<TopicDetail>(api('topics', topic)),
-    t = response.data
+  const response = useApi<TopicDetail>(api('topics', topic))
+  const t = response.status === 404 ? undefined : response.data
   const tab = ['consumers', 'overview', 'configs'].includes(name) ? name : ''
   const tabLink = (tab: string) => (tab ? link('topics', topic, tab) : link('topics', topic))
   return (
@@ -247,17 +247,15 @@ export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: stri
           )
         }
       >
+        {response.data && <Produce of={response.data} isDeleted={!t} />}
         {t && (
-          <>
-            <Produce of={t} />
-            <Menu label="Manage">
-              <AddPartitions of={t} />
-              <ChangeReplication of={t} />
-              <ElectLeaders of={t} />
-              <DeleteRecords of={t} />
-              <DeleteTopic of={t} />
-            </Menu>
-          </>
+          <Menu label="Manage">
+            <AddPartitions of={t} />
+            <ChangeReplication of={t} />
+            <ElectLeaders of={t} />
+            <DeleteRecords of={t} />
+            <DeleteTopic of={t} />
+          </Menu>
         )}
       </PageHeader>
       <Tabs

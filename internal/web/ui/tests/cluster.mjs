@@ -121,6 +121,7 @@ export async function startCluster({
     url: (id = 1) => `http://${http(id)}`,
     // cli and tool run a minikafka command or an Apache Kafka tool and return its output.
     cli: (...args) => runCommand(binary, withBootstrap(args, bootstrap)),
+    cliWithInput: (input, ...args) => runCommand(binary, withBootstrap(args, bootstrap), input),
     json: async (...args) => JSON.parse(await cluster.cli(...args, '-o', 'json')),
     // values returns the values of a topic's records.
     values: async topic =>

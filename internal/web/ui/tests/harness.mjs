@@ -133,6 +133,11 @@ async function submit(page, label) {
 
 async function closeDialog(page) {
   await page.keyboard.press('Escape')
+  const question = await page.waitForFunction(() => {
+    const dialog = document.querySelector('dialog')
+    return dialog ? dialog.textContent.includes('Press Escape again') && { isAsked: true } : {}
+  })
+  if ((await question.jsonValue()).isAsked) await page.keyboard.press('Escape')
   await page.getByRole('dialog').waitFor({ state: 'detached' })
 }
 
@@ -244,7 +249,7 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
       )
       page.on('pageerror', e => problems.push(e.stack))
       page.on('request', r => {
-        if (!r.url().startsWith(cluster.url()) && !r.url().startsWith('data:'))
+        if (!r.url().startsWith(cluster.url()) && !/^(data|blob):/.test(r.url()))
           problems.push(`cross-origin request: ${r.url()}`)
       })
       if (user)

@@ -16,6 +16,7 @@ export default async function (t) {
   for (const p of [page, viewer]) await t.open(p, 'schemas')
   const first = { Subject: 'receipts-value', Schema: receipt() }
   await t.rejected(viewer, /denied access/, 'Register schema', first, 'Register')
+  await t.rejected(page, /^Enter a subject/, 'Register schema', { ...first, Subject: '  ' })
   await t.rejected(page, /nope/, 'Register schema', { ...first, Schema: '"nope"' }, 'Register')
   assert.match(
     await t.act(page, 'Register schema', first, 'Register'),
@@ -69,7 +70,11 @@ export default async function (t) {
   assert.match(verdict, /incompatible.*BACKWARD/s)
   assert.match(verdict, /currency.*default/s, 'the reason names the field and the rule')
   await t.check(page, 'schemas-incompatible')
-  assert.match(await t.submit(page, 'Register'), /currency/)
+  assert.equal(await dialog.getByRole('button', { name: 'Register' }).count(), 0)
+  await t.fill(dialog, { Schema: receipt() })
+  await t.press(dialog, 'Preview')
+  await dialog.getByText('already version 1, so there is nothing to register').waitFor()
+  assert.equal(await dialog.getByRole('button', { name: 'Register' }).count(), 0)
   await t.fill(dialog, { Schema: receipt({ name: 'currency', type: 'string', default: 'EUR' }) })
   assert.equal(await t.submit(page, 'Register'), '')
   await t.fill(page, { 'Compare with': '' })
@@ -79,6 +84,15 @@ export default async function (t) {
   await page.setViewportSize(narrow)
   await t.check(page, 'schemas-diff-narrow')
   await page.setViewportSize(wide)
+
+  // An old record leads to its own version.
+  await t.open(page, 'topics/receipts')
+  await t.press(page, 'Partition 0, offset 0')
+  await t.press(page, /^Schema \d+$/, 'link')
+  await t.press(page, 'receipts-value', 'link')
+  await t.eventually(async () => assert.equal(await t.read(page, 'Show version'), '1'))
+  await t.fill(page, { 'Show version': '' })
+  await page.getByRole('group', { name: 'Schema text' }).getByText('currency').waitFor()
 
   await t.open(viewer, 'schemas/receipts-value')
   await t.rejected(viewer, /denied access/, 'Set compatibility', { Level: 'NONE' }, 'Save')
