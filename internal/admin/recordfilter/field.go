@@ -32,6 +32,7 @@ type fieldCondition struct {
 	wasFound  bool // A tested record had a value at the path, or may have had one.
 }
 
+//nolint:gochecknoglobals // It is constant.
 var comparisons = map[string][3]bool{
 	"": {true, true, true}, "=": {false, true, false}, "==": {false, true, false}, "!=": {true, false, true},
 	"<": {true, false, false}, "<=": {true, true, false}, ">": {false, false, true}, ">=": {false, true, true},

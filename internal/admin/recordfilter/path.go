@@ -75,7 +75,8 @@ func parsePath(text string) (p Path, rest string, err error) {
 		name := strings.TrimSpace(match[1] + match[2] + match[3])
 		isUnquoted := match[1] != ""
 		if isUnquoted && strings.ContainsAny(name, "|()") {
-			return nil, "", fmt.Errorf("a path has no pipes or functions; if %s is a name, put it in double quotes", name)
+			return nil, "", fmt.Errorf("a path has no pipes or functions; if %s is a name, put it in double quotes",
+				name)
 		}
 		p = append(p, newStep(name))
 	}

@@ -71,6 +71,7 @@ func TestTextMatchesHoweverJSONEscapesIt(t *testing.T) {
 		`"näme":"Müller"`: true, `M\u00fcller`: true, `c:\u0041`: true, "C:A": false, "Muller": false,
 	} {
 		require.Equal(t, want, matchesValue(t, Conditions{Text: text}, doc), text)
+		require.Equal(t, want, matchesValue(t, Conditions{Text: text}, `5" \x \ud83d `+doc+`\u00`), text)
 	}
 }
 
@@ -86,7 +87,8 @@ func TestTextIgnoresCaseInEveryScript(t *testing.T) {
 func TestFieldsMatchInPythonJSONWithNaN(t *testing.T) {
 	const doc = `{"mean": NaN, "min": -Infinity, "max": Infinity, "id": 7}`
 	for field, want := range map[string]bool{
-		"id=7": true, "mean=NaN": true, "mean<1": false, "mean>1": false, "mean!=1": true, "min<0": true, "max>1e9": true,
+		"id=7": true, "mean=NaN": true, "mean<1": false, "mean>1": false, "mean!=1": true,
+		"min<0": true, "max>1e9": true,
 	} {
 		require.Equal(t, want, matchesValue(t, Conditions{Fields: []string{field}}, doc), field)
 	}
@@ -110,6 +112,15 @@ func BenchmarkFieldCondition(b *testing.B) {
 	r := recordWithValue(`{"id":123456,"customer":{"name":"Ada Lovelace","country":"GB"},"note":"` +
 		strings.Repeat("x", 150) + `","items":[{"sku":"A","n":1},{"sku":"B","n":2}],"total":99.5}`)
 	f, err := New(Conditions{Fields: []string{"total>100"}})
+	require.NoError(b, err)
+	for b.Loop() {
+		_, _ = f.Match(r, nil, nil)
+	}
+}
+
+func BenchmarkTextConditionOutsideASCII(b *testing.B) {
+	r := recordWithValue(`{"note":"` + strings.Repeat(`Müller 東京 Заказ доставлен M\u00fcller Город `, 4) + `"}`)
+	f, err := New(Conditions{Text: "Грузится"})
 	require.NoError(b, err)
 	for b.Loop() {
 		_, _ = f.Match(r, nil, nil)

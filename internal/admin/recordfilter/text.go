@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/tidwall/gjson"
 
 	"minikafka/internal/admin"
 )
@@ -16,24 +15,22 @@ import (
 // textSearch finds text, ignoring case. It reuses its buffers.
 type textSearch struct {
 	lower []byte
-	// variants holds the letters outside ASCII that stand for a letter of lower. Converting only those is much
-	// faster than converting a record.
-	variants []caseVariant
+	// folds maps the letters outside ASCII that stand for a letter of lower to that letter, and others to 0. A lookup
+	// is much faster than unicode.ToLower.
+	folds []rune
 
-	lowered, unescaped []byte
+	lowered, folded, unescaped []byte
 }
-
-type caseVariant struct{ letter, lower []byte }
 
 func textCondition(text string) condition {
 	// The detour gives the two lower-case forms of a Greek sigma, or of a Turkish i, one form.
 	fold := func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 	lower := strings.Map(fold, text)
 	s := &textSearch{lower: []byte(lower)}
-	for _, letters := range unicode.CaseRanges {
+	for _, letters := range unicode.CaseRanges { // They are sorted.
 		for r := max(rune(letters.Lo), utf8.RuneSelf); r <= rune(letters.Hi); r++ {
 			if fold(r) != r && strings.ContainsRune(lower, fold(r)) {
-				s.variants = append(s.variants, caseVariant{[]byte(string(r)), []byte(string(fold(r)))})
+				s.folds = append(append(s.folds, make([]rune, int(r)-len(s.folds))...), fold(r))
 			}
 		}
 	}
@@ -56,7 +53,7 @@ func (s *textSearch) match(r *admin.Record) (bool, error) {
 	return false, cmp.Or(r.DecodedValue.Err, r.DecodedKey.Err)
 }
 
-// occursIn reports whether data has the text, as it is written or once its JSON strings are unescaped.
+// occursIn reports whether data has the text, as it is written or without its JSON escapes.
 func (s *textSearch) occursIn(data []byte) bool {
 	if s.occursLiterally(data) {
 		return true
@@ -64,7 +61,7 @@ func (s *textSearch) occursIn(data []byte) bool {
 	if bytes.IndexByte(data, '\\') < 0 {
 		return false
 	}
-	s.unescaped = appendUnescaped(s.unescaped[:0], string(data))
+	s.unescaped = appendUnescaped(s.unescaped[:0], data)
 	return s.occursLiterally(s.unescaped)
 }
 
@@ -78,14 +75,23 @@ func (s *textSearch) occursLiterally(data []byte) bool {
 		binary.LittleEndian.PutUint64(rest, lowerASCII(word))
 	}
 	lowered := s.lowered[:len(data)]
-	if isASCII := allBits&highBits == 0; !isASCII {
-		for _, v := range s.variants {
-			if bytes.Contains(lowered, v.letter) {
-				lowered = bytes.ReplaceAll(lowered, v.letter, v.lower)
-			}
-		}
+	if isASCII := allBits&highBits == 0; !isASCII && s.folds != nil {
+		lowered = s.fold(lowered)
 	}
 	return bytes.Contains(lowered, s.lower)
+}
+
+// fold applies s.folds to data.
+func (s *textSearch) fold(data []byte) []byte {
+	folded, copied := s.folded[:0], 0
+	for i, r := range string(data) {
+		if int(r) < len(s.folds) && s.folds[r] != 0 {
+			folded = utf8.AppendRune(append(folded, data[copied:i]...), s.folds[r])
+			copied = i + utf8.RuneLen(r)
+		}
+	}
+	s.folded = append(folded, data[copied:]...)
+	return s.folded
 }
 
 const eachByte, highBits = 0x0101010101010101, 0x8080808080808080
@@ -100,17 +106,30 @@ func lowerASCII(word uint64) uint64 {
 	return word | isUpper>>2
 }
 
-// appendUnescaped appends text to dst, with the content of each JSON string in place of its escaped form.
-func appendUnescaped(dst []byte, text string) []byte {
+// appendUnescaped appends text to dst, with each JSON escape replaced. It ignores quotes, which need not be balanced
+// if JSON follows a binary prefix or is part of a log line.
+func appendUnescaped(dst, text []byte) []byte {
+	const shortBytes, unicodeBytes = len(`\n`), len(`\u00fc`)
+	var buffer [2*unicodeBytes + len(`""`)]byte
 	for {
-		start := strings.IndexByte(text, '"')
+		start := bytes.IndexByte(text, '\\')
 		if start < 0 {
 			return append(dst, text...)
 		}
-		quoted := gjson.Parse(text[start:])
-		dst = append(dst, text[:start+1]...)
-		dst = append(dst, quoted.Str...)
-		dst = append(dst, '"')
-		text = text[start+len(quoted.Raw):]
+		dst, text = append(dst, text[:start]...), text[start:]
+		size := shortBytes
+		if len(text) >= unicodeBytes && text[1] == 'u' {
+			size = unicodeBytes
+			if isSurrogate := text[2]|' ' == 'd' && text[3] >= '8'; isSurrogate {
+				size = 2 * unicodeBytes
+			}
+		}
+		size = min(size, len(text))
+		quoted := append(append(append(buffer[:0], '"'), text[:size]...), '"')
+		if unescaped, err := jsontext.AppendUnquote(dst, quoted); err == nil {
+			dst, text = unescaped, text[size:]
+		} else {
+			dst, text = append(dst, text[0]), text[1:]
+		}
 	}
 }
