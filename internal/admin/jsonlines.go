@@ -102,6 +102,7 @@ type jsonLineWriter struct {
 	visitToCheck, visitToWrite func(name, value []byte) bool
 }
 
+//nolint:gochecknoglobals // Buffers are shared process-wide.
 var jsonLineWriters = sync.Pool{New: func() any {
 	l := new(jsonLineWriter)
 	l.visitToCheck, l.visitToWrite = l.checkHeader, l.writeHeader
@@ -227,6 +228,8 @@ func (l *jsonLineWriter) writeQuoted(b []byte) {
 
 // shortEscapes holds the form of each byte in a JSON string: up to two bytes in little-endian order, and their number
 // in the third. It is zero for a byte that may start a \u escape.
+//
+//nolint:gochecknoglobals // It is constant.
 var shortEscapes = func() (table [256]uint32) {
 	for c := uint32(' '); c < 256; c++ {
 		table[c] = 1<<16 | c

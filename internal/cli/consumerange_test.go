@@ -82,7 +82,8 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 func newValueConsumer(t *testing.T, client *kgo.Client, out io.Writer, topics ...string) *consumeCmd {
 	c := &consumeCmd{from: "oldest", until: "newest", names: topics, remaining: -1, output: "value", readCommitted: true}
 	c.session = &session{
-		Cluster: admin.NewCluster(client), client: client, ctx: t.Context(), out: bufio.NewWriter(out), stderr: io.Discard,
+		Cluster: admin.NewCluster(client), client: client, ctx: t.Context(),
+		out: bufio.NewWriter(out), stderr: io.Discard,
 	}
 	c.decoding.filter = new(recordfilter.Filter)
 	require.NoError(t, c.parseOutput(true))
@@ -163,7 +164,7 @@ func TestConsumeContinuesAfterRecordsAreDeletedDuringRead(t *testing.T) {
 	c.stderr = &warnings
 	ranges, err := c.initRanges()
 	require.NoError(t, err)
-	_, err = c.Client.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 3}}})
+	_, err = kadm.NewClient(c.client).DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 3}}})
 	require.NoError(t, err)
 	require.NoError(t, c.readRanges(ranges, c.printRecords))
 	require.Equal(t, "3\n", out.String())
@@ -216,6 +217,7 @@ func TestConsumeSelectsWhatNaiveScanDoes(t *testing.T) {
 		return err == nil && reflect.DeepEqual(stable.Offsets(), ends.Offsets())
 	}, time.Minute, 10*time.Millisecond)
 
+	at := func(ms int64) string { return "@" + time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
 	for range 40 {
 		last, since, until := 1+rng.IntN(30), rng.Int64N(maxMillis), rng.Int64N(maxMillis)
 		byTime := rng.IntN(2) == 0
@@ -223,16 +225,17 @@ func TestConsumeSelectsWhatNaiveScanDoes(t *testing.T) {
 		for _, records := range committed {
 			for i, r := range records {
 				ms := r.Timestamp.UnixMilli()
-				if isAfterStart := byTime && ms >= since || !byTime && i >= len(records)-last; isAfterStart && ms < until {
+				isAfterStart := byTime && ms >= since || !byTime && i >= len(records)-last
+				if isAfterStart && ms < until {
 					_, _ = fmt.Fprintf(&want, "%d@%d ", r.Partition, r.Offset)
 				}
 			}
 		}
 		c := newValueConsumer(t, client, &got, "orders")
 		c.print, _ = newRecordPrinter("%p@%o ")
-		c.from, c.until = fmt.Sprint(-last), fmt.Sprint("@", until)
+		c.from, c.until = fmt.Sprint(-last), at(until)
 		if byTime {
-			c.from = fmt.Sprint("@", since)
+			c.from = at(since)
 		}
 		require.NoError(t, c.parseSelection())
 		require.NoError(t, c.run())

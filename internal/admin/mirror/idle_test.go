@@ -9,10 +9,11 @@ import (
 
 func TestIdlePauseDefersOnlyCheckpointsThatRepeatTheCompletedOne(t *testing.T) {
 	start := time.Unix(1000, 0)
+	first := topicPartition{"orders", 0}
 	newCheckpoint := func(partitions int) *checkpoint {
 		return &checkpoint{
 			topicsTime: start, watermarks: map[string][]int64{"orders": make([]int64, partitions)},
-			groups: groupList{"billing": {}}, offsets: groupOffsets{"billing": {{"orders", 0}: {}}},
+			groups: groupList{"billing": {}}, offsets: groupOffsets{"billing": {first: {}}},
 		}
 	}
 	const large = 10 * idleRoundBudget
@@ -27,7 +28,7 @@ func TestIdlePauseDefersOnlyCheckpointsThatRepeatTheCompletedOne(t *testing.T) {
 		"recovery point": func(c *checkpoint) { c.topicsTime = next },
 		"record":         func(c *checkpoint) { c.watermarks["orders"][7]++ },
 		"deleted topic":  func(c *checkpoint) { delete(c.watermarks, "orders") },
-		"offset":         func(c *checkpoint) { c.offsets.set("billing", topicPartition{"orders", 0}, committedOffset{offset: 1}) },
+		"offset":         func(c *checkpoint) { c.offsets["billing"][first] = committedOffset{offset: 1} },
 		"members":        func(c *checkpoint) { c.groups["billing"] = listedGroup{hasMembers: true} },
 		"denied group":   func(c *checkpoint) { c.denied = []string{"billing"} },
 	} {

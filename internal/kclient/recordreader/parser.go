@@ -203,7 +203,8 @@ func (p *parser) parseBatch(ctx context.Context, batch protocol.Batch) error {
 	}
 	span := &p.ranges[p.segment.index]
 	attrs := kgo.RecordAttrsOpts{
-		Codec: kgo.CompressionCodecType(batch.Codec()), Transactional: batch.IsTransactional(), Control: batch.IsControl(),
+		Codec:         kgo.CompressionCodecType(batch.Codec()),
+		Transactional: batch.IsTransactional(), Control: batch.IsControl(),
 	}
 	if batch.IsLogAppendTime() {
 		attrs.TimestampType = 1
