@@ -77,7 +77,7 @@ func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testi
 
 func TestShareMemberPrintsEachRecordOfResponseThatExpandsTooMuch(t *testing.T) {
 	t.Parallel()
-	const records, valueBytes = 10, 8 << 20
+	const records, valueBytes = 5, 8 << 20
 	b := startBroker(t, "share.coordinator.state.topic.num.partitions=1")
 	b.CreateTopic("large", 1)
 	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(2*valueBytes))
@@ -86,6 +86,6 @@ func TestShareMemberPrintsEachRecordOfResponseThatExpandsTooMuch(t *testing.T) {
 		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	}
 	s := newTestCLI(t, b.Addr)
-	require.Equal(t, "0123456789",
-		s.run("", "consume", "large", "--share-group", "g", "--from-beginning", "-n", "10", "-f", "%o"))
+	require.Equal(t, "01234",
+		s.run("", "consume", "large", "--share-group", "g", "--from-beginning", "-n", "5", "-f", "%o"))
 }

@@ -16,14 +16,13 @@ const (
 	targetExpandedBytes = 12 << 20
 	// maxExpandedBytes is the memory of a response's records after which no further batch is decompressed.
 	maxExpandedBytes = 32 << 20
-	// maxShareExpandedBytes applies to a share group instead, where the rest loses a delivery attempt.
-	maxShareExpandedBytes = 2 * maxExpandedBytes
 	// recordOverheadBytes approximates the size of a kgo.Record.
 	recordOverheadBytes = 200
 )
 
 // ErrExpansionLimit is a partition's error in a poll if some of its batches were not decompressed. The caller handles
-// the records and ignores the error: a consumer fetches the rest again, and a member of a share group releases it.
+// the records and ignores the error: a consumer fetches the rest again, and a member of a share group releases it,
+// which costs those records a delivery attempt.
 //
 // It must not be retriable. The client would then drop the partition's decoded records, but advance past them.
 var ErrExpansionLimit = errors.New("the batches of the response are too large")
@@ -51,7 +50,6 @@ type limitedDecompressor struct {
 	fetchBytes int64
 	// These describe the last response, as far as it has been decoded.
 	storedBytes, expandedBytes int64
-	isShareFetch               bool
 }
 
 // OnNewClient implements kgo.HookNewClient.
@@ -65,16 +63,12 @@ func (d *limitedDecompressor) OnBrokerRead(_ kgo.BrokerMetadata, key int16, size
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.storedBytes, d.expandedBytes = 0, 0
-	d.isShareFetch = key == kmsg.ShareFetch.Int16()
 	d.fetchBytes = min(max(d.fetchBytes, 2*int64(size)), maxFetchBytes)
 }
 
 func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
 	mustStop := d.expandedBytes >= maxExpandedBytes
-	if d.isShareFetch {
-		mustStop = d.expandedBytes >= maxShareExpandedBytes
-	}
 	d.mu.Unlock()
 	if mustStop {
 		return nil, ErrExpansionLimit

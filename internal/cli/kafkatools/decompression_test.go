@@ -18,14 +18,14 @@ func TestConsoleConsumersLimitDecompressionAndSkipNothing(t *testing.T) {
 	require.NoError(t, err)
 	defer producer.Close()
 	value := make([]byte, valueBytes)
-	for range 9 {
+	for range 5 {
 		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "large", Value: value}).FirstErr())
 	}
-	const consume = "$B --topic large --max-messages 9 --formatter-property print.value=false --formatter-property "
+	const consume = "$B --topic large --max-messages 5 --formatter-property print.value=false --formatter-property "
 	offsets := s.mustRun(ConsoleConsumer(), "", consume+"print.offset=true --from-beginning")
-	require.Equal(t, "0\n1\n2\n3\n4\n5\n6\n7\n8\n", strings.ReplaceAll(offsets, "Offset:", ""))
+	require.Equal(t, "0\n1\n2\n3\n4\n", strings.ReplaceAll(offsets, "Offset:", ""))
 
 	s.mustRun(ShareGroups(), "", "$B --reset-offsets --group console-share-consumer --topic large --to-earliest --execute")
-	require.Equal(t, strings.Repeat("Delivery:1\n", 8)+"Delivery:2\n",
+	require.Equal(t, strings.Repeat("Delivery:1\n", 4)+"Delivery:2\n",
 		s.mustRun(ConsoleShareConsumer(), "", consume+"print.delivery=true"), "the last batch is released")
 }
