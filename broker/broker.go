@@ -26,6 +26,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
 	"minikafka/broker/internal/nodememory"
+	"minikafka/broker/internal/safeguards"
 	"minikafka/broker/internal/shutdown"
 	"minikafka/broker/internal/tasks"
 	"minikafka/broker/internal/testapi"
@@ -284,6 +285,14 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("config", b.currentConfig.Apply)
 	if b.opts.OnFlushConfig != nil {
 		b.cluster.Subscribe("flush configs", b.reportFlushConfigs)
+	}
+	// This precedes every change that the settings cause, so that a refused start can be repeated with others.
+	err = safeguards.Check(safeguards.Options{
+		Config: b.currentConfig.Load(), Image: b.cluster.Image(),
+		FS: b.opts.FS, MetadataDir: b.store.MetadataDir(), Logger: b.opts.Logger,
+	})
+	if err != nil {
+		return err
 	}
 	// This needs the dynamic listener configs. It precedes registration, which blocks if the node's own password
 	// differs from the stored one.

@@ -55,6 +55,11 @@ var privateFiles = []privateFile{
 		"", "", "Never", "Ignores it",
 	},
 	{
+		"", ".configured-safeguards",
+		"The previous start's retention, compaction and authorizer settings, if it had any",
+		"", "", "Never", "Ignores it",
+	},
+	{
 		"runningMarkerFile", ".running",
 		"Boot and mount identity and broker epoch, for [fast recovery](#fast-recovery)",
 		"", "", "Startup if it is stale; any failure", "Ignores it",

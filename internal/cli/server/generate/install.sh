@@ -206,6 +206,9 @@ END
   : >"$temp/log"
   chgrp minikafka "$temp"
   chmod 750 "$temp"
+  # The service's settings must be compared with those that the data had, and not with the temporary node's.
+  safeguards=$data/.configured-safeguards
+  [ ! -e $safeguards ] || mv $safeguards "$temp/safeguards"
   # The caller's KAFKA_* variables would override the file.
   env -i PATH=$PATH $as_service_user minikafka server --config "$temp/server.properties" --data-dir $data \
     >"$temp/log" 2>&1 &
@@ -225,6 +228,8 @@ END
   [ -z "$others" ] || echo "These users keep their passwords: $others. To remove one, run: minikafka user delete USER"
   kill $pid
   wait $pid
+  rm -f $safeguards
+  [ ! -e "$temp/safeguards" ] || mv "$temp/safeguards" $safeguards
   rm -r "$temp"
   trap - EXIT
 }

@@ -1,0 +1,168 @@
+// Package safeguards stops a node that has lost a setting on which its records or ACLs depend, as when it is
+// restarted without its properties file. Any explicit value is accepted, so setting one confirms the change.
+package safeguards
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"minikafka/config"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/logstore"
+)
+
+// recordFile, in the metadata directory, holds the settings of the previous start as a JSON object. A node that has
+// never had any of them has no such file.
+const recordFile = ".configured-safeguards"
+
+// Options describes a node that has caught up with the cluster metadata, and has not loaded its partitions.
+type Options struct {
+	// Config includes the dynamic broker configs.
+	Config *config.Values
+	Image  *metadata.Image
+	// FS must not wait for disk space, because a shorter retention is the remedy for a full disk.
+	FS          vfs.FS
+	MetadataDir string
+	Logger      *slog.Logger
+}
+
+// Check returns an error if a setting of the previous start is missing, and the node would therefore delete records
+// sooner or ignore its ACLs. Otherwise it records the settings for the next start.
+func Check(o Options) error {
+	path := filepath.Join(o.MetadataDir, recordFile)
+	var previous settings
+	if data, err := o.FS.ReadFile(path); err != nil || json.Unmarshal(data, &previous) != nil {
+		previous = nil // Without a record, nothing is known to be missing.
+	}
+	current := settingsOf(o.Config)
+	err := errors.Join(checkAuthorizer(previous, current, o.Image), checkRetention(previous, current, o.Config, o.Image))
+	if err != nil || maps.Equal(previous, current) {
+		return err
+	}
+	data, _ := json.Marshal(current) // It has only strings.
+	if err := logstore.WriteAtomic(o.FS, path, data); err != nil {
+		o.Logger.Warn("failed to record the settings; the next start cannot tell whether one is missing", "error", err)
+	}
+	return nil
+}
+
+// settings holds the static configs that are set, of those that keep records or enforce ACLs.
+type settings map[string]string
+
+func settingsOf(v *config.Values) settings {
+	names := []string{config.AuthorizerClassName.Name()}
+	for _, def := range config.Definitions(config.TopicScope) {
+		if config.DataLossCheck(def.Name) != nil {
+			for _, synonym := range def.Synonyms() {
+				names = append(names, synonym.Name)
+			}
+		}
+	}
+	s := settings{}
+	for _, name := range names {
+		if value, isSet := v.Static(name); isSet {
+			s[name] = value
+		}
+	}
+	return s
+}
+
+func checkAuthorizer(previous, current settings, image *metadata.Image) error {
+	name := config.AuthorizerClassName.Name()
+	if _, isSet := current[name]; isSet || previous[name] == "" {
+		return nil
+	}
+	acls := len(slices.Collect(image.ACLs()))
+	if acls == 0 {
+		return nil
+	}
+	return fmt.Errorf("the previous start had an authorizer and this one has none, so the node would ignore %s "+
+		"and give every client full access\nStart it with the same --user or --config as before, or set %s=%s\n"+
+		"To turn the ACLs off, start it once with --override %[2]s=",
+		humanize.Count(acls, "ACL"), name, previous[name])
+}
+
+// checkRetention returns an error for each missing setting that has kept the records of one of the node's topics.
+// The age of the records does not matter, because the newer ones would be lost later.
+func checkRetention(previous, current settings, v *config.Values, image *metadata.Image) error {
+	nodeID := config.Get(v, config.NodeID)
+	own := image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(nodeID))})
+	cluster := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
+	before := config.New(previous).WithDynamic(own, cluster)
+	var errs []error
+	for _, change := range before.DataLossChanges(v) {
+		missing := missingSetting(previous, current, change.TopicConfig)
+		if missing == nil {
+			continue
+		}
+		topics := affectedTopics(change, v, image)
+		if len(topics) == 0 {
+			continue
+		}
+		confirmation := missing.Name + "=" + change.To
+		if value, hasDefault := missing.Default(); hasDefault {
+			confirmation = missing.Name + "=" + value
+		} else if missing != config.Lookup(config.TopicScope, change.TopicConfig).Synonyms()[0] {
+			confirmation = config.RetentionMs.Name() + "=" + change.To // Only retention has settings in several units.
+		}
+		errs = append(errs, fmt.Errorf("the previous start had %s=%s and this one does not, so the node would delete "+
+			"records of %s sooner, such as those of %s\nStart it with the same --config as before, or with "+
+			"--override %[1]s=%[2]s\nTo accept the loss, start it once with --override %[5]s",
+			missing.Name, previous[missing.Name], humanize.Count(len(topics), "topic"), slices.Min(topics), confirmation))
+	}
+	return errors.Join(errs...)
+}
+
+// missingSetting returns the setting that gave a topic config its default at the previous start, if it is unset. It
+// returns nil if the user has given a new value, possibly in another unit.
+func missingSetting(previous, current settings, topicConfig string) (missing *config.Definition) {
+	for _, synonym := range config.Lookup(config.TopicScope, topicConfig).Synonyms() {
+		old, wasSet := previous[synonym.Name]
+		value, isSet := current[synonym.Name]
+		if isSet && (!wasSet || value != old) {
+			return nil
+		}
+		if wasSet && !isSet && missing == nil {
+			missing = synonym
+		}
+	}
+	return missing
+}
+
+// affectedTopics returns the topics with a replica on the node that inherit a changed default, and lose records by it.
+func affectedTopics(change config.DataLossChange, v *config.Values, image *metadata.Image) (names []string) {
+	nodeID := config.Get(v, config.NodeID)
+	isLocal := func(p metadata.Partition) bool { return slices.Contains(p.Replicas, nodeID) }
+	for t := range image.Topics() {
+		overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})
+		_, isOverridden := overrides[change.TopicConfig]
+		if !isOverridden && slices.ContainsFunc(t.Partitions, isLocal) && losesRecords(change, v.Topic(overrides)) {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
+// losesRecords reports whether a change matters to a topic that has the given configs after it.
+func losesRecords(change config.DataLossChange, topic *config.Values) bool {
+	policies := config.Get(topic, config.CleanupPolicy)
+	switch change.TopicConfig {
+	case "retention.ms", "retention.bytes":
+		return slices.Contains(policies, "delete")
+	case "cleanup.policy":
+		isLimited := config.Get(topic, config.RetentionMs) >= 0 || config.Get(topic, config.RetentionBytes) >= 0
+		return isLimited && !strings.Contains(change.From, "delete")
+	case "delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms":
+		return slices.Contains(policies, "compact")
+	}
+	return false
+}
