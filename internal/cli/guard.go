@@ -58,8 +58,8 @@ func newGuard(cmd *cobra.Command, target string) guard {
 	}
 }
 
-// canAsk reports whether a user sees a question and can answer it.
-func (g guard) canAsk() bool { return isTerminal(g.in) && isTerminal(g.stderr) }
+// canAsk reports whether a user can answer a question.
+func (g guard) canAsk() bool { return isTerminal(g.in) }
 
 // isAccepted reports whether a flag has answered the question about an effect.
 func (g guard) isAccepted(effect admin.Effect) bool {
@@ -112,7 +112,7 @@ func askYesNo(ctx context.Context, in io.Reader, stderr io.Writer, text string) 
 	// A command that handles signals itself would otherwise ignore Ctrl-C until the next line.
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	_, _ = fmt.Fprint(stderr, text+"Continue? [y/N] ")
+	out := printQuestion(in, stderr, text+"Continue? [y/N] ")
 	answers := make(chan string, 1)
 	go func() { answers <- readLine(in) }()
 	answer := ""
@@ -122,9 +122,21 @@ func askYesNo(ctx context.Context, in io.Reader, stderr io.Writer, text string) 
 	}
 	isEchoed := isTerminal(in) && strings.HasSuffix(answer, "\n")
 	if !isEchoed {
-		_, _ = fmt.Fprintln(stderr)
+		_, _ = fmt.Fprintln(out)
 	}
 	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
+}
+
+// printQuestion writes text where the user sees it, and returns that stream. If stderr is redirected, that is the
+// terminal of in, which shells open for writing too.
+func printQuestion(in io.Reader, stderr io.Writer, text string) io.Writer {
+	if terminal, ok := in.(io.Writer); ok && isTerminal(in) && !isTerminal(stderr) {
+		if _, err := io.WriteString(terminal, text); err == nil {
+			return terminal
+		}
+	}
+	_, _ = io.WriteString(stderr, text)
+	return stderr
 }
 
 // readLine returns the next line with its terminator. It reads no further, because the command may need the rest.

@@ -92,6 +92,16 @@ func TestGuardDecides(t *testing.T) {
 	}
 }
 
+func TestGuardAsksOnTerminalIfStderrIsRedirected(t *testing.T) {
+	for answer, want := range map[string]error{"y\n": nil, "n\n": errDeclined} {
+		var screen, stderr bytes.Buffer
+		g := guard{target: "cluster a:9092", in: fakeTerminal{strings.NewReader(answer), &screen}, stderr: &stderr}
+		require.ErrorIs(t, g.confirm(t.Context(), admin.Effectf(admin.Deletion, "x")), want)
+		require.Equal(t, "On cluster a:9092:\n  x\nContinue? [y/N] ", screen.String())
+		require.Empty(t, stderr.String())
+	}
+}
+
 func TestNullDeviceIsNoTerminal(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)
