@@ -85,6 +85,16 @@ func (c *Cluster) PlanUserDeletion(ctx context.Context, name string) (*UserDelet
 	return d, err
 }
 
+// CheckOwnDeletion returns ErrRejected if a user would delete itself. Any other caller remains able to manage the
+// users, so only that deletion can lock out the last administrator.
+func CheckOwnDeletion(name, caller string) error {
+	if name != caller {
+		return nil
+	}
+	return Errorf(ErrRejected, "you are logged in as this user, and could be left without an administrator; "+
+		"log in as another user that has the Alter ACL on the cluster")
+}
+
 // DeleteUser deletes a user's SCRAM credentials and allow ACLs, with the errors of PlanUserDeletion. It honors DryRun.
 func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
 	d, err := c.PlanUserDeletion(ctx, name)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -86,7 +87,7 @@ func userCreateCommand() *cobra.Command {
 // readPassword returns the first line of the input. The time until it arrives does not count toward the timeout.
 func (s *session) readPassword(user string) (password string, err error) {
 	if isTerminal(s.in) {
-		s.printHint("Password for %s (input is not hidden):", humanize.Name(user))
+		printQuestion(s.in, s.stderr, "Password for "+humanize.Name(user)+" (input is not hidden):\n")
 	}
 	s.withoutTimeouts(func() { password, err = bufio.NewReader(s.in).ReadString('\n') })
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -128,8 +129,10 @@ func userDeleteCommand() *cobra.Command {
 	}), admin.Deletion), func(s *session, args []string) error {
 		var effects admin.Effects
 		plans, errs := map[string]*admin.UserDeletion{}, map[string]error{}
+		caller, _, _ := s.props.PasswordLogin()
 		for _, name := range args {
 			plans[name], errs[name] = s.PlanUserDeletion(s.ctx, name)
+			errs[name] = cmp.Or(errs[name], admin.CheckOwnDeletion(name, caller))
 			if errs[name] == nil {
 				effects = append(effects, plans[name].Effects()...)
 			}

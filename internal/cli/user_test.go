@@ -2,7 +2,10 @@ package cli
 
 import (
 	"strings"
+	"io"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -74,4 +77,29 @@ func TestFirstACLOfOpenResourceSaysThatItClosesIt(t *testing.T) {
 		require.Equal(t, isOpen, strings.Contains(out, "first ACL of topic orders."), out)
 		require.NotContains(t, s.runLine("acl allow eve read --topic orders"), "first ACL")
 	}
+}
+
+func TestUserCannotDeleteItself(t *testing.T) {
+	t.Parallel()
+	s, asAlice := startWithACLs(t)
+	s.prepare("acl allow alice alter --cluster")
+	s.run("pw", "user", "create", "bob")
+	require.Eventually(t, func() bool { return strings.Contains(asAlice("user delete bob"), "Deleted user bob") },
+		time.Minute, 20*time.Millisecond)
+	require.Regexp(t, `(?s)logged in as this user.*status 1`, asAlice("user delete alice"))
+	require.Contains(t, s.runLine("user delete alice"), "Deleted user alice")
+}
+
+func TestPasswordFromFileIsChangedWithoutQuestion(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.run("old", "user", "create", "bob")
+	var screen strings.Builder
+	root := s.newRootCommand()
+	root.SetIn(strings.NewReader("new\n"))
+	root.SetOut(&screen)
+	root.SetErr(fakeTerminal{Writer: io.Discard})
+	root.SetContext(t.Context())
+	require.NoError(t, Execute(root, []string{"user", "create", "bob"}))
+	require.Contains(t, screen.String(), "previous password no longer works")
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -52,7 +53,7 @@ func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, 
 func handleDeleteUser(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("user")
 	plan, err := c.PlanUserDeletion(ctx, name)
-	if err != nil {
+	if err := cmp.Or(err, admin.CheckOwnDeletion(name, c.user)); err != nil {
 		return nil, err
 	}
 	if err := c.confirm(r, plan.Effects()); err != nil {
