@@ -46,7 +46,7 @@ func SupportedACLOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 }
 
 // CheckNewACLs returns ErrInvalidArgument if one of the ACLs that a user is about to create would do nothing: see
-// ValidateNewACLs, and a denial of a super user.
+// ValidateNewACLs, and a denial of a super user or a misspelled one.
 func (c *Cluster) CheckNewACLs(ctx context.Context, acls ...ACL) error {
 	if err := ValidateNewACLs(acls...); err != nil {
 		return err
@@ -56,11 +56,18 @@ func (c *Cluster) CheckNewACLs(ctx context.Context, acls ...ACL) error {
 	}
 	// Apache Kafka names no super users. Any other error recurs when the ACLs are created.
 	principals, _, _ := kclient.CallExtension(ctx, c.raw, privatetag.NodePrincipals, privatetag.Empty{})
+	isChecked := map[string]bool{}
 	for _, acl := range acls {
 		isNode, isListed := principals[acl.Principal]
 		if isSuperUser := isListed && !isNode; isSuperUser && acl.PermissionType == "deny" {
 			return Errorf(ErrInvalidArgument, "%s is a super user, to whom no denial applies; "+
 				"remove it from super.users, or create another user", humanize.Name(acl.Principal))
+		}
+		if acl.PermissionType == "deny" && !isChecked[acl.Principal] {
+			isChecked[acl.Principal] = true
+			if err := c.checkDeniedUser(ctx, acl.Principal); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

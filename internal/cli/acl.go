@@ -157,6 +157,10 @@ func aclCreateCommand(allow bool) *cobra.Command {
 				acls = append(acls, r)
 			}
 		}
+		if similar := s.SimilarUser(s.ctx, planned[0].Principal); similar != "" && len(errs) == 0 {
+			s.printNotice("No user with a password is named %s. This does not apply to user %s.",
+				humanize.Name(args[0]), humanize.Name(similar))
+		}
 		if len(closed) > 0 && len(errs) == 0 {
 			s.printNotice("This is the first ACL of %s. There, all but super users now need an allow ACL.",
 				strings.Join(closed, ", "))
