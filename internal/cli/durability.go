@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
@@ -24,7 +26,7 @@ const (
 const durabilityCheckTimeout = 5 * time.Second
 
 // checkDurability reports whether the given brokers sync each write. It warns if their configs
-// disagree, or if topics opt out.
+// disagree, or if they or topics opt out.
 func (s *session) checkDurability(brokers []int32) checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, durabilityCheckTimeout)
 	defer cancel()
@@ -36,6 +38,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 	}
 	byValue := map[string][]int32{}
+	hasOptedOut := false // Apache Kafka and a node with temporary data do not sync by default.
 	for _, id := range brokers {
 		configs, err := kclient.DescribeResource(ctx, kclient.Broker(s.client, id),
 			kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{brokerFlushKey}})
@@ -44,6 +47,8 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
 		byValue[value] = append(byValue[value], id)
+		hasOptedOut = hasOptedOut || slices.ContainsFunc(configs.Entries,
+			func(e kmsg.DescribeConfigsResponseResourceConfig) bool { return e.Source != kmsg.ConfigSourceDefaultConfig })
 	}
 	if len(byValue) > 1 {
 		var groups []string
@@ -58,9 +63,13 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		}
 	}
 	if len(byValue["1"]) == 0 {
-		return checkResult{OK: true, Message: "writes are not synced on " + describeBrokerIDs(brokers) +
+		result := checkResult{OK: true, Message: "writes are not synced on " + describeBrokerIDs(brokers) +
 			": a power failure of all replicas can lose the latest acknowledged records, because " +
 			brokerFlushKey + " is not 1"}
+		if hasOptedOut {
+			result.Remedy = "Unless that is intended, run: minikafka config set " + brokerFlushKey + "=1"
+		}
+		return result
 	}
 	names, err := s.nonDurableTopics(ctx, brokers[0])
 	if err != nil {

@@ -37,7 +37,7 @@ func TestDoctorReportsDurability(t *testing.T) {
 	}
 	await("OK   writes are synced on brokers 1, 2: ")
 	setFlushMessages(kclient.DefaultBrokerResource(), "9223372036854775807")
-	await("OK   writes are not synced on brokers 1, 2: a power failure of all replicas can lose")
+	await("WARN writes are not synced on brokers 1, 2: a power failure of all replicas can lose")
 	setFlushMessages(kclient.BrokerResource(2), "1")
 	await("WARN brokers disagree on log.flush.interval.messages: 1 on broker 2; 9223372036854775807 on broker 1\n")
 	setFlushMessages(kclient.DefaultBrokerResource(), "1")
