@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -148,6 +149,9 @@ func backupCreateCommand() *cobra.Command {
 		if opts.Timeout <= 0 || hasEmptyTopic {
 			return usageError("--retry-timeout must be positive, and --topic must not be empty")
 		}
+		if err := checkOutsideDataDir(repository); err != nil {
+			return err
+		}
 		// Stopping on a signal saves the progress.
 		ctx, stop := s.interruptible()
 		defer stop()
@@ -173,6 +177,25 @@ func backupCreateCommand() *cobra.Command {
 		}
 		return err
 	})
+}
+
+// checkOutsideDataDir rejects a store in a broker's log directory, where the broker would take it for a stray log.
+func checkOutsideDataDir(repository *backup.Repository) error {
+	if !repository.IsDirectory() {
+		return nil
+	}
+	for dir := repository.URL(); ; dir = filepath.Dir(dir) {
+		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+			dir = resolved
+		}
+		if _, err := os.Stat(filepath.Join(dir, "meta.properties")); err == nil {
+			return usageError("invalid --url %s: it is in the data directory %s, and would be lost with it; "+
+				"use another disk or a bucket", repository.URL(), dir)
+		}
+		if dir == filepath.Dir(dir) {
+			return nil
+		}
+	}
 }
 
 func gapsError(id backup.ID) error {

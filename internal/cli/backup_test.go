@@ -168,3 +168,16 @@ func TestBackupDeleteAsksOnTerminalAndKeepsLastBackupInScript(t *testing.T) {
 	require.Contains(t, s.runLine("backup delete 2 4"+url), "Deleted backup 000002")
 	require.Contains(t, s.runLine("backup delete 3 --allow-data-loss"+url), "Deleted backup 000003")
 }
+
+func TestBackupDeleteKeepsLastBackupOfDeletedTopic(t *testing.T) {
+	t.Parallel()
+	s, url := startBrokerAndCLI(t), " --url "+t.TempDir()
+	s.prepare("produce gone a", "produce again a", "produce kept a", "topic create empty",
+		"backup create"+url, "backup create"+url, "topic delete gone again empty", "produce again b", "backup create"+url)
+
+	const loss = `^this deletes backup 000002-.*since: again, gone; this requires --allow-data-loss\n`
+	require.Regexp(t, loss+".*\nstatus 1", s.runLine("backup delete 1 2"+url))
+	s.prepare("backup delete 1" + url)
+	require.Regexp(t, "(?m)"+loss, s.runLine("backup delete 2 --dry-run"+url))
+	s.prepare("backup delete 2 --allow-data-loss" + url)
+}

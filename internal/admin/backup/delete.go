@@ -14,6 +14,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/objstore"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // Backups share packs, and any number of processes create and delete backups without a lock. The protocol needs
@@ -90,6 +91,8 @@ func (r *Repository) Delete(ctx context.Context, names []string, opts DeleteOpti
 type sweep struct {
 	doomed, kept catalog
 	packs        []objstore.Object
+	// topics holds the topics of each backup whose index was read.
+	topics map[ID][]storedTopic
 }
 
 func (s *sweep) result() *Deletion {
@@ -120,10 +123,39 @@ func (s *sweep) effectsOf(e *Entry) admin.Effects {
 	isNewer := func(other *Entry) bool { return compareIDs(other.ID, e.ID) > 0 && replaces(other) }
 	what := fmt.Sprintf("backup %s from %s, with %s (%s)", e.ID, formatTime(e.Start),
 		humanize.Count(e.TopicCount, "topic"), humanize.Bytes(e.Bytes))
-	if slices.ContainsFunc(s.kept, replaces) || slices.ContainsFunc(s.doomed, isNewer) {
-		return admin.Effectf(admin.Deletion, "this deletes %s", what)
+	if !slices.ContainsFunc(s.kept, replaces) && !slices.ContainsFunc(s.doomed, isNewer) {
+		return admin.Effectf(admin.DataLoss, "this deletes %s, the last complete backup of its topics", what)
 	}
-	return admin.Effectf(admin.DataLoss, "this deletes %s, the last complete backup of its topics", what)
+	if names := s.topicsOnlyIn(e); len(names) > 0 {
+		return admin.Effectf(admin.DataLoss, "this deletes %s, the last backup of what was deleted or recreated since: %s",
+			what, listNames(names))
+	}
+	return admin.Effectf(admin.Deletion, "this deletes %s", what)
+}
+
+// topicsOnlyIn returns the topics with records in e that no other backup takes over. A topic that was created again
+// under its name is another topic.
+func (s *sweep) topicsOnlyIn(e *Entry) []string {
+	only := map[string]mirrorspec.TopicID{}
+	for _, t := range s.topics[e.ID] {
+		if t.hasRecords {
+			only[t.name] = t.id
+		}
+	}
+	for _, other := range slices.Concat(s.kept, s.doomed) {
+		isNewer := compareIDs(other.ID, e.ID) > 0
+		// A newer backup that is deleted too reports the topic itself.
+		takesOver := isNewer || s.kept.find(other.ID) != nil
+		if len(only) == 0 || !takesOver || !other.isRestorable() || other.ClusterID != e.ClusterID {
+			continue
+		}
+		for _, t := range s.topics[other.ID] {
+			if only[t.name] == t.id && (isNewer || t.hasRecords) {
+				delete(only, t.name)
+			}
+		}
+	}
+	return slices.Collect(maps.Keys(only))
 }
 
 func (r *Repository) deleteEntries(ctx context.Context, targets catalog, dryRun bool) (*Deletion, error) {
@@ -210,8 +242,10 @@ func (r *Repository) tryPlanSweep(ctx context.Context, isTarget map[ID]bool) (*s
 	if err != nil {
 		return nil, err
 	}
-	s := new(sweep)
-	refs := references{packs: map[packName]bool{}, owners: map[ID]bool{}, released: maps.Clone(isTarget)}
+	s := &sweep{topics: map[ID][]storedTopic{}}
+	refs := references{
+		packs: map[packName]bool{}, owners: map[ID]bool{}, released: maps.Clone(isTarget), topics: s.topics,
+	}
 	for _, e := range before {
 		if isTarget[e.ID] || e.State == Deleting {
 			s.doomed = append(s.doomed, e)
@@ -248,6 +282,23 @@ type references struct {
 	// unreadable, releasesAll is true.
 	released    map[ID]bool
 	releasesAll bool
+	topics      map[ID][]storedTopic // See sweep.topics.
+}
+
+// storedTopic is the part of a backup's topic that a deletion needs.
+type storedTopic struct {
+	name       string
+	id         mirrorspec.TopicID
+	hasRecords bool
+}
+
+func storedTopics(x *index) []storedTopic {
+	list := make([]storedTopic, len(x.Topics))
+	for i, t := range x.Topics {
+		hasRecords := slices.ContainsFunc(t.Partitions, func(p partition) bool { return p.End > p.Start })
+		list[i] = storedTopic{t.Name, t.ID, hasRecords}
+	}
+	return list
 }
 
 func (refs *references) isGarbage(name packName) bool {
@@ -275,6 +326,7 @@ func (r *Repository) readNeeded(ctx context.Context, e *Entry, refs *references)
 		return err
 	}
 	e.Summary = x.Summary
+	refs.topics[e.ID] = storedTopics(x)
 	for name := range x.Packs {
 		refs.packs[name] = true
 	}
@@ -299,6 +351,7 @@ func (r *Repository) readReleased(ctx context.Context, e *Entry, refs *reference
 		return err
 	}
 	e.Summary = x.Summary
+	refs.topics[e.ID] = storedTopics(x)
 	for _, owner := range x.Uses {
 		refs.released[owner] = true
 	}
