@@ -224,7 +224,11 @@ func addControlURLFlag(cmd *cobra.Command) (connect func() (controlAPI, error)) 
 			return controlAPI{}, usageError("invalid --control-url %q: must be a URL such as %s",
 				*address, defaultControlURL)
 		}
-		return controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}, nil
+		api := controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}
+		if cmd.Flags().Changed("control-url") {
+			return api, nil
+		}
+		return api, api.checkSelectedBroker()
 	}
 }
 
@@ -309,7 +313,7 @@ func (api controlAPI) open(method, path string, request map[string]any, timeout 
 }
 
 func (api controlAPI) unexpectedResponse(path string, resp *http.Response) error {
-	return fmt.Errorf("unexpected response to POST %s%s: %s\n%s", api.url, path, resp.Status, wrongURL)
+	return fmt.Errorf("unexpected response to %s %s%s: %s\n%s", resp.Request.Method, api.url, path, resp.Status, wrongURL)
 }
 
 func controlExitCode(status int) int {

@@ -77,3 +77,19 @@ func TestInjectReplayRemovesItsRuleAfterTimeout(t *testing.T) {
 	require.Regexp(t, "^timed out\nThe offsets were rewound.*\nstatus 3\n$", output)
 	require.True(t, isRemoved.Load())
 }
+
+func TestControlPortMustBelongToSelectedBroker(t *testing.T) {
+	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`[{"id":1,"ports":[9092]},{"id":2,"ports":[9093]}]`))
+	}))
+	defer control.Close()
+	api := controlAPI{ctx: t.Context(), url: control.URL}
+	for _, servers := range []string{"localhost", "127.0.0.1:9093", "localhost:1, localhost:9092"} {
+		t.Setenv(brokersEnvVar, servers)
+		require.NoError(t, api.checkSelectedBroker(), servers)
+	}
+	for _, servers := range []string{"localhost:9192", "192.0.2.1:9092"} {
+		t.Setenv(brokersEnvVar, servers)
+		require.Regexp(t, "^cluster "+servers+" is selected, .* port 9092, 9093.*\nSet --control-url", api.checkSelectedBroker())
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"minikafka/broker"
+	"minikafka/config"
 	"minikafka/internal/lib/loopback"
 )
 
@@ -212,6 +213,8 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 	type status struct {
 		ID    int    `json:"id"`
 		State string `json:"state"`
+		// Ports lets a client tell whether this is the cluster that it has selected. Only the list has it.
+		Ports []int32 `json:"ports,omitempty"`
 	}
 	respond := func(w http.ResponseWriter, code int, body any) {
 		w.Header().Set("Content-Type", "application/json")
@@ -222,7 +225,12 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		var all []status
 		for _, n := range c.nodes {
-			all = append(all, status{n.id, n.currentState()})
+			s := status{ID: n.id, State: n.currentState()}
+			listeners, _ := config.Listeners(n.options.Config) // Loading the config has validated them.
+			for _, l := range listeners {
+				s.Ports = append(s.Ports, l.Port)
+			}
+			all = append(all, s)
 		}
 		respond(w, http.StatusOK, all)
 	})
@@ -243,7 +251,7 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 			http.Error(w, err.Error(), code)
 		} else {
 			c.kit.RecordEvent(fmt.Sprintf("the test %s node %d", done, id))
-			respond(w, code, status{id, c.nodes[id-1].currentState()})
+			respond(w, code, status{ID: id, State: c.nodes[id-1].currentState()})
 		}
 	})
 	testAPI := c.testAPIHandler()

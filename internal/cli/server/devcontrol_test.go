@@ -133,3 +133,11 @@ func TestFixtureFailsOverWithoutWaitingForSessionOfKilledNode(t *testing.T) {
 		}
 	}))
 }
+
+func TestControlPortListsPortsOfNodes(t *testing.T) {
+	t.Parallel()
+	r := startDev(t, t.TempDir())
+	port := r.find(`Mini Kafka is listening on \S+:(\d+), `)
+	require.Equal(t, `200 [{"id":1,"state":"running","ports":[`+port+`]}]`,
+		r.call(http.MethodGet, r.controlURL()+"/nodes", ""))
+}
