@@ -80,6 +80,23 @@ func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
 		c.runLine("mirror alter dr --exclude other"))
 }
 
+func TestFailoverFromRunningSourceKeepsUncopiedRecords(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	source, s := newTestCLI(t, b.Addr), startBrokerAndCLI(t)
+	source.prepare("produce copied a", "produce accepted a", "produce lost a")
+	s.prepare("mirror create dr --from " + b.Addr)
+	s.awaitOutput("mirror show dr", `(?s)(.* complete\n){3}`)
+	s.prepare("mirror pause dr")
+	source.prepare("produce accepted b", "produce lost b")
+
+	// A dry run is repeated, because a loaded source may not respond in time.
+	s.awaitOutput("mirror failover dr --dry-run", "up to 2 records of accepted, lost .*promote dr.*--allow-data-loss")
+	s.prepare("mirror failover dr --topic copied", "mirror failover dr --topic accepted --allow-data-loss")
+	require.NoError(t, b.StopNode())
+	s.prepare("mirror failover dr")
+}
+
 func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
 	t.Parallel()
 	source := startBroker(t)

@@ -97,7 +97,8 @@ func failoverCommand() *cobra.Command {
 		"minikafka mirror failover dr --dry-run\nminikafka mirror failover dr")
 	cmd.Long = "Stops copying, aborts the open transactions, makes the copies writable and prints the offset at\n" +
 		"which each partition was cut. Records that were not copied remain only in the source, where\n" +
-		"minikafka mirror failback can save them. The source is neither contacted nor fenced.\n\n" +
+		"minikafka mirror failback can save them. The source is not fenced. If it is running and has such\n" +
+		"records, the command needs --allow-data-loss; minikafka mirror promote loses none.\n\n" +
 		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
 	addWaitFlag(withDryRun(withGuard(cmd, admin.DataLoss)))
@@ -107,7 +108,7 @@ func failoverCommand() *cobra.Command {
 		"continue if a topic is in its initial copy or has none; groups that write to it may then skip input")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		opts := mirror.FailoverOptions{
-			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, DryRun: s.DryRun,
+			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, ChecksSource: true, DryRun: s.DryRun,
 		}
 		result, err := a.Failover(s.ctx, args[0], opts)
 		if err != nil {

@@ -266,7 +266,7 @@ func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
 			require.Less(t, delay, testTimeout, out.String())
 		}
 	}
-	runWithKills(west, "failover", mirrorName)
+	runWithKills(west, "failover", mirrorName, "--allow-data-loss")
 	tail := numbered("tail", 1000)
 	east.produce("orders", tail...)
 	west.produce("orders", "west")

@@ -12,13 +12,12 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 )
 
-// checkExpiry returns an *admin.RefusedError if a failover would let retention empty a copy that has failed, or whose
+// expiryEffects returns a DataLoss effect if a failover would let retention empty a copy that has failed, or whose
 // mirror is long out of date. Retention is off in a copy, so its records outlast those of a lost source. The other
 // copies lose only what their sources would, which must not hold up a failover.
-func (a *Admin) checkExpiry(ctx context.Context, topics []*topic, reports leaderReports, checkpoint time.Time) error {
-	if a.Consent.DataLoss {
-		return nil
-	}
+func (a *Admin) expiryEffects(
+	ctx context.Context, topics []*topic, reports leaderReports, checkpoint time.Time,
+) admin.Effects {
 	isOutdated := !checkpoint.IsZero() && time.Since(checkpoint) > topicconfig.MaxRoutineAge
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -45,7 +44,7 @@ func (a *Admin) checkExpiry(ctx context.Context, topics []*topic, reports leader
 				t.name, humanize.Arg(t.name, "TOPIC"))...)
 		}
 	}
-	return effects.Check(a.Consent)
+	return effects
 }
 
 // hasOnlyExpiredRecords reports whether a local topic has records, and all are older than its retention.ms.

@@ -60,12 +60,14 @@ type FailoverOptions struct {
 	// AllowIncompleteTopics continues with a warning if groups may have committed input whose output is in a
 	// topic that is in its initial copy or has no copy.
 	AllowIncompleteTopics bool
-	DryRun                bool
+	// ChecksSource makes it a DataLoss effect if the source is running and has records that the copies lack.
+	ChecksSource bool
+	DryRun       bool
 
 	isRewound bool // Promote has moved the groups back to newer offsets than the stored ones.
 }
 
-// Failover makes mirror topics writable without contacting the source. It moves the groups that have read
+// Failover makes mirror topics writable without help from the source. It moves the groups that have read
 // further in the copies back to the offsets of the last checkpoint, restores that checkpoint's offsets where a
 // group has none, and aborts the open transactions. Each topic becomes writable as soon as all of its
 // partitions are ready.
@@ -96,8 +98,14 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	var stopped []*topic
 	var groupWarnings []string
 	if !opts.isRewound {
-		if err := a.checkExpiry(ctx, topics, before, state.status.CheckpointTime); err != nil {
-			return nil, err
+		if !a.Consent.DataLoss {
+			effects := a.expiryEffects(ctx, topics, before, state.status.CheckpointTime)
+			if opts.ChecksSource {
+				effects = append(effects, a.uncopiedEffects(ctx, name, def, topics, before)...)
+			}
+			if err := effects.Check(a.Consent); err != nil {
+				return nil, err
+			}
 		}
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
