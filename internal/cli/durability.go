@@ -48,7 +48,9 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
 		byValue[value] = append(byValue[value], id)
 		hasOptedOut = hasOptedOut || slices.ContainsFunc(configs.Entries,
-			func(e kmsg.DescribeConfigsResponseResourceConfig) bool { return e.Source != kmsg.ConfigSourceDefaultConfig })
+			func(e kmsg.DescribeConfigsResponseResourceConfig) bool {
+				return e.Source != kmsg.ConfigSourceDefaultConfig
+			})
 	}
 	if len(byValue) > 1 {
 		var groups []string

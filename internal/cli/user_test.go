@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"strings"
 	"io"
 	"strings"
 	"testing"
