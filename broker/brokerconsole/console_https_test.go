@@ -151,6 +151,7 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	require.Contains(t, bob(office, post, session, bobLogin), "200 ")
 	require.Contains(t, bob(office, post, "/api/v1/topics", `{"name":"t"}`), "200 ")
 
+	require.Contains(t, admin(office, http.MethodDelete, "/api/v1/users/admin", ""), "logged in as this user")
 	require.Contains(t, admin(office, http.MethodDelete, "/api/v1/users/bob", ""), "200 ")
 	require.Contains(t, bob(office, http.MethodGet, session, ""), "were changed or deleted")
 }
