@@ -65,6 +65,8 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 	s := startConsoleForBroker(t, cluster.Node(1).Addr)
 	s.createTopicOn("t", 1, 2)
 	s.createTopicOn("single", 2)
+	s.createTopic("table", 1, "cleanup.policy=compact")
+	s.produce(&kgo.Record{Topic: "table", Key: []byte("k")})
 	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
 	s.commit("g", "t", 1)
 	s.beginTransaction(s.newKafkaClient(kgo.TransactionalID("x")), "t")
@@ -86,6 +88,7 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 		"PATCH /api/v1/topics/{topic}/configs":       {"topics/t/configs", `{"configs":{"retention.ms":"30"}}`},
 		"PATCH /api/v1/brokers/{broker}/configs":     {"brokers/default/configs", `{"configs":{"log.retention.ms":"30"}}`},
 		"POST /api/v1/topics/{topic}/replication":    {"topics/t/replication", `{"replicationFactor":1}`},
+		"POST /api/v1/topics/{topic}/partitions":     {"topics/table/partitions", `{"partitions":2}`},
 		"POST /api/v1/transactions/abort":            {"transactions/abort", `{"transactionalId":"x"}`},
 		"POST /api/v1/transactions/hanging/abort":    {"transactions/hanging/abort", `{"topic":"t","startOffset":2}`},
 		"POST /api/v1/groups/{group}/reset":          {"groups/g/reset", `{"to":"newest"}`},
@@ -179,6 +182,7 @@ func TestRoutineChangesNeedNoConsent(t *testing.T) {
 		{"DELETE topics/empty", ""},
 		{"POST groups/g/reset", `{"to":"oldest"}`},
 		{"POST elections", `{}`},
+		{"POST topics/t/partitions", `{"partitions":2}`},
 		{"DELETE acls", aclBody("allow", "t")},
 	} {
 		s.mustSend(c[0]+"?ask=true", c[1])

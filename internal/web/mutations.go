@@ -32,6 +32,7 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"PATCH /api/v1/topics/{topic}/configs":       guarded(handleChangeTopicConfigs, admin.DataLoss),
 		"PATCH /api/v1/brokers/{broker}/configs":     guarded(handleChangeBrokerConfigs, admin.DataLoss),
 		"POST /api/v1/topics/{topic}/replication":    guarded(handleSetReplicationFactor, admin.DataLoss),
+		"POST /api/v1/topics/{topic}/partitions":     guarded(handleAddPartitions, admin.DataLoss),
 		"POST /api/v1/elections":                     guarded(handleElectLeaders, admin.Deletion),
 		"POST /api/v1/transactions/abort":            guarded(handleAbortTransaction, admin.Deletion),
 		"POST /api/v1/transactions/hanging/abort":    guarded(handleAbortHangingTransaction, admin.Deletion),
@@ -43,7 +44,6 @@ func (c *Console) mutationRoutes() map[string]mutation {
 
 		"POST /api/v1/topics":                        harmless(handleCreateTopic, adds),
 		"POST /api/v1/topics/{topic}/messages":       harmless(handleProduce, adds),
-		"POST /api/v1/topics/{topic}/partitions":     harmless(handleAddPartitions, adds),
 		"POST /api/v1/schemas/{subject}/versions":    harmless(handleRegisterSchema, adds),
 		"POST /api/v1/balance/control":               harmless(handleBalanceControl, moves),
 		"POST /api/v1/losses/acknowledge":            harmless(handleAcknowledgeLosses, "it keeps the removed data"),

@@ -72,6 +72,13 @@ func handleAddPartitions(ctx context.Context, c *clusterClient, r *http.Request)
 	if err != nil {
 		return nil, err
 	}
+	var effects admin.Effects
+	if int(req.Partitions) > len(t.Partitions) { // Otherwise the request fails.
+		effects = c.GrowthEffects(ctx, t.Topic)
+	}
+	if err := c.confirm(r, effects); err != nil {
+		return nil, err
+	}
 	return req, admin.MutationError(c.GrowTopic(ctx, t.Topic, int(req.Partitions)), "")
 }
 
