@@ -114,7 +114,7 @@ func declarations() map[string]declaration {
 		"mirror create":                writes("denials that the copy lacks", widerAccess),
 		"mirror delete":                writes("the cut offsets that a failback needs", deletion),
 		"mirror failback":              writes(savesFirst),
-		"mirror failover":              writes("uncopied records, and those of a failed or outdated copy", dataLoss),
+		"mirror failover":              writes("uncopied and expired records", dataLoss),
 		"mirror list":                  reads(),
 		"mirror pause":                 writes(reversible),
 		"mirror promote":               writes("it waits for every record, and refuses unsafe differences without --force"),

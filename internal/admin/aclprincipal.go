@@ -48,8 +48,8 @@ func isMisspelling(typed, name string) bool {
 	}
 	typed, name = strings.ToLower(typed), strings.ToLower(name)
 	distance := humanize.EditDistance(typed, name)
-	hasSameLetters := slices.Equal(slices.Sorted(slices.Values([]rune(typed))), slices.Sorted(slices.Values([]rune(name))))
-	return distance <= 1 || distance == 2 && hasSameLetters
+	letters := func(s string) []rune { return slices.Sorted(slices.Values([]rune(s))) }
+	return distance <= 1 || distance == 2 && slices.Equal(letters(typed), letters(name))
 }
 
 // checkDeniedUser returns ErrInvalidArgument if a denial misspells a user, and no client can have its principal.

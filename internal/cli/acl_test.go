@@ -10,7 +10,8 @@ func TestDenialOfMisspelledUserIsRefused(t *testing.T) {
 	t.Parallel()
 	s, _ := startWithACLs(t)
 	for _, typo := range []string{"alicee", "Alice", "alcie", "alise"} {
-		require.Regexp(t, `(?s)denies nothing; did you mean alice\?.*status 2`, s.runLine("acl deny "+typo+" read --topic pay"))
+		require.Regexp(t, `(?s)denies nothing; did you mean alice\?.*status 2`,
+			s.runLine("acl deny "+typo+" read --topic pay"))
 	}
 	require.NotContains(t, s.runLine("acl list"), "deny")
 	for _, user := range []string{"alice", "alice2", "bob", "CN=alice"} {

@@ -173,7 +173,8 @@ func TestBackupDeleteKeepsLastBackupOfDeletedTopic(t *testing.T) {
 	t.Parallel()
 	s, url := startBrokerAndCLI(t), " --url "+t.TempDir()
 	s.prepare("produce gone a", "produce again a", "produce kept a", "topic create empty",
-		"backup create"+url, "backup create"+url, "topic delete gone again empty", "produce again b", "backup create"+url)
+		"backup create"+url, "backup create"+url, "topic delete gone again empty", "produce again b",
+		"backup create"+url)
 
 	const loss = `^this deletes backup 000002-.*since: again, gone; this requires --allow-data-loss\n`
 	require.Regexp(t, loss+".*\nstatus 1", s.runLine("backup delete 1 2"+url))

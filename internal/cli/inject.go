@@ -313,7 +313,8 @@ func (api controlAPI) open(method, path string, request map[string]any, timeout 
 }
 
 func (api controlAPI) unexpectedResponse(path string, resp *http.Response) error {
-	return fmt.Errorf("unexpected response to %s %s%s: %s\n%s", resp.Request.Method, api.url, path, resp.Status, wrongURL)
+	return fmt.Errorf("unexpected response to %s %s%s: %s\n%s",
+		resp.Request.Method, api.url, path, resp.Status, wrongURL)
 }
 
 func controlExitCode(status int) int {

@@ -90,6 +90,7 @@ func TestControlPortMustBelongToSelectedBroker(t *testing.T) {
 	}
 	for _, servers := range []string{"localhost:9192", "192.0.2.1:9092"} {
 		t.Setenv(brokersEnvVar, servers)
-		require.Regexp(t, "^cluster "+servers+" is selected, .* port 9092, 9093.*\nSet --control-url", api.checkSelectedBroker())
+		require.Regexp(t, "^cluster "+servers+" is selected, .* port 9092, 9093.*\nSet --control-url",
+			api.checkSelectedBroker())
 	}
 }

@@ -108,7 +108,8 @@ func failoverCommand() *cobra.Command {
 		"continue if a topic is in its initial copy or has none; groups that write to it may then skip input")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		opts := mirror.FailoverOptions{
-			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, ChecksSource: true, DryRun: s.DryRun,
+			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, DryRun: s.DryRun,
+			ChecksSource: true,
 		}
 		result, err := a.Failover(s.ctx, args[0], opts)
 		if err != nil {

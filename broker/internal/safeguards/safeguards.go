@@ -44,7 +44,10 @@ func Check(o Options) error {
 		previous = nil // Without a record, nothing is known to be missing.
 	}
 	current := settingsOf(o.Config)
-	err := errors.Join(checkAuthorizer(previous, current, o.Image), checkRetention(previous, current, o.Config, o.Image))
+	err := errors.Join(
+		checkAuthorizer(previous, current, o.Image),
+		checkRetention(previous, current, o.Config, o.Image),
+	)
 	if err != nil || maps.Equal(previous, current) {
 		return err
 	}
@@ -117,7 +120,8 @@ func checkRetention(previous, current settings, v *config.Values, image *metadat
 		errs = append(errs, fmt.Errorf("the previous start had %s=%s and this one does not, so the node would delete "+
 			"records of %s sooner, such as those of %s\nStart it with the same --config as before, or with "+
 			"--override %[1]s=%[2]s\nTo accept the loss, start it once with --override %[5]s",
-			missing.Name, previous[missing.Name], humanize.Count(len(topics), "topic"), slices.Min(topics), confirmation))
+			missing.Name, previous[missing.Name], humanize.Count(len(topics), "topic"), slices.Min(topics),
+			confirmation))
 	}
 	return errors.Join(errs...)
 }

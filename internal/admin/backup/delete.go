@@ -127,8 +127,8 @@ func (s *sweep) effectsOf(e *Entry) admin.Effects {
 		return admin.Effectf(admin.DataLoss, "this deletes %s, the last complete backup of its topics", what)
 	}
 	if names := s.topicsOnlyIn(e); len(names) > 0 {
-		return admin.Effectf(admin.DataLoss, "this deletes %s, the last backup of what was deleted or recreated since: %s",
-			what, listNames(names))
+		return admin.Effectf(admin.DataLoss,
+			"this deletes %s, the last backup of what was deleted or recreated since: %s", what, listNames(names))
 	}
 	return admin.Effectf(admin.Deletion, "this deletes %s", what)
 }

@@ -44,8 +44,8 @@ func (a *Admin) uncopiedEffects(
 	case !acceptsConnection(ctx, def.BootstrapServers):
 		return nil
 	case len(paused) > 0:
-		return admin.Effectf(admin.DataLoss, "the source accepts connections, and a failover leaves behind any records "+
-			"of %s from after the pause (%s)", listNames(topicNames(paused)), remedy)
+		return admin.Effectf(admin.DataLoss, "the source accepts connections, and a failover leaves behind any "+
+			"records of %s from after the pause (%s)", listNames(topicNames(paused)), remedy)
 	default:
 		ends = reports.liveSourceEnds()
 	}
