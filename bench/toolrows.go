@@ -24,6 +24,7 @@ type toolPeer struct{ name, command string }
 
 const (
 	kcatConsume     = `$KCAT -C -e -t $T`
+	kcatProduce     = `$KCAT -X partitioner=murmur2_random -P -t sink -K '|'`
 	consoleConsumer = `$MK kafka-console-consumer --bootstrap-server $B --from-beginning`
 )
 
@@ -37,7 +38,7 @@ var (
 	kcatRaw    = toolPeer{"kcat, not decoding", kcatConsume + `-avro`}
 	kcatWide   = toolPeer{"kcat", kcatConsume + `-wide`}
 	kcatLast   = toolPeer{"kcat", kcatConsume + ` -o -10`}
-	kcatWrite  = toolPeer{"kcat, not encoding", `$KCAT -X partitioner=murmur2_random -P -t sink -K '|' -l $T.keyed && echo`}
+	kcatWrite  = toolPeer{"kcat, not encoding", kcatProduce + ` -l $T.keyed && echo`}
 )
 
 // untunedRows run on every data set, and toolRows only on orders.
@@ -127,7 +128,8 @@ func sentence(words []string, seed, count int) string {
 }
 
 func orderMembers(i int) string {
-	return fmt.Sprintf(`"id":%d,"email":"user%[1]d@example.com","total":%d,"createdAt":"2026-01-01T10:00:00Z","note":"%s",`,
+	return fmt.Sprintf(
+		`"id":%d,"email":"user%[1]d@example.com","total":%d,"createdAt":"2026-01-01T10:00:00Z","note":"%s",`,
 		i, i*31%1000, sentence(englishWords, i, 30))
 }
 

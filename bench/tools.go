@@ -150,7 +150,8 @@ func (b *toolBench) loadOrders(sets ...dataSet) error {
 		b.prepare(dataSet{}, `for _ in {1..100}; do $MK topic create sink -p 12 && break; sleep 0.1; done &&
 			$MK schema register avro order.avsc && $MK schema register protobuf order.proto`))
 	for i := 0; err == nil && i < len(sets); i++ {
-		err = cmp.Or(b.load(sets[i]), b.prepare(sets[i], `$MK topic create $T-avro -p 12 && $MK topic create $T-wide -p 200 &&
+		err = cmp.Or(b.load(sets[i]), b.prepare(sets[i], `$MK topic create $T-avro -p 12 &&
+			$MK topic create $T-wide -p 200 &&
 			$MK produce $T-avro -K '|' --schema avro <$T.keyed && $KCAT -P -t $T-wide -K '|' -l $T.keyed`))
 	}
 	return err
@@ -228,7 +229,7 @@ func (b *toolBench) compare(row toolRow, c toolColumn) (ours, peer toolCost, err
 		}
 	}
 	if strings.Contains(row.peer.command, "sink") {
-		err = b.prepare(c.data, `$MK topic delete sink --allow-data-loss && $MK topic create sink -p 12`)
+		err = b.prepare(c.data, `$MK topic delete sink && $MK topic create sink -p 12`)
 	}
 	return toolCost{median(walls[0]), median(cpus[0])}, toolCost{median(walls[1]), median(cpus[1])}, err
 }
