@@ -9,6 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// FetchMaxBytes is the usual size limit of one Fetch request. As in Kafka, the first batch is returned in full even if
+// it is larger.
+const FetchMaxBytes = 1 << 20
+
 // Cluster runs administrative operations with the permissions of one Kafka client. It is safe for
 // concurrent use. A caller that shows results must also show Gaps.
 type Cluster struct {

@@ -80,7 +80,9 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 
 // newValueConsumer returns a command that is ready to print the values of topics to out.
 func newValueConsumer(t *testing.T, client *kgo.Client, out io.Writer, topics ...string) *consumeCmd {
-	c := &consumeCmd{from: "oldest", until: "newest", names: topics, remaining: -1, output: "value", readCommitted: true}
+	c := &consumeCmd{
+		from: "oldest", until: "newest", names: topics, remaining: -1, output: "value", readCommitted: true,
+	}
 	c.session = &session{
 		Cluster: admin.NewCluster(client), client: client, ctx: t.Context(),
 		out: bufio.NewWriter(out), stderr: io.Discard,
@@ -196,7 +198,8 @@ func TestConsumeSelectsWhatNaiveScanDoes(t *testing.T) {
 			records := make([]*kgo.Record, 1+rng.IntN(12))
 			for j := range records {
 				records[j] = &kgo.Record{
-					Topic: "orders", Partition: rng.Int32N(partitions), Timestamp: time.UnixMilli(1 + rng.Int64N(maxMillis)),
+					Topic: "orders", Partition: rng.Int32N(partitions),
+					Timestamp: time.UnixMilli(1 + rng.Int64N(maxMillis)),
 				}
 			}
 			commits := rng.IntN(3) > 0

@@ -48,14 +48,15 @@ func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testi
 	const records, valueBytes = 40, 1 << 20
 	b := startBroker(t, "share.coordinator.state.topic.num.partitions=1")
 	b.CreateTopic("large", 1)
-	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(2*valueBytes))
+	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()),
+		kgo.ProducerBatchMaxBytes(2*valueBytes))
 	produce := func() {
 		record := &kgo.Record{Topic: "large", Value: make([]byte, valueBytes)}
 		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	}
 	produce()
-	require.Len(t, newTestCLI(t, b.Addr).run("", "consume", "large", "--share-group", "g", "--from-beginning", "-n", "1",
-		"-f", "%o"), 1)
+	require.Len(t, newTestCLI(t, b.Addr).run("", "consume", "large", "--share-group", "g", "--from-beginning",
+		"-n", "1", "-f", "%o"), 1)
 	produce()
 	member := b.NewClient(append(kclient.LimitDecompression(), kgo.ShareGroup("g"), kgo.ConsumeTopics("large"))...)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -80,7 +81,8 @@ func TestShareMemberPrintsEachRecordOfResponseThatExpandsTooMuch(t *testing.T) {
 	const records, valueBytes = 5, 8 << 20
 	b := startBroker(t, "share.coordinator.state.topic.num.partitions=1")
 	b.CreateTopic("large", 1)
-	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(2*valueBytes))
+	producer := b.NewClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()),
+		kgo.ProducerBatchMaxBytes(2*valueBytes))
 	for range records {
 		record := &kgo.Record{Topic: "large", Value: make([]byte, valueBytes)}
 		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())

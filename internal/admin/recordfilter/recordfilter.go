@@ -132,7 +132,8 @@ func keyCondition(key string) condition {
 	var compact bytes.Buffer // Decoded keys have no white space.
 	isJSON := json.Compact(&compact, []byte(key)) == nil
 	return func(r *admin.Record) (bool, error) {
-		matchesDecoded := jsonText(r.DecodedKey.JSON) == key || isJSON && bytes.Equal(r.DecodedKey.JSON, compact.Bytes())
+		matchesDecoded := jsonText(r.DecodedKey.JSON) == key ||
+			isJSON && bytes.Equal(r.DecodedKey.JSON, compact.Bytes())
 		return string(r.Key) == key || matchesDecoded, r.DecodedKey.Err
 	}
 }

@@ -56,7 +56,8 @@ func TestMissingFieldNamesPathThatNoRecordHad(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, f.MissingField(), "no record was tested")
 	for _, step := range []struct{ value, want string }{
-		{`{}`, "total"}, {`{"total":0}`, ""}, {`{"total":2}`, "items[*].sku"}, {`{"total":2,"items":[{"sku":"B"}]}`, ""},
+		{`{}`, "total"}, {`{"total":0}`, ""}, {`{"total":2}`, "items[*].sku"},
+		{`{"total":2,"items":[{"sku":"B"}]}`, ""},
 	} {
 		_, _ = f.Match(recordWithValue(step.value), nil, nil)
 		require.Equal(t, step.want, f.MissingField(), step.value)

@@ -25,7 +25,8 @@ func TestConsoleConsumersLimitDecompressionAndSkipNothing(t *testing.T) {
 	offsets := s.mustRun(ConsoleConsumer(), "", consume+"print.offset=true --from-beginning")
 	require.Equal(t, "0\n1\n2\n3\n4\n", strings.ReplaceAll(offsets, "Offset:", ""))
 
-	s.mustRun(ShareGroups(), "", "$B --reset-offsets --group console-share-consumer --topic large --to-earliest --execute")
+	s.mustRun(ShareGroups(), "",
+		"$B --reset-offsets --group console-share-consumer --topic large --to-earliest --execute")
 	require.Equal(t, strings.Repeat("Delivery:1\n", 4)+"Delivery:2\n",
 		s.mustRun(ConsoleShareConsumer(), "", consume+"print.delivery=true"), "the last batch is released")
 }
