@@ -180,5 +180,9 @@ func TestBackupDeleteKeepsLastBackupOfDeletedTopic(t *testing.T) {
 	require.Regexp(t, loss+".*\nstatus 1", s.runLine("backup delete 1 2"+url))
 	s.prepare("backup delete 1" + url)
 	require.Regexp(t, "(?m)"+loss, s.runLine("backup delete 2 --dry-run"+url))
+
+	// A restored topic has another ID, but the same records.
+	s.prepare("backup restore 2 --topic gone"+url, "backup create"+url)
+	require.Contains(t, s.runLine("backup delete 2"+url), "since: again;")
 	s.prepare("backup delete 2 --allow-data-loss" + url)
 }

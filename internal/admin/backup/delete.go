@@ -14,7 +14,6 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/objstore"
-	"minikafka/internal/spec/mirrorspec"
 )
 
 // Backups share packs, and any number of processes create and delete backups without a lock. The protocol needs
@@ -58,7 +57,7 @@ type Deletion struct {
 	Bytes   int64 `json:"bytes"`
 	// Remaining is the number of backups without gaps afterwards.
 	Remaining int `json:"remaining"`
-	// Effects names the backups. Deleting the last one of its records is data loss.
+	// Effects names the backups. Deleting the last one of its records is data loss. Only a dry run has all effects.
 	Effects admin.Effects `json:"-"`
 }
 
@@ -91,7 +90,8 @@ func (r *Repository) Delete(ctx context.Context, names []string, opts DeleteOpti
 type sweep struct {
 	doomed, kept catalog
 	packs        []objstore.Object
-	// topics holds the topics of each backup whose index was read.
+	// topics holds the topics of each backup whose index was read. Only a dry run has them, because they need
+	// the extents in memory.
 	topics map[ID][]storedTopic
 }
 
@@ -133,37 +133,12 @@ func (s *sweep) effectsOf(e *Entry) admin.Effects {
 	return admin.Effectf(admin.Deletion, "this deletes %s", what)
 }
 
-// topicsOnlyIn returns the topics with records in e that no other backup takes over. A topic that was created again
-// under its name is another topic.
-func (s *sweep) topicsOnlyIn(e *Entry) []string {
-	only := map[string]mirrorspec.TopicID{}
-	for _, t := range s.topics[e.ID] {
-		if t.hasRecords {
-			only[t.name] = t.id
-		}
-	}
-	for _, other := range slices.Concat(s.kept, s.doomed) {
-		isNewer := compareIDs(other.ID, e.ID) > 0
-		// A newer backup that is deleted too reports the topic itself.
-		takesOver := isNewer || s.kept.find(other.ID) != nil
-		if len(only) == 0 || !takesOver || !other.isRestorable() || other.ClusterID != e.ClusterID {
-			continue
-		}
-		for _, t := range s.topics[other.ID] {
-			if only[t.name] == t.id && (isNewer || t.hasRecords) {
-				delete(only, t.name)
-			}
-		}
-	}
-	return slices.Collect(maps.Keys(only))
-}
-
 func (r *Repository) deleteEntries(ctx context.Context, targets catalog, dryRun bool) (*Deletion, error) {
 	isTarget := map[ID]bool{}
 	for _, e := range targets {
 		isTarget[e.ID] = true
 	}
-	s, err := r.planSweep(ctx, isTarget)
+	s, err := r.planSweep(ctx, isTarget, dryRun)
 	if err != nil {
 		return nil, fmt.Errorf("nothing was deleted: %w", err)
 	} else if dryRun {
@@ -195,7 +170,7 @@ func (r *Repository) confirmSweep(ctx context.Context, s *sweep, isTarget map[ID
 	}
 	isDoomed := func(e *Entry) bool { return isTarget[e.ID] || e.State == Deleting }
 	if !c.filter(func(e *Entry) bool { return !isDoomed(e) }).hasSameStates(s.kept) {
-		return r.planSweep(ctx, isTarget)
+		return r.planSweep(ctx, isTarget, false)
 	}
 	s.doomed = c.filter(func(e *Entry) bool { return isDoomed(e) && s.doomed.find(e.ID) != nil })
 	return s, nil
@@ -223,9 +198,9 @@ func (r *Repository) markDeleted(ctx context.Context, e *Entry) error {
 }
 
 // planSweep returns what can be removed if the targets and the marked backups are deleted.
-func (r *Repository) planSweep(ctx context.Context, isTarget map[ID]bool) (s *sweep, err error) {
+func (r *Repository) planSweep(ctx context.Context, isTarget map[ID]bool, withTopics bool) (s *sweep, err error) {
 	for range maxSweepAttempts {
-		s, err = r.tryPlanSweep(ctx, isTarget)
+		s, err = r.tryPlanSweep(ctx, isTarget, withTopics)
 		if !errors.Is(err, errCatalogChanged) {
 			break
 		}
@@ -233,7 +208,7 @@ func (r *Repository) planSweep(ctx context.Context, isTarget map[ID]bool) (s *sw
 	return s, err
 }
 
-func (r *Repository) tryPlanSweep(ctx context.Context, isTarget map[ID]bool) (*sweep, error) {
+func (r *Repository) tryPlanSweep(ctx context.Context, isTarget map[ID]bool, withTopics bool) (*sweep, error) {
 	packs, err := r.listPacks(ctx, dataDir)
 	if err != nil {
 		return nil, err
@@ -242,7 +217,10 @@ func (r *Repository) tryPlanSweep(ctx context.Context, isTarget map[ID]bool) (*s
 	if err != nil {
 		return nil, err
 	}
-	s := &sweep{topics: map[ID][]storedTopic{}}
+	s := new(sweep)
+	if withTopics {
+		s.topics = map[ID][]storedTopic{}
+	}
 	refs := references{
 		packs: map[packName]bool{}, owners: map[ID]bool{}, released: maps.Clone(isTarget), topics: s.topics,
 	}
@@ -285,20 +263,11 @@ type references struct {
 	topics      map[ID][]storedTopic // See sweep.topics.
 }
 
-// storedTopic is the part of a backup's topic that a deletion needs.
-type storedTopic struct {
-	name       string
-	id         mirrorspec.TopicID
-	hasRecords bool
-}
-
-func storedTopics(x *index) []storedTopic {
-	list := make([]storedTopic, len(x.Topics))
-	for i, t := range x.Topics {
-		hasRecords := slices.ContainsFunc(t.Partitions, func(p partition) bool { return p.End > p.Start })
-		list[i] = storedTopic{t.Name, t.ID, hasRecords}
+// addTopics records the topics of a backup, if they were asked for.
+func (refs *references) addTopics(id ID, x *index) {
+	if refs.topics != nil {
+		refs.topics[id] = storedTopics(x)
 	}
-	return list
 }
 
 func (refs *references) isGarbage(name packName) bool {
@@ -319,14 +288,14 @@ func referenceDocument(e *Entry) string {
 
 func (r *Repository) readNeeded(ctx context.Context, e *Entry, refs *references) error {
 	name := referenceDocument(e)
-	x, err := r.readDocument(ctx, e.ID, name, false)
+	x, err := r.readDocument(ctx, e.ID, name, refs.topics != nil)
 	if errors.Is(err, ErrDamaged) {
 		return fmt.Errorf("the objects that backup %s needs are unknown: %w; repair it or delete it too", e.ID, err)
 	} else if err != nil {
 		return err
 	}
 	e.Summary = x.Summary
-	refs.topics[e.ID] = storedTopics(x)
+	refs.addTopics(e.ID, x)
 	for name := range x.Packs {
 		refs.packs[name] = true
 	}
@@ -343,7 +312,7 @@ func (r *Repository) readReleased(ctx context.Context, e *Entry, refs *reference
 	if !e.has(summaryObject) && !e.has(indexObject) && !e.has(runningObject) {
 		return nil // An earlier deletion has removed its packs.
 	}
-	x, err := r.readDocument(ctx, e.ID, referenceDocument(e), false)
+	x, err := r.readDocument(ctx, e.ID, referenceDocument(e), refs.topics != nil)
 	if isUnreadable(err) {
 		refs.releasesAll = true
 		return nil
@@ -351,7 +320,7 @@ func (r *Repository) readReleased(ctx context.Context, e *Entry, refs *reference
 		return err
 	}
 	e.Summary = x.Summary
-	refs.topics[e.ID] = storedTopics(x)
+	refs.addTopics(e.ID, x)
 	for _, owner := range x.Uses {
 		refs.released[owner] = true
 	}
