@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"minikafka/internal/lib/textfile"
 )
 
 // maxFileBytes is the size limit for a file that a provider reads.
@@ -47,7 +49,7 @@ func (p directoryProvider) Load(_ context.Context, path string) (Lookup, error) 
 		if path == "" || key != filepath.Base(key) {
 			return "", errors.New("invalid directory reference; use ${ALIAS:DIRECTORY:FILENAME}")
 		}
-		data, err := p.readFile(filepath.Join(path, key))
+		data, err := p.readText(filepath.Join(path, key))
 		return string(data), err
 	}, nil
 }
@@ -91,8 +93,16 @@ func (a allowedPaths) Document(_ context.Context, path string) ([]byte, error) {
 	return rejectEmpty(a.readFile(path))
 }
 
-// readFile reads a regular file at any path.
-func readFile(path string) ([]byte, error) { return allowedPaths(nil).readFile(path) }
+// readFile reads the text of a regular file at any path.
+func readFile(path string) ([]byte, error) { return allowedPaths(nil).readText(path) }
+
+func (a allowedPaths) readText(path string) ([]byte, error) {
+	data, err := a.readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return textfile.Decode(path, data)
+}
 
 // readFile reads a regular file. It resolves ".." and symlinks before it checks the allowed paths.
 func (a allowedPaths) readFile(path string) ([]byte, error) {
@@ -118,8 +128,8 @@ func (a allowedPaths) readTarget(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !info.Mode().IsRegular() || info.Size() > maxFileBytes {
-		return nil, fmt.Errorf("%s must be a regular file of at most %d bytes", path, maxFileBytes)
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s must be a regular file", path)
 	}
-	return os.ReadFile(target)
+	return textfile.ReadBytes(target, maxFileBytes)
 }

@@ -134,14 +134,45 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 	if err != nil {
 		return nil, "", usageError("failed to read --command-config: %v", err)
 	}
+	if alias, ok := fromFile["metadata.broker.list"]; ok { // librdkafka's name.
+		fromFile["bootstrap.servers"] = cmp.Or(fromFile["bootstrap.servers"], alias)
+	}
 	if o.registry != "" {
 		overrides[schema.URLProperty] = o.registry
 	}
 	for _, layer := range []properties.Properties{fromFile, o.registryEnvironment(), overrides} {
 		mergeProperties(props, layer)
 	}
-	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, props["bootstrap.servers"], defaultBroker))
+	brokers = cmp.Or(brokers, strings.TrimSpace(props["bootstrap.servers"]))
+	if brokers == "" && file+profile != "" {
+		if reason := explainMissingBroker(props); reason != "" {
+			return nil, "", usageError("%s names no broker: %s; set bootstrap.servers=HOST:PORT in it, "+
+				"or use --bootstrap-server", cmp.Or(file, "profile "+profile), reason)
+		}
+	}
+	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, defaultBroker))
 	return props, profile, nil
+}
+
+// explainMissingBroker returns why a file without a broker may be meant for another cluster than the default one.
+// It returns "" if the file has only settings that cannot name a broker, such as credentials.
+func explainMissingBroker(props properties.Properties) string {
+	if len(props) == 0 {
+		return "it has no properties"
+	}
+	if _, ok := props["bootstrap.servers"]; ok {
+		return "bootstrap.servers is empty"
+	}
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		_, known := lookupProperty(name)
+		family, _, _ := strings.Cut(name, ".")
+		isHarmless := slices.Contains([]string{"ssl", "sasl", "config"}, family) || strings.HasSuffix(name, ".ms")
+		if !known && !isHarmless {
+			// The message omits the name, because in a file of another kind it may be a password.
+			return "it has unknown properties, and none is bootstrap.servers"
+		}
+	}
+	return ""
 }
 
 // applySASLCredentials converts sasl.username and sasl.password to sasl.jaas.config.

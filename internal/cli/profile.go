@@ -20,6 +20,7 @@ import (
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 const (
@@ -53,7 +54,7 @@ func currentProfile() string { return cmp.Or(os.Getenv(profileEnvVar), savedProf
 // savedProfile returns the profile that "profile use" selected, or "".
 func savedProfile() string {
 	path, _ := profilePath(currentProfileFile) // Without a directory, no profile is selected.
-	name, _ := os.ReadFile(path)
+	name, _ := textfile.ReadFile(path, textfile.MaxConfigBytes)
 	return strings.TrimSpace(string(name))
 }
 

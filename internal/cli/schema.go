@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +15,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 func schemaCommand() *cobra.Command {
@@ -210,21 +209,15 @@ func (d *schemaFileFlags) register(f *pflag.FlagSet) {
 
 // read returns the schema of subject in file, which is "-" for standard input.
 func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, file string) (*schema.Definition, error) {
-	in := s.in
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, usageError("failed to read the schema: %w", err)
-		}
-		defer func() { _ = f.Close() }()
-		in = f
+	var text []byte
+	var err error
+	if file == "-" {
+		text, err = textfile.Read("standard input", s.in, schema.MaxTextBytes)
+	} else {
+		text, err = textfile.ReadFile(file, schema.MaxTextBytes)
 	}
-	text, err := io.ReadAll(io.LimitReader(in, schema.MaxTextBytes+1))
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, usageError("failed to read the schema: %w", err)
-	case len(text) > schema.MaxTextBytes:
-		return nil, fmt.Errorf("schema %s exceeds %s", file, humanize.Bytes(schema.MaxTextBytes))
 	}
 	def := &schema.Definition{Text: string(text)}
 	def.Type, err = schema.ParseType(d.typeName, file, def.Text)

@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 // importProgressInterval is the minimum time between the progress lines of an import.
@@ -103,7 +104,7 @@ func (c *schemaImportCmd) plan(
 			return nil, usageError("failed to read --from-file: %w", err)
 		}
 		defer func() { _ = file.Close() }()
-		return schema.PlanRecoveryFromRecords(ctx, file, to, progress)
+		return schema.PlanRecoveryFromRecords(ctx, textfile.NewReader(c.fromFile, file), to, progress)
 	}
 	source, err := c.source()
 	switch {

@@ -8,6 +8,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 // A registry accepts any name as a new subject, so a command for a mistaken one would succeed and have no effect on the
@@ -27,7 +28,7 @@ func (s *session) rejectFileAsSubject(registry *schema.Client, subject string, d
 	if !isFile || !s.isNewSubject(registry, subject) {
 		return nil
 	}
-	if text, err := os.ReadFile(subject); err == nil && string(text) == def.Text {
+	if text, err := textfile.ReadFile(subject, schema.MaxTextBytes); err == nil && string(text) == def.Text {
 		return nil
 	}
 	return usageError("%s is a file, but the first argument must be a subject, such as orders-value; to compare two "+

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 func userCommand() *cobra.Command {
@@ -85,15 +85,18 @@ func userCreateCommand() *cobra.Command {
 }
 
 // readPassword returns the first line of the input. The time until it arrives does not count toward the timeout.
-func (s *session) readPassword(user string) (password string, err error) {
+func (s *session) readPassword(user string) (string, error) {
 	if isTerminal(s.in) {
 		printQuestion(s.in, s.stderr, "Password for "+humanize.Name(user)+" (input is not hidden):\n")
 	}
-	s.withoutTimeouts(func() { password, err = bufio.NewReader(s.in).ReadString('\n') })
-	if err != nil && !errors.Is(err, io.EOF) {
-		return "", err
+	lines := bufio.NewScanner(textfile.NewReader("the password on standard input", s.in))
+	s.withoutTimeouts(func() { lines.Scan() })
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return "", textfile.TooLarge("the password", bufio.MaxScanTokenSize)
+	} else if lines.Err() != nil {
+		return "", lines.Err()
 	}
-	password = strings.TrimRight(password, "\r\n")
+	password := lines.Text()
 	if password == "" {
 		return "", usageError("user create %s: expected a password on standard input", user)
 	}

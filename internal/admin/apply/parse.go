@@ -321,7 +321,7 @@ func (p *parser) parseTopic(name, n *yaml.Node) {
 	r := resource{kind: Topics, name: name.Value}
 	normalized := strings.ReplaceAll(r.name, ".", "_")
 	switch other := p.topicNames[normalized]; {
-	case !isValidTopicName(r.name):
+	case !topics.IsValidName(r.name):
 		p.errorf(name, "invalid topic name %q: use up to 249 ASCII letters, digits, '.', '_' and '-'", r.name)
 	case topics.IsReserved(r.name):
 		p.errorf(name, "%s is internal; internal topics and topics that start with __ cannot be managed", r)
@@ -342,11 +342,6 @@ func (p *parser) parseTopic(name, n *yaml.Node) {
 			p.errorf(key, "unknown field %q in %s; expected partitions, replicationFactor or config", key.Value, r)
 		}
 	})
-}
-
-func isValidTopicName(name string) bool {
-	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	return len(name) <= 249 && name != "." && name != ".." && strings.Trim(name, legal) == ""
 }
 
 func (p *parser) parseConfigs(r resource, spec *resourceSpec, n *yaml.Node) {

@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,10 +15,14 @@ import (
 	"sync"
 
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 )
 
-// maxSourceBytes is the size limit of a file or of standard input.
-const maxSourceBytes = 16 << 20
+// The limits of a file or of standard input.
+const (
+	maxSourceBytes      = 16 << 20
+	maxSourceSeparators = 2_000_000
+)
 
 // stdinName is the name of standard input in positions.
 const stdinName = "<stdin>"
@@ -61,6 +67,7 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 		}
 		for _, name := range names {
 			data, err := s.read(ctx, name)
+			err = cmp.Or(err, checkSeparatorCount(data))
 			if name == "-" {
 				name = stdinName
 			}
@@ -130,7 +137,7 @@ func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
 		}
 		return s.readStdin()
 	case s.Providers.IsSource(name):
-		return s.Providers.Document(ctx, name)
+		return s.readDocument(ctx, name)
 	}
 	file, err := os.Open(name)
 	// A single letter is a Windows drive.
@@ -158,7 +165,7 @@ func (s *Sources) readSchema(ctx context.Context, source, file string) ([]byte, 
 				strings.Join(extensions, ", "))
 		}
 		alias, document, _ := strings.Cut(source, ":")
-		return s.Providers.Document(ctx, alias+":"+path.Join(path.Dir(document), file))
+		return s.readDocument(ctx, alias+":"+path.Join(path.Dir(document), file))
 	}
 	// A pipe, as in -f <(curl URL), is like standard input. So is /dev/stdin, even if a file is redirected to it.
 	info, err := os.Stat(source)
@@ -184,10 +191,33 @@ func (s *Sources) readSchema(ctx context.Context, source, file string) ([]byte, 
 	return readLimited(f)
 }
 
-func readLimited(r io.Reader) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxSourceBytes+1))
-	if len(data) > maxSourceBytes {
-		return nil, fmt.Errorf("source exceeds %d MiB; split it into several files", maxSourceBytes>>20)
+func (s *Sources) readDocument(ctx context.Context, name string) ([]byte, error) {
+	data, err := s.Providers.Document(ctx, name)
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	return textfile.Decode("", data)
+}
+
+// readLimited returns the text of r. The caller's message names the source.
+func readLimited(r io.Reader) ([]byte, error) {
+	text, err := textfile.Read("", r, maxSourceBytes)
+	if errors.Is(err, textfile.ErrTooLarge) {
+		return nil, fmt.Errorf("%w; split it into several files", textfile.TooLarge("source", maxSourceBytes))
+	}
+	return text, err
+}
+
+// checkSeparatorCount rejects a source that has too many values. The YAML library builds a tree of 200 bytes per
+// value before the parser can count them, so this counts the characters that every value needs.
+func checkSeparatorCount(text []byte) error {
+	count := 0
+	for _, separator := range []string{",", ":", "[", "{", "?", "- ", "-\t", "-\r", "-\n"} {
+		count += bytes.Count(text, []byte(separator))
+	}
+	if count > maxSourceSeparators {
+		return fmt.Errorf("source has more than %d separators, such as commas and colons; split it into several files",
+			maxSourceSeparators)
+	}
+	return nil
 }

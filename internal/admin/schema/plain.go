@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -16,6 +14,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/spec/registryspec"
 )
 
@@ -122,15 +121,7 @@ func ReadPlainCodec(file, message string) (*PlainCodec, error) {
 }
 
 func readProtoFile(name string) (string, error) {
-	file, err := os.Open(name)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }()
-	text, err := io.ReadAll(io.LimitReader(file, MaxTextBytes+1))
-	if len(text) > MaxTextBytes {
-		return "", fmt.Errorf("%s is larger than %d MiB", name, MaxTextBytes>>20)
-	}
+	text, err := textfile.ReadFile(name, MaxTextBytes)
 	return string(text), err
 }
 

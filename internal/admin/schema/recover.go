@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/lib/textfile"
 )
 
 // RecoveredSuffix is appended to a subject that receives recovered schemas in place of one whose versions differ
@@ -28,19 +30,28 @@ func PlanRecovery(ctx context.Context, from, to *Client, progress Progress) (*Im
 	return planRecovery(ctx, source, to, progress)
 }
 
+// maxRecordBytes limits a record of PlanRecoveryFromRecords, in which a schema is escaped twice.
+const maxRecordBytes = 16 << 20
+
 // PlanRecoveryFromRecords is like PlanRecovery for records of the topic _schemas, in the format of
 // admin.Record.WriteJSON. They may refer to versions that only the destination has.
 func PlanRecoveryFromRecords(ctx context.Context, records io.Reader, to *Client, progress Progress) (*Import, error) {
 	source := newInventory()
-	decoder := json.NewDecoder(records)
+	input := &io.LimitedReader{R: records}
+	decoder := json.NewDecoder(input)
 	for n := 1; ; n++ {
-		if err := source.addRecord(decoder); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
+		input.N = maxRecordBytes
+		switch err := source.addRecord(decoder); {
+		case err == nil:
+		case input.N == 0:
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "%v",
+				textfile.TooLarge(fmt.Sprint("record ", n), maxRecordBytes))
+		case errors.Is(err, io.EOF):
+			return planRecovery(ctx, source, to, progress)
+		default:
 			return nil, admin.Errorf(admin.ErrInvalidArgument, "record %d is not one of a schema registry: %v", n, err)
 		}
 	}
-	return planRecovery(ctx, source, to, progress)
 }
 
 // addRecord applies the next record if it sets or permanently deletes a version.

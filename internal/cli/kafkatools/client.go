@@ -59,7 +59,13 @@ type toolAction func(*commandLine, *adminClient) error
 
 // runAction connects and runs the action whose flag is set. It passes the action's error to
 // report, unless that is a usage error.
-func (l *commandLine) runAction(actions map[string]toolAction, report func(error) error) error {
+func (l *commandLine) runAction(actions map[string]toolAction, report func(error) error) (err error) {
+	if l.hasFlag("from-file") { // An invalid file must fail the command before it changes any group.
+		l.imported, err = l.importOffsets()
+		if err != nil {
+			return err
+		}
+	}
 	return withAdminClient(func(l *commandLine, a *adminClient) (err error) {
 		for name, action := range actions {
 			if l.hasFlag(name) {

@@ -31,12 +31,14 @@ type commandLine struct {
 	in     io.Reader
 	out    *bufio.Writer
 	errOut io.Writer
+
+	imported groupOffsets // The content of --from-file.
 }
 
 func newCommandLine(cmd *cobra.Command, args []string) *commandLine {
 	l := &commandLine{
-		cmd.Context(), cmd.Flags(), args, cmd.InOrStdin(),
-		bufio.NewWriterSize(cmd.OutOrStdout(), outputBufferBytes), cmd.ErrOrStderr(),
+		ctx: cmd.Context(), flags: cmd.Flags(), args: args, in: cmd.InOrStdin(),
+		out: bufio.NewWriterSize(cmd.OutOrStdout(), outputBufferBytes), errOut: cmd.ErrOrStderr(),
 	}
 	if l.ctx == nil {
 		l.ctx = context.Background()

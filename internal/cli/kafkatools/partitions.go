@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,34 +16,6 @@ import (
 
 	"minikafka/internal/lib/humanize"
 )
-
-// partitionFile is the JSON input of kafka-delete-records and kafka-leader-election.
-type partitionFile struct {
-	Version    *int `json:"version"`
-	Partitions []struct {
-		Topic     string `json:"topic"`
-		Partition int32  `json:"partition"`
-		Offset    int64  `json:"offset"`
-	} `json:"partitions"`
-}
-
-func readPartitionFile(file string) (partitionFile, error) {
-	var list partitionFile
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return list, err
-	}
-	if err := json.Unmarshal(text, &list); err != nil {
-		return list, fmt.Errorf("The input string is not a valid JSON\n%s: %w", file, err)
-	}
-	if list.Partitions == nil {
-		return list, fmt.Errorf("Missing partitions field\n%s must have the form {\"partitions\":[{\"topic\":\"t\",\"partition\":0}],\"version\":1}", file)
-	}
-	if list.Version != nil && *list.Version != 1 {
-		return list, fmt.Errorf("Not supported version field value %d", *list.Version)
-	}
-	return list, nil
-}
 
 // DeleteRecords returns the kafka-delete-records command.
 func DeleteRecords() *cobra.Command {
@@ -58,18 +29,17 @@ func DeleteRecords() *cobra.Command {
 }
 
 func deleteRecords(l *commandLine, a *adminClient) error {
-	list, err := readPartitionFile(l.stringFlag("offset-json-file"))
+	entries, err := readJSONList[partitionEntry](l, l.stringFlag("offset-json-file"), "partitions",
+		"topic", "partition", "offset")
 	if err != nil {
 		return err
 	}
+	if p, found := findDuplicate(entries); found {
+		return fmt.Errorf("Offset json file contains duplicate topic partitions: %s", p)
+	}
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 30000
-	var seen []topicPartition
-	for _, p := range list.Partitions {
-		if tp := (topicPartition{p.Topic, p.Partition}); slices.Contains(seen, tp) {
-			return fmt.Errorf("Offset json file contains duplicate topic partitions: %s", tp)
-		}
-		seen = append(seen, topicPartition{p.Topic, p.Partition})
+	for _, p := range entries {
 		rp := kmsg.NewDeleteRecordsRequestTopicPartition()
 		rp.Partition, rp.Offset = p.Partition, p.Offset
 		rt := kmsg.NewDeleteRecordsRequestTopic()
@@ -156,11 +126,16 @@ func electLeaders(l *commandLine) error {
 		add(l.stringFlag("topic"), int32(l.intFlag("partition")))
 	}
 	if l.hasFlag("path-to-json-file") {
-		list, err := readPartitionFile(l.stringFlag("path-to-json-file"))
+		entries, err := readJSONList[partitionEntry](l, l.stringFlag("path-to-json-file"), "partitions",
+			"topic", "partition")
 		if err != nil {
 			return err
 		}
-		for _, p := range list.Partitions {
+		if p, found := findDuplicate(entries); found {
+			return fmt.Errorf("Replica election data contains duplicate partitions: [%s]", p)
+		}
+		req.Topics = []kmsg.ElectLeadersRequestTopic{} // Nil would select all partitions if the file has none.
+		for _, p := range entries {
 			add(p.Topic, p.Partition)
 		}
 	}

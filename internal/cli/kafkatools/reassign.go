@@ -217,7 +217,7 @@ func pluralSuffix(n int) string {
 }
 
 func executeReassignment(l *commandLine, a *adminClient) error {
-	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
+	plan, err := l.readReassignment()
 	if err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (a *adminClient) alterReassignments(
 }
 
 func verifyReassignment(l *commandLine, a *adminClient) error {
-	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
+	plan, err := l.readReassignment()
 	if err != nil {
 		return err
 	}
@@ -333,7 +333,7 @@ func verifyReassignment(l *commandLine, a *adminClient) error {
 }
 
 func cancelReassignment(l *commandLine, a *adminClient) error {
-	plan, err := readReassignment(l.stringFlag("reassignment-json-file"))
+	plan, err := l.readReassignment()
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,28 +52,13 @@ func sortedReplicas(replicas map[partitionReplica]string) []partitionReplica {
 	})
 }
 
-// readVersionedJSON decodes a JSON file and requires its version field, which defaults to 1, to be
-// 1. version must point into the destination struct.
-func readVersionedJSON(file string, into any, version *int) error {
-	text, err := os.ReadFile(file)
+func (l *commandLine) readReassignment() (*reassignmentPlan, error) {
+	entries, err := readJSONList[partitionAssignment](l, l.stringFlag("reassignment-json-file"), "partitions",
+		"topic", "partition", "replicas")
 	if err != nil {
-		return err
+		return nil, reassignErrorf("%w", err)
 	}
-	*version = 1
-	if err := json.Unmarshal(text, into); err != nil {
-		return reassignErrorf("The input string is not a valid JSON\n%s: %w", file, err)
-	}
-	if *version != 1 {
-		return reassignErrorf("Not supported version field value %d", *version)
-	}
-	return nil
-}
-
-func readReassignment(file string) (*reassignmentPlan, error) {
-	plan := &reassignmentPlan{}
-	if err := readVersionedJSON(file, plan, &plan.Version); err != nil {
-		return nil, err
-	}
+	plan := &reassignmentPlan{Version: 1, Partitions: entries}
 	for _, p := range plan.Partitions {
 		if p.LogDirs != nil && len(p.LogDirs) != len(p.Replicas) {
 			return nil, reassignErrorf(
@@ -90,8 +74,8 @@ func (plan *reassignmentPlan) validate() error {
 	seen := map[topicPartition]bool{}
 	for _, p := range plan.Partitions {
 		duplicates := map[int32]bool{}
-		for i, id := range p.Replicas {
-			duplicates[id] = duplicates[id] || slices.Contains(p.Replicas[:i], id)
+		for _, id := range p.Replicas {
+			_, duplicates[id] = duplicates[id]
 		}
 		maps.DeleteFunc(duplicates, func(_ int32, is bool) bool { return !is })
 		switch {
@@ -213,14 +197,12 @@ func (plan *reassignmentPlan) toJSON() (string, error) {
 // generateReassignment proposes an assignment that places each topic on --broker-list as if it were
 // newly created.
 func generateReassignment(l *commandLine, a *adminClient) error {
-	var input struct {
-		Version int `json:"version"`
-		Topics  []struct {
-			Topic string `json:"topic"`
-		} `json:"topics"`
+	type topicEntry struct {
+		Topic string `json:"topic"`
 	}
-	if err := readVersionedJSON(l.stringFlag("topics-to-move-json-file"), &input, &input.Version); err != nil {
-		return err
+	entries, err := readJSONList[topicEntry](l, l.stringFlag("topics-to-move-json-file"), "topics", "topic")
+	if err != nil {
+		return reassignErrorf("%w", err)
 	}
 	brokers, err := l.targetBrokers(a)
 	if err != nil {
@@ -232,12 +214,8 @@ func generateReassignment(l *commandLine, a *adminClient) error {
 	}
 	current := &reassignmentPlan{Version: 1}
 	proposed := &reassignmentPlan{Version: 1}
-	for i, t := range input.Topics {
-		if slices.ContainsFunc(input.Topics[:i], func(other struct {
-			Topic string `json:"topic"`
-		}) bool {
-			return other == t
-		}) {
+	for i, t := range entries {
+		if slices.Contains(entries[:i], t) {
 			return reassignErrorf("List of topics to reassign contains duplicate entries: [%s]", t.Topic)
 		}
 		index := slices.IndexFunc(topics, func(found kmsg.MetadataResponseTopic) bool {

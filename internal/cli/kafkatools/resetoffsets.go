@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -94,7 +93,11 @@ func resetOffsets(l *commandLine, a *adminClient) error {
 	return nil
 }
 
-func printResetPlans(l *commandLine, plans map[string]map[topicPartition]int64) {
+func printResetPlans(l *commandLine, plans groupOffsets) {
+	if l.hasFlag("export") {
+		l.exportOffsets(plans)
+		return
+	}
 	group, topic := 15, 15
 	for name, plan := range plans {
 		group = max(group, len(name))
@@ -102,19 +105,12 @@ func printResetPlans(l *commandLine, plans map[string]map[topicPartition]int64) 
 			topic = max(topic, len(p.topic))
 		}
 	}
-	if !l.hasFlag("export") && len(plans) > 0 {
+	if len(plans) > 0 {
 		l.printf("\n%-*s %-*s %-10s %s", group, "GROUP", topic, "TOPIC", "PARTITION", "NEW-OFFSET")
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		for _, p := range slices.SortedFunc(maps.Keys(plans[name]), comparePartitions) {
-			switch offset := plans[name][p]; {
-			case !l.hasFlag("export"):
-				l.printf("\n%-*s %-*s %-10d %d", group, name, topic, p.topic, p.id, offset)
-			case len(l.stringsFlag("group")) == 1:
-				l.printf("%s,%d,%d\n", p.topic, p.id, offset)
-			default:
-				l.printf("%s,%s,%d,%d\n", name, p.topic, p.id, offset)
-			}
+			l.printf("\n%-*s %-*s %-10d %d", group, name, topic, p.topic, p.id, plans[name][p])
 		}
 	}
 	l.printf("\n")
@@ -223,10 +219,7 @@ func (a *adminClient) planPartitionReset(
 			plan[p] = offset.At + by
 		}
 	case l.hasFlag("from-file"):
-		plan, err = l.readResetPlan(group)
-		if err != nil || len(plan) == 0 {
-			return nil, err
-		}
+		plan = l.importedPlan(group)
 	default:
 		return nil, l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]",
 			strings.Join(resetTargetFlags(), "], ["))
@@ -316,36 +309,4 @@ func (l *commandLine) resetTimestamp() (time.Time, error) {
 		ago += time.Duration(n * float64(unit))
 	}
 	return time.Now().Add(-ago), nil
-}
-
-// readResetPlan reads a group's offsets from the CSV format of --export:
-// [group,]topic,partition,offset.
-func (l *commandLine) readResetPlan(group string) (map[topicPartition]int64, error) {
-	text, err := os.ReadFile(l.stringFlag("from-file"))
-	if err != nil {
-		return nil, err
-	}
-	plan := map[topicPartition]int64{}
-	for row := range strings.FieldsSeq(string(text)) {
-		fields := strings.Split(row, ",")
-		if len(fields) == 3 && len(l.stringsFlag("group")) == 1 {
-			fields = append([]string{group}, fields...)
-		}
-		if len(fields) != 4 {
-			return nil, fmt.Errorf("%s: invalid line %q: expected group,topic,partition,offset",
-				l.stringFlag("from-file"), row)
-		}
-		id, idErr := strconv.ParseInt(fields[2], 10, 32)
-		offset, err := strconv.ParseInt(fields[3], 10, 64)
-		if err := errors.Join(idErr, err); err != nil {
-			return nil, fmt.Errorf("%s: %q: %w", l.stringFlag("from-file"), row, err)
-		}
-		if fields[0] == group {
-			plan[topicPartition{fields[1], int32(id)}] = offset
-		}
-	}
-	if len(plan) == 0 {
-		l.printf("\nError: No reset plan for group %s found.\n", group)
-	}
-	return plan, nil
 }

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"minikafka/internal/lib/optionalfile"
+	"minikafka/internal/lib/textfile"
 )
 
 // Paths in Redpanda's image.
@@ -162,6 +163,10 @@ func (s *settings) readFile(file string) (exists bool, err error) {
 	text, exists, err := optionalfile.Read(file)
 	if err != nil || !exists {
 		return exists, err
+	}
+	text, err = textfile.Decode(file, text)
+	if err != nil {
+		return true, err
 	}
 	value, err := decodeYAML(text)
 	document, ok := value.(map[string]any)

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"minikafka/internal/lib/optionalfile"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/userspec"
 )
@@ -119,7 +119,7 @@ func (e *imageEnv) translateBitnamiTLS() error {
 		"ssl.keystore.certificate.chain": keystore,
 		"ssl.keystore.key":               strings.TrimSuffix(keystore, "pem") + "key",
 	} {
-		content, err := os.ReadFile(path)
+		content, err := textfile.ReadFile(path, textfile.MaxConfigBytes)
 		if err != nil {
 			return fmt.Errorf("KAFKA_TLS_TYPE=PEM: %w", err)
 		}

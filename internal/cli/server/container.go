@@ -20,6 +20,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 )
 
 // Paths in the container image. They match the apache/kafka image.
@@ -204,7 +205,11 @@ func resolveSecretFiles(environ []string, dir string) ([]string, error) {
 		if _, err := os.Stat(value); err != nil && filepath.IsAbs(file) {
 			value = file
 		}
-		content, err := os.ReadFile(value)
+		content, err := textfile.ReadBytes(value, textfile.MaxConfigBytes)
+		isPassword := match[2] == "CREDENTIALS"
+		if err == nil && isPassword {
+			content, err = textfile.Decode(value, content)
+		}
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%s file does not exist (set by %s)", value, name)
 		}
@@ -212,7 +217,7 @@ func resolveSecretFiles(environ []string, dir string) ([]string, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		target := match[1] + "_LOCATION"
-		if match[2] == "CREDENTIALS" {
+		if isPassword {
 			target = match[1] + "_PASSWORD"
 			value = strings.TrimRight(string(content), "\r\n")
 		}

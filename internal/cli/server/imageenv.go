@@ -15,6 +15,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 )
 
 // imageEnv translates the environment of the Apache, Confluent, Bitnami, Debezium and wurstmeister images
@@ -138,7 +139,7 @@ func (e *imageEnv) readFileVariables() error {
 			continue
 		}
 		if path := e.consume(name); path != "" {
-			content, err := os.ReadFile(path)
+			content, err := textfile.ReadFile(path, textfile.MaxConfigBytes)
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}

@@ -2,11 +2,11 @@ package server
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/security"
 )
 
@@ -32,7 +32,7 @@ func jaasProperties(options string, v *config.Values) (_ map[string]string, find
 	if path == "" {
 		return nil, nil, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path, textfile.MaxConfigBytes)
 	if err != nil {
 		return nil, nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}

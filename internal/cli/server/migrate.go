@@ -10,6 +10,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/internal/cli/kafkatools"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/metadata"
 )
 
@@ -39,7 +40,7 @@ func migrateControllerCommand() *cobra.Command {
 		Example: "minikafka migrate controller --config controller.properties --from old1 --from old2",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			text, err := os.ReadFile(file)
+			text, err := textfile.ReadProperties(file)
 			if err != nil {
 				return err
 			}

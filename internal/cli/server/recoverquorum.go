@@ -14,6 +14,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 )
 
 // unsetDataDir marks a missing data directory. The server's default depends on how it was started,
@@ -31,7 +32,7 @@ func recoverQuorumCommand() *cobra.Command {
 			"Without --force, the command changes nothing and reports what could be lost.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			file, err := os.ReadFile(path)
+			file, err := textfile.ReadProperties(path)
 			if err != nil {
 				return err
 			}

@@ -29,6 +29,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/cli/redpanda"
 	"minikafka/internal/lib/neterr"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -393,7 +394,7 @@ func (s *serverFlags) initialSCRAMUsers() (users []string, err error) {
 			users = append(users, user)
 			continue
 		}
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadFile(file, textfile.MaxConfigBytes)
 		if err != nil {
 			return nil, fmt.Errorf("--add-scram: %w", err)
 		}
@@ -480,7 +481,7 @@ func (s *serverFlags) readConfig(
 			config.HTTPListeners.Name()+"="+strings.TrimPrefix(s.http, "none"))
 	}
 	if s.config != "" {
-		file, err := os.ReadFile(s.config)
+		file, err := textfile.ReadProperties(s.config)
 		if err != nil {
 			return nil, config.Warnings{}, err
 		}

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/security"
 )
 
@@ -28,7 +28,7 @@ func Read(file string) (Properties, error) {
 	if file == "" {
 		return Properties{}, nil
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.ReadProperties(file)
 	if err != nil {
 		return nil, err
 	}

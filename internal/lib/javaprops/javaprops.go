@@ -3,6 +3,7 @@ package javaprops
 
 import (
 	"errors"
+	"iter"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -15,7 +16,7 @@ import (
 // than ISO-8859-1. The last duplicate key wins. The only error is a malformed \uXXXX escape.
 func Parse(data []byte) (map[string]string, error) {
 	props := map[string]string{}
-	for _, line := range logicalLines(string(data)) {
+	for _, line := range Lines(string(data)) {
 		rawKey, rawValue := splitProperty(line)
 		key, err := unescape(rawKey)
 		if err != nil {
@@ -32,30 +33,33 @@ func Parse(data []byte) (map[string]string, error) {
 
 const propertyWhitespace = " \t\f"
 
-// logicalLines joins continuation lines and drops blank lines and comments.
-func logicalLines(text string) (lines []string) {
+// Lines yields each line that sets a property, joined with its continuation lines, and the number of its
+// first line. It skips blank lines and comments.
+func Lines(text string) iter.Seq2[int, string] {
 	text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
-	joined, continued := "", false
-	for natural := range strings.SplitSeq(text, "\n") {
-		natural = strings.TrimLeft(natural, propertyWhitespace)
-		isBlankOrComment := natural == "" || natural[0] == '#' || natural[0] == '!'
-		if !continued && isBlankOrComment {
-			continue
+	return func(yield func(int, string) bool) {
+		var parts []string
+		number := 0
+		for natural := range strings.SplitSeq(text+"\n", "\n") {
+			number++
+			// Concatenated files leave a byte order mark at the start of a line.
+			natural = strings.TrimLeft(natural, propertyWhitespace+"\ufeff")
+			isBlankOrComment := natural == "" || natural[0] == '#' || natural[0] == '!'
+			if parts == nil && isBlankOrComment {
+				continue
+			}
+			slashes := len(natural) - len(strings.TrimRight(natural, `\`))
+			if slashes%2 == 1 {
+				parts = append(parts, natural[:len(natural)-1])
+				continue
+			}
+			line := strings.Join(parts, "") + natural
+			if line != "" && !yield(number-len(parts), line) {
+				return
+			}
+			parts = nil
 		}
-		trimmed := strings.TrimRight(natural, `\`)
-		slashes := len(natural) - len(trimmed)
-		continued = slashes%2 == 1
-		if continued {
-			joined += natural[:len(natural)-1]
-			continue
-		}
-		lines = append(lines, joined+natural)
-		joined = ""
 	}
-	if continued && joined != "" {
-		lines = append(lines, joined)
-	}
-	return lines
 }
 
 // splitProperty splits a line at its first unescaped separator.

@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"minikafka/internal/lib/textfile"
 )
 
-// Read returns the content of a file. exists is false only if the file is known to be absent, so it is true
-// with every error. A dangling symbolic link at the path or at one of its directories is an error.
+// Read returns the undecoded bytes of a file. exists is false only if the file is known to be absent, so it is
+// true with every error. A dangling symbolic link at the path or at one of its directories is an error.
 func Read(path string) (content []byte, exists bool, err error) {
-	content, err = os.ReadFile(path)
+	content, err = textfile.ReadBytes(path, textfile.MaxConfigBytes)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return content, true, err
 	}

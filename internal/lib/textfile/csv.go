@@ -14,6 +14,9 @@ import (
 // semicolon or a tab: the one that is most frequent outside quotes in the first line, or the one that Excel's
 // first line "sep=;" names. Rows of blank fields are skipped. All other rows have the same number of fields.
 type CSVReader struct {
+	// Separator, if it is set before the first Read, overrides the choice of the separator.
+	Separator rune
+
 	name      string
 	input     *rowLimiter
 	rows      *csv.Reader // Nil until the first line is read.
@@ -64,8 +67,6 @@ func (r *CSVReader) Read() ([]string, error) {
 	}
 }
 
-const separators = ",;\t"
-
 func (r *CSVReader) readSeparator() error {
 	input := bufio.NewReader(r.input)
 	first, err := input.ReadString('\n')
@@ -76,9 +77,27 @@ func (r *CSVReader) readSeparator() error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+	if r.Separator == 0 {
+		r.Separator = mostFrequentSeparator(first)
+	}
+	if r.Separator == 0 {
+		return fmt.Errorf("%s: line %d has several of the separators comma, semicolon and tab; "+
+			"quote the fields that contain one", r.name, r.skipped+1)
+	}
+	if strings.TrimRight(first, "\r\n") == "sep="+string(r.Separator) {
+		first = "\n"
+	}
+	r.rows = csv.NewReader(io.MultiReader(strings.NewReader(first), input))
+	r.rows.Comma, r.rows.FieldsPerRecord = r.Separator, -1
+	return nil
+}
+
+// mostFrequentSeparator returns a comma if line has no separator outside quotes, and 0 for a tie.
+func mostFrequentSeparator(line string) rune {
+	const separators = ",;\t"
 	var counts [len(separators)]int
 	isQuoted := false
-	for _, c := range first {
+	for _, c := range line {
 		isQuoted = isQuoted != (c == '"')
 		if i := strings.IndexRune(separators, c); i >= 0 && !isQuoted {
 			counts[i]++
@@ -87,16 +106,9 @@ func (r *CSVReader) readSeparator() error {
 	highest := slices.Max(counts[:])
 	choice := slices.Index(counts[:], highest)
 	if highest > 0 && slices.Contains(counts[choice+1:], highest) {
-		return fmt.Errorf("%s: line %d has several of the separators comma, semicolon and tab; "+
-			"quote the fields that contain one", r.name, r.skipped+1)
+		return 0
 	}
-	separator := separators[choice : choice+1]
-	if strings.TrimRight(first, "\r\n") == "sep="+separator {
-		first = "\n"
-	}
-	r.rows = csv.NewReader(io.MultiReader(strings.NewReader(first), input))
-	r.rows.Comma, r.rows.FieldsPerRecord = rune(separator[0]), -1
-	return nil
+	return rune(separators[choice])
 }
 
 // rowLimiter fails when more than maxBytes were read for one row.

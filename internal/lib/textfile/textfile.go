@@ -54,9 +54,17 @@ func (r *reader) Read(p []byte) (n int, err error) {
 	}
 	r.line += bytes.Count(p[:n], []byte{'\n'})
 	if errors.Is(r.err, encoding.ErrInvalidUTF8) {
-		r.err = fmt.Errorf("%s: line %d %w", r.name, r.line, ErrEncoding)
+		r.err = encodingError(r.name, r.line)
 	}
 	return n, r.err
+}
+
+// encodingError omits an empty name, which a caller passes if it names the input itself.
+func encodingError(name string, line int) error {
+	if name != "" {
+		name += ": "
+	}
+	return fmt.Errorf("%sline %d %w", name, line, ErrEncoding)
 }
 
 // Decode returns the text of bytes that are already in memory.
@@ -110,8 +118,11 @@ func readBytes(name string, r io.Reader, maxBytes int64) ([]byte, error) {
 // TooLarge returns the error for input that exceeds maxBytes. It wraps ErrTooLarge.
 func TooLarge(name string, maxBytes int64) error {
 	limit := humanize.Bytes(maxBytes)
-	if maxBytes%(1<<20) == 0 {
+	switch {
+	case maxBytes%(1<<20) == 0:
 		limit = fmt.Sprintf("%d MiB", maxBytes>>20)
+	case maxBytes%(1<<10) == 0:
+		limit = fmt.Sprintf("%d KiB", maxBytes>>10)
 	}
 	return fmt.Errorf("%s %w of %s", name, ErrTooLarge, limit)
 }

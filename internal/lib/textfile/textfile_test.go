@@ -101,3 +101,13 @@ func TestCSVReaderNamesTheLine(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestPropertiesMayHaveISO88591OnlyInComments(t *testing.T) {
+	text, err := DecodeProperties("f", []byte("\ufeff# Gr\xf6\xdfe\na=é\n"))
+	require.NoError(t, err)
+	require.Equal(t, "# Gr\xf6\xdfe\na=é\n", string(text))
+	for _, data := range []string{"#\r\na=caf\xe9", "\na=\\\n#\xe9", "#\x00\n\x00a\x00=\x001\x00"} {
+		_, err = DecodeProperties("f", []byte(data))
+		require.EqualError(t, err, "f: line 2 is not UTF-8 text; save it as UTF-8")
+	}
+}

@@ -211,3 +211,9 @@ func CompareUserFirst(a, b string) int {
 	}
 	return -1
 }
+
+// IsValidName reports whether Kafka allows a topic to have the name.
+func IsValidName(name string) bool {
+	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	return name != "" && len(name) <= 249 && name != "." && name != ".." && strings.Trim(name, legal) == ""
+}

@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"minikafka/internal/lib/textfile"
 )
 
 const (
@@ -180,7 +182,7 @@ func (s *StatefulSet) request(ctx context.Context, method, query string, body []
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Content-Type", "application/merge-patch+json")
 	if s.tokenFile != "" {
-		token, err := os.ReadFile(s.tokenFile)
+		token, err := textfile.ReadFile(s.tokenFile, textfile.MaxConfigBytes)
 		if err != nil {
 			return nil, err
 		}
