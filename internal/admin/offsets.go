@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -146,6 +148,9 @@ func (c *Cluster) ResolveOffsets(
 	}
 	ranges, err := c.ClampOffsets(ctx, topic, offsets)
 	maps.DeleteFunc(offsets, func(p int32, _ int64) bool { _, ok := ranges[p]; return !ok })
+	if target, parseErr := strconv.ParseInt(position, 10, 64); parseErr == nil && len(offsets) > 0 {
+		err = cmp.Or(err, RejectTimeAsOffset(target, slices.Max(slices.Collect(maps.Values(offsets)))))
+	}
 	return offsets, err
 }
 

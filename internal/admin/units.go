@@ -1,51 +1,63 @@
 package admin
 
 import (
-	"math"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
+
+	"minikafka/config"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 )
 
-// ExpandUnit converts a value with a unit to milliseconds for *.ms configs, and to bytes for
-// *.bytes configs and *_byte_rate quotas. Other values are returned unchanged.
-func ExpandUnit(name, value string) string {
-	if d, ok := ParseDuration(value); ok && strings.HasSuffix(name, ".ms") {
-		return strconv.FormatInt(d.Milliseconds(), 10)
+// ExpandUnit converts a value with a unit to milliseconds for *.ms configs, and to bytes for *.bytes configs
+// and *_byte_rate quotas. Other values are returned unchanged. The error wraps ErrInvalidArgument.
+func ExpandUnit(name, value string) (string, error) {
+	n, err := int64(0), error(nil)
+	_, notNumber := strconv.ParseFloat(strings.TrimSpace(value), 64)
+	switch {
+	case notNumber == nil || value == "" || config.HasPlaceholder(value): // The broker validates these.
+		return value, nil
+	case strings.HasSuffix(name, ".ms"):
+		n, err = parseMillis(value)
+	case strings.HasSuffix(name, ".bytes"):
+		n, err = units.ParseSize(value)
+	case strings.HasSuffix(name, "_byte_rate"):
+		n, err = units.ParseRate(value)
+	default:
+		return value, nil
 	}
-	if strings.HasSuffix(name, ".bytes") || strings.HasSuffix(name, "_byte_rate") {
-		return ExpandSizeUnit(value)
+	if err != nil {
+		return "", Errorf(ErrInvalidArgument, "invalid %s %s: %v", humanize.Name(name), humanize.Name(value), err)
 	}
-	return value
+	return strconv.FormatInt(n, 10), nil
 }
 
-// ParseDuration is like time.ParseDuration, but also accepts days, as in "7d".
-func ParseDuration(text string) (time.Duration, bool) {
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		n, err := strconv.ParseFloat(days, 64)
-		return time.Duration(n * float64(24*time.Hour)), err == nil && n <= math.MaxInt64/float64(24*time.Hour)
+// ExpandUnits applies ExpandUnit to each value that is not nil, in place.
+func ExpandUnits(configs map[string]*string) (err error) {
+	for name, value := range configs {
+		if value != nil && err == nil {
+			*value, err = ExpandUnit(name, *value)
+		}
 	}
-	d, err := time.ParseDuration(text)
-	return d, err == nil && text != "0" // A number without a unit is not treated as a duration.
+	return err
 }
 
-// ExpandSizeUnit converts a size such as "64MB" or "1GiB" to bytes. Other text is returned unchanged.
-func ExpandSizeUnit(text string) string {
-	digits := strings.TrimRight(text, "kKMGTiB")
-	unit := map[string]int64{
-		"kB":  1e3,
-		"KB":  1e3,
-		"MB":  1e6,
-		"GB":  1e9,
-		"TB":  1e12,
-		"KiB": 1 << 10,
-		"MiB": 1 << 20,
-		"GiB": 1 << 30,
-		"TiB": 1 << 40,
-	}[text[len(digits):]]
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || unit == 0 || n > math.MaxInt64/unit {
-		return text // Leave validation of the value to the broker.
+func parseMillis(text string) (int64, error) {
+	d, err := units.ParseDuration(text)
+	if d != 0 && d.Abs() < time.Millisecond { // Rounded to 0, a retention would delete all records.
+		return 0, errors.New("must be at least 1ms")
 	}
-	return strconv.FormatInt(n*unit, 10)
+	return d.Milliseconds(), err
+}
+
+// RejectTimeAsOffset returns an ErrInvalidArgument if a number is beyond end, the highest offset of the selected
+// partitions, and may be a Unix time. Clamping it to the end would skip the records that it is meant to select.
+func RejectTimeAsOffset(offset, end int64) error {
+	if _, isTime := units.UnixTime(offset, time.Now()); isTime && offset > end {
+		return Errorf(ErrInvalidArgument,
+			"offset %d is beyond the last offset; if it is a Unix time, write @%[1]d", offset)
+	}
+	return nil
 }

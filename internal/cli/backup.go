@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/objstore"
+	"minikafka/internal/lib/units"
 )
 
 const (
@@ -107,7 +107,7 @@ const minThrottle = 1000
 
 // parseRate returns the value of a flag in bytes per second, or 0 if it is empty.
 func parseRate(flag, text string, minimum int64) (int64, error) {
-	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(text, "/s")), 10, 64)
+	rate, err := units.ParseRate(text)
 	isValid := err == nil && rate >= minimum
 	if text != "" && !isValid {
 		return 0, usageError("invalid --%s %s: must be at least %s per second, such as 50MB",

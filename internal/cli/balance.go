@@ -9,7 +9,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,6 +19,7 @@ import (
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 )
 
 // balanceTimeout bounds the balancer's commands that wait for no data. It covers the expiry of a
@@ -62,7 +62,7 @@ func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	if err != nil { // Moves are never unlimited.
 		return s, err
 	}
-	s.MinBytes, err = strconv.ParseInt(admin.ExpandSizeUnit(f.minBytes), 10, 64)
+	s.MinBytes, err = units.ParseSize(f.minBytes)
 	if err != nil || s.MinBytes < 1 {
 		return s, usageError("invalid --min-bytes %s: must be a positive size, such as 1GB", f.minBytes)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 )
 
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
@@ -70,7 +71,7 @@ func AddCommands(root *cobra.Command) {
 	})
 }
 
-// applyConventions adds the aliases and the default argument validators to cmd and its subcommands.
+// applyConventions adds aliases, argument validators and the duration syntax to cmd and its subcommands.
 func applyConventions(cmd *cobra.Command) {
 	if isParentCommand(cmd) {
 		cmd.Args = rejectUnknownSubcommand
@@ -78,9 +79,28 @@ func applyConventions(cmd *cobra.Command) {
 		cmd.Args = checkArgsAgainstUse
 	}
 	cmd.Aliases = append(cmd.Aliases, verbAliases[cmd.Name()]...)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() == "duration" {
+			f.Value = durationFlag{f.Value}
+			if f.DefValue == "0s" {
+				f.DefValue = "0" // The help omits only this zero value of a custom type.
+			}
+		}
+	})
 	for _, c := range cmd.Commands() {
 		applyConventions(c)
 	}
+}
+
+// durationFlag makes a duration flag of pflag accept the syntax of units.ParseDuration.
+type durationFlag struct{ pflag.Value }
+
+func (f durationFlag) Set(text string) error {
+	d, err := units.ParseDuration(text)
+	if err != nil {
+		return err
+	}
+	return f.Value.Set(d.String())
 }
 
 // Execute runs the command of root that args select. If args follow the habits of another tool, its

@@ -16,8 +16,7 @@ func parseConfigs(pairs []string) (map[string]*string, error) {
 		if !ok || name == "" {
 			return nil, usageError("invalid config %s: must be name=value, such as retention.ms=7d", pair)
 		}
-		value = admin.ExpandUnit(name, value)
 		configValues[name] = &value
 	}
-	return configValues, nil
+	return configValues, admin.ExpandUnits(configValues)
 }

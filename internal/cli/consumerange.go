@@ -116,10 +116,12 @@ func (c *consumeCmd) resolvePosition(ranges []recordreader.Range, position strin
 		return c.newReader().FindLast(c.ctx, ranges, -max(target, -math.MaxInt64))
 	}
 	offsets := make([]int64, len(ranges))
+	var end int64
 	for i, r := range ranges {
 		offsets[i] = min(max(target, r.Start), r.End)
+		end = max(end, r.End)
 	}
-	return offsets, nil
+	return offsets, admin.RejectTimeAsOffset(target, end)
 }
 
 // resolveTime returns the offset of each range's first record at or after a time, or else its end.

@@ -38,8 +38,8 @@ func TestConsumeGroupSkipsNoRecordOutsideTimeRange(t *testing.T) {
 	consume := func(flags ...string) string {
 		return newTestCLI(t, b.Addr).run("", append([]string{"consume", "orders", "-f", "%s "}, flags...)...)
 	}
-	require.Equal(t, "1000 1500 ", consume("--until", "@2000"))
-	require.Equal(t, "1000 ", consume("--until", "@2000", "--group", "billing"))
+	require.Equal(t, "1000 1500 ", consume("--until", "@1970-01-01T00:00:02Z"))
+	require.Equal(t, "1000 ", consume("--until", "@1970-01-01T00:00:02Z", "--group", "billing"))
 	require.Equal(t, "3000 1500 ", consume("--group", "billing"))
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -188,9 +188,8 @@ func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirro
 			return nil, nil, err
 		}
 	}
-	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(o.rate), 10, 64)
-	isValidRate := err == nil && rate >= 0
-	if o.flags.Changed("rate") && !isValidRate {
+	rate, err := units.ParseRate(o.rate)
+	if o.flags.Changed("rate") && err != nil {
 		return nil, nil, usageError("invalid --rate %s: must be bytes per second, such as 50MB", o.rate)
 	}
 	if o.maxRPO < time.Second {

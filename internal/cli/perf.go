@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/admin"
 	"minikafka/internal/cli/kafkatools"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 )
 
 func perfCommand() *cobra.Command {
@@ -75,8 +74,8 @@ func (l *perfRun) validateFlags() (err error) {
 
 // parseSize parses a flag value as a positive byte count with an optional unit.
 func parseSize(flag, text string) (int, error) {
-	n, err := strconv.ParseInt(admin.ExpandSizeUnit(text), 10, 31)
-	if err != nil || n < 1 {
+	n, err := units.ParseSize(text)
+	if err != nil || n < 1 || n >= 1<<30 {
 		return 0, usageError("invalid --%s %s: must be a size such as 100, 16kB or 1MB", flag, text)
 	}
 	return int(n), nil

@@ -64,7 +64,11 @@ func quotaSetCommand() *cobra.Command {
 		Example: "minikafka quota set producer_byte_rate=10MB --user alice\nminikafka quota set consumer_byte_rate=50MB request_percentage=200 --default client-id",
 	}, func(arg string) (string, *float64, error) {
 		key, text, _ := strings.Cut(arg, "=")
-		limit, err := strconv.ParseFloat(admin.ExpandUnit(key, text), 64)
+		text, err := admin.ExpandUnit(key, text)
+		if err != nil {
+			return "", nil, err
+		}
+		limit, err := strconv.ParseFloat(text, 64)
 		if err != nil {
 			return "", nil, usageError("invalid quota %s: must be quota=limit, such as producer_byte_rate=10MB", arg)
 		}

@@ -16,6 +16,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/units"
 )
 
 // restoreProgressInterval is the time between two progress lines.
@@ -70,12 +71,11 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 		return opts, err
 	}
 	if f.set.Changed("until") {
-		position, _ := parsePosition("@" + strings.TrimPrefix(f.until, "@"))
-		opts.Until, err = time.Parse(time.RFC3339Nano, position)
+		opts.Until, err = units.ParseTime(strings.TrimPrefix(f.until, "@"), time.Now())
 		if err != nil {
-			return opts, usageError("invalid --until %s: must be a time such as 2026-03-01T12:00, Unix milliseconds, "+
-				"or an age such as 2h", f.until)
+			return opts, usageError("invalid --until %s: %w", f.until, err)
 		}
+		opts.Until = opts.Until.UTC()
 	}
 	configs, err := parseConfigs(f.configs)
 	for name, value := range configs {

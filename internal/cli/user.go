@@ -86,10 +86,12 @@ func userCreateCommand() *cobra.Command {
 
 // readPassword returns the first line of the input. The time until it arrives does not count toward the timeout.
 func (s *session) readPassword(user string) (string, error) {
+	input := textfile.NewReader("the password on standard input", s.in)
 	if isTerminal(s.in) {
+		input = s.in // After an empty line, the decoder would wait for the rest of a byte order mark.
 		printQuestion(s.in, s.stderr, "Password for "+humanize.Name(user)+" (input is not hidden):\n")
 	}
-	lines := bufio.NewScanner(textfile.NewReader("the password on standard input", s.in))
+	lines := bufio.NewScanner(input)
 	s.withoutTimeouts(func() { lines.Scan() })
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return "", textfile.TooLarge("the password", bufio.MaxScanTokenSize)

@@ -44,24 +44,14 @@ func decodeConfigChange(r *http.Request) (admin.ConfigChange, error) {
 		return change, httpErrorf(http.StatusBadRequest,
 			`configs is required, for example {"configs":{"retention.ms":"7d"}}`)
 	}
-	for name, value := range expandUnits(req.Configs) {
+	for name, value := range req.Configs {
 		if value == nil {
 			change.Unset = append(change.Unset, name)
 		} else {
 			change.Set[name] = value
 		}
 	}
-	return change, nil
-}
-
-// expandUnits converts values such as 7d and 1GiB to milliseconds and bytes, in place.
-func expandUnits(configs map[string]*string) map[string]*string {
-	for name, value := range configs {
-		if value != nil {
-			*value = admin.ExpandUnit(name, *value)
-		}
-	}
-	return configs
+	return change, admin.ExpandUnits(change.Set)
 }
 
 // changedConfigsResponse omits the values, which can be secrets.

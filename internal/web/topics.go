@@ -35,7 +35,10 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 	if t.ReplicationFactor == 0 {
 		t.ReplicationFactor = -1
 	}
-	created, err := c.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, expandUnits(t.Configs), t.Name)
+	if err := admin.ExpandUnits(t.Configs); err != nil {
+		return nil, err
+	}
+	created, err := c.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, t.Configs, t.Name)
 	if err != nil {
 		return nil, admin.MutationError(err, created.ErrMessage)
 	}

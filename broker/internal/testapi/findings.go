@@ -14,6 +14,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/diagnosis/explain"
+	"minikafka/internal/lib/units"
 )
 
 // serveFindings implements GET /findings. The query parameter "since" is an RFC 3339 time on the host's
@@ -55,9 +56,9 @@ func parseFindingsQuery(r *http.Request) (since time.Time, isText bool, err erro
 	for name, values := range r.URL.Query() {
 		switch value := values[0]; name {
 		case "since":
-			since, err = time.Parse(time.RFC3339, value)
+			since, err = units.ParseTime(value, time.Now().UTC())
 			if err != nil {
-				return since, false, fmt.Errorf("invalid since %q: must be a time such as 2026-10-16T09:30:00Z", value)
+				return since, false, fmt.Errorf("invalid since %q: %w", value, err)
 			}
 		case "format":
 			isText = value == "text"

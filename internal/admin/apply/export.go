@@ -16,6 +16,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/lib/logguard"
 )
 
 // SchemaIDsComment is part of each export that has schemas.
@@ -110,13 +111,15 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	encoder.SetIndent(2)
 	err := errors.Join(encoder.Encode(root), encoder.Close())
 	out.WriteString("...\n") // See needsEndMarker.
-	return out.Bytes(), err
+	// The encoder leaves bidirectional controls as they are, which can make a reviewer misread a line.
+	return []byte(logguard.Escape(out.String(), "\n\t")), err
 }
 
 // stringNode returns a scalar that the encoder quotes if it would otherwise not be a string.
 func stringNode(text string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
-	if text == "<<" {
+	hasControls := logguard.Escape(text, "\n\t") != text // Escapes are valid only in double quotes.
+	if text == "<<" || hasControls {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n

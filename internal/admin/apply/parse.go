@@ -2,8 +2,10 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net/netip"
@@ -74,7 +76,7 @@ func (p *parser) parseSource(name string, data []byte) {
 			break
 		}
 		if err != nil {
-			p.addSyntaxError(err)
+			p.addSyntaxError(err, data)
 			return
 		}
 		if root := document.Content[0]; !isNull(root) {
@@ -109,7 +111,7 @@ func hasEndMarker(data []byte) (found bool) {
 	return found
 }
 
-func (p *parser) addSyntaxError(err error) {
+func (p *parser) addSyntaxError(err error, data []byte) {
 	pos := position{source: p.source}
 	message := strings.TrimPrefix(err.Error(), "yaml: ")
 	if m := regexp.MustCompile(`^line (\d+): (.*)`).FindStringSubmatch(message); m != nil {
@@ -121,6 +123,11 @@ func (p *parser) addSyntaxError(err error) {
 	}
 	if strings.Contains(message, "expected <document start>") {
 		message += "; if the source has a line of three dots (...), move it to the end"
+	}
+	// The library may report the line of the enclosing value.
+	if tab := regexp.MustCompile(`(?m)^ *\t`).FindIndex(data); tab != nil && !json.Valid(data) {
+		message += fmt.Sprintf("; line %d is indented with a tab, but YAML needs spaces",
+			bytes.Count(data[:tab[0]], []byte("\n"))+1)
 	}
 	p.addf(pos, "invalid YAML: %s", message)
 }
@@ -347,13 +354,17 @@ func (p *parser) parseTopic(name, n *yaml.Node) {
 func (p *parser) parseConfigs(r resource, spec *resourceSpec, n *yaml.Node) {
 	p.forEachEntry(n, "the configs of "+r.String(), func(key, value *yaml.Node) {
 		if reason := unmanagedReason(r.kind, key.Value); reason != "" {
+			if n.Style == yaml.FlowStyle && isNull(value) {
+				reason += `; within {...}, quote a value that has a comma, as in "compact,delete"`
+			}
 			p.errorf(key, "cannot set %s on %s: %s", key.Value, r, reason)
 			return
 		}
 		errorCount := len(p.list)
-		text := admin.ExpandUnit(key.Value, strings.Join(p.parseList(value, key.Value), ","))
+		text, unitErr := admin.ExpandUnit(key.Value, strings.Join(p.parseList(value, key.Value), ","))
 		def := config.Lookup(r.kind.configScope(), key.Value)
-		if _, err := def.Parse(text); err != nil && len(p.list) == errorCount {
+		_, parseErr := def.Parse(text)
+		if err := cmp.Or(unitErr, parseErr); err != nil && len(p.list) == errorCount {
 			p.errorf(value, "%s: %v", r, err)
 		}
 		spec.settings[key.Value] = located[string]{def.Canonical(text), p.position(key)}
@@ -378,11 +389,14 @@ func (p *parser) parseQuota(n *yaml.Node) {
 			"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate",
 			"connection_creation_rate",
 		}
-		limit, err := strconv.ParseFloat(admin.ExpandUnit(key.Value, text), 64)
+		number, unitErr := admin.ExpandUnit(key.Value, text)
+		limit, err := strconv.ParseFloat(number, 64)
 		isPositive := err == nil && limit > 0 && !math.IsInf(limit, 0)
 		if !slices.Contains(keys, key.Value) {
 			p.errorf(key, "unknown field %q in a quota; expected user, clientId, ip, %s",
 				key.Value, strings.Join(keys, ", "))
+		} else if unitErr != nil {
+			p.errorf(value, "%v", unitErr)
 		} else if ok && !isPositive {
 			p.errorf(value, "invalid %s %q: must be a positive number", key.Value, text)
 		}

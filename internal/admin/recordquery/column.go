@@ -23,6 +23,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/recordfilter"
+	"minikafka/internal/lib/units"
 )
 
 // maxColumns limits a list of columns, each of which scans the value again.
@@ -147,8 +148,8 @@ func parseColumn(text string) (*column, error) {
 	if name, ok := strings.CutPrefix(text, "@header:"); ok {
 		c.part = headerPart(name)
 	} else if length, ok := strings.CutPrefix(text, "@time:"); ok {
-		interval, ok := admin.ParseDuration(length)
-		if !ok || interval <= 0 || interval%time.Millisecond != 0 {
+		interval, err := units.ParseDuration(length)
+		if err != nil || interval <= 0 || interval%time.Millisecond != 0 {
 			return nil, fmt.Errorf("%s is not an interval such as 15m, 1h or 1d", length)
 		}
 		c.name, c.part = "time", timePart(interval)

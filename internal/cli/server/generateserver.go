@@ -17,6 +17,7 @@ import (
 
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
+	"minikafka/internal/lib/humanize"
 )
 
 const (
@@ -226,8 +227,12 @@ func (in *installation) nextSteps(dir string) string {
 		if strings.Contains(host, ":") {
 			target = "[" + host + "]"
 		}
+		source := filepath.Join(dir, hostDir(host))
+		if !filepath.IsAbs(source) && (source[0] == '-' || strings.Contains(source, ":")) {
+			source = "./" + source // scp would read an option or a host.
+		}
 		text += fmt.Sprintf("  scp -r %[1]s %[2]s:\n  ssh -t %[3]s sudo sh %[4]s/install.sh\n  ssh %[3]s rm -r %[4]s\n",
-			filepath.Join(dir, hostDir(host)), target, host, hostDir(host))
+			humanize.ShellQuote(filepath.ToSlash(source)), target, host, hostDir(host))
 	}
 	return text + "The rm command removes the copy of the passwords and the key from your home directory.\n" +
 		"To keep a development broker's data, copy its directory to " + in.hosts[0] +
