@@ -67,7 +67,7 @@ func TestPasswordIsReadAsText(t *testing.T) {
 
 func TestSchemaFileIsReadAsText(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t)
+	s := startBrokerAndCLI(t, withSchemaRegistry)
 	const enum = `{"$schema":"http://json-schema.org/draft-07/schema#","enum":["caf`
 	require.NotContains(t, s.run("\ufeff"+enum+`é"]}`, "schema", "register", "marked", "-"), "status")
 	require.Contains(t, s.run("", "schema", "show", "marked"), "café")
