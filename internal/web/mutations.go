@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/textfile"
 	"minikafka/lock"
 )
 
@@ -74,9 +76,13 @@ func decodeJSONBody(r *http.Request, dst any) error {
 	if mediaType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); mediaType != "application/json" {
 		return httpErrorf(http.StatusUnsupportedMediaType, "Content-Type must be application/json")
 	}
-	d := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxRequestBodyBytes))
+	body, err := textfile.Read("the request body", r.Body, maxRequestBodyBytes)
+	if err != nil {
+		return httpErrorf(http.StatusBadRequest, "%v", err)
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
-	err := d.Decode(dst)
+	err = d.Decode(dst)
 	if mismatch, ok := err.(*json.UnmarshalTypeError); ok { //nolint:errorlint // A wrapper has its own explanation.
 		return httpErrorf(http.StatusBadRequest, "invalid %s: must be %s, but is the JSON %s",
 			cmp.Or(mismatch.Field, "request body"), describeType(mismatch.Type), mismatch.Value)

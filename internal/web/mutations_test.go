@@ -209,7 +209,9 @@ func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 		s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"1d"}}`))
 	s.requireResponse(`{"name":"retention.ms","value":"86400000","source":"DYNAMIC_TOPIC_CONFIG","default":"7200000",`,
 		http.MethodGet, topic, "")
-	require.Regexp(t, `^409 .*retention.ms`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"soon"}}`))
+	require.Regexp(t, `^409 .*retention.ms`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"-2"}}`))
+	require.Regexp(t, `^400 .*such as 500ms`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"soon"}}`))
+	require.Regexp(t, `^400 .*not UTF-8`, s.request(http.MethodPatch, topic, "{\"configs\":{\"a\":\"\xe9\"}}"))
 	require.Regexp(t, `^200 `, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":null}}`))
 	s.requireResponse(`{"name":"retention.ms","value":"7200000",`, http.MethodGet, topic, "")
 	require.Regexp(t, `^400 .*unknown config log.retention.mss`,

@@ -39,7 +39,7 @@ func TestPlainProtobufIsProducedShownAndSearched(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"value":{}}`: "value: select either .proto files or a subject",
 		`{"key":{"files":[{"name":"/etc/passwd"}]}}`:                 "key: /etc/passwd: ",
-		`{"value":{"subject":"` + strings.Repeat("x", 1<<20) + `"}}`: "request body too large",
+		`{"value":{"subject":"` + strings.Repeat("x", 1<<20) + `"}}`: "the limit of 1 MiB",
 	} {
 		require.Regexp(t, "^400 .*"+want, post("messages/protobuf", body))
 	}

@@ -22,6 +22,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"golang.org/x/net/http/httpproxy"
+
+	"minikafka/internal/lib/textfile"
 )
 
 // Exit statuses, as in curl.
@@ -63,15 +65,18 @@ type dataOption struct {
 	isBinary bool
 }
 
+// maxDataBytes is the limit of the largest request body that a broker accepts.
+const maxDataBytes = 64 << 20
+
 // read returns the argument, or the content of the file that follows an @. --data drops a file's line breaks.
 func (d dataOption) read(stdin io.Reader) (content []byte, err error) {
 	switch file, isFile := strings.CutPrefix(d.argument, "@"); {
 	case !isFile:
 		return []byte(d.argument), nil
 	case file == "-":
-		content, err = io.ReadAll(stdin)
+		content, err = textfile.ReadAllBytes("standard input", stdin, maxDataBytes)
 	default:
-		content, err = os.ReadFile(file)
+		content, err = textfile.ReadBytes(file, maxDataBytes)
 	}
 	if !d.isBinary {
 		content = slices.DeleteFunc(content, func(b byte) bool { return b == '\r' || b == '\n' || b == 0 })

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -20,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/textfile"
 )
 
 // ProducerPerf returns the kafka-producer-perf-test command.
@@ -232,7 +232,11 @@ func newPayloadGenerator(l *commandLine, random *rand.Rand) (value func(i int64)
 		return nil, 0, err
 	}
 	l.printf("Reading payloads from: %s\n", path)
-	text, err := os.ReadFile(path)
+	const maxPayloadFileBytes = 1 << 30
+	text, err := textfile.ReadBytes(path, maxPayloadFileBytes)
+	if errors.Is(err, textfile.ErrTooLarge) {
+		return nil, 0, err
+	}
 	if err != nil || len(text) == 0 {
 		return nil, 0, errors.Join(errors.New("File does not exist or empty file provided."), err)
 	}

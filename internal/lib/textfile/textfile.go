@@ -78,7 +78,7 @@ func Decode(name string, data []byte) ([]byte, error) {
 
 // Read returns the whole text of a stream of at most maxBytes.
 func Read(name string, r io.Reader, maxBytes int64) ([]byte, error) {
-	data, err := readBytes(name, r, maxBytes)
+	data, err := ReadAllBytes(name, r, maxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -104,15 +104,23 @@ func ReadBytes(path string, maxBytes int64) ([]byte, error) {
 	if info, err := file.Stat(); err == nil && info.Size() > maxBytes {
 		return nil, TooLarge(path, maxBytes)
 	}
-	return readBytes(path, file, maxBytes) // A pipe or a device has no size.
+	return ReadAllBytes(path, file, maxBytes) // A pipe or a device has no size.
 }
 
-func readBytes(name string, r io.Reader, maxBytes int64) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
-	if int64(len(data)) > maxBytes {
-		return nil, TooLarge(name, maxBytes)
+// ReadAllBytes is like Read, but does not decode.
+func ReadAllBytes(name string, r io.Reader, maxBytes int64) ([]byte, error) {
+	// io.ReadAll would copy its chunks before the size is known, which doubles the memory for a rejected input.
+	var chunks [][]byte
+	for size := int64(0); size <= maxBytes; {
+		chunkBytes := min(max(size, 4<<10), 1<<20, maxBytes+1-size)
+		chunk := bytes.NewBuffer(make([]byte, 0, chunkBytes+bytes.MinRead))
+		n, err := chunk.ReadFrom(io.LimitReader(r, chunkBytes))
+		chunks, size = append(chunks, chunk.Bytes()), size+n
+		if err != nil || n < chunkBytes {
+			return bytes.Join(chunks, nil), err
+		}
 	}
-	return data, err
+	return nil, TooLarge(name, maxBytes)
 }
 
 // TooLarge returns the error for input that exceeds maxBytes. It wraps ErrTooLarge.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/registryspec"
@@ -137,7 +138,11 @@ func (c *call) decodeBody(into any) error {
 	if len(c.request.Body) == 0 {
 		return newError(codeUnsupported, "The request needs a JSON body.")
 	}
-	if err := json.Unmarshal(c.request.Body, into); err != nil {
+	text, err := textfile.Decode("", c.request.Body)
+	if err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if err != nil {
 		return newError(codeBadRequest, "Invalid request body: %v", err)
 	}
 	return nil
