@@ -43,7 +43,11 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger, clock: o.Clock}
 	l := newLog(o.TopicPartition, o.Dir, disk, newFileCache(o.FS, 0), newStandaloneEnv(), o.Config)
 	l.topicID = o.TopicID
-	if err := newLogLoader(l, checkpointState{cleanShutdown: !o.Recover}, Redundancy{}).open(); err != nil {
+	err := newLogLoader(l, checkpointState{cleanShutdown: !o.Recover}, Redundancy{}).open()
+	if err == nil && !l.dirDurable {
+		err = writeNewPartitionMetadata(l.fs, o.Dir, l.topicID) // The first flush syncs it.
+	}
+	if err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
 	}
