@@ -5,11 +5,13 @@ import java.io.DataOutputStream;
 import java.io.EOFException;
 import java.io.IOException;
 import java.io.PrintStream;
+import java.lang.classfile.ClassFile;
+import java.lang.classfile.ClassTransform;
+import java.lang.classfile.instruction.InvokeInstruction;
+import java.lang.constant.ClassDesc;
+import java.lang.invoke.MethodHandles;
 import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
-import java.security.Permission;
-import java.security.Policy;
-import java.security.ProtectionDomain;
 import java.util.ArrayList;
 import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
@@ -26,26 +28,23 @@ public final class Tools {
         private static final long serialVersionUID = 1L;
     }
 
-    /** Intercepts System.exit, which argparse4j calls. */
-    @SuppressWarnings("removal")
-    private static final class ExitInterceptor extends SecurityManager {
-        @Override
-        public void checkExit(int code) {
-            exit(code);
+    /** Loads argparse4j's parser with its calls of System.exit redirected to Kafka's Exit, which can be intercepted. */
+    private static void redirectParserExit() throws IOException, ReflectiveOperationException {
+        String internal = "net.sourceforge.argparse4j.internal.";
+        byte[] parser;
+        try (var in = ClassLoader.getSystemResourceAsStream(internal.replace('.', '/') + "ArgumentParserImpl.class")) {
+            parser = in.readAllBytes();
         }
-
-        @Override
-        public void checkPermission(Permission permission) {
-        }
-    }
-
-    /** Grants all permissions. JMX consults the policy rather than the security manager. */
-    @SuppressWarnings("removal")
-    private static final class AllowAllPolicy extends Policy {
-        @Override
-        public boolean implies(ProtectionDomain domain, Permission permission) {
-            return true;
-        }
+        ClassFile files = ClassFile.of();
+        parser = files.transformClass(files.parse(parser), ClassTransform.transformingMethodBodies((code, element) -> {
+            if (element instanceof InvokeInstruction call && call.name().equalsString("exit")) {
+                code.invokestatic(ClassDesc.of(Exit.class.getName()), "exit", call.typeSymbol());
+            } else {
+                code.with(element);
+            }
+        }));
+        Class<?> sibling = Class.forName(internal + "UnrecognizedArgumentException");
+        MethodHandles.privateLookupIn(sibling, MethodHandles.lookup()).defineClass(parser);
     }
 
     private static int status;
@@ -71,12 +70,10 @@ public final class Tools {
         bytes.writeTo(out);
     }
 
-    @SuppressWarnings("removal")
     public static void main(String[] unused) throws Exception {
         DataInputStream in = new DataInputStream(System.in);
         DataOutputStream out = new DataOutputStream(System.out);
-        Policy.setPolicy(new AllowAllPolicy());
-        System.setSecurityManager(new ExitInterceptor());
+        redirectParserExit();
         Exit.setExitProcedure((code, message) -> exit(code));
         Exit.setHaltProcedure((code, message) -> exit(code));
         List<Runnable> hooks = new ArrayList<>();
@@ -86,7 +83,6 @@ public final class Tools {
             try {
                 count = in.readInt();
             } catch (EOFException e) {
-                System.setSecurityManager(null);
                 System.exit(0);
                 return;
             }

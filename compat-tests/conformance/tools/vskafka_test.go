@@ -123,7 +123,6 @@ func startJava(t *testing.T) *javaToolRunner {
 		CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	cmd.Args[path] = dir + string(filepath.ListSeparator) + cmd.Args[path]
-	cmd.Args = slices.Insert(cmd.Args, 1, "-Djava.security.manager=allow")
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	stdout, err := cmd.StdoutPipe()
