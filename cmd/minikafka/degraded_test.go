@@ -214,6 +214,7 @@ func probes() []probe {
 		{path: "topics/orders/export", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200&from=2000-01-01T00:00:00Z", json: lastRecord, needs: partition},
+		{path: "topics/orders/query?countBy=@partition", json: `"found":(\d+),"done":true`, needs: partition},
 		{path: "topics/orders/sample", needs: partition},
 		{path: "topics/orders/search?q=p1-99", json: `"found":(1)`, needs: partition},
 		{path: "topics/orders/tail?from=oldest&limit=200", json: lastRecord, needs: partition},
@@ -230,7 +231,7 @@ func probes() []probe {
 // With a bootstrap server, health runs cluster health, which has a probe.
 const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|delete|list|restore|show|verify)|` +
 	`broker (cordon|decommission|recommission|stray delete|uncordon)|` +
-	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|` +
+	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|console|` +
 	`group (delete|delete-offsets|remove-member|reset)|` +
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +

@@ -72,6 +72,7 @@ func declarations() map[string]declaration {
 		"config set":                   writes("records and durability of the topics that inherit a config", dataLoss),
 		"config show":                  reads(),
 		"config unset":                 writes("records and durability of the topics that inherit a config", dataLoss),
+		"console":                      writes("only with --allow-writes, and each request passes the console's guard"),
 		"consume":                      writes("the records that a filter omits, for its group", dataLoss),
 		"container":                    writes(runsNode),
 		"dev":                          writes(runsNode),

@@ -68,7 +68,8 @@ func (r *randomTopic) newOrder(partition int32, key string, timestamp time.Time)
 // produceRandom writes several runs of records, then one with a timestamp to each partition.
 func (r *randomTopic) produceRandom(last time.Time) {
 	codecs := []kgo.CompressionCodec{
-		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
+		kgo.NoCompression(), kgo.GzipCompression(),
+		kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
 	}
 	manual := kgo.RecordPartitioner(kgo.ManualPartitioner())
 	for _, run := range r.random.Perm(len(codecs)) {
@@ -112,7 +113,9 @@ func (r *randomTopic) scan() (received []order) {
 	}) {
 		fetches := client.PollFetches(r.Context())
 		require.NoError(r, fetches.Err())
-		fetches.EachRecord(func(k *kgo.Record) { isReceived[position{Partition: k.Partition, Offset: k.Offset}] = true })
+		for k := range fetches.RecordsAll() {
+			isReceived[position{Partition: k.Partition, Offset: k.Offset}] = true
+		}
 	}
 	received = slices.DeleteFunc(slices.Clone(r.orders), isMissing)
 	slices.SortStableFunc(received, func(a, b order) int { return int(a.Partition - b.Partition) })
@@ -194,7 +197,8 @@ func (r *randomTopic) verify() {
 		return r.parseLines(requestConsole(r.Context(), r.broker.Addr, "topics/"+r.name+"/export?"+query))
 	}
 	consume := func(flags ...string) []position {
-		return r.parseLines(runCommand(r.Context(), append([]string{"consume", r.name, "-b", r.broker.Addr}, flags...)...))
+		args := append([]string{"consume", r.name, "-b", r.broker.Addr}, flags...)
+		return r.parseLines(runCommand(r.Context(), args...))
 	}
 	for range 6 {
 		flags, query, matches := r.randomFilter()
@@ -233,7 +237,8 @@ func TestConsumeSearchAndExportEqualNaiveScan(t *testing.T) {
 		nil,
 		{Type: schema.Avro, Text: `{"type":"record","name":"Order","fields":[{"name":"city","type":"string"},` +
 			`{"name":"amounts","type":{"type":"array","items":"int"}}]}`},
-		{Type: schema.Protobuf, Text: `syntax = "proto3"; message Order { string city = 1; repeated int32 amounts = 2; }`},
+		{Type: schema.Protobuf, Text: `syntax = "proto3";` +
+			`message Order { string city = 1; repeated int32 amounts = 2; }`},
 		{Type: schema.JSON, Text: `{"type":"object"}`},
 	}
 	for seed := range len(definitions) * (testtier.Size{CI: 1, Release: 10}).Get(t) {
@@ -245,7 +250,8 @@ func TestConsumeSearchAndExportEqualNaiveScan(t *testing.T) {
 			if definition := definitions[seed%len(definitions)]; definition != nil {
 				v, err := registry.Register(t.Context(), r.name+"-value", definition, false)
 				require.NoError(t, err)
-				encoder, err := registry.NewEncoder(t.Context(), schema.SubjectVersion{Subject: v.Subject, Version: v.Version}, "")
+				name := schema.SubjectVersion{Subject: v.Subject, Version: v.Version}
+				encoder, err := registry.NewEncoder(t.Context(), name, "")
 				require.NoError(t, err)
 				r.encode = encoder.Encode
 			}

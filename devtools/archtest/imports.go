@@ -92,7 +92,7 @@ func importRules() []importRule {
 		{"broker/brokerconsole", clientSide + "broker internal/server/security internal/web"},
 		{"internal/cli/server internal/cli/dumplog",
 			components + clientSide + embedding + "internal/cli/... internal/web"},
-		{"internal/cli/...", clientSide + "internal/server/security"},
+		{"internal/cli/...", clientSide + "internal/server/security internal/web"},
 		{"cmd/minikafka", "internal/cli/..."},
 
 		// No other rule allows internal/testutil, so the binary cannot link it.

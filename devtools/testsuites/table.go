@@ -208,7 +208,7 @@ func clientSuites() []suite {
 
 func deploySuites() []suite {
 	return []suite{
-		{name: "console", command: `in_console sh -c 'npm run check && node browser.mjs'`, needs: "browser"},
+		{name: "console", command: `in_console sh -c 'npm run check && node browser.mjs'`, needs: "browser kafka"},
 		{
 			name: "web-check", lowest: testtier.Release, needs: "browser", load: exclusive,
 			command: `check_generated web`,

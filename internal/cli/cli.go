@@ -27,7 +27,7 @@ import (
 //nolint:gochecknoglobals // Read-only table.
 var helpGroups = [][2]string{
 	{"Everyday commands:", "dev topic produce consume group trace inject schema health"},
-	{"Inspect and operate a cluster:", "cluster broker config doctor log-level transaction lock perf"},
+	{"Inspect and operate a cluster:", "cluster console broker config doctor log-level transaction lock perf"},
 	{"Connections and access:", "profile user acl quota"},
 	{"Copy and restore:", "export diff apply backup mirror"},
 	{"Deploy brokers:", "server container generate secrets storage migrate dump-log"},
@@ -54,7 +54,7 @@ func AddCommands(root *cobra.Command) {
 		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
 		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
-		injectCommand())
+		injectCommand(), consoleCommand())
 	for _, group := range helpGroups {
 		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
 		for _, c := range root.Commands() {
@@ -164,6 +164,7 @@ type commonFlags struct {
 	brokers, config, profile string
 	registry                 string   // Value of --schema-registry.
 	properties               []string // Values of -X.
+	onlyReads                bool     // The session only reads, even if its command writes.
 }
 
 func (o *commonFlags) register(f *pflag.FlagSet) {
@@ -254,6 +255,8 @@ func isReadOnly(cmd *cobra.Command) bool {
 		return true
 	case "consume": // A group's member commits offsets or acknowledges records.
 		return !cmd.Flags().Changed("group") && !cmd.Flags().Changed("share-group")
+	case "console":
+		return !cmd.Flags().Changed(allowWritesFlag)
 	}
 	return false
 }
@@ -325,6 +328,7 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 			config:  cmd.Flag("command-config").Value.String(),
 			profile: cmd.Flag("profile").Value.String(),
 		}
+		o.onlyReads = true
 		o.properties, _ = cmd.Flags().GetStringArray("command-property")
 		s, err := o.openSession(cmd)
 		if err != nil {

@@ -47,6 +47,7 @@ var clientProperties = map[string][]string{
 	"max.request.size":                      nil,
 	"isolation.level":                       {"read_committed", "read_uncommitted"},
 	"session.timeout.ms":                    nil,
+	properties.ReadOnlyProperty:             {"true"},
 	schema.URLProperty:                      nil,
 	schema.UserInfoProperty:                 nil,
 	schema.TokenProperty:                    nil,
@@ -141,6 +142,9 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 		overrides[schema.URLProperty] = o.registry
 	}
 	for _, layer := range []properties.Properties{fromFile, o.registryEnvironment(), overrides} {
+		if props.IsReadOnly() { // No other layer lifts it.
+			delete(layer, properties.ReadOnlyProperty)
+		}
 		mergeProperties(props, layer)
 	}
 	brokers = cmp.Or(brokers, strings.TrimSpace(props["bootstrap.servers"]))

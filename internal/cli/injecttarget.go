@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -16,6 +17,9 @@ import (
 // control port. It sends no Kafka request, because the broker may be stopped.
 func (api controlAPI) checkSelectedBroker() error {
 	props, profile, err := new(commonFlags).clientConfig()
+	if props.IsReadOnly() {
+		return properties.ErrReadOnly
+	}
 	servers := props["bootstrap.servers"]
 	if err != nil || servers == defaultBroker && profile == "" && os.Getenv(brokersEnvVar) == "" {
 		return err

@@ -158,11 +158,12 @@ func profileCreateCommand() *cobra.Command {
 		Use:   "create PROFILE",
 		Short: "Save --bootstrap-server, --command-config, --schema-registry and -X as a profile",
 		Example: "minikafka profile create local -b localhost:9092\n" +
-			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL",
+			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL --read-only",
 	}
 	o := new(commonFlags)
 	o.register(addRegistryFlag(cmd).Flags())
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing profile")
+	readOnly := cmd.Flags().Bool("read-only", false, "make every command refuse to write through this profile")
 	return localCommand(cmd, func(s *session, args []string) error {
 		path, err := profileFile(args[0])
 		if err != nil {
@@ -178,6 +179,9 @@ func profileCreateCommand() *cobra.Command {
 		props, _, err := o.withRegistryFlag(cmd).clientConfig()
 		if err != nil {
 			return err
+		}
+		if *readOnly {
+			props[properties.ReadOnlyProperty] = "true"
 		}
 		for name, value := range props {
 			if strings.HasSuffix(name, ".location") && value != "" && !strings.Contains(value, "${") {

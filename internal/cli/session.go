@@ -94,6 +94,11 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if err := s.resolveProperties(); err != nil {
 		return nil, err
 	}
+	// The clients would fail at their first write; see properties.ReadOnlyProperty. This says why, before any work.
+	if props.IsReadOnly() && !isReadOnly(cmd) && !o.onlyReads {
+		return nil, exitErrorf(exitFailure, "%s can write, but %w; use another profile", cmd.CommandPath(),
+			properties.ErrReadOnly)
+	}
 	if err := applySASLCredentials(props); err != nil {
 		return nil, err
 	}

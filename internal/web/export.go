@@ -6,15 +6,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"math"
 	"net/http"
-	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"minikafka/internal/admin"
-	"minikafka/internal/admin/recordfilter"
-	"minikafka/internal/admin/schema"
+	"minikafka/internal/admin/recordquery"
 	"minikafka/internal/kclient/recordreader"
 )
 
@@ -31,94 +29,47 @@ const (
 
 // exportFileExtensions maps each export format to its file name extension.
 func exportFileExtensions() map[string]string {
-	return map[string]string{"json": ".jsonl", "keys": ".keys", "values": ".values"}
+	return map[string]string{"json": ".jsonl", "csv": ".csv", "keys": ".keys", "values": ".values"}
 }
 
-// exporter streams a range of a topic to an HTTP response, one partition after another.
+// exporter streams the records of a question to an HTTP response.
 type exporter struct {
-	*topicReader
-	conditions *recordFilter
-	ranges     []recordreader.Range
-	visible    visibility
-	limit      int64 // Maximum number of records.
-	format     string
-	hasSummary bool // The response ends with a line that holds summary, whether or not the export fails.
-	summary    exportSummary
+	*question
+	format string
+	// hasSummary ends the response with a line that holds the summary, even if the export fails. A browser needs
+	// that, because it discards the end of an aborted response.
+	hasSummary bool
+	selection  *recordquery.Selection // The columns of CSV.
 	out        *bufio.Writer
 	response   *deadlineWriter
 }
 
-// exportSummary is the result of an export. A browser needs it in the body, because it discards the end of an
-// aborted response.
-type exportSummary struct {
-	Records int64 `json:"records"`
-	// Blocked lists the partitions in which an open transaction has withheld records.
-	Blocked []int32 `json:"blocked,omitempty"`
-	Error   string  `json:"error,omitempty"`
-}
-
 // startExport validates an export request and returns the function that streams it. The query parameters are
-// from, to, partition, limit, format, uncommitted, decode, summary and those of a recordFilter.
+// format, select, summary and those of newQuestion.
 func startExport(
 	ctx context.Context, c *clusterClient, r *http.Request,
-) (func(context.Context, http.ResponseWriter), error) {
-	q := r.URL.Query()
-	limit, err := parseIntParam(q, "limit", math.MaxInt64, 1, math.MaxInt64)
-	if err != nil {
-		return nil, err
-	}
-	x := &exporter{
-		limit: limit, format: cmp.Or(q.Get("format"), "json"),
-		visible: visibility(isSet(r, "uncommitted")), hasSummary: isSet(r, "summary"),
-	}
+) (_ func(context.Context, http.ResponseWriter), err error) {
+	params := r.URL.Query()
+	x := &exporter{format: cmp.Or(params.Get("format"), "json"), hasSummary: isSet(r, "summary")}
 	if exportFileExtensions()[x.format] == "" {
-		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
+		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, csv, keys or values", x.format)
 	}
-	x.conditions, err = parseRecordFilter(q)
-	if err != nil {
+	if x.format == "csv" {
+		if x.selection, err = recordquery.NewSelection(params["select"]); err != nil {
+			return nil, err
+		}
+	} else if params.Has("select") {
+		return nil, httpErrorf(http.StatusBadRequest, "select needs format=csv")
+	}
+	if x.question, err = newQuestion(ctx, c, r); err != nil {
 		return nil, err
-	}
-	// Remove the export's limit parameter, which newTopicReader would parse as a page size.
-	q.Del("limit")
-	q.Set("bytes", "0")
-	r.URL.RawQuery = q.Encode()
-	defaultToOldest(r)
-	var bounds map[int32]admin.OffsetRange
-	x.topicReader, bounds, err = newTopicReader(ctx, c, r)
-	if err != nil {
-		return nil, err
-	}
-	if x.reverse {
-		return nil, httpErrorf(http.StatusBadRequest,
-			"an export reads forward: from must be oldest, an offset or a timestamp")
 	}
 	x.showDecoded = isSet(r, "decode") // An export is raw by default, so that it can be produced again.
-	return x.run, x.initRanges(ctx, bounds, q.Get("to"))
-}
-
-// initRanges selects the offsets from the cursor to a position.
-func (x *exporter) initRanges(ctx context.Context, bounds map[int32]admin.OffsetRange, to string) error {
-	if to == "" || recordfilter.ParseBound(to) != nil { // The filter applies a timestamp.
-		to = "newest"
+	x.afterChunk = func() error {
+		x.flushIfIdle()
+		return nil
 	}
-	ends := maps.Clone(x.offsets)
-	if err := cmp.Or(x.SeekOffsets(ctx, x.topic, ends, to), x.seekToLast(ctx, ends, bounds, to)); err != nil {
-		return err
-	}
-	x.skipOlderRecords(ctx, bounds, x.conditions.times)
-	for _, p := range slices.Sorted(slices.Values(x.selectedPartitions())) {
-		b, ok := bounds[p]
-		if !ok {
-			return httpErrorf(http.StatusServiceUnavailable,
-				"cannot export: %s-%d has no leader; select another partition with partition=",
-				x.topic.Topic, p)
-		}
-		x.ranges = append(x.ranges, recordreader.Range{
-			Topic: x.topic.Topic, Partition: p,
-			Start: max(x.offsets[p], b.LogStartOffset), End: min(ends[p], b.HighWatermark),
-		})
-	}
-	return nil
+	return x.run, nil
 }
 
 // run streams the export. If an error occurs after the response has started, it aborts the
@@ -137,7 +88,7 @@ func (x *exporter) run(ctx context.Context, w http.ResponseWriter) {
 	h.Set("X-Accel-Buffering", "no") // Keep nginx from buffering the entire export.
 	x.response = &deadlineWriter{ResponseWriter: w, lastWrite: time.Now()}
 	x.out = bufio.NewWriterSize(x.response, exportBufferBytes)
-	err := x.scan(ctx, x.writeRecord)
+	err := x.writeRecords(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -197,57 +148,34 @@ func (x *exporter) flushIfIdle() {
 	}
 }
 
-// scan calls use with each matching record, until the limit.
-func (x *exporter) scan(ctx context.Context, use func(*admin.Record) error) error {
-	for chunk, err := range x.readRanges(ctx, x.topic, x.ranges, x.visible) {
+// writeRecords writes the result of the question.
+func (x *exporter) writeRecords(ctx context.Context) error {
+	if x.selection == nil {
+		return x.scan(ctx, func(*kgo.Record) error { return x.writeRecord(ctx) })
+	}
+	writeRow := recordquery.NewCSVWriter(x.out, x.selection.Names())
+	err := x.scan(ctx, func(*kgo.Record) error {
+		r, err := x.decodeFor(ctx, x.selection)
 		if err != nil {
 			return err
 		}
-		for i := range chunk.Records {
-			selected, err := x.selectRecord(ctx, chunk, i)
-			if selected != nil {
-				err = use(selected)
-				x.summary.Records++
-			}
-			if err != nil || x.summary.Records == x.limit {
-				return err
-			}
-		}
-		if chunk.IsBlocked {
-			x.summary.Blocked = append(x.summary.Blocked, x.ranges[chunk.Index].Partition)
-		}
-		x.flushIfIdle()
-	}
-	return nil
+		return writeRow(x.selection.Row(r))
+	})
+	x.summary.Warnings = append(x.summary.Warnings, x.selection.Warnings()...)
+	return err
 }
 
-// selectRecord returns a record of chunk in the form in which it is exported, or nil if it does not match.
-func (x *exporter) selectRecord(ctx context.Context, chunk *recordreader.Chunk, i int) (_ *admin.Record, err error) {
-	if chunk.Records[i].Attrs.IsControl() {
-		return nil, ctx.Err()
-	}
-	x.scanned.reset(chunk.Records[i])
-	matches, unknown := x.match(ctx, x.conditions)
-	if schema.MayBeDecodable(unknown) {
-		return nil, fmt.Errorf("failed to filter the records of %s (to filter the raw bytes, add decode=false): %w",
-			x.topic.Topic, unknown)
-	}
-	if !matches || ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
+// writeRecord writes the scanned record.
+func (x *exporter) writeRecord(ctx context.Context) error {
 	r := &x.scanned.Record
 	if x.showDecoded {
 		x.decodeScanned(ctx)
 	} else {
 		r.DecodedKey, r.DecodedValue = admin.Decoded{}, admin.Decoded{}
 	}
-	if x.visible == entireLog && chunk.Transactions[i] != recordreader.Committed {
-		r.Transaction = string(chunk.Transactions[i])
+	if x.transaction != recordreader.Committed {
+		r.Transaction = string(x.transaction)
 	}
-	return r, nil
-}
-
-func (x *exporter) writeRecord(r *admin.Record) error {
 	if x.format == "json" {
 		return r.WriteJSON(x.out)
 	}
@@ -256,7 +184,7 @@ func (x *exporter) writeRecord(r *admin.Record) error {
 		field, decoded = r.Key, &r.DecodedKey
 	}
 	if decoded.Err != nil { // Only a JSON line can hold the reason.
-		return fmt.Errorf("failed to decode %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, decoded.Err)
+		return decodeError(r, decoded.Err)
 	}
 	if decoded.JSON != nil {
 		field = decoded.JSON

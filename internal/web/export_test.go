@@ -156,7 +156,11 @@ func TestExportHonorsRangeAndFilterParameters(t *testing.T) {
 		"&partition=1&from=1&to=3":      "v3 v5",
 		"&partition=1&from=-2":          "v7 v9",
 		"&from=2001-09-09T01:46:46Z&to=2001-09-09T01:46:48Z": "v6 v7",
-		"&from=99":              "",
+		"&from=99":           "",
+		"&sort=time&limit=4": "v0 v1 v2 v3",
+		"&latest=true":       "v9",
+		"&latest=true&q=v8":  "",
+		"&latest=true&until=2001-09-09T01:46:43Z": "v2",
 		"&q=9":                  "v9",
 		"&q=v&cursor=newer-1:4": "v9",
 	} {
@@ -164,7 +168,9 @@ func TestExportHonorsRangeAndFilterParameters(t *testing.T) {
 		require.Equal(t, http.StatusOK, status, query)
 		require.Equal(t, want, strings.ReplaceAll(body, "\n", " "), query)
 	}
-	for _, query := range []string{"from=newest", "format=csv", "limit=0", "to=noon", "partition=2"} {
+	for _, query := range []string{
+		"from=newest", "format=xml", "sort=key", "latest=true&uncommitted=true", "limit=0", "to=noon", "partition=2",
+	} {
 		status, body := s.get("/api/v1/topics/t/export?" + query)
 		require.Contains(t, []int{http.StatusBadRequest, http.StatusNotFound}, status, "%s: %s", query, body)
 	}

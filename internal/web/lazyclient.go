@@ -115,8 +115,16 @@ func (lc *lazyClient) closeClient() {
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
 func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client, error) {
-	options := append([]kgo.Opt{
-		kgo.SeedBrokers(broker), kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
+	options := append(append(clientOptions(), kgo.SeedBrokers(broker)), extraOpts...)
+	if dial != nil {
+		options = append(options, kgo.Dialer(dial))
+	}
+	return kgo.NewClient(options...)
+}
+
+func clientOptions() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
 		// Lower MetadataMinAge, because kgo's default would show metadata up to 5 seconds old.
 		kgo.RetryTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.BrokerMaxReadBytes(maxResponseBytes(membudget.Current())), kgo.FetchMaxBytes(admin.FetchMaxBytes),
@@ -125,9 +133,5 @@ func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client,
 		kgo.AllowIdempotentProduceCancellation(),
 		// The size of a record is limited by the request body, the batch that it is copied from and the topic.
 		kgo.ProducerBatchMaxBytes(2 * maxKafkaResponseBytes),
-	}, extraOpts...)
-	if dial != nil {
-		options = append(options, kgo.Dialer(dial))
 	}
-	return kgo.NewClient(options...)
 }

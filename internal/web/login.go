@@ -238,12 +238,18 @@ type sessionResponse struct {
 	DeniedReason string `json:"deniedReason"`
 	// ReadOnlyReason explains why the caller cannot make changes. It is empty if the caller can.
 	ReadOnlyReason string `json:"readOnlyReason"`
+	// Cluster names the cluster of a Remote console, and Absent the features that it lacks.
+	Cluster string   `json:"cluster,omitempty"`
+	Absent  []string `json:"absent,omitempty"`
 }
 
 // handleGetSession returns the caller's identity and access level. It requires no login, because
 // the UI uses it to decide which page to render.
 func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
-	v := sessionResponse{Login: c.opts.Login != nil}
+	v := sessionResponse{Login: c.opts.Login != nil, Absent: c.opts.Remote.absentFeatures()}
+	if c.opts.Remote != nil {
+		v.Cluster = c.opts.Remote.Name
+	}
 	caller, err := c.identifyCaller(r)
 	if err != nil {
 		v.DeniedReason = err.Error()

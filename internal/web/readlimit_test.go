@@ -55,7 +55,8 @@ func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
 
 // readOffsets returns the offsets of the records in [from, to) of partition 0.
 func readOffsets(ctx context.Context, c *clusterClient, t kadm.TopicDetail, from, to int64) (offsets []int64, _ error) {
-	for chunk, err := range c.readRanges(ctx, t, []recordreader.Range{{Topic: t.Topic, Start: from, End: to}}, entireLog) {
+	ranges := []recordreader.Range{{Topic: t.Topic, Start: from, End: to}}
+	for chunk, err := range c.readRanges(ctx, t, ranges, entireLog) {
 		if err != nil {
 			return offsets, err
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
@@ -88,7 +87,7 @@ func (r *rangeRead) run(ctx context.Context) (err error) {
 		case !wasLarge && (kclient.IsResponseTooLarge(err) || errors.Is(err, protocol.ErrTooLarge)):
 			isLarge = true
 		default:
-			if err := r.skipFailure(ctx, index, err); err != nil {
+			if err := r.skipFailure(index, err); err != nil {
 				return err
 			}
 		}
@@ -108,6 +107,7 @@ func (c *clusterClient) newReader(topic kadm.TopicDetail, visible visibility) *r
 	reader := &recordreader.Reader{
 		Client: c.raw, Topics: kadm.TopicDetails{topic.Topic: topic}, FindTopic: c.FindTopic,
 		ReadCommitted: true, Inspect: visible == entireLog, Limits: recordreader.Limits{BatchBytes: maxBatchBytes},
+		OnDeleted: func(r recordreader.Range) { c.deletedOffsets += r.End - r.Start },
 	}
 	if c.readLimiter != nil {
 		reader.Limits.FetchBytes = limitedFetchBytes
@@ -170,7 +170,7 @@ func (r *rangeRead) pass(ctx context.Context, reader *recordreader.Reader, from,
 }
 
 // skipFailure advances a range past the cause of err, or returns the error that ends the read.
-func (r *rangeRead) skipFailure(ctx context.Context, index int, err error) error {
+func (r *rangeRead) skipFailure(index int, err error) error {
 	span := &r.ranges[index]
 	switch batch, isBatch := errors.AsType[*recordreader.BatchError](err); {
 	case isBatch:
@@ -187,11 +187,6 @@ func (r *rangeRead) skipFailure(ctx context.Context, index int, err error) error
 		return fmt.Errorf("failed to read %s-%d at offset %d: the batch exceeds the console's limit of %d MiB; "+
 			"read it with a Kafka consumer", span.Topic, span.Partition, span.Start,
 			maxResponseBytes(membudget.Current())>>20)
-	case errors.Is(err, kerr.OffsetOutOfRange):
-		if start := r.LogStartOffsets(ctx, r.topic)[span.Partition]; start > span.Start {
-			span.Start = start
-			return nil
-		}
 	}
 	return err
 }

@@ -131,7 +131,9 @@ func timestampToTime(ms int64) time.Time {
 }
 
 // newView returns the scanned record for display, decoded if the request asks for that.
-func (r *topicReader) newView(ctx context.Context, record *kgo.Record, state recordreader.TransactionState) *recordView {
+func (r *topicReader) newView(
+	ctx context.Context, record *kgo.Record, state recordreader.TransactionState,
+) *recordView {
 	v := newRecordView(record, r.previewBytes)
 	v.Transaction = string(state)
 	if r.showDecoded && v.Control == "" {

@@ -27,11 +27,12 @@ type schemasResponse struct {
 func handleListSchemas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	subjects, versions, err := listSubjects(ctx, c, r)
 	if errors.Is(err, schema.ErrNoRegistry) {
-		return schemasResponse{
-			listResponse[schema.Summary]{Items: []schema.Summary{}},
-			"There is no schema registry. Enable the built-in one with minikafka.schema.registry.listeners, " +
-				"or select an external one with minikafka.http.console.schema.registry.url.",
-		}, nil
+		reason := "There is no schema registry. Enable the built-in one with minikafka.schema.registry.listeners, " +
+			"or select an external one with minikafka.http.console.schema.registry.url."
+		if c.remote != nil {
+			reason = "No schema registry is selected. Start minikafka console with --schema-registry URL."
+		}
+		return schemasResponse{listResponse[schema.Summary]{Items: []schema.Summary{}}, reason}, nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,8 @@ func (c *clusterClient) summarize(
 		if err != nil {
 			return nil, err
 		}
-		items = append(items, schema.Summary{Subject: subject, Type: v.Type, Version: v.Version, ID: v.ID, Deleted: v.Deleted})
+		items = append(items,
+			schema.Summary{Subject: subject, Type: v.Type, Version: v.Version, ID: v.ID, Deleted: v.Deleted})
 	}
 	return items, nil
 }

@@ -24,6 +24,8 @@ type searchProgress struct {
 	Next string `json:"next"`
 	// MissingField is a path of the filter that none of the scanned records has.
 	MissingField string `json:"missingField,omitempty"`
+	// Warnings is that of the questionSummary of a query.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // startSearch returns a stream of the records that pass the request's filter.

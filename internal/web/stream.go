@@ -22,6 +22,7 @@ func streamRoutes() map[string]streamRoute {
 		"GET /api/v1/topics/{topic}/tail": {startTail, 4, 2},
 		// The filters of concurrent searches share one CPU.
 		"GET /api/v1/topics/{topic}/search": {startSearch, 2, 1},
+		"GET /api/v1/topics/{topic}/query":  {startQuery, 2, 1},
 		// Allow one export per caller, so that a single slow client cannot block all other exports.
 		"GET /api/v1/topics/{topic}/export": {startExport, 2, 1},
 	}

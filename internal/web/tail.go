@@ -17,7 +17,7 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// maxTailRetries limits the consecutive failed polls of a tail, for example during a leader election.
 	maxTailRetries = 20
-	// maxTailBacklog is the number of records that a poll sends before the tail skips any. The UI's table holds as many.
+	// maxTailBacklog is the number of records that a poll sends before the tail skips any. It fills the UI's table.
 	maxTailBacklog = 2000
 )
 
@@ -97,6 +97,7 @@ func (t *liveTail) poll(streamCtx context.Context, e *sseWriter) error {
 	ctx, cancel := context.WithTimeout(streamCtx, requestTimeout)
 	defer cancel()
 	bounds, skipped, err := t.refresh(ctx)
+	skipped, t.deletedOffsets = skipped+t.deletedOffsets, 0
 	if skipped > 0 {
 		if err := t.send(e, "skipped", skippedOffsetsEvent{skipped}); err != nil {
 			return err

@@ -73,6 +73,8 @@ type Options struct {
 	// ReadOnly, if not nil, is the error with which the changes of all callers are rejected, whether
 	// or not they are logged in.
 	ReadOnly error
+	// Remote is nil if the console runs within a broker.
+	Remote *Remote
 	// Registry, if not nil, is an external schema registry to use instead of the cluster's own. All
 	// callers share its credentials.
 	Registry *schema.Client
@@ -119,16 +121,21 @@ func New(o Options) *Console {
 		idleTimeout: clientIdleTimeout,
 		newClient:   func(opts ...kgo.Opt) (*kgo.Client, error) { return newClient(o.Broker(), o.Dial, opts...) },
 	}
+	if o.Remote != nil {
+		c.anonymous.newClient = func(opts ...kgo.Opt) (*kgo.Client, error) {
+			return o.Remote.NewClient(append(clientOptions(), opts...)...)
+		}
+	}
 	for pattern, handle := range c.queryRoutes() {
-		c.mux.Handle(pattern, c.apiHandler(handle))
+		c.handleUnlessAbsent(pattern, c.apiHandler(handle))
 	}
 	for pattern, m := range c.mutationRoutes() {
-		c.mux.Handle(pattern, c.apiHandler(requireWriteAccess(c.writes.once(m.run))))
+		c.handleUnlessAbsent(pattern, c.apiHandler(requireWriteAccess(c.writes.once(m.run))))
 	}
 	for pattern, route := range streamRoutes() {
 		c.mux.Handle(pattern, c.streamHandler(route))
 	}
-	for _, endpoint := range []string{"messages", "search", "tail", "export"} {
+	for _, endpoint := range []string{"messages", "search", "tail", "export", "query"} {
 		c.mux.HandleFunc("POST /api/v1/topics/{topic}/"+endpoint+protobufSuffix, c.serveProtobufRead)
 	}
 	c.mux.HandleFunc("GET /api/v1/session", c.handleGetSession)
@@ -169,10 +176,13 @@ type clusterClient struct {
 	user        string // Empty for an anonymous caller.
 	// isWriting is true once the request may have changed the cluster.
 	isWriting bool
+	// deletedOffsets counts the offsets that were deleted while the request was reading them.
+	deletedOffsets int64
 
 	searchMu    sync.Locker // See topicReader.scanLock.
 	background  *backgroundJobs
 	readLimiter *readLimiter
+	remote      *Remote
 	// smallReadClient is the caller's lazyClient.smallReadClient.
 	smallReadClient func() (*kgo.Client, error)
 }
@@ -241,7 +251,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	cluster := &clusterClient{
 		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr, smallReadClient: v.smallReadClient,
 		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client), readLimiter: c.readLimiter,
-		user: v.user,
+		user: v.user, remote: c.opts.Remote,
 	}
 	if c.opts.Registry != nil {
 		cluster.registry = c.opts.Registry

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
@@ -53,6 +54,8 @@ type Client struct {
 	guard  guard // Nil if only the registry authorizes requests.
 	budget *Budget
 	err    error // If not nil, the result of every request.
+	// isReadOnly rejects the requests that write.
+	isReadOnly bool
 }
 
 // Misconfigured returns a Client whose requests fail with ErrMisconfigured and the text of cause. It lets invalid
@@ -104,6 +107,13 @@ type request struct {
 	body   any
 }
 
+// onlyReads is also true for the two POST requests that take a schema to look it up or to check it.
+func (r *request) onlyReads() bool {
+	isLookup := len(r.path) == 2 && r.path[0] == "subjects"
+	isCheck := len(r.path) > 0 && r.path[0] == "compatibility"
+	return cmp.Or(r.method, http.MethodGet) == http.MethodGet || r.method == http.MethodPost && (isLookup || isCheck)
+}
+
 // flags returns a query in which each name is true.
 func flags(names ...string) url.Values {
 	query := url.Values{}
@@ -117,6 +127,9 @@ func flags(names ...string) url.Values {
 func (c *Client) send(ctx context.Context, r request, result any) error {
 	if c.err != nil {
 		return c.err
+	}
+	if c.isReadOnly && !r.onlyReads() {
+		return admin.Errorf(admin.ErrRejected, "%v", properties.ErrReadOnly)
 	}
 	var path strings.Builder
 	for _, segment := range r.path {

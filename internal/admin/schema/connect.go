@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sr"
 
@@ -39,8 +40,11 @@ const (
 // BuiltIn returns a Client for a cluster's built-in registry. Its requests travel over the Kafka connection
 // and have that connection's principal. They fail with ErrNoRegistry if the cluster has no registry.
 func BuiltIn(cluster kmsg.Requestor) *Client {
-	return newClient([]string{registryspec.BaseURL}, "the built-in schema registry",
+	c := newClient([]string{registryspec.BaseURL}, "the built-in schema registry",
 		kclient.RegistryTransport{Client: cluster})
+	client, _ := cluster.(*kgo.Client)
+	c.isReadOnly = client != nil && properties.IsReadOnlyClient(client)
+	return c
 }
 
 // New returns a Client for the registry at URLProperty. It does not use the Kafka connection's credentials
@@ -74,7 +78,9 @@ func New(props properties.Properties) (*Client, error) {
 			return nil, fmt.Errorf("invalid %sssl.* properties: %w", PropertyPrefix, err)
 		}
 	}
-	return newClient(urls, "the schema registry at "+strings.Join(urls, ","), transport, auth...), nil
+	c := newClient(urls, "the schema registry at "+strings.Join(urls, ","), transport, auth...)
+	c.isReadOnly = props.IsReadOnly()
+	return c, nil
 }
 
 // IsProperty reports whether a client property configures the registry.

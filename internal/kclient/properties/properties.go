@@ -57,7 +57,7 @@ func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
 }
 
 // NewClient returns a franz-go client configured from bootstrap.servers, client.id,
-// retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
+// retry.backoff.ms, ReadOnlyProperty and the TLS and SASL properties. Other properties are ignored. opts take
 // precedence. The caller must close the client.
 func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	p = maps.Clone(p) // The client reads the properties later, on its own goroutines.
@@ -91,6 +91,9 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 			return nil, err
 		}
 		all = append(all, kgo.SASL(mechanism))
+	}
+	if p.IsReadOnly() {
+		return newReadOnlyClient(append(all, opts...))
 	}
 	return kgo.NewClient(append(all, opts...)...)
 }

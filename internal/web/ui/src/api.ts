@@ -1,5 +1,5 @@
 import { useCallback, useEffect, useLayoutEffect, useState } from 'preact/hooks'
-import type { ErrorResponse, Message, Progress, SkippedOffsets } from './api_gen'
+import type { CountTable, ErrorResponse, Message, Progress, SkippedOffsets } from './api_gen'
 
 // The response types are generated from the Go structs; see apitypes_test.go in package web.
 export type * from './api_gen'
@@ -45,6 +45,7 @@ type StreamEvents = {
   progress: Progress
   skipped: SkippedOffsets
   position: object
+  counts: CountTable
   incomplete: string[]
 }
 

@@ -212,6 +212,13 @@ export type Content = {
   decoded?: DecodedContent
 }
 
+export type CountTable = {
+  // web.countTable
+  names: string[]
+  rows: ((string | null)[])[]
+  groups: number
+}
+
 export type DecodedContent = {
   // web.decodedPreview
   format?: string
@@ -296,9 +303,9 @@ export type EventsResponse = {
 }
 
 export type ExportSummary = {
-  // web.exportSummary
+  // web.questionSummary
   records: number
-  blocked?: number[]
+  warnings?: string[]
   error?: string
 }
 
@@ -714,6 +721,7 @@ export type Progress = {
   done: boolean
   next: string
   missingField?: string
+  warnings?: string[]
 }
 
 export type QuorumReplica = {
@@ -846,6 +854,8 @@ export type Session = {
   login: boolean
   deniedReason: string
   readOnlyReason: string
+  cluster?: string
+  absent?: string[]
 }
 
 export type ShareDelivery = {

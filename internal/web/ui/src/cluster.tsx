@@ -21,6 +21,7 @@ import {
   sumKnown,
   Tabs,
   Tile,
+  useHas,
 } from './components'
 import { ConfigTable } from './configs'
 import { Applications, FirstStep } from './flow'
@@ -178,6 +179,7 @@ const versionOf = (c: Cluster | undefined, id: number) =>
   c?.nodes.find(n => n.id === id)?.version ?? 'unknown'
 
 function BrokerTable({ of: c }: { of: Cluster }) {
+  const hasVersions = useHas('versions')
   const isDown = (b: Broker) => c.health.downBrokers.includes(b.id)
   const missing = c.health.downBrokers
     .filter(id => !c.brokers.some(b => b.id === id))
@@ -215,7 +217,9 @@ function BrokerTable({ of: c }: { of: Cluster }) {
           ),
         },
         { title: 'Address', optional: true, value: b => b.address },
-        { title: 'Version', optional: true, value: b => versionOf(c, b.id) },
+        ...(hasVersions
+          ? [{ title: 'Version', optional: true, value: (b: Broker) => versionOf(c, b.id) }]
+          : []),
         { title: 'Rack', optional: true, value: b => b.rack ?? '' },
         { title: 'Leaders', numeric: true, value: b => b.leaderCount },
         { title: 'Replicas', optional: true, numeric: true, value: b => b.replicaCount },
@@ -248,6 +252,7 @@ const staleQuorumMs = 5000
 
 function Quorum({ cluster }: { cluster: Cluster | undefined }) {
   const response = useApi<List<QuorumReplica>>(api('quorum'), 10)
+  const hasVersions = useHas('versions')
   return (
     <>
       <h2>Controller quorum</h2>
@@ -264,7 +269,15 @@ function Quorum({ cluster }: { cluster: Cluster | undefined }) {
               value: n => n.role,
               render: n => <Badge kind={n.role === 'leader' ? 'good' : 'plain'}>{n.role}</Badge>,
             },
-            { title: 'Version', optional: true, value: n => versionOf(cluster, n.id) },
+            ...(hasVersions
+              ? [
+                  {
+                    title: 'Version',
+                    optional: true,
+                    value: (n: QuorumReplica) => versionOf(cluster, n.id),
+                  },
+                ]
+              : []),
             { title: 'Log end offset', optional: true, numeric: true, value: n => n.logEndOffset },
             { title: 'Lag', numeric: true, value: n => n.lag },
             {

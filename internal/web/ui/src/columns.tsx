@@ -48,7 +48,7 @@ const maxSampledRecords = 100,
   maxSuggestions = 60
 
 // suggestPaths returns the scalar fields of records. Of an array, it returns only the first item.
-function suggestPaths(records: Message[]) {
+export function suggestPaths(records: Message[]) {
   const fields = records.slice(0, maxSampledRecords).flatMap(m => [...fieldsOf(m)])
   const paths = fields
     .filter(([path, field]) => !/^[{[]/.test(field) && !/(^|\.)[1-9]\d*(\.|$)/.test(path))

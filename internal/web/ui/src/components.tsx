@@ -1,5 +1,5 @@
 import { createContext, type ComponentChildren } from 'preact'
-import { useEffect, useRef } from 'preact/hooks'
+import { useContext, useEffect, useRef } from 'preact/hooks'
 import { usePageGaps, type Session } from './api'
 import { link } from './router'
 
@@ -47,6 +47,16 @@ export function formatTime(time: string | number): string {
 
 // SessionContext holds the caller's session. It is undefined until the session has loaded.
 export const SessionContext = createContext<Session | undefined>(undefined)
+
+// useHas reports whether the cluster can tell the console about a feature; see absentFeatures in remote.go.
+export const useHas = (feature: string): boolean =>
+  !useContext(SessionContext)?.absent?.includes(feature)
+
+// ifPresent returns a component that renders nothing if the feature is absent.
+export const ifPresent =
+  <P extends object>(feature: string, Component: (props: P) => ComponentChildren) =>
+  (props: P) =>
+    useHas(feature) && <Component {...props} />
 
 // ErrorMessage scrolls into view if reveal is set, as an error in a tall dialog must.
 export function ErrorMessage({ of, reveal }: { of?: string; reveal?: boolean }) {

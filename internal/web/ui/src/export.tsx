@@ -1,9 +1,10 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { errorMessage, open, type ExportSummary } from './api'
 import { bytes, ErrorMessage, formatTime, pluralize } from './components'
-import { CancelButton, Checkbox, Dialog, Select } from './forms'
+import { CancelButton, Checkbox, Dialog, Input, Select } from './forms'
 import { recordsPath, useProtobuf } from './protobuf'
 import { queryString } from './router'
+import { sentence } from './write'
 
 type Params = { [name: string]: string }
 
@@ -43,8 +44,9 @@ async function download(
 }
 
 // describeSelection names the parameters that select records.
-export const describeSelection = (p: Params): string[] =>
+export const describeSelection = (p: Params): string =>
   [
+    p.latest && 'the latest record of each key',
     p.partition && `partition ${p.partition}`,
     p.from && `from offset ${p.from}`,
     p.q && `containing “${p.q}”`,
@@ -53,13 +55,15 @@ export const describeSelection = (p: Params): string[] =>
     p.field && `field ${p.field}`,
     p.since && `since ${formatTime(p.since)}`,
     p.until && `until ${formatTime(p.until)}`,
-  ].filter(part => !!part) as string[]
+  ]
+    .filter(Boolean)
+    .join(', ') || 'the whole topic'
 
-// Withheld names the partitions whose later records a result lacks.
-export const Withheld = ({ of }: { of?: number[] }) =>
+// ResultWarnings says which records a result lacks, and which of its columns may be misspelled.
+export const ResultWarnings = ({ of }: { of?: string[] }) =>
   of ? (
     <p class="notice" role="status">
-      An open transaction withholds the later records of partition {of.join(', ')}.
+      {of.map(sentence).join(' ')}
     </p>
   ) : null
 
@@ -68,6 +72,7 @@ export function ExportDialog(props: {
   topic: string
   params: Params
   count: string
+  columns: string[] // The fields with which a CSV file starts out.
   onClose: () => void
 }) {
   const { topic } = props
@@ -80,7 +85,11 @@ export function ExportDialog(props: {
   const active = useRef<AbortController | undefined>(undefined)
   useEffect(() => () => active.current?.abort(), [])
   const protobuf = useProtobuf(topic)
-  const params = { ...props.params, format, decode }
+  const [sort, setSort] = useState(props.params.sort ?? '')
+  const [select, setSelect] = useState(
+    props.columns.length ? ['@key', ...props.columns].join() : '',
+  )
+  const params = { ...props.params, format, decode, sort, select: format === 'csv' ? select : '' }
   const start = (e: MouseEvent) => {
     e.preventDefault()
     if (state.received !== undefined) return
@@ -96,26 +105,43 @@ export function ExportDialog(props: {
     <Dialog title="Export records" onClose={props.onClose}>
       <div class="fields">
         <p>
-          <b>{props.count}</b>: {describeSelection(params).join(', ') || 'the whole topic'}.
+          <b>{props.count}</b>: {describeSelection(params)}.
         </p>
-        <p class="muted">
-          The file has one partition after another, each in offset order. Open and aborted
-          transactions are excluded.
-        </p>
+        <p class="muted">Open and aborted transactions are excluded.</p>
         <Select
           label="Format"
           value={format}
           onInput={e => setFormat(e.currentTarget.value)}
           options={[
             ['json', 'JSON lines'],
+            ['csv', 'CSV'],
             ['values', 'Raw values'],
             ['keys', 'Raw keys'],
           ]}
         />
+        {format === 'csv' && (
+          <Input
+            label="Columns"
+            value={select}
+            onInput={e => setSelect(e.currentTarget.value)}
+            placeholder="@topic,@partition,@offset,@time,@key,@value"
+            hint="JSON fields, such as price.amount, and @header:NAME work too."
+          />
+        )}
+        <Select
+          label="Order"
+          value={sort}
+          onInput={e => setSort(e.currentTarget.value)}
+          options={[
+            ['', props.params.latest ? 'By key' : 'One partition after another'],
+            ['time', 'Oldest timestamp first'],
+          ]}
+        />
         <Checkbox
+          disabled={format === 'csv'}
           label="Decode with schemas (the file cannot be produced again)"
           onChange={e => setDecode(e.currentTarget.checked ? 'true' : '')}
-          checked={decode === 'true'}
+          checked={format === 'csv' ? decode !== 'false' : decode === 'true'}
         />
         <Checkbox
           label="Filter the raw bytes"
@@ -124,7 +150,7 @@ export function ExportDialog(props: {
         />
         {state.received !== undefined && <p class="muted">Exporting… {bytes(state.received)}</p>}
         {state.done && <p role="status">Exported {pluralize(state.done.records, 'record')}.</p>}
-        <Withheld of={state.done?.blocked} />
+        <ResultWarnings of={state.done?.warnings} />
         <ErrorMessage of={state.error} />
         <div class="buttons">
           <CancelButton label={state.received === undefined ? 'Close' : 'Cancel'} />

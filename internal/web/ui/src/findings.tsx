@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
 import { api, useApi, type Finding, type Findings, type Reader } from './api'
-import { Badge, formatCount } from './components'
+import { Badge, formatCount, useHas } from './components'
 import { link } from './router'
 
 const isNote = (f: Finding) => !!f.isNote
@@ -154,6 +154,7 @@ function RecordFacts({ topic }: { topic: string }) {
 // Diagnostics renders the findings and the readers for a topic or group, which need not exist.
 export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: string }) {
   const { data, error, status } = useApi<Findings>(api(kind, name, 'diagnostics'))
+  const hasActivity = useHas('flow')
   if (error && status && status >= 500)
     return <p class="notice">Failed to run the diagnostics: {error}</p>
   // The page itself reports a missing resource or permission.
@@ -169,7 +170,7 @@ export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: s
         )}
       />
       {/* A group's timeline lists the same gaps. */}
-      {kind === 'topics' && <ActivityGaps of={data.activityGaps} />}
+      {kind === 'topics' && hasActivity && <ActivityGaps of={data.activityGaps} />}
     </>
   )
 }

@@ -9,7 +9,7 @@ import {
   type Gaps,
 } from './api'
 import { formatCompact } from './chart'
-import { Empty, Pending, pluralize } from './components'
+import { Empty, Pending, pluralize, ifPresent } from './components'
 import { CopyButton } from './copy'
 import { ActivityGaps, ActivityUnavailable, FindingList, ReaderList, StateBadge } from './findings'
 import { link, queryString, useQuery } from './router'
@@ -268,8 +268,8 @@ const pageTopics = 10
 // maxListed limits the readers above the picture, which are those that have stopped or have hints.
 const maxListed = 3
 
-// Applications renders the findings and the flow of records. isClusterEmpty hides an empty flow.
-export function Applications({ isClusterEmpty }: { isClusterEmpty: boolean }) {
+// ApplicationFlow renders the findings and the flow of records. isClusterEmpty hides an empty flow.
+function ApplicationFlow({ isClusterEmpty }: { isClusterEmpty: boolean }) {
   const [{ filter, offset }, setQuery] = useQuery({ filter: '', offset: '0' })
   const query = queryString({ filter, offset, limit: String(pageTopics) })
   const response = useApi<Flow>(`${api('flow')}?${query}`, 3)
@@ -362,3 +362,5 @@ export function FirstStep({ address, needsLogin }: { address: string; needsLogin
     </section>
   )
 }
+
+export const Applications = ifPresent('flow', ApplicationFlow)

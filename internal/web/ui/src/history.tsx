@@ -9,6 +9,7 @@ import {
   formatTime,
   PageHeader,
   Pending,
+  ifPresent,
 } from './components'
 import { Checkbox } from './forms'
 import { link, useQuery } from './router'
@@ -64,8 +65,8 @@ const Warnings = ({ of }: { of?: string[] }) =>
     </ul>
   ) : null
 
-// History charts the recent metrics of one broker, topic or group, or of the cluster if of is unset.
-export function History({
+// HistoryCharts charts the recent metrics of one broker, topic or group, or of the cluster if of is unset.
+function HistoryCharts({
   of,
 }: {
   of?: { broker: string } | { topic: string } | { group: string }
@@ -142,7 +143,7 @@ const noEvents = (r: EventsResponse) =>
 // recentEventCount is the number of events on the overview.
 const recentEventCount = 8
 
-export function RecentEvents() {
+function RecentEventList() {
   const response = useApi<EventsResponse>(api('events')),
     r = response.data
   return (
@@ -240,3 +241,7 @@ export function Events() {
     </>
   )
 }
+
+export const History = ifPresent('history', HistoryCharts)
+
+export const RecentEvents = ifPresent('events', RecentEventList)

@@ -6,7 +6,7 @@ import { api, errorMessage, useApi, type Session } from './api'
 import { Badge, ErrorMessage, IncompleteNotice, SessionContext } from './components'
 import { ActionHost, Input, Notifications, notify } from './forms'
 import { Navigation } from './navigation'
-import { homePage, pages } from './pages'
+import { homePage, presentPages } from './pages'
 import { currentPath } from './router'
 import { send } from './write'
 
@@ -89,7 +89,7 @@ function App() {
     addEventListener('sessionexpired', refresh)
     return () => removeEventListener('sessionexpired', refresh)
   }, [refresh])
-  const page = pages.find(p => p.path === path[0]) ?? homePage
+  const page = presentPages(session).find(p => p.path === path[0]) ?? homePage
   const resource = [session?.user, page.path, path[1]].join('/')
   useEffect(() => {
     document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ')
@@ -123,6 +123,7 @@ function App() {
         </button>
         <Navigation session={session} current={showLogin ? undefined : page} />
         <div class="account">
+          {session?.cluster && <b title="Cluster">{session.cluster}</b>}
           {session?.readOnlyReason && !session.deniedReason && (
             <span title={session.readOnlyReason}>
               <Badge kind="plain">Read-only</Badge>

@@ -8,7 +8,7 @@ import {
   type Messages as Page,
   type TopicDetail,
 } from './api'
-import { ColumnChooser, FieldCell, formatColumns, parseColumns } from './columns'
+import { ColumnChooser, FieldCell, formatColumns, parseColumns, suggestPaths } from './columns'
 import {
   Badge,
   bytes,
@@ -29,7 +29,8 @@ import {
   type Format,
 } from './content'
 import { CopyButton } from './copy'
-import { ExportDialog, exportUrl } from './export'
+import { CountDialog } from './counts'
+import { ExportDialog, exportUrl, ResultWarnings } from './export'
 import { ActionButton, Input, Select, text } from './forms'
 import { ProduceDialog } from './produce'
 import { ProtobufButton, recordsPath, useProtobuf } from './protobuf'
@@ -369,6 +370,12 @@ function TailStatus({ of: r }: { of: Results }) {
   )
 }
 
+// questions holds the parameters of the views that must read all records before they show any.
+const questions: { [from: string]: { [name: string]: string } } = {
+  time: { sort: 'time' },
+  latest: { latest: 'true' },
+}
+
 export function Messages({ of: t }: { of: TopicDetail }) {
   const [query, setQuery] = useQuery({
     from: 'newest',
@@ -382,19 +389,26 @@ export function Messages({ of: t }: { of: TopicDetail }) {
   const { from, offset, partition, format, schemaContext, columns: paths, ...filters } = query
   const columns = parseColumns(paths)
   const [choosesColumns, setChoosesColumns] = useState(false)
-  const [exports, setExports] = useState(false)
+  const [dialog, setDialog] = useState<'Count' | 'Export'>()
   const filterForm = useRef<HTMLFormElement>(null)
   // The dialog belongs to the table, because a live tail can remove the record's row.
   const [resent, setResent] = useState<Message>()
   const live = from === 'live',
-    start = from === 'offset' ? offset || '0' : live ? '' : from
+    question = questions[from],
+    start = from === 'offset' ? offset || '0' : live || question ? '' : from
   const protobuf = useProtobuf(t.name)
-  const endpoint = live ? 'tail' : queryString(filters) ? 'search' : 'messages'
+  const endpoint = live ? 'tail' : question ? 'query' : queryString(filters) ? 'search' : 'messages'
   const exportStart = from === 'offset' ? start : ''
   const r = useRecords(
     t,
     endpoint,
-    queryString({ ...filters, partition, schemaContext, from: start }),
+    queryString({
+      ...filters,
+      partition,
+      schemaContext,
+      from: start,
+      ...(question && { ...question, limit: '200' }),
+    }),
     protobuf,
   )
   const view = {
@@ -406,6 +420,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     columns,
     onResend: setResent,
   }
+  const selection = { ...filters, partition, schemaContext, from: exportStart, ...question }
   const isTopicEmpty = t.partitions.every(
     p => p.highWatermark >= 0 && p.highWatermark === p.logStartOffset,
   )
@@ -422,6 +437,8 @@ export function Messages({ of: t }: { of: TopicDetail }) {
               ['oldest', 'Oldest'],
               ['offset', 'Offset'],
               ['live', 'Live tail'],
+              ['time', 'Oldest timestamp'],
+              ['latest', 'Latest per key'],
             ]}
           />
           {from === 'offset' && (
@@ -468,16 +485,18 @@ export function Messages({ of: t }: { of: TopicDetail }) {
               Columns{columns.length > 0 && ` (${columns.length})`}
             </button>
             <ProtobufButton topic={t.name} />
-            <button
-              type="button"
-              aria-haspopup="dialog"
-              onClick={() => {
-                filterForm.current!.requestSubmit() // What was typed applies too.
-                setExports(true)
-              }}
-            >
-              Export
-            </button>
+            {(['Count', 'Export'] as const).map(name => (
+              <button
+                type="button"
+                aria-haspopup="dialog"
+                onClick={() => {
+                  filterForm.current!.requestSubmit() // What was typed applies too.
+                  setDialog(name)
+                }}
+              >
+                {name}
+              </button>
+            ))}
           </div>
         </div>
         <FilterForm form={filterForm} filters={filters} onChange={setQuery} />
@@ -489,17 +508,26 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           />
         )}
       </div>
-      {exports && (
+      {dialog === 'Count' && (
+        <CountDialog
+          topic={t.name}
+          params={selection}
+          fields={suggestPaths(r.rows)}
+          onClose={() => setDialog(undefined)}
+        />
+      )}
+      {dialog === 'Export' && (
         <ExportDialog
           topic={t.name}
-          params={{ ...filters, partition, schemaContext, from: exportStart }}
+          params={selection}
+          columns={columns}
           count={describeCount(
             t,
             partition,
             Number(exportStart),
             endpoint === 'search' ? r : undefined,
           )}
-          onClose={() => setExports(false)}
+          onClose={() => setDialog(undefined)}
         />
       )}
       {resent && (
@@ -538,6 +566,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           path.
         </p>
       )}
+      <ResultWarnings of={r.progress?.warnings} />
       {live && <TailStatus of={r} />}
       {r.removed > 0 && (
         <p class="muted" role="status">

@@ -1,6 +1,6 @@
 import { useEffect, useState } from 'preact/hooks'
 import { HttpError, type Session } from './api'
-import { pages, type Page } from './pages'
+import { presentPages, type Page } from './pages'
 
 // usePagesInUse returns the paths of the optional pages whose feature is in use. It checks all of them
 // when the user changes, and the current one whenever it is opened or has changed something.
@@ -20,7 +20,8 @@ function usePagesInUse(session?: Session, current?: Page) {
     const controller = new AbortController()
     // One request at a time leaves the caller's other concurrent request to the page.
     const checkAll = async () => {
-      for (const page of pages.filter(p => p.isInUse)) await check(page, controller.signal)
+      for (const page of presentPages(session).filter(p => p.isInUse))
+        await check(page, controller.signal)
     }
     void checkAll()
     return () => controller.abort()
@@ -43,6 +44,7 @@ function usePagesInUse(session?: Session, current?: Page) {
 // Navigation lists the pages by section. Those of features that are off or unused are under "More".
 export function Navigation({ session, current }: { session?: Session; current?: Page }) {
   const inUse = usePagesInUse(session, current)
+  const pages = presentPages(session)
   const unused = pages.filter(p => p.isInUse && !inUse[p.path])
   const [isExpanded, setExpanded] = useState<boolean>()
   const showsUnused = isExpanded ?? unused.includes(current!)

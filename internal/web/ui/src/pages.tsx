@@ -1,6 +1,14 @@
 import type { ComponentChildren } from 'preact'
 import { Acls, Connections, Quotas, Users } from './access'
-import { api, get, type BackupStatus, type Cluster, type Gaps, type List } from './api'
+import {
+  api,
+  get,
+  type BackupStatus,
+  type Cluster,
+  type Gaps,
+  type List,
+  type Session,
+} from './api'
 import { Balancing } from './balance'
 import { BrokerPage, Brokers, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
@@ -31,7 +39,7 @@ const hasItems = (path: string) => async (signal: AbortSignal) => {
 }
 
 // pages lists the console's pages in navigation order.
-export const pages: Page[] = [
+const pages: Page[] = [
   {
     path: 'topics',
     title: 'Topics',
@@ -148,5 +156,9 @@ export const pages: Page[] = [
     render: () => <Quotas />,
   },
 ]
+
+// presentPages omits the pages of the features that the cluster lacks.
+export const presentPages = (session?: Session): Page[] =>
+  pages.filter(p => !session?.absent?.includes(p.path))
 
 export const homePage = pages.find(p => p.path === '')!

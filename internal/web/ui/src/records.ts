@@ -51,7 +51,7 @@ const countRemoved = (r: Results, added: Message[]): number =>
 // After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
 export function useRecords(
   { name: topic, id: topicId }: TopicDetail,
-  endpoint: 'messages' | 'search' | 'tail',
+  endpoint: 'messages' | 'search' | 'query' | 'tail',
   query: string,
   protobuf: string,
 ) {
@@ -130,7 +130,7 @@ export function useRecords(
           ? { ...r, busy: true, error: undefined }
           : { ...noResults, rows: keepsRows && endpoint === 'messages' ? r.rows : [] },
       )
-      await { search, tail, messages: readPage }
+      await { search, query: search, tail, messages: readPage }
         [endpoint]()
         .catch(e => update(() => ({ error: errorMessage(e) })))
       update(() => ({ busy: false, disconnected: undefined }))

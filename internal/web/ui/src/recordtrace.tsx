@@ -1,5 +1,5 @@
 import { api, useApi, type Client, type Message, type RecordGroup, type RecordTrace } from './api'
-import { formatCount, Pending } from './components'
+import { formatCount, Pending, useHas } from './components'
 import { link } from './router'
 import { Joined } from './table'
 
@@ -27,14 +27,19 @@ export function RecordTraceView({ topic, of: m }: { topic: string; of: Message }
   const url = `${api('topics', topic, 'trace')}?partition=${m.partition}&offset=${m.offset}`
   const response = useApi<RecordTrace>(url, 3600),
     t = response.data
+  const hasActivity = useHas('flow')
   if (!t || response.error) return <Pending of={response} />
   const past = t.groups.filter(g => g.isPast),
     behind = t.groups.filter(g => !g.isPast),
     omitted = t.totalGroups - t.groups.length
   return (
     <dl class="trace">
-      <dt>Producer</dt>
-      <dd>{describeProducers(t)}</dd>
+      {hasActivity && (
+        <>
+          <dt>Producer</dt>
+          <dd>{describeProducers(t)}</dd>
+        </>
+      )}
       <dt>Committed past it</dt>
       <dd>
         {past.length ? (

@@ -6,7 +6,7 @@ import {
   type ShareDelivery,
   type SharePartition,
 } from './api'
-import { formatCount, Pending, pluralize, Tile } from './components'
+import { formatCount, Pending, pluralize, Tile, useHas } from './components'
 import { formatAssignment } from './groups'
 import { link } from './router'
 import { DataTable, type Column } from './table'
@@ -19,6 +19,7 @@ const partitionKey = (p: { topic: string; partition: number }) => `${p.topic}:${
 export function ShareGroup({ of: g }: { of: GroupDetail }) {
   const response = useApi<ShareDelivery>(api('groups', g.name, 'delivery'), 3),
     delivery = response.data
+  const hasCounts = useHas('deliveryCounts')
   const partitions = delivery?.partitions ?? [],
     loaded = new Map(partitions.map(p => [partitionKey(p), p]))
   const configs = Object.entries(delivery?.configs ?? {}),
@@ -43,27 +44,31 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
         <Tile name="Total lag" note={pluralize(g.offsets.length, 'partition')}>
           {formatCount(g.lag)}
         </Tile>
-        <Tile name="In flight" note={note('awaitingRedelivery', 'awaiting redelivery')}>
-          {formatCount(total('acquired'))}
-        </Tile>
-        <Tile name="Redelivered" note={note('lockExpired', 'with an expired lock')}>
-          {formatCount(total('redelivered'))}
-        </Tile>
-        <Tile
-          name="Dead-lettered"
-          note={
-            deadLetterTopic ? (
-              <>
-                <a href={link('topics', deadLetterTopic)}>{deadLetterTopic}</a>{' '}
-                {note('awaitingDeadLetter', 'pending')}
-              </>
-            ) : (
-              configs.length > 0 && 'No dead-letter topic'
-            )
-          }
-        >
-          {formatCount(total('deadLettered'))}
-        </Tile>
+        {hasCounts && (
+          <>
+            <Tile name="In flight" note={note('awaitingRedelivery', 'awaiting redelivery')}>
+              {formatCount(total('acquired'))}
+            </Tile>
+            <Tile name="Redelivered" note={note('lockExpired', 'with an expired lock')}>
+              {formatCount(total('redelivered'))}
+            </Tile>
+            <Tile
+              name="Dead-lettered"
+              note={
+                deadLetterTopic ? (
+                  <>
+                    <a href={link('topics', deadLetterTopic)}>{deadLetterTopic}</a>{' '}
+                    {note('awaitingDeadLetter', 'pending')}
+                  </>
+                ) : (
+                  configs.length > 0 && 'No dead-letter topic'
+                )
+              }
+            >
+              {formatCount(total('deadLettered'))}
+            </Tile>
+          </>
+        )}
         <Tile name="Members" note="share group">
           {formatCount(g.memberCount)}
         </Tile>
@@ -114,15 +119,19 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
             value: o => loaded.get(partitionKey(o))?.startOffset ?? o.committed,
           },
           { title: 'Lag', numeric: true, value: o => o.lag },
-          column('In flight', 'acquired'),
-          column('Accepted', 'accepted'),
-          column('Redelivered', 'redelivered'),
-          column('Rejected', 'rejected'),
-          column('Out of attempts', 'limitReached'),
-          column('Dead-lettered', 'deadLettered'),
+          ...(hasCounts
+            ? [
+                column('In flight', 'acquired'),
+                column('Accepted', 'accepted'),
+                column('Redelivered', 'redelivered'),
+                column('Rejected', 'rejected'),
+                column('Out of attempts', 'limitReached'),
+                column('Dead-lettered', 'deadLettered'),
+              ]
+            : []),
         ]}
       />
-      <p class="muted">
+      <p class="muted" hidden={!hasCounts}>
         A partition's leader counts deliveries only while the group is connected to it. The counts
         restart after a leader change.
       </p>

@@ -1,6 +1,6 @@
 import { useRef, useState } from 'preact/hooks'
 import { api, useApi, type Lane, type Timeline } from './api'
-import { Empty, formatCount, formatTime, Pending } from './components'
+import { Empty, formatCount, formatTime, Pending, ifPresent } from './components'
 import { ActivityGaps, ActivityUnavailable } from './findings'
 import { Checkbox, Select } from './forms'
 import { queryString, useQuery } from './router'
@@ -78,9 +78,9 @@ function Lanes({ of: t }: { of: Timeline }) {
 const pageEvents = 10,
   maxEvents = 500
 
-// GroupTimeline renders what the members of a group have done. If isOptional is set, as for a group
+// TimelineSection renders what the members of a group have done. If isOptional is set, as for a group
 // that does not exist, it renders nothing without events.
-export function GroupTimeline({ group, isOptional }: { group: string; isOptional?: boolean }) {
+function TimelineSection({ group, isOptional }: { group: string; isOptional?: boolean }) {
   const [query, setQuery] = useQuery({ windowMs: '', traffic: '' })
   const [limit, setLimit] = useState(pageEvents)
   const response = useApi<Timeline>(
@@ -161,3 +161,5 @@ export function GroupTimeline({ group, isOptional }: { group: string; isOptional
     </section>
   )
 }
+
+export const GroupTimeline = ifPresent('timeline', TimelineSection)

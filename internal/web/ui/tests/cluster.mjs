@@ -31,7 +31,7 @@ export async function eventually(check) {
 
 // freePorts returns ports below the ephemeral range, so that a stopped node can bind them again.
 // No other test harness uses this range.
-async function freePorts(count) {
+export async function freePorts(count) {
   const ports = []
   for (let port = 20_000 + Math.floor(Math.random() * 900); ports.length < count; port++) {
     const server = createServer().listen(port, '127.0.0.1')

@@ -88,13 +88,41 @@ export default async function (t) {
   await dialog.getByText('Up to 240 records: the whole topic').waitFor()
   const partitions = (await download()).match(/"partition":\d+/g).map(p => Number(p.slice(12)))
   assert.deepEqual(partitions, [...Array(240).keys()])
-  await dialog.getByText('one partition after another').waitFor()
   await t.closeDialog(page)
   await cli('topic', 'delete', 'wide')
   await page.evaluate(() => dispatchEvent(new Event('refresh')))
   await page.getByRole('alert').getByText('does not exist').waitFor()
   assert.equal(await page.locator('.record').count(), 0)
   assert.equal(await page.getByRole('button', { name: /^(Produce|Manage)$/ }).count(), 0)
+
+  await create(
+    'prices',
+    2,
+    [
+      ['tea', '{"unit":"kg","price":0.1}', 1, 3],
+      ['rice', '{"unit":"kg","price":0.2}', 0, 2],
+      ['milk', '{"unit":"=l","price":1}', 1, 1],
+      ['rice', null, 0, 4],
+    ].map(([key, value, partition, at]) => ({ key, value, partition, timestamp: time(at) })),
+    '--keep-partitions',
+  )
+  /** @type {(want: string[]) => Promise<void>} */
+  const expectKeys = want =>
+    t.eventually(async () =>
+      assert.deepEqual(await page.locator('.record td:nth-child(4)').allTextContents(), want),
+    )
+  await t.open(page, 'topics/prices?from=time')
+  await expectKeys(['milk', 'rice', 'tea', 'rice'])
+  await t.openDialog(page, 'Export', { Format: 'csv', Columns: '@key,unit' })
+  assert.equal(await download(), "key,unit\nmilk,'=l\nrice,kg\ntea,kg\nrice,\n")
+  await t.closeDialog(page)
+  await t.press(await t.openDialog(page, 'Count', { 'Count by': 'unit', Sum: 'price' }), 'Count')
+  await dialog.getByText('4 records in 3 groups').waitFor()
+  await dialog.getByRole('row', { name: 'kg 2 0.3', exact: true }).waitFor()
+  await t.check(page, 'records-counts')
+  await t.closeDialog(page)
+  await t.fill(page, { From: 'latest' })
+  await expectKeys(['milk', 'tea'])
 
   // The export fails after its first bytes were sent.
   await create('misc', 1, [
@@ -141,6 +169,36 @@ export default async function (t) {
   assert.equal(await t.read(dialog, 'Value'), 'a draft')
   await page.keyboard.press('Escape')
   await dialog.waitFor({ state: 'detached' })
+
+  // An edit of n keeps an unknown field, the order of a map and the spaces of JSON.
+  for (const [type, schema, original, edited] of [
+    [
+      'protobuf',
+      'syntax = "proto3"; message M { int32 n = 1; }',
+      '\0\x08\x01\x10\x07',
+      '\0\x08\x02\x10\x07',
+    ],
+    [
+      'avro',
+      '{"type":"record","name":"M","fields":[{"name":"n","type":"int"},{"name":"m","type":{"type":"map","values":"int"}}]}',
+      '\x02\x04\x02z\x02\x02a\x04\0',
+      '\x04\x04\x02z\x02\x02a\x04\0',
+    ],
+    ['json', '{"type":"object"}', '{"n": 1,  "m": [ 3 ]}', '{"n": 2,  "m": [ 3 ]}'],
+  ]) {
+    const registered = await page.request.post(
+      `${cluster.url()}/api/v1/schemas/${type}-value/versions`,
+      { data: { type, schema } },
+    )
+    const prefix = `\0\0\0\0${String.fromCharCode((await registered.json()).id)}`
+    await create(type, 1, [{ value: prefix + original }])
+    await t.open(page, `topics/${type}`)
+    await t.press(page, 'Partition 0, offset 0')
+    await t.openDialog(page, 'Edit and send again')
+    await t.fill(dialog, { Value: (await t.read(dialog, 'Value')).replace('"n": 1', '"n": 2') })
+    assert.equal(await t.submit(page), '', type)
+    assert.equal((await cluster.values(type))[1], prefix + edited)
+  }
 
   await cli('topic', 'create', 'table', '-c', 'cleanup.policy=compact')
   await t.open(page, 'topics/table')
