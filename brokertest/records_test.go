@@ -150,7 +150,7 @@ func TestFindingsDoNotBlameSeeding(t *testing.T) {
 	require.NotContains(t, b.Findings(), "Cause:")
 }
 
-func TestSeedAcceptsOnlyDocumentedJSON(t *testing.T) {
+func TestSeedReadsJSONForm(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
 	seed := func(record string) (status int, body string) {
@@ -165,12 +165,17 @@ func TestSeedAcceptsOnlyDocumentedJSON(t *testing.T) {
 	_, body := seed(`{"key": "", "value": null, "headers": [{"key": "h", "value": "é"}], "timestampMs": 5}`)
 	require.JSONEq(t, `{"records": [{"topic": "orders", "partition": 0, "offset": 0, "timestampMs": 5,
 		"key": {"base64": ""}, "value": null, "headers": [{"key": "h", "value": {"base64": "w6k="}}]}]}`, body)
-	for _, invalid := range []string{
-		`{"value": 1}`, `{"value": {"item": "tea"}}`, `{"value": {}}`, `{"value": {"json": 1}}`,
-		`{"value": {"subject": "s"}}`, `{"partition": -1}`, `{"offset": 1}`,
+	_, body = seed(`{"key": 7, "value": {"id": 12345678901234567890}, "headers": {"h": 1}}`)
+	require.Contains(t, body, `"key":{"base64":"Nw=="},"value":{"base64":"eyJpZCI6MTIzNDU2Nzg5MDEyMzQ1Njc4OTB9"}`)
+	for invalid, want := range map[string]string{
+		`{"partition": -1}`: "invalid partition", `{"vaule": 1}`: `record 0: invalid JSON record: unknown field "vaule"`,
+		`{"value": {"base64": "!"}}`: "invalid base64", "{\"value\": \"K\xf6ln\"}": "not UTF-8",
+		`{"value": "", "valueSchemaHash": "0a"}`: "produce --json", `], "topics": [`: `unknown field "topics"`,
+		strings.Repeat("{},", 200_000) + "{}": "more than 200000 records",
 	} {
-		status, _ := seed(invalid)
-		require.Equal(t, http.StatusBadRequest, status, invalid)
+		status, body := seed(invalid)
+		require.Equal(t, http.StatusBadRequest, status, want)
+		require.Contains(t, body, want)
 	}
 }
 

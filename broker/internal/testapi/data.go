@@ -1,49 +1,34 @@
 package testapi
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"minikafka/config"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 )
 
-// Data is a key, a value or a header value. A nil *Data is null.
-//
-// A request has either Bytes, or Subject and JSON. A response has Bytes, and also SchemaID and JSON if the
-// schema registry can decode them.
+// Data is a key, a value or a header value in a response. A nil *Data is null. It has SchemaID and JSON if the schema
+// registry can decode Bytes.
 type Data struct {
 	Bytes    []byte          `json:"base64"`
-	Subject  string          `json:"subject,omitempty"`
 	SchemaID int             `json:"schemaId,omitempty"`
 	JSON     json.RawMessage `json:"json,omitempty"`
 }
 
-// UnmarshalJSON reads the Data of a request, where a JSON string stands for its UTF-8 bytes.
-func (d *Data) UnmarshalJSON(text []byte) error {
-	var plain string
-	if json.Unmarshal(text, &plain) == nil {
-		*d = Data{Bytes: append([]byte{}, plain...)}
-		return nil
+// describe sets the schema ID and the JSON of d, if it is the encoding of requested with a schema.
+func (d *Data) describe(requested recordwriter.Field) {
+	if ref := requested.Schema; ref != nil && ref.Subject != "" {
+		framed, _, _ := registryspec.ParseFramed(nil, d.Bytes) // Only a header can be invalid.
+		d.SchemaID, d.JSON = framed.ID, requested.Data
 	}
-	const forms = `a key or value must be null, a string, {"base64": ...} or {"subject": ..., "json": ...}`
-	type fields Data // It lacks this method.
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode((*fields)(d)); err != nil {
-		return fmt.Errorf("%s: %w", forms, err)
-	}
-	isRaw := d.Bytes != nil && d.Subject == ""
-	isEncoded := d.Bytes == nil && d.Subject != "" && d.JSON != nil
-	if !isRaw && !isEncoded {
-		return errors.New(forms)
-	}
-	return nil
 }
 
 func newData(b []byte) *Data {
@@ -76,24 +61,30 @@ func (k *Kit) newSchemaCodec() schemaCodec {
 	return schemaCodec{kit: k, schemas: map[registryapi.SchemaQuery]foundSchema{}}
 }
 
-// encode returns d as in a response. It encodes d.JSON with the latest schema of d.Subject, if there is one.
-func (c schemaCodec) encode(ctx context.Context, d *Data) (*Data, error) {
-	if d == nil || d.Subject == "" {
-		return newData(d.bytes()), nil
+// findSeeded returns the function for recordwriter.Encoding.
+func (c schemaCodec) findSeeded(ctx context.Context, topic string) recordwriter.SchemaFinder {
+	return func(_ *recordwriter.Record, ref recordwriter.SchemaRef, isKey bool) (recordwriter.Schema, error) {
+		query := registryapi.SchemaQuery{Subject: ref.Subject}
+		name := func() string { return fmt.Sprintf("subject %q", ref.Subject) }
+		if ref.Subject == "" {
+			if ref.ID == 0 && ref.GUID == "" {
+				return recordwriter.Schema{}, invalidError("it was decoded without a schema ID, and lacks its bytes")
+			}
+			query = registryapi.SchemaQuery{Subject: registryspec.TopicSubject(topic, isKey), ID: ref.ID, GUID: ref.GUID}
+			name = func() string { return "schema " + cmp.Or(ref.GUID, strconv.Itoa(ref.ID)) }
+		}
+		schema, err := c.find(ctx, query)
+		if err == nil && schema.err != nil {
+			err = conflictError(fmt.Sprintf("failed to encode with %s: %v; register a schema first", name(), schema.err))
+		}
+		return recordwriter.Schema{ID: schema.id, Encode: func(text []byte) ([]byte, error) {
+			payload, err := schema.Encode(text, ref.Message)
+			if err != nil {
+				return nil, invalidError(fmt.Sprintf("failed to encode with %s: %v", name(), err))
+			}
+			return payload, nil
+		}}, err
 	}
-	schema, err := c.find(ctx, registryapi.SchemaQuery{Subject: d.Subject})
-	if err != nil {
-		return nil, err
-	}
-	if schema.err != nil {
-		return nil, conflictError(fmt.Sprintf("failed to encode with subject %q: %v; register a schema first",
-			d.Subject, schema.err))
-	}
-	payload, err := schema.Encode(d.JSON, "" /* message */)
-	if err != nil {
-		return nil, invalidError(fmt.Sprintf("failed to encode with subject %q: %v", d.Subject, err))
-	}
-	return &Data{Bytes: registryspec.Frame(schema.id, payload), SchemaID: schema.id, JSON: d.JSON}, nil
 }
 
 // decode adds the JSON to the keys and values that have a known schema and match it. Any other data only

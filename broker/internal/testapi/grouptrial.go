@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/humanize"
@@ -134,8 +135,13 @@ func (t *groupTest) send(ctx context.Context, tr *trial, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 	o := &t.original
-	record := SeedRecord{Key: o.Key, Value: in.value, Headers: o.Headers, Partition: &o.Partition}
-	seeded, err := t.kit.Seed(ctx, SeedRequest{Topic: o.Topic, Records: []SeedRecord{record}})
+	record := &recordwriter.Record{Partition: o.Partition, HasPartition: true}
+	record.Key.Data, record.Value.Data = o.Key.bytes(), in.value.bytes()
+	for _, h := range o.Headers {
+		record.Headers = append(record.Headers,
+			recordwriter.Header{Name: h.Key, Value: recordwriter.Field{Data: h.Value.bytes()}})
+	}
+	seeded, err := t.kit.Seed(ctx, SeedRequest{Topic: o.Topic, Records: seedRecords{record}})
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package testapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +12,7 @@ import (
 
 	"minikafka/broker/internal/httpserver"
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 )
 
 // operations returns the endpoints of k by their http.ServeMux patterns.
@@ -23,9 +23,9 @@ func (k *Kit) operations() map[string]http.HandlerFunc {
 
 		// Arrange and observe records.
 		"/create-topic":    serveAction(k, k.CreateTopic),
-		"/seed":            serveQuery(k, k.Seed),
-		"/records":         serveQuery(k, k.Records),
-		"/await-records":   serveQuery(k, k.AwaitRecords),
+		"/seed":            serveRecords(k, k.Seed),
+		"/records":         serveRecords(k, k.Records),
+		"/await-records":   serveRecords(k, k.AwaitRecords),
 		"/await-caught-up": serveAction(k, k.AwaitCaughtUp),
 		"/compact":         serveAction(k, k.Compact),
 
@@ -93,6 +93,8 @@ const (
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = time.Hour
 	maxBodyBytes   = 64 << 20
+	maxDiscardedBytes = 4 * maxBodyBytes
+	bodyName = "the body"
 	// controllerTimeout is the timeout of one request to the controller.
 	controllerTimeout = 10 * time.Second
 )
@@ -155,7 +157,20 @@ func runOperation[Request any](
 // readRequest decodes a body that is empty or a JSON object, and returns its field timeoutMs or the
 // default. It rejects unknown fields, so that a typo cannot make a test pass.
 func readRequest(w http.ResponseWriter, r *http.Request, into any) (timeout time.Duration, err error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	// Most clients read the response only after they have sent the whole body, and would see a broken connection.
+	defer func() { _, _ = io.CopyN(io.Discard, r.Body, maxDiscardedBytes) }()
+	if r.ContentLength > maxBodyBytes {
+		return 0, textfile.TooLarge(bodyName, maxBodyBytes)
+	}
+	if seed, ok := into.(*SeedRequest); ok {
+		limited := &io.LimitedReader{R: r.Body, N: maxBodyBytes + 1}
+		timeout, err = seed.read(limited)
+		if limited.N == 0 {
+			return 0, textfile.TooLarge(bodyName, maxBodyBytes)
+		}
+		return timeout, err
+	}
+	body, err := textfile.Read(bodyName, http.MaxBytesReader(w, r.Body, maxBodyBytes+1), maxBodyBytes)
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return defaultTimeout, err
 	}
@@ -164,17 +179,25 @@ func readRequest(w http.ResponseWriter, r *http.Request, into any) (timeout time
 		return 0, fmt.Errorf("the body must be a JSON object: %w", err)
 	}
 
-	var timeoutMs int64
-	if raw, ok := fields["timeoutMs"]; ok {
-		err := json.Unmarshal(raw, &timeoutMs)
-		isInRange := timeoutMs > 0 && timeoutMs <= maxTimeout.Milliseconds()
-		if err != nil || (!isInRange && string(raw) != "null") {
-			return 0, fmt.Errorf("timeoutMs must be an integer from 1 to %d", maxTimeout.Milliseconds())
-		}
-		delete(fields, "timeoutMs")
-		body, _ = json.Marshal(fields) // The values are valid JSON.
+	timeout, err = parseTimeout(fields["timeoutMs"])
+	if err != nil {
+		return 0, err
 	}
+	delete(fields, "timeoutMs")
+	body, _ = json.Marshal(fields) // The values are valid JSON.
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
-	return cmp.Or(time.Duration(timeoutMs)*time.Millisecond, defaultTimeout), decoder.Decode(into)
+	return timeout, decoder.Decode(into)
+}
+
+// parseTimeout converts the JSON of timeoutMs, which is nil if the field is absent.
+func parseTimeout(text []byte) (time.Duration, error) {
+	if text == nil || string(text) == "null" {
+		return defaultTimeout, nil
+	}
+	var millis int64
+	if json.Unmarshal(text, &millis) != nil || millis <= 0 || millis > maxTimeout.Milliseconds() {
+		return 0, fmt.Errorf("timeoutMs must be an integer from 1 to %d", maxTimeout.Milliseconds())
+	}
+	return time.Duration(millis) * time.Millisecond, nil
 }

@@ -139,12 +139,16 @@ func collectRecords(ctx context.Context, ranges []committedRange) ([]Record, err
 
 // copyRecord returns a record that does not retain the batches around r.
 func copyRecord(r *kgo.Record) Record {
+	return toRecord(r, func(b []byte) *Data { return newData(slices.Clone(b)) })
+}
+
+func toRecord(r *kgo.Record, toData func([]byte) *Data) Record {
 	record := Record{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TimestampMs: r.Timestamp.UnixMilli(),
-		Key: newData(slices.Clone(r.Key)), Value: newData(slices.Clone(r.Value)), Headers: []Header{},
+		Key: toData(r.Key), Value: toData(r.Value), Headers: []Header{},
 	}
 	for _, h := range r.Headers {
-		record.Headers = append(record.Headers, Header{Key: h.Key, Value: newData(slices.Clone(h.Value))})
+		record.Headers = append(record.Headers, Header{Key: h.Key, Value: toData(h.Value)})
 	}
 	return record
 }

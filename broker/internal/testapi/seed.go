@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
+	"net/http"
 	"slices"
 	"time"
 
@@ -18,30 +18,12 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/diagnosis/activity"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
-
-// SeedRequest holds the records to produce to a topic.
-type SeedRequest struct {
-	Topic   string       `json:"topic"`
-	Records []SeedRecord `json:"records"`
-	// Transaction is "commit", "abort", or empty for no transaction.
-	Transaction string `json:"transaction"`
-}
-
-// SeedRecord is a record to produce. All fields are optional.
-type SeedRecord struct {
-	Key     *Data    `json:"key"`
-	Value   *Data    `json:"value"`
-	Headers []Header `json:"headers"`
-	// Partition defaults to the Java client's partition for the key, and without a key to 0.
-	Partition *int32 `json:"partition"`
-	// TimestampMs defaults to the host's time, which a real producer would use too.
-	TimestampMs *int64 `json:"timestampMs"`
-}
 
 const (
 	commitTransaction = "commit"
@@ -86,62 +68,41 @@ func (k *Kit) Seed(ctx context.Context, req SeedRequest) (RecordList, error) {
 		err = p.produceInTransaction(ctx, byPartition, req.Transaction == commitTransaction)
 	}
 	if err == nil && len(records) > 0 && req.Transaction != abortTransaction {
-		for _, r := range records {
-			receipt.ends[groupcoord.Partition{Topic: r.Topic, Index: r.Partition}] = r.Offset + 1
+		for partition, written := range byPartition {
+			receipt.ends[groupcoord.Partition{Topic: req.Topic, Index: partition}] = written[len(written)-1].Offset + 1
 		}
 		k.lastSeed.Store(receipt)
 	}
 	return RecordList{records}, err
 }
 
-func (r *SeedRequest) validate() error {
-	switch {
-	case r.Topic == "":
-		return errNoTopic
-	case topics.Lookup(r.Topic).KafkaInternal:
-		return invalidError(fmt.Sprintf("cannot seed the internal topic %s", r.Topic))
-	case !slices.Contains([]string{"", commitTransaction, abortTransaction}, r.Transaction):
-		return invalidError(fmt.Sprintf("invalid transaction %q: must be commit or abort", r.Transaction))
-	case len(r.Records) > maxRecords:
-		return invalidError(fmt.Sprintf("cannot seed more than %d records in one call", maxRecords))
-	case len(r.Records) == 0 && r.Transaction != "":
-		return invalidError("a transaction needs at least one record")
-	}
-	for i, record := range r.Records {
-		if p := record.Partition; p != nil && (*p < 0 || *p == math.MaxInt32) {
-			return invalidError(fmt.Sprintf("record %d: invalid partition %d", i, *p))
-		}
-		if t := record.TimestampMs; t != nil && *t < 0 {
-			return invalidError(fmt.Sprintf("record %d: timestampMs must not be negative", i))
-		}
-	}
-	return nil
-}
-
-// encodeRecords returns the records of req without partitions and offsets.
+// encodeRecords returns the records of req without offsets, and with only the partitions that req names.
 func (k *Kit) encodeRecords(ctx context.Context, req SeedRequest) ([]Record, error) {
-	codec := k.newSchemaCodec()
-	now := time.Now().UnixMilli()
+	encoding := recordwriter.Encoding{FindSchema: k.newSchemaCodec().findSeeded(ctx, req.Topic)}
+	now := time.Now()
 	records := make([]Record, len(req.Records))
+	var out kgo.Record
 	for i, requested := range req.Records {
-		r := &records[i]
-		*r = Record{
-			Topic: req.Topic, TimestampMs: *cmp.Or(requested.TimestampMs, &now),
-			Key: requested.Key, Value: requested.Value, Headers: append([]Header{}, requested.Headers...),
+		out = kgo.Record{Topic: req.Topic}
+		if err := encoding.Encode(requested, &out); err != nil {
+			return nil, fmt.Errorf("record %d: %w", i, asInvalid(err))
 		}
-		fields := []**Data{&r.Key, &r.Value}
-		for j := range r.Headers {
-			fields = append(fields, &r.Headers[j].Value)
+		if out.Timestamp.IsZero() {
+			out.Timestamp = now
 		}
-		for _, field := range fields {
-			encoded, err := codec.encode(ctx, *field)
-			if err != nil {
-				return nil, fmt.Errorf("record %d: %w", i, err)
-			}
-			*field = encoded
-		}
+		records[i] = toRecord(&out, newData)
+		records[i].Key.describe(requested.Key)
+		records[i].Value.describe(requested.Value)
 	}
 	return records, nil
+}
+
+// asInvalid gives an error without a status that of an invalid request.
+func asInvalid(err error) error {
+	if httpStatus(err) == http.StatusInternalServerError {
+		return invalidError(err.Error())
+	}
+	return err
 }
 
 func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata.Topic, error) {
@@ -149,8 +110,8 @@ func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata
 	if n, err := k.latestBroker(); err == nil {
 		defaultCount := config.Get(n.Handlers.Config(), config.NumPartitions)
 		for _, r := range req.Records {
-			if r.Partition != nil && *r.Partition >= max(partitions, defaultCount) {
-				partitions = *r.Partition + 1
+			if r.Partition >= max(partitions, defaultCount) {
+				partitions = r.Partition + 1
 			}
 		}
 	}
@@ -163,17 +124,15 @@ func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata
 
 // assignPartitions sets the partition of each record as the requested record at the same index says, and
 // returns the records of each partition in order.
-func assignPartitions(topic *metadata.Topic, requested []SeedRecord, records []Record) (map[int32][]*Record, error) {
+func assignPartitions(topic *metadata.Topic, requested seedRecords, records []Record) (map[int32][]*Record, error) {
 	count := len(topic.Partitions)
 	javaPartitioner := kgo.StickyKeyPartitioner(nil).ForTopic(topic.Name)
-	byPartition := map[int32][]*Record{}
+	byPartition, keyed := map[int32][]*Record{}, new(kgo.Record)
 	for i := range records {
 		r := &records[i]
-		switch {
-		case requested[i].Partition != nil:
-			r.Partition = *requested[i].Partition
-		case r.Key != nil:
-			r.Partition = int32(javaPartitioner.Partition(&kgo.Record{Key: r.Key.Bytes}, count))
+		if !requested[i].HasPartition && r.Key != nil {
+			keyed.Key = r.Key.Bytes
+			r.Partition = int32(javaPartitioner.Partition(keyed, count))
 		}
 		if int(r.Partition) >= count {
 			return nil, conflictError(fmt.Sprintf("record %d: partition %d does not exist; topic %q has %s",
@@ -193,6 +152,7 @@ type seedProducer struct {
 	transactionalID *string // Nil without a transaction.
 	id              int64
 	epoch           int16
+	builder         protocol.Builder
 }
 
 // produceAll writes the records outside a transaction, and sets their offsets.
@@ -394,7 +354,7 @@ func (p *seedProducer) produceBatch(ctx context.Context, leader replica, records
 }
 
 func (p *seedProducer) buildBatch(records []*Record, sequence int32) ([]byte, error) {
-	var builder protocol.Builder
+	builder := &p.builder
 	builder.Reset(protocol.BuilderOptions{
 		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: sequence, Transactional: p.transactionalID != nil,
 	})

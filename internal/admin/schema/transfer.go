@@ -131,9 +131,7 @@ func (m *Importer) once(key importKey, find func() importResult) importResult {
 }
 
 // FindSchema returns the function for recordwriter.Encoding.
-func (m *Importer) FindSchema(
-	ctx context.Context,
-) func(*recordwriter.Record, recordwriter.SchemaRef, bool) (recordwriter.Schema, error) {
+func (m *Importer) FindSchema(ctx context.Context) recordwriter.SchemaFinder {
 	return func(r *recordwriter.Record, ref recordwriter.SchemaRef, isKey bool) (recordwriter.Schema, error) {
 		key := importKey{ref, isKey, r.Topic}
 		result := m.once(key, func() (result importResult) {

@@ -24,12 +24,14 @@ type Schema struct {
 	Encode Encoder // It converts JSON to what follows the ID.
 }
 
+// SchemaFinder returns the schema of a field of r that has a subject, or that was decoded and has no Encoder.
+type SchemaFinder func(r *Record, ref SchemaRef, isKey bool) (Schema, error)
+
 // Encoding converts Records to Kafka records. It is safe for concurrent use if its functions are.
 type Encoding struct {
 	// Key and Value, unless nil, encode each key or value that is not null and does not name a subject itself.
 	Key, Value Encoder
-	// FindSchema returns the schema of a field of r that has a subject, or that was decoded and has no Encoder.
-	FindSchema func(r *Record, ref SchemaRef, isKey bool) (Schema, error)
+	FindSchema SchemaFinder
 }
 
 // Encode sets the key, the value, the headers, the partition and the timestamp of out.

@@ -296,6 +296,13 @@ func (f *Field) resolveObject() (err error) {
 	if !slices.ContainsFunc([]string{"base64", "subject", "json", "schemaId"}, isFirst) {
 		return nil
 	}
+	// The usual spelling of bytes needs no second parse.
+	if text, ok := bytes.CutPrefix(f.Data, []byte(`{"base64":"`)); ok && bytes.IndexByte(text, '"') == len(text)-2 {
+		if data, err := decodeBase64(text[:len(text)-2]); err == nil {
+			f.Data = data
+			return nil
+		}
+	}
 	var wrapper struct {
 		Base64   *string        `json:"base64"`
 		Subject  string         `json:"subject"`

@@ -87,17 +87,25 @@ func newTextReader(in io.Reader) io.Reader {
 	return textfile.NewReader(inputName, bufio.NewReaderSize(in, readBytes))
 }
 
-// JSONRecords returns a source of records in the JSON form of Parser. Each record, or each array of records, starts
-// on a new line. The value is required, because a typing error would otherwise write a tombstone.
+// Records returns a source of records in the JSON form. Each record, or each array of records, starts on a new line.
+func (p *Parser) Records(in io.Reader, maxBytes int) Source {
+	return newJSONSource(in, maxBytes, true /* splitsArrays */, p.Parse)
+}
+
+// ErrNoValue is the error for a record in the JSON form that must have a value. A typing error would otherwise write a
+// tombstone.
+var ErrNoValue = fmt.Errorf(`%w: missing field "value"`, ErrForm)
+
+// JSONRecords is like Parser.Records, but requires the values.
 func JSONRecords(in io.Reader, maxBytes int) Source {
-	var p Parser
-	return newJSONSource(in, maxBytes, true /* splitsArrays */, func(d *jsontext.Decoder, r *Record) error {
-		err := p.Parse(d, r)
+	next := new(Parser).Records(in, maxBytes)
+	return func(r *Record) error {
+		err := next(r)
 		if err == nil && !r.Value.IsSet {
-			return fmt.Errorf(`%w: missing field "value"`, ErrForm)
+			return ErrNoValue
 		}
 		return err
-	})
+	}
 }
 
 // JSONValues is like JSONRecords, but each JSON value is the text of a record's value. Unless splitsArrays is true,

@@ -1,7 +1,10 @@
 package testcluster
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
+	"io"
 	"strings"
 	"time"
 
@@ -62,9 +65,9 @@ func (f Fixtures) SeedWith(o SeedOptions, records []*kgo.Record) {
 		byTopic[r.Topic] = append(byTopic[r.Topic], r)
 	}
 	for _, topic := range topics {
-		var requested []Fields
+		var requested []seedRecord
 		for _, r := range byTopic[topic] {
-			requested = append(requested, o.toFields(r))
+			requested = append(requested, o.toSeedRecord(r))
 		}
 		seeded := f.CallForRecords("/seed", Fields{"topic": topic, "records": requested, "transaction": o.Transaction})
 		for i, r := range byTopic[topic] {
@@ -73,29 +76,36 @@ func (f Fixtures) SeedWith(o SeedOptions, records []*kgo.Record) {
 	}
 }
 
-func (o SeedOptions) toFields(r *kgo.Record) Fields {
-	var headers []Fields
-	for _, h := range r.Headers {
-		headers = append(headers, Fields{"key": h.Key, "value": toData("", h.Value)})
-	}
-	fields := Fields{
-		"key": toData(o.KeySubject, r.Key), "value": toData(o.ValueSubject, r.Value),
-		"headers": headers, "partition": o.Partition,
-	}
-	if !r.Timestamp.IsZero() {
-		fields["timestampMs"] = r.Timestamp.UnixMilli()
-	}
-	return fields
+// seedRecord is a record in a request.
+type seedRecord struct {
+	Key         any      `json:"key,omitzero"`
+	Value       any      `json:"value,omitzero"`
+	Headers     []Fields `json:"headers,omitzero"`
+	Partition   *int32   `json:"partition,omitzero"`
+	TimestampMs *int64   `json:"timestampMs,omitzero"`
 }
 
-func toData(subject string, b []byte) Fields {
+func (o SeedOptions) toSeedRecord(r *kgo.Record) seedRecord {
+	s := seedRecord{Key: toData(o.KeySubject, r.Key), Value: toData(o.ValueSubject, r.Value), Partition: o.Partition}
+	for _, h := range r.Headers {
+		s.Headers = append(s.Headers, Fields{"key": h.Key, "value": toData("", h.Value)})
+	}
+	if !r.Timestamp.IsZero() {
+		s.TimestampMs = new(r.Timestamp.UnixMilli())
+	}
+	return s
+}
+
+func toData(subject string, b []byte) any {
 	switch {
 	case b == nil:
 		return nil
 	case subject != "":
 		return Fields{"subject": subject, "json": json.RawMessage(b)}
 	}
-	return Fields{"base64": b}
+	return struct {
+		Base64 []byte `json:"base64"`
+	}{b}
 }
 
 // DecodedRecord implements brokertest.DecodedRecord.
@@ -107,34 +117,54 @@ type DecodedRecord struct {
 // CallForRecords is like Call for an operation that returns records.
 func (f Fixtures) CallForRecords(path string, request Fields) []DecodedRecord {
 	f.T.Helper()
-	type data struct {
-		Base64 []byte
-		JSON   json.RawMessage
-	}
-	var response struct {
-		Records []struct {
-			Topic               string
-			Partition           int32
-			Offset, TimestampMs int64
-			Key, Value          data
-			Headers             []struct {
-				Key   string
-				Value data
-			}
-		}
-	}
-	f.Call(path, request, &response)
-
-	records := make([]DecodedRecord, len(response.Records))
-	for i, r := range response.Records {
+	var p packedRecords
+	f.Call(path, request, &p)
+	topic, _ := request["topic"].(string)
+	count := len(p.Offsets)
+	records, headerCount := make([]DecodedRecord, count), 0
+	for i := range records {
 		record := &kgo.Record{
-			Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: time.UnixMilli(r.TimestampMs),
-			Key: r.Key.Base64, Value: r.Value.Base64, LeaderEpoch: -1,
+			Topic: topic, Partition: p.Partitions[i], Offset: p.Offsets[i], Timestamp: time.UnixMilli(p.TimestampsMs[i]),
+			Key: p.fields[i], Value: p.fields[count+i], LeaderEpoch: -1,
 		}
-		for _, h := range r.Headers {
-			record.Headers = append(record.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value.Base64})
+		for range p.HeaderCounts[i] {
+			record.Headers = append(record.Headers,
+				kgo.RecordHeader{Key: p.HeaderKeys[headerCount], Value: p.fields[2*count+headerCount]})
+			headerCount++
 		}
-		records[i] = DecodedRecord{record, r.Key.JSON, r.Value.JSON}
+		records[i] = DecodedRecord{record, p.Decoded[i].JSON, p.Decoded[count+i].JSON}
 	}
 	return records
+}
+
+const packedMediaType = "application/vnd.minikafka.records"
+
+// packedRecords is a response of that type; see packedIndex in package testapi.
+type packedRecords struct {
+	Partitions            []int32
+	Offsets, TimestampsMs []int64
+	HeaderCounts, Sizes   []int
+	HeaderKeys            []string
+	Decoded               map[int]struct{ JSON json.RawMessage }
+
+	fields [][]byte
+}
+
+func (p *packedRecords) parse(body []byte) error {
+	index, data, _ := bytes.Cut(body, []byte("\n"))
+	if err := json.Unmarshal(index, p); err != nil {
+		return err
+	}
+	if p.Sizes == nil {
+		return errors.New("the broker is older than this package; attach to one of the same version")
+	}
+	p.fields = make([][]byte, len(p.Sizes))
+	for i, size := range p.Sizes {
+		if size > len(data) {
+			return io.ErrUnexpectedEOF
+		} else if size >= 0 {
+			p.fields[i], data = data[:size:size], data[size:]
+		}
+	}
+	return nil
 }

@@ -85,6 +85,10 @@ func (f Fixtures) Send(method, path string, request, response any) (err error) {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	packed, isPacked := response.(*packedRecords)
+	if isPacked {
+		req.Header.Set("Accept", packedMediaType)
+	}
 	resp, err := f.api.send(req)
 	if err != nil {
 		return err
@@ -98,6 +102,8 @@ func (f Fixtures) Send(method, path string, request, response any) (err error) {
 		return err
 	case resp.StatusCode >= http.StatusMultipleChoices:
 		return errors.New(strings.TrimSpace(string(body)))
+	case isPacked:
+		return packed.parse(body)
 	case isText:
 		*text = string(body)
 	case response != nil:

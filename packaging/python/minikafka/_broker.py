@@ -16,7 +16,7 @@ from urllib.parse import urlencode, urlsplit
 
 from ._binary import MiniKafkaError
 from ._process import BrokerProcess
-from ._records import Data, Encoded, NewRecord, Record, decode_records, encode_record
+from ._records import PACKED_MEDIA_TYPE, Data, Encoded, NewRecord, Record, decode_records, encode_record
 
 _DEFAULT_ATTACH_URL = "http://127.0.0.1:8079"
 _DEFAULT_WAIT_SECONDS = 30
@@ -292,11 +292,11 @@ class MiniKafka:
         """
         batch: Any = [records] if isinstance(records, (str, bytes, Mapping, Encoded)) else records
         encoded = [encode_record(record) for record in batch]
-        return decode_records(self._post("/seed", topic=topic, records=encoded, transaction=transaction))
+        return decode_records(topic, self._post("/seed", topic=topic, records=encoded, transaction=transaction))
 
     def records(self, topic: str) -> list[Record]:
         """Returns the topic's committed records, ordered by partition and offset."""
-        return decode_records(self._post("/records", topic=topic))
+        return decode_records(topic, self._post("/records", topic=topic))
 
     def compact(self, topic: str) -> None:
         """Compacts all records of a topic with cleanup.policy=compact, including the latest."""
@@ -307,7 +307,7 @@ class MiniKafka:
     def await_records(self, topic: str, count: int, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> list[Record]:
         """Waits until the topic has at least count committed records, and returns all of them."""
         __tracebackhide__ = True
-        return decode_records(self._wait("/await-records", timeout, topic=topic, count=count))
+        return decode_records(topic, self._wait("/await-records", timeout, topic=topic, count=count))
 
     def await_assigned(self, group: str, topic: str | None = None, *, timeout: float = _DEFAULT_WAIT_SECONDS) -> None:
         """Waits until each partition that the group subscribes to has a consumer that knows its starting position."""
@@ -482,16 +482,25 @@ class MiniKafka:
 
     def _request(self, method: str, path: str, body: object = None, timeout: float = _TIMEOUT_SECONDS) -> Any:
         __tracebackhide__ = True
+        is_packed = path in ("/seed", "/records", "/await-records")
+        headers = {"Accept": PACKED_MEDIA_TYPE} if is_packed else {}
         try:
-            text = _send_http(method, self._address("controlUrl") + path, body, timeout)
+            content = _exchange(method, self._address("controlUrl") + path, body, timeout, headers)
         except MiniKafkaError as error:
             if error.status == 504:
                 self._last_timeout = str(error)
             raise
-        return json.loads(text) if text else None
+        if is_packed:
+            return content
+        return json.loads(content.decode(errors="replace")) if content else None
 
 
 def _send_http(method: str, url: str, body: object, timeout: float) -> str:
+    __tracebackhide__ = True
+    return _exchange(method, url, body, timeout, {}).decode(errors="replace")
+
+
+def _exchange(method: str, url: str, body: object, timeout: float, headers: dict[str, str]) -> bytes:
     """Returns the body of the response. Each call has its own connection, so threads share nothing."""
     __tracebackhide__ = True  # pytest then shows the line of the test, and the broker's explanation.
     # Unlike urllib, http.client ignores proxy variables. Importing it late shortens the start of every pytest run.
@@ -500,16 +509,17 @@ def _send_http(method: str, url: str, body: object, timeout: float) -> str:
     scheme, host, path, query, _ = urlsplit(url)
     connection = (client.HTTPSConnection if scheme == "https" else client.HTTPConnection)(host, timeout=timeout)
     try:
-        connection.request(method, f"{path}?{query}" if query else path, None if body is None else json.dumps(body))
+        text = None if body is None else json.dumps(body)
+        connection.request(method, f"{path}?{query}" if query else path, text, headers)
         response = connection.getresponse()
-        text = response.read().decode(errors="replace")
+        content = response.read()
     except (OSError, client.HTTPException) as error:
         raise MiniKafkaError(f"{method} {url} failed: {error}") from error
     finally:
         connection.close()
     if response.status >= 300:
-        raise MiniKafkaError(text.rstrip(), response.status)
-    return text
+        raise MiniKafkaError(content.decode(errors="replace").rstrip(), response.status)
+    return content
 
 
 @dataclass(frozen=True)

@@ -1,11 +1,14 @@
 """Records, and their conversion to and from the JSON of the test API (docs/reference/test-kit.md)."""
 
 import json
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import accumulate, islice
 from typing import Any, TypedDict
+
+from ._binary import MiniKafkaError
 
 
 @dataclass(frozen=True)
@@ -75,8 +78,10 @@ class Record:
         return f"<Record {' '.join(fields)}>"
 
 
-def encode_record(record: NewRecord | Data) -> dict[str, Any]:
-    if not isinstance(record, Mapping):
+def encode_record(record: NewRecord | Data) -> Mapping[str, Any]:
+    if type(record) is dict and len(record) == 2 and type(record.get("key")) is type(record.get("value")) is str:
+        return record  # The usual record of a large seed needs no conversion.
+    if isinstance(record, (str, bytes)) or not isinstance(record, Mapping):
         return {"value": _encode_data(record)}
     for name in record:
         if name not in NewRecord.__annotations__:
@@ -93,20 +98,46 @@ def encode_record(record: NewRecord | Data) -> dict[str, Any]:
     }
 
 
-def decode_records(response: Mapping[str, Any]) -> list[Record]:
-    return [
-        Record(
-            topic=record["topic"],
-            partition=record["partition"],
-            offset=record["offset"],
-            timestamp=record["timestampMs"],
-            key=_decode_data(record.get("key")),
-            value=_decode_data(record.get("value")),
-            headers=[(header["key"], _decode_data(header.get("value"))) for header in record.get("headers") or ()],
-            _response=record,
-        )
-        for record in response["records"]
-    ]
+PACKED_MEDIA_TYPE = "application/vnd.minikafka.records"
+
+
+def decode_records(topic: str, body: bytes) -> list[Record]:
+    """Parses a response of PACKED_MEDIA_TYPE: a line of JSON with lists, and then the bytes of the fields."""
+    start = body.index(b"\n") + 1
+    index = json.loads(body[:start])
+    if "sizes" not in index:
+        raise MiniKafkaError("the broker is older than this package; attach to one of the same version")
+    sizes, count = index["sizes"], len(index["offsets"])
+    starts = accumulate([0 if size < 0 else size for size in sizes], initial=start)
+    fields = [None if size < 0 else body[at : at + size] for at, size in zip(starts, sizes, strict=False)]
+    headers = zip(index["headerKeys"], fields[2 * count :], strict=True)
+    schemas: dict[int, dict[str, Any]] = {}
+    for position, decoded in index["decoded"].items():
+        is_value, number = divmod(int(position), count)
+        schemas.setdefault(number, {})["value" if is_value else "key"] = decoded
+
+    # The constructor of a frozen dataclass would take most of the time.
+    new, set_attribute = object.__new__, object.__setattr__
+    records = [new(Record) for _ in range(count)]
+    no_schemas: dict[str, Any] = {}
+    columns = index["partitions"], index["offsets"], index["timestampsMs"], index["headerCounts"]
+    for record, key, value, partition, offset, timestamp, header_count in zip(
+        records, fields[:count], fields[count : 2 * count], *columns, strict=True
+    ):
+        attributes = {
+            "topic": topic,
+            "partition": partition,
+            "offset": offset,
+            "timestamp": timestamp,
+            "key": key,
+            "value": value,
+            "headers": list(islice(headers, header_count)) if header_count else [],
+            "_response": no_schemas,
+        }
+        set_attribute(record, "__dict__", attributes)
+    for number, response in schemas.items():
+        set_attribute(records[number], "_response", response)
+    return records
 
 
 def _encode_data(data: object) -> object:
@@ -117,10 +148,6 @@ def _encode_data(data: object) -> object:
     if isinstance(data, Encoded):
         return {"subject": data.subject, "json": data.json}
     raise TypeError(f"invalid key or value {data!r}; use str, bytes, None or Encoded, or call json.dumps() first")
-
-
-def _decode_data(data: Mapping[str, Any] | None) -> bytes | None:
-    return None if data is None else b64decode(data["base64"])
 
 
 def _parse_json(data: Mapping[str, Any] | None, raw: bytes | None) -> Any:
