@@ -2,6 +2,7 @@ package testapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -341,9 +342,13 @@ func (r replica) readCommitted(offset int64) (records []*kgo.Record, next int64,
 	}
 	tp := r.TopicPartition()
 	fetched.Partition = tp.Partition
+	decompressor := &limitedDecompressor{remainingBytes: maxRecordsBytes}
 	parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Topic: tp.Topic, Partition: tp.Partition, Offset: offset, IsolationLevel: kgo.ReadCommitted(),
-	}, &fetched, &limitedDecompressor{remainingBytes: maxRecordsBytes}, nil)
+	}, &fetched, decompressor, nil)
+	if decompressor.isExceeded {
+		return nil, offset, tooManyRecordsError(tp.Topic)
+	}
 	if parsed.Err != nil {
 		return nil, offset, conflictError(fmt.Sprintf("failed to decode %s from offset %d: %v", tp, offset, parsed.Err))
 	}
@@ -351,13 +356,14 @@ func (r replica) readCommitted(offset int64) (records []*kgo.Record, next int64,
 }
 
 // limitedDecompressor is a kgo.Decompressor with a limit on its total output.
-type limitedDecompressor struct{ remainingBytes int }
+type limitedDecompressor struct {
+	remainingBytes int
+	isExceeded     bool
+}
 
 func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	out, err := protocol.Decompress(protocol.Codec(codec), src, max(d.remainingBytes, 1))
 	d.remainingBytes -= len(out)
-	if err != nil {
-		return nil, fmt.Errorf("a batch is corrupt, or the records exceed %s: %w", humanize.Bytes(maxRecordsBytes), err)
-	}
-	return out, nil
+	d.isExceeded = d.isExceeded || errors.Is(err, protocol.ErrTooLarge)
+	return out, err
 }
