@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordinput"
 	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 )
@@ -28,13 +29,16 @@ type produceCmd struct {
 	key, separator, compression string
 	headers                     []string
 	partition                   int32
-	json, tombstone             bool
+	json, csv, tombstone        bool
+	keyFieldName                string
+	generation                  generation
 	keepPartitions              bool
 	allowUncommitted            bool
 	rate                        float64
 	encoding                    recordEncoding
 
 	separatorBytes []byte
+	keyField       *recordinput.KeyField // Nil without --key-field.
 	parsedHeaders  []recordwriter.Header
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
@@ -62,6 +66,12 @@ JSON input is UTF-8, or UTF-16 with a byte order mark. It can be indented, have 
 With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
 With --proto, it is encoded as Protobuf without a schema ID, with a local .proto file or a subject.
 
+With --csv, the cells are text, unless --schema or --proto gives their types. A column such as address.city then sets
+a nested field, and a list is JSON.
+
+With --generate, --schema can also be a schema file, whose records are produced as JSON. A sample record is a VALUE,
+or - for standard input.
+
 Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
 choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
 librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sarama.`,
@@ -73,6 +83,8 @@ minikafka produce orders --key 42 --tombstone
 minikafka produce orders --key 42 --tombstone --partitioner crc32
 minikafka produce orders --key 42 --tombstone --key-format int64
 minikafka produce orders --json '{"key":42,"value":{"item":"tea"}}'
+minikafka produce orders --csv --key-field id --schema orders-value <orders.csv
+minikafka produce orders --generate -n 1000 --rate 50 --seed 7 --schema orders-value
 minikafka consume orders | minikafka produce copy --json
 minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	}
@@ -93,16 +105,15 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		"with --json, produce each record to the partition in its line; the topic must exist")
 	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
+	f.BoolVar(&p.csv, "csv", false, "read CSV with a header row, and produce each row as a JSON object")
+	f.StringVar(&p.keyFieldName, "key-field", "", "take each key from this field of the JSON value, or column of --csv")
+	p.generation.register(f)
 	addRateFlag(f, &p.rate)
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), withGuards(func(s *session, args []string) error {
-		hasRecordFlag := p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0
-		if p.json && hasRecordFlag {
-			return usageError("--json cannot be combined with --key, --key-separator or --header")
-		}
-		if p.separator != "" && p.key != "" {
-			return usageError("--key cannot be combined with --key-separator")
+		if err := p.checkFlags(f, args[1:]); err != nil {
+			return err
 		}
 		if p.tombstone && p.separator == "" {
 			if p.key == "" || len(args) > 1 {
@@ -116,11 +127,44 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(s.ctx, args[0])); err != nil {
 			return err
 		}
-		if err := p.encoding.load(s, f, args[0]); err != nil {
+		topic, values := args[0], args[1:]
+		var err error
+		if p.generation.isEnabled {
+			values, err = nil, p.loadGenerated(s, f, topic, values)
+		} else {
+			err = p.encoding.load(s, f, topic)
+		}
+		if err != nil {
 			return err
 		}
-		return p.run(s, args[0], args[1:])
+		if p.keyFieldName != "" {
+			p.keyField = recordinput.NewKeyField(p.keyFieldName, p.encoding.key.shape)
+		}
+		return p.run(s, topic, values)
 	})), (*session).topicNames)
+}
+
+// checkFlags rejects flags that contradict each other. values holds the VALUE arguments.
+func (p *produceCmd) checkFlags(f *pflag.FlagSet, values []string) error {
+	g := &p.generation
+	switch hasRecordFlag := p.separator != "" || f.Changed("key") || len(p.headers) > 0; {
+	case p.json && hasRecordFlag:
+		return usageError("--json cannot be combined with --key, --key-separator or --header")
+	case p.separator != "" && p.key != "":
+		return usageError("--key cannot be combined with --key-separator")
+	case p.keyFieldName != "" && (p.json || p.key != "" || p.separator != ""):
+		return usageError("--key-field cannot be combined with --json, --key or --key-separator")
+	case (p.csv || g.isEnabled) && (p.json || p.separator != "" || p.tombstone), p.csv && g.isEnabled:
+		return usageError("--csv and --generate cannot be combined with each other, --json, --key-separator " +
+			"or --tombstone")
+	case p.csv && len(values) > 0:
+		return usageError("--csv reads standard input; to read a file, write <%s", humanize.Arg(values[0], "FILE"))
+	case !g.isEnabled && (f.Changed("count") || f.Changed("seed")):
+		return usageError("--count and --seed require --generate")
+	case g.count < 1:
+		return usageError("invalid --count %d: must be at least 1", g.count)
+	}
+	return nil
 }
 
 // parseRecordFlags parses --key-separator and --header.
@@ -205,7 +249,14 @@ func (p *produceCmd) sendAll(d *delivery, values []string, lines *lineIndex) err
 	defer cancel(nil)
 	defer context.AfterFunc(d.interrupt, func() { cancel(errSignaled) })()
 
-	checker := p.newChecker(s, d.topic)
+	checker, encode := p.newChecker(s, d.topic), p.encodeRecord
+	if p.generation.isEnabled {
+		encode = p.encodeGenerated
+	}
+	// A script's standard error stays empty, and a user who types records sees them.
+	showsProgress := isTerminal(s.stderr) && (p.generation.isEnabled || !isTerminal(s.in))
+	progress := s.newProgressLine(func() string { return humanize.Count(d.Stored(), "record") + " written" })
+	defer progress.clear()
 	pipeline := recordwriter.Pipeline{
 		Open: func(in io.Reader) recordwriter.Source {
 			if len(values) > 0 {
@@ -214,21 +265,24 @@ func (p *produceCmd) sendAll(d *delivery, values []string, lines *lineIndex) err
 			return p.openInput(in, d.InputLimit())
 		},
 		Encode: func(r *recordwriter.Record, out *kgo.Record) error {
-			out.Topic = d.topic
-			if err := p.applyFlags(r); err != nil {
-				return err
-			}
-			return cmp.Or(p.encoding.Encode(r, out), p.setPartition(r, out))
+			return cmp.Or(encode(r, out), p.setPartition(r, out))
 		},
 		Write: func(r *recordwriter.Record, out *kgo.Record) error {
 			if err := checker.check(r, out); err != nil {
 				return &recordwriter.InputError{Number: d.Sent() + 1, Line: r.Position.Line, Cause: err}
 			}
 			lines.add(r.Position)
-			return d.send(out)
+			if showsProgress {
+				progress.update()
+			}
+			if p.rate > 0 {
+				return d.send(out)
+			}
+			out.Topic = d.topic
+			return d.Write(s.ctx, out) // After an interruption, what was read is still written, since a pipe has lost it.
 		},
 	}
-	if len(values) == 0 && isTerminal(s.in) {
+	if len(values) == 0 && !p.generation.isEnabled && isTerminal(s.in) {
 		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
 	}
 	err := pipeline.Run(ctx, newSignalReader(ctx, s.in))
@@ -236,6 +290,13 @@ func (p *produceCmd) sendAll(d *delivery, values []string, lines *lineIndex) err
 		return errSignaled
 	}
 	return explainInput(err)
+}
+
+func (p *produceCmd) encodeRecord(r *recordwriter.Record, out *kgo.Record) error {
+	if err := p.applyFlags(r); err != nil {
+		return err
+	}
+	return p.encoding.Encode(r, out)
 }
 
 // reportFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.

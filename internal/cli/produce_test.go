@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -311,4 +312,39 @@ func TestPipeKeepsMeaningOfSchemaIDs(t *testing.T) {
 	require.Equal(t, `7 {"total":5}`, to.run("", "consume", "orders", "--decode", "-f", "%k %s"))
 	unidentified := strings.Replace(from.runLine("consume orders --decode=false"), `"orders"`, `"payments"`, 1)
 	require.Regexp(t, `^warning: .*ID 1.*orders-value`, to.run(unidentified, "produce", "users", "--json"))
+}
+
+func TestProduceCSVTypesCellsAndTakesKey(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.runLine("topic create orders")
+	s.run(orderSchema, "schema", "register", "order", "-")
+	const table = "ID;Total\r\n007;5\r\n"
+	require.Empty(t, s.run(table, "produce", "orders", "--csv", "--key-field", "id"))
+	require.Regexp(t, `(?s)^record 2 \(line 3\): column "Total": "x" is not a number.* sed '2,2d'`,
+		s.run(table+"8;x\r\n", "produce", "orders", "--csv", "--key-field", "id", "--schema", "order"))
+	require.Empty(t, s.run(`[{"a":{"b":"k"}}]`, "produce", "orders", "--key-field", "a.b"))
+	require.Equal(t, `007 {"ID":"007","Total":"5"} 007 {"total":5} k {"a":{"b":"k"}} `,
+		s.run("", "consume", "orders", "--decode", "-f", "%k %s "))
+}
+
+func TestProduceGeneratesFromEachSource(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.runLine("topic create orders again file sample")
+	s.run(orderSchema, "schema", "register", "orders-value", "-")
+	require.Empty(t, s.runLine("produce orders --generate -n 300 --seed 7 --rate 100000"))
+	require.Empty(t, s.runLine("produce again --generate -n 300 --seed 7 --schema orders-value"))
+	values := s.runLine("consume orders --decode -o value")
+	require.Regexp(t, `^({"total":\d+}\n){300}$`, values)
+	require.Equal(t, values, s.runLine("consume again --decode -o value"))
+
+	path := filepath.Join(t.TempDir(), "order.avsc")
+	require.NoError(t, os.WriteFile(path, []byte(orderSchema), 0o600))
+	require.Empty(t, s.run("", "produce", "file", "--generate", "-n", "300", "--seed", "7", "--schema", path))
+	require.Equal(t, values, s.runLine("consume file -o value"))
+
+	require.Empty(t, s.run(`{"id":"o-1"}`, "produce", "sample", "--generate", "-n", "2", "--key-field", "id"))
+	require.Equal(t, `o-1 {"id":"o-1"} o-2 {"id":"o-2"} `, s.run("", "consume", "sample", "-f", "%k %s "))
+	require.Regexp(t, `require --generate\nstatus 2`, s.runLine("produce sample -n 2"))
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"minikafka/internal/admin/recordinput"
 	"minikafka/internal/kclient/recordwriter"
 )
 
@@ -18,6 +20,12 @@ import (
 func (p *produceCmd) openInput(in io.Reader, maxBytes int) recordwriter.Source {
 	hasJSONValues := p.encoding.Value != nil
 	switch {
+	case p.generation.isEnabled:
+		return p.generation.open()
+	case p.csv:
+		return recordinput.CSV(in, maxBytes, p.encoding.value.shape, p.keyField)
+	case p.keyField != nil && !hasJSONValues:
+		return recordwriter.JSONValues(in, maxBytes, true /* splitsArrays */)
 	case p.json:
 		return recordwriter.JSONRecords(in, maxBytes)
 	case hasJSONValues && p.separator == "":
@@ -38,6 +46,9 @@ func (p *produceCmd) openArguments(values []string, maxBytes int) recordwriter.S
 		values = values[1:]
 		if !p.json {
 			r.Value.Data = []byte(value)
+			if p.keyField != nil && !jsontext.Value(value).IsValid() {
+				return errors.New("--key-field needs a value that is JSON")
+			}
 			return nil
 		}
 		next := recordwriter.JSONRecords(strings.NewReader(value), maxBytes)
@@ -51,7 +62,7 @@ func (p *produceCmd) openArguments(values []string, maxBytes int) recordwriter.S
 }
 
 // applyFlags gives r the key and the headers that the flags specify.
-func (p *produceCmd) applyFlags(r *recordwriter.Record) error {
+func (p *produceCmd) applyFlags(r *recordwriter.Record) (err error) {
 	if p.separator != "" {
 		key, value, found := bytes.Cut(r.Value.Data, p.separatorBytes)
 		if !found {
@@ -60,6 +71,10 @@ func (p *produceCmd) applyFlags(r *recordwriter.Record) error {
 		r.Key.Data, r.Value.Data = key[:len(key):len(key)], value
 	} else if p.key != "" {
 		r.Key.Data = []byte(p.key)
+	} else if p.keyField != nil && !p.csv {
+		if r.Key.Data, err = p.keyField.Extract(r.Value.Data); err != nil {
+			return err
+		}
 	}
 	if p.tombstone && len(r.Value.Data) == 0 {
 		r.Value.Data = nil

@@ -14,7 +14,8 @@ import (
 type fieldEncoding struct {
 	subject string
 	protoFlags
-	shape *schemaformat.Shape // Nil if the field has no schema.
+	shape  *schemaformat.Shape // Nil if the field has no schema.
+	isFile bool                // subject is the path of a schema for --generate, which encodes nothing.
 }
 
 // acceptsArray reports whether the schema, which must exist, allows an array as a whole value.
@@ -69,15 +70,14 @@ func (e *recordEncoding) load(s *session, f *pflag.FlagSet, topic string) (err e
 
 // load returns the encoder that the flags select, or nil.
 func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) (recordwriter.Encoder, error) {
-	var codec interface {
-		Encode(text []byte) ([]byte, error)
-		Shape() (*schemaformat.Shape, error)
-	}
+	var codec schema.Codec
 	var err error
 	hasSchema, hasProto := f.Changed(flagPrefix+"schema"), f.Changed(flagPrefix+"proto")
 	switch {
 	case hasSchema && hasProto:
 		return nil, usageError("--%sschema cannot be combined with --%[1]sproto", flagPrefix)
+	case e.isFile:
+		return nil, nil
 	case hasProto:
 		codec, err = e.loadCodec(s, f, flagPrefix)
 	case hasSchema:

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/testutil/prereq"
 )
@@ -117,11 +119,44 @@ func TestSerializersExchangeRecords(t *testing.T) {
 			request.Topic = name + ".format"
 			e.checkReaders(t, request, e.encode(t, e.registerText(t, request), request.Value, request.Message))
 		})
+		t.Run(name+"/generated", func(t *testing.T) {
+			request.Topic = name + ".generated"
+			e.checkGenerated(t, request)
+		})
 	}
 	// The libraries send the referenced file as a descriptor or in their own printed form.
 	var versions []int
 	require.NoError(t, e.send(t.Context(), http.MethodGet, versionsPath("customer.proto"), nil, &versions))
 	require.Equal(t, []int{1}, versions)
+}
+
+// checkGenerated has all libraries read records of minikafka produce --generate.
+func (e exchange) checkGenerated(t *testing.T, request serdeRequest) {
+	const count = 5
+	id := e.registerText(t, request)
+	binary, err := brokerproc.Binary()
+	require.NoError(t, err)
+	output, err := exec.CommandContext(t.Context(), binary, "produce", request.Topic, "-b", e.Addr, "--generate",
+		"-n", fmt.Sprint(count), "--seed", "7", "--message", request.Message).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+	client, err := kgo.NewClient(kgo.SeedBrokers(e.Addr), kgo.ConsumeTopics(request.Topic))
+	require.NoError(t, err)
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
+	defer cancel()
+	for range count {
+		fetches := client.PollRecords(ctx, 1)
+		require.NoError(t, fetches.Err())
+		request.Value, request.Data = nil, fetches.Records()[0].Value
+		require.Equal(t, id, schemaID(request.Data))
+		want, err := e.schemaByID(t, id).Decode(request.Data[5:], 1<<20)
+		require.NoError(t, err)
+		for _, reader := range e.libraries {
+			if response, err := reader.serde(t, request); assert.NoError(t, err, "reader %s", reader.name) {
+				assert.JSONEq(t, string(want), string(response.Value), "reader %s", reader.name)
+			}
+		}
+	}
 }
 
 func (e exchange) registerText(t *testing.T, request serdeRequest) int {

@@ -422,6 +422,12 @@ func (c *Client) findID(ctx context.Context, id int, subject string) (*Version, 
 // TopicSubject returns the subject that serializers use by default for the keys or values of a topic.
 func TopicSubject(topic string, isKey bool) string { return registryspec.TopicSubject(topic, isKey) }
 
+// Codec is an Encoder or a PlainCodec.
+type Codec interface {
+	Encode(text []byte) ([]byte, error)
+	Shape() (*schemaformat.Shape, error)
+}
+
 // Encoder converts JSON to framed keys or values with one schema. It is safe for concurrent use.
 type Encoder struct {
 	*Version

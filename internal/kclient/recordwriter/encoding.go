@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -66,7 +65,11 @@ func (e *Encoding) encodeField(r *Record, f Field, encode Encoder, isKey bool, o
 		return encode(f.Data)
 	}
 	if encode := PrimitiveEncoder(f.Schema.Format); encode != nil {
-		return encode(f.Data)
+		data, err := encode(f.Data)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrForm, err)
+		}
+		return data, nil
 	}
 	schema, err := e.FindSchema(r, *f.Schema, isKey)
 	if err != nil {
@@ -83,10 +86,10 @@ func (e *Encoding) encodeField(r *Record, f Field, encode Encoder, isKey bool, o
 	// The header keeps the ID, and for Protobuf the message indexes.
 	framed, _, err := registryspec.ParseFramed(header, []byte{})
 	data, ok := bytes.CutPrefix(payload, framed.Payload)
-	if err == nil && !ok {
-		err = errors.New("the schema ID header selects another Protobuf message")
+	if err != nil || !ok {
+		return nil, fmt.Errorf("%w: its schema ID header is invalid, or selects another Protobuf message", ErrForm)
 	}
-	return data, err
+	return data, nil
 }
 
 func isSchemaHeader(h kgo.RecordHeader, isKey bool) bool {

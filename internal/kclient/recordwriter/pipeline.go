@@ -35,8 +35,9 @@ type chunk struct {
 	ready   chan struct{}
 }
 
-// Run passes the records of in to Write, until the first error or the end of ctx. An error of the source or of Encode
-// is an *InputError, and follows all earlier records. A read of in may outlast Run.
+// Run passes the records of in to Write, until the first error. An error of the source or of Encode is an *InputError,
+// and follows all earlier records. The end of ctx stops the reading: Run writes the records that it has queued, and
+// returns the cause. A read of in may outlast Run.
 func (p *Pipeline) Run(ctx context.Context, in io.Reader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -47,6 +48,9 @@ func (p *Pipeline) Run(ctx context.Context, in io.Reader) error {
 		select {
 		case next = <-c.queue:
 		case <-ctx.Done():
+			if len(c.queue) > 0 {
+				next = <-c.queue
+			}
 		}
 		if next == nil {
 			return context.Cause(ctx)
@@ -104,7 +108,8 @@ func (c *chunker) Read(p []byte) (int, error) {
 }
 
 func (c *chunker) flush() {
-	if len(c.current.records) == 0 && c.current.err == nil {
+	// Once ctx has ended, a chunk may have been dropped, and a later one would leave a gap.
+	if len(c.current.records) == 0 && c.current.err == nil || c.ctx.Err() != nil {
 		return
 	}
 	full := new(c.current)

@@ -55,10 +55,11 @@ func scalarShape(n *node) *base.Shape {
 	s := base.NewShape(kind)
 	switch logical, _ := n.json.GetString("logicalType"); {
 	case n.logical.layout != "":
-		return base.NewFormatShape(map[string]string{
+		s = base.NewFormatShape(map[string]string{
 			time.DateOnly: "date", timeLayout: "local-time", time.RFC3339Nano: "date-time",
 			localTimestampLayout: "local-date-time",
 		}[n.logical.layout])
+		s.Step = float64(time.Second / n.logical.unit)
 	case n.logical.name == "uuid", n.kind == "string" && logical == "uuid":
 		return base.NewFormatShape("uuid")
 	case n.logical.name == bigDecimal:

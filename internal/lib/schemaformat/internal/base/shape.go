@@ -31,6 +31,7 @@ type Shape struct {
 	Format  string
 	Pattern string
 	// Min and Max bound a number, or the length of a string or an array. Step, unless 0, divides a number.
+	// A time with a Step can also be a number, with that many units in a second.
 	Min, Max, Step float64
 	Values         []string // The values of an enum, as JSON.
 	Keys, Items    *Shape   // Keys belongs to a map, and Items to a map or an array.

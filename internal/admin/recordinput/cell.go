@@ -1,0 +1,216 @@
+package recordinput
+
+import (
+	"cmp"
+	"encoding/json/jsontext"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"minikafka/internal/lib/schemaformat"
+)
+
+// appendCell appends the cell of m as the JSON of its type.
+func (c *csvReader) appendCell(dst []byte, m *member, cells []string) ([]byte, error) {
+	cell := cells[m.column]
+	var firstErr error
+	for _, choice := range m.choices {
+		kind := choice.Shape.Kind
+		isText := kind == schemaformat.StringKind || kind == schemaformat.AnyKind
+		if kind == schemaformat.NullKind || !isText && m.allowsText() { // Text is never a guess.
+			continue
+		}
+		out := dst
+		if choice.Tag != "" {
+			out = append(quote(append(out, '{'), choice.Tag), ':')
+		}
+		out, err := c.appendTyped(out, choice.Shape, cell)
+		if err == nil && choice.Tag != "" {
+			out = append(out, '}')
+		}
+		if err == nil {
+			return out, nil
+		}
+		firstErr = cmp.Or(firstErr, err)
+	}
+	if strings.TrimSpace(cell) == "" {
+		return nil, fmt.Errorf("column %q is empty, but the schema requires a value", c.header[m.column])
+	}
+	return nil, fmt.Errorf("column %q: %.60q %w", c.header[m.column], cell,
+		cmp.Or(firstErr, errors.New("is not allowed by the schema")))
+}
+
+func (c *csvReader) appendTyped(dst []byte, s *schemaformat.Shape, cell string) ([]byte, error) {
+	trimmed := strings.TrimSpace(cell)
+	switch s.Kind { //nolint:exhaustive // The others are written as JSON.
+	case schemaformat.AnyKind, schemaformat.StringKind:
+		return appendText(dst, s, cell)
+	case schemaformat.IntegerKind, schemaformat.NumberKind:
+		number, err := c.readNumber(trimmed, s.Kind == schemaformat.IntegerKind)
+		return append(dst, number...), err
+	case schemaformat.BoolKind:
+		i := slices.Index([]string{"true", "false", "yes", "no", "1", "0", "y", "n", "t", "f"},
+			strings.ToLower(trimmed))
+		if i < 0 {
+			return nil, errors.New("is not true or false")
+		}
+		return strconv.AppendBool(dst, i%2 == 0), nil
+	case schemaformat.EnumKind:
+		for _, spelling := range []string{string(quote(nil, trimmed)), trimmed} {
+			if i := findName(s.Values, spelling); i >= 0 && (spelling != trimmed || s.Values[i] == trimmed) {
+				return append(dst, s.Values[i]...), nil
+			}
+		}
+		return nil, fmt.Errorf("is not one of %.200s", strings.Join(s.Values, ", "))
+	}
+	want, example := jsontext.KindBeginObject, `{"a":1}`
+	if s.Kind == schemaformat.ArrayKind {
+		want, example = jsontext.KindBeginArray, `["a","b"]`
+	}
+	if value := jsontext.Value(trimmed); value.Kind() != want || !value.IsValid() {
+		return nil, fmt.Errorf("is not JSON such as %s", example)
+	}
+	return append(dst, trimmed...), nil
+}
+
+// appendText appends a cell as it is, or a date or time in the standard spelling.
+func appendText(dst []byte, s *schemaformat.Shape, cell string) ([]byte, error) {
+	standard, clocks := "", []string{""}
+	switch s.Format {
+	case "date":
+		standard = time.DateOnly
+	case "local-date-time":
+		standard, clocks = "2006-01-02T15:04:05.999999999", []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"}
+	case "date-time":
+		standard, clocks = time.RFC3339Nano, nil
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
+			clocks = append(clocks, "T15:04:05"+zone, " 15:04:05"+zone, "T15:04"+zone, " 15:04"+zone)
+		}
+	default:
+		return quote(dst, cell), nil
+	}
+	cell = strings.TrimSpace(cell)
+	// A count of the schema's units is certain only if another unit would put it before 1973 or after 5138.
+	if count, err := strconv.ParseInt(cell, 10, 64); err == nil && s.Step > 0 {
+		if seconds := float64(count) / s.Step; seconds >= 1e8 && seconds < 1e11 {
+			return strconv.AppendInt(dst, count, 10), nil
+		}
+	}
+	// 01/02/2030 is missing, because it is in January or in February.
+	for _, date := range []string{
+		"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2 Jan 2006", "2-Jan-2006", "2 January 2006", "Jan 2, 2006",
+		"January 2, 2006",
+	} {
+		for _, clock := range clocks {
+			if t, err := time.Parse(date+clock, cell); err == nil {
+				return quote(dst, t.Format(standard)), nil
+			}
+		}
+	}
+	example := time.Date(2030, time.January, 31, 9, 30, 0, 0, time.UTC).Format(standard)
+	if s.Format == "date-time" {
+		return nil, fmt.Errorf("is not a time with a certain date and a time zone; write it like %s", example)
+	}
+	return nil, fmt.Errorf("is not a date with a certain year, month and day; write it like %s", example)
+}
+
+// numberPattern matches a number with a decimal point. Its whole part can have groups of three digits.
+var numberPattern = sync.OnceValue(func() *regexp.Regexp { //nolint:gochecknoglobals // It is constant.
+	return regexp.MustCompile(`^([-+−]?)(\d*|[1-9]\d{0,2}(?:[, '’\x{a0}\x{202f}]\d{3})+)(?:\.(\d*))?([eE][-+]?\d+)?$`)
+})
+
+// parseNumber returns a cell as a JSON number, or "" if it is no number with that decimal mark.
+func parseNumber(cell string, mark byte) string {
+	if mark == ',' {
+		cell = strings.Map(func(r rune) rune {
+			if r == ',' || r == '.' {
+				return ',' + '.' - r
+			}
+			return r
+		}, cell)
+	}
+	match := numberPattern().FindStringSubmatch(cell)
+	if match == nil || match[2]+match[3] == "" {
+		return ""
+	}
+	digits := strings.FieldsFunc(match[2], func(r rune) bool { return r < '0' || r > '9' })
+	number := cmp.Or(strings.TrimLeft(strings.Join(digits, ""), "0"), "0")
+	if match[1] != "" && match[1] != "+" {
+		number = "-" + number
+	}
+	return strings.TrimSuffix(number+"."+match[3], ".") + match[4]
+}
+
+// markOf returns the only decimal mark with which a cell is a number, or 0.
+func markOf(cell string) byte {
+	switch withPoint, withComma := parseNumber(cell, '.'), parseNumber(cell, ','); {
+	case withPoint != "" && withComma == "":
+		return '.'
+	case withComma != "" && withPoint == "":
+		return ','
+	}
+	return 0
+}
+
+func isDigits(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
+
+// readNumber returns a cell as a JSON number. All numbers of a file have the same decimal mark.
+func (c *csvReader) readNumber(cell string, isInteger bool) (string, error) {
+	whole, fraction, hasPoint := strings.Cut(cell, ".")
+	isCanonical := isDigits(whole) && (whole[0] != '0' || len(whole) == 1)
+	if isCanonical && (!hasPoint || c.decimalMark == '.' && isDigits(fraction)) {
+		return cell, nil
+	}
+	if c.decimalMark == 0 && strings.ContainsAny(cell, ".,") {
+		c.decimalMark = cmp.Or(markOf(cell), c.findDecimalMark(cell, isInteger))
+		if withPoint := parseNumber(cell, '.'); c.decimalMark == 0 && withPoint != "" {
+			return "", fmt.Errorf("can be %s or %s, and no other number shows the decimal mark; "+
+				"remove the thousands separators, or add a decimal place", withPoint, parseNumber(cell, ','))
+		}
+	}
+	switch number := parseNumber(cell, c.decimalMark); {
+	case number == "" && markOf(cell) != 0:
+		return "", fmt.Errorf("does not have the decimal mark %q of the other numbers", c.decimalMark)
+	case number == "":
+		return "", errors.New("is not a number such as 1234.5, without a unit")
+	case isInteger && strings.ContainsAny(number, "eE"):
+		return "", errors.New("has an exponent, for which a spreadsheet drops digits; format the column as text")
+	default:
+		return number, nil
+	}
+}
+
+// findDecimalMark returns the decimal mark for a cell such as 1.234 from the following rows, or 0.
+func (c *csvReader) findDecimalMark(cell string, isInteger bool) byte {
+	const maxRows, maxBytes = 1000, 4 << 20
+	if markOf(cell) != 0 || parseNumber(cell, '.') == "" {
+		return 0
+	}
+	rows := append([]row{c.current}, c.ahead...)
+	for i, size := 0, 0; i < len(rows); i++ {
+		for _, column := range c.numbers {
+			if mark := markOf(strings.TrimSpace(rows[i].cells[column])); mark != 0 {
+				return mark
+			}
+		}
+		for _, text := range rows[i].cells {
+			size += len(text) + 16
+		}
+		if i == len(rows)-1 && c.aheadErr == nil && i < maxRows && size < maxBytes {
+			var next row
+			if next, c.aheadErr = c.readRow(); c.aheadErr == nil {
+				rows, c.ahead = append(rows, next), append(c.ahead, next)
+			}
+		}
+	}
+	// A program that separates with commas writes a decimal point.
+	if c.rows.Separator == ',' && !isInteger && !strings.Contains(cell, ",") {
+		return '.'
+	}
+	return 0
+}
