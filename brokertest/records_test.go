@@ -168,7 +168,8 @@ func TestSeedReadsJSONForm(t *testing.T) {
 	_, body = seed(`{"key": 7, "value": {"id": 12345678901234567890}, "headers": {"h": 1}}`)
 	require.Contains(t, body, `"key":{"base64":"Nw=="},"value":{"base64":"eyJpZCI6MTIzNDU2Nzg5MDEyMzQ1Njc4OTB9"}`)
 	for invalid, want := range map[string]string{
-		`{"partition": -1}`: "invalid partition", `{"vaule": 1}`: `record 0: invalid JSON record: unknown field "vaule"`,
+		`{"partition": -1}`:          "invalid partition",
+		`{"vaule": 1}`:               `record 0: invalid JSON record: unknown field "vaule"`,
 		`{"value": {"base64": "!"}}`: "invalid base64", "{\"value\": \"K\xf6ln\"}": "not UTF-8",
 		`{"value": "", "valueSchemaHash": "0a"}`: "produce --json", `], "topics": [`: `unknown field "topics"`,
 		strings.Repeat("{},", 200_000) + "{}": "more than 200000 records",

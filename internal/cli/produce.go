@@ -278,8 +278,9 @@ func (p *produceCmd) sendAll(d *delivery, values []string, lines *lineIndex) err
 			if p.rate > 0 {
 				return d.send(out)
 			}
+			// After an interruption, what was read is still written, since a pipe no longer has it.
 			out.Topic = d.topic
-			return d.Write(s.ctx, out) // After an interruption, what was read is still written, since a pipe has lost it.
+			return d.Write(s.ctx, out)
 		},
 	}
 	if len(values) == 0 && !p.generation.isEnabled && isTerminal(s.in) {

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/recordquery"
+	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/recordreader"
 )
 
@@ -42,6 +43,7 @@ type exporter struct {
 	selection  *recordquery.Selection // The columns of CSV.
 	out        *bufio.Writer
 	response   *deadlineWriter
+	schemas    *schema.Exporter // Nil until a record has needed it.
 }
 
 // startExport validates an export request and returns the function that streams it. The query parameters are
@@ -172,6 +174,7 @@ func (x *exporter) writeRecord(ctx context.Context) error {
 		x.decodeScanned(ctx)
 	} else {
 		r.DecodedKey, r.DecodedValue = admin.Decoded{}, admin.Decoded{}
+		x.identifySchemas(ctx, r)
 	}
 	if x.transaction != recordreader.Committed {
 		r.Transaction = string(x.transaction)
@@ -195,4 +198,15 @@ func (x *exporter) writeRecord(ctx context.Context) error {
 	}
 	_, err := x.out.Write(field)
 	return err
+}
+
+// identifySchemas lets an import check that the schema IDs of r mean the same in its registry.
+func (x *exporter) identifySchemas(ctx context.Context, r *admin.Record) {
+	if x.decoder == nil || x.format != "json" {
+		return
+	}
+	if x.schemas == nil {
+		x.schemas = x.registry.NewExporter(x.decoder.Context)
+	}
+	x.schemas.Identify(ctx, r)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"golang.org/x/sync/singleflight"
 
 	"minikafka/internal/admin"
 )
@@ -66,7 +67,8 @@ type sessionStore struct {
 	mu sync.Mutex
 	// byID maps session IDs, which are the cookie values, to sessions.
 	byID        map[string]*session
-	lastWarning time.Time // When a failed login was last logged.
+	lastWarning time.Time          // When a failed login was last logged.
+	basicLogins singleflight.Group // See withBasicAuth.
 }
 
 type session struct {
@@ -81,6 +83,7 @@ type session struct {
 	lastUsed    time.Time
 	expiryTimer *time.Timer
 	closed      chan struct{} // Closed when the session ends.
+	basicHash   [32]byte      // It is zero unless withBasicAuth has created the session.
 }
 
 // cookieName returns the session cookie's name. It includes the port because browsers share cookies
@@ -331,7 +334,13 @@ func (c *Console) authenticate(r *http.Request) (*session, error) {
 	if err := decodeJSONBody(r, &credentials); err != nil {
 		return nil, err
 	}
-	if credentials.User == "" || credentials.Password == "" {
+	return c.verifyPassword(r, credentials.User, credentials.Password)
+}
+
+// verifyPassword returns a session for a user whom the SASL listener accepts.
+func (c *Console) verifyPassword(r *http.Request, user, password string) (*session, error) {
+	l := c.opts.Login
+	if user == "" || password == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "user and password are required")
 	}
 	release, err := c.acquireLoginPermit(r)
@@ -344,7 +353,7 @@ func (c *Console) authenticate(r *http.Request) (*session, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
 	for _, name := range l.Mechanisms {
-		s := l.newSession(name, credentials.User, credentials.Password, clientHost(r))
+		s := l.newSession(name, user, password, clientHost(r))
 		err := s.ping(ctx)
 		if err == nil {
 			return s, nil

@@ -46,6 +46,7 @@ func (c *Console) mutationRoutes() map[string]mutation {
 
 		"POST /api/v1/topics":                        harmless(handleCreateTopic, adds),
 		"POST /api/v1/topics/{topic}/messages":       harmless(handleProduce, adds),
+		"POST /api/v1/topics/{topic}/generate":       harmless(handleGenerate, adds),
 		"POST /api/v1/schemas/{subject}/versions":    harmless(handleRegisterSchema, adds),
 		"POST /api/v1/balance/control":               harmless(handleBalanceControl, moves),
 		"POST /api/v1/losses/acknowledge":            harmless(handleAcknowledgeLosses, "it keeps the removed data"),

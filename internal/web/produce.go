@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -20,29 +18,40 @@ import (
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/protocol"
 )
 
 // maxCopiedHeaders limits the headers of a source record. Each needs 20 times its stored size in memory.
 const maxCopiedHeaders = 10_000
 
+// maxBatchedBytes limits the records of a request, which are all made before the first is written.
+const maxBatchedBytes = 8 << 20
+
 // noPartition marks a record whose partition has not been chosen.
 const noPartition = -1
 
+// produceRequest is a record in the JSON form, with some more members.
 type produceRequest struct {
-	// If Partition is nil, a copy with the topic and the key of Source goes to its partition. Otherwise the key
+	// Without a partition, a copy with the topic and the key of Source goes to its partition. Otherwise the key
 	// selects one.
-	Partition *int32 `json:"partition"`
+	recordwriter.Record
 	// Source, if not nil, is the record that supplies the key, the value and the headers if they are absent.
-	Source  *sourceRecord `json:"source"`
-	Key     bytesInput    `json:"key"`
-	Value   bytesInput    `json:"value"`
-	Headers headersInput  `json:"headers"`
+	Source *sourceRecord
 	// KeySchema and ValueSchema, if not nil, encode the key and the value, which must then be JSON.
-	KeySchema   *schemaChoice `json:"keySchema"`
-	ValueSchema *schemaChoice `json:"valueSchema"`
+	KeySchema   *schemaChoice
+	ValueSchema *schemaChoice
 	// If Warn is true, a record that does not fit the topic's partitioner or schema is rejected with status 409.
-	Warn bool `json:"warn"`
+	Warn bool
+
+	schemas *requestSchemas
+}
+
+// requestSchemas holds the schemas that the records of a request have needed.
+type requestSchemas struct {
+	importer *schema.Importer
+	codecs   map[schemaChoice]schema.Codec // Those of subjects.
+	warnings []string
 }
 
 type sourceRecord struct {
@@ -53,56 +62,6 @@ type sourceRecord struct {
 	// TopicID and Timestamp, if set, must still be those of the record. Its offset can pass to another record.
 	TopicID   string     `json:"topicId"`
 	Timestamp *time.Time `json:"timestamp"`
-}
-
-// bytesInput is a key, value or header value in a request: a string, null or {"base64":"..."}.
-type bytesInput struct {
-	isSet bool
-	data  []byte
-}
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (b *bytesInput) UnmarshalJSON(text []byte) error {
-	var s string
-	var binary struct{ Base64 []byte }
-	err := json.Unmarshal(text, &binary)
-	isBinaryOrNull := binary.Base64 != nil || string(text) == "null"
-	if err == nil && isBinaryOrNull {
-		*b = bytesInput{true, binary.Base64}
-		return nil
-	}
-	if errors.As(err, new(base64.CorruptInputError)) {
-		return fmt.Errorf("%.40s: %w; use the standard alphabet and padding", text, err)
-	}
-	if json.Unmarshal(text, &s) != nil {
-		return fmt.Errorf(`%.40s is not a string, null or {"base64":"..."}; send JSON as a quoted string`, text)
-	}
-	*b = bytesInput{true, []byte(s)}
-	return nil
-}
-
-// headersInput is a list of {"name":...,"value":...}, or an object, whose members are sorted by name.
-type headersInput []headerInput
-
-type headerInput struct {
-	Name  string     `json:"name"`
-	Value bytesInput `json:"value"`
-}
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (h *headersInput) UnmarshalJSON(text []byte) error {
-	if text[0] != '{' {
-		d := json.NewDecoder(bytes.NewReader(text))
-		d.DisallowUnknownFields()
-		return d.Decode((*[]headerInput)(h))
-	}
-	var byName map[string]bytesInput
-	err := json.Unmarshal(text, &byName)
-	*h = headersInput{}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		*h = append(*h, headerInput{name, byName[name]})
-	}
-	return err
 }
 
 // schemaChoice selects the schema with which a key or value is encoded.
@@ -117,6 +76,13 @@ type schemaChoice struct {
 func (c *clusterClient) newEncoder(ctx context.Context, choice *schemaChoice) (*schema.Encoder, error) {
 	name := schema.SubjectVersion{Subject: choice.Subject, Version: cmp.Or(choice.Version, schema.Latest)}
 	return c.registry.NewEncoder(ctx, name, choice.Message)
+}
+
+func (c *clusterClient) newCodec(ctx context.Context, choice *schemaChoice) (schema.Codec, error) {
+	if choice.Protobuf != nil {
+		return c.newPlainCodec(ctx, choice.Protobuf)
+	}
+	return c.newEncoder(ctx, choice)
 }
 
 // buildRecord returns the record that m describes. It reads the source with the caller's permissions.
@@ -147,44 +113,45 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 // editRecord returns a copy of source with the key, the value and the headers that m sets. The copy has the
 // partition of m.Source if its key is the same, and otherwise noPartition.
 func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, source *admin.Record) (*kgo.Record, error) {
-	encode := func(isKey bool, original []byte, input bytesInput, choice *schemaChoice) ([]byte, error) {
-		switch {
-		case !input.isSet:
-			return bytes.Clone(original), nil
-		case input.data == nil || choice == nil:
-			return input.data, nil
-		case choice.Protobuf != nil:
-			codec, err := c.newPlainCodec(ctx, choice.Protobuf)
-			if err != nil {
-				return nil, err
+	newEncoder := func(choice *schemaChoice, isKey bool) recordwriter.Encoder {
+		if choice == nil {
+			return nil
+		}
+		return func(text []byte) (data []byte, err error) {
+			if data, err = c.encodeWith(ctx, m, *choice, source, isKey, text); err != nil && !isKey {
+				err = fmt.Errorf("value: %w", err)
 			}
-			return codec.Encode(input.data)
-		case choice.Subject == "" && m.Source != nil:
-			decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
-			return decoder.Reencode(ctx, source, isKey, input.data)
+			return data, err
 		}
-		encoder, err := c.newEncoder(ctx, choice)
-		if err != nil {
-			return nil, err
+	}
+	encoding := recordwriter.Encoding{
+		Key: newEncoder(m.KeySchema, true), Value: newEncoder(m.ValueSchema, false),
+		FindSchema: m.schemas.importer.FindSchema(ctx),
+	}
+	record := new(kgo.Record)
+	if err := encoding.Encode(&m.Record, record); errors.Is(err, recordwriter.ErrForm) {
+		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
+	} else if err != nil {
+		return nil, err
+	}
+	for isKey, field := range map[bool]recordwriter.Field{true: m.Key, false: m.Value} {
+		if field.Schema == nil { // Only a record that consume has printed tells which schema it had.
+			continue
 		}
-		return encoder.Encode(input.data)
+		if effects := m.schemas.importer.CheckID(ctx, &m.Record, record, isKey); effects != nil {
+			return nil, httpErrorf(http.StatusConflict, "%s; use minikafka copy", effects[0].Message)
+		}
 	}
-	var err error
-	record := &kgo.Record{Partition: noPartition}
-	record.Key, err = encode(true, source.Key, m.Key, m.KeySchema)
-	if err != nil {
-		return nil, fmt.Errorf("key: %w", err)
+	if !m.Key.IsSet {
+		record.Key = bytes.Clone(source.Key)
 	}
+	if !m.Value.IsSet {
+		record.Value = bytes.Clone(source.Value)
+	}
+	record.Partition = noPartition
 	hasSameKey := bytes.Equal(record.Key, source.Key) && (record.Key == nil) == (source.Key == nil)
 	if m.Source != nil && hasSameKey {
 		record.Partition = m.Source.Partition
-	}
-	record.Value, err = encode(false, source.Value, m.Value, m.ValueSchema)
-	if err != nil {
-		return nil, fmt.Errorf("value: %w", err)
-	}
-	for _, h := range m.Headers {
-		record.Headers = append(record.Headers, kgo.RecordHeader{Key: h.Name, Value: h.Value.data})
 	}
 	if m.Headers != nil {
 		return record, nil
@@ -198,31 +165,105 @@ func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, sourc
 	return record, nil
 }
 
+// encodeWith encodes the JSON of a key or a value with a schema. source is the record that m edits.
+func (c *clusterClient) encodeWith(
+	ctx context.Context, m *produceRequest, choice schemaChoice, source *admin.Record, isKey bool, text []byte,
+) (_ []byte, err error) {
+	if choice.Protobuf == nil && choice.Subject == "" && m.Source != nil {
+		decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
+		return decoder.Reencode(ctx, source, isKey, text)
+	}
+	const maxCachedCodecs = 4 // A parsed schema can be large.
+	codec := m.schemas.codecs[choice]
+	if codec == nil {
+		if codec, err = c.newCodec(ctx, &choice); err != nil {
+			return nil, err
+		}
+		if choice.Protobuf == nil && len(m.schemas.codecs) < maxCachedCodecs {
+			m.schemas.codecs[choice] = codec
+		}
+	}
+	return codec.Encode(text)
+}
+
 type produceResponse struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
 }
 
-// handleProduce produces one record.
+type batchResponse struct {
+	Records []produceResponse `json:"records"`
+}
+
+// handleProduce produces one record or a batch. It writes none unless all are valid.
 func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	t, err := c.findUserTopic(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	var m produceRequest
-	if err := decodeJSONBody(r, &m); err != nil {
+	requests, isBatch, err := readProduceRequests(r)
+	if err != nil {
 		return nil, err
 	}
-	record, err := c.buildRecord(ctx, &m)
+	schemas := &requestSchemas{codecs: map[schemaChoice]schema.Codec{}}
+	schemas.importer = c.registry.NewImporter(t.Topic,
+		func(w string) { schemas.warnings = append(schemas.warnings, w) })
+	retention := sync.OnceValue(func() admin.Retention { return c.RetentionOf(ctx, t.Topic) })
+	unkeyedPartition := choosePartition(t, new(kgo.Record)) // One partition keeps the order of a batch.
+	records, size := make([]*kgo.Record, len(requests)), int64(0)
+	for i, m := range requests {
+		m.schemas = schemas
+		records[i], err = c.prepareRecord(ctx, t, m, unkeyedPartition)
+		if err == nil && !m.Timestamp.IsZero() {
+			if effects := retention().ExpiryEffects(m.Timestamp, time.Now()); len(effects) > 0 {
+				err = httpErrorf(http.StatusConflict, "%s; remove its timestamp", effects[0].Message)
+			}
+		}
+		if err != nil && isBatch {
+			return nil,
+				httpErrorf(httpStatus(err), "record %d: %s; no record was written", i+1, admin.ErrorMessage(err))
+		} else if err != nil {
+			return nil, err
+		}
+		if size += recordwriter.Size(records[i]); isBatch && size > maxBatchedBytes {
+			return nil, httpErrorf(http.StatusBadRequest, "the records exceed %d MiB; post fewer", maxBatchedBytes>>20)
+		}
+	}
+	if err := c.produce(ctx, records...); err != nil {
+		return nil, admin.MutationError(err, "")
+	}
+	responses := make([]produceResponse, len(records))
+	for i, record := range records {
+		responses[i] = produceResponse{record.Partition, record.Offset}
+	}
+	if isBatch {
+		return batchResponse{responses}, nil
+	}
+	return responses[0], nil
+}
+
+// prepareRecord returns the record that m describes, with its topic and its partition.
+func (c *clusterClient) prepareRecord(
+	ctx context.Context, t kadm.TopicDetail, m *produceRequest, unkeyedPartition int32,
+) (*kgo.Record, error) {
+	if m.Transaction != "" {
+		return nil,
+			httpErrorf(http.StatusConflict, "its transaction is %.20s, but its copy would be committed", m.Transaction)
+	}
+	record, err := c.buildRecord(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	record.Topic = t.Topic
 	// Clients hash keys differently, so only the source tells which partition holds the records of its key.
 	keepsPartition := record.Partition != noPartition && m.Source.Topic == t.Topic
-	if m.Partition != nil {
-		record.Partition = *m.Partition
-	} else if !keepsPartition {
+	switch {
+	case m.HasPartition:
+		record.Partition = m.Partition
+	case keepsPartition:
+	case record.Key == nil:
+		record.Partition = unkeyedPartition
+	default:
 		record.Partition = choosePartition(t, record)
 	}
 	if p, ok := t.Partitions[record.Partition]; !ok {
@@ -232,19 +273,18 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 			t.Topic, record.Partition)
 	}
 	if m.Warn {
-		if warning := c.checkRecord(ctx, t, record, &m, m.Partition == nil && !keepsPartition); warning != "" {
+		if warning := c.checkRecord(ctx, t, record, m, !m.HasPartition && !keepsPartition); warning != "" {
 			return nil, httpErrorf(http.StatusConflict, "warning: %s", warning)
 		}
 	}
-	err = c.produce(ctx, record)
-	return produceResponse{record.Partition, record.Offset}, admin.MutationError(err, "")
+	return record, nil
 }
 
 // checkRecord returns a warning if a record does not fit the others of its topic, and otherwise "".
 func (c *clusterClient) checkRecord(
 	ctx context.Context, t kadm.TopicDetail, record *kgo.Record, m *produceRequest, isHashed bool,
 ) string {
-	var warnings []string
+	warnings := slices.Clone(m.schemas.warnings)
 	if isHashed && len(record.Key) > 0 && len(t.Partitions) > 1 {
 		warnings = append(warnings, c.sampleRecords(ctx, t.Topic).CheckKey(record.Key))
 	}
@@ -269,18 +309,43 @@ func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 	return online[rand.IntN(len(online))] //nolint:gosec // The choice of a partition need not be unpredictable.
 }
 
-// produce sends a record to its Partition and sets its offset. It uses a new Kafka client, because
+// produce sends records of one topic to their partitions, and sets their offsets. It uses a new Kafka client, because
 // the caller's client may have cached the topic before it was grown or created again.
-func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
-	if err := c.CheckWritable(ctx, record.Topic); err != nil { // The client would retry until a restore ends.
+func (c *clusterClient) produce(ctx context.Context, records ...*kgo.Record) error {
+	if len(records) == 0 {
+		return nil
+	}
+	topic := records[0].Topic
+	if err := c.CheckWritable(ctx, topic); err != nil { // The client would retry until a restore ends.
 		return err
 	}
-	producer, err := kgo.NewClient(
-		append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...,
-	)
+	opts := append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if len(records) > 1 { // The client's own limit on a batch exceeds that of any topic.
+		const defaultMaxMessageBytes = 1 << 20
+		limit, ok := c.MaxMessageBytes(ctx, topic)
+		if !ok {
+			limit = defaultMaxMessageBytes
+		}
+		opts = append(opts, recordwriter.SizeOpts(limit)...)
+	}
+	producer, err := kgo.NewClient(opts...)
 	if err != nil {
 		return err
 	}
-	defer producer.Close()
-	return c.ProduceError(ctx, record.Topic, producer.ProduceSync(ctx, record).FirstErr())
+	w := recordwriter.New(ctx, producer, recordwriter.Options{})
+	for i := 0; i < len(records) && err == nil; i++ {
+		err = w.Write(ctx, records[i])
+	}
+	err = cmp.Or(w.Close(), err)
+	failed, isFailed := errors.AsType[*recordwriter.RecordError](err)
+	if isFailed {
+		err = c.ProduceError(ctx, topic, failed.Cause)
+	}
+	switch stored := w.Ledger().Ranges(recordwriter.Stored); {
+	case err == nil || len(records) == 1:
+		return err
+	case len(stored) > 0:
+		return admin.Errorf(err, "%s; stored %v", admin.ErrorMessage(err), stored)
+	}
+	return admin.Errorf(err, "%s; no record was acknowledged", admin.ErrorMessage(err))
 }

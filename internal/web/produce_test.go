@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"slices"
@@ -66,9 +67,8 @@ func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
 		{`{"source":{"topic":"from","offset":0}}`, `404 {"error":"from-0 has no readable record at offset 0"}`},
 		{`{"source":{"topic":"from","partition":1}}`, `404 {"error":"from-1 has no readable record`},
 		{`{"source":{"topic":"none"}}`, `404 {"error":"topic \"none\" does not exist"}`},
-		{`{"value":{"hex":"00"}}`, `400 {"error":"invalid request body: {\"hex\":\"00\"} is not a string`},
 		{`{"value":{"base64":"AP8"}}`, `illegal base64 data at input byte 0; use the standard alphabet and padding`},
-		{`{"headers":[{"key":"a"}]}`, `400 {"error":"invalid request body`},
+		{`{"headers":[{"id":"a"}]}`, `400 {"error":"invalid request body`},
 		{`{"source":{"topic":"from","offset":2},"value":"1","valueSchema":{}}`, `value: the original has no schema`},
 	} {
 		require.Contains(t, s.request(http.MethodPost, "/api/v1/topics/to/messages", c[0]), c[1])
@@ -125,4 +125,72 @@ func TestResendKeepsPartitionUnlessKeyOrTopicChanges(t *testing.T) {
 		require.Contains(t, s.request(http.MethodPost, "/api/v1/topics/"+c.topic+"/messages", body),
 			fmt.Sprintf(`200 {"partition":%d,`, c.want), body)
 	}
+}
+
+func TestProduceTakesBatchOrRawBody(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, withSchemaRegistry)
+	s.createTopic("t", 1)
+	const post, path = http.MethodPost, "/api/v1/topics/t/messages"
+	s.requireResponse("200 ", post, "/api/v1/schemas/n/versions", `{"type":"avro","schema":"\"int\""}`)
+	for _, c := range [][3]string{
+		{"", `[{"value":{"id":12345678901234567890}}]`, `200 {"records":[{"partition":0,"offset":0}]}`},
+		{"", "{\"key\":1,\"value\":null}\n\n{\"value\":{\"subject\":\"n\",\"json\":3}}", `"offset":2}]}`},
+		{"", `[{"value":"a"},{"key":"b"}]`, `400 {"error":"record 2: invalid JSON record: missing field`},
+		{"", `[{"value":"a"},{"value":"x","valueSchema":{"subject":"n"}}]`, `400 {"error":"record 2: value: `},
+		{"", `{"value":"a","timestampMs":5}`, `409 {"error":"its timestamp`},
+		{"", "{\"value\":\"K\xf6ln\"}", "not UTF-8"},
+		{"?raw=true&key=k&header=h=1", `{"value": "whole"}`, `200 {"partition":0,"offset":3}`},
+	} {
+		require.Contains(t, s.request(post, path+c[0], c[1]), c[2])
+	}
+	require.Regexp(t, "^415 ", s.request(post, path+"?raw=true", "x", "Content-Type", "text/plain", "Origin", "null"))
+	require.Regexp(t, "^200 ", s.request(post, path+"?raw=true", "\xff", "Content-Type", "text/plain"))
+
+	var got []string
+	for consumer := s.newKafkaClient(kgo.ConsumeTopics("t")); len(got) < 5; {
+		fetches := consumer.PollFetches(t.Context())
+		require.NoError(t, fetches.Err())
+		for r := range fetches.RecordsAll() {
+			got = append(got, fmt.Sprintf("%s %s %d", r.Key, r.Value, len(r.Headers)))
+		}
+	}
+	require.Equal(t, []string{
+		` {"id":12345678901234567890} 0`, "1  0", " \x00\x00\x00\x00\x01\x06 0", `k {"value": "whole"} 1`, " \xff 0",
+	}, got)
+}
+
+func TestProduceTakesBasicAuthentication(t *testing.T) {
+	t.Parallel()
+	s, _ := startSecuredConsole(t)
+	s.createTopic("t", 1)
+	post := func(credentials string, headers ...string) string {
+		headers = append(headers, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(credentials)))
+		return s.request(http.MethodPost, "/api/v1/topics/t/messages", `{"value":"v"}`, headers...)
+	}
+	_, admin := s.logIn("admin", "root")
+	for offset := range 12 { // A session for each request would evict that of the browser.
+		require.Equal(t, fmt.Sprintf(`200 {"partition":0,"offset":%d}`, offset), post("admin:root"))
+	}
+	require.Regexp(t, "^401 .*invalid username", post("admin:wrong"))
+	require.Regexp(t, "^401 .*log in", post("admin:root", "Sec-Fetch-Site", "same-origin"))
+	require.Regexp(t, "^200 ",
+		s.request(http.MethodPost, "/api/v1/users", `{"name":"alice","password":"secret"}`, "Cookie", admin))
+	require.Regexp(t, "^40[34] ", post("alice:secret"), "her ACLs apply")
+}
+
+func TestGenerateUsesTopicSubject(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, withSchemaRegistry)
+	s.createTopic("t", 1)
+	const post, path = http.MethodPost, "/api/v1/topics/t/generate"
+	require.Regexp(t, `^200 {"count":0,"subject":"","first":"{\\"id\\":1,.*@example.com`,
+		s.request(post, path, `{"dryRun":true}`))
+	s.requireResponse("200 ", post, "/api/v1/schemas/t-value/versions",
+		`{"type":"protobuf","schema":"syntax = 'proto3'; message M { int64 id = 1; }"}`)
+	require.Equal(t, `200 {"count":3,"subject":"t-value","first":"{\"id\":1}"}`,
+		s.request(post, path, `{"count":3,"keyField":"id"}`))
+	require.Regexp(t, "^400 .*no key field", s.request(post, path, `{"keyField":"sku"}`))
+	require.Regexp(t, "^400 .*count must", s.request(post, path, `{"count":10001}`))
+	require.Equal(t, `200 {"partition":0,"offset":3}`, s.request(post, "/api/v1/topics/t/messages", `{}`))
 }

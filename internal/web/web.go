@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -130,7 +131,11 @@ func New(o Options) *Console {
 		c.handleUnlessAbsent(pattern, c.apiHandler(handle))
 	}
 	for pattern, m := range c.mutationRoutes() {
-		c.handleUnlessAbsent(pattern, c.apiHandler(requireWriteAccess(c.writes.once(m.run))))
+		handler := c.apiHandler(requireWriteAccess(c.writes.once(m.run)))
+		if strings.HasSuffix(pattern, "/messages") {
+			handler = c.withBasicAuth(handler)
+		}
+		c.handleUnlessAbsent(pattern, handler)
 	}
 	for pattern, route := range streamRoutes() {
 		c.mux.Handle(pattern, c.streamHandler(route))

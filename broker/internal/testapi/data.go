@@ -70,12 +70,14 @@ func (c schemaCodec) findSeeded(ctx context.Context, topic string) recordwriter.
 			if ref.ID == 0 && ref.GUID == "" {
 				return recordwriter.Schema{}, invalidError("it was decoded without a schema ID, and lacks its bytes")
 			}
-			query = registryapi.SchemaQuery{Subject: registryspec.TopicSubject(topic, isKey), ID: ref.ID, GUID: ref.GUID}
+			query = registryapi.SchemaQuery{Subject: registryspec.TopicSubject(topic, isKey), ID: ref.ID,
+				GUID: ref.GUID}
 			name = func() string { return "schema " + cmp.Or(ref.GUID, strconv.Itoa(ref.ID)) }
 		}
 		schema, err := c.find(ctx, query)
 		if err == nil && schema.err != nil {
-			err = conflictError(fmt.Sprintf("failed to encode with %s: %v; register a schema first", name(), schema.err))
+			err = conflictError(fmt.Sprintf("failed to encode with %s: %v; register a schema first", name(),
+				schema.err))
 		}
 		return recordwriter.Schema{ID: schema.id, Encode: func(text []byte) ([]byte, error) {
 			payload, err := schema.Encode(text, ref.Message)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/groupcoord"
+	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"

@@ -90,11 +90,11 @@ func serveDisabled(w http.ResponseWriter, _ *http.Request) {
 
 const (
 	// defaultTimeout limits an operation whose request has no timeoutMs.
-	defaultTimeout = 30 * time.Second
-	maxTimeout     = time.Hour
-	maxBodyBytes   = 64 << 20
+	defaultTimeout    = 30 * time.Second
+	maxTimeout        = time.Hour
+	maxBodyBytes      = 64 << 20
 	maxDiscardedBytes = 4 * maxBodyBytes
-	bodyName = "the body"
+	bodyName          = "the body"
 	// controllerTimeout is the timeout of one request to the controller.
 	controllerTimeout = 10 * time.Second
 )

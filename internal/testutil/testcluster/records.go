@@ -124,8 +124,9 @@ func (f Fixtures) CallForRecords(path string, request Fields) []DecodedRecord {
 	records, headerCount := make([]DecodedRecord, count), 0
 	for i := range records {
 		record := &kgo.Record{
-			Topic: topic, Partition: p.Partitions[i], Offset: p.Offsets[i], Timestamp: time.UnixMilli(p.TimestampsMs[i]),
-			Key: p.fields[i], Value: p.fields[count+i], LeaderEpoch: -1,
+			Topic: topic, Partition: p.Partitions[i], Offset: p.Offsets[i],
+			Timestamp: time.UnixMilli(p.TimestampsMs[i]),
+			Key:       p.fields[i], Value: p.fields[count+i], LeaderEpoch: -1,
 		}
 		for range p.HeaderCounts[i] {
 			record.Headers = append(record.Headers,
