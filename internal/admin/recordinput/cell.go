@@ -52,6 +52,10 @@ func (c *csvReader) appendTyped(dst []byte, s *schemaformat.Shape, cell string) 
 		return appendText(dst, s, cell)
 	case schemaformat.IntegerKind, schemaformat.NumberKind:
 		number, err := c.readNumber(trimmed, s.Kind == schemaformat.IntegerKind)
+		whole, fraction, _ := strings.Cut(number, ".")
+		if s.Kind == schemaformat.IntegerKind && strings.Trim(fraction, "0") == "" { // 7.0 is the same key as 7.
+			number = whole
+		}
 		return append(dst, number...), err
 	case schemaformat.BoolKind:
 		i := slices.Index([]string{"true", "false", "yes", "no", "1", "0", "y", "n", "t", "f"},

@@ -28,6 +28,7 @@ type csvReader struct {
 	key   *KeyField
 
 	header      []string // Nil until the first row is read.
+	isSpaced    bool     // A space follows each separator, as the header shows.
 	root        member
 	keyColumn   *member
 	numbers     []int // The columns whose cells are numbers.
@@ -69,6 +70,9 @@ func (c *csvReader) readRow() (row, error) {
 	r := row{cells, c.rows.Line(), c.rows.Line()}
 	for _, cell := range cells {
 		r.lastLine += strings.Count(cell, "\n")
+	}
+	for i := 1; i < len(cells) && c.isSpaced; i++ {
+		cells[i] = strings.TrimPrefix(cells[i], " ")
 	}
 	return r, err
 }
@@ -123,8 +127,13 @@ func (c *csvReader) parseHeader(cells []string) error {
 	if len(cells) > maxColumns {
 		return fmt.Errorf("it has more than %d columns", maxColumns)
 	}
-	for _, cell := range cells {
+	c.isSpaced = true
+	for i, cell := range cells {
+		if strings.Contains(cell, "\r") {
+			return errors.New("its lines end with a carriage return alone; save it with LF or CRLF")
+		}
 		c.header = append(c.header, strings.TrimSpace(cell))
+		c.isSpaced = c.isSpaced && (i == 0 || strings.HasPrefix(cell, " "))
 	}
 	if first := c.header[0]; first != "" && strings.Trim(first, "0123456789-+.,:/ TZ") == "" && first[0] <= '9' {
 		return fmt.Errorf("%.40q is data and not a name; add a first row that names the columns", first)

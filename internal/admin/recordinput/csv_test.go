@@ -53,6 +53,7 @@ func TestCSVCellsGetTypesOfSchema(t *testing.T) {
 		{"ok\tsize\tnote\nTRUE\tsmall\t\n\t\t\nno\tSMALL\t ",
 			`{"ok":true,"size":"SMALL"} {"ok":false,"size":"SMALL","note":" "}`},
 		{"day,at\n31.01.2030,2030-01-31 09:30:00+01\n", `{"day":"2030-01-31","at":"2030-01-31T09:30:00+01:00"}`},
+		{"n, note\n7.0, a \n", `{"n":7,"note":"a "}`},
 		{"at\n1800000000000\n", `{"at":1800000000000}`},
 		{"tags,any,to.zip,\n\"[\"\"a\"\"]\",007,01,\n[],x,,",
 			`{"tags":["a"],"any":{"string":"007"},"to":{"zip":"01"}} {"tags":[],"any":{"string":"x"},"to":null}`},
@@ -84,6 +85,7 @@ func TestCSVRefusesWhatItWouldHaveToGuess(t *testing.T) {
 	for table, want := range map[string]string{
 		"Orders,,\nid,a,b\n1,2,3\n": "remove any title",
 		"Orders\nid,a\n1,2\n":       "remove any title",
+		"id,a\r1,2\r":               "carriage return",
 		"1,tea\n2,cake\n":           "add a first row",
 		"id,a\n1,2\nid,a\n":         "repeats the header",
 		"id,a\n1,K\xf6ln\n":         "line 2 is not UTF-8",
