@@ -144,16 +144,21 @@ func (e exchange) checkGenerated(t *testing.T, request serdeRequest) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
+	decode := func(record []byte) string {
+		text, err := e.schemaByID(t, id).Decode(record[5:], 1<<20)
+		require.NoError(t, err)
+		return string(text)
+	}
 	for range count {
 		fetches := client.PollRecords(ctx, 1)
 		require.NoError(t, fetches.Err())
 		request.Value, request.Data = nil, fetches.Records()[0].Value
 		require.Equal(t, id, schemaID(request.Data))
-		want, err := e.schemaByID(t, id).Decode(request.Data[5:], 1<<20)
-		require.NoError(t, err)
 		for _, reader := range e.libraries {
 			if response, err := reader.serde(t, request); assert.NoError(t, err, "reader %s", reader.name) {
-				assert.JSONEq(t, string(want), string(response.Value), "reader %s", reader.name)
+				// The readers omit the zero values of Protobuf.
+				read := e.encode(t, id, response.Value, request.Message)
+				assert.JSONEq(t, decode(request.Data), decode(read), "reader %s", reader.name)
 			}
 		}
 	}
