@@ -181,7 +181,7 @@ func TestConsumeContinuesAfterRecordsAreDeletedDuringRead(t *testing.T) {
 
 func TestPositionInMicrosecondsIsRejected(t *testing.T) {
 	_, err := parsePosition("@1769860800000000")
-	require.ErrorContains(t, err, "in milliseconds")
+	require.ErrorContains(t, err, "is not a recent Unix time")
 }
 
 func TestConsumeSelectsWhatNaiveScanDoes(t *testing.T) {

@@ -299,6 +299,7 @@ func TestToolOutputMatchesApacheKafka(t *testing.T) {
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
 		"group.streams.max.session.timeout.ms=600000", "group.streams.session.timeout.ms=600000").Addr
 	dir, kafka := createToolSymlinks(t), startJava(t)
+	t.Run("files", func(t *testing.T) { compareFiles(t, kafka, dir, broker) })
 	files, err := filepath.Glob(filepath.Join("testdata", "*.txt"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
