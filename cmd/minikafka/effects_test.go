@@ -75,6 +75,7 @@ func declarations() map[string]declaration {
 		"console":                      writes("only with --allow-writes, and each request passes the console's guard"),
 		"consume":                      writes("the records that a filter omits, for its group", dataLoss),
 		"container":                    writes(runsNode),
+		"copy":                         writes("records that expire or repeat; ACLs that the copy lacks", dataLoss, widerAccess),
 		"dev":                          writes(runsNode),
 		"diff":                         reads(),
 		"doctor":                       reads(),

@@ -104,6 +104,13 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka config unset`, script: "minikafka config set log.retention.ms=7d"},
 	{pattern: `^minikafka consume .*(--follow|--group)`, until: "tea"},
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
+	{pattern: `^minikafka consume (orders payments|prices)`, script: "minikafka topic create payments prices"},
+	{
+		pattern: `^minikafka copy .*--from`,
+		script: `minikafka profile create staging -b $OTHER; minikafka profile create local -b $MINIKAFKA_BROKERS
+minikafka topic purge orders
+minikafka produce orders -k 1 '{"country":"DE","customer":{"email":"ada@mail.org"}}' -b $OTHER`,
+	},
 	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
 	// The steps take half a minute, and the suite events runs them.
 	{pattern: `^minikafka group test`, script: startDev(1) + consumeAsBilling, until: "FAILURE"},
@@ -166,6 +173,7 @@ var parsedOnly = regexp.MustCompile(
 // that would make the test slow.
 var exampleValues = strings.NewReplacer(
 	"http://old-registry:8081", "$REGISTRY", "https://old-registry", "$REGISTRY",
+	"kafka-1:9092 --from-registry http://registry:8081", "$OTHER --from-registry $REGISTRY",
 	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42",
 	"--start-offset 1",
 	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100",

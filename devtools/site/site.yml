@@ -42,6 +42,7 @@ nav:
           - guides/docker.md
           - guides/development.md
           - guides/recipes.md
+          - guides/records.md
           - guides/console.md
       - Test:
           - guides/test-fixtures.md

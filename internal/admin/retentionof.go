@@ -24,7 +24,10 @@ type Retention struct {
 
 // RetentionOf returns the retention of a topic, or the one that it would get if it does not exist.
 func (c *Cluster) RetentionOf(ctx context.Context, topic string) Retention {
-	config := c.effectiveTopicConfigs(ctx, topic)
+	return newRetention(topic, c.effectiveTopicConfigs(ctx, topic))
+}
+
+func newRetention(topic string, config func(key string) string) Retention {
 	ms, err := strconv.ParseInt(config("retention.ms"), 10, 64)
 	if err != nil {
 		return Retention{topic: topic, isLimited: true, ms: defaultRetentionMs, isUnknown: true}

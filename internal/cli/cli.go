@@ -26,7 +26,7 @@ import (
 //
 //nolint:gochecknoglobals // Read-only table.
 var helpGroups = [][2]string{
-	{"Everyday commands:", "dev topic produce consume group trace inject schema health"},
+	{"Everyday commands:", "dev topic produce consume copy group trace inject schema health"},
 	{"Inspect and operate a cluster:", "cluster console broker config doctor log-level transaction lock perf"},
 	{"Connections and access:", "profile user acl quota"},
 	{"Copy and restore:", "export diff apply backup mirror"},
@@ -54,7 +54,7 @@ func AddCommands(root *cobra.Command) {
 		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
 		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
-		injectCommand(), consoleCommand())
+		injectCommand(), consoleCommand(), copyCommand())
 	for _, group := range helpGroups {
 		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
 		for _, c := range root.Commands() {
@@ -165,6 +165,7 @@ type commonFlags struct {
 	registry                 string   // Value of --schema-registry.
 	properties               []string // Values of -X.
 	onlyReads                bool     // The session only reads, even if its command writes.
+	ignoresEnvironment       bool     // The environment describes another cluster.
 }
 
 func (o *commonFlags) register(f *pflag.FlagSet) {

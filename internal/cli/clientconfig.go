@@ -110,7 +110,7 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 	file := o.config
 	profile = o.profile
 	// A profile that the command line names overrides the environment.
-	if profile == "" {
+	if profile == "" && !o.ignoresEnvironment {
 		brokers = cmp.Or(brokers, os.Getenv(brokersEnvVar))
 		file = cmp.Or(file, os.Getenv(commandConfigEnvVar))
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"runtime/debug"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,6 +21,8 @@ const (
 	maxTallyBytes = 192 << 20
 	// sortMemoryBytes limits the records that --latest-per-key and --sort each hold in memory.
 	sortMemoryBytes = 64 << 20
+	// questionGCPercent keeps the process below 512 MiB when both limits are reached.
+	questionGCPercent = 50
 )
 
 // question holds the flags and the state with which consume counts, sorts and selects columns.
@@ -58,8 +61,8 @@ func (c *consumeCmd) parseQuestion(f *pflag.FlagSet) (err error) {
 	for _, name := range []string{"count-by", "sum", "latest-per-key", "sort"} {
 		for _, other := range []string{"follow", "group", "share-group"} {
 			if f.Changed(name) && f.Changed(other) {
-				return usageError("--%s cannot be combined with --%s, because it needs all records before it prints any; "+
-					"select them with --offset and --until", name, other)
+				return usageError("--%s cannot be combined with --%s, because it needs all records before it prints "+
+					"any; select them with --offset and --until", name, other)
 			}
 		}
 	}
@@ -115,6 +118,7 @@ func (c *consumeCmd) reportColumnWarnings() {
 
 // answerQuestion reads all of ranges, and then prints the result. After a failure, it prints no partial counts.
 func (c *consumeCmd) answerQuestion(ranges []recordreader.Range) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(questionGCPercent))
 	q := &c.question
 	storage := recordquery.Storage{MemoryBytes: sortMemoryBytes, TempDir: os.TempDir()}
 	byTime := recordquery.NewTimeOrder(storage, c.remaining)

@@ -34,7 +34,7 @@ func addRegistryFlag(cmd *cobra.Command) *cobra.Command {
 // registryEnvironment returns the registry properties that the environment sets.
 func (o *commonFlags) registryEnvironment() properties.Properties {
 	props := properties.Properties{}
-	if o.profile == "" { // A profile that the command line names overrides the environment.
+	if o.profile == "" && !o.ignoresEnvironment { // A profile that the command line names overrides the environment.
 		props[schema.URLProperty] = os.Getenv(registryURLEnvVar)
 		props[schema.UserInfoProperty] = os.Getenv(registryUserInfoEnvVar)
 		props[schema.TokenProperty] = os.Getenv(registryTokenEnvVar)

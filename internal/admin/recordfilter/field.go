@@ -69,7 +69,7 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 }
 
 func (c *fieldCondition) match(r *admin.Record) (bool, error) {
-	document := replaceNonFinite(content(r.Value, &r.DecodedValue))
+	document := ReplaceNonFinite(content(r.Value, &r.DecodedValue))
 	c.wasTested = true
 	c.wasFound = c.wasFound || r.DecodedValue.Err != nil
 	// Validation costs far more than the lookup, and most records do not match.
@@ -106,8 +106,8 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 // stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.
 var stringOrNonFinite = regexp.MustCompile(quotedName + `|NaN|Infinity`)
 
-// replaceNonFinite returns document with the string "NaN" in place of NaN, and a huge number in place of Infinity.
-func replaceNonFinite(document []byte) []byte {
+// ReplaceNonFinite returns document with the string "NaN" in place of NaN, and a huge number in place of Infinity.
+func ReplaceNonFinite(document []byte) []byte {
 	mayHaveOne := bytes.Contains(document, []byte("NaN")) || bytes.Contains(document, []byte("Infinity"))
 	if !mayHaveOne || json.Valid(document) {
 		return document

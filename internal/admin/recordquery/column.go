@@ -93,42 +93,45 @@ const columnSyntax = "a path such as customer.id, or @key, @value, @header:NAME,
 
 // parseColumns parses lists of columns that are separated by commas.
 func parseColumns(lists []string) (columns []*column, err error) {
-	for _, list := range lists {
-		for _, text := range splitList(list) {
-			c, err := parseColumn(strings.TrimSpace(text))
-			if err == nil && slices.ContainsFunc(columns, func(other *column) bool { return other.text == c.text }) {
-				return nil, admin.Errorf(admin.ErrInvalidArgument, "column %s is given twice", c.text)
-			}
-			if err != nil {
-				return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid column %q: %v; write %s",
-					text, err, columnSyntax)
-			}
-			if columns = append(columns, c); len(columns) > maxColumns {
-				return nil, admin.Errorf(admin.ErrInvalidArgument, "too many columns: at most %d", maxColumns)
-			}
+	texts := SplitLists(lists)
+	if len(texts) > maxColumns {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "too many columns: at most %d", maxColumns)
+	}
+	for i, text := range texts {
+		c, err := parseColumn(text)
+		if err != nil {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid column %q: %v; write %s",
+				text, err, columnSyntax)
 		}
+		if slices.Contains(texts[:i], text) {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "column %s is given twice", text)
+		}
+		columns = append(columns, c)
 	}
 	return columns, nil
 }
 
-// splitList splits at the commas that are outside of double quotes and brackets.
-func splitList(list string) (items []string) {
-	start, isQuoted, isBracketed := 0, false, false
-	for i := 0; i < len(list); i++ {
-		switch c := list[i]; {
-		case c == '\\' && isQuoted:
-			i++
-		case c == '"':
-			isQuoted = !isQuoted
-		case isQuoted:
-		case c == '[', c == ']':
-			isBracketed = c == '['
-		case c == ',' && !isBracketed:
-			items = append(items, list[start:i])
-			start = i + 1
+// SplitLists splits lists of paths at the commas that are outside of double quotes and brackets.
+func SplitLists(lists []string) (items []string) {
+	for _, list := range lists {
+		start, isQuoted, isBracketed := 0, false, false
+		for i := 0; i < len(list); i++ {
+			switch c := list[i]; {
+			case c == '\\' && isQuoted:
+				i++
+			case c == '"':
+				isQuoted = !isQuoted
+			case isQuoted:
+			case c == '[', c == ']':
+				isBracketed = c == '['
+			case c == ',' && !isBracketed:
+				items = append(items, strings.TrimSpace(list[start:i]))
+				start = i + 1
+			}
 		}
+		items = append(items, strings.TrimSpace(list[start:]))
 	}
-	return append(items, list[start:])
+	return items
 }
 
 func recordParts() map[string]func(*admin.Record) Cell {
@@ -240,18 +243,21 @@ func (s *columnSet) document(r *admin.Record) gjson.Result {
 		return gjson.Result{}
 	case r.DecodedValue.JSON != nil:
 		return gjson.ParseBytes(r.DecodedValue.JSON)
-	case !json.Valid(r.Value):
-		s.notJSON++
-		return gjson.Result{}
+	case json.Valid(r.Value):
+		return gjson.ParseBytes(r.Value)
 	}
-	return gjson.ParseBytes(r.Value)
+	if document := recordfilter.ReplaceNonFinite(r.Value); json.Valid(document) {
+		return gjson.ParseBytes(document)
+	}
+	s.notJSON++
+	return gjson.Result{}
 }
 
 // Warnings returns the reasons why the result so far may not be what the user meant.
 func (s *columnSet) Warnings() (warnings []string) {
 	if s.notJSON > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d of %d values are not JSON and were not decoded, so they have no fields",
-			s.notJSON, s.records))
+		warnings = append(warnings, fmt.Sprintf(
+			"%d of %d values are not JSON and were not decoded, so they have no fields", s.notJSON, s.records))
 	}
 	for _, c := range s.columns {
 		canBeMisspelled := c.part == nil || strings.HasPrefix(c.text, "@header:")

@@ -61,6 +61,8 @@ func TestTallyCountsAndAdds(t *testing.T) {
 		{"", "n", `{"n":true}`, `cannot add n of t-0 at offset 0: true is not a number`},
 		{"", "n", `{"n":1e999999999}`, `cannot add n of t-0 at offset 0: 1e999999999 is not a number`},
 		{"", "n", `{"n":1} {"n":2,`, "2,1 1 of 2 values are not JSON and were not decoded, so they have no fields"},
+		{"s", "", `{"s":"a","n":NaN}`, "a,1"},
+		{"", "n", `{"n":NaN}`, `cannot add n of t-0 at offset 0: NaN is not a number`},
 		{"key", "", `{}`, ",1 none of the records has key; for the record's key, write @key"},
 		{"@timestamp", "", `{"@timestamp":1}`, "1,1"},
 		{"i[*].s", "i[].n", items, "A,2,3 B,1,10"},

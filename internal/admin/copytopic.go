@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
+)
+
+// CopyTarget is the topic that receives copies of another topic's records.
+type CopyTarget struct {
+	Name string
+	// Topic has no partitions if the topic does not exist.
+	Topic kadm.TopicDetail
+	// Retention is that of the topic, or the one that CreateCopyTarget gives it.
+	Retention Retention
+	// KeepsTimestamps is false if the topic replaces them by the time of the append.
+	KeepsTimestamps bool
+	// Effects are the losses that the topic's configs cause, whichever records are copied.
+	Effects Effects
+
+	partitions int32
+	configs    map[string]*string
+}
+
+// PlanCopyTarget describes the topic of c that is to receive the records of source, which is a topic of from. It
+// changes nothing. The error wraps ErrInvalidArgument if both are the same topic.
+func (c *Cluster) PlanCopyTarget(
+	ctx context.Context, from *Cluster, source kadm.TopicDetail, name string,
+) (*CopyTarget, error) {
+	t := &CopyTarget{Name: name, partitions: int32(len(source.Partitions)), configs: map[string]*string{}}
+	var err error
+	if t.Topic, err = c.FindTopic(ctx, name); err != nil && !IsNotFound(err) {
+		return nil, err
+	}
+	exists := err == nil
+	// A restored topic has the ID of its original.
+	if exists && name == source.Topic && t.Topic.ID == source.ID {
+		if isSame, err := c.hasSameID(ctx, from); err != nil {
+			return nil, err
+		} else if isSame {
+			return nil, Errorf(ErrInvalidArgument, "the source and the destination are the same topic, %s", name)
+		}
+	}
+
+	original, current := from.effectiveTopicConfigs(ctx, source.Topic), c.effectiveTopicConfigs(ctx, name)
+	if !exists {
+		t.chooseConfigs(original, current)
+	}
+	config := func(key string) string {
+		if value, ok := t.configs[key]; ok {
+			return *value
+		}
+		return current(key)
+	}
+	t.Retention = newRetention(name, config)
+	t.KeepsTimestamps = config("message.timestamp.type") != "LogAppendTime"
+	addLoss := func(format string) { t.Effects = append(t.Effects, Effectf(DataLoss, format, humanize.Name(name))...) }
+	isCompacted := func(policy string) bool { return strings.Contains(policy, "compact") }
+	switch policy := original("cleanup.policy"); {
+	case policy == "" && !exists:
+		addLoss("the source's cleanup.policy cannot be read without the DescribeConfigs ACL, so unless you create " +
+			"topic %s first, it may delete records that the source keeps")
+	case policy != "" && !isCompacted(policy) && isCompacted(config("cleanup.policy")):
+		addLoss("topic %s is compacted, unlike its source, so it keeps only the latest record of each key")
+	}
+	if !t.KeepsTimestamps {
+		addLoss("topic %s has message.timestamp.type=LogAppendTime, so the copies lose their timestamps")
+	}
+	return t, nil
+}
+
+// chooseConfigs sets only what differs from the defaults, because hosted clusters reject many configs.
+func (t *CopyTarget) chooseConfigs(original, defaults func(key string) string) {
+	if policy := original("cleanup.policy"); policy != "" && policy != defaults("cleanup.policy") {
+		t.configs["cleanup.policy"] = &policy
+	}
+	if defaults("message.timestamp.type") == "LogAppendTime" {
+		t.configs["message.timestamp.type"] = new("CreateTime")
+	}
+	limit := func(text string) int64 {
+		n, _ := strconv.ParseInt(text, 10, 64) // An unknown limit is 0.
+		if n < 0 {
+			return math.MaxInt64
+		}
+		return n
+	}
+	// A lower limit than the source's would reject or delete some of its records.
+	for _, key := range []string{"retention.ms", "max.message.bytes", "message.timestamp.after.max.ms"} {
+		if value := original(key); limit(value) > limit(defaults(key)) {
+			t.configs[key] = &value
+		}
+	}
+}
+
+// CreateCopyTarget creates the topic, which must not exist, with the partitions and the cleanup policy of the source.
+func (c *Cluster) CreateCopyTarget(ctx context.Context, t *CopyTarget) error {
+	created, err := c.CreateTopic(ctx, t.partitions, -1, t.configs, t.Name)
+	if err != nil {
+		return fmt.Errorf("failed to create topic %s: %w", humanize.Name(t.Name),
+			WithoutErrorCode(kclient.WithMessage(err, created.ErrMessage)))
+	}
+	return nil
+}
+
+// hasSameID reports whether both clusters have the same ID. Development brokers can share one.
+func (c *Cluster) hasSameID(ctx context.Context, other *Cluster) (bool, error) {
+	a, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return false, err
+	}
+	b, err := other.BrokerMetadata(ctx)
+	return a.Cluster == b.Cluster, err
+}

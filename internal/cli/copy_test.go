@@ -1,0 +1,217 @@
+package cli
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// copyPair has a source and a destination. The latter is the default cluster of copy.
+type copyPair struct{ from, to testCLI }
+
+func startCopyPair(t *testing.T, properties ...string) copyPair {
+	t.Helper()
+	return copyPair{startBrokerAndCLI(t, properties...), startBrokerAndCLI(t, properties...)}
+}
+
+func (p copyPair) copy(line string) string {
+	return strings.ReplaceAll(p.to.runLine("copy --from "+p.from.broker+" "+line), p.to.broker, "TO")
+}
+
+// write stores records in their own partitions.
+func (t testCLI) write(topic string, records ...*kgo.Record) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(t.broker), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation())
+	require.NoError(t, err)
+	defer client.Close()
+	require.NoError(t, client.ProduceSync(t.Context(), records...).FirstErr())
+}
+
+// requireSameOutput compares what consume prints on both sides.
+func (p copyPair) requireSameOutput(line string, records int) {
+	p.to.Helper()
+	want := p.from.runLine("consume " + line)
+	require.Equal(p.to, records, strings.Count(want, "\n"), want)
+	require.Equal(p.to, want, p.to.runLine("consume "+line))
+}
+
+func TestCopyKeepsRecordsAndContinuesWithoutRepeating(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t)
+	p.from.prepare("topic create orders -p 3 -c cleanup.policy=compact,delete -c retention.ms=-1")
+	old := time.Now().AddDate(-1, 0, 0)
+	var records []*kgo.Record
+	for i := range 30 { // Many are equal, and the timestamps are out of order.
+		records = append(records, &kgo.Record{
+			Partition: int32(i % 2 * 2), Timestamp: old.Add(-time.Duration(i/12) * time.Second), Key: []byte{},
+			Value:   [][]byte{nil, {}, {0xff}}[i/4%3],
+			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}, {Key: "h"}},
+		})
+	}
+	p.from.write("orders", records...)
+
+	require.Equal(t, "Copied 17 records of orders to orders on TO.\ncreated topic orders with 3 partitions\n",
+		p.copy("orders -n 17"))
+	require.Contains(t, p.to.runLine("topic show orders"), "cleanup.policy=compact,delete\nretention.ms=-1\n")
+	require.Equal(t, "Copied 3 records of orders to orders on TO; 17 already there.\n", p.copy("orders -n 20"))
+	require.Equal(t, "Copied 10 records of orders to orders on TO; 20 already there.\n", p.copy("orders"))
+	require.Equal(t, "Copied 0 records of orders to orders on TO; 30 already there.\n", p.copy("orders"))
+	p.requireSameOutput("orders", 30)
+
+	p.to.write("orders", kgo.KeyStringRecord("k", "local"))
+	p.from.write("orders", kgo.KeyStringRecord("k", "new"))
+	require.Regexp(t, `(?s)^topic orders has other records.*--allow-data-loss\nNothing was changed`, p.copy("orders"))
+	require.Contains(t, p.copy("orders --allow-data-loss"), "Copied 1 record of orders to orders on TO; 30 already")
+}
+
+func TestCopyRefusesBeforeItChangesAnything(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t)
+	p.from.prepare("topic create wide -p 2", "produce plain a -k k", `produce json {"email":"a"}`)
+	p.from.write("old", &kgo.Record{Timestamp: time.Now().AddDate(0, 0, -8)})
+	p.from.write("framed", kgo.StringRecord("\x00\x00\x00\x00\x07payload"))
+	p.to.prepare("topic create narrow", "topic create table -c cleanup.policy=compact",
+		"topic create stamped -c message.timestamp.type=LogAppendTime")
+	before := p.from.runLine("topic list") + p.to.runLine("topic list")
+	for line, want := range map[string]string{
+		"old":                            `older than the retention of topic old \(7d\).*--allow-data-loss`,
+		"framed":                         `seems to have schema 7.*--from-registry URL`,
+		"wide --as narrow":               `has 1 partition, but the records need 2`,
+		"plain --as table":               `is compacted, unlike its source`,
+		"plain --as stamped":             `lose their timestamps`,
+		"plain --as __consumer_offsets":  `__consumer_offsets`,
+		"json --mask email,emial":        `--mask emial matches none`,
+		"plain --mask email":             `applies to none.*neither valid JSON`,
+		"json --mask email --key none":   `--mask email matches none`,
+		"plain --to " + p.from.broker:    `same topic, plain`,
+		"plain json --as both":           `exactly one topic`,
+		"missing":                        `source: topic "missing" does not exist`,
+		"plain --to 127.0.0.1:1":         `destination: failed to connect.*with --to host:port\n`,
+		"plain --to a:1 -X client.id=me": `no cluster to apply to`,
+	} {
+		assert.Regexp(t, `(?s)`+want+`.*status \d`, p.copy(line), line)
+	}
+	require.Equal(t, before, p.from.runLine("topic list")+p.to.runLine("topic list"))
+	require.Contains(t, p.copy("old --allow-data-loss"), "Copied 1 record")
+	require.Contains(t, p.copy("framed --decode=false"), "Copied 1 record")
+	require.Contains(t, p.from.runLine("copy plain --as again"), "Copied 1 record")
+}
+
+func TestCopyGuardsACLsOfSource(t *testing.T) {
+	t.Parallel()
+	from, _ := startWithACLs(t)
+	p := copyPair{from, startBrokerAndCLI(t)}
+	from.prepare("produce orders a")
+	require.Regexp(t, `(?s)open to everyone.*--allow-wider-access\nNothing was changed`, p.copy("orders"))
+	require.Contains(t, p.copy("orders --allow-wider-access"), "Copied 1 record")
+}
+
+func TestCopyTakesOnlyCommittedRecords(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t)
+	p.from.prepare("produce orders first")
+	producer := beginTransaction(p.from, "payments", "orders")
+	p.from.prepare("produce orders last")
+	require.Regexp(t, `(?s)^Copied 1 record.*open transaction.*again with --offset @\d{4}.*status 3`,
+		p.copy("orders --offset @1h"))
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	p.from.awaitOutput("consume orders -o value", "^first\nlast\n$")
+	require.Contains(t, p.copy("orders"), "Copied 1 record")
+	require.Equal(t, "first\nlast\n", p.to.runLine("consume orders -o value --isolation-level read_uncommitted"))
+}
+
+func TestCopyMasksAndOmitsWhatItCannotMask(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t)
+	now := time.Now()
+	for _, value := range []string{
+		`{"to":"ada","c":"DE"}`, `{"to":"ada","c":"DE"`, `{"to":"ada","c":"FR"}`, `{"c":"DE"}`,
+	} {
+		p.from.write("orders", &kgo.Record{Key: []byte("ada"), Value: []byte(value), Timestamp: now})
+	}
+	require.Regexp(t, `(?s)^Copied 3 records.*; 1 omitted.*orders-0 at offset 1.*status 1`,
+		p.copy("orders --mask to,@key"))
+	key := strings.TrimSpace(p.to.runLine(`consume orders -n 1 -f %k`))
+	require.Equal(t, strings.ReplaceAll(`K {"to":"K","c":"DE"} K {"to":"K","c":"FR"} K {"c":"DE"} `, "K", key),
+		p.to.run("", "consume", "orders", "-f", "%k %s "))
+	require.NotEqual(t, "ada", key)
+	require.Regexp(t, `(?s)^Copied 0 records.*3 already there; 1 omitted.*pseudonyms of their run.*status 1`,
+		p.copy("orders --mask to,@key"))
+
+	// Neither other masked records nor unmasked ones count as copies.
+	require.Contains(t, p.copy("orders --as one --field c=FR --mask to"), "Copied 1 record")
+	require.Contains(t, p.copy("orders --as one --field c=DE --mask to"), "has other records")
+	require.Contains(t, p.copy("orders --as clear"), "Copied 4 records")
+	require.Contains(t, p.copy("orders --as clear --mask to"), "has other records")
+}
+
+func TestCopyRegistersSchemasAndRewritesIDs(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t, withSchemaRegistry)
+	register := func(s testCLI, line, text string) {
+		t.Helper()
+		require.NotContains(t, s.run(text, splitWords("schema register "+line)...), "\nstatus ")
+	}
+	const customer = `{"type":"record","name":"Customer","fields":[{"name":"email","type":"string"}%s]}`
+	const order = `{"type":"record","name":"Order","fields":[{"name":"customer","type":"Customer"}%s]}`
+	const extra = `,{"name":"n","type":"int","default":0}`
+	register(p.to, "other-value -", orderSchema)
+	register(p.to, "customer -", fmt.Sprintf(customer, extra))
+	register(p.from, "avro-key - --type avro", `"string"`)
+	register(p.from, "customer -", fmt.Sprintf(customer, ""))
+	register(p.from, "avro-value - --reference Customer=customer", fmt.Sprintf(order, ""))
+	register(p.from, "avro-value - --reference Customer=customer", fmt.Sprintf(order, extra))
+	register(p.from, "proto-value -",
+		`syntax = "proto3"; message Other {} message Order { message C { string email = 1; } C customer = 1; }`)
+	register(p.from, "json-value -", `{"type":"object"}`)
+	const value = ` {"customer":{"email":"ada@mail.org"}}`
+	p.from.prepare(`produce avro --key '"ab"' --key-schema avro-key --schema avro-value`+value,
+		"produce avro --schema avro-value@1"+value, "produce proto --schema proto-value --message Order"+value,
+		"produce json --schema json-value"+value)
+	// These numbers start like data with the schema 1, and the second one is even valid for it.
+	for _, n := range []uint64{1 << 24, 1<<24 | 0x046162, 1 << 40} {
+		p.from.write("longs", &kgo.Record{Key: binary.BigEndian.AppendUint64(nil, n)})
+	}
+	before := p.from.runLine("schema list")
+
+	require.NotContains(t, p.copy("avro proto json longs"), "status")
+	p.requireSameOutput("avro proto json --select @key,@value", 4)
+	p.requireSameOutput("longs --decode=false", 3)
+	require.Contains(t, p.to.runLine("schema show avro-value"), `"n"`, "the latest version is that of the source")
+	require.NotContains(t, p.copy("avro proto json longs"), "Copied 1")
+	for _, topic := range []string{"avro", "proto", "json"} {
+		line := topic + " --as " + topic + "-masked --mask customer.email"
+		require.Contains(t, p.copy(line), "registered "+topic+"-masked-value version 1")
+		require.Regexp(t, `^{"customer":{"email":"\w+@example.com"}`,
+			p.to.runLine("consume --decode -o value "+topic+"-masked"))
+		require.Regexp(t, `^Copied 0 records.* already there`, p.copy(line))
+	}
+	require.Equal(t, before, p.from.runLine("schema list"))
+
+	p.to = startBrokerAndCLI(t)
+	require.Regexp(t, `(?s)destination has no schema registry.*Nothing was changed`, p.copy("avro"))
+}
+
+func TestCopyTakesProfilesAndNotTheEnvironmentOfAnotherCluster(t *testing.T) {
+	p := startCopyPair(t)
+	for _, name := range []string{"XDG_CONFIG_HOME", "HOME", "AppData"} {
+		t.Setenv(name, t.TempDir())
+	}
+	file := filepath.Join(t.TempDir(), "client.properties")
+	require.NoError(t, os.WriteFile(file, []byte("security.protocol=SSL\n"), 0o600))
+	p.from.prepare("produce orders a", "profile create staging --read-only")
+	t.Setenv(commandConfigEnvVar, file)
+	require.Contains(t, p.to.runLine("copy orders --from staging --to "+p.to.broker), "Copied 1 record")
+	require.Regexp(t, `^destination: .*read-only`,
+		p.to.runLine("copy orders --as other --to staging --from "+p.to.broker))
+	require.Contains(t, p.to.runLine("copy orders --from stagign"), `source: profile "stagign" does not exist`)
+}

@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordmask"
+	"minikafka/internal/kclient/recordreader"
+	"minikafka/internal/lib/humanize"
+)
+
+// This file holds what copy checks before it writes.
+
+// plan sets c.topics, and returns the effects of copying them. It changes nothing.
+func (c *copyCmd) plan() (effects admin.Effects, err error) {
+	from, to := &c.source, c.destination
+	err = from.loadTopics()
+	from.requireAccess("topic", "read", slices.Sorted(maps.Keys(from.topics))...)
+	var ranges []recordreader.Range
+	if err == nil {
+		ranges, err = from.initRanges()
+	}
+	if err != nil {
+		return nil, c.from.explain(err)
+	}
+	c.continuation = c.describeContinuation(ranges)
+	var names []admin.TopicCopy
+	for _, source := range from.topics.Sorted() {
+		t := &topicCopy{Source: source.Topic, Destination: cmp.Or(c.as, source.Topic)}
+		count := 0
+		for count < len(ranges) && ranges[count].Topic == t.Source {
+			count++
+		}
+		t.ranges, ranges = ranges[:count], ranges[count:]
+		if err := to.withTimeout(requestTimeout, func() error { return c.planTarget(t) }); err != nil {
+			return nil, c.to.explain(err)
+		}
+		c.topics = append(c.topics, t)
+		effects = append(effects, t.target.Effects...)
+		names = append(names, admin.TopicCopy{Source: t.Source, Copy: t.Destination})
+	}
+	if err := c.checkMasks(); err != nil {
+		return nil, err
+	}
+	for _, t := range c.topics {
+		found, err := c.skipPresent(t)
+		if err != nil {
+			return nil, err
+		}
+		effects = append(effects, found...)
+	}
+	return append(effects, admin.CopyAccessEffects(from.readAccess(), to.readAccess(), names)...), nil
+}
+
+func (c *copyCmd) planTarget(t *topicCopy) (err error) {
+	to := c.destination
+	to.requireAccess("topic", "write", t.Destination)
+	if err := to.GuardRecords(to.ctx, t.Destination); err != nil {
+		return err
+	}
+	t.target, err = to.PlanCopyTarget(to.ctx, c.source.Cluster, c.source.topics[t.Source], t.Destination)
+	if errors.Is(err, admin.ErrInvalidArgument) {
+		return usageError("%w; choose another cluster, or another name with --as", err)
+	} else if err != nil {
+		return err
+	}
+	has, needs := len(t.target.Topic.Partitions), int(t.ranges[len(t.ranges)-1].Partition)+1
+	if has == 0 {
+		to.requireAccess("topic", "create", t.Destination)
+	} else if has < needs {
+		return exitErrorf(exitFailure, "topic %s has %s, but the records need %d; add some with minikafka topic alter "+
+			"%[1]s --partitions %[3]d, or choose another name with --as",
+			t.Destination, humanize.Count(has, "partition"), needs)
+	}
+	return nil
+}
+
+// readAccess returns the ACLs of the cluster. They count as hidden if they cannot be read.
+func (s *session) readAccess() admin.Access {
+	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+	defer cancel()
+	access, err := s.ReadAccess(ctx)
+	if err != nil {
+		return admin.Access{HasAuthorizer: true, IsHidden: true}
+	}
+	return access
+}
+
+// checkMasks reads until each mask has matched. A misspelled one would otherwise be noticed after the data has left.
+func (c *copyCmd) checkMasks() error {
+	var unmaskable error
+	remaining := c.source.remaining
+	for _, t := range c.topics {
+		if c.masker.IsEmpty() || len(c.masker.Unmatched()) == 0 || remaining == 0 {
+			break
+		}
+		if err := c.scan(t.ranges, "checking the masks", func(_ int, r *kgo.Record) error {
+			masked := *r
+			if err := c.mask(&masked); errors.Is(err, recordmask.ErrUnmaskable) {
+				unmaskable = cmp.Or(unmaskable, err)
+			} else if err != nil {
+				return err
+			}
+			if remaining--; remaining == 0 || len(c.masker.Unmatched()) == 0 {
+				return errStopScan
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	unmatched := strings.Join(c.masker.Unmatched(), ", ")
+	switch {
+	case unmatched == "":
+		return nil
+	case unmaskable != nil:
+		return fmt.Errorf("--mask %s applies to none of the selected records, so nothing was copied\n%w",
+			unmatched, unmaskable)
+	}
+	return fmt.Errorf("--mask %s matches none of the selected records, so nothing was copied; write %s",
+		unmatched, recordmask.Syntax)
+}
