@@ -107,6 +107,7 @@ func featureSuites() []suite {
 		{name: "scaling", packages: "./features/scaling"},
 		{name: "locks", packages: "./features/locks"},
 		{name: "configcenters", packages: "./features/configcenters", parallel: 4, needs: "configcenters"},
+		{name: "records", packages: "./features/records", needs: "kafka duckdb"},
 		{name: "apply", packages: "./features/apply", needs: "kafka"},
 		{
 			name: "alerts", needs: "prometheus",

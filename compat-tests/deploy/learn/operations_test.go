@@ -37,6 +37,11 @@ func TestRecipesCommandOutput(t *testing.T) {
 	}
 }
 
+func TestRecordsGuideCommandOutput(t *testing.T) {
+	prereq.Need(t, prereq.DuckDB)
+	runOperationsPages(t, startBroker, "../guides/records.md")
+}
+
 func TestKafkaConnectGuideCommandOutput(t *testing.T) {
 	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Maven)

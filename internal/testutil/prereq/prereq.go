@@ -27,6 +27,7 @@ const (
 	Langs      Name = "langs"      // The Python, Node.js and Java clients of clients/langs.
 	Kcat       Name = "kcat"       // The command kcat.
 	Jq         Name = "jq"         // The command jq.
+	DuckDB     Name = "duckdb"     // The command duckdb.
 	CC         Name = "cc"         // A C compiler.
 	Prometheus Name = "prometheus" // The commands prometheus and promtool.
 	Podman     Name = "podman"     // podman, and the packages that docker/build.sh needs.

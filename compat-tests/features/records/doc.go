@@ -1,0 +1,3 @@
+// Package records tests `minikafka copy` and the questions of `minikafka consume`: with Apache Kafka, after kills,
+// and against DuckDB.
+package records
