@@ -60,6 +60,7 @@ func apiTypes() map[string]any {
 		"Findings":             explain.Summary{},
 		"TopicSummary":         explain.Topic{},
 		"Flow":                 flowResponse{},
+		"Generated":            generateResponse{},
 		"Group":                admin.Group{},
 		"GroupDetail":          admin.GroupDetail{},
 		"HangingTransaction":   admin.HangingTransaction{},

@@ -367,6 +367,13 @@ export type FlowTopic = {
   moreConsumers: number
 }
 
+export type Generated = {
+  // web.generateResponse
+  count: number
+  subject: string
+  first: string
+}
+
 export type Group = {
   // admin.Group
   name: string

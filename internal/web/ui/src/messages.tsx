@@ -32,6 +32,7 @@ import { CopyButton } from './copy'
 import { CountDialog } from './counts'
 import { ExportDialog, exportUrl, ResultWarnings } from './export'
 import { ActionButton, Input, Select, text } from './forms'
+import { Generate } from './generate'
 import { ProduceDialog } from './produce'
 import { ProtobufButton, recordsPath, useProtobuf } from './protobuf'
 import { maxRows, useRecords, type Results } from './records'
@@ -603,11 +604,16 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         !r.error &&
         !live && (
           <Empty>
-            {r.incomplete?.length
-              ? 'No records found among those that could be read.'
-              : isTopicEmpty
-                ? 'This topic has no records. Send one with Produce.'
-                : 'No records found.'}
+            {r.incomplete?.length ? (
+              'No records found among those that could be read.'
+            ) : isTopicEmpty ? (
+              <>
+                This topic has no records. Send one with Produce, or{' '}
+                <Generate of={t} label="Generate some" />
+              </>
+            ) : (
+              'No records found.'
+            )}
           </Empty>
         )
       )}

@@ -13,6 +13,7 @@ import {
 import { ConfigTable } from './configs'
 import { Diagnostics } from './findings'
 import { Checkbox, Menu } from './forms'
+import { Generate } from './generate'
 import { groupColumns } from './groups'
 import { History } from './history'
 import { Messages } from './messages'
@@ -248,6 +249,7 @@ export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: stri
         }
       >
         {response.data && <Produce of={response.data} isDeleted={!t} />}
+        {t && <Generate of={t} label="Generate" />}
         {t && (
           <Menu label="Manage">
             <AddPartitions of={t} />

@@ -208,6 +208,17 @@ export default async function (t) {
   assert.equal(await dialog.getByRole('table').count(), 0)
   await t.closeDialog(page)
 
+  await t.openDialog(page, 'Generate some', {
+    Records: '7',
+    'Key field': 'sku',
+    Sample: '{"sku":"A-1"}',
+  })
+  await t.press(dialog, 'Preview')
+  await dialog.getByRole('group', { name: 'Example' }).getByText('"sku"').waitFor()
+  await t.check(page, 'records-generate')
+  assert.equal(await t.submit(page, 'Generate'), '')
+  await page.getByText('7 shown').waitFor()
+
   await t.open(page, 'topics')
   await t.rejected(page, /must be an integer of at most 32767/, 'Create topic', {
     Name: 'many',

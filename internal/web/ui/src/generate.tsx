@@ -1,0 +1,58 @@
+import type { Generated, TopicDetail } from './api'
+import { pluralize } from './components'
+import { Action, Input, text, TextArea } from './forms'
+import { indentJson } from './json'
+import { internalReason, topicUrl } from './topicactions'
+import { send, type Write } from './write'
+
+// Generate produces made-up records. Its preview is the first one.
+export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
+  const request = (form: FormData, write: Write, dryRun: boolean): Promise<Generated> =>
+    write('POST', topicUrl(t, 'generate'), {
+      count: Number(form.get('count')),
+      keyField: text(form, 'keyField'),
+      sample: text(form, 'sample'),
+      dryRun,
+    })
+  return (
+    <Action
+      holdsDraft
+      label={label}
+      title={`Generate records in ${t.name}`}
+      submitLabel="Generate"
+      disabledReason={internalReason(t)}
+      preview={async form => {
+        const { subject, first } = await request(form, send, true)
+        return (
+          <>
+            <p>
+              The values look like this, {subject ? `encoded with ${subject}` : 'as plain JSON'}:
+            </p>
+            <div class="content" role="group" aria-label="Example" tabIndex={0}>
+              {indentJson(first)}
+            </div>
+          </>
+        )
+      }}
+      onSubmit={async (form, write) =>
+        `Generated ${pluralize((await request(form, write, false)).count, 'record')}.`
+      }
+    >
+      <div class="row">
+        <Input label="Records" name="count" type="number" min={1} defaultValue="100" required />
+        <Input
+          label="Key field"
+          name="keyField"
+          placeholder="None"
+          hint="A field of the value, such as id."
+        />
+      </div>
+      <TextArea
+        label="Sample"
+        name="sample"
+        rows={3}
+        hint="A JSON record to imitate. Without one, the values follow the topic's schema, or are example orders."
+      />
+    </Action>
+  )
+}
