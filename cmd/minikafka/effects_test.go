@@ -127,7 +127,7 @@ func declarations() map[string]declaration {
 		"mirror verify":                reads(),
 		"perf consume":                 writes("it only reads, unless it creates a temporary topic"),
 		"perf produce":                 writes("it mixes random records into a topic that is in use", dataLoss),
-		"produce":                      writes("records that have already expired", dataLoss),
+		"produce":                      writes("expired records, or foreign schema IDs", dataLoss),
 		"profile create":               writes("it overwrites a profile only with --replace"),
 		"profile delete":               writes("saved credentials", deletion),
 		"profile list":                 reads(),
