@@ -9,9 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"minikafka/config"
+	"minikafka/internal/lib/textfile"
 )
 
 // JWKSFetcher downloads the key set at address and must enforce its own timeout. For HTTPS, trust
@@ -41,7 +40,7 @@ type jwksCache struct {
 const jwksRefreshWaitTimeout = time.Second
 
 type keySet struct {
-	keys      []jose.JSONWebKey
+	keys      []jwk
 	fetchedAt time.Time
 }
 
@@ -55,23 +54,34 @@ func newJWKSCache(v *config.Values, read func() ([]byte, error)) *jwksCache {
 	}
 }
 
-// matchingKeys returns the keys that match a token's key ID and algorithm. An empty ID matches any
-// key.
-func (s *keySet) matchingKeys(id, algorithm string) (keys []any) {
+// matchingKeys returns the usable keys with a token's key ID. An empty ID matches any key.
+func (s *keySet) matchingKeys(id string) (keys []any) {
 	if s == nil {
 		return nil
 	}
-	for i := range s.keys {
-		if k := &s.keys[i]; (id == "" || k.KeyID == id) && (k.Algorithm == "" || k.Algorithm == algorithm) {
-			keys = append(keys, k.Key)
+	for _, k := range s.keys {
+		if k.err == nil && (id == "" || k.id == id) {
+			keys = append(keys, k.key)
 		}
 	}
 	return keys
 }
 
-func (r *jwksCache) findKeys(id, algorithm string, now time.Time) ([]any, error) {
+// explainAbsence returns the reason why matchingKeys finds nothing.
+func (s *keySet) explainAbsence(id string) error {
+	if s != nil {
+		for _, k := range s.keys {
+			if id == "" || k.id == id {
+				return fmt.Errorf("skipped JWKS key %q: %w", k.id, k.err)
+			}
+		}
+	}
+	return fmt.Errorf("no JWKS key with ID %q", id)
+}
+
+func (r *jwksCache) findKeys(id string, now time.Time) ([]any, error) {
 	set := r.keys.Load()
-	found := set.matchingKeys(id, algorithm)
+	found := set.matchingKeys(id)
 	timeout := time.Duration(math.MaxInt64) // The JWKSFetcher enforces its own timeout.
 	if len(found) > 0 {
 		if now.Sub(set.fetchedAt) < r.refreshInterval {
@@ -80,12 +90,12 @@ func (r *jwksCache) findKeys(id, algorithm string, now time.Time) ([]any, error)
 		timeout = jwksRefreshWaitTimeout
 	}
 	set, err := r.refresh(set, now, timeout)
-	found = set.matchingKeys(id, algorithm)
+	found = set.matchingKeys(id)
 	if len(found) > 0 {
 		return found, nil
 	}
 	if err == nil {
-		err = fmt.Errorf("no JWKS key with ID %q for algorithm %s", id, algorithm)
+		err = set.explainAbsence(id)
 	}
 	return nil, err
 }
@@ -120,24 +130,27 @@ func (r *jwksCache) refresh(seen *keySet, now time.Time, timeout time.Duration) 
 	return set, nil
 }
 
-// load fetches the key set and returns only its public signature keys.
-func (r *jwksCache) load() (keys []jose.JSONWebKey, err error) {
+// load fetches the key set. It fails unless a key is usable.
+func (r *jwksCache) load() (keys []jwk, err error) {
 	text, err := r.fetch()
+	if err == nil {
+		text, err = textfile.Decode("the key set", text)
+	}
 	if err != nil {
 		return nil, err
 	}
-	var set struct{ Keys []json.RawMessage }
-	if err := json.Unmarshal(text, &set); err != nil {
+	var document struct{ Keys []json.RawMessage }
+	if err := json.Unmarshal(text, &document); err != nil {
 		return nil, err
 	}
-	for _, raw := range set.Keys {
-		var k jose.JSONWebKey
-		if err := json.Unmarshal(raw, &k); err == nil && k.IsPublic() && (k.Use == "" || k.Use == "sig") {
-			keys = append(keys, k)
-		}
+	for _, raw := range document.Keys {
+		keys = append(keys, parseJWK(raw))
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("JWKS contains no public signature key")
+		return nil, errors.New("JWKS contains no key")
+	}
+	if set := (&keySet{keys: keys}); set.matchingKeys("") == nil {
+		return nil, fmt.Errorf("JWKS contains no public signature key: %w", set.explainAbsence(""))
 	}
 	return keys, nil
 }

@@ -59,9 +59,9 @@ var signatureAlgorithms = []jose.SignatureAlgorithm{ //nolint:gochecknoglobals /
 }
 
 // maxJWTHeaderBytes limits the encoded JWT header, which holds a key ID, an algorithm and sometimes
-// a certificate. The header is parsed before the signature is verified, and parsing a large header
-// costs far more than verification.
-const maxJWTHeaderBytes = 4 << 10
+// a certificate chain, of about 2.5 KiB for each certificate. The header is parsed before the signature
+// is verified, and parsing a large header costs far more than verification.
+const maxJWTHeaderBytes = 16 << 10
 
 func newSignedJWTValidator(v *config.Values, jaas JAASEntry, fetch JWKSFetcher) (tokenValidator, error) {
 	s := &signedJWTValidator{
@@ -103,7 +103,7 @@ func (s *signedJWTValidator) validate(text string, now time.Time) (*Identity, er
 	if err != nil {
 		return nil, newTokenError("%v", err)
 	}
-	keys, err := s.keys.findKeys(token.Headers[0].KeyID, token.Headers[0].Algorithm, now)
+	keys, err := s.keys.findKeys(token.Headers[0].KeyID, now)
 	if err != nil {
 		return nil, newTokenError("%v", err)
 	}

@@ -223,13 +223,16 @@ func TestOAuthBearerRejectsSecondTokenInExchange(t *testing.T) {
 
 // The JWT header is unauthenticated input that is parsed before signature verification.
 func TestOversizedJWTHeaderIsRejected(t *testing.T) {
-	s, id := newSigner(t), strings.Repeat("k", 3100)
-	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
-		return s.jwks(id), nil
-	})
-	require.NoError(t, err)
-	identity, _ := authenticateBearer(t, m, s.sign(jose.RS256, s.key, id, validClaims(nil)))
-	require.Empty(t, identity)
+	s := newSigner(t)
+	for size, isAccepted := range map[int]bool{10_000: true, 12_300: false} {
+		id := strings.Repeat("k", size)
+		m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
+			return s.jwks(id), nil
+		})
+		require.NoError(t, err)
+		identity, _ := authenticateBearer(t, m, s.sign(jose.RS256, s.key, id, validClaims(nil)))
+		require.Equal(t, isAccepted, identity != "", size)
+	}
 }
 
 // Tokens with unknown key IDs must not make the broker flood the JWKS endpoint.
@@ -275,7 +278,7 @@ func TestJWKSCacheUsesStaleKeysWhenEndpointHangs(t *testing.T) {
 			time.Sleep(fetchDelay)
 			return s.jwks("k1"), nil
 		})
-		_, err := r.findKeys("k1", "RS256", time.Now())
+		_, err := r.findKeys("k1", time.Now())
 		require.NoError(t, err)
 		time.Sleep(2 * time.Hour)
 		fetchDelay = 10 * time.Second
@@ -284,7 +287,7 @@ func TestJWKSCacheUsesStaleKeysWhenEndpointHangs(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range elapsed {
 			wg.Go(func() {
-				_, err := r.findKeys("k1", "RS256", time.Now())
+				_, err := r.findKeys("k1", time.Now())
 				elapsed[i] = time.Since(start)
 				if err != nil {
 					t.Error(err)
@@ -302,7 +305,7 @@ func TestJWKSCacheRefreshesWhenStaleOrKeyMissing(t *testing.T) {
 	r := newJWKSCache(config.New(nil), func() ([]byte, error) { return s.jwks(id), failure })
 	now := time.Now()
 	has := func(id string, after time.Duration) bool {
-		keys, err := r.findKeys(id, "RS256", now.Add(after))
+		keys, err := r.findKeys(id, now.Add(after))
 		require.Equal(t, err == nil, len(keys) == 1)
 		return err == nil
 	}
@@ -433,7 +436,7 @@ func FuzzKeySets(f *testing.F) {
 		keys, err := r.load()
 		require.Equal(t, err == nil, len(keys) > 0)
 		for _, k := range keys {
-			require.True(t, k.IsPublic())
+			require.True(t, k.err != nil || (&jose.JSONWebKey{Key: k.key}).IsPublic())
 		}
 	})
 }
