@@ -2,10 +2,7 @@ package provider
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/lib/neterr"
 )
 
@@ -217,28 +215,24 @@ func (p *remoteProvider) fetchWithFailover(ctx context.Context, path string) ([]
 // newClient returns a client that uses no proxy and follows only same-origin redirects, so that
 // credentials reach only the configured servers.
 func (p *remoteProvider) newClient() (*http.Client, error) {
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	if file := p.params[caParam]; file != "" {
-		data, err := readFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", caParam, err)
-		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("%s: %s contains no PEM certificate", caParam, file)
+	var c certs.Client
+	for param, text := range map[string]*string{caParam: &c.CA, certificateParam: &c.Certificate, keyParam: &c.Key} {
+		if file := p.params[param]; file != "" {
+			data, err := rejectEmpty(readFile(file)) // An empty CA would select those of the system.
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", param, err)
+			}
+			*text = string(data)
 		}
 	}
-	if file := p.params[certificateParam]; file != "" {
-		chain, chainErr := readFile(file)
-		key, keyErr := readFile(p.params[keyParam])
-		pair, err := tls.X509KeyPair(chain, key)
-		if err != nil {
-			return nil, fmt.Errorf("failed to load the client certificate: %w", cmp.Or(chainErr, keyErr, err))
-		}
-		c.Certificates = []tls.Certificate{pair}
+	if _, err := c.Config(""); err != nil {
+		return nil, fmt.Errorf("%w; check the provider's ssl.* parameters", err)
 	}
 	return &http.Client{
-		Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
+		Transport: &http.Transport{
+			DialTLSContext: certs.Dialer(c.Config).DialContext, DisableKeepAlives: true,
+			MaxResponseHeaderBytes: 64 << 10,
+		},
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
 			origin := via[0].URL
 			if next.URL.Scheme != origin.Scheme || next.URL.Host != origin.Host || len(via) > maxRedirects {

@@ -183,21 +183,18 @@ func coreModules() []string {
 		Module(),
 		"github.com/go-jose/go-jose/v4",
 		"github.com/klauspost/compress",
-		"github.com/pavlo-v-chernykh/keystore-go/v4",
 		"github.com/pierrec/lz4/v4",
 		"github.com/twmb/franz-go",
 		"github.com/twmb/franz-go/pkg/kadm",
 		"github.com/twmb/franz-go/pkg/kmsg",
 		"github.com/xdg-go/scram",
 		"github.com/xdg-go/stringprep",
-		"github.com/youmark/pkcs8",
 		"go.etcd.io/raft/v3",
 		"golang.org/x/crypto",
 		"golang.org/x/sync",
 		"golang.org/x/sys",
 		"golang.org/x/text",
 		"google.golang.org/protobuf",
-		"software.sslmate.com/src/go-pkcs12",
 	}
 }
 

@@ -134,6 +134,7 @@ func conformanceSuites() []suite {
 		},
 		{name: "interop", packages: "./conformance/interop", needs: "kafka"},
 		{name: "batches", packages: "./conformance/batches"},
+		{name: "keystores", packages: "./conformance/keystores", needs: "kafka openssl"},
 		{name: "topologies", packages: "./conformance/topologies"},
 		{name: "dumplog", packages: "./conformance/dumplog", needs: "kafka"},
 		{name: "tools", command: `start_broker && ` + tools + `run.sh $broker; stop_broker`, needs: "kafka"},

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -26,6 +25,9 @@ var clientProperties = map[string][]string{
 	"sasl.jaas.config":                      nil,
 	"sasl.username":                         nil,
 	"sasl.password":                         nil,
+	"ssl.ca.location":                       nil,
+	"ssl.certificate.location":              nil,
+	"ssl.key.location":                      nil,
 	"ssl.truststore.location":               nil,
 	"ssl.truststore.password":               nil,
 	"ssl.truststore.type":                   nil,
@@ -73,9 +75,6 @@ func setProperty(props properties.Properties, pair string) error {
 		name = "bootstrap.servers"
 	case "sasl.mechanisms":
 		name = "sasl.mechanism"
-	case "ssl.ca.location":
-		name = "ssl.truststore.location"
-		props["ssl.truststore.type"] = "PEM"
 	}
 	valid, known := lookupProperty(name)
 	if !known {
@@ -177,25 +176,4 @@ func explainMissingBroker(props properties.Properties) string {
 		}
 	}
 	return ""
-}
-
-// applySASLCredentials converts sasl.username and sasl.password to sasl.jaas.config.
-func applySASLCredentials(props properties.Properties) error {
-	if props["sasl.username"] == "" && props["sasl.password"] == "" {
-		return nil
-	}
-	if !strings.HasPrefix(strings.ToUpper(props["security.protocol"]), "SASL_") ||
-		props["sasl.username"] == "" ||
-		props["sasl.password"] == "" {
-		return usageError(
-			"sasl.username and sasl.password must both be set, with security.protocol=SASL_SSL or SASL_PLAINTEXT")
-	}
-	module := "scram.ScramLoginModule"
-	if props["sasl.mechanism"] == "PLAIN" {
-		module = "plain.PlainLoginModule"
-	}
-	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
-	props["sasl.jaas.config"] = fmt.Sprintf(`org.apache.kafka.common.security.%s required username="%s" password="%s";`,
-		module, escape(props["sasl.username"]), escape(props["sasl.password"]))
-	return nil
 }

@@ -129,9 +129,6 @@ func readMirrorSecret(flag, file string) (*mirrorspec.Secret, error) {
 	if err == nil {
 		err = props.ResolveReferences()
 	}
-	if err == nil {
-		err = applySASLCredentials(props)
-	}
 	var secret *mirrorspec.Secret
 	if err == nil {
 		secret, err = props.MirrorSecret()

@@ -191,8 +191,8 @@ func profileCreateCommand() *cobra.Command {
 				}
 			}
 		}
-		if err := applySASLCredentials(maps.Clone(props)); err != nil {
-			return err
+		if err := props.CheckLogin(); err != nil {
+			return usageError("%w", err)
 		}
 		if err := writePrivateFile(path, formatProperties(props)); err != nil {
 			return err

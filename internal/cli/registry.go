@@ -50,7 +50,7 @@ func mergeProperties(props, layer properties.Properties) {
 	if from != "" && to != "" && !schema.IsSameURL(from, to) {
 		maps.DeleteFunc(props, func(name, _ string) bool { return schema.IsProperty(name) })
 	}
-	maps.Copy(props, layer)
+	props.Override(layer)
 }
 
 // registry returns the client of the registry that the session's properties select.

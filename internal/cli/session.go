@@ -99,8 +99,8 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, exitErrorf(exitFailure, "%s can write, but %w; use another profile", cmd.CommandPath(),
 			properties.ErrReadOnly)
 	}
-	if err := applySASLCredentials(props); err != nil {
-		return nil, err
+	if err := props.CheckLogin(); err != nil {
+		return nil, usageError("%w", err)
 	}
 	if o.registry != "" { // Unlike a property, the flag is meant for this command.
 		if _, err := s.registry(); err != nil {

@@ -15,12 +15,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/sync/singleflight"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient/properties"
 )
 
 const (
@@ -390,7 +388,11 @@ func (l *LoginOptions) newSession(mechanism, user, password, host string) *sessi
 		}
 	}
 	s.lazyClient = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func(opts ...kgo.Opt) (*kgo.Client, error) {
-		return newClient(l.Broker(), dial, append(opts, kgo.SASL(newSASLMechanism(mechanism, user, password)))...)
+		login, err := properties.Login{Mechanism: mechanism, Username: user, Password: password}.SASL()
+		if err != nil {
+			return nil, err
+		}
+		return newClient(l.Broker(), dial, append(opts, kgo.SASL(login))...)
 	}}
 	return s
 }
@@ -433,14 +435,4 @@ func (lc *lazyClient) ping(ctx context.Context) error {
 	}
 	defer release()
 	return client.Ping(ctx)
-}
-
-func newSASLMechanism(name, user, password string) sasl.Mechanism {
-	switch name {
-	case "SCRAM-SHA-512":
-		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism()
-	case "SCRAM-SHA-256":
-		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
-	}
-	return plain.Auth{User: user, Pass: password}.AsMechanism()
 }

@@ -50,7 +50,16 @@ func (sec *listenerSecurity) initStores() error {
 	if err == nil && loaded.locked != nil {
 		sec.log.Warn("failed to read the truststore; rejecting the certificates of all peers", "error", loaded.locked)
 	}
+	if err == nil {
+		sec.warnOfSkippedCertificates(loaded)
+	}
 	return err
+}
+
+func (sec *listenerSecurity) warnOfSkippedCertificates(s *tlsStores) {
+	for _, reason := range security.SkippedCertificates(s.view, s.readFile) {
+		sec.log.Warn("skipping unusable certificates; handshakes that need them will fail", "reason", reason)
+	}
 }
 
 // earliestExpiringCert returns the leaf certificate in c that expires first. A keystore may hold
@@ -145,6 +154,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	}
 	sec.unusedFiles.Store(nil)
 	old := sec.stores.Swap(next)
+	sec.warnOfSkippedCertificates(next)
 	if leaf := next.leaf(); leaf != nil && !leaf.Equal(old.leaf()) {
 		sec.lastExpiryWarning.Store(0)
 		sec.log.Info("reloaded TLS certificate", "name", security.DistinguishedName(leaf), "notAfter", leaf.NotAfter)

@@ -85,7 +85,8 @@ func (p secureDialer) dial(ctx context.Context, network, address string) (net.Co
 // DialMirrorSource opens an authenticated connection to a broker of a mirror's source cluster. It
 // never uses this node's own certificates or credentials.
 func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mirrorspec.Secret) (net.Conn, error) {
-	tlsConfig, err := secret.TLSConfig()
+	host, _, _ := net.SplitHostPort(address) // Dial rejects an invalid address.
+	tlsConfig, err := secret.TLSConfig(host)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +96,6 @@ func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mi
 	}
 	ready := nc
 	if tlsConfig != nil {
-		tlsConfig.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address.
 		tlsConn := tls.Client(nc, tlsConfig)
 		ready, err = tlsConn, tlsConn.HandshakeContext(ctx)
 		if err != nil {

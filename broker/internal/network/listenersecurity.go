@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/health"
 )
@@ -128,7 +129,7 @@ func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
 		// authentication failure.
 		return err
 	case err != nil:
-		return &authError{fmt.Errorf("SSL handshake failed: %w", security.ExplainCertificateError(err))}
+		return &authError{fmt.Errorf("SSL handshake failed: %w", certs.Trust{}.Explain(err))}
 	}
 	if peer := tlsConn.ConnectionState().PeerCertificates; len(peer) > 0 && c.security.listener.Protocol == config.SSL {
 		name, err := c.security.principalRules.Username(security.DistinguishedName(peer[0]))

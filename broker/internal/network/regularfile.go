@@ -5,11 +5,9 @@ import (
 	"io"
 	"os"
 	"syscall"
-)
 
-// maxCredentialFileBytes limits keystores, truststores and key sets. A bundle of all public root
-// certificates has about 200 KiB.
-const maxCredentialFileBytes = 8 << 20
+	"minikafka/internal/lib/certs"
+)
 
 // readRegularFile reads a keystore, truststore or key set. Clients can choose the path with a
 // dynamic config, so it rejects devices, FIFOs and large files, which could block forever or
@@ -23,8 +21,8 @@ func readRegularFile(name string) ([]byte, error) {
 			return fmt.Errorf("%s is not a regular file", name)
 		case info.Size() == 0: // Includes endless files in /proc.
 			return fmt.Errorf("%s is empty", name)
-		case info.Size() > maxCredentialFileBytes:
-			return fmt.Errorf("%s is larger than %d bytes", name, maxCredentialFileBytes)
+		case info.Size() > certs.MaxFileBytes:
+			return fmt.Errorf("%s is larger than %d bytes", name, certs.MaxFileBytes)
 		}
 		return nil
 	}
@@ -40,5 +38,5 @@ func readRegularFile(name string) ([]byte, error) {
 	if err := check(f.Stat()); err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.LimitReader(f, maxCredentialFileBytes))
+	return io.ReadAll(io.LimitReader(f, certs.MaxFileBytes))
 }

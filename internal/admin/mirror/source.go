@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"regexp"
@@ -12,10 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
 )
@@ -39,17 +38,13 @@ func newSource(servers []string, secret *mirrorspec.Secret) (*cluster, error) {
 	if err := secret.Validate(); err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "%v", err)
 	}
-	if config, _ := secret.TLSConfig(); config != nil { // Validate has reported any error.
-		opts = append(opts, kgo.DialTLSConfig(config))
+	if secret.TLS != nil {
+		opts = append(opts, kgo.Dialer(certs.Dialer(secret.TLSConfig).DialContext))
 	}
-	switch a := secret.SASL; {
-	case a == nil:
-	case a.Mechanism == "PLAIN":
-		opts = append(opts, kgo.SASL(plain.Auth{User: a.Username, Pass: a.Password}.AsMechanism()))
-	case a.Mechanism == "SCRAM-SHA-256":
-		opts = append(opts, kgo.SASL(scram.Auth{User: a.Username, Pass: a.Password}.AsSha256Mechanism()))
-	default:
-		opts = append(opts, kgo.SASL(scram.Auth{User: a.Username, Pass: a.Password}.AsSha512Mechanism()))
+	if a := secret.SASL; a != nil {
+		login := properties.Login{Mechanism: a.Mechanism, Username: a.Username, Password: a.Password}
+		mechanism, _ := login.SASL() // Validate has accepted the mechanism.
+		opts = append(opts, kgo.SASL(mechanism))
 	}
 	client, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -98,7 +93,7 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 		return admin.Errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
 			"(minikafka mirror alter replaces stored credentials)",
 			servers, apiErr.Message)
-	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return admin.Errorf(admin.ErrRejected,
 			"failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config",
 			servers, err)

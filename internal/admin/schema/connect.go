@@ -73,10 +73,11 @@ func New(props properties.Properties) (*Client, error) {
 	if len(ssl) == 0 { // A connection through a proxy would ignore DialTLSContext.
 		transport.Proxy = http.ProxyFromEnvironment
 	} else {
-		transport.DialTLSContext, err = ssl.TLSDialer()
+		dialer, err := ssl.TLSDialer()
 		if err != nil {
 			return nil, fmt.Errorf("invalid %sssl.* properties: %w", PropertyPrefix, err)
 		}
+		transport.DialTLSContext = dialer.DialContext
 	}
 	c := newClient(urls, "the schema registry at "+strings.Join(urls, ","), transport, auth...)
 	c.isReadOnly = props.IsReadOnly()

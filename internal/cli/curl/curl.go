@@ -23,6 +23,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/net/http/httpproxy"
 
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/lib/textfile"
 )
 
@@ -189,27 +190,23 @@ func proxyFromEnvironment(req *http.Request) (*neturl.URL, error) {
 	return proxies.ProxyFunc()(req.URL)
 }
 
-// tlsConfig trusts only the certificates in caFile, if it is set. As in curl, an invalid file is an error only
-// if a certificate must be verified; the returned config then trusts no certificate.
-func (o *options) tlsConfig() (*tls.Config, error) {
-	c := &tls.Config{InsecureSkipVerify: o.insecure} //nolint:gosec // requested with --insecure
+// trust returns only the certificates in caFile, if it is set. As in curl, an invalid file is an error only
+// if a certificate must be verified; the result then trusts no certificate.
+func (o *options) trust() (certs.Trust, error) {
 	if o.caFile == "" || o.insecure {
-		return c, nil
+		return certs.Trust{}, nil
 	}
-	c.RootCAs = x509.NewCertPool()
-	bundle, err := os.ReadFile(o.caFile)
-	if err == nil && !c.RootCAs.AppendCertsFromPEM(bundle) {
-		err = fmt.Errorf("%s holds no PEM certificate", o.caFile)
-	}
-	return c, err
+	trust, err := certs.ReadTrust(o.caFile)
+	trust.Roots = cmp.Or(trust.Roots, x509.NewCertPool())
+	return trust, err
 }
 
-func (o *options) newClient(tlsConfig *tls.Config) *http.Client {
+func (o *options) newClient(trust certs.Trust) *http.Client {
 	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 	client := &http.Client{Timeout: seconds(o.maxTime), Transport: &http.Transport{
 		Proxy:           proxyFromEnvironment,
 		DialContext:     (&net.Dialer{Timeout: seconds(o.connectTimeout)}).DialContext,
-		TLSClientConfig: tlsConfig,
+		TLSClientConfig: &tls.Config{RootCAs: trust.Roots, InsecureSkipVerify: o.insecure}, //nolint:gosec // --insecure
 	}}
 	if !o.location {
 		client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -223,15 +220,15 @@ func (o *options) transfer(ctx context.Context, url string, stdin io.Reader, std
 	if err != nil {
 		return 0, fail(exitUsage, "%v", err)
 	}
-	tlsConfig, err := o.tlsConfig()
+	trust, err := o.trust()
 	if err != nil && req.URL.Scheme == "https" {
 		return 0, fail(exitCACert, "failed to read the CA bundle: %v", err)
 	}
-	resp, err := o.newClient(tlsConfig).Do(req)
+	resp, err := o.newClient(trust).Do(req)
 	if os.IsTimeout(err) {
 		return 0, fail(exitTimeout, "%v", err)
 	} else if err != nil {
-		return 0, fail(exitConnect, "%v", err)
+		return 0, fail(exitConnect, "%v", trust.Explain(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if o.fail && resp.StatusCode >= http.StatusBadRequest {

@@ -17,6 +17,7 @@ import (
 	"minikafka/broker/brokerconsole"
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/server/security"
 )
 
@@ -145,13 +146,16 @@ func unusedSecurityFindings(v *config.Values, known []config.Finding) (findings 
 }
 
 // unreadableTruststores returns a warning for each TLS listener that would trust no certificate, because its
-// truststore needs a password. That does not stop a node from starting. broker.CheckConfig reports all other faults.
+// truststore needs a password, and for each skipped certificate. Neither stops a node from starting.
+// broker.CheckConfig reports all other faults.
 func unreadableTruststores(v *config.Values) (warnings []string) {
 	for _, l := range usedListeners(v) {
 		if !l.Protocol.UsesTLS() {
 			continue
 		}
-		err := security.CheckTrustStore(v.Listener(l.Name, ""), os.ReadFile)
+		view := v.Listener(l.Name, "")
+		warnings = append(warnings, security.SkippedCertificates(view, certs.ReadFile)...)
+		err := security.CheckTrustStore(view, certs.ReadFile)
 		if errors.Is(err, security.ErrTrustStoreLocked) {
 			warnings = append(warnings,
 				fmt.Sprintf("listener %s would reject the certificates of all peers: %v", l.Name, v.RedactError(err)))

@@ -2,7 +2,6 @@ package server
 
 import (
 	"crypto/rand"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -122,13 +121,20 @@ func validateSecrets(dir string, hosts []string, sasl bool) error {
 	if len(hosts) == 0 {
 		return nil
 	}
-	file := filepath.Join(dir, "node.pem")
-	node, err := tls.LoadX509KeyPair(file, file)
+	text, err := certs.ReadFile(filepath.Join(dir, "node.pem"))
+	if err != nil {
+		return err
+	}
+	store, err := certs.ParsePEM(text)
+	if err != nil {
+		return err
+	}
+	node, err := store.KeyPairs("")
 	if err != nil {
 		return err
 	}
 	for _, host := range hosts {
-		if err := node.Leaf.VerifyHostname(host); err != nil {
+		if err := node[0].Leaf.VerifyHostname(host); err != nil {
 			return err
 		}
 	}

@@ -1,13 +1,13 @@
 package properties
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"slices"
 	"strings"
 
 	"minikafka/config"
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/mirrorspec"
 )
@@ -17,39 +17,36 @@ import (
 // apply.
 func (p Properties) MirrorSecret() (*mirrorspec.Secret, error) {
 	secret := new(mirrorspec.Secret)
-	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
-	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
-		return nil, fmt.Errorf("invalid security.protocol %s: must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
-			p["security.protocol"])
+	usesTLS, usesSASL, err := p.securityProtocol()
+	if err := cmp.Or(err, p.CheckLogin()); err != nil {
+		return nil, err
 	}
-	if strings.HasSuffix(protocol, "SSL") {
+	if usesTLS {
 		excludesTLS12 := p["ssl.enabled.protocols"] != "" && !strings.Contains(p["ssl.enabled.protocols"], "TLSv1.2")
 		if p["ssl.cipher.suites"] != "" || excludesTLS12 {
 			return nil, errors.New("a mirror uses TLS 1.2 or 1.3 with the default cipher suites; remove ssl.cipher.suites and ssl.enabled.protocols")
 		}
-		v := config.New(p)
+		v, err := p.tlsValues()
+		if err != nil {
+			return nil, err
+		}
 		secret.TLS = &mirrorspec.TLS{
 			SkipHostnameVerification: config.Get(v, config.SSLEndpointIdentificationAlgorithm) == "",
 		}
-		var err error
-		secret.TLS.CA, secret.TLS.Certificate, secret.TLS.Key, err = security.ExportPEM(v, os.ReadFile)
+		secret.TLS.CA, secret.TLS.Certificate, secret.TLS.Key, err = security.ExportPEM(v, certs.ReadFile)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if strings.HasPrefix(protocol, "SASL_") {
-		login, err := p.jaasLogin()
+	if usesSASL {
+		login, err := p.login()
 		if err != nil {
 			return nil, err
 		}
-		if login.Options["tokenauth"] == "true" {
+		if login.IsToken {
 			return nil, errors.New("a mirror cannot authenticate with a delegation token")
 		}
-		secret.SASL = &mirrorspec.SASL{
-			Mechanism: p["sasl.mechanism"],
-			Username:  login.Options["username"],
-			Password:  login.Options["password"],
-		}
+		secret.SASL = &mirrorspec.SASL{Mechanism: login.Mechanism, Username: login.Username, Password: login.Password}
 	}
 	if n := len(secret.Encode()); n > mirrorspec.MaxValueBytes {
 		return nil, fmt.Errorf(

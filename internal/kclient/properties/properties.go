@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,22 +71,21 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id := p["client.id"]; id != "" {
 		all = append(all, kgo.ClientID(id))
 	}
-	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
-	// A misspelled protocol must not select an unencrypted connection.
-	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
-		return nil, fmt.Errorf(
-			"Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT",
-			p["security.protocol"])
+	usesTLS, usesSASL, err := p.securityProtocol()
+	if err != nil {
+		return nil, err
 	}
-	if strings.HasSuffix(protocol, "SSL") {
-		if _, err := p.tlsConfig(""); err != nil {
+	if usesTLS {
+		dialer, err := p.TLSDialer()
+		if err != nil {
 			return nil, err
 		}
-		all = append(all, kgo.Dialer(p.dialTLS))
+		all = append(all, kgo.Dialer(dialer.DialContext))
 	}
-	if strings.HasPrefix(protocol, "SASL_") {
-		mechanism, err := p.saslMechanism()
-		if err != nil {
+	if usesSASL {
+		login, err := p.login()
+		mechanism, mechanismErr := login.SASL()
+		if err := cmp.Or(err, mechanismErr); err != nil {
 			return nil, err
 		}
 		all = append(all, kgo.SASL(mechanism))

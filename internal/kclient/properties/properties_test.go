@@ -4,8 +4,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/certs"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 func TestBootstrapServersAcceptListenerPrefixes(t *testing.T) {
@@ -33,4 +37,57 @@ func TestLoginFallsBackToKafkaClientSection(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, login.Options["username"])
 	}
+}
+
+func TestLoginAcceptsFormsOfJavaAndLibrdkafka(t *testing.T) {
+	const jaas = `M required username="u" password="p";`
+	for name, p := range map[string]Properties{
+		"trailing space": {"sasl.mechanism": "PLAIN ", "sasl.jaas.config": jaas + " "},
+		"librdkafka":     {"sasl.mechanisms": "PLAIN", "sasl.username": "u", "sasl.password": "p"},
+		"both": {
+			"sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas,
+			"sasl.mechanisms": "SCRAM-SHA-256", "sasl.username": "x", "sasl.password": "y",
+		},
+	} {
+		p["security.protocol"], p["bootstrap.servers"] = "sasl_plaintext ", "localhost:1"
+		client, err := p.NewClient()
+		require.NoError(t, err, name)
+		client.Close()
+		secret, err := p.MirrorSecret()
+		require.NoError(t, err, name)
+		require.Equal(t, &mirrorspec.SASL{Mechanism: "PLAIN", Username: "u", Password: "p"}, secret.SASL, name)
+		principal, _ := p.Identity()
+		require.Equal(t, "User:u", principal, name)
+	}
+}
+
+func TestOverrideReplacesOtherFormsOfSetting(t *testing.T) {
+	p := Properties{
+		"sasl.mechanism": "PLAIN", "sasl.jaas.config": "old", "ssl.truststore.certificates": "old",
+		"ssl.keystore.location": "kept",
+	}
+	p.Override(Properties{"sasl.mechanisms": "SCRAM-SHA-256", "sasl.username": "u", "ssl.ca.location": "ca.pem"})
+	require.Equal(t, Properties{
+		"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "u", "ssl.truststore.location": "ca.pem",
+		"ssl.truststore.type": "PEM", "ssl.keystore.location": "kept",
+	}, p)
+}
+
+func TestTLSAcceptsFilesOfLibrdkafka(t *testing.T) {
+	expiry := time.Now().Add(time.Hour)
+	ca, err := certs.NewAuthority("ca", expiry)
+	require.NoError(t, err)
+	pair, err := ca.Issue([]string{"client"}, expiry)
+	require.NoError(t, err)
+	p := Properties{"security.protocol": "ssl", "ssl.endpoint.identification.algorithm": "none"}
+	for name, text := range map[string]string{"ca": ca.Certificate, "certificate": pair.Certificate, "key": pair.Key} {
+		path := filepath.Join(t.TempDir(), name)
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		p["ssl."+name+".location"] = path
+	}
+	secret, err := p.MirrorSecret()
+	require.NoError(t, err)
+	require.Equal(t, &mirrorspec.TLS{
+		CA: ca.Certificate, Certificate: pair.Certificate, Key: pair.Key, SkipHostnameVerification: true,
+	}, secret.TLS)
 }

@@ -1,4 +1,6 @@
-// Package certs creates a certificate authority (CA) and the TLS certificates that it signs. All keys are
+// Package certs reads keys and certificates in the formats that Kafka reads, and configures TLS clients with them.
+//
+// It also creates a certificate authority (CA) and the TLS certificates that it signs. Their keys are
 // ECDSA P-256 keys, which take microseconds to generate.
 package certs
 

@@ -34,12 +34,12 @@ func delegationTokenCredential(
 	}
 	r := metadata.NewScramCredential(id, mechanismID, salt, salted, MinScramIterations)
 	return ScramCredential{
-			Salt:       salt,
-			StoredKey:  r.StoredKey,
-			ServerKey:  r.ServerKey,
-			Iterations: MinScramIterations,
-		}, &Identity{
-			Name: name, TokenAuthenticated: true, TokenID: id,
-			Expires: time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)),
-		}
+		Salt:       salt,
+		StoredKey:  r.StoredKey,
+		ServerKey:  r.ServerKey,
+		Iterations: MinScramIterations,
+	}, &Identity{
+		Name: name, TokenAuthenticated: true, TokenID: id,
+		Expires: time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)),
+	}
 }

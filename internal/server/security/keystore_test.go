@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
+	"minikafka/internal/lib/certs"
 )
 
 // keystoreConfig returns a configuration for the stores in testdata, which were created by Java
@@ -58,9 +59,9 @@ func TestLoadKeyStoreSupportsAllFormats(t *testing.T) {
 }
 
 func TestJKSTrustStoreLoadsWithoutPassword(t *testing.T) {
-	pool, err := loadTrustStore(keystoreConfig("JKS", map[string]string{"ssl.truststore.password": ""}), os.ReadFile)
+	trust, err := loadTrustStore(keystoreConfig("JKS", map[string]string{"ssl.truststore.password": ""}), os.ReadFile)
 	require.NoError(t, err)
-	require.NotNil(t, pool)
+	require.NotNil(t, trust.Roots)
 }
 
 // The certificate of PKCS12.unencrypted.truststore is not encrypted, but the file has a MAC.
@@ -85,7 +86,7 @@ func TestLockedTrustStoreTrustsNothing(t *testing.T) {
 		require.True(t, x509.NewCertPool().Equal(server.ClientCAs), "a nil pool selects the system roots")
 		_, trust, err := baseTLSConfig(v, os.ReadFile)
 		require.NoError(t, err)
-		require.True(t, x509.NewCertPool().Equal(trust.roots))
+		require.True(t, x509.NewCertPool().Equal(trust.Roots))
 		client, err := ClientTLS(v, "", os.ReadFile)
 		require.NoError(t, err)
 		require.ErrorIs(t, VerifyOwnCertificate(server, client), ErrTrustStoreLocked)
@@ -128,7 +129,11 @@ func TestServerTLSRejectsInvalidConfigWithoutLeakingPasswords(t *testing.T) {
 		{"PEM", "ssl.key.password", "s3cret", "testdata/PEM.keystore"},
 		{"PEM", "ssl.keystore.password", "s3cret", "cannot be specified with PEM"},
 		{"PEM", "ssl.truststore.location", "testdata/names.tsv", "no certificate"},
-		{"PEM", "ssl.keystore.location", "testdata/PEM.truststore", "0 private keys"},
+		{"PEM", "ssl.keystore.location", "testdata/PEM.truststore", "no private key"},
+		{"PEM", "ssl.truststore.certificates", "x", "both ssl.truststore.certificates and ssl.truststore.location"},
+		{"PEM", "ssl.keystore.key", "x", "both ssl.keystore.key and ssl.keystore.location"},
+		{"PEM", "ssl.keystore.certificate.chain", "x", "private key is not specified"},
+		{"JKS", "ssl.truststore.location", "", "trust store is not specified"},
 		{"PEM", "ssl.enabled.protocols", "TLSv1.1", "TLSv1.1"},
 		{"PEM", "ssl.cipher.suites", "TLS_RSA_WITH_RC4_128_SHA", "TLS_RSA_WITH_RC4_128_SHA"},
 	} {
@@ -170,7 +175,7 @@ func FuzzKeyStores(f *testing.F) {
 		read := func(string) ([]byte, error) { return content, nil }
 		_, _ = loadKeyStore(v, read)
 		_, _ = loadTrustStore(v, read)
-		_, _ = unencryptedPKCS12Certificates(content)
+		_, _ = certs.ParseKeyStore(content, "") // Without a password, no digest protects the parser.
 	})
 }
 
@@ -228,10 +233,9 @@ func TestVerifyServerMatchesWildcardCNAndExplainsSHA1(t *testing.T) {
 			SignatureAlgorithm: algorithm,
 			DNSNames:           sans,
 		}, ca)
-		return verifyServer(tls.ConnectionState{
-			ServerName:       host,
-			PeerCertificates: []*x509.Certificate{leaf},
-		}, roots, true)
+		var c tls.Config
+		certs.Trust{Roots: roots}.VerifyServers(&c, host, true)
+		return c.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}})
 	}
 	require.NoError(t, verify("a.example.com", x509.ECDSAWithSHA256))
 	require.Error(t, verify("a.example.org", x509.ECDSAWithSHA256))

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"minikafka/config"
+	"minikafka/internal/lib/certs"
 )
 
 // ServerTLS returns a listener's TLS configuration. v must come from config.Values.Listener.
@@ -24,7 +25,7 @@ func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config,
 	}
 	// Without a truststore, Go and Java accept the client certificates of every system CA. CheckClientTrust
 	// rejects that configuration, but one that is already in the metadata log must be applied.
-	c.ClientCAs = cmp.Or(trust.roots, x509.NewCertPool())
+	c.ClientCAs = cmp.Or(trust.Roots, x509.NewCertPool())
 	switch clientAuth {
 	case "required":
 		c.ClientAuth = tls.RequireAndVerifyClientCert
@@ -58,20 +59,7 @@ func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error
 	if err != nil {
 		return nil, err
 	}
-	verifyHostname := config.Get(v, config.SSLEndpointIdentificationAlgorithm) != ""
-	c.ServerName = host
-	// Replace Go's built-in certificate verification with VerifyConnection: Go rejects hostnames
-	// that appear only in the CN, but Java accepts them.
-	c.InsecureSkipVerify = true
-	c.VerifyConnection = func(state tls.ConnectionState) error {
-		// ServerName is empty when dialing an IP address.
-		state.ServerName = cmp.Or(state.ServerName, host)
-		err := verifyServer(state, trust.roots, verifyHostname)
-		if err != nil && trust.locked != nil {
-			return fmt.Errorf("%w: %w", err, trust.locked)
-		}
-		return err
-	}
+	trust.VerifyServers(c, host, config.Get(v, config.SSLEndpointIdentificationAlgorithm) != "")
 	return c, nil
 }
 
@@ -143,46 +131,15 @@ func parseCertificateChain(c tls.Certificate) (chain []*x509.Certificate, err er
 	return chain, nil
 }
 
-func verifyServer(state tls.ConnectionState, roots *x509.CertPool, verifyHostname bool) error {
-	leaf := state.PeerCertificates[0]
-	intermediates := x509.NewCertPool()
-	for _, c := range state.PeerCertificates[1:] {
-		intermediates.AddCert(c)
-	}
-	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates}); err != nil {
-		return ExplainCertificateError(err)
-	}
-	if !verifyHostname || state.ServerName == "" {
-		return nil
-	}
-	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 && strings.EqualFold(leaf.Subject.CommonName, state.ServerName) {
-		return nil // Fall back to the CN like Java; keytool adds no SANs by default.
-	}
-	if len(leaf.DNSNames) == 0 { // Java also matches a wildcard CN, and ignores IP SANs for a DNS name.
-		leaf = &x509.Certificate{DNSNames: []string{leaf.Subject.CommonName}, IPAddresses: leaf.IPAddresses}
-	}
-	return leaf.VerifyHostname(state.ServerName)
-}
-
-// trustStore is a loaded truststore.
-type trustStore struct {
-	roots *x509.CertPool // Nil selects the system roots.
-	// locked wraps ErrTrustStoreLocked if roots is empty for that reason, and is nil otherwise.
-	locked error
-}
-
-// baseTLSConfig returns the TLS settings shared by clients and servers. As in Kafka, a locked truststore
-// is not an error, because a listener may never need it.
-func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, trust trustStore, err error) {
+// baseTLSConfig returns the TLS settings shared by clients and servers.
+func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, trust certs.Trust, err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
 	c.Certificates, err = loadKeyStore(v, read)
 	if err != nil {
 		return nil, trust, err
 	}
-	trust.roots, err = loadTrustStore(v, read)
-	if errors.Is(err, ErrTrustStoreLocked) {
-		trust.locked = err
-	} else if err != nil {
+	trust, err = loadTrustStore(v, read)
+	if err != nil {
 		return nil, trust, err
 	}
 	err = setTLSVersions(c, config.Get(v, config.SSLEnabledProtocols))
@@ -190,13 +147,6 @@ func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, trust trustS
 		return nil, trust, err
 	}
 	return c, trust, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
-}
-
-// CheckTrustStore returns the error from loading the truststore. Unlike ServerTLS and ClientTLS, it
-// also returns ErrTrustStoreLocked.
-func CheckTrustStore(v *config.Values, read ReadFile) error {
-	_, err := loadTrustedCertificates(v, read)
-	return err
 }
 
 // tlsVersion returns the ID of a supported protocol name, or 0. TLS 1.0 and 1.1 are not supported;
@@ -226,16 +176,6 @@ func UnsupportedTLSEntries(v *config.Values) []string {
 		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLCipherSuites)), func(name string) bool {
 			return cipherSuite(name) != nil
 		})...)
-}
-
-// ExplainCertificateError adds the reason and the fix to a verification error that a SHA-1 or MD5
-// signature caused. Other errors are returned unchanged.
-func ExplainCertificateError(err error) error {
-	// x509.UnknownAuthorityError includes the InsecureAlgorithmError only in its text.
-	if err != nil && strings.Contains(err.Error(), "insecure algorithm") {
-		return fmt.Errorf("certificates signed with SHA-1 or MD5 are rejected because they can be forged; reissue the certificate with SHA-256: %w", err)
-	}
-	return err
 }
 
 // setTLSVersions enables the supported versions in ssl.enabled.protocols.

@@ -8,7 +8,6 @@ package mirrorspec
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"minikafka/internal/lib/certs"
 )
 
 const (
@@ -196,48 +197,16 @@ func (s Secret) Validate() error {
 			return errors.New("SASL authentication to the source cluster needs a username and a password")
 		}
 	}
-	_, err := s.TLSConfig()
+	_, err := s.TLSConfig("")
 	return err
 }
 
-// TLSConfig returns the client configuration without a ServerName, or nil if TLS is not used.
-func (s Secret) TLSConfig() (*tls.Config, error) {
+// TLSConfig returns the configuration for a connection to host, or nil if TLS is not used.
+func (s Secret) TLSConfig(host string) (*tls.Config, error) {
 	if s.TLS == nil {
 		return nil, nil
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	if s.TLS.CA != "" {
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM([]byte(s.TLS.CA)) {
-			return nil, errors.New("the CA of the source cluster contains no PEM certificate")
-		}
-	}
-	if s.TLS.Certificate != "" || s.TLS.Key != "" {
-		pair, err := tls.X509KeyPair([]byte(s.TLS.Certificate), []byte(s.TLS.Key))
-		if err != nil {
-			return nil, fmt.Errorf("invalid client certificate or key for the source cluster: %w", err)
-		}
-		c.Certificates = []tls.Certificate{pair}
-	}
-	if s.TLS.SkipHostnameVerification {
-		c.InsecureSkipVerify = true // VerifyConnection verifies the chain instead.
-		c.VerifyConnection = func(state tls.ConnectionState) error {
-			return verifyChain(state.PeerCertificates, c.RootCAs)
-		}
-	}
-	return c, nil
-}
-
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	if len(chain) == 0 {
-		return errors.New("the source broker sent no certificate")
-	}
-	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		options.Intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(options)
-	return err
+	return certs.Client(*s.TLS).Config(host)
 }
 
 func encodeJSON(v any) string {

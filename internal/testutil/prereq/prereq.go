@@ -28,6 +28,8 @@ const (
 	Kcat       Name = "kcat"       // The command kcat.
 	Jq         Name = "jq"         // The command jq.
 	DuckDB     Name = "duckdb"     // The command duckdb.
+	OpenSSL    Name = "openssl"    // The command openssl.
+	Systemd    Name = "systemd"    // The command systemd-analyze.
 	CC         Name = "cc"         // A C compiler.
 	Prometheus Name = "prometheus" // The commands prometheus and promtool.
 	Podman     Name = "podman"     // podman, and the packages that docker/build.sh needs.

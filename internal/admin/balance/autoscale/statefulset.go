@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"minikafka/internal/lib/certs"
 	"minikafka/internal/lib/textfile"
 )
 
@@ -70,17 +70,14 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 	case server.Scheme == "http" && config.TokenFile+config.CAFile != "":
 		return nil, fmt.Errorf("invalid Kubernetes API server %q: a token or CA file requires https", config.Server)
 	}
-	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
+	var trust certs.Trust
 	if config.CAFile != "" {
-		pem, err := os.ReadFile(config.CAFile)
-		if err != nil {
+		if trust, err = certs.ReadTrust(config.CAFile); err != nil {
 			return nil, fmt.Errorf("failed to read the Kubernetes CA: %w", err)
 		}
-		tlsConfig.RootCAs = x509.NewCertPool()
-		if !tlsConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("invalid Kubernetes CA file %s: no PEM certificate found", config.CAFile)
-		}
 	}
+	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
+	trust.VerifyServers(tlsConfig, server.Hostname(), true)
 	return &StatefulSet{
 		name: name, firstID: firstID, tokenFile: config.TokenFile,
 		url: server.JoinPath("apis/apps/v1/namespaces", url.PathEscape(parts[0]), "statefulsets",

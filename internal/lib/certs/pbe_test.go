@@ -1,4 +1,4 @@
-package security
+package certs
 
 import (
 	"crypto/x509"
@@ -20,11 +20,11 @@ func TestEncryptedKeysOfOpenSSLAreDecrypted(t *testing.T) {
 
 	for _, scheme := range []string{"PBE-SHA1-3DES", "PBES2"} {
 		block, text = pem.Decode(text)
-		key, err := parseEncryptedKey(block.Bytes, "sécret")
+		key, err := parseEncryptedKey(block.Bytes, "sécret", convertKey)
 		require.NoError(t, err, scheme)
 		require.Equal(t, want, key, scheme)
 
-		_, err = parseEncryptedKey(block.Bytes, "wrong")
-		require.ErrorContains(t, err, "check ssl.key.password", scheme)
+		_, err = parseEncryptedKey(block.Bytes, "wrong", convertKey)
+		require.ErrorIs(t, err, ErrPassword, scheme)
 	}
 }

@@ -1,0 +1,136 @@
+package certs
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+)
+
+// dialTimeout bounds a connection and its handshake, unless the context expires sooner.
+const dialTimeout = 10 * time.Second
+
+// Trust holds the CAs with which a peer is verified. The zero value selects those of the system.
+type Trust struct {
+	Roots *x509.CertPool
+	// Caveat says why Roots may lack a CA that the user has configured, and is nil otherwise.
+	Caveat error
+}
+
+// ParseTrust returns the certificates of a PEM text.
+func ParseTrust(text []byte) (Trust, error) {
+	s, err := ParsePEM(text)
+	if err != nil {
+		return Trust{}, err
+	}
+	return s.Trust()
+}
+
+// ReadTrust returns the certificates of a PEM file.
+func ReadTrust(path string) (Trust, error) {
+	text, err := ReadFile(path)
+	if err != nil {
+		return Trust{}, err
+	}
+	t, err := ParseTrust(text)
+	if err != nil {
+		return t, fmt.Errorf("%s: %w", path, err)
+	}
+	return t, nil
+}
+
+// Explain adds the possible causes to an error from the verification of a certificate.
+func (t Trust) Explain(err error) error {
+	// x509.UnknownAuthorityError includes the InsecureAlgorithmError only in its text.
+	if err != nil && strings.Contains(err.Error(), "insecure algorithm") {
+		return fmt.Errorf("certificates signed with SHA-1 or MD5 are rejected because they can be forged; "+
+			"reissue the certificate with SHA-256: %w", err)
+	}
+	if err != nil && t.Caveat != nil {
+		return fmt.Errorf("%w (%w)", err, t.Caveat)
+	}
+	return err
+}
+
+// VerifyServers makes c verify that the server is host, with Java's rules: Go rejects a name that is only in the
+// certificate's CN, where keytool puts it. If verifyHostname is false or host is empty, any name is accepted.
+func (t Trust) VerifyServers(c *tls.Config, host string, verifyHostname bool) {
+	c.ServerName = host
+	c.InsecureSkipVerify = true // VerifyConnection replaces Go's verification.
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
+		for _, c := range state.PeerCertificates[1:] {
+			intermediates.AddCert(c)
+		}
+		_, err := leaf.Verify(x509.VerifyOptions{Roots: t.Roots, Intermediates: intermediates})
+		err = t.Explain(err)
+		// The state has no name for an IP address.
+		if name := cmp.Or(state.ServerName, host); err == nil && verifyHostname && name != "" {
+			err = verifyName(leaf, name)
+		}
+		if err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		return nil
+	}
+}
+
+func verifyName(leaf *x509.Certificate, host string) error {
+	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 && strings.EqualFold(leaf.Subject.CommonName, host) {
+		return nil
+	}
+	if len(leaf.DNSNames) == 0 { // Java also matches a wildcard CN, and ignores IP SANs for a DNS name.
+		leaf = &x509.Certificate{DNSNames: []string{leaf.Subject.CommonName}, IPAddresses: leaf.IPAddresses}
+	}
+	return leaf.VerifyHostname(host)
+}
+
+// Client holds the settings of a TLS client as PEM text.
+type Client struct {
+	CA                       string // If empty, the system's CAs are trusted.
+	Certificate, Key         string // The chain and the unencrypted key of the client, if any.
+	SkipHostnameVerification bool
+}
+
+// Config returns the configuration for a connection to host.
+func (c Client) Config(host string) (_ *tls.Config, err error) {
+	var trust Trust
+	if c.CA != "" {
+		if trust, err = ParseTrust([]byte(c.CA)); err != nil {
+			return nil, fmt.Errorf("invalid CA: %w", err)
+		}
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.Certificate+c.Key != "" {
+		s, err := ParsePEM([]byte(c.Certificate), []byte(c.Key))
+		if err == nil {
+			config.Certificates, err = s.KeyPairs("")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("invalid client certificate or key: %w", err)
+		}
+	}
+	trust.VerifyServers(config, host, !c.SkipHostnameVerification)
+	return config, nil
+}
+
+// Dialer opens TLS connections with the configuration that it returns for each host.
+type Dialer func(host string) (*tls.Config, error)
+
+// DialContext connects to address and completes the handshake.
+func (d Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	config, err := d(cmp.Or(host, "localhost"))
+	if err != nil {
+		return nil, err
+	}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: config}
+	return dialer.DialContext(ctx, network, address)
+}

@@ -1,0 +1,76 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/textfile"
+)
+
+func issue(t *testing.T, host string) (*Authority, Pair) {
+	expiry := time.Now().Add(time.Hour)
+	ca, err := NewAuthority("ca", expiry)
+	require.NoError(t, err)
+	pair, err := ca.Issue([]string{host}, expiry)
+	require.NoError(t, err)
+	return ca, pair
+}
+
+// verify returns the result of the client's verification of a server at host.
+func verify(t *testing.T, c Client, host string, server Pair) error {
+	config, err := c.Config(host)
+	require.NoError(t, err)
+	block, _ := pem.Decode([]byte(server.Certificate))
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	require.NoError(t, err)
+	return config.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}})
+}
+
+// compat-tests/conformance/keystores compares these forms and the binary stores with Kafka.
+func TestClientAcceptsPEMWithAnyWhiteSpace(t *testing.T) {
+	ca, pair := issue(t, "broker")
+	for name, vary := range map[string]func(string) string{
+		"one line":        strings.NewReplacer("\n", " ").Replace,
+		"no white space":  strings.NewReplacer("\n", "").Replace,
+		"indented, CRLF":  strings.NewReplacer("\n", " \r\n\t").Replace,
+		"byte order mark": func(text string) string { return "\ufeff" + text },
+		"UTF-16":          func(text string) string { return string(utf16BE("\ufeff" + text)) },
+		"Latin-1 comment": func(text string) string { return "subject: caf\xe9\n" + text },
+		"disabled copy":   func(text string) string { return text + "#" + strings.ReplaceAll(text, "\n", "\n#") },
+	} {
+		c := Client{CA: vary(ca.Certificate), Certificate: vary(pair.Certificate), Key: vary(pair.Key)}
+		require.NoError(t, verify(t, c, "broker", pair), name)
+	}
+}
+
+func TestClientVerifiesChainAndName(t *testing.T) {
+	ca, pair := issue(t, "10.0.0.1")
+	other, _ := issue(t, "10.0.0.1")
+	require.NoError(t, verify(t, Client{CA: ca.Certificate}, "10.0.0.1", pair))
+	require.ErrorAs(t, verify(t, Client{CA: ca.Certificate}, "10.0.0.2", pair), new(x509.HostnameError))
+	require.NoError(t, verify(t, Client{CA: ca.Certificate, SkipHostnameVerification: true}, "10.0.0.2", pair))
+	require.ErrorAs(t, verify(t, Client{CA: other.Certificate, SkipHostnameVerification: true}, "10.0.0.1", pair),
+		new(*tls.CertificateVerificationError))
+
+	truncated := ca.Certificate[:100] + "\n"
+	require.ErrorContains(t, verify(t, Client{CA: truncated + other.Certificate}, "10.0.0.1", pair),
+		"skipped PEM block 1: it has no END line")
+	_, err := Client{CA: truncated}.Config("")
+	require.ErrorContains(t, err, "no END line", "an unusable CA must not select those of the system")
+}
+
+func TestOversizedFileIsRejected(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	require.NoError(t, os.Truncate(path, MaxFileBytes+1))
+	_, err := ReadTrust(path)
+	require.ErrorIs(t, err, textfile.ErrTooLarge)
+}
