@@ -144,6 +144,7 @@ func restrictedLibraries() map[string]packageSet {
 		"github.com/spf13/cobra":             "cmd/minikafka internal/cli/...",
 		"go.yaml.in/yaml/v3":                 "internal/admin/apply internal/cli/...",
 		"github.com/HdrHistogram/":           "internal/cli/kafkatools",
+		"github.com/aws/":                    "internal/lib/objstore",
 		"github.com/minio/":                  "internal/lib/objstore",
 		"github.com/twmb/franz-go/pkg/kgo":   kafkaClients + " broker/internal/testapi",
 		"github.com/twmb/franz-go/pkg/kadm":  kafkaClients,

@@ -36,11 +36,10 @@ func backupCommand() *cobra.Command {
 		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
 		backupRestoreCommand(), backupAdoptCommand())
 	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
-		"?endpoint=http://HOST:PORT&region=REGION, and for server-side encryption sse=AES256 or " +
-		"sse=aws:kms&sse-kms-key-id=KEY. AWS_CA_BUNDLE names a file with private CAs. " +
-		"Credentials come from AWS_ACCESS_KEY_ID and " +
-		"AWS_SECRET_ACCESS_KEY, the shared credentials file (AWS_PROFILE), a web identity, or the role of the " +
-		"container or instance. " +
+		"?endpoint=http://HOST:PORT&region=REGION&addressing-style=virtual, and for server-side encryption " +
+		"sse=AES256 or sse=aws:kms&sse-kms-key-id=KEY. AWS_CA_BUNDLE names a file with private CAs. " +
+		"As in AWS's tools, credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a web identity, " +
+		"a profile (AWS_PROFILE), or the role of the container or instance. " +
 		"A backup is named by its ID, the number at the start of its ID, or latest."
 	return cmd
 }

@@ -170,9 +170,14 @@ func (s *session) printDeletion(d *backup.Deletion) {
 	for _, id := range d.Backups {
 		s.printf("%s backup %s.\n", s.outcome("Deleted", "Would delete"), id)
 	}
-	s.printf("%s %s in %s. Complete backups left: %d.\n",
-		s.outcome("Freed", "Dry run: would free"), humanize.Bytes(d.Bytes),
-		humanize.Count(d.Objects, "object"), d.Remaining)
+	action, note := s.outcome("Freed", "Dry run: would free"), ""
+	if d.KeptAsVersions {
+		action = s.outcome("Marked as deleted", "Dry run: would mark as deleted")
+		note = "The bucket has versioning, so nothing is freed or erased until a lifecycle rule expires its " +
+			"noncurrent versions.\n"
+	}
+	s.printf("%s %s in %s. Complete backups left: %d.\n%s", action, humanize.Bytes(d.Bytes),
+		humanize.Count(d.Objects, "object"), d.Remaining, note)
 }
 
 // printRestoredBackup names the backup of a restore, and what the operator must recreate.

@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
@@ -57,6 +59,25 @@ func testRestoreNeedsOnlyReadAccess(t *testing.T) {
 	target.run(identity{}, "backup", "verify", "latest", "--url", store)
 	target.run(identity{}, "backup", "restore", "latest", "--url", store)
 	require.Equal(t, source.digest("orders"), target.digest("orders"))
+}
+
+func testDeletionReportsVersioning(t *testing.T) {
+	creds := credentials.NewStaticV4(writer().id, writer().secret, "")
+	client, err := minio.New(serverAddr, &minio.Options{Creds: creds})
+	require.NoError(t, err)
+	require.NoError(t, client.MakeBucket(t.Context(), "versioned", minio.MakeBucketOptions{}))
+	require.NoError(t, client.EnableVersioning(t.Context(), "versioned"))
+	s := startSite(t)
+	for name, hasVersions := range map[string]bool{bucket: false, "versioned": true} {
+		store := strings.Replace(newURL(), bucket, name, 1)
+		s.run(writer(), "backup", "create", "--url", store)
+		for _, dryRun := range []string{"--dry-run=true", "--dry-run=false"} {
+			out, err := s.try(writer(), "backup", "delete", "1", "--allow-data-loss", dryRun, "--url", store)
+			require.NoError(t, err, out)
+			require.Equal(t, hasVersions, strings.Contains(out, "nothing is freed or erased"), out)
+			require.Equal(t, hasVersions, strings.Contains(out, "as deleted"), out)
+		}
+	}
 }
 
 func testMistakesNameTheFixAndNoSecret(t *testing.T) {

@@ -47,12 +47,14 @@ func TestSeaweedFS(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetwork) {
 		return
 	}
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	stop, err := startServer()
 	t.Cleanup(stop)
 	require.NoError(t, err)
 	testtier.Run(t, testtier.CI,
 		testS3MeetsContract,
 		testRestoreNeedsOnlyReadAccess,
+		testDeletionReportsVersioning,
 		testMistakesNameTheFixAndNoSecret,
 		testKillBeforeEachWriteKeepsEarlierBackups,
 		testScheduleSurvivesFrozenServerAndLeaksNoSecret,

@@ -142,6 +142,8 @@ func (*Damage) Unwrap() error { return ErrDamaged }
 
 // Reasons of a Damage.
 const (
+	reasonArchived = "is in an archive storage class; restore it in the bucket, and exclude the backups from the " +
+		"lifecycle rules"
 	reasonMissing   = "is missing"
 	reasonTruncated = "is truncated"
 	reasonChecksum  = "has a wrong checksum"

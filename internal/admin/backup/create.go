@@ -369,6 +369,9 @@ func (j *job) commit(ctx context.Context) error {
 	if err := cmp.Or(j.checkNotDeleted(ctx), j.finishIndex(listing)); err != nil {
 		return err
 	}
+	if err := j.checkNotArchived(ctx, listing); err != nil {
+		return fmt.Errorf("the backup could not be restored: %w", err)
+	}
 	if err := j.repository.writeDocument(ctx, indexObject, j.index); err != nil {
 		return err
 	}
@@ -383,6 +386,18 @@ func (j *job) commit(ctx context.Context) error {
 		if err := j.repository.store.Delete(ctx, j.ID.key(name)); err != nil {
 			j.Warnings = append(j.Warnings, err.Error())
 			break
+		}
+	}
+	return nil
+}
+
+// checkNotArchived fails if the bucket has archived a pack during the backup. A read decides that, because some
+// servers have a readable class with the name of an archive.
+func (j *job) checkNotArchived(ctx context.Context, listing map[packName]objstore.Object) error {
+	for name, p := range j.Packs {
+		if listing[name].IsArchived {
+			_, err := j.repository.readPack(ctx, name, p)
+			return err
 		}
 	}
 	return nil

@@ -55,6 +55,8 @@ type Deletion struct {
 	// Objects and Bytes count the packs that no remaining backup needs.
 	Objects int   `json:"objects"`
 	Bytes   int64 `json:"bytes"`
+	// KeptAsVersions is true if the bucket has versioning, so that the packs are neither freed nor erased.
+	KeptAsVersions bool `json:"keptAsVersions,omitempty"`
 	// Remaining is the number of backups without gaps afterwards.
 	Remaining int `json:"remaining"`
 	// Effects names the backups. Deleting the last one of its records is data loss. Only a dry run has all effects.
@@ -83,7 +85,11 @@ func (r *Repository) Delete(ctx context.Context, names []string, opts DeleteOpti
 		}
 		targets = append(targets, e)
 	}
-	return r.deleteEntries(ctx, targets, opts.DryRun)
+	d, err := r.deleteEntries(ctx, targets, opts.DryRun)
+	if err == nil {
+		d.KeptAsVersions = objstore.KeepsVersions(r.store)
+	}
+	return d, err
 }
 
 // sweep lists the objects that a deletion removes.

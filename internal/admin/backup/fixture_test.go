@@ -41,6 +41,8 @@ type memStore struct {
 type memObject struct {
 	data    []byte
 	modTime time.Time
+	// isArchived is true for an archive class, and isRestored if the object can be read nevertheless.
+	isArchived, isRestored bool
 }
 
 func newMemStore() *memStore { return &memStore{objects: map[string]memObject{}} }
@@ -87,7 +89,7 @@ func (s *memStore) locked(ctx context.Context, op func() error) error {
 
 func (s *memStore) Put(ctx context.Context, key string, data []byte) error {
 	return s.locked(ctx, func() error {
-		s.objects[key] = memObject{append([]byte{}, data...), time.Now()}
+		s.objects[key] = memObject{data: append([]byte{}, data...), modTime: time.Now()}
 		return nil
 	})
 }
@@ -97,6 +99,9 @@ func (s *memStore) Get(ctx context.Context, key string, offset, length int64) (d
 		o, ok := s.objects[key]
 		if !ok {
 			return objstore.ErrNotExist
+		}
+		if o.isArchived && !o.isRestored {
+			return objstore.ErrArchived
 		}
 		size := int64(len(o.data))
 		data = slices.Clone(o.data[min(offset, size):min(offset+length, size)])
@@ -109,7 +114,9 @@ func (s *memStore) List(ctx context.Context, dir string) (objects []objstore.Obj
 	err = s.locked(ctx, func() error {
 		for _, key := range slices.Sorted(maps.Keys(s.objects)) {
 			if o := s.objects[key]; strings.HasPrefix(key, dir+"/") {
-				objects = append(objects, objstore.Object{Key: key, Size: int64(len(o.data)), ModTime: o.modTime})
+				objects = append(objects, objstore.Object{
+					Key: key, Size: int64(len(o.data)), ModTime: o.modTime, IsArchived: o.isArchived,
+				})
 			}
 		}
 		return nil

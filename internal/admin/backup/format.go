@@ -367,6 +367,8 @@ func (r *Repository) readDocument(ctx context.Context, id ID, name string, withE
 	}
 	if errors.Is(err, objstore.ErrNotExist) {
 		return nil, &Damage{Key: id.key(name), Reason: reasonMissing}
+	} else if errors.Is(err, objstore.ErrArchived) {
+		return nil, &Damage{Key: id.key(name), Reason: reasonArchived}
 	} else if err != nil {
 		return nil, err
 	}

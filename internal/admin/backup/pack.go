@@ -135,6 +135,8 @@ func checkRead(name packName, data []byte, err error, size int64, checksum uint6
 	switch {
 	case errors.Is(err, objstore.ErrNotExist):
 		return &Damage{Key: name.key(), Reason: reasonMissing}
+	case errors.Is(err, objstore.ErrArchived):
+		return &Damage{Key: name.key(), Reason: reasonArchived}
 	case err != nil:
 		return err
 	case int64(len(data)) < size:

@@ -239,6 +239,9 @@ func (j *job) checkReusedPacks(ctx context.Context) error {
 		_, isSuspect := suspects[name]
 		isModified := p.ModifiedMs != 0 && p.ModifiedMs != listing[name].ModTime.UnixMilli()
 		err := checkListed(listing, name, p.Size)
+		if listing[name].IsArchived { // A restored copy can be read, but it expires.
+			err = &Damage{Key: name.key(), Reason: reasonArchived}
+		}
 		mustRead := isInTurn || isSuspect || isModified
 		if err == nil && mustRead {
 			err = j.recheckPack(ctx, name, listing[name], isSuspect)

@@ -20,6 +20,7 @@ var (
 	ErrNotExist   = errors.New("object does not exist")
 	ErrFull       = errors.New("the store is full")
 	ErrDenied     = errors.New("access denied")
+	ErrArchived   = errors.New("the object is in an archive storage class")
 	ErrInvalidURL = errors.New("invalid store URL")
 	ErrInvalidKey = errors.New("invalid object key")
 )
@@ -33,7 +34,7 @@ type Store interface {
 	// Put creates or replaces an object.
 	Put(ctx context.Context, key string, data []byte) error
 	// Get returns up to length bytes from offset on, and fewer only at the end of the object. length must be
-	// positive. It returns ErrNotExist if there is no such object.
+	// positive. It returns ErrNotExist if there is no such object, and ErrArchived if it must be restored first.
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 	// List returns the objects whose keys start with dir + "/", sorted by key. It may include the remains of
 	// interrupted writes, under other keys in the same directory.
@@ -49,6 +50,8 @@ type Object struct {
 	Key     string
 	Size    int64
 	ModTime time.Time // By the store's clock.
+	// IsArchived is true if the storage class allows no read, except of a temporary copy that the user has requested.
+	IsArchived bool
 }
 
 // Options configures Open.
@@ -79,7 +82,8 @@ func (o *Options) timeout(size int64) time.Duration {
 // Open returns the store at location, without accessing it. The forms of location are:
 //
 //	PATH, file:///PATH
-//	s3://BUCKET[/PREFIX][?endpoint=http[s]://HOST[:PORT]&region=REGION&sse=AES256|aws:kms&sse-kms-key-id=KEY]
+//	s3://BUCKET[/PREFIX][?endpoint=http[s]://HOST[:PORT]&region=REGION&addressing-style=path|virtual
+//	&sse=AES256|aws:kms&sse-kms-key-id=KEY]
 //
 // An error about location wraps ErrInvalidURL. It does not quote location, which may contain a password by mistake.
 func Open(location string, opts Options) (Store, error) {
@@ -117,6 +121,12 @@ func openDir(path string, opts Options) (Store, error) {
 
 // IsDirectory reports whether s stores its objects in the directory that its URL names.
 func IsDirectory(s Store) bool { return !strings.HasPrefix(s.URL(), "s3://") }
+
+// KeepsVersions reports whether the reads and deletions so far show that s keeps a deleted object as an old version.
+func KeepsVersions(s Store) bool {
+	bucket, ok := s.(*s3)
+	return ok && bucket.keepsVersions.Load()
+}
 
 func (o *Options) credentialsHint() string {
 	if o.CredentialsHint != "" {

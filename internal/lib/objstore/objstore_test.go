@@ -21,6 +21,7 @@ import (
 )
 
 func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
+	startFakeAWS(t)
 	for location, want := range map[string]string{
 		"":                           "empty",
 		"s3://id:hunter2@bucket/a":   "must not contain credentials",
@@ -29,6 +30,7 @@ func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
 		"s3://bucket?secret=hunter2":              "only parameters",
 		"s3://bucket?endpoint=http://a/hunter2":   "endpoint must have the form",
 		"s3://bucket?endpoint=host:9000":          "endpoint must have the form",
+		"s3://bucket?addressing-style=hunter2":    "path or virtual",
 		"s3://bucket?sse=hunter2":                 "sse=AES256",
 		"s3://bucket?sse-kms-key-id=hunter2":      "sse=aws:kms",
 		"s3://host:9000/bucket":                   "no valid bucket name",
@@ -107,6 +109,7 @@ func TestDirectoryReportsFullAndHungFileSystems(t *testing.T) {
 }
 
 func openTestServer(t *testing.T, timeout time.Duration, handler http.HandlerFunc) Store {
+	startFakeAWS(t)
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	s, err := Open("s3://bucket/prefix?region=r&endpoint="+server.URL,
@@ -172,6 +175,7 @@ func TestS3RequestsEncryptionAndNoCondition(t *testing.T) {
 }
 
 func TestS3TrustsPrivateCAOnlyIfVariableNamesIt(t *testing.T) {
+	startFakeAWS(t)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	bundle := filepath.Join(t.TempDir(), "ca.pem")
@@ -183,9 +187,9 @@ func TestS3TrustsPrivateCAOnlyIfVariableNamesIt(t *testing.T) {
 	require.ErrorContains(t, err, "failed to read AWS_CA_BUNDLE")
 	require.NoError(t, os.WriteFile(bundle, []byte("text"), 0o600))
 	_, err = open()
-	require.ErrorContains(t, err, "has no certificate")
+	require.ErrorContains(t, err, "no certificate found")
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	require.NoError(t, os.WriteFile(bundle, certificate, 0o600))
+	require.NoError(t, os.WriteFile(bundle, append([]byte("\ufeff"), certificate...), 0o600))
 	s, err := open()
 	require.NoError(t, err)
 	require.NoError(t, s.Put(t.Context(), "a", nil))

@@ -1,0 +1,268 @@
+package objstore
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
+	"github.com/stretchr/testify/require"
+)
+
+// fakeAWS plays S3, STS, SSO and the instance metadata service. Every variable that names an endpoint points to it.
+type fakeAWS struct {
+	*testing.T
+	url, home string
+
+	mu sync.Mutex
+	// signers holds "ACCESS_KEY_ID REGION" for each request to S3.
+	signers []string
+}
+
+func startFakeAWS(t *testing.T) *fakeAWS {
+	f := &fakeAWS{T: t, home: t.TempDir()}
+	server := httptest.NewServer(f)
+	t.Cleanup(server.Close)
+	f.url = server.URL
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+			require.NoError(t, os.Unsetenv(name))
+		}
+	}
+	for _, service := range []string{"S3", "STS", "SSO", "SSO_OIDC", "SIGNIN"} {
+		t.Setenv("AWS_ENDPOINT_URL_"+service, f.url)
+	}
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f.url)
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(f.home, "config"))
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(f.home, "credentials"))
+	t.Setenv("HOME", f.home)
+	t.Setenv("USERPROFILE", f.home)
+	return f
+}
+
+func (f *fakeAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	scope := regexp.MustCompile(`Credential=(\w+)/\d+/([\w-]+)/`).FindStringSubmatch(r.Header.Get("Authorization"))
+	expiry := time.Now().Add(time.Hour).UTC()
+	switch action := r.PostFormValue("Action"); {
+	case r.URL.Path == "/latest/api/token":
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "3600")
+		_, _ = fmt.Fprint(w, "token")
+	case strings.HasSuffix(r.URL.Path, "/security-credentials/"):
+		_, _ = fmt.Fprint(w, "role")
+	case strings.HasPrefix(r.URL.Path, "/latest/"):
+		_, _ = fmt.Fprintf(w, `{"Code":"Success","AccessKeyId":"instance","SecretAccessKey":"s","Expiration":%q}`,
+			expiry.Format(time.RFC3339))
+	case r.URL.Path == "/federation/credentials":
+		_, _ = fmt.Fprintf(w, `{"roleCredentials":{"accessKeyId":"sso","secretAccessKey":"s","expiration":%d}}`,
+			expiry.UnixMilli())
+	case strings.HasSuffix(r.PostFormValue("RoleArn"), "forbidden"):
+		w.WriteHeader(http.StatusForbidden)
+		_, _ = fmt.Fprint(w, "<ErrorResponse><Error><Code>AccessDenied</Code><Message>No.\nhunter2</Message></Error>"+
+			"</ErrorResponse>")
+	case action != "":
+		_, _ = fmt.Fprintf(w, "<%[1]sResponse><%[1]sResult><Credentials><AccessKeyId>%[1]s</AccessKeyId>"+
+			"<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>%s</Expiration>"+
+			"</Credentials></%[1]sResult></%[1]sResponse>", action, expiry.Format(time.RFC3339))
+	case r.URL.Query().Has("location"):
+		_, _ = fmt.Fprint(w, "<LocationConstraint>located</LocationConstraint>")
+	case scope != nil && scope[2] == "wrong":
+		w.WriteHeader(http.StatusMovedPermanently)
+		_, _ = fmt.Fprint(w, "<Error><Code>PermanentRedirect</Code></Error>")
+	default:
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.signers = append(f.signers, strings.Join(scope[min(1, len(scope)):], " "))
+	}
+}
+
+func (f *fakeAWS) write(path, text string) {
+	require.NoError(f, os.MkdirAll(filepath.Dir(path), 0o700))
+	require.NoError(f, os.WriteFile(path, []byte(text), 0o600))
+}
+
+// put writes an object, and returns the signers of the requests to S3.
+func (f *fakeAWS) put(location string) ([]string, error) {
+	s, err := Open(location, Options{})
+	if err == nil {
+		err = s.Put(f.Context(), "a", nil)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.signers, err
+}
+
+func TestS3UsesIdentityOfProfileOrFails(t *testing.T) {
+	const (
+		keys = "aws_access_key_id=static\naws_secret_access_key=s\n"
+		sso  = "sso_region=r\nsso_account_id=1\nsso_role_name=n\nsso_start_url="
+		role = "role_arn=arn:aws:iam::1:role/"
+	)
+	for name, c := range map[string]struct {
+		profile, variable string
+		signer, problem   string
+		isUnixOnly        bool
+	}{
+		"instance":         {signer: "instance located"},
+		"keys and region":  {profile: keys + "region=eu-west-3", signer: "static eu-west-3"},
+		"bucket elsewhere": {profile: keys + "region=wrong", signer: "static located"},
+		"region variable":  {profile: keys + "region=r", variable: "AWS_REGION=wrong", problem: "another region"},
+		"role":             {profile: role + "r\nsource_profile=base", signer: "AssumeRole located"},
+		"web identity": {
+			profile: role + "r\nweb_identity_token_file=HOME/config", signer: "AssumeRoleWithWebIdentity located",
+		},
+		"SSO":             {profile: sso + "valid", signer: "sso located"},
+		"process":         {profile: "credential_process=HOME/process", signer: "process located", isUnixOnly: true},
+		"forbidden role":  {profile: role + "forbidden\nsource_profile=base", problem: "AccessDenied"},
+		"expired SSO":     {profile: sso + "expired", problem: "the SSO session has expired"},
+		"failing process": {profile: "credential_process=exit 3", problem: "exit status 3"},
+		"garbled process": {profile: "credential_process=echo hunter2", problem: "must print JSON"},
+		"unknown profile": {variable: "AWS_PROFILE=typo", problem: "typo"},
+		"half a key":      {variable: "AWS_ACCESS_KEY_ID=hunter2", problem: "must be set together"},
+		"half a profile":  {profile: "aws_access_key_id=hunter2", problem: "partial credentials"},
+		"byte order mark": {variable: "AWS_SHARED_CREDENTIALS_FILE=HOME/marked", problem: "byte order mark"},
+		"no credentials":  {variable: "AWS_EC2_METADATA_DISABLED=true", problem: "check AWS_ACCESS_KEY_ID"},
+	} {
+		if c.isUnixOnly && runtime.GOOS == "windows" {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			f := startFakeAWS(t)
+			inHome := strings.NewReplacer("HOME", filepath.ToSlash(f.home)).Replace
+			f.write(inHome("HOME/config"), inHome("[profile base]\n"+keys+"[profile p]\n"+c.profile))
+			f.write(inHome("HOME/marked"), "\ufeff[p]\n"+keys)
+			f.write(inHome("HOME/process"), "#!/bin/sh\n"+
+				`echo '{"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}'`)
+			require.NoError(t, os.Chmod(inHome("HOME/process"), 0o700))
+			for session, year := range map[string]int{"valid": 2999, "expired": 2000} {
+				path, err := ssocreds.StandardCachedTokenFilepath(session)
+				require.NoError(t, err)
+				f.write(path, fmt.Sprintf(`{"accessToken":"hunter2","expiresAt":"%d-01-01T00:00:00Z"}`, year))
+			}
+			t.Setenv("AWS_PROFILE", "p")
+			if name, value, ok := strings.Cut(inHome(c.variable), "="); ok {
+				t.Setenv(name, value)
+			}
+			signers, err := f.put("s3://bucket")
+			if c.problem == "" {
+				require.NoError(t, err)
+				require.Equal(t, []string{c.signer}, signers)
+				return
+			}
+			require.ErrorContains(t, err, c.problem)
+			require.NotContains(t, err.Error(), "hunter2")
+			require.Empty(t, signers, "neither the instance's role nor anonymous access may replace the identity")
+		})
+	}
+}
+
+func TestS3EndpointFollowsAWSPrecedence(t *testing.T) {
+	f := startFakeAWS(t)
+	endpoint := func(query string) string {
+		s, err := Open("s3://bucket"+query, Options{})
+		require.NoError(t, err)
+		return s.(*s3).endpoint
+	}
+	const profile = "[default]\nendpoint_url=http://127.0.0.1:1\n"
+	t.Setenv("AWS_ENDPOINT_URL_S3", "")
+	f.write(os.Getenv("AWS_CONFIG_FILE"), profile)
+	require.Equal(t, "http://127.0.0.1:1", endpoint(""))
+	f.write(os.Getenv("AWS_CONFIG_FILE"), profile+"services=s\n[services s]\ns3 =\n  endpoint_url=http://127.0.0.1:2\n")
+	require.Equal(t, "http://127.0.0.1:2", endpoint(""))
+	t.Setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:3")
+	require.Equal(t, "http://127.0.0.1:3", endpoint(""))
+	t.Setenv("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:4")
+	require.Equal(t, "http://127.0.0.1:4", endpoint(""))
+	require.Equal(t, "http://127.0.0.1:5", endpoint("?endpoint=http://127.0.0.1:5"))
+}
+
+// openWith is like openTestServer, for a URL without a region whose every host name leads to the server.
+func openWith(t *testing.T, parameters string, handler http.HandlerFunc) Store {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	s, err := Open("s3://bucket?endpoint=http://localhost"+parameters, Options{AccessKeyID: "id", SecretAccessKey: "s"})
+	require.NoError(t, err)
+	s.(*s3).transport.Proxy = nil
+	s.(*s3).transport.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
+	}
+	return s
+}
+
+func TestS3RetriesRequestForRegion(t *testing.T) {
+	startFakeAWS(t)
+	failures := make(chan func(http.ResponseWriter), 2)
+	failures <- func(w http.ResponseWriter) { w.WriteHeader(http.StatusServiceUnavailable) }
+	failures <- func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
+	close(failures)
+	s := openWith(t, "", func(w http.ResponseWriter, _ *http.Request) {
+		if fail, ok := <-failures; ok {
+			fail(w)
+		} else {
+			_, _ = fmt.Fprint(w, "<LocationConstraint/>")
+		}
+	})
+	require.NoError(t, s.Put(t.Context(), "a", nil))
+}
+
+func TestS3AddressesBucketByHostIfAsked(t *testing.T) {
+	startFakeAWS(t)
+	virtualOnly := func(w http.ResponseWriter, r *http.Request) {
+		if r.Host+r.URL.Path != "bucket.localhost/a" {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = fmt.Fprint(w, "<Error><Code>PathStyleDomainForbidden</Code></Error>")
+		}
+	}
+	require.ErrorContains(t, openWith(t, "", virtualOnly).Put(t.Context(), "a", nil), "addressing-style=virtual")
+	require.NoError(t, openWith(t, "&region=r&addressing-style=virtual", virtualOnly).Put(t.Context(), "a", nil))
+}
+
+func TestS3ProtectsWriteWithMD5IfChecksumsAreOff(t *testing.T) {
+	startFakeAWS(t)
+	for calculation, want := range map[string][2]string{
+		"when_supported": {"qTxfkw==", ""}, "when_required": {"", "ndTkYSaMgDT1yFZOFVxnpg=="},
+	} {
+		t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", calculation)
+		sums := make(chan [2]string, 1)
+		s := openWith(t, "&region=r", func(_ http.ResponseWriter, r *http.Request) {
+			sums <- [2]string{r.Header.Get("X-Amz-Checksum-Crc32c"), r.Header.Get("Content-Md5")}
+		})
+		require.NoError(t, s.Put(t.Context(), "a", []byte("x")))
+		require.Equal(t, want, <-sums, calculation)
+	}
+}
+
+func TestS3ReportsArchivedObjects(t *testing.T) {
+	startFakeAWS(t)
+	s := openWith(t, "&region=r", func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("list-type") {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = fmt.Fprint(w, "<Error><Code>InvalidObjectState</Code></Error>")
+			return
+		}
+		_, _ = fmt.Fprint(w, "<ListBucketResult>")
+		for _, class := range []string{"DEEP_ARCHIVE", "GLACIER", "GLACIER_IR", "STANDARD"} {
+			_, _ = fmt.Fprintf(w, "<Contents><Key>a/%s</Key><StorageClass>%[1]s</StorageClass></Contents>", class)
+		}
+		_, _ = fmt.Fprint(w, "</ListBucketResult>")
+	})
+	objects, err := s.List(t.Context(), "a")
+	require.NoError(t, err)
+	require.Equal(t, []Object{
+		{Key: "a/DEEP_ARCHIVE", IsArchived: true}, {Key: "a/GLACIER", IsArchived: true},
+		{Key: "a/GLACIER_IR"}, {Key: "a/STANDARD"},
+	}, objects)
+	_, err = s.Get(t.Context(), "a/GLACIER", 0, 1)
+	require.ErrorIs(t, err, ErrArchived)
+	require.NotErrorIs(t, err, ErrDenied)
+}
