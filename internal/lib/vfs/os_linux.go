@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -132,7 +133,7 @@ func (f osFile) preallocateOnExt4(fd int, off, size int64) int64 {
 		return 0
 	}
 	const freeSpaceDivisor = 1000 // One file reserves at most 0.1% of the free space.
-	size = min(size, int64(s.Bavail)*s.Bsize/freeSpaceDivisor)
+	size = min(size, blockBytes(&s, s.Bavail)/freeSpaceDivisor)
 	if size < minPreallocateBytes {
 		return 0
 	}
@@ -191,7 +192,13 @@ func (f osFile) DropCache(off, size int64) {
 func diskSpaceBytes(name string) (total, usable int64, err error) {
 	var s unix.Statfs_t
 	err = unix.Statfs(name, &s)
-	return int64(s.Blocks) * s.Bsize, int64(s.Bavail) * s.Bsize, err
+	return blockBytes(&s, s.Blocks), blockBytes(&s, s.Bavail), err
+}
+
+// blockBytes converts a count of statfs, whose unit is f_frsize. f_bsize is only the preferred size of a transfer,
+// which is 256 times larger on Docker Desktop's bind mounts.
+func blockBytes(s *unix.Statfs_t, blocks uint64) int64 {
+	return int64(blocks) * cmp.Or(s.Frsize, s.Bsize)
 }
 
 // SyncFS calls syncfs on the lock file's descriptor. On Linux 5.8 and later it reports all

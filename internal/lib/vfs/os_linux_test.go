@@ -100,3 +100,9 @@ func TestFileOfAnotherOwnerIsReadable(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(data), "Linux")
 }
+
+func TestDiskSpaceCountsFragments(t *testing.T) {
+	virtiofs := unix.Statfs_t{Bsize: 1 << 20, Frsize: 4096}
+	require.EqualValues(t, 40960, blockBytes(&virtiofs, 10))
+	require.EqualValues(t, 5120, blockBytes(&unix.Statfs_t{Bsize: 512}, 10))
+}
