@@ -215,7 +215,7 @@ func deploySuites() []suite {
 			name: "web-check", lowest: testtier.Release, needs: "browser", load: exclusive,
 			command: `check_generated web`,
 		},
-		{name: "environment", packages: "./deploy/environment", parallel: 4, needs: "kcat root"},
+		{name: "environment", packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd"},
 		{name: "image", command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`},
 		{name: "docker", packages: "./deploy/docker", needs: "podman kcat root"},
 		{name: "helm", packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
