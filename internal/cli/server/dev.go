@@ -200,7 +200,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if isOurs {
 		ignoreInGit(s.dataDir)
 	}
-	applyCgroupMemoryLimit(log)
+	applyCgroupMemoryLimit(ctx, log)
 	c, err := s.newCluster(ctx, base, addresses, &ports, log)
 	if err != nil {
 		return err

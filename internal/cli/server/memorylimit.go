@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"minikafka/internal/lib/membudget"
 	"minikafka/protocol"
@@ -17,15 +19,38 @@ import (
 // applyCgroupMemoryLimit derives the Go runtime's soft memory limit from the cgroup limit of the
 // container or systemd unit, unless GOMEMLIMIT is set. That limit is the node's memory budget.
 // The open file limit needs no such handling: Go raises it to the hard limit at startup.
-func applyCgroupMemoryLimit(log *slog.Logger) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		if limit, source := cgroupMemoryLimit(os.DirFS("/")); limit > 0 {
+func applyCgroupMemoryLimit(ctx context.Context, log *slog.Logger) {
+	if root := os.DirFS("/"); os.Getenv("GOMEMLIMIT") == "" {
+		if limit, source := cgroupMemoryLimit(root); limit > 0 {
 			debug.SetMemoryLimit(limit)
 			log.Debug("set Go memory limit from cgroup", "bytes", limit, "from", source)
+			go followMemoryLimit(ctx, root, limit, debug.SetMemoryLimit, log)
 		}
 	}
 	if budget := membudget.Current(); budget > 0 {
 		protocol.LimitDecompression(budget.Share(membudget.Decompression))
+	}
+}
+
+// memoryLimitInterval is how often the limit is read again. The kernel reports no change of it.
+const memoryLimitInterval = 10 * time.Second
+
+// followMemoryLimit applies a change of the cgroup's limit, such as a pod's in-place resize. After a decrease, the
+// garbage collector would otherwise let the heap grow until the kernel kills the node.
+func followMemoryLimit(ctx context.Context, root fs.FS, limit int64, set func(int64) int64, log *slog.Logger) {
+	for ticks := time.Tick(memoryLimitInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks:
+		}
+		// A file that cannot be read, as when the node has no file descriptor left, is no change.
+		if next, source := cgroupMemoryLimit(root); next > 0 && next != limit {
+			set(next)
+			log.Warn("memory limit changed; restart the node to resize the limits of its state and connections",
+				"bytes", next, "previous", limit, "from", source)
+			limit = next
+		}
 	}
 }
 
@@ -45,10 +70,10 @@ func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 			continue
 		}
 		mountPoint := "sys/fs/cgroup"
-		file := "memory.max"
+		files := []string{"memory.max", "memory.high"} // Above the second, the kernel stalls the process.
 		if fields[1] != "" {
 			mountPoint = "sys/fs/cgroup/memory"
-			file = "memory.limit_in_bytes"
+			files = []string{"memory.limit_in_bytes"}
 			if !slices.Contains(strings.Split(fields[1], ","), "memory") {
 				continue
 			}
@@ -56,11 +81,13 @@ func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 		// Walk up to the root, where a container's cgroup may be mounted regardless of the listed
 		// path.
 		for group := path.Clean("/" + fields[2]); ; group = path.Dir(group) {
-			name := path.Join(mountPoint, group, file)
-			n := readCgroupLimit(root, name)
-			isLowest := limit == 0 || n < limit
-			if n > 0 && isLowest {
-				limit, source = n, "/"+name
+			for _, file := range files {
+				name := path.Join(mountPoint, group, file)
+				n := readCgroupLimit(root, name)
+				isLowest := limit == 0 || n < limit
+				if n > 0 && isLowest {
+					limit, source = n, "/"+name
+				}
 			}
 			if group == "/" {
 				break

@@ -1,8 +1,11 @@
 package server
 
 import (
+	"context"
+	"log/slog"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -38,6 +41,13 @@ func TestMemoryLimitIs90PercentOfLowestCgroupLimit(t *testing.T) {
 		"small container": {
 			cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "268435456\n"},
 			256<<20 - nonHeapBytes,
+		},
+		"MemoryHigh": {
+			cgroupFiles{
+				"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "2000000000\n",
+				"sys/fs/cgroup/memory.high": "1000000000\n",
+			},
+			900_000_000,
 		},
 		"tiny container": {cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000\n"}, 750},
 		"no limit": {
@@ -80,4 +90,18 @@ func TestMemoryLimitIs90PercentOfLowestCgroupLimit(t *testing.T) {
 		got, _ := cgroupMemoryLimit(root)
 		require.Equal(t, c.want, got, name)
 	}
+}
+
+func TestMemoryLimitFollowsResize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root := fstest.MapFS{
+			"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("1000000000\n")},
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*memoryLimitInterval)
+		defer cancel()
+		var applied []int64
+		set := func(limit int64) int64 { applied = append(applied, limit); return 0 }
+		followMemoryLimit(ctx, root, 1_800_000_000, set, slog.New(slog.DiscardHandler))
+		require.Equal(t, []int64{900_000_000}, applied)
+	})
 }

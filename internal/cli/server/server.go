@@ -135,7 +135,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	if err := checkDataVolumes(s.mounts, storageDirs(values), log); err != nil {
 		return err
 	}
-	applyCgroupMemoryLimit(log)
+	applyCgroupMemoryLimit(ctx, log)
 	if s.config == "" && s.defaultHTTP == "" {
 		s.defaultHTTP = defaultConsoleAddress
 	}
