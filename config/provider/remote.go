@@ -258,6 +258,9 @@ type request struct {
 	// isRaw is true if the response body is the document itself. Unlike JSON, it can be valid after
 	// truncation.
 	isRaw bool
+	// rejection, if not nil, is the error for an unexpected status whose body contains rejectionText.
+	rejection     error
+	rejectionText string
 }
 
 // statusError is an unexpected HTTP status. The response body is not reported, because it may echo
@@ -309,6 +312,10 @@ func (s server) send(ctx context.Context, r request) ([]byte, error) {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return nil, errDenied
 	default:
+		start, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // Without it, the status is the error.
+		if r.rejection != nil && bytes.Contains(start, []byte(r.rejectionText)) {
+			return nil, r.rejection
+		}
 		return nil, statusError(resp.StatusCode)
 	}
 	// A body that ends when the connection closes looks complete after a failure. The gzip trailer

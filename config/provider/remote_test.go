@@ -325,3 +325,14 @@ func TestEtcdProviderBlamesCredentialsOnlyIfEtcdRejectsThem(t *testing.T) {
 		require.Equal(t, isRejection, strings.Contains(err.Error(), "authentication failed"), err.Error())
 	}
 }
+
+func TestEtcdProviderBlamesCommonNameOfCertificate(t *testing.T) {
+	address := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "CommonName of client sending a request against gateway will be ignored", http.StatusBadRequest)
+	})
+	for _, login := range [][]string{nil, {"username=u", "password.file=" + writeFile(t, "s3cret")}} {
+		_, err := mustRemote(t, EtcdClass, append(login, "url="+address)...).Document(t.Context(), "/kafka")
+		require.ErrorContains(t, err, "common name (CN)")
+		require.NotContains(t, err.Error(), "authentication failed")
+	}
+}

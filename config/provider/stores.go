@@ -53,6 +53,9 @@ func (consulStore) fetch(ctx context.Context, s server, path string) ([]byte, er
 	})
 }
 
+var errEtcdCommonName = errors.New("etcd has authentication enabled, so its JSON gateway rejects a client " +
+	"certificate with a common name (CN); use one whose subject has no CN, and set username and password.file")
+
 // etcdStore reads a key through etcd's v3 JSON gateway with a linearizable read.
 type etcdStore struct {
 	// token caches the authentication token, because etcd runs bcrypt for each authentication.
@@ -124,6 +127,8 @@ func callEtcd(ctx context.Context, s server, path, token string, req, resp any) 
 		path:   path,
 		body:   body,
 		header: map[string]string{"Authorization": token, "Content-Type": "application/json"},
+
+		rejection: errEtcdCommonName, rejectionText: "CommonName of client",
 	})
 	switch {
 	case errors.Is(err, errNotFound):
