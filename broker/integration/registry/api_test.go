@@ -315,6 +315,18 @@ func TestContextsHaveTheirOwnIDs(t *testing.T) {
 		require.Equal(t, record(name), c.ok("GET /schemas/ids/1/schema?subject="+url.QueryEscape(query), ""), query)
 	}
 	c.fails(40403, "GET /schemas/ids/2", "")
+
+	c.expect("GET /contexts?contextPrefix=.x", "", `[".x"]`)
+	guid := decodeVersion(c.ok("GET /schemas/ids/1", "")).GUID
+	c.expect("GET /schemas/guids/"+guid+"/ids", "", `[{"context":".","id":1},{"context":".x","id":2}]`)
+	c.expect("GET /schemas/guids/unknown/ids", "", `[]`)
+	c.register(":.y:s", request(`"int"`, `"ruleSet":{"domainRules":[{"name":"r","type":"CEL"}]}`))
+	require.Equal(t, 1, strings.Count(c.ok("GET /schemas?subjectPrefix=:*:&ruleType=CEL", ""), `"subject"`))
+	c.expect("GET /schemas?subjectPrefix=:*:&ruleType=ENCRYPT", "", `[]`)
+	c.ok("DELETE /subjects/:.y:s", "")
+	c.fails(42211, "DELETE /contexts/.y", "")
+	c.ok("DELETE /subjects/:.y:s?permanent=true", "")
+	c.ok("DELETE /contexts/.y", "")
 }
 
 func TestModesRestrictChanges(t *testing.T) {

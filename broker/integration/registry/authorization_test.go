@@ -113,6 +113,7 @@ func TestEveryRouteNeedsItsACL(t *testing.T) {
 		"GET /schemas/ids/{id}/subjects": {users: readers},
 		"GET /schemas/ids/{id}/versions": {users: readers},
 		"GET /schemas/guids/{guid}":      {users: readers},
+		"GET /schemas/guids/{guid}/ids":  {users: readers},
 		"GET /schemas":                   {users: filtered},
 		"GET /subjects":                  {users: filtered},
 		"GET /contexts":                  {users: filtered},
@@ -129,6 +130,7 @@ func TestEveryRouteNeedsItsACL(t *testing.T) {
 		"DELETE /subjects/{subject}":                                {users: "delete"},
 		"DELETE /subjects/{subject}/versions/{version}":             {users: "delete"},
 
+		"DELETE /contexts/{context}":  {users: "operator"},
 		"POST /minikafka/accept-loss": {users: "operator"},
 
 		"GET /config": {users: "monitor operator"}, "PUT /config": {"operator", level},
@@ -151,7 +153,7 @@ func TestEveryRouteNeedsItsACL(t *testing.T) {
 	restore()
 	admin.register(":.t-value:t-key", numbered(1))
 	parameters := strings.NewReplacer("{id}", "1", "{subject}", "t-value", "{scope}", "t-value", "{version}", "latest",
-		"{guid}", decodeVersion(admin.ok("GET /schemas/ids/1", "")).GUID)
+		"{context}", ".empty", "{guid}", decodeVersion(admin.ok("GET /schemas/ids/1", "")).GUID)
 	for _, user := range append(slices.Collect(maps.Keys(grants)), "nobody", "elsewhere") {
 		for path, c := range s.paths(user) {
 			for route, want := range routes {

@@ -3,8 +3,10 @@ package schemaregistry
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -110,6 +112,30 @@ func (c *call) getSchemaByGUID(ctx context.Context) (any, error) {
 	return c.render(ctx, found.version)
 }
 
+// listIDsOfGUID lists the IDs that a schema has in the contexts in which the caller may read it.
+func (c *call) listIDsOfGUID(ctx context.Context) (any, error) {
+	type entry struct {
+		Context string `json:"context"`
+		ID      int32  `json:"id"`
+	}
+	found, err := c.readSchema(ctx, true, func(m *Machine) []*version { return m.byGUID[c.guid] })
+	if hasCode(err, codeSchemaNotFound) {
+		return []entry{}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var entries []entry
+	for _, v := range found.all {
+		if c.mayRead(v.subject) {
+			entries = append(entries, entry{cmp.Or(contextOf(v.subject), "."), v.id})
+		}
+	}
+	slices.SortFunc(entries, func(a, b entry) int {
+		return cmp.Or(cmp.Compare(a.Context, b.Context), cmp.Compare(a.ID, b.ID))
+	})
+	return paginate(c, slices.Compact(entries))
+}
+
 func compareVersions(a, b *version) int {
 	return cmp.Or(cmp.Compare(a.subject, b.subject), cmp.Compare(a.number, b.number))
 }
@@ -172,11 +198,22 @@ func (c *call) listSchemas(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if ruleType := c.query.Get("ruleType"); ruleType != "" {
+		versions = slices.DeleteFunc(versions, func(v *version) bool { return !hasRule(v.schema.RuleSet, ruleType) })
+	}
 	page, err := paginate(c, c.readableVersions(versions))
 	if err != nil {
 		return nil, err
 	}
 	return c.encodeVersions(ctx, page)
+}
+
+// hasRule reports whether a rule set has a rule of the given type.
+func hasRule(ruleSet json.RawMessage, ruleType string) bool {
+	type rule struct{ Type string }
+	var set struct{ MigrationRules, DomainRules, EncodingRules []rule }
+	_ = json.Unmarshal(ruleSet, &set) // Most schemas have none.
+	return slices.Contains(slices.Concat(set.MigrationRules, set.DomainRules, set.EncodingRules), rule{ruleType})
 }
 
 // encodeVersions returns a JSON array. It fails instead of truncating a list that is too large.
@@ -221,8 +258,25 @@ func (c *call) listContexts(ctx context.Context) (any, error) {
 			contexts = append(contexts, contextOf(subject))
 		}
 	}
+	prefix := c.query.Get("contextPrefix")
+	contexts = slices.DeleteFunc(contexts, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 	slices.Sort(contexts)
 	return paginate(c, slices.Compact(contexts))
+}
+
+// deleteContext succeeds if a context is empty. It has nothing to remove, because only versions make a context exist.
+func (c *call) deleteContext(ctx context.Context) (any, error) {
+	if err := c.authorize(kmsg.ACLOperationAlterConfigs, globalScope); err != nil {
+		return nil, err
+	}
+	name := c.context
+	return struct{}{}, c.read(ctx, func(m *Machine) error {
+		if space := m.contexts[name]; space != nil && len(space.versions) > 0 {
+			return newError(codeContextNotEmpty, "The context '%s' is not empty; delete its subjects permanently.",
+				cmp.Or(name, "."))
+		}
+		return nil
+	})
 }
 
 func (*call) listTypes(context.Context) (any, error) {

@@ -36,6 +36,7 @@ const (
 	codeIDMismatch            = 42207
 	codeInvalidSubject        = 42208
 	codeTooLarge              = 42209
+	codeContextNotEmpty       = 42211
 	codeThrottled             = 429
 	codeStorage               = 50001
 	codeTimeout               = 50002

@@ -35,7 +35,7 @@ const (
 
 type route struct {
 	method string
-	// path has the parameters {subject}, {scope}, {version}, {id} and {guid}. A scope may also be a context.
+	// path has the parameters {subject}, {scope}, {version}, {id}, {guid} and {context}. A scope may be a context.
 	path string
 	api  string
 	// handle authorizes and executes the request. It returns the body of the response, or a value to encode.
@@ -65,6 +65,7 @@ var routes = sync.OnceValue(func() []route {
 		{method: get, path: "/schemas/ids/{id}/subjects", handle: (*call).listSubjectsOfID, isList: true},
 		{method: get, path: "/schemas/ids/{id}/versions", handle: (*call).listVersionsOfID, isList: true},
 		{method: get, path: "/schemas/guids/{guid}", handle: (*call).getSchemaByGUID},
+		{method: get, path: "/schemas/guids/{guid}/ids", handle: (*call).listIDsOfGUID, isList: true},
 		{method: get, path: "/schemas", handle: (*call).listSchemas, isList: true, hasSchemas: true},
 		{method: get, path: "/schemas/types", handle: (*call).listTypes, isLocal: true},
 
@@ -99,6 +100,7 @@ var routes = sync.OnceValue(func() []route {
 		{method: post, path: acceptLossPath, api: apiAlter, handle: (*call).acceptLoss},
 
 		{method: get, path: "/contexts", handle: (*call).listContexts, isList: true},
+		{method: del, path: "/contexts/{context}", api: apiDelete, handle: (*call).deleteContext},
 		{method: get, path: "/", handle: (*call).getRoot, isLocal: true},
 		{method: post, path: "/", handle: (*call).getRoot, isLocal: true},
 		{method: get, path: "/v1/metadata/id", handle: (*call).getClusterID, isLocal: true},
@@ -155,7 +157,7 @@ func (s *Service) newCall(req *registryspec.Request) (_ *call, err error) {
 		}
 	}
 	if len(segments) > 2 && segments[0] == "contexts" {
-		c.context = contextOf(":." + strings.TrimPrefix(strings.Trim(segments[1], ":"), ".") + ":")
+		c.context = parseContext(segments[1])
 		c.requestedSubject = joinSubject(c.context, "")
 		segments = segments[2:]
 	}
@@ -169,6 +171,11 @@ func (s *Service) newCall(req *registryspec.Request) (_ *call, err error) {
 		}
 	}
 	return c, nil
+}
+
+// parseContext returns the context that a path names as "name", ".name" or ":.name:".
+func parseContext(segment string) string {
+	return contextOf(":." + strings.TrimPrefix(strings.Trim(segment, ":"), ".") + ":")
 }
 
 func bodyTooLarge() error {
@@ -229,6 +236,8 @@ func (c *call) setPathParameter(name, value string) error {
 		if err != nil {
 			return newError(codeUnknownRoute, "HTTP 404 Not Found")
 		}
+	case "{context}":
+		c.context = parseContext(value)
 	case "{guid}":
 		c.guid = strings.ToLower(value)
 	}
