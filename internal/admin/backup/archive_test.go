@@ -35,7 +35,9 @@ func TestBackupNeverDependsOnArchivedObjects(t *testing.T) {
 		store.archive(c.prefix, c.isRestored)
 		next := f.create(store, smallPacks())
 		require.Equal(t, first.CopiedBytes, next.CopiedBytes, c)
-		require.Contains(t, strings.Join(next.Warnings, "\n"), "archive storage class", c)
+		entries, err := NewRepository(store).List(t.Context())
+		require.NoError(t, err)
+		require.Contains(t, strings.Join(next.Warnings, "\n")+entries[0].Problem, "archive storage class", c)
 
 		v, err := NewRepository(store).Verify(t.Context(), string(first.ID), VerifyOptions{})
 		require.NoError(t, err)

@@ -118,7 +118,9 @@ func TestBackupFindsDamageInReusedPacks(t *testing.T) {
 		"truncated": func() { f.store.corrupt(key, damages()["one short"]) },
 		"overwritten": func() {
 			o := f.store.objects[key]
-			f.store.objects[key] = memObject{flipMiddleBit(slices.Clone(o.data)), o.modTime.Add(time.Second)}
+			f.store.objects[key] = memObject{
+				data: flipMiddleBit(slices.Clone(o.data)), modTime: o.modTime.Add(time.Second),
+			}
 		},
 	} {
 		f.store = intact.clone()
@@ -297,7 +299,7 @@ func TestInterruptedBackupResumesAndIsRemoved(t *testing.T) {
 // age makes the objects with a prefix older.
 func (s *memStore) age(d time.Duration, prefix string) {
 	for _, key := range s.keys(prefix) {
-		s.objects[key] = memObject{s.objects[key].data, s.objects[key].modTime.Add(-d)}
+		s.objects[key] = memObject{data: s.objects[key].data, modTime: s.objects[key].modTime.Add(-d)}
 	}
 }
 
