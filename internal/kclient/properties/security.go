@@ -15,6 +15,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/lib/certs"
+	"minikafka/internal/lib/textfile"
 	"minikafka/internal/server/security"
 )
 
@@ -109,7 +110,7 @@ func (p Properties) jaasLogin() (security.JAASEntry, error) {
 		}
 		return login, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadFile(path, textfile.MaxConfigBytes)
 	if err != nil {
 		return security.JAASEntry{}, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}
