@@ -92,7 +92,7 @@ func testMistakesNameTheFixAndNoSecret(t *testing.T) {
 		{identity{"wrong-" + secretMark, writer().secret}, store, "check AWS_ACCESS_KEY_ID", all},
 		{identity{writer().id, "wrong-" + secretMark}, store, "AWS_SECRET_ACCESS_KEY", all},
 		{identity{}, store, "check AWS_ACCESS_KEY_ID", all[:2]},
-		{reader(), store, "lack this permission", [][]string{{"create"}, {"delete", "1"}}},
+		{reader(), store, "lack this permission", [][]string{{"create"}, {"delete", "1", "--allow-data-loss"}}},
 		{writer(), strings.Replace(store, bucket, "other", 1), "bucket other does not exist", all},
 		{writer(), strings.Replace(store, "prefix", "other", 1), "check the URL", [][]string{{"restore", "latest"}}},
 		{writer(), strings.Replace(store, "//", "//id:"+secretMark+"@", 1), "must not contain credentials", all},

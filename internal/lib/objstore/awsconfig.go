@@ -115,7 +115,8 @@ func checkCredentialSources(env config.EnvConfig) error {
 			return err
 		}
 		if text, err := textfile.Decode(path, data); err == nil && !bytes.Equal(text, data) {
-			return fmt.Errorf("%s has a byte order mark, which AWS's tools do not read; save it as UTF-8 without one", path)
+			return fmt.Errorf("%s has a byte order mark, which AWS's tools do not read; save it as UTF-8 without one",
+				path)
 		}
 	}
 	return nil
