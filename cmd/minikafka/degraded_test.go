@@ -231,7 +231,7 @@ func probes() []probe {
 // With a bootstrap server, health runs cluster health, which has a probe.
 const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|delete|list|restore|show|verify)|` +
 	`broker (cordon|decommission|recommission|stray delete|uncordon)|` +
-	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|console|` +
+	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|console|copy|` +
 	`group (delete|delete-offsets|remove-member|reset)|` +
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +
