@@ -120,7 +120,8 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 			"transaction show", "trace", "user list", "version",
 		},
 		"is a client or a broker": {
-			"", "consume", "container", "copy", "dev", "lock run", "perf consume", "perf produce", "produce", "server",
+			"", "console", "consume", "container", "copy", "dev", "lock run", "perf consume", "perf produce", "produce",
+			"server",
 		},
 		"disturbs a development broker on purpose": {
 			"group test", "inject evict", "inject fail-commit", "inject kill-node", "inject lose-ack",
