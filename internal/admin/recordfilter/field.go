@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidwall/gjson"
@@ -104,7 +105,9 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 }
 
 // stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.
-var stringOrNonFinite = regexp.MustCompile(quotedName + `|NaN|Infinity`)
+var stringOrNonFinite = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(quotedName + `|NaN|Infinity`)
+})
 
 // ReplaceNonFinite returns document with the string "NaN" in place of NaN, and a huge number in place of Infinity.
 func ReplaceNonFinite(document []byte) []byte {
@@ -112,7 +115,7 @@ func ReplaceNonFinite(document []byte) []byte {
 	if !mayHaveOne || json.Valid(document) {
 		return document
 	}
-	return stringOrNonFinite.ReplaceAllFunc(document, func(token []byte) []byte {
+	return stringOrNonFinite().ReplaceAllFunc(document, func(token []byte) []byte {
 		switch string(token) {
 		case "NaN":
 			return []byte(`"NaN"`)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/tidwall/gjson"
 )
@@ -26,8 +27,10 @@ type step struct {
 
 // pathStep matches one step with its leading dot, and captures its name in one of these forms:
 // .name, ."name", ["name"], ['name'], [0], [*] and [].
-var pathStep = regexp.MustCompile(`^(?:\.([^."\[\]=!<>][^.\[\]=!<>]*)|\.(` + quotedName + `)|` +
-	`\.?\[\s*(` + quotedName + `|'[^']*'|-?\d+|\*|)\s*\])`)
+var pathStep = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(?:\.([^."\[\]=!<>][^.\[\]=!<>]*)|\.(` + quotedName + `)|` +
+		`\.?\[\s*(` + quotedName + `|'[^']*'|-?\d+|\*|)\s*\])`)
+})
 
 const quotedName = `"(?:[^"\\]|\\.)*"`
 
@@ -83,7 +86,7 @@ func parsePath(text string) (p Path, rest string, err error) {
 		rest = "." + rest
 	}
 	for {
-		match := pathStep.FindStringSubmatch(rest)
+		match := pathStep().FindStringSubmatch(rest)
 		if match == nil {
 			break
 		}
