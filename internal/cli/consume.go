@@ -407,6 +407,11 @@ func (c *consumeCmd) seekToCommitted() error {
 			return exitErrorf(exitUnavailable, "the offset of group %s in %s-%d is unavailable; try again",
 				humanize.Name(c.group), o.Topic, o.Partition)
 		} else if ok && o.Committed >= 0 {
+			// Like auto.offset.reset, earliest and latest apply only to partitions without a commit.
+			if c.from != "oldest" && c.from != "newest" {
+				return usageError("group %s continues at its committed offsets; omit --offset, "+
+					"or first move them with minikafka group reset", humanize.Name(c.group))
+			}
 			c.offsets[o.Topic][o.Partition] = max(o.Committed, o.LogStartOffset)
 		}
 	}

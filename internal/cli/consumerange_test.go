@@ -43,6 +43,21 @@ func TestConsumeGroupSkipsNoRecordOutsideTimeRange(t *testing.T) {
 	require.Equal(t, "3000 1500 ", consume("--group", "billing"))
 }
 
+func TestPositionThatGroupWouldNotGetIsRejected(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.run("a\nb\nc\n", "produce", "orders")
+	consume := func(flags ...string) string {
+		return s.run("", append([]string{"consume", "orders", "-g", "billing", "-f", "%s", "-n", "1"}, flags...)...)
+	}
+	require.Equal(t, "b", consume("--offset", "1"))
+	require.Contains(t, consume("--offset", "0"), "group billing continues at its committed offsets")
+	require.Contains(t, s.run("", "group", "reset", "billing", "--to", "4"),
+		"beyond the end of orders-0, which is offset 3")
+	require.Equal(t, "c", consume("--from-beginning"))
+	require.NotContains(t, s.run("", "group", "reset", "billing", "--to", "3"), "status")
+}
+
 func TestConsumeWarnsAboutFieldThatNoRecordHas(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)

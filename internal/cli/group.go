@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -258,6 +259,9 @@ func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.O
 			return nil, err
 		}
 	}
+	if err := s.rejectOffsetBeyondEnd(group, reset); err != nil {
+		return nil, err
+	}
 	if s.guard.asksAboutDeletion() {
 		preview := reset
 		preview.DryRun = true
@@ -276,6 +280,26 @@ func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.O
 		}
 	}
 	return s.ResetGroupOffsets(s.ctx, group, reset)
+}
+
+// rejectOffsetBeyondEnd fails if no selected partition reaches the offset of a reset.
+// Clamping that offset would skip all records.
+func (s *session) rejectOffsetBeyondEnd(group string, reset admin.OffsetReset) error {
+	target, _ := strconv.ParseInt(reset.To, 10, 64)
+	if target <= 0 {
+		return nil
+	}
+	reset.DryRun = true
+	changes, err := s.ResetGroupOffsets(s.ctx, group, reset)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	highest := slices.MaxFunc(changes, func(a, b admin.OffsetChange) int { return cmp.Compare(a.To, b.To) })
+	if highest.To >= target {
+		return nil
+	}
+	return usageError("--to %d is beyond the end of %s-%d, which is offset %d; to skip all records, use --to latest",
+		target, highest.Topic, highest.Partition, highest.To)
 }
 
 // confirmOffsetChanges asks about the changes that preview returns, and returns them.
