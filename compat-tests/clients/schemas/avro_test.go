@@ -176,6 +176,10 @@ func checkSample(t *testing.T, s *schemaformat.Schema, sample javaVerdict) {
 	}
 	for _, input := range inputs {
 		payload, err := s.Encode([]byte(input), "")
+		// Java writes a decimal as its bytes. If all are printable, they look like a mistyped amount.
+		if err != nil && input != string(want) && strings.Contains(err.Error(), "is not a decimal") {
+			continue
+		}
 		require.NoError(t, err, "%s\n%s", s.Text(), input)
 		got, err := s.Decode(payload, 1<<20)
 		require.NoError(t, err)
