@@ -8,7 +8,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, NamedTuple
@@ -200,7 +200,7 @@ class MiniKafka:
                 self._findings_at_exit = self._describe_failure(None)
         finally:
             # The error explains why a fault has not fired, and must not be replaced.
-            with suppress(UnfiredFaultWarning, MiniKafkaError) if error else suppress():
+            with suppress(UnfiredFaultWarning, MiniKafkaError) if error else nullcontext():
                 self.stop()
         if has_failed and not _is_in_pytest():
             print(f"Mini Kafka log:\n{self.log}", file=sys.stderr)

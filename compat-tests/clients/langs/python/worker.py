@@ -82,7 +82,7 @@ def compare(sent, read):
             w, g = [r for r in want if r[0] == p], [r for r in got if r[0] == p]
             if w != g:
                 raise AssertionError(f"{run}, partition {p}: wrote {len(w)} records, read {len(g)}; first difference: "
-                                     f"{next(((a, b) for a, b in zip(w, g) if a != b), None)}")
+                                     f"{next(((a, b) for a, b in zip(w, g, strict=False) if a != b), None)}")
     if set(read) != set(sent):
         raise AssertionError(f"read runs {set(read)}, wrote {set(sent)}")
     emit("compared", sum(len(r) for r in sent.values()))
