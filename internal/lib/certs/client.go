@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 )
@@ -66,11 +67,11 @@ func (t Trust) VerifyServers(c *tls.Config, host string, verifyHostname bool) {
 		for _, c := range state.PeerCertificates[1:] {
 			intermediates.AddCert(c)
 		}
-		_, err := leaf.Verify(x509.VerifyOptions{Roots: t.Roots, Intermediates: intermediates})
+		chains, err := leaf.Verify(x509.VerifyOptions{Roots: t.Roots, Intermediates: intermediates})
 		err = t.Explain(err)
 		// The state has no name for an IP address.
 		if name := cmp.Or(state.ServerName, host); err == nil && verifyHostname && name != "" {
-			err = verifyName(leaf, name)
+			err = verifyName(chains, name)
 		}
 		if err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
@@ -79,7 +80,13 @@ func (t Trust) VerifyServers(c *tls.Config, host string, verifyHostname bool) {
 	}
 }
 
-func verifyName(leaf *x509.Certificate, host string) error {
+// verifyName checks that the leaf of the verified chains names host.
+func verifyName(chains [][]*x509.Certificate, host string) error {
+	leaf := chains[0][0]
+	// Go applies a CA's name constraints only to SANs, so a CN could name a host that they exclude.
+	if !slices.ContainsFunc(chains, isUnconstrained) {
+		return leaf.VerifyHostname(host)
+	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 && strings.EqualFold(leaf.Subject.CommonName, host) {
 		return nil
 	}
@@ -89,6 +96,12 @@ func verifyName(leaf *x509.Certificate, host string) error {
 	return leaf.VerifyHostname(host)
 }
 
+func isUnconstrained(chain []*x509.Certificate) bool {
+	return !slices.ContainsFunc(chain, func(c *x509.Certificate) bool {
+		return len(c.PermittedDNSDomains)+len(c.ExcludedDNSDomains)+len(c.PermittedIPRanges)+len(c.ExcludedIPRanges) > 0
+	})
+}
+
 // Client holds the settings of a TLS client as PEM text.
 type Client struct {
 	CA                       string // If empty, the system's CAs are trusted.
@@ -96,7 +109,7 @@ type Client struct {
 	SkipHostnameVerification bool
 }
 
-// Config returns the configuration for a connection to host.
+// Config returns the configuration for a connection to host. As in net.Dial, an empty host is the local one.
 func (c Client) Config(host string) (_ *tls.Config, err error) {
 	var trust Trust
 	if c.CA != "" {
@@ -114,7 +127,7 @@ func (c Client) Config(host string) (_ *tls.Config, err error) {
 			return nil, fmt.Errorf("invalid client certificate or key: %w", err)
 		}
 	}
-	trust.VerifyServers(config, host, !c.SkipHostnameVerification)
+	trust.VerifyServers(config, cmp.Or(host, "localhost"), !c.SkipHostnameVerification)
 	return config, nil
 }
 

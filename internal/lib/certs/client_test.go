@@ -1,8 +1,11 @@
 package certs
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"os"
 	"path/filepath"
@@ -56,6 +59,7 @@ func TestClientVerifiesChainAndName(t *testing.T) {
 	other, _ := issue(t, "10.0.0.1")
 	require.NoError(t, verify(t, Client{CA: ca.Certificate}, "10.0.0.1", pair))
 	require.ErrorAs(t, verify(t, Client{CA: ca.Certificate}, "10.0.0.2", pair), new(x509.HostnameError))
+	require.ErrorAs(t, verify(t, Client{CA: ca.Certificate}, "", pair), new(x509.HostnameError))
 	require.NoError(t, verify(t, Client{CA: ca.Certificate, SkipHostnameVerification: true}, "10.0.0.2", pair))
 	require.ErrorAs(t, verify(t, Client{CA: other.Certificate, SkipHostnameVerification: true}, "10.0.0.1", pair),
 		new(*tls.CertificateVerificationError))
@@ -65,6 +69,27 @@ func TestClientVerifiesChainAndName(t *testing.T) {
 		"skipped PEM block 1: it has no END line")
 	_, err := Client{CA: truncated}.Config("")
 	require.ErrorContains(t, err, "no END line", "an unusable CA must not select those of the system")
+}
+
+func TestCommonNameDoesNotEscapeNameConstraints(t *testing.T) {
+	public, key, err := ed25519.GenerateKey(nil)
+	require.NoError(t, err)
+	expiry := time.Now().Add(time.Hour)
+	verifyUnder := func(permitted ...string) error {
+		ca := &x509.Certificate{
+			Subject: pkix.Name{CommonName: "ca"}, NotAfter: expiry, IsCA: true, BasicConstraintsValid: true,
+			PermittedDNSDomains: permitted,
+		}
+		sign := func(template *x509.Certificate) string {
+			der, err := x509.CreateCertificate(rand.Reader, template, ca, public, key)
+			require.NoError(t, err)
+			return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+		}
+		leaf := &x509.Certificate{Subject: pkix.Name{CommonName: "vault.example"}, NotAfter: expiry}
+		return verify(t, Client{CA: sign(ca)}, "vault.example", Pair{Certificate: sign(leaf)})
+	}
+	require.NoError(t, verifyUnder())
+	require.ErrorAs(t, verifyUnder("localhost"), new(x509.HostnameError))
 }
 
 func TestOversizedFileIsRejected(t *testing.T) {

@@ -83,6 +83,8 @@ func TestStatefulSetDeletesOnlyTheDrainedBrokersPod(t *testing.T) {
 	require.ErrorContains(t, set.ScaleDown(ctx, 101), "409 Conflict")
 	requirePods(2, nil)
 
+	_, err = NewStatefulSet("ns/set", 0, KubernetesConfig{Server: "https://:6443"})
+	require.ErrorContains(t, err, "invalid Kubernetes API server", "a certificate cannot be verified without a host")
 	_, err = NewStatefulSet("ns/set", 0, KubernetesConfig{Server: "http://localhost", TokenFile: config.TokenFile})
 	require.ErrorContains(t, err, "requires https")
 }

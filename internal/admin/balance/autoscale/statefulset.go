@@ -65,7 +65,7 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 	server, err := url.Parse(config.Server)
 	isHTTP := err == nil && slices.Contains([]string{"http", "https"}, server.Scheme)
 	switch {
-	case !isHTTP || server.Host == "":
+	case !isHTTP || server.Hostname() == "":
 		return nil, fmt.Errorf("invalid Kubernetes API server %q: must be an http or https URL", config.Server)
 	case server.Scheme == "http" && config.TokenFile+config.CAFile != "":
 		return nil, fmt.Errorf("invalid Kubernetes API server %q: a token or CA file requires https", config.Server)
