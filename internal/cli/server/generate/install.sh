@@ -183,7 +183,7 @@ create_users() {
   address=127.0.0.1:19092
   pid=
   temp=$(mktemp -d $etc/install.XXXX)
-  trap 'kill $pid 2>/dev/null || true; rm -r "$temp"' EXIT
+  trap 'rm -r "$temp"' EXIT
   secret=$(od -An -N16 -tx1 /dev/urandom | tr -d ' ')
   login="org.apache.kafka.common.security.plain.PlainLoginModule required username=\"install\" password=\"$secret\""
   cat >"$temp/server.properties" <<END
@@ -209,6 +209,11 @@ END
   # The service's settings must be compared with those that the data had, and not with the temporary node's.
   safeguards=$data/.configured-safeguards
   [ ! -e $safeguards ] || mv $safeguards "$temp/safeguards"
+  restore_safeguards() {
+    rm -f $safeguards
+    [ ! -e "$temp/safeguards" ] || mv "$temp/safeguards" $safeguards
+  }
+  trap 'kill $pid 2>/dev/null || true; wait; restore_safeguards; rm -r "$temp"' EXIT
   # The caller's KAFKA_* variables would override the file.
   env -i PATH=$PATH $as_service_user minikafka server --config "$temp/server.properties" --data-dir $data \
     >"$temp/log" 2>&1 &
@@ -228,8 +233,7 @@ END
   [ -z "$others" ] || echo "These users keep their passwords: $others. To remove one, run: minikafka user delete USER"
   kill $pid
   wait $pid
-  rm -f $safeguards
-  [ ! -e "$temp/safeguards" ] || mv "$temp/safeguards" $safeguards
+  restore_safeguards
   rm -r "$temp"
   trap - EXIT
 }
