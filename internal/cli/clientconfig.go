@@ -146,6 +146,7 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 		}
 		mergeProperties(props, layer)
 	}
+	preferUsername(props)
 	brokers = cmp.Or(brokers, strings.TrimSpace(props["bootstrap.servers"]))
 	if brokers == "" && file+profile != "" {
 		if reason := explainMissingBroker(props); reason != "" {
@@ -155,6 +156,14 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 	}
 	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, defaultBroker))
 	return props, profile, nil
+}
+
+// preferUsername makes sasl.username replace sasl.jaas.config, which only the kafka-* tools prefer. A profile can
+// have both if -X gave it another user than that of its --command-config, which is often an administrator.
+func preferUsername(props properties.Properties) {
+	if props["sasl.username"] != "" {
+		delete(props, "sasl.jaas.config")
+	}
 }
 
 // explainMissingBroker returns why a file without a broker may be meant for another cluster than the default one.

@@ -127,6 +127,7 @@ func readMirrorSecret(flag, file string) (*mirrorspec.Secret, error) {
 	}
 	props, err := properties.Read(file)
 	if err == nil {
+		preferUsername(props)
 		err = props.ResolveReferences()
 	}
 	var secret *mirrorspec.Secret

@@ -49,6 +49,26 @@ func TestConnectionFileNeverSelectsDefaultBrokerByMistake(t *testing.T) {
 	require.ErrorContains(t, err, "limit of 4 MiB")
 }
 
+func TestUsernameReplacesJAASLoginOfSameFile(t *testing.T) {
+	const text = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=app\nsasl.password=p\n" +
+		`sasl.jaas.config=M required username="admin" password="q";`
+	for _, name := range []string{"XDG_CONFIG_HOME", "HOME", "AppData"} {
+		t.Setenv(name, t.TempDir())
+	}
+	file, err := profileFile("both")
+	require.NoError(t, err)
+	require.NoError(t, writePrivateFile(file, text))
+	for _, flags := range []*commonFlags{{profile: "both", brokers: "b:1"}, {config: file, brokers: "b:1"}} {
+		props, _, err := flags.clientConfig()
+		require.NoError(t, err)
+		principal, _ := props.Identity()
+		require.Equal(t, "User:app", principal)
+	}
+	secret, err := readMirrorSecret("source-config", file)
+	require.NoError(t, err)
+	require.Equal(t, "app", secret.SASL.Username)
+}
+
 func TestPasswordIsReadAsText(t *testing.T) {
 	read := func(input string) (string, error) {
 		s := &session{Cluster: admin.NewCluster(nil), ctx: t.Context(), in: strings.NewReader(input)}
