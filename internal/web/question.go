@@ -150,12 +150,16 @@ func (q *question) scan(ctx context.Context, use func(*kgo.Record) error) error 
 	if q.sortsByTime {
 		accept = byTime.Add
 	}
+	undecodable := 0
 	filter := func(r *kgo.Record) error {
 		q.scanned.reset(r)
 		matches, unknown := q.match(ctx, q.conditions)
 		if schema.MayBeDecodable(unknown) {
 			return fmt.Errorf("failed to filter the records of %s (to filter the raw bytes, add decode=false): %w",
 				r.Topic, unknown)
+		}
+		if unknown != nil {
+			undecodable++
 		}
 		if !matches || ctx.Err() != nil {
 			return ctx.Err()
@@ -174,6 +178,12 @@ func (q *question) scan(ctx context.Context, use func(*kgo.Record) error) error 
 			q.scanned.reset(r)
 			return emit(r)
 		})
+	}
+	if undecodable > 0 {
+		q.warnf("the result omits %s that the filter could not decode", humanize.Count(undecodable, "record"))
+	}
+	if q.deletedOffsets > 0 {
+		q.warnf("the result omits %s deleted during the read", humanize.Count(int(q.deletedOffsets), "offset"))
 	}
 	if path := q.conditions.MissingField(); path != "" {
 		q.warnf("none of the records that were tested has the field %s; check the path", path)
