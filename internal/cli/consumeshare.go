@@ -98,11 +98,7 @@ func (c *consumeCmd) consumeAsShareMember() error {
 			}
 		}),
 	}
-	if c.share.status == kgo.AckRelease {
-		opts = append(opts, kclient.CapDecompression()...)
-	} else {
-		opts = append(opts, kclient.LimitDecompression()...)
-	}
+	opts = append(opts, kclient.LimitShareDecompression(c.share.status == kgo.AckRelease, c.remaining > 0)...)
 	client, err := c.newClient(opts...)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,14 +58,13 @@ func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testi
 	produce()
 	require.Len(t, newTestCLI(t, b.Addr).run("", "consume", "large", "--share-group", "g", "--from-beginning",
 		"-n", "1", "-f", "%o"), 1)
-	produce()
-	member := b.NewClient(append(kclient.LimitDecompression(), kgo.ShareGroup("g"), kgo.ConsumeTopics("large"))...)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	require.Equal(t, 1, member.PollFetches(ctx).NumRecords())
 	for range records {
 		produce()
 	}
+	member := b.NewClient(append(kclient.LimitShareDecompression(false /* releases */, false /* hasCount */),
+		kgo.ShareGroup("g"), kgo.ConsumeTopics("large"))...)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	for remaining := records; remaining > 0; {
 		fetches := member.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
@@ -74,6 +74,23 @@ func TestLimitDecompressionMakesShareMemberFetchLessOfCompressedRecords(t *testi
 			remaining--
 		}
 	}
+}
+
+func TestShareMemberFetchesMoreAfterUncompressedRecords(t *testing.T) {
+	t.Parallel()
+	const valueBytes = 10_000
+	b := startBroker(t, "share.coordinator.state.topic.num.partitions=1")
+	b.CreateTopic("plain", 1)
+	s := newTestCLI(t, b.Addr)
+	s.run("", "produce", "plain", "a")
+	s.run("", "consume", "plain", "--share-group", "g", "--from-beginning", "-n", "1")
+	s.run("", "produce", "plain", strings.Repeat("a", valueBytes))
+	member := b.NewClient(append(kclient.LimitShareDecompression(false /* releases */, false /* hasCount */),
+		kgo.ShareGroup("g"), kgo.ConsumeTopics("plain"))...)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	require.Equal(t, 1, member.PollFetches(ctx).NumRecords())
+	require.Greater(t, member.OptValue(kgo.FetchMaxBytes), int32(2*valueBytes))
 }
 
 func TestShareMemberPrintsEachRecordOfResponseThatExpandsTooMuch(t *testing.T) {

@@ -29,16 +29,27 @@ var ErrExpansionLimit = errors.New("the batches of the response are too large")
 
 // LimitDecompression returns the options with which a consumer fetches less if its records are highly compressed.
 // If a response still expands too much, a poll has ErrExpansionLimit. The options are for one client.
-func LimitDecompression() []kgo.Opt {
-	d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), fetchBytes: firstFetchBytes}
-	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d), kgo.FetchMaxBytes(firstFetchBytes)}
+func LimitDecompression() []kgo.Opt { return limitDecompressionFrom(firstFetchBytes) }
+
+// LimitShareDecompression is LimitDecompression for a member of a share group, which should decode all that it
+// acquires. releases is true if it releases its records, and hasCount if it stops after a number of them.
+func LimitShareDecompression(releases, hasCount bool) []kgo.Opt {
+	switch {
+	case releases: // The records return in the next response, so the member never sees more than one holds.
+		d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), hasFixedFetchBytes: true}
+		return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d)}
+	case hasCount: // Each request asks for the whole count, so a second one acquires records that are not wanted.
+		return LimitDecompression()
+	}
+	// The first response has one batch, which is always decompressed, and which shows the ratio.
+	return limitDecompressionFrom(1)
 }
 
-// CapDecompression is like LimitDecompression, but keeps the size of the responses. It is for a member of a share
-// group that releases its records: they return in the next response, so it never sees more than one holds.
-func CapDecompression() []kgo.Opt {
-	d := &limitedDecompressor{Decompressor: kgo.DefaultDecompressor(), hasFixedFetchBytes: true}
-	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d)}
+func limitDecompressionFrom(fetchBytes int32) []kgo.Opt {
+	d := &limitedDecompressor{
+		Decompressor: kgo.DefaultDecompressor(), fetchBytes: int64(fetchBytes), safeBytes: maxFetchBytes,
+	}
+	return []kgo.Opt{kgo.WithDecompressor(d), kgo.WithHooks(d), kgo.FetchMaxBytes(fetchBytes)}
 }
 
 type limitedDecompressor struct {
@@ -47,7 +58,8 @@ type limitedDecompressor struct {
 	hasFixedFetchBytes bool
 
 	mu         sync.Mutex
-	fetchBytes int64
+	fetchBytes int64 // It grows with the responses.
+	safeBytes  int64 // The size that expands to targetExpandedBytes, at the last known ratio.
 	// These describe the last response, as far as it has been decoded.
 	storedBytes, expandedBytes int64
 }
@@ -64,6 +76,7 @@ func (d *limitedDecompressor) OnBrokerRead(_ kgo.BrokerMetadata, key int16, size
 	defer d.mu.Unlock()
 	d.storedBytes, d.expandedBytes = 0, 0
 	d.fetchBytes = min(max(d.fetchBytes, 2*int64(size)), maxFetchBytes)
+	d.updateLimit() // No other hook sees the uncompressed batches of a share group.
 }
 
 func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
@@ -93,9 +106,13 @@ func (d *limitedDecompressor) addBatch(storedBytes, expandedBytes int) {
 	defer d.mu.Unlock()
 	d.storedBytes += int64(storedBytes)
 	d.expandedBytes += int64(expandedBytes)
-	if d.hasFixedFetchBytes {
-		return
+	d.safeBytes = targetExpandedBytes * d.storedBytes / max(d.expandedBytes, 1)
+	d.updateLimit()
+}
+
+// updateLimit requires d.mu.
+func (d *limitedDecompressor) updateLimit() {
+	if !d.hasFixedFetchBytes {
+		d.client.UpdateFetchMaxBytes(int32(min(d.fetchBytes, d.safeBytes)), firstFetchBytes)
 	}
-	limit := min(d.fetchBytes, targetExpandedBytes*d.storedBytes/max(d.expandedBytes, 1))
-	d.client.UpdateFetchMaxBytes(int32(limit), firstFetchBytes)
 }

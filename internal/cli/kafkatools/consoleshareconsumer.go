@@ -116,11 +116,7 @@ func (l *commandLine) shareConsumerOpts(props properties.Properties) []kgo.Opt {
 	if n := l.intFlag("max-messages"); n > 0 {
 		maxRecords = min(maxRecords, n)
 	}
-	limits := kclient.LimitDecompression()
-	if l.hasFlag("release") {
-		limits = kclient.CapDecompression()
-	}
-	return append(limits,
+	return append(kclient.LimitShareDecompression(l.hasFlag("release"), l.intFlag("max-messages") > 0),
 		kgo.ShareGroup(props["group.id"]), kgo.ConsumeTopics(l.stringFlag("topic")),
 		// A record that is acquired but not printed loses one of its delivery attempts.
 		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(),
