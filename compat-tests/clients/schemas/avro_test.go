@@ -176,8 +176,9 @@ func checkSample(t *testing.T, s *schemaformat.Schema, sample javaVerdict) {
 	}
 	for _, input := range inputs {
 		payload, err := s.Encode([]byte(input), "")
-		// Java writes a decimal as its bytes. If all are printable, they look like a mistyped amount.
-		if err != nil && input != string(want) && strings.Contains(err.Error(), "is not a decimal") {
+		// Java writes a decimal as its bytes, and so does Decode if it exceeds its precision. If all bytes are
+		// printable, they look like a mistyped amount.
+		if err != nil && strings.Contains(err.Error(), "is not a decimal") {
 			continue
 		}
 		require.NoError(t, err, "%s\n%s", s.Text(), input)
