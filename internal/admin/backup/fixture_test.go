@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/devtools/objstoretest"
 	"minikafka/internal/admin"
@@ -291,9 +292,7 @@ func (f *fixture) readLog(topic string, partition int32) (bounds PartitionDetail
 	require.NoError(f, err)
 	bounds.Start = cluster.LogStartOffsets(f.Context(), t)[partition]
 	for bounds.End = bounds.Start; ; {
-		resp, err := cluster.Fetch(f.Context(), t, partition, bounds.End, false)
-		require.NoError(f, err)
-		fetched, err := splitBatches(resp.RecordBatches)
+		fetched, err := splitBatches(f.fetch(t, partition, bounds.End))
 		require.NoError(f, err)
 		if len(fetched) == 0 {
 			return bounds, batches
@@ -301,6 +300,22 @@ func (f *fixture) readLog(topic string, partition int32) (bounds PartitionDetail
 		batches = append(batches, fetched...)
 		bounds.End = fetched[len(fetched)-1].NextOffset()
 	}
+}
+
+// fetch returns the record batches of one response of a partition's leader.
+func (f *fixture) fetch(t kadm.TopicDetail, partition int32, offset int64) []byte {
+	f.Helper()
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{
+		{Topic: t.Topic, TopicID: t.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}},
+	}
+	resp, err := f.client.Broker(int(t.Partitions[partition].Leader)).RetriableRequest(f.Context(), req)
+	require.NoError(f, err)
+	fetched := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	require.Zero(f, fetched.ErrorCode)
+	return fetched.RecordBatches
 }
 
 // requireMatchesLog requires that a backup has exactly the current batches of a topic.
