@@ -54,6 +54,11 @@ func isSet(r *http.Request, parameter string) bool { return r.URL.Query().Get(pa
 
 // run calls the handler if the request still applies to the topic that the caller has seen.
 func (m mutation) run(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	for name := range r.URL.Query() {
+		if strings.HasPrefix(strings.ToLower(name), "dry") { // Ignoring it would make the change.
+			return nil, httpErrorf(http.StatusBadRequest, "unknown parameter %.20s; use check=true", name)
+		}
+	}
 	if err := c.checkTopicID(ctx, r.PathValue("topic"), r.URL.Query().Get("topicId")); err != nil {
 		return nil, err
 	}

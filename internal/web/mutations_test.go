@@ -144,7 +144,7 @@ func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 1)
 	const messages = "/api/v1/topics/t/messages"
-	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"value":"v"}`))
 	require.Equal(t, `404 {"error":"topic t has no partition 2"}`,
 		s.request(http.MethodPost, messages, `{"partition":2}`))
 	require.Equal(t, `200 {"partitions":3}`,
@@ -157,7 +157,21 @@ func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
 	s.createTopic("t", 1)
 	// The console caches metadata for a few milliseconds.
 	s.requireResponse("has no partition 2", http.MethodPost, messages, `{"partition":2}`)
-	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"value":"v"}`))
+}
+
+func TestMistakenDeletionsAreRejected(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t", Key: []byte{0, 0, 0, 7}, Value: []byte("v")})
+	post := func(path, body string) string { return s.request(http.MethodPost, "/api/v1/topics/t/"+path, body) }
+	require.Regexp(t, `^400 .*use check=true`, post("delete-records?dryRun=true", `{"before":"newest"}`))
+	require.Regexp(t, `^400 .*missing field`, post("messages", `{"key":{"base64":"AAAABw=="}}`))
+	require.Regexp(t, `^409 .*would delete none`, post("messages", `{"key":"7","value":null}`))
+	require.Equal(t, `200 {"partition":0,"offset":1}`, post("messages", `{"key":{"base64":"AAAABw=="},"value":null}`))
+	require.Regexp(t, `^200 `, post("messages", `{"key":"7","value":"v"}`))
+	require.Regexp(t, `^200 `, post("messages", `{"key":"7","value":null}`))
 }
 
 func TestDeleteRecordsKeepsRecordsProducedAfterDryRun(t *testing.T) {

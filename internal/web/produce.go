@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -255,6 +257,9 @@ func (c *clusterClient) prepareRecord(
 		return nil, err
 	}
 	record.Topic = t.Topic
+	if err := c.checkTombstone(ctx, m, record); err != nil {
+		return nil, err
+	}
 	// Clients hash keys differently, so only the source tells which partition holds the records of its key.
 	keepsPartition := record.Partition != noPartition && m.Source.Topic == t.Topic
 	switch {
@@ -279,6 +284,28 @@ func (c *clusterClient) prepareRecord(
 	}
 	return record, nil
 }
+
+// checkTombstone rejects a tombstone that m has not asked for, or whose key cannot match those of its topic.
+func (c *clusterClient) checkTombstone(ctx context.Context, m *produceRequest, record *kgo.Record) error {
+	isTombstone := record.Key != nil && record.Value == nil
+	if !isTombstone || m.Source != nil {
+		return nil
+	}
+	if !m.Value.IsSet {
+		return httpErrorf(http.StatusBadRequest, `missing field "value"; to delete the key, write "value":null`)
+	}
+	if !isText(record.Key) {
+		return nil
+	}
+	if keys := c.sampleRecords(ctx, record.Topic).Keys; len(keys) > 0 && !slices.ContainsFunc(keys, isText) {
+		return httpErrorf(http.StatusConflict, "the topic's newest keys are binary, so a tombstone with a text key "+
+			"would delete none of them; encode the key like them, or copy it from a record")
+	}
+	return nil
+}
+
+// isText reports whether key is UTF-8 without control characters, unlike an integer or a key with a schema ID.
+func isText(key []byte) bool { return utf8.Valid(key) && !bytes.ContainsFunc(key, unicode.IsControl) }
 
 // checkRecord returns a warning if a record does not fit the others of its topic, and otherwise "".
 func (c *clusterClient) checkRecord(
