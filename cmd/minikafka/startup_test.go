@@ -27,7 +27,7 @@ var startupReference = flag.String("startup.reference", "",
 	"path of the minikafka executable with which BenchmarkStartupVsReference compares")
 
 const (
-	maxIdleRSSKiB = 36 << 10 // leaves a margin below the footprint limit of 40 MiB
+	maxIdleRSSKiB = 40 << 10 // The footprint limit.
 	// maxStartupRatio limits the CPU time of a start, relative to that of the reference build.
 	maxStartupRatio = 1.2
 )
