@@ -179,7 +179,7 @@ var exampleValues = strings.NewReplacer(
 	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100",
 	"/mnt/backups", "backups", "'s3://backups/prod?endpoint=http://s3.internal:8333'", "backups",
 	" 41 42 --url", " 1 2 --url", " 42 --url", " 3 --url", "--until 2h", "--until 1ms",
-	"--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
+	"--to 42", "--to 1", "--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
 )
 
 const exampleState = "version: 1\nscope:\n  prefixes: [shop.]\ntopics:\n  shop.orders:\n    partitions: 2\n...\n"
@@ -192,7 +192,8 @@ var exampleFiles = map[string]string{
 	"order.avsc":     `{"type":"record","name":"O","fields":[{"name":"id","type":"int"},{"name":"item","type":"string"}]}`,
 	"order.proto":    `syntax = "proto3"; import "customer.proto"; message Order { Customer customer = 1; }`,
 	"customer.proto": `syntax = "proto3"; message Customer {}`, "old.properties": "basic.auth.credentials.source=URL\n",
-	"job": "#!/bin/sh\n", "scheduler": "#!/bin/sh\n", "bin/ssh": "#!/bin/sh\n", "bin/make": "#!/bin/sh\n",
+	"orders.csv": "id,item\n1,tea\n",
+	"job":        "#!/bin/sh\n", "scheduler": "#!/bin/sh\n", "bin/ssh": "#!/bin/sh\n", "bin/make": "#!/bin/sh\n",
 }
 
 func beginTransaction(t *testing.T, addr string) {

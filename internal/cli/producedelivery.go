@@ -54,7 +54,7 @@ type delivery struct {
 
 // addRateFlag adds --rate, for deliveryConfig.
 func addRateFlag(f *pflag.FlagSet, rate *float64) {
-	f.Func("rate", "write at most this `number` of records per second, such as 50 or 0.5", func(text string) (err error) {
+	f.Func("rate", "write at most this number of records per second, such as 50 or 0.5", func(text string) (err error) {
 		*rate, err = strconv.ParseFloat(text, 64)
 		if isPositive := *rate > 0; err != nil || !isPositive {
 			return errors.New("must be a number above 0")
