@@ -44,7 +44,8 @@ type Options struct {
 	// existing ID is used or a new one is generated.
 	ClusterID string
 	// FormerClusterID, if not empty, is the cluster that a controller belonged to before it lost all its directories.
-	// Start then creates no new cluster. It returns ErrFormerClusterNotFound unless another controller has the metadata.
+	// Start then creates no new cluster. It returns ErrFormerClusterNotFound unless another controller
+	// has the metadata.
 	FormerClusterID string
 	// Standalone makes a new node bootstrap a cluster as its only controller, even if
 	// controller.quorum.bootstrap.servers lists others.
@@ -178,29 +179,38 @@ type TestKitInfo = testapi.Info
 // Fault is a fault injection rule; see docs/reference/test-kit.md.
 type Fault = testapi.Fault
 
-func (o Options) validate() (Options, error) {
-	if o.Config == nil {
-		return o, errors.New("broker: Options.Config is required")
-	}
-	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported(), security.CheckClientTrust(o.Config)); err != nil {
-		return o, fmt.Errorf("broker: %w", err)
-	}
-	if o.SchemaRegistryDefault != "" && o.SchemaRegistry == nil {
-		return o, components.MissingError{Name: "Options.SchemaRegistryDefault", Fix: components.AddSchemaRegistry}
-	}
+// parseUsers derives the credentials of Users and Logins.
+func (o *Options) parseUsers() error {
 	for _, name := range slices.Sorted(maps.Keys(o.Logins)) {
 		users, err := security.PairedScramUsers(name, o.Logins[name])
 		if err != nil {
-			return o, fmt.Errorf("broker: %w", err)
+			return err
 		}
 		o.logins = append(o.logins, users...)
 	}
 	for _, user := range slices.Concat(o.Users, o.logins) {
 		credential, err := security.ParseScramUser(user)
 		if err != nil {
-			return o, fmt.Errorf("broker: %w", err)
+			return err
 		}
 		o.credentials = append(o.credentials, credential)
+	}
+	return nil
+}
+
+func (o Options) validate() (Options, error) {
+	if o.Config == nil {
+		return o, errors.New("broker: Options.Config is required")
+	}
+	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported(),
+		security.CheckClientTrust(o.Config)); err != nil {
+		return o, fmt.Errorf("broker: %w", err)
+	}
+	if o.SchemaRegistryDefault != "" && o.SchemaRegistry == nil {
+		return o, components.MissingError{Name: "Options.SchemaRegistryDefault", Fix: components.AddSchemaRegistry}
+	}
+	if err := o.parseUsers(); err != nil {
+		return o, fmt.Errorf("broker: %w", err)
 	}
 	// Combining these options with static voters would make each voter bootstrap a separate
 	// cluster.

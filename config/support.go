@@ -156,7 +156,8 @@ func (v *Values) classify(scope Scope, name, value string) Finding {
 	case f.Support == Unknown && value != "" && v.misspellsSecurityConfig(name):
 		return Finding{name, Rejected, "unknown name that resembles the security setting " + Suggest(name)}
 	case f.Support == Unknown && value != "" && v.misspellsDataConfig(name):
-		return Finding{name, Rejected, "unknown name that resembles " + Suggest(name) + ", whose default can lose records"}
+		return Finding{name, Rejected,
+			"unknown name that resembles " + Suggest(name) + ", whose default can lose records"}
 	case f.Support == Applied:
 		if reason := v.nodeProblem(name, value); reason != "" {
 			return Finding{name, Ignored, reason}

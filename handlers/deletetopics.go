@@ -47,7 +47,6 @@ func (h *Handlers) handleDeleteTopics(
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis
 	resp.Topics = append(rejected, controllerResp.Topics...)
-	//nolint:gosec // the shuffle does not need cryptographic randomness
 	rand.Shuffle(len(resp.Topics), func(i, j int) {
 		resp.Topics[i], resp.Topics[j] = resp.Topics[j], resp.Topics[i]
 	})

@@ -58,6 +58,7 @@ const (
 // endpoints are omitted before version 16 and records are never null.
 func (r *FetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePart, size int) {
 	e := fetchEncoder{version: r.Version, parts: parts, sources: r.Sources}
+	//nolint:gosec // n is positive.
 	if n := len(parts); n > 0 && parts[n-1].Source == nil {
 		e.dst = parts[n-1].Bytes
 		e.parts = parts[:n-1]

@@ -15,6 +15,7 @@ type ShareFetchResponse struct {
 // AppendParts implements RecordsResponse for versions 1 and 2. As in Kafka, records are never null.
 func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePart, size int) {
 	e := fetchEncoder{version: fetchFlexibleVersion, parts: parts}
+	//nolint:gosec // n is positive.
 	if n := len(parts); n > 0 && parts[n-1].Source == nil {
 		e.dst = parts[n-1].Bytes
 		e.parts = parts[:n-1]

@@ -62,7 +62,8 @@ func TestMetricsPortOfServerServesNoDataToRemoteClients(t *testing.T) {
 	send := startConsoleBehindProxy(t)
 	requests := append(web.ReadRoutes(), createTopic, "POST /api/v1/topics/t/export/protobuf")
 	for _, request := range requests {
-		require.Regexp(t, "^403 .*minikafka.http.remote.console.enable=true", send(remoteClient, request, "{}"), request)
+		require.Regexp(t, "^403 .*minikafka.http.remote.console.enable=true", send(remoteClient, request, "{}"),
+			request)
 	}
 	require.Regexp(t, "^200 ", send(remoteClient, "GET /livez", ""))
 }

@@ -78,7 +78,8 @@ func overrides(deny, allow ACL) bool {
 		"read": "describe", "write": "describe", "delete": "describe", "alter": "describe",
 		"alter-configs": "describe-configs",
 	}[allow.Operation]
-	sharesOperation := allow.Operation == "all" || slices.Contains([]string{"all", allow.Operation, implied}, deny.Operation)
+	sharesOperation := allow.Operation == "all" ||
+		slices.Contains([]string{"all", allow.Operation, implied}, deny.Operation)
 	sharesResource := coversPattern(deny, allow) || coversPattern(allow, deny)
 	return sharesPrincipal && sharesOperation && sharesResource
 }

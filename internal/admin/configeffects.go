@@ -218,7 +218,8 @@ func newBrokerLayers(entries []kmsg.DescribeConfigsResponseResourceConfig) broke
 			layer := l.static
 			if synonym.Source == kmsg.ConfigSourceDynamicBrokerConfig {
 				layer = l.own
-			} else if synonym.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
+			}
+			if synonym.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
 				layer = l.cluster
 			}
 			layer[synonym.Name] = normalizeValue(*cmp.Or(synonym.Value, new(unknownValue)))

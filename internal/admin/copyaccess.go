@@ -86,7 +86,8 @@ func CopyAccessEffects(source, destination Access, copies []TopicCopy) (effects 
 	}
 	for _, how := range slices.Sorted(maps.Keys(exposed)) {
 		names := slices.Compact(slices.Sorted(slices.Values(exposed[how])))
-		effects = append(effects, Effectf(WiderAccess, "%s: the copy %s", "topic "+ListNames(names, maxExposedNames), how)...)
+		effects = append(effects,
+			Effectf(WiderAccess, "%s: the copy %s", "topic "+ListNames(names, maxExposedNames), how)...)
 	}
 	return effects
 }
@@ -104,7 +105,8 @@ func findExposures(source, destination Access, c TopicCopy) (found []string) {
 	kept := destination.readRules("deny", c.Copy)
 	for _, deny := range denies {
 		if !deny.isCoveredBy(kept) && slices.ContainsFunc(allows, deny.sharesPrincipal) {
-			found = append(found, "can be read by "+humanize.Name(deny.Principal)+", because it lacks the source's Deny ACL")
+			found = append(found,
+				"can be read by "+humanize.Name(deny.Principal)+", because it lacks the source's Deny ACL")
 		}
 	}
 	if source.isOpen(c.Source) {
@@ -113,8 +115,9 @@ func findExposures(source, destination Access, c TopicCopy) (found []string) {
 	granted := slices.Concat(source.readRules("allow", c.Source), destination.readRules("allow", c.Source))
 	for _, allow := range allows {
 		if allow.PatternType == "prefixed" && !allow.isCoveredBy(granted) && !allow.isCoveredBy(kept) {
-			found = append(found, "can be read by "+humanize.Name(allow.Principal)+", unlike its source, because of the "+
-				"ACL for the prefix "+humanize.Name(allow.ResourceName))
+			found = append(found,
+				"can be read by "+humanize.Name(allow.Principal)+", unlike its source, because of the "+
+					"ACL for the prefix "+humanize.Name(allow.ResourceName))
 		}
 	}
 	return found

@@ -61,8 +61,9 @@ func RecordDeletionEffects(plan []OffsetChange) (effects Effects) {
 	}
 	for _, topic := range slices.Sorted(maps.Keys(counts)) {
 		if counts[topic] > 0 {
-			effects = append(effects, Effectf(Deletion, "this deletes up to %s of topic %s, which only a backup can restore",
-				humanize.Count(counts[topic], "record"), humanize.Name(topic))...)
+			effects = append(effects,
+				Effectf(Deletion, "this deletes up to %s of topic %s, which only a backup can restore",
+					humanize.Count(counts[topic], "record"), humanize.Name(topic))...)
 		}
 	}
 	return effects

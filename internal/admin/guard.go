@@ -28,9 +28,9 @@ func (k EffectKind) Flag() string {
 		return "allow-data-loss"
 	case WiderAccess:
 		return "allow-wider-access"
-	default:
-		return "yes"
+	case Deletion:
 	}
+	return "yes"
 }
 
 // Effect is one thing that a change destroys or opens up.
@@ -58,9 +58,10 @@ func (c Consent) Accepts(kind EffectKind) bool {
 		return c.DataLoss
 	case WiderAccess:
 		return c.WiderAccess
-	default:
-		return kind == Deletion
+	case Deletion:
+		return true
 	}
+	return false
 }
 
 // Check returns a *RefusedError if consent does not accept all effects.

@@ -114,11 +114,9 @@ func newListOffsetsRequest(partitions []partitionKey, timestamp int64, readCommi
 }
 
 // listTopicOffsets calls listOffsets for one topic and returns the offsets by partition.
-func (c *Cluster) listTopicOffsets(
-	ctx context.Context, topic kadm.TopicDetail, timestamp int64, readCommitted bool,
-) map[int32]int64 {
+func (c *Cluster) listTopicOffsets(ctx context.Context, topic kadm.TopicDetail, timestamp int64) map[int32]int64 {
 	offsets := map[int32]int64{}
-	for key, offset := range c.listOffsets(ctx, kadm.TopicDetails{topic.Topic: topic}, timestamp, readCommitted) {
+	for key, offset := range c.listOffsets(ctx, kadm.TopicDetails{topic.Topic: topic}, timestamp, false) {
 		offsets[key.partition] = offset
 	}
 	return offsets
@@ -126,7 +124,7 @@ func (c *Cluster) listTopicOffsets(
 
 // LogStartOffsets returns the log start offset of each partition whose leader is available.
 func (c *Cluster) LogStartOffsets(ctx context.Context, topic kadm.TopicDetail) map[int32]int64 {
-	return c.listTopicOffsets(ctx, topic, earliestTimestamp, false)
+	return c.listTopicOffsets(ctx, topic, earliestTimestamp)
 }
 
 // OffsetRange is the half-open range of offsets that consumers can read from a partition.
@@ -218,8 +216,8 @@ func (c *Cluster) seekToTimestamp(
 	}
 	// The high watermarks are read first. A later one could include records that the lookup has not
 	// seen, which the caller would then skip or delete although they are newer than the timestamp.
-	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp, false)
-	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0), false)
+	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp)
+	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0))
 	for p := range offsets {
 		offset, ok := listed[p]
 		if offset < 0 { // All records are older than the timestamp.
@@ -241,7 +239,7 @@ func (c *Cluster) ClampOffsets(
 	ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64,
 ) (map[int32]OffsetRange, error) {
 	starts := c.LogStartOffsets(ctx, topic)
-	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp, false)
+	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp)
 	ranges := map[int32]OffsetRange{}
 	for p := range offsets {
 		start, hasStart := starts[p]

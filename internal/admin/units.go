@@ -14,7 +14,8 @@ import (
 // ExpandUnit converts a value with a unit to milliseconds for *.ms configs, and to bytes for *.bytes configs
 // and *_byte_rate quotas. Other values are returned unchanged. The error wraps ErrInvalidArgument.
 func ExpandUnit(name, value string) (string, error) {
-	n, err := int64(0), error(nil)
+	var n int64
+	var err error
 	_, notNumber := strconv.ParseFloat(strings.TrimSpace(value), 64)
 	switch {
 	case notNumber == nil || value == "" || config.HasPlaceholder(value): // The broker validates these.

@@ -313,9 +313,11 @@ func (c *consumeCmd) explainGroupResult(readErr, commitErr error) error {
 		return c.withOutcome(commitErr,
 			"The commit of group "+group+" failed, so the next run may print the same records again")
 	case errors.As(readErr, new(outputError)):
-		return c.withOutcome(readErr, "Group "+group+" has not committed the last records, so the next run repeats them")
+		return c.withOutcome(readErr,
+			"Group "+group+" has not committed the last records, so the next run repeats them")
 	case errors.Is(readErr, errSignaled):
-		return c.withOutcome(readErr, "Group "+group+" has committed the printed records; run the command again for the rest")
+		return c.withOutcome(readErr,
+			"Group "+group+" has committed the printed records; run the command again for the rest")
 	}
 	return readErr
 }

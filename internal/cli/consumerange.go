@@ -40,7 +40,8 @@ func (c *consumeCmd) initRanges() ([]recordreader.Range, error) {
 	// the records that this omits, so for a group a time only stands for the first record that reaches it.
 	until := c.until
 	if c.group == "" {
-		c.times = recordfilter.TimeRange{Since: recordfilter.ParseBound(c.from), Until: recordfilter.ParseBound(c.until)}
+		c.times = recordfilter.TimeRange{Since: recordfilter.ParseBound(c.from),
+			Until: recordfilter.ParseBound(c.until)}
 	}
 	if c.times.Until != nil {
 		until = "newest"
@@ -96,7 +97,8 @@ func (c *consumeCmd) listPartitions() (ranges []recordreader.Range, err error) {
 			} else if !hasStart || !hasEnd {
 				return nil, errNoLeader(t.Topic, p)
 			}
-			ranges = append(ranges, recordreader.Range{Topic: t.Topic, Partition: p, Start: start, End: max(start, end)})
+			ranges = append(ranges,
+				recordreader.Range{Topic: t.Topic, Partition: p, Start: start, End: max(start, end)})
 		}
 	}
 	return ranges, nil

@@ -48,7 +48,8 @@ func TestSideEffectsAreRefusedOrAskedAbout(t *testing.T) {
 	before := s.run("", "export")
 	const loses, opens = "--allow-data-loss", "--allow-wider-access"
 	for _, c := range []struct{ line, effect, flag string }{
-		{"topic alter orders -c retention.ms=30 -p 2", "retention.ms from 7d to 30ms deletes up to 3 records of topic orders", loses},
+		{"topic alter orders -c retention.ms=30 -p 2",
+			"retention.ms from 7d to 30ms deletes up to 3 records of topic orders", loses},
 		{"topic alter orders -c retention.ms=1m", "deletes up to 3 records", loses},
 		{"topic alter orders -c retention.bytes=10", "from unlimited to 10 B deletes up to 3 records", loses},
 		{"topic alter orders -c cleanup.policy=compact", "from delete to compact deletes up to 3 records", loses},
@@ -161,7 +162,8 @@ func TestDeletionsAskOnlyOnTerminal(t *testing.T) {
 		"group delete-offsets billing --topic orders": "group billing loses its position in 1 partition",
 		"acl delete bob --topic orders":               "deletes the ACL User:bob allow read on topic orders",
 	} {
-		require.Regexp(t, `^On cluster `+regexp.QuoteMeta(s.broker)+":\n.*"+want+`.*\nContinue\? .*canceled.*\nstatus 1\n$`,
+		require.Regexp(t,
+			`^On cluster `+regexp.QuoteMeta(s.broker)+":\n.*"+want+`.*\nContinue\? .*canceled.*\nstatus 1\n$`,
 			s.runOnTerminal("n\n", splitWords(line)...), line)
 	}
 	require.Equal(t, before, state())
@@ -210,7 +212,8 @@ func TestAnswerCoversOnlyRecordsThatWereShown(t *testing.T) {
 	produce := func(value string) *lateAnswer {
 		return &lateAnswer{meanwhile: func() { s.run("", "produce", "orders", value) }}
 	}
-	require.Regexp(t, `orders +0 +1 +2\n`, s.runWithAnswers(produce("c"), splitWords("group reset billing --to latest")...))
+	require.Regexp(t, `orders +0 +1 +2\n`,
+		s.runWithAnswers(produce("c"), splitWords("group reset billing --to latest")...))
 	require.Contains(t, s.runWithAnswers(produce("d"), "topic", "purge", "orders"), "Purged")
 	require.Regexp(t, `^[^\n]*"d"[^\n]*\n$`, s.runLine("consume orders"))
 }
@@ -237,7 +240,8 @@ func TestRoutineDayMeetsNoRefusalAndNoQuestion(t *testing.T) {
 		"acl allow carol read --topic orders", "topic delete nothing --if-exists",
 		"apply -f " + pruning + " --prune",
 	} {
-		require.NotRegexp(t, `Continue\?|requires|warning|\nstatus `, s.runOnTerminal("", strings.Fields(line)...), line)
+		require.NotRegexp(t, `Continue\?|requires|warning|\nstatus `, s.runOnTerminal("", strings.Fields(line)...),
+			line)
 	}
 	again := s.writeFile(s.runLine("export"))
 	require.Equal(t, "No changes.\n", s.runOnTerminal("", "apply", "-f", again))

@@ -319,23 +319,26 @@ func groupDeleteCommand() *cobra.Command {
 		Short:   "Delete inactive groups and their committed offsets",
 		Example: "minikafka group delete billing --dry-run\nminikafka group delete billing",
 	}
-	return withCompletion(adminCommand(withGuard(withDryRun(cmd), admin.Deletion), func(s *session, args []string) error {
-		if err := s.confirmDeletion(func() admin.Effects { return s.GroupDeletionEffects(s.ctx, args...) }); err != nil {
-			return err
-		}
-		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
-			err := s.DeleteInactiveGroup(s.ctx, name)
-			if err == nil && s.DryRun {
-				g, err := s.Group(s.ctx, name)
-				if err != nil {
-					return err
-				}
-				s.printDryRun("Would delete group %s and its %s.",
-					humanize.Name(name), humanize.Count(len(g.Offsets), "offset"))
+	return withCompletion(adminCommand(withGuard(withDryRun(cmd), admin.Deletion),
+		func(s *session, args []string) error {
+			if err := s.confirmDeletion(func() admin.Effects {
+				return s.GroupDeletionEffects(s.ctx, args...)
+			}); err != nil {
+				return err
 			}
-			return s.suggestIfNotFound(err, "group", name, s.groupNames)
-		})
-	}), (*session).groupNames)
+			return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
+				err := s.DeleteInactiveGroup(s.ctx, name)
+				if err == nil && s.DryRun {
+					g, err := s.Group(s.ctx, name)
+					if err != nil {
+						return err
+					}
+					s.printDryRun("Would delete group %s and its %s.",
+						humanize.Name(name), humanize.Count(len(g.Offsets), "offset"))
+				}
+				return s.suggestIfNotFound(err, "group", name, s.groupNames)
+			})
+		}), (*session).groupNames)
 }
 
 func groupRemoveMemberCommand() *cobra.Command {

@@ -70,8 +70,12 @@ func TestGuardDecides(t *testing.T) {
 		"side effect in a script": {kind: admin.DataLoss, error: refused},
 		"side effect with --yes":  {guard: guard{yes: true}, kind: admin.DataLoss, error: refused},
 		"side effect confirmed":   {kind: admin.WiderAccess, answer: "y\n", stderr: asks},
-		"side effect flagged":     {guard: guard{consent: admin.Consent{DataLoss: true}}, kind: admin.DataLoss, answer: "n\n"},
-		"other flag":              {guard: guard{consent: admin.Consent{WiderAccess: true}}, kind: admin.DataLoss, error: refused},
+		"side effect flagged": {
+			guard: guard{consent: admin.Consent{DataLoss: true}}, kind: admin.DataLoss, answer: "n\n",
+		},
+		"other flag": {
+			guard: guard{consent: admin.Consent{WiderAccess: true}}, kind: admin.DataLoss, error: refused,
+		},
 		"side effect in a dry run": {
 			guard: guard{dryRun: true}, kind: admin.DataLoss, stderr: "x; this requires --allow-data-loss\n",
 		},

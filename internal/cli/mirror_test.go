@@ -30,7 +30,8 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 		{[]string{"create", "dr", "--from", source.Addr, "--topics", "("}, `invalid regular expression.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--prefix", "a b"}, `invalid prefix.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--topics", "orders,tax"}, `selects no topic.*\nstatus 4`},
-		{[]string{"create", "dr", "--from", source.Addr, "--topics", "new.*", "--dry-run"}, `no source topic is selected`},
+		{[]string{"create", "dr", "--from", source.Addr, "--topics", "new.*", "--dry-run"},
+			`no source topic is selected`},
 		{[]string{"show", "dr"}, `mirror "dr" does not exist.*\nstatus 4`},
 		{[]string{"create", "dr", "--from", source.Addr}, `orders +orders +1\n(.*\n)+Created mirror dr`},
 		{[]string{"alter", "dr", "--rate", "50MB"}, `^Changed mirror dr`},
@@ -174,7 +175,8 @@ func TestInterruptedMirrorCommandSaysHowToContinue(t *testing.T) {
 	root.SetContext(ctx)
 	root.SetOut(io.Discard)
 	root.SetErr(interruptingWriter(interrupt))
-	require.Regexp(t, "^interrupted(?s:.*)run the same command again", Execute(root, []string{"mirror", "promote", "dr"}))
+	require.Regexp(t, "^interrupted(?s:.*)run the same command again",
+		Execute(root, []string{"mirror", "promote", "dr"}))
 }
 
 // interruptingWriter cancels a command at its first line of progress.

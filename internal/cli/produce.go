@@ -218,7 +218,9 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		config.onlyPartition = &p.partition
 	}
 	if missing {
-		notify := sync.OnceFunc(func() { s.printAsyncNotice("created topic %s with the broker's default settings", topic) })
+		notify := sync.OnceFunc(func() {
+			s.printAsyncNotice("created topic %s with the broker's default settings", topic)
+		})
 		config.onStored = func(int, *kgo.Record) { notify() }
 	}
 	d, err := s.startDelivery(interrupt, config)

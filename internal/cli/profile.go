@@ -183,13 +183,8 @@ func profileCreateCommand() *cobra.Command {
 		if *readOnly {
 			props[properties.ReadOnlyProperty] = "true"
 		}
-		for name, value := range props {
-			if strings.HasSuffix(name, ".location") && value != "" && !strings.Contains(value, "${") {
-				props[name], err = filepath.Abs(value)
-				if err != nil { // The profile is used from other directories.
-					return err
-				}
-			}
+		if err := makeLocationsAbsolute(props); err != nil {
+			return err
 		}
 		if err := props.CheckLogin(); err != nil {
 			return usageError("%w", err)
@@ -201,6 +196,18 @@ func profileCreateCommand() *cobra.Command {
 			s.printf("Saved profile %s. Select it with --profile %[1]s or: minikafka profile use %[1]s\n", args[0])
 		})
 	})
+}
+
+// makeLocationsAbsolute lets a profile be used from other directories.
+func makeLocationsAbsolute(props map[string]string) (err error) {
+	for name, value := range props {
+		if strings.HasSuffix(name, ".location") && value != "" && !strings.Contains(value, "${") {
+			if props[name], err = filepath.Abs(value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func profileListCommand() *cobra.Command {
@@ -288,7 +295,8 @@ func profileDeleteCommand() *cobra.Command {
 		var effects admin.Effects
 		for _, name := range args {
 			if slices.Contains(profileNames(), name) {
-				effects = append(effects, admin.Effectf(admin.Deletion, "this deletes profile %s and its credentials", name)...)
+				effects = append(effects,
+					admin.Effectf(admin.Deletion, "this deletes profile %s and its credentials", name)...)
 			}
 		}
 		if err := s.confirm(effects); err != nil {

@@ -15,7 +15,8 @@ func TestSchemaCommandsRejectMistakenSubjectsAndAcceptNewOnes(t *testing.T) {
 	require.NoError(t, os.WriteFile(old, []byte(`"long"`), 0o600))
 	require.NoError(t, os.WriteFile(next, []byte(`"string"`), 0o600))
 	require.Contains(t, s.runLine("schema register orders-value "+old), "Registered")
-	const isFile, isTypo, isNew = "is a file.*\nstatus 2", "did you mean orders-value.*\nstatus 4", "no version to .*\n$"
+	const isFile, isTypo, isNew = "is a file.*\nstatus 2", "did you mean orders-value.*\nstatus 4",
+		"no version to .*\n$"
 	for line, want := range map[string]string{
 		"check " + old + " " + next:                isFile,
 		"register " + old + " " + next:             isFile,

@@ -241,20 +241,22 @@ func topicAlterCommand() *cobra.Command {
 		if len(effective.Names()) == 0 && partitions == 0 && replicas == 0 {
 			return s.printResult(map[string]string{"name": args[0]}, func() { s.printf(nothingChanged) })
 		}
-		if replicas != 0 && s.DryRun {
-			return s.withTimeout(requestTimeout, func() error {
-				return s.previewReplicationFactor(b, args[0], replicas)
-			})
-		}
-		if replicas != 0 {
-			if err := s.setReplicationFactor(b, args[0], replicas, partitions, rate); err != nil {
-				err = fmt.Errorf("failed to alter topic %s to %s: %w",
-					args[0], humanize.Count(replicas, "replica"), err)
-				return annotateBalanceError(err)
-			}
-		}
-		return s.printChange(map[string]string{"name": args[0]}, "Changed topic "+args[0]+".\n")
+		return s.finishAlteration(b, args[0], replicas, partitions, rate)
 	})), (*session).topicNames)
+}
+
+// finishAlteration sets the replication factor, unless replicas is 0, and prints the result of topic alter.
+func (s *session) finishAlteration(b *balance.Balancer, topic string, replicas, partitions int, rate int64) error {
+	if replicas != 0 && s.DryRun {
+		return s.withTimeout(requestTimeout, func() error { return s.previewReplicationFactor(b, topic, replicas) })
+	}
+	if replicas != 0 {
+		if err := s.setReplicationFactor(b, topic, replicas, partitions, rate); err != nil {
+			err = fmt.Errorf("failed to alter topic %s to %s: %w", topic, humanize.Count(replicas, "replica"), err)
+			return annotateBalanceError(err)
+		}
+	}
+	return s.printChange(map[string]string{"name": topic}, "Changed topic "+topic+".\n")
 }
 
 // alterTopic applies the changes of configs and partitions that are not empty or 0. replicas is the

@@ -113,7 +113,9 @@ func (s *remedyTest) awaitEligibleReplica() {
 	s.StartNode(3)
 	s.awaitWait()
 	s.actions["Start broker 2"] = func() { s.StartNode(2) }
-	s.actions[electByConfig] = func() { s.run("topic alter t -c unclean.leader.election.enable=true --allow-data-loss") }
+	s.actions[electByConfig] = func() {
+		s.run("topic alter t -c unclean.leader.election.enable=true --allow-data-loss")
+	}
 }
 
 func (s *remedyTest) loseEligibleReplica() {
@@ -261,7 +263,8 @@ func diskRemedies() []remedyCase {
 		},
 		{
 			name: "full disk with old records", code: health.DiskFull,
-			produce: (*remedyTest).fillDisk, steps: []string{"minikafka topic alter TOPIC -c retention.ms=MS --allow-data-loss"},
+			produce: (*remedyTest).fillDisk,
+			steps:   []string{"minikafka topic alter TOPIC -c retention.ms=MS --allow-data-loss"},
 		},
 		{
 			name: "full disk with unused topic", code: health.DiskFull,

@@ -57,7 +57,8 @@ func writePacked(w http.ResponseWriter, records []Record) {
 		index.Partitions[i], index.Offsets[i], index.TimestampsMs[i] = r.Partition, r.Offset, r.TimestampMs
 		index.HeaderCounts[i], fields[i], fields[count+i] = len(r.Headers), r.Key, r.Value
 		for _, h := range r.Headers {
-			index.HeaderKeys, fields = append(index.HeaderKeys, h.Key), append(fields, h.Value)
+			index.HeaderKeys = append(index.HeaderKeys, h.Key)
+			fields = append(fields, h.Value) //nolint:makezero // The headers follow the keys and the values.
 		}
 	}
 	index.Sizes = make([]int, len(fields))

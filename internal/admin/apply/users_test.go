@@ -29,7 +29,8 @@ func TestApplyFailsIfJAASPasswordRemains(t *testing.T) {
 func TestChangeOfOneMechanismRevokesAppliedPassword(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startBroker(t).Addr)
-	_, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\nusers: {bob: {password: a}}"))
+	_, err := NewReconciler(client, Options{}).Apply(t.Context(),
+		mustLoad(t, "version: 1\nusers: {bob: {password: a}}"))
 	require.NoError(t, err)
 	c := admin.NewCluster(client)
 	set := func(mechanism kadm.ScramMechanism) []string {

@@ -141,12 +141,8 @@ func (a *Admin) Alter(
 	replaces := func(old, next string) bool { return old != "" && old != next } // A first pattern only selects less.
 	mayAddTopics := replaces(old.Topics, def.Topics) || replaces(old.Exclude, def.Exclude)
 	if secret == nil && skipsSourceCheck {
-		if mayAddTopics && !def.ACLs {
-			unknown := admin.Effectf(admin.WiderAccess, "newly selected topics may be open to more clients than in the "+
-				"source, whose ACLs cannot be read without --source-config")
-			if err := unknown.Check(a.Consent); err != nil {
-				return nil, err
-			}
+		if err := uncheckedAccessEffects(mayAddTopics && !def.ACLs).Check(a.Consent); err != nil {
+			return nil, err
 		}
 		result := &DefineResult{
 			Name:            name,
@@ -176,6 +172,15 @@ func (a *Admin) Alter(
 		return result, err
 	}
 	return result, l.define(ctx, plan, secret)
+}
+
+// uncheckedAccessEffects returns the effects of a change that is made without reading the source.
+func uncheckedAccessEffects(mayAddTopicsWithoutACLs bool) admin.Effects {
+	if !mayAddTopicsWithoutACLs {
+		return nil
+	}
+	return admin.Effectf(admin.WiderAccess, "newly selected topics may be open to more clients than in the "+
+		"source, whose ACLs cannot be read without --source-config")
 }
 
 func (a *Admin) hasSecret(ctx context.Context, name string) (bool, error) {

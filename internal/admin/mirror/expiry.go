@@ -39,9 +39,10 @@ func (a *Admin) expiryEffects(
 			effects = append(effects, admin.Effectf(admin.DataLoss, "retention may delete all records of topic %s (%v)",
 				t.name, err)...)
 		} else if isExpired {
-			effects = append(effects, admin.Effectf(admin.DataLoss, "retention deletes all records of topic %s once it is "+
-				"writable, unless you first run minikafka topic alter %s -c retention.ms=-1",
-				t.name, humanize.Arg(t.name, "TOPIC"))...)
+			effects = append(effects,
+				admin.Effectf(admin.DataLoss, "retention deletes all records of topic %s once it is "+
+					"writable, unless you first run minikafka topic alter %s -c retention.ms=-1",
+					t.name, humanize.Arg(t.name, "TOPIC"))...)
 		}
 	}
 	return effects

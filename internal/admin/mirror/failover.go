@@ -98,14 +98,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	var stopped []*topic
 	var groupWarnings []string
 	if !opts.isRewound {
-		if !a.Consent.DataLoss {
-			effects := a.expiryEffects(ctx, topics, before, state.status.CheckpointTime)
-			if opts.ChecksSource {
-				effects = append(effects, a.uncopiedEffects(ctx, name, def, topics, before)...)
-			}
-			if err := effects.Check(a.Consent); err != nil {
-				return nil, err
-			}
+		if err := a.checkFailoverEffects(ctx, name, def, topics, before, state, opts); err != nil {
+			return nil, err
 		}
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
@@ -161,6 +155,21 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		checkStopped()
 	}
 	return result, err
+}
+
+// checkFailoverEffects returns an error if a failover would lose records without consent.
+func (a *Admin) checkFailoverEffects(
+	ctx context.Context, name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState,
+	opts FailoverOptions,
+) error {
+	if a.Consent.DataLoss {
+		return nil
+	}
+	effects := a.expiryEffects(ctx, topics, reports, state.status.CheckpointTime)
+	if opts.ChecksSource {
+		effects = append(effects, a.uncopiedEffects(ctx, name, def, topics, reports)...)
+	}
+	return effects.Check(a.Consent)
 }
 
 // setRecoveryPoint sets the RPO of a failover of the topics, and the warnings that limit it.

@@ -105,6 +105,8 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 }
 
 // stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.
+//
+//nolint:gochecknoglobals // constant, and compiled on first use
 var stringOrNonFinite = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(quotedName + `|NaN|Infinity`)
 })

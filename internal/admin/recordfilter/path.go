@@ -27,6 +27,8 @@ type step struct {
 
 // pathStep matches one step with its leading dot, and captures its name in one of these forms:
 // .name, ."name", ["name"], ['name'], [0], [*] and [].
+//
+//nolint:gochecknoglobals // constant, and compiled on first use
 var pathStep = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(?:\.([^."\[\]=!<>][^.\[\]=!<>]*)|\.(` + quotedName + `)|` +
 		`\.?\[\s*(` + quotedName + `|'[^']*'|-?\d+|\*|)\s*\])`)

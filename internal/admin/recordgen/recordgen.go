@@ -168,7 +168,8 @@ func (b *builder) appendMap(s *schemaformat.Shape, name fieldName, depth int) {
 		key := b.noun()
 		if s.Keys.Kind == schemaformat.BoolKind {
 			key = strconv.FormatBool(b.IntN(2) == 0)
-		} else if s.Keys.Kind == schemaformat.IntegerKind {
+		}
+		if s.Keys.Kind == schemaformat.IntegerKind {
 			key = strconv.Itoa(b.IntN(1000))
 		}
 		if !slices.Contains(keys, key) {

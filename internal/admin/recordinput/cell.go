@@ -84,7 +84,8 @@ func (c *csvReader) appendTyped(dst []byte, s *schemaformat.Shape, cell string) 
 
 // appendText appends a cell as it is, or a date or time in the standard spelling.
 func appendText(dst []byte, s *schemaformat.Shape, cell string) ([]byte, error) {
-	standard, clocks := "", []string{""}
+	var standard string
+	clocks := []string{""}
 	switch s.Format {
 	case "date":
 		standard = time.DateOnly

@@ -436,7 +436,10 @@ func (p *Plan) reportOmittedOffsets(created []*topicRestore) {
 			t.warnf("ends at --until, without the last %s", humanize.Count(omitted, "offset"))
 		}
 	}
-	hasRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool { return t.Action != Skip && t.hasRecords() })
+	hasRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
+		return t.Action != Skip &&
+			t.hasRecords()
+	})
 	if isTruncated && !hasRecords {
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf("--until %s precedes every record; choose a later time",
 			p.opts.Until.UTC().Format(time.RFC3339)))

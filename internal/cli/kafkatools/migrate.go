@@ -438,11 +438,8 @@ func planMigration(l *commandLine, a *adminClient) error {
 			"retry as a user with Describe permission on all topics, and do not stop any broker until then",
 			humanize.Count(len(stored), "topic"), slices.Min(slices.Collect(maps.Keys(stored))))
 	}
-	if err := a.checkOldBrokersExist(brokerMap, topics); err != nil {
-		return err
-	}
-	// This verifies that all target brokers exist.
-	if _, err := a.currentAssignment(plan); err != nil {
+	_, missingTarget := a.currentAssignment(plan) // This verifies that all target brokers exist.
+	if err := cmp.Or(a.checkOldBrokersExist(brokerMap, topics), missingTarget); err != nil {
 		return err
 	}
 	if err := a.checkOAuthBearer(usedPairs); err != nil {

@@ -122,7 +122,8 @@ func checkDataVolumes(mounts []mount, dirs []string, log *slog.Logger) error {
 		}
 		if !isFormatted(dir) {
 			return fmt.Errorf("log directory %s is on no volume, so its records would be lost with the container, "+
-				"and the volume at %s would stay unused; set KAFKA_LOG_DIRS=%[2]s, or remove that volume", dir, unused[0])
+				"and the volume at %s would stay unused; set KAFKA_LOG_DIRS=%[2]s, or remove that volume", dir,
+				unused[0])
 		}
 		// Stopping the node would not save the records that it already has.
 		log.Warn("log directory is on no volume, and the mounted volume receives no data; "+

@@ -296,6 +296,7 @@ func (c *devCluster) testAPIHandler() http.Handler {
 
 // control starts, stops or kills the node and returns the HTTP status of the result.
 func (n *devNode) control(ctx context.Context, action string, log *slog.Logger) (int, error) {
+	//nolint:gosec // The logger quotes its message.
 	log.Info("received request to "+action+" node", "node", n.id)
 	done := make(chan error, 1)
 	switch action {

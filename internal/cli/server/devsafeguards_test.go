@@ -34,7 +34,8 @@ func TestRestartThatLosesNoRecordsIsAccepted(t *testing.T) {
 	dir := t.TempDir()
 	startDev(t, dir, long).stop()
 	startDev(t, dir, "--topic=orders", "--override=log.retention.bytes=1000000").stop() // There was no topic.
-	startDev(t, dir, "--override=log.cleanup.policy=compact,delete").stop()             // The default size is unlimited.
+	// The default size is unlimited.
+	startDev(t, dir, "--override=log.cleanup.policy=compact,delete").stop()
 	startDev(t, dir, long).stop()
 	startDev(t, dir, long).stop()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, ".configured-safeguards"), []byte("{\x00"), 0o600))
@@ -56,7 +57,8 @@ func TestRestartThatIgnoresStoredACLsIsRefused(t *testing.T) {
 	})
 	require.NoError(t, err)
 	r.stop()
-	require.Regexp(t, "ignore 1 ACL .*\n.*--user.*\n.*--override authorizer.class.name=", devError(t, "--data-dir", dir))
+	require.Regexp(t, "ignore 1 ACL .*\n.*--user.*\n.*--override authorizer.class.name=",
+		devError(t, "--data-dir", dir))
 
 	r = startDev(t, dir, "--user=root:1", "--user=eve:1")
 	require.Equal(t, allMechanisms, r.acceptedMechanisms("eve", "1"))

@@ -130,7 +130,8 @@ func TestDevEnforcesACLsOnceAResourceHasOne(t *testing.T) {
 
 	alice := r.logIn("alice", "1")
 	_, err := alice.CreateACL(ctx, admin.ACL{
-		Principal: "User:bob", PermissionType: "allow", Operation: "read", ResourceType: "topic", ResourceName: "orders",
+		Principal: "User:bob", PermissionType: "allow", Operation: "read", ResourceType: "topic",
+		ResourceName: "orders",
 	})
 	require.NoError(t, err)
 	awaitTopics("eve", "other")

@@ -37,7 +37,8 @@ type formatRecord struct{ path, dir, clusterID string }
 // whose other files do not outlive the volume.
 func (s *serverFlags) formatRecords(v *config.Values) *formatRecords {
 	r := &formatRecords{
-		nodeID: config.Get(v, config.NodeID), isController: config.IsController(v), isOnlyController: isOnlyController(v),
+		nodeID: config.Get(v, config.NodeID), isController: config.IsController(v),
+		isOnlyController: isOnlyController(v),
 	}
 	if s.inContainer || runsInImage() {
 		return r
@@ -167,7 +168,8 @@ func lostVolumeError(lost []formatRecord) error {
 	}
 	return fmt.Errorf("log directory %s is empty or missing, but it had data of cluster %s; nothing was changed. "+
 		"Mount its volume, and start the node again. If the data is lost or was deleted on purpose, "+
-		"continue without it after running: rm %s", strings.Join(slices.Compact(dirs), ", "), lost[0].clusterID, strings.Join(paths, " "))
+		"continue without it after running: rm %s", strings.Join(slices.Compact(dirs), ", "), lost[0].clusterID,
+		strings.Join(paths, " "))
 }
 
 // save records that the formatted directories belong to a cluster.

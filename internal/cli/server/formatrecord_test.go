@@ -91,17 +91,23 @@ func TestFormatRecordsDecideWhetherEmptyDirectoriesAreFormatted(t *testing.T) {
 		wantError                string
 		mustJoin                 bool
 	}{
-		"restart":                         {},
-		"second directory":                {emptied: []string{"b"}, wantError: "b is empty or missing"},
-		"metadata directory":              {emptied: []string{"m"}, wantError: "m is empty or missing"},
-		"same cluster ID":                 {emptied: []string{"a", "b", "m"}, newClusterID: "old", wantError: "cluster old"},
-		"other cluster ID":                {emptied: []string{"a", "b", "m"}, newClusterID: "new"},
-		"container":                       {emptied: []string{"a", "b", "m"}, inContainer: true},
-		"no place for records":            {emptied: []string{"a", "b", "m"}, isReadOnly: true, wantError: "storage format"},
-		"restart without a place":         {isReadOnly: true},
-		"one new disk in a cluster":       {properties: threeVoters, emptied: []string{"b"}},
-		"all new disks in a cluster":      {properties: threeVoters, emptied: []string{"a", "b", "m"}, mustJoin: true},
-		"new disk in a cluster, no place": {properties: threeVoters, emptied: []string{"a", "b", "m"}, isReadOnly: true},
+		"restart":            {},
+		"second directory":   {emptied: []string{"b"}, wantError: "b is empty or missing"},
+		"metadata directory": {emptied: []string{"m"}, wantError: "m is empty or missing"},
+		"same cluster ID": {
+			emptied: []string{"a", "b", "m"}, newClusterID: "old", wantError: "cluster old",
+		},
+		"other cluster ID": {emptied: []string{"a", "b", "m"}, newClusterID: "new"},
+		"container":        {emptied: []string{"a", "b", "m"}, inContainer: true},
+		"no place for records": {
+			emptied: []string{"a", "b", "m"}, isReadOnly: true, wantError: "storage format",
+		},
+		"restart without a place":    {isReadOnly: true},
+		"one new disk in a cluster":  {properties: threeVoters, emptied: []string{"b"}},
+		"all new disks in a cluster": {properties: threeVoters, emptied: []string{"a", "b", "m"}, mustJoin: true},
+		"new disk in a cluster, no place": {
+			properties: threeVoters, emptied: []string{"a", "b", "m"}, isReadOnly: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Chdir(t.TempDir())

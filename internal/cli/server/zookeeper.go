@@ -55,7 +55,8 @@ type zooKeeperGuard struct {
 	// owner is the content of the lock. Its first line describes this broker in the error of another broker.
 	// Its second line is the result of plaintextBrokerAddress.
 	owner string
-	// identity is the content of the claim. It is the same after a restart, and differs between the brokers of a cluster.
+	// identity is the content of the claim. It is the same after a restart, and differs between the
+	// brokers of a cluster.
 	identity string
 }
 

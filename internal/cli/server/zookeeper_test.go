@@ -58,7 +58,8 @@ func TestZooKeeperGuardExcludesOtherBrokerAfterSessionExpires(t *testing.T) {
 	owners, claims := map[string]int64{}, map[string][]byte{}
 	newSession := func(session int64, identity string) *zooKeeperGuard {
 		clear(owners) // All earlier sessions have expired.
-		return &zooKeeperGuard{client: &fakeZooKeeper{session: session, owners: owners, claims: claims}, identity: identity}
+		return &zooKeeperGuard{client: &fakeZooKeeper{session: session, owners: owners, claims: claims},
+			identity: identity}
 	}
 	require.NoError(t, newSession(1, "broker 0 at a:9092").tryLock())
 

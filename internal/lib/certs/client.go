@@ -61,7 +61,7 @@ func (t Trust) Explain(err error) error {
 // certificate's CN, where keytool puts it. If verifyHostname is false or host is empty, any name is accepted.
 func (t Trust) VerifyServers(c *tls.Config, host string, verifyHostname bool) {
 	c.ServerName = host
-	c.InsecureSkipVerify = true // VerifyConnection replaces Go's verification.
+	c.InsecureSkipVerify = true //nolint:gosec // VerifyConnection replaces Go's verification.
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
 		for _, c := range state.PeerCertificates[1:] {

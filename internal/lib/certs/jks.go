@@ -46,7 +46,8 @@ func (r *jksReader) prefixed(size uint64) []byte { return r.next(r.number(size))
 func parseJKS(file []byte, password string) (*Store, error) {
 	const keyEntry, certificateEntry = 1, 2
 	end := max(0, len(file)-sha1.Size)
-	digest := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), file[:end])) //nolint:gosec // Above.
+	//nolint:gosec // Above.
+	digest := sha1.Sum(slices.Concat(utf16BE(password), []byte("Mighty Aphrodite"), file[:end]))
 	if password != "" && !bytes.Equal(digest[:], file[end:]) {
 		return nil, ErrPassword
 	}

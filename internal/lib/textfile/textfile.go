@@ -100,7 +100,7 @@ func ReadBytes(path string, maxBytes int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
+	defer func() { _ = file.Close() }()
 	if info, err := file.Stat(); err == nil && info.Size() > maxBytes {
 		return nil, TooLarge(path, maxBytes)
 	}

@@ -22,7 +22,8 @@ func (i *Image) LeadsWithoutSuccessor(broker int32) bool {
 		for index := range t.Partitions {
 			p := &t.Partitions[index]
 			isSuccessor := func(id int32) bool { return id != broker && i.IsReplicaAvailable(p, id) }
-			if p.Leader == broker && !slices.ContainsFunc(p.ISR, isSuccessor) && !slices.ContainsFunc(p.ELR, isSuccessor) {
+			if p.Leader == broker && !slices.ContainsFunc(p.ISR, isSuccessor) &&
+				!slices.ContainsFunc(p.ELR, isSuccessor) {
 				return true
 			}
 		}

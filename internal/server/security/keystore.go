@@ -111,7 +111,6 @@ func (s storeSource) load(read ReadFile) (store *certs.Store, err error) {
 func loadKeyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
 	source := keyStoreSource(v)
 	if source.inline == nil && config.Get(v, config.SSLCertificateChain) != "" {
-		//nolint:staticcheck // matches Kafka's message
 		return nil, errors.New("SSL certificate chain is specified, but private key is not specified")
 	}
 	store, err := source.load(read)

@@ -220,7 +220,7 @@ func setCipherSuites(c *tls.Config, names []string) error {
 	}
 	c.CipherSuites = tls12Suites
 	if !has13 {
-		c.MaxVersion = tls.VersionTLS12
+		c.MaxVersion = tls.VersionTLS12 //nolint:gosec // The operator has listed no suite of TLS 1.3.
 	}
 	if len(tls12Suites) == 0 {
 		c.MinVersion = tls.VersionTLS13
