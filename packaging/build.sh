@@ -52,6 +52,7 @@ install_tools() {
   need jq jq
   NFPM=${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}
   [ -z "${UPGRADE_TEST:-}" ] || return 0
+  # shellcheck source=/dev/null # The subshell keeps its names apart from those of this script.
   (. compat-tests/install.sh && need_java)
   HELM=${HELM:-$(conda_tool helm kubernetes-helm=4.2.0)}
   SYFT=${SYFT:-$(conda_tool syft syft=1.44.0)}

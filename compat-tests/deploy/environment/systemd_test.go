@@ -126,7 +126,9 @@ func TestSystemdUnitAllowsSystemCalls(t *testing.T) {
 	runIsolated(t, "of a running broker", func(h *host) {
 		trace := filepath.Join(h.t.TempDir(), "trace")
 		others := "trace=!?" + strings.Join(slices.Collect(maps.Keys(callsAllowedByUnit(h.t))), ",?")
-		h.broker.Wrapper = []string{"strace", "-DfAqqq", "--seccomp-bpf", "-e", "signal=none", "-e", others, "-o", trace}
+		h.broker.Wrapper = []string{
+			"strace", "-DfAqqq", "--seccomp-bpf", "-e", "signal=none", "-e", others, "-o", trace,
+		}
 		h.runQuickStart(func() { compactTopic(h) })
 		forbidden, err := os.ReadFile(trace)
 		require.NoError(h.t, err)

@@ -29,7 +29,7 @@ public class NodeHost {
     public static void main(String[] args) throws Exception {
         Exit.Procedure exit = (status, message) -> {
             OWNER.get().exit("status " + status + " in " + Thread.currentThread().getName());
-            throw new ThreadDeath();
+            throw new Error("the node has exited");
         };
         Exit.setExitProcedure(exit);
         Exit.setHaltProcedure(exit);
