@@ -162,17 +162,13 @@ func readRequest(w http.ResponseWriter, r *http.Request, into any) (timeout time
 	if r.ContentLength > maxBodyBytes {
 		return 0, textfile.TooLarge(bodyName, maxBodyBytes)
 	}
-	if seed, ok := into.(*SeedRequest); ok {
-		limited := &io.LimitedReader{R: r.Body, N: maxBodyBytes + 1}
-		timeout, err = seed.read(limited)
-		if limited.N == 0 {
-			return 0, textfile.TooLarge(bodyName, maxBodyBytes)
-		}
-		return timeout, err
-	}
+	// The body is read first, because the time to parse it would count against the read deadline.
 	body, err := textfile.Read(bodyName, http.MaxBytesReader(w, r.Body, maxBodyBytes+1), maxBodyBytes)
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return defaultTimeout, err
+	}
+	if seed, ok := into.(*SeedRequest); ok {
+		return seed.parse(body)
 	}
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil {

@@ -1,18 +1,15 @@
 package testapi
 
 import (
-	"bufio"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"time"
 
 	"minikafka/internal/kclient/recordwriter"
-	"minikafka/internal/lib/textfile"
 	"minikafka/internal/spec/topics"
 )
 
@@ -54,13 +51,13 @@ func (s *seedRecords) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	return err
 }
 
-// read is readRequest for a seed. It decodes the body in one pass, as it arrives.
-func (r *SeedRequest) read(body io.Reader) (timeout time.Duration, err error) {
+// parse decodes the body of a seed in one pass.
+func (r *SeedRequest) parse(body []byte) (timeout time.Duration, err error) {
 	var fields struct {
 		SeedRequest
 		TimeoutMs jsontext.Value `json:"timeoutMs"`
 	}
-	err = json.UnmarshalRead(textfile.NewReader(bodyName, bufio.NewReaderSize(body, readBytes)), &fields,
+	err = json.Unmarshal(body, &fields,
 		recordwriter.DecoderOptions(), json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
 	semantic, _ := errors.AsType[*json.SemanticError](err)
 	switch invalid, isInvalid := errors.AsType[invalidError](err); {
