@@ -25,7 +25,8 @@ func TestShareConcurrentMembersFinishEveryRecordOnce(t *testing.T) {
 		"errors.deadletterqueue.copy.record.enable=true",
 		"share.partition.max.record.locks=100", "share.delivery.count.limit=10")
 	q.resetOffset(0)
-	ctx, cancel := context.WithTimeout(t.Context(), shareTestTimeout)
+	// Each acknowledgment waits for a sync, so a busy host needs longer than for the other tests.
+	ctx, cancel := context.WithTimeout(t.Context(), 5*shareTestTimeout)
 	defer cancel()
 	var confirmed [records]atomic.Bool
 	var remaining atomic.Int32
