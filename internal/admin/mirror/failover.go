@@ -123,11 +123,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	}
 	pausesTask := len(names) == 0 && !opts.DryRun
 	if pausesTask {
-		if err := a.setSyncPaused(ctx, name, true); err != nil {
-			return nil, err
-		}
-		_, local, topics, err = a.load(ctx, name, nil)
-		if err != nil { // The task may have created a topic.
+		if local, topics, err = a.pauseAndReload(ctx, name); err != nil {
 			return nil, err
 		}
 	}
@@ -155,6 +151,15 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		checkStopped()
 	}
 	return result, err
+}
+
+// pauseAndReload pauses a mirror's task, and loads its topics again, because the task may have created one.
+func (a *Admin) pauseAndReload(ctx context.Context, name string) (*snapshot, []*topic, error) {
+	if err := a.setSyncPaused(ctx, name, true); err != nil {
+		return nil, nil, err
+	}
+	_, local, topics, err := a.load(ctx, name, nil)
+	return local, topics, err
 }
 
 // checkFailoverEffects returns an error if a failover would lose records without consent.
