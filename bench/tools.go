@@ -123,9 +123,8 @@ func (b *toolBench) measureTables(scale float64) (_ string, err error) {
 	}
 	first, firstErr := b.measureTable(slices.Concat(untunedRows, toolRows), orders)
 	second, secondErr := b.measureTable(untunedRows, untuned)
-	return fmt.Sprintf("%s\n%s\nMeasured on %s at commit %s, with %d CPUs.\n",
-		first, second, time.Now().Format(time.DateOnly), gitRevision(".."), runtime.NumCPU(),
-	), errors.Join(firstErr, secondErr)
+	tables := fmt.Sprintf("%s\n%s\nThe host has %d CPUs.\n", first, second, runtime.NumCPU())
+	return tables, errors.Join(firstErr, secondErr)
 }
 
 func (b *toolBench) startBroker() error {
