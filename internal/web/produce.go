@@ -294,7 +294,7 @@ func (c *clusterClient) checkTombstone(ctx context.Context, m *produceRequest, r
 	if !m.Value.IsSet {
 		return httpErrorf(http.StatusBadRequest, `missing field "value"; to delete the key, write "value":null`)
 	}
-	if !isText(record.Key) {
+	if len(record.Key) == 0 || !isText(record.Key) {
 		return nil
 	}
 	if keys := c.sampleRecords(ctx, record.Topic).Keys; len(keys) > 0 && !slices.ContainsFunc(keys, isText) {
