@@ -97,7 +97,7 @@ func injectTransientFaults(f testcluster.Fixtures) {
 
 func TestWriterStoresEachRecordOnceDespiteFaults(t *testing.T) {
 	t.Parallel()
-	for run := range (testtier.Size{Quick: 5, Release: 50}).Get(t) {
+	for run := range (testtier.Size{Quick: 5, Endurance: 50}).Get(t) {
 		codec := protocol.Codec(run % 5)
 		padding := []int{10_000, 0, 0}[run%3] // With it, several rounds are in flight.
 		t.Run(fmt.Sprint(run, codec), func(t *testing.T) {

@@ -181,7 +181,7 @@ func (h *hostileModel) step(requests []func(coordinator.Token) coordinator.Resul
 }
 
 func TestGroupInvariantsHoldForHostileClientsAndDamagedLogs(t *testing.T) {
-	for seed := range (testtier.Sized[uint64]{Quick: 60, CI: 200, Release: 3000}).Get(t) {
+	for seed := range (testtier.Sized[uint64]{Quick: 60, CI: 200, Endurance: 3000}).Get(t) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &hostileModel{activityHarness: newActivityHarness(t), rng: rand.New(rand.NewPCG(seed, 0))}
 			h.assignmentInterval = pick(h, 0, time.Second)

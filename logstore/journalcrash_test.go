@@ -245,7 +245,7 @@ func (d *journalDriver) checkDisk(disk *vfstest.Mem, mayBeTorn bool, point strin
 
 func TestCrashAtEveryWriteKeepsExactlyTheAcknowledgedRecords(t *testing.T) {
 	testtier.NoRace(t)
-	size := testtier.Size{Quick: 1, CI: 4, Release: 100}.Get(t)
+	size := testtier.Size{Quick: 1, CI: 4, Endurance: 100}.Get(t)
 	for seed := range uint64(size) {
 		disk := vfstest.NewMem()
 		d := &journalDriver{t: t, random: rand.New(rand.NewPCG(seed, 0))}

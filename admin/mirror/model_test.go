@@ -269,7 +269,7 @@ func checkSequence(t *testing.T, steps []string, isThorough bool) {
 func TestModelGeneratedSequences(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
-	seeds := testtier.Sized[uint64]{CI: 40, Release: 100, Endurance: 1000}.Get(t)
+	seeds := testtier.Sized[uint64]{CI: 40, Endurance: 1000}.Get(t)
 	isThorough := testtier.AtLeast(t, testtier.Release)
 	for seed := *modelFirst; seed < *modelFirst+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSequence(t, generateSequence(seed), isThorough) })

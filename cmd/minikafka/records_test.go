@@ -241,7 +241,7 @@ func TestConsumeSearchAndExportEqualNaiveScan(t *testing.T) {
 			`message Order { string city = 1; repeated int32 amounts = 2; }`},
 		{Type: schema.JSON, Text: `{"type":"object"}`},
 	}
-	for seed := range len(definitions) * (testtier.Size{CI: 1, Release: 10}).Get(t) {
+	for seed := range len(definitions) * (testtier.Size{CI: 1, Endurance: 10}).Get(t) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			r := &randomTopic{
 				T: t, broker: b, random: rand.New(rand.NewPCG(uint64(seed), 0)), name: fmt.Sprint("orders", seed),

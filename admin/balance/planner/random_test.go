@@ -171,7 +171,7 @@ func checkEvacuated(after Snapshot, plan Plan) error {
 
 func TestRandomClustersKeepConstraintsAndConverge(t *testing.T) {
 	t.Parallel()
-	clusters := testtier.Sized[uint64]{Quick: 300, Release: 10_000}.Get(t)
+	clusters := testtier.Sized[uint64]{Quick: 300, Endurance: 10_000}.Get(t)
 	partial, replanned := 0, 0
 	for seed := range clusters {
 		s, policy := randomCluster(seed)

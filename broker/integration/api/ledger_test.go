@@ -70,8 +70,8 @@ type ledgerModel struct {
 // is recreated, and a broker is decommissioned.
 func TestLedgerEqualsWhatClientsReceived(t *testing.T) {
 	t.Parallel()
-	steps := testtier.Size{Quick: 120, Release: 300}.Get(t)
-	for seed := range (testtier.Size{Quick: 2, CI: 4, Release: 100}).Get(t) {
+	steps := testtier.Size{Quick: 120, Endurance: 300}.Get(t)
+	for seed := range (testtier.Size{Quick: 2, CI: 4, Endurance: 100}).Get(t) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			m := newLedgerModel(t, uint64(seed), 1+seed%2*2, seed%3 == 0)
 			isDestructive := seed%4 != 2

@@ -89,7 +89,7 @@ func TestKillWhileTopicIsRecreatedGivesNoLossReport(t *testing.T) {
 				recreateTopicWithFewerRecords(t, b, disk)
 			})
 			// The ci level checks only the kills just after the directory of a new log was created.
-			checksAll := testtier.Size{CI: 0, Release: 1}.Get(t) > 0
+			checksAll := testtier.AtLeast(t, testtier.Release)
 			for _, p := range points {
 				if checksAll || strings.HasSuffix(p.name, "/t-0/partition.metadata") {
 					requireNoLossReportAfterRestart(t, p, properties)

@@ -43,7 +43,7 @@ func TestStalledMetadataDiskKeepsUnreplicatedPartitionsOnline(t *testing.T) {
 			require.NoError(t, err)
 
 			// No event marks the absence of an action. The controller would act after three session timeouts.
-			time.Sleep(time.Duration(testtier.Size{CI: 25, Release: 70}.Get(t)) * time.Second)
+			time.Sleep(time.Duration(testtier.Size{CI: 25, Endurance: 70}.Get(t)) * time.Second)
 			c.awaitPartitions("the faulty node leads", isFullyReplicated)
 			c.awaitWrites()
 			c.stopWriting()

@@ -275,7 +275,7 @@ func leftISRs(n int) func(partitionStates, int32) bool {
 func TestRuntimeFaultMatrix(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	t.Parallel()
-	runRuntimeMatrix(t, runtimeFaults(), testtier.Size{CI: 6, Release: 12}.Get(t))
+	runRuntimeMatrix(t, runtimeFaults(), testtier.Size{CI: 6, Endurance: 12}.Get(t))
 }
 
 func TestRuntimeFaultMatrixWithoutFlushes(t *testing.T) {

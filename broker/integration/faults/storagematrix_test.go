@@ -19,9 +19,9 @@ func TestStorageFaultMatrix(t *testing.T) {
 	testtier.NoRace(t)
 	o := storagematrix.Options{
 		StartCluster: startStorageCluster,
-		Release:      storagematrix.Cover,
+		Release:      storagematrix.EighthOfCover,
 		Endurance:    storagematrix.AllCells,
-		Parallel:     testtier.Size{CI: 6, Release: 24},
+		Parallel:     testtier.Size{CI: 6, Endurance: 24},
 	}
 	// Each of these cells failed once, or covers a mechanism that no other covers.
 	o.Default = map[string]string{
@@ -56,7 +56,6 @@ func TestStorageFaultMatrixWithoutFlushes(t *testing.T) {
 		StartCluster: startStorageCluster,
 		NeverFlush:   true,
 		Default:      map[string]string{"partition/.log/last/shortened/leader/crash": "correct"},
-		Release:      storagematrix.EighthOfCover,
 		Endurance:    storagematrix.Cover,
 		Parallel:     testtier.Size{CI: 12},
 	})

@@ -61,7 +61,7 @@ func TestEventsFailBuggyApplicationsAndPassCorrectOnes(t *testing.T) {
 			}
 			cells := map[string]cell{"failCommit": a.failCommit, "rebalance": a.rebalance, "replay": a.replay}
 			for event, c := range cells {
-				for range (testtier.Size{CI: 1, Release: 5}).Get(t) {
+				for range (testtier.Size{CI: 1, Endurance: 5}).Get(t) {
 					output, refusal := run(event, c.correct)
 					if c.refusal != "" {
 						require.Contains(t, refusal, c.refusal, event)

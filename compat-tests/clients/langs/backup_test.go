@@ -107,7 +107,7 @@ func backUpUnderStreams(t *testing.T) (urls []string) {
 	})
 	var backups sync.WaitGroup
 	defer backups.Wait()
-	backupCount := testtier.Size{Release: 4, Endurance: 20}.Get(t)
+	backupCount := testtier.Size{CI: 4, Endurance: 20}.Get(t)
 	for range backupCount {
 		dirs, err := admin.DescribeBrokerLogDirs(t.Context(), s.Nodes[0].ID, nil)
 		require.NoError(t, err)

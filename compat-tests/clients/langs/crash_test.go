@@ -71,7 +71,7 @@ func runAsDev(b *brokerproc.Broker, dataDir string, overrides ...string) {
 	}
 }
 
-func crashCount(t *testing.T) int { return testtier.Size{CI: 3, Release: 100}.Get(t) }
+func crashCount(t *testing.T) int { return testtier.Size{CI: 3, Endurance: 100}.Get(t) }
 
 // sleepRandomly moves a crash to a random point of the clients' work.
 func sleepRandomly(limit time.Duration) { time.Sleep(rand.N(limit)) }

@@ -73,7 +73,7 @@ func observe(t *testing.T, c correctApplication, d driver) {
 	defer transcript.Close()
 	o := &observation{application: a, correctApplication: c, transcript: transcript, stalled: map[string]bool{}}
 	defer o.checkTerminal()
-	hold := testtier.Duration{CI: 3 * time.Second, Release: noticeTime}.Get(t)
+	hold := testtier.Duration{CI: 3 * time.Second, Endurance: noticeTime}.Get(t)
 
 	endStart := func() {}
 	if c.library == "" {

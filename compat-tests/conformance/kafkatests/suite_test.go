@@ -106,7 +106,7 @@ func runClasses(t *testing.T, template worker, classes []testClass, expected exp
 	close(queue)
 
 	var workers sync.WaitGroup
-	jvms := testtier.Size{Release: 2, Endurance: 4}.Get(t) // The tests mostly wait.
+	jvms := testtier.Size{CI: 2, Endurance: 4}.Get(t) // The tests mostly wait.
 	for range jvms {
 		w := template
 		w.tempDir = t.TempDir()

@@ -70,7 +70,7 @@ type limitedBroker struct {
 
 // startLimitedBroker starts a broker with the topics "good" and "flood", which has 100 partitions.
 func startLimitedBroker(t *testing.T, properties ...string) *limitedBroker {
-	files := scaled(testtier.Size{CI: 12_000, Release: 20_000}.Get(t))
+	files := scaled(testtier.Size{CI: 12_000, Endurance: 20_000}.Get(t))
 	raiseFileLimit(t, uint64(min(files, 20_000))) // 20,000 suffice for 11,250 clients.
 	t.Setenv("GOMEMLIMIT", "")
 	cgroup := newMemoryCgroup(t)
@@ -394,10 +394,10 @@ func TestCapacityForOrdinaryClients(t *testing.T) {
 	for name, run := range map[string]func(*limitedBroker) (count int){
 		"idempotent producers": retryIdempotentBatches,
 		"TLS producers": func(b *limitedBroker) int {
-			return produceOverTLS(b, scaled(testtier.Size{CI: 800, Release: 2000}.Get(t)), 4, 16_000)
+			return produceOverTLS(b, scaled(testtier.Size{CI: 800, Endurance: 2000}.Get(t)), 4, 16_000)
 		},
 		"idle TLS connections": func(b *limitedBroker) int {
-			return produceOverTLS(b, min(scaled(testtier.Size{CI: 3000, Release: 10_000}.Get(t)), 10_000), 1, 1)
+			return produceOverTLS(b, min(scaled(testtier.Size{CI: 3000, Endurance: 10_000}.Get(t)), 10_000), 1, 1)
 		},
 		"long polls": holdLongPolls,
 	} {

@@ -28,7 +28,7 @@ const containerLimit = 256 << 20
 
 // floodDeadline returns the time at which a flood that starts now ends.
 func floodDeadline(t *testing.T) time.Time {
-	return time.Now().Add(testtier.Duration{CI: 2 * time.Second, Release: 10 * time.Second}.Get(t))
+	return time.Now().Add(testtier.Duration{CI: 2 * time.Second, Endurance: 10 * time.Second}.Get(t))
 }
 
 // flooder opens connections that stay open until the end of a subtest.

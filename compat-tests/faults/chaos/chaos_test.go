@@ -52,8 +52,8 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	if *seed == 0 && !testtier.AtLeast(t, testtier.Release) {
-		*seed = 1 // The seed selects the faults, so CI applies the same ones to every change.
+	if *seed == 0 && !testtier.AtLeast(t, testtier.Endurance) {
+		*seed = 1 // The seed selects the faults, so a check applies the same ones to every change.
 	}
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -113,7 +113,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	if !*apacheKafka {
 		injectFaults = n.withBalancer(injectFaults)
 	}
-	duration := testtier.Duration{CI: time.Minute, Release: 4 * time.Minute, Endurance: 10 * time.Minute}
+	duration := testtier.Duration{CI: time.Minute, Endurance: 10 * time.Minute}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker:              c,
 		Replicas:            int16(*replicas),

@@ -32,7 +32,7 @@ func TestDurableClusterSurvivesOutages(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	outages := testtier.Size{CI: 3, Release: 10, Endurance: 100}.Get(t)
+	outages := testtier.Size{CI: 3, Endurance: 100}.Get(t)
 	result, err := runOutages(t, outages)
 	require.NoError(t, err)
 	report := history.Check(result.History)

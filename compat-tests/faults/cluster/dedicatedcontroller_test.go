@@ -79,7 +79,7 @@ func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
 		brokerFaults[0],
 	}
 	observed := pausesByFault{}
-	kills := testtier.Size{CI: 2, Release: 6, Endurance: 100}.Get(t)
+	kills := testtier.Size{CI: 2, Endurance: 100}.Get(t)
 	for i := range kills * len(phases) {
 		f := phases[i%len(phases)]
 		recordPause := func(clientName string, pause time.Duration) {

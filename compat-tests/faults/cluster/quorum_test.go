@@ -265,7 +265,7 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 
 func TestMetadataStaysConsistentWhileActiveControllerIsKilled(t *testing.T) {
 	testtier.Require(t, testtier.Release)
-	checkControllerFaults(t, testtier.Size{Release: 6, Endurance: 100}.Get(t), true)
+	checkControllerFaults(t, testtier.Size{CI: 6, Endurance: 100}.Get(t), true)
 }
 
 // checkControllerFaults applies each kind of fault to random nodes, or kills only the active controller.

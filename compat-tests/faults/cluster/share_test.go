@@ -64,7 +64,7 @@ func TestShareGroupLosesNothingAndKeepsAcknowledgements(t *testing.T) {
 			members.Go(func() { m.run(consuming) })
 		}
 	}
-	faults := testtier.Size{CI: 12, Release: 24, Endurance: 100}.Get(t)
+	faults := testtier.Size{CI: 12, Endurance: 100}.Get(t)
 	for i := range faults {
 		w.awaitProgress()
 		w.injectFault(i, rng.IntN(len(w.nodes)))

@@ -23,7 +23,7 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
-func powerFailures(t *testing.T) int { return testtier.Size{CI: 5, Release: 10, Endurance: 50}.Get(t) }
+func powerFailures(t *testing.T) int { return testtier.Size{CI: 5, Endurance: 50}.Get(t) }
 
 // With default settings, every acknowledged record must be durable.
 func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {

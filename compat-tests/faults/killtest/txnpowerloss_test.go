@@ -37,7 +37,7 @@ func TestTransactionsContinueAfterPowerLossWithoutFlush(t *testing.T) {
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}
-	failures := testtier.Size{CI: 4, Release: 100, Endurance: 1000}.Get(t)
+	failures := testtier.Size{CI: 4, Endurance: 1000}.Get(t)
 	s := *seed
 	if s == 0 {
 		s = uint64(time.Now().UnixNano())

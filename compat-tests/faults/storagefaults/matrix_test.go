@@ -19,9 +19,8 @@ func TestStorageFaultMatrixOfProcesses(t *testing.T) {
 	prereq.Need(t, prereq.Root)
 	o := storagematrix.Options{
 		StartCluster: startCluster,
-		Release:      storagematrix.EighthOfCover, // The matrix in one process runs the whole cover.
-		Endurance:    storagematrix.Cover,
-		Parallel:     testtier.Size{CI: 2, Release: 12},
+		Endurance:    storagematrix.Cover, // The matrix in one process runs all cells.
+		Parallel:     testtier.Size{CI: 2, Endurance: 12},
 	}
 	o.Default = map[string]string{
 		"partition/.log/last/emptied/all/crash":      "all copies lost",

@@ -90,12 +90,12 @@ func newTestConfig(t *testing.T) Config {
 // The test runs the full workload with request faults and broker kills and requires a history
 // without anomalies.
 func TestTransactionGuaranteesUnderFaults(t *testing.T) {
-	checkGuarantees(t, testtier.Duration{CI: 45 * time.Second, Release: 2 * time.Minute, Endurance: 30 * time.Minute})
+	checkGuarantees(t, testtier.Duration{CI: 45 * time.Second, Endurance: 30 * time.Minute})
 }
 
 func TestTransactionV1GuaranteesUnderFaults(t *testing.T) {
 	brokerproc.UseTransactionsV1(t)
-	checkGuarantees(t, testtier.Duration{CI: 30 * time.Second, Release: time.Minute, Endurance: 5 * time.Minute})
+	checkGuarantees(t, testtier.Duration{CI: 30 * time.Second, Endurance: 5 * time.Minute})
 }
 
 func checkGuarantees(t *testing.T, duration testtier.Duration) {

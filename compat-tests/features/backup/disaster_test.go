@@ -128,13 +128,13 @@ func size(dir string, match func(path string) bool) (total int64) {
 }
 
 func TestDisasterRestoresIntoClustersOfAnySize(t *testing.T) {
-	checkDisaster(t, brokerproc.MiniKafka, testtier.Size{CI: 1, Release: 2, Endurance: 6}.Get(t))
+	checkDisaster(t, brokerproc.MiniKafka, testtier.Size{CI: 1, Endurance: 6}.Get(t))
 }
 
 func TestDisasterOfApacheKafkaRestoresIntoClustersOfAnySize(t *testing.T) {
 	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
-	checkDisaster(t, brokerproc.ApacheKafka, testtier.Size{Release: 1, Endurance: 2}.Get(t))
+	checkDisaster(t, brokerproc.ApacheKafka, testtier.Size{CI: 1, Endurance: 2}.Get(t))
 }
 
 // checkDisaster backs up a cluster of the source implementation. kills is the number of backups,

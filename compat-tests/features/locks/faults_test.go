@@ -249,7 +249,7 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 			}
 		}
 	})
-	faultCount := testtier.Size{CI: 15, Release: 40, Endurance: maxFaultCount}
+	faultCount := testtier.Size{CI: 15, Endurance: maxFaultCount}
 	if onKafka {
 		faultCount.Release = 15
 	}

@@ -30,7 +30,7 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 	destination.mirror("create", mirrorName, "--from", source.Addr())
 	destination.awaitRPO(time.Minute)
 	stop := load.start(source)
-	size := testtier.Size{CI: 4, Release: 8, Endurance: 50}
+	size := testtier.Size{CI: 4, Endurance: 50}
 	if kafkaSource {
 		size.Release = 4
 	}

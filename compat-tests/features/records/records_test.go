@@ -69,7 +69,7 @@ func TestQueryResultsEqualThoseOfDuckDB(t *testing.T) {
 	t.Parallel()
 	prereq.Need(t, prereq.DuckDB)
 	c, file := start(t), filepath.Join(t.TempDir(), "orders.jsonl")
-	count := testtier.Size{CI: 20_000, Release: 1_000_000}.Get(t)
+	count := testtier.Size{CI: 20_000, Endurance: 1_000_000}.Get(t)
 	require.NoError(t, os.WriteFile(file, seedOrders(t, c, count), 0o600))
 	const sums = `count(*), sum((value->>'total')::DECIMAL(38,2))`
 	for flags, query := range map[string]string{

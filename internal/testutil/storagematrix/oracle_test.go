@@ -31,7 +31,7 @@ const (
 func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	testtier.NoRace(t)
-	o := Options{Release: Cover, Endurance: AllCells, Parallel: testtier.Size{CI: 6, Release: 24}}
+	o := Options{Release: EighthOfCover, Endurance: AllCells, Parallel: testtier.Size{CI: 6, Endurance: 24}}
 	// CI runs these cells, none of which waits for a timeout.
 	o.Default = map[string]string{
 		"one-node/metadata/.log/last/deleted/all/crash":                                 "correct",

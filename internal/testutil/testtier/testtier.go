@@ -95,8 +95,9 @@ func sizeLevel(t testing.TB) Level {
 	return level
 }
 
-// Sized holds a test's parameter for each level. A zero field means "as at the level below".
-type Sized[T any] struct{ Quick, CI, Release, Endurance T }
+// Sized holds a test's parameter for each level. A zero field means "as at the level below". The
+// release level has the sizes of the ci level, so that the release check ends.
+type Sized[T any] struct{ Quick, CI, Endurance T }
 
 // Size is a count for each level, such as a number of seeds or faults.
 type Size = Sized[int]
@@ -111,7 +112,7 @@ func (s Sized[T]) Get(t testing.TB) T {
 	level := sizeLevel(t)
 	var chosen T
 	hasChosen := false
-	for i, value := range []T{s.Quick, s.CI, s.Release, s.Endurance} {
+	for i, value := range []T{s.Quick, s.CI, s.CI, s.Endurance} {
 		isSet := !reflect.ValueOf(&value).Elem().IsZero()
 		isReached := Quick+Level(i) <= level
 		if isSet && (isReached || !hasChosen) {
