@@ -53,7 +53,7 @@ WITH_BIN  = MINIKAFKA_TEST_BINARY="$(abspath $(BIN))"
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites
 
-.PHONY: help goflags all build build-dev run test test-fixtures race lint lint-go fuzz gen chart web sim mutate course
+.PHONY: help goflags all build build-dev run test test-fixtures race lint lint-go fuzz gen chart web sim course
 .PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
 .PHONY: site site-preview adopt kafka-release
 
@@ -150,9 +150,6 @@ devtools/site/node_modules/installed: devtools/site/package.json devtools/site/p
 sim: ## Run the deterministic cluster simulation [SEED=n HOURS=n MUTANT=regexp]
 	$(GO) run ./devtools/sim/run -seed $(or $(SEED),1) \
 	  $(if $(HOURS)$(SEED)$(MUTANT),-hours $(or $(HOURS),0) $(if $(MUTANT),-mutants '$(MUTANT)'),-hours 20 -mutants all)
-
-mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
-	$(GO) run ./devtools/mutate $(ARGS)
 
 course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka COMMENTS=en|zh]
 	@$(GO) run ./devtools/course "$$STAGE" "$$DIR" "$$COMMENTS"

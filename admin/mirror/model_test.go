@@ -276,8 +276,8 @@ func TestModelGeneratedSequences(t *testing.T) {
 	}
 }
 
-// TestModelSavedSeeds runs the generated sequences that detect the mutants of devtools/mutate/mirror.go.
-// After a change of the generator, search for new seeds with TestModelGeneratedSequences.
+// TestModelSavedSeeds runs generated sequences that reach rare states, each named after the defect
+// that it detects.
 func TestModelSavedSeeds(t *testing.T) {
 	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)

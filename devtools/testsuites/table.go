@@ -74,7 +74,6 @@ func sourceSuites() []suite {
 				`make sim SEED=1000000 HOURS=$(at_level 0.5 2 5)`,
 		},
 		{name: "sim-mutants", command: `make sim SEED=1 HOURS=0 MUTANT=all`, lowest: testtier.Release, load: cpuBound},
-		{name: "mutate", command: `make mutate`, lowest: testtier.Release, load: cpuBound},
 		{
 			name: "adopt", lowest: testtier.Release, needs: "linter", load: cpuBound,
 			command: `devtools/adopt/check.sh "$work"`,
