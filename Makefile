@@ -10,8 +10,8 @@ export PROJECT_URL ?=
 FUZZTIME ?= 20s
 # The packages that test and race run. Only the command line may set them.
 PACKAGES := ./...
-# Makes test and race print each test. Only the command line may set it.
-VERBOSE  :=
+# Flags for go test, or for a benchmark.
+ARGS     ?=
 # quick, ci, release or endurance. Only the command line and MINIKAFKA_TEST_LEVEL may set it.
 LEVEL    := $(MINIKAFKA_TEST_LEVEL)
 # Some systems export NAME as the host name; only the command line may set it.
@@ -38,12 +38,12 @@ DEV_GOFLAGS := $(TOOLEXEC) '-gcflags=all=$(DEV_GCFLAGS) -l' \
 # Only tests run the assertions of internal/lib/invariant.
 export GOFLAGS := $(DEV_GOFLAGS) -tags=invariants
 run package: GOFLAGS := $(DEV_GOFLAGS)
-build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)
+build bench image dist compat release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)
 LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
 TEST_LEVEL = $(or $(LEVEL),quick)
-TEST      = MINIKAFKA_TEST_LEVEL=$(TEST_LEVEL) $(TEST_AT_$(TEST_LEVEL)) -parallel 4 -vet=off $(if $(VERBOSE),-v)
+TEST      = MINIKAFKA_TEST_LEVEL=$(TEST_LEVEL) $(TEST_AT_$(TEST_LEVEL)) -parallel 4 -vet=off $(ARGS)
 TEST_AT_quick     = $(GO) test -p 4 -timeout 20m
 TEST_AT_ci        = $(GO) test -p 3 -timeout 40m
 TEST_AT_release   = $(GO) test -p 2 -timeout 0
@@ -54,7 +54,7 @@ WITH_BIN  = MINIKAFKA_TEST_BINARY="$(abspath $(BIN))"
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites
 
 .PHONY: help goflags all build build-dev run test test-fixtures race lint lint-go fuzz gen chart web sim course
-.PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
+.PHONY: compat release-check endurance bench image package dist dist-verify vulncheck publish
 .PHONY: site site-preview adopt kafka-release
 
 help: ## List the targets
@@ -80,7 +80,7 @@ run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092
 # The test targets leave go vet to the linter.
 test: BIN := bin/minikafka-test$(EXE)
 test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
-test: build-dev ## Run the unit tests, then a real client against the binary [LEVEL=quick PACKAGES= VERBOSE=1]
+test: build-dev ## Run the unit tests, then a real client against the binary [LEVEL=quick PACKAGES= ARGS=-v]
 	$(if $(filter quick,$(TEST_LEVEL)),GOGC=400) $(TEST) $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(TEST) -count=1 ./clients/franzgo
 
@@ -88,7 +88,7 @@ test-fixtures: BIN := bin/minikafka-test$(EXE)
 test-fixtures: build-dev ## Test the Python, Node.js and Java fixtures on any system [NAME=python|node|java]
 	$(WITH_BIN) compat-tests/clients/fixtures/portable $(NAME)
 
-race: ## Run the unit tests with the race detector; needs a C compiler [LEVEL=quick PACKAGES= VERBOSE=1]
+race: ## Run the unit tests with the race detector; needs a C compiler [LEVEL=quick PACKAGES= ARGS=-v]
 	CGO_ENABLED=1 $(TEST) -p 2 -race $(PACKAGES)
 
 # The linter shares no results between modules. In one workspace, it analyzes their dependencies only once.
@@ -96,7 +96,7 @@ OTHER_MODULES  := compat-tests bench examples course
 LINT_WORKSPACE := GOWORK="$(abspath bin/lint.work)"
 lint lint-go: export GOGC ?= 400
 lint lint-go: export GOMEMLIMIT ?= 4GiB
-lint: $(if $(NAME),,lint-go) ## Lint every language; installs the linters [NAME=ruff|mypy|biome|tsc|javac|shellcheck|golangci]
+lint: $(if $(NAME),,lint-go) ## Lint every language; installs the linters [NAME=ruff|mypy|biome|tsc|console|javac|shellcheck|actionlint|golangci]
 	GOLANGCI="$(GOLANGCI)" OTHER_MODULES="$(OTHER_MODULES)" devtools/lint/run $(NAME)
 
 lint-go: ## Run only golangci-lint, which includes go vet; needs only Go
@@ -125,8 +125,8 @@ chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; 
 
 # console/dist is checked in, so only changes to the console need Node.js. A test uses
 # console/built.sha256 to detect a stale build.
-web: ## Rebuild the console, console/dist, from console/ui; needs Node.js 26
-	cd console/ui && npm ci --no-audit --no-fund && npm run check && npm run build
+web: console/ui/node_modules/installed ## Rebuild the console, console/dist, from console/ui; needs Node.js 26
+	cd console/ui && npm run check && npm run build
 	cd console && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' ! -name api_gen.ts | \
 	  LC_ALL=C sort | xargs sha256sum >built.sha256
 
@@ -142,8 +142,8 @@ bin/site-venv/installed: devtools/site/requirements.txt
 	$(@D)/bin/python -m pip install -q --disable-pip-version-check --only-binary :all: --no-deps -r $<
 	touch $@
 
-devtools/site/node_modules/installed: devtools/site/package.json devtools/site/package-lock.json
-	cd devtools/site && npm ci --ignore-scripts --no-audit --no-fund
+%/node_modules/installed: %/package.json %/package-lock.json
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
 # Without arguments: 20 virtual hours, then every mutant. See docs/internals/testing.md.
@@ -154,19 +154,14 @@ sim: ## Run the deterministic cluster simulation [SEED=n HOURS=n MUTANT=regexp]
 course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka COMMENTS=en|zh]
 	@$(GO) run ./devtools/course "$$STAGE" "$$DIR" "$$COMMENTS"
 
-# A whole group runs at the ci level by default, and a named suite at the release level.
-SUITE_LEVEL = $(or $(LEVEL),$(if $(NAME),release,ci))
-compat: ## Test with third-party clients and Apache Kafka; needs root [NAME=list LEVEL=]
-	@$(RUN_SUITES) $(SUITE_LEVEL) $(or $(NAME),features conformance clients deploy)
+compat: ## Run single suites of the release check; needs root [NAME=list ARGS= LEVEL=release]
+	@$(RUN_SUITES) $(or $(LEVEL),release) $(or $(NAME),list)
 
-chaos: ## Inject faults into real broker processes; needs root [NAME=list LEVEL=]
-	@$(RUN_SUITES) $(SUITE_LEVEL) $(or $(NAME),faults)
-
-release-check: ## Run all suites at the release level; resumes after an interruption [NAME=list JOBS=3]
+release-check: ## Run what .ci/run omits, on the release binary; resumes after an interruption [NAME=list JOBS=3]
 	@$(RUN_SUITES) -resume -jobs $(or $(JOBS),3) release $(NAME)
 
 # Full matrices and Apache Kafka's tests overload a small machine if another suite runs with them.
-endurance: ## Run all suites at the endurance level; takes a day and resumes [NAME=list JOBS=1]
+endurance: ## Run the large sizes, mutants and emulators; takes a day and resumes [NAME=list JOBS=1]
 	@$(RUN_SUITES) -resume -jobs $(or $(JOBS),1) endurance $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]

@@ -5,8 +5,6 @@ set -uo pipefail
 export MINIKAFKA_TEST_BINARY=${MINIKAFKA_TEST_BINARY:-$PWD/bin/minikafka}
 export CGO_ENABLED=0
 export LC_ALL=C.UTF-8 # Java defaults to ASCII without a locale
-# shellcheck disable=SC2034 # The commands of the table use it.
-cache=$PWD/compat-tests/.cache
 
 # The go commands of the suites share compiled packages with `make test`. Scripts that build a release
 # do not inherit these flags, because the function is not exported.
@@ -15,9 +13,7 @@ go() { GOFLAGS=$development_goflags command go "$@"; }
 
 # Suites that run concurrently have different slots.
 kafka_port=$((21092 + 100 * ${SUITE_SLOT:-0}))
-broker_port=$((24299 - ${SUITE_SLOT:-0}))
 kafka=127.0.0.1:$kafka_port
-broker=127.0.0.1:$broker_port
 
 # args holds the words of ARGS, which may contain quotes.
 mapfile -t args < <(xargs -r printf '%s\n' <<<"${ARGS:-}")
@@ -28,13 +24,16 @@ export APT_CONFIG=$work/apt.conf
 echo 'DPkg::Lock::Timeout "1800";' >"$APT_CONFIG"
 cleanup() {
   compat-tests/apache-kafka stop "$work/kafka"
-  [ ! -e "$work/broker.pid" ] || kill "$(<"$work/broker.pid")" 2>/dev/null
   rm -rf "$work"
 }
 trap cleanup EXIT
 
-# need_binary builds the binary under test. A higher GOGC shortens compilation and does not change its output.
-need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make "${SUITE_BUILD:-build}"; }
+# need_binary builds the binary under test. A release build shares no compiled package with the tests, so
+# the gate has no time for it. A higher GOGC shortens compilation and does not change its output.
+need_binary() {
+  [ "$MINIKAFKA_TEST_BINARY" = "$PWD/bin/minikafka" ] || return 0
+  if [ "$MINIKAFKA_TEST_LEVEL" = ci ]; then make build-dev; else GOGC=400 make build; fi
+}
 
 # need_linter builds golangci-lint. It may run at idle priority, where downloads time out, so they happen here.
 need_linter() {
@@ -43,17 +42,11 @@ need_linter() {
   for file in $(git ls-files go.mod '*/go.mod'); do go mod download -C "$(dirname "$file")" || return; done
 }
 
-# at_level CI RELEASE ENDURANCE: prints the argument for the level of this run.
-at_level() {
-  case $MINIKAFKA_TEST_LEVEL in
-  release) echo "$2" ;;
-  endurance) echo "$3" ;;
-  *) echo "$1" ;;
-  esac
-}
+# at_level RELEASE ENDURANCE: prints the argument for the level of this run.
+at_level() { if [ "$MINIKAFKA_TEST_LEVEL" = endurance ]; then echo "$2"; else echo "$1"; fi; }
 
 # compat_test ARGUMENT...: runs go test in the compat-tests module. The runner limits its duration.
-compat_test() { go test -C compat-tests -count=1 -v -vet=off -timeout 0 "$@" "${args[@]}"; }
+compat_test() { go test -C compat-tests -count=1 -json -vet=off -timeout 0 "$@" "${args[@]}"; }
 
 # other_packages PACKAGE...: prints the packages of compat-tests that are not among the arguments.
 other_packages() {
@@ -96,36 +89,9 @@ recordings_with_other_configs() {
       transaction.abort.timed.out.transaction.cleanup.interval.ms=100
 }
 
-# start_broker [key=value...]: starts Mini Kafka at $broker.
-start_broker() {
-  mkdir -p "$work/broker"
-  printf '%s\n' process.roles=broker,controller node.id=1 "listeners=PLAINTEXT://$broker" \
-    "advertised.listeners=PLAINTEXT://$broker" "log.dirs=$work/broker/data" group.initial.rebalance.delay.ms=0 \
-    "$@" >"$work/broker/server.properties"
-  "$MINIKAFKA_TEST_BINARY" server --config "$work/broker/server.properties" >"$work/broker/log" 2>&1 &
-  echo $! >"$work/broker.pid"
-  for _ in $(seq 600); do
-    (: <>"/dev/tcp/127.0.0.1/$broker_port") 2>/dev/null && return
-    sleep 0.1
-  done
-  return 1
-}
-
-# stop_broker: stops the broker. It fails if the preceding command failed or the broker does not exit
-# cleanly.
-stop_broker() {
-  local result=$?
-  kill "$(<"$work/broker.pid")" && wait "$(<"$work/broker.pid")" || result=1
-  rm -f "$work/broker.pid"
-  [ $result = 0 ] || tail -n 40 "$work/broker/log"
-  return $result
-}
-
-client_suites() {
+# upstream_suites runs the tests that the clients bring with them.
+upstream_suites() {
   local name failed=0
   for name in sarama races librdkafka share logins; do compat-tests/clients/suites/run $name || failed=1; done
   return $failed
 }
-
-# in_console COMMAND...: runs a command in console/ui after installing its packages.
-in_console() { (cd console/ui && npm ci --no-audit --no-fund && "$@"); }

@@ -24,26 +24,19 @@ jobs:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: make test
 
-  suites:
-    strategy:
-      fail-fast: false
-      matrix:
-        # The groups of devtools/testsuites/table.go.
-        group: [source, faults, features, conformance, clients, deploy]
+  gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # The suites need root on Debian, with network namespaces, loop devices and nested containers.
+    # The suites need root on Debian, with network namespaces and loop devices.
     container:
       image: golang:1.27-bookworm
       options: --privileged --init
       volumes:
         - /dev:/dev
-        - /var/lib/containers
         - /usr/share/miniconda:/usr/share/miniconda
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
-          fetch-depth: 0 # The upgrade tests build earlier commits.
           persist-credentials: false
       - uses: ./.github/actions/setup
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
@@ -53,9 +46,9 @@ jobs:
         run: |
           micromamba create -y -q -p /opt/python -c conda-forge "python=$(cat .python-version)"
           echo /opt/python/bin >>"$GITHUB_PATH"
-      - run: .ci/run ${{ matrix.group }}
+      - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
-          name: suite-logs-${{ matrix.group }}
+          name: suite-logs
           path: bin/suite-logs

@@ -216,7 +216,6 @@ func TestFailoverKeepsOffsetsOfGroupThatIsNoLongerSelected(t *testing.T) {
 	require.EqualValues(t, 3, west.groupOffset("billing", false))
 }
 
-// The suite mirror-model runs this test in CI.
 func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
 	testtier.Require(t, testtier.CI)
 	east, west := startPair(t, "a", "b", "c")

@@ -44,7 +44,8 @@ func TestScriptsSelectExistingTests(t *testing.T) {
 	}
 	flag, name := regexp.MustCompile(`-(?:test\.)?(?:run|skip)[ =]\S+`), regexp.MustCompile(`Test[A-Z]\w*`)
 	scripts := repositoryFiles(t, "", ".sh", ".md")
-	scripts["table.go"] = read(t, "../testsuites/table.go")
+	// Every test name in the table of suites is a pattern, also if no flag precedes it.
+	scripts["table.go"] = "-run=" + strings.Join(name.FindAllString(read(t, "../testsuites/table.go"), -1), "|")
 	for path, text := range scripts {
 		if strings.HasSuffix(filepath.Dir(path), "suites") {
 			continue // These scripts run the tests of other projects.

@@ -1,4 +1,4 @@
-// Tests bin/site in Chromium. `make compat NAME=site` builds the site and installs playwright-core in NODE_PATH.
+// Tests bin/site in Chromium. `make compat NAME=site` builds the site and puts the console's playwright-core in NODE_PATH.
 const assert = require('node:assert/strict')
 const { readdirSync, readFileSync } = require('node:fs')
 const { join } = require('node:path')

@@ -1,10 +1,10 @@
 // Command testsuites runs the suites of table.go at one level. It must be started in the repository
 // root, and is the program behind .ci/run and the make targets of the suites.
 //
-//	testsuites [-jobs N] [-resume] ci|release|endurance [SUITE|GROUP...]
+//	testsuites [-jobs N] [-resume] ci|release|endurance [SUITE...]
 //
 // Without names it runs every suite of the level. The name "list" prints them instead. The exit
-// status is 1 if a suite failed or was interrupted, or if no suite ran a test.
+// status is 1 if a suite failed or was interrupted.
 package main
 
 import (
@@ -33,6 +33,9 @@ const (
 	longTimeout = 48 * time.Hour
 )
 
+// killDelay is the time that a suite has to clean up after SIGTERM.
+const killDelay = time.Minute
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, os.Args[1:], os.Stdout)
@@ -57,7 +60,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil || level < testtier.CI {
 		return fmt.Errorf("invalid level %q; choose ci, release or endurance", flags.Arg(0))
 	}
-	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), level: level, jobs: *jobs, timeout: longTimeout}
+	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), jobs: *jobs, timeout: longTimeout}
 	if level == testtier.CI {
 		r.timeout = ciTimeout
 	}
@@ -69,9 +72,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	names := flags.Args()[1:]
 	if slices.Equal(names, []string{"list"}) {
-		return r.list(allSuites())
+		return r.list(suitesAt(level))
 	}
-	suites, err := selectSuites(allSuites(), level, names)
+	suites, err := selectSuites(level, names)
 	if err != nil {
 		return err
 	}
@@ -81,59 +84,41 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return r.run(ctx, suites)
 }
 
-// selectSuites returns the level's suites that have one of the names or belong to a group with one
-// of them, in the order of the names. Without names, it returns all suites of the level.
-func selectSuites(all []suite, level testtier.Level, names []string) ([]suite, error) {
+// selectSuites returns the level's suites with the given names. Without names, it returns all of them.
+func selectSuites(level testtier.Level, names []string) ([]suite, error) {
+	suites := suitesAt(level)
 	if len(names) == 0 {
-		return slices.DeleteFunc(slices.Clone(all), func(s suite) bool { return s.lowest > level }), nil
+		return suites, nil
 	}
-	var selected []suite
 	for _, name := range names {
-		isKnown := false
-		for _, s := range all {
-			if s.name != name && s.group != name {
-				continue
-			}
-			isKnown = true
-			if s.name == name && s.lowest > level {
-				return nil, fmt.Errorf("suite %s runs from the %s level on; set LEVEL", name, s.lowest)
-			}
-			if s.lowest <= level && !slices.Contains(selected, s) {
-				selected = append(selected, s)
-			}
-		}
-		if !isKnown {
-			return nil, fmt.Errorf("unknown suite or group %q; the name \"list\" prints them", name)
+		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == name }) {
+			return nil, fmt.Errorf("the %s level has no suite %q; the name \"list\" prints its suites", level, name)
 		}
 	}
-	return selected, nil
+	return slices.DeleteFunc(suites, func(s suite) bool { return !slices.Contains(names, s.name) }), nil
 }
 
 // environment returns the environment of the suites. A recorded result stands for the commands of
 // the table, so a run that records results removes the variables that would change what is tested.
 func environment(env []string, level testtier.Level, recordsResults bool) []string {
 	// A nested make must not inherit the command line variables of the make that started this program.
-	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "LEVEL=", "SUITE_BUILD=", testtier.Variable + "="}
+	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "LEVEL=", testtier.Variable + "="}
 	if recordsResults {
 		removed = append(removed, "ARGS=", "FUZZTIME=", "MINIKAFKA_")
 	}
 	env = slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
 		return slices.ContainsFunc(removed, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
 	})
-	if level == testtier.CI {
-		// A release build shares no compiled package with the tests, and would take three minutes of CI's time.
-		env = append(env, "SUITE_BUILD=build-dev")
-	}
 	return append(env, testtier.Variable+"="+level.String())
 }
 
-// list prints each suite with its lowest level and its recorded result.
+// list prints each suite with its budget and its recorded result.
 func (r *runner) list(suites []suite) error {
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(table, "SUITE\tGROUP\tFROM\tRESULT\tRUNS")
+	_, _ = fmt.Fprintln(table, "SUITE\tBUDGET\tRESULT\tRUNS")
 	for _, s := range suites {
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%.60s\n",
-			s.name, s.group, max(s.lowest, testtier.CI), r.recordedResult(s).Status, cmp.Or(s.packages, s.command))
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%.70s\n",
+			s.name, formatBudget(s.budget), r.recordedResult(s).Status, cmp.Or(s.packages, s.command))
 	}
 	return table.Flush()
 }
@@ -148,7 +133,7 @@ type shell struct {
 func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
 	// timeout(1) runs the command in a new process group and forwards SIGTERM to the whole group, so
 	// an interrupted suite leaves no brokers behind.
-	args := []string{"--kill-after=60", fmt.Sprint(j.timeout.Seconds())}
+	args := []string{fmt.Sprint("--kill-after=", killDelay.Seconds()), fmt.Sprint(j.timeout.Seconds())}
 	if j.idle {
 		args = append(args, "chrt", "--idle", "0")
 	}
@@ -158,7 +143,11 @@ func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
 	cmd.Env = append(slices.Clone(s.env), fmt.Sprint("SUITE_SLOT=", j.slot), testtier.OutputVariable+"="+j.outputDir)
 	cmd.Stdout = j.log
 	cmd.Stderr = j.log
+	cmd.WaitDelay = killDelay + time.Minute // A daemon that the command has started may keep the pipe open.
 	err := cmd.Run()
+	if errors.Is(err, exec.ErrWaitDelay) {
+		err = errors.New("the command succeeded, but left a process running")
+	}
 	if cmd.ProcessState == nil {
 		return 0, err
 	}

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"text/tabwriter"
 	"time"
-
-	"minikafka/internal/testutil/testtier"
 )
 
 // status is the outcome of a suite.
@@ -24,8 +22,6 @@ type status string
 const (
 	passed status = "ok"
 	failed status = "FAILED"
-	// noTests means that the command succeeded, but that go test skipped every test.
-	noTests status = "no tests"
 	// notRun includes suites that were interrupted.
 	notRun status = "not run"
 )
@@ -37,6 +33,7 @@ type result struct {
 	CPU      time.Duration
 	Tests    testCounts
 	note     string
+	failures string // The output of a failed job, without that of its successful tests.
 }
 
 // job is one shell command.
@@ -55,15 +52,16 @@ type runner struct {
 	out     io.Writer
 	execute func(context.Context, job) (cpu time.Duration, err error)
 	dir     string // Directory of the logs.
-	level   testtier.Level
-	jobs    int  // Maximum number of concurrent suites, not counting background suites.
-	echo    bool // Copy the suites' output to out.
+	jobs    int    // Maximum number of concurrent suites, not counting background suites.
+	echo    bool   // Copy the suites' output to out.
 	timeout time.Duration
 	// treeID identifies the current source tree. It is nil unless results are recorded for resuming.
 	treeID func() (string, error)
 
 	start   time.Time
 	results map[string]result // By suite name.
+	// setupCPU is the CPU time of the prerequisites.
+	setupCPU time.Duration
 }
 
 // progressInterval is the longest time without output.
@@ -74,7 +72,7 @@ func (r *runner) printf(format string, args ...any) { _, _ = fmt.Fprintf(r.out, 
 func (r *runner) logPath(name string) string { return filepath.Join(r.dir, name+".log") }
 
 // run runs the suites that have no recorded pass and prints a table of all suites. It returns an
-// error unless all have passed, apart from those that have no tests at this level.
+// error unless all have passed.
 func (r *runner) run(ctx context.Context, suites []suite) error {
 	if err := os.MkdirAll(r.dir, 0o750); err != nil {
 		return err
@@ -100,9 +98,10 @@ func (r *runner) run(ctx context.Context, suites []suite) error {
 // installPrerequisites runs each prerequisite of the suites once. It fails the suites that lack a
 // prerequisite and returns the others.
 func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []suite {
+	needsOf := func(s suite) []string { return strings.Fields("binary " + s.needs) }
 	var needs []string
 	for _, s := range suites {
-		needs = append(needs, strings.Fields(s.needs)...)
+		needs = append(needs, needsOf(s)...)
 	}
 	needs = slices.Compact(slices.Sorted(slices.Values(needs)))
 	r.printf("prerequisites: %s\n", strings.Join(needs, " "))
@@ -120,12 +119,13 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	building.Wait()
 	for i, need := range needs {
 		r.printResult("need-"+need, installed[i])
+		r.setupCPU += installed[i].CPU
 		if installed[i].Status != failed {
 			continue
 		}
-		r.printf("prerequisite %s failed:\n%s", need, lastLines(r.readLog("need-"+need), 40))
+		r.printf("prerequisite %s failed:\n%s", need, lastLines(installed[i].failures, 40))
 		suites = slices.DeleteFunc(suites, func(s suite) bool {
-			lacks := slices.Contains(strings.Fields(s.needs), need)
+			lacks := slices.Contains(needsOf(s), need)
 			if lacks {
 				r.results[s.name] = result{Status: failed, note: r.logPath("need-" + need)}
 			}
@@ -135,18 +135,13 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	return suites
 }
 
-// runsAlone reports whether no other suite may run concurrently with s.
-func (r *runner) runsAlone(s suite) bool {
-	needsIdleMachine := s.load == assertsRates && r.level > testtier.CI
-	return r.jobs == 1 || s.load == exclusive || needsIdleMachine
-}
-
 // canStart reports whether s may start while the given suites are running.
 func (r *runner) canStart(s suite, running map[int]suite) bool {
 	foreground := 0
 	for _, other := range running {
 		areBothCPUBound := s.load == cpuBound && other.load == cpuBound
-		if r.runsAlone(s) || r.runsAlone(other) || areBothCPUBound {
+		isEitherExclusive := s.load == exclusive || other.load == exclusive
+		if r.jobs == 1 || isEitherExclusive || areBothCPUBound {
 			return false
 		}
 		if other.load != background {
@@ -221,55 +216,48 @@ func (r *runner) runSuite(ctx context.Context, s suite, slot int) result {
 		return result{Status: failed, note: err.Error()}
 	}
 	j := job{command: s.script(), slot: slot, idle: s.load == background && r.jobs > 1, outputDir: outputDir}
-	res := r.runJob(ctx, s.name, j, r.echo)
-	res.Tests = parseTestLog(r.readLog(s.name)).counts
-	isGoTest := res.Tests.IsKnown || s.packages != ""
-	if res.Status != passed || !isGoTest || res.Tests.Passed > 0 {
-		return res
-	}
-	res.Status = noTests
-	if res.Tests.Skipped == 0 {
-		// Otherwise, renaming a test would disable the suite that selects it with -run.
-		res.Status, res.note = failed, "go test found no test"
-	}
-	return res
+	return r.runJob(ctx, s.name, j, r.echo)
 }
 
 // runJob executes j with its output in the log of the given name.
 func (r *runner) runJob(ctx context.Context, name string, j job, echo bool) result {
-	log, err := os.Create(r.logPath(name))
+	file, err := os.Create(r.logPath(name))
 	if err != nil {
 		return result{Status: failed, note: err.Error()}
 	}
-	defer func() { _ = log.Close() }()
+	defer func() { _ = file.Close() }()
 	j.timeout = r.timeout
 	if j.idle {
 		j.timeout *= 2 // The job may get no CPU until the other suites have finished.
 	}
-	j.log = log
+	log := &testLog{text: file}
 	if echo {
-		j.log = io.MultiWriter(log, r.out)
+		log.text = io.MultiWriter(file, r.out)
 	}
-	_, _ = fmt.Fprintln(j.log, "$", j.command)
+	j.log = log
+	_, _ = fmt.Fprintln(log, "$", j.command)
 	start := time.Now()
 	cpu, err := r.execute(ctx, j)
-	res := result{Status: passed, Duration: time.Since(start), CPU: cpu}
-	if err != nil {
-		_, _ = fmt.Fprintln(j.log, err)
-		res.Status = failed
-		res.note = r.logPath(name)
-		if ctx.Err() != nil {
-			res.Status = notRun
-			res.note = "interrupted"
-		}
+	if err == nil && log.isGoTest && log.counts.Passed == 0 {
+		err = errors.New("go test found no test, or skipped all; check -run and the tests' levels")
 	}
+	res := result{Status: passed, Duration: time.Since(start), CPU: cpu, Tests: log.counts}
+	if err == nil {
+		return res
+	}
+	_, _ = fmt.Fprintln(log, err)
+	if ctx.Err() != nil {
+		res.Status, res.note = notRun, "interrupted"
+		return res
+	}
+	res.Status, res.note, res.failures = failed, r.logPath(name), log.failures()
 	return res
 }
 
 func (r *runner) completeSuite(s suite, res result) error {
 	r.printResult(s.name, res)
 	if res.Status == failed && !r.echo {
-		r.printf("%s", lastLines(r.readFailures(s.name), 300))
+		r.printf("%s", lastLines(res.failures, 300))
 	}
 	err := r.recordResult(s, res)
 	if err != nil && res.Status == passed {
@@ -287,34 +275,32 @@ var failureLines = regexp.MustCompile(`(?m)^\s*(--- FAIL|FAIL|panic:).*\n|^.*Err
 func (r *runner) report(suites []suite) error {
 	counts := map[status]int{}
 	for _, s := range suites {
-		counts[r.results[s.name].Status]++
-		if r.results[s.name].note == r.logPath(s.name) {
-			excerpt := strings.Join(failureLines.FindAllString(r.readFailures(s.name), 6), "")
-			r.printf("\n---- %s\n%.2000s", s.name, excerpt)
+		res := r.results[s.name]
+		counts[res.Status]++
+		if res.failures != "" {
+			r.printf("\n---- %s\n%.2000s", s.name, strings.Join(failureLines.FindAllString(res.failures, 6), ""))
 		}
 	}
 	r.printf("\n")
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(table, "SUITE\tRESULT\tTESTS\tTIME\tCPU\tNOTE")
+	_, _ = fmt.Fprintln(table, "SUITE\tRESULT\tPASSED\tFAILED\tSKIPPED\tTIME\tCPU\tBUDGET\tNOTE")
+	var cpu time.Duration
 	for _, s := range suites {
 		res := r.results[s.name]
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%v\t%s\n",
-			s.name, res.Status, res.Tests, res.Duration.Round(time.Second), res.CPU.Round(time.Second), res.note)
+		cpu += res.CPU
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%d\t%v\t%v\t%s\t%s\n",
+			s.name, res.Status, res.Tests.Passed, res.Tests.Failed, res.Tests.Skipped,
+			res.Duration.Round(time.Second), res.CPU.Round(time.Second), formatBudget(s.budget), res.note)
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	skipped := ""
-	if counts[noTests] > 0 {
-		skipped = fmt.Sprintf(", %d skipped", counts[noTests])
-	}
-	r.printf("%d passed, %d failed%s, %d not run, in %v\n",
-		counts[passed], counts[failed], skipped, counts[notRun], time.Since(r.start).Round(time.Second))
+	r.printf("CPU: %v for the suites (budget %s), and %v for their prerequisites\n",
+		cpu.Round(time.Second), formatBudget(totalBudget(suites)), r.setupCPU.Round(time.Second))
+	r.printf("%d passed, %d failed, %d not run, in %v\n",
+		counts[passed], counts[failed], counts[notRun], time.Since(r.start).Round(time.Second))
 	if unsuccessful := counts[failed] + counts[notRun]; unsuccessful > 0 {
 		return fmt.Errorf("%d of %d suites did not pass", unsuccessful, len(suites))
-	}
-	if counts[passed] == 0 {
-		return fmt.Errorf("no test ran at the %s level; check LEVEL and ARGS", r.level)
 	}
 	return nil
 }
@@ -325,11 +311,6 @@ func (r *runner) readLog(name string) string {
 		return err.Error() + "\n"
 	}
 	return string(text)
-}
-
-// readFailures returns a log without the output of the Go tests that passed or were skipped.
-func (r *runner) readFailures(name string) string {
-	return parseTestLog(r.readLog(name)).withoutSuccessfulTests()
 }
 
 func lastLines(text string, n int) string {

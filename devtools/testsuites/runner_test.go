@@ -39,6 +39,9 @@ func (c *releaseCheck) run() (executed []string, err error) {
 	c.interrupt = cancel
 	var out strings.Builder
 	r := &runner{out: &out, jobs: 1, execute: func(_ context.Context, j job) (time.Duration, error) {
+		if j.command == "need_binary" {
+			return 0, nil // It runs concurrently with the other prerequisites.
+		}
 		executed = append(executed, j.command)
 		_, _ = fmt.Fprintln(j.log, "output of", j.command)
 		if action := c.actions[j.command]; action != nil {
@@ -75,7 +78,7 @@ func TestReleaseCheckResumesAfterInterruption(t *testing.T) {
 	require.Regexp(t, `\na +ok .*\nb +not run .*interrupted\nc +not run`, c.output)
 
 	c.requirePasses("b", "c")
-	require.Regexp(t, `\na +ok .*earlier run\nb +ok .*\nc +ok .*\n3 passed`, c.output)
+	require.Regexp(t, `\na +ok .*earlier run\nb +ok .*\nc +ok .*\nCPU.*\n3 passed`, c.output)
 	c.requirePasses()
 }
 
@@ -135,7 +138,7 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 	running := map[int]job{}
 	overlaps := map[string]bool{}
 	lastStarted := make(chan struct{})
-	r := &runner{out: new(strings.Builder), dir: t.TempDir(), level: testtier.CI, jobs: 2}
+	r := &runner{out: new(strings.Builder), dir: t.TempDir(), jobs: 2}
 	r.execute = func(_ context.Context, j job) (time.Duration, error) {
 		mu.Lock()
 		for _, other := range running {
@@ -163,28 +166,13 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 	require.True(t, overlaps["idle3"])
 }
 
-func TestSuiteThatAssertsRatesRunsAlone(t *testing.T) {
-	r := &runner{jobs: 3, level: testtier.Release}
-	rates, other := suite{load: assertsRates}, suite{load: background}
-	require.True(t, r.canStart(rates, nil))
-	require.True(t, r.canStart(other, map[int]suite{0: other}))
-	require.False(t, r.canStart(rates, map[int]suite{0: other}))
-	require.False(t, r.canStart(other, map[int]suite{0: rates}))
-	r.level = testtier.CI
-	require.True(t, r.canStart(rates, map[int]suite{0: other}), "tests at the ci level assert no rates")
-}
-
 func TestRecordedRunIgnoresVariablesThatChangeTests(t *testing.T) {
 	env := []string{
 		"ARGS=-run=None", "MINIKAFKA_TEST_BINARY=/old", "MINIKAFKA_TEST_LEVEL=quick", "LEVEL=quick",
-		"MAKEFLAGS=LEVEL=quick", "SUITE_BUILD=build-dev", "PATH=/bin",
+		"MAKEFLAGS=LEVEL=quick", "PATH=/bin",
 	}
 	require.Equal(t, []string{"PATH=/bin", "MINIKAFKA_TEST_LEVEL=release"}, environment(env, testtier.Release, true))
 	require.Contains(t, environment(env, testtier.Release, false), "ARGS=-run=None")
-}
-
-func TestCITestsDevelopmentBuild(t *testing.T) {
-	require.Contains(t, environment(nil, testtier.CI, false), "SUITE_BUILD=build-dev")
 }
 
 func TestTreeIDChangesWithEveryEdit(t *testing.T) {
@@ -223,40 +211,31 @@ func TestTreeIDChangesWithEveryEdit(t *testing.T) {
 	require.True(t, isNew())
 }
 
-func TestSuiteWithoutTestsIsNotCountedAsPassed(t *testing.T) {
+func TestSuiteWithoutPassedTestFails(t *testing.T) {
+	const (
+		passedTest  = `{"Action":"pass","Package":"p","Test":"TestA"}` + "\n"
+		skippedTest = `{"Action":"skip","Package":"p","Test":"TestB"}` + "\n"
+		passedPkg   = `{"Action":"pass","Package":"p"}` + "\n"
+	)
 	logs := map[string]string{
-		"some":    "=== RUN   TestA\n--- PASS: TestA (0.00s)\n=== RUN   TestB\n--- SKIP: TestB (0.00s)\n",
-		"skipped": "=== RUN   TestA\n=== RUN   TestA/x\n--- PASS: TestA (0.00s)\n    --- SKIP: TestA/x (0.00s)\n",
-		"none":    "testing: warning: no tests to run\nPASS\n",
+		"some":    passedTest + skippedTest + passedPkg,
+		"skipped": skippedTest + passedPkg,
+		"none":    passedPkg,
 		"script":  "done\n",
 	}
-	run := func(names ...string) (string, error) {
-		var out strings.Builder
-		r := &runner{out: &out, dir: t.TempDir(), level: testtier.CI, jobs: 1}
-		r.execute = func(_ context.Context, j job) (time.Duration, error) {
-			_, err := fmt.Fprint(j.log, logs[j.command])
-			return 0, err
-		}
-		var suites []suite
-		for _, name := range names {
-			suites = append(suites, suite{name: name, command: name})
-		}
-		err := r.run(t.Context(), suites)
-		return out.String(), err
+	var out strings.Builder
+	r := &runner{out: &out, dir: t.TempDir(), jobs: 1}
+	r.execute = func(_ context.Context, j job) (time.Duration, error) {
+		_, err := fmt.Fprint(j.log, logs[j.command])
+		return time.Second, err
 	}
-	out, err := run("some", "skipped", "script")
-	require.NoError(t, err)
-	require.Regexp(t, `\nsome +ok +1 passed, 1 skipped .*\nskipped +no tests +0 passed, 1 skipped .*`+
-		`\nscript +ok +- .*\n2 passed, 0 failed, 1 skipped, 0 not run, in `, out)
-
-	out, err = run("some", "none")
-	require.Error(t, err)
-	require.Contains(t, out, "go test found no test")
-
-	out, err = run("some")
-	require.NoError(t, err)
-	require.Contains(t, out, "\n1 passed, 0 failed, 0 not run, in ")
-
-	_, err = run("skipped")
-	require.ErrorContains(t, err, "no test ran at the ci level")
+	var suites []suite
+	for _, name := range []string{"some", "skipped", "none", "script"} {
+		suites = append(suites, suite{name: name, command: name, budget: time.Minute})
+	}
+	require.ErrorContains(t, r.run(t.Context(), suites), "2 of 4 suites did not pass")
+	require.Contains(t, out.String(), "go test found no test, or skipped all")
+	require.Regexp(t, `\nsome +ok +1 +0 +1 +0s +1s +1m0s .*\nskipped +FAILED .*\nnone +FAILED .*\nscript +ok .*`+
+		`\nCPU: 4s for the suites \(budget 4m0s\), and 1s for their prerequisites\n2 passed, 2 failed, 0 not run, in `,
+		out.String())
 }

@@ -7,11 +7,14 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestShellReportsFailureAndTimeout(t *testing.T) {
@@ -26,7 +29,7 @@ func TestShellReportsFailureAndTimeout(t *testing.T) {
 
 func TestEveryCommandIsValidBash(t *testing.T) {
 	var script strings.Builder
-	for _, s := range allSuites() {
+	for _, s := range slices.Concat(suitesAt(testtier.CI), suitesAt(testtier.Endurance)) {
 		fmt.Fprintln(&script, s.script())
 	}
 	bash := exec.CommandContext(t.Context(), "bash", "-n")

@@ -2,27 +2,26 @@ package main
 
 import (
 	"fmt"
-	"strings"
-
-	"minikafka/internal/testutil/testtier"
+	"time"
 )
 
 // suite is a unit of scheduling and resumption. It has either packages or a command.
 type suite struct {
-	name  string
-	group string
+	name string
+	// budget is the CPU time that the suite may use, on the host that docs/internals/testing.md names.
+	// The runner only reports it, because hosts differ. It is zero at the endurance level.
+	budget time.Duration
 	// packages lists packages of compat-tests, separated by spaces. Their tests state their own
 	// levels, sizes and prerequisites.
 	packages string
+	// tests is the value of go test's -run for the packages. Empty means all tests.
+	tests string
 	// parallel is the value of go test's -parallel for the packages. Zero means the number of CPUs.
 	parallel int
 	// command is Bash, and may use compat-tests/suitefuncs.sh.
 	command string
-	// lowest is the lowest level of a command. Zero means ci.
-	lowest testtier.Level
-	// needs lists arguments of compat-tests/prerequisites, "binary" or "linter". They are installed
-	// before the first suite starts, because downloads can time out on a busy machine. A suite of
-	// packages lists those of its ci tests; its other tests install theirs when they run.
+	// needs lists arguments of compat-tests/prerequisites, or "linter". They are installed before the
+	// first suite starts, because downloads can time out on a busy machine.
 	needs string
 	load  load
 }
@@ -31,16 +30,13 @@ type suite struct {
 type load int
 
 const (
-	// mostlyWaiting suites run concurrently with any suite that does not run alone.
+	// mostlyWaiting suites run concurrently with any suite that is not exclusive.
 	mostlyWaiting load = iota
 	// cpuBound suites use all CPUs, so only one of them runs at a time.
 	cpuBound
 	// background suites are CPU-bound but have no timeouts. They run at idle priority and use the
 	// CPU time that the other suites leave.
 	background
-	// assertsRates suites are mostlyWaiting at the ci level. Above it they need an idle machine, so
-	// they run alone.
-	assertsRates
 	// exclusive suites always run alone. They rewrite source files, or fail with a small share of the CPUs.
 	exclusive
 )
@@ -50,19 +46,26 @@ func (s suite) script() string {
 	if s.packages == "" {
 		return s.command
 	}
+	script := "compat_test " + s.packages
 	if s.parallel > 0 {
-		return fmt.Sprintf("compat_test -parallel %d %s", s.parallel, s.packages)
+		script += fmt.Sprint(" -parallel ", s.parallel)
 	}
-	return "compat_test " + s.packages
+	if s.tests != "" {
+		script += fmt.Sprintf(" -run '%s'", s.tests)
+	}
+	return script
 }
 
-// inGroup assigns suites to a group, and adds the binary to the prerequisites of those that test it.
-func inGroup(group string, suites []suite) []suite {
-	for i := range suites {
-		suites[i].group = group
-		if group != sourceGroup {
-			suites[i].needs = strings.TrimSpace("binary " + suites[i].needs)
-		}
+func totalBudget(suites []suite) (total time.Duration) {
+	for _, s := range suites {
+		total += s.budget
 	}
-	return suites
+	return total
+}
+
+func formatBudget(budget time.Duration) string {
+	if budget == 0 {
+		return "none"
+	}
+	return budget.String()
 }

@@ -12,38 +12,34 @@ import (
 )
 
 func TestSuitesAreWellFormed(t *testing.T) {
-	names := map[string]bool{"list": true}
-	for _, s := range allSuites() {
-		names[s.group] = true
-	}
-	for _, s := range allSuites() {
-		assert.False(t, names[s.name], "duplicate name %s", s.name)
-		names[s.name] = true
-		assert.NotEqual(t, s.packages == "", s.command == "", "%s needs either packages or a command", s.name)
-		for pkg := range strings.FieldsSeq(s.packages) {
-			assert.DirExists(t, filepath.Join("../../compat-tests", pkg))
-			assert.Zero(t, s.lowest, "%s: the tests of a package state their levels", s.name)
+	for _, level := range []testtier.Level{testtier.CI, testtier.Release, testtier.Endurance} {
+		names := map[string]bool{"list": true}
+		for _, s := range suitesAt(level) {
+			assert.False(t, names[s.name], "duplicate name %s", s.name)
+			names[s.name] = true
+			assert.NotEqual(t, s.packages == "", s.command == "", "%s needs either packages or a command", s.name)
+			for pkg := range strings.FieldsSeq(s.packages) {
+				assert.DirExists(t, filepath.Join("../../compat-tests", pkg))
+			}
 		}
 	}
 }
 
-func TestSelectionByLevelNameAndGroup(t *testing.T) {
-	a := suite{name: "a", group: "g"}
-	b := suite{name: "b", group: "g", lowest: testtier.Release}
-	c := suite{name: "c", group: "h"}
-	requireSelects := func(level testtier.Level, names string, want ...suite) {
-		t.Helper()
-		selected, err := selectSuites([]suite{a, b, c}, level, strings.Fields(names))
-		require.NoError(t, err)
-		require.Equal(t, want, selected)
+func TestLevelsStayWithinTheirBudgets(t *testing.T) {
+	for _, s := range append(suitesAt(testtier.CI), suitesAt(testtier.Release)...) {
+		assert.Positive(t, s.budget, "%s needs a budget", s.name)
 	}
-	requireSelects(testtier.CI, "", a, c)
-	requireSelects(testtier.Endurance, "", a, b, c)
-	requireSelects(testtier.CI, "g", a)
-	requireSelects(testtier.Release, "c g a", c, a, b)
+	const advice = "move a suite to a higher level, or make one smaller"
+	assert.LessOrEqual(t, totalBudget(suitesAt(testtier.CI)), ciBudget, advice)
+	assert.LessOrEqual(t, totalBudget(suitesAt(testtier.Release)), releaseBudget, advice)
+}
 
-	_, err := selectSuites([]suite{a, b, c}, testtier.CI, []string{"a", "x"})
-	require.ErrorContains(t, err, `unknown suite or group "x"`)
-	_, err = selectSuites([]suite{a, b, c}, testtier.CI, []string{"b"})
-	require.ErrorContains(t, err, "runs from the release level on")
+func TestSelectionByName(t *testing.T) {
+	selected, err := selectSuites(testtier.Release, []string{"mirror", "chaos"})
+	require.NoError(t, err)
+	require.Len(t, selected, 2)
+	require.Equal(t, []string{"chaos", "mirror"}, []string{selected[0].name, selected[1].name})
+
+	_, err = selectSuites(testtier.CI, []string{"chaos", "mirror"})
+	require.ErrorContains(t, err, `the ci level has no suite "mirror"`)
 }

@@ -1,52 +1,32 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 )
 
-// markedLog is the output of go test -v. The mark "!" precedes the lines that explain its failures.
-const markedLog = `
- === RUN   TestOK
-     a_test.go:5: === RUN   TestOfAnotherProcess
-         --- FAIL: TestOfAnotherProcess (0.00s)
- --- PASS: TestOK (0.00s)
-!=== RUN   TestParent
-!=== RUN   TestParent/bad/input
-!    a_test.go:9: wrong offset
-!        second line
- === RUN   TestParent/good
-     a_test.go:9: noise
-!WARNING: DATA RACE
-!  minikafka/a.f()
-!      a.go:3 +0x44
- === RUN   TestParent/later
-!--- FAIL: TestParent (0.00s)
-!    --- FAIL: TestParent/bad/input (0.00s)
-     --- PASS: TestParent/good (0.00s)
-     --- SKIP: TestParent/later (0.00s)
-!FAIL	minikafka/a	0.1s
-!    output of a script
-!=== RUN   TestIsolated
-!    --- PASS: TestIsolated (0.00s)
-!    b_test.go:3: the isolated test failed
-!--- FAIL: TestIsolated (0.00s)
-!=== RUN   TestHangs
-!    b_test.go:5: waiting
-!panic: test timed out after 20m0s
-`
-
 func TestLogYieldsCountsAndFailures(t *testing.T) {
-	var text, failures strings.Builder
-	for line := range strings.Lines(strings.TrimPrefix(markedLog, "\n")) {
-		text.WriteString(line[1:])
-		if line[0] == '!' {
-			failures.WriteString(line[1:])
-		}
-	}
-	log := parseTestLog(text.String())
-	require.Equal(t, "2 passed, 2 failed, 1 skipped", log.counts.String())
-	require.Equal(t, failures.String(), log.withoutSuccessfulTests())
+	const output = `a script
+{"Action":"output","Package":"a","Test":"TestA","Output":"good in a\n"}
+{"Action":"output","Package":"b","Test":"TestA","Output":"bad in b\n"}
+{"Action":"output","Package":"b","Test":"TestA/sub","Output":"good subtest\n"}
+{"Action":"output","Package":"b","Test":"TestHangs","Output":"waiting\n"}
+{"Action":"pass","Package":"a","Test":"TestA"}
+{"Action":"skip","Package":"a","Test":"TestB"}
+{"Action":"pass","Package":"b","Test":"TestA/sub"}
+{"Action":"fail","Package":"b","Test":"TestA"}
+{"a script": "that prints JSON"}
+`
+	var text strings.Builder
+	log := &testLog{text: &text}
+	_, err := io.Copy(log, iotest.OneByteReader(strings.NewReader(output)))
+	require.NoError(t, err)
+	const lastLine = `{"a script": "that prints JSON"}` + "\n"
+	require.Equal(t, "a script\ngood in a\nbad in b\ngood subtest\nwaiting\n"+lastLine, text.String())
+	require.Equal(t, "a script\nbad in b\nwaiting\n"+lastLine, log.failures())
+	require.Equal(t, testCounts{Passed: 1, Failed: 1, Skipped: 1}, log.counts)
 }

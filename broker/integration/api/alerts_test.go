@@ -44,7 +44,7 @@ import (
 )
 
 // TestEachPrometheusAlertRuleFires scrapes brokers with a real Prometheus and provokes the
-// condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
+// condition of every rule in docs/alerts.yml. Run it with `make compat NAME=external-tools`.
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	testtier.OnlyByName(t)
 	prereq.Need(t, prereq.Prometheus)

@@ -3,8 +3,10 @@ package soak
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,13 +26,26 @@ type upgradeRun struct {
 	schemas  *schemaClient
 }
 
-// TestUpgrade upgrades a cluster of each released commit under load. It then restores a backup of each
-// version with the current one.
+// TestUpgrade upgrades a cluster of a released commit under load. It then restores a backup of that
+// version with the current one. Each commit needs a build, so only the endurance level tests them all.
 func TestUpgrade(t *testing.T) {
 	testtier.Require(t, testtier.Release)
-	for _, commit := range brokerproc.Releases(t) {
+	commits := sortByAge(t, brokerproc.Releases(t))
+	if !testtier.AtLeast(t, testtier.Endurance) {
+		commits = []string{commits[0], commits[len(commits)-1]}
+	}
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) { testUpgradeFrom(t, brokerproc.BinaryOf(t, commit)) })
 	}
+}
+
+// sortByAge returns the commits from the oldest to the newest.
+func sortByAge(t *testing.T, commits []string) []string {
+	t.Helper()
+	args := append([]string{"rev-list", "--no-walk", "--reverse", "--abbrev-commit", "--abbrev=8"}, commits...)
+	out, err := exec.CommandContext(t.Context(), "git", args...).CombinedOutput()
+	require.NoError(t, err, "%s\nIn a shallow clone, run: git fetch --unshallow", out)
+	return strings.Fields(string(out))
 }
 
 func testUpgradeFrom(t *testing.T, previous string) {
