@@ -59,3 +59,19 @@ func TestSeedEncodesAndRecordsDecodeWithSchemas(t *testing.T) {
 	require.Contains(t, seed("avro"), "item")
 	require.Contains(t, seed("typo"), "the registry has no such schema")
 }
+
+func TestSeedDoesNotWriteThroughSchemaRule(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
+	for _, mode := range []string{"READ", "WRITEREAD"} {
+		body := `{"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"r","type":"ENCRYPT","mode":"` + mode + `"}]}}`
+		resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/"+mode+"/versions", "application/json",
+			strings.NewReader(body))
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+	}
+	message := fatalMessageOf(t, func(t testing.TB) { b.For(t).SeedEncoded("", "WRITEREAD", keyed("orders", "", "1")) })
+	require.Contains(t, message, `its rule "r" of type "ENCRYPT"`)
+	b.SeedEncoded("", "READ", keyed("orders", "", "2"))
+	require.Len(t, b.DecodedRecords("orders"), 1)
+}

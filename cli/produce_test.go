@@ -409,3 +409,45 @@ func TestProduceGeneratesFromEachSource(t *testing.T) {
 	require.Equal(t, `o-1 {"id":"o-1"} o-2 {"id":"o-2"} `, s.run("", "consume", "sample", "-f", "%k %s "))
 	require.Regexp(t, `require --generate\nstatus 2`, s.runLine("produce sample -n 2"))
 }
+
+func TestProduceDoesNotWriteThroughSchemaRule(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	const state = `version: 1
+schemas:
+  orders-value:
+    schema: 'syntax = "proto3"; message Order { int32 total = 1; }'
+    ruleSet: '{"domainRules":[{"name":"protect","type":"ENCRYPT","mode":"WRITEREAD","onFailure":"ERROR,NONE"}]}'
+  read:
+    schema: '"int"'
+    ruleSet: '{"domainRules":[{"name":"check","type":"CEL","mode":"READ"}]}'
+...
+`
+	require.NotContains(t, s.run(state, "apply", "-f", "-"), "status")
+	s.prepare("topic create orders copy")
+	const stored = "\x00\x00\x00\x00\x01\x00\x08\x05"
+	s.write("orders", &kgo.Record{Value: []byte(stored)})
+	decoded := s.runLine("consume orders --decode")
+	require.Contains(t, decoded, `{"total":5}`)
+
+	for flags, input := range map[string]string{
+		"--schema orders-value":              `{"total":1}`,
+		"--proto orders-value":               `{"total":1}`,
+		"--key-schema orders-value -K =":     `{"total":1}=v`,
+		"--schema orders-value --csv":        "total\n1\n",
+		"--generate":                         "",
+		"--generate - --schema orders-value": `{"total":1}`,
+		"--json":                             decoded,
+		"--json -p 0":                        `{"value":{"subject":"orders-value","json":{"total":1}}}`,
+	} {
+		output := s.run(input, strings.Fields("produce orders "+flags)...)
+		require.Regexp(t, `(?s)rule "protect" of type "ENCRYPT".*--decode=false.*status`, output, flags)
+		require.NotContains(t, output, "sample", flags)
+	}
+	require.Equal(t, stored, s.runLine("consume orders --decode=false -f %s"))
+
+	require.Empty(t, s.run(s.runLine("consume orders --decode=false"), "produce", "copy", "--json"))
+	require.Equal(t, stored, s.runLine("consume copy --decode=false -f %s"))
+	require.Empty(t, s.runLine("produce orders --schema orders-value --key k --tombstone"))
+	require.Empty(t, s.runLine("produce copy --schema read 7"))
+}

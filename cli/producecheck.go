@@ -16,6 +16,7 @@ import (
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/schemaformat"
 )
 
 // recordChecker rejects, or warns about, a record that does not fit its topic. It cannot prompt, because standard
@@ -214,6 +215,9 @@ func explainInput(err error) error {
 	case errors.Is(err, schema.ErrNeedsSchema):
 		return fmt.Errorf("%w\nName its schema with --schema, --proto, --key-schema or --key-proto, "+
 			"or consume it with --decode=false", err)
+	case errors.Is(err, schemaformat.ErrWriteRule):
+		return fmt.Errorf("%w\nWrite new records with such a serializer. To send stored ones again unchanged, "+
+			"pipe consume --decode=false to produce --json without a schema flag", err)
 	}
 	return err
 }

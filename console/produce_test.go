@@ -228,3 +228,30 @@ func TestGenerateUsesTopicSubject(t *testing.T) {
 	require.Regexp(t, "^400 .*count must", s.request(post, path, `{"count":10001}`))
 	require.Equal(t, `200 {"partition":0,"offset":3}`, s.request(post, "/api/v1/topics/t/messages", `{}`))
 }
+
+func TestProduceDoesNotWriteThroughSchemaRule(t *testing.T) {
+	t.Parallel()
+	b := console.StartBroker(t, withSchemaRegistry)
+	s := startConsoleForBroker(t, b.Addr)
+	s.createTopic("from", 1)
+	s.createTopic("to", 1)
+	const registration = `{"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"r","type":"CEL","mode":"WRITE"}]}}`
+	resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/to-value/versions", "application/json",
+		strings.NewReader(registration))
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+
+	const stored = "\x00\x00\x00\x00\x01\x02"
+	require.Equal(t, stored, string(s.resend(&kgo.Record{Value: []byte(stored)}, `,"key":"edited"`).Value))
+	s.mustSend("GET schemas/to-value/example", "")
+	for _, c := range [][2]string{
+		{"messages", `{"value":"2","valueSchema":{"subject":"to-value"}}`},
+		{"messages", `{"value":{"subject":"to-value","json":2}}`},
+		{"messages", `{"source":{"topic":"from"},"value":"2","valueSchema":{}}`},
+		{"messages?raw=true&subject=to-value", `2`},
+		{"generate", `{}`},
+	} {
+		require.Regexp(t, `^400 .*its rule \\"r\\" of type`, s.send("POST topics/to/"+c[0], c[1]), c[1])
+	}
+	require.Equal(t, `200 {"partition":0,"offset":1}`, s.send("POST topics/to/messages", `{}`))
+}

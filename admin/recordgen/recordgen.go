@@ -65,6 +65,9 @@ func (g *Generator) Generate(number int) (text, encoded []byte, err error) {
 			if encoded, err = g.encode(b.out); err == nil {
 				return b.out, encoded, nil
 			}
+			if errors.Is(err, schemaformat.ErrWriteRule) { // It rejects every record.
+				return nil, nil, err
+			}
 		}
 	}
 	return nil, nil, fmt.Errorf("failed to generate a valid record in %d attempts; give a sample record too: %w",

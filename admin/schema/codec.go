@@ -194,7 +194,7 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 	parsed := d.cache[key].schema
 	d.Registry.budget.run(func() { data, err = parsed.Reencode(text, framed.Payload) })
 	if err != nil {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", &key, err)
+		return nil, encodeError("with "+key.String(), err)
 	}
 	if data, ok := bytes.CutPrefix(slices.Concat(framed.Prefix, data), header); ok {
 		return data, nil
@@ -477,9 +477,14 @@ func (e *Encoder) Encode(text []byte) ([]byte, error) {
 func (e *Encoder) encodePayload(text []byte) (payload []byte, err error) {
 	e.budget.run(func() { payload, err = e.schema.Encode(text, e.message) })
 	if err != nil {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", e.Name(), err)
+		return nil, encodeError("with "+e.Name().String(), err)
 	}
 	return payload, nil
+}
+
+// encodeError returns an error that wraps admin.ErrInvalidArgument and cause. how names the schema.
+func encodeError(how string, cause error) error {
+	return admin.Errorf(errors.Join(admin.ErrInvalidArgument, cause), "failed to encode %s: %v", how, cause)
 }
 
 // Shape describes the JSON that Encode accepts.

@@ -177,14 +177,17 @@ func (r *Resolver) load(ctx context.Context, name SubjectVersion) (*schemaformat
 	return source, err
 }
 
-// Parse parses a version that the registry has accepted.
+// Parse parses a version that the registry has accepted. The result encodes no record if a rule prevents that.
 func (r *Resolver) Parse(ctx context.Context, v *Version) (*schemaformat.Schema, error) {
 	source, err := r.Source(ctx, v.Subject, &v.Definition)
 	if err != nil {
 		return nil, err
 	}
 	parsed, err := r.budget.parse(schemaformat.ParseStored, source)
-	return parsed, wrapf(err, "failed to parse schema %d", v.ID)
+	if err != nil {
+		return nil, wrapf(err, "failed to parse schema %d", v.ID)
+	}
+	return parsed.WithRules(v.RuleSet), nil
 }
 
 // ParseNew parses a schema that is to be registered under subject. Like the registry, it ignores defects such

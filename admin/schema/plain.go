@@ -210,7 +210,7 @@ func newPlainCodec(parsed *schemaformat.Schema, name, message string, budget *Bu
 func (p *PlainCodec) Encode(text []byte) (data []byte, err error) {
 	p.budget.run(func() { data, err = p.message.Encode(text) })
 	if err != nil {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode as %s: %v", p.message.Name(), err)
+		return nil, encodeError("as "+p.message.Name(), err)
 	}
 	return data, nil
 }

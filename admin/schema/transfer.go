@@ -179,7 +179,9 @@ func (m *Importer) findOriginal(ctx context.Context, key importKey) (recordwrite
 	m.warnIfUnrelated(ctx, key)
 	return recordwriter.Schema{ID: key.ID, Encode: func(text []byte) (payload []byte, err error) {
 		m.decoder.Registry.budget.run(func() { payload, err = entry.schema.Encode(text, key.Message) })
-		if err != nil {
+		if errors.Is(err, schemaformat.ErrWriteRule) { // Another schema is no remedy.
+			return nil, encodeError("with "+id.String(), err)
+		} else if err != nil {
 			return nil, fail("failed to encode with %s: %v", id, err)
 		}
 		return payload, nil

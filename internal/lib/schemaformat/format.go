@@ -44,7 +44,8 @@ type Schema struct {
 	key         string
 	equivalence string
 	memoryBytes int64
-	standalone  bool // the schema has no references
+	standalone  bool  // the schema has no references
+	ruleErr     error // If not nil, it is the result of encoding any record. See WithRules.
 }
 
 // parsedSchema is implemented by each format.
@@ -173,8 +174,12 @@ func decode(convert func([]byte, int) ([]byte, error), payload []byte, maxBytes 
 
 // Encode validates a JSON value and converts it to a payload for Decode. It accepts Decode's output
 // and the format's standard JSON encoding. message is the full or unqualified name of a Protobuf
-// message, or "" for the first message. Errors name the field and match ErrInvalid or ErrTooLarge.
+// message, or "" for the first message. Errors match ErrWriteRule, or else name the field
+// and match ErrInvalid or ErrTooLarge.
 func (s *Schema) Encode(json []byte, message string) (payload []byte, err error) {
+	if s.ruleErr != nil {
+		return nil, s.ruleErr
+	}
 	defer classifyError("record", &err)
 	if err := checkRecordSize(json); err != nil {
 		return nil, err
@@ -191,6 +196,9 @@ func (s *Schema) Reencode(json, original []byte) (payload []byte, err error) {
 	p, ok := s.parsed.(*jsonschema.Schema)
 	if !ok {
 		return s.Encode(json, s.MessageName(original))
+	}
+	if s.ruleErr != nil {
+		return nil, s.ruleErr
 	}
 	defer classifyError("record", &err)
 	if err := checkRecordSize(json); err != nil {
@@ -238,7 +246,10 @@ func (s *Schema) MessageName(payload []byte) string {
 }
 
 // Message converts between JSON and one Protobuf message, whose binary form has no message indexes.
-type Message struct{ parsed protobuf.Message }
+type Message struct {
+	parsed  protobuf.Message
+	ruleErr error
+}
 
 // Message returns the Protobuf message that Encode selects for name. Errors match ErrInvalid or ErrTooLarge.
 func (s *Schema) Message(name string) (_ Message, err error) {
@@ -248,7 +259,7 @@ func (s *Schema) Message(name string) (_ Message, err error) {
 		return Message{}, fmt.Errorf("its type is %s, not %s", s.typ, Protobuf)
 	}
 	parsed, err := p.Message(name)
-	return Message{parsed}, err
+	return Message{parsed, s.ruleErr}, err
 }
 
 // Name returns the full name of m.
@@ -261,6 +272,9 @@ func (m Message) Decode(data []byte, maxBytes int) ([]byte, error) {
 
 // Encode is like Schema.Encode. The result is empty but not nil for a message without set fields.
 func (m Message) Encode(json []byte) (data []byte, err error) {
+	if m.ruleErr != nil {
+		return nil, m.ruleErr
+	}
 	defer classifyError("record", &err)
 	if err := checkRecordSize(json); err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ func (s *Service) FindSchema(ctx context.Context, q registryapi.SchemaQuery) (in
 	case err != nil:
 		return 0, nil, err
 	}
-	return int(found.id), parsed, nil
+	return int(found.id), parsed.WithRules(found.schema.RuleSet), nil
 }
 
 // findQueried returns a version with the schema that q selects, or nil.
