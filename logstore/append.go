@@ -148,7 +148,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	if err := l.checkSpace(p, config, sparesReserve); err != nil {
 		return info, err
 	}
-	if err := l.write(p, config); err != nil {
+	if err := l.write(p, config, opts.NowMs); err != nil {
 		return info, err
 	}
 	if invariant.Enabled && opts.Origin == OriginClient {
@@ -285,8 +285,8 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 
 // write appends the prepared batches to the active segment and publishes them. After a write error
 // the batches stay invisible. Unless the disk was full, the log is then offline, and recovery
-// truncates any partial write.
-func (l *Log) write(p *preparedAppend, config *Config) error {
+// truncates any partial write. nowMs is AppendOptions.NowMs.
+func (l *Log) write(p *preparedAppend, config *Config, nowMs int64) error {
 	if err := l.maybeRoll(p, config); err != nil {
 		return err
 	}
@@ -311,7 +311,7 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	if err := s.indexAppended(p.bytes, config.IndexIntervalBytes); err != nil {
 		return l.handleIOError("indexing", err)
 	}
-	if err := l.updateProducers(s, p.bytes); err != nil {
+	if err := l.updateProducers(s, p.bytes, nowMs); err != nil {
 		return l.handleIOError("indexing transactions of", err)
 	}
 	if l.hasTailReader.Load() {

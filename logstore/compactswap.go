@@ -124,6 +124,10 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if hasChanged || l.corruption.first() != nil {
 		return errCompactionAborted
 	}
+	// Compaction keeps only the last of the batches that a producer may retry.
+	if err := l.syncProducerSnapshot(l.segments().active().base); err != nil {
+		return err
+	}
 	if err := l.leaveJournal(); err != nil {
 		return err
 	}

@@ -349,12 +349,10 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	source.logCount.Add(-1)
 	l.logDir().logCount.Add(1)
 	s.unregisterFuture(tp)
-	if end := l.leo.Load(); end > l.logStart.Load() {
-		if err := l.snapshotProducers(end); err != nil {
-			return l.handleIOError("writing a producer snapshot of", err)
-		}
-		l.recoverySnapshot = end
+	if err := l.snapshotProducersAtEnd(); err != nil {
+		return err
 	}
+	l.recoverySnapshot = l.leo.Load()
 	if err := l.renameDir(from, deleted); err != nil {
 		source.markOffline(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
 	} else {

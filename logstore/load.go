@@ -432,6 +432,7 @@ func (l *logLoader) loadProducerState() error {
 			return err
 		}
 	}
+	l.producers.CompleteWriteTimes(end, l.clock.Now().UnixMilli())
 	l.publishUnstableTxns()
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"minikafka/logstore/internal/layout"
+	"minikafka/logstore/internal/producers"
 	"minikafka/logstore/internal/segmentfile"
 )
 
@@ -40,6 +41,8 @@ type manifest struct {
 	LogStart int64
 	Epochs   uint32 // Checksum of the entries in the leader epoch checkpoint.
 	Segments []manifestSegment
+	// WriteTimes lets producers expire by their last write after a restart.
+	WriteTimes []producers.WriteTime `json:",omitempty"`
 }
 
 type manifestSegment struct {
@@ -161,6 +164,12 @@ func (l *Log) saveManifest() error {
 // that is active, not flushed, or being refilled by a repair.
 func (l *Log) buildManifest() (*manifest, error) {
 	m := &manifest{TopicID: layout.FormatUUID(l.topicID), LogStart: l.logStart.Load(), Epochs: l.savedEpochsChecksum()}
+	// New batches get the offsets that a power failure loses, and must not inherit their times.
+	datedEnd := l.leo.Load()
+	if l.IsDurable() {
+		datedEnd = l.durableEnd()
+	}
+	m.WriteTimes = l.producers.WriteTimes(datedEnd)
 	flushed := l.recoveryPoint.Load()
 	segments := l.segments()
 	for i, s := range segments {

@@ -35,6 +35,7 @@ func (l *logLoader) applyManifest() {
 		return
 	}
 	l.manifest.topicID = m.TopicID
+	l.producers.SetWriteTimes(m.WriteTimes)
 	l.manifest.syncedStart = m.startWithinSegments()
 	if l.checkpoint.logStart > m.LogStart {
 		l.logger.Warn("ignoring a checkpointed log start offset that the log manifest does not confirm",

@@ -125,10 +125,8 @@ func (l *Log) writeShutdownState(sync bool) error {
 	if err := l.epochs.PersistWith(l.leo.Load(), sync || isCompacted); err != nil {
 		return l.handleIOError("writing the leader epochs of", err)
 	}
-	if end := l.leo.Load(); end > l.logStart.Load() {
-		if err := l.snapshotProducers(end); err != nil {
-			return l.handleIOError("writing a producer snapshot of", err)
-		}
+	if err := l.snapshotProducersAtEnd(); err != nil {
+		return err
 	}
 	return l.saveManifest()
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"slices"
 	"time"
@@ -38,8 +39,8 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 	return l.producers.VerificationPoint(producerID, epoch)
 }
 
-// updateProducers applies newly written batches to the producer state.
-func (l *Log) updateProducers(s *segment, rest []byte) error {
+// updateProducers applies newly written batches to the producer state. nowMs is AppendOptions.NowMs.
+func (l *Log) updateProducers(s *segment, rest []byte, nowMs int64) error {
 	for len(rest) > 0 {
 		h, err := segmentfile.ParseHeader(rest, 0)
 		if err != nil {
@@ -49,6 +50,12 @@ func (l *Log) updateProducers(s *segment, rest []byte) error {
 		rest = rest[h.Size:]
 		if h.Magic != 2 || !b.HasProducerID() {
 			continue
+		}
+		if nowMs == 0 {
+			nowMs = l.clock.Now().UnixMilli()
+		}
+		if l.producers.RecordWrite(h.LastOffset+1, nowMs) {
+			l.manifest.current.Store(false)
 		}
 		if err := l.applyBatch(s, b); err != nil {
 			return err
@@ -167,6 +174,35 @@ func (l *Log) snapshotProducers(offset int64) error {
 	return nil
 }
 
+// snapshotProducersAtEnd writes the snapshot that spares the next load a replay. The caller must hold appendMu.
+func (l *Log) snapshotProducersAtEnd() error {
+	end := l.leo.Load()
+	if end == l.segments()[0].base && l.producers.Count() == 0 {
+		return nil
+	}
+	if err := l.snapshotProducers(end); err != nil {
+		return l.handleIOError("writing a producer snapshot of", err)
+	}
+	return nil
+}
+
+// syncProducerSnapshot makes the snapshot at a segment's base offset durable. It must precede the removal of earlier
+// batches, without which a replay cannot replace the snapshot. On a full disk, the removal is more urgent.
+func (l *Log) syncProducerSnapshot(base int64) error {
+	if l.producers.Count() == 0 || l.env.standalone || l.DirFull() {
+		return nil
+	}
+	fsys := l.env.retry.FS // It does not wait for space.
+	err := layout.SyncFile(fsys, l.snapshots().path(base))
+	if err == nil && l.dirDirty.Load() {
+		err = fsys.SyncDir(l.path().get())
+	}
+	if err != nil && !isExhaustion(err) {
+		return l.handleIOError("flushing a producer snapshot of", err)
+	}
+	return nil
+}
+
 // list returns the offsets of the producer snapshot files in ascending order.
 func (f snapshotFiles) list() ([]int64, error) {
 	entries, err := f.fs.ReadDir(f.dir)
@@ -212,41 +248,21 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 // rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below
 // it and replaying later batches. It returns the snapshot's offset, or -1 if none was used.
 // It skips a snapshot that has just been deleted, and deletes one that is corrupt. Without a snapshot,
-// it replays the log from its start offset.
+// it replays all segments.
 //
-// Unlike Kafka, it uses a snapshot at the log start offset. Retention may have left only a producer's
-// marker, from which the replay would conclude that its next sequence number is 0.
+// Unlike Kafka, it uses the snapshots and batches below the log start offset, unless those batches are corrupt. A
+// producer may still retry a batch that is deleted. Retention may also have left only a producer's marker, from which
+// the replay would conclude that its next sequence number is 0.
 func (l *Log) rebuildProducerState(
 	state *producers.State, segments segmentList, offsets []int64, offset int64,
 ) (snapshot int64, err error) {
 	start := l.logStart.Load()
-	state.Reset()
-	from := start
-	snapshot = -1
-	nowMs := l.producerExpiryTimeMs()
-	for _, snapshotOffset := range slices.Backward(offsets) {
-		if snapshotOffset > offset || snapshotOffset < start {
-			continue
-		}
-		data, err := l.snapshots().read(snapshotOffset)
-		if err == nil {
-			err = state.Restore(data, nowMs)
-		}
-		if err == nil {
-			from = snapshotOffset
-			snapshot = snapshotOffset
-			break
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // Retention or compaction has deleted it since it was listed.
-		}
-		if !errors.Is(err, producers.ErrCorruptSnapshot) {
-			return -1, err
-		}
-		logInvalidSnapshot(l.logger, snapshotOffset, data, err)
-		if err := l.fs.Remove(l.snapshots().path(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return -1, err
-		}
+	from, snapshot, err := l.restoreSnapshot(state, offsets, min(segments[0].base, start), offset)
+	if err == nil && !areIntact(segments, from, min(start, offset)) {
+		from, snapshot, err = l.restoreSnapshot(state, offsets, start, offset)
+	}
+	if err != nil {
+		return -1, err
 	}
 	for _, s := range segments[segments.floor(from):] {
 		if from >= offset || s.base >= offset {
@@ -257,6 +273,57 @@ func (l *Log) rebuildProducerState(
 		}
 	}
 	return snapshot, nil
+}
+
+// areIntact reports whether the batches in [from, to) are readable and valid.
+func areIntact(segments segmentList, from, to int64) bool {
+	if from >= to {
+		return true
+	}
+	for _, s := range segments.startingAt(from).below(to) {
+		if s.deletedCorruption.Load() != nil { // The verifier would skip it.
+			return false
+		}
+		v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: math.MaxInt64}
+		r, err := v.verify(from, math.MaxInt64)
+		hasCorruptBatch := len(r.corrupt) > 0 && r.corrupt[0].Offset < to
+		if err != nil || hasCorruptBatch {
+			return false
+		}
+	}
+	return true
+}
+
+// restoreSnapshot replaces state with the newest valid snapshot in [start, offset], and returns the offset at which
+// the replay begins. Without such a snapshot, that is start, the state is empty, and snapshot is -1.
+func (l *Log) restoreSnapshot(
+	state *producers.State, offsets []int64, start, offset int64,
+) (from, snapshot int64, err error) {
+	state.Reset()
+	nowMs := l.producerExpiryTimeMs()
+	for _, snapshotOffset := range slices.Backward(offsets) {
+		if snapshotOffset > offset || snapshotOffset < start {
+			continue
+		}
+		data, err := l.snapshots().read(snapshotOffset)
+		if err == nil {
+			err = state.Restore(data, nowMs)
+		}
+		if err == nil {
+			return snapshotOffset, snapshotOffset, nil
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // Retention or compaction has deleted it since it was listed.
+		}
+		if !errors.Is(err, producers.ErrCorruptSnapshot) {
+			return 0, -1, err
+		}
+		logInvalidSnapshot(l.logger, snapshotOffset, data, err)
+		if err := l.fs.Remove(l.snapshots().path(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return 0, -1, err
+		}
+	}
+	return start, -1, nil
 }
 
 // logInvalidSnapshot logs the deletion of a snapshot whose contents, data, could not be read or parsed.
@@ -273,6 +340,7 @@ func logInvalidSnapshot(logger *slog.Logger, offset int64, data []byte, err erro
 func (l *Log) reloadProducers() error {
 	defer l.publishUnstableTxns()
 	end := l.leo.Load()
+	l.producers.TruncateWriteTimes(end)
 	offsets, err := l.snapshots().list()
 	if err != nil {
 		return err
@@ -301,6 +369,7 @@ func (l *Log) clearProducers() error {
 	}
 	l.lastSnapshot = -1
 	l.producers.Reset()
+	l.producers.TruncateWriteTimes(0)
 	l.publishUnstableTxns()
 	return nil
 }

@@ -389,7 +389,7 @@ func (l *logLoader) recoverProducersTo(base int64) error {
 			return err
 		}
 	}
-	if base <= l.logStart.Load() {
+	if base <= l.loaded[0].base { // No replay can have rebuilt that snapshot.
 		return nil
 	}
 	l.lastSnapshot = -1

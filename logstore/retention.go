@@ -97,6 +97,9 @@ func (l *Log) removeDeletableSegments() error {
 	}
 	segments := l.segments()
 	removed, keep := segments[:n], segments[n:]
+	if err := l.syncProducerSnapshot(keep[0].base); err != nil {
+		return err
+	}
 	l.logger.Info("deleting old segments", "segments", n, "from", removed[0].base, "logStartOffset", keep[0].base)
 	// The log start offset is ahead of the first segment after DeleteRecords, or on a follower.
 	deleted := l.logStart.Load() > removed[0].base

@@ -49,6 +49,7 @@ func (r *AppendRequest) isMarker() bool {
 type validatedBatch struct {
 	batch      []byte
 	appendTime int64 // LogAppendTime in ms, or -1 for CreateTime.
+	nowMs      int64 // The time of the validation on this broker's clock.
 	err        error
 }
 
@@ -72,7 +73,7 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	// Widen the tolerance for old timestamps by the amount that a test has advanced the broker's
 	// clock, because client clocks do not advance with it.
 	o.BeforeMaxMs += min(clock.Offset(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)
-	v := validatedBatch{appendTime: -1}
+	v := validatedBatch{appendTime: -1, nowMs: now.UnixMilli()}
 	if o.LogAppendTime {
 		v.appendTime = o.NowMs
 	}
@@ -131,6 +132,7 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 	}
 	rules := logstore.AppendOptions{
 		Origin:        logstore.OriginClient,
+		NowMs:         v.nowMs,
 		TransactionV2: r.TransactionV2,
 		MarkerVersion: r.MarkerVersion,
 		Verification:  r.Verification,

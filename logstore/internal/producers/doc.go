@@ -13,6 +13,7 @@
 //   - A producer has at most one open transaction, and up to five recent batches, all of its
 //     current epoch. A retry of one of them is a duplicate.
 //   - Neither expiration nor the limit removes a producer with an open transaction.
+//   - A producer expires by the time of its last write, not by its record timestamps (writetimes.go).
 //
 // # Snapshots
 //

@@ -259,7 +259,7 @@ func (s *State) shedEntries() {
 			return false
 		case p.count == 0: // The latest markers may be needed to reject an append that was verified before them.
 			return s.markerCount-p.lastMarkerSeq > minRetainedProducers
-		case s.isInSync || s.lastWriteMs(p) >= oldestMs:
+		case s.isInSync || s.lastTimestampMs(p) >= oldestMs:
 			return false
 		}
 		s.eviction.at = now

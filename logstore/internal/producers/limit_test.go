@@ -29,6 +29,7 @@ func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
 	for i := range states {
 		states[i] = NewState(time.Hour)
 		states[i].limit = limit
+		states[i].RecordWrite(1, 1000)
 	}
 	for id := range int64(producers) {
 		b := producerBatch(t, id, 0, 0, false)

@@ -204,6 +204,7 @@ func (s *State) Restore(data []byte, nowMs int64) error {
 			s.eviction.maxTimestamp = max(s.eviction.maxTimestamp, p.lastBatch().LastOffset)
 			continue
 		}
+		p.lastWriteMs = s.restoredWriteMs(p)
 		if s.isExpired(p, nowMs) {
 			continue
 		}

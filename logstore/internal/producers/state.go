@@ -51,6 +51,8 @@ type producerEntry struct {
 	// LastTimestamp is the timestamp of the producer's last batch or marker, in Unix ms.
 	LastTimestamp  int64
 	TxnFirstOffset int64 // First offset of the open transaction, or -1.
+	// lastWriteMs is the latest time at which the log can have written that batch or marker (writetimes.go).
+	lastWriteMs int64
 	// lastMarkerSeq is the value of State.markerCount at this producer's last transaction
 	// marker, or -1 if it has had no marker since the state was restored.
 	lastMarkerSeq int64
@@ -103,6 +105,7 @@ type State struct {
 	// markerCount counts applied transaction markers. Offsets cannot order markers, because
 	// truncation reuses offsets.
 	markerCount int64
+	writeTimes  writeTimes
 
 	limit       *Limit                // Nil if the number of producers is not limited.
 	accounted   atomic.Int64          // The size of byID, which is counted in limit.
@@ -148,7 +151,7 @@ func (s *State) applyBatch(b protocol.Batch) *Txn {
 	if b.IsControl() {
 		return s.applyMarker(b)
 	}
-	p := s.getOrCreateEntry(b.ProducerID())
+	p := s.getOrCreateEntry(b)
 	p.setEpoch(b.ProducerEpoch())
 	p.addBatch(BatchMetadata{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})
 	p.LastTimestamp = b.MaxTimestamp()
@@ -175,8 +178,9 @@ func (s *State) Apply(b protocol.Batch) (entry segmentfile.TxnEntry, aborted boo
 	}, true
 }
 
-// getOrCreateEntry returns the entry of a producer that has just written a batch or marker.
-func (s *State) getOrCreateEntry(id int64) *producerEntry {
+// getOrCreateEntry returns the entry of the producer that has just written b, a batch or marker.
+func (s *State) getOrCreateEntry(b protocol.Batch) *producerEntry {
+	id := b.ProducerID()
 	p := s.byID[id]
 	if p == nil {
 		s.shedEntries()
@@ -193,6 +197,7 @@ func (s *State) getOrCreateEntry(id int64) *producerEntry {
 		s.setAccounted(len(s.byID))
 	}
 	p.idleSince = 0
+	p.lastWriteMs = s.writeTimes.timeOf(b.LastOffset())
 	return p
 }
 
@@ -203,7 +208,7 @@ func (s *State) applyMarker(b protocol.Batch) *Txn {
 	if err != nil || !ok {
 		return nil
 	}
-	p := s.getOrCreateEntry(b.ProducerID())
+	p := s.getOrCreateEntry(b)
 	var completed *Txn
 	if p.TxnFirstOffset >= 0 {
 		i := s.searchOpenTxn(p.TxnFirstOffset)
@@ -234,13 +239,17 @@ func (s *State) applyMarker(b protocol.Batch) *Txn {
 }
 
 // RemoveExpired removes producers that have been idle for producer.id.expiration.ms and have no
-// open transaction.
+// open transaction. If the clock was set back, the writes after nowMs count as made at nowMs.
 func (s *State) RemoveExpired(nowMs int64) {
-	s.removeEntries(func(p *producerEntry) bool { return s.isExpired(p, nowMs) })
+	s.writeTimes.limitTo(nowMs)
+	s.removeEntries(func(p *producerEntry) bool {
+		p.lastWriteMs = min(p.lastWriteMs, nowMs)
+		return s.isExpired(p, nowMs)
+	})
 }
 
 func (s *State) isExpired(p *producerEntry, nowMs int64) bool {
-	return p.TxnFirstOffset < 0 && nowMs-s.lastWriteMs(p) >= s.expiration.Milliseconds()
+	return p.TxnFirstOffset < 0 && nowMs-p.lastWriteMs >= s.expiration.Milliseconds()
 }
 
 // ForgetSequences removes the producers without an open transaction, so that they can continue with
@@ -249,8 +258,8 @@ func (s *State) ForgetSequences() {
 	s.removeEntries(func(p *producerEntry) bool { return p.TxnFirstOffset < 0 })
 }
 
-// lastWriteMs returns p.LastTimestamp on the log's clock.
-func (s *State) lastWriteMs(p *producerEntry) int64 {
+// lastTimestampMs returns p.LastTimestamp on the log's clock.
+func (s *State) lastTimestampMs(p *producerEntry) int64 {
 	if s.toClockTime == nil {
 		return p.LastTimestamp
 	}
@@ -267,7 +276,7 @@ func (s *State) HasMarkers() bool {
 	return s.markerCount > 0
 }
 
-// Reset removes all producers and transactions. It keeps s.eviction.
+// Reset removes all producers and transactions. It keeps s.eviction and the write times.
 func (s *State) Reset() {
 	s.byID = map[int64]*producerEntry{}
 	s.peakEntries = 0

@@ -75,7 +75,9 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 		p.s.RemoveExpired(now)
 	case "restart":
 		snapshot := p.s.EncodeSnapshot()
+		writeTimes := p.s.WriteTimes(p.next)
 		p.s = NewState(p.s.expiration)
+		p.s.SetWriteTimes(writeTimes)
 		require.NoError(t, p.s.Restore(snapshot, now))
 	case "snapshot":
 		return hex.EncodeToString(p.s.EncodeSnapshot()) + "\n"
@@ -95,6 +97,7 @@ func (p *producerScript) append(b protocol.Batch, opts AppendOptions) string {
 		return err.Error() + "\n"
 	}
 	p.next = b.NextOffset()
+	p.s.RecordWrite(p.next, b.MaxTimestamp()) // The scripts' clients have the broker's clock.
 	out := fmt.Sprintf("at %d\n", b.BaseOffset())
 	if done := p.s.applyBatch(b); done != nil {
 		out += fmt.Sprintf("ended %+v, last stable offset %d\n", *done, p.s.lastStableOffset(*done))

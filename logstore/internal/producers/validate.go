@@ -40,6 +40,8 @@ const (
 // AppendOptions specifies the origin of an append and how its producer state is validated.
 type AppendOptions struct {
 	Origin Origin
+	// NowMs is the time of the append, which saves the log from reading its clock. Zero means that it must.
+	NowMs int64
 	// TransactionV2 is set if the producer adds partitions implicitly (Produce v12+). Without
 	// existing state, its first sequence number must be 0.
 	TransactionV2 bool
