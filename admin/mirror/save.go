@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"minikafka/admin"
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
 )
@@ -130,7 +131,7 @@ func (f *recordFile) commit(paths *[]string) error {
 	if err := cmp.Or(f.writer.Flush(), f.file.Sync(), f.file.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(f.file.Name(), f.path); err != nil {
+	if err := vfs.OS().Rename(f.file.Name(), f.path); err != nil {
 		return err
 	}
 	f.file, *paths = nil, append(*paths, f.path)

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,8 @@ var (
 	}
 	descriptorErrors = []error{windows.ERROR_TOO_MANY_OPEN_FILES, syscall.EMFILE}
 )
+
+const shareAll = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 
 // openFile is like os.OpenFile but sets FILE_SHARE_DELETE, so that compaction and retention can
 // rename and delete segments that are being read.
@@ -43,8 +46,7 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	case os.O_CREATE:
 		mode = windows.OPEN_ALWAYS
 	}
-	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
-	handle, err := windows.CreateFile(path, access, share, nil, mode, windows.FILE_ATTRIBUTE_NORMAL, 0)
+	handle, err := windows.CreateFile(path, access, shareAll, nil, mode, windows.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
@@ -64,7 +66,7 @@ func readFile(name string) ([]byte, error) { return os.ReadFile(name) }
 func rename(from, to string) error {
 	const attempts, backoff = 100, 50 * time.Millisecond
 	for n := 1; ; n++ {
-		err := os.Rename(from, to)
+		err := renameWriteThrough(from, to)
 		inUse := errors.Is(err, windows.ERROR_ACCESS_DENIED) || errors.Is(err, windows.ERROR_SHARING_VIOLATION)
 		if !inUse || n == attempts {
 			return err
@@ -73,10 +75,36 @@ func rename(from, to string) error {
 	}
 }
 
-// syncDir only checks that the directory exists, because NTFS journals directory changes.
+// renameWriteThrough is like os.Rename but returns only once the rename is on disk.
+func renameWriteThrough(from, to string) error {
+	fromPath, fromErr := windows.UTF16PtrFromString(from)
+	toPath, toErr := windows.UTF16PtrFromString(to)
+	err := cmp.Or(fromErr, toErr)
+	if err == nil {
+		err = windows.MoveFileEx(fromPath, toPath, windows.MOVEFILE_REPLACE_EXISTING|windows.MOVEFILE_WRITE_THROUGH)
+	}
+	if err != nil {
+		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+	}
+	return nil
+}
+
+// syncDir flushes a directory, because NTFS writes its journal lazily. A flush needs some write access, which os.Open
+// lacks. FILE_APPEND_DATA, the right to add a subdirectory, is the one that users also have in the root of a drive.
 func syncDir(name string) error {
-	_, err := os.Stat(name)
-	return err
+	path, err := windows.UTF16PtrFromString(name)
+	if err != nil {
+		return &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	handle, err := windows.CreateFile(path, windows.FILE_APPEND_DATA, shareAll, nil,
+		windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err != nil {
+		return &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	if err := cmp.Or(windows.FlushFileBuffers(handle), windows.CloseHandle(handle)); err != nil {
+		return &fs.PathError{Op: "sync", Path: name, Err: err}
+	}
+	return nil
 }
 
 func diskSpaceBytes(name string) (total, usable int64, err error) {
