@@ -175,6 +175,7 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 
 // swapIn publishes a segment list in which s replaces group, and any other segment with its base offset.
 func (l *Log) swapIn(s *segment, group segmentList) {
+	l.assertLeftJournal("replacing a segment of")
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	old := l.segments()

@@ -96,6 +96,7 @@ func (l *Log) undoCreate(created bool, cause error) error {
 
 // initEmpty initializes the log in a newly created directory, skipping the scan that load performs.
 func (l *Log) initEmpty() error {
+	l.assertLeftJournal("creating")
 	s, err := l.newSegmentFiles(0)
 	if err != nil {
 		return err

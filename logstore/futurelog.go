@@ -379,6 +379,7 @@ func (l *Log) renameDir(location *logLocation, to string) error {
 // adoptFutureLog takes over the files of next and closes next. It keeps the producer state and high
 // watermark of l, which are at least as complete. The caller must hold flushMu and appendMu.
 func (l *Log) adoptFutureLog(next *Log) {
+	l.assertLeftJournal("moving")
 	defer l.beginTruncation()() // Readers and the cleaner must treat the switch like a truncation.
 	defer next.lockWrites()()
 	next.markClosed()

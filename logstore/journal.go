@@ -30,7 +30,8 @@ import (
 // Invariants:
 //
 //   - A log is listed in journalHalf.logs from before its entry is written until that entry is durably
-//     gone, or until a cancellation is queued.
+//     gone, until a cancellation is queued, or until it is listed in journal.renamed.
+//   - The entries of a renamed log stay until the rename is durable. They may be the only record of its topic ID.
 //   - Queued cancellations precede all later entries, because each write starts with them.
 //   - The files are emptied in the order of their generations, so a cancellation outlives what it cancels.
 //   - The holder of writeMu waits neither for a lock of a log nor for disk space.
@@ -68,6 +69,8 @@ type journal struct {
 	// isClosed is set before the logs are closed. A closed log skips its syncs, so no checkpoint may complete.
 	isClosed    atomic.Bool
 	checkpoints sync.WaitGroup
+	// renameSyncMu lets the background cancellations of many logs share one sync. Acquire it before writeMu.
+	renameSyncMu sync.Mutex
 
 	// writeMu is held across the sync of the active file, and guards the following fields. While isCheckpointing is
 	// set, the checkpoint owns the Writer of previous.
@@ -80,6 +83,8 @@ type journal struct {
 	mu               sync.Mutex
 	active, previous *journalHalf
 	cancellations    []TopicPartition // Queued, and not durable yet.
+	// renamed lists the deleted and stray logs whose cancellation waits for a sync of the directory, oldest first.
+	renamed []*Log
 }
 
 func journalPaths(dir string) (paths [2]string) {
@@ -190,6 +195,21 @@ func (j *journal) hasEntriesOf(l *Log) bool {
 	return inActive || inPrevious
 }
 
+// mayReplay reports whether the journal has entries of tp that are not durably canceled. Its cost grows with the
+// number of logs, so it is only for assertions. j may be nil.
+func (j *journal) mayReplay(tp TopicPartition) bool {
+	if j == nil {
+		return false
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	logs := slices.Clone(j.renamed)
+	logs = slices.AppendSeq(logs, maps.Keys(j.active.logs))
+	logs = slices.AppendSeq(logs, maps.Keys(j.previous.logs))
+	hasName := func(l *Log) bool { return l.tp == tp }
+	return slices.ContainsFunc(logs, hasName) || slices.Contains(j.cancellations, tp)
+}
+
 // queueCancellation cancels the entries of l with the next write. The caller must hold l.flushMu.
 func (j *journal) queueCancellation(l *Log) {
 	j.mu.Lock()
@@ -225,11 +245,46 @@ func (j *journal) writeCancellations() error {
 	return j.writeCancellationsLocked()
 }
 
-// startCancellation is like queueCancellation, but also writes the queue in the background. On a full disk,
-// the next write does that.
+// startCancellation makes the rename of l durable in the background, and then cancels its entries. On a full disk,
+// the next write cancels them. The caller must hold l.flushMu.
 func (j *journal) startCancellation(l *Log) {
-	j.queueCancellation(l)
-	j.runInBackground(func() { _ = j.writeCancellations() }) // After an error, it stays in the queue.
+	j.mu.Lock()
+	delete(j.active.logs, l)
+	delete(j.previous.logs, l)
+	j.renamed = append(j.renamed, l)
+	j.mu.Unlock()
+	j.runInBackground(func() {
+		j.renameSyncMu.Lock()
+		defer j.renameSyncMu.Unlock()
+		if j.lastRenamed() != nil && !j.isClosed.Load() {
+			_ = j.dir.syncRenames() // After an error, the directory is offline or the cancellation is queued.
+		}
+	})
+}
+
+// lastRenamed returns the last element of j.renamed, or nil. j may be nil.
+func (j *journal) lastRenamed() *Log {
+	if j == nil {
+		return nil
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if len(j.renamed) == 0 {
+		return nil
+	}
+	return j.renamed[len(j.renamed)-1]
+}
+
+// queueRenamedUpTo queues the cancellations of j.renamed up to last, unless another call has done that. A second
+// cancellation could follow the entries of a new log with the same name.
+func (j *journal) queueRenamedUpTo(last *Log) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	n := slices.Index(j.renamed, last) + 1
+	for _, l := range j.renamed[:n] {
+		j.cancellations = append(j.cancellations, l.tp)
+	}
+	j.renamed = slices.Delete(j.renamed, 0, n)
 }
 
 func (j *journal) runInBackground(f func()) {
@@ -290,6 +345,9 @@ func (j *journal) checkpoint(empty func(*journalfile.Writer) error) {
 	logs := slices.Collect(maps.Keys(previous.logs))
 	j.mu.Unlock()
 	err := eachConcurrently(logs, checkpointConcurrency, func(l *Log) error { return l.flushJournaled(j) })
+	if err == nil && j.lastRenamed() != nil {
+		err = j.dir.syncEntries()
+	}
 	mayEmpty := err == nil && !j.isClosed.Load() && j.dir.checkOnline() == nil
 	if mayEmpty && j.handleError(empty(&previous.Writer)) == nil {
 		j.mu.Lock()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/lib/invariant"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/vfstest"
 	"minikafka/logstore/internal/layout"
@@ -478,6 +479,66 @@ func TestDeletedLogStaysDeleted(t *testing.T) {
 	f.produce("a")
 	require.NoError(t, f.store.Delete(f.logs[0].tp))
 	require.Empty(t, reopenStore(t, f.cutPower()).Partitions())
+}
+
+// A new log's entries are the only durable record of its topic ID, without which a later topic would adopt it.
+func TestDeletedLogReturnsWholeOrNotAtAll(t *testing.T) {
+	deleteLog := func(f *journalFixture) { require.NoError(t, f.store.Delete(f.logs[0].tp)) }
+	for name, remove := range map[string]func(*journalFixture){
+		"deletion": deleteLog,
+		"stray":    func(f *journalFixture) { require.NoError(t, f.store.MarkStray(f.logs[0].tp)) },
+		"checkpoint before the cancellation": func(f *journalFixture) {
+			j := f.store.dirs[0].journal
+			j.renameSyncMu.Lock() // This stalls the cancellation.
+			defer j.renameSyncMu.Unlock()
+			j.isManual = false
+			deleteLog(f)
+			j.isManual = true
+			f.store.checkpointJournals(time.Time{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newJournalFixture(t, 1, Options{})
+			f.produce("a")
+			want := readAll(t, f.logs[0])
+			require.NoError(t, f.disk.SyncDir("/d")) // As any checkpoint does.
+			var disks []*vfstest.Mem
+			f.fault = func(vfstest.Op, string, int) error {
+				disks = append(disks, f.cutPower())
+				return nil
+			}
+			remove(f)
+			f.mu.Lock()
+			f.fault = nil
+			f.mu.Unlock()
+			for _, disk := range append(disks, f.cutPower()) {
+				if l := reopenStore(t, disk).Log(f.logs[0].tp); l != nil {
+					require.Equal(t, UUID{1}, l.TopicID())
+					require.Equal(t, want, readAll(t, l))
+				}
+			}
+		})
+	}
+}
+
+func TestChangeWithoutLeavingJournalViolatesInvariant(t *testing.T) {
+	for name, change := range map[string]func(*Log){
+		"truncation": func(l *Log) { _ = l.lowerCheckpoints(0, 0, 0) },
+		"compaction": func(l *Log) { l.swapIn(l.segments()[0], l.segments()) },
+		"load":       func(l *Log) { _ = newLogLoader(l, checkpointState{writesIntact: true}, Redundancy{}).open() },
+	} {
+		panics := func(l *Log) (panicked bool) {
+			defer func() { panicked = recover() != nil }()
+			defer func() { invariant.Propagate(recover()) }()
+			change(l)
+			return false
+		}
+		f := newJournalFixture(t, 2, Options{})
+		f.produce("a")
+		require.NoError(t, f.logs[0].leaveJournal())
+		require.False(t, panics(f.logs[0]), name)
+		require.Equal(t, invariant.Enabled, panics(f.logs[1]), name)
+	}
 }
 
 // lateAllocationFS lacks space only in a sync. Like Linux, it then never writes the failed pages, and

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"minikafka/internal/lib/invariant"
 	"minikafka/logstore/internal/journalfile"
 	"minikafka/logstore/internal/layout"
 	"minikafka/logstore/internal/segmentfile"
@@ -17,8 +18,10 @@ import (
 //     exception is a new log, which a replay can create from its first entry.
 //   - While a replay could write to a segment, its batches do not change, unless it is deleted. Before a log truncates
 //     or rewrites a segment, or moves, it syncs its files and durably cancels its entries (leaveJournal).
+//     The steps that make such a change call assertLeftJournal.
 //   - A deleted or stray log does not wait for its cancellation, so a crash can bring it back, as if it had not been
-//     renamed yet. The cancellation and the rename are durable before the next log of that name (logDir.syncRenames).
+//     renamed yet. First the rename becomes durable, then the cancellation, and only then does the next log of that
+//     name exist (logDir.syncRenames). A log that comes back thus has its topic ID and its records.
 //   - The journal does not advance the recovery point, so recovery verifies replayed bytes like any unflushed ones.
 
 // maxJournalEntryBytes is the amount of new bytes above which a log syncs its own segment. Writing more
@@ -106,6 +109,18 @@ func (l *Log) leaveJournal() error {
 	return l.env.retry.do(l.path().get(), isDiskFullError, j.writeCancellations)
 }
 
+// assertLeftJournal checks in tests that no replay can undo a change, which leaveJournal must precede. It compares
+// names, because the entries may be those of an earlier Log with the same files.
+func (l *Log) assertLeftJournal(change string) {
+	if !invariant.Enabled {
+		return
+	}
+	d := l.logDir()
+	if d.journal.mayReplay(l.tp) {
+		invariant.Check(false, "%s %s, which has entries in the journal of %s", change, l.tp, d.path)
+	}
+}
+
 // syncJournaledFiles syncs what the log's entries cover. Unlike a flush, it creates no file, so it also works on
 // a full disk and for a corrupt log. The caller must hold flushMu.
 func (l *Log) syncJournaledFiles() error {
@@ -130,14 +145,9 @@ func (l *Log) flushJournaled(j *journal) error {
 	return l.flushLocked()
 }
 
-// cancelEntriesForRename prepares the rename of a deleted or stray log to dir. A deletion does not wait for the disk.
+// syncForRename prepares the rename to dir of a log that has entries. A deletion does not wait for the disk.
 // The caller must hold flushMu.
-func (l *Log) cancelEntriesForRename(dir string) error {
-	j := l.logDir().journal
-	if !j.hasEntriesOf(l) {
-		return nil
-	}
-	defer j.startCancellation(l)
+func (l *Log) syncForRename(dir string) error {
 	if strings.HasSuffix(dir, layout.DeleteDirSuffix) {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -243,12 +244,37 @@ func (s *Store) hasUnloadedLogs(d *logDir) bool {
 	return false
 }
 
-// StoredTopicID returns the topic ID in the directory of a log that is not loaded, or zero if it is unknown.
+// StoredTopicID returns the topic ID in the directory of a log that is not loaded, or zero if it is unknown. If
+// partition.metadata is lost, it is the manifest's.
 func (s *Store) StoredTopicID(tp TopicPartition) UUID {
 	_, u := s.lookup(tp)
 	if u == nil {
 		return UUID{}
 	}
-	id, _ := layout.ReadPartitionMetadata(s.opts.FS, filepath.Join(u.logDir.path, tp.DirName()))
-	return id
+	dir := filepath.Join(u.logDir.path, tp.DirName())
+	if id, err := layout.ReadPartitionMetadata(s.opts.FS, dir); err == nil {
+		return id
+	}
+	data, _ := s.opts.FS.ReadFile(filepath.Join(dir, manifestFile)) // A missing manifest proves nothing.
+	return parseManifest(data).topicID()
+}
+
+// IsUnsyncedRemnant reports whether an unloaded log is what a power failure has left of one that was never synced: it
+// has had records, and no file tells to which topic they belong. With flush.messages=1, none was acknowledged.
+func (s *Store) IsUnsyncedRemnant(tp TopicPartition) bool {
+	_, u := s.lookup(tp)
+	if u == nil || u.cleanShutdown || u.writesIntact || u.recoveryPoint > 0 {
+		return false
+	}
+	dir := filepath.Join(u.logDir.path, tp.DirName())
+	id, size, err := readTopicIDAndSize(s.opts.FS, dir)
+	if err != nil || id != (UUID{}) || s.StoredTopicID(tp) != (UUID{}) {
+		return false
+	}
+	entries, _ := s.opts.FS.ReadDir(dir) // The load reports an error.
+	hasLaterOffset := func(e fs.DirEntry) bool {
+		offset, _, ok := layout.ParseSegmentFileName(e.Name())
+		return ok && offset > 0
+	}
+	return size > 0 || u.highWatermark > 0 || u.logStart > 0 || slices.ContainsFunc(entries, hasLaterOffset)
 }

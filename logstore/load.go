@@ -71,6 +71,7 @@ func (l *logLoader) logRebuild(message string, err error) {
 // open opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
 func (l *logLoader) open() error {
+	l.assertLeftJournal("recovering")
 	files, err := l.scanSegmentFiles()
 	if err != nil {
 		return err

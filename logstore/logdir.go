@@ -192,7 +192,7 @@ func acquireDeletionPermit(d *logDir) (release func()) {
 	return d.deletionPermits.acquire()
 }
 
-// Deleting a log renames its directory without syncing, and only queues the cancellation of its journal
+// Deleting a log waits neither for the rename of its directory nor for the cancellation of its journal
 // entries. Both must be durable before the partition gets another log. Otherwise a power failure could leave two
 // logs that are indistinguishable if their topic IDs are lost, or replay the entries of one log into the other.
 
@@ -252,10 +252,8 @@ func (d *logDir) syncRenames() error {
 	r.mu.Lock()
 	synced := r.count
 	r.mu.Unlock()
-	if d.checkOnline() == nil {
-		if err := d.fs.SyncDir(d.path); err != nil {
-			d.markOffline(fmt.Errorf("syncing renames of deleted logs: %w", err))
-		} else if err := d.journal.writeCancellations(); err != nil {
+	if d.syncEntries() == nil {
+		if err := d.journal.writeCancellations(); err != nil {
 			return err
 		}
 	}
@@ -263,4 +261,21 @@ func (d *logDir) syncRenames() error {
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.logs, func(_ TopicPartition, count int64) bool { return count <= synced })
 	return d.checkOnline()
+}
+
+// syncEntries makes the renames in the log directory durable, and queues the cancellations that have waited for
+// that. An error takes the directory offline.
+func (d *logDir) syncEntries() error {
+	if err := d.checkOnline(); err != nil {
+		return err
+	}
+	last := d.journal.lastRenamed()
+	if err := d.fs.SyncDir(d.path); err != nil {
+		d.markOffline(fmt.Errorf("syncing renames of deleted logs: %w", err))
+		return d.checkOnline()
+	}
+	if last != nil {
+		d.journal.queueRenamedUpTo(last)
+	}
+	return nil
 }

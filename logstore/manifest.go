@@ -69,6 +69,15 @@ func (m *manifest) encode() []byte {
 	return fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
 }
 
+// topicID returns the topic ID, or zero if m is nil.
+func (m *manifest) topicID() UUID {
+	if m == nil {
+		return UUID{}
+	}
+	id, _ := layout.ParseUUID(m.TopicID) // The checksum has covered it.
+	return id
+}
+
 // startWithinSegments returns the log start offset if the segments' names do not imply it, and otherwise 0.
 func (m *manifest) startWithinSegments() int64 {
 	if m.LogStart > m.Segments[0].Base {
@@ -111,8 +120,8 @@ type manifestState struct {
 	exists      bool
 	checksum    uint32 // Covers the entire file.
 	syncedStart int64  // The file's manifest.startWithinSegments.
-	// topicID is the topic ID in the manifest that was loaded, or "". It is immutable.
-	topicID string
+	// topicID is the topic ID in the manifest that was loaded, or zero. It is immutable.
+	topicID UUID
 }
 
 func (l *Log) manifestPath() string { return filepath.Join(l.path().get(), manifestFile) }
@@ -236,11 +245,14 @@ func (l *Log) refreshManifest() {
 	_ = l.saveManifest() // An error takes the directory offline, which is logged.
 }
 
+// ManifestTopicID returns the topic ID in the manifest with which the log was loaded, or zero if it had none.
+func (l *Log) ManifestTopicID() UUID { return l.manifest.topicID }
+
 // RestoreTopicID rewrites a lost or damaged partition.metadata if the manifest shows that the log
 // belongs to the topic with the given ID, and reports whether it did.
 func (l *Log) RestoreTopicID(id UUID) (bool, error) {
 	defer l.lockWrites()()
-	if l.checkOnline() != nil || l.manifest.topicID != layout.FormatUUID(id) {
+	if l.checkOnline() != nil || l.manifest.topicID != id {
 		return false, nil
 	}
 	l.logger.Warn("restoring the topic ID in partition.metadata from the log manifest",

@@ -34,7 +34,7 @@ func (l *logLoader) applyManifest() {
 		l.logger.Info("ignoring an incomplete log manifest")
 		return
 	}
-	l.manifest.topicID = m.TopicID
+	l.manifest.topicID = m.topicID()
 	l.producers.SetWriteTimes(m.WriteTimes)
 	l.manifest.syncedStart = m.startWithinSegments()
 	if l.checkpoint.logStart > m.LogStart {

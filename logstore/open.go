@@ -143,7 +143,11 @@ func (l *Log) closeFiles() {
 // open files.
 func (l *Log) closeAndRename(dir string) error {
 	defer l.lockWrites()()
-	err := l.cancelEntriesForRename(dir)
+	var err error
+	if j := l.logDir().journal; j.hasEntriesOf(l) {
+		defer j.startCancellation(l)
+		err = l.syncForRename(dir)
+	}
 	l.markClosed()
 	l.closeFiles()
 	if err != nil {

@@ -174,6 +174,7 @@ func (l *Log) mayLackTombstones(patch protocol.Batch) bool {
 //
 // The segment's refilledEnd is positive from step 1 until step 3, and otherwise 0.
 func (l *Log) refill(c Corruption, patch protocol.Batch, next int64) (err error) {
+	l.assertLeftJournal("refilling")
 	s := c.segment
 	config := l.config.Load()
 	needsSegment := len(patch) > 0 || c.Offset <= s.base
@@ -268,6 +269,7 @@ func (c *Corruption) replaceIn(ranges, remaining []Corruption) []Corruption {
 
 // overwriteRange writes and syncs the batches that belong in c, and returns their size.
 func (l *Log) overwriteRange(c *Corruption, batches []byte) (written int64, err error) {
+	l.assertLeftJournal("overwriting batches of")
 	f, err := c.segment.log.acquire()
 	if err != nil {
 		return 0, l.handleReadError(err)

@@ -266,6 +266,7 @@ func (l *Log) checkpointResetHighWatermark() error {
 // before a truncation. With stale values, recovery would report lost records, compaction would skip
 // dirty keys, and new records would appear deleted. The caller must hold flushMu and appendMu.
 func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
+	l.assertLeftJournal("truncating")
 	l.flushedStart.Store(min(l.flushedStart.Load(), logStart))
 	l.journaledEnd.Store(min(l.journaledEnd.Load(), recovery))
 	if l.logStart.Load() > logStart {

@@ -88,11 +88,22 @@ func (h *ReplicaHistory) hadLog(tp logstore.TopicPartition) bool {
 	return h != nil && h.topics[tp.Topic] != nil && slices.Contains(h.topics[tp.Topic].local, tp.Partition)
 }
 
-// belongsToPredecessor reports whether the unloaded log of tp is known to belong to a deleted topic that had the name
-// of t. It reads the log's topic ID only if the name has been reused.
+// belongsToPredecessor reports whether the unloaded log of tp must count as that of a deleted topic that had the name
+// of t. It reads the log's topic ID only if the name may have been reused.
+//
+// A power failure can undo a deletion, and can also take the topic ID of a log that was never synced. Such a log
+// may belong to t too, but then it has no record that was promised to be durable.
 func (m *Manager) belongsToPredecessor(tp logstore.TopicPartition, t *metadata.Topic) bool {
 	h := m.o.ReplicaHistory
-	if h == nil || h.topics[tp.Topic] == nil || len(h.topics[tp.Topic].unassigned) < 2 {
+	if h == nil || h.topics[tp.Topic] == nil {
+		return false
+	}
+	isNameReused := len(h.topics[tp.Topic].unassigned) > 1
+	mayHavePredecessor := isNameReused || m.mayHaveMissedDeletion(tp)
+	if mayHavePredecessor && m.o.Store.IsUnsyncedRemnant(tp) {
+		return true
+	}
+	if !isNameReused {
 		return false
 	}
 	id := metadata.UUID(m.o.Store.StoredTopicID(tp))
@@ -114,12 +125,15 @@ func (m *Manager) closeReplicaHistory(image *metadata.Image) {
 // ID in the log.
 func (m *Manager) wasNeverAssigned(tp logstore.TopicPartition, topicID metadata.UUID) bool {
 	h := m.o.ReplicaHistory
-	if !h.hadLog(tp) || h.isIncomplete || h.wasAssigned(tp, topicID) {
-		return false
-	}
+	return h.hadLog(tp) && !h.wasAssigned(tp, topicID) && !m.mayHaveMissedDeletion(tp)
+}
+
+// mayHaveMissedDeletion reports whether the log of tp may have outlived an assignment that the history does not show.
+func (m *Manager) mayHaveMissedDeletion(tp logstore.TopicPartition) bool {
 	// A directory that had failed has missed the deletions and reassignments of that run.
 	dirID, _ := m.o.Store.PartitionDirID(tp)
-	return len(m.previousDirs) == 0 || slices.Contains(m.previousDirs, metadata.UUID(dirID))
+	hadFailed := len(m.previousDirs) > 0 && !slices.Contains(m.previousDirs, metadata.UUID(dirID))
+	return hadFailed || m.o.ReplicaHistory.isIncomplete
 }
 
 // isReplicaLost reports whether an unloaded log that has no replica in the first image is evidence of lost metadata.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 )
 
@@ -23,7 +24,12 @@ type startupMetadata struct {
 // restartWith returns the warnings and errors that the manager logs after the restart.
 func (n *testNode) restartWith(m startupMetadata) *bytes.Buffer {
 	require.NoError(n.t, n.store.Close(1))
-	n.startLazily(n.fs, "/d")
+	return n.startWith(n.fs, m)
+}
+
+// startWith is like restartWith for a node that is not running.
+func (n *testNode) startWith(disk vfs.FS, m startupMetadata) *bytes.Buffer {
+	n.startLazily(disk, "/d")
 	log := new(bytes.Buffer)
 	n.o.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	history := NewReplicaHistory(n.store, 1)

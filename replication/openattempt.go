@@ -106,6 +106,9 @@ func (o *logOpener) load(isNew bool) (*logstore.Log, error) {
 	facts := &o.facts.Log
 	if log != nil {
 		id := metadata.UUID(log.TopicID())
+		if other := metadata.UUID(log.ManifestTopicID()); id == (metadata.UUID{}) && other != p.topicID {
+			id = other
+		}
 		facts.LacksTopicID = id == metadata.UUID{}
 		facts.HasOtherTopicID = !facts.LacksTopicID && id != p.topicID
 		facts.WasNeverAssigned = facts.HasOtherTopicID && p.manager.wasNeverAssigned(p.tp, id)

@@ -70,7 +70,7 @@ func ParseMetaProperties(text string) (MetaProperties, error) {
 	}
 	m := MetaProperties{ClusterID: p["cluster.id"], NodeID: int32(node)}
 	if id := p["directory.id"]; id != "" {
-		m.DirectoryID, err = parseUUID(id)
+		m.DirectoryID, err = ParseUUID(id)
 		if err != nil {
 			return MetaProperties{}, fmt.Errorf("directory.id: %w", err)
 		}
@@ -102,9 +102,9 @@ type UUID = [16]byte
 // FormatUUID returns Kafka's string form of a UUID: 22 characters of unpadded base64url.
 func FormatUUID(id UUID) string { return kafkauuid.Format(id) }
 
-// parseUUID parses the output of FormatUUID or returns ErrMalformedFile. Like Java, it accepts
+// ParseUUID parses the output of FormatUUID or returns ErrMalformedFile. Like Java, it accepts
 // padding.
-func parseUUID(s string) (UUID, error) {
+func ParseUUID(s string) (UUID, error) {
 	id, err := kafkauuid.Parse(strings.TrimRight(s, "="))
 	if err != nil {
 		return UUID{}, fmt.Errorf("%w: invalid UUID %q", ErrMalformedFile, s)
@@ -136,7 +136,7 @@ func parsePartitionMetadata(text string) (UUID, error) {
 	if v, err := strconv.Atoi(version[1]); err != nil || v < 0 {
 		return UUID{}, fmt.Errorf("%w: invalid version %q", ErrMalformedFile, version[1])
 	}
-	id, err := parseUUID(topic[1])
+	id, err := ParseUUID(topic[1])
 	if err != nil {
 		return UUID{}, err
 	}

@@ -98,7 +98,8 @@ func BeginOpen(previous Opened, f Facts) Opened {
 //  1. It belongs to a topic that the metadata has never assigned to this broker: MarkReplicaLost.
 //  2. It is corrupt, or has records and no topic ID, and the leader can replace it: ReplaceLog. A
 //     power failure can lose a topic ID, but can also undo the deletion of a topic with this name.
-//  3. It has no topic ID and is online: AdoptTopicID.
+//  3. It has no topic ID and is online: AdoptTopicID. If it was never synced and the name may have
+//     been reused, the caller has marked it as stray before.
 //  4. It belongs to another topic, which was deleted while the broker was down: MarkStray. The same
 //     holds for a last copy that has lost its topic ID and is corrupt, unless a read has failed.
 //     Any other offline log keeps its name, because an empty replacement could lead.
