@@ -201,8 +201,8 @@ func TestGroupOperationsExplainFailures(t *testing.T) {
 		}()
 		require.Contains(t, <-r.message, want)
 	}
-	requireFailure("the group does not exist; call awaitAssigned first, to wait for its consumers; there are no groups",
-		func(b *brokertest.Broker) { b.Rebalance("billing") })
+	requireFailure("the group does not exist; start its consumers, and wait until they have their partitions; "+
+		"there are no groups", func(b *brokertest.Broker) { b.Rebalance("billing") })
 
 	b.CreateTopic("orders", 1)
 	b.Seed("payments", "a")

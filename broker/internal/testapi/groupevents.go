@@ -41,8 +41,11 @@ func (k *Kit) Rebalance(ctx context.Context, req GroupRequest) (Fault, error) {
 var (
 	errNoPartitions = errors.New("no member has a partition to revoke")
 	errAssigning    = errors.New("the group has never had a member, and consumers that call assign() do not rewind")
-	errNoCommit     = errors.New("the group has committed none of those records; call awaitCaughtUp first")
+	errNoCommit     = errors.New("the group has committed none of those records; wait until it has caught up")
 )
+
+// startConsumersHint names no method of a fixture, because minikafka inject prints the same errors.
+const startConsumersHint = "start its consumers, and wait until they have their partitions"
 
 // FailCommitRequest is the request of FailCommit.
 type FailCommitRequest struct {
@@ -270,7 +273,7 @@ func (k *Kit) explainRejectedEvent(ctx context.Context, group string, cause erro
 	case err != nil:
 		return cause.Error()
 	case g == nil:
-		return "the group does not exist; call awaitAssigned first, to wait for its consumers; " + k.listGroupNames(ctx)
+		return "the group does not exist; " + startConsumersHint + "; " + k.listGroupNames(ctx)
 	case errors.Is(cause, groupcoord.ErrNoMatchingMember):
 		var members []string
 		for _, m := range g.Members {
@@ -280,16 +283,16 @@ func (k *Kit) explainRejectedEvent(ctx context.Context, group string, cause erro
 	case errors.Is(cause, groupcoord.ErrGroupType):
 		return fmt.Sprintf("the operation is not available for a %s group; use evict", g.Type)
 	case errors.Is(cause, groupcoord.ErrTransactional):
-		return fmt.Sprintf("%v; use failCommit to test a transactional application", cause)
+		return fmt.Sprintf("%v; to test a transactional application, fail its commit instead", cause)
 	case errors.Is(cause, errAssigning):
 		return fmt.Sprintf("%v; stop them, reset the group's offsets, and start them again", cause)
 	case errors.Is(cause, errNoCommit):
 		return fmt.Sprintf("%v; it subscribes to [%s]", cause, humanize.Names(g.Topics, " "))
 	case len(g.Members) == 0:
-		return fmt.Sprintf("%v; call awaitAssigned first, to wait for its consumers; one that calls assign() "+
-			"is not a member; %s", groupcoord.ErrNoMembers, k.listGroupNames(ctx))
+		return fmt.Sprintf("%v; %s; a consumer that calls assign() is not a member; %s",
+			groupcoord.ErrNoMembers, startConsumersHint, k.listGroupNames(ctx))
 	}
-	return fmt.Sprintf("%v; call awaitAssigned first, to wait for its consumers; %s", cause, k.listGroupNames(ctx))
+	return fmt.Sprintf("%v; %s; %s", cause, startConsumersHint, k.listGroupNames(ctx))
 }
 
 func describeMember(m groupcoord.Member) string {
