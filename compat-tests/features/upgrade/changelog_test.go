@@ -23,17 +23,19 @@ func TestRemovedNamesHaveUpgradeSteps(t *testing.T) {
 		released := readFile(t, filepath.Join(brokerproc.ReleasesDir(), commit, namesFile))
 		missing := removedWithoutStep(strings.Split(strings.TrimSpace(released), "\n"), current, changelog)
 		if len(missing) > 0 {
-			t.Errorf("these names of commit %s are gone:\n\t%s\nRestore each, or add a step of the form "+
-				"\"- `NAME`: what to do\" under a heading \"Upgrade...\" of CHANGELOG.md.",
+			t.Errorf("these names of commit %s are gone:\n\t%s\nRestore each, or add a row of the form "+
+				"\"| `NAME` | what users see | what to do |\" under a heading \"Upgrade...\" of CHANGELOG.md.",
 				commit, strings.Join(missing, "\n\t"))
 		}
 	}
 }
 
 var (
-	upgradeSection = regexp.MustCompile(`(?m)^#+ Upgrade.*\n((?:(?:[^#\n].*)?\n)*)`)
-	// A step starts with a list of names and a colon. The names after the colon are replacements.
-	stepSubject = regexp.MustCompile("(?m)^- ((?:`[^`]+`(?:,|\\s|and)*)+):")
+	// A section includes its subsections.
+	upgradeSection = regexp.MustCompile(`(?m)^### Upgrade.*\n((?:(?:[^#\n].*|####.*)?\n)*)`)
+	// The step for a removal is a table row whose first cell has only names. Names in other cells
+	// are replacements.
+	stepSubject = regexp.MustCompile("(?m)^\\| ((?:`[^`]+`(?:,| |or)*)+)\\|")
 	codeSpan    = regexp.MustCompile("`([^`]+)`")
 )
 
@@ -71,18 +73,20 @@ func TestOnlyAStepForTheNameCoversItsRemoval(t *testing.T) {
 		removed, changelog string
 		isCovered          bool
 	}{
-		{"flag: topic --all", "## Upgrade\n\n- `topic --all`: omit it.\n", true},
-		{"flag: topic --all", "## Upgrade\n\n- `a`, `b` and\n  `topic --all`: omit them.\n", true},
-		{"flag: topic --all", "## Upgrade\n\n- `topic --al`: omit it.\n", false},
-		{"flag: topic --all", "## Upgrade\n\n- `topic`: it prints more.\n", false},
-		{"flag: topic --all", "## Upgrade\n\n- `topic --every`: use `topic --all`: it is the same.\n", false},
-		{"flag: topic --all", "## Upgrade\n\n## Features\n\n- `topic --all`: it lists all.\n", false},
-		{"flag: undo --all", "## Upgrade\n\n- `undo`: restore a backup.\n", true},
-		{"Java: MiniKafka.undo", "## Upgrade\n\n- `undo`: call `reset`.\n", true},
-		{"Java: MiniKafka.undo", "## Upgrade\n\n- `MiniKafka`: it is final.\n", false},
-		{"Java: Undo.run", "## Upgrade\n\n- `Undo`: call `reset`.\n", true},
-		{"broker config: log.undo.ms", "## Upgrade\n\n- `undo.ms`: remove it.\n", false},
-		{"route: GET /undo/{}", "## Upgrade\n\n- `GET /undo/{id}`: restore a backup.\n", true},
+		{"flag: topic --all", "### Upgrade\n\n| `topic --all` | An error | Omit it |\n", true},
+		{"flag: topic --all", "### Upgrade\n\n| `a`, `b` or `topic --all` | An error | Omit them |\n", true},
+		{"flag: topic --all", "### Upgrade\n\n#### Topics\n\n| `topic --all` | An error | Omit it |\n", true},
+		{"flag: topic --all", "### Upgrade\n\n| `topic --al` | An error | Omit it |\n", false},
+		{"flag: topic --all", "### Upgrade\n\n| `topic` | More output | Filter it |\n", false},
+		{"flag: topic --all", "### Upgrade\n\n| `topic --all` in a script | More output | Filter it |\n", false},
+		{"flag: topic --all", "### Upgrade\n\n| `topic --every` | An error | `topic --all` |\n", false},
+		{"flag: topic --all", "### Upgrade\n\n### Features\n\n| `topic --all` | All topics |\n", false},
+		{"flag: undo --all", "### Upgrade\n\n| `undo` | An error | Restore a backup |\n", true},
+		{"Java: MiniKafka.undo", "### Upgrade\n\n| `undo` | An error | Call `reset` |\n", true},
+		{"Java: MiniKafka.undo", "### Upgrade\n\n| `MiniKafka` | It is final | Wrap it |\n", false},
+		{"Java: Undo.run", "### Upgrade\n\n| `Undo` | An error | Call `reset` |\n", true},
+		{"broker config: log.undo.ms", "### Upgrade\n\n| `undo.ms` | An error | Remove it |\n", false},
+		{"route: GET /undo/{}", "### Upgrade\n\n| `GET /undo/{id}` | Status 404 | Restore a backup |\n", true},
 	} {
 		missing := removedWithoutStep(append([]string{test.removed}, current...), current, test.changelog)
 		assert.Equal(t, test.isCovered, len(missing) == 0, "%s with %q", test.removed, test.changelog)
