@@ -32,3 +32,8 @@ func (r *Replica) SetProgress(id int32, logEnd int64) {
 		f.logEnd = logEnd
 	}
 }
+
+// SetProposal makes a proposal of this ISR the pending one, as ProposeISR does.
+//
+// SetProposal 把这个 ISR 记为未决的提案，效果与 ProposeISR 发起提案相同。
+func (r *Replica) SetProposal(isr ...int32) { r.proposed = isr }

@@ -3,6 +3,7 @@ package check
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -91,6 +92,51 @@ func LogContract(t *testing.T, log queue.Log) {
 			"并发追加的消息相互穿插，或拿到了相同的 offset。生产者拿到的 offset 会指向别人的消息。",
 			Want("consecutive offsets, each batch in one piece / offset 连续，同一批消息相邻"), Entries(all[i:i+2]))
 	}
+
+	checkStoredFields(t, log)
+}
+
+func checkStoredFields(t *testing.T, log queue.Log) {
+	describe := func(data []byte) string {
+		if data == nil {
+			return "nil"
+		}
+		return fmt.Sprintf("%q", data)
+	}
+	for _, data := range [][]byte{nil, {}} {
+		base, err := log.Append([]queue.Message{{Key: data, Value: data, Timestamp: 7, LeaderEpoch: 3, Offset: 99}})
+		OK(t, err)
+		messages, err := log.Read(base, 1)
+		OK(t, err)
+		m := messages[0]
+		Equal(t, "Key "+describe(m.Key)+", Value "+describe(m.Value), "Key "+describe(data)+", Value "+describe(data),
+			"Append must keep nil and empty apart: a nil Key means no key, and a nil Value deletes its key. "+
+				"Copying with append or make loses the difference, and Message.Clone keeps it.",
+			"Append 要区分 nil 和空切片：Key 为 nil 表示没有 key，Value 为 nil 表示删除这个 key。"+
+				"用 append 或 make 复制会丢掉这个区别，Message.Clone 不会。")
+		Equal(t, fmt.Sprint("Offset ", m.Offset, ", Timestamp ", m.Timestamp, ", LeaderEpoch ", m.LeaderEpoch),
+			fmt.Sprint("Offset ", base, ", Timestamp 7, LeaderEpoch 3"),
+			"Append sets Offset and stores the other fields as they are, or retention and replication go wrong.",
+			"Append 只设置 Offset，其他字段要原样保存，否则保留策略和副本复制都会出错。")
+	}
+}
+
+// SendContract checks that the producer of an empty topic named "orders", which has three partitions, uses the
+// partitioner that it is given. Stages 1 and 2 share it.
+//
+// SendContract 检查生产者是否使用了传给它的分区器；"orders" 是一个三分区的空 Topic。第 1、2 阶段共用。
+func SendContract(t *testing.T, newProducer func(queue.Partitioner) queue.Producer) {
+	producer := newProducer(&queue.RoundRobin{})
+	var partitions []int32
+	for range 4 {
+		partition, _, err := producer.Send(Context(t), "orders", queue.Message{Key: []byte("alice")})
+		OK(t, err)
+		partitions = append(partitions, partition)
+	}
+	Equal(t, partitions, "[0 1 2 0]",
+		"Send must ask p.partitioner, here a RoundRobin, once for each message. "+
+			"Otherwise the application cannot choose how its messages are spread.",
+		"每条消息都应问一次 p.partitioner（这里是 RoundRobin），而且只问一次，否则应用无法决定消息怎么分布。")
 }
 
 // ClientContract checks a producer with a KeyHash partitioner and the consumers of an empty topic
@@ -129,7 +175,9 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 			Want("1 or 2 messages / 1 或 2 条消息"), len(messages))
 		got = append(got, messages...)
 	}
-	Equal(t, Entries(got), "[0:a 1:b 2:c]", "The consumer skipped or repeated messages.", "消费者漏读或重复读了消息。")
+	Equal(t, Entries(got), "[0:a 1:b 2:c]",
+		"Poll must move its position just past the last message that it returns, or it skips or repeats messages.",
+		"Poll 应把位置移到返回的最后一条消息之后，否则会漏读或重复读。")
 	True(t, time.UnixMilli(got[0].Timestamp).Sub(start).Abs() < time.Hour,
 		"Send must set the current time in Unix milliseconds, or retention deletes the message at once or never.",
 		"Send 应填入当前的毫秒时间戳，否则保留策略会立刻删掉这条消息，或者永远不删。",
@@ -138,6 +186,11 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 	_, err = consumer.Poll(short, 1)
+	True(t, !errors.Is(err, queue.ErrOffsetOutOfRange),
+		"The previous Poll moved the position beyond the end of the log, so every later one fails. "+
+			"Advance by the number of messages returned, which can be less than limit.",
+		"上一次 Poll 把位置移到了日志末尾之外，之后每次 Poll 都会失败。应按实际返回的条数前进，它可能小于 limit。",
+		Want("position 3 after 3 messages / 读完 3 条消息后位置是 3"), err)
 	Is(t, err, context.DeadlineExceeded,
 		"At the end of the log, Poll must wait until ctx is done, or idle consumers spin.",
 		"读到末尾时，Poll 应一直等到 ctx 结束，并返回 ctx.Err()，否则空闲的消费者会空转。")
@@ -165,6 +218,11 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	_, err = consumer.Poll(ctx, 1)
 	Is(t, err, queue.ErrOffsetOutOfRange,
 		"Poll must report the broker's error, or the consumer waits forever.", "Poll 应把 Broker 的错误返回给调用方，否则消费者会永远等下去。")
+
+	_, err = consumer.Poll(ctx, 1)
+	Is(t, err, queue.ErrOffsetOutOfRange,
+		"A failed Poll must keep its position, or the consumer skips or repeats messages without noticing.",
+		"失败的 Poll 不能改变位置，否则消费者会在不知情时漏读或重复读。")
 }
 
 // TrimmedLog is a log whose oldest messages have been deleted.

@@ -61,6 +61,21 @@ func TestPartitionersTakeTurnsInOrder(t *testing.T) {
 		"RoundRobin 不看 key，从分区 0 开始依次返回各个分区，否则负载不均。")
 }
 
+func TestPartitionersFollowPartitionCount(t *testing.T) {
+	for _, p := range []queue.Partitioner{&queue.RoundRobin{}, &queue.KeyHash{}} {
+		for _, key := range [][]byte{nil, []byte("alice")} {
+			for _, partitions := range []int32{7, 7, 7, 2, 7, 1} {
+				check.Arguments(t, "partitioner=%T key=%q partitions=%d", p, key, partitions)
+				got := p.Partition(key, partitions)
+				check.True(t, got >= 0 && got < partitions,
+					"One partitioner serves topics of different sizes. Use the count of this call, or Send fails.",
+					"同一个分区器会用于分区数不同的 Topic。要按本次调用的分区数计算，否则 Send 会失败。",
+					check.Want("a result in [0, partitions) / 结果在 [0, partitions) 之内"), got)
+			}
+		}
+	}
+}
+
 // TestPartitionersAgreeAcrossProcesses runs itself as a child process, which prints its partition.
 //
 // TestPartitionersAgreeAcrossProcesses 把自己作为子进程再运行一次，由子进程打印它选出的分区。
@@ -132,6 +147,40 @@ func TestBroker(t *testing.T) {
 	}
 }
 
+func TestBrokerOpensEachLogOnce(t *testing.T) {
+	errDiskFull := errors.New("disk full")
+	var opened []string
+	logs := map[queue.TopicPartition]queue.Log{}
+	broker := queue.NewBroker(func(tp queue.TopicPartition) (queue.Log, error) {
+		if tp.Topic == "broken" {
+			return nil, errDiskFull
+		}
+		opened = append(opened, tp.String())
+		logs[tp] = &queue.MemoryLog{}
+		return logs[tp], nil
+	})
+	check.OK(t, broker.CreateTopic("orders", 2))
+	check.Is(t, broker.CreateTopic("orders", 0), queue.ErrInvalidPartitions,
+		"CreateTopic calls ValidateTopic first, or a client takes its invalid request for a harmless repetition.",
+		"CreateTopic 应先调用 ValidateTopic，否则客户端会把不合法的请求当成无害的重复创建。")
+	check.Is(t, broker.CreateTopic("orders", 3), queue.ErrTopicAlreadyExists,
+		"The topic exists. Creating it again would lose its messages.", "这个 Topic 已经存在。再建一次会丢掉它的消息。")
+	check.Equal(t, slices.Sorted(slices.Values(opened)), "[orders-0 orders-1]",
+		"CreateTopic calls openLog once for each partition, and only after its checks. "+
+			"Otherwise two logs write to the same files in stage 3.",
+		"CreateTopic 应在检查通过之后，才为每个分区调用一次 openLog，否则到了第 3 阶段，两份日志会写同一组文件。")
+	for tp, want := range logs {
+		got, err := broker.Log(tp)
+		check.True(t, got == want,
+			"Log must return what openLog returned for that partition, or messages go to the wrong files.",
+			"Log 返回的应是 openLog 为该分区打开的那份日志，否则消息会写错文件。",
+			check.Want("the log from openLog / openLog 返回的日志"), tp, err)
+	}
+	check.Is(t, broker.CreateTopic("broken", 1), errDiskFull,
+		"CreateTopic must return the error of openLog, or the operator cannot find the cause.",
+		"CreateTopic 应返回 openLog 的错误，否则运维人员查不出原因。")
+}
+
 func TestSend(t *testing.T) {
 	broker := queue.NewMemoryBroker()
 	check.OK(t, broker.CreateTopic("orders", 3))
@@ -163,6 +212,12 @@ func TestSend(t *testing.T) {
 		check.True(t, false, "Send must write with Broker.Append, or waiting consumers are not woken.",
 			"Send 应通过 Broker.Append 写入，否则等待中的消费者不会被唤醒。")
 	}
+}
+
+func TestSendUsesPartitioner(t *testing.T) {
+	broker := queue.NewMemoryBroker()
+	check.OK(t, broker.CreateTopic("orders", 3))
+	check.SendContract(t, func(p queue.Partitioner) queue.Producer { return queue.NewProducer(broker, p) })
 }
 
 func TestSendReportsFailedAppend(t *testing.T) {
@@ -210,6 +265,23 @@ func TestClientsDoNotMissWakeup(t *testing.T) {
 	})
 }
 
+func TestClientsWaitForOwnPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := queue.NewMemoryBroker()
+		check.OK(t, broker.CreateTopic("orders", 2))
+		own := queue.TopicPartition{Topic: "orders"}
+		other := queue.TopicPartition{Topic: "orders", Partition: 1}
+		time.AfterFunc(time.Second, func() { _, _ = broker.Append(other, check.Messages("other")) })
+		time.AfterFunc(2*time.Second+time.Microsecond, func() { _, _ = broker.Append(own, check.Messages("a")) })
+		start := time.Now()
+		messages, err := queue.NewConsumer(broker, own).Poll(check.Context(t), 1)
+		check.Equal(t, []any{check.Entries(messages), err, time.Since(start)}, "[[0:a] <nil> 2.000001s]",
+			"An append to another partition wakes Poll too. It must then wait on a new Changed channel, "+
+				"without a timer. Otherwise the caller gets an empty result, or its message late.",
+			"别的分区有写入时，Poll 也会被唤醒。这时应重新调用 Changed 接着等，不要用定时器，否则调用方会拿到空结果，或者晚收到消息。")
+	})
+}
+
 func TestPartitionersUnderLoad(t *testing.T) {
 	var hash queue.KeyHash
 	check.Equal(t, hash.Partition([]byte{}, 7), hash.Partition([]byte{}, 7),
@@ -227,6 +299,17 @@ func TestPartitionersUnderLoad(t *testing.T) {
 			"Concurrent producers must still use each partition in turn, or the load is uneven.",
 			"多个生产者并发调用时，也应轮流使用各分区，否则负载不均。")
 	}
+
+	err := check.Overlap(4, func(worker int) error {
+		key := fmt.Append(nil, "alice-", worker)
+		if got, want := hash.Partition(key, 1000), (&queue.KeyHash{}).Partition(key, 1000); got != want {
+			return fmt.Errorf("%s: %d != %d", key, got, want)
+		}
+		return nil
+	})
+	check.Is(t, err, nil,
+		"Concurrent calls sent a key to another partition, which breaks its order. Do they share one hash.Hash?",
+		"并发调用时，同一个 key 被发到了别的分区，顺序无法保证。是不是共用了同一个 hash.Hash？")
 }
 
 func TestLogUnderLoad(t *testing.T) {

@@ -32,6 +32,12 @@ import (
 
 var orders = queue.TopicPartition{Topic: "orders"}
 
+func allocatedBytes() uint64 {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.TotalAlloc
+}
+
 func TestFraming(t *testing.T) {
 	var stream bytes.Buffer
 	check.OK(t, wire.WriteFrame(&stream, []byte("hello")))
@@ -60,7 +66,13 @@ func TestFraming(t *testing.T) {
 	}
 	for _, prefix := range []string{"\x01\x00\x00\x01", "GET ", "\xff\xff\xff\xff"} {
 		check.Arguments(t, "prefix=%q", prefix)
+		before := allocatedBytes()
 		_, err := wire.ReadFrame(bytes.NewBufferString(prefix))
+		allocated := allocatedBytes() - before
+		check.True(t, allocated < 4<<20,
+			"ReadFrame must check the size before it allocates, or four bytes exhaust the broker's memory.",
+			"ReadFrame 应先检查长度，再分配内存，否则 4 个字节就能耗尽 Broker 的内存。",
+			check.Want("under 4 MiB allocated / 分配的内存少于 4 MiB"), allocated)
 		check.Is(t, err, wire.ErrMalformed, "Four bytes from any client could exhaust the broker's memory.",
 			"任何客户端只要发 4 个字节，就能耗尽 Broker 的内存。")
 	}
@@ -85,6 +97,11 @@ func TestFramingLimits(t *testing.T) {
 	check.Is(t, wire.WriteFrame(closed, []byte("a")), io.ErrClosedPipe,
 		"A failed write must be reported, or the caller waits for the response to a request that was never sent.",
 		"写入失败时应当报错，否则调用方会去等一个根本没发出的请求的响应。")
+
+	var empty bytes.Buffer
+	check.OK(t, wire.WriteFrame(&empty, nil))
+	check.Equal(t, empty.Bytes(), "[0 0 0 0]", "An empty payload is a frame too. Without it, the peer waits forever.",
+		"内容为空也是一帧。不写出来，对方会一直等下去。")
 }
 
 func TestDecoding(t *testing.T) {
@@ -146,15 +163,22 @@ func TestDecoding(t *testing.T) {
 	}
 }
 
+func TestDecodingEndOfRequest(t *testing.T) {
+	req, err := wire.ParseMetadataRequest(4, []byte("\x00\x00\x00\x00\x02more"))
+	check.Is(t, err, nil, "Bytes after the last field are ignored. Rejecting them disconnects a client.",
+		"最后一个字段之后多出的字节应当忽略。拒绝它们会断开客户端。")
+	check.Equal(t, req.AllowAutoTopicCreation, true,
+		"Every nonzero byte is true, not only 1. Otherwise the client's topic is not created.",
+		"只要不是 0 就表示 true，不一定是 1，否则客户端要的 Topic 建不出来。")
+}
+
 func TestDecodingDoesNotTrustCount(t *testing.T) {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
+	before := allocatedBytes()
 	_, err := wire.ParseMetadataRequest(1, []byte("\x00\x10\x00\x00"))
-	runtime.ReadMemStats(&after)
+	allocated := allocatedBytes() - before
 	check.Is(t, err, wire.ErrMalformed,
 		"The body claims a million names and has none. Reject it, or the broker executes a damaged request.",
 		"请求声称有一百万个名字，实际一个也没有。应当拒绝它，否则 Broker 会执行残缺的请求。")
-	allocated := after.TotalAlloc - before.TotalAlloc
 	check.True(t, allocated < 4<<20,
 		"Allocate only for names that are present, and stop at the first error. "+
 			"Otherwise four bytes from any client exhaust the broker's memory.",
@@ -195,10 +219,19 @@ func TestServer(t *testing.T) {
 		"A failed request must close its connection, even while another is idle. Otherwise its client waits forever.",
 		"请求处理失败时应关闭该连接，而且不能被另一条空闲连接挡住，否则客户端会永远等下去。",
 		check.Want("a closed connection / 连接已关闭"), "still open / 仍未关闭")
+	malformed := dial()
+	_, _ = io.WriteString(malformed, "\xff\xff\xff\xff")
+	check.True(t, closed(malformed),
+		"A failed read must close the connection, because nothing after an invalid frame can be trusted.",
+		"读取失败时应关闭连接，因为不合法的帧之后的数据都不可信。",
+		check.Want("a closed connection / 连接已关闭"), "still open / 仍未关闭")
 	conn := dial("slow", "silent", "fast")
 	for _, want := range []string{"slow", "fast"} {
 		got, err := wire.ReadFrame(conn)
-		check.OK(t, err)
+		check.Is(t, err, nil,
+			"Serve must read the next frame after each request, also after a nil reply, and write each reply as "+
+				"it is. The response to "+want+" did not arrive, so its client fails.",
+			"处理完一个请求，Serve 应接着读下一帧，reply 为 nil 时也一样；reply 要原样写出。"+want+" 的响应没有到达，客户端会因此失败。")
 		check.Equal(t, string(got), want,
 			"Clients match responses to requests by their order. Reordering gives a caller the wrong response.",
 			"客户端靠顺序对应请求和响应。顺序一乱，调用方就会拿到别人的响应。")
@@ -291,6 +324,31 @@ func TestServerHandlesErrors(t *testing.T) {
 		"Serve 应返回 Accept 的错误，否则 Broker 会无声无息地退出。")
 	check.Eventually(t, listener.closed.Load, "Serve must close the listener, or clients connect and get no response.",
 		"Serve 应关闭 listener，否则客户端连得上，却得不到响应。")
+}
+
+func TestServerEndsRequestsWhenAcceptFails(t *testing.T) {
+	listener := &pipeListener{Listener: nettest.Listen(t), accepted: make(chan net.Conn, 1)}
+	defer listener.Listener.Close()
+	peer, server := net.Pipe()
+	defer peer.Close()
+	listener.accepted <- server
+	go func() { _, _ = io.WriteString(peer, "\x00\x00\x00\x01a") }()
+	var canceled atomic.Bool
+	_ = wire.Serve(t.Context(), listener, func(ctx context.Context, _ []byte) (io.WriterTo, error) {
+		close(listener.accepted)
+		select {
+		case <-ctx.Done():
+			time.Sleep(50 * time.Millisecond)
+			canceled.Store(true)
+		case <-time.After(check.Timeout):
+		}
+		return nil, nil
+	})
+	check.True(t, canceled.Load(),
+		"When Accept fails, Serve must also end the ctx of dispatch and wait for it to return. "+
+			"Otherwise a waiting request blocks the shutdown, or writes to a closed log.",
+		"Accept 失败时，Serve 同样要结束传给 dispatch 的 ctx，并等它返回，否则等待中的请求会拖住退出，或者去写已关闭的日志。",
+		check.Want("dispatch is canceled and returns before Serve / dispatch 被取消，并先于 Serve 返回"))
 }
 
 func TestConn(t *testing.T) {
@@ -402,6 +460,26 @@ func TestConnIsReused(t *testing.T) {
 	_, err := nettest.Client(t, "127.0.0.1:0").RoundTrip(check.Context(t), &kmsg.ApiVersionsRequest{})
 	check.True(t, err != nil, "A failed connection attempt is an error, or the caller uses a nil response.",
 		"连接不上时应当报错，否则调用方会拿到 nil 响应。")
+}
+
+func TestConnIsCanceledWithoutDeadline(t *testing.T) {
+	// The large request does not fit in the socket's buffers.
+	// 大的那个请求超出了 socket 缓冲区的容量。
+	for _, size := range []int{1, 15 << 20} {
+		check.Arguments(t, "a request of %d bytes to a broker that never reads", size)
+		listener := nettest.Listen(t)
+		giveUp := time.AfterFunc(check.Timeout, func() { listener.Close() })
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(100*time.Millisecond, cancel)
+		_, err := nettest.Client(t, listener.Addr().String()).
+			RoundTrip(ctx, client.ProduceRequest(orders, make([]byte, size)))
+		check.True(t, giveUp.Stop() && errors.Is(err, context.Canceled),
+			"A ctx can be canceled without having a deadline. That must interrupt a read or a write too, "+
+				"or a stalled broker blocks the caller.",
+			"ctx 可能没有 deadline，而是被直接取消。这时读和写同样要被打断，否则 Broker 一卡，调用方也跟着卡住。",
+			check.Want("context.Canceled at once / 立即返回 context.Canceled"), err)
+		listener.Close()
+	}
 }
 
 func TestConnWaitingCallRespectsContext(t *testing.T) {
@@ -518,6 +596,25 @@ func TestHandlersFetch(t *testing.T) {
 	})
 }
 
+func TestHandlersFetchRespondsWithoutMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, maxWait := range []time.Duration{0, time.Second} {
+			check.Arguments(t, "maxWait=%v", maxWait)
+			start := time.Now()
+			transport := nettest.NewDirect(nettest.Orders(t))
+			resp, err := transport.RoundTrip(check.Context(t), client.FetchRequest(orders, 0, maxWait))
+			check.Equal(t, []any{time.Since(start), err}, []any{maxWait, nil},
+				"fetch waits for MaxWaitMillis, and for 0 not at all. Otherwise the client's request times out.",
+				"fetch 应等待 MaxWaitMillis，为 0 时不等待，否则客户端的请求会超时。")
+			fetched, _ := resp.(*kmsg.FetchResponse)
+			check.True(t, fetched != nil && len(fetched.Topics) == 1,
+				"After the wait, fetch returns the response of readPartitions. With nil, the client waits forever.",
+				"等待结束后，fetch 应返回 readPartitions 给出的响应。返回 nil 的话，客户端会永远等下去。",
+				check.Want("a response without messages / 不含消息的响应"), resp)
+		}
+	})
+}
+
 // racingPartitions appends a message as soon as the first Read has computed its result.
 //
 // racingPartitions 在第一次 Read 算出结果之后，立刻追加一条消息。
@@ -630,8 +727,11 @@ func TestProduceAndFetchReportErrors(t *testing.T) {
 			"请求的 offset 之前的消息会被重复处理。")
 	}
 	check.ClearArguments()
+	withoutPartitions := &kmsg.ProduceResponse{Topics: []kmsg.ProduceResponseTopic{{Topic: "orders"}}}
 	for transport, want := range map[fixedResponse]error{
-		{err: nettest.ErrInjected}: nettest.ErrInjected, {resp: &kmsg.ProduceResponse{}}: wire.ErrMalformed,
+		{err: nettest.ErrInjected}:      nettest.ErrInjected,
+		{resp: &kmsg.ProduceResponse{}}: wire.ErrMalformed,
+		{resp: withoutPartitions}:       wire.ErrMalformed,
 	} {
 		check.Arguments(t, "response=%+v err=%v", transport.resp, transport.err)
 		_, err := client.New(transport).Produce(t.Context(), orders, check.Messages("a"))
@@ -640,12 +740,30 @@ func TestProduceAndFetchReportErrors(t *testing.T) {
 	}
 }
 
+func TestProduceAndFetchSendOnce(t *testing.T) {
+	var sent []string
+	c := client.New(&nettest.Direct{Fault: func(req kmsg.Request) error {
+		sent = append(sent, kmsg.NameForKey(req.Key()))
+		return nettest.ErrInjected
+	}})
+	_, _ = c.Produce(t.Context(), orders, check.Messages("a"))
+	_, _ = c.Fetch(t.Context(), orders, 0, 0)
+	check.Equal(t, sent, "[Produce Fetch]",
+		"Produce and Fetch call RoundTrip once, even if it fails. The broker may have stored the messages already.",
+		"Produce 和 Fetch 只调用一次 RoundTrip，失败了也不重发：Broker 可能已经存下了这些消息。")
+}
+
 func TestClients(t *testing.T) {
 	s := nettest.Start(t, nettest.Orders(t))
 	check.ClientContract(t, client.NewProducer(nettest.Client(t, s.Address), &queue.KeyHash{}),
 		func(tp queue.TopicPartition) queue.Consumer {
 			return client.NewConsumer(nettest.Client(t, s.Address), tp)
 		})
+}
+
+func TestClientsUsePartitioner(t *testing.T) {
+	c := client.New(nettest.NewDirect(nettest.Orders(t)))
+	check.SendContract(t, func(p queue.Partitioner) queue.Producer { return client.NewProducer(c, p) })
 }
 
 func TestClientsReturnWholeFetch(t *testing.T) {

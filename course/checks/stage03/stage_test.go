@@ -163,6 +163,18 @@ func TestOpenExample(t *testing.T) {
 		"崩溃不会损坏旧段，这种情况应当报错，否则消息会悄悄丢失。")
 	expect("0.log and 40.log", writeSegments(t, 0, 40), "ErrCorruptMessage",
 		"Consumers would silently skip the missing segment.", "缺了一段却不报错，消费者会悄悄漏消息。")
+
+	expect("0.log and 10.log, which overlap", writeSegments(t, 0, 10), "ErrCorruptMessage",
+		"A segment must start exactly where the previous one ends, or one offset has two messages.",
+		"每一段都必须恰好从上一段结束的地方开始，否则同一个 offset 会对应两条消息。")
+	expect("40.log and an empty 50.log", writeSegments(t, 40, 50), "Offsets = 40, 50",
+		"An empty last segment is valid, and the LEO is its base offset. Otherwise offsets are reused.",
+		"最后一段可以是空文件，这时 LEO 就是它的起始 offset，否则 offset 会被重复使用。")
+	dir = writeSegments(t, 20)
+	check.OK(t, os.WriteFile(disklog.SegmentPath(dir, 40, ".log"), batch.Encode(42, pair(42, 1)), 0o644))
+	expect("a 40.log whose first batch starts at 42", dir, "Offsets = 20, 40",
+		"A segment's first batch is valid only if its BaseOffset is the file's name. Otherwise the log has a gap.",
+		"段里第一个批次的 BaseOffset 必须等于文件名，才算有效，否则日志会出现空洞。")
 }
 
 // tornTails returns what a crash can leave after the batch that ends at offset 49.
@@ -175,6 +187,7 @@ func tornTails() map[string][]byte {
 	return map[string][]byte{
 		"intact": nil, "partial header": next[:20], "partial body": next[:len(next)-1], "checksum": flipped,
 		"zeros": make([]byte, 300), "wrong offset": batch.Encode(7, pair(7, 1)),
+		"checksum, then a valid batch": slices.Concat(flipped, batch.Encode(52, pair(52, 1))),
 	}
 }
 
@@ -222,6 +235,16 @@ func TestOpenKeepsCorruptOldSegment(t *testing.T) {
 		t, err, queue.ErrCorruptMessage, "Consumers would silently skip the missing segment.", "缺了一段却不报错，消费者会悄悄漏消息。",
 	)
 	expectNoOpenFiles(t, dir)
+}
+
+func TestOpenChangesNothingInCorruptLog(t *testing.T) {
+	dir := writeSegments(t, 0, 40)
+	torn := append(readFile(t, dir, 40, ".log"), "torn"...)
+	check.OK(t, os.WriteFile(disklog.SegmentPath(dir, 40, ".log"), torn, 0o644))
+	_, _ = disklog.Open(dir, config)
+	check.Equal(t, len(readFile(t, dir, 40, ".log")), len(torn),
+		"20.log is missing, so Open must not even truncate the last segment. The operator needs the files unchanged.",
+		"20.log 不见了，这时 Open 连最后一段也不能截断：运维人员需要原封不动的文件来排查。")
 }
 
 // expectIndex compares the index file of a segment, with positions counted in batches.
@@ -275,6 +298,10 @@ func TestOpenReportsFileErrors(t *testing.T) {
 		_, err := disklog.Open(unusable, config)
 		check.True(t, err != nil, "Open must fail if it cannot use its files, or the broker starts without its data.",
 			"文件不可用时 Open 应当报错，否则 Broker 会在缺数据的情况下启动。", unusable)
+		check.True(t, !errors.Is(err, queue.ErrCorruptMessage),
+			"Open returns an I/O error as it is. Reported as corruption, it makes the operator discard intact data.",
+			"I/O 错误应原样返回。把它报成数据损坏，运维人员可能会丢弃完好的数据。",
+			check.Want("the error of the file system / 文件系统的错误"), err)
 	}
 	expectNoOpenFiles(t, dir)
 
@@ -371,6 +398,17 @@ func TestAppendAfterRestart(t *testing.T) {
 	_, err := log.Append(pair(52, 1))
 	check.True(t, err != nil, "After Close, Append must fail, or an acknowledged message is lost.",
 		"Close 之后的 Append 应当报错，否则已确认的消息会丢失。")
+}
+
+func TestAppendIndexesEachSegment(t *testing.T) {
+	dir := writeSegments(t, 40)
+	log := open(t, dir)
+	fill(t, log, 9, 1)
+	check.OK(t, log.Close())
+	expectIndex(t, dir, 40, "[{47, 3 batches} {53, 6 batches} {59, 9 batches}]",
+		"Append must continue the index that Open has restored.", "Append 应接着 Open 重建的索引往下记。")
+	expectIndex(t, dir, 60, "[{67, 3 batches}]",
+		"After a roll, the distance counts from position 0 of the new segment.", "滚动之后，距离要从新段的位置 0 算起。")
 }
 
 func TestAppendOversizedBatch(t *testing.T) {
@@ -498,6 +536,19 @@ func TestLogLocateFillsLimit(t *testing.T) {
 		"恰好在 maxBytes 处结束的批次是放得下的，漏掉它会多一次拉取。")
 }
 
+func TestLogLocateAtBothEnds(t *testing.T) {
+	log := open(t, writeSegments(t, 20, 40))
+	defer log.Close()
+	_, err := log.Locate(19, 1<<20)
+	check.Is(t, err, queue.ErrOffsetOutOfRange,
+		"This log starts at 20. Without the error, a consumer does not learn that it has missed messages.",
+		"这份日志从 20 开始。不报这个错，消费者就不知道自己错过了消息。")
+	region, err := log.Locate(50, 1<<20)
+	check.Equal(t, []any{region, err}, []any{disklog.Region{}, nil},
+		"At the LEO, Locate returns Region{} and opens no file. Otherwise each idle fetch leaks a descriptor.",
+		"在 LEO 处，Locate 应返回 Region{}，不打开文件，否则每次空的拉取都会泄漏一个文件描述符。")
+}
+
 // cutLog returns an open log whose active segment, 40.log, has since lost all but its first batch.
 //
 // cutLog 返回一份已打开的日志，它的活跃段 40.log 在打开之后被截得只剩第一个批次。
@@ -608,6 +659,25 @@ func TestRetentionLimits(t *testing.T) {
 	}
 }
 
+func TestRetentionAppliesEitherLimit(t *testing.T) {
+	now := time.UnixMilli(1).Add(time.Hour)
+	for _, retention := range []disklog.Retention{
+		{MaxAge: time.Minute, MaxBytes: 1 << 20},
+		{MaxAge: 2 * time.Hour, MaxBytes: 1},
+	} {
+		check.Arguments(t, "retention=%+v, messages of age 1h", retention)
+		dir := writeSegments(t, 20, 40)
+		log := open(t, dir)
+		_ = os.Remove(disklog.SegmentPath(dir, 20, ".index")) // Open may not have created it; Open 不一定创建了它
+		check.Is(t, log.DeleteOldSegments(now, retention), nil,
+			"A segment's index file may not exist. If that is an error, the disk fills up.",
+			"日志段的索引文件可能不存在。把这当成错误的话，磁盘会被写满。")
+		expectRange(t, log, 40, 50, "With both limits set, either one deletes a segment. Otherwise the disk fills up.",
+			"同时设置了两个限制时，满足其中一个就要删除，否则磁盘会被写满。")
+		check.OK(t, log.Close())
+	}
+}
+
 func TestRetentionKeepsLargeActiveBatch(t *testing.T) {
 	dir := t.TempDir()
 	log := open(t, dir)
@@ -691,6 +761,38 @@ func TestTruncate(t *testing.T) {
 			"被截断的消息在重启后又出现了。Follower 会与 Leader 不一致。")
 		check.OK(t, log.Close())
 	}
+}
+
+func TestTruncateLeavesOnlyEarlierFiles(t *testing.T) {
+	dir := closedLog(t)
+	log := open(t, dir)
+	defer log.Close()
+	check.OK(t, log.Truncate(20))
+	bases, _ := disklog.ListSegments(dir)
+	check.Equal(t, bases, "[0 20]",
+		"The segment that contains the offset stays as the active one, even if it is empty. "+
+			"If it is the only one, a restart would otherwise reuse offsets from 0.",
+		"offset 所在的段即使被截空，也要留下来作为活跃段。否则当它是唯一的一段时，重启后 offset 会从 0 重新开始。")
+	_, err := os.Stat(disklog.SegmentPath(dir, 40, ".index"))
+	check.Is(t, err, fs.ErrNotExist, "The index must be deleted with its segment, or such files pile up.",
+		"索引应随日志段一起删除，否则会越积越多。")
+}
+
+func TestTruncateDeletesNewestFirst(t *testing.T) {
+	dir := closedLog(t)
+	log := open(t, dir)
+	defer log.Close()
+	intact := readFile(t, dir, 0, ".log")
+	block(t, disklog.SegmentPath(dir, 40, ".log"))
+	if log.Truncate(10) == nil {
+		return // Its way of deleting removes a directory too; 这种删除方式连目录也能删掉
+	}
+	_, err := os.Stat(disklog.SegmentPath(dir, 20, ".log"))
+	check.True(t, err == nil && bytes.Equal(readFile(t, dir, 0, ".log"), intact),
+		"Truncate deletes the newest segment first, and stops if that fails. "+
+			"In another order, a failure or a crash leaves a gap, and the next Open fails.",
+		"Truncate 应先删最新的段，删不掉就停下。换一种顺序，中途出错或崩溃就会留下空洞，下一次 Open 会失败。",
+		check.Want("0.log and 20.log unchanged / 0.log 和 20.log 保持不变"), err)
 }
 
 func TestTruncateBeforeStart(t *testing.T) {

@@ -2,6 +2,7 @@ package stage04
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -40,9 +41,26 @@ func load(t *testing.T, a placement.Assignment, brokers []int32, partitions, rep
 
 func spread(counts []int) int { return slices.Max(counts) - slices.Min(counts) }
 
+// expectPure calls a function repeatedly, and checks that neither its result nor its arguments change.
+//
+// expectPure 反复调用一个函数，检查它的结果和入参都没有变化。
+func expectPure(t *testing.T, name string, call func() any, arguments ...any) {
+	t.Helper()
+	before := fmt.Sprint(arguments)
+	first := fmt.Sprint(call())
+	check.Equal(t, arguments, before, name+" must not modify or sort its arguments, which the caller still uses.",
+		name+" 不能修改入参，也不能就地排序，调用方还在用它们。")
+	for range 50 { // A small map often repeats its order; 小 map 的遍历顺序常常碰巧相同
+		check.Equal(t, call(), first,
+			name+" must return equal results for equal input, or a repeated call moves data again. "+
+				"Does it range over a map, or use random numbers?",
+			name+" 对相同的输入必须给出相同的结果，否则再算一次就又要搬数据。是不是遍历了 map，或者用了随机数？")
+	}
+}
+
 func TestPlace(t *testing.T) {
 	for n := 1; n <= len(ids); n++ {
-		for replicas := 1; replicas <= min(n, 3); replicas++ {
+		for replicas := 1; replicas <= n; replicas++ {
 			for partitions := 1; partitions <= 30; partitions++ {
 				check.Arguments(t, "brokers=%v partitions=%d replicas=%d", ids[:n], partitions, replicas)
 				a, err := placement.Place(ids[:n], partitions, replicas)
@@ -57,22 +75,30 @@ func TestPlace(t *testing.T) {
 	check.ClearArguments()
 	check.Equal(t, ids, "[11 5 42 7 30 2 19]", "Place must not reorder its argument, which the caller still uses.",
 		"Place 不能改变入参的顺序，调用方还在用它。")
-	a, err := placement.Place(ids[:4], 24, 2)
-	check.OK(t, err)
-	pairs := map[string]bool{}
-	for _, list := range a {
-		pairs[fmt.Sprint(list)] = true
+	for _, replicas := range []int{2, 3} {
+		check.Arguments(t, "replicas=%d", replicas)
+		a, err := placement.Place(ids[:4], 24, replicas)
+		check.OK(t, err)
+		pairs := map[string]bool{}
+		for _, list := range a {
+			pairs[fmt.Sprint(list[:2])] = true
+		}
+		check.Equal(t, len(pairs), 12,
+			"When a broker fails, its leaderships must spread over all the others, or one of them is overloaded.",
+			"一个 Broker 宕机后，它的 Leader 应分散到其余所有 Broker，而不是压到同一个上，否则那个 Broker 会过载。")
 	}
-	check.Equal(t, len(pairs), 12,
-		"When a broker fails, its leaderships must spread over all the others, or one of them is overloaded.",
-		"一个 Broker 宕机后，它的 Leader 应分散到其余所有 Broker，而不是压到同一个上，否则那个 Broker 会过载。")
-	for _, replicas := range []int{0, 3} {
+	for _, replicas := range []int{-1, 0, 3} {
 		check.Arguments(t, "brokers=%v replicas=%d", ids[:2], replicas)
-		_, err = placement.Place(ids[:2], 1, replicas)
+		_, err := placement.Place(ids[:2], 1, replicas)
 		check.Is(t, err, queue.ErrInvalidReplicationFactor,
 			"The request cannot be met. Without an error, the topic has fewer copies than its owner expects.",
 			"这个副本数无法满足。不报错的话，用户会误以为副本是够的。")
 	}
+}
+
+func TestPlaceIsPure(t *testing.T) {
+	brokers := slices.Clone(ids)
+	expectPure(t, "Place", func() any { return fmt.Sprint(placement.Place(brokers, 10, 3)) }, brokers)
 }
 
 func TestReassign(t *testing.T) {
@@ -81,7 +107,7 @@ func TestReassign(t *testing.T) {
 		current, err := placement.Place(ids[:5], 60, 3)
 		check.OK(t, err)
 		before := fmt.Sprint(current)
-		target, err := placement.Reassign(current, brokers)
+		target, err := placement.Reassign(current, slices.Clone(brokers))
 		check.OK(t, err)
 		check.Equal(t, current, before, "Reassign modified its input, so no plan can be computed from it.",
 			"Reassign 修改了入参，之后就算不出迁移计划了。")
@@ -131,6 +157,38 @@ func TestReassignWithFewBrokers(t *testing.T) {
 	}
 }
 
+func TestReassignIsPure(t *testing.T) {
+	current := placement.Assignment{{11, 5}, {5, 1}, {1, 11}, {11, 5}, {5, 1}, {1, 11}}
+	brokers := slices.Clone(ids)
+	expectPure(t, "Reassign", func() any { return fmt.Sprint(placement.Reassign(current, brokers)) }, current, brokers)
+}
+
+func TestReassignKeepsBalancedTable(t *testing.T) {
+	current := placement.Assignment{{3}, {2, 3}, {1, 2, 3}, {1}}
+	target, err := placement.Reassign(current, []int32{1, 2, 3})
+	check.OK(t, err)
+	var counts []int
+	for _, replicas := range target {
+		counts = append(counts, len(replicas))
+	}
+	check.Equal(t, counts, "[1 2 3 1]",
+		"Each partition keeps its own number of replicas, or it loses a copy or wastes disk space.",
+		"每个分区要保持它自己的副本数，否则会少一份副本，或者浪费磁盘。")
+	check.Equal(t, movedReplicas(current, target), 0,
+		"The counts differ by at most 1 already. Each unnecessary move copies a whole partition over the network.",
+		"各 Broker 的副本数本来就至多差 1。每一次多余的迁移，都要通过网络复制整个分区。")
+	for _, replicas := range target {
+		clear(replicas)
+	}
+	check.Equal(t, current, "[[3] [2 3] [1 2 3] [1]]",
+		"The result must copy even the unchanged rows, or a caller that edits it changes the current table.",
+		"没有变化的行也要复制，否则调用方一改结果，当前的分配表也跟着变了。")
+	_, err = placement.Reassign(current, []int32{1, 2})
+	check.Is(t, err, queue.ErrInvalidReplicationFactor,
+		"Partition 2 has three replicas. Without an error, it silently loses a copy.",
+		"分区 2 有三个副本。不报错的话，它会悄悄少一份。")
+}
+
 func TestPlan(t *testing.T) {
 	current := placement.Assignment{{1, 2}, {2, 3}, {1}, {3, 1}}
 	target := placement.Assignment{{1, 4}, {4, 5}, {2}, {1, 3}}
@@ -155,7 +213,15 @@ func TestPlan(t *testing.T) {
 		"不需要迁移的副本不应重新复制，否则迁移会浪费网络和磁盘。")
 }
 
+func TestPlanIsPure(t *testing.T) {
+	current := placement.Assignment{{3, 2, 1}, {2, 1, 3}, {1, 3, 2}}
+	target := placement.Assignment{{6, 5, 4}, {5, 4, 1}, {7, 3, 6}}
+	expectPure(t, "Plan", func() any { return placement.Plan(current, target) }, current, target)
+}
+
 func TestModulo(t *testing.T) {
+	brokers := slices.Clone(ids)
+	expectPure(t, "Modulo", func() any { return placement.Modulo("orders-0", brokers) }, brokers)
 	for i := range 1000 {
 		key := fmt.Sprint("orders-", i)
 		check.Arguments(t, "key=%s ids=%v", key, ids)
@@ -205,6 +271,45 @@ func TestHashingSeparatesSimilarIDs(t *testing.T) {
 			"结果不能受 brokers 顺序的影响，否则两个节点会算出不同的归属。"+
 				"会不会有两个虚拟节点同名，比如 Broker 1 的第 11 个和 Broker 11 的第 1 个？")
 	}
+}
+
+func TestHashingIsPure(t *testing.T) {
+	brokers := slices.Clone(ids)
+	expectPure(t, "NewRing", func() any { return placement.NewRing(brokers, 3).Owner("orders-0") }, brokers)
+}
+
+func TestHashingFormsArcs(t *testing.T) {
+	byHash := map[uint64]string{}
+	for i := range 2000 {
+		key := fmt.Sprint("orders-", i)
+		byHash[placement.Hash(key)] = key
+	}
+	hashes := slices.Sorted(maps.Keys(byHash))
+	const rings = 5
+	wrapped := 0
+	for id := range int32(rings) {
+		ring := placement.NewRing([]int32{id + 1, id + 11}, 1)
+		var arcs []int32
+		for _, hash := range hashes {
+			arcs = append(arcs, ring.Owner(byHash[hash]))
+		}
+		arcs = slices.Compact(arcs)
+		check.True(t, len(arcs) <= 3,
+			"NewRing gives each broker virtualNodes points, and Owner searches them by Hash(key). "+
+				"Two points cut the hashes into at most three ranges. Otherwise virtualNodes has no effect.",
+			"NewRing 给每个 Broker 放 virtualNodes 个点，Owner 按 Hash(key) 查找。两个点最多把哈希值切成三段，"+
+				"否则 virtualNodes 就没起作用。",
+			check.Want("at most 3 ranges / 至多 3 段"), len(arcs))
+		if arcs[0] == arcs[len(arcs)-1] {
+			wrapped++
+		}
+	}
+	// By chance, a point of one ring can lie beyond all keys.
+	// 个别环上的点可能碰巧落在所有 key 之外。
+	check.True(t, wrapped > rings/2,
+		"Keys after the last point wrap around to the lowest point, or one broker gets too many and another too few.",
+		"最后一个点之后的 key 应绕回最小的点，否则一个 Broker 会多分，另一个会少分。",
+		check.Want("one owner for the lowest and the highest hash / 最小和最大的哈希值属于同一个 Broker"))
 }
 
 // movedReplicas returns the number of replicas in target that must be copied to a new broker.

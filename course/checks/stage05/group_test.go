@@ -1,6 +1,7 @@
 package stage05
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -149,6 +150,48 @@ func TestGroupJoinReplacesRequest(t *testing.T) {
 		"Join 应替换成员原来的 Protocols，而且只和其他成员的比较（第 2、3 步），否则这个组永远换不了分配策略。")
 }
 
+func TestGroupJoinPassesSubscriptions(t *testing.T) {
+	r := replayJoined(t, "B")
+	subscribe := func(name, topics string) <-chan group.JoinResult {
+		req := request(r.ids[name])
+		req.Protocols[0].Metadata = []byte(topics)
+		return r.g.Join(at(0), req)
+	}
+	subscribe("B", "payments")
+	members := ready(t, subscribe("A", "orders")).Members
+	check.Equal(t, fmt.Sprintf("A: %s, B: %s", members[r.ids["A"]], members[r.ids["B"]]), "A: orders, B: payments",
+		"The leader gets each member's own Metadata, from its latest Join (step 3). "+
+			"Otherwise a newly subscribed topic is never assigned.",
+		"Leader 拿到的应是每个成员自己的 Metadata，以它最近一次 Join 为准（第 3 步），否则新订阅的 Topic 永远分不到。")
+}
+
+func TestGroupJoinFollowsLeader(t *testing.T) {
+	r := replayJoined(t, "B")
+	r.join("A", "sticky", "range")
+	r.join("B", "range", "sticky")
+	r.expect("CompletingRebalance, generation 3, members 2; "+
+		"A: 3, leader A, sticky, Members{A B}; B: 3, leader A, sticky",
+		"The longest-serving member leads, whoever joins last, and its list decides the protocol. "+
+			"Otherwise the assignor changes from one rebalance to the next.",
+		"不管谁最后到，Leader 都是最早加入的成员，Protocol 也按它的列表来选，否则每次 Rebalance 都可能换一种分配策略。")
+}
+
+func TestGroupJoinNeedsProtocolOfAll(t *testing.T) {
+	r := replayJoined(t, "B")
+	r.join("B", "range", "sticky")
+	r.join("A", "range", "rack")
+	r.join("C", "sticky", "rack")
+	r.expect("CompletingRebalance, generation 3, members 2; C: ErrInconsistentProtocol",
+		"C shares a protocol with each member, but none with both (step 2). The group would have no assignor.",
+		"C 和每个成员都有共同的 Protocol，却没有一个是三方都支持的（第 2 步）。接受它，这个组就没有分配策略可用。")
+	r.join("B", "range")
+	r.join("B", "sticky")
+	r.expect("PreparingRebalance, generation 3, members 2; B waits; B: ErrInconsistentProtocol",
+		"A rejected Join changes nothing (step 2), so the member's earlier one still waits. "+
+			"Otherwise the rebalance waits for a member that has joined.",
+		"被拒绝的 Join 不改变任何东西（第 2 步），该成员之前的 Join 应继续挂起，否则 Rebalance 会去等一个已经到了的成员。")
+}
+
 func TestGroupSyncExample(t *testing.T) {
 	r := replayJoined(t, "B", "C")
 	r.sync("B", 2)
@@ -273,6 +316,34 @@ func TestGroupHeartbeatRenewsSession(t *testing.T) {
 		"The response to a waiting Join also renews the session, so set lastContact where Join sends its results. "+
 			"Otherwise a member is removed for having waited.",
 		"响应挂起的 Join 时也要续期：在 Join 发送结果的地方设置 lastContact，否则成员会仅仅因为等待而被移除。")
+}
+
+func TestGroupSyncAndHeartbeatInEachState(t *testing.T) {
+	r := replayJoined(t, "B")
+	for _, enterState := range []func(){
+		func() {},
+		func() { r.sync("A", 2) },
+		func() { r.join("C", "range") },
+	} {
+		enterState()
+		for _, generation := range []int32{1, 3, 2} {
+			check.Arguments(t, "state=%s generation=%d, current generation 2", r.g.Describe().State, generation)
+			r.second += 2
+			err := r.g.Heartbeat(at(r.second-1), r.ids["B"], generation)
+			renewed := []bool{r.g.RenewedAt(at(r.second-1)) == 1}
+			r.g.Sync(at(r.second), r.ids["B"], generation, nil)
+			renewed = append(renewed, r.g.RenewedAt(at(r.second)) == 1)
+			isCurrent := generation == 2
+			check.Equal(t, errors.Is(err, queue.ErrIllegalGeneration), !isCurrent,
+				"Heartbeat rejects a lower or higher generation in every state, before it reports a rebalance. "+
+					"Otherwise a stale member takes itself for a current one.",
+				"不管在哪个状态，Heartbeat 都要先拒绝偏小或偏大的 Generation，再报告 Rebalance，否则过期的成员会以为自己仍然有效。")
+			check.Equal(t, renewed, []bool{isCurrent, isCurrent},
+				"In every state, Heartbeat and Sync renew the session exactly if the generation is current. "+
+					"Otherwise a healthy member is removed, or a stale one stays.",
+				"不管在哪个状态，Heartbeat 和 Sync 都是 Generation 正确才续期，而且必须续期，否则健康的成员会被移除，或者过期的成员赖着不走。")
+		}
+	}
 }
 
 func TestGroupLeaveExample(t *testing.T) {
@@ -400,6 +471,42 @@ func TestGroupTickExample(t *testing.T) {
 		"The response to a Join sets lastContact, and CompletingRebalance gets a new deadline. "+
 			"Otherwise Tick removes members for having waited.",
 		"响应 Join 时要更新 lastContact，进入 CompletingRebalance 时要重新计算截止时间，否则成员会仅仅因为等待而被 Tick 移除。")
+}
+
+func TestGroupTickAtDeadline(t *testing.T) {
+	r := replayJoined(t, "B", "C")
+	r.join("A", "range")
+	r.second = 55
+	r.heartbeat("B", 2)
+	r.leave("C")
+	r.tick(60)
+	r.expect("PreparingRebalance, generation 2, members 2; A waits",
+		"The deadline is 60 s, and nothing expires at exactly that time. Otherwise B gets less than it asked for.",
+		"截止时间是第 60 秒，恰好在这一刻还不算超时，否则 B 得到的时间比它要求的少。")
+	r.tick(61)
+	r.expect("CompletingRebalance, generation 3, members 1; A: 3, leader A, range, Members{A}",
+		"The Leave of C must not move the deadline, or one stuck member stops the group for longer.",
+		"C 的 Leave 不能推迟截止时间，否则一个卡住的成员会让整个组停得更久。")
+}
+
+func TestGroupTickRemovesAllBeforeRebalancing(t *testing.T) {
+	r := replayJoined(t, "B", "C")
+	slow := request(r.ids["C"])
+	slow.RebalanceTimeout = time.Hour
+	r.g.Join(at(0), slow)
+	r.join("B", "range")
+	r.join("A", "range")
+	r.sync("A", 3)
+	for _, second := range []int64{11, 72} {
+		r.second = second
+		r.heartbeat("A", 3)
+		r.tick(second)
+	}
+	r.expect("Empty, generation 3, members 0",
+		"At 11 s, Tick removes both B and C before it starts the rebalance, so the deadline is 71 s. "+
+			"Otherwise the group waits for the RebalanceTimeout of C, which is gone.",
+		"第 11 秒的 Tick 应先把 B 和 C 都移除，再发起 Rebalance，所以截止时间是第 71 秒。"+
+			"否则 C 已经不在了，整个组却还要按它的 RebalanceTimeout 等下去。")
 }
 
 func TestGroupTickRemovesLeaderWithoutSync(t *testing.T) {
@@ -532,6 +639,17 @@ func TestGroupCheckCommitExample(t *testing.T) {
 	}
 	expect("", -1, nil, "An Empty group accepts this commit (step 1), or tools cannot reset its offsets.",
 		"Empty 的组应接受这样的提交（第 1 步），否则管理工具无法重置 offset。")
+}
+
+func TestGroupCheckCommitOnlyDecides(t *testing.T) {
+	r := replayStable(t)
+	check.Is(t, r.g.CheckCommit(r.ids["A"], 3), queue.ErrIllegalGeneration,
+		"A later generation is not the current one either (step 3). Its commit could overwrite another member's.",
+		"更大的 Generation 同样不是当前的（第 3 步）。它的提交可能覆盖别人的 offset。")
+	check.OK(t, r.g.CheckCommit(r.ids["A"], 2))
+	check.Equal(t, r.g.RenewedAt(at(0)), 2,
+		"CheckCommit has no now, and must leave lastContact alone. Otherwise sessions expire at the wrong time.",
+		"CheckCommit 没有 now 参数，不能改动 lastContact，否则会话会在错误的时间过期。")
 }
 
 func TestGroupCheckCommitAfterAllExpire(t *testing.T) {

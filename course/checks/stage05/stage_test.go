@@ -3,6 +3,7 @@ package stage05
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -108,6 +109,18 @@ func TestOffsetStore(t *testing.T) {
 			"A commit that follows a torn write was lost. The group would repeat messages.", "残缺记录之后的新提交丢失了。这个组会重复消费。")
 		check.OK(t, store.Close())
 	}
+}
+
+func TestOffsetStoreCopiesOffsets(t *testing.T) {
+	store, err := group.OpenOffsetStore(offsetsFile(t))
+	check.OK(t, err)
+	defer store.Close()
+	offsets := group.Offsets{orders(0): 1}
+	check.OK(t, store.Commit("a", offsets))
+	offsets[orders(0)] = 99
+	check.Equal(t, store.All()["a"], "map[orders-0:1]",
+		"Commit must not keep the caller's map. When the caller reuses it, an uncommitted offset takes effect.",
+		"Commit 不能留着调用方的 map。调用方一复用它，没提交过的 offset 就生效了。")
 }
 
 func TestOffsetStoreReportsErrors(t *testing.T) {
@@ -285,6 +298,24 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 		"Ack 应以 b.Membership 而不是当前的身份提交，并返回协调器的错误，否则旧批次会让新主人提交的 offset 倒退。")
 }
 
+func TestConsumerAckSendsOneRequest(t *testing.T) {
+	transport, _ := grouptest.Direct(t, trimmedOrders(t))
+	session := assignedSession(transport, 0)
+	c := group.NewConsumer(session)
+	b, err := c.Poll(check.Context(t), 1)
+	check.OK(t, err)
+	check.OK(t, session.Leave(check.Context(t)))
+	var sent []string
+	transport.Fault = func(req kmsg.Request) error {
+		sent = append(sent, kmsg.NameForKey(req.Key()))
+		return nil
+	}
+	_ = c.Ack(check.Context(t), b)
+	check.Equal(t, sent, "[OffsetCommit]",
+		"A rejected Ack neither retries nor rejoins, because the partition may have a new owner.",
+		"Ack 被拒绝后既不重试，也不重新加入，因为这个分区可能已经换了主人。")
+}
+
 // assignedSession returns a session whose member gets the given partitions.
 //
 // assignedSession 返回一个会话，它的成员会分到指定的分区。
@@ -332,7 +363,7 @@ func TestConsumerStartsAtLogStart(t *testing.T) {
 
 func TestConsumerReturnsWholeFetch(t *testing.T) {
 	transport, _ := grouptest.Direct(t, trimmedOrders(t))
-	b, err := group.NewConsumer(assignedSession(transport, 0)).Poll(check.Context(t), 10)
+	b, err := group.NewConsumer(assignedSession(transport, 0)).Poll(check.Context(t), math.MaxInt)
 	check.OK(t, err)
 	check.Equal(t, check.Entries(b.Messages), "[0:a 1:b 2:c 3:d]",
 		"Poll returns all that it has fetched, up to limit. Otherwise a backlog is fetched again and again.",

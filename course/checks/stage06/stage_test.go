@@ -62,6 +62,20 @@ func TestBatcher(t *testing.T) {
 	})
 }
 
+func TestBatcherContinuesAfterFailure(t *testing.T) {
+	b := perf.NewBatcher(func(messages []queue.Message) (int64, error) {
+		if string(messages[0].Value) == "a" {
+			return 0, queue.ErrNotLeader
+		}
+		return 7, nil
+	}, 1, time.Hour)
+	<-b.Add(check.Messages("a")[0])
+	check.Equal(t, <-b.Add(check.Messages("b")[0]), perf.Result{Offset: 7},
+		"A failure affects only its own batch. Otherwise one election stops the producer permanently.",
+		"一次失败只影响它自己的批次，否则一次选举就会让生产者永久失效。")
+	b.Close()
+}
+
 // This test uses the real clock, because that of synctest stops while a goroutine waits for a mutex.
 //
 // 这个测试用真实时钟，因为有 goroutine 在等互斥锁时，synctest 的时钟不会前进。
@@ -127,10 +141,34 @@ func TestCompression(t *testing.T) {
 			len(small), "of", len(text), "bytes", err)
 	}
 	check.ClearArguments()
-	_, err := perf.Compress(batch.Snappy, text)
-	check.Is(t, err, queue.ErrUnsupportedCompression,
-		"Compress(Snappy) must fail, or a batch would be labeled with a codec that it does not use.",
-		"Compress(Snappy) 应当报错，否则批次标注的算法与实际不符。")
+	for _, codec := range []batch.Codec{batch.None, batch.Snappy} {
+		check.Arguments(t, "codec=%v", codec)
+		_, err := perf.Compress(codec, text)
+		check.Is(t, err, queue.ErrUnsupportedCompression,
+			"Compress must fail for any other codec, or a batch would be labeled with a codec that it does not use.",
+			"遇到其他算法时 Compress 应当报错，否则批次标注的算法与实际不符。")
+	}
+}
+
+func TestCompressionKeepsEarlierResults(t *testing.T) {
+	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {
+		check.Arguments(t, "codec=%v", codec)
+		var results [4][2][]byte
+		check.Concurrently(len(results), func(worker int) {
+			for i := range results[worker] {
+				results[worker][i], _ = perf.Compress(codec, fmt.Append(nil, worker, i))
+			}
+		})
+		for worker := range results {
+			for i, result := range results[worker] {
+				got, err := batch.Decompress(codec, result)
+				check.Equal(t, []any{string(got), err}, []any{fmt.Sprint(worker, i), nil},
+					"A later or concurrent call overwrote a result, so a batch has another batch's data. "+
+						"Do the calls share a buffer or a writer?",
+					"之后的或并发的调用覆盖了先前的结果，一个批次里会装着别的批次的数据。是不是共用了缓冲区或 Writer？")
+			}
+		}
+	}
 }
 
 // socket records whether it was given a source with which a TCP connection would use sendfile.
@@ -178,6 +216,11 @@ func TestZeroCopy(t *testing.T) {
 	check.Equal(t, s.received.String(), "1212",
 		"Position counts from the start of the file, which must stay open. Otherwise consumers get the wrong bytes.",
 		"Position 是从文件开头算起的，而且文件不能被关闭，否则消费者会收到错误的字节。")
+	_, closed := io.Pipe()
+	closed.Close()
+	check.True(t, perf.SendRegion(closed, region) != nil,
+		"A failed write must be reported, or the broker keeps using a broken connection.",
+		"写入失败时应当报错，否则 Broker 会继续使用已经坏掉的连接。")
 	region.Close()
 	check.True(t, perf.SendRegion(s, region) != nil,
 		"A file error must be reported, or the client waits for the bytes.",
@@ -253,6 +296,27 @@ func TestPoolOfConnectionsAvoidsBusyOne(t *testing.T) {
 	})
 }
 
+// stalledConn fails when the ctx of its request ends, and otherwise after an hour.
+//
+// stalledConn 在请求的 ctx 结束时失败，否则一小时后才失败。
+type stalledConn struct{}
+
+func (stalledConn) RoundTrip(ctx context.Context, _ kmsg.Request) (kmsg.Response, error) {
+	queue.Sleep(ctx, time.Hour)
+	return nil, ctx.Err()
+}
+
+func TestPoolOfConnectionsPassesContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := perf.NewConnPool(stalledConn{}).RoundTrip(ctx, nil)
+		check.Is(t, err, context.DeadlineExceeded,
+			"RoundTrip must pass ctx to the connection and return its error, or a slow broker blocks the caller.",
+			"RoundTrip 应把 ctx 传给连接，并返回连接的错误，否则 Broker 一慢，调用方就被卡住。")
+	})
+}
+
 func TestPoolOfBuffers(t *testing.T) {
 	var pool perf.BufferPool
 	reused := 0
@@ -285,6 +349,23 @@ func TestPoolOfBuffers(t *testing.T) {
 	check.True(t, kept, "Put keeps a buffer of exactly MaxPooledBytes, or each request of that size allocates.",
 		"容量恰好是 MaxPooledBytes 的缓冲区要保留，否则这么大的请求每次都得重新分配。",
 		check.Want("a reused buffer / 复用了缓冲区"))
+}
+
+func TestPoolOfBuffersIsSafeForConcurrentUse(t *testing.T) {
+	var pool perf.BufferPool
+	var inUse sync.Map
+	err := check.Overlap(4, func(int) error {
+		b := pool.Get()
+		if _, isShared := inUse.LoadOrStore(b, true); isShared {
+			return errors.New("the buffer is in use; 缓冲区正在使用中")
+		}
+		time.Sleep(time.Millisecond)
+		inUse.Delete(b)
+		pool.Put(b)
+		return nil
+	})
+	check.Is(t, err, nil, "Get gave one buffer to two callers. One client would receive the data of another.",
+		"Get 把同一个缓冲区给了两个调用方。一个客户端会收到另一个客户端的数据。")
 }
 
 func diskBroker(t testing.TB) *queue.Broker {

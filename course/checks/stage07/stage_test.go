@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,7 +59,7 @@ func TestConfig(t *testing.T) {
 		"优先级应为：环境变量高于文件，文件高于默认值，否则运维人员的修改会被忽略。")
 	for _, line := range []string{
 		"stuck.aftr=5s", "stuck.after=5", "stuck.after=-1s", "stuck.after=0s", "log.level=loud", "http.address=80",
-		"log.level",
+		"log.level", "log.level=", "http.address=",
 	} {
 		_, err := ops.LoadConfig(line, noEnv)
 		key, _, _ := strings.Cut(line, "=")
@@ -86,6 +87,22 @@ func TestConfigSources(t *testing.T) {
 		"环境变量不合法时应当报错，否则运维人员会误以为它已生效。")
 }
 
+func TestConfigOverrides(t *testing.T) {
+	noEnv := func(string) string { return "" }
+	c, err := ops.LoadConfig("log.level=warn\n  # indented\n \r\nlog.level=error", noEnv)
+	check.Equal(t, []any{c.LogLevel, err}, "[ERROR <nil>]",
+		"Lines are trimmed first, and the last of a repeated key wins. Otherwise an appended setting is ignored.",
+		"每行要先去掉首尾的空白；同一个 key 出现多次时以最后一次为准，否则追加在末尾的配置不会生效。")
+	_, repeatedErr := ops.LoadConfig("log.level=loud\nlog.level=warn", noEnv)
+	env := map[string]string{"BROKER_LOG_LEVEL": "warn"}
+	_, overriddenErr := ops.LoadConfig("log.level=loud", func(name string) string { return env[name] })
+	check.True(t, repeatedErr != nil && overriddenErr != nil,
+		"An invalid value is an error even if a later line or a variable overrides it. "+
+			"Otherwise the broker fails on the day that the override is removed.",
+		"不合法的值即使被后面的行或环境变量覆盖，也要报错，否则哪天去掉了覆盖，Broker 就起不来了。",
+		check.Want("two errors / 两次都报错"), repeatedErr, overriddenErr)
+}
+
 func TestMetrics(t *testing.T) {
 	check.Equal(t, ops.Series("up", nil)+ops.Series("lag", ops.Labels{"z": "1", "b": "2", "a": "订\t\"\\\n"}),
 		"uplag{a=\"订\t"+`\"\\\n",b="2",z="1"}`,
@@ -107,6 +124,16 @@ func TestMetrics(t *testing.T) {
 		"Observe 以秒为单位，上界不小于 d 的每个桶都要加 1，否则算出的分位数和平均值是错的。")
 	check.Equal(t, len(labels), 1, "Observe modified its argument. The caller's next series would get wrong labels.",
 		"Observe 修改了入参。调用方的下一个序列会带上错误的标签。")
+
+	check.Equal(t, ops.Series("up", ops.Labels{})+" "+ops.Series("x", ops.Labels{"a1": "2", "a": "1"}),
+		`up x{a="1",a1="2"}`,
+		"Series writes no braces for an empty map, and sorts by the label's name alone. "+
+			"Otherwise one series has two spellings.",
+		"map 为空时 Series 不写花括号，排序也只看标签名，否则同一个序列会有两种写法。")
+	m.Observe("plain", nil, time.Second)
+	contains(t, m.Text(), []string{`plain_bucket{le="1"} 1`, "plain_count 1"},
+		"Observe must accept nil labels, or a histogram without labels is lost.",
+		"Observe 要能接受 nil 标签，否则没有标签的直方图就记不下来。")
 }
 
 func TestMetricsOfRequests(t *testing.T) {
@@ -128,6 +155,23 @@ func TestMetricsOfRequests(t *testing.T) {
 	contains(t, logs.String(), []string{"level=DEBUG", "level=WARN", "api=Fetch", "clientId=shop", "error=broken"},
 		"The log must show whose request failed and why, or the operator cannot find the cause.",
 		"日志要能看出是谁的请求失败了、为什么，否则运维人员查不出原因。")
+}
+
+func TestMetricsOfRequestsLogOnce(t *testing.T) {
+	for err, level := range map[error]string{nil: "level=DEBUG", errors.New("broken"): "level=WARN"} {
+		check.Arguments(t, "the handler's error=%v", err)
+		var logs strings.Builder
+		logger := slog.New(slog.NewTextHandler(&logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		handler := ops.Instrument(&ops.Metrics{}, logger)(
+			func(context.Context, wire.Header, kmsg.Request) (kmsg.Response, error) { return nil, err })
+		_, _ = handler(t.Context(), wire.Header{APIKey: 1, ClientID: "shop"}, &kmsg.FetchRequest{})
+		check.Equal(t, strings.Count(logs.String(), "\n"), 1,
+			"Instrument logs each request once, or the log shows more requests than there were.",
+			"每个请求只记一行日志，否则日志里的请求会比实际的多。")
+		contains(t, logs.String(), []string{level, "api=Fetch", "clientId=shop"},
+			"Each line needs its level, api and clientId, or the operator cannot tell whose request it was.",
+			"每行日志都要有正确的级别，以及 api 和 clientId，否则运维人员看不出是谁的请求。")
+	}
 }
 
 func TestMetricsMeasureHandler(t *testing.T) {
@@ -200,6 +244,32 @@ func TestLagForgetsOmittedEntry(t *testing.T) {
 		"samples 里没有的项，要清掉它的计时，否则重建的组会立刻被报告为卡住。")
 }
 
+func TestLagRestartsTimer(t *testing.T) {
+	for _, between := range []ops.Sample{{Committed: 5, Start: 9, End: 9}, {Committed: 2, End: 9}} {
+		check.Arguments(t, "between=%+v", between)
+		tracker := ops.LagTracker{StuckAfter: time.Minute}
+		tracker.Update(time.Unix(0, 0), []ops.Sample{{Committed: 5, End: 9}})
+		tracker.Update(time.Unix(30, 0), []ops.Sample{between})
+		progress := tracker.Update(time.Unix(60, 0), []ops.Sample{{Committed: between.Committed, End: 20}})
+		check.Equal(t, progress[0].Stuck, false,
+			"A sample without lag clears the timer, and any change of Committed restarts it, even a lower one. "+
+				"Otherwise the alert is false.",
+			"没有积压时要清掉计时；Committed 只要变了就重新计时，变小也一样，否则会误报。")
+	}
+}
+
+func TestLagOfEachPartition(t *testing.T) {
+	tracker := ops.LagTracker{StuckAfter: time.Minute}
+	samples := []ops.Sample{{End: 9}, {Committed: 3, End: 9}}
+	samples[1].Partition = 1
+	tracker.Update(time.Unix(0, 0), samples)
+	samples[1].Committed = 5
+	progress := tracker.Update(time.Unix(60, 0), samples)
+	check.Equal(t, []bool{progress[0].Stuck, progress[1].Stuck}, "[true false]",
+		"Each partition of a group has its own timer, or progress in one hides that another is stuck.",
+		"同一个组的每个分区要各自计时，否则一个分区的进展会掩盖另一个分区卡住的事实。")
+}
+
 func TestHTTPHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		probes := map[string]ops.Probe{"network": func(context.Context) error { return nil }}
@@ -218,6 +288,35 @@ func TestHTTPHealth(t *testing.T) {
 			check.Want("status 503 within 1s / 1 秒之内返回 503"), code, elapsed)
 		contains(t, body, []string{"disk", "space", "full"},
 			"The response must say what failed, or the operator has to guess.", "响应应说明哪里出了问题，否则运维人员只能靠猜。")
+	})
+}
+
+func TestHTTPHealthHasOneTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		code, _ := get(ops.HealthHandler(nil, time.Second), "/")
+		check.Equal(t, code, 200, "Without probes, nothing has failed. Another status gets the broker restarted.",
+			"没有探针就没有失败。返回别的状态码，Broker 会被重启。")
+
+		var canceled atomic.Int32
+		stalled := func(ctx context.Context) error {
+			if !queue.Sleep(ctx, time.Minute) {
+				canceled.Add(1)
+			}
+			time.Sleep(time.Minute)
+			return nil
+		}
+		start := time.Now()
+		_, body := get(ops.HealthHandler(map[string]ops.Probe{"disk": stalled, "network": stalled}, time.Second), "/")
+		elapsed := time.Since(start)
+		time.Sleep(time.Hour)
+		check.True(t, elapsed <= time.Second,
+			"The timeout limits the whole request, not each probe. Otherwise the caller gives up first.",
+			"timeout 限制的是整个请求，而不是单个探针，否则调用方会先一步超时。",
+			check.Want("a response within 1s / 1 秒之内响应"), elapsed)
+		contains(t, body, []string{"disk", "network"},
+			"The response must name every failed probe, or the operator has to guess.", "响应应列出每个失败的探针，否则运维人员只能靠猜。")
+		check.Equal(t, canceled.Load(), 2, "The timeout must end the ctx of each probe, or stalled probes pile up.",
+			"超时之后，每个探针的 ctx 都应结束，否则卡住的探针会越积越多。")
 	})
 }
 
@@ -261,6 +360,19 @@ func TestHTTPStatusPage(t *testing.T) {
 		"写入失败时应当报错，否则半个页面会被当成完整的。")
 }
 
+func TestHTTPStatusPageOfSeveralEntries(t *testing.T) {
+	progress := []ops.Progress{{Lag: 4711}, {Lag: 4712, Stuck: true}, {Lag: 4713}}
+	progress[2].Topic = "<script>evil"
+	var page strings.Builder
+	check.OK(t, ops.WriteStatus(&page, progress))
+	contains(t, page.String(), []string{"4711", "4712", "4713", "STUCK"},
+		"The page must show every entry, or the operator misses the stuck one.", "页面应显示每一项，否则运维人员会漏掉卡住的那个。")
+	check.True(t, !strings.Contains(page.String(), "<script>evil"),
+		"WriteStatus escapes all text, not only the group. Any client could run scripts in the operator's browser.",
+		"WriteStatus 要转义所有文本，而不只是组名，否则任何客户端都能在运维人员的浏览器里执行脚本。",
+		check.Want("an escaped topic name / 转义后的 Topic 名"))
+}
+
 func TestStuckConsumerIsFound(t *testing.T) {
 	ctx := check.Context(t)
 	s, coordinator := grouptest.Start(t, nettest.Orders(t), filepath.Join(t.TempDir(), "offsets"))
@@ -302,6 +414,8 @@ func TestManageHandler(t *testing.T) {
 		{"POST", "", "action=typo", "404 []", "a typo goes unnoticed", "写错了名字也没人发现"},
 		{"GET", "", "action=create&argument=a", "405 []", "opening a link changes the broker", "点开一个链接就会改动 Broker"},
 		{"POST", "cross-site", "action=create", "403 []", "any website can manage the broker", "任何网站都能操作 Broker（CSRF）"},
+		{"GET", "", "action=typo", "405 []", "the caller gets the wrong reason", "调用方得到的原因是错的"},
+		{"PUT", "cross-site", "action=typo", "403 []", "another website can probe the broker", "别的网站可以试探 Broker"},
 	} {
 		var ran []string
 		handler := ops.ManageHandler(map[string]ops.Action{"create": {Run: func(_ context.Context, name string) error {
@@ -311,7 +425,10 @@ func TestManageHandler(t *testing.T) {
 			}
 			return nil
 		}}})
-		r := httptest.NewRequest(c.method, "/manage?"+c.form, strings.NewReader(c.form))
+		r := httptest.NewRequest(c.method, "/manage", strings.NewReader(c.form))
+		if c.method == http.MethodGet {
+			r.URL.RawQuery = c.form
+		}
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.Header.Set("Sec-Fetch-Site", c.site)
 		w := httptest.NewRecorder()
@@ -331,6 +448,22 @@ func TestManageHandler(t *testing.T) {
 			call+" must redirect to /, or the operator does not see the result.", call+" 应重定向到 /，否则运维人员看不到结果。",
 			check.Want("Location: / / 重定向到 /"), w.Header())
 	}
+}
+
+func TestManageHandlerPassesContext(t *testing.T) {
+	var runErr error
+	handler := ops.ManageHandler(map[string]ops.Action{"create": {Run: func(ctx context.Context, _ string) error {
+		runErr = ctx.Err()
+		return nil
+	}}})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/manage", strings.NewReader("action=create"))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	handler.ServeHTTP(httptest.NewRecorder(), r)
+	check.Is(t, runErr, context.Canceled,
+		"ManageHandler must pass the request's context to Run, or an action continues after the operator gives up.",
+		"ManageHandler 应把请求的 context 传给 Run，否则运维人员放弃之后，操作还在继续。")
 }
 
 func TestManageResetOffset(t *testing.T) {
@@ -361,6 +494,18 @@ func TestManageResetOffset(t *testing.T) {
 	check.Is(t, ops.ResetOffset(ctx, session, 1, 0), queue.ErrUnknownMemberID,
 		"ResetOffset must fail while the group has members, because their next commit would undo it.",
 		"组里还有成员时 ResetOffset 必须失败，因为它们的下一次提交会把这次修改覆盖掉。")
+}
+
+func TestManageResetOffsetBelowStart(t *testing.T) {
+	log := &check.TrimmedLog{Start: 1}
+	check.Append(t, log, "deleted", "b")
+	broker := queue.NewBroker(func(queue.TopicPartition) (queue.Log, error) { return log, nil })
+	check.OK(t, broker.CreateTopic("orders", 1))
+	transport, _ := grouptest.Direct(t, broker)
+	session := &group.Session{Client: client.New(transport), Group: "billing", Topic: "orders"}
+	check.Is(t, ops.ResetOffset(check.Context(t), session, 0, 0), queue.ErrOffsetOutOfRange,
+		"Retention has deleted offset 0. ResetOffset must reject it, or every Fetch of the group fails.",
+		"offset 0 已被保留策略删除。ResetOffset 必须拒绝它，否则这个组的每次 Fetch 都会失败。")
 }
 
 func TestManageResetOffsetOfUnknownPartition(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"minikafka/course/checks/check"
 	"minikafka/course/checks/nettest"
 	"minikafka/course/cluster"
+	"minikafka/course/placement"
 	"minikafka/course/queue"
 )
 
@@ -63,7 +64,11 @@ func TestImage(t *testing.T) {
 		"这个分区不存在。返回别的错误，客户端会一直找 Leader。",
 	)
 
+	before := fmt.Sprintf("%#v", im.Partitions)
 	records := im.Elections(cluster.FirstReplica)
+	check.Equal(t, fmt.Sprintf("%#v", im.Partitions), before,
+		"Elections must only return records. Request handlers are reading the image.",
+		"Elections 只能返回记录，不能改动 Image，别的 goroutine 正在读它。")
 	check.Equal(t, len(records), 1,
 		"Only changed partitions get a record. Otherwise the metadata log grows needlessly.",
 		"只有发生变化的分区才产生记录，否则元数据日志会白白增长。")
@@ -100,6 +105,21 @@ func TestImage(t *testing.T) {
 			"Describe must index the partitions by number, not in map order, or clients send to the wrong broker.",
 			"Describe 应以分区号为下标，不能按 map 的遍历顺序排，否则请求会发错 Broker。")
 	}
+
+	leaderless := partition("c", 0, 2)
+	leaderless.Partition.Leader = api.NoLeader
+	leaderless.Partition.Replicas = []int32{2, 1}
+	leaderless.Partition.ISR = []int32{2, 1}
+	im = new(cluster.Image).Apply(leaderless)
+	check.Equal(t, im.Describe().Topics["c"], "[{-1 [2 1] [2 1]}]",
+		"Describe includes a partition without a leader, or producers hash their keys over too few partitions.",
+		"没有 Leader 的分区也要列出来，否则生产者会按错误的分区数给 key 选分区。")
+	records = im.Elections(func(p cluster.Partition, _ func(int32) bool) (int32, []int32) {
+		return p.Leader, []int32{1, 2}
+	})
+	check.Equal(t, len(records), 1,
+		"Elections compares the ISR element by element, in order. Otherwise it drops the decision of the Elector.",
+		"Elections 应按顺序逐个比较 ISR 的成员，否则 Elector 的决定会被丢掉。")
 }
 
 func TestImageCoordinator(t *testing.T) {
@@ -119,6 +139,9 @@ func TestImageCoordinator(t *testing.T) {
 		check.Equal(t, before.ID, im.Partitions[im.OffsetsPartition(fmt.Sprint("group-", i))].Leader,
 			"Coordinator must return the leader of OffsetsPartition. No other broker can store the group's commits.",
 			"Coordinator 应返回 OffsetsPartition 的 Leader，别的 Broker 无法保存这个组的提交。")
+		check.Equal(t, before, im.Brokers[before.ID],
+			"Coordinator returns the leader's whole registration. Without its address, clients cannot connect.",
+			"Coordinator 应返回 Leader 完整的注册信息。没有地址，客户端就连不上。")
 		after, err := changed.Coordinator(fmt.Sprint("group-", i))
 		check.True(t, before.ID == 1 && after == before ||
 			before.ID == 2 && queue.Code(err) == queue.Code(queue.ErrCoordinatorNotAvailable),
@@ -208,6 +231,46 @@ func TestCreateTopic(t *testing.T) {
 		"The topic's partition would move to a broker that lacks its messages.", "这个 Topic 的分区会被换到没有它的消息的 Broker 上。")
 }
 
+func TestCreateTopicSortsBrokers(t *testing.T) {
+	log, err := cluster.OpenLocalLog(&queue.MemoryLog{}, true)
+	check.OK(t, err)
+	c := cluster.NewController(log, cluster.FirstReplica, 10*time.Second)
+	ids := []int32{11, 5, 42, 7, 30, 2, 19}
+	for _, id := range ids {
+		check.OK(t, c.Update(t.Context(), func(*cluster.Image) ([]cluster.Record, error) {
+			return []cluster.Record{broker(id, false)}, nil
+		}))
+	}
+	want, err := placement.Place(slices.Sorted(slices.Values(ids)), len(ids), 2)
+	check.OK(t, err)
+	for i := range 10 { // A map can be in order by chance; map 的遍历顺序可能碰巧有序
+		name := fmt.Sprint("topic-", i)
+		check.OK(t, c.CreateTopic(t.Context(), name, int32(len(ids)), 2))
+		im := new(cluster.Image).Apply(log.Read(0)...)
+		var got placement.Assignment
+		for index := range int32(len(ids)) {
+			p := im.Partitions[tp(name, index)]
+			got = append(got, p.Replicas)
+			check.Equal(t, []int32{p.LeaderEpoch, p.Version}, "[0 0]",
+				"A new partition has LeaderEpoch and Version 0. The later tasks count their changes from there.",
+				"新分区的 LeaderEpoch 和 Version 都是 0，后面的任务要从这里开始计数。")
+		}
+		check.Equal(t, got, want,
+			"CreateTopic must pass the live brokers to Place sorted by ID. In the order of a map, "+
+				"the same cluster gets another placement each time.",
+			"CreateTopic 应把存活的 Broker 按 ID 排序，再交给 Place。按 map 的遍历顺序，同一个集群每次会得到不同的分配方案。")
+	}
+}
+
+func TestCreateTopicReportsErrorOfUpdate(t *testing.T) {
+	log, err := cluster.OpenLocalLog(&queue.MemoryLog{}, false)
+	check.OK(t, err)
+	c := cluster.NewController(log, cluster.FirstReplica, time.Second)
+	check.Is(t, c.CreateTopic(t.Context(), "a", 1, 1), queue.ErrNotController,
+		"CreateTopic must return the error of Update, or the client believes that its topic exists.",
+		"CreateTopic 应返回 Update 的错误，否则客户端会误以为 Topic 已经建好。")
+}
+
 func TestControllerSessions(t *testing.T) {
 	ctx := t.Context()
 	c, _, image := newController(t)
@@ -216,15 +279,35 @@ func TestControllerSessions(t *testing.T) {
 		t, partitionOn(start, 2).ISR, "[2]",
 		"Each broker should have one partition, or the load is uneven.", "每个 Broker 应各有一个分区，且在 ISR 中，否则负载会不均。",
 	)
-	check.OK(t, c.Heartbeat(ctx, at(8), 1, start.Brokers[1].Epoch))
+	check.Is(t, c.Heartbeat(ctx, at(8), 1, start.Brokers[1].Epoch), nil,
+		"Heartbeat must accept a live broker with the Epoch from its record, or healthy brokers keep registering.",
+		"Broker 存活，epoch 也与它的记录一致时，Heartbeat 应当接受，否则健康的 Broker 会反复注册。")
+	check.Equal(t, image().Version, start.Version,
+		"Heartbeat must not write a record, or heartbeats fill the disk.", "Heartbeat 不能写记录，否则心跳会把磁盘写满。")
 	check.OK(t, c.ExpireSessions(ctx, at(9)))
 	check.Equal(t, image().Version, start.Version,
-		"Nothing changed, so the log must not grow. Otherwise heartbeats fill the disk.", "没有变化，日志就不应增长，否则心跳会把磁盘写满。")
+		"Both brokers registered 9 s ago, so ExpireSessions must write nothing. "+
+			"Does Register note now in lastContact? Otherwise healthy brokers are fenced.",
+		"两个 Broker 都是 9 秒前注册的，ExpireSessions 不应写任何记录。Register 把 now 记进 lastContact 了吗？"+
+			"否则健康的 Broker 会被隔离。")
 	check.OK(t, c.ExpireSessions(ctx, at(11)))
-	check.True(t, image().Alive(1) && !image().Alive(2) && partitionOn(image(), 2).Leader == api.NoLeader,
-		"Exactly the silent broker must be fenced and lose its leaderships, or clients use a dead broker "+
-			"or lose a healthy one.", "应当只隔离没有心跳的 Broker，并撤销它的 Leader 身份，否则客户端会去连已宕机的 Broker，或用不了健康的。",
-		check.Want("broker 1 alive, broker 2 fenced and not a leader / Broker 1 存活，Broker 2 被隔离且不是 Leader"))
+	check.Equal(t, image().Alive(1), true,
+		"Broker 1 sent a heartbeat 3 s ago. Heartbeat must note now in lastContact, or a healthy broker is fenced.",
+		"Broker 1 在 3 秒前发过心跳。Heartbeat 应把 now 记进 lastContact，否则健康的 Broker 会被隔离。")
+	check.Equal(t, image().Alive(2), false,
+		"Broker 2 has been silent since it registered 11 s ago, so ExpireSessions must fence it. If Register does "+
+			"not note now in lastContact, the session starts only with the first ExpireSessions.",
+		"Broker 2 自 11 秒前注册以来就没有消息，ExpireSessions 应当隔离它。"+
+			"如果 Register 没有把 now 记进 lastContact，会话要到第一次 ExpireSessions 才开始计时。")
+	fenced := start.Brokers[2]
+	fenced.Fenced = true
+	check.Equal(t, image().Brokers[2], fenced,
+		"Fencing sets Fenced and keeps the rest of the broker's record, or its epoch and address are lost.",
+		"隔离只是把 Fenced 设为 true，记录的其余字段不变，否则 epoch 和地址就丢了。")
+	check.Equal(t, partitionOn(image(), 2).Leader, api.NoLeader,
+		"ExpireSessions must run the elections on an image that already has the fenced broker's record. "+
+			"Otherwise clients keep using a dead leader.",
+		"ExpireSessions 应先把隔离的记录 Apply 到 Image 上，再用这个 Image 做选举，否则客户端还会去连已宕机的 Leader。")
 	check.Is(t, c.Heartbeat(ctx, at(12), 2, start.Brokers[2].Epoch), queue.ErrStaleBrokerEpoch,
 		"A fenced broker must learn that it has to register again, or it never returns.",
 		"被隔离的 Broker 应当得知自己需要重新注册，否则它再也回不来。")
@@ -265,6 +348,27 @@ func TestControllerSessions(t *testing.T) {
 		"Registration starts a session. Otherwise the broker is fenced again at once.",
 		"注册时应开始新的会话，否则 Broker 会立刻又被隔离。",
 		check.Want("broker 2 alive / Broker 2 存活"))
+}
+
+func TestControllerIgnoresStaleHeartbeat(t *testing.T) {
+	c, _, image := newController(t)
+	check.Is(t, c.Heartbeat(t.Context(), at(8), 9, 0), queue.ErrStaleBrokerEpoch,
+		"Broker 9 has never registered. Without the error, it never does.", "Broker 9 从没注册过。不报这个错，它就永远不会来注册。")
+	_ = c.Heartbeat(t.Context(), at(8), 2, image().Brokers[2].Epoch+1)
+	check.OK(t, c.ExpireSessions(t.Context(), at(11)))
+	check.Equal(t, image().Alive(2), false,
+		"A rejected Heartbeat must not renew the session, or another process keeps a dead broker alive.",
+		"被拒绝的 Heartbeat 不能续期，否则别的进程会让已宕机的 Broker 一直显得还活着。")
+}
+
+func TestControllerRegistersInOneUpdate(t *testing.T) {
+	_, log, _ := newController(t)
+	counted := &countingLog{LocalLog: log}
+	_, err := cluster.NewController(counted, cluster.FirstReplica, time.Minute).Register(t.Context(), at(1), 1, "new")
+	check.OK(t, err)
+	check.Equal(t, counted.appends, 1,
+		"Register fences and unfences a restarted broker in one Update, or others see and act on half of the change.",
+		"对重启的 Broker，Register 应在同一次 Update 里完成隔离和重新注册，否则别的节点会看到改了一半的状态。")
 }
 
 func TestControllerTakeover(t *testing.T) {
@@ -329,13 +433,13 @@ func TestControllerThatIsNotActive(t *testing.T) {
 	rejected(err)
 	rejected(c.Heartbeat(t.Context(), at(0), 1, 1))
 	rejected(c.ExpireSessions(t.Context(), at(0)))
-	rejected(c.CreateTopic(t.Context(), "a", 1, 1))
 }
 
 type fakeController struct {
 	registrations int
 	heartbeatErr  error
 	records       []cluster.Record
+	delivered     int // records that Records has returned; Records 返回过的记录条数
 }
 
 func (f *fakeController) Register(context.Context, int32, string) (int, error) {
@@ -345,6 +449,7 @@ func (f *fakeController) Register(context.Context, int32, string) (int, error) {
 }
 func (f *fakeController) Heartbeat(context.Context, int32, int) error { return f.heartbeatErr }
 func (f *fakeController) Records(_ context.Context, from int) ([]cluster.Record, error) {
+	f.delivered += len(f.records[from:])
 	return f.records[from:], nil
 }
 
@@ -365,15 +470,20 @@ func TestAgent(t *testing.T) {
 	check.True(t, published != nil && published.Version == 2,
 		"Each record must be applied once, or brokers disagree about the metadata.", "每条记录应恰好应用一次，否则各 Broker 的元数据会不一致。",
 		check.Want("a published image of Version 2 / 发布 Version 为 2 的 Image"))
+	check.Equal(t, f.delivered, 2,
+		"Sync keeps the records even while it does not publish, or each call reads the whole log again.",
+		"暂不发布时，Sync 也要留着已经拿到的记录，否则每次调用都会重读整个日志。")
 	f.heartbeatErr = io.EOF
 	syncTwice()
 	check.Equal(
 		t, f.registrations, 1, "Registering after each network error causes needless elections.",
 		"网络一出错就重新注册，会引发不必要的选举。",
 	)
-	f.heartbeatErr = queue.ErrStaleBrokerEpoch
+	f.heartbeatErr = fmt.Errorf("heartbeat: %w", queue.ErrStaleBrokerEpoch)
 	syncTwice()
-	check.Equal(t, f.registrations, 2, "A fenced broker would never return.", "被隔离的 Broker 再也回不来了。")
+	check.Equal(t, f.registrations, 2,
+		"Sync registers again after ErrStaleBrokerEpoch, which may be wrapped, or a fenced broker never returns.",
+		"遇到 ErrStaleBrokerEpoch 时 Sync 应重新注册，这个错误可能被包装过，否则被隔离的 Broker 再也回不来。")
 	earlier := published
 	f.records = append(f.records, broker(2, false))
 	syncTwice()
@@ -490,6 +600,7 @@ func TestOffsetLog(t *testing.T) {
 			{Group: "a", TopicPartition: tp("x", 0), Offset: 9},
 			{Group: "a", TopicPartition: tp("x", 1), Offset: 2},
 			{Group: "b \n", TopicPartition: tp("x", 0), Offset: 5},
+			{Group: "a", TopicPartition: tp("x", 0), Offset: 3},
 		}
 		check.OK(t, log.Commit(ctx, want[:2]))
 		check.OK(t, log.Commit(ctx, want[2:]))
@@ -501,8 +612,8 @@ func TestOffsetLog(t *testing.T) {
 			got, err := log.Load(ctx)
 			check.Equal(t, fmt.Sprintf("%#v %v", got, err), fmt.Sprintf("%#v <nil>", want), en, zh)
 		}
-		loads("Load must return all records in order, or a group resumes at an old offset.",
-			"Load 应按顺序返回全部记录，否则组会从旧的 offset 继续。")
+		loads("Load must return all records in order, even superseded ones, or a group resumes at an old offset.",
+			"Load 应按顺序返回全部记录，包括已被覆盖的，否则组会从旧的 offset 继续。")
 
 		leader.behind.Store(true)
 		short, cancel := context.WithTimeout(ctx, time.Second)
@@ -536,4 +647,37 @@ func TestOffsetLog(t *testing.T) {
 				"Load 和 Commit 应返回分区的错误，否则 offset 会悄悄丢失。")
 		}
 	})
+}
+
+// busyLeader runs a function after each Read.
+//
+// busyLeader 在每次 Read 之后运行一个函数。
+type busyLeader struct {
+	api.Partitions
+	afterRead func()
+}
+
+func (l busyLeader) Read(tp queue.TopicPartition, offset int64, limit int) ([]queue.Message, error) {
+	defer l.afterRead()
+	return l.Partitions.Read(tp, offset, limit)
+}
+
+func TestOffsetLogStopsAtInitialEnd(t *testing.T) {
+	ctx := check.Context(t)
+	writer := cluster.OffsetLog{Partitions: api.NewSingle(nettest.Orders(t), "").Partitions, Partition: tp("orders", 0)}
+	records := []cluster.OffsetRecord{{Group: "a", TopicPartition: tp("x", 0), Offset: 9}}
+	check.OK(t, writer.Commit(ctx, records))
+	const enough = 100
+	reads := 0
+	reader := writer
+	reader.Partitions = busyLeader{Partitions: writer.Partitions, afterRead: func() {
+		if reads++; reads < enough {
+			_ = writer.Commit(ctx, records)
+		}
+	}}
+	_, err := reader.Load(ctx)
+	check.True(t, err == nil && reads < enough,
+		"Load stops at the log end offset from the time of the call. While groups commit, it would never return.",
+		"Load 读到调用那一刻的 LEO 就应停下，否则只要各个组还在提交，它就永远不会返回。",
+		check.Want("a few calls of Read / 只调用几次 Read"), reads, err)
 }

@@ -1,6 +1,7 @@
 package stage09
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"minikafka/course/api"
 	"minikafka/course/checks/check"
 	"minikafka/course/cluster"
 	"minikafka/course/disklog"
@@ -39,6 +41,11 @@ func TestControllerElect(t *testing.T) {
 	p.ISR = []int32{3, 1, 2}
 	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [3 1 2]",
 		"The ISR keeps its order, or every election writes a needless record.", "ISR 应保持原来的顺序，否则每次选举都会多写一条记录。")
+
+	p.Leader = api.NoLeader
+	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(2))), "2 [2]",
+		"A partition without a leader elects the first member of its ISR that returns, or it stays offline forever.",
+		"没有 Leader 的分区，只要有 ISR 成员回来就应选它，否则这个分区永远不可用。")
 }
 
 func TestControllerAlterISR(t *testing.T) {
@@ -73,12 +80,38 @@ func TestControllerAlterISR(t *testing.T) {
 		"只有新的 Version 才能结束提案。否则 Leader 会一直等 Broker 3，任何写入都得不到确认。")
 }
 
+func TestControllerAlterISRTakesOnlyISR(t *testing.T) {
+	p := cluster.Partition{Replicas: []int32{1, 2}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 4, Version: 7}
+	im := new(cluster.Image).Apply(cluster.Record{Partition: &p},
+		cluster.Record{Broker: &cluster.Broker{ID: 1}}, cluster.Record{Broker: &cluster.Broker{ID: 2}})
+	before := fmt.Sprintf("%#v", im.Partitions)
+	proposal := cluster.Partition{ISR: []int32{2, 1}, Leader: 2, Version: 8}
+	_, err := replica.AlterISR(im, proposal)
+	check.Is(t, err, queue.ErrInvalidUpdateVersion,
+		"A later Version is not the current one either. The proposal rests on a state that the controller never had.",
+		"更大的 Version 同样不是当前的。这个提案依据的状态，Controller 从来没有过。")
+	proposal.Version = 7
+	records, err := replica.AlterISR(im, proposal)
+	check.Equal(t, []any{len(records), err}, "[1 <nil>]",
+		"AlterISR returns exactly one record, or the metadata log grows needlessly.",
+		"AlterISR 应恰好返回一条记录，否则元数据日志会白白增长。")
+	p.ISR = []int32{2, 1}
+	p.Version = 8
+	check.Equal(t, fmt.Sprintf("%#v", *records[0].Partition), fmt.Sprintf("%#v", p),
+		"The record takes only the ISR from the proposal, in its order, and the other fields from the image. "+
+			"Otherwise a proposal can replace the leader.",
+		"记录里只有 ISR 来自提案，顺序不变；其他字段都取自 Image，否则一个提案就能换掉 Leader。")
+	check.Equal(t, fmt.Sprintf("%#v", im.Partitions), before,
+		"AlterISR must not modify the image, which other goroutines are reading.",
+		"AlterISR 不能修改 Image，别的 goroutine 正在读它。")
+}
+
 func TestControllerAlterISROfUnknownPartition(t *testing.T) {
 	records, err := replica.AlterISR(&cluster.Image{}, cluster.Partition{ISR: []int32{1}})
-	check.True(t, err != nil && len(records) == 0,
+	check.True(t, errors.Is(err, queue.ErrInvalidUpdateVersion) && len(records) == 0,
 		"A proposal must not create a partition that has no replicas. Clients could never use it.",
 		"提案不能凭空建出一个没有副本的分区。客户端永远用不了这样的分区。",
-		check.Want("an error and no records / 返回错误，没有记录"), records)
+		check.Want("ErrInvalidUpdateVersion and no records / ErrInvalidUpdateVersion，没有记录"), records, err)
 }
 
 type brokenLog struct{ queue.MemoryLog }
@@ -405,6 +438,22 @@ func TestReplicaStateExample(t *testing.T) {
 		"新的 epoch 里 Broker 2 的进度未知，但高水位不能回退，否则已提交的消息又会变得不可见。")
 }
 
+func TestReplicaStateEndsProposal(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	check.Append(t, s.logs[1], "a")
+	s.leader().SetProgress(2, 1)
+	s.leader().SetProposal(1, 2, 3)
+	s.leader().SetState(s.now, s.state)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"SetState with the same Version keeps the pending proposal. Broker 3 could be elected without message a.",
+		"Version 相同时，SetState 应保留未决的提案。Broker 3 缺着消息 a 也可能当选。")
+	s.publish(1, 2)
+	check.Equal(t, s.leader().HighWatermark(), 1,
+		"A larger Version ends the pending proposal, before the high watermark is updated. "+
+			"Otherwise writes wait for broker 3, which the controller has not added.",
+		"Version 变大时，SetState 应先结束未决的提案，再更新高水位，否则写入会一直等并没有加入 ISR 的 Broker 3。")
+}
+
 func TestReplicaClientsAppend(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
 	appendTo := func(id int32, want, en, zh string) {
@@ -434,6 +483,13 @@ func TestReplicaClientsAppend(t *testing.T) {
 	appendTo(1, queue.ErrNotEnoughReplicas.Error()+"; epochs in the log [1 1 1 1]",
 		"With an ISR smaller than MinISR, Append fails and writes nothing. One failure would lose the only copy.",
 		"ISR 小于 MinISR 时，Append 应当报错，且不写入。消息只有一份的话，一次故障就会丢掉它。")
+	appendTo(2, queue.ErrNotLeader.Error()+"; epochs in the log []",
+		"Append checks the role before the ISR, because only ErrNotLeader sends the producer to the leader.",
+		"Append 应先检查角色，再检查 ISR，因为只有 ErrNotLeader 才会让生产者去找 Leader。")
+	batches, err := s.logs[1].ReadBatches(0, 1<<20)
+	check.Equal(t, []any{len(batches), err}, "[2 <nil>]",
+		"Each Append is one r.log.Append, or a failure stores only some of a producer's messages.",
+		"每次 Append 只调用一次 r.log.Append，否则中途出错时，生产者的消息只存下一部分。")
 }
 
 func TestReplicaClientsSeeNothingUncommitted(t *testing.T) {
@@ -445,6 +501,14 @@ func TestReplicaClientsSeeNothingUncommitted(t *testing.T) {
 		"Committed is true if the high watermark equals end, which is exclusive. "+
 			"Otherwise the last write is never acknowledged.",
 		"高水位等于 end 时 Committed 就应返回 true，因为 end 本身不包含在内，否则最后一次写入永远得不到确认。")
+	_, err = s.leader().Committed(2, 0)
+	check.Is(t, err, queue.ErrNotLeader,
+		"Committed fails for every other epoch, even a later one. This replica knows nothing of its messages.",
+		"只要不是当前的 epoch，Committed 就应报错，更大的也一样：这个副本对那个任期的消息一无所知。")
+	messages, err := s.leader().Read(1, 1)
+	check.Equal(t, []any{len(messages), err}, "[0 <nil>]",
+		"An offset between the high watermark and the LEO is valid. An error makes the consumer reset its position.",
+		"高水位和 LEO 之间的 offset 是合法的，应返回空。报错会让消费者重置自己的位置。")
 	_, err = s.leader().Read(5, 1)
 	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer beyond the log end offset would wait forever.",
 		"位置超过 LEO 的消费者会永远等下去。")
@@ -553,6 +617,17 @@ func TestReplicaFetchWithShrinkingISR(t *testing.T) {
 		"消息 d 只有一份，不能算已提交，否则一次故障就会丢掉已确认的消息。")
 }
 
+func TestReplicaFetchWithPendingProposal(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.leader().SetProposal(1, 2, 3)
+	s.fetch(2, 2)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"The high watermark also waits for the members of the pending proposal (task 4). "+
+			"The controller may already have added broker 3 and could elect it without message a.",
+		"高水位也要等未决提案里的成员（任务 4）。Controller 可能已经把 Broker 3 加入 ISR，它缺着消息 a 也可能当选。")
+}
+
 func TestReplicaFetchRepairExample(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
 	s.append("a")
@@ -581,6 +656,12 @@ func TestReplicaFetchRejectsWrongRoles(t *testing.T) {
 	_, err := s.r[2].HandleFetch(s.now, req)
 	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves fetches, or followers copy an outdated log.",
 		"只有 Leader 能处理拉取，否则 Follower 会复制过时的日志。")
+	later := req
+	later.LeaderEpoch++
+	_, err = s.leader().HandleFetch(s.now, later)
+	check.Is(t, err, queue.ErrFencedLeaderEpoch,
+		"The follower knows of a later epoch, so this leader may be deposed. It must not count the fetch.",
+		"Follower 已经知道了更新的 epoch，说明这个 Leader 可能已被罢免，不能采信这次拉取。")
 	req.Follower = 9
 	_, err = s.leader().HandleFetch(s.now, req)
 	check.Is(t, err, queue.ErrNotLeader,
@@ -637,7 +718,11 @@ func TestReplicaFetchOfDivergedFollowerConfirmsNothing(t *testing.T) {
 	s.append("lost")
 	s.publish(2, 1)
 	s.append("a")
+	s.now = s.now.Add(time.Second)
 	s.request(1)
+	check.Equal(t, s.followers(), "1: logEnd -1, caughtUp 0 s; 3: logEnd -1, caughtUp 0 s",
+		"HandleFetch records neither logEnd nor caughtUp for a diverged follower, or it stays in the ISR.",
+		"Follower 分叉时，HandleFetch 既不记 logEnd，也不更新 caughtUp，否则它会一直留在 ISR 里。")
 	check.Equal(t, s.leader().HighWatermark(), 0,
 		"A diverged follower has other messages at these offsets. Message a would be acknowledged with one copy.",
 		"分叉的 Follower 在这些 offset 上存的是别的消息。消息 a 只有一份，却会被确认。")
@@ -874,6 +959,24 @@ func TestReplicaISRProposals(t *testing.T) {
 		"A pending proposal must not change. The controller may have accepted it, so its members still count. "+
 			"Ignoring one can lose acknowledged messages.",
 		"未决的提案不能改变。Controller 可能已经接受了它，其中的成员仍要计入高水位。漏掉一个就可能丢失已确认的消息。")
+}
+
+func TestReplicaISRDependsOnCaughtUp(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	_, ok := s.leader().ProposeISR(s.now, aliveOnly(1))
+	check.Equal(t, ok, false,
+		"For a member, only caughtUp counts. The controller removes a fenced broker, so a proposal is needless.",
+		"对现有成员只看 caughtUp。被隔离的 Broker 由 Controller 移出，用不着提案。")
+	s.fetch(3)
+	s.now = s.now.Add(replica.MaxLag + time.Second)
+	check.Equal(t, s.proposal(), "[1]",
+		"After MaxLag, broker 2 cannot stay and broker 3 cannot join, even if the ISR falls below MinISR. "+
+			"Otherwise producers wait for silent brokers instead of getting an error.",
+		"超过 MaxLag 之后，Broker 2 不能留下，Broker 3 也不能加入，哪怕 ISR 因此小于 MinISR。"+
+			"否则生产者得不到错误，只能干等没有响应的 Broker。")
+	check.Equal(t, s.leader().State().ISR, "[1 2]",
+		"ProposeISR must not change r.state. Until the controller agrees, broker 2 can still be elected.",
+		"ProposeISR 不能改动 r.state。Controller 同意之前，Broker 2 仍可能当选。")
 }
 
 func TestReplicaISRLag(t *testing.T) {

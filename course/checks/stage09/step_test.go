@@ -31,6 +31,8 @@ func TestExecuteStep(t *testing.T) {
 			"Leader 会等一个已删除的副本"},
 		{remove, ids{3, 1, 2, 4}, ids{1, 2, 4}, 1, "[3 2 4] [2 4] 6 8 false", "the partition has no valid leader",
 			"分区会没有合格的 Leader"},
+		{remove, ids{1, 2, 4}, ids{2, 4}, 2, "[2 4] [2 4] 6 8 false", "a dead broker can never be retired",
+			"已宕机的 Broker 永远无法下线"},
 		{remove, ids{2, 4}, ids{2, 4}, 2, "[2 4] [2 4] 5 7 true", "the move never ends", "迁移永远不会结束"},
 	} {
 		p := cluster.Partition{Replicas: c.replicas, ISR: c.isr, Leader: c.leader, LeaderEpoch: 5, Version: 7}

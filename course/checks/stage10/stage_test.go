@@ -106,6 +106,21 @@ func TestLockLease(t *testing.T) {
 		check.Want("a larger token / 更大的 token"), third, "then", fourth, err)
 }
 
+func TestLockExpiresOnTime(t *testing.T) {
+	ctx := check.Context(t)
+	partition := direct(nettest.NewDirect(nettest.Orders(t)))
+	_, err := (&coord.Lock{Log: partition, Owner: "a"}).Acquire(ctx, at(0), ttl)
+	check.OK(t, err)
+	b := &coord.Lock{Log: partition, Owner: "b"}
+	_, err = b.Acquire(ctx, at(9), time.Second)
+	check.Is(t, err, coord.ErrHeld,
+		"A lease lasts for the ttl of its own claim, not that of a later one. Otherwise two owners hold the lock.",
+		"租约的时长取决于它自己那条申请的 ttl，与后来者的无关，否则两个竞争者会同时持有锁。")
+	_, err = b.Acquire(ctx, at(10), time.Second)
+	check.Is(t, err, nil, "A lease has expired if now equals its expiry. Otherwise the lock is held for too long.",
+		"now 恰好等于到期时间时，租约就已过期，否则锁会被多占一会儿。")
+}
+
 // interceptor runs a function in place of the first Produce request.
 //
 // interceptor 拦截第一个 Produce 请求，改为运行一个函数。
@@ -143,6 +158,23 @@ func TestLockRace(t *testing.T) {
 		"Another claim was appended just before this one, and both owners think that they won. "+
 			"Append the claim first, and then replay the log up to it.",
 		"另一个申请抢先一步写入了日志，结果双方都以为自己赢了。应先追加申请，再把日志重放到这一条。")
+}
+
+func TestLockStopsAtOwnClaim(t *testing.T) {
+	ctx := check.Context(t)
+	partition := direct(nettest.NewDirect(nettest.Orders(t)))
+	var later int64
+	a := &coord.Lock{Owner: "a", Log: intercept(partition, func(send func()) (err error) {
+		send()
+		later, err = (&coord.Lock{Log: partition, Owner: "b"}).Acquire(ctx, at(20), ttl)
+		return err
+	})}
+	token, err := a.Acquire(ctx, at(0), ttl)
+	check.True(t, err == nil && token < later,
+		"The lock was free just before this claim, so Acquire succeeds, whatever follows it in the log. "+
+			"Stop the replay at the own claim, or the contenders disagree about who held the lock.",
+		"这条申请之前锁是空闲的，所以不管后面还有什么，Acquire 都应成功。重放到自己的申请就要停下，否则各方对谁持有过锁的结论不一致。",
+		check.Want("a token below that of the later lease / 比后一份租约更小的 token"), token, later, err)
 }
 
 // newLeader reports a stale high watermark in the first ListOffsets response after a Produce.
@@ -270,6 +302,20 @@ func TestFencedStore(t *testing.T) {
 	}
 }
 
+func TestFencedStoreIsSafeForConcurrentUse(t *testing.T) {
+	var store coord.FencedStore
+	const workers = 4
+	for round := range 200 {
+		check.Concurrently(workers, func(worker int) {
+			token := int64(round*workers + (round+worker)%workers + 1)
+			_ = store.Write(token, fmt.Sprint("from token ", token))
+		})
+		check.Equal(t, store.Value(), fmt.Sprint("from token ", (round+1)*workers),
+			"Write must compare and store in one critical section, or a stale holder overwrites newer data in between.",
+			"Write 的比较和保存要在同一个临界区里完成，否则旧持有者会趁两步之间覆盖新数据。")
+	}
+}
+
 func TestConfig(t *testing.T) {
 	s := nettest.Start(t, nettest.Orders(t))
 	var rejected []string
@@ -335,6 +381,32 @@ func TestConfigCenter(t *testing.T) {
 	}
 }
 
+func TestConfigChangesTakeEffectTogether(t *testing.T) {
+	ctx := check.Context(t)
+	w := &coord.ConfigWatcher{
+		Log:      direct(nettest.NewDirect(nettest.Orders(t))),
+		Defaults: coord.Settings{"filter": "none", "rate": "1"},
+	}
+	var seen []string
+	w.Validate = func(string, string) error {
+		seen = append(seen, fmt.Sprint(w.Current()))
+		return nil
+	}
+	const defaults = "map[filter:none rate:1]"
+	check.OK(t, w.Set(ctx, "filter= a=b "))
+	check.OK(t, w.Set(ctx, "rate=5"))
+	check.Equal(t, w.Current(), defaults,
+		"Set only appends. If it also changes Current, this node applies changes in another order than the rest.",
+		"Set 只负责追加消息。如果它还改了 Current，这个节点应用变更的顺序就和别的节点不一样了。")
+	check.OK(t, w.Sync(ctx))
+	check.Equal(t, slices.Compact(seen), []string{defaults},
+		"Sync publishes its changes once, at the end, and leaves Defaults alone. Otherwise readers see half of them.",
+		"Sync 应在最后一次性发布所有变更，也不能改动 Defaults，否则读者会看到改了一半的配置。")
+	check.Equal(t, fmt.Sprintf("%q", w.Current()["filter"]), `" a=b "`,
+		"Set splits at the first = and trims nothing, or nodes get another value than the operator gave.",
+		"Set 只在第一个 = 处切分，也不去掉空白，否则各节点拿到的值与运维人员给的不一样。")
+}
+
 func TestConfigReportsFailedRequest(t *testing.T) {
 	failEachRequest(t, func(r faultyRun) {
 		watcher := coord.BrokerConfig(nil)
@@ -360,7 +432,9 @@ func TestMirrorCopy(t *testing.T) {
 	lossy := intercept(connect(t, west), func(send func()) error { send(); return io.ErrUnexpectedEOF })
 	// The write succeeds, but its response is lost.
 	// 写入成功了，但响应丢了。
-	_ = coord.Mirror{Source: connect(t, east), Target: lossy}.Copy(ctx)
+	check.Is(t, coord.Mirror{Source: connect(t, east), Target: lossy}.Copy(ctx), io.ErrUnexpectedEOF,
+		"Copy returns a write error without retrying. The write may have succeeded, and a retry would repeat it.",
+		"写入出错时，Copy 应直接返回错误，不要重试：那次写入可能已经成功，重试会造成重复。")
 	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
 	check.OK(t, mirror.Copy(ctx))
 	produce(t, west, check.Messages("local")...)
@@ -476,6 +550,18 @@ func TestMirrorTranslate(t *testing.T) {
 		check.OK(t, err)
 		check.Equal(t, got, want, "After a failover, the group would skip or repeat messages.", "故障转移之后，这个组会漏掉或重复消费消息。")
 	}
+}
+
+func TestMirrorTranslateWithoutCopies(t *testing.T) {
+	mirror := coord.Mirror{
+		Source: direct(nettest.NewDirect(nettest.Orders(t))),
+		Target: direct(nettest.NewDirect(trimmedBroker(t, 2, "-", "-", "local"))),
+	}
+	got, err := mirror.Translate(check.Context(t), 7)
+	check.Equal(t, []any{got, err}, "[2 <nil>]",
+		"Without copies, Translate returns the target's start offset. Offset 0 may be deleted, and the end skips "+
+			"the target's own messages.",
+		"目标里还没有镜像来的消息时，Translate 应返回目标的起始 offset。offset 0 可能已被删除，而返回末尾会漏掉目标自己的消息。")
 }
 
 func TestMirrorTranslatesLastHeader(t *testing.T) {

@@ -5,6 +5,7 @@ package mutant
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -148,6 +149,18 @@ var Seed = uint32(os.Getpid())
 
 // Yield lets another goroutine run inside a race window, as it eventually would.
 func Yield() { time.Sleep(time.Millisecond) }
+
+// Buffer is shared by all calls, like a package-level one that a learner reuses.
+var Buffer = make([]byte, 1<<16)
+
+// InMapOrder returns distinct values in the order in which a map of them is iterated.
+func InMapOrder(values []int32) []int32 {
+	set := map[int32]bool{}
+	for _, v := range values {
+		set[v] = true
+	}
+	return slices.Collect(maps.Keys(set))
+}
 
 var semaphores sync.Map
 
