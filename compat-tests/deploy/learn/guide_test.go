@@ -104,7 +104,8 @@ func outputPattern(want []string) *regexp.Regexp {
 // retriableCommand matches status commands, which are retried because their output is eventually
 // consistent.
 var retriableCommand = regexp.MustCompile(
-	`^(cat|ls|wc|minikafka (dump-log|doctor)|kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
+	`^(cat|ls|wc|minikafka (dump-log|doctor|cluster losses -)|` +
+		`kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
 
 // shell is an sh process in a temporary directory that mimics a fresh checkout.
 type shell struct {
