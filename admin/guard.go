@@ -19,6 +19,8 @@ const (
 	DataLoss EffectKind = "dataLoss"
 	// WiderAccess is a side effect that grants access, such as a dropped denial.
 	WiderAccess EffectKind = "widerAccess"
+	// Disruption is a side effect that loses nothing but can mislead consumers, such as repeated records.
+	Disruption EffectKind = "disruption"
 )
 
 // Flag returns the name of the command-line flag that accepts effects of the kind.
@@ -28,7 +30,7 @@ func (k EffectKind) Flag() string {
 		return "allow-data-loss"
 	case WiderAccess:
 		return "allow-wider-access"
-	case Deletion:
+	case Deletion, Disruption:
 	}
 	return "yes"
 }
@@ -49,7 +51,7 @@ func Effectf(kind EffectKind, format string, args ...any) Effects {
 }
 
 // Consent holds the kinds of side effects that a user has accepted.
-type Consent struct{ DataLoss, WiderAccess bool }
+type Consent struct{ DataLoss, WiderAccess, Disruption bool }
 
 // Accepts reports whether a change with an effect of the kind may be made.
 func (c Consent) Accepts(kind EffectKind) bool {
@@ -58,6 +60,8 @@ func (c Consent) Accepts(kind EffectKind) bool {
 		return c.DataLoss
 	case WiderAccess:
 		return c.WiderAccess
+	case Disruption: // It is the lesser harm to records.
+		return c.Disruption || c.DataLoss
 	case Deletion:
 		return true
 	}

@@ -23,6 +23,8 @@ func withGuard(cmd *cobra.Command, kinds ...admin.EffectKind) *cobra.Command {
 		switch kind {
 		case admin.Deletion:
 			cmd.Flags().BoolP(kind.Flag(), "y", false, "do not ask on a terminal")
+		case admin.Disruption:
+			cmd.Flags().BoolP(kind.Flag(), "y", false, "accept side effects that lose nothing, such as repeated records")
 		case admin.DataLoss:
 			cmd.Flags().Bool(kind.Flag(), false, "allow a change that can lose records")
 		case admin.WiderAccess:
@@ -49,12 +51,15 @@ func newGuard(cmd *cobra.Command, target string) guard {
 		return value
 	}
 	return guard{
-		target:  target,
-		consent: admin.Consent{DataLoss: isSet(admin.DataLoss.Flag()), WiderAccess: isSet(admin.WiderAccess.Flag())},
-		yes:     isSet(admin.Deletion.Flag()),
-		dryRun:  isSet("dry-run"),
-		in:      cmd.InOrStdin(),
-		stderr:  cmd.ErrOrStderr(),
+		target: target,
+		consent: admin.Consent{
+			DataLoss: isSet(admin.DataLoss.Flag()), WiderAccess: isSet(admin.WiderAccess.Flag()),
+			Disruption: isSet(admin.Disruption.Flag()),
+		},
+		yes:    isSet(admin.Deletion.Flag()),
+		dryRun: isSet("dry-run"),
+		in:     cmd.InOrStdin(),
+		stderr: cmd.ErrOrStderr(),
 	}
 }
 
