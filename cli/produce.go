@@ -232,6 +232,9 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	if err = cmp.Or(d.finish(), err); err != nil {
 		return reportFailure(d, err, len(values), &lines)
 	}
+	if err := d.findDuplicates().check(topic); err != nil {
+		return err
+	}
 	s.printHint("%s written to %s", humanize.Count(d.Sent(), "record"), topic)
 	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
 	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && d.Sent() > 0 {

@@ -18,6 +18,7 @@ type batch struct {
 	largestSize int
 
 	isStored    bool
+	baseOffset  int64 // That of the acknowledgement, or -1 if it has none.
 	mayBeStored bool  // An attempt has ended without a definite response.
 	err         error // The failure of the last attempt.
 	culprit     int   // The index of the record that the broker has blamed for err, or 0.

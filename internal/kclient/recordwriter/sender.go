@@ -47,6 +47,7 @@ type sender struct {
 	rounds   []*round    // Those that are being delivered, oldest first.
 	queues   map[int32]*partitionQueue
 	active   []*partitionQueue // The queues that have pending batches.
+	gaps     []Gap
 
 	inFlight []*request // In the order of their creation.
 	ended    chan *request
@@ -277,7 +278,7 @@ func (s *sender) finish(r *request) {
 			s.applyResult(b, result)
 		}
 		s.hasFailed = s.hasFailed || b.err != nil
-		s.queues[b.partition].advance()
+		s.gaps = append(s.gaps, s.queues[b.partition].advance()...)
 	}
 	s.active = slices.DeleteFunc(s.active, func(q *partitionQueue) bool { return len(q.pending) == 0 })
 }
@@ -298,6 +299,6 @@ func (s *sender) applyResult(b *batch, result *kmsg.ProduceResponseTopicPartitio
 }
 
 func (s *sender) store(b *batch, baseOffset int64) {
-	b.isStored, b.err = true, nil
+	b.isStored, b.baseOffset, b.err = true, baseOffset, nil
 	s.onStored(b, baseOffset)
 }

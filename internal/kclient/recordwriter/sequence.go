@@ -30,6 +30,17 @@ type partitionQueue struct {
 	// isEstablished is true if the leader has stored the previous batch. A broker that does not know the producer
 	// accepts any sequence number, so a second batch in flight could overtake the first.
 	isEstablished bool
+	// endOffset follows the records of the previous batch. It is 0 before the first, and -1 if it is unknown.
+	endOffset int64
+}
+
+// Gap holds the offsets [Start, End) that precede a batch which was sent again after an attempt without an outcome,
+// and that follow the batch before it. Each record of ProducerID among them is a duplicate: the leader had stored
+// the attempt, and had then forgotten the producer.
+type Gap struct {
+	Partition  int32
+	ProducerID int64
+	Start, End int64 // Start is -1 if it is unknown.
 }
 
 // producerID identifies an idempotent producer. Its id is protocol.NoProducerID for any other.
@@ -67,12 +78,22 @@ func sequenceAfter(first int32, b *batch) int32 {
 	return (first + int32(len(b.entries))) & math.MaxInt32
 }
 
-// advance removes the leading batches that are stored, which makes room for others in flight.
-func (q *partitionQueue) advance() {
+// advance removes the leading batches that are stored, which makes room for others in flight. It returns the gaps
+// that are large enough for an earlier attempt of these batches.
+func (q *partitionQueue) advance() (gaps []Gap) {
 	for len(q.pending) > 0 && q.pending[0].isStored {
-		q.sequence, q.isEstablished = sequenceAfter(q.sequence, q.pending[0]), true
+		b := q.pending[0]
+		count, isIdempotent := int64(len(b.entries)), b.producer.ProducerID != protocol.NoProducerID
+		if isIdempotent && b.mayBeStored && b.baseOffset-max(q.endOffset, 0) >= count {
+			gaps = append(gaps, Gap{b.partition, b.producer.ProducerID, q.endOffset, b.baseOffset})
+		}
+		if q.endOffset = b.baseOffset + count; b.baseOffset < 0 {
+			q.endOffset = -1
+		}
+		q.sequence, q.isEstablished = sequenceAfter(q.sequence, b), true
 		q.pending[0], q.pending, q.sent = nil, q.pending[1:], max(q.sent-1, 0)
 	}
+	return gaps
 }
 
 // settle ends an attempt, once advance has followed each of its results. It returns the first pending batch if that has

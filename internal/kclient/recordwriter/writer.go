@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -69,8 +70,10 @@ type Writer struct {
 	headers []protocol.RecordHeader // It is reused for each record.
 
 	sent, stored atomic.Int64
-	// ledger belongs to the delivering goroutine until Close returns.
+	oldestMs     int64 // The lowest timestamp that Write has seen.
+	// ledger and gaps belong to the delivering goroutine until Close returns.
 	ledger Ledger
+	gaps   []Gap
 }
 
 // RecordError is the failure of a record that Write has accepted.
@@ -92,6 +95,7 @@ func (e *RecordError) Unwrap() error { return e.Cause }
 func New(ctx context.Context, target *Target, options Options) *Writer {
 	w := &Writer{target: target, options: options, pacer: newPacer(options.Rate), rounds: make(chan *round)}
 	w.batchBytes = int(min(cmp.Or(options.BatchBytes, DefaultBatchBytes), MaxBatchBytes))
+	w.oldestMs = math.MaxInt64
 	w.sending, w.fail = context.WithCancelCause(ctx)
 	if options.Partitioner != nil {
 		w.partitioner = options.Partitioner.ForTopic(target.topic)
@@ -139,6 +143,7 @@ func (w *Writer) add(e entry, r *kgo.Record) error {
 	if timestamp.IsZero() {
 		timestamp = time.Now()
 	}
+	w.oldestMs = min(w.oldestMs, timestamp.UnixMilli())
 	w.headers = w.headers[:0]
 	for _, h := range r.Headers {
 		w.headers = append(w.headers, protocol.RecordHeader(h))
@@ -230,7 +235,7 @@ func (w *Writer) deliverOldest(s *sender) {
 	} else if err := s.deliver(w.sending, r); err != nil {
 		w.fail(err)
 	}
-	s.rounds = slices.Delete(s.rounds, 0, 1)
+	s.rounds, w.gaps = slices.Delete(s.rounds, 0, 1), s.gaps
 	for _, b := range r.batches {
 		if b.isStored {
 			w.pool.put(b)
@@ -279,6 +284,12 @@ func (w *Writer) Stored() int64 { return w.stored.Load() }
 
 // Ledger returns the outcome of each record. Call it after Close.
 func (w *Writer) Ledger() *Ledger { return &w.ledger }
+
+// Gaps returns the only offsets at which the Writer can have stored records twice. Call it after Close.
+func (w *Writer) Gaps() []Gap { return w.gaps }
+
+// HasRecordBefore reports whether Write has accepted a record whose timestamp precedes t.
+func (w *Writer) HasRecordBefore(t time.Time) bool { return w.oldestMs < t.UnixMilli() }
 
 // Flush waits until each record has an outcome.
 func (w *Writer) Flush() {
