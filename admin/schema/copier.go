@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ const (
 
 // ErrUnknownID is wrapped by the error for data that seems to have a schema ID which the source cannot explain.
 var ErrUnknownID = errors.New("unknown schema ID")
+
+// ErrOtherRules is wrapped by the error for a schema whose copy would have other rules for writes. Records would then
+// skip a rule of the destination, or its producers one of the source.
+var ErrOtherRules = errors.New("the destination has other schema rules")
 
 // Copier gives copies of records the schema IDs of another registry, in which it registers their schemas. It only
 // reads from the source. It is not safe for concurrent use.
@@ -95,6 +100,17 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 	}
 	p.schema = entry.schema
 	return p, nil
+}
+
+// IdentifyKey returns a digest of the key of r that does not depend on the ID which a registry has given its schema.
+func (d *Decoder) IdentifyKey(ctx context.Context, r *kgo.Record) (digest [sha256.Size]byte, _ error) {
+	switch p, err := d.findSchema(ctx, r, true /* isKey */); {
+	case err != nil && !errors.Is(err, ErrUnknownID):
+		return digest, err
+	case p.schema != nil:
+		return sha256.Sum256(append([]byte(p.schema.EquivalenceKey()), p.Payload...)), nil
+	}
+	return sha256.Sum256(r.Key), nil
 }
 
 // ShapeOf returns the shape of a key or a value of topic that d has decoded with a schema ID.
@@ -305,7 +321,7 @@ func (c *Copier) copyPredecessor(ctx context.Context, key versionKey) error {
 		if state.Version < key.source.Version && !state.Deleted {
 			key.source.Version = state.Version
 			_, err := c.copyVersion(ctx, key)
-			if errors.Is(err, ErrIncompatible) { // No record may need it.
+			if errors.Is(err, ErrIncompatible) || errors.Is(err, ErrOtherRules) { // No record may need it.
 				return nil
 			}
 			return err
@@ -336,19 +352,81 @@ func (c *Copier) register(ctx context.Context, v *Version, subject string, prepa
 		}
 		def.References[i] = Reference{reference.Name, baseSubject(source.Subject), copied.Version}
 	}
-	to := c.To.Registry
-	copied, err := to.Lookup(ctx, subject, &def, false)
-	if copied == nil && err == nil {
-		if prepare != nil {
-			if err := prepare(); err != nil {
-				return nil, err
-			}
-		}
-		if copied, err = to.Register(ctx, subject, &def, false); err == nil {
-			c.OnRegister(copied)
-			found, _ := to.Lookup(ctx, subject, &def, false) // Only this response has the GUID.
-			copied = cmp.Or(found, copied)
-		}
+	copied, err := c.To.Registry.Lookup(ctx, subject, &def, false)
+	switch {
+	case err != nil:
+	case copied == nil:
+		copied, err = c.addVersion(ctx, v.Subject, subject, &def, prepare)
+	case !schemaformat.HaveSameWriteRules(copied.RuleSet, def.RuleSet):
+		copied, err = c.findWithRules(ctx, subject, copied, def.RuleSet)
 	}
 	return copied, wrapf(err, "failed to register subject %s at the destination", subject)
+}
+
+// addVersion registers def, which is a version of the subject source. It first calls prepare, which may be nil.
+func (c *Copier) addVersion(
+	ctx context.Context, source, subject string, def *Definition, prepare func() error,
+) (*Version, error) {
+	if err := c.checkLatestRules(ctx, source, subject, def); err != nil {
+		return nil, err
+	}
+	if prepare != nil {
+		if err := prepare(); err != nil {
+			return nil, err
+		}
+	}
+	to := c.To.Registry
+	added, err := to.Register(ctx, subject, def, false)
+	if err != nil {
+		return nil, err
+	}
+	c.OnRegister(added)
+	// Only this response has the GUID and the rules. A registry can drop those, or add some from its config.
+	stored, err := to.Version(ctx, subject, added.Version)
+	if err == nil && !schemaformat.HaveSameWriteRules(stored.RuleSet, def.RuleSet) {
+		err = admin.Errorf(ErrOtherRules, "the registry has stored it with other rules for writes than the source's; "+
+			"delete version %d before a producer uses it", added.Version)
+	}
+	return stored, err
+}
+
+// checkLatestRules returns an error if def would inherit or replace the rules of the destination's latest version.
+// It may replace those that have come from the subject source.
+func (c *Copier) checkLatestRules(ctx context.Context, source, subject string, def *Definition) error {
+	latest, err := c.To.Registry.Version(ctx, subject, Latest)
+	if err != nil {
+		return ignoreNotFound(err)
+	}
+	hasLatestRules := func(ruleSet []byte) bool { return schemaformat.HaveSameWriteRules(latest.RuleSet, ruleSet) }
+	if hasLatestRules(nil) || hasLatestRules(def.RuleSet) {
+		return nil
+	}
+	if def.RuleSet != nil {
+		history, err := c.From.Registry.History(ctx, source, false)
+		if err != nil || slices.ContainsFunc(history, func(v *Version) bool { return hasLatestRules(v.RuleSet) }) {
+			return err
+		}
+	}
+	return otherRulesError(latest)
+}
+
+// findWithRules returns the destination's version that has the schema of found, and the rules of a set. A lookup
+// without rules can find a version that has some.
+func (c *Copier) findWithRules(ctx context.Context, subject string, found *Version, ruleSet []byte) (*Version, error) {
+	history, err := c.To.Registry.History(ctx, subject, false)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range history {
+		hasSameSchema := v.Text == found.Text && slices.Equal(v.References, found.References)
+		if hasSameSchema && schemaformat.HaveSameWriteRules(v.RuleSet, ruleSet) {
+			return c.To.Registry.Version(ctx, subject, v.Version) // It has the GUID.
+		}
+	}
+	return nil, otherRulesError(found)
+}
+
+func otherRulesError(v *Version) error {
+	return admin.Errorf(ErrOtherRules, "its version %d has other rules for writes than the source's schema, such as "+
+		"the encryption of a field, and %v", v.Version, schemaformat.ErrWriteRule)
 }

@@ -1,6 +1,7 @@
 package schemaformat
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,10 +21,12 @@ type ruleSet struct {
 }
 
 type rule struct {
-	Name     string `json:"name"`
-	Type     string `json:"type"`
-	Mode     string `json:"mode"`
-	Disabled bool   `json:"disabled"`
+	Name     string   `json:"name"`
+	Type     string   `json:"type"`
+	Mode     string   `json:"mode"`
+	Expr     string   `json:"expr"`
+	Tags     []string `json:"tags"`
+	Disabled bool     `json:"disabled"`
 	// OnFailure is an action, or for the mode WRITEREAD can be one for writes and one for reads, as in "ERROR,NONE".
 	OnFailure string `json:"onFailure"`
 }
@@ -44,21 +47,44 @@ func (s *Schema) WithRules(ruleSetJSON []byte) *Schema {
 
 // checkWriteRules returns an error that matches ErrWriteRule unless a serializer may skip all rules of a set.
 func checkWriteRules(ruleSetJSON []byte) error {
+	switch rules, err := findWriteRules(ruleSetJSON); {
+	case err != nil:
+		return fmt.Errorf("its rule set is invalid (%.200v), and %w", err, ErrWriteRule)
+	case len(rules) > 0:
+		return fmt.Errorf("its rule %.100q of type %.100q applies to each write, and %w",
+			rules[0].Name, rules[0].Type, ErrWriteRule)
+	}
+	return nil
+}
+
+// HaveSameWriteRules reports whether a serializer must run the same rules for two rule sets, which may be empty.
+func HaveSameWriteRules(a, b []byte) bool {
+	rulesA, errA := findWriteRules(a)
+	rulesB, errB := findWriteRules(b)
+	if errA != nil || errB != nil {
+		return bytes.Equal(a, b)
+	}
+	return slices.EqualFunc(rulesA, rulesB, func(x, y rule) bool {
+		haveSameTags := slices.Equal(slices.Sorted(slices.Values(x.Tags)), slices.Sorted(slices.Values(y.Tags)))
+		return x.Type == y.Type && x.Expr == y.Expr && haveSameTags
+	})
+}
+
+// findWriteRules returns the rules of a set that a serializer cannot skip.
+func findWriteRules(ruleSetJSON []byte) ([]rule, error) {
+	if len(ruleSetJSON) == 0 {
+		return nil, nil
+	}
 	var set ruleSet
 	if err := json.Unmarshal(ruleSetJSON, &set); err != nil {
-		return fmt.Errorf("its rule set is invalid (%.200v), and %w", err, ErrWriteRule)
+		return nil, err
 	}
 	isDisabledInClients := slices.Contains([]string{"GATEWAY", "SERVER", "NONE"}, set.EnableAt)
 	if isDisabledInClients {
-		return nil
+		return nil, nil
 	}
-	for _, r := range slices.Concat(set.DomainRules, set.EncodingRules) {
-		if r.isRequiredOnWrite() {
-			return fmt.Errorf("its rule %.100q of type %.100q applies to each write, and %w",
-				r.Name, r.Type, ErrWriteRule)
-		}
-	}
-	return nil
+	rules := slices.Concat(set.DomainRules, set.EncodingRules)
+	return slices.DeleteFunc(rules, func(r rule) bool { return !r.isRequiredOnWrite() }), nil
 }
 
 // isRequiredOnWrite reports whether a serializer fails if it cannot run r. An unknown mode counts as a write.
