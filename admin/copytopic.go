@@ -25,6 +25,10 @@ type CopyTarget struct {
 	MaxMessageBytes int32
 	// KeepsTimestamps is false if the topic replaces them by the time of the append.
 	KeepsTimestamps bool
+	// IsTable is true if the topic or its source is compacted, so that the latest record of a key is its state.
+	IsTable bool
+	// IsPolicyGuessed is true if the topic is to be created, and the source's cleanup.policy cannot be read.
+	IsPolicyGuessed bool
 	// Effects are the losses that the topic's configs cause, whichever records are copied.
 	Effects Effects
 
@@ -71,11 +75,9 @@ func (c *Cluster) PlanCopyTarget(
 	t.KeepsTimestamps = config("message.timestamp.type") != "LogAppendTime"
 	addLoss := func(format string) { t.Effects = append(t.Effects, Effectf(DataLoss, format, humanize.Name(name))...) }
 	isCompacted := func(policy string) bool { return strings.Contains(policy, "compact") }
-	switch policy := original("cleanup.policy"); {
-	case policy == "" && !exists:
-		addLoss("the source's cleanup.policy cannot be read without the DescribeConfigs ACL, so unless you create " +
-			"topic %s first, it may delete records that the source keeps")
-	case policy != "" && !isCompacted(policy) && isCompacted(config("cleanup.policy")):
+	policy, isCopyCompacted := original("cleanup.policy"), isCompacted(config("cleanup.policy"))
+	t.IsTable, t.IsPolicyGuessed = isCompacted(policy) || isCopyCompacted, policy == "" && !exists
+	if policy != "" && !isCompacted(policy) && isCopyCompacted {
 		addLoss("topic %s is compacted, unlike its source, so it keeps only the latest record of each key")
 	}
 	if !t.KeepsTimestamps {

@@ -11,9 +11,11 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/recordmask"
+	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/schemaformat"
 )
 
 // copyCmd holds the flags and the progress of the copy command.
@@ -21,6 +23,7 @@ type copyCmd struct {
 	from, to  copySide
 	as        string
 	masks     []string
+	keeps     []string
 	rate      float64
 	typedFrom string // --offset as it was typed.
 
@@ -30,10 +33,13 @@ type copyCmd struct {
 	schemas     *schema.Copier // Nil with --decode=false.
 	topics      []*topicCopy
 	early       *earlyRead // Nil unless one is running.
+	// heldKeys has the keys that the copies of filtered tables hold. See copytable.go.
+	heldKeys recordquery.LatestPerKey
 
-	hasChanged   bool // Something has been written to the destination.
-	firstOmitted error
-	continuation string // How to continue after a failure.
+	acceptsOthers bool // The user has agreed to write to topics that have other records.
+	hasChanged    bool // Something has been written to the destination.
+	firstOmitted  error
+	sameStart     string // How another run can start at the same records.
 }
 
 // topicCopy is the state, and the result, of the copy of one topic.
@@ -45,11 +51,17 @@ type topicCopy struct {
 	Unacknowledged int `json:"unacknowledged"`
 	AlreadyPresent int `json:"alreadyPresent"`
 	Unmaskable     int `json:"unmaskable"`
+	// Deleted counts the tombstones for keys whose current record the filters omit.
+	Deleted int64 `json:"deleted"`
+	duplicates
 
 	target   *admin.CopyTarget
 	ranges   []recordreader.Range // What remains to be read.
 	delivery *delivery            // Nil before the topic is copied.
-	// findLosses reports each kind once.
+	table    *filteredTable       // Nil unless the filters can omit the current record of a key.
+	// hasMaskedKeys is true if the copy of a record has a pseudonym in its key.
+	hasMaskedKeys bool
+	// findEffects reports each kind once.
 	hasExpired, hasUnknownSchema bool
 }
 
@@ -66,15 +78,26 @@ func copyCommand() *cobra.Command {
 --from and --to take a profile or an address. If one is omitted, the usual connection flags select that cluster.
 The source is only read. A missing topic is created with the source's partitions and cleanup policy, and with its
 retention and size limit if they are higher. Each record keeps its partition, order, headers and timestamp.
-Schemas are registered at the destination, and the copies get their IDs there.
+Schemas are registered at the destination, and the copies get their IDs there. copy runs no schema rules, such as
+ENCRYPT: it stops if the destination would have other rules for writes, or if a mask would change a record that has one.
 
 Running a command again continues it: copy compares the records that the destination has, and skips them.
-Adding to other records requires --allow-data-loss, and so do records that would expire at once. If the destination
-lacks ACLs that protect the source, copy requires --allow-wider-access. Before it writes, copy checks the timestamps
-and schemas of the first records of every partition. A later record can still stop it.
 
---mask replaces data by a pseudonym of the same type. Equal values get equal pseudonyms within one run. If a mask
-matches no record, nothing is copied. A record that cannot be masked is omitted, and the exit status is 1.
+copy asks on a terminal, and elsewhere requires a flag, if it would have one of these side effects:
+  --yes                 The topic has other records, or a record has a schema that the source's registry lacks.
+  --allow-data-loss     The destination would delete copies, by its retention or compaction, or their timestamps.
+  --allow-wider-access  The destination lacks ACLs that protect the source.
+Before it writes, copy checks the timestamps and schemas of the first records of every partition. A later record can
+still stop it.
+
+With a filter or --count, the copy of a compacted topic ends with a tombstone for each copied key that the source has
+since deleted, or whose latest record does not match. With --until, the copy has the state at that position.
+
+--mask replaces data by a pseudonym of the same type. Equal values get equal pseudonyms within one run. A name, such
+as email, masks that field at every depth of the value, the key and the headers. A path, such as after.email or .email,
+masks one place; copy then reads the records twice, and writes nothing if a field of that name is readable elsewhere.
+Mask that field too, or name its path with --keep. If a mask matches no record, nothing is copied. A record that cannot
+be masked is omitted, and the exit status is 1.
 
 Within a masked object, only the names that a schema declares as fields stay. To keep those of plain JSON, mask the
 members instead, as in customer.* or *.
@@ -84,7 +107,8 @@ That check finds text and numbers of 6 to 256 bytes as whole words in any case. 
 capitalized word, must be the entire field. It ignores other short values, round numbers, enums, placeholders such
 as "unknown", and data that is encoded differently, as with base64.`,
 		Example: `minikafka copy orders --from staging
-minikafka copy orders --from staging --to local --offset @1h --field country=DE --mask customer.email
+minikafka copy orders --from staging --to local --offset @1h --field country=DE --mask email
+minikafka copy orders --as orders-test --mask name --keep product.name
 minikafka copy orders payments --from kafka-1:9092 --from-registry http://registry:8081 --mask @key
 minikafka copy orders --as orders-replay --rate 50`,
 	}
@@ -93,6 +117,8 @@ minikafka copy orders --as orders-replay --rate 50`,
 	c.to.register(f, "destination")
 	f.StringVar(&c.as, "as", "", "the name of the topic at the destination (default: the same)")
 	f.StringArrayVar(&c.masks, "mask", nil, "replace by a pseudonym: "+recordmask.Syntax+" (repeatable)")
+	f.StringArrayVar(&c.keeps, "keep", nil,
+		"leave this path readable, although a mask selects it or has its name, such as product.name (repeatable)")
 	addRateFlag(f, &c.rate)
 	c.source.registerRange(f)
 	c.source.decoding.register(f)
@@ -123,12 +149,12 @@ minikafka copy orders --as orders-replay --rate 50`,
 		}
 		return cmp.Or(c.run(), c.destination.out.Flush())
 	}
-	return withCompletion(withGuard(cmd, admin.DataLoss, admin.WiderAccess), (*session).topicNames)
+	return withCompletion(withGuard(cmd, admin.Disruption, admin.DataLoss, admin.WiderAccess), (*session).topicNames)
 }
 
 func (c *copyCmd) parse(cmd *cobra.Command) (err error) {
 	f := cmd.Flags()
-	if c.masker, err = recordmask.New(c.masks); err != nil {
+	if c.masker, err = recordmask.New(c.masks, c.keeps); err != nil {
 		return usageError("%w", err)
 	}
 	hasConnectionFlag := slices.ContainsFunc(
@@ -141,6 +167,8 @@ func (c *copyCmd) parse(cmd *cobra.Command) (err error) {
 			"save them with minikafka profile create")
 	case c.as != "" && (len(c.source.names) > 1 || c.source.regex):
 		return usageError("--as needs exactly one topic")
+	case len(c.keeps) > 0 && c.masker.IsEmpty():
+		return usageError("--keep needs --mask; to select records, use --field")
 	case f.Changed("decode") && !c.source.decoding.decode && !c.masker.IsEmpty():
 		return usageError("--mask cannot be combined with --decode=false")
 	}
@@ -152,6 +180,8 @@ func (c *copyCmd) run() error {
 	if decoder := c.source.decoding.decoder; decoder != nil {
 		c.schemas = c.newSchemaCopier(decoder)
 	}
+	c.heldKeys = newKeySorter()
+	defer c.heldKeys.Close()
 	effects, err := c.plan()
 	if err == nil {
 		err = c.destination.confirm(effects)
@@ -165,7 +195,11 @@ func (c *copyCmd) run() error {
 	for _, t := range c.topics {
 		if t.AlreadyPresent > 0 && !c.masker.IsEmpty() {
 			c.destination.printNotice("warning: the records that %s already has keep the pseudonyms of their run; "+
-				"to mask all alike, purge it and copy again", humanize.Name(t.Destination))
+				"to mask all alike, copy to a new topic with --as", humanize.Name(t.Destination))
+		}
+		if t.target.IsPolicyGuessed {
+			c.destination.printNotice("warning: the configs of %s cannot be read without the DescribeConfigs ACL, so "+
+				"%s gets the destination's default cleanup policy and retention", t.Source, t.Destination)
 		}
 	}
 
@@ -178,6 +212,9 @@ func (c *copyCmd) run() error {
 	}
 	for i := 0; i < len(c.topics) && err == nil; i++ {
 		err = c.copyTopic(c.topics[i])
+	}
+	if err == nil {
+		err = c.deleteStaleKeys()
 	}
 	c.source.reportMissingField()
 	return c.report(err)
@@ -213,6 +250,9 @@ func (c *copyCmd) explainMaskError(r *kgo.Record, err error) error {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, schemaformat.ErrWriteRule) {
+		err = fmt.Errorf("%w\nWithout a mask for that schema's fields, the bytes are copied as they are", err)
+	}
 	return c.from.explain(fmt.Errorf("cannot mask %s: %w", describePosition(r), err))
 }
 
@@ -237,6 +277,14 @@ func (c *copyCmd) scan(ranges []recordreader.Range, activity string, visit func(
 
 // scanChunks is like scan for consecutive records, which visit may change but not keep.
 func (c *copyCmd) scanChunks(ranges []recordreader.Range, activity string, visit func(int, []*kgo.Record) error) error {
+	return c.scanAll(ranges, activity, func(index int, records []*kgo.Record) error {
+		selected, filterErr := c.selectRecords(records)
+		return cmp.Or(visit(index, selected), filterErr)
+	})
+}
+
+// scanAll is like scanChunks without the filters.
+func (c *copyCmd) scanAll(ranges []recordreader.Range, activity string, visit func(int, []*kgo.Record) error) error {
 	from := &c.source
 	for _, r := range ranges {
 		from.offsets[r.Topic][r.Partition] = r.Start
@@ -247,12 +295,10 @@ func (c *copyCmd) scanChunks(ranges []recordreader.Range, activity string, visit
 		if err != nil {
 			return c.from.explain(err)
 		}
-		selected, filterErr := c.selectRecords(chunk.Records)
-		switch err := visit(chunk.Index, selected); {
-		case errors.Is(err, errStopScan):
+		if err := visit(chunk.Index, chunk.Records); errors.Is(err, errStopScan) {
 			return nil
-		case err != nil || filterErr != nil:
-			return cmp.Or(err, filterErr)
+		} else if err != nil {
+			return err
 		}
 		span := ranges[chunk.Index]
 		from.offsets[span.Topic][span.Partition] = chunk.Next
@@ -298,8 +344,10 @@ func (c *copyCmd) report(err error) error {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
 	unmaskable := 0
+	var flaws []error
 	for _, t := range c.topics {
 		unmaskable += t.Unmaskable
+		flaws = append(flaws, t.duplicates.check(t.Destination))
 	}
 	if printErr := to.printResult(c.topics, func() {
 		for _, t := range c.topics {
@@ -314,12 +362,15 @@ func (c *copyCmd) report(err error) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w\nThe copy is incomplete. %s", err, c.continuation)
+		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, c.describeContinuation())
 	case unmaskable > 0:
 		omitted := humanize.Count(unmaskable, "record")
-		return exitErrorf(exitFailure, "omitted %s that cannot be masked; for example, %v", omitted, c.firstOmitted)
+		err = exitErrorf(exitFailure, "omitted %s that cannot be masked; for example, %v", omitted, c.firstOmitted)
 	}
-	return nil
+	if flaw := errors.Join(flaws...); flaw != nil {
+		return errors.Join(err, flaw)
+	}
+	return err
 }
 
 func (t *topicCopy) summary(servers string) string {
@@ -330,11 +381,17 @@ func (t *topicCopy) summary(servers string) string {
 		label string
 	}{
 		{t.AlreadyPresent, "already there"}, {t.Unmaskable, "omitted"},
-		{t.Unacknowledged, "more sent but not acknowledged"},
+		{t.Unacknowledged, "more sent but not acknowledged"}, {t.Duplicated, "duplicated"},
 	} {
 		if other.count > 0 {
 			text += fmt.Sprintf("; %d %s", other.count, other.label)
 		}
+	}
+	if t.MayHaveDuplicates {
+		text += "; some may be duplicated"
+	}
+	if t.Deleted > 0 {
+		text += "; deleted " + humanize.Count(t.Deleted, "key") + " that no longer matched"
 	}
 	return text + "."
 }

@@ -70,8 +70,12 @@ func TestCopyKeepsRecordsAndContinuesWithoutRepeating(t *testing.T) {
 
 	p.to.write("orders", kgo.KeyStringRecord("k", "local"))
 	p.from.write("orders", kgo.KeyStringRecord("k", "new"))
-	require.Regexp(t, `(?s)^topic orders has other records.*--allow-data-loss\nNothing was changed`, p.copy("orders"))
-	require.Contains(t, p.copy("orders --allow-data-loss"), "Copied 1 record of orders to orders on TO; 30 already")
+	require.Regexp(t, `(?s)^topic orders has other records.*requires --yes\nNothing was changed`, p.copy("orders"))
+	require.NotContains(t, p.copy("orders"), "purge")
+	require.Contains(t, p.copy("orders --allow-wider-access"), "requires --yes")
+	require.Contains(t, p.copy("orders --yes"), "Copied 1 record of orders to orders on TO; 30 already")
+	p.from.prepare("produce other a -k a")
+	require.Contains(t, p.copy("other --as orders --allow-data-loss"), "Copied 1 record")
 }
 
 func TestCopyRejectsBeforeItChangesAnything(t *testing.T) {
@@ -85,7 +89,7 @@ func TestCopyRejectsBeforeItChangesAnything(t *testing.T) {
 	before := p.from.runLine("topic list") + p.to.runLine("topic list")
 	for line, want := range map[string]string{
 		"old":                            `older than the retention of topic old \(7d\).*--allow-data-loss`,
-		"framed":                         `seems to have schema 7.*--from-registry URL`,
+		"framed":                         `seems to have schema 7.*--from-registry URL.*requires --yes`,
 		"wide --as narrow":               `has 1 partition, but the records need 2`,
 		"plain --as table":               `is compacted, unlike its source`,
 		"plain --as stamped":             `lose their timestamps`,
@@ -102,6 +106,7 @@ func TestCopyRejectsBeforeItChangesAnything(t *testing.T) {
 		assert.Regexp(t, `(?s)`+want+`.*status \d`, p.copy(line), line)
 	}
 	require.Equal(t, before, p.from.runLine("topic list")+p.to.runLine("topic list"))
+	require.Contains(t, p.copy("old --yes"), "requires --allow-data-loss")
 	require.Contains(t, p.copy("old --allow-data-loss"), "Copied 1 record")
 	require.Contains(t, p.copy("framed --decode=false"), "Copied 1 record")
 	require.Contains(t, p.from.runLine("copy plain --as again"), "Copied 1 record")
@@ -155,6 +160,72 @@ func TestCopyGuardsACLsOfSource(t *testing.T) {
 	require.Contains(t, p.copy("orders --allow-wider-access"), "Copied 1 record")
 }
 
+func TestCopyByUserWhoCanOnlyReadNeedsNoConsentToDataLoss(t *testing.T) {
+	t.Parallel()
+	from, asAlice := startWithACLs(t)
+	to := startBrokerAndCLI(t)
+	from.prepare("produce orders a", "acl deny alice describe --cluster", "acl deny alice describe-configs --topic *",
+		"acl allow alice read --topic orders")
+	line := "copy orders --to " + to.broker
+	require.Eventually(t, func() bool { return asAlice("consume orders -o value") == "a\n" },
+		time.Minute, 20*time.Millisecond)
+	require.Regexp(t, `^[^\n]*open to everyone[^\n]*--allow-wider-access\nNothing was changed`, asAlice(line))
+	require.Regexp(t, `may be compacted.*requires --yes`, asAlice(line+" --allow-wider-access --search a"))
+	require.Regexp(t, `(?s)^Copied 1 record.*default cleanup policy`, asAlice(line+" --allow-wider-access"))
+}
+
+func TestCopyStopsBeforeItWritesIfMaskedNameIsReadableElsewhere(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	var records []*kgo.Record
+	for range 3 * firstCheckedOffsets {
+		records = append(records, kgo.StringRecord(`{"before":null,"after":{"email":"a@shop.test"}}`))
+	}
+	s.write("changes", append(records, kgo.StringRecord(`{"before":{"email":"b@shop.test"},"after":null}`),
+		kgo.KeyStringRecord(`{"email":"c@shop.test"}`, `{}`))...)
+	require.Equal(t, "--mask after.email leaves a field of the same name readable in @key.email,before.email\n"+
+		"To mask it too, add --mask email; to copy it as it is, add --keep @key.email,before.email\n"+
+		"Nothing was changed\nstatus 1\n", s.runLine("copy changes --as masked --mask after.email"))
+	require.NotContains(t, s.runLine("topic list"), "masked")
+
+	require.Regexp(t, `^Copied 300 records`, s.runLine("copy changes --as masked --mask after.email -n 300"))
+	require.Contains(t, s.runLine("copy changes --as masked --mask after.email"), "Nothing was changed")
+	require.Regexp(t, `^Copied 2 records.*300 already`, s.runLine("copy changes --as masked --mask email"))
+	require.Regexp(t, `^Copied 0 records.*302 already`, s.runLine("copy changes --as masked --mask email"))
+	require.NotContains(t, s.runLine("consume masked"), "shop.test")
+
+	require.Regexp(t, `^Copied 302 records`,
+		s.runLine("copy changes --as kept --mask after.email --keep @key.email,before.email"))
+	require.Equal(t, 2, strings.Count(s.runLine("consume kept"), "shop.test"))
+	require.Contains(t, s.runLine("copy changes --as kept --mask email"), "has other records")
+	require.Contains(t, s.runLine("copy changes --as other --keep email"), "--keep needs --mask")
+}
+
+func TestCopyMasksNameAtEveryDepthOfSchema(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	const value = `{"one":{"email":"a@shop.test"},"list":[{"email":"b@shop.test"}],"map":{"k":{"email":"c@shop.test"}}}`
+	for topic, schema := range map[string]string{
+		"avro": `{"type":"record","name":"R","fields":[{"name":"one","type":["null","int",{"type":"record","name":"C",` +
+			`"fields":[{"name":"email","type":["null","string"]}]}]},{"name":"list","type":{"type":"array",` +
+			`"items":"C"}},{"name":"map","type":{"type":"map","values":"C"}}]}`,
+		"proto": `syntax = "proto3"; message R { message C { string email = 1; } ` +
+			`oneof o { C one = 1; int32 n = 2; } repeated C list = 3; map<string, C> map = 4; }`,
+		"json": `{"type":"object"}`,
+	} {
+		for _, subject := range []string{topic + "-key", topic + "-value"} {
+			require.NotContains(t, s.run(schema, "schema", "register", subject, "-"), "\nstatus ")
+		}
+		require.NotContains(t, s.run(value, "produce", topic, "--schema", topic+"-value",
+			"--key", value, "--key-schema", topic+"-key"), "status")
+		line := "copy " + topic + " --as masked-" + topic + " --mask "
+		assert.Regexp(t, `readable in .*@key.map.k.email.*,list\[\*\].email`, s.runLine(line+"map.*.email"))
+		require.Regexp(t, `^Copied 1 record[^;]*$`, s.runLine(line+"email"))
+		assert.Equal(t, 6, strings.Count(s.runLine("consume --decode masked-"+topic), "@example.com"), topic)
+		assert.Contains(t, s.runLine(line+"email"), "1 already there")
+	}
+}
+
 func TestCopyTakesOnlyCommittedRecords(t *testing.T) {
 	t.Parallel()
 	p := startCopyPair(t)
@@ -187,7 +258,8 @@ func TestCopyMasksAndOmitsWhatItCannotMask(t *testing.T) {
 	require.Regexp(t, `(?s)^Copied 0 records.*3 already there; 1 omitted.*pseudonyms of their run.*status 1`,
 		p.copy("orders --mask to,@key"))
 	p.from.prepare(`produce orders -k ada -Z`)
-	require.Regexp(t, `(?s)another pseudonym.*topic purge.*Nothing was changed`, p.copy("orders --mask to,@key"))
+	require.Regexp(t, `(?s)another pseudonym.*new topic.*requires --yes.*Nothing was changed`,
+		p.copy("orders --mask to,@key"))
 	p.from.prepare(`produce earlier -k ada {}`)
 	require.Regexp(t, `(?s)another pseudonym.*Nothing was changed`, p.copy("earlier orders --mask to,@key"))
 	p.to.prepare("topic purge orders")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -34,7 +35,7 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 	if err != nil {
 		return nil, c.from.explain(err)
 	}
-	c.continuation = c.describeContinuation(ranges)
+	c.sameStart = c.describeSameStart(ranges)
 	var names []admin.TopicCopy
 	for _, source := range from.topics.Sorted() {
 		t := &topicCopy{Source: source.Topic, Destination: cmp.Or(c.as, source.Topic)}
@@ -55,6 +56,12 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 			return nil, c.to.explain(err)
 		}
 	}
+	if err := c.checkExposures(); err != nil {
+		return nil, err
+	}
+	for _, t := range c.topics {
+		effects = append(effects, c.planTable(t)...)
+	}
 	for _, t := range c.topics {
 		found, err := c.skipPresent(t)
 		if err != nil {
@@ -64,6 +71,7 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 		if err != nil {
 			return nil, err
 		}
+		c.acceptsOthers = c.acceptsOthers || len(found) > 0 // The copy proceeds only if the user accepts them.
 		effects = slices.Concat(effects, t.target.Effects, found, rekeyed)
 	}
 	losses, err := c.checkFirstRecords()
@@ -130,6 +138,34 @@ func (s *session) requestAccess() (await func() admin.Access) {
 		}
 		return access
 	})
+}
+
+// checkExposures reads all selected records, and returns an error if a mask leaves a field of its name readable. Any
+// record can be the first to have that field, such as the first update among change events.
+func (c *copyCmd) checkExposures() error {
+	exposed, remaining := new(recordmask.ExposedError), c.source.remaining
+	isDone := func() bool { return remaining == 0 || len(exposed.Exposures) == recordmask.MaxExposures }
+	for _, t := range c.topics {
+		if !c.masker.CanExpose() || isDone() {
+			break
+		}
+		if err := c.scan(t.ranges, "checking the masks", func(_ int, r *kgo.Record) error {
+			found, err := c.masker.Inspect(c.source.ctx, c.schemas.From, r)
+			for _, exposure := range found {
+				exposed.Add(exposure)
+			}
+			if remaining--; err == nil && isDone() {
+				return errStopScan
+			}
+			return c.explainMaskError(r, err)
+		}); err != nil {
+			return err
+		}
+	}
+	if len(exposed.Exposures) > 0 {
+		return exitErrorf(exitFailure, "%w\nNothing was changed", exposed)
+	}
+	return nil
 }
 
 // checkMasks reads until each mask has matched. A misspelled one would otherwise be noticed after the data has left.
@@ -245,23 +281,24 @@ func (c *copyCmd) checkRecord(t *topicCopy, r *kgo.Record) (admin.Effects, error
 	if c.schemas != nil {
 		err = c.schemas.Check(c.source.ctx, r, t.Destination)
 	}
-	return t.findLosses(r, err)
+	return t.findEffects(r, err)
 }
 
 // checkMaskedKeys returns an effect if records with masked keys would follow those of an earlier run.
 func (c *copyCmd) checkMaskedKeys(t *topicCopy) (effects admin.Effects, _ error) {
-	if t.AlreadyPresent == 0 || !c.masker.MasksKeys() || c.source.remaining == 0 {
+	if !t.hasMaskedKeys || c.source.remaining == 0 {
 		return nil, nil
 	}
 	err := c.scan(t.ranges, "checking the masks", func(_ int, r *kgo.Record) error {
-		if _, err := c.mask(r); errors.Is(err, recordmask.ErrUnmaskable) {
+		switch masked, err := c.mask(r); {
+		case errors.Is(err, recordmask.ErrUnmaskable):
 			return nil
-		} else if err != nil {
+		case err != nil || bytes.Equal(masked.Key, r.Key):
 			return err
 		}
-		effects = admin.Effectf(admin.DataLoss, "%s: its key would get another pseudonym than in the records that the "+
-			"destination has, so it would not replace or delete them (to mask all keys alike, use minikafka topic "+
-			"purge and copy again)", describePosition(r))
+		effects = admin.Effectf(admin.Disruption, "%s: its key would get another pseudonym than in the records that "+
+			"the destination has, so it would not replace or delete them (to mask all keys alike, copy to a new "+
+			"topic with --as)", describePosition(r))
 		return errStopScan
 	})
 	return effects, err

@@ -25,28 +25,31 @@ import (
 // Invariant: a record is skipped only if the destination's partition has its copy, after those of the records before
 // it. So continuing loses nothing, whatever the earlier run selected.
 
-// purgeRemedy replaces continuing if keys are masked, because each run has its own pseudonyms.
-const purgeRemedy = "To mask all keys alike, empty the destination with minikafka topic purge, and copy again"
-
-// describeContinuation says how to select the same records again. ranges are those of the first run.
-func (c *copyCmd) describeContinuation(ranges []recordreader.Range) string {
-	text := "To continue, run the command again%s; it skips the records that the destination has."
-	if c.masker.MasksKeys() {
-		text = purgeRemedy + "%s."
+// describeContinuation says how to complete the copy after a failure.
+func (c *copyCmd) describeContinuation() string {
+	// Each run has its own pseudonyms.
+	if slices.ContainsFunc(c.topics, func(t *topicCopy) bool { return t.hasMaskedKeys }) {
+		return "To mask all keys alike, copy to a new topic with --as" + c.sameStart
 	}
+	return "Another run skips the records that the destination has. To continue, run the command again" + c.sameStart
+}
+
+// describeSameStart returns the end of a sentence that says how to select the same records again. ranges are those of
+// the first run.
+func (c *copyCmd) describeSameStart(ranges []recordreader.Range) string {
 	const maxListed = 10
 	switch since := c.source.times.Since; {
 	case since != nil && "@"+c.source.from != c.typedFrom:
-		return fmt.Sprintf(text, " with --offset @"+c.source.from)
+		return " with --offset @" + c.source.from + "."
 	case strings.HasPrefix(c.source.from, "-"):
 		var starts []string
 		for _, r := range ranges[:min(len(ranges), maxListed)] {
 			starts = append(starts, fmt.Sprintf("%s -p %d --offset %d", r.Topic, r.Partition, r.Start))
 		}
-		return fmt.Sprintf(text, "") + " If the source has grown, --offset " + c.source.from +
+		return ". If the source has grown, --offset " + c.source.from +
 			" starts later; raise it, or copy each partition from its start in this run: " + strings.Join(starts, ", ")
 	}
-	return fmt.Sprintf(text, "")
+	return "."
 }
 
 // skipPresent advances the ranges of t past the records that the destination has. It returns an effect if the next
@@ -55,6 +58,10 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	ranges, held, err := c.listHeld(t)
 	if err != nil || len(held) == 0 {
 		return nil, err
+	}
+	// Without the Read ACL, the comparison below fails too, and explains it.
+	if err := c.addHeldKeys(t, held); err != nil && !admin.IsAuthorizationError(err) {
+		return nil, c.to.explain(err)
 	}
 	next, stop := iter.Pull2(c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
 	defer stop()
@@ -89,13 +96,16 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	}
 	switch name := humanize.Name(t.Destination); {
 	case admin.IsAuthorizationError(p.readErr):
-		return admin.Effectf(admin.DataLoss, "topic %s has records that cannot be compared without the Read ACL, "+
+		return admin.Effectf(admin.Disruption, "topic %s has records that cannot be compared without the Read ACL, "+
 			"so some may be copied twice", name), nil
 	case err != nil:
 		return nil, err
 	case p.hasOthers:
-		return admin.Effectf(admin.DataLoss, "topic %s has other records, so the copies would mix with them and may "+
-			"repeat some (to avoid that, use --as or minikafka topic purge)", name), nil
+		return admin.Effectf(admin.Disruption, "topic %s has other records, so the copies would mix with them and "+
+			"may repeat some (to keep them apart, copy to a new topic with --as)", name), nil
+	case t.table != nil && t.table.unlinked > 0 && !c.source.decoding.filter.IsEmpty():
+		return admin.Effectf(admin.Disruption, "topic %s has masked keys whose records the source no longer has, so "+
+			"they stay even if they are deleted (to get the current state, copy to a new topic with --as)", name), nil
 	}
 	return nil, nil
 }
@@ -158,10 +168,15 @@ func (p *presenceCheck) check(index int, r *kgo.Record) (bool, error) {
 	}
 	hasPassed := false
 	for held := p.nextHeld(index); held != nil; held = p.nextHeld(index) {
-		if isCopy, err := p.isCopy(r, masked, held); err != nil || isCopy {
-			return isCopy, annotateRegistryError(err)
+		if isCopy, err := p.isCopy(r, masked, held); err != nil {
+			return false, annotateRegistryError(err)
+		} else if isCopy {
+			p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
+			return true, p.addCopiedKey(p.topic, r, held)
 		}
-		hasPassed = true
+		// deleteStaleKeys has added such tombstones after the copies of an earlier run.
+		isDeletion := p.topic.target.IsTable && held.Key != nil && held.Value == nil
+		hasPassed = hasPassed || !isDeletion
 	}
 	if p.readErr != nil {
 		return false, p.to.explain(p.readErr)
@@ -189,9 +204,14 @@ func (p *presenceCheck) isCopy(original, masked, held *kgo.Record) (bool, error)
 	} else if err != nil {
 		return false, err
 	}
-	for i, data := range sourceData {
-		if isReadable := bytes.Equal(heldData[i], data); isReadable && !bytes.Equal(pseudonyms[i], data) {
-			return false, nil // The earlier run lacked this mask.
+	for i, fields := range sourceData {
+		if len(heldData[i]) != len(fields) || len(pseudonyms[i]) != len(fields) { // Another mask has hidden a name.
+			continue
+		}
+		for j, data := range fields {
+			if isReadable := heldData[i][j] == data; isReadable && pseudonyms[i][j] != data {
+				return false, nil // The earlier run lacked this mask.
+			}
 		}
 	}
 	return p.haveSameContent(&a, &b)

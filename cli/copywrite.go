@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -37,24 +38,43 @@ func (c *copyCmd) copyTopic(t *topicCopy) (err error) {
 		return err
 	}
 	// The records before a failure of the source are still delivered.
-	if failure := t.delivery.finish(); failure != nil {
-		err = c.to.explain(t.delivery.explain(failure))
-	}
+	err = cmp.Or(c.finishDelivery(t, t.delivery), err)
 	t.Copied, t.Unacknowledged = t.delivery.Stored(), t.delivery.Ledger().Ranges(recordwriter.Unknown).Count()
 	return err
+}
+
+// finishDelivery waits for the records of d, and adds its duplicates to t.
+func (c *copyCmd) finishDelivery(t *topicCopy, d *delivery) error {
+	err := d.finish()
+	found := d.findDuplicates()
+	t.Duplicated += found.Duplicated
+	t.MayHaveDuplicates = t.MayHaveDuplicates || found.MayHaveDuplicates
+	if err != nil {
+		return c.to.explain(d.explain(err))
+	}
+	return nil
 }
 
 // copyRecords masks and writes records. It returns errStopScan at --count.
 func (c *copyCmd) copyRecords(t *topicCopy, records []*kgo.Record) error {
 	from := &c.source
 	var maskErrs []error
+	var keys [][]byte // Before the masks.
 	if !c.masker.IsEmpty() {
+		keys = make([][]byte, len(records))
+		for i, r := range records {
+			keys[i] = r.Key
+		}
 		maskErrs = c.masker.ApplyAll(from.ctx, c.schemas.From, records)
 	}
 	for i, r := range records {
 		switch {
 		case maskErrs == nil || maskErrs[i] == nil:
-			if err := c.copyRecord(t, r); err != nil {
+			key := r.Key
+			if keys != nil {
+				key = keys[i]
+			}
+			if err := c.copyRecord(t, r, key); err != nil {
 				return err
 			}
 		case errors.Is(maskErrs[i], recordmask.ErrUnmaskable):
@@ -74,13 +94,18 @@ func (c *copyCmd) copyRecords(t *topicCopy, records []*kgo.Record) error {
 	return nil
 }
 
-// copyRecord changes r, and writes it.
-func (c *copyCmd) copyRecord(t *topicCopy, r *kgo.Record) (err error) {
+// copyRecord changes r, and writes it. sourceKey is its key before the masks.
+func (c *copyCmd) copyRecord(t *topicCopy, r *kgo.Record, sourceKey []byte) (err error) {
+	isKeyMasked := !bytes.Equal(r.Key, sourceKey)
+	keyID, err := c.identifyKey(t, c.source.decoding.decoder, sourceKey, r)
+	if err != nil {
+		return c.from.explain(err)
+	}
 	if c.schemas != nil {
 		err = c.schemas.Rewrite(c.source.ctx, r, t.Destination)
 	}
 	// The plan has seen only the first records.
-	effects, err := t.findLosses(r, err)
+	effects, err := t.findEffects(r, err)
 	if err = cmp.Or(err, effects.Check(c.destination.consent())); err != nil {
 		return err
 	}
@@ -92,19 +117,23 @@ func (c *copyCmd) copyRecord(t *topicCopy, r *kgo.Record) (err error) {
 			return err
 		}
 	}
+	t.hasMaskedKeys = t.hasMaskedKeys || isKeyMasked
+	if err := c.addWrittenKey(t, keyID, r); err != nil {
+		return err
+	}
 	return t.delivery.send(r)
 }
 
-// findLosses returns the effects of copying r, except for the kinds that it has returned before. schemaErr is the
+// findEffects returns the effects of copying r, except for the kinds that it has returned before. schemaErr is the
 // result of the schema.Copier for r.
-func (t *topicCopy) findLosses(r *kgo.Record, schemaErr error) (effects admin.Effects, _ error) {
+func (t *topicCopy) findEffects(r *kgo.Record, schemaErr error) (effects admin.Effects, _ error) {
 	switch {
 	case schemaErr == nil:
 	case !errors.Is(schemaErr, schema.ErrUnknownID):
 		return nil, explainSchemaError(fmt.Errorf("%s: %w", describePosition(r), schemaErr))
 	case !t.hasUnknownSchema:
 		t.hasUnknownSchema = true
-		effects = admin.Effectf(admin.DataLoss, "%s: %v, so the copy may decode with another schema (name the "+
+		effects = admin.Effectf(admin.Disruption, "%s: %v, so the copy may decode with another schema (name the "+
 			"source's registry with --from-registry URL, or copy the bytes as they are with --decode=false)",
 			describePosition(r), schemaErr)
 	}
@@ -126,6 +155,8 @@ func explainSchemaError(err error) error {
 	case errors.Is(err, schema.ErrNoRegistry):
 		return exitErrorf(exitUnavailable, "records have a schema, but the destination has no schema registry\n"+
 			"Start it with minikafka --schema-registry, or name one with --to-registry URL")
+	case errors.Is(err, schema.ErrOtherRules):
+		err = fmt.Errorf("%w\nChoose another name with --as, or another registry with --to-registry URL", err)
 	case errors.Is(err, schema.ErrIncompatible):
 		err = fmt.Errorf("%w\nChoose another name with --as, or change the subject's level with minikafka schema config",
 			err)

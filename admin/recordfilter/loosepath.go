@@ -79,47 +79,29 @@ func (p LoosePath) cutName(name string) (rest LoosePath, matches bool) {
 	return p, true
 }
 
-// VisitElsewhere calls visit for each value that has the names of p, in order, among those that lead to it. An
-// envelope or a union puts a field there. For a match in JSON that a string holds, visit receives the string.
-func (p LoosePath) VisitElsewhere(document gjson.Result, visit func(gjson.Result)) {
-	names := slices.DeleteFunc(slices.Clone(p), func(s step) bool { return s.isAny || s.isIndex })
-	if len(names) > 0 {
-		names.visitBelow(document, 0, visit)
-	}
+// HasName reports whether a step of p spells the name of a member.
+func (p LoosePath) HasName(name string) bool {
+	name = NormalizeName(name)
+	return slices.ContainsFunc(p, func(s step) bool { return !s.isAny && s.name == name })
 }
 
-func (p LoosePath) visitBelow(value gjson.Result, depth int, visit func(gjson.Result)) {
-	const maxDepth = 64 // Each level scans its content again. What is deeper counts as a match.
-	switch {
-	case len(p) == 0, depth == maxDepth:
-		visit(value)
-	case value.Type == gjson.String && strings.Contains(value.Str, `"`):
-		p.visitBelow(gjson.Parse(value.Str), depth+1, func(gjson.Result) { visit(value) })
-	case value.Type == gjson.JSON:
-		for name, child := range value.ForEach {
-			rest := p
-			for part := range strings.SplitSeq(NormalizeName(name.Str), ".") {
-				if len(rest) > 0 && rest[0].name == part {
-					rest = rest[1:]
-				}
-			}
-			rest.visitBelow(child, depth+1, visit)
+// Wildcards returns the number of steps that select all children.
+func (p LoosePath) Wildcards() (count int) {
+	for _, s := range p {
+		if s.isAny {
+			count++
 		}
 	}
+	return count
 }
 
-// VisitWrapped is like VisitElsewhere, within each child that a wildcard of p selects and that lacks the rest of p.
-func (p LoosePath) VisitWrapped(document gjson.Result, visit func(gjson.Result)) {
-	for i := 1; i < len(p); i++ {
-		if !p[i-1].isAny {
-			continue
+// LastField returns p without its final wildcards and indexes, and the name with which the result ends. Of a name with
+// dots, that is the last part. Both are empty if p has no name.
+func (p Path) LastField() (field Path, name string) {
+	for i, s := range slices.Backward(p) {
+		if !s.isAny && !s.isIndex {
+			return p[:i+1], s.name[strings.LastIndexByte(s.name, '.')+1:]
 		}
-		p[:i].Visit(document, func(child gjson.Result) {
-			hasRest := false
-			p[i:].Visit(child, func(gjson.Result) { hasRest = true })
-			if !hasRest {
-				p[i:].VisitElsewhere(child, visit)
-			}
-		})
 	}
+	return nil, ""
 }

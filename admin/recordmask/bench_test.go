@@ -16,7 +16,7 @@ func BenchmarkApply(b *testing.B) {
 	value := fmt.Appendf(nil, `{"id":4711,"email":"user4711@example.com","total":41,`+
 		`"createdAt":"2026-01-01T10:00:00Z","note":"%s","status":"shipped"}`,
 		strings.Repeat("alpha bravo Charlie delta echo foxtrot golf hotel India Juliet ", 3))
-	m, err := New([]string{"email"})
+	m, err := New([]string{"email"}, nil)
 	require.NoError(b, err)
 	key, r := []byte("k4711"), new(kgo.Record)
 	b.ReportAllocs()

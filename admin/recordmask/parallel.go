@@ -37,7 +37,7 @@ func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records 
 	var wg sync.WaitGroup
 	for i := range min(maxWorkers, runtime.GOMAXPROCS(0), len(records)/minWorkerRecords) - 1 {
 		if i == len(m.workers) {
-			twin, _ := New(m.lists) // It has accepted them before.
+			twin, _ := New(m.maskLists, m.keepLists) // It has accepted them before.
 			twin.pseudonyms = newPseudonymsWithKeys(m.pseudonyms.keys)
 			m.workers = append(m.workers, worker{twin, decoder.Clone()})
 		}

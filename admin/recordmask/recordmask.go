@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
@@ -19,7 +18,6 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/recordfilter"
-	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
@@ -28,29 +26,33 @@ import (
 // ErrUnmaskable is wrapped by the error for a record whose own content prevents masking it.
 var ErrUnmaskable = errors.New("the record cannot be masked")
 
-type mask struct {
-	text       string
-	header     string
-	path       recordfilter.LoosePath // Empty for an entire key, value or header.
-	hasMatched bool
-	index      int // Its position among all masks.
-}
-
 // Masker masks records. Its pseudonyms differ from those of every other Masker. It is not safe for concurrent use.
 type Masker struct {
-	lists               []string // The argument of New.
-	key, value, headers []*mask
-	pseudonyms          *pseudonyms
-	shapes              map[shapeKey]*schemaformat.Shape
-	workers             []worker // See ApplyAll.
+	maskLists, keepLists []string // The arguments of New.
+	masks, keeps         []*mask
+	named                []*mask // The masks that have a name.
+	pseudonyms           *pseudonyms
+	shapes               map[shapeKey]*schemaformat.Shape
+	workers              []worker // See ApplyAll.
 
 	record  admin.FetchedRecord
 	matched []*mask // By the current record.
 	parts   []part  // The key, the value and the headers of the current record.
 	secrets secrets
-	// removed is not nil while masked data is removed rather than replaced. See Blank.
-	removed [][]byte
+	exposed []Exposure // In the current record.
+	found   []namesake // In the current part.
+	action  action
+	removed [][]string // See Blank.
 }
+
+// action is what a Masker does with the data that the masks select.
+type action int
+
+const (
+	replace action = iota // See Apply.
+	blank                 // See Blank.
+	inspect               // See Inspect.
+)
 
 // shapeKey identifies the schema of a key or a value.
 type shapeKey struct {
@@ -63,7 +65,8 @@ type shapeKey struct {
 type part struct {
 	name    string
 	isKey   bool
-	masks   []*mask
+	masks   []*mask // Those that address the part. Bare names also apply to the other parts.
+	keeps   []*mask
 	raw     []byte
 	decoded *admin.Decoded     // Nil for a header.
 	plain   *schema.PlainCodec // It applies if decoded has no schema ID.
@@ -71,16 +74,21 @@ type part struct {
 	root     gjson.Result     // The original content.
 	leaves   []leaf           // Those of root that masks select, in order.
 	declared map[int][]string // See findDeclared.
+	kept     map[int]keptLeaf // The leaves of root that keeps select, by their position.
 }
 
 func (p *part) reset(raw []byte, plain *schema.PlainCodec) {
 	clear(p.leaves) // They would retain earlier records.
 	p.raw, p.plain, p.root, p.leaves, p.declared = raw, plain, gjson.Result{}, p.leaves[:0], nil
+	p.kept = nil
 }
 
-func (p *part) addLeaves(value gjson.Result) {
-	for l := range leavesOf(value) {
-		p.leaves = append(p.leaves, l)
+// addLeaves adds the leaves of a field that k selects, except those that are kept.
+func (p *part) addLeaves(k *mask, field gjson.Result) {
+	for l := range leavesOf(field) {
+		if p.kept == nil || !p.isKeptFrom(k, field, l) {
+			p.leaves = append(p.leaves, l)
+		}
 	}
 }
 
@@ -90,57 +98,42 @@ func (p *part) hasFormat(format schema.Type) bool {
 
 func (p *part) hasSchemaID() bool { return p.decoded.SchemaID != 0 || p.decoded.SchemaGUID != "" }
 
-// New returns the Masker for lists of masks, which are separated by commas. A mask is the path of a field of the
-// value, @value, @key, @key.PATH or @header:NAME. The error wraps admin.ErrInvalidArgument.
-func New(lists []string) (*Masker, error) {
-	m := &Masker{lists: lists, pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{}}
-	for i, text := range recordquery.SplitLists(lists) {
-		k := &mask{text: text, index: i}
-		var path recordfilter.Path
-		var err error
-		switch name, isHeader := strings.CutPrefix(text, "@header:"); {
-		case isHeader:
-			k.header = recordfilter.NormalizeName(name)
-			m.headers = append(m.headers, k)
-		case text == "@key":
-			m.key = append(m.key, k)
-		case strings.HasPrefix(text, "@key."), strings.HasPrefix(text, "@key["):
-			path, err = recordfilter.ParsePath(strings.TrimPrefix(text, "@key"))
-			m.key = append(m.key, k)
-		case text == "@value":
-			m.value = append(m.value, k)
-		default:
-			path, err = recordfilter.ParsePath(text)
-			m.value = append(m.value, k)
-		}
-		if err != nil {
-			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid mask %q: %v; write %s", text, err, Syntax)
-		}
-		k.path = path.Loosen()
+// New returns the Masker for lists of masks and of paths to keep, which are separated by commas. See Syntax. The error
+// wraps admin.ErrInvalidArgument.
+func New(maskLists, keepLists []string) (_ *Masker, err error) {
+	m := &Masker{
+		maskLists: maskLists, keepLists: keepLists,
+		pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{},
 	}
+	if m.masks, err = parseMasks("mask", maskLists); err != nil {
+		return nil, err
+	}
+	if m.keeps, err = parseMasks("path to keep", keepLists); err != nil {
+		return nil, err
+	}
+	m.named = slices.DeleteFunc(slices.Clone(m.masks), func(k *mask) bool { return k.name == "" })
 	m.parts = []part{
-		{name: "key", isKey: true, masks: m.key, decoded: &m.record.DecodedKey},
-		{name: "value", masks: m.value, decoded: &m.record.DecodedValue},
+		{name: keyPart, isKey: true, decoded: &m.record.DecodedKey},
+		{name: valuePart, decoded: &m.record.DecodedValue},
+	}
+	for i := range m.parts {
+		p := &m.parts[i]
+		p.masks, p.keeps = masksOf(m.masks, p.name), masksOf(m.keeps, p.name)
 	}
 	return m, nil
 }
 
-// Syntax names the forms of a mask.
-const Syntax = "a path such as customer.email or items[*].name, or @key, @key.PATH, @header:NAME or @value"
-
 // IsEmpty reports whether m has no masks.
-func (m *Masker) IsEmpty() bool { return m.count() == 0 }
+func (m *Masker) IsEmpty() bool { return len(m.masks) == 0 }
 
-func (m *Masker) count() int { return len(m.key) + len(m.value) + len(m.headers) }
-
-func (m *Masker) isBlanking() bool { return m.removed != nil }
-
-// MasksKeys reports whether a mask applies to keys.
-func (m *Masker) MasksKeys() bool { return len(m.key) > 0 }
+// CanExpose reports whether Inspect can find anything.
+func (m *Masker) CanExpose() bool {
+	return slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
+}
 
 // Unmatched returns the masks that have applied to no record that was masked successfully.
 func (m *Masker) Unmatched() (texts []string) {
-	for _, k := range slices.Concat(m.key, m.value, m.headers) {
+	for _, k := range m.masks {
 		if !k.hasMatched {
 			texts = append(texts, k.text)
 		}
@@ -149,10 +142,13 @@ func (m *Masker) Unmatched() (texts []string) {
 }
 
 // Apply sets the key, value and headers of r to masked copies, and does not change their bytes. decoder is for the
-// cluster of r. After an error, r must be discarded. The error wraps ErrUnmaskable unless the registry has failed.
+// cluster of r. After an error, r must be discarded. The error is an *ExposedError, or wraps ErrUnmaskable, unless
+// the registry has failed or a rule of the schema prevents encoding.
 func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) error {
-	m.removed = nil
-	if err := m.rewrite(ctx, decoder, r); err != nil {
+	m.action = replace
+	if err := m.rewrite(ctx, decoder, r); len(m.exposed) > 0 {
+		return &ExposedError{slices.Clone(m.exposed)}
+	} else if err != nil {
 		return err
 	}
 	if err := m.secrets.checkRepeats(m.parts); err != nil {
@@ -164,23 +160,33 @@ func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 	return nil
 }
 
+// Inspect returns the fields for which Apply would return an *ExposedError. It costs less, and does not change r. The
+// result is valid until the next call of m. The error is a failure of the registry.
+func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
+	m.action = inspect
+	if err := m.rewrite(ctx, decoder, new(*r)); err != nil && !errors.Is(err, ErrUnmaskable) {
+		return nil, err
+	}
+	return m.exposed, nil
+}
+
 // Blank is like Apply, but removes the data, and leaves a key or value that has masks decoded. Records that
-// differ only in their pseudonyms become equal. removed holds the data that each mask has selected.
-func (m *Masker) Blank(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) (removed [][]byte, _ error) {
-	m.removed = make([][]byte, m.count())
+// differ only in their pseudonyms become equal. removed holds the fields that each mask has selected.
+func (m *Masker) Blank(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) (removed [][]string, _ error) {
+	m.action, m.removed = blank, make([][]string, len(m.masks))
 	return m.removed, m.rewrite(ctx, decoder, r)
 }
 
 // match notes that k has selected data of the current record.
 func (m *Masker) match(k *mask, data string) {
 	m.matched = append(m.matched, k)
-	if m.isBlanking() {
-		m.removed[k.index] = append(m.removed[k.index], data...)
+	if m.action == blank {
+		m.removed[k.index] = append(m.removed[k.index], data)
 	}
 }
 
 func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) (err error) {
-	m.matched = m.matched[:0]
+	m.matched, m.exposed = m.matched[:0], m.exposed[:0]
 	record := m.record.Reset(r, true)
 	decoder.Decode(ctx, record)
 	key, value := &m.parts[0], &m.parts[1]
@@ -190,24 +196,46 @@ func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Re
 		r.Value, err = m.rewritePart(ctx, decoder, record, value)
 	}
 	m.parts = m.parts[:2]
-	if len(m.headers) > 0 {
-		r.Headers = slices.Clone(r.Headers)
-	}
+	r.Headers = slices.Clone(r.Headers)
 	for i, h := range r.Headers {
-		p := part{name: "header:" + h.Key, raw: h.Value}
-		p.root, _ = parseBytes(h.Value)
-		for _, k := range m.headers {
-			if k.header == recordfilter.NormalizeName(h.Key) {
-				r.Headers[i].Value = m.replaceBytes(&p)
-				m.match(k, string(h.Value))
-			}
-		}
-		m.parts = append(m.parts, p)
+		p := part{name: headerPrefix + h.Key, raw: h.Value}
+		var headerErr error
+		r.Headers[i].Value, headerErr = m.rewriteHeader(h.Key, &p)
+		m.parts, err = append(m.parts, p), cmp.Or(err, headerErr)
 	}
-	if err == nil || schema.IsLookupFailure(err) || errors.Is(err, schema.ErrNoRegistry) {
+	concernsAllRecords := schema.IsLookupFailure(err) || errors.Is(err, schema.ErrNoRegistry) ||
+		errors.Is(err, schemaformat.ErrWriteRule)
+	if err == nil || concernsAllRecords {
 		return err
 	}
 	return admin.Errorf(ErrUnmaskable, "%v", err)
+}
+
+// rewriteHeader returns the masked value of a header.
+func (m *Masker) rewriteHeader(name string, p *part) ([]byte, error) {
+	address := headerPrefix + recordfilter.NormalizeName(name)
+	p.masks, p.keeps = masksOf(m.masks, address), masksOf(m.keeps, address)
+	var namesakes []*mask
+	for _, k := range m.named {
+		switch {
+		case len(p.keeps) > 0 || !k.isNameOf(name):
+		case k.isBare:
+			p.masks = append(p.masks, k)
+		case len(p.raw) > 0:
+			namesakes = append(namesakes, k)
+		}
+	}
+	if len(p.masks) > 0 {
+		return m.replaceBytes(p, p.masks[0]), nil
+	}
+	for _, k := range namesakes {
+		m.expose(Exposure{Mask: k.text, Path: "@" + p.name, Remedy: k.bareText})
+	}
+	p.root, _ = parseBytes(p.raw)
+	if err := m.findLeaves(p); err != nil || len(p.leaves) == 0 {
+		return p.raw, err
+	}
+	return m.replaceLeaves(p.raw, p), nil
 }
 
 // rewritePart returns a masked key or value of r.
@@ -216,29 +244,31 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 	if document == nil {
 		document = p.raw
 	}
-	hasEntire := slices.ContainsFunc(p.masks, func(k *mask) bool { return len(k.path) == 0 })
+	entire := slices.IndexFunc(p.masks, func(k *mask) bool { return len(k.path) == 0 })
 	switch {
-	case len(p.masks) == 0 || len(p.raw) == 0:
+	case len(p.raw) == 0:
 		p.root, _ = parseBytes(document)
 		return p.raw, nil
+	case len(p.masks) == 0: // It may have any form.
+		p.root, _ = parseBytes(document)
 	case decoded.Err != nil:
 		return nil, decoded.Err
-	case p.hasFormat(schema.Protobuf) && bytes.Contains(document, []byte(`"@unknown":`)):
-		return nil, fmt.Errorf("the %s has fields that its schema lacks", p.name)
-	case hasEntire && decoded.JSON == nil:
-		for _, k := range p.masks {
-			m.match(k, string(p.raw))
-		}
-		return m.replaceBytes(p), nil
+	case entire >= 0 && decoded.JSON == nil:
+		return m.replaceBytes(p, p.masks[entire]), nil
 	case !jsontext.Value(document).IsValid(): // It also rejects repeated names.
 		return nil, fmt.Errorf("the %s is neither valid JSON nor encoded with a known schema", p.name)
+	default:
+		p.root = gjson.ParseBytes(document)
 	}
 
-	p.root = gjson.ParseBytes(document)
 	switch err := m.findLeaves(p); {
 	case err != nil:
 		return nil, err
-	case decoded.JSON == nil || m.isBlanking():
+	case m.action == inspect, len(p.masks) == 0 && len(p.leaves) == 0:
+		return p.raw, nil
+	case p.hasFormat(schema.Protobuf) && bytes.Contains(document, []byte(`"@unknown":`)):
+		return nil, fmt.Errorf("the %s has fields that its schema lacks", p.name)
+	case decoded.JSON == nil || m.action == blank:
 		return m.replaceLeaves(document, p), nil
 	case len(p.leaves) == 0:
 		return p.raw, nil
@@ -276,58 +306,39 @@ func (m *Masker) findShape(
 	return shape, err
 }
 
-// findLeaves sets p.leaves.
-func (m *Masker) findLeaves(p *part) error {
-	var absent []*mask
-	for _, k := range p.masks {
-		before := len(m.matched)
-		if !k.path.Visit(p.root, func(field gjson.Result) {
-			m.match(k, field.Raw)
-			if m.isBlanking() && field.Type == gjson.JSON { // Pseudonyms can change the order of a map.
-				p.leaves = append(p.leaves, leaf{Result: field})
-			} else {
-				p.addLeaves(field)
-			}
-		}) {
-			return fmt.Errorf("the path %s meets text, a number or an array where it needs an object", k.text)
+// findLeaves sets p.leaves, and adds to m.exposed.
+func (m *Masker) findLeaves(p *part) (err error) {
+	p.findKept()
+	selectField := func(k *mask, field gjson.Result) {
+		m.match(k, field.Raw)
+		if m.action == blank && field.Type == gjson.JSON { // Pseudonyms can change the order of a map.
+			p.leaves = append(p.leaves, leaf{Result: field})
+		} else {
+			p.addLeaves(k, field)
 		}
-		if len(m.matched) == before {
-			absent = append(absent, k)
+	}
+	for _, k := range p.masks {
+		isScalar := p.root.Type != gjson.JSON && p.root.Type != gjson.Null
+		switch {
+		case k.isBare && isScalar:
+			err = fmt.Errorf("the %s has no fields", p.name)
+		case k.isBare:
+		case !k.path.Visit(p.root, func(field gjson.Result) { selectField(k, field) }):
+			err = fmt.Errorf("the path %s meets text, a number or an array where it needs an object", k.text)
+		}
+	}
+	m.found = p.appendNamesakes(m.found[:0], m.named)
+	defer clear(m.found) // They would retain this record.
+	for _, n := range m.found {
+		if n.mask.isBare && !n.isEmbedded {
+			selectField(n.mask, n.value)
 		}
 	}
 	slices.SortFunc(p.leaves, compareLeaves)
-	if m.isBlanking() {
-		return nil
+	if m.action == blank {
+		return err
 	}
-	// A record or an element that lacks a field may have another layout, such as an envelope, rather than no such data.
-	var err error
-	for _, k := range p.masks {
-		check := func(field gjson.Result) {
-			if err == nil && !p.isCovered(field) {
-				err = fmt.Errorf("it has %s at another depth or within a string; add the mask %s",
-					k.text, p.maskFor(field.Index))
-			}
-		}
-		if slices.Contains(absent, k) {
-			k.path.VisitElsewhere(p.root, check)
-		} else {
-			k.path.VisitWrapped(p.root, check)
-		}
-	}
-	return err
-}
-
-// isCovered reports whether masks select all values within field or, if it has only names, all of these.
-func (p *part) isCovered(field gjson.Result) bool {
-	hasValue, hasClearName := false, false
-	for l := range leavesOf(field) {
-		isClear := !p.isMasked(l)
-		if isClear && !l.isName {
-			return false
-		}
-		hasValue, hasClearName = hasValue || !l.isName, hasClearName || isClear
-	}
-	return hasValue || !hasClearName
+	return cmp.Or(m.checkNamesakes(p), err)
 }
 
 // replaceLeaves replaces p.leaves, and keeps every other byte of document.
@@ -341,7 +352,7 @@ func (m *Masker) replaceLeaves(document []byte, p *part) []byte {
 		masked = append(masked, document[end:leaf.Index]...)
 		end = leaf.Index + len(leaf.Raw)
 		switch {
-		case m.isBlanking():
+		case m.action != replace:
 		case p.declared[leaf.Index] != nil:
 			masked = append(masked, m.pseudonyms.symbol(p.declared[leaf.Index], leaf.Raw, p.isKey)...)
 		case leaf.Type == gjson.String:
@@ -356,19 +367,23 @@ func (m *Masker) replaceLeaves(document []byte, p *part) []byte {
 	return append(masked, document[end:]...)
 }
 
-// replaceBytes masks an entire key, value or header that has no schema.
-func (m *Masker) replaceBytes(p *part) []byte {
+// replaceBytes masks a key, value or header that has no schema, and that k selects entirely.
+func (m *Masker) replaceBytes(p *part, k *mask) []byte {
 	raw := p.raw
+	for _, other := range p.masks {
+		m.match(other, string(raw))
+	}
 	root, isJSON := parseBytes(raw)
-	p.root, p.leaves = root, p.leaves[:0]
-	p.addLeaves(root)
+	p.root = root
+	p.findKept()
+	p.addLeaves(k, root)
 	isText := utf8.Valid(raw) && !bytes.ContainsRune(raw, 0)
 	switch {
 	case len(raw) == 0:
 		return raw
 	case isJSON:
 		return m.replaceLeaves(raw, p)
-	case m.isBlanking():
+	case m.action != replace:
 		return []byte{}
 	case isText:
 		return m.pseudonyms.appendText(nil, root.Str)

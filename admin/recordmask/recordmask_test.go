@@ -16,9 +16,11 @@ import (
 	"minikafka/admin/schema"
 )
 
+// apply masks r. The paths to keep follow masks after " keep ".
 func apply(t *testing.T, masks string, r *kgo.Record) (*Masker, error) {
 	t.Helper()
-	m, err := New([]string{masks})
+	lists := strings.Split(masks, " keep ")
+	m, err := New(lists[:1], lists[1:])
 	require.NoError(t, err)
 	return m, m.Apply(t.Context(), &schema.Decoder{Registry: schema.Misconfigured(schema.ErrNoRegistry)}, r)
 }
@@ -53,15 +55,26 @@ func TestMaskFindsEverySpelling(t *testing.T) {
 	for _, c := range [][2]string{
 		{"c.email", `{"c":{"email":"ada","Email":"ada","e_mail":"ada"},"C":{"E-Mail":"ada"},"mail":"kept"}`},
 		{"c.email", `{"c.email":"ada","c.email.home":"ada","c.emails":"kept"}`},
-		{`"c.email"`, `{"c":{"email":"ada"},"email":"kept"}`},
+		{`"c.email"`, `{"c":{"email":"ada"},"mail":"kept"}`},
 		{"c.*.name", `{"c":{"a.org":{"name":"ada","city":"kept"}}}`},
-		{"c[-1].name", `{"c":[{"name":"kept"},{"NAME":"ada"}]}`},
+		{"c[-1].name keep c[*].name", `{"c":[{"name":"kept"},{"NAME":"ada"}]}`},
 		{"c", `{"c":{"ada@mail.org":1,"+49 ada":{"ada":2}},"kept":3}`},
 		{"email,after.email", `{"after":{"email":"ada"},"id":"kept"}`},
-		{"email", `{"email":"ada","seller":{"email":"kept"}}`},
+		{"email", `[{"a":[[{"E_Mail":["ada"]}]],"b.email":"ada"},{"email":{"email":"ada"},"emails":"kept"}]`},
+		{"email keep seller.email", `{"email":"ada","seller":{"email":"kept"}}`},
+		{"email keep seller", `{"email":"ada","seller":{"email":"kept"}}`},
+		{"email keep email", `{"email":"kept","seller":{"email":"ada"}}`},
+		{".email keep seller.email", `{"email":"ada","seller":{"email":"kept"}}`},
+		{"*.email keep seller.email", `{"buyer":{"email":"ada"},"seller":{"email":"kept"}}`},
+		{"c.email keep c.email", `{"c":{"email":"ada"},"kept":1}`},
+		{"c.email keep c", `{"c":{"email":"ada","d":{"email":"kept"}}}`},
+		{"c keep c.kept", `{"c":{"ada":"ada","kept":1}}`},
+		{"@value keep c", `{"ada":"ada","c":"kept"}`},
+		{"a.email keep b.email", `{"a":{"email":"ada"},"b":{"email":"kept"},"c":{"email":null},"d":{"email":""}}`},
+		{"c[0],d.*", `{"c":["ada","kept"],"d":{"e":null}}`},
 	} {
 		r := &kgo.Record{Value: []byte(c[1]), Headers: []kgo.RecordHeader{{Key: "User-ID", Value: []byte("ada")}}}
-		_, err := apply(t, c[0]+",@header:user_id", r)
+		_, err := apply(t, "@header:user_id,"+c[0], r)
 		require.NoError(t, err, c)
 		assert.NotRegexp(t, `\bada\b`, string(r.Value)+" "+string(r.Headers[0].Value))
 		assert.Contains(t, string(r.Value), `"kept"`)
@@ -85,17 +98,20 @@ func TestSymbolsOfKeysStayDistinct(t *testing.T) {
 func TestMaskFailsClosed(t *testing.T) {
 	t.Parallel()
 	for _, value := range []string{
-		`email=ada`, `{"a":{"b":"ada"}`, `{"a":{"b":"x","b":"ada"}}`, `{"a":"{\"b\":\"ada\"}"}`, `{"a":[{"b":"ada"}]}`,
-		`[{"a":{"b":"ada"}}]`, `{"a":{}} {"a":{"b":"ada"}}`, `"{}"`, `{"A":"ada"}`,
-		`{"after":{"a":{"b":"ada"}}}`, `{"a":{"Person":{"B":"ada"}}}`, `{"list":[{"a.b":"ada"}]}`,
-		`{"payload":" {\"a\":{\"b\":\"ada\"}}"}`,
-		`{"a":null,"x":` + strings.Repeat("[", 99) + "1" + strings.Repeat("]", 99) + "}",
+		`email=ada`, `{"a":{"b":"ada"}`, `{"a":{"b":"x","b":"ada"}}`, `{"a":{}} {"a":{"b":"ada"}}`, `"{}"`,
+		`{"A":"ada"}`,
 	} {
 		m, err := apply(t, "a.b", &kgo.Record{Value: []byte(value)})
 		assert.ErrorIs(t, err, ErrUnmaskable, value)
 		assert.Equal(t, []string{"a.b"}, m.Unmatched())
 	}
-	for _, value := range [][]byte{nil, {}, []byte(`{"a":null}`), []byte(`{"b":{"a":1},"c":"a \"b\""}`)} {
+	for _, value := range []string{
+		`"ada"`, `{"a":"{\"b\":\"ada\"}"}`, `{"log":"got {'B' : 'ada'"}`, `{"a":"\"{\\\"\\u0062\\\":1}\""}`,
+	} {
+		_, err := apply(t, "b", &kgo.Record{Value: []byte(value)})
+		assert.ErrorIs(t, err, ErrUnmaskable, value)
+	}
+	for _, value := range [][]byte{nil, {}, []byte(`{"a":null}`), []byte(`{"d":{"a":1},"c":"a \"b\""}`)} {
 		r := &kgo.Record{Value: value}
 		m, err := apply(t, "a.b,@key,@header:h", r)
 		require.NoError(t, err)
@@ -108,7 +124,7 @@ func TestRecordThatRepeatsMaskedDataNamesTheMaskToAdd(t *testing.T) {
 	t.Parallel()
 	const email = `{"email":"ada@x.org"}`
 	for _, c := range []struct{ masks, key, header, value, missing string }{
-		{"email", "", "", `{"email":"ada@x.org","billing":{"email":"ada@x.org"}}`, "billing.email"},
+		{"email", "", "", `{"email":"ada@x.org","billing":{"to":"ada@x.org"}}`, "billing.to"},
 		{"email", "", "", `{"email":"ada@x.org","a b":[1,"To <ADA\u0040x.org>."]}`, `"a b"[*]`},
 		{"email", "", "", `{"email":"ada@x.org","votes":{"ada@x.org":1}}`, "votes"},
 		{"email", "", "", " \n " + `{"to":"ADA@X.ORG","email":"ada@x.org"}`, "to"},
@@ -125,11 +141,10 @@ func TestRecordThatRepeatsMaskedDataNamesTheMaskToAdd(t *testing.T) {
 		{"@key", "ada@x.org", "", email, "email"},
 		{"@header:h", "", "4711081", `{"id":4711081}`, "id"},
 		{"shares", "", "", `{"shares":{"Ada Lovelace":1},"owner":"Ada Lovelace"}`, "owner"},
-		{"name", "", "", `{"name":"Ada","to":{"name":"Ada"}}`, "to.name"},
-		{"items[*].name", "", "", `{"items":[{"name":"a"},{"Item":{"name":"b"}}]}`, "items[*].Item.name"},
+		{"name", "", "", `{"name":"Ada","to":{"first":"Ada"}}`, "to.first"},
 
-		{"name", "", "", `{"name":"Ada","product":{"name":"Adapter"}}`, ""},
-		{"items[*].name", "", "", `{"items":[{"name":"a","maker":{"name":"b"}},{}]}`, ""},
+		{"name", "", "", `{"name":"Ada","product":{"title":"Adapter"}}`, ""},
+		{"email keep to", "", "", `{"email":"ada@x.org","to":"ada@x.org"}`, ""},
 		{"email", "nada@x.org", "", email, ""},
 		{"c", "42", "EUR", `{"c":{"country":[42,"EUR","Unknown",100000]},"country":["Unknown",100000]}`, ""},
 	} {
@@ -167,7 +182,7 @@ func TestEqualValuesGetEqualPseudonymsOnlyWithinOneMasker(t *testing.T) {
 
 func TestApplyAllEqualsApply(t *testing.T) {
 	t.Parallel()
-	m, err := New([]string{"a,b"})
+	m, err := New([]string{"a,b"}, nil)
 	require.NoError(t, err)
 	decoder := &schema.Decoder{Registry: schema.Misconfigured(schema.ErrNoRegistry)}
 	record := func(i int) *kgo.Record {
@@ -191,7 +206,7 @@ func TestApplyAllEqualsApply(t *testing.T) {
 
 func TestShortKeysStayDistinct(t *testing.T) {
 	t.Parallel()
-	m, err := New([]string{"@key"})
+	m, err := New([]string{"@key"}, nil)
 	require.NoError(t, err)
 	decoder, seen := &schema.Decoder{Registry: schema.Misconfigured(schema.ErrNoRegistry)}, map[string]bool{}
 	mask := func(key []byte) []byte {

@@ -51,7 +51,7 @@ func (s *secrets) checkRepeats(parts []part) error {
 			continue
 		}
 		for l := range leavesOf(p.root) {
-			if !p.isMasked(l) && s.occursInLeaf(p, l) {
+			if !p.isMasked(l) && !p.isKept(l) && s.occursInLeaf(p, l) {
 				return fmt.Errorf("its %s repeats masked data; add the mask %s", p.name, p.maskFor(l.Index))
 			}
 		}

@@ -66,7 +66,7 @@ func newLatestPerKey(storage Storage) *sorter {
 	return &sorter{
 		storage: storage,
 		compare: func(a, b *kgo.Record) int {
-			if order := cmp.Or(strings.Compare(a.Topic, b.Topic), bytes.Compare(a.Key, b.Key)); order != 0 {
+			if order := CompareKeys(a, b); order != 0 {
 				return order
 			}
 			return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.Offset, a.Offset))
@@ -78,6 +78,26 @@ func newLatestPerKey(storage Storage) *sorter {
 		},
 		finish: selectLatest,
 	}
+}
+
+// LatestPerKey is that stage of a Pipeline, for a caller that collects the records itself. The caller must call Close.
+type LatestPerKey struct{ sorter *sorter }
+
+// NewLatestPerKey returns an empty LatestPerKey.
+func NewLatestPerKey(storage Storage) LatestPerKey { return LatestPerKey{newLatestPerKey(storage)} }
+
+// Add copies a record, which must have a key. The error wraps admin.ErrRejected if the records exceed the Storage.
+func (l LatestPerKey) Add(r *kgo.Record) error { return l.sorter.add(r) }
+
+// All yields the latest record of each key once, unless it is a tombstone, in the order of CompareKeys.
+func (l LatestPerKey) All() iter.Seq2[*kgo.Record, error] { return l.sorter.all() }
+
+// Close removes the temporary file, if there is one.
+func (l LatestPerKey) Close() { l.sorter.close() }
+
+// CompareKeys orders records by topic and key.
+func CompareKeys(a, b *kgo.Record) int {
+	return cmp.Or(strings.Compare(a.Topic, b.Topic), bytes.Compare(a.Key, b.Key))
 }
 
 func haveSameKey(a, b *kgo.Record) bool { return a.Topic == b.Topic && bytes.Equal(a.Key, b.Key) }

@@ -1,0 +1,91 @@
+package recordmask
+
+import (
+	"encoding/json/jsontext"
+	"strings"
+
+	"minikafka/admin"
+	"minikafka/admin/recordfilter"
+	"minikafka/admin/recordquery"
+)
+
+// Syntax names the forms of a mask.
+const Syntax = "a name such as email, a path such as items[*].name, or @key, @key.PATH, @header:NAME or @value"
+
+// The names of the parts of a record.
+const keyPart, valuePart, headerPrefix = "key", "value", "header:"
+
+// mask selects data to mask, or to keep.
+type mask struct {
+	text  string
+	index int                    // Its position among all masks.
+	part  string                 // keyPart, valuePart, or headerPrefix and a normalized name.
+	path  recordfilter.LoosePath // Empty for an entire part.
+
+	// field is path without its final wildcards and indexes.
+	field recordfilter.LoosePath
+	// name is the normalized name of that field or of the header. It is empty if the mask has none.
+	name string
+	// isBare is true if the mask is only the name. It then selects that field at every depth of every part.
+	isBare   bool
+	bareText string // The bare mask for name.
+
+	hasMatched bool
+}
+
+// parseMasks parses lists of masks. noun names one in an error.
+func parseMasks(noun string, lists []string) (masks []*mask, _ error) {
+	for i, text := range recordquery.SplitLists(lists) {
+		k := &mask{text: text, index: i, part: valuePart}
+		var path recordfilter.Path
+		var err error
+		header, isHeader := strings.CutPrefix(text, "@"+headerPrefix)
+		switch {
+		case isHeader:
+			k.part = headerPrefix + recordfilter.NormalizeName(header)
+		case text == "@key":
+			k.part = keyPart
+		case strings.HasPrefix(text, "@key."), strings.HasPrefix(text, "@key["):
+			k.part = keyPart
+			path, err = recordfilter.ParsePath(strings.TrimPrefix(text, "@key"))
+		case text != "@value":
+			path, err = recordfilter.ParsePath(text)
+		}
+		if err != nil {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid %s %q: %v; write %s", noun, text, err, Syntax)
+		}
+		field, name := path.LastField()
+		if isHeader {
+			name = header
+		}
+		k.path, k.field, k.name, k.bareText = path.Loosen(), field.Loosen(), recordfilter.NormalizeName(name), name
+		if strings.ContainsFunc(name, isPunctuation) {
+			quoted, _ := jsontext.AppendQuote(nil, name) // It replaces invalid UTF-8.
+			k.bareText = string(quoted)
+		}
+		isAnchored := strings.HasPrefix(text, ".") || strings.HasPrefix(text, "$.")
+		k.isBare = k.part == valuePart && len(k.path) == 1 && k.name != "" && !isAnchored
+		masks = append(masks, k)
+	}
+	return masks, nil
+}
+
+// masksOf returns the masks that address a part.
+func masksOf(masks []*mask, part string) (selected []*mask) {
+	for _, k := range masks {
+		if k.part == part {
+			selected = append(selected, k)
+		}
+	}
+	return selected
+}
+
+// isNameOf reports whether a member or a header has the name of k. A name with dots stands for nested members.
+func (k *mask) isNameOf(name string) bool {
+	for part := range strings.SplitSeq(recordfilter.NormalizeName(name), ".") {
+		if part == k.name {
+			return true
+		}
+	}
+	return false
+}

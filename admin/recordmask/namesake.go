@@ -1,0 +1,182 @@
+package recordmask
+
+import (
+	"encoding/base64"
+	"encoding/json/jsontext"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"minikafka/admin/recordfilter"
+	"minikafka/admin/schema"
+	"minikafka/internal/lib/humanize"
+)
+
+// This file finds the fields that have the name of a mask, wherever they are.
+//
+// Invariant: Apply succeeds only if each of them is masked, kept or empty.
+
+// MaxExposures limits the fields that an error names. The keys of a map can make their paths countless.
+const MaxExposures = 10
+
+// Exposure is a field that would stay readable, although it has the name of a masked one.
+type Exposure struct {
+	Mask   string // The mask that has the name.
+	Path   string
+	Remedy string // The mask that covers it.
+}
+
+// ExposedError reports that the masks are incomplete. Unlike ErrUnmaskable, it concerns more than one record.
+type ExposedError struct{ Exposures []Exposure }
+
+func (e *ExposedError) Error() string {
+	var masks, paths, remedies []string
+	for _, exposure := range e.Exposures {
+		masks, paths = append(masks, exposure.Mask), append(paths, exposure.Path)
+		remedies = append(remedies, exposure.Remedy)
+	}
+	join := func(texts []string) string {
+		slices.Sort(texts)
+		return humanize.Line(strings.Join(slices.Compact(texts), ","))
+	}
+	kept := join(paths)
+	return fmt.Sprintf("--mask %s leaves a field of the same name readable in %s\n"+
+		"To mask it too, add --mask %s; to copy it as it is, add --keep %s",
+		join(masks), kept, humanize.ShellQuote(join(remedies)), humanize.ShellQuote(kept))
+}
+
+// Add adds an exposure, unless e has its path or is full.
+func (e *ExposedError) Add(exposure Exposure) { e.Exposures = appendExposure(e.Exposures, exposure) }
+
+func (m *Masker) expose(exposure Exposure) { m.exposed = appendExposure(m.exposed, exposure) }
+
+func appendExposure(list []Exposure, e Exposure) []Exposure {
+	isListed := slices.ContainsFunc(list, func(other Exposure) bool { return other.Path == e.Path })
+	if isListed || len(list) == MaxExposures {
+		return list
+	}
+	return append(list, e)
+}
+
+// namesake is the value of a field that has the name of a mask.
+type namesake struct {
+	mask  *mask
+	value gjson.Result
+	// isEmbedded is true if value is a string whose text has the field.
+	isEmbedded bool
+}
+
+// appendNamesakes appends those of masks in p.root, in one pass. It omits a namesake within another of its mask.
+func (p *part) appendNamesakes(found []namesake, masks []*mask) []namesake {
+	if len(masks) == 0 {
+		return found
+	}
+	ends := make([]int, len(masks)) // Of the last namesake of each mask.
+	for l := range leavesOf(p.root) {
+		var embedded []string
+		if !l.isName {
+			embedded = p.findEmbeddedNames(l.Str)
+		}
+		for i, k := range masks {
+			switch {
+			case l.Index < ends[i]:
+			case l.isName && k.isNameOf(l.Str):
+				value := valueOf(p.root, l)
+				found, ends[i] = append(found, namesake{mask: k, value: value}), value.Index+len(value.Raw)
+			case slices.ContainsFunc(embedded, k.isNameOf):
+				found = append(found, namesake{mask: k, value: l.Result, isEmbedded: true})
+			}
+		}
+	}
+	return found
+}
+
+// valueOf returns the value that follows a name in root, which must be valid.
+func valueOf(root gjson.Result, name leaf) gjson.Result {
+	rest := strings.TrimLeft(root.Raw[name.Index-root.Index+len(name.Raw):], ": \t\r\n")
+	value := gjson.Parse(rest)
+	if value.Type == gjson.JSON { // Parse has taken all of rest.
+		raw, _ := jsontext.NewDecoder(strings.NewReader(rest)).ReadValue()
+		value.Raw = rest[:len(raw)]
+	}
+	value.Index = root.Index + len(root.Raw) - len(rest)
+	return value
+}
+
+// findEmbeddedNames returns the quoted names in a string of p that a colon and data follow. The text around them need
+// not be valid JSON, as in a log line.
+func (p *part) findEmbeddedNames(text string) (names []string) {
+	if p.hasFormat(schema.Protobuf) { // It may stand for a field of bytes.
+		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
+			text = string(data)
+		}
+	}
+	if !strings.ContainsAny(text, `"'\`) {
+		return nil
+	}
+	for level := 0; level < recordfilter.MaxEscapeLevels && strings.Contains(text, `\`); level++ {
+		text = string(recordfilter.AppendUnescaped(nil, []byte(text)))
+	}
+	const spaces, quotes = " \t\r\n", `"'`
+	for {
+		before, after, hasColon := strings.Cut(text, ":")
+		if !hasColon {
+			return names
+		}
+		text, before = strings.TrimLeft(after, spaces), strings.TrimRight(before, spaces)
+		name := strings.TrimRight(before, quotes+`\`)
+		isEmpty := strings.HasPrefix(text, "null") || strings.HasPrefix(text, `""`)
+		if isQuoted := len(name) < len(before); isQuoted && !isEmpty {
+			names = append(names, name[strings.LastIndexAny(name, quotes)+1:])
+		}
+	}
+}
+
+// checkNamesakes exposes those of m.found that stay readable. It returns an error for one that a bare name cannot mask.
+func (m *Masker) checkNamesakes(p *part) (err error) {
+	// A mask such as tags[0] or customer.* says which members of its own field it selects.
+	var isOwnField map[int]bool
+	for _, k := range p.masks {
+		if len(k.field) < len(k.path) {
+			if isOwnField == nil {
+				isOwnField = map[int]bool{}
+			}
+			k.field.Visit(p.root, func(field gjson.Result) { isOwnField[field.Index] = true })
+		}
+	}
+	checked := 0
+	for _, n := range m.found {
+		isSelected := n.mask.isBare || isOwnField[n.value.Index]
+		if isSelected && !n.isEmbedded || p.isCovered(n.value) {
+			continue
+		}
+		switch path := p.maskFor(n.value.Index); {
+		case n.mask.isBare:
+			err = fmt.Errorf("it has %s within a string; add the mask %s", n.mask.text, path)
+		case n.isEmbedded:
+			m.expose(Exposure{Mask: n.mask.text, Path: path, Remedy: path})
+		default:
+			m.expose(Exposure{Mask: n.mask.text, Path: path, Remedy: n.mask.bareText})
+		}
+		const maxChecked = 10 * MaxExposures // Each path scans the part again.
+		if checked++; checked == maxChecked {
+			break
+		}
+	}
+	return err
+}
+
+// isCovered reports whether all values within field are masked, kept or empty. If it has only names, these count.
+func (p *part) isCovered(field gjson.Result) bool {
+	hasValue, hasClearName := false, false
+	for l := range leavesOf(field) {
+		isClear := l.text() != "" && !p.isMasked(l) && !p.isKept(l)
+		if isClear && !l.isName {
+			return false
+		}
+		hasValue, hasClearName = hasValue || !l.isName, hasClearName || isClear
+	}
+	return hasValue || !hasClearName
+}
