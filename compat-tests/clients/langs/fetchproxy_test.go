@@ -76,9 +76,10 @@ func (p *fetchProxy) update(clientID, topic string, topicID [16]byte, change fun
 	p.fetches[key] = stats
 }
 
-func (p *fetchProxy) serve(brokerAddr string) {
+// serveProxy connects each client of listener to a broker, and passes both connections to forward.
+func serveProxy(listener net.Listener, brokerAddr string, forward func(client, broker net.Conn)) {
 	for {
-		client, err := p.listener.Accept()
+		client, err := listener.Accept()
 		if err != nil {
 			return
 		}
@@ -87,6 +88,12 @@ func (p *fetchProxy) serve(brokerAddr string) {
 			_ = client.Close()
 			continue
 		}
+		forward(client, broker)
+	}
+}
+
+func (p *fetchProxy) serve(brokerAddr string) {
+	serveProxy(p.listener, brokerAddr, func(client, broker net.Conn) {
 		var pending sync.Map // pendingFetch by correlation ID.
 		go forwardFrames(client, broker, func(frame []byte) []byte {
 			if kmsg.Key(binary.BigEndian.Uint16(frame)) == kmsg.Fetch {
@@ -100,7 +107,7 @@ func (p *fetchProxy) serve(brokerAddr string) {
 			}
 			return frame
 		})
-	}
+	})
 }
 
 // recordRequest records a frame that consists of the API key, version, correlation ID, client ID, empty

@@ -160,8 +160,10 @@ def authenticate(w):
 
 def write(w):
     """Produces numbered records to every partition with the library's default configuration. Each
-    partition always uses the same producer."""
-    producers, n = [Producer(s) for s in client_configs(w)], 0
+    partition always uses the same producer. With a timestamp, the producers are idempotent and use it."""
+    timestamp = int(w.args.get("timestamp", 0))  # Zero means the current time.
+    overrides = {"enable.idempotence": True} if timestamp else {}
+    producers, n = [Producer(s | overrides) for s in client_configs(w)], 0
 
     def report(err, _):
         if err is not None:
@@ -169,7 +171,7 @@ def write(w):
 
     while not w.stopping.is_set():
         for p in range(int(w.partitions)):
-            producers[p % len(producers)].produce(w.topic, str(n), partition=p, on_delivery=report)
+            producers[p % len(producers)].produce(w.topic, str(n), partition=p, timestamp=timestamp, on_delivery=report)
         for producer in producers:
             producer.poll(0)
         n += 1
