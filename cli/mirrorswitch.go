@@ -88,7 +88,7 @@ func promoteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printSwitchResult(result, "Promoted")
+		return s.printSwitchResult(result, "Promoted", "repeat this command with --reverse")
 	})
 }
 
@@ -97,8 +97,10 @@ func failoverCommand() *cobra.Command {
 		"minikafka mirror failover dr --dry-run\nminikafka mirror failover dr")
 	cmd.Long = "Stops copying, aborts the open transactions, makes the copies writable and prints the offset at\n" +
 		"which each partition was cut. Records that were not copied remain only in the source, where\n" +
-		"minikafka mirror failback can save them. The source is not fenced. If it is running and has such\n" +
-		"records, the command needs --allow-data-loss; minikafka mirror promote loses none.\n\n" +
+		"minikafka mirror failback can save them.\n\n" +
+		"A source that still responds is frozen first. If it cannot be frozen, or has records that were not\n" +
+		"copied, the command needs --allow-data-loss; minikafka mirror promote loses none. With --topic, as\n" +
+		"in a test of the standby, the source is never frozen.\n\n" +
 		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
 	addWaitFlag(withDryRun(withGuard(cmd, admin.DataLoss)))
@@ -115,7 +117,7 @@ func failoverCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printSwitchResult(result, "Failed over")
+		return s.printSwitchResult(result, "Failed over", "run minikafka mirror failback on the source")
 	})
 }
 

@@ -14,9 +14,6 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 )
 
-// liveSourceAge is the age of a successful fetch below which the source counts as running.
-const liveSourceAge = 2 * time.Second
-
 // SwitchResult is the result of Failover and Promote.
 type SwitchResult struct {
 	Name   string `json:"name"`
@@ -29,7 +26,7 @@ type SwitchResult struct {
 	IdleGroupsTime time.Time      `json:"idleGroupsTime,omitzero"`
 	Topics         []StoppedTopic `json:"topics"`
 	Warnings       []string       `json:"warnings"`
-	IsSourceFrozen bool           `json:"sourceFrozen,omitempty"` // True if Promote leaves the source topics frozen.
+	IsSourceFrozen bool           `json:"sourceFrozen,omitempty"` // True if the source topics stay frozen.
 	// Reverse is the result of the failback that PromoteOptions.Reverse requests.
 	Reverse *RejoinResult `json:"reverse,omitempty"`
 }
@@ -60,7 +57,8 @@ type FailoverOptions struct {
 	// AllowIncompleteTopics continues with a warning if groups may have committed input whose output is in a
 	// topic that is in its initial copy or has no copy.
 	AllowIncompleteTopics bool
-	// ChecksSource makes it a DataLoss effect if the source is running and has records that the copies lack.
+	// ChecksSource freezes a source that responds, unless Topics is set. It is a DataLoss effect if that
+	// source cannot be frozen, or has records that the copies lack.
 	ChecksSource bool
 	DryRun       bool
 
@@ -97,9 +95,18 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
 	var stopped []*topic
 	var groupWarnings []string
+	source := new(liveSource)
+	if opts.ChecksSource {
+		source = a.probeSource(ctx, name, def, local.clusterID, topics, before)
+		defer source.close()
+		source.planFreeze(ctx, names, local.mirrorTopics(name))
+	}
 	if !opts.isRewound {
-		if err := a.checkFailoverEffects(ctx, name, def, topics, before, state, opts); err != nil {
-			return nil, err
+		if !a.Consent.DataLoss {
+			effects := a.expiryEffects(ctx, topics, before, state.status.CheckpointTime)
+			if err := append(effects, source.effects(name, topics, before)...).Check(a.Consent); err != nil {
+				return nil, err
+			}
 		}
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
@@ -123,14 +130,20 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	}
 	pausesTask := len(names) == 0 && !opts.DryRun
 	if pausesTask {
+		// Every other check has passed, so that a rejected failover does not interrupt the source.
+		if err := source.freezeAndDrain(ctx); err != nil {
+			return nil, err
+		}
 		if local, topics, err = a.pauseAndReload(ctx, name); err != nil {
 			return nil, err
 		}
+		source.freezeRemaining(ctx, topics)
 	}
 	// The list of topics is final only now, and the result must name each one that the RPO does not apply to.
 	result.setRecoveryPoint(local, topics, before, state, stateErr)
 	result.warnIfSelectionWidened(def, state)
-	result.Warnings = append(result.Warnings, groupWarnings...)
+	result.Warnings = append(result.Warnings, append(groupWarnings, source.warnings(opts.DryRun)...)...)
+	result.IsSourceFrozen = source.isFrozen && len(source.writable) == 0 && !opts.DryRun
 	// This runs last, so that it cannot delay a topic that is not writable yet.
 	checkStopped := func() {
 		result.Warnings = append(result.Warnings,
@@ -160,21 +173,6 @@ func (a *Admin) pauseAndReload(ctx context.Context, name string) (*snapshot, []*
 	}
 	_, local, topics, err := a.load(ctx, name, nil)
 	return local, topics, err
-}
-
-// checkFailoverEffects returns an error if a failover would lose records without consent.
-func (a *Admin) checkFailoverEffects(
-	ctx context.Context, name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState,
-	opts FailoverOptions,
-) error {
-	if a.Consent.DataLoss {
-		return nil
-	}
-	effects := a.expiryEffects(ctx, topics, reports, state.status.CheckpointTime)
-	if opts.ChecksSource {
-		effects = append(effects, a.uncopiedEffects(ctx, name, def, topics, reports)...)
-	}
-	return effects.Check(a.Consent)
 }
 
 // setRecoveryPoint sets the RPO of a failover of the topics, and the warnings that limit it.
@@ -246,7 +244,7 @@ func (a *Admin) stopDeleted(ctx context.Context, def *mirrorspec.Mirror, topics,
 }
 
 func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, stateErr error) []string {
-	var initial, interrupted, live []string
+	var initial, interrupted []string
 	for _, t := range topics {
 		if stateErr == nil && t.spec.State.IsCopy() {
 			wasDeleted := t.spec.SourceDeleted || slices.Contains(state.status.DeletedTopics, t.name)
@@ -257,10 +255,6 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 			case !state.covers(t):
 				initial = append(initial, t.name)
 			}
-		}
-		r := reports.current(t, 0)
-		if r != nil && r.Error == "" && r.LastFetchAgeMs >= 0 && r.LastFetchAgeMs < liveSourceAge.Milliseconds() {
-			live = append(live, t.name)
 		}
 	}
 	warnings := append([]string{}, errorMessages([]error{stateErr, state.checkValid()})...)
@@ -293,9 +287,6 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 		warnings = append(warnings,
 			"the source's schemas were not mirrored, so a schema registry on this cluster cannot decode the copied "+
 				"records, or decodes them wrongly if it already had schemas; copy them with minikafka schema import")
-	}
-	if len(live) > 0 {
-		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}
 	if frozen := withState(topics, mirrorspec.Frozen); len(frozen) > 0 {
 		warnings = append(warnings,

@@ -72,13 +72,14 @@ type promotion struct {
 //	          Mirroring       Stopped       (east follows west)
 //
 // Promote runs the first four steps, and Failback the last two, after freezing east if necessary.
-// Failover runs only the stop step, so east can then have records beyond the cuts.
+// Failover runs the stop step, after freezing east if that responds (see fence.go). Otherwise east
+// can have records beyond the cuts.
 //
 // The invariants are:
 //
 //  1. Promote never makes both clusters writable. East is frozen before west stops, and rollBack
-//     unfreezes east only for topics that west still mirrors. Failover and a source that cannot be
-//     frozen give this up, which is why a failback must expect diverged records. The frozen state names
+//     unfreezes east only for topics that west still mirrors. A source that is lost or cannot be
+//     frozen gives this up, which is why a failback must expect diverged records. The frozen state names
 //     west (mirrorspec.Topic.FrozenFor), so that another standby neither promotes nor unfreezes east.
 //  2. An RPO of 0 means that west has every record of east, except expired ones (see logstart.go).
 //     Draining proves that only for the end of a log that is being copied. The comparison of

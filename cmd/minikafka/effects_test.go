@@ -119,7 +119,7 @@ func declarations() map[string]declaration {
 		"mirror create":        writes("denials that the copy lacks", widerAccess),
 		"mirror delete":        writes("the cut offsets that a failback needs", deletion),
 		"mirror failback":      writes(savesFirst),
-		"mirror failover":      writes("uncopied and expired records", dataLoss),
+		"mirror failover":      writes("uncopied and expired records, and a source that stays writable", dataLoss),
 		"mirror list":          reads(),
 		"mirror pause":         writes(reversible),
 		"mirror promote": writes(

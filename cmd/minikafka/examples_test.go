@@ -63,6 +63,7 @@ serve east $EAST; serve west $WEST; minikafka produce orders tea -b $EAST; expor
 const (
 	createMirror = startSites + "minikafka mirror create dr --from $EAST; until minikafka mirror show dr --max-rpo 1m; do sleep 0.1; done\n"
 	failOver     = createMirror + "minikafka mirror failover dr\n"
+	testStandby  = createMirror + "minikafka mirror failover dr --topic orders --allow-data-loss\n"
 )
 
 // startDev returns a script that runs the development mode with topic orders, and its control port at $EAST.
@@ -127,7 +128,8 @@ minikafka produce orders -k 1 '{"country":"DE","customer":{"email":"ada@mail.org
 	{pattern: `^minikafka trace .*--follow`, properties: []string{withActivity}, until: "produced"},
 	{pattern: `^minikafka trace`, properties: []string{withActivity}},
 	{pattern: `^minikafka mirror create`, script: startSites},
-	{pattern: `^minikafka mirror (delete|resync)`, script: failOver},
+	{pattern: `^minikafka mirror delete`, script: failOver},
+	{pattern: `^minikafka mirror resync`, script: testStandby},
 	{pattern: `^minikafka mirror failback`, script: failOver + "MINIKAFKA_BROKERS=$EAST"},
 	{pattern: `^minikafka mirror resume`, script: createMirror + "minikafka mirror pause dr"},
 	{

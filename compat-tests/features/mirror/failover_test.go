@@ -241,6 +241,27 @@ func TestPromoteCopiesFinalRecordsAndOffsets(t *testing.T) {
 	destination.mirror("delete", mirrorName)
 }
 
+func TestFailoverFreezesRunningSourceOrStops(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	source := startSource(t, 1)
+	source.createTopic("orders", 1)
+	source.produce("orders", "copied")
+	destination := startMirror(source, "orders")
+	if kafkaSource {
+		out, status := destination.RunCLI("mirror", "failover", mirrorName)
+		require.NotZero(t, status)
+		require.Contains(t, out, "it is not Mini Kafka")
+		destination.requireReadOnly("orders")
+		destination.mirror("failover", mirrorName, "--allow-data-loss")
+	} else {
+		destination.mirror("failover", mirrorName)
+		source.requireReadOnly("orders")
+	}
+	destination.produce("orders", "new")
+}
+
 // Each command is killed after increasing delays until one run completes.
 func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
 	if !isolate(t) {
@@ -266,7 +287,9 @@ func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
 			require.Less(t, delay, testTimeout, out.String())
 		}
 	}
-	runWithKills(west, "failover", mirrorName, "--allow-data-loss")
+	runWithKills(west, "failover", mirrorName)
+	east.requireReadOnly("orders")
+	east.mirror("unfreeze", "--topic", "orders")
 	tail := numbered("tail", 1000)
 	east.produce("orders", tail...)
 	west.produce("orders", "west")

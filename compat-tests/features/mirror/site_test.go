@@ -42,6 +42,7 @@ func TestFromApacheKafka(t *testing.T) {
 	testtier.Run(t, testtier.Release,
 		TestCopyHasSameOffsetsAndRecords,
 		TestPromoteCopiesFinalRecordsAndOffsets,
+		TestFailoverFreezesRunningSourceOrStops,
 		TestLeaderKillsCauseNoGapOrDuplicate,
 		TestSourceTruncationIsReportedAndResynced,
 	)
