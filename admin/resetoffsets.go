@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
@@ -77,7 +76,7 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		}
 		changes = append(changes, planned...)
 	}
-	if err := c.checkNoStandaloneConsumer(ctx, g.Name, changes); err != nil {
+	if err := c.checkNoStandaloneConsumer(ctx, g, changes); err != nil {
 		return nil, err
 	}
 	if reset.DryRun || len(changes) == 0 {
@@ -87,20 +86,6 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		return changes, c.alterShareOffsets(ctx, g.Name, offsets)
 	}
 	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
-}
-
-// checkNoStandaloneConsumer returns ErrRejected if the next commit of a consumer that is not a member would undo
-// one of the changes. Only the brokers' activity shows such a consumer, so the check passes if that is unavailable.
-func (c *Cluster) checkNoStandaloneConsumer(ctx context.Context, group string, changes []OffsetChange) (err error) {
-	defer explain.Recover(&err) // The console runs in a broker.
-	analysis, _ := c.Activity(ctx)
-	for _, change := range changes {
-		if analysis != nil && analysis.HasStandaloneConsumer(group, change.Topic, change.Partition) {
-			return Errorf(ErrRejected, "a consumer of group %s assigns %s-%d itself, and its next commit would undo "+
-				"the change; stop it first", humanize.Name(group), change.Topic, change.Partition)
-		}
-	}
-	return nil
 }
 
 // checkResettable returns an error if reset must not change the group's offsets for a topic.
@@ -158,7 +143,7 @@ func (c *Cluster) DeleteGroupOffsets(
 	}
 	changes, err := g.planOffsetDeletion(topic, partitions)
 	if err == nil {
-		err = c.checkNoStandaloneConsumer(ctx, group, changes)
+		err = c.checkNoStandaloneConsumer(ctx, g, changes)
 	}
 	if err != nil || dryRun {
 		return changes, err

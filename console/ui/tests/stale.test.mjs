@@ -49,7 +49,6 @@ export default async function (t) {
 
   const committed = async () => (await json('group', 'show', 'rollup')).offsets[0].committed
   await client.commit('rollup', 'orders', 1)
-  await client.commit('rollup', 'orders', 1)
   await t.open(page, 'groups/rollup')
   await t.openDialog(page, 'Reset offsets')
   assert.match(await t.submit(page), /assigns orders-0 itself/)

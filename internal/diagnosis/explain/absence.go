@@ -23,29 +23,6 @@ const (
 	unassigned
 )
 
-// HasStandaloneConsumer reports whether a running consumer may assign a partition itself and use the offsets of a
-// group that has no members. It guards a reset, so it needs less evidence than a state.
-func (a *Analysis) HasStandaloneConsumer(groupName, topic string, partition int32) bool {
-	g := a.groups[groupName]
-	if g == nil || len(g.Members) > 0 {
-		return false
-	}
-	key := partitionKey{topic, partition}
-	p := g.partitions[key]
-	if p == nil {
-		return false
-	}
-	mayFetch := slices.ContainsFunc(a.possibleStreams(g, key, p), func(s *stream) bool { return s.isOpen })
-	mayCommitAgain := func(e *activity.Event) bool {
-		return isOpenStandaloneCommit(e) && (mayFetch || (e.Count > 1 && a.isRecent(e.Last)))
-	}
-	return a.findAbsence(g, key, p) == present || slices.ContainsFunc(p.commits, mayCommitAgain)
-}
-
-func isOpenStandaloneCommit(e *activity.Event) bool {
-	return e.IsOpen && e.Member == "" && !activity.IsAdministrator(e.Client.ID)
-}
-
 func (a *Analysis) findAbsence(g *group, key partitionKey, p *progress) absence {
 	if len(g.Members) == 0 {
 		isFetching := func(s *stream) bool {
@@ -57,7 +34,8 @@ func (a *Analysis) findAbsence(g *group, key partitionKey, p *progress) absence 
 		mayHaveWorker := len(a.Missing) > 0 || slices.ContainsFunc(a.unlinked[key], isFetching)
 		isCommitting := func(e *activity.Event) bool {
 			isRepeated := e.Offset > e.FirstOffset || (e.Count > 1 && mayHaveWorker)
-			return isOpenStandaloneCommit(e) && isRepeated && a.isRecent(e.Last)
+			isStandalone := e.Member == "" && !activity.IsAdministrator(e.Client.ID)
+			return e.IsOpen && isStandalone && isRepeated && a.isRecent(e.Last)
 		}
 		isManual := func(o *ownership) bool { // Its connection to the coordinator closes while it is idle.
 			isConnected := slices.ContainsFunc(o.fetchers, func(f *fetcher) bool { return f.isOpen })

@@ -643,19 +643,6 @@ func TestIncompleteSnapshotQualifiesItsStatements(t *testing.T) {
 	requireText(t, Analyze(s).Summarize(Selector{}).String(), "at least 5 records from p|may belong to a group")
 }
 
-func TestResetIsGuardedWithoutLinkedConnection(t *testing.T) {
-	for script, want := range map[string]bool{
-		"1 c committed t-0 3; 2 c committed t-0 3":                 true,
-		"1 c waiting t-0 5; 2 c committed t-0 5":                   true,
-		"1 c committed t-0 3":                                      false,
-		"1 c committed t-0 3; 2 c committed t-0 3; 3 c closes":     false,
-		"1 c committed t-0 3; 2 c closes; 3 c#2 fetched t-0 0..5":  false,
-		"1 minikafka committed t-0 3; 2 minikafka committed t-0 3": false,
-	} {
-		assert.Equal(t, want, Analyze(parseScript(t, written+script)).HasStandaloneConsumer("g", "t", 0), script)
-	}
-}
-
 func TestStaticMemberIsNotToldToClose(t *testing.T) {
 	s := parseScript(t, finished+"4 c closes")
 	requireText(t, Analyze(s).Report(Selector{}), "close each consumer")
