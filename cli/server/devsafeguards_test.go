@@ -48,6 +48,39 @@ func TestRestartThatLosesNoRecordsIsAccepted(t *testing.T) {
 	startDev(t, dir).stop()
 }
 
+func TestRestartWithoutSettingThatKeepsOffsetsIsRefused(t *testing.T) {
+	t.Parallel()
+	const long = "--override=offsets.retention.minutes=43200"
+	dir := t.TempDir()
+	startDev(t, dir, "--topic=orders", long).stop()
+	startDev(t, dir).stop() // No group has committed.
+
+	r := startDev(t, dir, long)
+	reset := admin.OffsetReset{Topics: []string{"orders"}, To: "earliest", Create: true}
+	_, err := admin.NewCluster(r.client()).ResetGroupOffsets(t.Context(), "billing", reset)
+	require.NoError(t, err)
+	r.stop()
+	require.Regexp(t, "had offsets.retention.minutes=43200 .* committed offsets.*\n.*=43200\n.*minutes=10080",
+		devError(t, "--data-dir", dir))
+
+	startDev(t, dir, "--override=offsets.retention.minutes=60").stop()
+	startDev(t, dir).stop() // The default is longer.
+}
+
+func TestRestartWithoutSettingThatKeepsBackupsOrOldValuesIsRefused(t *testing.T) {
+	t.Parallel()
+	const longBackups, noCleaner = "--override=minikafka.backup.retention.ms=-1", "--override=log.cleaner.enable=false"
+	dir, store := t.TempDir(), "--override=minikafka.backup.url="+t.TempDir()
+	startDev(t, dir, "--topic=orders", longBackups, noCleaner).stop()
+	startDev(t, dir).stop() // There are no backups and no compacted topics.
+
+	r := startDev(t, dir, store, longBackups, noCleaner)
+	compact := admin.ConfigChange{Set: map[string]*string{"cleanup.policy": new("compact")}}
+	require.NoError(t, admin.NewCluster(r.client()).ChangeTopicConfigs(t.Context(), "orders", compact))
+	r.stop()
+	require.Regexp(t, "(?s)scheduled backups sooner.*older values of each key", devError(t, "--data-dir", dir, store))
+}
+
 func TestRestartThatIgnoresStoredACLsIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

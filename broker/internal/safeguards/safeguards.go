@@ -1,4 +1,4 @@
-// Package safeguards stops a node that has lost a setting on which its records or ACLs depend, as when it is
+// Package safeguards stops a node that has lost a setting on which its stored data or ACLs depend, as when it is
 // restarted without its properties file. Any explicit value is accepted, so setting one confirms the change.
 package safeguards
 
@@ -35,7 +35,7 @@ type Options struct {
 	Logger      *slog.Logger
 }
 
-// Check returns an error if a setting of the previous start is missing, and the node would therefore delete records
+// Check returns an error if a setting of the previous start is missing, and the node would therefore delete data
 // sooner or ignore its ACLs. Otherwise it records the settings for the next start.
 func Check(o Options) error {
 	path := filepath.Join(o.MetadataDir, recordFile)
@@ -47,6 +47,7 @@ func Check(o Options) error {
 	err := errors.Join(
 		checkAuthorizer(previous, current, o.Image),
 		checkRetention(previous, current, o.Config, o.Image),
+		checkNodeRetention(previous, current, o.Config, o.Image),
 	)
 	if err != nil || maps.Equal(previous, current) {
 		return err
@@ -58,11 +59,14 @@ func Check(o Options) error {
 	return nil
 }
 
-// settings holds the static configs that are set, of those that keep records or enforce ACLs.
+// settings holds the static configs that are set, of those that keep data or enforce ACLs.
 type settings map[string]string
 
 func settingsOf(v *config.Values) settings {
 	names := []string{config.AuthorizerClassName.Name()}
+	for _, r := range nodeRetentions() {
+		names = append(names, r.name)
+	}
 	for _, def := range config.Definitions(config.TopicScope) {
 		if config.DataLossCheck(def.Name) != nil {
 			for _, synonym := range def.Synonyms() {
@@ -89,7 +93,8 @@ func checkAuthorizer(previous, current settings, image *metadata.Image) error {
 		return nil
 	}
 	return fmt.Errorf("the previous start had an authorizer and this one has none, so the node would ignore %s "+
-		"and give every client full access\nStart it with the same --user or --config as before, or set %s=%s\n"+
+		"and give every client full access\n"+
+		"Start it with the same --user or --config as before, or with --override %s=%s\n"+
 		"To turn the ACLs off, start it once with --override %[2]s=",
 		humanize.Count(acls, "ACL"), name, previous[name])
 }
@@ -117,13 +122,18 @@ func checkRetention(previous, current settings, v *config.Values, image *metadat
 		} else if missing != config.Lookup(config.TopicScope, change.TopicConfig).Synonyms()[0] {
 			confirmation = config.RetentionMs.Name() + "=" + change.To // Only retention has settings in several units.
 		}
-		errs = append(errs, fmt.Errorf("the previous start had %s=%s and this one does not, so the node would delete "+
-			"records of %s sooner, such as those of %s\nStart it with the same --config as before, or with "+
-			"--override %[1]s=%[2]s\nTo accept the loss, start it once with --override %[5]s",
-			missing.Name, previous[missing.Name], humanize.Count(len(topics), "topic"), slices.Min(topics),
-			confirmation))
+		loss := fmt.Sprintf("records of %s sooner, such as those of %s",
+			humanize.Count(len(topics), "topic"), slices.Min(topics))
+		errs = append(errs, missingSettingError(missing.Name+"="+previous[missing.Name], loss, confirmation))
 	}
 	return errors.Join(errs...)
+}
+
+// missingSettingError refuses a start without the setting. confirmation is a setting that accepts the loss.
+func missingSettingError(setting, loss, confirmation string) error {
+	return fmt.Errorf("the previous start had %s and this one does not, so the node would delete %s\n"+
+		"Start it with the same --config as before, or with --override %[1]s\n"+
+		"To accept the loss, start it once with --override %[3]s", setting, loss, confirmation)
 }
 
 // missingSetting returns the setting that gave a topic config its default at the previous start, if it is unset. It
@@ -144,16 +154,19 @@ func missingSetting(previous, current settings, topicConfig string) (missing *co
 
 // affectedTopics returns the topics with a replica on the node that inherit a changed default, and lose records by it.
 func affectedTopics(change config.DataLossChange, v *config.Values, image *metadata.Image) (names []string) {
-	nodeID := config.Get(v, config.NodeID)
-	isLocal := func(p metadata.Partition) bool { return slices.Contains(p.Replicas, nodeID) }
 	for t := range image.Topics() {
 		overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})
 		_, isOverridden := overrides[change.TopicConfig]
-		if !isOverridden && slices.ContainsFunc(t.Partitions, isLocal) && losesRecords(change, v.Topic(overrides)) {
+		if !isOverridden && hasLocalReplica(v, t.Partitions) && losesRecords(change, v.Topic(overrides)) {
 			names = append(names, t.Name)
 		}
 	}
 	return names
+}
+
+func hasLocalReplica(v *config.Values, partitions []metadata.Partition) bool {
+	nodeID := config.Get(v, config.NodeID)
+	return slices.ContainsFunc(partitions, func(p metadata.Partition) bool { return slices.Contains(p.Replicas, nodeID) })
 }
 
 // losesRecords reports whether a change matters to a topic that has the given configs after it.
