@@ -27,6 +27,8 @@ type mount struct {
 	// anonymous is true for a volume that the container runtime created for the image's VOLUME
 	// instruction, as opposed to one that the user mounted.
 	anonymous bool
+	// isTmpfs is true for a tmpfs that ends with the container. A directory of the host's tmpfs outlives it.
+	isTmpfs bool
 }
 
 // parseMounts parses the content of /proc/self/mountinfo.
@@ -35,7 +37,10 @@ func parseMounts(text string) (mounts []mount) {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 5 {
 			mounts = append(mounts, mount{
-				f[4], strings.HasPrefix(f[5], "ro"), anonymousVolumePattern.MatchString(f[3]),
+				path:      f[4],
+				readOnly:  strings.HasPrefix(f[5], "ro"),
+				anonymous: anonymousVolumePattern.MatchString(f[3]),
+				isTmpfs:   f[3] == "/" && strings.Contains(line, " - tmpfs "),
 			})
 		}
 	}
@@ -49,15 +54,23 @@ func hasUserVolume(mounts []mount, paths ...string) bool {
 	})
 }
 
-// isOnUserVolume reports whether dir is on a writable volume that the user mounted.
+// isOnUserVolume reports whether dir is on a writable volume that the user mounted. A tmpfs counts only
+// at a data path, where the user has chosen it for the records.
 func isOnUserVolume(mounts []mount, dir string) bool {
 	for dir, _ = filepath.Abs(dir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if slices.ContainsFunc(mounts, func(m mount) bool { return m.path == dir }) {
-			return hasUserVolume(mounts, dir)
+			return hasUserVolume(mounts, dir) && (!hasTmpfs(mounts, dir) || slices.Contains(dataPaths(), dir))
 		}
 	}
 	return false
 }
+
+func hasTmpfs(mounts []mount, dir string) bool {
+	return slices.ContainsFunc(mounts, func(m mount) bool { return m.isTmpfs && m.path == dir })
+}
+
+// dataPaths returns the paths at which this image and others keep their data.
+func dataPaths() []string { return append(slices.Concat(fallbackDataDirs()...), containerDataDir) }
 
 // fallbackDataDirs returns the data directories of other Kafka images. Each entry lists the data
 // directory, followed by any other mount point that may contain it.
@@ -101,11 +114,12 @@ func findFallbackDataDir(defaultDir string, fallbacks [][]string, mounts []mount
 	return defaultDir, false
 }
 
-// unusedDataVolumes returns the volumes at well-known data paths that contain none of dirs.
+// unusedDataVolumes returns the volumes at well-known data paths that contain none of dirs. It omits a
+// tmpfs, which promises no persistence.
 func unusedDataVolumes(mounts []mount, dirs []string) (unused []string) {
-	for _, volume := range append(slices.Concat(fallbackDataDirs()...), containerDataDir) {
+	for _, volume := range dataPaths() {
 		contains := func(dir string) bool { return strings.HasPrefix(path.Clean(dir)+"/", volume+"/") }
-		if hasUserVolume(mounts, volume) && !slices.ContainsFunc(dirs, contains) {
+		if hasUserVolume(mounts, volume) && !hasTmpfs(mounts, volume) && !slices.ContainsFunc(dirs, contains) {
 			unused = append(unused, volume)
 		}
 	}

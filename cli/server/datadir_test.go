@@ -116,6 +116,15 @@ func TestContainerRejectsLogDirOutsideItsVolume(t *testing.T) {
 	require.ErrorContains(t, check(volume), "set KAFKA_LOG_DIRS="+containerDataDir)
 	require.NoError(t, check(mount{path: containerDataDir, anonymous: true}))
 	require.NoError(t, check(volume, mount{path: filepath.Dir(dir)}))
+
+	tmpfs := func(root, path string) mount {
+		return parseMounts("30 22 0:41 " + root + " " + path + " rw,nosuid shared:5 - tmpfs tmpfs rw,mode=777\n")[0]
+	}
+	require.NoError(t, check(tmpfs("/", containerDataDir)), "a tmpfs promises no persistence")
+	require.Error(t, check(tmpfs("/kafka", containerDataDir)), "a directory of the host outlives the container")
+	require.Error(t, check(tmpfs("/", containerDataDir), mount{path: "/bitnami/kafka"}))
+	require.Error(t, check(volume, tmpfs("/", filepath.Dir(dir))), "the records would miss the volume")
+
 	writeFile(t, dir, metaPropertiesFile, "")
 	require.NoError(t, check(volume), "a container that has data must restart")
 }

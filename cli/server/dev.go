@@ -71,7 +71,9 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		})
 		s.flags.Lookup(removed).Hidden = true
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return s.runCommand(cmd, own) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return s.adviseVariablesInError(s.runCommand(cmd, own))
+	}
 	return cmd
 }
 

@@ -416,6 +416,9 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	}
 	level.Set(l)
 	o := &slog.HandlerOptions{Level: level}
+	if s.inContainer {
+		o.ReplaceAttr = s.adviseVariablesInLog
+	}
 	switch s.logFormat {
 	case "text":
 		return slog.New(slog.NewTextHandler(s.output.stderr, o)), nil
