@@ -159,7 +159,7 @@ func (c *Cluster) GuardReplicationFactor(ctx context.Context, topic string, fact
 	if !c.guards(ctx, topic) {
 		return nil
 	}
-	if effects := c.ReplicationFactorEffects(ctx, topic, factor); len(effects) > 0 {
+	if effects := c.replicaDeletionEffects(ctx, topic, factor); len(effects) > 0 {
 		return needsForceError(describeInternalTopic(topic) + "; " + effects[0].Message)
 	}
 	return nil

@@ -124,8 +124,17 @@ func (c *Cluster) GroupDeletionEffects(ctx context.Context, groups ...string) (e
 	return effects
 }
 
-// ReplicationFactorEffects returns the DataLoss effect of changing the replication factor of a topic.
+// ReplicationFactorEffects returns the DataLoss effect of changing the replication factor of a topic. The
+// replicas of an empty topic hold nothing.
 func (c *Cluster) ReplicationFactorEffects(ctx context.Context, topic string, factor int) Effects {
+	effects := c.replicaDeletionEffects(ctx, topic, factor)
+	if len(effects) > 0 && c.TopicRecordCounts(ctx, topic)[topic] == 0 {
+		return nil
+	}
+	return effects
+}
+
+func (c *Cluster) replicaDeletionEffects(ctx context.Context, topic string, factor int) Effects {
 	t, err := c.FindTopic(ctx, topic)
 	if err != nil {
 		return Effectf(DataLoss, "the change can delete replicas of topic %s, which cannot be described (%s)",

@@ -243,7 +243,7 @@ func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
 		require.Equal(t, "No differences.\n", run(state, "diff -f -"), text)
 		require.Equal(t, "text\n", run("", "consume t --decode --search text -o value"), text)
 		require.NotContains(t, run("", "export --kinds topics"), "status", text)
-		require.Regexp(t, `(?s)^# Incomplete: .*the schemas.*\n  t:.*status 3`, run("", "export"), text)
+		require.Regexp(t, `(?s)\n# Incomplete: .*the schemas.*\n  t:.*status 3`, run("", "export"), text)
 		require.Contains(t, run(state+"schemas: {s: {compatibility: NONE}}", "diff -f -"),
 			"cannot manage schemas", text)
 		require.Regexp(t, `status [12]`, run("", "schema list"), text)

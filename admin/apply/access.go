@@ -23,18 +23,6 @@ func (p *planner) markWiderAccess() {
 	}
 }
 
-// needsEndMarker reports whether changes are safe only if the sources are complete. A truncated YAML file is often
-// valid. Its missing part can hold the host of an allow ACL, the rest of its resource name or a deny ACL, and pruning
-// deletes the resources in it.
-func needsEndMarker(changes []*Change, prune bool) bool {
-	return slices.ContainsFunc(changes, func(c *Change) bool {
-		createsAllow := c.step == stepCreateACLs && c.acl.PermissionType == "allow"
-		deletesDeny := c.step == stepDeleteACLs && c.acl.PermissionType == "deny"
-		isHarmful := deletesDeny || c.step == stepDeleteTopics || len(c.Effects()) > 0
-		return createsAllow || prune && isHarmful
-	})
-}
-
 // aclsAfter returns the ACLs that exist once changes have been made.
 func aclsAfter(before map[admin.ACL]bool, changes []*Change) map[admin.ACL]bool {
 	after := maps.Clone(before)

@@ -10,16 +10,20 @@ import (
 
 // markDataLoss sets DataLoss of the changed configs and of the deleted and grown topics, from the cluster's records.
 func (p *plan) markDataLoss(ctx context.Context, cluster *admin.Cluster) error {
-	var deleted []string
+	var shrunk []string
 	for _, c := range p.changes {
-		if c.step == stepDeleteTopics {
-			deleted = append(deleted, c.Name)
+		if c.step == stepDeleteTopics || lowersFactor(c) {
+			shrunk = append(shrunk, c.Name)
 		}
 	}
-	records := cluster.TopicRecordCounts(ctx, deleted...)
+	records := cluster.TopicRecordCounts(ctx, shrunk...)
 	for _, c := range p.changes {
-		if count, exists := records[c.Name]; exists && c.step == stepDeleteTopics {
+		count, exists := records[c.Name]
+		if exists && c.step == stepDeleteTopics {
 			c.DataLoss = admin.TopicDeletionLoss(c.Name, count)
+		}
+		if exists && count == 0 && lowersFactor(c) {
+			c.DataLoss = ""
 		}
 		if c.step == stepAddPartitions {
 			for _, effect := range cluster.GrowthEffects(ctx, c.Name) {

@@ -23,6 +23,16 @@ import (
 const SchemaIDsComment = "# Schema IDs are not exported: another registry assigns other IDs to these schemas.\n" +
 	"# If it must decode this cluster's records, mirror or restore _schemas, or use minikafka schema import.\n"
 
+// A truncated YAML file is often valid, and can lack a deny ACL or the host of an allow ACL. An export
+// therefore begins with exportMarker, which makes the parser demand endMarker. A file that is cut
+// within that comment is empty. Stored exports depend on both texts.
+const (
+	exportMarker = "# minikafka export:"
+	endMarker    = "..."
+)
+
+const exportHeader = exportMarker + " this file is complete only if it ends with a line of three dots.\n"
+
 // Export returns a state file with the cluster's resources of the given kinds. prefix limits
 // topics, groups, ACLs and subjects to the names that start with it. The file has no passwords,
 // internal topics, throttles, or listener and security configs. Nor has it the values that would give a larger
@@ -101,6 +111,7 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 		}
 	}
 	var out bytes.Buffer
+	out.WriteString(exportHeader)
 	for _, message := range s.exportGaps(kinds).Messages() {
 		out.WriteString("# Incomplete: " + strconv.Quote(message) + "\n") // A group's name can contain a newline.
 	}
@@ -110,7 +121,7 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	err := errors.Join(encoder.Encode(root), encoder.Close())
-	out.WriteString("...\n") // See needsEndMarker.
+	out.WriteString(endMarker + "\n")
 	// The encoder leaves bidirectional controls as they are, which can make a reviewer misread a line.
 	return []byte(logguard.Escape(out.String(), "\n\t")), err
 }

@@ -65,6 +65,11 @@ func (p *parser) errorf(n *yaml.Node, format string, args ...any) {
 // parseSource parses all YAML documents in data.
 func (p *parser) parseSource(name string, data []byte) {
 	p.source, p.visited = name, 0
+	if line := findTruncatedExport(data); line > 0 {
+		p.addf(position{name, line}, "this export is truncated, because its last line (%s) is missing; export it "+
+			"again, or delete this comment if you have shortened it on purpose", endMarker)
+		return
+	}
 	p.lastLine = data[bytes.LastIndexByte(data, '\n')+1:]
 	p.lastLineNumber = bytes.Count(data, []byte("\n")) + 1
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
@@ -90,25 +95,26 @@ func (p *parser) parseSource(name string, data []byte) {
 	if documents == 0 {
 		p.addf(position{source: name}, "source is empty; a state file starts with version: 1")
 	}
-	if !isTerminated(data) {
-		p.spec.unterminated = append(p.spec.unterminated, name)
-	}
 }
 
-// isTerminated reports whether the syntax of data shows that it is complete. JSON ends with its closing brace.
-// A flow mapping in YAML could be followed by further documents.
-func isTerminated(data []byte) bool { return hasEndMarker(data) || json.Valid(data) }
-
-// hasEndMarker reports whether the last line of data, apart from comments, is YAML's document end marker.
-func hasEndMarker(data []byte) (found bool) {
+// findTruncatedExport returns the number of the line at which an export begins that lacks its end
+// marker, or 0. A source can have several exports, and other text around them.
+func findTruncatedExport(data []byte) (start int) {
+	number := 0
 	for line := range bytes.Lines(data) {
+		number++
 		content, _, _ := bytes.Cut(line, []byte("#"))
-		content = bytes.TrimRight(content, " \t\r\n")
-		if len(content) > 0 {
-			found = string(content) == "..."
+		switch {
+		case string(bytes.TrimRight(content, " \t\r\n")) == endMarker:
+			start = 0
+		case !bytes.HasPrefix(line, []byte(exportMarker)):
+		case start > 0:
+			return start
+		default:
+			start = number
 		}
 	}
-	return found
+	return start
 }
 
 func (p *parser) addSyntaxError(err error, data []byte) {

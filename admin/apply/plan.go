@@ -402,12 +402,6 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 			}
 		}
 	}
-	if needsEndMarker(p.changes, opts.Prune) {
-		for _, source := range spec.unterminated {
-			found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
-				"access; if the source is complete, end it with a line of three dots (...)")
-		}
-	}
 	// These requests have no ValidateOnly that would detect the missing permission.
 	i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users })
 	if i >= 0 && !state.mayAlterCluster {

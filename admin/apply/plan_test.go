@@ -179,35 +179,47 @@ func TestErrorsNeverContainPasswords(t *testing.T) {
 	}
 }
 
-func TestNoTruncationOfSourceCreatesAllowACL(t *testing.T) {
-	const text = "version: 1\nacls:\n  - principal: User:a\n    allow: read\n    topic: '*'\n    host: 10.0.0.1\n" +
-		"topics: {a: {}}\n---\nversion: 1\nacls: [{principal: 'User:a', deny: read, topic: b}]\n..."
-	state, opts := snapshotOf(mustLoad(t, "version: 1\nacls: []")), &Options{AllowLockout: true, AllowWiderAccess: true}
-	for n := range len(text) + 1 {
-		var p *plan
-		spec, err := loadText(t, text[:n])
-		if err == nil {
-			p, err = buildPlan(spec, state, opts)
-		}
-		if err == nil {
-			err = checkPermitted(spec, p, state, opts)
-		}
-		if n == len(text) {
-			require.NoError(t, err)
-			require.Len(t, p.changes, 3)
-		} else if err == nil {
-			require.Empty(t, p.changes, text[:n])
-		}
+func TestEveryTruncationOfExportIsRejected(t *testing.T) {
+	state := snapshotOf(mustLoad(t, "version: 1\ntopics: {a: {}}\nacls:\n"+
+		"  - {principal: 'User:a', allow: read, topic: '*'}\n  - {principal: 'User:a', deny: read, topic: b}"))
+	data, err := state.encode(Kinds(), "")
+	require.NoError(t, err)
+	export := strings.TrimSuffix(string(data), "\n")
+	for n := range len(export) {
+		_, err := loadText(t, export[:n])
+		require.ErrorIs(t, err, ErrInvalid, export[:n])
+	}
+	for _, text := range []string{
+		export, export + " # End.\n\n# Comment.\n", strings.ReplaceAll(string(data), "\n", "\r\n"),
+		"scope: {prefixes: [a]}\n" + export, export + "\n---\nversion: 1\ntopics: {b: {}}\n",
+	} {
+		require.Len(t, mustLoad(t, text).acls, 2, text)
+	}
+
+	// Neither an added scope nor a complete successor hides the cut.
+	truncated := strings.TrimSuffix(export, endMarker)
+	for _, text := range []string{
+		"scope: {prefixes: [a]}\n" + truncated, "\n" + truncated + "---\n" + exportHeader + "version: 1\n...\n",
+	} {
+		_, err := loadText(t, text)
+		require.ErrorContains(t, err, ":2: this export is truncated", text)
 	}
 }
 
-func TestExportOfEarlierReleaseNeedsNoEndMarker(t *testing.T) {
-	spec, err := ParseExport(ACLs, []byte("version: 1\nacls: [{principal: 'User:a', allow: read, topic: a}]\n"))
-	require.NoError(t, err)
-	state, opts := snapshotOf(newSpec()), new(Options)
-	p, err := buildPlan(spec, state, opts)
-	require.NoError(t, err)
-	require.NoError(t, checkPermitted(spec, p, state, opts))
+// The exports of earlier releases look like typed files.
+func TestTypedFileNeedsNoEndMarker(t *testing.T) {
+	const typed = "version: 1\nscope: {prefixes: [s.]}\ntopics: {s.a: {}}\n" +
+		"acls: [{principal: 'User:a', allow: read, topic: s.a}]\n"
+	state := snapshotOf(mustLoad(t, "version: 1\ntopics: {s.a: {}, s.old: {}}"))
+	for _, text := range []string{typed, typed + "...\n"} {
+		spec, opts := mustLoad(t, text), &Options{Prune: true}
+		p, err := buildPlan(spec, state, opts)
+		require.NoError(t, err)
+		require.Len(t, p.changes, 2)
+		require.ErrorContains(t, checkPermitted(spec, p, state, opts), "topic s.old: deleting topic")
+		opts.AllowDataLoss = true
+		require.NoError(t, checkPermitted(spec, p, state, opts))
+	}
 }
 
 func TestExportOmitsRedundancyOfSingleBroker(t *testing.T) {
@@ -215,7 +227,7 @@ func TestExportOmitsRedundancyOfSingleBroker(t *testing.T) {
 	export := func() string {
 		text, err := state.encode(Kinds(), "")
 		require.NoError(t, err)
-		return string(text)
+		return strings.TrimPrefix(string(text), exportHeader)
 	}
 	require.Equal(t, "version: 1\ntopics:\n  a:\n    partitions: 1\n    replicationFactor: 1\n...\n", export())
 	state.brokers = state.brokers[:1]
@@ -353,7 +365,7 @@ func TestHiddenConfigIsNeitherExportedNorPruned(t *testing.T) {
 	text, err := state.encode([]Kind{Brokers}, "")
 	require.NoError(t, err)
 	require.Equal(t,
-		`# Incomplete: "failed to export minikafka.balance.mode of broker default: the broker hides its value"
+		exportHeader+`# Incomplete: "failed to export minikafka.balance.mode of broker default: the broker hides its value"
 version: 1
 brokers:
   default:
@@ -363,31 +375,6 @@ brokers:
 	p, err := buildPlan(mustLoad(t, "scope: {brokers: [default]}\n\n"+string(text)), state, &Options{Prune: true})
 	require.NoError(t, err)
 	require.Empty(t, p.changes)
-}
-
-func TestNoTruncationOfSourceDeletesListedTopic(t *testing.T) {
-	for _, text := range []string{
-		"version: 1\nscope: {prefixes: [s.]}\ntopics:\n  s.a: {}\n  s.b: {}\n... # End.\n\n# Comment.\n",
-		`{"version": 1, "scope": {"prefixes": ["s."]}, "topics": {"s.a": {}, "s.b": {}}}`,
-		"{version: 1, scope: {prefixes: [s.]}, topics: {s.a: {}}}\n---\nversion: 1\ntopics: {s.b: {}}\n...",
-	} {
-		state := snapshotOf(mustLoad(t, "version: 1\ntopics: {s.a: {}, s.b: {}, s.old: {}}"))
-		opts := &Options{Prune: true, AllowDataLoss: true}
-		for n := len(text); n > 0; n-- {
-			var p *plan
-			spec, err := loadText(t, text[:n])
-			if err == nil {
-				p, err = buildPlan(spec, state, opts)
-			}
-			if err == nil {
-				err = checkPermitted(spec, p, state, opts)
-			}
-			if err == nil || n == len(text) {
-				require.NoError(t, err)
-				require.Len(t, p.changes, 1, text[:n])
-			}
-		}
-	}
 }
 
 func TestPlanWarnsIfFactorChangeSkipsRack(t *testing.T) {

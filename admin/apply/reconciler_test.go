@@ -611,6 +611,14 @@ func TestSurplusReplicaThatDisappearsIsNotDataLoss(t *testing.T) {
 	require.NoError(t, err)
 	spec := mustLoad(t, "version: 1\ntopics: {a: {replicationFactor: 1}}")
 	validator := NewReconciler(newClient(t, cluster.Node(1).Addr), Options{})
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		p, _, err := validator.readPlan(t.Context(), spec)
+		require.NoError(c, err)
+		require.Len(c, p.changes, 1)
+		require.Equal(c, stepReassign, p.changes[0].step)
+		require.Empty(c, p.changes[0].DataLoss, "the replicas of an empty topic hold nothing")
+	}, time.Minute, 10*time.Millisecond)
+	cluster.Node(1).Seed("a", "tea")
 	require.Eventually(t, func() bool {
 		err := validator.Validate(t.Context(), spec)
 		return err != nil && strings.Contains(err.Error(), "lowering replicationFactor")

@@ -15,8 +15,6 @@ import (
 	"minikafka/admin/schema"
 )
 
-const subjectDeletionDataLoss = "soft-deleting the subject stops the producers that look up its schemas"
-
 // schemaChange holds the arguments of a Change of the kind Schemas.
 type schemaChange struct {
 	subject string
@@ -55,8 +53,8 @@ func (p *planner) planSchemas() {
 		add(stepRegisterSchemas, action, schemaChange{subject: v.subject, version: v}, v.pos, "register "+v.origin)
 	}
 	for _, subject := range state.unlisted {
-		c := add(stepDeleteSubjects, Delete, schemaChange{subject: subject}, p.spec.scope.pos)
-		c.DataLoss = subjectDeletionDataLoss
+		// The deletion is soft, so the subject's records stay decodable.
+		add(stepDeleteSubjects, Delete, schemaChange{subject: subject}, p.spec.scope.pos)
 	}
 }
 

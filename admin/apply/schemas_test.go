@@ -104,13 +104,12 @@ schemas:
 	require.Equal(t, strings.ReplaceAll(exported, "version: 2", "version: 1"), export(t, other.client))
 
 	const scoped = "version: 1\nscope: {prefixes: [%s]}\n"
-	prune := Options{Prune: true, AllowDataLoss: true}
+	prune := Options{Prune: true}
 	require.Equal(t, "create topic cars", c.apply(prune, fmt.Sprintf(scoped, "c")+"topics: {cars: {}}\n"))
 	require.Empty(t, c.apply(prune, fmt.Sprintf(scoped, "c")+"topics: {cars: {}}\nschemas:\n"))
-	const onlyKey = `schemas: {cars-key: {schema: '"string"'}}` + "\n..."
+	const onlyKey = `schemas: {cars-key: {schema: '"string"'}}`
 	require.Contains(t, c.apply(prune, fmt.Sprintf(scoped, "co")+onlyKey),
 		"cannot prune schema color: cars-value version 2 refers to it")
-	require.Contains(t, c.apply(Options{Prune: true}, fmt.Sprintf(scoped, "c")+onlyKey), "requires --allow-data-loss")
 	require.Equal(t, "create schema cars-key (register state.yaml:3)\ndelete schema cars-value\ndelete schema color",
 		c.apply(prune, fmt.Sprintf(scoped, "c")+onlyKey))
 	_, err := registry.ByID(t.Context(), 4, "")

@@ -98,7 +98,6 @@ func ParseExport(kind Kind, data []byte) (*Spec, error) {
 	p.isLiteral = true
 	p.maxVisited += len(data) // Only aliases can exceed this.
 	p.parseSource(string(kind), data)
-	p.spec.unterminated = nil // Earlier releases wrote no end marker, and a backup has its own checksums.
 	for other := range p.spec.sections {
 		if other != kind {
 			p.addf(position{source: string(kind)}, "unexpected section %s", other)

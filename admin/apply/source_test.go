@@ -15,9 +15,8 @@ func TestSourceIsReadAsTextWithinLimits(t *testing.T) {
 	for _, text := range []string{
 		"\ufeff" + document, "\xff\xfe" + strings.Join(strings.Split(document, ""), "\x00") + "\x00",
 	} {
-		spec, err := load(text)
+		_, err := load(text)
 		require.NoError(t, err)
-		require.Empty(t, spec.unterminated)
 	}
 	_, err := load("version: 1\n# caf\xe9\n")
 	require.ErrorContains(t, err, "<stdin>: line 2 is not UTF-8")

@@ -121,8 +121,6 @@ type Spec struct {
 	clusterID located[string]
 	scope     scope // The union of the documents' scopes.
 	documents []*document
-	// unterminated names the sources whose syntax does not show that they are complete.
-	unterminated []string
 	// sections holds the kinds that have a section in any document.
 	sections  map[Kind]bool
 	resources map[resource]*resourceSpec

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -185,21 +183,12 @@ func TestStateFilesKeepTheirMeaning(t *testing.T) {
 					writeFile(t, users, fmt.Sprintf("{version: 1, users: {%s: {password: %s}}}",
 						brokerproc.User, brokerproc.Password))
 					n.cli("apply", "-f", users)
-					addEndMarker(t, filepath.Join(samples, file))
 				}
 				n.cli("apply", "-f", filepath.Join(samples, file))
 				n.requireContent(recordedContent(t, filepath.Join(samples, stoppedDir)), stateKinds)
 			})
 		})
 	}
-}
-
-// addEndMarker takes the upgrade step for a state file that was exported without the end marker.
-func addEndMarker(t *testing.T, path string) {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	writeFile(t, path, strings.TrimSuffix(string(text), "...\n")+"...\n")
 }
 
 func TestProfilesStillLogIn(t *testing.T) {

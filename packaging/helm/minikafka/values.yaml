@@ -179,7 +179,7 @@ state:
   content: {}
   # Files that the content refers to, such as schemas, by a name without a directory.
   files: {}
-  # A ConfigMap with the key state.yaml, instead of content and files. To prune topics, end it with the line `...`.
+  # A ConfigMap with the key state.yaml, instead of content and files.
   existingConfigMap: ""
   prune: false
   allowDataLoss: false
