@@ -46,7 +46,8 @@ func checkStandaloneCommits(s *activity.Snapshot, group string, changes []Offset
 	for _, change := range changes {
 		if client, ok := committers[partition{change.Topic, change.Partition}]; ok {
 			return Errorf(ErrRejected, "client %s of group %s assigns %s-%d itself, and its next commit would undo "+
-				"the change; stop it first", humanize.Name(client), humanize.Name(group), change.Topic, change.Partition)
+				"the change; stop it first",
+				humanize.Name(client), humanize.Name(group), change.Topic, change.Partition)
 		}
 	}
 	return nil

@@ -104,7 +104,7 @@ func TestLessRedundancyIsDataLoss(t *testing.T) {
 	require.Contains(t, s.runLine("config set min.insync.replicas=1"), "the records of new topics; this requires")
 	s.prepare("topic create payments", "topic create single -r 1")
 	s.awaitOutput("topic list", `(?s)payments.*single`)
-	s.awaitOutput("topic alter payments -r 1 --dry-run", `^Would`) // The topic is empty.
+	s.awaitOutput("topic alter payments -r 1 --dry-run", `^PARTITION`) // An empty topic causes no refusal.
 	s.prepare("produce payments tea")
 	for line, want := range map[string]string{
 		"config set min.insync.replicas=1":                            "from 2 to 1 lets fewer replicas acknowledge",

@@ -53,6 +53,7 @@ func TestContainerLogAdvisesVariables(t *testing.T) {
 
 func TestAdvisedVariableSetsItsConfig(t *testing.T) {
 	for _, def := range config.Definitions(config.BrokerScope) {
-		require.Equal(t, map[string]string{def.Name: "v"}, config.PropertiesFromEnv([]string{variableOf(def.Name) + "=v"}))
+		properties := config.PropertiesFromEnv([]string{variableOf(def.Name) + "=v"})
+		require.Equal(t, map[string]string{def.Name: "v"}, properties)
 	}
 }

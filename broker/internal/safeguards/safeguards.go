@@ -166,7 +166,8 @@ func affectedTopics(change config.DataLossChange, v *config.Values, image *metad
 
 func hasLocalReplica(v *config.Values, partitions []metadata.Partition) bool {
 	nodeID := config.Get(v, config.NodeID)
-	return slices.ContainsFunc(partitions, func(p metadata.Partition) bool { return slices.Contains(p.Replicas, nodeID) })
+	isLocal := func(p metadata.Partition) bool { return slices.Contains(p.Replicas, nodeID) }
+	return slices.ContainsFunc(partitions, isLocal)
 }
 
 // losesRecords reports whether a change matters to a topic that has the given configs after it.
