@@ -41,7 +41,10 @@ var remedies = map[string]func(a *application){
 		a.fillTopic(framed, framed)
 		offsets := kadm.Offsets{}
 		offsets.AddOffset(a.topic, 0, 3, -1)
-		require.NoError(a, kadm.NewClient(a.client).CommitAllOffsets(a.Context(), a.group, offsets))
+		committer, err := kadm.NewOptClient(kgo.SeedBrokers(a.Addr))
+		require.NoError(a, err)
+		require.NoError(a, committer.CommitAllOffsets(a.Context(), a.group, offsets))
+		committer.Close() // A reset is refused while it could commit again.
 		a.run(a.awaitCommand("group reset"))
 		a.requireNoFinding()
 		a.producer(nil).must("send", nil) // It has offset 2, which the group would have skipped.
