@@ -80,9 +80,7 @@ func (c *Cluster) PlanCopyTarget(
 	if policy != "" && !isCompacted(policy) && isCopyCompacted {
 		addLoss("topic %s is compacted, unlike its source, so it keeps only the latest record of each key")
 	}
-	if !t.KeepsTimestamps {
-		addLoss("topic %s has message.timestamp.type=LogAppendTime, so the copies lose their timestamps")
-	}
+	t.Effects = append(t.Effects, t.Retention.TimestampEffects()...)
 	return t, nil
 }
 

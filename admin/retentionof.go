@@ -14,12 +14,14 @@ import (
 // defaultRetentionMs is Kafka's default of retention.ms.
 const defaultRetentionMs = 7 * 24 * 3600 * 1000
 
-// Retention is the age at which a topic deletes records by their own timestamps. The zero value deletes none.
+// Retention is what a topic does with the timestamps of records: it deletes records at some age, or replaces their
+// timestamps. The zero value does neither.
 type Retention struct {
-	topic     string
-	isLimited bool
-	ms        int64
-	isUnknown bool // The topic's configs cannot be described, so ms is the default.
+	topic              string
+	isLimited          bool
+	ms                 int64
+	isUnknown          bool // The topic's configs cannot be described, so ms is the default.
+	replacesTimestamps bool
 }
 
 // RetentionOf returns the retention of a topic, or the one that it would get if it does not exist.
@@ -34,7 +36,18 @@ func newRetention(topic string, config func(key string) string) Retention {
 	}
 	deletes := strings.Contains(config("cleanup.policy"), "delete")
 	keepsTimestamps := config("message.timestamp.type") != "LogAppendTime"
-	return Retention{topic: topic, isLimited: ms >= 0 && deletes && keepsTimestamps, ms: ms}
+	return Retention{
+		topic: topic, isLimited: ms >= 0 && deletes && keepsTimestamps, ms: ms, replacesTimestamps: !keepsTimestamps,
+	}
+}
+
+// TimestampEffects returns the loss of the records' own timestamps, if the topic replaces them.
+func (r Retention) TimestampEffects() Effects {
+	if !r.replacesTimestamps {
+		return nil
+	}
+	return Effectf(DataLoss, "topic %s has message.timestamp.type=LogAppendTime, so the records lose their timestamps",
+		humanize.Name(r.topic))
 }
 
 // ExpiryEffects returns the loss of a record that has expired before it is written.

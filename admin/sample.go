@@ -278,18 +278,6 @@ func (s *Sample) CheckKey(key []byte) string {
 		CRC32Partition(key, s.partitions), Murmur2Partition(key, s.partitions))
 }
 
-// LoadTestEffects returns the harm of filling a topic with random letters. There is none if it has only such records.
-func (c *Cluster) LoadTestEffects(ctx context.Context, topic string) Effects {
-	const harm = "its consumers would get random ones, which count toward its retention.bytes"
-	switch s := c.SampleRecords(ctx, topic); {
-	case s.hasContent:
-		return Effectf(DataLoss, "topic %s has an application's records; %s", humanize.Name(topic), harm)
-	case s.partitions == 0 || len(s.Gaps) > 0:
-		return Effectf(DataLoss, "the records of topic %s cannot be read; %s", humanize.Name(topic), harm)
-	}
-	return nil
-}
-
 // LacksSchemaID reports whether a record that is no tombstone has no schema ID for its value.
 func LacksSchemaID(r *kgo.Record) bool {
 	_, isFramed, _ := registryspec.ParseFramed(recordwriter.SchemaHeader(r, false), r.Value)

@@ -66,7 +66,10 @@ var toolRows = []toolRow{
 	{"`produce --schema`, Avro", `$MK produce sink -K '|' --schema avro <$T.keyed && echo`, kcatWrite},
 	{"`produce --schema`, Protobuf", `$MK produce sink -K '|' --schema protobuf <$T.keyed && echo`, kcatWrite},
 	{"`produce --csv`, Avro", `$MK produce sink --csv --key-field id --schema avro <$T.csv && echo`, kcatWrite},
-	{"`produce --generate`, Avro", `$MK produce sink --generate -n $N --key-field id --schema avro && echo`, kcatWrite},
+	{
+		"`produce --generate`, Avro", `$MK produce sink --generate -n $N --key-field id --schema avro -y && echo`,
+		kcatWrite,
+	},
 	// A second copy to the same topic would only compare the records, so each run creates one.
 	{"`copy`", `$MK copy $T --as copy-$$`, kcatCopy},
 	{"`copy --mask`", `$MK copy $T --as copy-$$ --mask email`, kcatCopy},

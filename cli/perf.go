@@ -99,7 +99,9 @@ func (l *perfRun) run(s *session, args []string, fn func(context.Context) error)
 			return err
 		}
 		if l.writesToTopic {
-			if err := s.confirm(s.LoadTestEffects(s.ctx, l.topic)); err != nil {
+			checkCtx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+			defer cancel()
+			if err := s.confirm(s.LoadTestEffects(checkCtx, l.topic)); err != nil {
 				return fmt.Errorf("%w\nTo use a temporary topic, omit the topic", err)
 			}
 		}

@@ -82,7 +82,12 @@ func TestPerfProducesToApplicationTopicOnlyWithConsent(t *testing.T) {
 		require.NotContains(t, s.runLine("perf produce load -n 2"), "status")
 	}
 	s.run(`{"item":"tea"}`, "produce", "orders")
-	require.Regexp(t, `(?s)^topic orders has an application's records.*status 1`, s.runLine("perf produce orders -n 2"))
+	require.Regexp(t, `^topic orders has an application's records.*--yes\nNothing was changed\n.*\nstatus 1`,
+		s.runLine("perf produce orders -n 2"))
 	require.Equal(t, "0,", s.run("", "consume", "orders", "-f", "%o,"))
 	require.NotContains(t, s.runLine("perf produce orders -n 2 --allow-data-loss"), "status")
+	require.NotContains(t, s.runLine("perf produce orders -n 2 --yes"), "status")
+
+	s.prepare("topic create limited -c retention.bytes=1000000", "produce limited Tea")
+	require.Regexp(t, `^it has retention.bytes=1000000.*--allow-data-loss\n`, s.runLine("perf produce limited -n 2 -y"))
 }

@@ -40,7 +40,11 @@ func perfProduceCommand() *cobra.Command {
 		Long: `Measure produce throughput and acknowledgment latency.
 
 Record values are random letters. Without TOPIC, they go to a temporary topic that is deleted
-afterward. Without --rate, the producers run at full speed and queueing dominates the latency.`,
+afterward. Without --rate, the producers run at full speed and queueing dominates the latency.
+
+The command asks first if TOPIC has an application's records, or is empty and has consumer groups
+on a server; a script needs --yes. If retention.bytes could then delete those records, it needs
+--allow-data-loss.`,
 		Example: `minikafka perf produce
 minikafka perf produce --rate 10000
 minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,
@@ -55,7 +59,8 @@ minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,
 	f.StringVar(&w.batchSize, "batch-size", "1MB", "maximum batch size")
 	f.DurationVar(&w.linger, "linger", 0, "how long a batch waits for more records")
 	w.writesToTopic = true
-	return withCompletion(withOutputFlag(withGuard(cmd, admin.DataLoss), func(s *session, args []string) error {
+	withGuard(cmd, admin.DataLoss, admin.Disruption)
+	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
 		return w.run(s, args, w.produceAll)
 	}), (*session).topicNames)
 }

@@ -56,21 +56,25 @@ func produceCommand() *cobra.Command {
 
 A missing topic is created, unless the broker sets auto.create.topics.enable=false.
 
-After a failure or an interruption, the error says which records were stored, and how to resume. With --json, a
-record requires --allow-data-loss if it is older than the topic's retention, or if its schema ID means something
-else in this registry. The input of a record is limited to 16 MiB, or 8 times max.message.bytes if that is more.
+After a failure or an interruption, the error says which records were stored, and how to resume. The input of a
+record is limited to 16 MiB, or 8 times max.message.bytes if that is more.
+
+With --json, a record requires --allow-data-loss if it is older than the topic's retention, or if the topic replaces
+its timestamp (LogAppendTime). It requires --yes if its schema ID means something else in this registry.
 
 Lines keep their bytes, but a byte order mark at the start of the input is removed, and UTF-16 with one becomes UTF-8.
 JSON input must be text. It can be indented, have blank lines, or be an array of records.
 
 With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
 With --proto, it is encoded as Protobuf without a schema ID, with a local .proto file or a subject.
+A schema with a rule for writes, such as the encryption of a field, is refused.
 
 With --csv, the cells are text, unless --schema or --proto gives their types. A column such as address.city then sets
 a nested field, and a list is JSON.
 
 With --generate, --schema can also be a schema file, whose records are produced as JSON. A sample record is a VALUE,
-or - for standard input.
+or - for standard input. Except on a development broker, it asks first if the topic has records or consumer groups;
+a script needs --yes. Replacing the values of a compacted topic's keys requires --allow-data-loss.
 
 Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
 choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
@@ -110,8 +114,9 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	p.generation.register(f)
 	addRateFlag(f, &p.rate)
 	p.encoding.register(addRegistryFlag(cmd).Flags())
+	guarded := withGuard(cmd, admin.DataLoss, admin.Disruption)
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
-	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), withGuards(func(s *session, args []string) error {
+	return withCompletion(withSession(guarded, withGuards(func(s *session, args []string) error {
 		if err := p.checkFlags(f, args[1:]); err != nil {
 			return err
 		}
@@ -215,6 +220,11 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	missing, err := p.loadTopic(s, topic, findTopic)
 	if err != nil {
 		return err
+	}
+	if p.generation.isEnabled {
+		if err := p.confirmGenerated(s, topic); err != nil {
+			return err
+		}
 	}
 	if missing {
 		notify := sync.OnceFunc(func() {

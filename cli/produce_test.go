@@ -276,9 +276,7 @@ func TestProduceRejectsExpiredRecord(t *testing.T) {
 	s.runLine("topic create short -c retention.ms=2d")
 	require.Regexp(t, `(?s)^record 2: .*Stored 1 record `, s.run(line(1)+line(3), "produce", "short", "--json"))
 	require.Empty(t, s.run(line(3), "produce", "short", "--json", "--allow-data-loss"))
-	for i, config := range []string{
-		"retention.ms=-1", "retention.ms=30d", "cleanup.policy=compact", "message.timestamp.type=LogAppendTime",
-	} {
+	for i, config := range []string{"retention.ms=-1", "retention.ms=30d", "cleanup.policy=compact"} {
 		topic := fmt.Sprint("kept", i)
 		s.run("", "topic", "create", topic, "-c", config)
 		require.Empty(t, s.run(line(8), "produce", topic, "--json"), config)
@@ -363,9 +361,13 @@ func TestPipeKeepsMeaningOfSchemaIDs(t *testing.T) {
 
 	require.Regexp(t, `(?s)ID 1, which this registry lacks.*status 1`, to.run(raw, "produce", "orders", "--json"))
 	to.run(strings.Replace(orderSchema, "total", "age", 1), "schema", "register", "orders-value", "-")
-	require.Regexp(t, `(?s)another schema.*minikafka copy.*status 1`, to.run(raw, "produce", "orders", "--json"))
+	require.Regexp(t, `(?s)another schema.*--yes.*minikafka copy.*status 1`, to.run(raw, "produce", "orders", "--json"))
 	require.Regexp(t, `(?s)"total".*--schema.*status`, to.run(decoded, "produce", "orders", "--json"))
 	require.Empty(t, to.runLine("consume orders"))
+
+	for _, flag := range []string{"--yes", "--allow-data-loss"} {
+		require.Empty(t, to.run(raw, "produce", "users", "--json", flag))
+	}
 
 	to.run(orderSchema, "schema", "register", "right", "-")
 	require.Empty(t, to.run(decoded, "produce", "orders", "--json", "--schema", "right"))
@@ -450,4 +452,19 @@ schemas:
 	require.Equal(t, stored, s.runLine("consume copy --decode=false -f %s"))
 	require.Empty(t, s.runLine("produce orders --schema orders-value --key k --tombstone"))
 	require.Empty(t, s.runLine("produce copy --schema read 7"))
+}
+
+func TestProduceDropsTimestampsOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, "log.message.timestamp.type=LogAppendTime")
+	s.prepare("topic create stamped", "topic create kept -c message.timestamp.type=CreateTime -c retention.ms=-1")
+	const line = `{"value":"v","timestamp":"2020-01-01T00:00:00Z"}`
+	for _, topic := range []string{"stamped", "new"} {
+		require.Regexp(t, `(?s)^record 1: .*lose their timestamps.*--allow-data-loss.*No record was stored\nstatus 1`,
+			s.run(line, "produce", topic, "--json", "--yes"))
+	}
+	require.Empty(t, s.run(line, "produce", "kept", "--json"))
+	require.Empty(t, s.run(`{"value":"v"}`, "produce", "stamped", "--json"))
+	require.Empty(t, s.run(line, "produce", "stamped", "--json", "--allow-data-loss"))
+	require.Equal(t, "v\nv\n", s.runLine("consume stamped -o value"))
 }

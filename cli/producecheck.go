@@ -123,6 +123,10 @@ func (c *recordChecker) checkCopy(r *recordwriter.Record, out *kgo.Record) error
 			"Read the source with --isolation-level read_committed, or add --allow-uncommitted", r.Transaction)
 	}
 	if !out.Timestamp.IsZero() { // Otherwise the client sets the current time.
+		if err := c.retention().TimestampEffects().Check(s.consent()); err != nil {
+			return exitErrorf(exitFailure, "%w\nTo keep them, set message.timestamp.type=CreateTime with "+
+				"minikafka topic create or topic alter", err)
+		}
 		if err := c.retention().ExpiryEffects(out.Timestamp, time.Now()).Check(s.consent()); err != nil {
 			return exitErrorf(exitFailure, "%w\nTo keep it, set a longer retention.ms with minikafka topic create or "+
 				"topic alter, or remove its timestamp", err)

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/admin/recordgen"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/recordwriter"
@@ -146,6 +149,36 @@ func (e *fieldEncoding) loadFile(s *session, topic string) (*schemaformat.Shape,
 		}
 		return parsed.Decode(payload, maxDecodedBytes)
 	}, err
+}
+
+// confirmGenerated asks before the records replace the values of keys, or reach a server's consumers.
+func (p *produceCmd) confirmGenerated(s *session, topic string) error {
+	// Producing reports a record that cannot be generated, and writes only those before it.
+	generateKey := func(number int) (key []byte, ok bool) {
+		var out kgo.Record
+		err := p.encodeGenerated(&recordwriter.Record{Position: recordwriter.Position{Line: number}}, &out)
+		return out.Key, err == nil
+	}
+	firstKey, ok := generateKey(1)
+	if !ok {
+		return nil
+	}
+	var keys iter.Seq[[]byte]
+	if firstKey != nil {
+		keys = func(yield func([]byte) bool) {
+			for number := 1; number <= p.generation.count; number++ {
+				if key, ok := generateKey(number); !ok || !yield(key) {
+					return
+				}
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+	defer cancel()
+	if _, err := s.FindTopic(ctx, topic); err != nil && !admin.IsNotFound(err) {
+		return err
+	}
+	return s.confirm(s.GenerationEffects(ctx, topic, keys))
 }
 
 // open returns a source of empty records, whose lines are their numbers.

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"iter"
 	"net/http"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -34,7 +35,6 @@ type generateResponse struct {
 
 // handleGenerate writes generated records.
 func handleGenerate(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	c.isWriting = false
 	t, err := c.findUserTopic(ctx, r)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,20 @@ func handleGenerate(ctx context.Context, c *clusterClient, r *http.Request) (any
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	c.isWriting, response.Count = true, len(records)
+	var keys iter.Seq[[]byte]
+	if records[0].Key != nil {
+		keys = func(yield func([]byte) bool) {
+			for _, record := range records {
+				if !yield(record.Key) {
+					return
+				}
+			}
+		}
+	}
+	if err := c.confirm(r, c.GenerationEffects(ctx, t.Topic, keys)); err != nil {
+		return nil, err
+	}
+	response.Count = len(records)
 	return response, c.produce(ctx, records...)
 }
 

@@ -13,7 +13,7 @@ import (
 
 // This file applies the guard of package admin to the console's changes. These query parameters control it:
 //
-//   - allowDataLoss=true and allowWiderAccess=true accept side effects, like the flags of the CLI.
+//   - allowDataLoss=true, allowWiderAccess=true and yes=true accept side effects, like the flags of the CLI.
 //   - ask=true makes the caller count as a terminal: a deletion needs allowDataLoss too. The UI always sets it.
 //   - check=true returns the effects instead of making the change.
 
@@ -94,7 +94,9 @@ func (c *clusterClient) confirm(r *http.Request, effects admin.Effects) error {
 	if isSet(r, "check") {
 		return &checkedError{effects}
 	}
-	consent := admin.Consent{DataLoss: isSet(r, "allowDataLoss"), WiderAccess: isSet(r, "allowWiderAccess")}
+	consent := admin.Consent{
+		DataLoss: isSet(r, "allowDataLoss"), WiderAccess: isSet(r, "allowWiderAccess"), Disruption: isSet(r, "yes"),
+	}
 	isDeletion := func(e admin.Effect) bool { return e.Kind == admin.Deletion }
 	needsAnswer := isSet(r, "ask") && !consent.DataLoss && slices.ContainsFunc(effects, isDeletion)
 	if needsAnswer || effects.Check(consent) != nil {
@@ -116,8 +118,12 @@ func describeRefusal(effects admin.Effects) string {
 	clauses := make([]string, len(effects))
 	for i, e := range effects {
 		parameter := "allowDataLoss"
-		if e.Kind == admin.WiderAccess {
+		switch e.Kind {
+		case admin.WiderAccess:
 			parameter = "allowWiderAccess"
+		case admin.Disruption:
+			parameter = "yes"
+		case admin.Deletion, admin.DataLoss:
 		}
 		clauses[i] = e.Message + "; this requires the query parameter " + parameter + "=true"
 	}

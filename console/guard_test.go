@@ -66,7 +66,7 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 	s.createTopicOn("t", 1, 2)
 	s.createTopicOn("single", 2)
 	s.createTopic("table", 1, "cleanup.policy=compact")
-	s.produce(&kgo.Record{Topic: "table", Key: []byte("k")})
+	s.produce(&kgo.Record{Topic: "table", Key: []byte("1"), Value: []byte("v")})
 	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
 	s.commit("g", "t", 1)
 	s.beginTransaction(s.newKafkaClient(kgo.TransactionalID("x")), "t")
@@ -91,6 +91,8 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 		},
 		"POST /api/v1/topics/{topic}/replication": {"topics/t/replication", `{"replicationFactor":1}`},
 		"POST /api/v1/topics/{topic}/partitions":  {"topics/table/partitions", `{"partitions":2}`},
+		"POST /api/v1/topics/{topic}/generate":    {"topics/table/generate", `{"keyField":"id"}`},
+		"POST /api/v1/topics/{topic}/messages":    {"topics/t/messages", `{"source":{"topic":"t","offset":2}}`},
 		"POST /api/v1/transactions/abort":         {"transactions/abort", `{"transactionalId":"x"}`},
 		"POST /api/v1/transactions/hanging/abort": {"transactions/hanging/abort", `{"topic":"t","startOffset":2}`},
 		"POST /api/v1/groups/{group}/reset":       {"groups/g/reset", `{"to":"newest"}`},

@@ -45,10 +45,11 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"DELETE /api/v1/schemas/{subject}":           guarded(handleDeleteSchema, admin.Deletion).reading(version),
 		"DELETE /api/v1/users/{user}":                guarded(handleDeleteUser, admin.Deletion),
 		"DELETE /api/v1/acls":                        guarded(handleDeleteACL, admin.WiderAccess),
+		"POST /api/v1/topics/{topic}/generate":       guarded(handleGenerate, admin.Disruption, admin.DataLoss),
+		"POST /api/v1/topics/{topic}/messages": guarded(handleProduce, admin.Disruption, admin.DataLoss).
+			reading("raw " + rawParameters),
 
 		"POST /api/v1/topics":                        harmless(handleCreateTopic, adds),
-		"POST /api/v1/topics/{topic}/messages":       harmless(handleProduce, adds).reading("raw " + rawParameters),
-		"POST /api/v1/topics/{topic}/generate":       harmless(handleGenerate, adds),
 		"POST /api/v1/schemas/{subject}/versions":    harmless(handleRegisterSchema, adds),
 		"POST /api/v1/balance/control":               harmless(handleBalanceControl, moves),
 		"POST /api/v1/losses/acknowledge":            harmless(handleAcknowledgeLosses, "it keeps the removed data"),

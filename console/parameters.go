@@ -27,8 +27,8 @@ const (
 	filterParameters      parameters = "q key header field since until " // See parseRecordFilter.
 	// See newRecordQuery.
 	queryParameters            = readerParameters + filterParameters + "to uncommitted latest sort "
-	guardParameters parameters = "check ask allowDataLoss allowWiderAccess topicId " // See guard.go.
-	rawParameters   parameters = "key header partition subject "                     // See parseRawRequest.
+	guardParameters parameters = "check ask allowDataLoss allowWiderAccess yes topicId " // See guard.go.
+	rawParameters   parameters = "key header partition subject "                         // See parseRawRequest.
 )
 
 // The parameters whose values have a special form, on any route.

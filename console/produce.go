@@ -47,6 +47,7 @@ type produceRequest struct {
 	Warn bool
 
 	schemas *requestSchemas
+	effects admin.Effects // prepareRecord sets them.
 }
 
 // requestSchemas holds the schemas that the records of a request have needed.
@@ -106,6 +107,7 @@ func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (rec
 		if p.Timestamp != nil && !p.Timestamp.Equal(timestampToTime(source.Timestamp.UnixMilli())) {
 			buildErr = changedError("%s-%d now has another record at offset %d", p.Topic, p.Partition, p.Offset)
 		} else {
+			m.Transaction = cmp.Or(source.Transaction, m.Transaction)
 			record, buildErr = c.editRecord(ctx, m, source)
 		}
 	})
@@ -140,9 +142,7 @@ func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, sourc
 		if field.Schema == nil { // Only a record that consume has printed tells which schema it had.
 			continue
 		}
-		if effects := m.schemas.importer.CheckID(ctx, &m.Record, record, isKey); effects != nil {
-			return nil, httpErrorf(http.StatusConflict, "%s; use minikafka copy", effects[0].Message)
-		}
+		m.effects = append(m.effects, m.schemas.importer.CheckID(ctx, &m.Record, record, isKey)...)
 	}
 	if !m.Key.IsSet {
 		record.Key = bytes.Clone(source.Key)
@@ -217,9 +217,8 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 		m.schemas = schemas
 		records[i], err = c.prepareRecord(ctx, t, m, unkeyedPartition)
 		if err == nil && !m.Timestamp.IsZero() {
-			if effects := retention().ExpiryEffects(m.Timestamp, time.Now()); len(effects) > 0 {
-				err = httpErrorf(http.StatusConflict, "%s; remove its timestamp", effects[0].Message)
-			}
+			expiry := retention().ExpiryEffects(m.Timestamp, time.Now())
+			m.effects = slices.Concat(m.effects, retention().TimestampEffects(), expiry)
 		}
 		if err != nil && isBatch {
 			return nil,
@@ -230,6 +229,9 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 		if size += recordwriter.Size(records[i]); isBatch && size > maxBatchedBytes {
 			return nil, httpErrorf(http.StatusBadRequest, "the records exceed %d MiB; post fewer", maxBatchedBytes>>20)
 		}
+	}
+	if err := c.confirm(r, firstEffects(requests, isBatch)); err != nil {
+		return nil, err
 	}
 	if err := c.produce(ctx, records...); err != nil {
 		return nil, err
@@ -244,17 +246,33 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	return responses[0], nil
 }
 
+// firstEffects returns the first effect of each kind, because all records of a batch can have one.
+func firstEffects(requests []*produceRequest, isBatch bool) (effects admin.Effects) {
+	for i, m := range requests {
+		for _, effect := range m.effects {
+			if slices.ContainsFunc(effects, func(e admin.Effect) bool { return e.Kind == effect.Kind }) {
+				continue
+			}
+			if isBatch {
+				effect.Message = fmt.Sprintf("record %d: %s", i+1, effect.Message)
+			}
+			effects = append(effects, effect)
+		}
+	}
+	return effects
+}
+
 // prepareRecord returns the record that m describes, with its topic and its partition.
 func (c *clusterClient) prepareRecord(
 	ctx context.Context, t kadm.TopicDetail, m *produceRequest, unkeyedPartition int32,
 ) (*kgo.Record, error) {
-	if m.Transaction != "" {
-		return nil,
-			httpErrorf(http.StatusConflict, "its transaction is %.20s, but its copy would be committed", m.Transaction)
-	}
 	record, err := c.buildRecord(ctx, m)
 	if err != nil {
 		return nil, err
+	}
+	if m.Transaction != "" {
+		m.effects = append(m.effects, admin.Effectf(admin.Disruption, "the original's transaction is %.20s, "+
+			"but its copy would be committed, so read_committed consumers would receive it", m.Transaction)...)
 	}
 	record.Topic = t.Topic
 	if err := c.checkTombstone(ctx, m, record); err != nil {

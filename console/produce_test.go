@@ -255,3 +255,53 @@ func TestProduceDoesNotWriteThroughSchemaRule(t *testing.T) {
 	}
 	require.Equal(t, `200 {"partition":0,"offset":1}`, s.send("POST topics/to/messages", `{}`))
 }
+
+func TestResendOfUncommittedRecordNeedsConsent(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("from", 1)
+	s.createTopic("to", 1)
+	producer := s.newKafkaClient(kgo.TransactionalID("x"))
+	for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
+		s.beginTransaction(producer, "from")
+		require.NoError(t, producer.EndTransaction(t.Context(), end))
+	}
+	s.beginTransaction(producer, "from") // It waits for the markers, which have the offsets 1 and 3.
+	source := func(offset int) string { return fmt.Sprintf(`{"source":{"topic":"from","offset":%d}}`, offset) }
+
+	for body, state := range map[string]string{
+		source(2): "aborted", source(4): "open", `[{"value":"a"},{"value":"b","transaction":"unknown"}]`: "unknown",
+	} {
+		require.Regexp(t, `^409 .*transaction is `+state+`.*yes=true.*"disruption"`,
+			s.send("POST topics/to/messages", body))
+	}
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.send("POST topics/to/messages", source(0)))
+	require.Equal(t, `200 {"partition":0,"offset":1}`, s.send("POST topics/to/messages?yes=true", source(2)))
+}
+
+func TestProduceDropsTimestampOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1, "message.timestamp.type=LogAppendTime")
+	const body = `[{"value":"a"},{"value":"b","timestampMs":5},{"value":"c","timestampMs":6}]`
+	response := s.send("POST topics/t/messages?yes=true", body)
+	require.Regexp(t, `^409 {"error":"record 2: .*lose their timestamps.*allowDataLoss=true"`, response)
+	require.NotContains(t, response, "record 3")
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.send("POST topics/t/messages", `{"value":"a"}`))
+	s.mustSend("POST topics/t/messages?allowDataLoss=true", body)
+}
+
+func TestGenerateOnServerNeedsConsentIfTopicIsInUse(t *testing.T) {
+	t.Parallel()
+	server := console.Starter()
+	server.IsServer = true
+	s := startConsoleForBroker(t, server.Start(t).Addr)
+	s.createTopic("t", 1)
+	s.createTopic("unread", 1)
+	s.commit("billing", "t", 0)
+	require.Regexp(t, `^409 .*group billing consumes topic t.*yes=true`, s.send("POST topics/t/generate", `{}`))
+	s.mustSend("POST topics/t/generate", `{"dryRun":true}`)
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.send("POST topics/t/messages", `{}`))
+	s.mustSend("POST topics/t/generate?yes=true", `{}`)
+	s.mustSend("POST topics/unread/generate", `{}`)
+}

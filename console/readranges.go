@@ -205,7 +205,11 @@ func (c *clusterClient) readRecord(
 			return err
 		}
 		if len(chunk.Records) > 0 && !chunk.Records[0].Attrs.IsControl() {
-			use(new(admin.FetchedRecord).Reset(chunk.Records[0], true))
+			record := new(admin.FetchedRecord).Reset(chunk.Records[0], true)
+			if state := chunk.Transactions[0]; state != recordreader.Committed {
+				record.Transaction = string(state)
+			}
+			use(record)
 		}
 	}
 	return nil

@@ -117,6 +117,10 @@ func serveExemptsAdding(c *extensionCall, empty privatetag.Empty) (privatetag.Em
 	return empty, true
 }
 
+func serveDevelopmentBroker(c *extensionCall, empty privatetag.Empty) (privatetag.Empty, bool) {
+	return empty, c.h.Config().IsDevelopmentBroker()
+}
+
 // authorizeNodePrincipals requires Alter on the cluster. The names give such a client no new
 // access, because it can already grant itself every ACL. Read-only clients ask routinely, so the
 // lack of Alter is not audited.

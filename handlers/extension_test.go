@@ -50,6 +50,7 @@ func extensionSamples() map[extensionID]extensionSample {
 		cluster(uint32(privatetag.History)):                {"{}", denied, invalid},
 		cluster(uint32(privatetag.GroupReports)):           {"{}", outcomeServed, outcomeOmitted},
 		cluster(uint32(privatetag.ExemptsAdding)):          public,
+		cluster(uint32(privatetag.DevelopmentBroker)):      public,
 		cluster(uint32(privatetag.NodePrincipals)):         {"", outcomeOmitted, outcomeServed},
 		cluster(uint32(privatetag.JAASUsers)):              {"{}", outcomeOmitted, outcomeOmitted},
 		cluster(uint32(privatetag.OfflineCoordinators)):    public,

@@ -54,6 +54,10 @@ var extensions = []extension{
 		acl: noExtensionACL(), maxBytes: anySize,
 	},
 	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.DevelopmentBroker, serveDevelopmentBroker),
+		acl: noExtensionACL(), maxBytes: anySize,
+	},
+	{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.NodePrincipals, serveNodePrincipals),
 		acl: customACL(authorizeNodePrincipals, opDescribe, opAlter), maxBytes: anySize, reject: omitResponseTag,
 	},

@@ -225,7 +225,7 @@ func (m *Importer) CheckID(ctx context.Context, r *recordwriter.Record, out *kgo
 		return nil
 	}
 	if err := m.once(key, func() importResult { return importResult{err: m.compareID(ctx, key)} }).err; err != nil {
-		return admin.Effectf(admin.DataLoss, "%v, so consumers would misread the record", err)
+		return admin.Effectf(admin.Disruption, "%v, so consumers would misread the record", err)
 	}
 	return nil
 }

@@ -306,10 +306,16 @@ export const ActionDialog = (props: ActionProps & { onClose: () => void }) => (
   </Dialog>
 )
 
+// consentLabels names the consent to each kind of side effect. The first that applies is shown.
+const consentLabels = [
+  ['widerAccess', 'Allow wider access'],
+  ['dataLoss', 'Allow data loss'],
+  ['disruption', 'Let consumers receive this'],
+]
+
 // EffectList shows what a change destroys or opens up, and the field with which the user accepts that.
 function EffectList({ of, confirmText }: { of: Effect[]; confirmText?: string }) {
-  const hasSideEffect = of.some(e => e.kind !== 'deletion')
-  const accepted = of.some(e => e.kind === 'widerAccess') ? 'wider access' : 'data loss'
+  const consent = consentLabels.find(([kind]) => of.some(e => e.kind === kind))?.[1]
   return (
     <>
       <div class="notice effects" role="status">
@@ -320,7 +326,7 @@ function EffectList({ of, confirmText }: { of: Effect[]; confirmText?: string })
       {confirmText !== undefined ? (
         <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />
       ) : (
-        hasSideEffect && <Checkbox label={`Allow ${accepted}`} name="consent" required />
+        consent && <Checkbox label={consent} name="consent" required />
       )}
     </>
   )

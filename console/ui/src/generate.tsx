@@ -34,6 +34,7 @@ export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
           </>
         )
       }}
+      check={(form, write) => request(form, write, false)}
       onSubmit={async (form, write) =>
         `Generated ${pluralize((await request(form, write, false)).count, 'record')}.`
       }

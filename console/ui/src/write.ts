@@ -34,8 +34,9 @@ export function confirmedWrite(shown: Effect[], lost: LostWrite): Write {
   return async <T>(method: Method, url: string, body?: object): Promise<T> => {
     const params = {
       ask: 'true',
-      allowDataLoss: String(shown.some(e => e.kind !== 'widerAccess')),
+      allowDataLoss: String(shown.some(e => e.kind === 'dataLoss' || e.kind === 'deletion')),
       allowWiderAccess: String(shown.some(e => e.kind === 'widerAccess')),
+      yes: String(shown.some(e => e.kind === 'disruption')),
     }
     // With the same key, the broker returns the result of the lost request instead of repeating it.
     const text = JSON.stringify([method, url, body])

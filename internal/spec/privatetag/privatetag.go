@@ -55,6 +55,9 @@ const (
 	// for PLAIN to the names of its listeners. No request can change or delete such a user.
 	JAASUsers Call[userspec.JAASQuery, map[string][]string] = 10_208
 
+	// DevelopmentBroker is a field of DescribeCluster. The response has it if the node is a development broker.
+	DevelopmentBroker Call[Empty, Empty] = 10_209
+
 	// WallClock is a field of ApiVersions. The response is the node's time in Unix ms.
 	WallClock Call[Empty, int64] = 10_230
 

@@ -45,6 +45,8 @@ type Starter struct {
 	// IsBrokertest selects the behavior for the tests of applications: the setup client is a super user on any
 	// listener, a cluster's ID is known in advance, and the cleanup kills its nodes.
 	IsBrokertest bool
+	// IsServer starts the nodes as servers instead of development brokers.
+	IsServer bool
 	// Timeout limits each setup method. The default is a minute.
 	Timeout time.Duration
 	// Customize, if not nil, may change a node's options before each of its starts.
@@ -152,7 +154,8 @@ func TryStart(t testing.TB, o broker.Options, properties ...string) (*broker.Bro
 
 func (s Starter) loadConfig(defaults map[string]string, properties []string) (*config.Values, config.Warnings, error) {
 	return config.Load(config.Sources{
-		Defaults: defaults, Overrides: properties, IsDevelopment: true, IsTemporary: s.IsBrokertest && s.SkipFsync,
+		Defaults: defaults, Overrides: properties,
+		IsDevelopment: !s.IsServer, IsTemporary: s.IsBrokertest && s.SkipFsync,
 	})
 }
 
