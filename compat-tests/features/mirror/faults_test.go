@@ -30,11 +30,7 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 	destination.mirror("create", mirrorName, "--from", source.Addr())
 	destination.awaitRPO(time.Minute)
 	stop := load.start(source)
-	size := testtier.Size{CI: 4, Endurance: 50}
-	if kafkaSource {
-		size.Release = 4
-	}
-	kills := size.Get(t)
+	kills := testtier.Size{CI: 4, Endurance: 50}.Get(t)
 	for i := range kills {
 		s := []*site{source, destination}[i%2]
 		s.awaitFullISR()
