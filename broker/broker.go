@@ -19,14 +19,12 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
-	"minikafka/broker/internal/initialusers"
 	"minikafka/broker/internal/interbroker"
 	"minikafka/broker/internal/logdirs"
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
 	"minikafka/broker/internal/nodememory"
-	"minikafka/broker/internal/safeguards"
 	"minikafka/broker/internal/shutdown"
 	"minikafka/broker/internal/tasks"
 	"minikafka/broker/internal/testapi"
@@ -286,22 +284,9 @@ func (b *Broker) start(ctx context.Context) error {
 	if b.opts.OnFlushConfig != nil {
 		b.cluster.Subscribe("flush configs", b.reportFlushConfigs)
 	}
-	// This precedes every change that the settings cause, so that a refused start can be repeated with others.
-	err = safeguards.Check(safeguards.Options{
-		Config: b.currentConfig.Load(), Image: b.cluster.Image(),
-		FS: b.opts.FS, MetadataDir: b.store.MetadataDir(), Logger: b.opts.Logger,
-	})
-	if err != nil {
-		return err
-	}
 	// This needs the dynamic listener configs. It precedes registration, which blocks if the node's own password
 	// differs from the stored one.
-	err = initialusers.Reconcile(ctx, initialusers.Options{
-		Users: b.opts.Users, Logins: b.opts.logins, Config: b.currentConfig.Load(), IsOnlyVoter: b.standalone,
-		FS: b.store.FS(), MetadataDir: b.store.MetadataDir(),
-		Image: b.cluster.Image, Request: b.cluster.Request, Logger: b.opts.Logger,
-	})
-	if err != nil {
+	if err := b.applySettings(ctx); err != nil {
 		return err
 	}
 	b.cluster.Subscribe("health", b.health.TrackFencing)

@@ -71,6 +71,9 @@ type Options struct {
 	// Logins maps user names to their password for both SCRAM mechanisms. It is applied like Users,
 	// but a start without any deletes those of the previous start.
 	Logins map[string]string
+	// GrantedLogins names the Logins that get ACLs for all topics, groups and transactional IDs, and to describe
+	// the cluster. A user gets them at its first start in the list, and loses them at the first without it.
+	GrantedLogins []string
 
 	FS     vfs.FS       // Defaults to the OS file system.
 	Clock  clock.Clock  // Defaults to the system clock.
@@ -187,6 +190,11 @@ func (o *Options) parseUsers() error {
 			return err
 		}
 		o.logins = append(o.logins, users...)
+	}
+	for _, name := range o.GrantedLogins {
+		if _, ok := o.Logins[name]; !ok || "User:"+name == security.WildcardPrincipal {
+			return fmt.Errorf("invalid name %q in Options.GrantedLogins: must be one user of Options.Logins", name)
+		}
 	}
 	for _, user := range slices.Concat(o.Users, o.logins) {
 		credential, err := security.ParseScramUser(user)

@@ -218,7 +218,11 @@ func (s *serverFlags) securityNotes(servers string) (lines []string) {
 			s.clientProtocol()+" with "+s.loginMechanisms+".")
 	}
 	if s.hasDefaultACLRules {
-		lines = append(lines, s.loginName+" is a super user. Other users may use any resource until it has an ACL.")
+		lines = append(lines, s.loginName+" is a super user. Other users may do only what an ACL allows.")
+	}
+	if len(s.grantedLogins) > 0 {
+		lines = append(lines, "A further --user starts with ACLs for all topics, groups and transactional IDs; "+
+			"see minikafka acl list.")
 	}
 	switch protocol := s.clientProtocol(); {
 	case protocol == "SASL_PLAINTEXT" && s.inContainer:

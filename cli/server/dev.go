@@ -53,7 +53,9 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
 	own.StringArrayVar(&s.topics, "topic", nil, "create a missing topic, as NAME or NAME:PARTITIONS (repeatable)")
 	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in; "+
-		"the first is a super user, unless you set super.users or allow.everyone.if.no.acl.found; the controller port, the control port, health probes and local scrapes of /metrics need no login (repeatable)")
+		"unless you configure the authorizer, the first is a super user, further ones get ACLs for all topics, "+
+		"groups and transactional IDs, and all else is denied; the controller port, the control port, "+
+		"health probes and local scrapes of /metrics need no login (repeatable)")
 	own.BoolVar(&s.useTLS, "tls", false, "make all clients use TLS, with a CA that is generated in the data directory")
 	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
@@ -370,8 +372,10 @@ func (s *devFlags) requireLogin(base *config.Values) error {
 		if name == "" || password == "" || strings.Contains(login, `"`) || config.HasPlaceholder(login) {
 			return fmt.Errorf("invalid --user %q: expected NAME:PASSWORD, without double quotes or ${...}", name)
 		}
-		if name == devNodeUser || strings.Contains(name, ";") { // super.users has no escape for its separator.
-			return fmt.Errorf("invalid --user %q: the name must not be %s or contain a semicolon", name, devNodeUser)
+		// The ACLs of * and ANONYMOUS apply to other clients too, and super.users has no escape for its separator.
+		if slices.Contains([]string{devNodeUser, "*", "ANONYMOUS"}, name) || strings.Contains(name, ";") {
+			return fmt.Errorf("invalid --user %q: the name must not be %s, * or ANONYMOUS, or contain a semicolon",
+				name, devNodeUser)
 		}
 		s.passwords[name] = password
 	}
@@ -393,14 +397,14 @@ func (s *devFlags) requireLogin(base *config.Values) error {
 	return nil
 }
 
-// enableACLs adds an authorizer that denies nothing until a resource has an ACL. The first user is a super user,
-// so that no ACL can lock everyone out. Authorizer configs that are set in base keep their meaning.
+// enableACLs adds an authorizer, which denies by default. The first user is a super user, so that no ACL can lock
+// everyone out, and the others get the ACLs of applications. Authorizer configs that are set in base keep their
+// meaning, so with another authorizer or default, the ACLs are left to the administrator.
 func (s *devFlags) enableACLs(base *config.Values, defaults map[string]string) {
 	authorizer := config.AuthorizerClassName.Name()
 	hasOwnRules := base.IsSet(config.SuperUsers) || base.IsSet(config.AllowEveryoneIfNoACLFound)
 	if !base.IsSet(authorizer) {
 		defaults[authorizer] = security.StandardAuthorizer
-		defaults[config.AllowEveryoneIfNoACLFound] = "true"
 		s.hasDefaultACLRules = !hasOwnRules
 	}
 	superUsers := []string{"User:" + devNodeUser}
@@ -408,9 +412,15 @@ func (s *devFlags) enableACLs(base *config.Values, defaults map[string]string) {
 		superUsers = append(superUsers, security.Anonymous)
 	}
 	if configured, _ := base.Static(config.SuperUsers); hasOwnRules {
-		superUsers = append(superUsers, configured)
+		for principal := range strings.SplitSeq(configured, ";") {
+			superUsers = append(superUsers, strings.TrimSpace(principal))
+		}
 	} else {
 		superUsers = append(superUsers, "User:"+s.loginName)
 	}
 	s.overrides = append(slices.Clone(s.overrides), config.SuperUsers+"="+strings.Join(superUsers, ";"))
+	if !base.IsSet(authorizer) && !base.IsSet(config.AllowEveryoneIfNoACLFound) {
+		isSuperUser := func(name string) bool { return slices.Contains(superUsers, "User:"+name) }
+		s.grantedLogins = slices.DeleteFunc(slices.Sorted(maps.Keys(s.passwords)), isSuperUser)
+	}
 }

@@ -273,6 +273,8 @@ func TestDevRejectsInvalidFlags(t *testing.T) {
 		"--topic=orders:many":              `--topic: "orders:many": invalid partition count`,
 		"--topic=no/slash":                 `failed to create topic "no/slash"`,
 		"--user=alice":                     "expected NAME:PASSWORD",
+		"--user=root:1 --user=*:1":         "must not be minikafka-node, * or ANONYMOUS",
+		"--user=ANONYMOUS:1":               "must not be minikafka-node, * or ANONYMOUS",
 		"--override=num.partitons=3":       "invalid --override num.partitons",
 		"--nodes=3 --override=node.id=7":   "node.id=7 cannot apply",
 		"--nodes=3 --override=broker.id=7": "node.id=7 cannot apply",

@@ -99,3 +99,13 @@ func TestRestartThatIgnoresStoredACLsIsRefused(t *testing.T) {
 	startDev(t, dir, "--override=authorizer.class.name=").stop()
 	startDev(t, dir).stop()
 }
+
+func TestRestartThatIgnoresOnlyTheACLsOfUserFlagsIsAccepted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	startDev(t, dir, "--user=root:1", "--user=app:1").stop()
+	r := startDev(t, dir)
+	require.NoError(t, r.client().Ping(t.Context()))
+	r.stop()
+	require.Empty(t, startDev(t, dir, "--user=root:1").listACLs(), "the next user named app must inherit nothing")
+}

@@ -22,6 +22,7 @@ import (
 const (
 	allMechanisms = "PLAIN SCRAM-SHA-256 SCRAM-SHA-512 "
 	noLoginDelay  = "--override=connection.failed.authentication.delay.ms=0"
+	allowEveryone = "--override=allow.everyone.if.no.acl.found=true"
 )
 
 // acceptedMechanisms returns the names of the mechanisms with which a password logs in.
@@ -113,11 +114,11 @@ func TestDevSetsPasswordsInDataOfEarlierRelease(t *testing.T) {
 	require.Equal(t, allMechanisms, r.acceptedMechanisms("bob", "1"))
 }
 
-func TestDevEnforcesACLsOnceAResourceHasOne(t *testing.T) {
+func TestDevThatAllowsEveryoneEnforcesACLsOnceAResourceHasOne(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	r := startDev(t, t.TempDir(), "--topic=orders", "--topic=other", "--user=alice:1", "--user=bob:1", "--user=eve:1")
-	require.Contains(t, r.banner, "alice is a super user")
+	r := startDev(t, t.TempDir(), "--topic=orders", "--topic=other", "--user=alice:1", "--user=bob:1", "--user=eve:1",
+		allowEveryone, "--override=super.users=User:alice")
 	awaitTopics := func(user string, want ...string) {
 		t.Helper()
 		c := r.logIn(user, "1")

@@ -88,6 +88,7 @@ type serverFlags struct {
 	authority       *devAuthority // The CA for useTLS; nil until the node is about to start.
 	loginName       string        // The first --user, or "".
 	loginMechanisms string        // Names the SASL mechanisms for the banner.
+	grantedLogins   []string      // See broker.Options.GrantedLogins.
 	// hasDefaultACLRules is true if --user has chosen all configs of the authorizer.
 	hasDefaultACLRules bool
 
@@ -203,6 +204,7 @@ func (s *serverFlags) brokerOptions(
 		Version:           s.version,
 		ClusterID:         s.clusterID(values),
 		Logins:            s.passwords,
+		GrantedLogins:     s.grantedLogins,
 		Published:         s.published,
 		IsOpenByChoice:    strings.EqualFold(lookupEnv(s.environ, consoleWriteEnv), "true"),
 		Logger:            log,

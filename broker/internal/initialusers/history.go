@@ -20,6 +20,16 @@ const historyFile = ".configured-users"
 // history maps user names to what the settings said about them. It is nil if no start has recorded any.
 type history map[string]knownUser
 
+// wasDeniedByDefault reports whether the start had logins, and gave them no access without an ACL.
+func (h history) wasDeniedByDefault() bool {
+	for _, user := range h {
+		if user.WasDeniedByDefault {
+			return true
+		}
+	}
+	return false
+}
+
 // knownUser has a hash of a user's configured password for each mechanism. If the password was in effect, the
 // hashes are those in the metadata.
 type knownUser struct {
@@ -27,6 +37,10 @@ type knownUser struct {
 	// WasStored is false if the password has not been in effect since it was first recorded.
 	WasStored   bool              `json:"wasStored"`
 	Credentials []knownCredential `json:"credentials"`
+	// IsGranted is true if the user is from Options.GrantedLogins, whether or not it still has its ACLs.
+	IsGranted bool `json:"isGranted,omitempty"`
+	// WasDeniedByDefault is true if a login could use no resource without an ACL.
+	WasDeniedByDefault bool `json:"wasDeniedByDefault,omitempty"`
 }
 
 type knownCredential struct {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
@@ -28,24 +29,29 @@ const (
 	// pollInterval is the wait for the first records of a new cluster, and retryInterval that for a controller.
 	pollInterval  = 2 * time.Millisecond
 	retryInterval = time.Second
+	// maxACLsPerRequest is the controller's limit.
+	maxACLsPerRequest = 10_000
 )
 
 // Options describes a node that has caught up with the cluster metadata.
 type Options struct {
 	// Users and Logins are those of broker.Options, both in --add-scram syntax.
 	Users, Logins []string
+	// GrantedLogins is that of broker.Options.
+	GrantedLogins []string
 	Config        *config.Values
 	IsOnlyVoter   bool
 	FS            vfs.FS
 	MetadataDir   string
+	MetadataDirID metadata.UUID
 	Image         func() *metadata.Image
 	// Request sends a request to the active controller.
 	Request func(context.Context, kmsg.Request) (kmsg.Response, error)
 	Logger  *slog.Logger
 }
 
-// Reconcile creates, changes and deletes the users that differ from the settings of the previous start. After an
-// error, a replaced password may still work, so the node must not serve clients.
+// Reconcile creates, changes and deletes the users that differ from the settings of the previous start, and their
+// granted ACLs. After an error, a replaced password may still work, so the node must not serve clients.
 func Reconcile(ctx context.Context, o Options) error {
 	users, err := parseUsers(o.Users, o.Logins)
 	if err != nil {
@@ -65,16 +71,28 @@ func Reconcile(ctx context.Context, o Options) error {
 	}
 	image := o.Image()
 	hasNoLogin := acceptsOnlyScram(o.Config) && !hasUsers(image)
-	isWholeCluster := o.IsOnlyVoter && !hasOtherBrokers(image, config.Get(o.Config, config.NodeID))
+	nodeID := config.Get(o.Config, config.NodeID)
+	isWholeCluster := o.IsOnlyVoter && !hasOtherBrokers(image, nodeID)
+	registration := image.Broker(nodeID)
+	hasNewDirs := registration == nil || !slices.Contains(registration.Directories, o.MetadataDirID)
+	hasAuthorizer := config.Get(o.Config, config.AuthorizerClassName) != ""
 	p, err := planner{
 		image: image, previous: previous, nodeUsers: security.NodeScramUsers(o.Config),
 		hasInitialUsers: len(o.Users) > 0,
 		isLockedOut:     hasNoLogin && isWholeCluster, isDevelopment: o.Config.IsDevelopmentBroker(),
+
+		grantedLogins: o.GrantedLogins, hasAuthorizer: hasAuthorizer,
+		deniesByDefault: hasAuthorizer && !security.AllowsEveryoneIfNoACL(o.Config),
+		joinsCluster:    previous == nil && hasNewDirs && hasOtherBrokers(image, nodeID),
 	}.plan(users)
 	if err != nil {
 		return err
 	}
-	if err := execute(ctx, o, p); err != nil {
+	// The ACLs go first: after a failure, the next start must still see which users are new.
+	if err := changeACLs(ctx, o, p); err != nil {
+		return fmt.Errorf("failed to change the ACLs of the configured users: %w", err)
+	}
+	if err := changePasswords(ctx, o, p); err != nil {
 		return fmt.Errorf("failed to apply the configured users: %w", err)
 	}
 	logPlan(o.Logger, p)
@@ -85,6 +103,20 @@ func Reconcile(ctx context.Context, o Options) error {
 		return nil
 	}
 	return writeHistory(o.FS, o.MetadataDir, p.next)
+}
+
+// CountClientACLs returns the number of stored ACLs, without those that an earlier start has granted.
+func CountClientACLs(o Options) (int, error) {
+	previous, err := readHistory(o.FS, o.MetadataDir)
+	stored := storedBindings(o.Image())
+	for name, user := range previous {
+		if user.IsGranted {
+			for _, granted := range grantOf(name) {
+				delete(stored, bindingOf(granted))
+			}
+		}
+	}
+	return len(stored), err
 }
 
 // acceptsOnlyScram reports whether the node has client listeners, and all of them require a SCRAM login.
@@ -116,9 +148,33 @@ func hasOtherBrokers(image *metadata.Image, nodeID int32) bool {
 	return false
 }
 
-// execute sends the changes of p. A request may name a user only once, so each has one kind of change and one
-// mechanism.
-func execute(ctx context.Context, o Options, p *plan) error {
+// changeACLs sends the ACL changes of p. No allow ACL takes effect before the denials.
+func changeACLs(ctx context.Context, o Options, p *plan) error {
+	controller := kclient.Verbatim(activeController{o}.Request)
+	for _, name := range p.revoked {
+		var filters []kmsg.DeleteACLsRequestFilter
+		for _, a := range grantOf(name) {
+			filters = append(filters, kmsg.DeleteACLsRequestFilter{
+				ResourceType: a.ResourceType, ResourceName: &a.ResourceName, ResourcePatternType: a.ResourcePatternType,
+				Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType,
+			})
+		}
+		_, errs, err := kclient.DeleteACLs(ctx, controller, filters...)
+		if err := kclient.FirstError(errs, err); err != nil {
+			return fmt.Errorf("user %s: %w", name, err)
+		}
+	}
+	for acls := range slices.Chunk(slices.Concat(p.denials, p.allows), maxACLsPerRequest) {
+		if err := kclient.FirstError(kclient.CreateACLs(ctx, controller, acls...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changePasswords sends the credential changes of p. A request may name a user only once, so each has one kind of
+// change and one mechanism.
+func changePasswords(ctx context.Context, o Options, p *plan) error {
 	var deletions, upsertions [metadata.ScramSHA512 + 1]kmsg.AlterUserSCRAMCredentialsRequest
 	for _, d := range p.deletions {
 		deletions[d.Mechanism].Deletions = append(deletions[d.Mechanism].Deletions, d)
@@ -138,17 +194,29 @@ func execute(ctx context.Context, o Options, p *plan) error {
 	return nil
 }
 
-// send repeats req until a controller responds. The other nodes may be restarting with a new password too.
-func send(ctx context.Context, o Options, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
-	resp, err := o.Request(ctx, req)
+// activeController is a kmsg.Requestor that waits for a controller.
+type activeController struct{ o Options }
+
+// Request repeats req until a controller responds. The other nodes may be restarting with a new password too.
+func (c activeController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	req.SetVersion(req.MaxVersion()) // Nothing negotiates one, and version 0 of the ACL APIs has no pattern type.
+	resp, err := c.o.Request(ctx, req)
 	for err != nil {
-		o.Logger.Warn("failed to send the configured users to the active controller; retrying", "error", err)
+		c.o.Logger.Warn("failed to send the configured users to the active controller; retrying", "error", err)
 		if !clock.Sleep(ctx, clock.Real(), retryInterval) {
-			return err
+			return nil, err
 		}
-		resp, err = o.Request(ctx, req)
+		resp, err = c.o.Request(ctx, req)
 	}
-	for _, result := range resp.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
+	return resp, nil
+}
+
+func send(ctx context.Context, o Options, req *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	resp, err := req.RequestWith(ctx, activeController{o})
+	if err != nil {
+		return err
+	}
+	for _, result := range resp.Results {
 		switch err := kerr.ErrorForCode(result.ErrorCode); {
 		case errors.Is(err, kerr.ClusterAuthorizationFailed):
 			return fmt.Errorf("user %s: %w; add the nodes' principal to super.users on the controllers",
@@ -170,6 +238,17 @@ func logPlan(log *slog.Logger, p *plan) {
 	}
 	logUsers(log.Info, slices.Compact(set), "stored the passwords of new and changed users in the settings")
 	logUsers(log.Info, slices.Compact(deleted), "deleted the passwords that were removed from the settings")
+	logUsers(log.Warn, slices.Compact(p.restricted), "users get fewer than the usual ACLs of --user, because "+
+		"those would open resources that existing ACLs protect; see `minikafka acl list USER`, "+
+		"and grant what is missing with `minikafka acl allow`")
+	logUsers(log.Warn, p.ungranted, "access is denied by default, so users that were created earlier may do only "+
+		"what their ACLs allow; grant what they need with `minikafka acl allow`")
+	var denied []string
+	for _, denial := range p.denials {
+		denied = append(denied, strings.TrimPrefix(denial.Principal, "User:"))
+	}
+	logUsers(log.Warn, slices.Compact(denied), "added deny ACLs, so that the ACLs of --user do not open "+
+		"resources that existing ACLs protect; see `minikafka acl list USER`")
 	logUsers(log.Warn, p.overridden, "configured passwords do not work, because the users were changed or deleted "+
 		"at run time, or never created; to set one, configure a different password and restart")
 	logUsers(log.Warn, p.released, "users that were removed from the settings remain, because their passwords "+

@@ -53,7 +53,10 @@ func (n *testNode) apply(record metadata.Record) {
 }
 
 func (n *testNode) alter(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
-	alter := req.(*kmsg.AlterUserSCRAMCredentialsRequest)
+	alter, ok := req.(*kmsg.AlterUserSCRAMCredentialsRequest)
+	if !ok {
+		return n.alterACLs(req), nil
+	}
 	for _, u := range alter.Upsertions {
 		n.apply(metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
 	}

@@ -59,6 +59,11 @@ type planner struct {
 	// isLockedOut is true if no client could create a user.
 	isLockedOut   bool
 	isDevelopment bool
+
+	grantedLogins                  []string
+	hasAuthorizer, deniesByDefault bool
+	// joinsCluster is true if the node has new directories, and other nodes have started the cluster.
+	joinsCluster bool
 }
 
 // plan holds the changes that carry the differences between two starts' settings over to the metadata.
@@ -71,6 +76,14 @@ type plan struct {
 	overridden []string
 	// released names the users that are no longer configured, and stay because a client has set their password.
 	released []string
+
+	denials, allows []acl
+	// revoked names the users that lose the ACLs of grantOf.
+	revoked []string
+	// restricted names the users that get only some of those ACLs, once for each that they lack.
+	restricted []string
+	// ungranted names the other users, at the start that makes the grants for data that may have been open.
+	ungranted []string
 }
 
 func (p planner) plan(users map[string]configuredUser) (*plan, error) {
@@ -83,6 +96,7 @@ func (p planner) plan(users map[string]configuredUser) (*plan, error) {
 	for _, name := range slices.Sorted(maps.Keys(p.previous)) {
 		p.planRemoved(result, name, users[name])
 	}
+	p.planGrants(result)
 	return result, nil
 }
 

@@ -29,6 +29,8 @@ type Options struct {
 	// Config includes the dynamic broker configs.
 	Config *config.Values
 	Image  *metadata.Image
+	// ClientACLs counts the ACLs that clients have created. The others come and go with the settings.
+	ClientACLs int
 	// FS must not wait for disk space, because a shorter retention is the remedy for a full disk.
 	FS          vfs.FS
 	MetadataDir string
@@ -45,7 +47,7 @@ func Check(o Options) error {
 	}
 	current := settingsOf(o.Config)
 	err := errors.Join(
-		checkAuthorizer(previous, current, o.Image),
+		checkAuthorizer(previous, current, o.ClientACLs),
 		checkRetention(previous, current, o.Config, o.Image),
 		checkNodeRetention(previous, current, o.Config, o.Image),
 	)
@@ -83,13 +85,9 @@ func settingsOf(v *config.Values) settings {
 	return s
 }
 
-func checkAuthorizer(previous, current settings, image *metadata.Image) error {
+func checkAuthorizer(previous, current settings, acls int) error {
 	name := config.AuthorizerClassName.Name()
-	if _, isSet := current[name]; isSet || previous[name] == "" {
-		return nil
-	}
-	acls := len(slices.Collect(image.ACLs()))
-	if acls == 0 {
+	if _, isSet := current[name]; isSet || previous[name] == "" || acls == 0 {
 		return nil
 	}
 	return fmt.Errorf("the previous start had an authorizer and this one has none, so the node would ignore %s "+

@@ -246,7 +246,7 @@ func (f *aclMatch) scanEntries(entries []aclEntry) {
 		case e.PermissionType == int8(kmsg.ACLPermissionTypeDeny) && operationMatches(e.Operation, f.op):
 			f.deny = e.AccessControlEntryRecord
 		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) &&
-			(operationMatches(e.Operation, f.op) || operationImplies(e.Operation, f.op)):
+			AllowsOperation(kmsg.ACLOperation(e.Operation), kmsg.ACLOperation(f.op)):
 			f.allow = e.AccessControlEntryRecord
 			if isInternalState(kmsg.ACLResourceType(e.ResourceType), e.ResourceName) {
 				f.allowInternal = f.allow
@@ -275,6 +275,11 @@ func (f *aclMatch) matchesHost(e *aclEntry) bool {
 
 func operationMatches(granted, requested int8) bool {
 	return granted == requested || granted == int8(kmsg.ACLOperationAll)
+}
+
+// AllowsOperation reports whether an allow ACL with the granted operation permits the requested one.
+func AllowsOperation(granted, requested kmsg.ACLOperation) bool {
+	return operationMatches(int8(granted), int8(requested)) || operationImplies(int8(granted), int8(requested))
 }
 
 // operationImplies reports whether allowing the granted operation also allows the requested
