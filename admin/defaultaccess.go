@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,6 +20,8 @@ const (
 	OpenByDefault DefaultAccess = iota
 	// UnknownByDefault means that the configs cannot be described, or that Apache Kafka hides the value.
 	UnknownByDefault
+	// DecidedByPlugin means that no config opens such a resource, but a custom authorizer has its own rules.
+	DecidedByPlugin
 	ClosedByDefault
 )
 
@@ -28,6 +31,8 @@ func DefaultAccessOf(configs []kmsg.DescribeConfigsResponseResourceConfig) Defau
 		return c.Name == config.AllowEveryoneIfNoACLFound
 	})
 	switch {
+	case i < 0 && slices.ContainsFunc(configs, isCustomAuthorizer):
+		return DecidedByPlugin
 	case i < 0:
 		return ClosedByDefault
 	case configs[i].Value == nil:
@@ -38,8 +43,16 @@ func DefaultAccessOf(configs []kmsg.DescribeConfigsResponseResourceConfig) Defau
 	return ClosedByDefault
 }
 
-// MayBeOpen reports whether everyone may have access to a resource without ACLs.
-func (d DefaultAccess) MayBeOpen() bool { return d != ClosedByDefault }
+// isCustomAuthorizer reports whether c selects a plugin that is not Apache Kafka's, and so has its own rules.
+func isCustomAuthorizer(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+	if c.Name != config.AuthorizerClassName.Name() || c.Value == nil || *c.Value == "" {
+		return false
+	}
+	return !strings.HasPrefix(*c.Value, "org.apache.kafka.") && !strings.HasPrefix(*c.Value, "kafka.security.")
+}
+
+// MayBeOpen reports whether the configs may give everyone access to a resource without ACLs.
+func (d DefaultAccess) MayBeOpen() bool { return d <= UnknownByDefault }
 
 // defaultAccess returns the most open DefaultAccess among the brokers that respond.
 func (c *Cluster) defaultAccess(ctx context.Context) DefaultAccess {

@@ -21,11 +21,14 @@ type aclsResponse struct {
 func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.ACLs(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
+		advice := "Start a development broker with --user NAME:PASSWORD, or set authorizer.class.name together with " +
+			"super.users; see docs/operations/security.md."
+		if c.remote != nil && !c.remote.IsMiniKafka {
+			advice = "To enable them, set it together with super.users on all nodes, and restart them."
+		}
 		return aclsResponse{
 			listResponse[admin.ACL]{Items: []admin.ACL{}},
-			"ACLs are disabled because authorizer.class.name is not set. All clients have full access. " +
-				"Start a development broker with --user NAME:PASSWORD, or set authorizer.class.name together with " +
-				"super.users; see docs/operations/security.md.",
+			"ACLs are disabled because authorizer.class.name is not set. " + advice,
 		}, nil
 	}
 	if err != nil {
@@ -40,6 +43,26 @@ func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any
 		ascendingBy("patternType", func(acl admin.ACL) string { return acl.PatternType }),
 		ascendingBy("host", func(acl admin.ACL) string { return acl.Host }))
 	return aclsResponse{listResponse: found}, err
+}
+
+type defaultAccessResponse struct {
+	// Access applies to a resource without ACLs. It is deny, allow, unrestricted (no authorizer) or unknown.
+	Access string `json:"access"`
+}
+
+func handleGetDefaultAccess(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
+	rules, err := c.ReadAccess(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case !rules.HasAuthorizer:
+		return defaultAccessResponse{"unrestricted"}, nil
+	case rules.Default == admin.ClosedByDefault:
+		return defaultAccessResponse{"deny"}, nil
+	case rules.Default == admin.OpenByDefault && !rules.IsHidden:
+		return defaultAccessResponse{"allow"}, nil
+	}
+	return defaultAccessResponse{"unknown"}, nil
 }
 
 func handleCreateACL(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

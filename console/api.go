@@ -74,6 +74,7 @@ func (c *Console) queryRoutes() map[string]queryRoute {
 		"GET /api/v1/connections":                {c.handleListConnections, listParameters},
 		"GET /api/v1/users":                      {handleListUsers, listParameters},
 		"GET /api/v1/acls":                       {handleListACLs, listParameters},
+		"GET /api/v1/acls/default":               {handleGetDefaultAccess, noParameters},
 		"GET /api/v1/quotas":                     {handleListQuotas, listParameters},
 	}
 }

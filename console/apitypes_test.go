@@ -40,6 +40,7 @@ func apiTypes() map[string]any {
 	return map[string]any{
 		"Acl":                  admin.ACL{},
 		"AclList":              aclsResponse{},
+		"DefaultAccess":        defaultAccessResponse{},
 		"BackupStatus":         backupsResponse{},
 		"BalanceBlocked":       balance.Blocked{},
 		"BalanceMove":          elementOf(balance.Status{}.Moves),

@@ -158,3 +158,17 @@ func TestListACLsSucceedsWithoutAuthorizer(t *testing.T) {
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, body, `"total":0,"items":[],"disabledReason":"ACLs are disabled because authorizer.class.name`)
 }
+
+func TestDefaultAccessIsReported(t *testing.T) {
+	const superUser = "super.users=User:ANONYMOUS"
+	for want, properties := range map[string][]string{
+		"unrestricted": nil,
+		"deny":         {withAuthorizer, superUser},
+		"allow":        {withAuthorizer, "allow.everyone.if.no.acl.found=true"},
+		"unknown":      {withAuthorizer},
+	} {
+		status, body := startConsole(t, properties...).get("/api/v1/acls/default")
+		require.Equal(t, http.StatusOK, status, body)
+		require.JSONEq(t, `{"access":"`+want+`"}`, body)
+	}
+}

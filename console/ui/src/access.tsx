@@ -5,6 +5,7 @@ import {
   type AclList,
   type Connection,
   type ConnectionList,
+  type DefaultAccess,
   type Quota,
   type User,
 } from './api'
@@ -67,6 +68,30 @@ export const Connections = () => (
   </>
 )
 
+const defaultAccessTexts: { [access: string]: [label: string, meaning: string] } = {
+  deny: ['deny', 'A user may do only what an ACL allows, unless it is a super user.'],
+  allow: [
+    'allow',
+    'Every user may use a resource that has no ACL, and may administer the cluster until that has one.',
+  ],
+  unrestricted: ['allow', 'The cluster has no authorizer, so every client may do everything.'],
+}
+const unknownAccessText = [
+  'unknown',
+  'You may not read the rule for resources without an ACL, or the cluster does not report it.',
+]
+
+function DefaultAccessNote() {
+  const { data, error } = useApi<DefaultAccess>(api('acls', 'default'), 60)
+  if (!data && !error) return <p class="scope">Reading the default access…</p>
+  const [label, meaning] = defaultAccessTexts[data?.access ?? ''] ?? unknownAccessText
+  return (
+    <p class="scope">
+      <b>Default access: {label}.</b> {meaning}
+    </p>
+  )
+}
+
 // savePassword changes the password of an existing user, or creates the user that the form names.
 const savePassword = (existing?: string) => async (form: FormData, write: Write) => {
   const name = existing ?? text(form, 'name')
@@ -90,6 +115,7 @@ export const Users = () => (
         <PasswordInput />
       </Action>
     </PageHeader>
+    <DefaultAccessNote />
     <PagedTable<User>
       label="Users"
       url={api('users')}
@@ -182,8 +208,8 @@ function CreateAcl() {
         <Input label="Host" name="host" placeholder="*, or an IP address" />
       </div>
       <p class="muted">
-        Once a resource has an ACL, even a denial, only super users and the users whom an ACL allows
-        can use it.
+        A denial overrides every allow ACL. A resource with any ACL is closed to all but super users
+        and the users whom an ACL allows.
       </p>
     </Action>
   )
@@ -194,6 +220,7 @@ export const Acls = () => (
     <PageHeader title="ACLs">
       <CreateAcl />
     </PageHeader>
+    <DefaultAccessNote />
     <PagedTable<Acl>
       label="ACLs"
       url={api('acls')}

@@ -230,6 +230,11 @@ export type DecodedContent = {
   error?: string
 }
 
+export type DefaultAccess = {
+  // console.defaultAccessResponse
+  access: string
+}
+
 export type DefaultCompatibility = {
   // console.compatibilityBody
   compatibility: string | null

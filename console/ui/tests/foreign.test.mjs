@@ -36,8 +36,8 @@ async function checkPages(t, url) {
     transactions: [],
     locks: [],
     brokers: ['leader'],
-    users: [],
-    acls: [],
+    users: ['Default access: allow. The cluster has no authorizer'],
+    acls: ['Default access: allow. The cluster has no authorizer', 'super.users on all nodes'],
     quotas: [],
   }
   for (const [path, texts] of Object.entries(pages)) await visit(path, ...texts)

@@ -43,8 +43,10 @@ export default async function (t) {
   await t.open(alice, 'topics/orders')
   await t.act(alice, 'Produce', { Value: 'tea' })
   await t.open(alice, 'users')
+  await alice.getByText('Default access: deny.').waitFor()
   await t.act(alice, 'Create user', { Name: 'bob', Password: 'bobpw' })
   await t.open(alice, 'acls')
+  await alice.getByText('Default access: deny.').waitFor()
   const rule = { Principal: 'User:bob', 'Resource name': 'orders' }
   for (const [mistake, message] of [
     [{ Principal: 'User: bob' }, /use "User:bob"/],
@@ -59,9 +61,12 @@ export default async function (t) {
     if (mistake.Host) await t.check(alice, 'acl-rejected')
     await t.closeDialog(alice)
   }
-  await alice.getByText('No ACLs.').waitFor()
+  await alice.getByRole('cell', { name: 'User:eve', exact: true }).first().waitFor()
+  assert.equal(await alice.getByRole('cell', { name: /bob|alice/ }).count(), 0)
   await t.act(alice, 'Create ACL', { ...rule, Principal: 'User:bob ' })
   const bob = await openAs('bob', 'bobpw')
+  await t.open(bob, 'acls')
+  await bob.getByText('Default access: unknown.').waitFor()
   await t.open(bob, 'topics/orders')
   await bob.getByRole('cell', { name: 'tea' }).waitFor()
   await t.act(alice, 'Create ACL', { ...rule, Permission: 'deny', 'Resource name': 'orders ' })
@@ -125,8 +130,20 @@ export default async function (t) {
   const page = await t.newPage(open)
   await t.open(page, 'acls')
   await page.getByText(/--user NAME:PASSWORD.*super.users/).waitFor()
+  await page.getByText('Default access: allow. The cluster has no authorizer').waitFor()
   await t.check(page, 'acls-disabled')
   assert.equal(await page.getByRole('button', { name: 'Create ACL' }).count(), 0)
   await page.close()
   await open.stop()
+
+  const allowing = await t.startCluster({
+    users: ['alice:secret'],
+    properties: { 'allow.everyone.if.no.acl.found': true },
+  })
+  const guest = await t.newPage(allowing)
+  await t.open(guest, 'users')
+  await logIn(guest, 'alice', 'secret')
+  await guest.getByText('Default access: allow. Every user may use a resource').waitFor()
+  await guest.close()
+  await allowing.stop()
 }
