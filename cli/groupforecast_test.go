@@ -145,7 +145,7 @@ func TestSlowGroupIsFallingBehindForThoseWhoMayDescribeIt(t *testing.T) {
 		result, _, err := kclient.CallExtension(t.Context(), client, privatetag.GroupReports,
 			groupreport.Query{Samples: true})
 		return err == nil && len(result.Groups) == 0
-	}, 10*time.Second, 10*time.Millisecond)
+	}, time.Minute, 10*time.Millisecond)
 }
 
 func TestGroupShowNamesCurrentClientOfStaticMember(t *testing.T) {

@@ -68,7 +68,7 @@ func TestKafkaClientClosesAfterIdleTimeout(t *testing.T) {
 		c.anonymous.mu.Lock()
 		defer c.anonymous.mu.Unlock()
 		return c.anonymous.client == nil
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 // jsonShape replaces the strings and numbers in a JSON value by their type, and each array by its
@@ -281,7 +281,7 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 
 	c.sessions.byID[first].createdAt = time.Now().Add(-sessionMaxLifetime)
 	c.touchSession(from(first)) // Reschedules the expiry timer, which fires immediately.
-	require.Eventually(t, func() bool { return c.touchSession(from(first)) == nil }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return c.touchSession(from(first)) == nil }, time.Minute, time.Millisecond)
 }
 
 func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
@@ -400,7 +400,7 @@ func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	require.Never(t, func() bool { return !sessionExists() }, 100*time.Millisecond, 10*time.Millisecond)
 	release()
 	c.sessions.byID[id].expiryTimer.Reset(0)
-	require.Eventually(t, func() bool { return !sessionExists() }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return !sessionExists() }, time.Minute, time.Millisecond)
 }
 
 func TestEveryMutationRejectsReadOnlyCallers(t *testing.T) {

@@ -214,7 +214,7 @@ func TestClosedFetchSessionStopsWatchingPartitions(t *testing.T) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.idle == nil
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 func TestReactivatedPartitionIsServedBeforeBacklog(t *testing.T) {

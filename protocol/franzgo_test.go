@@ -91,7 +91,7 @@ func TestValidateAcceptsFranzGoBatchesUnchanged(t *testing.T) {
 			)
 			require.NoError(t, err)
 			defer client.Close()
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			value := strings.Repeat("abcdefgh", 4000)
 			results := client.ProduceSync(ctx,

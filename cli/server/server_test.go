@@ -56,7 +56,7 @@ func TestSignalCancelsStartup(t *testing.T) {
 	select {
 	case err := <-done:
 		require.NoError(t, err)
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("SIGINT did not cancel startup")
 	}
 }
@@ -90,7 +90,7 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 	signals <- os.Interrupt
 	select {
 	case <-done:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("second SIGINT was ignored")
 	}
 }

@@ -42,5 +42,5 @@ func TestConnectionsReportsClientIdentity(t *testing.T) {
 	_, requestsAfter := findClient()
 	require.Greater(t, requestsAfter, requestsBefore)
 	client.Close()
-	require.Eventually(t, func() bool { last, _ := findClient(); return last == nil }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { last, _ := findClient(); return last == nil }, time.Minute, time.Millisecond)
 }

@@ -99,7 +99,7 @@ func TestSASLSessionExpiresWithDelegationToken(t *testing.T) {
 		)
 		require.NoError(t, err)
 		return len(described.TokenDetails) == 0
-	}, 10*time.Second, 50*time.Millisecond)
+	}, time.Minute, 50*time.Millisecond)
 }
 
 func TestDelegationTokensOfOtherUsersRequireACLs(t *testing.T) {

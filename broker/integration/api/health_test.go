@@ -36,7 +36,7 @@ func TestBrokerWithoutControllerIsLiveButNotReady(t *testing.T) {
 		_ = b.Start(starting)
 	}()
 	defer func() { cancel(); <-done }()
-	require.Eventually(t, func() bool { return b.Health().Phase == "waiting_for_metadata" }, 10*time.Second,
+	require.Eventually(t, func() bool { return b.Health().Phase == "waiting_for_metadata" }, time.Minute,
 		time.Millisecond)
 	status, _ := httpRequest(t, b, http.MethodGet, "/livez")
 	require.Equal(t, http.StatusOK, status, "liveness must not depend on the controllers")

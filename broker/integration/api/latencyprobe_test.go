@@ -1,24 +1,24 @@
 package api
 
 import (
-	"flag"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 // Latency depends on machine load, so it is checked only by `make bench NAME=request-limits`.
-var waitBound = flag.Duration("wait-bound", 0,
-	"maximum latency of other clients during expensive requests; 0 disables the check")
+const maxProbeLatency = 250 * time.Millisecond
 
 // startLatencyProbes sends ordinary requests in a loop until stop is called, and fails the test if
-// a response takes longer than -wait-bound.
+// a response takes longer than maxProbeLatency.
 func (c *child) startLatencyProbes(t *testing.T, description string) (stop func()) {
 	t.Helper()
-	if *waitBound == 0 {
+	if !testtier.JudgesSpeed() {
 		return func() {}
 	}
 	var clients sync.WaitGroup
@@ -33,7 +33,7 @@ func (c *child) startLatencyProbes(t *testing.T, description string) (stop func(
 				select {
 				case <-time.After(20 * time.Millisecond):
 				case <-done:
-					assert.LessOrEqual(t, maxLatency, *waitBound, "latency of another client's %s during: %s",
+					assert.LessOrEqual(t, maxLatency, maxProbeLatency, "latency of another client's %s during: %s",
 						kmsg.NameForKey(req.Key()), description)
 					return
 				}

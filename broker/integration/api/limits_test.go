@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -403,10 +404,10 @@ type costs struct {
 
 // checkWorkloadCost runs clients and checks the broker's usage against allowed. Machine load adds
 // noise, so a run that exceeds a limit by less than 25% is repeated. Like latency, CPU time is
-// checked only with -wait-bound.
+// checked only on an idle host.
 func (c *child) checkWorkloadCost(t *testing.T, description string, idle int, allowed costs, clients func()) {
 	t.Helper()
-	isBenchmark := *waitBound > 0
+	isBenchmark := testtier.JudgesSpeed()
 	if !isBenchmark {
 		allowed.cpu = math.MaxInt64
 	}

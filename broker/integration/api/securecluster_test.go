@@ -64,7 +64,7 @@ func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 			require.Eventually(t, func() bool {
 				resp, err := metadataReq.RequestWith(t.Context(), clientFor("alice", c.Node(id).Addr))
 				return err == nil && resp.Topics[0].ErrorCode != kerr.TopicAuthorizationFailed.Code
-			}, 10*time.Second, 10*time.Millisecond, "node %d", id)
+			}, time.Minute, 10*time.Millisecond, "node %d", id)
 		}
 		return allowed
 	}

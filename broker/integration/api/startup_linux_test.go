@@ -60,7 +60,7 @@ func TestStartingBrokerRefusesConnectionsUntilRegistered(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	_, err = conn.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff}) // ApiVersions v0
 	require.NoError(t, err)
-	require.NoError(t, conn.SetReadDeadline(time.Now().Add(10*time.Second)))
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
 	response := make([]byte, 8)
 	_, err = io.ReadFull(conn, response)
 	require.NoError(t, err)

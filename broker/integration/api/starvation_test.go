@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -112,7 +113,7 @@ func TestLimitsBoundCostOfLargeSubscriptions(t *testing.T) {
 // loaded machine these clients look slow, and then only queued.max.request.bytes bounds the memory.
 func TestLimitsBoundCostOfLargeProduceRequests(t *testing.T) {
 	allowed := memoryOverIdle
-	if *waitBound == 0 { // The machine may be loaded.
+	if !testtier.JudgesSpeed() { // The machine may be loaded.
 		allowed = 2 * 256 << 20 // Allow for outgrown buffers that await garbage collection.
 	}
 	b, _, idle := startIdle(t)

@@ -192,7 +192,7 @@ func TestCertificateIsReloadedWithoutRestart(t *testing.T) {
 	require.Equal(t, first, serverCertSerial(t, a, b.Addr))
 	_, next := a.issueCert("node.pem", "node", "localhost", "another")
 	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == next.Leaf.SerialNumber.String() },
-		10*time.Second, 100*time.Millisecond)
+		time.Minute, 100*time.Millisecond)
 	require.NoError(t, client.Ping(t.Context()), "existing connections must survive the reload")
 }
 

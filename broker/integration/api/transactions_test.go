@@ -50,7 +50,7 @@ func TestConsecutiveTransactionsCommitOffsets(t *testing.T) {
 				ended, err := end.RequestWith(t.Context(), c)
 				require.NoError(t, err)
 				require.Zero(t, ended.ErrorCode)
-				require.Eventually(t, func() bool { return committedOffset(t, c) == offset }, 10*time.Second,
+				require.Eventually(t, func() bool { return committedOffset(t, c) == offset }, time.Minute,
 					time.Millisecond)
 			}
 		})
@@ -97,7 +97,7 @@ func TestTransactionCommitsOnHealthyPartitionsAfterDiskFailure(t *testing.T) {
 	broken.Store(&bad)
 	require.NoError(t, c.EndTransaction(t.Context(), kgo.TryCommit))
 	for _, p := range online {
-		require.Eventually(t, func() bool { return lastStableOffset(t, c, "t", p) == 2 }, 10*time.Second,
+		require.Eventually(t, func() bool { return lastStableOffset(t, c, "t", p) == 2 }, time.Minute,
 			time.Millisecond, "partition %d", p)
 	}
 }

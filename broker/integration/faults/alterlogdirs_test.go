@@ -78,7 +78,7 @@ func TestAlterReplicaLogDirsIsTransparentToClients(t *testing.T) {
 	}
 	for _, topic := range topics {
 		require.Eventually(t, func() bool { current, _ := replicaLogDirs(t, admin, topic); return current != "" },
-			10*time.Second, 10*time.Millisecond)
+			time.Minute, 10*time.Millisecond)
 	}
 	for i := range 8 {
 		dir, err := filepath.Abs([]string{"/a", "/b"}[i%2]) // The broker reports absolute paths.

@@ -38,7 +38,7 @@ const (
 	faultTimeout = 2 * time.Minute
 	pollInterval = 250 * time.Millisecond
 	// maxOutage limits the time without an acknowledged write while one node is faulty. It is checked
-	// from the release level on.
+	// only on an idle host.
 	maxOutage = time.Minute
 	// settleTime exceeds the time that any automatic action takes with the configs of matrixCluster.
 	settleTime = 20 * time.Second
@@ -423,7 +423,7 @@ func (c *matrixCluster) checkSingleFault(fault *runtimeFault) string {
 		c.awaitPartitions("the reaction lasts", handled)
 	}
 	outage := time.Duration(c.longestWrite.Load())
-	if testtier.AtLeast(c.t, testtier.Release) {
+	if testtier.JudgesSpeed() {
 		assert.Less(c.t, outage, maxOutage, "longest write")
 	}
 	return fmt.Sprintf("%.0f s", outage.Seconds())

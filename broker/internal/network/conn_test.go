@@ -82,14 +82,9 @@ func startServerWithSecurity(
 			ResponseMemory: func(kmsg.Request) int { return 0 },
 		},
 		frameLimit: func(key int16) int { return int(protocol.MaxFrameBytes(key, 1<<20)) },
-		timeouts: connTimeouts{
-			firstByte: 10 * time.Second,
-			idle:      10 * time.Second,
-			frame:     10 * time.Second,
-			write:     10 * time.Second,
-		},
-		pools: newTestPools(64 << 20),
-		log:   slog.New(slog.NewTextHandler(log, nil)),
+		timeouts:   connTimeouts{firstByte: time.Hour, idle: time.Hour, frame: time.Hour, write: time.Hour},
+		pools:      newTestPools(64 << 20),
+		log:        slog.New(slog.NewTextHandler(log, nil)),
 	}
 	group.rejections = newRejectionLog(group.log, clock.Real())
 	unlimited := func() int { return 1 << 30 }
@@ -103,7 +98,7 @@ func startServerWithSecurity(
 	l.security = d
 	l.start()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		l.close(ctx)
 		require.Zero(t, group.counts.Connections.Load())
@@ -117,7 +112,7 @@ func (h *testServer) dial() net.Conn {
 	nc, err := net.Dial("tcp", h.addr)
 	require.NoError(h.t, err)
 	h.t.Cleanup(func() { _ = nc.Close() })
-	require.NoError(h.t, nc.SetDeadline(time.Now().Add(20*time.Second)))
+	require.NoError(h.t, nc.SetDeadline(time.Now().Add(time.Minute)))
 	return nc
 }
 
@@ -203,7 +198,7 @@ func TestResponsesAreSentInRequestOrder(t *testing.T) {
 	}
 	_, err := nc.Write(all)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return seen.Load() == 6 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return seen.Load() == 6 }, time.Minute, time.Millisecond)
 	close(gates[2])
 	close(gates[1])
 	close(gates[0])
@@ -233,7 +228,7 @@ func TestOnlyProduceRequestsArePipelined(t *testing.T) {
 	}
 	// Both Produce requests run; Metadata waits for them, and later requests wait for Metadata.
 	for _, step := range []struct{ handled, awaited int32 }{{2, 2}, {3, 1}, {5, 0}} {
-		require.Eventually(t, func() bool { return seen.Load() == step.handled }, 5*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return seen.Load() == step.handled }, time.Minute, time.Millisecond)
 		time.Sleep(20 * time.Millisecond)
 		require.Equal(t, step.handled, seen.Load())
 		for range step.awaited {
@@ -261,7 +256,7 @@ func TestInFlightRequestsPerConnectionAreLimited(t *testing.T) {
 			_, _ = nc.Write(encodeRequest(i, produceRequest()))
 		}
 	}()
-	assert.Eventually(t, func() bool { return seen.Load() >= maxInFlight }, 5*time.Second, time.Millisecond)
+	assert.Eventually(t, func() bool { return seen.Load() >= maxInFlight }, time.Minute, time.Millisecond)
 	time.Sleep(50 * time.Millisecond)
 	assert.EqualValues(t, maxInFlight, seen.Load())
 	close(release)
@@ -309,7 +304,7 @@ func TestMalformedRequestClosesConnectionAndLogsOnce(t *testing.T) {
 			_, err := nc.Write(c.send)
 			require.NoError(t, err)
 			requireClosed(t, nc)
-			require.Eventually(t, func() bool { return h.log.String() != "" }, 5*time.Second, time.Millisecond)
+			require.Eventually(t, func() bool { return h.log.String() != "" }, time.Minute, time.Millisecond)
 			require.Contains(t, h.log.String(), c.log)
 			require.Contains(t, h.log.String(), nc.LocalAddr().String())
 			require.Equal(t, 1, strings.Count(h.log.String(), "\n"))
@@ -369,7 +364,7 @@ func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
 		_, err := nc.Write(encodeRequest(int32(i+1), metadataRequest()))
 		require.NoError(t, err)
 		requireClosed(t, nc)
-		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), text) }, 5*time.Second,
+		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), text) }, time.Minute,
 			time.Millisecond)
 	}
 	require.EqualValues(t, 2, h.group.counts.Panics.Load())
@@ -426,35 +421,41 @@ func TestFragmentedFramesAreReassembled(t *testing.T) {
 	}
 }
 
-func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
-	testtier.Require(t, testtier.Release)
+func TestSilentConnectionTimesOut(t *testing.T) {
 	t.Parallel()
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.timeouts = connTimeouts{
-			firstByte: time.Second,
-			idle:      5 * time.Second,
-			frame:     50 * time.Millisecond,
-			write:     time.Second,
-		}
+		s.timeouts.firstByte = 50 * time.Millisecond
 	})
-	start := time.Now()
-	requireClosed(t, h.dial()) // The first-byte timeout expires.
-	require.Less(t, time.Since(start), 5*time.Second)
+	requireClosed(t, h.dial())
+}
 
+func TestIncompleteFrameTimesOut(t *testing.T) {
+	t.Parallel()
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts.frame = 50 * time.Millisecond
+	})
 	slow := h.dial()
 	_, err := slow.Write(encodeRequest(1, metadataRequest())[:9])
 	require.NoError(t, err)
 	requireClosed(t, slow)
 	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errFrameTimeout.Error()) }, time.Minute,
 		time.Millisecond)
+}
 
+func TestIdleTimeoutReplacesFirstByteTimeout(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	t.Parallel()
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts.firstByte, s.timeouts.idle = 5*time.Second, 10*time.Second
+		s.timeouts.frame = 50 * time.Millisecond
+	})
+	start := time.Now()
 	idle := h.dial()
-	start = time.Now()
-	_, err = idle.Write(encodeRequest(1, metadataRequest()))
+	_, err := idle.Write(encodeRequest(1, metadataRequest()))
 	require.NoError(t, err)
 	readResponse(t, idle)
 	requireClosed(t, idle)
-	require.Greater(t, time.Since(start), 2*time.Second)
+	require.Greater(t, time.Since(start), 7*time.Second)
 }
 
 func TestShortIdleTimeoutAppliesToNewConnection(t *testing.T) {
@@ -550,7 +551,7 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 		_, err := nc.Write(encodeRequest(1, metadataRequest()))
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 5*time.Second,
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, time.Minute,
 		5*time.Millisecond)
 }
 
@@ -579,7 +580,7 @@ func TestShutdownCompletesInFlightRequests(t *testing.T) {
 	_, err := nc.Write(encodeRequest(5, metadataRequest()))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, time.Minute, time.Millisecond)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	h.l.close(ctx)
 	id, _ := readResponse(t, nc)

@@ -95,7 +95,7 @@ func TestDelayedResponsePanicClosesItsConnection(t *testing.T) {
 	d.run(func() kmsg.Response { panic("in tryComplete") })
 	requireClosed(t, nc)
 	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "panic: in tryComplete") },
-		5*time.Second, time.Millisecond)
+		time.Minute, time.Millisecond)
 	<-d.ended
 }
 
@@ -104,7 +104,7 @@ func TestDelayedResponseIsCanceledOnDisconnect(t *testing.T) {
 	require.NoError(t, nc.Close())
 	select {
 	case <-d.ended:
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("delayed operation was not ended after the client disconnected")
 	}
 }

@@ -57,7 +57,7 @@ func TestDisconnectIsDetectedWhileResponseIsPending(t *testing.T) {
 				require.NoError(t, nc.(*net.TCPConn).SetLinger(linger))
 				_, err := nc.Write(encodeRequest(1, fetchRequest()))
 				require.NoError(t, err)
-				require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, 10*time.Second,
+				require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, time.Minute,
 					time.Millisecond)
 				_, err = nc.Write(trailing)
 				require.NoError(t, err)

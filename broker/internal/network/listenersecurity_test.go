@@ -155,7 +155,7 @@ func TestStalledTLSHandshakesTimeOut(t *testing.T) {
 	for _, nc := range conns {
 		requireClosed(t, nc)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 10*time.Second,
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, time.Minute,
 		time.Millisecond)
 	require.Less(t, strings.Count(h.log.String(), "\n"), 20, "warnings must be rate-limited")
 }

@@ -76,14 +76,14 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 				defer h.group.pools[framePool].mu.Unlock()
 				return h.group.pools[framePool].used == 2*largeBufferBytes
 			},
-				5*time.Second, time.Millisecond)
+				time.Minute, time.Millisecond)
 			other := h.dial()
 			_, err := other.Write(largeMetadataFrame())
 			require.NoError(t, err)
 			readResponse(t, other)
 			require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "evicted to free memory") },
-				5*time.Second, time.Millisecond)
-			require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 2 }, 5*time.Second,
+				time.Minute, time.Millisecond)
+			require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 2 }, time.Minute,
 				time.Millisecond, "only one connection must be evicted")
 		})
 	}
@@ -114,7 +114,7 @@ func TestLargeNonProduceRequestsUseSeparatePool(t *testing.T) {
 		h.group.pools[nonRecordFramePool].mu.Lock()
 		defer h.group.pools[nonRecordFramePool].mu.Unlock()
 		return len(h.group.pools[nonRecordFramePool].waiters) == 1
-	}, 5*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	for _, frame := range [][]byte{encodeRequest(2, produce), largeMetadataFrame()} {
 		other := h.dial()
 		_, err := other.Write(frame)

@@ -87,7 +87,7 @@ func TestOversizedResponseBufferIsFlushedAndCountsTowardMemoryLimit(t *testing.T
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		return u.bytes == largeBufferBytes
-	}, 5*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	require.NoError(t, peer.Close())
 	require.Error(t, <-ended)
 }

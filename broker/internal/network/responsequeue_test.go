@@ -26,7 +26,7 @@ func TestResponseIsFlushedBeforeNextHandlerBlocks(t *testing.T) {
 	})
 	defer release()
 	nc := h.dial()
-	require.NoError(t, nc.SetDeadline(time.Now().Add(5*time.Second)))
+	require.NoError(t, nc.SetDeadline(time.Now().Add(time.Minute)))
 	_, err := nc.Write(append(encodeRequest(1, produceRequest()), encodeRequest(2, metadataRequest())...))
 	require.NoError(t, err)
 	id, _ := readResponse(t, nc)
@@ -89,7 +89,7 @@ func TestIdleConnectionDoesNotRetainDeferredRequest(t *testing.T) {
 	require.Eventually(t, func() bool {
 		runtime.GC()
 		return request.Value() == nil
-	}, 5*time.Second, 10*time.Millisecond) // The connection closes after ten idle seconds.
+	}, time.Minute, 10*time.Millisecond)
 }
 
 func TestDeferredResponseSeesThatItsClientHasDisconnected(t *testing.T) {

@@ -92,7 +92,7 @@ func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
 		require.Equal(t, int32(7), id)
 	}
 	nc := h.dial()
-	require.Eventually(t, func() bool { return manualClock.Pending() == 1 }, 5*time.Second, time.Millisecond,
+	require.Eventually(t, func() bool { return manualClock.Pending() == 1 }, time.Minute, time.Millisecond,
 		"the close must be delayed")
 	manualClock.Advance(time.Second)
 	requireClosed(t, nc)

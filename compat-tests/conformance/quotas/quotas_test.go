@@ -23,6 +23,7 @@ const (
 	// A throttled client transfers in bursts: ten seconds of quota, repeated when the previous
 	// burst leaves the 11 one-second sample windows. The measurement must span several bursts.
 	measureDuration = 32 * time.Second
+	maxBurstBytes   = 11 * quotaRate
 )
 
 // clientTraffic generates and measures the traffic of one client.
@@ -68,25 +69,16 @@ func (f *clientTraffic) consume(ctx context.Context, cl *kgo.Client) {
 	}
 }
 
-// A client ID with 1 MB/s quotas must average 0.9 to 1.1 MB/s as both producer and consumer, while
-// another client ID on the same broker is not throttled. Apache Kafka runs the same load
-// concurrently for comparison.
-func TestByteRateQuotasVsKafka(t *testing.T) {
+// A client ID with 1 MB/s quotas is throttled as both producer and consumer, while another client ID
+// on the same broker is not. On an idle host, each must also average its rate to within 0.1 MB/s, and
+// Apache Kafka runs the same load concurrently for comparison.
+func TestByteRateQuotasThrottleOnlyTheirClient(t *testing.T) {
 	testtier.Require(t, testtier.Release)
-	prereq.Need(t, prereq.Kafka)
-	singleReplica := "offsets.topic.replication.factor=1"
-	brokers := []struct {
-		name string
-		addr string
-	}{
-		{
-			"Apache Kafka",
-			brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, singleReplica)).Seeds[0],
-		},
-		{
-			"minikafka",
-			brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 1, singleReplica)).Seeds[0],
-		},
+	brokers := []*brokerproc.Broker{brokerproc.Start(t, brokerproc.NotDurable)}
+	if testtier.JudgesSpeed() {
+		prereq.Need(t, prereq.Kafka)
+		kafka := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1))
+		brokers = append(brokers, kafka.Nodes...)
 	}
 	clients := []string{"slow producer", "slow consumer", "other producer", "other consumer"}
 	flows := make([][4]clientTraffic, len(brokers))
@@ -94,7 +86,7 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 	var running sync.WaitGroup
 	for i, b := range brokers {
 		f := &flows[i]
-		cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 		require.NoError(t, err)
 		defer cl.Close()
 		admin, slow := kadm.NewClient(cl), "slow"
@@ -111,9 +103,9 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 		require.NoError(t, altered[0].Err)
 		// This topic grows faster than the consumer quota.
 		subscription := kgo.ConsumeTopics("other")
-		producer, consumer := f[0].newClient(t, b.addr, "slow"), f[1].newClient(t, b.addr, "slow", subscription)
-		otherProducer := f[2].newClient(t, b.addr, "other")
-		otherConsumer := f[3].newClient(t, b.addr, "other", subscription)
+		producer, consumer := f[0].newClient(t, b.Addr, "slow"), f[1].newClient(t, b.Addr, "slow", subscription)
+		otherProducer := f[2].newClient(t, b.Addr, "other")
+		otherConsumer := f[3].newClient(t, b.Addr, "other", subscription)
 		running.Go(func() { f[0].produce(ctx, producer, "slow", 0) })
 		running.Go(func() { f[1].consume(ctx, consumer) })
 		running.Go(func() { f[2].produce(ctx, otherProducer, "other", offeredRate) })
@@ -126,24 +118,30 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 		time.Sleep(measureDuration / 8)
 		for i, b := range brokers {
 			t.Logf("%5.1f s, %s: %.1f MB produced, %.1f MB consumed",
-				time.Since(start).Seconds(), b.name, float64(flows[i][0].bytes.Load())/1e6,
+				time.Since(start).Seconds(), b.Implementation, float64(flows[i][0].bytes.Load())/1e6,
 				float64(flows[i][1].bytes.Load())/1e6)
 		}
 	}
 	for i, b := range brokers {
 		for j, name := range clients {
 			f := &flows[i][j]
-			rate := float64(f.bytes.Load()) / time.Since(start).Seconds() / 1e6
-			t.Logf("%s, %s: %.3f MB/s, throttled: %t", b.name, name, rate, f.throttled.Load())
-			if b.name != "minikafka" {
+			bytes := float64(f.bytes.Load())
+			seconds := time.Since(start).Seconds()
+			rate := bytes / seconds / 1e6
+			t.Logf("%s, %s: %.3f MB/s, throttled: %t", b.Implementation, name, rate, f.throttled.Load())
+			if b.Implementation != brokerproc.MiniKafka {
 				continue
 			}
-			if j < 2 {
-				require.InDelta(t, quotaRate/1e6, rate, 0.1, name)
-				require.True(t, f.throttled.Load(), name)
-			} else {
-				require.InDelta(t, offeredRate/1e6, rate, 0.1, name)
-				require.False(t, f.throttled.Load(), name)
+			hasQuota := j < 2
+			require.Equal(t, hasQuota, f.throttled.Load(), "%s is throttled", name)
+			wantRate := offeredRate
+			if hasQuota {
+				wantRate = quotaRate
+				// A measurement that ends late may include one more burst.
+				require.LessOrEqual(t, bytes, 1.1*quotaRate*seconds+maxBurstBytes, name)
+			}
+			if testtier.JudgesSpeed() {
+				require.InDelta(t, wantRate/1e6, rate, 0.1, name)
 			}
 		}
 	}

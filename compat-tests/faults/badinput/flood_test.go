@@ -343,7 +343,7 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 			current, peak, err := b.RSS()
 			require.NoError(t, err)
 			t.Logf("RSS %d MiB, peak %d MiB", current>>20, peak>>20)
-			if !testtier.AtLeast(t, testtier.Release) {
+			if !testtier.JudgesSpeed() {
 				// On a loaded host the broker reaches its GOMEMLIMIT, and the remaining tenth of the limit does
 				// not cover the executable's pages. A cgroup reclaims those instead of killing the broker.
 				mapped, err := b.FileBackedRSS()

@@ -42,7 +42,7 @@ func TestRackAwareFetchOnApacheKafka(t *testing.T) {
 // The test measures the time from starting three combined nodes to the first fully replicated
 // record. Formatting Apache Kafka's directories is not included.
 func TestTimeToFirstRecordVsKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
+	testtier.OnlyByName(t)
 	prereq.Need(t, prereq.Kafka)
 	for _, impl := range []brokerproc.Implementation{brokerproc.MiniKafka, brokerproc.ApacheKafka} {
 		t.Run(string(impl), func(t *testing.T) {

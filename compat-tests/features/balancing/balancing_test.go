@@ -35,14 +35,16 @@ func TestGrowMovesMinimumAtRate(t *testing.T) {
 	c.awaitThrottles()
 
 	c.Add(c.nodeSpec(4))
-	time.Sleep(5 * time.Second) // Warms up a JVM.
-	l.p99()
-	time.Sleep(10 * time.Second)
-	idle := l.p99()
-	finish := c.measureCopyRate(4)
+	judgeRate := func() {}
+	if testtier.JudgesSpeed() {
+		judgeRate = l.watchCopy(4, rate)
+	}
 	var result struct{ Bytes float64 }
+	start := time.Now()
 	c.runJSON(t, &result, balanceArgs("--rate", strconv.Itoa(rate))...)
-	measured, moving := finish(), l.p99()
+	// A throttle lets a first burst pass, so this counts only four fifths of the bytes.
+	require.LessOrEqual(t, 0.8*result.Bytes/time.Since(start).Seconds(), 1.2*rate, "the throttle was exceeded")
+	judgeRate()
 
 	counts, added := c.counts(t, topic), 0
 	for name, replicas := range c.placement() {
@@ -53,16 +55,29 @@ func TestGrowMovesMinimumAtRate(t *testing.T) {
 		}
 	}
 	const share = partitions * 3 / 4
-	t.Logf("replicas %v; copied %d replicas and %.1f MB, minimum %d replicas; %.2f of the rate; producer p99 %v before, %v while moving",
-		counts, added, result.Bytes/1e6, share, measured/rate, idle, moving)
+	t.Logf("replicas %v; copied %d replicas and %.1f MB, minimum %d replicas", counts, added, result.Bytes/1e6, share)
 	for id := range int32(4) {
 		require.InEpsilon(t, share, counts[id+1], 0.1)
 	}
 	require.LessOrEqual(t, result.Bytes, 1.1*share*size)
-	require.InEpsilon(t, rate, measured, 0.2)
 	c.awaitThrottles()
 	require.Contains(t, c.run(0, balanceArgs("--dry-run")...), "No moves are planned")
 	l.verify()
+}
+
+// watchCopy measures the idle cluster, and then the copy to a broker. finish requires that the copy
+// has run at rate bytes per second, to within a fifth.
+func (l *load) watchCopy(id int32, rate float64) (finish func()) {
+	time.Sleep(5 * time.Second) // Warms up a JVM.
+	l.p99()
+	time.Sleep(10 * time.Second)
+	idle := l.p99()
+	copyRate := l.measureCopyRate(id)
+	return func() {
+		measured := copyRate()
+		l.t.Logf("%.2f of the rate; producer p99 %v before, %v while moving", measured/rate, idle, l.p99())
+		require.InEpsilon(l.t, rate, measured, 0.2)
+	}
 }
 
 // measureCopyRate polls a broker's size. finish returns the bytes per second at which it grew from

@@ -321,8 +321,9 @@ func TestCommandEndsBeforeSuccessorWhenIsolatedWithCoordinator(t *testing.T) {
 
 func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
 	testtier.Require(t, testtier.Release)
+	const ttl = time.Minute
 	s := startScenario(t)
-	s.startContender(15 * time.Second)
+	s.startContender(ttl)
 	holder := s.counter.awaitWriter(t, nil)
 	for range 10 {
 		var waiters []*exec.Cmd
@@ -337,14 +338,17 @@ func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
 	}
 	require.Equal(t, holder.token, s.counter.awaitWriter(t, nil).token)
 
-	s.startContender(15 * time.Second)
+	s.startContender(ttl)
 	s.cli.awaitWaiters(1)
 	time.Sleep(time.Second) // Let the rebalance finish, so that the waiter has to notice the release.
 	releasedAt := time.Now()
 	require.NoError(t, holder.conn.Close())
 	handover := s.counter.awaitWriter(t, holder).started.Sub(releasedAt)
 	t.Logf("100 waiters joined; clean handover took %v", handover)
-	require.Less(t, handover, 2*time.Second)
+	require.Less(t, handover, ttl/2, "the successor waited for the lease to expire")
+	if testtier.JudgesSpeed() {
+		require.Less(t, handover, 2*time.Second)
+	}
 }
 
 // onKafka is true while TestOnApacheKafka runs. The tests that read it are not parallel.

@@ -328,8 +328,12 @@ func (c *cluster) placeCoordination(replicas ...int32) {
 	})
 }
 
+// probeTimeout is the time after which a probe abandons a write. It only detects hangs.
+const probeTimeout = 3 * time.Minute
+
 // startProbes keeps writing to each partition of the topic that has enough in-sync replicas now. stop
-// returns the number of those partitions, and the longest time that a write took.
+// awaits the last writes. It returns the number of those partitions, and the longest time that a
+// write took.
 func (c *cluster) startProbes() (stop func() (probed int, longest time.Duration)) {
 	all, err := c.listPartitions(c.t.Context())
 	require.NoError(c.t, err)
@@ -342,9 +346,11 @@ func (c *cluster) startProbes() (stop func() (probed int, longest time.Duration)
 		probes.Go(func() {
 			for ctx.Err() == nil {
 				start := time.Now()
-				for c.produce(ctx, client, topic, p.Partition, 1) != nil && ctx.Err() == nil {
+				write, endWrite := context.WithTimeout(c.t.Context(), probeTimeout)
+				for c.produce(write, client, topic, p.Partition, 1) != nil && write.Err() == nil {
 					time.Sleep(100 * time.Millisecond)
 				}
+				endWrite()
 				longest[i] = max(longest[i], time.Since(start))
 				time.Sleep(time.Second)
 			}

@@ -287,7 +287,7 @@ func (c *cluster) awaitStablePlacement() {
 	})
 }
 
-// TestMatrix runs each operation in each state. Below the release level, it asserts no durations.
+// TestMatrix runs each operation in each state.
 func TestMatrix(t *testing.T) {
 	prereq.Need(t, prereq.Root)
 	ciCells := []string{"all-full/balance", "all-full/apply"}
@@ -338,7 +338,7 @@ func runCell(t *testing.T, s state, op operation) {
 	failure := op.run(c)
 	if slices.Contains(s.impossible, op.name) {
 		require.NotEmpty(t, failure, "the operation is impossible")
-		if testtier.AtLeast(t, testtier.Release) {
+		if testtier.JudgesSpeed() {
 			require.Less(t, time.Since(start), time.Minute, failure)
 		}
 		c.runRemedy(failure)
@@ -356,8 +356,12 @@ func runCell(t *testing.T, s state, op operation) {
 	c.verifyRecords()
 	t.Logf("RESULT %s: took %.0fs, moved %.1f MB for a minimum of %.1f MB, longest write to %d partitions %.1fs",
 		t.Name(), duration.Seconds(), moved/1e6, c.minimum/1e6, probed, longest.Seconds())
+	maxWrite := probeTimeout
+	if testtier.JudgesSpeed() {
+		maxWrite = 10 * time.Second
+	}
+	require.Less(t, longest, maxWrite, "a writable partition became unwritable")
 	if testtier.AtLeast(t, testtier.Release) {
-		require.Less(t, longest, 10*time.Second, "a writable partition became unwritable")
 		// The probes' records and the journal are replicated too, and a partition cannot be split.
 		require.LessOrEqual(t, moved, 1.2*c.minimum+partitionSize)
 	}

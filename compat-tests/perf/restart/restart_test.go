@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/testutil/testtier"
 )
 
 var (
@@ -28,11 +29,6 @@ var (
 	dir             = flag.String("dir", "", "persistent broker directory; data from a previous run is reused")
 	recordSize      = flag.Int("size", 100, "record size in bytes")
 	repeats         = flag.Int("repeats", 3, "restarts per shutdown type; the median is checked to tolerate host load")
-	// Only `make bench NAME=restart` sets these limits, because they need an idle host.
-	maxCleanRestart = flag.Duration("clean-bound", 0,
-		"maximum time from exec to the first Fetch responses after a clean shutdown; 0 disables the check")
-	maxUncleanRestart = flag.Duration("kill-bound", 0,
-		"maximum time from exec to the first Fetch responses after SIGKILL; 0 disables the check")
 )
 
 // After each restart, sampled partitions of both topics must serve their first record right after
@@ -50,8 +46,8 @@ func TestRestartTimeWithManyPartitions(t *testing.T) {
 	for _, kind := range []struct {
 		name  string
 		stop  func() error
-		bound time.Duration
-	}{{"kill", b.Kill, *maxUncleanRestart}, {"clean", b.Stop, *maxCleanRestart}} {
+		bound time.Duration // Limits the time from exec to the first Fetch responses.
+	}{{"kill", b.Kill, time.Second}, {"clean", b.Stop, 300 * time.Millisecond}} {
 		t.Run(kind.name, func(t *testing.T) {
 			var wallTimes, used []time.Duration
 			for range *repeats {
@@ -63,7 +59,7 @@ func TestRestartTimeWithManyPartitions(t *testing.T) {
 			}
 			slices.Sort(wallTimes)
 			slices.Sort(used)
-			if kind.bound > 0 {
+			if testtier.JudgesSpeed() {
 				require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
 				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound, "median wall-clock time")
 			}

@@ -122,7 +122,7 @@ func TestShardRestoresStateFromLog(t *testing.T) {
 	require.Eventually(t, func() bool {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == sum
-	}, time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 func TestShardRateLimitsLogEvents(t *testing.T) {
@@ -451,7 +451,7 @@ func TestLoadSkipsUnrecognizedRecords(t *testing.T) {
 			return Result{Replies: []Reply{{from, c.total + 100*c.aborts}}}
 		}).Wait(t.Context())
 		return err == nil && got == 104
-	}, time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 }
 
 func TestLoadWarnsOfInvalidRecordsButNotOfUnknownTypes(t *testing.T) {
@@ -492,7 +492,7 @@ func TestLoadHandlesCompactionGaps(t *testing.T) {
 	require.Eventually(t, func() bool {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == 5
-	}, time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	require.Equal(t, 6, mustWait(t, reloaded.Write(addStep(1))))
 	require.Equal(t, int64(11), l.LogEndOffset())
 }

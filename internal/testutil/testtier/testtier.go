@@ -85,6 +85,10 @@ func AtLeast(t testing.TB, level Level) bool {
 	return sizeLevel(t) >= level
 }
 
+// JudgesSpeed reports whether the test has the host to itself, and so may assert a rate, a latency
+// or another limit that load could break. Only `make bench` sets the variable; no level does.
+func JudgesSpeed() bool { return os.Getenv("MINIKAFKA_TEST_SPEED") != "" }
+
 // sizeLevel returns the level that selects sizes. The race detector is too slow for large ones.
 func sizeLevel(t testing.TB) Level {
 	t.Helper()
