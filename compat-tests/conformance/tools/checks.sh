@@ -1,11 +1,13 @@
-# Assertions for the scripts that run Apache Kafka's tools. Source this file with $broker set. Each
-# assertion runs its command itself, so it checks the exit status as well as the output.
+# shellcheck shell=bash disable=SC2034,SC2154 # It shares its variables with the scripts.
+# Assertions for the scripts that run Apache Kafka's tools. Source this file with $broker set, and end with
+# `finish`. Each assertion runs its command itself, so it checks the exit status as well as the output.
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 tools=org.apache.kafka.tools
 failed=0 passed=0
-topic=tools-$RANDOM$RANDOM
+topic=tools
 
 # tool CLASS [ARGUMENT...]: runs a tool against $broker with a 60 s timeout.
 tool() {
@@ -51,3 +53,4 @@ expect_error() {
 # does.
 without() { "${@:2}" | { grep -vE -- "$1" || true; }; }
 
+finish() { echo "$passed ok, $failed failed" && [ $failed = 0 ]; }

@@ -4,7 +4,6 @@
 broker=${1:?usage: logdirs.sh HOST:PORT A B}
 a=${2:?} b=${3:?}
 . "$(dirname "${BASH_SOURCE[0]}")/checks.sh"
-trap 'rm -rf "$work"' EXIT
 
 log_dirs() { tool $tools.LogDirsCommand --describe --topic-list "$topic" | tail -n 1; }
 reassign() { tool $tools.reassign.ReassignPartitionsCommand --reassignment-json-file "$work/move.json" "$@"; }
@@ -29,5 +28,4 @@ expect "kafka-console-consumer" "Processed a total of 30000 messages|." tool $to
 move /none
 expect_error "kafka-reassign-partitions to an unknown directory" "." reassign --execute
 
-echo "tools and log directories: $passed ok, $failed failed"
-[ $failed = 0 ]
+finish

@@ -2,7 +2,6 @@
 # run.sh HOST:PORT: runs Apache Kafka's tools and Java clients against a broker.
 broker=${1:?usage: run.sh HOST:PORT}
 . "$(dirname "${BASH_SOURCE[0]}")/checks.sh"
-trap 'rm -rf "$work"' EXIT
 
 expect "kafka-topics --create" "Created topic $topic" tool $tools.TopicCommand --create --topic "$topic" --partitions 3 --config retention.ms=3600000
 expect_error "kafka-topics --create again" "already exists" tool $tools.TopicCommand --create --topic "$topic"
@@ -90,5 +89,4 @@ expect "kafka-consumer-groups --delete" "successful" tool $groups --delete --gro
 tool $tools.TopicCommand --delete --topic "$topic"
 expect_error "kafka-topics --delete" "does not exist" tool $tools.TopicCommand --describe --topic "$topic"
 
-echo "tools: $passed ok, $failed failed"
-[ $failed = 0 ]
+finish

@@ -30,6 +30,8 @@ import (
 // toolsVersion is the Apache Kafka release whose tool output must be matched.
 const toolsVersion = brokerproc.KafkaVersion
 
+const standardAuthorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
 var verbose = flag.Bool("outputs", false, "log the output of each tool")
 
 // toolClasses maps Apache Kafka's script names to their Java classes.
@@ -43,6 +45,7 @@ var toolClasses = map[string]string{
 	"kafka-console-share-consumer": "consumer.ConsoleShareConsumer",
 	"kafka-consumer-groups":        "consumer.group.ConsumerGroupCommand",
 	"kafka-consumer-perf-test":     "ConsumerPerformance",
+	"kafka-delegation-tokens":      "DelegationTokenCommand",
 	"kafka-delete-records":         "DeleteRecordsCommand",
 	"kafka-features":               "FeatureCommand",
 	"kafka-get-offsets":            "GetOffsetShell",
@@ -294,8 +297,7 @@ func diffLines(want, got string) string {
 
 func TestToolOutputMatchesApacheKafka(t *testing.T) {
 	prereq.Need(t, prereq.Kafka)
-	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"super.users=User:ANONYMOUS",
+	broker := brokerproc.Start(t, standardAuthorizer, "super.users=User:ANONYMOUS",
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
 		"group.streams.max.session.timeout.ms=600000", "group.streams.session.timeout.ms=600000").Addr
 	dir, kafka := createToolSymlinks(t), startJava(t)

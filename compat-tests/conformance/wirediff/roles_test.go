@@ -1,7 +1,6 @@
 package wirediff
 
 import (
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -16,9 +15,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 )
-
-var kafkaCluster = flag.String("kafka-cluster", "",
-	"record or verify: run TestRolesMatchKafka on Apache Kafka, and write or check its recordings")
 
 // rolePrefix starts the names of the role scenarios, and so their rules in differences.txt.
 const rolePrefix = "roles-"
@@ -46,19 +42,18 @@ type roleCluster struct {
 // The responses of every API must match Apache Kafka's on a follower, on a broker without the replica
 // and on a dedicated controller, and in a cluster with a failed log directory or a dead broker.
 func TestRolesMatchKafka(t *testing.T) {
-	implementation := brokerproc.ApacheKafka
-	// Without a share coordinator, Kafka retries for about responseTimeout, so it may or may not respond.
-	rules := []*allowRule{{
-		step: rolePrefix + "dead-broker/*: DescribeShareGroupOffsets v*",
-		path: "outcome",
-		used: true,
-	}}
-	if *kafkaCluster == "" {
-		implementation = brokerproc.MiniKafka
-		all, err := readAllowRules(allowRulesFile)
-		require.NoError(t, err)
-		rules = slices.DeleteFunc(all, func(r *allowRule) bool { return !strings.HasPrefix(r.step, rolePrefix) })
+	all, err := readAllowRules(allowRulesFile)
+	require.NoError(t, err)
+	rules := slices.DeleteFunc(all, func(r *allowRule) bool { return !strings.HasPrefix(r.step, rolePrefix) })
+	runRoleScenarios(t, brokerproc.MiniKafka, matchRecording(rules))
+	for _, r := range rules {
+		if !r.used {
+			t.Errorf("%s:%d: unused rule: %s | %s", allowRulesFile, r.line, r.step, r.path)
+		}
 	}
+}
+
+func runRoleScenarios(t *testing.T, implementation brokerproc.Implementation, check checkFunc) {
 	c := startRoleCluster(t, implementation)
 	require.NoError(t, c.run(func(*script) { c.createTopics() }))
 	var advertised []kmsg.ApiVersionsResponseApiKey
@@ -72,20 +67,7 @@ func TestRolesMatchKafka(t *testing.T) {
 		file, got, err := normalizeExchanges(c.exchanges)
 		require.NoError(t, err)
 		requireEveryAPI(t, sc.name, advertised, got)
-		if *kafkaCluster == "record" {
-			require.NoError(t, os.WriteFile(recordingPath(sc.name), file, 0o600))
-			continue
-		}
-		want, err := readRecording(sc.name)
-		require.NoError(t, err)
-		for _, d := range compareScenarioRuns(sc.name, want, got, rules) {
-			t.Error(d)
-		}
-	}
-	for _, r := range rules {
-		if !r.used {
-			t.Errorf("%s:%d: unused rule: %s | %s", allowRulesFile, r.line, r.step, r.path)
-		}
+		check(t, sc.name, file, got)
 	}
 }
 

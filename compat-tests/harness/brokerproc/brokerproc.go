@@ -414,6 +414,15 @@ func (b *Broker) CutPower(disk interface{ CutPower() error }) error {
 // an error.
 func (b *Broker) Stop() error { return b.signalAndWait(syscall.SIGTERM) }
 
+// StopCleanly is like Stop, but fails the test unless the process is running and exits with status 0.
+func (b *Broker) StopCleanly(t testing.TB) {
+	t.Helper()
+	err := errors.Join(b.Signal(syscall.SIGTERM), b.Stop())
+	if err != nil || !b.cmd.ProcessState.Success() {
+		t.Errorf("node %d did not stop cleanly (%s): %v", b.ID, b.cmd.ProcessState, err)
+	}
+}
+
 func (b *Broker) signalAndWait(signal syscall.Signal) error {
 	if !b.Running() {
 		return nil

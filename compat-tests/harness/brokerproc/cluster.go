@@ -50,6 +50,8 @@ type ClusterSpec struct {
 	// ID is the cluster ID with which storage is formatted. It defaults to a constant if the first
 	// controller is Apache Kafka, and otherwise to the ID that Mini Kafka generates.
 	ID string
+	// FormatFlags holds additional flags of kafka-storage, such as --feature.
+	FormatFlags []string
 	// Dir is the parent of the nodes' directories. It defaults to a temporary directory.
 	Dir string
 	// TLS is the client configuration for the nodes' listeners, or nil for plaintext.

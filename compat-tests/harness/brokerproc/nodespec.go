@@ -221,6 +221,7 @@ func (b *Broker) Format() error {
 		return err
 	}
 	args := append([]string{"format", "-t", id, "-c", b.PropertiesPath()}, b.cluster.formatFlags(b)...)
+	args = append(args, b.cluster.FormatFlags...)
 	if out, err := KafkaJava(b.kafkaJars(), "256m", "kafka.tools.StorageTool", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("kafka-storage format: %w\n%s", err, out)
 	}

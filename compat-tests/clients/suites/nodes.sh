@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # The caller sets the variables.
 # Helpers that run a cluster of broker processes. Source this file with $binary, $ports (the first
 # of twenty free ports) and $nodes (an empty directory) set.
 
