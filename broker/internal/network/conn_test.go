@@ -495,7 +495,7 @@ func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
 			Async: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp },
 		}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.timeouts.idle, s.timeouts.firstByte = 500*time.Millisecond, 500*time.Millisecond
+		s.timeouts.idle = 500 * time.Millisecond
 	})
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(4, metadataRequest()))
