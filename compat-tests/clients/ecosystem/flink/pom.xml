@@ -2,8 +2,8 @@
   <groupId>minikafka</groupId><artifactId>flink</artifactId><version>1</version>
   <properties>
     <flink.version>2.2.1</flink.version>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <maven.compiler.source>25</maven.compiler.source>
+    <maven.compiler.target>25</maven.compiler.target>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>

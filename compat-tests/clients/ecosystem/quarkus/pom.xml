@@ -2,8 +2,8 @@
   <groupId>minikafka</groupId><artifactId>quarkus</artifactId><version>1</version>
   <properties>
     <quarkus.version>3.33.2</quarkus.version>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <maven.compiler.source>25</maven.compiler.source>
+    <maven.compiler.target>25</maven.compiler.target>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencyManagement><dependencies>
