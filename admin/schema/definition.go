@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/sergi/go-diff/diffmatchpatch"
 
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
@@ -33,7 +33,8 @@ const (
 	maxReferences = 1000
 	// maxIndentDepth bounds the growth of a text that Pretty indents.
 	maxIndentDepth = 64
-	// maxDiffLines bounds the lines that Diff aligns, which takes quadratic time.
+	// maxDiffLines bounds the lines that Diff aligns, which takes quadratic time. Twice as many
+	// line numbers must be valid runes.
 	maxDiffLines = 10_000
 )
 
@@ -248,22 +249,36 @@ type DiffLine struct {
 // Diff returns all lines of two schemas, followed by lines for their references, metadata and rules.
 func Diff(from, to *Definition) []DiffLine {
 	a, b := from.lines(), to.lines()
-	ops := []difflib.OpCode{{Tag: 'r', I2: len(a), J2: len(b)}}
-	if max(len(a), len(b)) <= maxDiffLines {
-		ops = difflib.NewMatcher(a, b).GetOpCodes()
-	}
 	var diff []DiffLine
-	add := func(change string, lines []string) {
+	add := func(change string, lines ...string) {
 		for _, line := range lines {
 			diff = append(diff, DiffLine{change, line})
 		}
 	}
-	for _, op := range ops {
-		if op.Tag == 'e' {
-			add(" ", a[op.I1:op.I2])
-		} else {
-			add("-", a[op.I1:op.I2])
-			add("+", b[op.J1:op.J2])
+	if max(len(a), len(b)) > maxDiffLines {
+		add("-", a...)
+		add("+", b...)
+		return diff
+	}
+	// The library compares runes, so each line becomes the number of its last occurrence.
+	all := slices.Concat(a, b)
+	numbers := map[string]rune{}
+	for i, line := range all {
+		numbers[line] = rune(i)
+	}
+	runes := make([]rune, len(all))
+	for i, line := range all {
+		runes[i] = numbers[line]
+	}
+	changes := map[diffmatchpatch.Operation]string{
+		diffmatchpatch.DiffEqual:  " ",
+		diffmatchpatch.DiffDelete: "-",
+		diffmatchpatch.DiffInsert: "+",
+	}
+	edits := new(diffmatchpatch.DiffMatchPatch).DiffMainRunes(runes[:len(a):len(a)], runes[len(a):], false)
+	for _, edit := range edits {
+		for _, number := range edit.Text {
+			add(changes[edit.Type], all[number])
 		}
 	}
 	return diff

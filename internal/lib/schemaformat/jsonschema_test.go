@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -106,6 +107,22 @@ func TestJSONValidation(t *testing.T) {
 		_, err := s.Encode([]byte(c.invalid), "")
 		assert.ErrorIs(t, err, ErrInvalid, c.keywords)
 		assert.ErrorContains(t, err, c.want)
+	}
+}
+
+func TestJSONPatternWithLookaheadKeepsMeaningOfEscapes(t *testing.T) {
+	for _, c := range []struct{ pattern, valid, invalid string }{
+		{`^(?!x)\\p{L}+$`, "é", "p{L}"},
+		{`\\A(?!x)[a-y]+\\z`, "b", "Abz"},
+		{`^(?!x)[^]\\\\p$`, `a\\p`, "ap"},
+		{`^(?!x)[\\w-.]+\\@$`, "a-.@", "é@"},
+		{`^(?!x)(a|b)*$`, strings.Repeat("ab", 15_000), "c"},
+	} {
+		s := mustParse(t, JSON, `{"pattern":"`+c.pattern+`"}`)
+		_, err := s.Encode([]byte(`"`+c.valid+`"`), "")
+		assert.NoError(t, err, c.pattern)
+		_, err = s.Encode([]byte(`"`+c.invalid+`"`), "")
+		assert.ErrorContains(t, err, "does not match the pattern", c.pattern)
 	}
 }
 

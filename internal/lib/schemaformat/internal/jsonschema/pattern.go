@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dlclark/regexp2"
+	"github.com/dlclark/regexp2/v2"
 
 	"minikafka/internal/lib/schemaformat/internal/base"
 )
@@ -63,10 +63,25 @@ func parsePattern(source string) (*pattern, error) {
 	if err == nil {
 		return &pattern{source: source, size: programSize(tree)}, nil
 	}
-	if _, backtrackingErr := regexp2.Compile(source, regexp2.ECMAScript); backtrackingErr != nil && !isJavaSyntax(err) {
+	if _, backtrackingErr := compileBacktracking(source); backtrackingErr != nil && !isJavaSyntax(err) {
 		return nil, fmt.Errorf("the pattern %s is not a regular expression: %w", base.Quote(source), backtrackingErr)
 	}
 	return &pattern{source: source, repetition: mandatoryIterations(source)}, nil
+}
+
+// compileBacktracking compiles a pattern as ECMAScript, which JSON Schema prescribes. That dialect
+// reads escapes such as \p{L} and \z as plain letters, so a pattern with one gets the dialect of
+// package regexp, where they mean what they do in Java.
+func compileBacktracking(source string) (*regexp2.Regexp, error) {
+	dialect := regexp2.ECMAScript
+	escapes := strings.ReplaceAll(source, `\\`, "")
+	for _, letter := range "pPAzZGae" {
+		if strings.Contains(escapes, `\`+string(letter)) {
+			dialect = regexp2.RE2
+		}
+	}
+	// maxBacktrackingInput bounds the stack. The engine's own limit would reject texts of 100 kB.
+	return regexp2.Compile(source, dialect, regexp2.OptionMaxBacktrackingStackSize(-1))
 }
 
 // isJavaSyntax reports whether err may be about syntax that only Java supports, such as a++ or
@@ -141,7 +156,7 @@ func (m *matcher) matchBacktracking(p *pattern, text string) (bool, error) {
 		return false, tooSlow(p)
 	}
 	if m.backtracking[p] == nil {
-		compiled, err := regexp2.Compile(p.source, regexp2.ECMAScript)
+		compiled, err := compileBacktracking(p.source)
 		if err != nil {
 			return false, fmt.Errorf("the pattern %s is not supported: %w", base.Quote(p.source), err)
 		}
