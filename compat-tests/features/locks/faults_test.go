@@ -250,9 +250,6 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 		}
 	})
 	faultCount := testtier.Size{CI: 15, Endurance: maxFaultCount}
-	if onKafka {
-		faultCount.Release = 15
-	}
 	// Only some faults produce a stale holder, so a short run continues until one has written.
 	needsMoreFaults := func() bool {
 		limit := faultCount.Get(t)
