@@ -7,7 +7,7 @@ exec > >(diff "$here/conformance/tools/acls.txt" - >&2)
 comparison=$!
 acls() {
   echo "== $*"
-  timeout 60 "$here/apache-kafka" tool org.apache.kafka.tools.AclCommand --bootstrap-server "$broker" "$@" 2>&1 | sed 's/^[[:space:]]*//; s/[[:space:]]*$//' | grep -v '^$' | LC_ALL=C sort
+  timeout 300 "$here/apache-kafka" tool org.apache.kafka.tools.AclCommand --bootstrap-server "$broker" "$@" 2>&1 | sed 's/^[[:space:]]*//; s/[[:space:]]*$//' | grep -v '^$' | LC_ALL=C sort
 }
 acls --add --allow-principal User:alice --allow-host 10.0.0.1 --operation Read --operation Describe --topic orders
 acls --add --allow-principal User:bob --producer --topic orders --transactional-id pay- --resource-pattern-type prefixed

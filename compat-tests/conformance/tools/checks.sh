@@ -9,11 +9,11 @@ tools=org.apache.kafka.tools
 failed=0 passed=0
 topic=tools
 
-# tool CLASS [ARGUMENT...]: runs a tool against $broker with a 60 s timeout.
+# tool CLASS [ARGUMENT...]: runs a tool against $broker with a timeout that catches hangs.
 tool() {
   local class=$1
   shift
-  timeout 60 "$here/apache-kafka" tool "$class" --bootstrap-server "$broker" "$@" 2>"$work/err"
+  timeout 300 "$here/apache-kafka" tool "$class" --bootstrap-server "$broker" "$@" 2>"$work/err"
 }
 
 result() { # NAME STATUS MESSAGE

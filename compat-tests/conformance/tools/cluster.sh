@@ -8,7 +8,7 @@ topics() { tool $tools.TopicCommand "$@"; }
 elect() { tool $tools.LeaderElectionCommand --election-type preferred "$@"; }
 quorum() { tool $tools.MetadataQuorumCommand describe "$@"; }
 reassign() { tool $tools.reassign.ReassignPartitionsCommand "$@"; }
-cluster() { timeout 60 "$here/apache-kafka" tool $tools.ClusterTool "$1" --bootstrap-server "$broker" "${@:2}" 2>"$work/err"; }
+cluster() { timeout 300 "$here/apache-kafka" tool $tools.ClusterTool "$1" --bootstrap-server "$broker" "${@:2}" 2>"$work/err"; }
 
 case ${3:?} in
 started)

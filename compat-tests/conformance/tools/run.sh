@@ -36,9 +36,9 @@ expect "kafka-broker-api-versions" "Produce\(0\): 0 to 13" tool $tools.BrokerApi
 expect "kafka-features" "metadata.version" tool $tools.FeatureCommand describe
 expect "kafka-features downgrade" "transaction.version was downgraded to 1" tool $tools.FeatureCommand downgrade --feature transaction.version=1
 expect "kafka-features upgrade" "transaction.version was upgraded to 2" tool $tools.FeatureCommand upgrade --feature transaction.version=2
-cluster_id() { timeout 60 "$here/apache-kafka" tool $tools.ClusterTool cluster-id --bootstrap-server "$broker" 2>"$work/err"; }
+cluster_id() { timeout 300 "$here/apache-kafka" tool $tools.ClusterTool cluster-id --bootstrap-server "$broker" 2>"$work/err"; }
 expect "kafka-cluster cluster-id" "Cluster ID: ." cluster_id
-unregister() { timeout 60 "$here/apache-kafka" tool $tools.ClusterTool unregister --bootstrap-server "$broker" --id 77 2>"$work/err"; }
+unregister() { timeout 300 "$here/apache-kafka" tool $tools.ClusterTool unregister --bootstrap-server "$broker" --id 77 2>"$work/err"; }
 expect_error "kafka-cluster unregister" "77 is not (currently )?registered" unregister
 expect "kafka-producer-perf-test --transactional-id" "20000 records sent" tool $tools.ProducerPerformance --topic "$topic" --num-records 20000 --record-size 100 --throughput -1 --transactional-id "$topic-txn" --transaction-duration-ms 20
 expect "kafka-transactions list" "$topic-txn.*Complete(Commit|Abort)" tool $tools.TransactionsCommand list

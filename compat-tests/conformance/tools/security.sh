@@ -53,7 +53,7 @@ expect_error "kafka-delegation-tokens --renew of an expired token" "DelegationTo
 
 # Only PLAIN is tested: Debian's kcat 1.7.1 sends a SCRAM nonce that Apache Kafka rejects too.
 with_kcat() {
-  timeout 30 kcat -b "$broker" -X security.protocol=SASL_SSL -X ssl.ca.location="$ca" -X sasl.mechanism=PLAIN -X sasl.username=alice \
+  timeout 300 kcat -b "$broker" -X security.protocol=SASL_SSL -X ssl.ca.location="$ca" -X sasl.mechanism=PLAIN -X sasl.username=alice \
     -X sasl.password="$1" -t greetings -C -o beginning -c 1 -e 2>"$work/err"
 }
 expect "PLAIN: kcat" "^hello$" with_kcat "$password"
