@@ -145,7 +145,8 @@ func (c *Cluster) nodeProperties(b *Broker) []string {
 		lines = append(lines, "controller.quorum.auto.join.enable=true")
 	}
 	isKafka := func(node *Broker) bool { return node.Implementation == ApacheKafka }
-	if isKafka(b) || slices.ContainsFunc(c.voters, isKafka) {
+	hasKafka := isKafka(b) || slices.ContainsFunc(c.voters, isKafka)
+	if hasKafka && len(c.Nodes) > 1 {
 		// A broker of either implementation exits if the controllers' JVMs do not start within this time.
 		lines = append(lines, "initial.broker.registration.timeout.ms=300000")
 	}
