@@ -166,6 +166,9 @@ func FuzzKeyStores(f *testing.F) {
 			f.Add(text, kind == "PEM")
 		}
 	}
+	unencrypted, err := os.ReadFile("testdata/PKCS12.unencrypted.truststore")
+	require.NoError(f, err)
+	f.Add(unencrypted, false)
 	f.Fuzz(func(_ *testing.T, content []byte, isPEM bool) {
 		kind := "JKS"
 		if isPEM {
@@ -175,7 +178,12 @@ func FuzzKeyStores(f *testing.F) {
 		read := func(string) ([]byte, error) { return content, nil }
 		_, _ = loadKeyStore(v, read)
 		_, _ = loadTrustStore(v, read)
-		_, _ = certs.ParseKeyStore(content, "") // Without a password, no digest protects the parser.
+		// Without a password, no digest protects the parser, or the decryption of the keys.
+		if store, err := certs.ParseKeyStore(content, ""); err == nil {
+			_, _ = store.KeyPairs("keypass1")
+			_, _ = store.KeyPairs("storepass")
+			_, _ = store.Trust()
+		}
 	})
 }
 
