@@ -44,11 +44,15 @@ func newExpiryFixture(t *testing.T, skew time.Duration) *expiryFixture {
 	return f
 }
 
-func (f *expiryFixture) open(disk *vfstest.Mem) {
-	s, err := testStore(f.t, disk, Options{
+func (f *expiryFixture) options() Options {
+	return Options{
 		Clock: f.clock, DefaultConfig: expiryConfig(), ManualScheduling: true, ManualFlushes: true,
 		Dirs: []string{dirA, dirB}, Cleaner: CleanerConfig{Disabled: true},
-	})
+	}
+}
+
+func (f *expiryFixture) open(disk *vfstest.Mem) {
+	s, err := testStore(f.t, disk, f.options())
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { _ = s.Close(1) })
 	f.disk, f.store, f.log = disk, s, s.Log(crashTP)
@@ -271,4 +275,39 @@ func TestProducerStateIgnoresCorruptDeletedRecords(t *testing.T) {
 	producerRebuilds()["truncation"](f)
 	require.Equal(t, []int64{8}, f.producersAfter(0))
 	require.False(t, f.log.Condition().HasCorruptRange())
+}
+
+// A replay across lost segments would miss their markers, and nothing would end those transactions again.
+func TestLostDeletedSegmentReopensNoTransaction(t *testing.T) {
+	for name, c := range map[string]struct {
+		lostSegments []int64
+		logStart     int64
+		producers    []int64
+	}{
+		"none lost":                 {nil, 3, []int64{7, 8}},
+		"lost before the log start": {[]int64{1}, 3, []int64{8}},
+		"lost up to the log start":  {[]int64{1}, 2, []int64{8}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newExpiryFixture(t, 0)
+			marker := protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: true}, f.clock.Now().UnixMilli())
+			for _, batch := range []protocol.Batch{txnBatch(t, 7, 0), marker} {
+				f.append(batch, OriginReplication)
+				_, err := f.log.Roll()
+				require.NoError(t, err)
+			}
+			f.produce(8, 0)
+			f.produce(8, 1)
+			require.NoError(t, f.log.IncrementLogStartOffset(c.logStart))
+			f.stopAndRemove(func() (paths []string) {
+				for _, base := range c.lostSegments {
+					paths = append(paths, f.log.segments()[base].filePath(layout.LogSuffix))
+				}
+				snapshots := f.log.snapshots()
+				return append(paths, snapshots.path(1), snapshots.path(2), snapshots.path(4))
+			})
+			require.EqualValues(t, 4, f.log.LastStableOffset())
+			require.Equal(t, c.producers, f.producersAfter(0))
+		})
+	}
 }

@@ -250,7 +250,7 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 // It skips a snapshot that has just been deleted, and deletes one that is corrupt. Without a snapshot,
 // it replays all segments.
 //
-// Unlike Kafka, it uses the snapshots and batches below the log start offset, unless those batches are corrupt. A
+// Unlike Kafka, it uses the snapshots and batches below the log start offset, unless those batches are damaged. A
 // producer may still retry a batch that is deleted. Retention may also have left only a producer's marker, from which
 // the replay would conclude that its next sequence number is 0.
 func (l *Log) rebuildProducerState(
@@ -275,13 +275,16 @@ func (l *Log) rebuildProducerState(
 	return snapshot, nil
 }
 
-// areIntact reports whether the batches in [from, to) are readable and valid.
+// areIntact reports whether the batches in [from, to) are readable and valid. An offset gap after a segment counts as
+// damage: a replay that misses a marker would leave its transaction open forever.
 func areIntact(segments segmentList, from, to int64) bool {
 	if from >= to {
 		return true
 	}
+	next := from
 	for _, s := range segments.startingAt(from).below(to) {
-		if s.deletedCorruption.Load() != nil { // The verifier would skip it.
+		hasKnownCorruption := s.deletedCorruption.Load() != nil // The verifier would skip it.
+		if hasKnownCorruption || s.base > next {
 			return false
 		}
 		v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: math.MaxInt64}
@@ -290,8 +293,9 @@ func areIntact(segments segmentList, from, to int64) bool {
 		if err != nil || hasCorruptBatch {
 			return false
 		}
+		next = r.next
 	}
-	return true
+	return next >= to
 }
 
 // restoreSnapshot replaces state with the newest valid snapshot in [start, offset], and returns the offset at which
