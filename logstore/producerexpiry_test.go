@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -310,4 +311,28 @@ func TestLostDeletedSegmentReopensNoTransaction(t *testing.T) {
 			require.Equal(t, c.producers, f.producersAfter(0))
 		})
 	}
+}
+
+func TestRetentionSyncsProducerSnapshotWithoutBlockingAppends(t *testing.T) {
+	f := newExpiryFixture(t, -oneWeek)
+	f.produce(7, 0)
+	require.NoError(t, f.store.Close(1))
+	var couldAppend []bool
+	rule := func(op vfstest.Op, name string, _ int) error {
+		if op == vfstest.OpSync && strings.HasSuffix(name, layout.SnapshotSuffix) {
+			isFree := f.log.appendMu.TryLock()
+			if isFree {
+				f.log.appendMu.Unlock()
+			}
+			couldAppend = append(couldAppend, isFree)
+		}
+		return nil
+	}
+	s, err := testStore(t, vfstest.Faulty(f.disk, rule), f.options())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close(1)) }()
+	f.log = s.Log(crashTP)
+	require.NoError(t, f.log.DeleteOldSegments())
+	require.Zero(t, f.log.SizeBytes())
+	require.Equal(t, []bool{true}, couldAppend)
 }

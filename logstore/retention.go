@@ -73,13 +73,27 @@ func (l *Log) DeleteOldSegments() error {
 	return l.saveManifest()
 }
 
-// removeDeletableSegments implements DeleteOldSegments. The caller must hold flushMu.
+// removeDeletableSegments implements DeleteOldSegments. The caller must hold flushMu, so that only a roll can change
+// the segments between the steps.
 func (l *Log) removeDeletableSegments() error {
+	n, err := l.sealDeletableSegments()
+	if err != nil || n == 0 {
+		return err
+	}
+	// This sync must not block appends either.
+	if err := l.syncProducerSnapshot(l.segments()[n].base); err != nil {
+		return err
+	}
+	return l.removeOldestSegments(n)
+}
+
+// sealDeletableSegments returns the number of leading segments to delete, after a roll if they include the active one.
+func (l *Log) sealDeletableSegments() (int, error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	n, err := l.countDeletableSegments()
 	if err != nil || n == 0 {
-		return err
+		return 0, err
 	}
 	switch {
 	case n < len(l.segments()):
@@ -92,14 +106,21 @@ func (l *Log) removeDeletableSegments() error {
 		err := l.roll(l.leo.Load())
 		l.logDir().health.deleting.Add(-1)
 		if err != nil {
-			return err
+			return 0, err
 		}
+	}
+	return n, nil
+}
+
+// removeOldestSegments deletes the first n segments, which must be inactive. The caller must hold flushMu.
+func (l *Log) removeOldestSegments(n int) error {
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	if err := l.checkOnline(); err != nil {
+		return err
 	}
 	segments := l.segments()
 	removed, keep := segments[:n], segments[n:]
-	if err := l.syncProducerSnapshot(keep[0].base); err != nil {
-		return err
-	}
 	l.logger.Info("deleting old segments", "segments", n, "from", removed[0].base, "logStartOffset", keep[0].base)
 	// The log start offset is ahead of the first segment after DeleteRecords, or on a follower.
 	deleted := l.logStart.Load() > removed[0].base
