@@ -503,7 +503,7 @@ func (s *salvage) appendAtLostRange(seg *segment, batches []byte) error {
 	if err := seg.indexAppended(batches, s.config.Load().IndexIntervalBytes); err != nil {
 		return err
 	}
-	if err := s.updateProducers(seg, batches, 0 /* nowMs */); err != nil {
+	if err := s.updateProducers(seg, batches, s.clock.Now().UnixMilli()); err != nil {
 		return err
 	}
 	seg.size.Add(int64(len(batches)))
