@@ -91,6 +91,9 @@ func renameWriteThrough(from, to string) error {
 
 // syncDir flushes a directory, because NTFS writes its journal lazily. A flush needs some write access, which os.Open
 // lacks. FILE_APPEND_DATA, the right to add a subdirectory, is the one that users also have in the root of a drive.
+//
+// A network share rejects the flush, because only its server caches directory changes. Linux's client for the same
+// share reports success.
 func syncDir(name string) error {
 	path, err := windows.UTF16PtrFromString(name)
 	if err != nil {
@@ -101,7 +104,11 @@ func syncDir(name string) error {
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: name, Err: err}
 	}
-	if err := cmp.Or(windows.FlushFileBuffers(handle), windows.CloseHandle(handle)); err != nil {
+	flushErr := windows.FlushFileBuffers(handle)
+	if errors.Is(flushErr, windows.ERROR_INVALID_FUNCTION) || errors.Is(flushErr, errors.ErrUnsupported) {
+		flushErr = nil
+	}
+	if err := cmp.Or(flushErr, windows.CloseHandle(handle)); err != nil {
 		return &fs.PathError{Op: "sync", Path: name, Err: err}
 	}
 	return nil
