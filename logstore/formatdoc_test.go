@@ -51,12 +51,13 @@ var privateFiles = []privateFile{
 	},
 	{
 		"", ".configured-users",
-		"Password hashes of the users in the previous start's settings",
+		"Password hashes of the users in the previous start's settings, and which of them were granted ACLs",
 		"", "", "Never", "Ignores it",
 	},
 	{
 		"", ".configured-safeguards",
-		"The previous start's retention, compaction and authorizer settings, if it had any",
+		"The previous start's settings for the authorizer, compaction, and the retention of records, offsets and " +
+			"backups, if it had any",
 		"", "", "Never", "Ignores it",
 	},
 	{
