@@ -36,6 +36,8 @@ type copyCmd struct {
 	// heldKeys has the keys that the copies of filtered tables hold. See copytable.go.
 	heldKeys recordquery.LatestPerKey
 
+	count         int  // --count, or -1.
+	isInspected   bool // See checkExposures.
 	acceptsOthers bool // The user has agreed to write to topics that have other records.
 	hasChanged    bool // Something has been written to the destination.
 	firstOmitted  error
@@ -56,6 +58,7 @@ type topicCopy struct {
 	duplicates
 
 	target   *admin.CopyTarget
+	selected []recordreader.Range // All that the command selects from.
 	ranges   []recordreader.Range // What remains to be read.
 	delivery *delivery            // Nil before the topic is copied.
 	table    *filteredTable       // Nil unless the filters can omit the current record of a key.
@@ -96,8 +99,9 @@ since deleted, or whose latest record does not match. With --until, the copy has
 --mask replaces data by a pseudonym of the same type. Equal values get equal pseudonyms within one run. A name, such
 as email, masks that field at every depth of the value, the key and the headers. A path, such as after.email or .email,
 masks one place; copy then reads the records twice, and writes nothing if a field of that name is readable elsewhere.
-Mask that field too, or name its path with --keep. If a mask matches no record, nothing is copied. A record that cannot
-be masked is omitted, and the exit status is 1.
+The same holds for each field within a masked object, as with after or after.*. Mask the other field too, or name its
+path with --keep. If a mask matches no record, nothing is copied. A record that cannot be masked is omitted, and the
+exit status is 1.
 
 Within a masked object, only the names that a schema declares as fields stay. To keep those of plain JSON, mask the
 members instead, as in customer.* or *.
@@ -183,7 +187,9 @@ func (c *copyCmd) run() error {
 	c.heldKeys = newKeySorter()
 	defer c.heldKeys.Close()
 	effects, err := c.plan()
-	if err == nil {
+	if _, isExposed := errors.AsType[*recordmask.ExposedError](err); isExposed {
+		return c.report(err)
+	} else if err == nil {
 		err = c.destination.confirm(effects)
 	}
 	if err != nil {

@@ -35,7 +35,7 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 	if err != nil {
 		return nil, c.from.explain(err)
 	}
-	c.sameStart = c.describeSameStart(ranges)
+	c.sameStart, c.count = c.describeSameStart(ranges), from.remaining
 	var names []admin.TopicCopy
 	for _, source := range from.topics.Sorted() {
 		t := &topicCopy{Source: source.Topic, Destination: cmp.Or(c.as, source.Topic)}
@@ -43,7 +43,7 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 		for count < len(ranges) && ranges[count].Topic == t.Source {
 			count++
 		}
-		t.ranges, ranges = ranges[:count], ranges[count:]
+		t.selected, t.ranges, ranges = slices.Clone(ranges[:count]), ranges[:count], ranges[count:]
 		c.topics = append(c.topics, t)
 		names = append(names, admin.TopicCopy{Source: t.Source, Copy: t.Destination})
 	}
@@ -77,6 +77,9 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 	losses, err := c.checkFirstRecords()
 	if err == nil {
 		err = c.checkMasks()
+	}
+	if err == nil { // These records may have shown that a mask selects an object.
+		err = c.checkExposures()
 	}
 	if err != nil {
 		return nil, err
@@ -140,40 +143,61 @@ func (s *session) requestAccess() (await func() admin.Access) {
 	})
 }
 
-// checkExposures reads all selected records, and returns an error if a mask leaves a field of its name readable. Any
-// record can be the first to have that field, such as the first update among change events.
+func (c *copyCmd) needsInspection() bool { return !c.isInspected && c.masker.CanExpose() }
+
+// checkExposures returns an error if a mask leaves a field of its name, or of a name that it covers, readable. Any
+// record can be the first to have that field, such as the first update among change events. So it reads all selected
+// records, but only once, and not before the masks can have that fault.
 func (c *copyCmd) checkExposures() error {
-	exposed, remaining := new(recordmask.ExposedError), c.source.remaining
-	isDone := func() bool { return remaining == 0 || len(exposed.Exposures) == recordmask.MaxExposures }
-	for _, t := range c.topics {
-		if !c.masker.CanExpose() || isDone() {
-			break
-		}
-		if err := c.scan(t.ranges, "checking the masks", func(_ int, r *kgo.Record) error {
+	if !c.needsInspection() {
+		return nil
+	}
+	c.isInspected = true
+	exposed := new(recordmask.ExposedError)
+	early, err := c.inspect(c.count, exposed)
+	if err == nil {
+		_, err = c.inspect(early, exposed)
+	}
+	switch {
+	case err != nil || len(exposed.Exposures) == 0:
+		return err
+	case c.hasChanged:
+		return exitErrorf(exitFailure, "%w\nThe records that were copied so far can have that field", exposed)
+	}
+	return exitErrorf(exitFailure, "%w", exposed)
+}
+
+// inspect adds the exposures of the first count selected records, or of all if count is negative. It returns how many
+// of them it has inspected before it knew all covered names.
+func (c *copyCmd) inspect(count int, exposed *recordmask.ExposedError) (early int, err error) {
+	seen := 0
+	isDone := func() bool { return seen == count || len(exposed.Exposures) == recordmask.MaxExposures }
+	for i := 0; i < len(c.topics) && err == nil && !isDone(); i++ {
+		err = c.scan(c.topics[i].selected, "checking the masks", func(_ int, r *kgo.Record) error {
+			names := c.masker.CoveredNames()
 			found, err := c.masker.Inspect(c.source.ctx, c.schemas.From, r)
 			for _, exposure := range found {
 				exposed.Add(exposure)
 			}
-			if remaining--; err == nil && isDone() {
+			if seen++; c.masker.CoveredNames() > names {
+				early = seen
+			}
+			if err == nil && isDone() {
 				return errStopScan
 			}
 			return c.explainMaskError(r, err)
-		}); err != nil {
-			return err
-		}
+		})
 	}
-	if len(exposed.Exposures) > 0 {
-		return exitErrorf(exitFailure, "%w\nNothing was changed", exposed)
-	}
-	return nil
+	return early, err
 }
 
-// checkMasks reads until each mask has matched. A misspelled one would otherwise be noticed after the data has left.
+// checkMasks reads until each mask has matched data. A misspelled one, or one that selects an object, would otherwise
+// be noticed after the data has left.
 func (c *copyCmd) checkMasks() error {
 	unmaskable := c.firstOmitted
 	remaining := c.source.remaining
 	for _, t := range c.topics {
-		if c.masker.IsEmpty() || len(c.masker.Unmatched()) == 0 || remaining == 0 {
+		if c.masker.HasSeenData() || remaining == 0 {
 			break
 		}
 		if err := c.scan(t.ranges, "checking the masks", func(_ int, r *kgo.Record) error {
@@ -182,7 +206,7 @@ func (c *copyCmd) checkMasks() error {
 			} else if err != nil {
 				return err
 			}
-			if remaining--; remaining == 0 || len(c.masker.Unmatched()) == 0 {
+			if remaining--; remaining == 0 || c.masker.HasSeenData() {
 				return errStopScan
 			}
 			return nil

@@ -29,7 +29,6 @@ import (
 
 // filteredTable is the state of a topicCopy that needs this file.
 type filteredTable struct {
-	ranges []recordreader.Range // All that the command selects from.
 	// heldPartitions has the partitions in which the destination has keys.
 	heldPartitions map[int32]bool
 	// unlinked counts the destination's records with a value and a masked key, whose original has not been found.
@@ -61,7 +60,7 @@ func (c *copyCmd) planTable(t *topicCopy) admin.Effects {
 	canOmitLaterRecords := hasFilter || from.remaining >= 0 || from.times.Since != nil
 	switch {
 	case t.target.IsTable && canOmitLaterRecords:
-		t.table = &filteredTable{ranges: slices.Clone(t.ranges), heldPartitions: map[int32]bool{}}
+		t.table = &filteredTable{heldPartitions: map[int32]bool{}}
 	case t.target.IsPolicyGuessed && hasFilter:
 		return admin.Effectf(admin.Disruption, "topic %s may be compacted, which only the DescribeConfigs ACL can "+
 			"tell, and the filter would then revive its deleted keys (to prevent that, first create topic %s with "+
@@ -211,7 +210,7 @@ func (c *copyCmd) addOmittedKeys(t *topicCopy, omitted recordquery.LatestPerKey)
 	if t.table == nil || len(t.table.heldPartitions) == 0 {
 		return nil
 	}
-	ranges := t.table.ranges
+	ranges := slices.Clone(t.selected)
 	if from.decoding.filter.IsEmpty() { // A small --count does not cost a read of every partition.
 		hasNoCopy := func(r recordreader.Range) bool { return !t.table.heldPartitions[r.Partition] }
 		ranges = slices.DeleteFunc(ranges, hasNoCopy)

@@ -25,9 +25,7 @@ func (c *copyCmd) copyTopic(t *topicCopy) (err error) {
 			return err
 		}
 		defer t.delivery.close()
-		err = c.scanChunks(t.ranges, copyingActivity, func(_ int, records []*kgo.Record) error {
-			return c.copyRecords(t, records)
-		})
+		err = c.copyRanges(t, t.ranges)
 	}
 	if err != nil && c.source.ctx.Err() != nil {
 		err = errSignaled
@@ -43,6 +41,27 @@ func (c *copyCmd) copyTopic(t *topicCopy) (err error) {
 	return err
 }
 
+var errUninspected = errors.New("a mask has selected its first object")
+
+// copyRanges copies records of t. It pauses for checkExposures if a name that has selected only text selects an object.
+func (c *copyCmd) copyRanges(t *topicCopy, ranges []recordreader.Range) error {
+	err := c.scanChunks(ranges, copyingActivity, func(index int, records []*kgo.Record) error {
+		err := c.copyRecords(t, records)
+		if errors.Is(err, errUninspected) {
+			ranges = slices.Clone(ranges[index:])
+			ranges[0].Start = records[0].Offset
+		}
+		return err
+	})
+	if !errors.Is(err, errUninspected) {
+		return err
+	}
+	if err := c.checkExposures(); err != nil {
+		return err
+	}
+	return c.copyRanges(t, ranges)
+}
+
 // finishDelivery waits for the records of d, and adds its duplicates to t.
 func (c *copyCmd) finishDelivery(t *topicCopy, d *delivery) error {
 	err := d.finish()
@@ -55,7 +74,7 @@ func (c *copyCmd) finishDelivery(t *topicCopy, d *delivery) error {
 	return nil
 }
 
-// copyRecords masks and writes records. It returns errStopScan at --count.
+// copyRecords masks and writes records. It returns errStopScan at --count, and errUninspected before it writes any.
 func (c *copyCmd) copyRecords(t *topicCopy, records []*kgo.Record) error {
 	from := &c.source
 	var maskErrs []error
@@ -66,6 +85,9 @@ func (c *copyCmd) copyRecords(t *topicCopy, records []*kgo.Record) error {
 			keys[i] = r.Key
 		}
 		maskErrs = c.masker.ApplyAll(from.ctx, c.schemas.From, records)
+		if c.needsInspection() {
+			return errUninspected
+		}
 	}
 	for i, r := range records {
 		switch {

@@ -31,6 +31,7 @@ type mask struct {
 	bareText string // The bare mask for name.
 
 	hasMatched bool
+	hasData    bool // It has selected more than null or an empty object or array.
 }
 
 // parseMasks parses lists of masks. noun names one in an error.
@@ -58,11 +59,8 @@ func parseMasks(noun string, lists []string) (masks []*mask, _ error) {
 		if isHeader {
 			name = header
 		}
-		k.path, k.field, k.name, k.bareText = path.Loosen(), field.Loosen(), recordfilter.NormalizeName(name), name
-		if strings.ContainsFunc(name, isPunctuation) {
-			quoted, _ := jsontext.AppendQuote(nil, name) // It replaces invalid UTF-8.
-			k.bareText = string(quoted)
-		}
+		k.path, k.field = path.Loosen(), field.Loosen()
+		k.name, k.bareText = recordfilter.NormalizeName(name), bareMask(name)
 		isAnchored := strings.HasPrefix(text, ".") || strings.HasPrefix(text, "$.")
 		k.isBare = k.part == valuePart && len(k.path) == 1 && k.name != "" && !isAnchored
 		masks = append(masks, k)
@@ -80,12 +78,28 @@ func masksOf(masks []*mask, part string) (selected []*mask) {
 	return selected
 }
 
-// isNameOf reports whether a member or a header has the name of k. A name with dots stands for nested members.
-func (k *mask) isNameOf(name string) bool {
+// bareMask returns the mask that selects a name at every depth.
+func bareMask(name string) string {
+	if !strings.ContainsFunc(name, isPunctuation) {
+		return name
+	}
+	quoted, _ := jsontext.AppendQuote(nil, name) // It replaces invalid UTF-8.
+	return string(quoted)
+}
+
+// appendNamed appends the masks that have or cover the name of a member or a header. A name with dots stands for nested
+// members.
+func (m *Masker) appendNamed(masks []*mask, name string) []*mask {
 	for part := range strings.SplitSeq(recordfilter.NormalizeName(name), ".") {
-		if part == k.name {
-			return true
+		before := len(masks)
+		for _, k := range m.named {
+			if k.name == part {
+				masks = append(masks, k)
+			}
+		}
+		if k := m.covered.masks[part]; k != nil && len(masks) == before {
+			masks = append(masks, k)
 		}
 	}
-	return false
+	return masks
 }

@@ -14,7 +14,7 @@ import (
 	"minikafka/internal/lib/humanize"
 )
 
-// This file finds the fields that have the name of a mask, wherever they are.
+// This file finds the fields that have the name of a mask or one that it covers, wherever they are.
 //
 // Invariant: Apply succeeds only if each of them is masked, kept or empty.
 
@@ -32,8 +32,16 @@ type Exposure struct {
 type ExposedError struct{ Exposures []Exposure }
 
 func (e *ExposedError) Error() string {
+	const maxSiblings = 3 // More are named together, as in before.*.
+	siblings := map[string]int{}
+	for _, exposure := range e.Exposures {
+		siblings[parentOf(exposure.Path)]++
+	}
 	var masks, paths, remedies []string
 	for _, exposure := range e.Exposures {
+		if parent := parentOf(exposure.Path); parent != "" && siblings[parent] > maxSiblings {
+			exposure.Path, exposure.Remedy = parent+".*", parent+".*"
+		}
 		masks, paths = append(masks, exposure.Mask), append(paths, exposure.Path)
 		remedies = append(remedies, exposure.Remedy)
 	}
@@ -45,6 +53,15 @@ func (e *ExposedError) Error() string {
 	return fmt.Sprintf("--mask %s leaves a field of the same name readable in %s\n"+
 		"To mask it too, add --mask %s; to copy it as it is, add --keep %s",
 		join(masks), kept, humanize.ShellQuote(join(remedies)), humanize.ShellQuote(kept))
+}
+
+// parentOf returns the path of the object that has a member. It is empty at the top level, and for a quoted name.
+func parentOf(path string) string {
+	parent, name, hasParent := strings.CutLast(path, ".")
+	if !hasParent || strings.ContainsFunc(name, isPunctuation) || strings.HasPrefix(path, "@"+headerPrefix) {
+		return ""
+	}
+	return parent
 }
 
 // Add adds an exposure, unless e has its path or is full.
@@ -68,26 +85,31 @@ type namesake struct {
 	isEmbedded bool
 }
 
-// appendNamesakes appends those of masks in p.root, in one pass. It omits a namesake within another of its mask.
-func (p *part) appendNamesakes(found []namesake, masks []*mask) []namesake {
-	if len(masks) == 0 {
+// appendNamesakes appends those in p.root, in one pass. It omits a namesake within another of its mask. All covered
+// names count as one mask.
+func (m *Masker) appendNamesakes(found []namesake, p *part) []namesake {
+	if len(m.named) == 0 && len(m.covered.masks) == 0 {
 		return found
 	}
-	ends := make([]int, len(masks)) // Of the last namesake of each mask.
+	ends := make([]int, len(m.masks)+1) // Of the last namesake of each mask.
+	masks := make([]*mask, 0, 1)
 	for l := range leavesOf(p.root) {
-		var embedded []string
-		if !l.isName {
-			embedded = p.findEmbeddedNames(l.Str)
-		}
-		for i, k := range masks {
-			switch {
-			case l.Index < ends[i]:
-			case l.isName && k.isNameOf(l.Str):
-				value := valueOf(p.root, l)
-				found, ends[i] = append(found, namesake{mask: k, value: value}), value.Index+len(value.Raw)
-			case slices.ContainsFunc(embedded, k.isNameOf):
-				found = append(found, namesake{mask: k, value: l.Result, isEmbedded: true})
+		if masks = masks[:0]; l.isName {
+			masks = m.appendNamed(masks, l.Str)
+		} else {
+			for _, name := range p.findEmbeddedNames(l.Str) {
+				masks = m.appendNamed(masks, name)
 			}
+		}
+		for _, k := range masks {
+			if l.Index < ends[k.index] {
+				continue
+			}
+			value := l.Result
+			if l.isName {
+				value = valueOf(p.root, l)
+			}
+			found, ends[k.index] = append(found, namesake{k, value, !l.isName}), value.Index+len(value.Raw)
 		}
 	}
 	return found

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin/schema"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -47,6 +48,39 @@ func TestPathExposesFieldsOfItsNameAndAdvisesWhatCoversThem(t *testing.T) {
 		assert.NotRegexp(t, `\bada\b`, contentOf(r), c)
 		_, err = apply(t, c.mask+" keep "+c.path, record())
 		assert.NotErrorAs(t, err, new(*ExposedError), c)
+	}
+}
+
+func TestInspectChecksNamesThatMaskCovers(t *testing.T) {
+	t.Parallel()
+	decoder := &schema.Decoder{Registry: schema.Misconfigured(schema.ErrNoRegistry)}
+	for _, c := range []struct{ mask, keep, key, value, path string }{
+		{"a", "", "", `{"a":{"n":{"e_mail":"x"}},"b":[{"EMail":"y"}]}`, "b[*].EMail"},
+		{"a.*", "", "", `{"a":{"\"e\\" : null},"b":{"\"e\\":"y"}}`, `b."\"e\\"`},
+		{"a[*]", "", "", `{"a":[{"e":"x"}],"log":"{\"e\":1}"}`, "log"},
+		{"a.*", "", "", `{"a":{"trace":"x"}}`, "@header:trace"},
+		{"@key", "", `{"e":"x"}`, `{"e":"y"}`, "e"},
+		{"@value", "", `{"e":"x"}`, `{"e":"y"}`, "@key.e"},
+
+		{"a.*", "", "", `{"a":{"e":"x"},"b":{"e":null,"f":"y"}}`, ""},
+		{"a.*", "a.e", "", `{"a":{"e":"x","f":1},"e":"y"}`, ""},
+		{"a.*.e", "", "", `{"a":{"k":{"e":"x"}},"k":"y"}`, ""},
+		{"a", "", "", `{"a":{"string":"x"},"b":{"string":"y"}}`, ""},
+		{"a", "", "", `{"a":{"sku-4711":1},"b":{"sku-4711":2}}`, ""},
+	} {
+		m, err := New([]string{c.mask}, strings.Fields(c.keep))
+		require.NoError(t, err)
+		headers := []kgo.RecordHeader{{Key: "trace", Value: []byte("z")}}
+		r := &kgo.Record{Key: []byte(c.key), Value: []byte(c.value), Headers: headers}
+		_, err = m.Inspect(t.Context(), decoder, r)
+		require.NoError(t, err, c)
+		exposures, err := m.Inspect(t.Context(), decoder, r)
+		require.NoError(t, err, c)
+		var paths []string
+		for _, e := range exposures {
+			paths = append(paths, e.Path)
+		}
+		assert.Equal(t, c.path, strings.Join(paths, ","), c)
 	}
 }
 

@@ -38,7 +38,7 @@ func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records 
 	for i := range min(maxWorkers, runtime.GOMAXPROCS(0), len(records)/minWorkerRecords) - 1 {
 		if i == len(m.workers) {
 			twin, _ := New(m.maskLists, m.keepLists) // It has accepted them before.
-			twin.pseudonyms = newPseudonymsWithKeys(m.pseudonyms.keys)
+			twin.pseudonyms, twin.covered = newPseudonymsWithKeys(m.pseudonyms.keys), m.covered
 			m.workers = append(m.workers, worker{twin, decoder.Clone()})
 		}
 		w := m.workers[i]

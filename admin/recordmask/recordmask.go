@@ -31,6 +31,7 @@ type Masker struct {
 	maskLists, keepLists []string // The arguments of New.
 	masks, keeps         []*mask
 	named                []*mask // The masks that have a name.
+	covered              *coveredNames
 	pseudonyms           *pseudonyms
 	shapes               map[shapeKey]*schemaformat.Shape
 	workers              []worker // See ApplyAll.
@@ -83,15 +84,6 @@ func (p *part) reset(raw []byte, plain *schema.PlainCodec) {
 	p.kept = nil
 }
 
-// addLeaves adds the leaves of a field that k selects, except those that are kept.
-func (p *part) addLeaves(k *mask, field gjson.Result) {
-	for l := range leavesOf(field) {
-		if p.kept == nil || !p.isKeptFrom(k, field, l) {
-			p.leaves = append(p.leaves, l)
-		}
-	}
-}
-
 func (p *part) hasFormat(format schema.Type) bool {
 	return p.decoded != nil && p.decoded.Format == string(format)
 }
@@ -102,7 +94,7 @@ func (p *part) hasSchemaID() bool { return p.decoded.SchemaID != 0 || p.decoded.
 // wraps admin.ErrInvalidArgument.
 func New(maskLists, keepLists []string) (_ *Masker, err error) {
 	m := &Masker{
-		maskLists: maskLists, keepLists: keepLists,
+		maskLists: maskLists, keepLists: keepLists, covered: &coveredNames{masks: map[string]*mask{}},
 		pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{},
 	}
 	if m.masks, err = parseMasks("mask", maskLists); err != nil {
@@ -126,9 +118,14 @@ func New(maskLists, keepLists []string) (_ *Masker, err error) {
 // IsEmpty reports whether m has no masks.
 func (m *Masker) IsEmpty() bool { return len(m.masks) == 0 }
 
-// CanExpose reports whether Inspect can find anything.
+// CanExpose reports whether Inspect can find anything. It can become true with any record that m masks.
 func (m *Masker) CanExpose() bool {
-	return slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
+	return m.covered.hasAny.Load() || slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
+}
+
+// HasSeenData reports whether each mask has matched, and has shown whether it selects objects.
+func (m *Masker) HasSeenData() bool {
+	return !slices.ContainsFunc(m.masks, func(k *mask) bool { return !k.hasMatched || !k.hasData })
 }
 
 // Unmatched returns the masks that have applied to no record that was masked successfully.
@@ -161,7 +158,7 @@ func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 }
 
 // Inspect returns the fields for which Apply would return an *ExposedError. It costs less, and does not change r. The
-// result is valid until the next call of m. The error is a failure of the registry.
+// result is valid until the next call of m. The error is a failure of the registry. See also CoveredNames.
 func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
 	m.action = inspect
 	if err := m.rewrite(ctx, decoder, new(*r)); err != nil && !errors.Is(err, ErrUnmaskable) {
@@ -216,9 +213,9 @@ func (m *Masker) rewriteHeader(name string, p *part) ([]byte, error) {
 	address := headerPrefix + recordfilter.NormalizeName(name)
 	p.masks, p.keeps = masksOf(m.masks, address), masksOf(m.keeps, address)
 	var namesakes []*mask
-	for _, k := range m.named {
+	for _, k := range m.appendNamed(nil, name) {
 		switch {
-		case len(p.keeps) > 0 || !k.isNameOf(name):
+		case len(p.keeps) > 0:
 		case k.isBare:
 			p.masks = append(p.masks, k)
 		case len(p.raw) > 0:
@@ -314,7 +311,7 @@ func (m *Masker) findLeaves(p *part) (err error) {
 		if m.action == blank && field.Type == gjson.JSON { // Pseudonyms can change the order of a map.
 			p.leaves = append(p.leaves, leaf{Result: field})
 		} else {
-			p.addLeaves(k, field)
+			m.maskField(p, k, field)
 		}
 	}
 	for _, k := range p.masks {
@@ -327,7 +324,7 @@ func (m *Masker) findLeaves(p *part) (err error) {
 			err = fmt.Errorf("the path %s meets text, a number or an array where it needs an object", k.text)
 		}
 	}
-	m.found = p.appendNamesakes(m.found[:0], m.named)
+	m.found = m.appendNamesakes(m.found[:0], p)
 	defer clear(m.found) // They would retain this record.
 	for _, n := range m.found {
 		if n.mask.isBare && !n.isEmbedded {
@@ -376,7 +373,7 @@ func (m *Masker) replaceBytes(p *part, k *mask) []byte {
 	root, isJSON := parseBytes(raw)
 	p.root = root
 	p.findKept()
-	p.addLeaves(k, root)
+	m.maskField(p, k, root)
 	isText := utf8.Valid(raw) && !bytes.ContainsRune(raw, 0)
 	switch {
 	case len(raw) == 0:
