@@ -1,12 +1,19 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
+	"math/rand/v2"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestCopyStopsIfFieldOfMaskedObjectIsReadableElsewhere(t *testing.T) {
@@ -42,4 +49,73 @@ func TestCopyStopsIfFieldOfMaskedObjectIsReadableElsewhere(t *testing.T) {
 	assert.Contains(t, s.runLine("copy wide --as w --mask after.*"),
 		"readable in a,before.*\nTo mask it too, add --mask 'a,before.*';")
 	assert.Regexp(t, `^Copied 1 record`, s.runLine("copy wide --as w --mask after.*,a,before.*"))
+}
+
+// plantedSchemas describe the values of plantSecrets.
+var plantedSchemas = map[string]string{
+	"json": `{"type":"object"}`,
+	"avro": `{"type":"record","name":"N","fields":[{"name":"firstName","type":["null","string"],"default":null},` +
+		`{"name":"note","type":"string"},{"name":"before","type":["null","N"],"default":null},` +
+		`{"name":"after","type":["null","int","N"],"default":null},` +
+		`{"name":"list","type":{"type":"array","items":"N"},"default":[]},` +
+		`{"name":"map","type":{"type":"map","values":"N"},"default":{}}]}`,
+	"proto": `syntax = "proto3"; message N { optional string first_name = 1; string note = 2; N before = 3; ` +
+		`oneof o { N after = 4; int32 n = 5; } repeated N list = 6; map<string, N> map = 7; }`,
+}
+
+// plantSecrets returns a random object that has unique values under the name firstName.
+func plantSecrets(random *rand.Rand, depth int) map[string]any {
+	object := map[string]any{"note": "ok"}
+	if random.IntN(3) == 0 {
+		object["firstName"] = fmt.Sprint("planted-", random.Uint64())
+	}
+	for _, name := range []string{"before", "after", "list", "map"} {
+		if random.IntN(4) <= depth {
+			continue
+		}
+		switch child := plantSecrets(random, depth+1); name {
+		case "list":
+			object[name] = []any{child, plantSecrets(random, depth+1)}
+		case "map":
+			object[name] = map[string]any{"k": child}
+		default:
+			object[name] = child
+		}
+	}
+	return object
+}
+
+func TestCopyNeverHasValuePlantedUnderMaskedName(t *testing.T) {
+	t.Parallel()
+	const records = 10
+	s, advice := startBrokerAndCLI(t, withSchemaRegistry), regexp.MustCompile(`To mask it too, add --mask '?([^';]+)`)
+	for format, schema := range plantedSchemas {
+		require.NotContains(t, s.run(schema, "schema", "register", format, "-"), "\nstatus ")
+		for seed := range uint64((testtier.Size{CI: 4, Endurance: 200}).Get(t)) {
+			random, topic := rand.New(rand.NewPCG(seed, 0)), fmt.Sprint(format, seed)
+			var input strings.Builder
+			for range records - 1 {
+				key, _ := json.Marshal(plantSecrets(random, 2))
+				value, _ := json.Marshal(plantSecrets(random, 0))
+				fmt.Fprintf(&input, "%s|%s\n", key, value)
+			}
+			input.WriteString(`{"note":"ok"}|{"note":"ok","after":{"note":"ok","firstName":"planted-last"}}`)
+			require.NotContains(t, s.run(input.String(), "produce", topic, "-K", "|",
+				"--schema", format, "--key-schema", format), "\nstatus ")
+			const bytesOf = "consume --decode=false -f %k%s "
+			require.Contains(t, s.runLine(bytesOf+topic), "planted-", topic)
+
+			// A refusal must advise masks with which the copy proceeds.
+			masks := []string{"FIRST_NAME", "after.firstName", "after.*", "after"}[seed%4]
+			line := "copy " + topic + " --as masked-" + topic + " --mask " + masks
+			output := s.runLine(line)
+			for attempt := 0; attempt < 10 && advice.MatchString(output); attempt++ {
+				require.Contains(t, output, "Nothing was changed", line)
+				line += "," + advice.FindStringSubmatch(output)[1]
+				output = s.runLine(line)
+			}
+			require.Regexp(t, fmt.Sprintf(`^Copied %d records[^;]*$`, records), output, line)
+			require.NotContains(t, s.runLine(bytesOf+"masked-"+topic), "planted-", line)
+		}
+	}
 }
