@@ -39,8 +39,11 @@ func visitLeaves(value gjson.Result, yield func(leaf) bool) {
 		return
 	}
 	for rest := value.Raw; ; {
-		start := strings.IndexAny(rest, `"-0123456789tf`)
-		if start < 0 {
+		start := 0
+		for start < len(rest) && !startsLeaf(rest[start]) { // IndexAny would build its set for each leaf.
+			start++
+		}
+		if start == len(rest) {
 			return
 		}
 		l := leaf{Result: gjson.Parse(rest[start:])}
@@ -51,6 +54,10 @@ func visitLeaves(value gjson.Result, yield func(leaf) bool) {
 			return
 		}
 	}
+}
+
+func startsLeaf(c byte) bool {
+	return c == '"' || c == '-' || '0' <= c && c <= '9' || c == 't' || c == 'f'
 }
 
 // parseBytes returns a key, value or header as JSON if it is an object, an array or a string, and else as text.

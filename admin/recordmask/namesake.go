@@ -135,7 +135,8 @@ func (p *part) findEmbeddedNames(text string) (names []string) {
 			text = string(data)
 		}
 	}
-	if !strings.ContainsAny(text, `"'\`) {
+	// Three vectorized searches cost less than ContainsAny, which tests each byte.
+	if !strings.Contains(text, `"`) && !strings.Contains(text, `'`) && !strings.Contains(text, `\`) {
 		return nil
 	}
 	for level := 0; level < recordfilter.MaxEscapeLevels && strings.Contains(text, `\`); level++ {
