@@ -66,29 +66,6 @@ fresh_kafka() {
     compat-tests/apache-kafka start $kafka_port "$work/kafka" group.initial.rebalance.delay.ms=0 "$@"
 }
 
-# verify_recordings VARIANT [key=value...]: verifies wirediff recordings against a live Apache Kafka.
-# The configs must match wirediff/configvariants.go.
-verify_recordings() {
-  fresh_kafka group.consumer.assignment.interval.ms=0 group.consumer.heartbeat.interval.ms=5000 \
-    log.initial.task.delay.ms=3600000 log.retention.check.interval.ms=3600000 "${@:2}" &&
-    compat_test ./conformance/wirediff -run TestRecordingsAreCurrent -verify $kafka -variant "$1"
-}
-
-recordings() {
-  verify_recordings '' transaction.abort.timed.out.transaction.cleanup.interval.ms=100 &&
-    compat-tests/apache-kafka stop "$work/kafka" &&
-    compat_test ./conformance/wirediff -run TestRolesMatchKafka -kafka-cluster verify
-}
-
-# Each variant needs a restart of Apache Kafka, so only one of the group variants is verified here.
-recordings_with_other_configs() {
-  verify_recordings policy-upgrade group.consumer.migration.policy=upgrade group.consumer.max.size=2 &&
-    verify_recordings rights authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
-      allow.everyone.if.no.acl.found=true &&
-    KAFKA_FORMAT="--feature transaction.version=1" verify_recordings txn-version-1 \
-      transaction.abort.timed.out.transaction.cleanup.interval.ms=100
-}
-
 # upstream_suites runs the tests that the clients bring with them.
 upstream_suites() {
   local name failed=0

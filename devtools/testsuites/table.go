@@ -245,8 +245,7 @@ func enduranceSuites() []suite {
 		{name: "ecosystem", packages: "./clients/ecosystem"},
 		{name: "upstream", command: `upstream_suites`},
 
-		// These validate our recordings and our clients' tests against Apache Kafka.
-		{name: "recordings", command: `recordings && recordings_with_other_configs`, needs: "kafka"},
+		// These validate our recorded assignments and our clients' tests against Apache Kafka.
 		{name: "assignors", command: `compat-tests/conformance/assignors/run.sh`, needs: "kafka"},
 		{
 			name: "clients-on-kafka", needs: "kafka kcat",

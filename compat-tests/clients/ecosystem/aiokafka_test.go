@@ -7,13 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The aiokafka program runs an idempotent producer and a transactional consume-transform-produce
 // loop.
 func TestAiokafkaCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("aiokafka"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "in", "out")

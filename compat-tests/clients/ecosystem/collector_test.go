@@ -16,14 +16,12 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 var logBody = regexp.MustCompile(`"body":\{"stringValue":"(\d+)"\}`)
 
 // The OpenTelemetry Collector exports logs to a topic, consumes them and writes them to a file.
 func TestCollectorLosesNoLogsAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("collector"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "otlp_logs")

@@ -17,13 +17,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // Debezium streams a PostgreSQL table to a topic through distributed Kafka Connect with
 // exactly-once support.
 func TestDebeziumDeliversExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("debezium"))
 	s := newScenario(t)
 	db := startPostgres(s)

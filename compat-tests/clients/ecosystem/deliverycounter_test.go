@@ -4,12 +4,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"minikafka/internal/testutil/testtier"
 )
 
 func TestDeliveryCounterDetectsLossAndDuplicates(t *testing.T) {
-	testtier.Require(t, testtier.Release) // Alone, it would make the suite pass without testing a product.
 	var c deliveryCounter
 	for _, n := range []int{0, 1, 3, 1, 3, 3, 7} {
 		c.add(n)

@@ -6,12 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The Flink job copies a topic and commits a transaction at each checkpoint.
 func TestFlinkCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("flink"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "in", "out")

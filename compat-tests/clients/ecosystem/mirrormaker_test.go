@@ -7,12 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // Two clusters mirror each other's topic with exactly-once support, and one of them is killed.
 func TestMirrorMakerCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("mirrormaker"))
 	s := newScenario(t)
 	west, east := s.broker.Addr, startBroker(t).Addr

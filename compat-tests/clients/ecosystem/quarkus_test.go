@@ -6,12 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The Quarkus application copies a topic in transactions with Reactive Messaging.
 func TestQuarkusCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("quarkus"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "in", "out")

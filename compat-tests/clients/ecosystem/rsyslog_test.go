@@ -11,12 +11,10 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // rsyslog receives messages over TCP and produces them with omkafka.
 func TestRsyslogLosesNoMessagesAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("rsyslog"))
 	s := newScenario(t)
 	createTopics(t, s.broker.Addr, 3, "logs")

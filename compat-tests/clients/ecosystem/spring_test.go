@@ -7,12 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The Spring Boot application creates two topics and copies one to the other in transactions.
 func TestSpringCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Product("spring"))
 	s := newScenario(t)
 	t.Setenv("BROKER", s.broker.Addr)

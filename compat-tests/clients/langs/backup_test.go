@@ -36,7 +36,6 @@ const (
 // Overlapping backups of a minute each run while Kafka Streams, with exactly_once_v2, purges its repartition topic
 // and its changelogs are compacted. After each restore, the application must have output for all of its input.
 func TestBackupOfStreamsApplicationLosesNoOutput(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs)
 	urls := backUpUnderStreams(t)
 	complete := 0

@@ -15,13 +15,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The programs in examples/lock and `minikafka lock run` wait for the same lock and append their
 // output to one file, in which no two holders may interleave.
 func TestLockExamplesContendWithCLI(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	const examples = "../../../examples/lock"

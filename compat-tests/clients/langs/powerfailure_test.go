@@ -20,7 +20,6 @@ import (
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/compat-tests/harness/loopdisk"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 var crashConfig = flag.String("crash-config", "",
@@ -63,7 +62,6 @@ func TestClientsSurvivePowerFailures(t *testing.T) {
 	})
 	// A single server of that release was durable, so its successor must keep every acknowledged write.
 	t.Run("upgraded server", func(t *testing.T) {
-		testtier.Require(t, testtier.Release)
 		released := brokerproc.BinaryOf(t, "fdf08c99")
 		if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 			return

@@ -22,7 +22,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // authArgs returns the arguments that make a worker authenticate with each of methods.
@@ -74,7 +73,6 @@ func franzAuthOpts(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.
 // The test is not parallel, and tests one library at a time. Eighty clients that authenticate every
 // three seconds saturate two CPUs, and a JVM that starts among them makes no progress for minutes.
 func TestReauthenticationUnderLoad(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs)
 	b := brokerproc.StartSecured(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
 	cl := newFranzClient(t, b.Addr)

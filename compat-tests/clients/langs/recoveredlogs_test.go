@@ -16,7 +16,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -125,7 +124,6 @@ func (p *worker) scannedOffsets() map[string][]int64 {
 // MINIKAFKA_TEST_BOOTSTRAP set, the test starts an Apache Kafka of its own instead, and confirms that
 // the cells that it skips on Mini Kafka fail there.
 func TestClientsReadRecoveredLogs(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	implementation := brokerproc.MiniKafka

@@ -18,7 +18,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // clientSetPartitions is large enough for each of three brokers to lead partitions, and gives each
@@ -51,7 +50,6 @@ func (o partitionOffsets) next() partitionOffsets {
 
 // A rolling restart must not cause application errors or lose committed offsets.
 func TestRollingRestart(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs)
 	t.Parallel()
 	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3)).Nodes

@@ -15,13 +15,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // This test repeats TestStreamsExactlyOnceUnderFailures with group.protocol=streams (KIP-1071) and
 // client telemetry (KIP-714).
 func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Langs, prereq.Kafka)
 	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv),
 		"the test starts its own single broker")

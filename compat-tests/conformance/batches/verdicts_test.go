@@ -19,7 +19,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -44,7 +43,6 @@ const (
 type verdict struct{ kept, recompressed int16 }
 
 func TestKafkaVerdicts(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	t.Setenv("KAFKA_LOG_LEVEL", "off") // Each rejection has a stack trace.
 	client := brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.ApacheKafka, 1)).Client()

@@ -13,14 +13,12 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The broker is killed while clients write transactions, transactional offsets, idempotent batches
 // in all codecs and a compacted topic. Both tools inspect the files before log recovery. The broker
 // then recovers and the workload resumes.
 func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	b, err := brokerproc.New(
 		t.TempDir(), append([]string{"log.flush.offset.checkpoint.interval.ms=300"}, cleanerProperties...)...,

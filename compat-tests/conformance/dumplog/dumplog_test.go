@@ -22,7 +22,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // waitTimeout is long enough for a loaded host.
@@ -439,7 +438,6 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 }
 
 func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, cleanerProperties...)).
 		Nodes[0]
@@ -451,7 +449,6 @@ func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
 
 // This test runs Apache Kafka's LogCompactionTester against Mini Kafka.
 func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	b := brokerproc.Start(t, cleanerProperties...)
 	out, errOut, code := runCommand(t, "../../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester",

@@ -11,13 +11,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // Each server must serve, append to and further compact a log with transactions and tombstones that
 // the other server compacted. The latest value of every key must survive.
 func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	for _, servers := range [][]brokerproc.Implementation{
 		{miniKafka, apacheKafka, miniKafka},

@@ -15,13 +15,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The test runs a mixed workload with clean stops and kills. After each, and before log recovery,
 // Kafka's DumpLogSegments must accept every file, except for a torn write at the end of a log.
 func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	t.Parallel()
 	n := newNode(t, staticQuorum, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",

@@ -18,7 +18,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 var (
@@ -40,7 +39,6 @@ type startupTimes struct {
 // after kill -9, with unflushed records in every partition. `make bench NAME=restart-vs-kafka` runs
 // it at full size.
 func TestRestartTimeVsKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	n := newNode(t, dynamicQuorum, 1, "log.retention.hours=-1")
 	n.formatStorage()

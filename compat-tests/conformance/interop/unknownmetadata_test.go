@@ -10,13 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The test appends records and feature levels of a hypothetical newer Kafka to a 4.4.0 metadata
 // log. The directory also holds files that a successful startup would clean up.
 func TestUnknownMetadataFailsStartupWithoutModifyingFiles(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	t.Parallel()
 	n := newNode(t, dynamicQuorum, 2, "log.segment.delete.delay.ms=600000")

@@ -32,7 +32,6 @@ var (
 const documentPath = "../../../docs/reference/compatibility.md"
 
 func TestApacheKafkaSuite(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.KafkaTests, prereq.Root)
 	cacheDir, err := filepath.Abs("../../.cache")
 	require.NoError(t, err)

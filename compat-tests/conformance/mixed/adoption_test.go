@@ -17,13 +17,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // Mini Kafka replaces both Apache Kafka nodes on their own directories. The directories have no manifest,
 // and the replicas may differ in retention and compaction. None of that is damage.
 func TestInPlaceMigrationCausesNoRepair(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	for name, stop := range map[string]func(*node) error{"clean": (*node).Stop, "kill": (*node).Kill} {
 		t.Run(name, func(t *testing.T) {

@@ -19,7 +19,6 @@ import (
 	"minikafka/compat-tests/faults/txncheck/history"
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // Number of txncheck clients of each type.
@@ -39,7 +38,6 @@ type clusterMigration struct {
 // The test follows docs/operations/migration.md, starting from three combined Apache Kafka nodes in
 // a static quorum. It replaces all of them with minikafka nodes and then migrates back.
 func TestClusterMigrationRoundTrip(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {
 		r.upgradeToDynamicQuorum()
@@ -56,7 +54,6 @@ func TestClusterMigrationRoundTrip(t *testing.T) {
 
 // The test is the first half of the round trip, for continuous integration.
 func TestClusterMigrationFromApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {
 		r.upgradeToDynamicQuorum()
@@ -75,7 +72,6 @@ func (r *clusterMigration) upgradeToDynamicQuorum() {
 
 // The test starts from three minikafka nodes that bootstrapped their quorum without a format step.
 func TestClusterMigrationToApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	migrateUnderLoad(t, miniKafka, func(r *clusterMigration) {
 		r.requireMigrationBlocked(`Apache Kafka 4\.4 or later.*STOP .* are brokers, too.*\n1 of these must change`)

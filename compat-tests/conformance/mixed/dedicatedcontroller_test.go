@@ -8,13 +8,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // One broker of each implementation registers with a dedicated controller and must keep serving
 // while the controller is down.
 func TestMixedBrokersWithDedicatedController(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	for _, impl := range []brokerproc.Implementation{miniKafka, apacheKafka} {
 		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[impl],

@@ -15,11 +15,9 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 func TestMixedClusterReplicatesThroughFailures(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	for _, controller := range []brokerproc.Implementation{miniKafka, apacheKafka} {
 		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+

@@ -14,13 +14,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The test repeatedly kills the active minikafka controller. An Apache Kafka broker exits if a
 // controller truncates committed metadata, so it must still be running at the end, with all topics.
 func TestApacheKafkaBrokerSurvivesControllerFailovers(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	c := newCluster(t, brokerproc.ClusterSpec{
 		InitialNodes: dedicatedControllers(miniKafka, 3),

@@ -15,7 +15,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -28,7 +27,6 @@ const (
 // implementations under load, through all eight combinations. Then the broker with all three roles
 // is killed.
 func TestShareGroupRolesMoveBetweenImplementations(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	for name, controller := range map[string]brokerproc.Implementation{"minikafka": miniKafka, "apache": apacheKafka} {
 		t.Run(name+" controller", func(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 const streamsGroup = "app"
@@ -22,7 +21,6 @@ const streamsGroup = "app"
 // The coordinator moves to the other implementation after every heartbeat, including those in the
 // middle of a revocation. Both must describe the same group, and neither may fence a member.
 func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka, prereq.Langs)
 	c := startCluster(t, miniKafka)
 	c.createTopic(c.nodes[0], "in", "1", []int32{1, 2}, []int32{1, 2}, []int32{1, 2}, []int32{1, 2})

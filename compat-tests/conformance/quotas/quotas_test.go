@@ -73,7 +73,6 @@ func (f *clientTraffic) consume(ctx context.Context, cl *kgo.Client) {
 // on the same broker is not. On an idle host, each must also average its rate to within 0.1 MB/s, and
 // Apache Kafka runs the same load concurrently for comparison.
 func TestByteRateQuotasThrottleOnlyTheirClient(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	brokers := []*brokerproc.Broker{brokerproc.Start(t, brokerproc.NotDurable)}
 	if testtier.JudgesSpeed() {
 		prereq.Need(t, prereq.Kafka)

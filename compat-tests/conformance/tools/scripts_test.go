@@ -12,7 +12,6 @@ import (
 )
 
 func TestKafkaToolsWork(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka, prereq.Kcat)
 	testtier.Run(t, testtier.Release, oneBroker, acls, logDirs, security, threeBrokers)
 }

@@ -19,7 +19,6 @@ import (
 	"minikafka/groupcoord/streams"
 	"minikafka/internal/lib/kafkaversion"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 var record = flag.Bool("record", false, "rewrite "+recordedFile+" with Apache Kafka's verdicts")
@@ -159,7 +158,6 @@ func TestVerdictsMatchRecording(t *testing.T) {
 }
 
 func TestVerdictsMatchApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	const seeds = 20_000
 	requireVerdicts(t, seeds, kafkaVerdicts(t, seeds))
 }

@@ -21,7 +21,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 func TestDocumentedCommands(t *testing.T) {
@@ -32,7 +31,6 @@ func TestDocumentedCommands(t *testing.T) {
 }
 
 func TestDocumentedCommandsOnDockerEngine(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Docker, prereq.Podman, prereq.Kcat)
 	if brokerproc.Isolate(t, brokerproc.Sandbox) {
 		runDocumentedCommands(t, startEngine(t, true))

@@ -182,7 +182,6 @@ func (c *cluster) requireNoRestart(update func()) {
 
 // The subtests share one Kubernetes cluster.
 func TestKubernetes(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kubernetes, prereq.Kubelet, prereq.Helm, prereq.Podman, prereq.Kcat)
 	if !brokerproc.Isolate(t, brokerproc.Sandbox) {
 		return

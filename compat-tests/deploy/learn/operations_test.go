@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // TestOperationsGuideCommandOutput runs the pages of the operations guide in order, on one cluster.
@@ -43,7 +42,6 @@ func TestRecordsGuideCommandOutput(t *testing.T) {
 }
 
 func TestKafkaConnectGuideCommandOutput(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Maven)
 	// These are the files that the page shows. The shell maps the replacement text to the run's subnet.
 	const saveFiles = `for file in pom.xml worker.properties; do

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 const serverPagePath = "../../../docs/operations/server.md"
@@ -33,7 +32,6 @@ func openServerPage(t *testing.T, script, hosts string, namespaces ...string) *s
 
 // openServerPageInContainers boots systemd in a container for each host.
 func openServerPageInContainers(t *testing.T, hosts string) *serverPage {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Root, prereq.Podman, prereq.Langs, prereq.Schemas)
 	// The shell cannot build the image, because its network namespace reaches no package mirror.
 	build := exec.CommandContext(t.Context(), "../../../packaging/systemd-image.sh", "localhost/minikafka-debian:13")

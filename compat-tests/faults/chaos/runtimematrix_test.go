@@ -117,7 +117,6 @@ type runtimeMatrix struct {
 }
 
 func TestRuntimeFaultsOnProcesses(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return
 	}

@@ -34,7 +34,6 @@ func TestProducerPausesVsKafka(t *testing.T) {
 
 // Running the follower fetching test against Apache Kafka validates its expectations.
 func TestRackAwareFetchOnApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	testRackAwareFetch(t, brokerproc.ApacheKafka)
 }

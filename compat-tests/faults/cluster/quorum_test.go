@@ -264,7 +264,6 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 }
 
 func TestMetadataStaysConsistentWhileActiveControllerIsKilled(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	checkControllerFaults(t, testtier.Size{CI: 6, Endurance: 100}.Get(t), true)
 }
 

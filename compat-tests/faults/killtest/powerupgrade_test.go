@@ -16,7 +16,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/compat-tests/harness/loopdisk"
-	"minikafka/internal/testutil/testtier"
 )
 
 // A cluster of a release that did not sync by default loses power, and returns with the binary under test. Such a
@@ -25,7 +24,6 @@ import (
 // Only the last node has written back the latest records, and it returns after the others have formed a quorum. Their
 // short logs must not be elected, although the new default config says that they sync.
 func TestUpgradeAfterPowerLossKeepsWhatAnyReplicaHas(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	released := brokerproc.BinaryOf(t, "fdf08c99")
 	if !brokerproc.Isolate(t, brokerproc.PrivateNetworkAndMounts) {
 		return

@@ -29,7 +29,6 @@ type upgradeRun struct {
 // TestUpgrade upgrades a cluster of a released commit under load. It then restores a backup of that
 // version with the current one. Each commit needs a build, so only the endurance level tests them all.
 func TestUpgrade(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	commits := sortByAge(t, brokerproc.Releases(t))
 	if !testtier.AtLeast(t, testtier.Endurance) {
 		commits = []string{commits[0], commits[len(commits)-1]}

@@ -132,7 +132,6 @@ func TestDisasterRestoresIntoClustersOfAnySize(t *testing.T) {
 }
 
 func TestDisasterOfApacheKafkaRestoresIntoClustersOfAnySize(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	checkDisaster(t, brokerproc.ApacheKafka, testtier.Size{CI: 1, Endurance: 2}.Get(t))
 }

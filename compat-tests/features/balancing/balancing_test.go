@@ -23,7 +23,6 @@ func balanceArgs(args ...string) []string {
 }
 
 func TestGrowMovesMinimumAtRate(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	const partitions, size, rate = 24, 2_000_000, 2_000_000
 	c := startCluster(t, 3)
 	l := c.startLoad(partitions, size)
@@ -114,7 +113,6 @@ func (c *cluster) measureCopyRate(id int32) (finish func() float64) {
 }
 
 func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	c := startCluster(t, 5)
 	l := c.startLoad(15, 1_000_000)
 	_, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{
@@ -174,7 +172,6 @@ func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
 }
 
 func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	c := startCluster(t, 4)
 	l := c.startLoad(12, 200_000)
 	kill := c.spawn(balanceArgs("--watch")...)
@@ -205,7 +202,6 @@ func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
 
 // Stopped processes are unreachable for the other nodes and for clients, like an isolated rack.
 func TestIsolatedRackRegainsReplicasAndLeaders(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	c := &cluster{t: t, customize: func(node *brokerproc.NodeSpec) { node.Rack = fmt.Sprint(node.ID % 3) }}
 	c.start(6, brokerproc.ClusterSpec{})
 	l := c.startLoad(18, 100_000)
@@ -239,7 +235,6 @@ func TestIsolatedRackRegainsReplicasAndLeaders(t *testing.T) {
 }
 
 func TestOnApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	useKafkaUpTo(t, math.MaxInt32)
 	testtier.Run(t, testtier.Release, TestGrowMovesMinimumAtRate)
 	testtier.Run(t, testtier.Endurance, TestDecommissionTwoBrokersWithKilledExecutors,

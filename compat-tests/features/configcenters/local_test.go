@@ -11,7 +11,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 func localProviders(allowed string) []string {
@@ -27,7 +26,6 @@ func localProviders(allowed string) []string {
 }
 
 func TestLocalProvidersMatchKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	dir := t.TempDir()
 	t.Setenv("PROVIDED_PARTITIONS", "7")

@@ -317,7 +317,6 @@ func TestCommandEndsBeforeSuccessorWhenIsolatedWithCoordinator(t *testing.T) {
 }
 
 func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	const ttl = time.Minute
 	s := startScenario(t)
 	s.startContender(ttl)
@@ -352,7 +351,6 @@ func TestHolderKeepsTokenWhileWaitersJoin(t *testing.T) {
 var onKafka bool
 
 func TestOnApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	onKafka = true
 	t.Cleanup(func() { onKafka = false })

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/internal/testutil/testtier"
 )
 
 // disaster is the state of TestWANSiteLossUnderTransactionalLoad. East is the primary site.
@@ -26,7 +25,6 @@ type disaster struct {
 // Two three-node clusters are 80 ms apart. After two link outages the primary site is killed under
 // transactional load, the other site takes over, and the applications later return.
 func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/internal/testutil/testtier"
 )
 
 // The source is killed with an open transaction and with records that were not copied. The
@@ -166,7 +165,6 @@ func TestPipelineSkipsNoInputAfterFailover(t *testing.T) {
 }
 
 func TestPromoteAndReverseUnderLoadLosesNothing(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}

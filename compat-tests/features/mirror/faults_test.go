@@ -65,7 +65,6 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 // The source loses its last batch and then grows beyond its previous end, so offsets alone do not
 // reveal the divergence.
 func TestSourceTruncationIsReportedAndResynced(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}
@@ -249,7 +248,6 @@ func TestReplacedSourceDestroysNoLocalData(t *testing.T) {
 }
 
 func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}

@@ -36,7 +36,6 @@ var kafkaSource bool
 
 // TestFromApacheKafka repeats the tests whose source site is never a mirror destination.
 func TestFromApacheKafka(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	kafkaSource = true
 	t.Cleanup(func() { kafkaSource = false })
 	testtier.Run(t, testtier.Release,

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/harness/brokerproc"
-	"minikafka/internal/testutil/testtier"
 )
 
 // securedSite is a single node whose mirrors connect to a SASL_SSL listener as brokerproc.User. The
@@ -104,7 +103,6 @@ func TestChainOverSASLSSLPreservesTransactions(t *testing.T) {
 }
 
 func TestActiveActiveOverSASLSSLConvergesWithoutLoops(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}
@@ -175,7 +173,6 @@ func TestSourceCredentialErrorsAreReported(t *testing.T) {
 
 // An Apache Kafka broker ignores the mirror's configs, so it would accept writes to a mirror topic.
 func TestKafkaBrokerCannotJoinDestination(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	if !isolate(t) {
 		return
 	}

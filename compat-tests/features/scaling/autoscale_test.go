@@ -17,7 +17,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // scaleUpAndDown raises and lowers the number of replicas, so that the autoscaler goes from three to
@@ -98,7 +97,6 @@ func TestAutoscaleWithProgram(t *testing.T) {
 // controller, and runs the autoscaler with the manifest's arguments and service account. The test
 // takes the place of the kubelet: it runs a broker for each pod.
 func TestAutoscaleWithKubernetes(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kubernetes)
 	c := startCluster(t, oneRack)
 	k := c.startKubernetes()

@@ -14,7 +14,6 @@ import (
 
 	"minikafka/compat-tests/faults/txncheck"
 	"minikafka/compat-tests/faults/txncheck/history"
-	"minikafka/internal/testutil/testtier"
 )
 
 // partitions is the number of partitions under load in TestGrowAndShrinkSurviveKills.
@@ -24,7 +23,6 @@ const partitions = 1000
 // it again, under transactional and acks=all load. In each direction, the executor, a move's source,
 // a move's target and the active controller are killed while a move is running.
 func TestGrowAndShrinkSurviveKills(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	c, seed := startCluster(t, threeRacks), rand.Uint64()
 	t.Logf("seed %d", seed)
 	// The workload's partitions are small. These take long enough to be killed in mid-copy.

@@ -17,13 +17,11 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 // TestGrowthMovesLittleDataAndKeepsLatency adds a sixth broker. It compares the bytes that are copied
 // with the minimum and with Apache Kafka's proposal, and reports the copy rate and produce latency.
 func TestGrowthMovesLittleDataAndKeepsLatency(t *testing.T) {
-	testtier.Require(t, testtier.Release)
 	prereq.Need(t, prereq.Kafka)
 	c := startCluster(t, oneRack)
 	// With only three brokers, each would hold every partition, and any plan would be minimal.
