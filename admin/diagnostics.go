@@ -69,7 +69,8 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 		return []Finding{{
 			Problem: problem,
 			Cause:   "A switch-over to another cluster has frozen it.",
-			Remedy:  "Produce to the cluster that takes over. If minikafka mirror promote was interrupted, run it again.",
+			Remedy: "Produce to the cluster that takes over. " +
+				"If minikafka mirror promote or failover was interrupted, run it again.",
 		}}
 	case spec.State != mirrorspec.Restoring:
 		return []Finding{{

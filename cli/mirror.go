@@ -353,7 +353,7 @@ func mirrorDeleteCommand() *cobra.Command {
 		}
 		s.printDryRun("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.",
 			result.Name, kept)
-		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s. A failback is no longer possible; "+
-			"delete any topics that are frozen in the old source.\n", result.Name, kept))
+		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s. A failback is no longer possible. "+
+			"After a failover, the old source may have the only copy of the last records.\n", result.Name, kept))
 	})
 }

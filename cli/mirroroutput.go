@@ -155,7 +155,7 @@ func partitionStatus(p mirror.PartitionDescription) string {
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "" }), ", ")
 }
 
-// printSwitchResult prints r. reversal is the step that makes a frozen source follow this cluster.
+// printSwitchResult prints r. reversal says how to make a frozen source follow this cluster.
 func (s *session) printSwitchResult(r *mirror.SwitchResult, verb, reversal string) error {
 	return s.printResult(r, func() {
 		rows := [][]string{{"TOPIC", "PARTITION", "CUT-OFFSET", "LAG", "ABORTED-TRANSACTIONS"}}
@@ -184,8 +184,8 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb, reversal strin
 				verb, n, r.Name)
 		}
 		if r.IsSourceFrozen {
-			s.printf("The source topics stay frozen and reject records. To make them mirror this cluster, %s. "+
-				"If you no longer need them, delete them.\n", reversal)
+			s.printf("The source topics stay frozen and reject records. To make them mirror this cluster, %s\n",
+				reversal)
 		} else if r.Reverse != nil {
 			s.printWarnings(r.Reverse.Warnings)
 			s.printf("The old source now mirrors this cluster.\n")

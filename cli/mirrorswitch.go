@@ -88,7 +88,8 @@ func promoteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printSwitchResult(result, "Promoted", "repeat this command with --reverse")
+		return s.printSwitchResult(result, "Promoted",
+			"repeat this command with --reverse. If you no longer need them, delete them.")
 	})
 }
 
@@ -117,7 +118,8 @@ func failoverCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printSwitchResult(result, "Failed over", "run minikafka mirror failback on the source")
+		return s.printSwitchResult(result, "Failed over", "run minikafka mirror failback on the source. "+
+			"Do not delete them before that, because the failback saves any records that were not copied.")
 	})
 }
 
