@@ -77,7 +77,8 @@ func readHistory(fsys vfs.FS, dir string) (h history, _ error) {
 	}
 	if err := json.Unmarshal(data, &h); err != nil {
 		return nil, fmt.Errorf("%s is damaged: %w; delete it, and after the start check `minikafka user list` "+
-			"for users that you have removed", path, err)
+			"for users that you have removed, and `minikafka acl list` for ACLs of --user that you have deleted",
+			path, err)
 	}
 	return h, nil
 }

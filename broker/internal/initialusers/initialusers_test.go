@@ -203,5 +203,7 @@ func TestReconcileFailsIfOldPasswordMayStillWork(t *testing.T) {
 	require.Empty(t, n.working(), "the next start must repeat the deletion")
 
 	require.NoError(t, os.WriteFile(filepath.Join(n.MetadataDir, historyFile), []byte(`{"a":`), 0o600))
-	require.ErrorContains(t, Reconcile(t.Context(), n.Options), historyFile+" is damaged")
+	err := Reconcile(t.Context(), n.Options)
+	require.ErrorContains(t, err, historyFile+" is damaged")
+	require.ErrorContains(t, err, "minikafka acl list", "without the file, a start repeats deleted grants")
 }
