@@ -137,6 +137,11 @@ func TestReconcileGrantsOnceAndRevokesWithTheSetting(t *testing.T) {
 		{"allow a:1 b:1 c:1; read c; deny a:1 b:1 c:1", "bu ct cu"},
 		{"allow a:1 b:1; set b:2; deny a:1 b:1", "bt bu"},
 		{"allow a:1 b:1; delete b; deny a:1 b:1", ""},
+
+		// A crash leaves the changed metadata with the previous history.
+		{"allow a:1 b:1 c:1; read c; crash a:1 b:1 c:1; deny a:1 b:1 c:1", "bu ct cu"},
+		{"deny a:1 b:1; crash a:1 b:1 c:1; deny a:1 b:1 c:1", "bt bu ct cu"},
+		{"deny a:1 b:1 c:1; crash a:1 b:1; deny a:1 b:1", "bt bu"},
 	} {
 		t.Run(c.steps, func(t *testing.T) {
 			n := newTestNode(t, nil)
@@ -144,6 +149,11 @@ func TestReconcileGrantsOnceAndRevokesWithTheSetting(t *testing.T) {
 				switch action, users, _ := strings.Cut(step, " "); action {
 				case "none", "deny", "allow":
 					n.start(action, users)
+				case "crash":
+					previous, err := readHistory(n.FS, n.MetadataDir)
+					require.NoError(t, err)
+					n.start("deny", users)
+					require.NoError(t, writeHistory(n.FS, n.MetadataDir, previous))
 				case "read":
 					n.apply(recordOf(topicACL(users, "t", kmsg.ACLOperationRead)))
 				case "revoke":
