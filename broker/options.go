@@ -71,8 +71,8 @@ type Options struct {
 	// Logins maps user names to their password for both SCRAM mechanisms. It is applied like Users,
 	// but a start without any deletes those of the previous start.
 	Logins map[string]string
-	// GrantedLogins names the Logins that get ACLs for all topics, groups and transactional IDs, and to describe
-	// the cluster. A user gets them at its first start in the list, and loses them at the first without it.
+	// GrantedLogins names the Logins that get ACLs for all topics, groups, transactional IDs and locks, and to
+	// describe the cluster. A user gets them at its first start in the list, and loses them at the first without it.
 	GrantedLogins []string
 
 	FS     vfs.FS       // Defaults to the OS file system.

@@ -20,6 +20,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/lock"
 )
 
 var errForbidden = errors.New("forbidden")
@@ -105,6 +106,14 @@ func (u devUser) produceInTransaction(topic string) error {
 		client.EndTransaction(u.t.Context(), kgo.TryCommit))
 }
 
+func (u devUser) takeLock(name string) error {
+	held, err := lock.Acquire(u.t.Context(), lock.Options{Name: name, ClientOptions: u.newClient().Opts()})
+	if err != nil {
+		return err
+	}
+	return held.Release()
+}
+
 func readACL(user, topic string) admin.ACL {
 	return admin.ACL{
 		Principal: "User:" + user, PermissionType: "allow", Operation: "read", ResourceType: "topic",
@@ -144,6 +153,8 @@ func devActions(ctx context.Context) []devAction {
 		{"create a topic", "root app", func(u devUser) error {
 			return errorOf(u.cluster.CreateTopic(ctx, 1, 1, nil, u.name))
 		}},
+		{"take a lock", "root app", func(u devUser) error { return u.takeLock(u.name) }},
+		{"take the lock of a task", "root", func(u devUser) error { return u.takeLock("minikafka.apply") }},
 		{"list users", "root app", func(u devUser) error { return errorOf(u.cluster.Users(ctx)) }},
 		{"set a password", "root", func(u devUser) error { return errorOf(u.cluster.SetPassword(ctx, "other", "2")) }},
 		{"delete a user", "root", func(u devUser) error { return u.cluster.DeleteUser(ctx, "other") }},
@@ -236,7 +247,7 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 			dir := t.TempDir()
 			args := []string{"--nodes=" + nodes, "--user=root:1", "--user=app:1"}
 			r := startDev(t, dir, append(args, "--user=removed:1")...)
-			require.Len(t, r.listACLs(), 10)
+			require.Len(t, r.listACLs(), 14)
 			all := readACL("app", "*")
 			all.Operation = "all"
 			_, err := r.logIn("root", "1").DeleteACL(t.Context(), all)
@@ -249,8 +260,10 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 			require.Equal(t, []string{
 				"User:app allow all on group *",
 				"User:app allow all on transactional-id *",
+				"User:app allow create on topic __minikafka_locks",
 				"User:app allow describe on cluster kafka-cluster",
 				"User:app allow describe-configs on cluster kafka-cluster",
+				"User:app allow write on topic __minikafka_locks",
 			}, startDev(t, dir, args...).listACLs())
 		})
 	}
@@ -259,7 +272,7 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 func TestDevGrantsACLsOnlyUnderItsOwnDefault(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]int{
-		"super.users=User:root":               5,
+		"super.users=User:root":               7,
 		"super.users=User:root; User:app":     0,
 		"allow.everyone.if.no.acl.found=true": 0,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer": 0,

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/security"
+	"minikafka/internal/spec/topics"
 )
 
 // This file plans the ACLs of Options.GrantedLogins. A user gets them once, and loses them when it leaves that list.
@@ -32,6 +33,9 @@ func grantOf(user string) []acl {
 		allow(kmsg.ACLOperationAll, kmsg.ACLResourceTypeTransactionalId, security.WildcardResource),
 		allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, security.ClusterResourceName),
 		allow(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster, security.ClusterResourceName),
+		// A wildcard permits no change of this topic.
+		allow(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, topics.Locks),
+		allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, topics.Locks),
 	}
 }
 
@@ -194,14 +198,15 @@ func planGrantOfOpenResources(result *plan, user string, stored map[binding]bool
 // denialsThatKeepOut returns the ACLs with which allow permits nothing new on a resource that has a stored ACL. ok is
 // false if all of its resources have one, or if a denial would override a stored allow ACL of the user.
 func denialsThatKeepOut(allow acl, stored map[binding]bool) (denials []acl, ok bool) {
+	granted := bindingOf(allow).pattern
 	closed := map[pattern]bool{}
 	var own []binding
 	for b := range stored {
-		if b.resourceType != allow.ResourceType {
-			continue
-		}
-		if b.covers(bindingOf(allow).pattern) {
+		if b.covers(granted) {
 			return nil, false
+		}
+		if !granted.covers(b.pattern) {
+			continue
 		}
 		closed[b.pattern] = true
 		if b.isAllow && (b.principal == allow.Principal || b.principal == security.WildcardPrincipal) {
