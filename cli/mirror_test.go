@@ -93,7 +93,10 @@ func TestFailoverFromRunningSourceKeepsUncopiedRecords(t *testing.T) {
 
 	// A dry run is repeated, because a loaded source may not respond in time.
 	s.awaitOutput("mirror failover dr --dry-run", "up to 2 records of accepted, lost .*promote dr.*--allow-data-loss")
-	s.prepare("mirror failover dr --topic copied", "mirror failover dr --topic accepted --allow-data-loss")
+	s.awaitOutput("mirror failover dr --topic copied",
+		"(?s)both clusters accept writes to copied.*Failed over 1 topic")
+	source.prepare("produce copied b")
+	s.prepare("mirror failover dr --topic accepted --allow-data-loss")
 	require.NoError(t, b.StopNode())
 	s.prepare("mirror failover dr")
 }

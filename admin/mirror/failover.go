@@ -135,7 +135,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			return nil, err
 		}
 		if local, topics, err = a.pauseAndReload(ctx, name); err != nil {
-			return nil, err
+			return nil, source.rollBack(ctx, err)
 		}
 		source.freezeRemaining(ctx, topics)
 	}
@@ -156,14 +156,14 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	}
 	if pausesTask {
 		if err := a.stopDeleted(ctx, def, topics, deletedInSource(topics, before, state)); err != nil {
-			return nil, err
+			return nil, source.explainFailure(err)
 		}
 	}
 	err = a.stop(ctx, result, topics, before)
 	if err == nil {
 		checkStopped()
 	}
-	return result, err
+	return result, source.explainFailure(err)
 }
 
 // pauseAndReload pauses a mirror's task, and loads its topics again, because the task may have created one.

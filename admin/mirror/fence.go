@@ -50,9 +50,13 @@ func (s *liveSource) effects(mirror string, topics []*topic, reports leaderRepor
 		remedy = "after minikafka mirror resume " + humanize.Arg(mirror, "NAME") + ", " + remedy
 	}
 	if behind, missing := reports.countUncopied(topics, s.ends); missing > 0 {
+		advice := remedy
+		if reports.hasError(behind) { // A promotion would not complete.
+			advice = "minikafka mirror show " + humanize.Arg(mirror, "NAME") + " says why they are not copied"
+		}
 		effects = admin.Effectf(admin.DataLoss,
 			"the source is running, and a failover leaves behind up to %s of %s (%s)",
-			humanize.Count(missing, "record"), listNames(behind), remedy)
+			humanize.Count(missing, "record"), listNames(behind), advice)
 	}
 
 	pending := s.pending()
@@ -69,22 +73,29 @@ func (s *liveSource) effects(mirror string, topics []*topic, reports leaderRepor
 }
 
 // countUncopied returns the copies that have not reached the source's ends, and the number of offsets
-// that they lack. It omits a copy whose leader fails to fetch, which a promotion could not complete.
+// that they lack.
 func (rs leaderReports) countUncopied(topics []*topic, ends map[topicPartition]int64) (behind []string, missing int64) {
 	for _, t := range withState(topics, mirrorspec.Mirroring, mirrorspec.Paused) {
 		var lag int64
-		hasError := false
 		for _, tp := range t.partitions() {
 			if r := rs.current(t, tp.partition); r != nil {
 				lag += max(ends[tp]-max(r.CopiedOffset, r.LogEndOffset), 0)
-				hasError = hasError || r.Error != ""
 			}
 		}
-		if lag > 0 && !hasError {
+		if lag > 0 {
 			behind, missing = append(behind, t.name), missing+lag
 		}
 	}
 	return behind, missing
+}
+
+// hasError reports whether a leader of one of the named topics fails to copy.
+func (rs leaderReports) hasError(names []string) bool {
+	failing := map[string]bool{}
+	for tp, r := range rs {
+		failing[tp.topic] = failing[tp.topic] || r.Error != ""
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return failing[name] })
 }
 
 // freezeAndDrain freezes the sources of the pending topics, and waits for the records that they have
@@ -108,6 +119,24 @@ func (s *liveSource) freezeAndDrain(ctx context.Context) error {
 	return nil
 }
 
+// rollBack undoes freezeAndDrain, and returns cause. No copy may have begun to stop since.
+func (s *liveSource) rollBack(ctx context.Context, cause error) error {
+	if s.switchOver == nil || s.switchOver.frozen == nil {
+		return cause
+	}
+	return s.switchOver.rollBack(ctx, cause)
+}
+
+// explainFailure adds the state of the source to the error of a step after which a copy may be
+// writable, so that the source must not be unfrozen. err may be nil.
+func (s *liveSource) explainFailure(err error) error {
+	if err == nil || !s.isFrozen {
+		return err
+	}
+	return fmt.Errorf("%w\nThe source topics stay frozen and reject records. To complete the failover, run the "+
+		"command again", err)
+}
+
 // freezeRemaining freezes the sources of the topics that were already stopped, or that the sync task has
 // created since the probe. A failure does not hold up the other topics.
 func (s *liveSource) freezeRemaining(ctx context.Context, topics []*topic) {
@@ -127,7 +156,7 @@ func (s *liveSource) freezeRemaining(ctx context.Context, topics []*topic) {
 }
 
 // freeze freezes the sources of the topics, or sets the obstacle. The stored state suffices, because a
-// leader that is down or has an open transaction must not hold up a failover.
+// leader that is down must not hold up a failover.
 func (s *liveSource) freeze(ctx context.Context, topics []*topic) error {
 	ctx, cancel := context.WithTimeout(ctx, liveSourceTimeout)
 	defer cancel()
@@ -143,7 +172,8 @@ func (s *liveSource) freeze(ctx context.Context, topics []*topic) error {
 	return nil
 }
 
-// drain waits until the copies have the records of those source partitions that have a leader.
+// drain waits until the copies have the records of those source partitions that have a leader. Without
+// consent, it fails if one has an open transaction: the source can commit it, but the copy aborts it.
 func (s *liveSource) drain(ctx context.Context, copies []*topic) error {
 	ctx, cancel := context.WithTimeout(ctx, liveSourceTimeout)
 	defer cancel()
@@ -158,9 +188,15 @@ func (s *liveSource) drain(ctx context.Context, copies []*topic) error {
 	ends := map[topicPartition]int64{}
 	for _, t := range copies {
 		for _, tp := range t.partitions() {
-			if r := sourceReports[topicPartition{t.spec.SourceTopic, tp.partition}]; r != nil {
-				ends[tp] = r.HighWatermark
+			source := topicPartition{t.spec.SourceTopic, tp.partition}
+			r := sourceReports[source]
+			if r == nil {
+				continue
 			}
+			if r.LastStableOffset < r.HighWatermark && !p.Consent.DataLoss {
+				return fmt.Errorf("it can still commit the transaction at offset %d of %s", r.LastStableOffset, source)
+			}
+			ends[tp] = r.HighWatermark
 		}
 	}
 	return p.await(ctx, func() (string, error) {

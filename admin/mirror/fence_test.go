@@ -10,9 +10,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 // failOverAsCommand fails over as the CLI does.
@@ -118,6 +123,123 @@ func TestFailoverStopsIfPrincipalMayNotFreezeSource(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, result.IsSourceFrozen)
 	require.Contains(t, strings.Join(result.Warnings, "\n"), "both clusters accept writes to orders")
+}
+
+// rejectConfigChanges makes the site reject the changes of a topic's state, or all changes if topic is empty.
+func (s *site) rejectConfigChanges(topic string) (remove func()) {
+	return s.InjectFault(testcluster.Fault{API: "IncrementalAlterConfigs", Topic: topic, Error: "POLICY_VIOLATION"})
+}
+
+func TestFailoverNamesWhySourceRejectsFreeze(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.rejectConfigChanges("orders")
+	west.eventually(func(c *assert.CollectT) {
+		_, err := west.failOverAsCommand(FailoverOptions{DryRun: true})
+		require.ErrorContains(c, err, "POLICY_VIOLATION")
+		require.NotContains(c, err.Error(), "ACL")
+	})
+}
+
+func TestPartialFreezeIsRolledBack(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.CreateTopic("output", 1)
+	west.eventually(func(c *assert.CollectT) { require.NoError(c, west.syncOnce()) })
+	def, local, topics, reports := west.awaitFetching()
+	require.Len(t, topics, 2)
+	source := west.probeSource(west.ctx, testMirror, def, local.clusterID, topics, reports)
+	defer source.close()
+
+	east.rejectConfigChanges("output")
+	require.Regexp(t, "(?s)failed to freeze.*output.*the source topics are writable", source.freezeAndDrain(west.ctx))
+	east.awaitWritable()
+	west.requireReadOnly()
+}
+
+// awaitWritable writes a record to orders. A leader applies an unfreeze shortly after the controller.
+func (s *site) awaitWritable() {
+	s.eventually(func(c *assert.CollectT) {
+		require.NoError(c, s.client.ProduceSync(s.ctx, kgo.StringRecord("b")).FirstErr())
+	})
+}
+
+func TestFailedFailoverUnfreezesSourceOrSaysThatItIsFrozen(t *testing.T) {
+	east, west := startPair(t, "a")
+	remove := west.rejectConfigChanges("") // The sync task cannot be paused.
+	_, err := west.failOverAsCommand(FailoverOptions{})
+	require.ErrorContains(t, err, "the source topics are writable")
+	east.awaitWritable()
+	west.awaitEnd(2)
+	remove()
+
+	// Once the copies begin to stop, one of them may be writable.
+	remove = west.rejectConfigChanges("orders")
+	_, err = west.failOverAsCommand(FailoverOptions{})
+	require.ErrorContains(t, err, "The source topics stay frozen")
+	east.requireReadOnly()
+	remove()
+	_, err = west.failOverAsCommand(FailoverOptions{})
+	require.NoError(t, err)
+	west.requireValues("a", "b")
+}
+
+func TestFailoverStopsIfRunningSourceHasRecordsThatCannotBeFetched(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.InjectFault(testcluster.Fault{API: "Fetch", Topic: "orders", Error: "TOPIC_AUTHORIZATION_FAILED"})
+	west.eventually(func(c *assert.CollectT) {
+		reports, err := west.local.readReports(west.ctx)
+		require.NoError(c, err)
+		require.NotEmpty(c, reports[topicPartition{"orders", 0}].Error)
+	})
+	_, err := west.failOverAsCommand(FailoverOptions{DryRun: true})
+	require.NoError(t, err, "the copy has every record")
+
+	east.produce(east.client, "b")
+	_, err = west.failOverAsCommand(FailoverOptions{})
+	require.ErrorContains(t, err, "leaves behind up to 1 record of orders (minikafka mirror show dr")
+	east.produce(east.client, "c")
+	west.requireReadOnly()
+}
+
+// A frozen source still commits a transaction, whose copy a failover aborts.
+func TestFailoverStopsWhileSourceCanCommitTransaction(t *testing.T) {
+	east, west := startPair(t, "a")
+	producer := east.begin("open", "b")
+	west.awaitEnd(2)
+	_, err := west.failOverAsCommand(FailoverOptions{})
+	require.Regexp(t, "(?s)transaction at offset 1 of orders-0.*--allow-data-loss.*source topics are writable", err)
+
+	require.NoError(t, producer.EndTransaction(east.ctx, kgo.TryCommit))
+	west.awaitEnd(3)
+	_, err = west.failOverAsCommand(FailoverOptions{})
+	require.NoError(t, err)
+	west.requireValues("a", "b")
+}
+
+func TestFailoverFreezesSourceThatHasLostBroker(t *testing.T) {
+	testtier.Require(t, testtier.Release)
+	t.Parallel()
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
+	east, west := newSite(t, cluster.Node(1)), startSite(t)
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: "orders", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			{Partition: 0, Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{2}},
+		},
+	}}
+	_, err := req.RequestWith(east.ctx, east.client)
+	require.NoError(t, err)
+	producer := east.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	east.produce(producer, "a")
+	west.create(east, mirrorspec.Mirror{})
+	west.awaitEnd(1)
+	cluster.StopNode(2)
+
+	result, err := west.failOverAsCommand(FailoverOptions{})
+	require.NoError(t, err)
+	require.True(t, result.IsSourceFrozen)
+	require.ErrorIs(t, producer.ProduceSync(east.ctx, kgo.StringRecord("rejected")).FirstErr(), kerr.PolicyViolation)
+	west.requireValues("a")
 }
 
 func TestSourceThatRespondsOnlyToBrokersIsRunning(t *testing.T) {

@@ -390,9 +390,12 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	}
 	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
 	err = cmp.Or(err, firstError(errs))
-	if err != nil {
+	if admin.IsAuthorizationError(err) {
 		return fmt.Errorf("cannot freeze the source, which needs the AlterConfigs ACL on its cluster and topics: %w",
 			err)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot freeze the source: %w", err)
 	}
 	return nil
 }
