@@ -54,12 +54,14 @@ func hasUserVolume(mounts []mount, paths ...string) bool {
 	})
 }
 
-// isOnUserVolume reports whether dir is on a writable volume that the user mounted. A tmpfs counts only
-// at a data path, where the user has chosen it for the records.
-func isOnUserVolume(mounts []mount, dir string) bool {
-	for dir, _ = filepath.Abs(dir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+// isOnUserVolume reports whether logDir is on a writable volume that the user mounted. A tmpfs counts only
+// at logDir or at a data path, where the user has chosen it for the records.
+func isOnUserVolume(mounts []mount, logDir string) bool {
+	logDir, _ = filepath.Abs(logDir)
+	for dir := logDir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if slices.ContainsFunc(mounts, func(m mount) bool { return m.path == dir }) {
-			return hasUserVolume(mounts, dir) && (!hasTmpfs(mounts, dir) || slices.Contains(dataPaths(), dir))
+			isForRecords := dir == logDir || slices.Contains(dataPaths(), dir)
+			return hasUserVolume(mounts, dir) && (isForRecords || !hasTmpfs(mounts, dir))
 		}
 	}
 	return false

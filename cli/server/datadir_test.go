@@ -124,6 +124,7 @@ func TestContainerRejectsLogDirOutsideItsVolume(t *testing.T) {
 	require.Error(t, check(tmpfs("/kafka", containerDataDir)), "a directory of the host outlives the container")
 	require.Error(t, check(tmpfs("/", containerDataDir), mount{path: "/bitnami/kafka"}))
 	require.Error(t, check(volume, tmpfs("/", filepath.Dir(dir))), "the records would miss the volume")
+	require.NoError(t, check(volume, tmpfs("/", dir)), "the user has mounted it for the records")
 
 	writeFile(t, dir, metaPropertiesFile, "")
 	require.NoError(t, check(volume), "a container that has data must restart")
