@@ -243,7 +243,7 @@ func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
 	}
 }
 
-func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
+func TestChartRendersStateContentAsFile(t *testing.T) {
 	prereq.Need(t, prereq.Helm)
 	var files []string
 	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {
