@@ -43,7 +43,7 @@ func (b *Broker) startHTTP() (err error) {
 	}
 	opts := httpserver.Options{
 		Config: b.opts.Config, Secured: b.IsSecured, DefaultAddress: b.opts.HTTPDefault,
-		Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig,
+		Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig, InContainer: b.opts.InContainer,
 	}
 	if config.IsBroker(b.opts.Config) {
 		opts.OnKafkaClient = b.network.Broker.ReportKafkaClientOnHTTP

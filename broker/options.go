@@ -101,6 +101,8 @@ type Options struct {
 	// IsOpenByChoice means that the user has asked for access without authentication from other hosts. A broker
 	// listener that allows it is then logged as information instead of a warning.
 	IsOpenByChoice bool
+	// InContainer makes errors and warnings advise the variables of the container image instead of flags.
+	InContainer bool
 	// PrintNotice, if not nil, receives a line when a group starts to read, stops moving and moves again. That needs
 	// minikafka.activity.enable, and a cluster whose brokers are all in this process. It must not block.
 	PrintNotice func(line string)

@@ -13,7 +13,7 @@ import (
 func (b *Broker) applySettings(ctx context.Context) error {
 	users := initialusers.Options{
 		Users: b.opts.Users, Logins: b.opts.logins, GrantedLogins: b.opts.GrantedLogins,
-		Config: b.currentConfig.Load(), IsOnlyVoter: b.standalone,
+		Config: b.currentConfig.Load(), IsOnlyVoter: b.standalone, InContainer: b.opts.InContainer,
 		FS: b.store.FS(), MetadataDir: b.store.MetadataDir(), MetadataDirID: metadata.UUID(b.store.MetadataDirID()),
 		Image: b.cluster.Image, Request: b.cluster.Request, Logger: b.opts.Logger,
 	}
@@ -24,7 +24,7 @@ func (b *Broker) applySettings(ctx context.Context) error {
 	// This precedes every change that the settings cause, so that a refused start can be repeated with others.
 	err = safeguards.Check(safeguards.Options{
 		Config: b.currentConfig.Load(), Image: b.cluster.Image(), ClientACLs: clientACLs,
-		FS: b.opts.FS, MetadataDir: b.store.MetadataDir(), Logger: b.opts.Logger,
+		FS: b.opts.FS, MetadataDir: b.store.MetadataDir(), Logger: b.opts.Logger, InContainer: b.opts.InContainer,
 	})
 	if err != nil {
 		return err

@@ -57,7 +57,7 @@ precedence. The image's --help lists further variables, such as MINIKAFKA_HOST_P
 			if err := s.prepareContainer(cmd.Flags(), args); err != nil {
 				return err
 			}
-			return s.adviseVariablesInError(s.run(cmd.Context(), cmd.OutOrStdout(), false))
+			return s.run(cmd.Context(), cmd.OutOrStdout(), false)
 		},
 	}
 	s.register(cmd)

@@ -1,59 +1,49 @@
 package server
 
 import (
-	"bytes"
-	"errors"
-	"fmt"
-	"log/slog"
+	"context"
+	"io"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"minikafka/config"
-	"minikafka/internal/lib/vfs"
 )
+
+// containerError returns the error of a container that must not start.
+func containerError(t *testing.T, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cmd := containerCommand("dev")
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(io.Discard)
+	cmd.SetArgs(append([]string{"--log-level=error", "--http=none", "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:0"}, args...))
+	err := cmd.ExecuteContext(ctx)
+	require.Error(t, err)
+	return err.Error()
+}
 
 func TestContainerIsAdvisedVariables(t *testing.T) {
 	t.Parallel()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = listener.Close() }()
-	_, inUse := new(net.ListenConfig).Listen(t.Context(), "tcp", listener.Addr().String())
+	inUse := containerError(t, "KAFKA_LOG_DIRS="+t.TempDir(), "KAFKA_LISTENERS=PLAINTEXT://"+listener.Addr().String())
+	require.Regexp(t, "KAFKA_LISTENERS=.*KAFKA_LOG_DIRS", inUse)
 
 	dir := t.TempDir()
-	startDev(t, dir, "--topic=orders", "--override=log.retention.hours=720").stop()
-	container, host := &serverFlags{inContainer: true}, &serverFlags{}
-	for want, cause := range map[string]error{
-		"with KAFKA_LOG_RETENTION_HOURS=720\n.*KAFKA_LOG_RETENTION_HOURS=168": devError(t, "--data-dir", dir),
-
-		"KAFKA_LISTENERS=.*KAFKA_LOG_DIRS": withErrorHint(nil, inUse),
-		"another KAFKA_LOG_DIRS":           withErrorHint(nil, vfs.ErrLocked),
-	} {
-		advised := container.adviseVariablesInError(cause)
-		require.Regexp(t, want, advised.Error())
-		require.NotContains(t, advised.Error(), "--")
-		require.ErrorIs(t, advised, cause)
-		require.Equal(t, cause, host.adviseVariablesInError(cause))
-	}
-
-	given := errors.New("--listen: missing port; use host:port")
-	require.EqualError(t, container.adviseVariablesInError(given), given.Error())
+	r := startDev(t, dir, "--topic=orders", "--override=log.retention.hours=720")
+	locked := containerError(t, "KAFKA_LOG_DIRS="+dir)
+	require.Contains(t, locked, "another KAFKA_LOG_DIRS")
+	r.stop()
+	missing := containerError(t, "KAFKA_LOG_DIRS="+dir)
+	require.Regexp(t, "with KAFKA_LOG_RETENTION_HOURS=720\n.*KAFKA_LOG_RETENTION_HOURS=168", missing)
+	require.NotContains(t, inUse+locked+missing, " --")
 }
 
-func TestContainerLogAdvisesVariables(t *testing.T) {
-	var out bytes.Buffer
-	container := &serverFlags{inContainer: true}
-	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{ReplaceAttr: container.adviseVariablesInLog}))
-	log.Warn("choose another address with --http",
-		"error", fmt.Errorf("add --override %s=1", config.NodeID.Name()), "client", "--override a=b")
-	require.Contains(t, out.String(),
-		`with KAFKA_MINIKAFKA_HTTP_LISTENERS" error="add KAFKA_NODE_ID=1" client="--override a=b"`)
-}
-
-func TestAdvisedVariableSetsItsConfig(t *testing.T) {
-	for _, def := range config.Definitions(config.BrokerScope) {
-		properties := config.PropertiesFromEnv([]string{variableOf(def.Name) + "=v"})
-		require.Equal(t, map[string]string{def.Name: "v"}, properties)
-	}
+func TestContainerErrorQuotesValueUnchanged(t *testing.T) {
+	t.Parallel()
+	const value = "3 --override node.id=2"
+	require.Contains(t, containerError(t, "KAFKA_LOG_DIRS="+t.TempDir(), "KAFKA_NUM_PARTITIONS="+value), value)
 }

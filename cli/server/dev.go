@@ -73,9 +73,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		})
 		s.flags.Lookup(removed).Hidden = true
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return s.adviseVariablesInError(s.runCommand(cmd, own))
-	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return s.runCommand(cmd, own) }
 	return cmd
 }
 
@@ -235,7 +233,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 		<-ctx.Done() // After a signal, startFixture may not have recorded the cause yet.
 		err = fmt.Errorf("stopped before the broker was ready: %w", context.Cause(ctx))
 	}
-	return withErrorHint([]string{s.dataDir}, err)
+	return s.withErrorHint([]string{s.dataDir}, err)
 }
 
 // newCluster returns the nodes, which are not started. It logs the config warnings that they share.

@@ -140,7 +140,7 @@ func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values
 		first, _ := base.Raw("listeners")
 		listeners[i], err = ports.reserveList(first, i, false)
 		if err != nil {
-			return nil, withErrorHint(nil, err)
+			return nil, s.withErrorHint(nil, err)
 		}
 	}
 	a := &devAddresses{overrides: make([][]string, s.nodes)}

@@ -126,7 +126,7 @@ func (s *serverFlags) openAuthority(dir string, v *config.Values, log *slog.Logg
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return withErrorHint([]string{dir}, err)
+		return s.withErrorHint([]string{dir}, err)
 	}
 	var ca *certs.Authority
 	if dir == s.output.tempDir { // No later start needs the key.
@@ -135,7 +135,7 @@ func (s *serverFlags) openAuthority(dir string, v *config.Values, log *slog.Logg
 		ca, err = loadAuthority(filepath.Join(dir, caKeyFileName), hosts, log)
 	}
 	if err != nil {
-		return withErrorHint([]string{dir}, err)
+		return s.withErrorHint([]string{dir}, err)
 	}
 	if stored, _ := os.ReadFile(file); string(stored) != ca.Certificate {
 		//nolint:gosec // The certificate is public, and clients may run as another user.

@@ -184,7 +184,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 		return fmt.Errorf("%w; if this node has a new disk, start the other controllers first.\nOtherwise %w",
 			err, lostVolumeError(lost))
 	}
-	return withErrorHint(dirs, err)
+	return s.withErrorHint(dirs, err)
 }
 
 // brokerOptions returns the options of a node with the given configs. log is controlled by level.
@@ -207,6 +207,7 @@ func (s *serverFlags) brokerOptions(
 		GrantedLogins:     s.grantedLogins,
 		Published:         s.published,
 		IsOpenByChoice:    strings.EqualFold(lookupEnv(s.environ, consoleWriteEnv), "true"),
+		InContainer:       s.inContainer,
 		Logger:            log,
 		LogLevel:          level,
 		LogsAllRejections: s.hasQuietLogLevel,
@@ -324,7 +325,7 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 // chown follow a log directory that is a symbolic link.
 //
 //nolint:lll // multi-line string literal
-func withErrorHint(logDirs []string, err error) error {
+func (s *serverFlags) withErrorHint(logDirs []string, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
 		for _, dir := range logDirs {
@@ -336,13 +337,20 @@ Alternatively, run the broker as the directory's owner (--user 1001 for a volume
 			}
 		}
 	}
+	dataDir, address := "--data-dir", "--listen localhost:9192, or --listen localhost:0 for any free port"
+	if s.inContainer {
+		dataDir = "KAFKA_LOG_DIRS"
+		if s.listen == "" { // The variable has no effect beside the flag.
+			address = "KAFKA_LISTENERS=PLAINTEXT://:9192"
+		}
+	}
 	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("%w\nAnother broker uses this directory. Stop it, or choose another --data-dir", err)
+		return fmt.Errorf("%w\nAnother broker uses this directory. Stop it, or choose another %s", err, dataDir)
 	}
 	if neterr.IsAddrInUse(err) {
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address,
-such as --listen localhost:9192, or --listen localhost:0 for any free port. A second broker needs its own --data-dir`, err)
+such as %s. A second broker needs its own %s`, err, address, dataDir)
 	}
 	return err
 }
@@ -418,9 +426,6 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	}
 	level.Set(l)
 	o := &slog.HandlerOptions{Level: level}
-	if s.inContainer {
-		o.ReplaceAttr = s.adviseVariablesInLog
-	}
 	switch s.logFormat {
 	case "text":
 		return slog.New(slog.NewTextHandler(s.output.stderr, o)), nil

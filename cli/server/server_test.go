@@ -97,7 +97,7 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"},
+		return new(serverFlags).withErrorHint([]string{"/disk1", "/disk2/data"},
 			fmt.Errorf("start: %w", &fs.PathError{
 				Op:   "open",
 				Path: path,

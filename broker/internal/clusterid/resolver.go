@@ -64,7 +64,8 @@ func (r *Resolver) Choose(ctx context.Context) (string, error) {
 		id, err := r.Fetch(ctx, others)
 		if err != nil {
 			err = fmt.Errorf("%w. To bootstrap a cluster with several controllers, list them in controller.quorum.voters instead of "+
-				"controller.quorum.bootstrap.servers, or format the first controller with --standalone", err)
+				"controller.quorum.bootstrap.servers, or format the first controller with --standalone "+
+				"(in a container, STORAGE_FORMAT_ARGS=--standalone)", err)
 		}
 		return id, err
 	}

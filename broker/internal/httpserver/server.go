@@ -54,6 +54,8 @@ type Options struct {
 	OnKafkaClient func(remote, clientID string)
 	// TLS loads the TLS configuration. It is called only if an address starts with https://.
 	TLS func() (*tls.Config, error)
+	// InContainer selects the advice in warnings.
+	InContainer bool
 }
 
 // Server is a running HTTP server. Its methods are no-ops on a nil Server.
@@ -70,12 +72,17 @@ type Server struct {
 // default address cannot be bound.
 func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
+	setting := "--http"
+	if opts.InContainer {
+		setting = "KAFKA_MINIKAFKA_HTTP_LISTENERS"
+	}
 	return listen(opts, service{
 		key:                config.HTTPListeners,
 		protect:            func(p *accessPolicy) http.Handler { return p.protect(mux) },
 		allowsPrivateNames: isMonitoringPath,
 		writeError:         http.Error,
-		bindWarning:        "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
+		bindWarning: "failed to bind default HTTP address; running without HTTP server (choose another address with " +
+			setting + ")",
 	})
 }
 

@@ -48,6 +48,8 @@ type Options struct {
 	// Request sends a request to the active controller.
 	Request func(context.Context, kmsg.Request) (kmsg.Response, error)
 	Logger  *slog.Logger
+	// InContainer selects the advice in warnings.
+	InContainer bool
 }
 
 // Reconcile creates, changes and deletes the users that differ from the settings of the previous start, and their
@@ -97,7 +99,7 @@ func Reconcile(ctx context.Context, o Options) error {
 	}
 	logPlan(o.Logger, p)
 	if hasNoLogin && len(p.upsertions) == 0 {
-		logLockout(o.Logger, isWholeCluster)
+		logLockout(o.Logger, isWholeCluster, o.InContainer)
 	}
 	if len(p.next)+len(previous) == 0 || reflect.DeepEqual(p.next, previous) {
 		return nil
@@ -261,10 +263,14 @@ func logUsers(log func(string, ...any), names []string, message string) {
 	}
 }
 
-func logLockout(log *slog.Logger, isWholeCluster bool) {
+func logLockout(log *slog.Logger, isWholeCluster, inContainer bool) {
 	if isWholeCluster {
-		log.Warn("no client can log in, because the node accepts only SCRAM and has no user; " +
-			"restart it with --add-scram @FILE, where FILE has lines such as SCRAM-SHA-512=[name=admin,password=...]")
+		setting := "--add-scram @FILE, where FILE has lines such as SCRAM-SHA-512=[name=admin,password=...]"
+		if inContainer {
+			setting = "KAFKA_CLIENT_USERS=NAME and KAFKA_CLIENT_PASSWORDS=PASSWORD"
+		}
+		log.Warn("no client can log in, because the node accepts only SCRAM and has no user; restart it with " +
+			setting)
 		return
 	}
 	log.Warn("no client can log in to this node, because it accepts only SCRAM and the cluster has no user; " +

@@ -58,15 +58,15 @@ func nodeRetentions() []nodeRetention {
 }
 
 // checkNodeRetention returns an error for each missing nodeRetention that has kept data of the node.
-func checkNodeRetention(previous, current settings, v *config.Values, image *metadata.Image) error {
+func (o Options) checkNodeRetention(previous, current settings) error {
 	before := config.New(previous)
 	var errs []error
 	for _, r := range nodeRetentions() {
 		old, wasSet := previous[r.name]
 		_, isSet := current[r.name]
-		if wasSet && !isSet && r.keptMore(before, v) && r.hasData(v, image) {
+		if wasSet && !isSet && r.keptMore(before, o.Config) && r.hasData(o.Config, o.Image) {
 			defaultValue, _ := config.Lookup(config.BrokerScope, r.name).Default()
-			errs = append(errs, missingSettingError(r.name+"="+old, r.loss, r.name+"="+defaultValue))
+			errs = append(errs, o.missingSettingError(r.name+"="+old, r.loss, r.name+"="+defaultValue))
 		}
 	}
 	return errors.Join(errs...)

@@ -35,6 +35,8 @@ type Options struct {
 	FS          vfs.FS
 	MetadataDir string
 	Logger      *slog.Logger
+	// InContainer selects the advice in errors.
+	InContainer bool
 }
 
 // Check returns an error if a setting of the previous start is missing, and the node would therefore delete data
@@ -47,9 +49,9 @@ func Check(o Options) error {
 	}
 	current := settingsOf(o.Config)
 	err := errors.Join(
-		checkAuthorizer(previous, current, o.ClientACLs),
-		checkRetention(previous, current, o.Config, o.Image),
-		checkNodeRetention(previous, current, o.Config, o.Image),
+		o.checkAuthorizer(previous, current),
+		o.checkRetention(previous, current),
+		o.checkNodeRetention(previous, current),
 	)
 	if err != nil || maps.Equal(previous, current) {
 		return err
@@ -85,21 +87,22 @@ func settingsOf(v *config.Values) settings {
 	return s
 }
 
-func checkAuthorizer(previous, current settings, acls int) error {
+func (o Options) checkAuthorizer(previous, current settings) error {
 	name := config.AuthorizerClassName.Name()
-	if _, isSet := current[name]; isSet || previous[name] == "" || acls == 0 {
+	if _, isSet := current[name]; isSet || previous[name] == "" || o.ClientACLs == 0 {
 		return nil
 	}
 	return fmt.Errorf("the previous start had an authorizer and this one has none, so the node would ignore %s "+
 		"and give every client full access\n"+
-		"Start it with the same --user or --config as before, or with --override %s=%s\n"+
-		"To turn the ACLs off, start it once with --override %[2]s=",
-		humanize.Count(acls, "ACL"), name, previous[name])
+		"Start it with the same %s as before, or with %s\nTo turn the ACLs off, start it once with %s",
+		humanize.Count(o.ClientACLs, "ACL"), o.adviseSources("--user or --config"),
+		o.adviseSetting(name+"="+previous[name]), o.adviseSetting(name+"="))
 }
 
 // checkRetention returns an error for each missing setting that has kept the records of one of the node's topics.
 // The age of the records does not matter, because the newer ones would be lost later.
-func checkRetention(previous, current settings, v *config.Values, image *metadata.Image) error {
+func (o Options) checkRetention(previous, current settings) error {
+	v, image := o.Config, o.Image
 	nodeID := config.Get(v, config.NodeID)
 	own := image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(nodeID))})
 	cluster := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
@@ -122,16 +125,33 @@ func checkRetention(previous, current settings, v *config.Values, image *metadat
 		}
 		loss := fmt.Sprintf("records of %s sooner, such as those of %s",
 			humanize.Count(len(topics), "topic"), slices.Min(topics))
-		errs = append(errs, missingSettingError(missing.Name+"="+previous[missing.Name], loss, confirmation))
+		errs = append(errs, o.missingSettingError(missing.Name+"="+previous[missing.Name], loss, confirmation))
 	}
 	return errors.Join(errs...)
 }
 
 // missingSettingError refuses a start without the setting. confirmation is a setting that accepts the loss.
-func missingSettingError(setting, loss, confirmation string) error {
+func (o Options) missingSettingError(setting, loss, confirmation string) error {
 	return fmt.Errorf("the previous start had %s and this one does not, so the node would delete %s\n"+
-		"Start it with the same --config as before, or with --override %[1]s\n"+
-		"To accept the loss, start it once with --override %[3]s", setting, loss, confirmation)
+		"Start it with the same %s as before, or with %s\nTo accept the loss, start it once with %s",
+		setting, loss, o.adviseSources("--config"), o.adviseSetting(setting), o.adviseSetting(confirmation))
+}
+
+// adviseSources names where the node's settings come from. Outside a container, that is flags.
+func (o Options) adviseSources(flags string) string {
+	if o.InContainer {
+		return "command, variables and config file"
+	}
+	return flags
+}
+
+// adviseSetting returns the flag or the variable for NAME=VALUE. The name must have only letters and dots.
+func (o Options) adviseSetting(setting string) string {
+	if !o.InContainer {
+		return "--override " + setting
+	}
+	name, value, _ := strings.Cut(setting, "=")
+	return "KAFKA_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_")) + "=" + value
 }
 
 // missingSetting returns the setting that gave a topic config its default at the previous start, if it is unset. It
