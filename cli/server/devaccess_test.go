@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/admin"
+	"minikafka/admin/apply"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/lock"
 )
@@ -154,7 +155,8 @@ func devActions(ctx context.Context) []devAction {
 			return errorOf(u.cluster.CreateTopic(ctx, 1, 1, nil, u.name))
 		}},
 		{"take a lock", "root app", func(u devUser) error { return u.takeLock(u.name) }},
-		{"take the lock of a task", "root", func(u devUser) error { return u.takeLock("minikafka.apply") }},
+		{"take the lock of apply", "root app", func(u devUser) error { return u.takeLock(apply.LockName) }},
+		{"take the lock of a task", "root", func(u devUser) error { return u.takeLock("minikafka.balance") }},
 		{"list users", "root app", func(u devUser) error { return errorOf(u.cluster.Users(ctx)) }},
 		{"set a password", "root", func(u devUser) error { return errorOf(u.cluster.SetPassword(ctx, "other", "2")) }},
 		{"delete a user", "root", func(u devUser) error { return u.cluster.DeleteUser(ctx, "other") }},
@@ -247,7 +249,7 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 			dir := t.TempDir()
 			args := []string{"--nodes=" + nodes, "--user=root:1", "--user=app:1"}
 			r := startDev(t, dir, append(args, "--user=removed:1")...)
-			require.Len(t, r.listACLs(), 14)
+			require.Len(t, r.listACLs(), 16)
 			all := readACL("app", "*")
 			all.Operation = "all"
 			_, err := r.logIn("root", "1").DeleteACL(t.Context(), all)
@@ -263,6 +265,7 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 				"User:app allow create on topic __minikafka_locks",
 				"User:app allow describe on cluster kafka-cluster",
 				"User:app allow describe-configs on cluster kafka-cluster",
+				"User:app allow read on group minikafka.lock.minikafka.apply",
 				"User:app allow write on topic __minikafka_locks",
 			}, startDev(t, dir, args...).listACLs())
 		})
@@ -272,7 +275,7 @@ func TestDevRestartKeepsNarrowedACLsOfFurtherUser(t *testing.T) {
 func TestDevGrantsACLsOnlyUnderItsOwnDefault(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]int{
-		"super.users=User:root":               7,
+		"super.users=User:root":               8,
 		"super.users=User:root; User:app":     0,
 		"allow.everyone.if.no.acl.found=true": 0,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer": 0,

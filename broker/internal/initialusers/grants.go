@@ -33,9 +33,10 @@ func grantOf(user string) []acl {
 		allow(kmsg.ACLOperationAll, kmsg.ACLResourceTypeTransactionalId, security.WildcardResource),
 		allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, security.ClusterResourceName),
 		allow(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster, security.ClusterResourceName),
-		// A wildcard permits no change of this topic.
+		// A wildcard permits neither a change of this topic nor the lock that `minikafka apply` takes.
 		allow(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, topics.Locks),
 		allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, topics.Locks),
+		allow(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, topics.LockGroupPrefix+topics.TaskLockPrefix+"apply"),
 	}
 }
 
