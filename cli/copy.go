@@ -36,12 +36,11 @@ type copyCmd struct {
 	// heldKeys has the keys that the copies of filtered tables hold. See copytable.go.
 	heldKeys recordquery.LatestPerKey
 
-	count         int  // --count, or -1.
-	isInspected   bool // See checkExposures.
-	acceptsOthers bool // The user has agreed to write to topics that have other records.
-	hasChanged    bool // Something has been written to the destination.
-	firstOmitted  error
-	sameStart     string // How another run can start at the same records.
+	count        int  // --count, or -1.
+	isInspected  bool // See checkExposures.
+	hasChanged   bool // Something has been written to the destination.
+	firstOmitted error
+	sameStart    string // How another run can start at the same records.
 }
 
 // topicCopy is the state, and the result, of the copy of one topic.
@@ -89,6 +88,7 @@ Running a command again continues it: copy compares the records that the destina
 copy asks on a terminal, and elsewhere requires a flag, if it would have one of these side effects:
   --yes                 The topic has other records, or a record has a schema that the source's registry lacks.
   --allow-data-loss     The destination would delete copies, by its retention or compaction, or their timestamps.
+                        Or a filtered copy would delete the key of a record that it has not copied.
   --allow-wider-access  The destination lacks ACLs that protect the source.
 Before it writes, copy checks the timestamps and schemas of the first records of every partition. A later record can
 still stop it.
@@ -106,9 +106,11 @@ exit status is 1.
 Within a masked object, only the names that a schema declares as fields stay. To keep those of plain JSON, mask the
 members instead, as in customer.* or *.
 
-A record is also omitted if its key, a header or another field repeats masked data; the error names the mask to add.
-That check finds text and numbers of 6 to 256 bytes as whole words in any case. Longer text, and a shorter address or
-capitalized word, must be the entire field. It ignores other short values, round numbers, enums, placeholders such
+A record is also omitted if a string in it has the field, as in "email":… or email=…, or if its value repeats masked
+data; the error names the mask to add. If a key or a header repeats masked data, copy stops. Before it writes a record
+that lacks the field, such as a tombstone, it looks for that in all selected records and the first 1000 of a partition.
+A repeat is text or a number of 6 to 256 bytes, as whole words in any case. Longer text, and a shorter address or
+capitalized word, must be the entire field. copy ignores other short values, round numbers, enums, placeholders such
 as "unknown", and data that is encoded differently, as with base64.`,
 		Example: `minikafka copy orders --from staging
 minikafka copy orders --from staging --to local --offset @1h --field country=DE --mask email
@@ -187,7 +189,7 @@ func (c *copyCmd) run() error {
 	c.heldKeys = newKeySorter()
 	defer c.heldKeys.Close()
 	effects, err := c.plan()
-	if _, isExposed := errors.AsType[*recordmask.ExposedError](err); isExposed {
+	if needsOtherMasks(err) {
 		return c.report(err)
 	} else if err == nil {
 		err = c.destination.confirm(effects)
@@ -260,6 +262,12 @@ func (c *copyCmd) explainMaskError(r *kgo.Record, err error) error {
 		err = fmt.Errorf("%w\nWithout a mask for that schema's fields, the bytes are copied as they are", err)
 	}
 	return c.from.explain(fmt.Errorf("cannot mask %s: %w", describePosition(r), err))
+}
+
+// needsOtherMasks reports whether err stops the copy because the masks are incomplete.
+func needsOtherMasks(err error) bool {
+	_, isExposed := errors.AsType[*recordmask.ExposedError](err)
+	return isExposed || errors.Is(err, recordmask.ErrRepeatedOutsideValue)
 }
 
 func describePosition(r *kgo.Record) string {
@@ -366,12 +374,17 @@ func (c *copyCmd) report(err error) error {
 		err = exitErrorf(exitUnavailable, "an open transaction withholds records that follow it; "+
 			"see minikafka transaction list --open")
 	}
+	const otherMasks = "With another mask, copy to a new topic with --as, because the records that are already " +
+		"copied lack it"
 	switch {
+	case needsOtherMasks(err):
+		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, otherMasks)
 	case err != nil:
 		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, c.describeContinuation())
 	case unmaskable > 0:
 		omitted := humanize.Count(unmaskable, "record")
-		err = exitErrorf(exitFailure, "omitted %s that cannot be masked; for example, %v", omitted, c.firstOmitted)
+		err = exitErrorf(exitFailure, "omitted %s that cannot be masked; for example, %v\n%s",
+			omitted, c.firstOmitted, otherMasks)
 	}
 	if flaw := errors.Join(flaws...); flaw != nil {
 		return errors.Join(err, flaw)

@@ -119,3 +119,46 @@ func TestCopyNeverHasValuePlantedUnderMaskedName(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyStopsIfKeysOrHeadersHoldMaskedData(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	const address = "bob@mail.org"
+	keyed, tombstone := kgo.KeyStringRecord(address, `{"email":"bob@mail.org"}`), &kgo.Record{Key: []byte(address)}
+	headers := []kgo.RecordHeader{{Key: "user", Value: []byte(address)}}
+	plain := []*kgo.Record{kgo.KeyStringRecord("7", `{"email":"al@mail.org"}`)}
+	many := slices.Repeat(plain, sampledRecords)
+	write := func(topic string, records ...*kgo.Record) {
+		for i, r := range records {
+			records[i] = new(*r)
+		}
+		s.write(topic, records...)
+	}
+	write("first", keyed, plain[0], tombstone)
+	write("last", slices.Concat([]*kgo.Record{tombstone}, many, []*kgo.Record{keyed})...)
+	write("null", keyed, kgo.KeyStringRecord(address, `{"email":null}`), plain[0])
+	write("header", &kgo.Record{Value: keyed.Value, Headers: headers}, plain[0], &kgo.Record{Headers: headers})
+	for i, c := range [][2]string{
+		{"first", "@key"}, {"first --offset 1", "@key"}, {"last", "@key"}, {"null --offset 1", "@key"},
+		{"header --offset 1", "@header:user"},
+	} {
+		topic := fmt.Sprint("copy", i)
+		line := "copy " + c[0] + " --as " + topic + " --mask email"
+		assert.Regexp(t, `add --mask `+c[1]+`;.*\nNothing was changed\nstatus 1`, s.runLine(line), c)
+		assert.Regexp(t, `^Copied \d+ records[^;]*$`, s.runLine(line+" --mask "+c[1]), c)
+		assert.NotContains(t, s.runLine("consume "+topic), address, c)
+		assert.Regexp(t, `^Copied \d+ records[^;]*$`, s.runLine(line+" --keep "+c[1]+" --as kept-"+topic), c)
+	}
+
+	write("ids", &kgo.Record{Key: []byte("4711081")}, plain[0], &kgo.Record{Key: []byte("7")})
+	assert.Regexp(t, `^Copied 3 records[^;]*$`, s.runLine("copy ids --as ids-copy --mask email"))
+	assert.Regexp(t, `^Copied 1 record[^;]*$`, s.runLine("copy first --as one --mask email --key 7"))
+}
+
+func TestCopyThatOmitsRecordAdvisesNewTopicForAnotherMask(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare(`produce notes {"email":"a@mail.org","note":"ok"} {"email":"b@mail.org","note":"b@mail.org"}`)
+	require.Regexp(t, `add the mask note\n.*new topic with --as`, s.runLine("copy notes --as one --mask email"))
+	require.Regexp(t, `^Copied 2 records[^;]*$`, s.runLine("copy notes --as two --mask email,note"))
+}

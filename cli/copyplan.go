@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
@@ -71,14 +72,13 @@ func (c *copyCmd) plan() (effects admin.Effects, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.acceptsOthers = c.acceptsOthers || len(found) > 0 // The copy proceeds only if the user accepts them.
 		effects = slices.Concat(effects, t.target.Effects, found, rekeyed)
 	}
 	losses, err := c.checkFirstRecords()
 	if err == nil {
 		err = c.checkMasks()
 	}
-	if err == nil { // These records may have shown that a mask selects an object.
+	if err == nil { // These records may have shown that a mask selects an object, or lack its data.
 		err = c.checkExposures()
 	}
 	if err != nil {
@@ -145,9 +145,9 @@ func (s *session) requestAccess() (await func() admin.Access) {
 
 func (c *copyCmd) needsInspection() bool { return !c.isInspected && c.masker.CanExpose() }
 
-// checkExposures returns an error if a mask leaves a field of its name, or of a name that it covers, readable. Any
-// record can be the first to have that field, such as the first update among change events. So it reads all selected
-// records, but only once, and not before the masks can have that fault.
+// checkExposures returns an error if a mask leaves a field of its name, or of a name that it covers, readable, or if
+// keys or headers hold masked data. Any record can be the first to show that, such as the first update among change
+// events. So it reads all selected records, but only once, and not before the masks can have such a fault.
 func (c *copyCmd) checkExposures() error {
 	if !c.needsInspection() {
 		return nil
@@ -158,6 +158,9 @@ func (c *copyCmd) checkExposures() error {
 	if err == nil {
 		_, err = c.inspect(early, exposed)
 	}
+	for i := 0; i < len(c.topics) && err == nil && c.masker.HasUnchecked(); i++ {
+		err = c.checkSample(c.topics[i])
+	}
 	switch {
 	case err != nil || len(exposed.Exposures) == 0:
 		return err
@@ -165,6 +168,41 @@ func (c *copyCmd) checkExposures() error {
 		return exitErrorf(exitFailure, "%w\nThe records that were copied so far can have that field", exposed)
 	}
 	return exitErrorf(exitFailure, "%w", exposed)
+}
+
+// sampledRecords is the number of records with a value that checkSample reads in each partition.
+const sampledRecords = 1000
+
+// checkSample returns an error if the first records of t, selected or not, show that keys or headers hold masked data.
+// The selection can have the tombstone of a key without its value.
+func (c *copyCmd) checkSample(t *topicCopy) error {
+	from := &c.source
+	masker, _ := recordmask.New(c.masks, c.keeps) // What c.masker learns must come from the selection.
+	topic := consumeCmd{
+		session: from.session, partitions: from.partitions, topics: kadm.TopicDetails{t.Source: from.topics[t.Source]},
+	}
+	ranges, err := topic.listPartitions()
+	if err != nil {
+		return c.from.explain(err)
+	}
+	for i := 0; i < len(ranges) && err == nil; i++ {
+		remaining := sampledRecords
+		err = c.scanAll(ranges[i:i+1], "checking the masks", func(_ int, records []*kgo.Record) error {
+			for _, r := range records {
+				if r.Value == nil {
+					continue
+				}
+				err := masker.Apply(from.ctx, c.schemas.From, new(*r))
+				if errors.Is(err, recordmask.ErrRepeatedOutsideValue) {
+					return c.explainMaskError(r, err)
+				} else if remaining--; remaining == 0 {
+					return errStopScan
+				}
+			}
+			return nil
+		})
+	}
+	return err
 }
 
 // inspect adds the exposures of the first count selected records, or of all if count is negative. It returns how many

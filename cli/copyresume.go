@@ -23,7 +23,7 @@ import (
 // survives every crash.
 //
 // Invariant: a record is skipped only if the destination's partition has its copy, after those of the records before
-// it. So continuing loses nothing, whatever the earlier run selected.
+// it, or if compaction can have removed that copy. So continuing loses nothing, whatever the earlier run selected.
 
 // describeContinuation says how to complete the copy after a failure.
 func (c *copyCmd) describeContinuation() string {
@@ -59,14 +59,53 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	if err != nil || len(held) == 0 {
 		return nil, err
 	}
+	if t.table != nil {
+		t.table.others = newKeySorter()
+		defer t.table.others.Close()
+	}
+	p := presenceCheck{copyCmd: c, topic: t, hasOthers: map[int]bool{}}
+	isCompacted := false
+	if err = c.addHeldKeys(t, held); err == nil && t.target.IsTable {
+		isCompacted, err = hasGaps(held, c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
+	}
 	// Without the Read ACL, the comparison below fails too, and explains it.
-	if err := c.addHeldKeys(t, held); err != nil && !admin.IsAuthorizationError(err) {
+	if err != nil && !admin.IsAuthorizationError(err) {
 		return nil, c.to.explain(err)
+	}
+	if isCompacted {
+		if p.lasting, err = c.findLasting(t); err != nil {
+			return nil, err
+		}
+		defer p.lasting.stop()
 	}
 	next, stop := iter.Pull2(c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
 	defer stop()
-	p := presenceCheck{copyCmd: c, topic: t, next: next}
-	for first := 0; first < len(ranges) && err == nil && c.source.remaining != 0; {
+	p.next = next
+	err = p.advance(ranges)
+	name := humanize.Name(t.Destination)
+	if admin.IsAuthorizationError(p.readErr) {
+		return admin.Effectf(admin.Disruption, "topic %s has records that cannot be compared without the Read ACL, "+
+			"so some may be copied twice", name), nil
+	} else if err != nil {
+		return nil, err
+	}
+	var effects admin.Effects
+	switch {
+	case len(p.hasOthers) > 0:
+		effects = admin.Effectf(admin.Disruption, "topic %s has other records, so the copies would mix with them and "+
+			"may repeat some (to keep them apart, copy to a new topic with --as)", name)
+	case t.table != nil && t.table.unlinked > 0 && !c.source.decoding.filter.IsEmpty():
+		effects = admin.Effectf(admin.Disruption, "topic %s has masked keys whose records the source no longer has, "+
+			"so they stay even if they are deleted (to get the current state, copy to a new topic with --as)", name)
+	}
+	losses, err := c.checkDeletions(t, t.AlreadyPresent > 0 && len(p.hasOthers) == 0 /* isContinued */)
+	return append(effects, losses...), err
+}
+
+// advance moves the start of each range past the records that are present.
+func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
+	t, from := p.topic, &p.source
+	for first := 0; first < len(ranges) && err == nil && from.remaining != 0; {
 		// Where the copies of a partition end, the rest of it is not read.
 		rest := make([]recordreader.Range, len(ranges)-first)
 		for i := range rest {
@@ -74,40 +113,41 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 		}
 		base := first
 		first = len(ranges)
-		err = c.scan(rest, "comparing", func(i int, r *kgo.Record) error {
-			isPresent, err := p.check(base+i, r)
-			if errors.Is(err, recordmask.ErrUnmaskable) {
-				c.firstOmitted = cmp.Or(c.firstOmitted, err)
-				t.Unmaskable++
-			} else if err != nil {
+		var pending struct{ index, present, unmaskable int } // The records from the first one that is unconfirmed.
+		err = p.scan(rest, "comparing", func(i int, r *kgo.Record) error {
+			if i != pending.index {
+				pending.index, pending.present, pending.unmaskable = i, 0, 0
+			}
+			state, err := p.check(base+i, r)
+			switch {
+			case errors.Is(err, recordmask.ErrUnmaskable):
+				p.firstOmitted = cmp.Or(p.firstOmitted, err)
+				pending.unmaskable++
+			case err != nil:
 				return err
-			} else if isPresent {
-				t.AlreadyPresent++
-			} else {
+			case state == copyAbsent:
 				first = base + i + 1
 				return errStopScan
+			default:
+				pending.present++
 			}
-			ranges[base+i].Start = r.Offset + 1
-			if c.source.remaining--; c.source.remaining == 0 {
+			// Nothing depends on a replaced value, so only other records give a reason to wait for a copy.
+			isNeedless := pending.present == 1 && r.Value != nil && state == copyUnconfirmed && !p.hasOthers[base+i]
+			if state != copyPresent && pending.present > 0 && !isNeedless {
+				return nil
+			}
+			t.AlreadyPresent, t.Unmaskable = t.AlreadyPresent+pending.present, t.Unmaskable+pending.unmaskable
+			if from.remaining > 0 {
+				from.remaining = max(0, from.remaining-pending.present-pending.unmaskable)
+			}
+			pending.present, pending.unmaskable = 0, 0
+			if ranges[base+i].Start = r.Offset + 1; from.remaining == 0 {
 				return errStopScan
 			}
 			return nil
 		})
 	}
-	switch name := humanize.Name(t.Destination); {
-	case admin.IsAuthorizationError(p.readErr):
-		return admin.Effectf(admin.Disruption, "topic %s has records that cannot be compared without the Read ACL, "+
-			"so some may be copied twice", name), nil
-	case err != nil:
-		return nil, err
-	case p.hasOthers:
-		return admin.Effectf(admin.Disruption, "topic %s has other records, so the copies would mix with them and "+
-			"may repeat some (to keep them apart, copy to a new topic with --as)", name), nil
-	case t.table != nil && t.table.unlinked > 0 && !c.source.decoding.filter.IsEmpty():
-		return admin.Effectf(admin.Disruption, "topic %s has masked keys whose records the source no longer has, so "+
-			"they stay even if they are deleted (to get the current state, copy to a new topic with --as)", name), nil
-	}
-	return nil, nil
+	return err
 }
 
 // consumeTarget reads uncommitted records too, because an open transaction would hide the copies that follow it.
@@ -142,47 +182,84 @@ type presenceCheck struct {
 	records []*kgo.Record // The destination's next records.
 	readErr error
 
-	hasOthers bool
+	lasting    *lastingRecords // Nil unless compaction can have removed copies.
+	nextOffset int64           // It follows the last record that peekHeld has returned in this range.
+	removed    int64           // The offsets without a record since the last copy that no original explains yet.
+	lastCopy   *kgo.Record
+
+	hasOthers map[int]bool // The ranges in which the next record would follow one that is no copy.
 }
 
-// nextHeld returns the destination's next record in a range, or nil.
-func (p *presenceCheck) nextHeld(index int) (r *kgo.Record) {
+// copyState says whether the destination has the copy of a record.
+type copyState int
+
+const (
+	copyAbsent copyState = iota
+	copyPresent
+	copyUnconfirmed // Compaction can have removed it. A later copy confirms that.
+)
+
+// peekHeld returns the destination's next record in a range, or nil.
+func (p *presenceCheck) peekHeld(index int) *kgo.Record {
 	for p.index < index || p.index == index && len(p.records) == 0 {
 		chunk, err, ok := p.next()
 		if p.readErr = cmp.Or(p.readErr, err); !ok || err != nil {
 			return nil
 		}
+		if chunk.Index != p.index {
+			p.nextOffset, p.removed = 0, 0
+		}
 		p.index, p.records = chunk.Index, chunk.Records
 	}
-	if p.index == index {
-		r, p.records = p.records[0], p.records[1:]
+	if p.index != index {
+		return nil
 	}
-	return r
+	held := p.records[0]
+	p.removed += max(0, held.Offset-p.nextOffset)
+	p.nextOffset = held.Offset + 1
+	return held
 }
 
-// check advances the destination to the copy of r, and reports whether there is one.
-func (p *presenceCheck) check(index int, r *kgo.Record) (bool, error) {
+// check advances the destination to the copy of r, or to the gap that it has left.
+func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
 	masked, err := p.mask(r)
-	if err != nil {
-		return false, err
+	isLasting := true
+	if err == nil && p.lasting != nil {
+		isLasting, err = p.lasting.has(r)
 	}
-	hasPassed := false
-	for held := p.nextHeld(index); held != nil; held = p.nextHeld(index) {
-		if isCopy, err := p.isCopy(r, masked, held); err != nil {
-			return false, annotateRegistryError(err)
-		} else if isCopy {
-			p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
-			return true, p.addCopiedKey(p.topic, r, held)
+	if err != nil {
+		return copyAbsent, err
+	}
+	for held := p.peekHeld(index); held != nil; held = p.peekHeld(index) {
+		isCopy, err := p.isCopy(r, masked, held)
+		if err != nil {
+			return copyAbsent, annotateRegistryError(err)
 		}
 		// deleteStaleKeys has added such tombstones after the copies of an earlier run.
 		isDeletion := p.topic.target.IsTable && held.Key != nil && held.Value == nil
-		hasPassed = hasPassed || !isDeletion
+		if isCopy {
+			p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
+			p.lastCopy = held
+			delete(p.hasOthers, index)
+		} else if !isDeletion && held != p.lastCopy {
+			p.hasOthers[index] = true
+		}
+		if !isLasting && p.removed > 0 { // Even an equal record stays, because it can be the copy of a later one.
+			p.removed--
+			if isCopy {
+				return copyPresent, nil
+			}
+			return copyUnconfirmed, nil
+		}
+		if p.records = p.records[1:]; isCopy {
+			p.removed = 0
+			return copyPresent, p.addCopiedKey(p.topic, r, held)
+		}
 	}
 	if p.readErr != nil {
-		return false, p.to.explain(p.readErr)
+		return copyAbsent, p.to.explain(p.readErr)
 	}
-	p.hasOthers = p.hasOthers || hasPassed
-	return false, nil
+	return copyAbsent, nil
 }
 
 // isCopy reports whether held equals masked, which is original with the masks, apart from pseudonyms and schema IDs.

@@ -33,6 +33,10 @@ type filteredTable struct {
 	heldPartitions map[int32]bool
 	// unlinked counts the destination's records with a value and a masked key, whose original has not been found.
 	unlinked int
+	// others is like copyCmd.heldKeys for the records that are not known to be copies. Only skipPresent has it open.
+	others recordquery.LatestPerKey
+	// otherCount counts those that have a value.
+	otherCount int
 }
 
 // An entry of copyCmd.heldKeys has the identity of a key as its key. Its value is nil if the destination has deleted
@@ -42,6 +46,8 @@ const (
 	copiedKey byte = iota
 	// foundKey belongs to another record that passes the filters. Compaction may have removed its original.
 	foundKey
+	// otherKey belongs to a record that the filters would not select. Only filteredTable.others has it.
+	otherKey
 )
 
 // The offset of an entry orders what is known about a key. For a record that the destination had, it is twice the
@@ -111,6 +117,11 @@ func (c *copyCmd) addCopiedKey(t *topicCopy, original, held *kgo.Record) error {
 		t.table.unlinked--
 	}
 	id, err := c.identifyKey(t, c.source.decoding.decoder, original.Key, original)
+	if err == nil && id != nil && held.Value != nil && !c.hasPseudonymInKey(held) {
+		t.table.otherCount--
+		err = t.table.others.Add(&kgo.Record{Partition: held.Partition, Offset: 2*held.Offset + 1, Key: id,
+			Topic: t.Source, Timestamp: held.Timestamp})
+	}
 	return cmp.Or(err, c.addKey(t, id, held, 2*held.Offset+1, copiedKey))
 }
 
@@ -158,11 +169,83 @@ func (c *copyCmd) addHeldKey(t *topicCopy, to *consumeCmd, r *kgo.Record) error 
 	filter := c.source.decoding.filter
 	matches, _ := filter.Match(to.setRecord(r), to.decodeKey, to.decodeValue) // If that is unknown, it is false.
 	isSelected := matches && !filter.IsEmpty() && c.source.times.Contains(r.Timestamp)
+	id, err := c.identifyKey(t, to.decoding.decoder, r.Key, r)
+	if err != nil || id == nil {
+		return err
+	}
+	origin := foundKey
 	if !isSelected || r.Attrs.IsTransactional() { // copy uses no transactions.
+		origin = otherKey
+	}
+	other := &kgo.Record{Topic: t.Source, Partition: r.Partition, Offset: 2 * r.Offset, Timestamp: r.Timestamp, Key: id}
+	if r.Value != nil {
+		other.Value = []byte{origin}
+		t.table.otherCount++
+	}
+	if origin == otherKey {
 		r.Value = nil
 	}
-	id, err := c.identifyKey(t, to.decoding.decoder, r.Key, r)
-	return cmp.Or(err, c.addKey(t, id, r, 2*r.Offset, foundKey))
+	return cmp.Or(t.table.others.Add(other), c.addKey(t, id, r, other.Offset, foundKey))
+}
+
+// checkDeletions returns an effect if the copy would delete a key whose current record in the destination is no copy.
+// isContinued is true if the destination's records end like those of an earlier run.
+func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects, error) {
+	if t.table == nil || t.table.otherCount == 0 {
+		return nil, nil
+	}
+	if isContinued { // The other records then count as copies, if compaction can have removed their originals.
+		if isCompacted, err := hasGaps(t.selected, c.read(t.selected)); err != nil {
+			return nil, c.from.explain(err)
+		} else if isCompacted {
+			return nil, nil
+		}
+	}
+	omitted, written := newKeySorter(), newKeySorter()
+	defer omitted.Close()
+	defer written.Close()
+	if err := c.addOmittedKeys(t, t.selected, omitted); err != nil {
+		return nil, err
+	}
+	if err := c.addRemainingKeys(t, written); err != nil {
+		return nil, err
+	}
+	next, stop := iter.Pull2(written.All())
+	defer stop()
+	copied, copiedErr, ok := next()
+	for stale, err := range joinKeys(t.table.others.All(), omitted.All()) {
+		for err == nil && copiedErr == nil && ok && recordquery.CompareKeys(copied, stale.held) < 0 {
+			copied, copiedErr, ok = next()
+		}
+		if err = cmp.Or(err, copiedErr); err != nil {
+			return nil, err
+		}
+		isWritten := ok && recordquery.CompareKeys(copied, stale.held) == 0
+		if isWritten || stale.isDeleted(t) {
+			return admin.Effectf(admin.DataLoss, "topic %s has records that may be another producer's, and copy would "+
+				"delete those whose keys the source has deleted or no longer selects (to keep them, copy to a new "+
+				"topic with --as)", humanize.Name(t.Destination)), nil
+		}
+	}
+	return nil, nil
+}
+
+// addRemainingKeys adds an entry for each record of t that this run is to copy.
+func (c *copyCmd) addRemainingKeys(t *topicCopy, keys recordquery.LatestPerKey) error {
+	remaining := c.source.remaining
+	return c.scan(t.ranges, "checking the keys", func(_ int, r *kgo.Record) error {
+		if remaining == 0 {
+			return errStopScan
+		}
+		remaining--
+		id, err := c.identifyKey(t, c.source.decoding.decoder, r.Key, r)
+		if err != nil {
+			return c.from.explain(err)
+		} else if id == nil {
+			return nil
+		}
+		return keys.Add(&kgo.Record{Topic: t.Source, Key: id, Value: []byte{}})
+	})
 }
 
 // deleteStaleKeys writes the tombstones of all topics.
@@ -170,7 +253,15 @@ func (c *copyCmd) deleteStaleKeys() error {
 	omitted := newKeySorter()
 	defer omitted.Close()
 	for _, t := range c.topics {
-		if err := c.addOmittedKeys(t, omitted); err != nil && c.source.ctx.Err() != nil {
+		if t.table == nil || len(t.table.heldPartitions) == 0 {
+			continue
+		}
+		ranges := slices.Clone(t.selected)
+		if c.source.decoding.filter.IsEmpty() { // A small --count does not cost a read of every partition.
+			hasNoCopy := func(r recordreader.Range) bool { return !t.table.heldPartitions[r.Partition] }
+			ranges = slices.DeleteFunc(ranges, hasNoCopy)
+		}
+		if err := c.addOmittedKeys(t, ranges, omitted); err != nil && c.source.ctx.Err() != nil {
 			return errSignaled
 		} else if err != nil {
 			return err
@@ -205,34 +296,30 @@ func (c *copyCmd) deleteStaleKeys() error {
 
 // addOmittedKeys reads the source again. It adds an entry for each record, which has a value if the record ends its
 // key's presence in the copy.
-func (c *copyCmd) addOmittedKeys(t *topicCopy, omitted recordquery.LatestPerKey) error {
-	from := &c.source
-	if t.table == nil || len(t.table.heldPartitions) == 0 {
-		return nil
-	}
-	ranges := slices.Clone(t.selected)
-	if from.decoding.filter.IsEmpty() { // A small --count does not cost a read of every partition.
-		hasNoCopy := func(r recordreader.Range) bool { return !t.table.heldPartitions[r.Partition] }
-		ranges = slices.DeleteFunc(ranges, hasNoCopy)
-	}
+func (c *copyCmd) addOmittedKeys(t *topicCopy, ranges []recordreader.Range, omitted recordquery.LatestPerKey) error {
+	return c.scanKeyed(ranges, func(r *kgo.Record) error {
+		matches, matchErr := c.source.matchRecord(r)
+		id, err := c.identifyKey(t, c.source.decoding.decoder, r.Key, r)
+		if err = cmp.Or(matchErr, err); err != nil {
+			return c.from.explain(err)
+		}
+		entry := &kgo.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: id}
+		if !matches || r.Value == nil {
+			entry.Value = []byte{}
+		}
+		return omitted.Add(entry)
+	})
+}
+
+// scanKeyed calls visit for each record of ranges that has a key and precedes --until, whatever the filters select.
+func (c *copyCmd) scanKeyed(ranges []recordreader.Range, visit func(*kgo.Record) error) error {
+	until := c.source.times.Until
 	return c.scanAll(ranges, "checking the keys", func(_ int, records []*kgo.Record) error {
 		for _, r := range records {
-			isAfterUntil := from.times.Until != nil && r.Timestamp.UnixMilli() >= *from.times.Until
-			if r.Key == nil || isAfterUntil {
+			if isAfterUntil := until != nil && r.Timestamp.UnixMilli() >= *until; r.Key == nil || isAfterUntil {
 				continue
 			}
-			matches, matchErr := from.matchRecord(r)
-			id, err := c.identifyKey(t, from.decoding.decoder, r.Key, r)
-			if err = cmp.Or(matchErr, err); err != nil {
-				return c.from.explain(err)
-			}
-			entry := &kgo.Record{
-				Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: id,
-			}
-			if !matches || r.Value == nil {
-				entry.Value = []byte{}
-			}
-			if err := omitted.Add(entry); err != nil {
+			if err := visit(r); err != nil {
 				return err
 			}
 		}
@@ -242,6 +329,13 @@ func (c *copyCmd) addOmittedKeys(t *topicCopy, omitted recordquery.LatestPerKey)
 
 // staleKey has the entries of a key that the copy holds, and whose latest record is omitted.
 type staleKey struct{ held, omitted *kgo.Record }
+
+// isDeleted reports whether the key gets a tombstone. A record that is no copy stays if the filters would not select
+// it, or if it is newer than that of the source.
+func (s staleKey) isDeleted(t *topicCopy) bool {
+	isNewer := t.target.KeepsTimestamps && s.held.Timestamp.After(s.omitted.Timestamp)
+	return s.held.Value[0] == copiedKey || s.held.Value[0] == foundKey && !isNewer
+}
 
 // joinKeys yields the keys that both sorted lists have. An error ends it.
 func joinKeys(held, omitted iter.Seq2[*kgo.Record, error]) iter.Seq2[staleKey, error] {
@@ -266,21 +360,14 @@ func joinKeys(held, omitted iter.Seq2[*kgo.Record, error]) iter.Seq2[staleKey, e
 
 // deleteKey writes the tombstone of a key, unless its record is not from the source.
 func (c *copyCmd) deleteKey(t *topicCopy, d *delivery, stale staleKey) error {
-	held, isFound := stale.held, stale.held.Value[0] == foundKey
+	if !stale.isDeleted(t) {
+		return nil
+	}
+	held := stale.held
 	tombstone := &kgo.Record{
 		Partition: held.Partition, Key: held.Value[1:], Headers: held.Headers, Timestamp: stale.omitted.Timestamp,
 	}
-	isHeldNewer := held.Timestamp.After(tombstone.Timestamp)
-	switch {
-	case isFound && isHeldNewer && t.target.KeepsTimestamps:
-		return nil
-	case isFound && t.AlreadyPresent == 0 && !c.acceptsOthers: // Nothing shows that the topic is an earlier copy.
-		effects := admin.Effectf(admin.Disruption, "topic %s has other records that match the filter, and copy would "+
-			"delete the keys that no longer match in the source", humanize.Name(t.Destination))
-		if err := effects.Check(c.destination.consent()); err != nil {
-			return err
-		}
-	case isHeldNewer:
+	if held.Timestamp.After(tombstone.Timestamp) {
 		tombstone.Timestamp = held.Timestamp
 	}
 	c.hasChanged = true

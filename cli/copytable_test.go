@@ -120,8 +120,8 @@ func TestFilteredCopyDeletesOtherRecordsOnlyIfTheyAreStale(t *testing.T) {
 	s.writeRows("table", 0, now.Add(-time.Minute), "other:FR stale:FR edited:FR")
 	s.writeRows("local", 0, now, "edited:DE")
 	const line = "copy table --as local --field country=DE"
-	require.Regexp(t, `would delete the keys.*requires --yes\nNothing was changed`, s.runLine(line))
-	require.Contains(t, s.runLine(line+" --yes"), "deleted 1 key")
+	require.Regexp(t, `would delete.*requires --allow-data-loss\nNothing was changed`, s.runLine(line+" --yes"))
+	require.Contains(t, s.runLine(line+" --allow-data-loss"), "deleted 1 key")
 	require.Equal(t, "edited other own", s.currentRows("local"))
 }
 
@@ -144,4 +144,56 @@ func TestFilteredCopyDeletesKeysWithSchemaIDOfDestination(t *testing.T) {
 	p.from.dropFirstRecord("table")
 	require.Contains(t, p.copy("table --field country=DE"), "deleted 1 key")
 	require.Equal(t, "b", p.to.currentRows("table"))
+}
+
+func TestFilteredCopyNeedsConsentToDataLossOnlyIfItDeletesOtherRecords(t *testing.T) {
+	t.Parallel()
+	s, now := startBrokerAndCLI(t), time.Now()
+	s.prepare("topic create table c0 c1 c2 c3 -c cleanup.policy=compact")
+	s.writeRows("table", 0, now, "new:DE stale:FR moved:DE moved:FR")
+	for i, c := range [][2]string{
+		{"stale:DE", "allow-data-loss"}, {"moved:IT", "allow-data-loss"}, {"stale:IT own:DE", "yes"}, {"own:DE", "yes"},
+	} {
+		topic := fmt.Sprint("c", i)
+		s.writeRows(topic, 0, now.Add(-time.Hour), c[0])
+		line := "copy table --field country=DE --as " + topic
+		if c[1] != "yes" {
+			assert.Contains(t, s.runLine(line+" --yes"), "requires --allow-data-loss\nNothing was changed", c)
+		}
+		assert.Regexp(t, `^Copied 2 records`, s.runLine(line+" --"+c[1]), c)
+	}
+	s.writeRows("table", 0, now, "own:FR")
+	assert.Contains(t, s.runLine("copy table --field country=DE --as c3"), "requires --allow-data-loss")
+}
+
+func TestCopyContinuesAfterCompactionOfDestination(t *testing.T) {
+	t.Parallel()
+	s, now := startBrokerAndCLI(t, "log.cleaner.backoff.ms=20"), time.Now().Add(-time.Minute)
+	s.prepare("topic create table -c cleanup.policy=compact", "topic create c0 c1 c2 late -c cleanup.policy=compact "+
+		"-c segment.ms=100 -c min.cleanable.dirty.ratio=0.01 -c delete.retention.ms=0")
+	lines := []string{
+		"copy table --as c0", "copy table --as c1 --field country=DE", "copy table --as c2 --mask country",
+		"copy table --as late --offset 1",
+	}
+	// A later timestamp starts a segment, so that the cleaner takes the earlier one. Its second pass drops tombstones.
+	for i, step := range []struct{ rows, keys string }{
+		{"k:DE a:DE a:DE b:DE d:DE a:DE b:FR d", "."}, {"y:DE", "^k?a[bd]*y$"}, {"z:DE", "^k?ab?yz$"},
+	} {
+		s.writeRows("table", 0, now.Add(time.Duration(i)*time.Second), step.rows)
+		for _, line := range lines {
+			require.NotContains(t, s.runLine(line), "status", line)
+			s.awaitOutput("consume -f %k "+strings.Fields(line)[3], step.keys)
+		}
+	}
+	for _, line := range lines {
+		assert.Regexp(t, `^Copied 0 records[^;]*; \d+ already there\.\n`, s.runLine(line), line)
+	}
+	assert.Contains(t, s.runLine("copy table --as late"), "has other records", "k was never copied")
+
+	s.writeRows("table", 0, time.Now(), "a k:DE")
+	assert.Regexp(t, `^Copied 2 records`, s.runLine(lines[0]))
+	assert.Equal(t, "b k y z", s.currentRows("c0"))
+	// A gap does not stand for a tombstone that no copy follows.
+	assert.Regexp(t, `^Copied 1 record`, s.runLine(lines[3]+" --offset 10 --until 11 --yes"))
+	assert.Equal(t, "b y z", s.currentRows("late"))
 }

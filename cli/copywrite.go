@@ -41,9 +41,10 @@ func (c *copyCmd) copyTopic(t *topicCopy) (err error) {
 	return err
 }
 
-var errUninspected = errors.New("a mask has selected its first object")
+var errUninspected = errors.New("a record has shown that the masks can expose data")
 
-// copyRanges copies records of t. It pauses for checkExposures if a name that has selected only text selects an object.
+// copyRanges copies records of t. It pauses for checkExposures if a name that has selected only text selects an object,
+// or if a record lacks the data of a mask.
 func (c *copyCmd) copyRanges(t *topicCopy, ranges []recordreader.Range) error {
 	err := c.scanChunks(ranges, copyingActivity, func(index int, records []*kgo.Record) error {
 		err := c.copyRecords(t, records)

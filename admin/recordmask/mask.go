@@ -32,6 +32,7 @@ type mask struct {
 
 	hasMatched bool
 	hasData    bool // It has selected more than null or an empty object or array.
+	isFilled   bool // It has selected more than null or empty text in the current record.
 }
 
 // parseMasks parses lists of masks. noun names one in an error.

@@ -127,8 +127,8 @@ func valueOf(root gjson.Result, name leaf) gjson.Result {
 	return value
 }
 
-// findEmbeddedNames returns the quoted names in a string of p that a colon and data follow. The text around them need
-// not be valid JSON, as in a log line.
+// findEmbeddedNames returns the quoted names in a string of p that a colon and data follow, and the names in the
+// form name=value. The text around them need not be valid JSON, as in a log line.
 func (p *part) findEmbeddedNames(text string) (names []string) {
 	if p.hasFormat(schema.Protobuf) { // It may stand for a field of bytes.
 		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
@@ -137,11 +137,12 @@ func (p *part) findEmbeddedNames(text string) (names []string) {
 	}
 	// Three vectorized searches cost less than ContainsAny, which tests each byte.
 	if !strings.Contains(text, `"`) && !strings.Contains(text, `'`) && !strings.Contains(text, `\`) {
-		return nil
+		return findAssignedNames(text)
 	}
 	for level := 0; level < recordfilter.MaxEscapeLevels && strings.Contains(text, `\`); level++ {
 		text = string(recordfilter.AppendUnescaped(nil, []byte(text)))
 	}
+	names = findAssignedNames(text)
 	const spaces, quotes = " \t\r\n", `"'`
 	for {
 		before, after, hasColon := strings.Cut(text, ":")
@@ -153,6 +154,22 @@ func (p *part) findEmbeddedNames(text string) (names []string) {
 		isEmpty := strings.HasPrefix(text, "null") || strings.HasPrefix(text, `""`)
 		if isQuoted := len(name) < len(before); isQuoted && !isEmpty {
 			names = append(names, name[strings.LastIndexAny(name, quotes)+1:])
+		}
+	}
+}
+
+// findAssignedNames returns the names in text that = and data follow, as in a query string or a baggage header.
+func findAssignedNames(text string) (names []string) {
+	isInName := func(r rune) bool { return !isPunctuation(r) || r == '-' || r == '.' }
+	for {
+		before, after, isAssigned := strings.Cut(text, "=")
+		if !isAssigned || after == "" {
+			return names
+		}
+		text = after
+		isEmpty := strings.Contains("=&,; ", after[:1]) || strings.HasPrefix(after, "null")
+		if name := before[len(strings.TrimRightFunc(before, isInName)):]; name != "" && !isEmpty {
+			names = append(names, name)
 		}
 	}
 }

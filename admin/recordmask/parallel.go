@@ -39,6 +39,7 @@ func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records 
 		if i == len(m.workers) {
 			twin, _ := New(m.maskLists, m.keepLists) // It has accepted them before.
 			twin.pseudonyms, twin.covered = newPseudonymsWithKeys(m.pseudonyms.keys), m.covered
+			twin.hasUnchecked = m.hasUnchecked
 			m.workers = append(m.workers, worker{twin, decoder.Clone()})
 		}
 		w := m.workers[i]

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
@@ -26,12 +27,17 @@ import (
 // ErrUnmaskable is wrapped by the error for a record whose own content prevents masking it.
 var ErrUnmaskable = errors.New("the record cannot be masked")
 
+// ErrRepeatedOutsideValue is wrapped by the error for a record whose key or header repeats masked data. It concerns all
+// records, because a tombstone has the same key and headers, but nothing to compare them with.
+var ErrRepeatedOutsideValue = errors.New("a key or a header repeats masked data")
+
 // Masker masks records. Its pseudonyms differ from those of every other Masker. It is not safe for concurrent use.
 type Masker struct {
 	maskLists, keepLists []string // The arguments of New.
 	masks, keeps         []*mask
 	named                []*mask // The masks that have a name.
 	covered              *coveredNames
+	hasUnchecked         *atomic.Bool // See HasUnchecked. The workers share it.
 	pseudonyms           *pseudonyms
 	shapes               map[shapeKey]*schemaformat.Shape
 	workers              []worker // See ApplyAll.
@@ -95,7 +101,7 @@ func (p *part) hasSchemaID() bool { return p.decoded.SchemaID != 0 || p.decoded.
 func New(maskLists, keepLists []string) (_ *Masker, err error) {
 	m := &Masker{
 		maskLists: maskLists, keepLists: keepLists, covered: &coveredNames{masks: map[string]*mask{}},
-		pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{},
+		pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{}, hasUnchecked: new(atomic.Bool),
 	}
 	if m.masks, err = parseMasks("mask", maskLists); err != nil {
 		return nil, err
@@ -120,8 +126,13 @@ func (m *Masker) IsEmpty() bool { return len(m.masks) == 0 }
 
 // CanExpose reports whether Inspect can find anything. It can become true with any record that m masks.
 func (m *Masker) CanExpose() bool {
-	return m.covered.hasAny.Load() || slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
+	hasPath := slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
+	return hasPath || m.covered.hasAny.Load() || m.HasUnchecked()
 }
+
+// HasUnchecked reports whether a record has had a key or headers, but not the data of every mask. Only other records
+// can show that these hold such data.
+func (m *Masker) HasUnchecked() bool { return m.hasUnchecked.Load() }
 
 // HasSeenData reports whether each mask has matched, and has shown whether it selects objects.
 func (m *Masker) HasSeenData() bool {
@@ -139,8 +150,8 @@ func (m *Masker) Unmatched() (texts []string) {
 }
 
 // Apply sets the key, value and headers of r to masked copies, and does not change their bytes. decoder is for the
-// cluster of r. After an error, r must be discarded. The error is an *ExposedError, or wraps ErrUnmaskable, unless
-// the registry has failed or a rule of the schema prevents encoding.
+// cluster of r. After an error, r must be discarded. The error is an *ExposedError, or wraps ErrUnmaskable or
+// ErrRepeatedOutsideValue, unless the registry has failed or a rule of the schema prevents encoding.
 func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) error {
 	m.action = replace
 	if err := m.rewrite(ctx, decoder, r); len(m.exposed) > 0 {
@@ -149,7 +160,7 @@ func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 		return err
 	}
 	if err := m.secrets.checkRepeats(m.parts); err != nil {
-		return admin.Errorf(ErrUnmaskable, "%v", err)
+		return err
 	}
 	for _, k := range m.matched {
 		k.hasMatched = true
@@ -158,10 +169,15 @@ func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 }
 
 // Inspect returns the fields for which Apply would return an *ExposedError. It costs less, and does not change r. The
-// result is valid until the next call of m. The error is a failure of the registry. See also CoveredNames.
+// result is valid until the next call of m. The error wraps ErrRepeatedOutsideValue, or is a failure of the
+// registry. See also CoveredNames.
 func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
 	m.action = inspect
-	if err := m.rewrite(ctx, decoder, new(*r)); err != nil && !errors.Is(err, ErrUnmaskable) {
+	err := m.rewrite(ctx, decoder, new(*r))
+	if err == nil && len(m.exposed) == 0 && errors.Is(m.secrets.checkRepeats(m.parts), ErrRepeatedOutsideValue) {
+		err = m.Apply(ctx, decoder, new(*r)) // Only this knows the symbols of enums, which may repeat.
+	}
+	if err != nil && !errors.Is(err, ErrUnmaskable) {
 		return nil, err
 	}
 	return m.exposed, nil
@@ -177,6 +193,7 @@ func (m *Masker) Blank(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 // match notes that k has selected data of the current record.
 func (m *Masker) match(k *mask, data string) {
 	m.matched = append(m.matched, k)
+	k.isFilled = k.isFilled || data != "" && data != `""` && data != "null"
 	if m.action == blank {
 		m.removed[k.index] = append(m.removed[k.index], data)
 	}
@@ -184,6 +201,9 @@ func (m *Masker) match(k *mask, data string) {
 
 func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) (err error) {
 	m.matched, m.exposed = m.matched[:0], m.exposed[:0]
+	for _, k := range m.masks {
+		k.isFilled = false
+	}
 	record := m.record.Reset(r, true)
 	decoder.Decode(ctx, record)
 	key, value := &m.parts[0], &m.parts[1]
@@ -199,6 +219,11 @@ func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Re
 		var headerErr error
 		r.Headers[i].Value, headerErr = m.rewriteHeader(h.Key, &p)
 		m.parts, err = append(m.parts, p), cmp.Or(err, headerErr)
+	}
+	lacksData := slices.ContainsFunc(m.masks, func(k *mask) bool { return !k.isFilled })
+	hasKeyOrHeaders := len(key.raw) > 0 || len(r.Headers) > 0
+	if lacksData && hasKeyOrHeaders && err == nil && m.action != blank && !m.HasUnchecked() {
+		m.hasUnchecked.Store(true)
 	}
 	concernsAllRecords := schema.IsLookupFailure(err) || errors.Is(err, schema.ErrNoRegistry) ||
 		errors.Is(err, schemaformat.ErrWriteRule)

@@ -107,9 +107,14 @@ func TestMaskFailsClosed(t *testing.T) {
 	}
 	for _, value := range []string{
 		`"ada"`, `{"a":"{\"b\":\"ada\"}"}`, `{"log":"got {'B' : 'ada'"}`, `{"a":"\"{\\\"\\u0062\\\":1}\""}`,
+		`{"url":"/p?x=1&B=ada"}`, `{"baggage":"b=ada,x=1"}`, `{"log":"User(user.b=ada)"}`,
 	} {
 		_, err := apply(t, "b", &kgo.Record{Value: []byte(value)})
 		assert.ErrorIs(t, err, ErrUnmaskable, value)
+	}
+	for _, value := range []string{`{"url":"/p?b=&ab=1&x=b"}`, `{"data":"AAA+b=="}`, `{"log":"User(b=null)"}`} {
+		_, err := apply(t, "b", &kgo.Record{Value: []byte(value)})
+		assert.NoError(t, err, value)
 	}
 	for _, value := range [][]byte{nil, {}, []byte(`{"a":null}`), []byte(`{"d":{"a":1},"c":"a \"b\""}`)} {
 		r := &kgo.Record{Value: value}
@@ -154,8 +159,13 @@ func TestRecordThatRepeatsMaskedDataNamesTheMaskToAdd(t *testing.T) {
 		}
 		_, err := apply(t, c.masks, record())
 		if c.missing != "" {
-			require.ErrorIs(t, err, ErrUnmaskable, c)
-			assert.True(t, strings.HasSuffix(err.Error(), "add the mask "+c.missing), err)
+			if strings.HasPrefix(c.missing, "@") {
+				require.ErrorIs(t, err, ErrRepeatedOutsideValue, c)
+				assert.ErrorContains(t, err, "add --mask "+c.missing+";")
+			} else {
+				require.ErrorIs(t, err, ErrUnmaskable, c)
+				assert.True(t, strings.HasSuffix(err.Error(), "add the mask "+c.missing), err)
+			}
 			_, err = apply(t, c.masks+","+c.missing, record())
 		}
 		assert.NoError(t, err, c)

@@ -3,7 +3,6 @@ package recordmask
 import (
 	"bytes"
 	"encoding/base64"
-	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -11,8 +10,10 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"minikafka/admin"
 	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
+	"minikafka/internal/lib/humanize"
 )
 
 // This file finds masked data that its record repeats where no mask applies.
@@ -32,8 +33,9 @@ func (s *secrets) has(text string) bool {
 	return found
 }
 
-// checkRepeats returns an error if a masked leaf of parts is readable in one that is not masked.
-func (s *secrets) checkRepeats(parts []part) error {
+// checkRepeats returns an error if a masked leaf of parts is readable in one that is not masked. It wraps
+// ErrRepeatedOutsideValue if that applies, and else ErrUnmaskable.
+func (s *secrets) checkRepeats(parts []part) (err error) {
 	clear(s.texts) // They would retain earlier records.
 	s.texts, s.lengths = s.texts[:0], s.lengths[:0]
 	for i := range parts {
@@ -51,12 +53,21 @@ func (s *secrets) checkRepeats(parts []part) error {
 			continue
 		}
 		for l := range leavesOf(p.root) {
-			if !p.isMasked(l) && !p.isKept(l) && s.occursInLeaf(p, l) {
-				return fmt.Errorf("its %s repeats masked data; add the mask %s", p.name, p.maskFor(l.Index))
+			if p.isMasked(l) || p.isKept(l) || !s.occursInLeaf(p, l) {
+				continue
 			}
+			path := p.maskFor(l.Index)
+			if p.name != valuePart {
+				return admin.Errorf(ErrRepeatedOutsideValue, "its %s repeats masked data, which a tombstone or "+
+					"another record without the field would reveal\n"+
+					"To mask it too, add --mask %s; to copy it as it is, add --keep %[2]s",
+					p.name, humanize.ShellQuote(path))
+			}
+			err = admin.Errorf(ErrUnmaskable, "its value repeats masked data; add the mask %s", path)
+			break
 		}
 	}
-	return nil
+	return err
 }
 
 // isAbsentFrom reports whether the text between the masked leaves of p rules out a repeat. That costs far less than
