@@ -138,6 +138,13 @@ func TestCopyStopsIfKeysOrHeadersHoldMaskedData(t *testing.T) {
 	write("last", slices.Concat([]*kgo.Record{tombstone}, many, []*kgo.Record{keyed})...)
 	write("null", keyed, kgo.KeyStringRecord(address, `{"email":null}`), plain[0])
 	write("header", &kgo.Record{Value: keyed.Value, Headers: headers}, plain[0], &kgo.Record{Headers: headers})
+	omitted := kgo.KeyStringRecord(address, `{"email":"bob@mail.org","note":"email=bob@mail.org"}`)
+	write("omitted", omitted, plain[0], tombstone)
+	for _, selection := range []string{"", " --offset 1"} {
+		assert.Regexp(t, `add --mask @key;.*\nNothing was changed\nstatus 1`,
+			s.runLine("copy omitted --as leak --mask email"+selection), selection)
+	}
+	assert.Regexp(t, `Copied 2 records`, s.runLine("copy omitted --as rest --mask email,@key"))
 	for i, c := range [][2]string{
 		{"first", "@key"}, {"first --offset 1", "@key"}, {"last", "@key"}, {"null --offset 1", "@key"},
 		{"header --offset 1", "@header:user"},

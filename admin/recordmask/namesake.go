@@ -151,8 +151,7 @@ func (p *part) findEmbeddedNames(text string) (names []string) {
 		}
 		text, before = strings.TrimLeft(after, spaces), strings.TrimRight(before, spaces)
 		name := strings.TrimRight(before, quotes+`\`)
-		isEmpty := strings.HasPrefix(text, "null") || strings.HasPrefix(text, `""`)
-		if isQuoted := len(name) < len(before); isQuoted && !isEmpty {
+		if isQuoted := len(name) < len(before); isQuoted && !startsWithEmptyValue(text) {
 			names = append(names, name[strings.LastIndexAny(name, quotes)+1:])
 		}
 	}
@@ -167,11 +166,21 @@ func findAssignedNames(text string) (names []string) {
 			return names
 		}
 		text = after
-		isEmpty := strings.Contains("=&,; ", after[:1]) || strings.HasPrefix(after, "null")
+		isEmpty := strings.Contains("=&,; ", after[:1]) || startsWithEmptyValue(after)
 		if name := before[len(strings.TrimRightFunc(before, isInName)):]; name != "" && !isEmpty {
 			names = append(names, name)
 		}
 	}
+}
+
+// startsWithEmptyValue reports whether text starts with null or an empty string. Doubled quotes around data, as in
+// CSV, are no empty string.
+func startsWithEmptyValue(text string) bool {
+	if !strings.HasPrefix(text, `""`) && !strings.HasPrefix(text, `''`) {
+		return strings.HasPrefix(text, "null")
+	}
+	rest := strings.TrimLeft(text, `"'`)
+	return rest == "" || strings.Contains(" \t\r\n&,;./>)]}", rest[:1])
 }
 
 // checkNamesakes exposes those of m.found that stay readable. It returns an error for one that a bare name cannot mask.

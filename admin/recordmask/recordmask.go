@@ -154,12 +154,11 @@ func (m *Masker) Unmatched() (texts []string) {
 // ErrRepeatedOutsideValue, unless the registry has failed or a rule of the schema prevents encoding.
 func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) error {
 	m.action = replace
-	if err := m.rewrite(ctx, decoder, r); len(m.exposed) > 0 {
+	err := m.rewrite(ctx, decoder, r)
+	if len(m.exposed) > 0 {
 		return &ExposedError{slices.Clone(m.exposed)}
-	} else if err != nil {
-		return err
 	}
-	if err := m.secrets.checkRepeats(m.parts); err != nil {
+	if err = m.addRepeats(err); err != nil {
 		return err
 	}
 	for _, k := range m.matched {
@@ -168,13 +167,26 @@ func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 	return nil
 }
 
+// addRepeats returns the error of a record for which rewrite has returned err. A repeat in a key or a header takes
+// precedence over ErrUnmaskable, because omitting the record would not omit its tombstone.
+func (m *Masker) addRepeats(err error) error {
+	if err != nil && !errors.Is(err, ErrUnmaskable) {
+		return err
+	}
+	repeat := m.secrets.checkRepeats(m.parts)
+	if errors.Is(repeat, ErrRepeatedOutsideValue) {
+		return repeat
+	}
+	return cmp.Or(err, repeat)
+}
+
 // Inspect returns the fields for which Apply would return an *ExposedError. It costs less, and does not change r. The
 // result is valid until the next call of m. The error wraps ErrRepeatedOutsideValue, or is a failure of the
 // registry. See also CoveredNames.
 func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
 	m.action = inspect
 	err := m.rewrite(ctx, decoder, new(*r))
-	if err == nil && len(m.exposed) == 0 && errors.Is(m.secrets.checkRepeats(m.parts), ErrRepeatedOutsideValue) {
+	if len(m.exposed) == 0 && errors.Is(m.addRepeats(err), ErrRepeatedOutsideValue) {
 		err = m.Apply(ctx, decoder, new(*r)) // Only this knows the symbols of enums, which may repeat.
 	}
 	if err != nil && !errors.Is(err, ErrUnmaskable) {

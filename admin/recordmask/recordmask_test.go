@@ -108,11 +108,15 @@ func TestMaskFailsClosed(t *testing.T) {
 	for _, value := range []string{
 		`"ada"`, `{"a":"{\"b\":\"ada\"}"}`, `{"log":"got {'B' : 'ada'"}`, `{"a":"\"{\\\"\\u0062\\\":1}\""}`,
 		`{"url":"/p?x=1&B=ada"}`, `{"baggage":"b=ada,x=1"}`, `{"log":"User(user.b=ada)"}`,
+		`{"log":"b=\"ada\""}`, `{"log":"b='ada'"}`, `{"csv":"b=\"\"ada\"\""}`, `{"log":"b='' b=ada"}`,
 	} {
 		_, err := apply(t, "b", &kgo.Record{Value: []byte(value)})
 		assert.ErrorIs(t, err, ErrUnmaskable, value)
 	}
-	for _, value := range []string{`{"url":"/p?b=&ab=1&x=b"}`, `{"data":"AAA+b=="}`, `{"log":"User(b=null)"}`} {
+	for _, value := range []string{
+		`{"url":"/p?b=&ab=1&x=b"}`, `{"data":"AAA+b=="}`, `{"log":"User(b=null)"}`,
+		`{"log":"b=\"\""}`, `{"log":"b='' x=1"}`, `{"xml":"<a b=\"\"/>"}`, `{"log":"{'b': ''}"}`,
+	} {
 		_, err := apply(t, "b", &kgo.Record{Value: []byte(value)})
 		assert.NoError(t, err, value)
 	}
