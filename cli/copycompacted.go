@@ -13,15 +13,15 @@ import (
 
 // This file tells which copies the destination's compaction can have removed.
 
-// hasGaps reports whether any offset before the end of a range has no record in it.
-func hasGaps(ranges []recordreader.Range, chunks iter.Seq2[*recordreader.Chunk, error]) (bool, error) {
+// hasGaps reports whether any offset from first up to the last record of a range has no record in it.
+func hasGaps(ranges []recordreader.Range, first int64, chunks iter.Seq2[*recordreader.Chunk, error]) (bool, error) {
 	next := make([]int64, len(ranges))
 	for chunk, err := range chunks {
 		if err != nil {
 			return false, err
 		}
 		for _, r := range chunk.Records {
-			if r.Offset != next[chunk.Index] {
+			if r.Offset != first+next[chunk.Index] {
 				return true, nil
 			}
 			next[chunk.Index]++

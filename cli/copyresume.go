@@ -66,7 +66,7 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	p := presenceCheck{copyCmd: c, topic: t, hasOthers: map[int]bool{}}
 	isCompacted := false
 	if err = c.addHeldKeys(t, held); err == nil && t.target.IsTable {
-		isCompacted, err = hasGaps(held, c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
+		isCompacted, err = hasGaps(held, 0, c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
 	}
 	// Without the Read ACL, the comparison below fails too, and explains it.
 	if err != nil && !admin.IsAuthorizationError(err) {
@@ -81,7 +81,9 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	next, stop := iter.Pull2(c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
 	defer stop()
 	p.next = next
-	err = p.advance(ranges)
+	if err = p.advance(ranges); err == nil {
+		err = p.consumeMatches()
+	}
 	name := humanize.Name(t.Destination)
 	if admin.IsAuthorizationError(p.readErr) {
 		return admin.Effectf(admin.Disruption, "topic %s has records that cannot be compared without the Read ACL, "+
@@ -131,8 +133,9 @@ func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
 			default:
 				pending.present++
 			}
-			// Nothing depends on a replaced value, so only other records give a reason to wait for a copy.
-			isNeedless := pending.present == 1 && r.Value != nil && state == copyUnconfirmed && !p.hasOthers[base+i]
+			// Nothing depends on a replaced value, so only a doubt about the gap is a reason to wait for a copy.
+			isInDoubt := p.hasOthers[base+i] || len(p.matches) > 0
+			isNeedless := pending.present == 1 && r.Value != nil && state == copyUnconfirmed && !isInDoubt
 			if state != copyPresent && pending.present > 0 && !isNeedless {
 				return nil
 			}
@@ -185,7 +188,9 @@ type presenceCheck struct {
 	lasting    *lastingRecords // Nil unless compaction can have removed copies.
 	nextOffset int64           // It follows the last record that peekHeld has returned in this range.
 	removed    int64           // The offsets without a record since the last copy that no original explains yet.
-	lastCopy   *kgo.Record
+	// matches has an original for each of the first records. They are not consumed while the gap before them can
+	// stand for these originals, because they can then be the copies of later, equal records.
+	matches []original
 
 	hasOthers map[int]bool // The ranges in which the next record would follow one that is no copy.
 }
@@ -227,39 +232,73 @@ func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
 	if err == nil && p.lasting != nil {
 		isLasting, err = p.lasting.has(r)
 	}
+	if err == nil && p.index != index {
+		err = p.consumeMatches()
+	}
 	if err != nil {
 		return copyAbsent, err
 	}
 	for held := p.peekHeld(index); held != nil; held = p.peekHeld(index) {
-		isCopy, err := p.isCopy(r, masked, held)
+		fitsGap := !isLasting && p.removed > 0
+		isCopy, err := p.match(0, r, masked)
+		if n := len(p.matches); err == nil && !isCopy && fitsGap && 0 < n && n < len(p.records) {
+			isCopy, err = p.match(n, r, masked)
+			// Compaction leaves one record of a key, so the gap ends at a second one.
+			fitsGap = !isCopy || !bytes.Equal(p.records[n].Key, held.Key)
+		}
 		if err != nil {
-			return copyAbsent, annotateRegistryError(err)
+			return copyAbsent, err
 		}
 		// deleteStaleKeys has added such tombstones after the copies of an earlier run.
 		isDeletion := p.topic.target.IsTable && held.Key != nil && held.Value == nil
 		if isCopy {
-			p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
-			p.lastCopy = held
 			delete(p.hasOthers, index)
-		} else if !isDeletion && held != p.lastCopy {
+		} else if !isDeletion && len(p.matches) == 0 {
 			p.hasOthers[index] = true
 		}
-		if !isLasting && p.removed > 0 { // Even an equal record stays, because it can be the copy of a later one.
+		switch {
+		case fitsGap && isCopy:
 			p.removed--
-			if isCopy {
-				return copyPresent, nil
-			}
+			return copyPresent, nil
+		case fitsGap:
+			p.removed--
 			return copyUnconfirmed, nil
-		}
-		if p.records = p.records[1:]; isCopy {
-			p.removed = 0
-			return copyPresent, p.addCopiedKey(p.topic, r, held)
+		case len(p.matches) == 0:
+			p.records = p.records[1:]
+		default:
+			if err := p.consumeMatches(); err != nil || isCopy {
+				return copyPresent, err
+			}
 		}
 	}
 	if p.readErr != nil {
 		return copyAbsent, p.to.explain(p.readErr)
 	}
 	return copyAbsent, nil
+}
+
+// match reports whether p.records[i] is the copy of r. If so, r replaces p.matches from i on.
+func (p *presenceCheck) match(i int, r, masked *kgo.Record) (bool, error) {
+	if isCopy, err := p.isCopy(r, masked, p.records[i]); err != nil || !isCopy {
+		return false, annotateRegistryError(err)
+	}
+	p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
+	id, err := p.identifyKey(p.topic, p.source.decoding.decoder, r.Key, r)
+	p.matches = append(p.matches[:i], original{offset: r.Offset, keyID: id})
+	return true, err
+}
+
+// consumeMatches advances the destination past the records of p.matches, and notes them as copies.
+func (p *presenceCheck) consumeMatches() error {
+	for _, match := range p.matches {
+		held := p.records[0]
+		p.records, p.nextOffset, p.removed = p.records[1:], held.Offset+1, 0
+		if err := p.addCopiedKey(p.topic, match, held); err != nil {
+			return err
+		}
+	}
+	p.matches = p.matches[:0]
+	return nil
 }
 
 // isCopy reports whether held equals masked, which is original with the masks, apart from pseudonyms and schema IDs.

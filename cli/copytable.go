@@ -37,6 +37,17 @@ type filteredTable struct {
 	others recordquery.LatestPerKey
 	// otherCount counts those that have a value.
 	otherCount int
+	// lastCopies has the last record of each partition that is known to be a copy.
+	lastCopies map[int32]copyOffsets
+}
+
+// copyOffsets has the offsets of a copy and of its original.
+type copyOffsets struct{ held, original int64 }
+
+// original is a record of the source whose copy the destination has.
+type original struct {
+	offset int64
+	keyID  []byte // See identifyKey.
 }
 
 // An entry of copyCmd.heldKeys has the identity of a key as its key. Its value is nil if the destination has deleted
@@ -66,7 +77,7 @@ func (c *copyCmd) planTable(t *topicCopy) admin.Effects {
 	canOmitLaterRecords := hasFilter || from.remaining >= 0 || from.times.Since != nil
 	switch {
 	case t.target.IsTable && canOmitLaterRecords:
-		t.table = &filteredTable{heldPartitions: map[int32]bool{}}
+		t.table = &filteredTable{heldPartitions: map[int32]bool{}, lastCopies: map[int32]copyOffsets{}}
 	case t.target.IsPolicyGuessed && hasFilter:
 		return admin.Effectf(admin.Disruption, "topic %s may be compacted, which only the DescribeConfigs ACL can "+
 			"tell, and the filter would then revive its deleted keys (to prevent that, first create topic %s with "+
@@ -111,13 +122,16 @@ func (c *copyCmd) addWrittenKey(t *topicCopy, id []byte, r *kgo.Record) error {
 	return c.addKey(t, id, r, firstWrittenOrder+r.Offset, copiedKey)
 }
 
-// addCopiedKey notes that held is the copy of original. Only that links a key to the pseudonym of an earlier run.
-func (c *copyCmd) addCopiedKey(t *topicCopy, original, held *kgo.Record) error {
-	if t.table != nil && held.Value != nil && c.hasPseudonymInKey(held) {
-		t.table.unlinked--
+// addCopiedKey notes that held is the copy of from. Only that links a key to the pseudonym of an earlier run.
+func (c *copyCmd) addCopiedKey(t *topicCopy, from original, held *kgo.Record) (err error) {
+	if t.table == nil {
+		return nil
 	}
-	id, err := c.identifyKey(t, c.source.decoding.decoder, original.Key, original)
-	if err == nil && id != nil && held.Value != nil && !c.hasPseudonymInKey(held) {
+	t.table.lastCopies[held.Partition] = copyOffsets{held: held.Offset, original: from.offset}
+	id := from.keyID
+	if held.Value != nil && c.hasPseudonymInKey(held) {
+		t.table.unlinked--
+	} else if held.Value != nil && id != nil {
 		t.table.otherCount--
 		err = t.table.others.Add(&kgo.Record{Partition: held.Partition, Offset: 2*held.Offset + 1, Key: id,
 			Topic: t.Source, Timestamp: held.Timestamp})
@@ -194,13 +208,6 @@ func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects,
 	if t.table == nil || t.table.otherCount == 0 {
 		return nil, nil
 	}
-	if isContinued { // The other records then count as copies, if compaction can have removed their originals.
-		if isCompacted, err := hasGaps(t.selected, c.read(t.selected)); err != nil {
-			return nil, c.from.explain(err)
-		} else if isCompacted {
-			return nil, nil
-		}
-	}
 	omitted, written := newKeySorter(), newKeySorter()
 	defer omitted.Close()
 	defer written.Close()
@@ -213,6 +220,7 @@ func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects,
 	next, stop := iter.Pull2(written.All())
 	defer stop()
 	copied, copiedErr, ok := next()
+	hasLostOriginals := map[recordreader.Range]bool{}
 	for stale, err := range joinKeys(t.table.others.All(), omitted.All()) {
 		for err == nil && copiedErr == nil && ok && recordquery.CompareKeys(copied, stale.held) < 0 {
 			copied, copiedErr, ok = next()
@@ -221,13 +229,42 @@ func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects,
 			return nil, err
 		}
 		isWritten := ok && recordquery.CompareKeys(copied, stale.held) == 0
-		if isWritten || stale.isDeleted(t) {
+		if !isWritten && !stale.isDeleted(t) {
+			continue
+		}
+		// The record counts as a copy if compaction can have removed its original.
+		span, first := t.locateOriginal(stale.held)
+		if isContinued && span.Start < span.End && !hasLostOriginals[span] {
+			ranges := []recordreader.Range{span}
+			if hasLostOriginals[span], err = hasGaps(ranges, first, c.read(ranges)); err != nil {
+				return nil, c.from.explain(err)
+			}
+		}
+		if !hasLostOriginals[span] {
 			return admin.Effectf(admin.DataLoss, "topic %s has records that may be another producer's, and copy would "+
 				"delete those whose keys the source has deleted or no longer selects (to keep them, copy to a new "+
 				"topic with --as)", humanize.Name(t.Destination)), nil
 		}
 	}
 	return nil, nil
+}
+
+// locateOriginal returns the selected offsets on that side of the last copy's original on which an entry of
+// t.table.others would have its own, and the lowest offset that this can have. Without a copy, the range is empty.
+func (t *topicCopy) locateOriginal(entry *kgo.Record) (span recordreader.Range, first int64) {
+	last, hasCopy := t.table.lastCopies[entry.Partition]
+	if !hasCopy {
+		return span, 0
+	}
+	span = t.selected[slices.IndexFunc(t.selected, func(r recordreader.Range) bool {
+		return r.Partition == entry.Partition
+	})]
+	if entry.Offset < 2*last.held {
+		span.End = last.original + 1
+		return span, 0
+	}
+	span.Start = last.original + 1
+	return span, span.Start
 }
 
 // addRemainingKeys adds an entry for each record of t that this run is to copy.

@@ -33,10 +33,16 @@ func (t testCLI) writeRows(topic string, partition int32, timestamp time.Time, r
 // dropFirstRecord stands for the compaction of a record that a later one has replaced.
 func (t testCLI) dropFirstRecord(topic string) {
 	t.Helper()
+	t.dropRecords(topic, 1)
+}
+
+func (t testCLI) dropRecords(topic string, end int64) {
+	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(t.broker))
 	require.NoError(t, err)
 	defer client.Close()
-	deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{topic: {0: {Topic: topic, At: 1}}})
+	offsets := kadm.Offsets{topic: {0: {Topic: topic, At: end}}}
+	deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), offsets)
 	require.NoError(t, errors.Join(err, deleted.Error()))
 }
 
@@ -196,4 +202,52 @@ func TestCopyContinuesAfterCompactionOfDestination(t *testing.T) {
 	// A gap does not stand for a tombstone that no copy follows.
 	assert.Regexp(t, `^Copied 1 record`, s.runLine(lines[3]+" --offset 10 --until 11 --yes"))
 	assert.Equal(t, "b y z", s.currentRows("late"))
+}
+
+func TestContinuedCopyTakesLaterRecordForCopyOnlyIfSourceHasLaterGap(t *testing.T) {
+	t.Parallel()
+	s, now := startBrokerAndCLI(t, "log.cleaner.backoff.ms=20"), time.Now().Add(-time.Minute)
+	s.prepare("topic create own shared -c cleanup.policy=compact", "topic create early -c cleanup.policy=compact,delete",
+		"topic create late -c cleanup.policy=compact -c segment.ms=100 -c min.cleanable.dirty.ratio=0.01")
+	s.writeRows("early", 0, now, "a:FR a:DE")
+	s.dropFirstRecord("early")
+	const shared, own = "copy early --as shared --field country=DE", "copy late --as own --field country=DE"
+	require.Regexp(t, `^Copied 1 record`, s.runLine(shared))
+	s.writeRows("shared", 0, now, "k:DE")
+	s.writeRows("early", 0, now.Add(time.Second), "k:FR")
+	assert.Contains(t, s.runLine(shared), "requires --allow-data-loss\nNothing was changed")
+	assert.Equal(t, "a k", s.currentRows("shared"))
+
+	s.writeRows("late", 0, now, "a:DE k:DE")
+	require.Regexp(t, `^Copied 2 records`, s.runLine(own))
+	s.writeRows("late", 0, now.Add(time.Second), "k:FR")
+	s.writeRows("late", 0, now.Add(2*time.Second), "z:FR")
+	s.awaitOutput("consume -f %k late", "^akz$")
+	assert.Contains(t, s.runLine(own), "deleted 1 key")
+	assert.Equal(t, "a", s.currentRows("own"))
+}
+
+func TestCopyContinuesAfterGapThatStandsForNoCopy(t *testing.T) {
+	t.Parallel()
+	s, now := startBrokerAndCLI(t), time.Now()
+	for i, c := range []struct{ flags, first, later, summary, rows string }{
+		{"-n 2", "k:DE j:DE", "k", "0 records.*2 already there; deleted 1 key", "j"},
+		{"--field country=DE", "k:DE j:DE", "k:FR", "0 records.*2 already there; deleted 1 key", "j"},
+		{"--field country=DE", "k:DE j:DE", "k:FR j:FR", "0 records.*2 already there; deleted 2 keys", ""},
+		{"", "k:DE k:FR", "k:IT", "1 record.*2 already there", "k"},
+		{"", "k:DE k:FR", "k:DE", "1 record.*2 already there", "k"},
+		{"", "k:DE j:DE", "k:FR j:FR", "2 records.*2 already there", "j k"},
+		{"", "k:DE", "k:FR k:IT", "2 records.*1 already there", "k"},
+	} {
+		from, to := fmt.Sprint("from", i), fmt.Sprint("to", i)
+		s.prepare("topic create " + from + " " + to + " -c cleanup.policy=compact,delete")
+		s.writeRows(to, 0, now, "x:IT y:IT z:IT")
+		s.dropRecords(to, 3)
+		s.writeRows(from, 0, now, c.first)
+		line := "copy " + from + " --as " + to + " " + c.flags
+		require.NotContains(t, s.runLine(line), "status", c)
+		s.writeRows(from, 0, now, c.later)
+		assert.Regexp(t, "^Copied "+c.summary, s.runLine(line), c)
+		assert.Equal(t, c.rows, s.currentRows(to), c)
+	}
 }
