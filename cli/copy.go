@@ -361,7 +361,7 @@ func (c *copyCmd) report(err error) error {
 	var flaws []error
 	for _, t := range c.topics {
 		unmaskable += t.Unmaskable
-		flaws = append(flaws, t.duplicates.check(t.Destination))
+		flaws = append(flaws, t.check(t.Destination))
 	}
 	if printErr := to.printResult(c.topics, func() {
 		for _, t := range c.topics {

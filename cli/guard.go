@@ -24,7 +24,8 @@ func withGuard(cmd *cobra.Command, kinds ...admin.EffectKind) *cobra.Command {
 		case admin.Deletion:
 			cmd.Flags().BoolP(kind.Flag(), "y", false, "do not ask on a terminal")
 		case admin.Disruption:
-			cmd.Flags().BoolP(kind.Flag(), "y", false, "accept side effects that lose nothing, such as repeated records")
+			cmd.Flags().BoolP(kind.Flag(), "y", false,
+				"accept side effects that lose nothing, such as repeated records")
 		case admin.DataLoss:
 			cmd.Flags().Bool(kind.Flag(), false, "allow a change that can lose records")
 		case admin.WiderAccess:

@@ -23,7 +23,7 @@ func TestCommandsReportOnlyDuplicatesThatTheyCannotRuleOut(t *testing.T) {
 		want                  string
 	}{
 		"copy, forgotten":     {"copy source --as orders --yes", twoDays, true, false, `(?s); %d duplicated.*status 1`},
-		"copy, remembered":    {"copy source --as orders --yes", time.Minute, false, false, `^Copied 1 record[^;]*\.\n`},
+		"copy, remembered":    {"copy source --as orders -y", time.Minute, false, false, `^Copied 1 record[^;]*\.\n`},
 		"produce, forgotten":  {"produce orders --json", twoDays, true, false, `(?s)has %d duplicate record.*status 1`},
 		"produce, remembered": {"produce orders --json", time.Minute, false, false, `^$`},
 		"old and unreadable":  {"produce orders --json", twoDays, false, true, `(?s)may have duplicate.*status 1`},

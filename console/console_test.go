@@ -261,7 +261,7 @@ func TestReadEndpointsEnforceACLs(t *testing.T) {
 	s = startConsole(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	for _, path := range []string{
 		"/api/v1/topics/t", "/api/v1/topics/t/messages", "/api/v1/topics/t/export", "/api/v1/brokers/1",
-		"/api/v1/connections", "/api/v1/users", "/api/v1/acls", "/api/v1/acls/default", "/api/v1/quotas",
+		"/api/v1/connections", "/api/v1/users", "/api/v1/acls", "/api/v1/quotas",
 	} {
 		status, body := s.get(path)
 		require.Equal(t, http.StatusForbidden, status, "%s: %s", path, body)

@@ -365,7 +365,8 @@ func TestHiddenConfigIsNeitherExportedNorPruned(t *testing.T) {
 	text, err := state.encode([]Kind{Brokers}, "")
 	require.NoError(t, err)
 	require.Equal(t,
-		exportHeader+`# Incomplete: "failed to export minikafka.balance.mode of broker default: the broker hides its value"
+		exportHeader+
+			`# Incomplete: "failed to export minikafka.balance.mode of broker default: the broker hides its value"
 version: 1
 brokers:
   default:

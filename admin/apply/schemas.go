@@ -28,10 +28,9 @@ func (p *planner) planSchemas() {
 		return
 	}
 	p.list = append(p.list, state.list...)
-	add := func(s step, action Action, change schemaChange, pos position, details ...string) *Change {
+	add := func(s step, action Action, change schemaChange, pos position, details ...string) {
 		c := p.addChange(s, action, subjectResource(change.subject))
 		c.schema, c.pos, c.Details = change, pos, details
-		return c
 	}
 	for _, subject := range slices.Sorted(maps.Keys(p.spec.subjects)) {
 		spec := p.spec.subjects[subject]

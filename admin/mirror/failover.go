@@ -78,16 +78,15 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	if err != nil {
 		return nil, err
 	}
-	if len(topics) > 0 && len(withState(topics, mirrorspec.Frozen)) == len(topics) {
-		return nil, admin.Errorf(admin.ErrRejected,
-			"these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze",
-			listNames(topicNames(topics)))
+	if err := checkNotAllFrozen(topics); err != nil {
+		return nil, err
 	}
 	before, err := a.local.readReports(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := before.checkVisible(name, local); err != nil && len(names) == 0 {
+	isWholeMirror := len(names) == 0
+	if err := before.checkVisible(name, local); err != nil && isWholeMirror {
 		return nil, err
 	}
 	state, stateErr := a.peekSyncState(ctx, name)
@@ -102,11 +101,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		source.planFreeze(ctx, names, local.mirrorTopics(name))
 	}
 	if !opts.isRewound {
-		if !a.Consent.DataLoss {
-			effects := a.expiryEffects(ctx, topics, before, state.status.CheckpointTime)
-			if err := append(effects, source.effects(name, topics, before)...).Check(a.Consent); err != nil {
-				return nil, err
-			}
+		if err := a.checkFailoverEffects(ctx, name, source, topics, before, state.status.CheckpointTime); err != nil {
+			return nil, err
 		}
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
@@ -120,7 +116,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		}
 		if !opts.AllowIncompleteTopics && !opts.Force {
 			r.checkState = incompleteCheck{
-				name, def.Prefix, newSelector(def), local, topics, len(names) == 0, before,
+				name, def.Prefix, newSelector(def), local, topics, isWholeMirror, before,
 			}.run
 		}
 		groupWarnings, err = r.run(ctx)
@@ -128,16 +124,12 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			return nil, err
 		}
 	}
-	pausesTask := len(names) == 0 && !opts.DryRun
+	pausesTask := isWholeMirror && !opts.DryRun
 	if pausesTask {
 		// Every other check has passed, so that a rejected failover does not interrupt the source.
-		if err := source.freezeAndDrain(ctx); err != nil {
+		if local, topics, err = a.freezeAndPause(ctx, name, source); err != nil {
 			return nil, err
 		}
-		if local, topics, err = a.pauseAndReload(ctx, name); err != nil {
-			return nil, source.rollBack(ctx, err)
-		}
-		source.freezeRemaining(ctx, topics)
 	}
 	// The list of topics is final only now, and the result must name each one that the RPO does not apply to.
 	result.setRecoveryPoint(local, topics, before, state, stateErr)
@@ -164,6 +156,39 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		checkStopped()
 	}
 	return result, source.explainFailure(err)
+}
+
+func checkNotAllFrozen(topics []*topic) error {
+	if len(topics) == 0 || len(withState(topics, mirrorspec.Frozen)) < len(topics) {
+		return nil
+	}
+	return admin.Errorf(admin.ErrRejected,
+		"these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze",
+		listNames(topicNames(topics)))
+}
+
+// checkFailoverEffects refuses a failover that can lose records, unless the caller has consented.
+func (a *Admin) checkFailoverEffects(
+	ctx context.Context, name string, source *liveSource, topics []*topic, before leaderReports, checkpoint time.Time,
+) error {
+	if a.Consent.DataLoss {
+		return nil
+	}
+	effects := a.expiryEffects(ctx, topics, before, checkpoint)
+	return append(effects, source.effects(name, topics, before)...).Check(a.Consent)
+}
+
+// freezeAndPause freezes a running source and pauses the mirror's task. It returns the final list of topics.
+func (a *Admin) freezeAndPause(ctx context.Context, name string, source *liveSource) (*snapshot, []*topic, error) {
+	if err := source.freezeAndDrain(ctx); err != nil {
+		return nil, nil, err
+	}
+	local, topics, err := a.pauseAndReload(ctx, name)
+	if err != nil {
+		return nil, nil, source.rollBack(ctx, err)
+	}
+	source.freezeRemaining(ctx, topics)
+	return local, topics, nil
 }
 
 // pauseAndReload pauses a mirror's task, and loads its topics again, because the task may have created one.

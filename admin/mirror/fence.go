@@ -102,7 +102,7 @@ func (rs leaderReports) hasError(names []string) bool {
 // received since the probe. If that fails without consent, it unfreezes them and returns ErrRejected.
 func (s *liveSource) freezeAndDrain(ctx context.Context) error {
 	pending := s.pending()
-	if s.obstacle != nil || len(pending) == 0 {
+	if canFreeze := s.obstacle == nil && len(pending) > 0; !canFreeze {
 		return nil
 	}
 	p := s.switchOver

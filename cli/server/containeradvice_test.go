@@ -18,7 +18,8 @@ func containerError(t *testing.T, args ...string) string {
 	cmd := containerCommand("dev")
 	cmd.SetOut(io.Discard)
 	cmd.SetErr(io.Discard)
-	cmd.SetArgs(append([]string{"--log-level=error", "--http=none", "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:0"}, args...))
+	defaults := []string{"--log-level=error", "--http=none", "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:0"}
+	cmd.SetArgs(append(defaults, args...))
 	err := cmd.ExecuteContext(ctx)
 	require.Error(t, err)
 	return err.Error()

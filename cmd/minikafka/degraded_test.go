@@ -102,6 +102,7 @@ func probes() []probe {
 	const groupData = partition | coordinators
 	return []probe{
 		{command: "acl list", path: "acls", text: `(User:alice)`, json: `(User:alice)`},
+		{path: "acls/default", json: `"access":"(\w+)"`},
 		{command: "cluster losses", text: `(No losses)`, json: `^(\[\])$`, needs: allBrokers},
 		{path: "losses", json: `("total":0)`, needs: allBrokers},
 		{command: "broker stray list", text: `(No stray logs)`, json: `^(\[\])$`, needs: allBrokers},

@@ -28,6 +28,7 @@ func writes(note string, kinds ...admin.EffectKind) declaration {
 func declarations() map[string]declaration {
 	const (
 		deletion, dataLoss, widerAccess = admin.Deletion, admin.DataLoss, admin.WiderAccess
+		disruption                      = admin.Disruption
 
 		adds       = "it only adds"
 		reversible = "another command reverts it"
@@ -78,7 +79,7 @@ func declarations() map[string]declaration {
 		"consume":                    writes("the records that a filter omits, for its group", dataLoss),
 		"container":                  writes(runsNode),
 		"copy": writes(
-			"records that expire or repeat; ACLs that the copy lacks", dataLoss, widerAccess),
+			"records that repeat or expire; ACLs that the copy lacks", disruption, dataLoss, widerAccess),
 		"dev":                  writes(runsNode),
 		"diff":                 reads(),
 		"doctor":               reads(),
@@ -130,8 +131,8 @@ func declarations() map[string]declaration {
 		"mirror unfreeze": writes("it only makes a topic writable"),
 		"mirror verify":   reads(),
 		"perf consume":    writes("it only reads, unless it creates a temporary topic"),
-		"perf produce":    writes("it mixes random records into a topic that is in use", dataLoss),
-		"produce":         writes("expired records, or foreign schema IDs", dataLoss),
+		"perf produce":    writes("it mixes random records into a topic that is in use", disruption, dataLoss),
+		"produce":         writes("made-up records or foreign schema IDs; expired records", disruption, dataLoss),
 		"profile create":  writes("it overwrites a profile only with --replace"),
 		"profile delete":  writes("saved credentials", deletion),
 		"profile list":    reads(),
@@ -191,7 +192,9 @@ func TestEveryCommandDeclaresItsEffects(t *testing.T) {
 		require.Equal(t, d.writes, d.note != "", name)
 		for _, kind := range []admin.EffectKind{admin.Deletion, admin.DataLoss, admin.WiderAccess} {
 			hasFlag := c.Flags().Lookup(kind.Flag()) != nil
-			require.Equal(t, slices.Contains(d.kinds, kind), hasFlag, "the flag --%s of %q", kind.Flag(), name)
+			// Two kinds share the flag --yes.
+			isDeclared := slices.ContainsFunc(d.kinds, func(k admin.EffectKind) bool { return k.Flag() == kind.Flag() })
+			require.Equal(t, isDeclared, hasFlag, "the flag --%s of %q", kind.Flag(), name)
 		}
 	}
 	require.ElementsMatch(t, slices.Collect(maps.Keys(declared)), names)

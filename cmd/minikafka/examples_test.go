@@ -112,6 +112,11 @@ var exampleContexts = []exampleContext{
 minikafka topic purge orders
 minikafka produce orders -k 1 '{"country":"DE","customer":{"email":"ada@mail.org"}}' -b $OTHER`,
 	},
+	{
+		pattern: `^minikafka copy .*--keep`,
+		script: `minikafka topic purge orders
+minikafka produce orders '{"customer":{"name":"Ada"},"product":{"name":"tea"}}'`,
+	},
 	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
 	// The steps take half a minute, and the suite events runs them.
 	{pattern: `^minikafka group test`, script: startDev(1) + consumeAsBilling, until: "FAILURE"},

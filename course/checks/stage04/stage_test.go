@@ -46,7 +46,7 @@ func spread(counts []int) int { return slices.Max(counts) - slices.Min(counts) }
 // expectPure 反复调用一个函数，检查它的结果和入参都没有变化。
 func expectPure(t *testing.T, name string, call func() any, arguments ...any) {
 	t.Helper()
-	before := fmt.Sprint(arguments)
+	before := fmt.Sprintf("%v", arguments)
 	first := fmt.Sprint(call())
 	check.Equal(t, arguments, before, name+" must not modify or sort its arguments, which the caller still uses.",
 		name+" 不能修改入参，也不能就地排序，调用方还在用它们。")

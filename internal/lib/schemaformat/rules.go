@@ -49,7 +49,7 @@ func (s *Schema) WithRules(ruleSetJSON []byte) *Schema {
 func checkWriteRules(ruleSetJSON []byte) error {
 	switch rules, err := findWriteRules(ruleSetJSON); {
 	case err != nil:
-		return fmt.Errorf("its rule set is invalid (%.200v), and %w", err, ErrWriteRule)
+		return fmt.Errorf("its rule set is invalid (%.200s), and %w", err.Error(), ErrWriteRule)
 	case len(rules) > 0:
 		return fmt.Errorf("its rule %.100q of type %.100q applies to each write, and %w",
 			rules[0].Name, rules[0].Type, ErrWriteRule)
