@@ -96,14 +96,17 @@ OTHER_MODULES  := compat-tests bench examples course
 LINT_WORKSPACE := GOWORK="$(abspath bin/lint.work)"
 lint lint-go: export GOGC ?= 400
 lint lint-go: export GOMEMLIMIT ?= 4GiB
-lint: $(if $(NAME),,lint-go) ## Lint every language; installs the linters [NAME=ruff|mypy|biome|tsc|console|javac|shellcheck|actionlint|golangci]
+lint: $(if $(NAME),bin/lint.work,lint-go) ## Lint every language; installs the linters [NAME=a check of devtools/lint/run]
 	GOLANGCI="$(GOLANGCI)" OTHER_MODULES="$(OTHER_MODULES)" devtools/lint/run $(NAME)
 
-lint-go: ## Run only golangci-lint, which includes go vet; needs only Go
+lint-go: bin/lint.work ## Run only golangci-lint, which includes go vet; needs only Go
 	$(GOLANGCI) run ./...
-	@mkdir -p bin && rm -f bin/lint.work*
-	$(LINT_WORKSPACE) $(GO) work init $(OTHER_MODULES)
 	$(LINT_WORKSPACE) $(GOLANGCI) run --config compat-tests/.golangci.yml $(OTHER_MODULES:%=./%/...)
+
+.PHONY: bin/lint.work
+bin/lint.work:
+	@mkdir -p bin && rm -f $@*
+	$(LINT_WORKSPACE) $(GO) work init $(OTHER_MODULES)
 
 # By default Go stops fuzzing for up to a minute to minimize each interesting input.
 fuzz: ## Run every fuzz target [FUZZTIME=20s]
