@@ -103,7 +103,7 @@ func TestGroupShowDoesNotTakeMarkersForRecords(t *testing.T) {
 }
 
 func TestSlowGroupIsFallingBehindForThoseWhoMayDescribeIt(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	s := startBrokerAndCLI(t, "minikafka.history.interval.ms=1000", "minikafka.activity.enable=true",
 		"allow.everyone.if.no.acl.found=true",
@@ -220,7 +220,7 @@ func TestGroupReportNamesOnlyClientsOfClassicGroups(t *testing.T) {
 }
 
 func TestRatesOnSeveralNodesAndAfterCoordinatorMoves(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	nodes := starter().StartCluster(t, 3, "minikafka.history.interval.ms=1000", "offsets.topic.num.partitions=3",
 		"share.coordinator.state.topic.num.partitions=3")

@@ -180,7 +180,7 @@ func TestActivationCompletesPartiallyWrittenUnfence(t *testing.T) {
 }
 
 func TestTopicCreationScalesToTenThousandTopics(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	dir := t.TempDir()
 	start := time.Now()

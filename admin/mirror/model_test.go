@@ -267,7 +267,7 @@ func checkSequence(t *testing.T, steps []string, isThorough bool) {
 }
 
 func TestModelGeneratedSequences(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	seeds := testtier.Sized[uint64]{CI: 40, Endurance: 1000}.Get(t)
 	isThorough := testtier.AtLeast(t, testtier.Release)

@@ -217,7 +217,7 @@ func TestFailoverKeepsOffsetsOfGroupThatIsNoLongerSelected(t *testing.T) {
 }
 
 func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	east, west := startPair(t, "a", "b", "c")
 	east.commit(1)
 	west.awaitCovered(west.newSyncer())

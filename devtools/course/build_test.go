@@ -105,7 +105,7 @@ func (c *typeChecker) check(dir string) {
 }
 
 func TestSkeletonsCompile(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	checker := newTypeChecker(t)
 	for _, s := range stages() {
 		checker.check(generated(t, s.number))

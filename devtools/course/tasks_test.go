@@ -119,12 +119,9 @@ func stubMessage(s stage, function string) string {
 
 // A learner solves the tasks in order, and runs the check that the text gives after each.
 func TestCheckOfTaskNeedsNoLaterTask(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	for _, s := range stages() {
 		t.Run(fmt.Sprint(s.number), func(t *testing.T) {
-			if s.number != 5 {
-				testtier.Require(t, testtier.Release) // Each stage links a binary.
-			}
 			binary := buildWithStubs(t, s)
 			runCheck := func(pattern string, unsolved ...string) (string, error) {
 				cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.run", pattern)

@@ -16,19 +16,18 @@ const (
 
 // suitesAt returns the suites of a level, in the order in which they start.
 func suitesAt(level testtier.Level) []suite {
-	switch level {
-	case testtier.CI:
+	if level == testtier.CI {
 		return ciSuites()
-	case testtier.Release:
-		return withOtherSuite(releaseSuites())
-	default:
-		// The tests of the release check choose their large sizes at this level.
-		suites := withOtherSuite(append(releaseSuites(), enduranceSuites()...))
-		for i := range suites {
-			suites[i].budget = 0
-		}
+	}
+	suites := append(releaseSuites(), otherSuite())
+	if level == testtier.Release {
 		return suites
 	}
+	// The tests of the release check choose their large sizes at the endurance level.
+	for i := range suites {
+		suites[i].budget = 0
+	}
+	return append(suites, enduranceSuites()...)
 }
 
 // ciSuites returns the gate. It tests a development build, which shares compiled packages with the tests.
@@ -77,18 +76,18 @@ func releaseSuites() []suite {
 		clientSuites())
 }
 
-// withOtherSuite adds a suite for the packages that no other suite of any level has, so that a new
-// package needs no entry in this file.
-func withOtherSuite(suites []suite) []suite {
+// otherSuite returns a suite for the packages that no suite above the gate has, so that a new package
+// needs no entry in this file.
+func otherSuite() suite {
 	var scheduled []string
 	for _, s := range append(releaseSuites(), enduranceSuites()...) {
 		scheduled = append(scheduled, s.packages)
 	}
-	return append(suites, suite{
+	return suite{
 		name: "other", budget: 5 * time.Minute, load: cpuBound,
 		command: "packages=$(other_packages " + strings.Join(scheduled, " ") + ") && compat_test $packages && " +
 			"go test -C bench -json -vet=off ./... && go test -C examples -json -vet=off ./...",
-	})
+	}
 }
 
 func sourceSuites() []suite {

@@ -15,7 +15,7 @@ import (
 )
 
 func TestStalledMetadataDiskKeepsUnreplicatedPartitionsOnline(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for _, role := range []target{onController, onLeader} {
 		t.Run(string(role), func(t *testing.T) {

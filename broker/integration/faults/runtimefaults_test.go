@@ -273,13 +273,13 @@ func leftISRs(n int) func(partitionStates, int32) bool {
 }
 
 func TestRuntimeFaultMatrix(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	runRuntimeMatrix(t, runtimeFaults(), testtier.Size{CI: 6, Endurance: 12}.Get(t))
 }
 
 func TestRuntimeFaultMatrixWithoutFlushes(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	runRuntimeMatrix(t, diskFaultsWithoutFlushes(), 6)
 }
@@ -531,7 +531,7 @@ func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 // Each leader yields to a replica whose fsyncs stall next. A former leader that had to truncate its log
 // would block in fsync, and the last leader would be left without followers.
 func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	// By default, writes stop once all disks stall.
 	c := startMatrixCluster(t, longSessions, testcluster.NotDurable)

@@ -15,8 +15,8 @@ import (
 )
 
 // startSlowSyncTest starts three combined nodes that keep their metadata and their partitions on one disk.
-func startSlowSyncTest(t *testing.T, lowest testtier.Level, properties ...string) *matrixCluster {
-	testtier.Require(t, lowest)
+func startSlowSyncTest(t *testing.T, properties ...string) *matrixCluster {
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	properties = append(properties, longLag, "min.insync.replicas=2", "auto.leader.rebalance.enable=false")
 	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3, properties...)
@@ -67,7 +67,7 @@ func (c *matrixCluster) awaitPlacement(topics []string, leader int32, isr ...int
 }
 
 func TestNodeWithSlowSyncsServesOnlyWhereItIsNeeded(t *testing.T) {
-	c := startSlowSyncTest(t, testtier.CI, durableMode, longSessions)
+	c := startSlowSyncTest(t, durableMode, longSessions)
 	slow := c.activeController()
 	fast := slow%3 + 1
 	peer := fast%3 + 1
@@ -127,7 +127,7 @@ func TestSlowSyncsMoveNothing(t *testing.T) {
 		"without self-repair": {[]string{durableMode, "minikafka.self.repair.enable=false"}, []int32{1}, []int32{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startSlowSyncTest(t, testtier.Release, append(tc.properties, longSessions)...)
+			c := startSlowSyncTest(t, append(tc.properties, longSessions)...)
 			c.createTopic([]int32{1, 2, 3})
 			c.createNamedTopic("busy", []int32{1, 2, 3})
 			c.startWritingWithLeaderAcks("busy")

@@ -50,7 +50,7 @@ func TestStorageFaultMatrix(t *testing.T) {
 }
 
 func TestStorageFaultMatrixWithoutFlushes(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	storagematrix.Run(t, &storagematrix.Options{
 		StartCluster: startStorageCluster,

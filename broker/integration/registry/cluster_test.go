@@ -79,7 +79,7 @@ func (h *history) step(writer, reader int) {
 }
 
 func TestConcurrentRegistrationSurvivesKillsAndPartitions(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartCluster(t, 3, fastFailover...)
 	h := &history{t: t, schemas: map[int]string{1: record("R0")}, lastID: 1}
@@ -163,7 +163,7 @@ func TestOneOfSeveralIncompatibleSchemasWins(t *testing.T) {
 }
 
 func TestOutageServesCachedIDsAndOtherwiseFails(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartWithDedicatedController(t, 2, enabled, "offsets.topic.replication.factor=1")
 	newClient(t, cluster.Node(1)).register("uncached", numbered(1))
@@ -202,7 +202,7 @@ func TestOutageServesCachedIDsAndOtherwiseFails(t *testing.T) {
 }
 
 func TestBrokerWithStaleMetadataNeverReportsAbsence(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartWithDedicatedController(t, 3,
 		append(fastFailover, "offsets.topic.replication.factor=1")...)
@@ -249,7 +249,7 @@ func TestBrokerWithStaleMetadataNeverReportsAbsence(t *testing.T) {
 }
 
 func TestUncleanElectionReusesNoID(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartWithDedicatedController(t, 2, enabled, "offsets.topic.replication.factor=2")
 	newClient(t, cluster.Node(1)).register("s1", numbered(1))
@@ -280,7 +280,7 @@ func TestUncleanElectionReusesNoID(t *testing.T) {
 }
 
 func TestNewIDIsWithheldUntilTheControllerHasRecordedIt(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartWithDedicatedController(t, 1, enabled, "offsets.topic.replication.factor=1")
 	c := newClient(t, cluster.Node(1))
@@ -293,7 +293,7 @@ func TestNewIDIsWithheldUntilTheControllerHasRecordedIt(t *testing.T) {
 }
 
 func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	connect := func(b *brokertest.Broker) client {
 		return client{t: t, url: b.SchemaRegistryURL(), http: http.DefaultClient}
@@ -334,7 +334,7 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 }
 
 func TestDeletionOfAMirrorKeepsTheGap(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	for _, selected := range []string{topics.Schemas, "orders"} {
 		t.Run(selected, func(t *testing.T) {
@@ -372,7 +372,7 @@ func TestEarlyConfigChangeKeepsTheGapForLaterCopies(t *testing.T) {
 }
 
 func TestEachRestoreOfABackupSkipsDifferentIDs(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	source := starter().Start(t, enabled)
 	newClient(t, source).register("s1", numbered(1))
@@ -400,7 +400,7 @@ func TestEachRestoreOfABackupSkipsDifferentIDs(t *testing.T) {
 }
 
 func TestNewRegistrySkipsIDsAfterARestoreWithoutSchemas(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	source, target := starter().Start(t, enabled), starter().Start(t, enabled)
 	newClient(t, source).register("orders-value", numbered(1))
@@ -425,7 +425,7 @@ func TestNewRegistrySkipsIDsAfterARestoreWithoutSchemas(t *testing.T) {
 }
 
 func TestHealthReportsALeaderThatCannotBeReplaced(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := starter().StartWithDedicatedController(t, 2, enabled, "offsets.topic.replication.factor=2")
 	newClient(t, cluster.Node(1)).register("s", numbered(1))
@@ -441,7 +441,7 @@ func TestHealthReportsALeaderThatCannotBeReplaced(t *testing.T) {
 }
 
 func TestBalancerRestoresTheReplicasOfTheTopic(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	t.Parallel()
 	cluster := brokertest.Options{SchemaRegistry: brokerregistry.New, Tasks: brokertasks.New}.StartCluster(t, 3)
 	kafka := newKafkaClient(t, cluster.Node(1).Addr)

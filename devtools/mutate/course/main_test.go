@@ -121,7 +121,7 @@ func TestOnlyExplainedFailureIsRejection(t *testing.T) {
 
 // The mutants run only at the release level. This finds an outdated table as soon as the reference changes.
 func TestTablesMatchReference(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	const root = "../../.."
 	p, err := instrumentCourse(root)
 	require.NoError(t, err)

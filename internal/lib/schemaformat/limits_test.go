@@ -100,7 +100,7 @@ func diamonds(typ Type, n int, text func(level int) string) []Reference {
 }
 
 func TestParseRejectsHostileSchemas(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	deepDescriptor := &descriptorpb.DescriptorProto{Name: new("M")}
 	for range 5000 {
@@ -187,7 +187,7 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 }
 
 func TestEstimatesCoverMemoryOfLargeSchemas(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	// The runtime reads this setting only at startup.
 	if setting := "gcstoptheworld=2"; os.Getenv("GODEBUG") != setting {
@@ -365,7 +365,7 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 }
 
 func TestDecodeAcceptsLargeOrdinaryRecords(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	items := `{"f":[` + sequence(20_000, `{"id":%[1]d,"name":"n"}`, ",") + `]}`
 	numbers := `{"f":[` + sequence(100_000, `%[1]d`, ",") + `]}`
@@ -389,7 +389,7 @@ func TestDecodeAcceptsLargeOrdinaryRecords(t *testing.T) {
 }
 
 func TestEncodeRejectsExplodingWork(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	const twins = `{"type":"record","name":"A","fields":[{"name":"f","type":["A",
 		{"type":"record","name":"B","fields":[{"name":"f","type":["A","B"]}]}]}]}`
