@@ -211,9 +211,10 @@ if [ -z "${UPGRADE_TEST:-}" ]; then
   [[ ${targets[*]} != *linux/* ]] || image_sources
 fi
 log "generating man pages and completions"
-# A test generates these files, so that cobra/doc is not linked into the binary.
-go test -vet=off -count=1 -run TestManPages -ldflags "-X minikafka/cmd/minikafka.version=$version" ./cmd/minikafka \
-  -share "$work/share"
+# A test generates these files, so that cobra/doc is not linked into the binary. With the binary's
+# profile, it shares the binary's compiled packages.
+go test -vet=off -count=1 -pgo="${PGO:-bench/minikafka.pgo}" -run TestManPages \
+  -ldflags "-X minikafka/cmd/minikafka.version=$version" ./cmd/minikafka -share "$work/share"
 # A host binary generates the systemd unit and configuration for all architectures.
 compile "$work/minikafka"
 programs=()
