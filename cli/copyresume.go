@@ -227,14 +227,7 @@ func (p *presenceCheck) peekHeld(index int) *kgo.Record {
 
 // check advances the destination to the copy of r, or to the gap that it has left.
 func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
-	masked, err := p.mask(r)
-	isLasting := true
-	if err == nil && p.lasting != nil {
-		isLasting, err = p.lasting.has(r)
-	}
-	if err == nil && p.index != index {
-		err = p.consumeMatches()
-	}
+	masked, isLasting, err := p.prepare(index, r)
 	if err != nil {
 		return copyAbsent, err
 	}
@@ -275,6 +268,20 @@ func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
 		return copyAbsent, p.to.explain(p.readErr)
 	}
 	return copyAbsent, nil
+}
+
+// prepare returns r as it would be copied, and reports whether compaction keeps that copy. If r starts another
+// partition, it settles the matches of the previous one.
+func (p *presenceCheck) prepare(index int, r *kgo.Record) (masked *kgo.Record, isLasting bool, err error) {
+	masked, err = p.mask(r)
+	isLasting = true
+	if err == nil && p.lasting != nil {
+		isLasting, err = p.lasting.has(r)
+	}
+	if err == nil && p.index != index {
+		err = p.consumeMatches()
+	}
+	return masked, isLasting, err
 }
 
 // match reports whether p.records[i] is the copy of r. If so, r replaces p.matches from i on.

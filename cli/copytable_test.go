@@ -207,7 +207,8 @@ func TestCopyContinuesAfterCompactionOfDestination(t *testing.T) {
 func TestContinuedCopyTakesLaterRecordForCopyOnlyIfSourceHasLaterGap(t *testing.T) {
 	t.Parallel()
 	s, now := startBrokerAndCLI(t, "log.cleaner.backoff.ms=20"), time.Now().Add(-time.Minute)
-	s.prepare("topic create own shared -c cleanup.policy=compact", "topic create early -c cleanup.policy=compact,delete",
+	s.prepare("topic create own shared -c cleanup.policy=compact",
+		"topic create early -c cleanup.policy=compact,delete",
 		"topic create late -c cleanup.policy=compact -c segment.ms=100 -c min.cleanable.dirty.ratio=0.01")
 	s.writeRows("early", 0, now, "a:FR a:DE")
 	s.dropFirstRecord("early")

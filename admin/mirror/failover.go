@@ -147,9 +147,10 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		return result, nil
 	}
 	if pausesTask {
-		if err := a.stopDeleted(ctx, def, topics, deletedInSource(topics, before, state)); err != nil {
-			return nil, source.explainFailure(err)
-		}
+		err = a.stopDeleted(ctx, def, topics, deletedInSource(topics, before, state))
+	}
+	if err != nil {
+		return nil, source.explainFailure(err)
 	}
 	err = a.stop(ctx, result, topics, before)
 	if err == nil {
