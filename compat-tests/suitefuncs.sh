@@ -13,6 +13,7 @@ go() { GOFLAGS=$development_goflags command go "$@"; }
 
 # Suites that run concurrently have different slots.
 kafka_port=$((21092 + 100 * ${SUITE_SLOT:-0}))
+# shellcheck disable=SC2034 # The commands of the table use it.
 kafka=127.0.0.1:$kafka_port
 
 # args holds the words of ARGS, which may contain quotes.
