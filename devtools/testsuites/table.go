@@ -10,8 +10,8 @@ import (
 
 // The budgets of a level's suites add up to at most these, so a new suite must displace other work.
 const (
-	ciBudget      = 30 * time.Minute
-	releaseBudget = 180 * time.Minute
+	ciBudget      = 40 * time.Minute
+	releaseBudget = 190 * time.Minute
 )
 
 // suitesAt returns the suites of a level, in the order in which they start.
@@ -33,41 +33,41 @@ func suitesAt(level testtier.Level) []suite {
 // ciSuites returns the gate. It tests a development build, which shares compiled packages with the tests.
 func ciSuites() []suite {
 	return []suite{
-		{name: "gen", budget: 60 * time.Second, command: `check_generated gen`, load: exclusive},
-		{name: "test", budget: 12 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
+		{name: "gen", budget: 80 * time.Second, command: `check_generated gen`, load: exclusive},
+		{name: "test", budget: 14 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
 		{
-			name: "race", budget: 3 * time.Minute, needs: "cc", load: cpuBound,
+			name: "race", budget: 270 * time.Second, needs: "cc", load: cpuBound,
 			command: `make race ARGS=-json LEVEL=quick PACKAGES='./logstore/... ./replication/...'`,
 		},
 		{
-			name: "lint", budget: 6 * time.Minute, needs: "linter linttools", load: background,
+			name: "lint", budget: 14 * time.Minute, needs: "linter linttools", load: background,
 			command: `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		},
 		{
-			name: "sim", budget: time.Minute, load: background,
+			name: "sim", budget: 80 * time.Second, load: background,
 			command: `make sim SEED=500000 HOURS=0.7 && make sim SEED=400002 && make sim SEED=1000000`,
 		},
 		{
-			name: "chaos", budget: time.Minute, needs: "root",
+			name: "chaos", budget: 45 * time.Second, needs: "root",
 			packages: "./faults/chaos", tests: "TestNoDataLossUnderHostFaults",
 		},
 		{
-			name: "killtest", budget: time.Minute, needs: "root", packages: "./faults/killtest",
+			name: "killtest", budget: 30 * time.Second, needs: "root", packages: "./faults/killtest",
 			tests: "TestAcknowledgedRecordsSurvive|TestTransactionsAreAtomicUnderPowerLoss|TestEachAcknowledgmentFollows",
 		},
 		{
-			name: "txncheck", budget: time.Minute,
+			name: "txncheck", budget: 20 * time.Second,
 			packages: "./faults/txncheck", tests: "TestTransactionGuaranteesUnderFaults",
 		},
-		{name: "wirediff", budget: time.Minute, packages: "./conformance/wirediff"},
-		{name: "upgrade", budget: time.Minute, packages: "./features/upgrade"},
-		{name: "go-clients", budget: 30 * time.Second, packages: "./clients/saramago ./clients/segmentio"},
-		{name: "kcat", budget: 30 * time.Second, packages: "./clients/kcat", needs: "kcat"},
+		{name: "wirediff", budget: 30 * time.Second, packages: "./conformance/wirediff"},
+		{name: "upgrade", budget: 40 * time.Second, packages: "./features/upgrade"},
+		{name: "go-clients", budget: 20 * time.Second, packages: "./clients/saramago ./clients/segmentio"},
+		{name: "kcat", budget: 20 * time.Second, packages: "./clients/kcat", needs: "kcat"},
 		{
-			name: "langs", budget: 30 * time.Second, needs: "langs",
+			name: "langs", budget: 25 * time.Second, needs: "langs",
 			packages: "./clients/langs", tests: "TestProduceConsumeRoundTrip|TestReadmeProgram",
 		},
-		{name: "console", budget: 30 * time.Second, command: `node console/ui/browser.mjs topics`, needs: "browser"},
+		{name: "console", budget: 40 * time.Second, command: `node console/ui/browser.mjs topics`, needs: "browser"},
 	}
 }
 
@@ -110,7 +110,7 @@ func sourceSuites() []suite {
 				`'TestEachPrometheusAlertRuleFires|TestHelmRendersKubernetesManifests|TestJarsReproduceCommittedInputs'`,
 		},
 		{
-			name: "site", budget: time.Minute, needs: "site",
+			name: "site", budget: 40 * time.Second, needs: "site",
 			command: `bin/site-venv/bin/python -B devtools/site/build_test.py && make site && ` +
 				`NODE_PATH=console/ui/node_modules node devtools/site/browser.cjs`,
 		},
@@ -130,7 +130,7 @@ func sourceSuites() []suite {
 func deploySuites() []suite {
 	return []suite{
 		{
-			name: "packages", budget: 5 * time.Minute, needs: "fixtures kcat podman root", load: cpuBound,
+			name: "packages", budget: 10 * time.Minute, needs: "fixtures kcat podman root", load: cpuBound,
 			command: `make dist TARGETS=linux/amd64 && packaging/test.sh "${args[@]}"`,
 		},
 		{
@@ -138,15 +138,15 @@ func deploySuites() []suite {
 			command: `BINARY=$MINIKAFKA_TEST_BINARY compat-tests/deploy/testcontainers/run ` +
 				`${args[*]:-$(at_level "go node python java compose generated" "")}`,
 		},
-		{name: "image", budget: time.Minute, command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`},
+		{name: "image", budget: 30 * time.Second, command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`},
 		{name: "docker", budget: 3 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
 		{name: "helm", budget: 5 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
 		{
 			name: "environment", budget: time.Minute,
 			packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd",
 		},
-		{name: "learn", budget: 3 * time.Minute, packages: "./deploy/learn"},
-		{name: "console", budget: 4 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
+		{name: "learn", budget: 210 * time.Second, packages: "./deploy/learn"},
+		{name: "console", budget: 330 * time.Second, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
 	}
 }
 
@@ -156,7 +156,7 @@ func faultSuites() []suite {
 		{name: "cluster", budget: 3 * time.Minute, packages: "./faults/cluster"},
 		{name: "storagefaults", budget: time.Minute, packages: "./faults/storagefaults", needs: "root"},
 		{name: "badinput", budget: 3 * time.Minute, packages: "./faults/badinput", needs: "root"},
-		{name: "killtest", budget: 3 * time.Minute, packages: "./faults/killtest", needs: "root"},
+		{name: "killtest", budget: 4 * time.Minute, packages: "./faults/killtest", needs: "root"},
 		{name: "txncheck", budget: time.Minute, packages: "./faults/txncheck"},
 		{name: "soak", budget: 6 * time.Minute, packages: "./faults/soak"},
 	}
@@ -175,8 +175,8 @@ func featureSuites() []suite {
 			name: "configcenters", budget: time.Minute,
 			packages: "./features/configcenters", parallel: 4, needs: "configcenters",
 		},
-		{name: "records", budget: time.Minute, packages: "./features/records", needs: "kafka duckdb"},
-		{name: "apply", budget: time.Minute, packages: "./features/apply", needs: "kafka"},
+		{name: "records", budget: 45 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
+		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
 	}
 }
 
