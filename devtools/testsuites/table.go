@@ -34,13 +34,13 @@ func suitesAt(level testtier.Level) []suite {
 func ciSuites() []suite {
 	return []suite{
 		{name: "gen", budget: 80 * time.Second, command: `check_generated gen`, load: exclusive},
-		{name: "test", budget: 14 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
+		{name: "test", budget: 19 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
 		{
 			name: "race", budget: 270 * time.Second, needs: "cc", load: cpuBound,
 			command: `make race ARGS=-json LEVEL=quick PACKAGES='./logstore/... ./replication/...'`,
 		},
 		{
-			name: "lint", budget: 14 * time.Minute, needs: "linter linttools", load: background,
+			name: "lint", budget: 9 * time.Minute, needs: "linter linttools", load: background,
 			command: `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		},
 		{
@@ -164,7 +164,7 @@ func faultSuites() []suite {
 
 func featureSuites() []suite {
 	return []suite{
-		{name: "mirror", budget: 5 * time.Minute, packages: "./features/mirror", needs: "kafka langs root"},
+		{name: "mirror", budget: 6 * time.Minute, packages: "./features/mirror", needs: "kafka langs root"},
 		{name: "backup", budget: 2 * time.Minute, packages: "./features/backup"},
 		{name: "backups3", budget: time.Minute, packages: "./features/backups3", needs: "s3 root"},
 		{name: "balancing", budget: 3 * time.Minute, packages: "./features/balancing"},
@@ -217,7 +217,7 @@ func clientSuites() []suite {
 		{name: "groups", budget: time.Minute, packages: "./clients/groups", needs: "kcat"},
 		{name: "mistakes", budget: 3 * time.Minute, packages: "./clients/mistakes", needs: "kcat langs schemas"},
 		{name: "events", budget: 3 * time.Minute, packages: "./clients/events", needs: "langs"},
-		{name: "schemas", budget: 2 * time.Minute, packages: "./clients/schemas", needs: "schemas"},
+		{name: "schemas", budget: time.Minute, packages: "./clients/schemas", needs: "schemas"},
 		{name: "fixtures", budget: 6 * time.Minute, packages: "./clients/fixtures", needs: "fixtures"},
 		{name: "publishedbugs", budget: time.Minute, packages: "./clients/publishedbugs", needs: "publishedbugs"},
 	}
