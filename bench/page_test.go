@@ -154,28 +154,28 @@ func uniformReport() *report {
 
 func TestGoalsAndSummaryUseRowsOfThePage(t *testing.T) {
 	r := uniformReport()
-	if text := r.goalTable(false) + r.summaryTable(); strings.Contains(strings.ToLower(text), notMeasured) {
+	if text := r.goalTable() + r.summaryTable(); strings.Contains(strings.ToLower(text), notMeasured) {
 		t.Errorf("a value is missing:\n%s", text)
 	}
 }
 
-func TestThePageListsOnlyMissedGoals(t *testing.T) {
+func TestGoalTableMarksMissedGoals(t *testing.T) {
 	r := uniformReport()
 	r.result("slow-disk/100 partitions").Runs[0].Values[p50] = 2.5
 	r.result("slow-disk/1000 partitions").Runs[0].Values[p50] = 2.5
 	r.result("one-node/raw produce").Runs[0].Values[throughput] = 1.5
-	got := r.goalTable(true)
-	for line, want := range map[string]bool{
-		"| slow-disk/100 partitions, p50 ms | 1 partition | 2.50 | ≤2 |": true,
-		"| slow-disk/1000 partitions, p50 ms | 1 partition |":            false,
-		"| one-node/raw produce, MB/s | Kafka, syncing | 1.50 | ≥2 |":    true,
-		"| one-node/raw produce, MB/s | Kafka, default |":                false,
+	got := r.goalTable()
+	for _, line := range []string{
+		"| slow-disk/100 partitions, p50 ms | 1 partition | 2.50 MISSED | ≤2 |",
+		"| slow-disk/1000 partitions, p50 ms | 1 partition | 2.50 |",
+		"| one-node/raw produce, MB/s | Kafka, syncing | 1.50 MISSED | ≥2 |",
+		"| one-node/raw produce, MB/s | Kafka, default | 1.50 |",
 	} {
-		if strings.Contains(got, line) != want {
-			t.Errorf("the presence of %q must be %v:\n%s", line, want, got)
+		if !strings.Contains(got, line) {
+			t.Errorf("the table lacks %q:\n%s", line, got)
 		}
 	}
-	if got := (&report{}).goalTable(true); !strings.Contains(got, "Goals met: 0. Missed: 0. Not measured:") {
+	if got := (&report{}).goalTable(); !strings.Contains(got, "Goals met: 0. Missed: 0. Not measured:") {
 		t.Errorf("got %q without results", got)
 	}
 }

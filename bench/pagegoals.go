@@ -52,8 +52,8 @@ func (r *report) ratio(g pageGoal) (ratio float64, ok bool) {
 	return median(ours) / reference, true
 }
 
-// goalTable lists the measured goals, or only the missed ones. It also states how many were not measured.
-func (r *report) goalTable(onlyMissed bool) string {
+// goalTable lists the measured goals. It also states how many were not measured.
+func (r *report) goalTable() string {
 	references := map[string]string{
 		minikafkaTarget: "1 partition", kafkaTarget: "Kafka, default", kafkaSyncTarget: "Kafka, syncing",
 	}
@@ -67,10 +67,9 @@ func (r *report) goalTable(onlyMissed bool) string {
 		}
 		result := formatNumber(ratio)
 		if meetsLimit(g.metric, ratio, g.limit) {
-			if met++; onlyMissed {
-				continue
-			}
-		} else if missed++; !onlyMissed {
+			met++
+		} else {
+			missed++
 			result += " MISSED"
 		}
 		sign := "≤"

@@ -32,7 +32,7 @@ func rowsByTable() map[string][]pageRow {
 
 // generatedBlocks returns the text of each generated block, by document and block name.
 func (r *report) generatedBlocks() map[string]map[string]string {
-	page := map[string]string{"run": r.runDescription(), "missed-goals": r.goalTable(true /* onlyMissed */)}
+	page := map[string]string{"run": r.runDescription()}
 	for name, rows := range rowsByTable() {
 		page[name] = r.resultTable(rows)
 	}
@@ -53,7 +53,7 @@ func (r *report) pageOverview() string {
 			fmt.Fprintf(&b, "\n%s\n\n%s", name, r.resultTable(rows))
 		}
 	}
-	return b.String() + "\n" + r.goalTable(false /* onlyMissed */)
+	return b.String() + "\n" + r.goalTable()
 }
 
 // rewriteTables updates the documents under root from the stored results.
