@@ -123,8 +123,10 @@ func startAndStop(t testing.TB, binary string) (idleKiB int, cpu time.Duration) 
 	return idleKiB, cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 }
 
+// The limit is that of the release binary, which only the release check supplies. Most of the resident size is the
+// mapped executable, and a development build maps about 1 MiB more of it.
 func TestStartsWithLowMemoryAndShutsDownCleanly(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t) // The binary is built without the race detector, so that tier would only repeat the test.
 	binary := installCopy(t, testBinary(t))
 	sizes := make([]int, 7)
