@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -95,6 +96,24 @@ func TestDescribeBrokerHidesSensitiveValues(t *testing.T) {
 		for _, s := range e.Synonyms {
 			require.False(t, s.Value != nil && strings.Contains(*s.Value, "secret"), e.Name)
 		}
+	}
+}
+
+// Tools read a throttle to restore it after a reassignment. Kafka lists these configs only if they are set.
+func TestDescribeBrokerShowsThrottledRates(t *testing.T) {
+	for _, name := range []string{
+		"leader.replication.throttled.rate",
+		"follower.replication.throttled.rate",
+		"replica.alter.log.dirs.io.max.bytes.per.second",
+	} {
+		hasName := func(e Entry) bool { return e.Name == name }
+		require.False(t, slices.ContainsFunc(New(nil).DescribeBroker(), hasName), name)
+
+		entries := New(map[string]string{name: "400"}).DescribeBroker()
+		index := slices.IndexFunc(entries, hasName)
+		require.GreaterOrEqual(t, index, 0, name)
+		require.False(t, entries[index].Sensitive, name)
+		require.Equal(t, new("400"), entries[index].Value, name)
 	}
 }
 
