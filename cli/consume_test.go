@@ -17,13 +17,11 @@ import (
 	"minikafka/internal/testutil/testcluster"
 )
 
-// listOffsetsHook is a client hook that runs after each ListOffsets response is read.
-type listOffsetsHook func()
+// responseHook is a client hook that runs after each response is read, before the caller receives it.
+type responseHook func(kmsg.Key)
 
-func (h listOffsetsHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key == kmsg.ListOffsets.Int16() {
-		h()
-	}
+func (h responseHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	h(kmsg.Key(key))
 }
 
 func TestConsumeFailsIfOffsetOfTimeIsUnavailable(t *testing.T) {
@@ -32,8 +30,8 @@ func TestConsumeFailsIfOffsetOfTimeIsUnavailable(t *testing.T) {
 	s.run("", "produce", "orders", "first")
 	var responses atomic.Int32
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0),
-		kgo.WithHooks(listOffsetsHook(func() {
-			if responses.Add(1) == 2 { // Listing the bounds takes two requests.
+		kgo.WithHooks(responseHook(func(key kmsg.Key) {
+			if key == kmsg.ListOffsets && responses.Add(1) == 2 { // Listing the bounds takes two requests.
 				s.run("", "topic", "delete", "orders")
 			}
 		})))

@@ -8,8 +8,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/protocol"
 )
@@ -58,10 +60,10 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 	}
 	s := startBrokerAndCLI(t, properties...)
 	s.runLine("produce orders tea")
-	admin := kadm.NewClient(testclient.New(t, s.broker))
+	client := kadm.NewClient(testclient.New(t, s.broker))
 	// joinAndDisconnect returns the output of "group show" for a group whose only member has disconnected.
 	joinAndDisconnect := func(group string) (shown string) {
-		_, err := admin.FetchOffsets(t.Context(), group) // It retries until the coordinator has loaded.
+		_, err := client.FetchOffsets(t.Context(), group) // It retries until the coordinator has loaded.
 		require.NoError(t, err)
 		member := &protocol.Client{Address: s.broker, ID: "app"}
 		_, err = member.Do(t.Context(), joinRequests()[group])
@@ -100,4 +102,38 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 	require.Contains(t, s.runLine("group remove-member static"), "either member IDs or --disconnected")
 	require.Contains(t, s.runLine("group remove-member static worker-1"), "Removed member worker-1-")
 	require.Contains(t, s.runLine("group show static"), "is Empty: 0 members")
+}
+
+// The members and the disconnected members come from two requests, and the group can change between them.
+func TestConsumeDoesNotTakeConnectedMemberForDisconnectedOne(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t,
+		"group.consumer.session.timeout.ms=600000", "group.consumer.max.session.timeout.ms=600000")
+	cluster := admin.NewCluster(testclient.New(t, s.broker))
+	_, err := cluster.FetchOffsets(t.Context(), "consumer") // It retries until the coordinator has loaded.
+	require.NoError(t, err)
+	join := func(id string) *protocol.Client {
+		req := joinRequests()["consumer"].(*kmsg.ConsumerGroupHeartbeatRequest)
+		req.MemberID = id
+		member := &protocol.Client{Address: s.broker, ID: "app"}
+		_, err := member.Do(t.Context(), req)
+		assert.NoError(t, err)
+		return member
+	}
+	defer join("connected").Close()
+
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.WithHooks(responseHook(func(key kmsg.Key) {
+		if key != kmsg.ConsumerGroupDescribe {
+			return
+		}
+		join("late").Close()
+		assert.Eventually(t, func() bool {
+			g, err := cluster.Group(t.Context(), "consumer")
+			return err == nil && g.IsDisconnected("late")
+		}, time.Minute, 10*time.Millisecond)
+	})))
+	require.NoError(t, err)
+	defer client.Close()
+	c := &consumeCmd{group: "consumer", session: &session{Cluster: admin.NewCluster(client), ctx: t.Context()}}
+	require.ErrorContains(t, c.seekToCommitted(), "group consumer already has 1 member")
 }

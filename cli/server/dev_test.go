@@ -278,7 +278,8 @@ func TestDevRejectsInvalidFlags(t *testing.T) {
 		"--override=num.partitons=3":       "invalid --override num.partitons",
 		"--nodes=3 --override=node.id=7":   "node.id=7 cannot apply",
 		"--nodes=3 --override=broker.id=7": "node.id=7 cannot apply",
-		"--nodes=3 --config=a.properties":  "--nodes cannot be combined with --config",
+		"--nodes=3 --config=a.properties": "--nodes cannot be combined with --config or a configured quorum; " +
+			"remove --nodes, or remove the file",
 	} {
 		require.ErrorContains(t, devError(t, append(strings.Fields(args), "--data-dir", t.TempDir())...), message)
 	}
