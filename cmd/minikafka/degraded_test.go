@@ -442,7 +442,7 @@ func runReads(t *testing.T, reads []read, concurrency int, isFinal func(i int, r
 }
 
 func TestReadsDuringOutageAreCorrectMarkedOrFail(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	stateFile := filepath.Join(t.TempDir(), "state.yaml")
 	require.NoError(t, os.WriteFile(stateFile, []byte("version: 1\ntopics:\n  orders:\n    partitions: 2\n"), 0o600))

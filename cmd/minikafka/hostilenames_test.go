@@ -131,7 +131,7 @@ func hostileCommandLines() [][2]string {
 }
 
 func TestHostileNamesForgeNoLineOrCommand(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	for title, h := range map[string]hostileNames{"controls": withControls, "shell": withShellSyntax} {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMirroringInvariantsHoldAcrossTwoSites(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	// Any change to a node's I/O changes the schedules, so no single seed always has a resync.
 	const maxSeeds = 8

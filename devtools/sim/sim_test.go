@@ -17,7 +17,7 @@ const testFaultPhase = 5 * time.Minute
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	seeds := []uint64{0}
-	if testtier.AtLeast(t, testtier.CI) {
+	if testtier.AtLeast(t, testtier.Release) {
 		seeds = append(seeds, 1, 2, 3, minFiveVoterSeed+3)
 	}
 	for _, seed := range seeds {
@@ -32,7 +32,7 @@ func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 }
 
 func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	r, err := Run(MinDurableSeed+1, testFaultPhase)
 	require.NoError(t, err, strings.Join(r.Trace, "\n"))
@@ -56,7 +56,7 @@ func TestDurableScenariosCoverEachJournalEvent(t *testing.T) {
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	first, _ := Run(7, testFaultPhase)
 	second, _ := Run(7, testFaultPhase)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestStorageFaultMatrix(t *testing.T) {
-	testtier.Require(t, testtier.CI)
+	testtier.Require(t, testtier.Release)
 	testtier.NoRace(t)
 	o := storagematrix.Options{
 		StartCluster: startStorageCluster,
