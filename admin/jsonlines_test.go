@@ -51,7 +51,9 @@ func TestWriteJSONEncodesFieldsAsEncodingJSONDoes(t *testing.T) {
 }
 
 func TestWriteJSONDoesNotAllocate(t *testing.T) {
-	testtier.NoRace(t)
+	if testtier.RaceEnabled {
+		t.Skip("the race detector changes allocations")
+	}
 	text := []byte(`{"city":"Zürich"}`)
 	r := Record{
 		Topic: strings.Repeat("t", 100), Offset: 1 << 40, Key: text, Value: text,

@@ -202,7 +202,9 @@ func TestConsumeFindsNewLeaders(t *testing.T) {
 }
 
 func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {
-	testtier.NoRace(t)
+	if testtier.RaceEnabled {
+		t.Skip("the race detector changes allocations")
+	}
 	records := []*kgo.Record{{Topic: "orders", Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "name"}}}}
 	for _, output := range []string{"json", "value"} {
 		c := &consumeCmd{session: &session{out: bufio.NewWriter(io.Discard)}, remaining: -1, output: output}

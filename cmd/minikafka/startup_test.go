@@ -161,7 +161,9 @@ func BenchmarkStartupVsReference(b *testing.B) {
 // Every start pays for package initialization, mostly in page faults. A start also allocates only slightly less
 // than the amount that triggers the first garbage collection, which adds a tenth to its CPU time.
 func TestPackageInitializationAllocatesLittle(t *testing.T) {
-	testtier.NoRace(t) // The race detector changes the sizes of allocations.
+	if testtier.RaceEnabled {
+		t.Skip("the race detector changes allocations")
+	}
 	const maxBytes = 256 << 10
 	self, err := os.Executable()
 	require.NoError(t, err)
