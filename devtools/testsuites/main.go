@@ -104,7 +104,7 @@ func environment(env []string, level testtier.Level, recordsResults bool) []stri
 	// A nested make must not inherit the command line variables of the make that started this program.
 	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "LEVEL=", testtier.Variable + "="}
 	if recordsResults {
-		removed = append(removed, "ARGS=", "FUZZTIME=", "MINIKAFKA_")
+		removed = append(removed, "ARGS=", "FUZZTIME=", "PGO=", "OUT=", "DIST=", "MINIKAFKA_")
 	}
 	env = slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
 		return slices.ContainsFunc(removed, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })

@@ -169,7 +169,7 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 func TestRecordedRunIgnoresVariablesThatChangeTests(t *testing.T) {
 	env := []string{
 		"ARGS=-run=None", "MINIKAFKA_TEST_BINARY=/old", "MINIKAFKA_TEST_LEVEL=quick", "LEVEL=quick",
-		"MAKEFLAGS=LEVEL=quick", "PATH=/bin",
+		"MAKEFLAGS=LEVEL=quick", "PGO=off", "OUT=/new", "DIST=/old", "PATH=/bin",
 	}
 	require.Equal(t, []string{"PATH=/bin", "MINIKAFKA_TEST_LEVEL=release"}, environment(env, testtier.Release, true))
 	require.Contains(t, environment(env, testtier.Release, false), "ARGS=-run=None")
