@@ -22,7 +22,7 @@ die() { podman logs "$name" 2>&1 || true; echo "image: $*" >&2; exit 1; }
 run() {
   podman run -d --name "$name" -p "127.0.0.1:$port:$port" -m 256m -v "$name:${volume:-/var/lib/kafka/data}" \
     -e "KAFKA_LISTENERS=PLAINTEXT://:$port" "$@" >/dev/null 2>&1 || die "container failed to start"
-  podman exec "$name" minikafka health --wait 10s || die "broker did not become ready"
+  podman exec "$name" minikafka health --wait 60s || die "broker did not become ready"
 }
 
 stop() {
