@@ -217,7 +217,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	}
 }
 
-// Comparing checksums needs no Node.js. The web-check suite verifies that rebuilding the sources
+// Comparing checksums needs no Node.js. The suite web verifies that rebuilding the sources
 // reproduces console/dist.
 func TestBuiltAssetsMatchSourceChecksums(t *testing.T) {
 	sums, err := os.ReadFile("built.sha256")

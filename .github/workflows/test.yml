@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 jobs:
-  # CI runs `make test` at the ci level. This job runs it as the README does, with only Go.
+  # The gate runs `make test` at the ci level. This job runs it as the README does, with only Go.
   quick:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

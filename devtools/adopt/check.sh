@@ -70,7 +70,7 @@ for file in $(git grep -lF "module $module/" -- '*/go.mod'); do
   *) go list -C "$(dirname "$file")" -export -test -f '{{/* Only errors matter. */}}' ./... ;;
   esac
 done
-# The suite lint may be running too.
+# Another instance of the linter may be running.
 "$checkout/bin/golangci-lint" run --allow-parallel-runners --new-from-rev=HEAD~ --enable-only lll ./...
 "$checkout/bin/golangci-lint" fmt --diff
 step "passed"

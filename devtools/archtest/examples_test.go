@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// A comment before a code block names its source, which CI runs. After <!-- file: PATH -->, the block must equal the
+// A comment before a code block names its source, which is tested. After <!-- file: PATH -->, the block must equal the
 // file. After <!-- excerpt: PATH -->, the file must contain each paragraph of the block, with any indentation.
 func TestCodeBlocksMatchExamples(t *testing.T) {
 	// On these pages, only commands and their output need no source.

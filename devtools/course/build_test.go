@@ -1,5 +1,4 @@
-// The tests in this file compile and run generated directories. The suites named course and
-// course-full run them.
+// The tests in this file compile and run generated directories. The suite course runs them.
 
 package main
 

@@ -15,7 +15,7 @@ import (
 type libraryUse struct {
 	correctApplication
 	libraries []string // The default is all.
-	inCI      string   // The library with which CI runs it, if any.
+	inCI      string   // The library with which it runs below the release level, if any.
 }
 
 var libraryUses = map[string]libraryUse{

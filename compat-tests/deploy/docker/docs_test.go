@@ -160,7 +160,7 @@ func (e *engine) runBlock(t *testing.T, commands []string) {
 		needsDocker := kind == buildsImage || strings.HasPrefix(command, "docker compose ")
 		if needsDocker && !e.isDocker {
 			// The base images cannot be pulled, and podman runs health checks only under systemd.
-			t.Log("left to the suite docker-engine:", command)
+			t.Log("left to the test on Docker Engine:", command)
 			continue
 		}
 		t.Log(command)

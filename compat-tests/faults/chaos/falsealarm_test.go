@@ -79,7 +79,7 @@ const (
 	minFreeBytes = 1 << 30
 )
 
-// The heavy load test is too long for CI, so this one reports a reworded message there.
+// The heavy load test runs only at the endurance level, so this one reports a reworded message earlier.
 func TestHeavyLoadCheckDetectsCurrentMessages(t *testing.T) { requireMessagesInBinary(t) }
 
 // requireMessagesInBinary fails if the broker cannot emit one of the texts that the heavy load test rejects.

@@ -4,7 +4,7 @@
 // and injects seeded faults for two hours. Node 1 of each cluster is never restarted, so that its
 // resource usage reveals leaks.
 //
-// TestUpgrade replaces the binary of each node under load, from that of each
+// TestUpgrade replaces the binary of each node under load, from that of a
 // released commit to the current one.
 //
 // Package txncheck provides the transactional clients, and checks their complete history at the end.

@@ -119,7 +119,7 @@ func TestOnlyExplainedFailureIsRejection(t *testing.T) {
 	assert.Equal(t, survived, classify(nil, false, nil))
 }
 
-// The mutants run only at the release level. This finds an outdated table as soon as the reference changes.
+// The mutants run only at the endurance level. This finds an outdated table as soon as the reference changes.
 func TestTablesMatchReference(t *testing.T) {
 	testtier.Require(t, testtier.Release)
 	const root = "../../.."
