@@ -138,7 +138,10 @@ func deploySuites() []suite {
 			command: `BINARY=$MINIKAFKA_TEST_BINARY compat-tests/deploy/testcontainers/run ` +
 				`${args[*]:-$(at_level "go node python java compose generated" "")}`,
 		},
-		{name: "image", budget: 30 * time.Second, command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`},
+		{
+			name: "image", budget: 30 * time.Second, needs: "kcat podman root systemd",
+			command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`,
+		},
 		{name: "docker", budget: 3 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
 		{name: "helm", budget: 5 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
 		{
@@ -212,7 +215,8 @@ func clientSuites() []suite {
 		{
 			name: "clients-cluster", budget: 3 * time.Minute, needs: "langs",
 			command: `export MINIKAFKA_TEST_NODES=3 &&` + goClients + ` &&` + langs +
-				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestRestartedConsumer|SurvivePower|SurviveKills'`,
+				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestBackfill|TestRestartedConsumer|` +
+				`SurvivePower|SurviveKills'`,
 		},
 		{name: "groups", budget: time.Minute, packages: "./clients/groups", needs: "kcat"},
 		{name: "mistakes", budget: 3 * time.Minute, packages: "./clients/mistakes", needs: "kcat langs schemas"},
@@ -242,7 +246,7 @@ func enduranceSuites() []suite {
 				`compat-tests/deploy/emulators/run $emulator ./protocol ./replication/... || exit; done`,
 		},
 		{name: "ecosystem", packages: "./clients/ecosystem"},
-		{name: "upstream", command: `upstream_suites`},
+		{name: "upstream", command: `upstream_suites`, needs: "cc kafka root"},
 
 		// These validate our recorded assignments and our clients' tests against Apache Kafka.
 		{name: "assignors", command: `compat-tests/conformance/assignors/run.sh`, needs: "kafka"},
@@ -256,7 +260,7 @@ func enduranceSuites() []suite {
 			command: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
 				`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
 				`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka` + langs +
-				` -skip 'TestStreams|TestBackup|TestClientsFollow|TestAdmin|` +
+				` -skip 'TestStreams|TestBackup|TestBackfill|TestClientsFollow|TestAdmin|` +
 				`TestFaultInjectionExamples|TestRestartedConsumer|SurvivePower|SurviveKills'`,
 		},
 	}

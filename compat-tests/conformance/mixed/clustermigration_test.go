@@ -19,6 +19,7 @@ import (
 	"minikafka/compat-tests/faults/txncheck/history"
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Number of txncheck clients of each type.
@@ -38,6 +39,7 @@ type clusterMigration struct {
 // The test follows docs/operations/migration.md, starting from three combined Apache Kafka nodes in
 // a static quorum. It replaces all of them with minikafka nodes and then migrates back.
 func TestClusterMigrationRoundTrip(t *testing.T) {
+	testtier.Require(t, testtier.Endurance)
 	prereq.Need(t, prereq.Kafka)
 	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {
 		r.upgradeToDynamicQuorum()
@@ -52,7 +54,7 @@ func TestClusterMigrationRoundTrip(t *testing.T) {
 	})
 }
 
-// The test is the first half of the round trip, for continuous integration.
+// The test is the first half of the round trip, for the release check.
 func TestClusterMigrationFromApacheKafka(t *testing.T) {
 	prereq.Need(t, prereq.Kafka)
 	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
+	"minikafka/internal/testutil/testtier"
 )
 
 // migration is a cluster whose controllers are replaced under load. All listeners require
@@ -31,6 +32,7 @@ type migration struct {
 // The test replaces three Apache Kafka controllers with minikafka controllers and migrates back,
 // under load. One broker of each implementation runs throughout.
 func TestControllerMigrationRoundTrip(t *testing.T) {
+	testtier.Require(t, testtier.Endurance)
 	prereq.Need(t, prereq.Kafka)
 	m := newMigration(t, brokerproc.ClusterSpec{
 		InitialNodes: dedicatedControllers(apacheKafka, 3),

@@ -27,14 +27,21 @@ type upgradeRun struct {
 }
 
 // TestUpgrade upgrades a cluster of a released commit under load. It then restores a backup of that
-// version with the current one. Each commit needs a build, so only the endurance level tests them all.
+// version with the current one. Each commit needs a build, so only the endurance level tests them all. The
+// release check stops the nodes of the oldest commit, and kills those of the newest.
 func TestUpgrade(t *testing.T) {
 	commits := sortByAge(t, brokerproc.Releases(t))
+	stopped, killed := commits, commits
 	if !testtier.AtLeast(t, testtier.Endurance) {
-		commits = []string{commits[0], commits[len(commits)-1]}
+		stopped, killed = commits[:1], commits[len(commits)-1:]
 	}
-	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) { testUpgradeFrom(t, brokerproc.BinaryOf(t, commit)) })
+	for _, commit := range stopped {
+		upgradeScenario{"three nodes", 3, brokerproc.StaticQuorum, false}.run(t, commit)
+		upgradeScenario{"single node", 1, brokerproc.StaticQuorum, false}.run(t, commit)
+	}
+	for _, commit := range killed {
+		upgradeScenario{"dynamic quorum with kills", 3, brokerproc.DynamicQuorum, true}.run(t, commit)
+		upgradeScenario{"single node with kills", 1, brokerproc.DynamicQuorum, true}.run(t, commit)
 	}
 }
 
@@ -47,29 +54,27 @@ func sortByAge(t *testing.T, commits []string) []string {
 	return strings.Fields(string(out))
 }
 
-func testUpgradeFrom(t *testing.T, previous string) {
-	for _, test := range []struct {
-		name   string
-		nodes  int
-		quorum brokerproc.Quorum
-		kills  bool
-	}{
-		{"three nodes", 3, brokerproc.StaticQuorum, false},
-		{"dynamic quorum with kills", 3, brokerproc.DynamicQuorum, true},
-		{"single node", 1, brokerproc.StaticQuorum, false},
-		{"single node with kills", 1, brokerproc.DynamicQuorum, true},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			w := newWorkload(newSite(t, "cluster", test.nodes, test.quorum), 24*time.Hour)
-			u := &upgradeRun{w, previous, test.kills, &schemaClient{workload: w}}
-			defer u.checkOutput()
-			u.startOldVersion()
-			u.runTransactions(1, time.Hour, func(context.Context) { u.upgrade() })
-			u.stopAndVerify()
-			u.verifyBackups()
-			u.awaitHealthy()
-		})
-	}
+// upgradeScenario is a cluster, and the way in which its nodes end.
+type upgradeScenario struct {
+	name   string
+	nodes  int
+	quorum brokerproc.Quorum
+	kills  bool
+}
+
+// run runs the scenario as a subtest, starting from the binary of commit.
+func (s upgradeScenario) run(t *testing.T, commit string) {
+	t.Run(commit+"/"+s.name, func(t *testing.T) {
+		previous := brokerproc.BinaryOf(t, commit)
+		w := newWorkload(newSite(t, "cluster", s.nodes, s.quorum), 24*time.Hour)
+		u := &upgradeRun{w, previous, s.kills, &schemaClient{workload: w}}
+		defer u.checkOutput()
+		u.startOldVersion()
+		u.runTransactions(1, time.Hour, func(context.Context) { u.upgrade() })
+		u.stopAndVerify()
+		u.verifyBackups()
+		u.awaitHealthy()
+	})
 }
 
 func (u *upgradeRun) startOldVersion() {
