@@ -175,13 +175,14 @@ func (a *Analysis) clientOf(g *group) (c activity.Client) {
 }
 
 // clientReaders returns the readers that fetch for no known group. Those that have stopped are omitted unless
-// the selection has a time, a topic or a client. Mini Kafka's own commands are no application, and are omitted too.
+// the selection has a time, a topic or a client. Mini Kafka's own commands and restore consumers are omitted too.
 func (q *query) clientReaders() (readers []*Reader) {
 	type key struct{ name, topic string }
 	byKey := map[key]*Reader{}
 	streams := map[*Reader]map[partitionKey]*progress{}
 	for _, f := range q.fetchers {
-		if len(f.groups) > 0 || isOwnClient(f.client) || (q.Client != "" && q.Client != f.client.ID) {
+		isOmitted := isOwnClient(f.client) || isRestoreConsumer(f.client)
+		if len(f.groups) > 0 || isOmitted || (q.Client != "" && q.Client != f.client.ID) {
 			continue
 		}
 		for p, s := range f.streams {

@@ -615,6 +615,18 @@ func TestStreamsApplicationIsNotToldToReadAgain(t *testing.T) {
 	}
 }
 
+func TestRestoreConsumerIsNotListed(t *testing.T) {
+	// It stops fetching partition 0 when that is restored, and later follows partition 1 from its checkpoint.
+	const script = "0 c waiting t-0 0; 0 c waiting t-1 0; 5 p produced t-0 0..5; 5 p produced t-1 0..5;" +
+		"58 p produced t-1 5..6; 59 c fetched t-1 5..6;" + late
+	for client, want := range map[string]string{
+		"app":                                 "has not fetched in partition 0|jumped over",
+		"g-1-StateUpdater-1-restore-consumer": "!restore-consumer",
+	} {
+		requireText(t, Analyze(parseScript(t, by(client, script))).Summarize(Selector{}).String(), want)
+	}
+}
+
 func TestNegativeCommitClearsOffset(t *testing.T) {
 	s := parseScript(t, finished+"5 c committed t-0 1")
 	s.Events[len(s.Events)-1].Offset = -2
