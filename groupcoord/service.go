@@ -193,6 +193,18 @@ func (s *Service) Close() { s.shards.Close() }
 // PartitionFor returns the __consumer_offsets partition that stores a group.
 func (s *Service) PartitionFor(group string) int32 { return s.shards.PartitionFor(group) }
 
+// IsStarting reports whether image makes this broker the coordinator of a group whose shard does not run yet. An
+// image is published before Apply receives it.
+func (s *Service) IsStarting(image *metadata.Image, group string) bool {
+	topic := image.TopicByName(Topic)
+	partition := s.PartitionFor(group)
+	if topic == nil || int(partition) >= len(topic.Partitions) {
+		return false
+	}
+	_, isRunning := s.shards.ForPartition(partition)
+	return !isRunning && topic.Partitions[partition].Leader == s.opts.NodeID
+}
+
 type shardOperation = coordinator.Step[*Machine]
 
 // CheckJoin validates the group ID and session timeout of a JoinGroup request.

@@ -25,6 +25,9 @@ type groupOffsetFetch struct {
 	// awaitsRestore is true if the offsets of a requested topic are not restored yet. A consumer
 	// would apply auto.offset.reset and skip records.
 	awaitsRestore bool
+	// awaitsCoordinator is true if FindCoordinator already names this broker, but the group's shard has not started.
+	// After NOT_COORDINATOR, librdkafka would not ask again, and would never fetch the partitions.
+	awaitsCoordinator bool
 }
 
 // handleOffsetFetch serves OffsetFetch v1-v10. v8 adds multiple groups and v10 topic IDs. An
@@ -137,6 +140,7 @@ func (h *Handlers) buildCoordinatorFetch(
 		All:           g.Topics == nil,
 	}
 	image := h.Image()
+	f.awaitsCoordinator = h.Groups.IsStarting(image, g.Group)
 	byID := req.Version >= offsetTopicIDVersion
 	for _, requested := range g.Topics {
 		known, e := authorizeAndResolveTopic(r, opDescribe, image, requested.Topic, requested.TopicID, byID)
@@ -176,7 +180,7 @@ func (f *groupOffsetFetch) finishResponse(
 		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
 	}
 	// Make the consumer retry. Without its offsets, it would apply auto.offset.reset.
-	if f.awaitsRestore {
+	if f.awaitsRestore || f.awaitsCoordinator {
 		g.Topics = nil
 		g.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 	}
