@@ -15,18 +15,18 @@ import (
 type libraryUse struct {
 	correctApplication
 	libraries []string // The default is all.
-	inCI      string   // The library with which it runs below the release level, if any.
+	inRelease string   // The library with which it runs below the endurance level, if any.
 }
 
 var libraryUses = map[string]libraryUse{
-	"broadcast": {inCI: franzGo, correctApplication: correctApplication{
+	"broadcast": {inRelease: franzGo, correctApplication: correctApplication{
 		readers: []string{"orders billing", "orders mail"},
 		start: func(a *application) { // The groups share one client ID.
 			a.consumer(nil)
 			a.consumer(args{"group": "mail"})
 		},
 	}},
-	"default-ids": {inCI: librdkafka, correctApplication: correctApplication{
+	"default-ids": {inRelease: librdkafka, correctApplication: correctApplication{
 		topics: []string{"orders:2", "payments"}, inputs: []string{"orders", "payments"},
 		readers: []string{"orders billing", "orders mail", "payments ledger"},
 		start: func(a *application) {
@@ -60,7 +60,7 @@ var libraryUses = map[string]libraryUse{
 			a.skipsRecords = true
 		},
 	}},
-	"rolling": {inCI: kafkaJS, correctApplication: correctApplication{
+	"rolling": {inRelease: kafkaJS, correctApplication: correctApplication{
 		topics: []string{"orders:4"},
 		start: func(a *application) {
 			instances := []*client{a.consumer(nil).await("received", 1), a.consumer(nil).await("assigned", 1)}
@@ -70,7 +70,7 @@ var libraryUses = map[string]libraryUse{
 			}
 		},
 	}},
-	"pausing": {inCI: franzGo, correctApplication: correctApplication{
+	"pausing": {inRelease: franzGo, correctApplication: correctApplication{
 		stalls: []string{"orders billing"},
 		start: func(a *application) {
 			c := a.consumer(args{"commit": "next"}).await("received", 2)
@@ -78,7 +78,7 @@ var libraryUses = map[string]libraryUse{
 			a.resume = func() { c.must("resume", nil) }
 		},
 	}},
-	"assigning": {libraries: []string{java, librdkafka}, inCI: librdkafka, correctApplication: correctApplication{
+	"assigning": {libraries: []string{java, librdkafka}, inRelease: librdkafka, correctApplication: correctApplication{
 		start: func(a *application) { a.consumer(args{"assign": "true"}) },
 	}},
 	"assigning-table": {libraries: []string{java, librdkafka}, correctApplication: correctApplication{
@@ -99,7 +99,7 @@ func (u libraryUse) with(name, library string) correctApplication {
 	c := u.correctApplication
 	c.name = name + "-" + library
 	c.library = library
-	c.isInCI = u.inCI == library
+	c.isInRelease = u.inRelease == library
 	if c.topics == nil {
 		c.topics = []string{"orders"}
 	}
@@ -138,7 +138,7 @@ func TestCorrectApplications(t *testing.T) {
 
 	var all sync.WaitGroup
 	for _, c := range correctApplications() {
-		if !c.isInCI && !testtier.IncludesCell(t, testtier.Release) {
+		if !c.isInRelease && !testtier.IncludesCell(t, testtier.Endurance) {
 			continue
 		}
 		slots <- struct{}{}

@@ -18,24 +18,24 @@ const (
 // documentedPrograms holds the programs of README.md, docs and examples. Connect is among the frameworks.
 var documentedPrograms = []correctApplication{
 	{
-		name: "readme-python", isInCI: true,
+		name: "readme-python", isInRelease: true,
 		finally: `greeter +no reader +no members; nothing waits; fetched 1 record`,
 		start: func(a *application) {
 			a.runProgram(pythonCommand("-c", a.readCodeBlock("README.md", "from confluent_kafka"))...)
 		},
 	},
 	{
-		name: "readme-kcat", isInCI: true, needs: prereq.Kcat, finally: `greetings: 1 record from rdkafka`,
+		name: "readme-kcat", isInRelease: true, needs: prereq.Kcat, finally: `greetings: 1 record from rdkafka`,
 		start: func(a *application) {
 			a.runProgram("sh", "-ec", a.readCodeBlock("README.md", "echo hello | kcat"))
 		},
 	},
 	{
-		name: "firstapp-python", isInCI: true, finally: billedThree,
+		name: "firstapp-python", isInRelease: true, finally: billedThree,
 		start: func(a *application) { a.runProgram(pythonCommand(examplePath("firstapp/app.py"))...) },
 	},
 	{
-		name: "firstapp-node", isInCI: true, finally: billedThree,
+		name: "firstapp-node", isInRelease: true, finally: billedThree,
 		start: func(a *application) {
 			path := a.writeFile("app.mjs", a.readFile("examples/firstapp/app.mjs"))
 			modules := filepath.Join(filepath.Dir(path), "node_modules") // An import ignores NODE_PATH.
@@ -104,7 +104,7 @@ service.run()`)
 		},
 	},
 	{
-		name: "share-python", isInCI: true,
+		name: "share-python", isInRelease: true,
 		topics: []string{"tasks"}, inputs: []string{"tasks"}, readers: []string{"tasks workers"},
 		start: func(a *application) {
 			a.startProgram(pythonCommand("-c", a.readCodeBlock(shareGuide, "from confluent_kafka"))...)

@@ -16,7 +16,7 @@ import (
 
 // frameworks holds applications of frameworks. The copiers are those of clients/ecosystem.
 var frameworks = []correctApplication{
-	streams("at_least_once", "classic"),
+	inRelease(streams("at_least_once", "classic")),
 	streams("at_least_once", "streams"),
 	streams("exactly_once_v2", "classic"),
 	streams("exactly_once_v2", "streams"),
@@ -87,6 +87,11 @@ func streams(guarantee, protocol string) correctApplication {
 		topics: streamsTopics, inputs: streamsInputs, readers: streamsReaders,
 		start: func(a *application) { startStreams(a, "processing.guarantee="+guarantee, "group.protocol="+protocol) },
 	}
+}
+
+func inRelease(c correctApplication) correctApplication {
+	c.isInRelease = true
+	return c
 }
 
 // checkPurgedTopic checks the line about the repartition topic, whose records Streams deletes when it has read them.

@@ -437,7 +437,7 @@ func testLibrary(t *testing.T, library string) {
 
 	for _, m := range mistakes {
 		isExpensive := library == java && (m.exits || m.number == "30") // These start further JVMs.
-		if isExpensive && !testtier.IncludesCell(t, testtier.Release) {
+		if isExpensive && !testtier.IncludesCell(t, testtier.Endurance) {
 			continue
 		}
 		run(m.number, m.exits, func(a *application) {

@@ -29,8 +29,9 @@ const noticeTime = 42 * time.Second
 type correctApplication struct {
 	name    string
 	library string // That of its driver, if it uses one.
-	isInCI  bool
 	needs   prereq.Name
+	// isInRelease is true if it runs below the endurance level.
+	isInRelease bool
 	// topics exist at the start, and have the form of the flag --topic. inputs get a record every two seconds.
 	topics, inputs []string
 	// start returns when the application runs, or when it has finished if it has no inputs.
