@@ -14,7 +14,6 @@ import (
 
 	"minikafka/compat-tests/harness/brokerproc"
 	"minikafka/internal/testutil/prereq"
-	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -32,8 +31,6 @@ type bug struct {
 	// symptom is a regular expression for the output on the affected version. It must not match the
 	// test's source, which pytest prints after any failure.
 	symptom string
-	// runsInCI marks the tests that take little CPU time. The others run from the release level on.
-	runsInCI bool
 }
 
 func publishedBugs() []bug {
@@ -56,11 +53,11 @@ func publishedBugs() []bug {
 		},
 		{
 			file: "python/test_marker_delivered.py", client: "kafka-python", affected: "2.0.5", fixed: "2.0.6",
-			symptom: `At index 1 diff: b'(\\x00){6}' != b'ink'`, runsInCI: true,
+			symptom: `At index 1 diff: b'(\\x00){6}' != b'ink'`,
 		},
 		{
 			file: "python/test_marker_committed.py", client: "confluent-kafka", affected: "2.2.0", fixed: "2.3.0",
-			symptom: `code=_NO_OFFSET`, runsInCI: true,
+			symptom: `code=_NO_OFFSET`,
 		},
 		{
 			file: "node/compact.test.mjs", client: "kafkajs", affected: "1.11.0", fixed: "1.12.0",
@@ -82,9 +79,6 @@ func TestKitExposesPublishedBugs(t *testing.T) {
 	kit := installKit(t)
 	for _, b := range publishedBugs() {
 		t.Run(filepath.Base(b.file), func(t *testing.T) {
-			if !b.runsInCI {
-				testtier.Require(t, testtier.Release)
-			}
 			if filepath.Ext(b.file) == ".mjs" {
 				prereq.Need(t, prereq.PublishedBugsNode)
 			}
