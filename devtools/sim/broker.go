@@ -65,6 +65,8 @@ type brokerState struct {
 	asyncTasks        []func()
 	pendingProduces   []*produceRequest
 	nextWakeup        time.Duration
+	// replicaHistory keeps a recreated topic from adopting the log of the deleted one.
+	replicaHistory *replication.ReplicaHistory
 	// trackedReplicas holds the invariant checker's view of each local replica.
 	trackedReplicas []*trackedReplica
 	// verifiedOffset is the offset up to which the checker has verified the metadata log.
@@ -109,6 +111,7 @@ func (b *brokerNode) start() {
 	if previous != nil {
 		b.checkDurableLogs(previous.durableLogs)
 	}
+	b.replicaHistory = replication.NewReplicaHistory(store, b.id)
 	b.observer, err = controller.OpenObserverSimDriver(controller.Options{
 		FS:          b.disk,
 		Clock:       b.clock,
@@ -118,6 +121,7 @@ func (b *brokerNode) start() {
 		ClusterID:   clusterID,
 		DirectoryID: metadata.UUID(store.MetadataDirID()),
 		Config:      b.config,
+		OnUpdate:    b.replicaHistory.Apply,
 	}, b.scenario.controllerAddresses(), b.scenario.syncRequester(b.id))
 	if err != nil {
 		b.scenario.failf("broker %d failed to open its metadata log: %v", b.id, err)
@@ -249,7 +253,7 @@ func (b *brokerNode) startReplication() {
 	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
 		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener, OnReport: b.lifecycle.SetReport,
-		ControllerIgnoresLogs: b.lifecycle.ControllerIgnoresLogs,
+		ControllerIgnoresLogs: b.lifecycle.ControllerIgnoresLogs, ReplicaHistory: b.replicaHistory,
 		AssignDirs: func(assignments []replication.DirAssignment) {
 			if assignments[0].IsRepeated {
 				b.repeatedAssignments = append(b.repeatedAssignments, assignments...)
