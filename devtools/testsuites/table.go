@@ -10,8 +10,8 @@ import (
 
 // The budgets of a level's suites add up to at most these, so a new suite must displace other work.
 const (
-	ciBudget      = 40 * time.Minute
-	releaseBudget = 190 * time.Minute
+	ciBudget      = 41 * time.Minute
+	releaseBudget = 210 * time.Minute
 )
 
 // suitesAt returns the suites of a level, in the order in which they start.
@@ -33,41 +33,41 @@ func suitesAt(level testtier.Level) []suite {
 // ciSuites returns the gate. It tests a development build, which shares compiled packages with the tests.
 func ciSuites() []suite {
 	return []suite{
-		{name: "gen", budget: 80 * time.Second, command: `check_generated gen`, load: exclusive},
-		{name: "test", budget: 19 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
+		{name: "gen", budget: 160 * time.Second, command: `check_generated gen`, load: exclusive},
+		{name: "test", budget: 14 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
 		{
-			name: "race", budget: 270 * time.Second, needs: "cc", load: cpuBound,
+			name: "race", budget: 220 * time.Second, needs: "cc", load: cpuBound,
 			command: `make race ARGS=-json LEVEL=quick PACKAGES='./logstore/... ./replication/...'`,
 		},
 		{
-			name: "lint", budget: 9 * time.Minute, needs: "linter linttools", load: background,
+			name: "lint", budget: 810 * time.Second, needs: "linter linttools", load: background,
 			command: `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		},
 		{
-			name: "sim", budget: 80 * time.Second, load: background,
+			name: "sim", budget: time.Minute, load: background,
 			command: `make sim SEED=500000 HOURS=0.7 && make sim SEED=400002 && make sim SEED=1000000`,
 		},
 		{
-			name: "chaos", budget: 45 * time.Second, needs: "root",
+			name: "chaos", budget: time.Minute, needs: "root",
 			packages: "./faults/chaos", tests: "TestNoDataLossUnderHostFaults",
 		},
 		{
-			name: "killtest", budget: 30 * time.Second, needs: "root", packages: "./faults/killtest",
+			name: "killtest", budget: 110 * time.Second, needs: "root", packages: "./faults/killtest",
 			tests: "TestAcknowledgedRecordsSurvive|TestTransactionsAreAtomicUnderPowerLoss|TestEachAcknowledgmentFollows",
 		},
 		{
-			name: "txncheck", budget: 20 * time.Second,
+			name: "txncheck", budget: 30 * time.Second,
 			packages: "./faults/txncheck", tests: "TestTransactionGuaranteesUnderFaults",
 		},
-		{name: "wirediff", budget: 30 * time.Second, packages: "./conformance/wirediff"},
-		{name: "upgrade", budget: 40 * time.Second, packages: "./features/upgrade"},
-		{name: "go-clients", budget: 20 * time.Second, packages: "./clients/saramago ./clients/segmentio"},
-		{name: "kcat", budget: 20 * time.Second, packages: "./clients/kcat", needs: "kcat"},
+		{name: "wirediff", budget: 50 * time.Second, packages: "./conformance/wirediff"},
+		{name: "upgrade", budget: 30 * time.Second, packages: "./features/upgrade"},
+		{name: "go-clients", budget: 30 * time.Second, packages: "./clients/saramago ./clients/segmentio"},
+		{name: "kcat", budget: 10 * time.Second, packages: "./clients/kcat", needs: "kcat"},
 		{
-			name: "langs", budget: 25 * time.Second, needs: "langs",
+			name: "langs", budget: 15 * time.Second, needs: "langs",
 			packages: "./clients/langs", tests: "TestProduceConsumeRoundTrip|TestReadmeProgram",
 		},
-		{name: "console", budget: 40 * time.Second, command: `node console/ui/browser.mjs topics`, needs: "browser"},
+		{name: "console", budget: 25 * time.Second, command: `node console/ui/browser.mjs topics`, needs: "browser"},
 	}
 }
 
@@ -84,7 +84,7 @@ func otherSuite() suite {
 		scheduled = append(scheduled, s.packages)
 	}
 	return suite{
-		name: "other", budget: 5 * time.Minute, load: cpuBound,
+		name: "other", budget: 2 * time.Minute, load: cpuBound,
 		command: "packages=$(other_packages " + strings.Join(scheduled, " ") + ") && compat_test $packages && " +
 			"go test -C bench -json -vet=off ./... && go test -C examples -json -vet=off ./...",
 	}
@@ -98,7 +98,7 @@ func sourceSuites() []suite {
 			command: `make race ARGS=-json LEVEL=$(at_level quick endurance)`,
 		},
 		{
-			name: "sim", budget: 3 * time.Minute, load: background,
+			name: "sim", budget: 2 * time.Minute, load: background,
 			command: `make sim SEED=1 HOURS=$(at_level 2 20) && make sim SEED=500003 HOURS=$(at_level 1 10) && ` +
 				`make sim SEED=400000 HOURS=$(at_level 0.6 5) && make sim SEED=1000001 HOURS=$(at_level 0.6 5)`,
 		},
@@ -142,8 +142,8 @@ func deploySuites() []suite {
 			name: "image", budget: 30 * time.Second, needs: "kcat podman root systemd",
 			command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`,
 		},
-		{name: "docker", budget: 3 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
-		{name: "helm", budget: 5 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
+		{name: "docker", budget: 6 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
+		{name: "helm", budget: 6 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
 		{
 			name: "environment", budget: time.Minute,
 			packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd",
@@ -155,27 +155,27 @@ func deploySuites() []suite {
 
 func faultSuites() []suite {
 	return []suite{
-		{name: "chaos", budget: 3 * time.Minute, packages: "./faults/chaos", needs: "root"},
-		{name: "cluster", budget: 3 * time.Minute, packages: "./faults/cluster"},
-		{name: "storagefaults", budget: time.Minute, packages: "./faults/storagefaults", needs: "root"},
-		{name: "badinput", budget: 3 * time.Minute, packages: "./faults/badinput", needs: "root"},
+		{name: "chaos", budget: 90 * time.Second, packages: "./faults/chaos", needs: "root"},
+		{name: "cluster", budget: 80 * time.Second, packages: "./faults/cluster"},
+		{name: "storagefaults", budget: 20 * time.Second, packages: "./faults/storagefaults", needs: "root"},
+		{name: "badinput", budget: 210 * time.Second, packages: "./faults/badinput", needs: "root"},
 		{name: "killtest", budget: 4 * time.Minute, packages: "./faults/killtest", needs: "root"},
-		{name: "txncheck", budget: time.Minute, packages: "./faults/txncheck"},
-		{name: "soak", budget: 6 * time.Minute, packages: "./faults/soak"},
+		{name: "txncheck", budget: 40 * time.Second, packages: "./faults/txncheck"},
+		{name: "soak", budget: 7 * time.Minute, packages: "./faults/soak"},
 	}
 }
 
 func featureSuites() []suite {
 	return []suite{
 		{name: "mirror", budget: 6 * time.Minute, packages: "./features/mirror", needs: "kafka langs root"},
-		{name: "backup", budget: 2 * time.Minute, packages: "./features/backup"},
-		{name: "backups3", budget: time.Minute, packages: "./features/backups3", needs: "s3 root"},
-		{name: "balancing", budget: 3 * time.Minute, packages: "./features/balancing"},
-		{name: "repair", budget: 3 * time.Minute, packages: "./features/repair", parallel: 3, needs: "root"},
-		{name: "scaling", budget: 2 * time.Minute, packages: "./features/scaling"},
-		{name: "locks", budget: 2 * time.Minute, packages: "./features/locks"},
+		{name: "backup", budget: 130 * time.Second, packages: "./features/backup"},
+		{name: "backups3", budget: 30 * time.Second, packages: "./features/backups3", needs: "s3 root"},
+		{name: "balancing", budget: 210 * time.Second, packages: "./features/balancing"},
+		{name: "repair", budget: 70 * time.Second, packages: "./features/repair", parallel: 3, needs: "root"},
+		{name: "scaling", budget: 4 * time.Minute, packages: "./features/scaling"},
+		{name: "locks", budget: 130 * time.Second, packages: "./features/locks"},
 		{
-			name: "configcenters", budget: time.Minute,
+			name: "configcenters", budget: 30 * time.Second,
 			packages: "./features/configcenters", parallel: 4, needs: "configcenters",
 		},
 		{name: "records", budget: 45 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
@@ -185,18 +185,18 @@ func featureSuites() []suite {
 
 func conformanceSuites() []suite {
 	return []suite{
-		{name: "kafkatests", budget: 6 * time.Minute, packages: "./conformance/kafkatests", needs: "kafkatests root"},
-		{name: "mixed", budget: 6 * time.Minute, packages: "./conformance/mixed", needs: "kafka langs"},
+		{name: "kafkatests", budget: 4 * time.Minute, packages: "./conformance/kafkatests", needs: "kafkatests root"},
+		{name: "mixed", budget: 15 * time.Minute, packages: "./conformance/mixed", needs: "kafka langs"},
 		{name: "interop", budget: 4 * time.Minute, packages: "./conformance/interop", needs: "kafka"},
-		{name: "tools", budget: 6 * time.Minute, packages: "./conformance/tools", needs: "kafka kcat"},
+		{name: "tools", budget: 5 * time.Minute, packages: "./conformance/tools", needs: "kafka kcat"},
 		{name: "wirediff", budget: time.Minute, packages: "./conformance/wirediff"},
 		{
-			name: "formats", budget: 4 * time.Minute, needs: "kafka openssl",
+			name: "formats", budget: 280 * time.Second, needs: "kafka openssl",
 			packages: "./conformance/batches ./conformance/dumplog ./conformance/keystores ./conformance/topologies",
 		},
-		{name: "quotas", budget: time.Minute, packages: "./conformance/quotas", needs: "kafka"},
+		{name: "quotas", budget: 15 * time.Second, packages: "./conformance/quotas", needs: "kafka"},
 		{
-			name: "bench-smoke", budget: 2 * time.Minute, needs: "kafka rdkafka root", load: cpuBound,
+			name: "bench-smoke", budget: 15 * time.Second, needs: "kafka rdkafka root", load: cpuBound,
 			command: `if [ "$MINIKAFKA_TEST_LEVEL" = endurance ]; then bench/run smoke; else ` +
 				`GOFLAGS=$development_goflags bench/run smoke ` +
 				`-targets minikafka -workloads '^footprint/|disk/1 partition|/awaited send'; fi`,
@@ -211,19 +211,19 @@ const (
 
 func clientSuites() []suite {
 	return []suite{
-		{name: "langs", budget: 10 * time.Minute, packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
+		{name: "langs", budget: 13 * time.Minute, packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
 		{
-			name: "clients-cluster", budget: 3 * time.Minute, needs: "langs",
+			name: "clients-cluster", budget: 9 * time.Minute, needs: "langs",
 			command: `export MINIKAFKA_TEST_NODES=3 &&` + goClients + ` &&` + langs +
 				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestBackfill|TestRestartedConsumer|` +
 				`SurvivePower|SurviveKills'`,
 		},
-		{name: "groups", budget: time.Minute, packages: "./clients/groups", needs: "kcat"},
-		{name: "mistakes", budget: 3 * time.Minute, packages: "./clients/mistakes", needs: "kcat langs schemas"},
-		{name: "events", budget: 3 * time.Minute, packages: "./clients/events", needs: "langs"},
+		{name: "groups", budget: 30 * time.Second, packages: "./clients/groups", needs: "kcat"},
+		{name: "mistakes", budget: 2 * time.Minute, packages: "./clients/mistakes", needs: "kcat langs schemas"},
+		{name: "events", budget: 140 * time.Second, packages: "./clients/events", needs: "langs"},
 		{name: "schemas", budget: time.Minute, packages: "./clients/schemas", needs: "schemas"},
-		{name: "fixtures", budget: 6 * time.Minute, packages: "./clients/fixtures", needs: "fixtures"},
-		{name: "publishedbugs", budget: time.Minute, packages: "./clients/publishedbugs", needs: "publishedbugs"},
+		{name: "fixtures", budget: 16 * time.Minute, packages: "./clients/fixtures", needs: "fixtures"},
+		{name: "publishedbugs", budget: 70 * time.Second, packages: "./clients/publishedbugs", needs: "publishedbugs"},
 	}
 }
 
