@@ -380,6 +380,7 @@ func (s *dirIdentity) format() error {
 	if s.clusterID == "" {
 		s.clusterID = layout.FormatUUID(protocol.NewUUID())
 	}
+	s.syncNewDirs()
 	if s.opts.Metadata != nil && s.metadataDir().checkOnline() == nil {
 		d := s.metadataDir()
 		d.id = cmp.Or(d.scan.DirectoryID, s.opts.MetadataDirID, protocol.NewUUID())
@@ -401,7 +402,6 @@ func (s *dirIdentity) format() error {
 				d.markOffline(fmt.Errorf("writing %s: %w", layout.MetaPropertiesFile, err))
 				continue
 			}
-			s.syncAncestors(d.path)
 		} else if d.scan.identityRestored {
 			// After a failure, the next start uses the copy again.
 			err := m.Write(s.opts.FS, d.path, s.opts.Clock.Now())
@@ -410,6 +410,16 @@ func (s *dirIdentity) format() error {
 		d.id = m.DirectoryID
 	}
 	return nil
+}
+
+// syncNewDirs makes the directories that format will write durable. It must precede the first meta.properties.
+// Otherwise a power failure could keep that file, and lose another directory with the metadata log.
+func (s *dirIdentity) syncNewDirs() {
+	for _, d := range s.dirs {
+		if d.checkOnline() == nil && d.scan.DirectoryID == (UUID{}) {
+			s.syncAncestors(d.path)
+		}
+	}
 }
 
 // syncAncestors fsyncs the parent directories of a new log directory. Errors are only logged,
