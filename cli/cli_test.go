@@ -226,7 +226,7 @@ func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
 	b := startBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
-		"sasl.enabled.mechanisms=PLAIN",
+		"sasl.enabled.mechanisms=PLAIN", "minikafka.activity.enable=true",
 		`listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;`)
 	s := newTestCLIFromEnv(t, b.Addr)
 	file := filepath.Join(t.TempDir(), "client.properties")
@@ -243,6 +243,13 @@ func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
 	t.Setenv(commandConfigEnvVar, "")
 	require.Regexp(t, `(?s)listener requires SASL. Set security.protocol=SASL_PLAINTEXT.*--command-config.*status 3`,
 		s.run("", "topic", "list"))
+
+	// The command's search for the cause must not look like another client's mistake.
+	write("b")
+	t.Setenv(commandConfigEnvVar, file)
+	trace := s.run("", "trace")
+	require.Contains(t, trace, "The broker has closed")
+	require.NotContains(t, trace, "uses TLS")
 }
 
 func TestUserAndACLCommandsControlAccess(t *testing.T) {

@@ -150,30 +150,39 @@ func (s *session) bootstrapRemedy(err error) string {
 func (s *session) probeListener() string {
 	ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
 	defer cancel()
-	conn, err := new(tls.Dialer).DialContext(ctx, "tcp", s.seeds()[0])
-	if err == nil {
-		_ = conn.Close()
-	}
-	usesTLS := err == nil || errors.As(err, new(*tls.CertificateVerificationError))
-	protocol := strings.ToUpper(s.props["security.protocol"])
-	switch {
-	case usesTLS && !strings.HasSuffix(protocol, "SSL"):
-		return "The listener uses TLS. Set security.protocol to SSL, or with a password to SASL_SSL"
-	case !usesTLS && strings.HasSuffix(protocol, "SSL"):
-		return "The listener does not use TLS. Set security.protocol to PLAINTEXT, or with a password to SASL_PLAINTEXT"
-	}
-	// A listener responds to ApiVersions before authentication.
+	// A listener responds to ApiVersions before authentication. This probe comes first, because the broker would
+	// report a needless TLS probe as a client's mistake.
 	if _, err := kclient.Send(ctx, s.client.SeedBrokers()[0], kclient.NewAPIVersionsRequest()); err != nil {
-		return noListenerRemedy
+		return s.probeTLS()
 	}
 	if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
 		return cause.Error() + "\nSet --bootstrap-server to the address of a working broker"
 	}
+	protocol := strings.ToUpper(s.props["security.protocol"])
 	if strings.HasPrefix(protocol, "SASL_") {
 		return "The broker's log has the reason"
 	}
 	return "The listener requires SASL. Set security.protocol=SASL_" + cmp.Or(protocol, "PLAINTEXT") +
 		", sasl.mechanism, sasl.username and sasl.password with -X or --command-config"
+}
+
+// probeTLS returns the reason why the first bootstrap server does not respond to any request.
+func (s *session) probeTLS() string {
+	ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
+	defer cancel()
+	conn, err := new(tls.Dialer).DialContext(ctx, "tcp", s.seeds()[0])
+	if err == nil {
+		_ = conn.Close()
+	}
+	listenerUsesTLS := err == nil || errors.As(err, new(*tls.CertificateVerificationError))
+	clientUsesTLS := strings.HasSuffix(strings.ToUpper(s.props["security.protocol"]), "SSL")
+	switch {
+	case listenerUsesTLS && !clientUsesTLS:
+		return "The listener uses TLS. Set security.protocol to SSL, or with a password to SASL_SSL"
+	case !listenerUsesTLS && clientUsesTLS:
+		return "The listener does not use TLS. Set security.protocol to PLAINTEXT, or with a password to SASL_PLAINTEXT"
+	}
+	return noListenerRemedy
 }
 
 // advertisedAddressRemedy returns the fix for the failure err of a connection to the advertised address of a broker.
