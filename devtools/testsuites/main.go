@@ -91,11 +91,28 @@ func selectSuites(level testtier.Level, names []string) ([]suite, error) {
 		return suites, nil
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == name }) {
-			return nil, fmt.Errorf("the %s level has no suite %q; the name \"list\" prints its suites", level, name)
+		if !hasSuite(level, name) {
+			return nil, fmt.Errorf("the %s level has no suite %q; %s", level, name, adviceForMissingSuite(name))
 		}
 	}
 	return slices.DeleteFunc(suites, func(s suite) bool { return !slices.Contains(names, s.name) }), nil
+}
+
+func hasSuite(level testtier.Level, name string) bool {
+	return slices.ContainsFunc(suitesAt(level), func(s suite) bool { return s.name == name })
+}
+
+// adviceForMissingSuite names the command of the lowest level that has a suite.
+func adviceForMissingSuite(name string) string {
+	switch {
+	case hasSuite(testtier.CI, name):
+		return "run: .ci/run " + name
+	case hasSuite(testtier.Release, name):
+		return "run: make compat NAME=" + name
+	case hasSuite(testtier.Endurance, name):
+		return "run: make endurance NAME=" + name
+	}
+	return `the name "list" prints its suites`
 }
 
 // environment returns the environment of the suites. A recorded result stands for the commands of
@@ -115,7 +132,7 @@ func environment(env []string, level testtier.Level, recordsResults bool) []stri
 // list prints each suite with its budget and its recorded result.
 func (r *runner) list(suites []suite) error {
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(table, "SUITE\tBUDGET\tRESULT\tRUNS")
+	_, _ = fmt.Fprintln(table, "SUITE\tCPU BUDGET\tRESULT\tRUNS")
 	for _, s := range suites {
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%.70s\n",
 			s.name, formatBudget(s.budget), r.recordedResult(s).Status, cmp.Or(s.packages, s.command))

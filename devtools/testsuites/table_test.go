@@ -41,5 +41,9 @@ func TestSelectionByName(t *testing.T) {
 	require.Equal(t, []string{"chaos", "mirror"}, []string{selected[0].name, selected[1].name})
 
 	_, err = selectSuites(testtier.CI, []string{"chaos", "mirror"})
-	require.ErrorContains(t, err, `the ci level has no suite "mirror"`)
+	require.ErrorContains(t, err, `the ci level has no suite "mirror"; run: make compat NAME=mirror`)
+	for name, advice := range map[string]string{"lint": ".ci/run lint", "fuzz": "endurance NAME=fuzz", "x": `"list"`} {
+		_, err = selectSuites(testtier.Release, []string{name})
+		require.ErrorContains(t, err, advice)
+	}
 }
