@@ -376,6 +376,7 @@ func (c *matrixCluster) injectFault(fault *runtimeFault, role target) (remove fu
 	if role == onController {
 		slices.Reverse(replicas)
 	}
+	c.assignDirectories(replicas)
 	c.createTopic(replicas, "segment.ms=10000") // Some faults affect only new files.
 	c.startWriting()
 	c.awaitWrites()
@@ -713,6 +714,27 @@ func (c *matrixCluster) activeController() (id int32) {
 		return id > 0
 	})
 	return id
+}
+
+// assignDirectories makes the nodes create partition 0 of matrixTopic in data1, and partition 1 in data2. A node
+// creates its logs concurrently, so the fault of one directory would otherwise affect varying replicas.
+func (c *matrixCluster) assignDirectories(nodes []int32) {
+	for _, id := range nodes {
+		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+		for partition, dir := range []string{"data1", "data2"} {
+			topic := kmsg.AlterReplicaLogDirsRequestDirTopic{Topic: matrixTopic, Partitions: []int32{int32(partition)}}
+			req.Dirs = append(req.Dirs, kmsg.AlterReplicaLogDirsRequestDir{
+				Dir: filepath.Join(c.Node(int(id)).Dir, dir), Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{topic},
+			})
+		}
+		resp, err := c.request(id, req)
+		require.NoError(c.t, err)
+		for _, topic := range resp.(*kmsg.AlterReplicaLogDirsResponse).Topics {
+			for _, p := range topic.Partitions { // With this error, the node has stored the preference.
+				require.Equal(c.t, kerr.UnknownTopicOrPartition.Code, p.ErrorCode)
+			}
+		}
+	}
 }
 
 // createTopic creates matrixTopic with the given "key=value" configs.
