@@ -11,7 +11,7 @@ import (
 // The budgets of a level's suites add up to at most these, so a new suite must displace other work.
 const (
 	ciBudget      = 41 * time.Minute
-	releaseBudget = 210 * time.Minute
+	releaseBudget = 200 * time.Minute
 )
 
 // suitesAt returns the suites of a level, in the order in which they start.
@@ -84,7 +84,7 @@ func otherSuite() suite {
 		scheduled = append(scheduled, s.packages)
 	}
 	return suite{
-		name: "other", budget: 2 * time.Minute, load: cpuBound,
+		name: "other", budget: 90 * time.Second, load: cpuBound,
 		command: "packages=$(other_packages " + strings.Join(scheduled, " ") + ") && compat_test $packages && " +
 			"go test -C bench -json -vet=off ./... && go test -C examples -json -vet=off ./...",
 	}
@@ -92,33 +92,33 @@ func otherSuite() suite {
 
 func sourceSuites() []suite {
 	return []suite{
-		{name: "test", budget: 20 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
+		{name: "test", budget: 26 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
 		{
-			name: "race", budget: 13 * time.Minute, needs: "cc", load: cpuBound,
+			name: "race", budget: 25 * time.Minute, needs: "cc", load: cpuBound,
 			command: `make race ARGS=-json LEVEL=$(at_level quick endurance)`,
 		},
 		{
-			name: "sim", budget: 2 * time.Minute, load: background,
+			name: "sim", budget: 105 * time.Second, load: background,
 			command: `make sim SEED=1 HOURS=$(at_level 2 20) && make sim SEED=500003 HOURS=$(at_level 1 10) && ` +
 				`make sim SEED=400000 HOURS=$(at_level 0.6 5) && make sim SEED=1000001 HOURS=$(at_level 0.6 5)`,
 		},
 		{
 			// These tests of the main module need more than Go.
-			name: "external-tools", budget: 2 * time.Minute, needs: "helm kafka prometheus",
+			name: "external-tools", budget: 105 * time.Second, needs: "helm kafka prometheus",
 			command: `promtool test rules docs/alerts_test.yml && packaging/version_test.sh && ` +
 				`go test -count=1 -json -vet=off ./broker/integration/api ./cli/server ./devtools/kafkarelease -run ` +
 				`'TestEachPrometheusAlertRuleFires|TestHelmRendersKubernetesManifests|TestJarsReproduceCommittedInputs'`,
 		},
 		{
-			name: "site", budget: 40 * time.Second, needs: "site",
+			name: "site", budget: 30 * time.Second, needs: "site",
 			command: `bin/site-venv/bin/python -B devtools/site/build_test.py && make site && ` +
 				`NODE_PATH=console/ui/node_modules node devtools/site/browser.cjs`,
 		},
-		{name: "web", budget: time.Minute, command: `check_generated web`, needs: "browser", load: exclusive},
+		{name: "web", budget: 15 * time.Second, command: `check_generated web`, needs: "browser", load: exclusive},
 		{
 			// With the race detector, stage 9 needs a third of a core, which the suites with JVMs may not leave.
 			// The final demo builds the commands itself, so Go cannot tell whether a cached result is current.
-			name: "course", budget: 8 * time.Minute, needs: "cc kcat", load: exclusive,
+			name: "course", budget: 5 * time.Minute, needs: "cc kcat", load: exclusive,
 			command: `go test -count=1 -json -vet=off -timeout 30m -run . ./devtools/course && ` +
 				`CGO_ENABLED=1 go test -C course -count=1 -json -vet=off -race ./... && ` +
 				`CGO_ENABLED=1 go run -C course -race ./cmd/orders && ` +
@@ -130,11 +130,11 @@ func sourceSuites() []suite {
 func deploySuites() []suite {
 	return []suite{
 		{
-			name: "packages", budget: 10 * time.Minute, needs: "fixtures kcat podman root", load: cpuBound,
+			name: "packages", budget: 8 * time.Minute, needs: "fixtures kcat podman root", load: cpuBound,
 			command: `make dist TARGETS=linux/amd64 && packaging/test.sh "${args[@]}"`,
 		},
 		{
-			name: "testcontainers", budget: 5 * time.Minute, needs: "kafka kcat podman root",
+			name: "testcontainers", budget: 4 * time.Minute, needs: "kafka kcat podman root",
 			command: `BINARY=$MINIKAFKA_TEST_BINARY compat-tests/deploy/testcontainers/run ` +
 				`${args[*]:-$(at_level "go node python java compose generated" "")}`,
 		},
@@ -142,43 +142,43 @@ func deploySuites() []suite {
 			name: "image", budget: 30 * time.Second, needs: "kcat podman root systemd",
 			command: `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`,
 		},
-		{name: "docker", budget: 6 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
-		{name: "helm", budget: 6 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
+		{name: "docker", budget: 5 * time.Minute, packages: "./deploy/docker", needs: "podman kcat root"},
+		{name: "helm", budget: 5 * time.Minute, packages: "./deploy/helm", parallel: 4, needs: "helm prometheus"},
 		{
-			name: "environment", budget: time.Minute,
+			name: "environment", budget: 75 * time.Second,
 			packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd",
 		},
-		{name: "learn", budget: 210 * time.Second, packages: "./deploy/learn"},
-		{name: "console", budget: 330 * time.Second, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
+		{name: "learn", budget: 3 * time.Minute, packages: "./deploy/learn"},
+		{name: "console", budget: 4 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
 	}
 }
 
 func faultSuites() []suite {
 	return []suite{
 		{name: "chaos", budget: 90 * time.Second, packages: "./faults/chaos", needs: "root"},
-		{name: "cluster", budget: 80 * time.Second, packages: "./faults/cluster"},
-		{name: "storagefaults", budget: 20 * time.Second, packages: "./faults/storagefaults", needs: "root"},
-		{name: "badinput", budget: 210 * time.Second, packages: "./faults/badinput", needs: "root"},
-		{name: "killtest", budget: 4 * time.Minute, packages: "./faults/killtest", needs: "root"},
-		{name: "txncheck", budget: 40 * time.Second, packages: "./faults/txncheck"},
-		{name: "soak", budget: 7 * time.Minute, packages: "./faults/soak"},
+		{name: "cluster", budget: 75 * time.Second, packages: "./faults/cluster"},
+		{name: "storagefaults", budget: 15 * time.Second, packages: "./faults/storagefaults", needs: "root"},
+		{name: "badinput", budget: 3 * time.Minute, packages: "./faults/badinput", needs: "root"},
+		{name: "killtest", budget: 5 * time.Minute, packages: "./faults/killtest", needs: "root"},
+		{name: "txncheck", budget: time.Minute, packages: "./faults/txncheck"},
+		{name: "soak", budget: 6 * time.Minute, packages: "./faults/soak"},
 	}
 }
 
 func featureSuites() []suite {
 	return []suite{
-		{name: "mirror", budget: 6 * time.Minute, packages: "./features/mirror", needs: "kafka langs root"},
-		{name: "backup", budget: 130 * time.Second, packages: "./features/backup"},
-		{name: "backups3", budget: 30 * time.Second, packages: "./features/backups3", needs: "s3 root"},
-		{name: "balancing", budget: 210 * time.Second, packages: "./features/balancing"},
-		{name: "repair", budget: 70 * time.Second, packages: "./features/repair", parallel: 3, needs: "root"},
+		{name: "mirror", budget: 5 * time.Minute, packages: "./features/mirror", needs: "kafka langs root"},
+		{name: "backup", budget: 3 * time.Minute, packages: "./features/backup"},
+		{name: "backups3", budget: 75 * time.Second, packages: "./features/backups3", needs: "s3 root"},
+		{name: "balancing", budget: 4 * time.Minute, packages: "./features/balancing"},
+		{name: "repair", budget: 75 * time.Second, packages: "./features/repair", parallel: 3, needs: "root"},
 		{name: "scaling", budget: 4 * time.Minute, packages: "./features/scaling"},
-		{name: "locks", budget: 130 * time.Second, packages: "./features/locks"},
+		{name: "locks", budget: 2 * time.Minute, packages: "./features/locks"},
 		{
 			name: "configcenters", budget: 30 * time.Second,
 			packages: "./features/configcenters", parallel: 4, needs: "configcenters",
 		},
-		{name: "records", budget: 45 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
+		{name: "records", budget: 30 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
 		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
 	}
 }
@@ -186,12 +186,12 @@ func featureSuites() []suite {
 func conformanceSuites() []suite {
 	return []suite{
 		{name: "kafkatests", budget: 4 * time.Minute, packages: "./conformance/kafkatests", needs: "kafkatests root"},
-		{name: "mixed", budget: 15 * time.Minute, packages: "./conformance/mixed", needs: "kafka langs"},
-		{name: "interop", budget: 4 * time.Minute, packages: "./conformance/interop", needs: "kafka"},
-		{name: "tools", budget: 5 * time.Minute, packages: "./conformance/tools", needs: "kafka kcat"},
-		{name: "wirediff", budget: time.Minute, packages: "./conformance/wirediff"},
+		{name: "mixed", budget: 10 * time.Minute, packages: "./conformance/mixed", needs: "kafka langs"},
+		{name: "interop", budget: 3 * time.Minute, packages: "./conformance/interop", needs: "kafka"},
+		{name: "tools", budget: 4 * time.Minute, packages: "./conformance/tools", needs: "kafka kcat"},
+		{name: "wirediff", budget: 45 * time.Second, packages: "./conformance/wirediff"},
 		{
-			name: "formats", budget: 280 * time.Second, needs: "kafka openssl",
+			name: "formats", budget: 4 * time.Minute, needs: "kafka openssl",
 			packages: "./conformance/batches ./conformance/dumplog ./conformance/keystores ./conformance/topologies",
 		},
 		{name: "quotas", budget: 15 * time.Second, packages: "./conformance/quotas", needs: "kafka"},
@@ -211,19 +211,19 @@ const (
 
 func clientSuites() []suite {
 	return []suite{
-		{name: "langs", budget: 13 * time.Minute, packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
+		{name: "langs", budget: 10 * time.Minute, packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
 		{
-			name: "clients-cluster", budget: 9 * time.Minute, needs: "langs",
+			name: "clients-cluster", budget: 8 * time.Minute, needs: "langs",
 			command: `export MINIKAFKA_TEST_NODES=3 &&` + goClients + ` &&` + langs +
 				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestBackfill|TestRestartedConsumer|` +
 				`SurvivePower|SurviveKills'`,
 		},
-		{name: "groups", budget: 30 * time.Second, packages: "./clients/groups", needs: "kcat"},
-		{name: "mistakes", budget: 2 * time.Minute, packages: "./clients/mistakes", needs: "kcat langs schemas"},
-		{name: "events", budget: 140 * time.Second, packages: "./clients/events", needs: "langs"},
+		{name: "groups", budget: 45 * time.Second, packages: "./clients/groups", needs: "kcat"},
+		{name: "mistakes", budget: 90 * time.Second, packages: "./clients/mistakes", needs: "kcat langs schemas"},
+		{name: "events", budget: 2 * time.Minute, packages: "./clients/events", needs: "langs"},
 		{name: "schemas", budget: time.Minute, packages: "./clients/schemas", needs: "schemas"},
-		{name: "fixtures", budget: 16 * time.Minute, packages: "./clients/fixtures", needs: "fixtures"},
-		{name: "publishedbugs", budget: 70 * time.Second, packages: "./clients/publishedbugs", needs: "publishedbugs"},
+		{name: "fixtures", budget: 11 * time.Minute, packages: "./clients/fixtures", needs: "fixtures"},
+		{name: "publishedbugs", budget: 75 * time.Second, packages: "./clients/publishedbugs", needs: "publishedbugs"},
 	}
 }
 
