@@ -150,9 +150,15 @@ func (s *session) bootstrapRemedy(err error) string {
 func (s *session) probeListener() string {
 	ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
 	defer cancel()
+	// The session's client might still choose the connection that the server is closing.
+	client, err := s.newClient()
+	if err != nil {
+		return noListenerRemedy
+	}
+	defer client.Close()
 	// A listener responds to ApiVersions before authentication. This probe comes first, because the broker would
 	// report a needless TLS probe as a client's mistake.
-	if _, err := kclient.Send(ctx, s.client.SeedBrokers()[0], kclient.NewAPIVersionsRequest()); err != nil {
+	if _, err := kclient.Send(ctx, client.SeedBrokers()[0], kclient.NewAPIVersionsRequest()); err != nil {
 		return s.probeTLS()
 	}
 	if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
