@@ -16,10 +16,10 @@ import (
 	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/catchup"
 	"minikafka/internal/spec/topics"
+	"minikafka/records/recordreader"
 )
 
 // This file collects the input of package catchup.

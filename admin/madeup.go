@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/privatetag"
+	"minikafka/records/recordreader"
 )
 
 // This file states the effects of writing made-up records: those of a load test, and generated ones.

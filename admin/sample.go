@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/kclient/recordreader"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/registryspec"
+	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 // This file derives facts from the newest records of a topic. Each can be intended.

@@ -21,13 +21,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 	"minikafka/lock"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordreader"
 )
 
 // consumeBufferBytes is the size of the output buffer, and that of a pipe on Linux.

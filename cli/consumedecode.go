@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordfilter"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordreader"
 )
 
 // This file waits for new records with franz-go's consumer, which has long polls, fetch sessions and group

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 // progressLine shows the progress of a read on standard error: in place on a terminal, and otherwise in lines.

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordquery"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
 )
 
 const (

@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordreader"
 )
 
 // This file reads the records that exist when consume starts.

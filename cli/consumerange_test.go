@@ -21,9 +21,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/records/recordfilter"
 )
 
 func TestConsumeGroupSkipsNoRecordOutsideTimeRange(t *testing.T) {

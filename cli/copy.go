@@ -10,12 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordmask"
-	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordmask"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
 )
 
 // copyCmd holds the flags and the progress of the copy command.

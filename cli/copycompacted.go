@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin/recordquery"
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
 )
 
 // This file tells which copies the destination's compaction can have removed.

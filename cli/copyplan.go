@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordmask"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordmask"
+	"minikafka/records/recordreader"
 )
 
 // This file holds what copy checks before it writes.

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 // earlyRead is a read of the source that starts before its records are needed, so that its round trips overlap others.

@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordmask"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/registryspec"
+	"minikafka/records/recordmask"
+	"minikafka/records/recordreader"
 )
 
 // This file lets copy continue. It keeps no state, because the destination's records are the only account that

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 // This file keeps the filtered copy of a compacted topic from reviving keys. A filter omits the tombstone of a key, or

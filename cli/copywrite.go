@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordmask"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordmask"
+	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 func (c *copyCmd) copyTopic(t *topicCopy) (err error) {

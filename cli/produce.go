@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordinput"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordinput"
+	"minikafka/records/recordwriter"
 )
 
 // produceGCPercent trades memory for time. The live heap is little more than the Writer's batches.

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/records/recordwriter"
 )
 
 func TestCopyDoesNotCommitAbortedRecords(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordwriter"
 )
 
 // recordChecker rejects, or warns about, a record that does not fit its topic. It cannot prompt, because standard

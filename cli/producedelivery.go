@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/protocol"
+	"minikafka/records/recordwriter"
 )
 
 const (

@@ -22,10 +22,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
+	"minikafka/records/recordwriter"
 )
 
 func newWriter(t *testing.T, client *kgo.Client, options recordwriter.Options) *recordwriter.Writer {

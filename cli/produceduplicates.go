@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"minikafka/internal/kclient/recordreader"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 // This file finds the records that a retry has stored twice. Apache Kafka measures the idle time of a producer by the

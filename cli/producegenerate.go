@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordgen"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
+	"minikafka/records/recordgen"
+	"minikafka/records/recordwriter"
 )
 
 // generation holds the flags of produce --generate, and their result.

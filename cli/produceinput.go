@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 
-	"minikafka/admin/recordinput"
-	"minikafka/internal/kclient/recordwriter"
+	"minikafka/records/recordinput"
+	"minikafka/records/recordwriter"
 )
 
 // openInput returns the source of the records of in, as the flags describe them.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordwriter"
 )
 
 // lineIndex maps the numbers of records to their lines. The zero value is empty.

@@ -8,8 +8,8 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordwriter"
 )
 
 // fieldEncoding holds the flags and the schema for the keys or the values that produce reads as JSON.

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
 )
 
 const (

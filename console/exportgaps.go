@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 // checkComplete returns an error if the export lacks records that a reader expects. An export without a summary has

@@ -8,11 +8,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin/recordgen"
-	"minikafka/admin/recordinput"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordgen"
+	"minikafka/records/recordinput"
+	"minikafka/records/recordwriter"
 )
 
 type generateRequest struct {

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 const (

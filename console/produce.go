@@ -20,8 +20,8 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/protocol"
+	"minikafka/records/recordwriter"
 )
 
 // maxCopiedHeaders limits the headers of a source record. Each needs 20 times its stored size in memory.

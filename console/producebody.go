@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/textfile"
+	"minikafka/records/recordwriter"
 )
 
 // maxRequestRecords limits the records that a request posts or generates.

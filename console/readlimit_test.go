@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 func TestOnlyLargeReadsWaitForPermit(t *testing.T) {

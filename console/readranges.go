@@ -11,9 +11,9 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/membudget"
 	"minikafka/protocol"
+	"minikafka/records/recordreader"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
+	"minikafka/records/recordfilter"
 )
 
 const (

@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
-	"minikafka/admin/recordquery"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/membudget"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordreader"
 )
 
 // maxHeaders is the maximum number of headers returned per record.

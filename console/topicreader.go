@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordreader"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordreader"
 )
 
 const (

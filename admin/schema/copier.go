@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
+	"minikafka/records/recordwriter"
 )
 
 const (

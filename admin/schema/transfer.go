@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
+	"minikafka/records/recordwriter"
 )
 
 // This file keeps records that leave as JSON from changing their meaning where they arrive. A schema ID is valid only

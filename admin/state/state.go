@@ -23,9 +23,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/kclient/systemtopic"
 	"minikafka/internal/spec/topics"
+	"minikafka/records/recordreader"
 )
 
 // Topic is the topic that holds the entries. The first write creates it.

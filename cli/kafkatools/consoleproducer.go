@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/kclient/properties"
-	"minikafka/internal/kclient/recordwriter"
+	"minikafka/records/recordwriter"
 )
 
 // ConsoleProducer returns the kafka-console-producer command.

@@ -40,9 +40,12 @@ const (
 	coordinator = "internal/server/coordinator "
 	components  = nodeBase + "logstore replication/... controller/... groupcoord/... internal/server/... "
 
+	// recordIO is the part of the record engine that needs no administration code, so a node may use it.
+	recordIO = "records/recordreader records/recordwriter "
+
 	// clientSide code reaches a node only through the Kafka protocol.
-	clientSide = definitions + explain + "protocol config internal/kclient/... lock admin/... "
-	node       = components + definitions + "handlers internal/kclient/... "
+	clientSide = definitions + explain + "protocol config internal/kclient/... lock admin/... records/... "
+	node       = components + definitions + recordIO + "handlers internal/kclient/... "
 	embedding  = "broker broker/brokerconsole broker/brokermetrics broker/brokerregistry broker/brokertasks "
 )
 
@@ -88,6 +91,8 @@ func importRules() []importRule {
 		{"internal/kclient/properties", definitions + "config internal/server/security"},
 		{"internal/kclient/...", definitions + "protocol"},
 		{"lock", definitions + "internal/kclient/..."},
+		{recordIO, definitions + "protocol internal/kclient/..."},
+		{"records/...", clientSide},
 		{"admin/...", clientSide},
 		{"console", clientSide},
 
@@ -140,7 +145,7 @@ func ImportViolations(sources []Source) []string {
 
 // restrictedLibraries maps an import path prefix to the packages that may import it.
 func restrictedLibraries() map[string]packageSet {
-	const kafkaClients = "internal/kclient/... admin/... cli/... console lock " +
+	const kafkaClients = "internal/kclient/... admin/... records/... cli/... console lock " +
 		"brokertest/... internal/testutil/..."
 	return map[string]packageSet{
 		"go.etcd.io/raft/v3":                 "controller",

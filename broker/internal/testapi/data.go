@@ -9,10 +9,10 @@ import (
 	"strconv"
 
 	"minikafka/config"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
+	"minikafka/records/recordwriter"
 )
 
 // Data is a key, a value or a header value in a response. A nil *Data is null. It has SchemaID and JSON if the schema

@@ -13,10 +13,10 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/internal/diagnosis/activity"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
+	"minikafka/records/recordwriter"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/kclient/recordreader"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
+	"minikafka/records/recordreader"
 	"minikafka/replication"
 )
 

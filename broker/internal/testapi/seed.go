@@ -18,11 +18,11 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/diagnosis/activity"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
+	"minikafka/records/recordwriter"
 )
 
 const (

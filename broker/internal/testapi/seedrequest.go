@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/spec/topics"
+	"minikafka/records/recordwriter"
 )
 
 // SeedRequest holds the records to produce to a topic.

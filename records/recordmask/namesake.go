@@ -9,9 +9,9 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordfilter"
 )
 
 // This file finds the fields that have the name of a mask or one that it covers, wherever they are.

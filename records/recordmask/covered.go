@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/recordfilter"
+	"minikafka/records/recordfilter"
 )
 
 // This file learns the names of the fields that a mask covers without naming them, as after or after.* covers

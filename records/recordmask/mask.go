@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
-	"minikafka/admin/recordquery"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordquery"
 )
 
 // Syntax names the forms of a mask.

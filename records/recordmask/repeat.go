@@ -11,9 +11,9 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordfilter"
 )
 
 // This file finds masked data that its record repeats where no mask applies.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/admin/recordquery"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordwriter"
 )
 
 // readCSV returns the values of a table, and then the error. schema is Avro, or empty.

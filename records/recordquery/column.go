@@ -16,8 +16,8 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/lib/units"
+	"minikafka/records/recordfilter"
 )
 
 // maxColumns limits a list of columns, each of which scans the value again.

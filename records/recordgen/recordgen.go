@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordwriter"
 )
 
 // Example is a sample for a user who has neither a schema nor a record.

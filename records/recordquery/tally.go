@@ -10,8 +10,8 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordfilter"
 )
 
 // The memory of a group, of each of its values besides the text, and of each of its sums.

@@ -18,10 +18,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/recordfilter"
 	"minikafka/admin/schema"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordwriter"
 )
 
 // ErrUnmaskable is wrapped by the error for a record whose own content prevents masking it.

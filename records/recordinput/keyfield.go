@@ -8,8 +8,8 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordfilter"
 )
 
 // KeyField takes the key of a record from its value. It is safe for concurrent use.

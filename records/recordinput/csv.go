@@ -10,11 +10,11 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/recordfilter"
-	"minikafka/admin/recordquery"
-	"minikafka/internal/kclient/recordwriter"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
+	"minikafka/records/recordfilter"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordwriter"
 )
 
 // maxColumns limits the header, whose names are compared with each other and with a schema's.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/recordfilter"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordfilter"
 )
 
 // findDeclared adds the enums and the names within value that the schema declares to found, by their position. An
