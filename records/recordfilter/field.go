@@ -15,6 +15,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/admin"
+	"minikafka/records/recordpath"
 )
 
 // ErrUnordered is the reason why a record cannot be tested if <, <=, > or >= compares a number with text.
@@ -23,7 +24,7 @@ var ErrUnordered = errors.New("invalid comparison")
 // fieldCondition compares the values at a path with an operand.
 type fieldCondition struct {
 	pathText string
-	path     Path
+	path     recordpath.Path
 	// accepted says whether a value may be less than, equal to and greater than the operand.
 	accepted [3]bool
 
@@ -53,7 +54,7 @@ var comparisons = map[string][3]bool{
 var swappedComparison = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^=[<>] *-?\d`) })
 
 func newFieldCondition(field string) (*fieldCondition, error) {
-	p, rest, err := parsePath(field)
+	p, rest, err := recordpath.ParsePrefix(field)
 	operator := rest[:min(len(rest), 1)]
 	if strings.HasPrefix(rest[len(operator):], "=") {
 		operator += "="
@@ -94,7 +95,7 @@ func (c *fieldCondition) match(r *admin.Record) (bool, error) {
 	c.wasTested, c.metNumber = true, false
 	c.wasFound = c.wasFound || r.DecodedValue.Err != nil
 	// Validation costs far more than the lookup, and most records do not match.
-	if c.path.contains(gjson.ParseBytes(document), c.accepts) && gjson.ValidBytes(document) {
+	if c.path.Contains(gjson.ParseBytes(document), c.accepts) && gjson.ValidBytes(document) {
 		return true, nil
 	}
 	if c.metNumber {
@@ -138,7 +139,7 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 //
 //nolint:gochecknoglobals // constant, and compiled on first use
 var stringOrNonFinite = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(quotedName + `|NaN|Infinity`)
+	return regexp.MustCompile(recordpath.QuotedName + `|NaN|Infinity`)
 })
 
 // ReplaceNonFinite returns document with the string "NaN" in place of NaN, and a huge number in place of Infinity.

@@ -32,7 +32,7 @@ func TestFieldPathsTakeFormsOfJqAndJSONPath(t *testing.T) {
 		"items[-1].sku=B": true, "items[-2].sku=A": true, "items[-3]": false,
 		"items[*].sku=B": true, "items[].n>10": true, "items.*.sku=A": true, "items[*].sku=C": false,
 		"cd.*": true, "cd.e[*]": false, "*.e": true,
-		`["x.y"]=2`: true, `$['x.y']=2`: true, `."x.y"=2`: true, "x.y": false, `"k=v"=3`: true,
+		`["x.y"]=2`: true, `$['x.y']=2`: true, `."x.y"=2`: true, "x.y=2": true, `"k=v"=3`: true,
 		"first name=Zoë": true, " first name != Zoë ": false,
 		"id=9007199254740993": true, "id=9007199254740992": false, "id>9007199254740992": true, "id<1e16": true,
 	} {
@@ -53,7 +53,7 @@ func TestFieldNameIsNeverPattern(t *testing.T) {
 func TestUnsupportedFieldPathsAreRejected(t *testing.T) {
 	for _, field := range []string{
 		"", "=1", "$..sku", "a..b", "a.", "items[0", "items[0:2]", "items[?(@.n>1)]", "items | length > 1", "a!1",
-		"items[sku]", "total=>5", "total=< 5", strings.Repeat("a.", maxPathSteps) + "a",
+		"items[sku]", "total=>5", "total=< 5", strings.Repeat("a.", 16) + "a",
 	} {
 		_, err := New(Conditions{Fields: []string{field}})
 		require.ErrorIs(t, err, admin.ErrInvalidArgument, field)

@@ -12,7 +12,7 @@ import (
 
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordwriter"
 )
@@ -174,9 +174,9 @@ func findName(names []string, name string) int {
 	if i := slices.Index(names, name); i >= 0 {
 		return i
 	}
-	wanted, found := recordfilter.NormalizeName(name), -1
+	wanted, found := recordpath.NormalizeName(name), -1
 	for i, other := range names {
-		if recordfilter.NormalizeName(other) == wanted {
+		if recordpath.NormalizeName(other) == wanted {
 			if found >= 0 {
 				return -1
 			}

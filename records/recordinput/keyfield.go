@@ -9,20 +9,20 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/internal/lib/schemaformat"
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 )
 
 // KeyField takes the key of a record from its value. It is safe for concurrent use.
 type KeyField struct {
 	name  string
-	path  recordfilter.Path
+	path  recordpath.Path
 	err   error               // Why name is no path. It can still be the name of a column.
 	shape *schemaformat.Shape // That of the key's schema, or nil.
 }
 
 // NewKeyField returns the KeyField for a path or a column. shape is that of the key's schema, or nil.
 func NewKeyField(name string, shape *schemaformat.Shape) *KeyField {
-	path, err := recordfilter.ParsePath(name)
+	path, err := recordpath.Parse(name)
 	return &KeyField{name, path, err, shape}
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 )
 
 // This file learns the names of the fields that a mask covers without naming them, as after or after.* covers
@@ -46,7 +46,7 @@ func (m *Masker) maskField(p *part, k *mask, field gjson.Result) {
 // cover notes that k covers a field of a name. Names that are data, such as IDs, are left to checkRepeats.
 func (m *Masker) cover(k *mask, name string) {
 	name = name[strings.LastIndexByte(name, '.')+1:]
-	normalized := recordfilter.NormalizeName(name)
+	normalized := recordpath.NormalizeName(name)
 	switch normalized {
 	case "", "string", "bytes", "boolean", "int", "long", "float", "double": // Avro's JSON tags a union with these.
 		return
@@ -61,7 +61,7 @@ func (m *Masker) cover(k *mask, name string) {
 		return
 	}
 	name = strings.Clone(name) // It would retain the record.
-	normalized = recordfilter.NormalizeName(name)
+	normalized = recordpath.NormalizeName(name)
 	m.covered.masks[normalized] = &mask{text: k.text, index: len(m.masks), name: normalized, bareText: bareMask(name)}
 }
 

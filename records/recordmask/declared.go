@@ -6,7 +6,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/internal/lib/schemaformat"
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 )
 
 // findDeclared adds the enums and the names within value that the schema declares to found, by their position. An
@@ -53,7 +53,7 @@ func findChildShapes(choices []schemaformat.ShapeChoice, name string) (shapes []
 		i := slices.IndexFunc(fields, func(f schemaformat.ShapeField) bool { return f.Name == name })
 		if i < 0 { // A Protobuf field has two names.
 			i = slices.IndexFunc(fields, func(f schemaformat.ShapeField) bool {
-				return recordfilter.NormalizeName(f.Name) == recordfilter.NormalizeName(name)
+				return recordpath.NormalizeName(f.Name) == recordpath.NormalizeName(name)
 			})
 		}
 		if i >= 0 {

@@ -5,8 +5,7 @@ import (
 	"strings"
 
 	"minikafka/admin"
-	"minikafka/records/recordfilter"
-	"minikafka/records/recordquery"
+	"minikafka/records/recordpath"
 )
 
 // Syntax names the forms of a mask.
@@ -18,12 +17,12 @@ const keyPart, valuePart, headerPrefix = "key", "value", "header:"
 // mask selects data to mask, or to keep.
 type mask struct {
 	text  string
-	index int                    // Its position among all masks.
-	part  string                 // keyPart, valuePart, or headerPrefix and a normalized name.
-	path  recordfilter.LoosePath // Empty for an entire part.
+	index int                  // Its position among all masks.
+	part  string               // keyPart, valuePart, or headerPrefix and a normalized name.
+	path  recordpath.LoosePath // Empty for an entire part.
 
 	// field is path without its final wildcards and indexes.
-	field recordfilter.LoosePath
+	field recordpath.LoosePath
 	// name is the normalized name of that field or of the header. It is empty if the mask has none.
 	name string
 	// isBare is true if the mask is only the name. It then selects that field at every depth of every part.
@@ -37,21 +36,21 @@ type mask struct {
 
 // parseMasks parses lists of masks. noun names one in an error.
 func parseMasks(noun string, lists []string) (masks []*mask, _ error) {
-	for i, text := range recordquery.SplitLists(lists) {
+	for i, text := range recordpath.SplitLists(lists) {
 		k := &mask{text: text, index: i, part: valuePart}
-		var path recordfilter.Path
+		var path recordpath.Path
 		var err error
 		header, isHeader := strings.CutPrefix(text, "@"+headerPrefix)
 		switch {
 		case isHeader:
-			k.part = headerPrefix + recordfilter.NormalizeName(header)
+			k.part = headerPrefix + recordpath.NormalizeName(header)
 		case text == "@key":
 			k.part = keyPart
 		case strings.HasPrefix(text, "@key."), strings.HasPrefix(text, "@key["):
 			k.part = keyPart
-			path, err = recordfilter.ParsePath(strings.TrimPrefix(text, "@key"))
+			path, err = recordpath.Parse(strings.TrimPrefix(text, "@key"))
 		case text != "@value":
-			path, err = recordfilter.ParsePath(text)
+			path, err = recordpath.Parse(text)
 		}
 		if err != nil {
 			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid %s %q: %v; write %s", noun, text, err, Syntax)
@@ -61,7 +60,7 @@ func parseMasks(noun string, lists []string) (masks []*mask, _ error) {
 			name = header
 		}
 		k.path, k.field = path.Loosen(), field.Loosen()
-		k.name, k.bareText = recordfilter.NormalizeName(name), bareMask(name)
+		k.name, k.bareText = recordpath.NormalizeName(name), bareMask(name)
 		isAnchored := strings.HasPrefix(text, ".") || strings.HasPrefix(text, "$.")
 		k.isBare = k.part == valuePart && len(k.path) == 1 && k.name != "" && !isAnchored
 		masks = append(masks, k)
@@ -91,7 +90,7 @@ func bareMask(name string) string {
 // appendNamed appends the masks that have or cover the name of a member or a header. A name with dots stands for nested
 // members.
 func (m *Masker) appendNamed(masks []*mask, name string) []*mask {
-	for part := range strings.SplitSeq(recordfilter.NormalizeName(name), ".") {
+	for part := range strings.SplitSeq(recordpath.NormalizeName(name), ".") {
 		before := len(masks)
 		for _, k := range m.named {
 			if k.name == part {

@@ -20,7 +20,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/schemaformat"
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 	"minikafka/records/recordwriter"
 )
 
@@ -247,7 +247,7 @@ func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Re
 
 // rewriteHeader returns the masked value of a header.
 func (m *Masker) rewriteHeader(name string, p *part) ([]byte, error) {
-	address := headerPrefix + recordfilter.NormalizeName(name)
+	address := headerPrefix + recordpath.NormalizeName(name)
 	p.masks, p.keeps = masksOf(m.masks, address), masksOf(m.keeps, address)
 	var namesakes []*mask
 	for _, k := range m.appendNamed(nil, name) {

@@ -18,6 +18,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/units"
 	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 )
 
 // maxColumns limits a list of columns, each of which scans the value again.
@@ -77,7 +78,7 @@ type column struct {
 	// part is nil for a field.
 	part func(*admin.Record) Cell
 	// A field is at path within each value at elements, which is empty unless the field has a wildcard.
-	elements, path recordfilter.Path
+	elements, path recordpath.Path
 	wasFound       bool
 }
 
@@ -87,7 +88,7 @@ const columnSyntax = "a path such as customer.id, or @key, @value, @header:NAME,
 
 // parseColumns parses lists of columns that are separated by commas.
 func parseColumns(lists []string) (columns []*column, err error) {
-	texts := SplitLists(lists)
+	texts := recordpath.SplitLists(lists)
 	if len(texts) > maxColumns {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "too many columns: at most %d", maxColumns)
 	}
@@ -103,29 +104,6 @@ func parseColumns(lists []string) (columns []*column, err error) {
 		columns = append(columns, c)
 	}
 	return columns, nil
-}
-
-// SplitLists splits lists of paths at the commas that are outside of double quotes and brackets.
-func SplitLists(lists []string) (items []string) {
-	for _, list := range lists {
-		start, isQuoted, isBracketed := 0, false, false
-		for i := 0; i < len(list); i++ {
-			switch c := list[i]; {
-			case c == '\\' && isQuoted:
-				i++
-			case c == '"':
-				isQuoted = !isQuoted
-			case isQuoted:
-			case c == '[', c == ']':
-				isBracketed = c == '['
-			case c == ',' && !isBracketed:
-				items = append(items, strings.TrimSpace(list[start:i]))
-				start = i + 1
-			}
-		}
-		items = append(items, strings.TrimSpace(list[start:]))
-	}
-	return items
 }
 
 func recordParts() map[string]func(*admin.Record) Cell {
@@ -154,7 +132,7 @@ func parseColumn(text string) (*column, error) {
 	if c.part != nil {
 		return c, nil
 	}
-	path, err := recordfilter.ParsePath(text)
+	path, err := recordpath.Parse(text)
 	c.name = text
 	c.elements, c.path = path.CutWildcards()
 	return c, err
@@ -332,4 +310,16 @@ func (c *column) arrayCell(r *admin.Record, document gjson.Result) Cell {
 		array = appendJSON(array, c.cell(r, element))
 	})
 	return Cell{JSON, string(array) + "]"}
+}
+
+// FieldPaths returns the printed paths of at most limit fields of r's value. Each is a column for NewSelection.
+func FieldPaths(r *admin.Record, limit int) (paths []string) {
+	s := columnSet{hasFields: true}
+	for path := range recordpath.Leaves(s.document(r)) {
+		if len(paths) == limit {
+			break
+		}
+		paths = append(paths, path.String())
+	}
+	return paths
 }

@@ -11,7 +11,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
-	"minikafka/records/recordfilter"
+	"minikafka/records/recordpath"
 )
 
 // The memory of a group, of each of its values besides the text, and of each of its sums.
@@ -22,7 +22,7 @@ type Tally struct {
 	columnSet
 	by, sums []*column
 	// elements is the wildcard of the columns in by. If there is one, the Tally counts the elements that it selects.
-	elements recordfilter.Path
+	elements recordpath.Path
 
 	groups          map[string]*group
 	bytes, maxBytes int
@@ -61,7 +61,7 @@ func NewTally(by, sums []string, maxBytes int) (_ *Tally, err error) {
 	for i, c := range t.columns {
 		// Any other number would be added once for each element.
 		needsSameElements := len(c.elements) > 0 || i >= len(t.by)
-		if needsSameElements && !slices.Equal(c.elements, t.elements) {
+		if needsSameElements && !c.elements.Equal(t.elements) {
 			return nil, admin.Errorf(admin.ErrInvalidArgument,
 				"%s counts the elements of an array, so %s must be a field of the same elements",
 				t.by[first].text, c.text)

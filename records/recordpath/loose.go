@@ -1,4 +1,4 @@
-package recordfilter
+package recordpath
 
 import (
 	"slices"
