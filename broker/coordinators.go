@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"uuid"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,7 +27,6 @@ import (
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/protocol"
 	"minikafka/replication"
 )
 
@@ -42,7 +42,7 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
-		NewMemberID: randomUUID,
+		NewMemberID: func() string { return uuid.NewV4().String() },
 		Budget:      b.memory.Account(membudget.Groups),
 		ShareState:  b.sharePersister,
 		Activity:    b.activity,
@@ -50,12 +50,6 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		IsClockTrusted: b.clockCheck.IsTrusted,
 		Timestamp:      b.clockCheck.Timestamp,
 	})
-}
-
-// randomUUID returns a random UUID in the format of Java's UUID.toString.
-func randomUUID() string {
-	u := protocol.NewUUID()
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
 // CoordinatorLog returns the coordinator.Log for a partition that this broker leads in leaderEpoch,

@@ -20,6 +20,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
+	"minikafka/records/recordgen"
 )
 
 const uuidBytes = 16
@@ -490,9 +491,9 @@ func encodeError(how string, cause error) error {
 // Shape describes the JSON that Encode accepts.
 func (e *Encoder) Shape() (*schemaformat.Shape, error) { return e.schema.Shape(e.message) }
 
-// Example returns JSON for Encode; see schemaformat.Schema.Example.
+// Example returns JSON for Encode; see recordgen.Skeleton.
 func (e *Encoder) Example() (text []byte, err error) {
-	e.budget.run(func() { text, err = e.schema.Example(e.message, e.budget.limits().jsonBytes) })
+	e.budget.run(func() { text, err = recordgen.Skeleton(e.schema, e.message, e.budget.limits().jsonBytes) })
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrRejected, "failed to generate an example of %s: %v", e.Name(), err)
 	}

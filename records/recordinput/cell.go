@@ -2,15 +2,11 @@ package recordinput
 
 import (
 	"cmp"
-	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"minikafka/internal/lib/schemaformat"
 )
@@ -29,7 +25,7 @@ func (c *csvReader) appendCell(dst []byte, m *member, cells []string) ([]byte, e
 		if choice.Tag != "" {
 			out = append(quote(append(out, '{'), choice.Tag), ':')
 		}
-		out, err := c.appendTyped(out, choice.Shape, cell)
+		out, err := choice.Shape.AppendCell(out, cell, c.readNumber)
 		if err == nil && choice.Tag != "" {
 			out = append(out, '}')
 		}
@@ -43,85 +39,6 @@ func (c *csvReader) appendCell(dst []byte, m *member, cells []string) ([]byte, e
 	}
 	return nil, fmt.Errorf("column %q: %.60q %w", c.header[m.column], cell,
 		cmp.Or(firstErr, errors.New("is not allowed by the schema")))
-}
-
-func (c *csvReader) appendTyped(dst []byte, s *schemaformat.Shape, cell string) ([]byte, error) {
-	trimmed := strings.TrimSpace(cell)
-	switch s.Kind { //nolint:exhaustive // The others are written as JSON.
-	case schemaformat.AnyKind, schemaformat.StringKind:
-		return appendText(dst, s, cell)
-	case schemaformat.IntegerKind, schemaformat.NumberKind:
-		number, err := c.readNumber(trimmed, s.Kind == schemaformat.IntegerKind)
-		whole, fraction, _ := strings.Cut(number, ".")
-		if s.Kind == schemaformat.IntegerKind && strings.Trim(fraction, "0") == "" { // 7.0 is the same key as 7.
-			number = whole
-		}
-		return append(dst, number...), err
-	case schemaformat.BoolKind:
-		i := slices.Index([]string{"true", "false", "yes", "no", "1", "0", "y", "n", "t", "f"},
-			strings.ToLower(trimmed))
-		if i < 0 {
-			return nil, errors.New("is not true or false")
-		}
-		return strconv.AppendBool(dst, i%2 == 0), nil
-	case schemaformat.EnumKind:
-		for _, spelling := range []string{string(quote(nil, trimmed)), trimmed} {
-			if i := findName(s.Values, spelling); i >= 0 && (spelling != trimmed || s.Values[i] == trimmed) {
-				return append(dst, s.Values[i]...), nil
-			}
-		}
-		return nil, fmt.Errorf("is not one of %.200s", strings.Join(s.Values, ", "))
-	}
-	want, example := jsontext.KindBeginObject, `{"a":1}`
-	if s.Kind == schemaformat.ArrayKind {
-		want, example = jsontext.KindBeginArray, `["a","b"]`
-	}
-	if value := jsontext.Value(trimmed); value.Kind() != want || !value.IsValid() {
-		return nil, fmt.Errorf("is not JSON such as %s", example)
-	}
-	return append(dst, trimmed...), nil
-}
-
-// appendText appends a cell as it is, or a date or time in the standard spelling.
-func appendText(dst []byte, s *schemaformat.Shape, cell string) ([]byte, error) {
-	var standard string
-	clocks := []string{""}
-	switch s.Format {
-	case "date":
-		standard = time.DateOnly
-	case "local-date-time":
-		standard, clocks = "2006-01-02T15:04:05.999999999", []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"}
-	case "date-time":
-		standard, clocks = time.RFC3339Nano, nil
-		for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
-			clocks = append(clocks, "T15:04:05"+zone, " 15:04:05"+zone, "T15:04"+zone, " 15:04"+zone)
-		}
-	default:
-		return quote(dst, cell), nil
-	}
-	cell = strings.TrimSpace(cell)
-	// A count of the schema's units is certain only if another unit would put it before 1973 or after 5138.
-	if count, err := strconv.ParseInt(cell, 10, 64); err == nil && s.Step > 0 {
-		if seconds := float64(count) / s.Step; seconds >= 1e8 && seconds < 1e11 {
-			return strconv.AppendInt(dst, count, 10), nil
-		}
-	}
-	// 01/02/2030 is missing, because it is in January or in February.
-	for _, date := range []string{
-		"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2 Jan 2006", "2-Jan-2006", "2 January 2006", "Jan 2, 2006",
-		"January 2, 2006",
-	} {
-		for _, clock := range clocks {
-			if t, err := time.Parse(date+clock, cell); err == nil {
-				return quote(dst, t.Format(standard)), nil
-			}
-		}
-	}
-	example := time.Date(2030, time.January, 31, 9, 30, 0, 0, time.UTC).Format(standard)
-	if s.Format == "date-time" {
-		return nil, fmt.Errorf("is not a time with a certain date and a time zone; write it like %s", example)
-	}
-	return nil, fmt.Errorf("is not a date with a certain year, month and day; write it like %s", example)
 }
 
 // numberPattern matches a number with a decimal point. Its whole part can have groups of three digits.

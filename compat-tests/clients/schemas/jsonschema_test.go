@@ -13,6 +13,7 @@ import (
 
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/testutil/prereq"
+	"minikafka/records/recordgen"
 )
 
 // unsupportedGroups are the groups of the test suite that need a metaschema's contents. Package
@@ -102,7 +103,7 @@ func checkGroup(t *testing.T, name string, src *schemaformat.Source, group suite
 		_, err := s.Encode(test.Data, "")
 		assert.Equal(t, test.Valid, err == nil, "%s: %s: %v", name, test.Description, err)
 	}
-	if example, err := s.Example("", 1<<20); err != nil {
+	if example, err := recordgen.Skeleton(s, "", 1<<20); err != nil {
 		// The generator follows only the static target of a $dynamicRef, and invents no property to satisfy "not".
 		isExpected := !hasValidCase || strings.Contains(name, "/dynamicRef.json") ||
 			strings.Contains(name, "collect annotations inside a 'not'")

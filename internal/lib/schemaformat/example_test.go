@@ -11,6 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// Skeleton is recordgen.Skeleton. See skeleton_test.go.
+var Skeleton func(s *Schema, message string, maxBytes int) ([]byte, error)
+
 // checkExample requires that Encode accepts the example of each message, except for patterns. The tests of
 // values and of compatibility call it for their schemas.
 func checkExample(t testing.TB, s *Schema) {
@@ -20,7 +23,7 @@ func checkExample(t testing.TB, s *Schema) {
 		messages = []string{""}
 	}
 	for _, message := range messages {
-		example, err := s.Example(message, decodeLimit)
+		example, err := Skeleton(s, message, decodeLimit)
 		if !assert.NoError(t, err, s.Text()) {
 			continue
 		}
@@ -32,7 +35,7 @@ func checkExample(t testing.TB, s *Schema) {
 
 func requireExample(t *testing.T, s *Schema, message, want string) {
 	t.Helper()
-	example, err := s.Example(message, decodeLimit)
+	example, err := Skeleton(s, message, decodeLimit)
 	require.NoError(t, err, s.Text())
 	assert.Equal(t, want, string(example), s.Text())
 	checkExample(t, s)
@@ -50,7 +53,7 @@ func TestAvroExamples(t *testing.T) {
 		`{"type":"array","items":"double"}`:                                `[0]`,
 		`{"type":"map","values":"bytes"}`:                                  `{"key":""}`,
 		`{"type":"enum","name":"E","symbols":["A","B"]}`:                   `"A"`,
-		`{"type":"fixed","name":"F","size":2}`:                             `"\u0000\u0000"`,
+		`{"type":"fixed","name":"F","size":2}`:                             `"fe"`,
 		`{"type":"string","logicalType":"uuid"}`:                           `"00000000-0000-0000-0000-000000000000"`,
 		`{"type":"int","logicalType":"date"},"default":1`:                  `"1970-01-02"`,
 		avroTimestamp:                                                      `"1970-01-01T00:00:00Z"`,
@@ -66,17 +69,17 @@ func TestAvroExamples(t *testing.T) {
 func TestProtobufExamples(t *testing.T) {
 	s := mustParse(t, Protobuf, protoRecords)
 	requireExample(t, s, "", `{"big_id":0}`)
-	requireExample(t, s, "B", `{"counts":{"":0},"items":[{"s":""}],"any":{},"price":0,"boxed":0,"raw":""}`)
+	requireExample(t, s, "B", `{"counts":{"key":0},"items":[{"s":""}],"any":{},"price":0,"boxed":0,"raw":""}`)
 	requireExample(t, mustParse(t, Protobuf, `syntax = "proto3"; import "id.proto";
 		import "google/protobuf/timestamp.proto"; import "google/protobuf/struct.proto";
 		message Node {
 			google.protobuf.Timestamp at = 1; google.protobuf.Value v = 2; repeated Node children = 3;
 			oneof next { Node node = 4; Id id = 5; int32 n = 6; }
 		}`, reference(Protobuf, "id.proto", `syntax = "proto3"; message Id { optional bool b = 1; }`)),
-		"", `{"at":"1970-01-01T00:00:00Z","v":null,"children":[],"id":{"b":false}}`)
+		"", `{"at":"1970-01-01T00:00:00Z","v":{},"children":[],"id":{"b":false}}`)
 	requireExample(t, mustParse(t, Protobuf, `enum E { X = 3; }
 		message A { optional int32 n = 1 [default = 7]; repeated E e = 2; optional B b = 3; }
-		message B { required A a = 1; }`), "", `{"n":7,"e":["X"],"b":{"a":{"n":7,"e":["X"]}}}`)
+		message B { required A a = 1; }`), "", `{"n":7,"e":["X"]}`)
 
 	for _, text := range protoExamples {
 		checkExample(t, mustParse(t, Protobuf, text))
@@ -98,23 +101,25 @@ func TestJSONExamples(t *testing.T) {
 		`"type":"integer","default":"invalid"`:                                        `0`,
 		`"type":["null","string"]`:                                                    `""`,
 		`"type":"string","format":"date-time"`:                                        `"1970-01-01T00:00:00Z"`,
-		`"type":"string","minLength":2,"pattern":"^x"`:                                `"aa"`,
+		`"type":"string","minLength":2,"pattern":"^x"`:                                `"xq"`,
 		`"type":"integer","exclusiveMinimum":10,"multipleOf":5`:                       `15`,
-		`"type":"number","exclusiveMinimum":0,"exclusiveMaximum":1`:                   `0.5`,
+		`"type":"number","exclusiveMinimum":0,"exclusiveMaximum":1`:                   `0.69`,
 		`"type":"integer","exclusiveMaximum":-3`:                                      `-4`,
 		`"enum":[1,"a"],"type":"string"`:                                              `"a"`,
 		`"type":"array","items":{"type":"boolean"}`:                                   `[false]`,
-		`"type":"array","items":{"enum":[1,2]},"minItems":2,"uniqueItems":true`:       `[1,2]`,
+		`"type":"array","items":{"enum":[1,2]},"minItems":2,"uniqueItems":true`:       `[2,1]`,
 		`"properties":{"a":{"type":"integer"},"next":{"$ref":"#"}},"type":"object"`:   `{"a":0}`,
 		`"allOf":[{"properties":{"a":{"const":1}}},{"properties":{"b":{"const":2}}}]`: `{"a":1,"b":2}`,
 		`"type":"object","properties":{"a":{"const":1},"b":{"const":2}},` +
 			`"oneOf":[{"required":["a"]},{"required":["b"]}]`: `{"a":1}`,
-		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`:        `""`,
-		`"type":"object","required":["a"],"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":{},"b":{}}`,
+		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`:        `"a"`,
+		`"type":"object","required":["a"],"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":"pharmacy","b":"air"}`,
 	} {
-		example, err := mustParse(t, JSON, "{"+keywords+"}").Example("", decodeLimit)
+		example, err := Skeleton(mustParse(t, JSON, "{"+keywords+"}"), "", decodeLimit)
 		require.NoError(t, err, keywords)
 		assert.Equal(t, want, string(example), keywords)
+		_, err = mustParse(t, JSON, "{"+keywords+"}").Encode(example, "")
+		assert.NoError(t, err, keywords)
 	}
 	id := reference(JSON, "id.json", `{"type":"integer","minimum":1}`)
 	requireExample(t, mustParse(t, JSON, `{"properties":{"id":{"$ref":"id.json"}}}`, id), "", `{"id":1}`)
@@ -156,7 +161,7 @@ func TestExampleWorkIsBounded(t *testing.T) {
 	} {
 		s := mustParse(t, c.typ, c.text)
 		var err error
-		assert.Less(t, allocated(func() { _, err = s.Example("", decodeLimit) }), int64(128<<20), i)
+		assert.Less(t, allocated(func() { _, err = Skeleton(s, "", decodeLimit) }), int64(128<<20), i)
 		requireHandled(t, err)
 		assert.Equal(t, c.hasExample, err == nil, "case %d: %v", i, err)
 	}

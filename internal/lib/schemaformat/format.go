@@ -17,6 +17,7 @@ import (
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsonschema"
 	"minikafka/internal/lib/schemaformat/internal/protobuf"
+	"minikafka/internal/lib/schemaformat/internal/shape"
 )
 
 // Type is the value of schemaType in the REST API.
@@ -54,8 +55,7 @@ type parsedSchema interface {
 	Format(name string) (text string, supported bool, err error)
 	Decode(payload []byte, maxBytes int) ([]byte, error)
 	Encode(json []byte, message string) ([]byte, error)
-	Example(message string) (payload []byte, err error)
-	Shape(message string) (*base.Shape, error)
+	Shape(message string) (*shape.Shape, error)
 }
 
 // Parse parses a schema that is about to be registered. Errors match ErrInvalid or ErrTooLarge.
@@ -212,18 +212,6 @@ func checkRecordSize(json []byte) error {
 		return base.TooLargef("it has %d bytes, and the limit is %d", len(json), base.MaxRecordBytes)
 	}
 	return nil
-}
-
-// Example returns a skeleton of a record as JSON of at most maxBytes, with the defaults of the schema or zero
-// values, one item in each collection, and no recursion. Encode accepts it with the same message, unless a
-// string does not match the "pattern" of a JSON schema. Errors match ErrInvalid or ErrTooLarge.
-func (s *Schema) Example(message string, maxBytes int) (json []byte, err error) {
-	defer classifyError("schema", &err)
-	payload, err := s.parsed.Example(message)
-	if err != nil {
-		return nil, err
-	}
-	return s.Decode(payload, maxBytes)
 }
 
 // Messages returns the full names of the Protobuf messages that Encode accepts, the default first.

@@ -47,7 +47,7 @@ func fuzzFormat(t *testing.T, typ Type, text string, data []byte, seed *Schema) 
 	mustParse(t, typ, serialized)
 	CanRead(s, seed)
 	CanRead(seed, s)
-	if _, err = s.Example("", decodeLimit); err == nil {
+	if _, err = Skeleton(s, "", decodeLimit); err == nil {
 		checkExample(t, s)
 	}
 	requireHandled(t, err)

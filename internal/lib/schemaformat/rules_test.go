@@ -56,7 +56,7 @@ func TestSchemaEncodesOnlyIfSerializerMaySkipItsRules(t *testing.T) {
 			decoded, err := s.Decode(payload, 100)
 			require.NoError(t, err)
 			require.Equal(t, record, decoded)
-			_, err = s.Example("", 100)
+			_, err = Skeleton(s, "", 100)
 			require.NoError(t, err)
 		}
 	}

@@ -228,7 +228,7 @@ func (r *renderer) renderUnion(n *node, path *base.Path, depth int) error {
 // prefers reports whether kind is the usual JSON form of n.
 func (n *node) prefers(kind jsontree.Kind) bool {
 	switch {
-	case n.logical.layout != "":
+	case n.logical.isTime():
 		return kind == jsontree.String
 	case n.kind == "null":
 		return kind == jsontree.Null
@@ -263,9 +263,9 @@ func (n *node) branchByTag(tag string) *node {
 }
 
 func (r *renderer) renderInteger(n *node, value int64) {
-	if n.logical.layout != "" {
-		if text, ok := n.logical.formatTime(value); ok {
-			r.out = jsontree.AppendString(r.out, text)
+	if n.logical.isTime() {
+		if t, ok := n.logical.time.FromCount(value); ok {
+			r.out = jsontree.AppendString(r.out, n.logical.time.Format(t))
 			return
 		}
 	}

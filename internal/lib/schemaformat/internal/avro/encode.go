@@ -120,7 +120,7 @@ func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) e
 			return path.Errorf("%s is not a symbol of %s, such as %q", v, n, n.symbols[:min(len(n.symbols), 10)])
 		}
 		c.writeLong(int64(index))
-	case n.logical.layout != "" && v.Kind == jsontree.String && !c.standardOnly:
+	case n.logical.isTime() && v.Kind == jsontree.String && !c.standardOnly:
 		count, err := n.logical.parseTime(v, path)
 		c.writeLong(count)
 		return err

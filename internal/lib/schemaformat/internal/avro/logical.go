@@ -11,27 +11,22 @@ import (
 
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
+	"minikafka/internal/lib/timelayout"
 )
 
 // logicalType is a logical type that changes the JSON form of a value. The zero value is none.
 type logicalType struct {
 	name             string
-	precision, scale int           // of a decimal
-	unit             time.Duration // of a date, time or timestamp
-	layout           string        // of a date, time or timestamp
+	precision, scale int // of a decimal
+	time             timelayout.Layout
 }
 
-const (
-	bigDecimal           = "big-decimal"
-	timeLayout           = "15:04:05.999999999"
-	localTimestampLayout = "2006-01-02T" + timeLayout
-	day                  = 24 * time.Hour
-)
+const bigDecimal = "big-decimal"
 
 // parseLogicalType ignores unknown and invalid logical types, as the specification requires.
 func parseLogicalType(n *node) logicalType {
 	name, _ := n.json.GetString("logicalType")
-	kind, unit, layout := "long", time.Millisecond, ""
+	kind, unit, meaning := "long", time.Millisecond, timelayout.None
 	switch name {
 	case "decimal":
 		return parseDecimalType(n)
@@ -47,17 +42,17 @@ func parseLogicalType(n *node) logicalType {
 			return logicalType{name: name}
 		}
 	case "date":
-		kind, unit, layout = "int", day, time.DateOnly
+		kind, unit, meaning = "int", timelayout.Day, timelayout.Date
 	case "time-millis":
-		kind, layout = "int", timeLayout
+		kind, meaning = "int", timelayout.Clock
 	case "time-micros":
-		layout = timeLayout
+		meaning = timelayout.Clock
 	case "timestamp-millis", "timestamp-micros", "timestamp-nanos":
-		layout = time.RFC3339Nano
+		meaning = timelayout.Instant
 	case "local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos":
-		layout = localTimestampLayout
+		meaning = timelayout.Local
 	}
-	if layout == "" || kind != n.kind {
+	if meaning == timelayout.None || kind != n.kind {
 		return logicalType{}
 	}
 	if strings.HasSuffix(name, "-micros") {
@@ -65,7 +60,7 @@ func parseLogicalType(n *node) logicalType {
 	} else if strings.HasSuffix(name, "-nanos") {
 		unit = time.Nanosecond
 	}
-	return logicalType{name: name, unit: unit, layout: layout}
+	return logicalType{name: name, time: timelayout.ISO(meaning, unit)}
 }
 
 func parseDecimalType(n *node) logicalType {
@@ -79,47 +74,20 @@ func parseDecimalType(n *node) logicalType {
 	return logicalType{name: "decimal", precision: min(precision, jsontree.MaxDigits), scale: scale}
 }
 
-// formatTime returns a count of units in ISO 8601, or false if the layout cannot represent it.
-func (l logicalType) formatTime(count int64) (string, bool) {
-	var t time.Time
-	if l.unit == day {
-		t = time.Unix(count*int64(day/time.Second), 0)
-	} else {
-		perSecond := int64(time.Second / l.unit)
-		t = time.Unix(count/perSecond, count%perSecond*int64(l.unit))
-	}
-	t = t.UTC()
-	if t.Year() < 0 || t.Year() > 9999 {
-		return "", false
-	}
-	isTimeOfDay := l.layout == timeLayout
-	isWithinDay := isTimeOfDay && count >= 0 && count < int64(day/l.unit)
-	if isTimeOfDay && !isWithinDay {
-		return "", false
-	}
-	return t.Format(l.layout), true
-}
+func (l logicalType) isTime() bool { return l.time.Kind != timelayout.None }
 
-// parseTime is the inverse of formatTime. It does not round.
+// parseTime returns the count of a time in ISO 8601. It does not round.
 func (l logicalType) parseTime(v *jsontree.Value, path *base.Path) (int64, error) {
-	t, err := time.Parse(l.layout, base.Abbreviate(v.Text, 60))
-	if err != nil {
-		example := time.Date(2030, 1, 31, 9, 30, 0, 0, time.UTC).Format(l.layout)
-		return 0, path.Errorf("expected a %s such as %q, or a number, but got %s", l.name, example, v)
-	}
-	if l.unit == day {
-		return t.Unix() / int64(day/time.Second), nil
-	}
-	if l.layout == timeLayout {
-		t = t.AddDate(1970, 0, 0)
-	}
-	if t.Nanosecond()%int(l.unit) != 0 {
+	switch t, ok := l.time.Parse(base.Abbreviate(v.Text, 60)); {
+	case !ok:
+		return 0, path.Errorf("expected a %s such as %q, or a number, but got %s", l.name, l.time.Example(), v)
+	case int64(t.Nanosecond())%int64(l.time.Unit) != 0:
 		return 0, path.Errorf("%s has more decimal places than a %s can hold", v, l.name)
-	}
-	if l.unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t) {
+	case l.time.Unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t):
 		return 0, path.Errorf("%s is outside the range of a %s, the years 1677 to 2262", v, l.name)
+	default:
+		return l.time.Count(t), nil
 	}
-	return t.Unix()*int64(time.Second/l.unit) + int64(t.Nanosecond())/int64(l.unit), nil
 }
 
 func (l logicalType) isDecimal() bool { return l.precision > 0 }

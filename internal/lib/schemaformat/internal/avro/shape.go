@@ -2,39 +2,42 @@ package avro
 
 import (
 	"math"
-	"time"
 
 	"minikafka/internal/lib/schemaformat/internal/base"
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
+	"minikafka/internal/lib/schemaformat/internal/shape"
 )
 
 // Shape describes the JSON that Encode accepts.
-func (s *Schema) Shape(string) (*base.Shape, error) {
-	return shapeOf(s.root, map[*node]*base.Shape{}), nil
+func (s *Schema) Shape(string) (*shape.Shape, error) {
+	return shapeOf(s.root, map[*node]*shape.Shape{}, &converter{budget: base.MaxRecordBytes}), nil
 }
 
-func shapeOf(n *node, known map[*node]*base.Shape) *base.Shape {
+// shapeOf returns the shape of n. defaults checks the default values, which may be invalid.
+func shapeOf(n *node, known map[*node]*shape.Shape, defaults *converter) *shape.Shape {
 	if known[n] != nil {
 		return known[n]
 	}
 	s := scalarShape(n)
 	known[n] = s
 	for _, f := range n.fields {
-		s.Fields = append(s.Fields,
-			base.ShapeField{Name: f.name, Shape: shapeOf(f.typ, known), IsOptional: f.defaultValue != nil})
+		hasDefault := f.defaultValue != nil && defaults.convertField(f, nil, nil) == nil
+		s.Fields = append(s.Fields, shape.Field{
+			Name: f.name, Shape: shapeOf(f.typ, known, defaults), IsOptional: hasDefault, HasDefault: hasDefault,
+		})
 	}
 	for _, symbol := range n.symbols {
 		s.Values = append(s.Values, string(jsontree.AppendString(nil, symbol)))
 	}
 	for _, branch := range n.branches {
-		choice := base.ShapeChoice{Shape: shapeOf(branch, known)}
+		choice := shape.Choice{Shape: shapeOf(branch, known, defaults)}
 		if branch.kind != "null" && !n.isOptionalValue() {
 			choice.Tag = branch.tag()
 		}
 		s.Choices = append(s.Choices, choice)
 	}
 	if n.element != nil {
-		s.Keys, s.Items = base.NewShape(base.StringKind), shapeOf(n.element, known)
+		s.Keys, s.Items = shape.New(shape.StringKind), shapeOf(n.element, known, defaults)
 	}
 	return s
 }
@@ -43,40 +46,45 @@ func shapeOf(n *node, known map[*node]*base.Shape) *base.Shape {
 func (n *node) isOptionalValue() bool { return len(n.branches) == 2 && n.branchByTag("null") != nil }
 
 // scalarShape returns the shape of n without those of its parts.
-func scalarShape(n *node) *base.Shape {
-	kind, ok := map[string]base.ShapeKind{
-		"null": base.NullKind, "boolean": base.BoolKind, "int": base.IntegerKind, "long": base.IntegerKind,
-		"float": base.NumberKind, "double": base.NumberKind, "enum": base.EnumKind, "array": base.ArrayKind,
-		"map": base.MapKind, "record": base.ObjectKind, "union": base.UnionKind,
+func scalarShape(n *node) *shape.Shape {
+	kind, ok := map[string]shape.Kind{
+		"null": shape.NullKind, "boolean": shape.BoolKind, "int": shape.IntegerKind, "long": shape.IntegerKind,
+		"float": shape.NumberKind, "double": shape.NumberKind, "enum": shape.EnumKind, "array": shape.ArrayKind,
+		"map": shape.MapKind, "record": shape.ObjectKind, "union": shape.UnionKind,
 	}[n.kind]
 	if !ok {
-		kind = base.StringKind
+		kind = shape.StringKind
 	}
-	s := base.NewShape(kind)
+	s := shape.New(kind)
 	switch logical, _ := n.json.GetString("logicalType"); {
-	case n.logical.layout != "":
-		s = base.NewFormatShape(map[string]string{
-			time.DateOnly: "date", timeLayout: "local-time", time.RFC3339Nano: "date-time",
-			localTimestampLayout: "local-date-time",
-		}[n.logical.layout])
-		s.Step = float64(time.Second / n.logical.unit)
+	case n.logical.isTime():
+		return shape.NewTime(n.logical.time)
 	case n.logical.name == "uuid", n.kind == "string" && logical == "uuid":
-		return base.NewFormatShape("uuid")
+		return shape.NewFormat(shape.UUID)
 	case n.logical.name == bigDecimal:
-		s.Kind = base.NumberKind
+		s.Kind = shape.NumberKind
 	case n.logical.isDecimal():
-		s.Kind, s.Step = base.NumberKind, math.Pow10(-n.logical.scale)
-		s.Max = math.Pow10(n.logical.precision-n.logical.scale) - s.Step
+		s.Kind, s.Step = shape.NumberKind, math.Pow10(-n.logical.scale)
+		s.Max = math.Nextafter(math.Pow10(n.logical.precision-n.logical.scale), 0)
 		s.Min = -s.Max
 	case n.logical.name == "duration":
-		s.Kind = base.ObjectKind
+		s.Kind = shape.ObjectKind
 		for _, name := range []string{"months", "days", "milliseconds"} {
-			s.Fields = append(s.Fields, base.ShapeField{Name: name, Shape: base.NewShape(base.IntegerKind)})
+			part := shape.New(shape.IntegerKind)
+			part.Narrow(0, math.MaxUint32)
+			s.Fields = append(s.Fields, shape.Field{Name: name, Shape: part})
 		}
 	case n.kind == "fixed":
 		s.Min, s.Max = float64(n.size), float64(n.size)
+	case n.kind == "float", n.kind == "double":
+		s.HasNaN = true
 	case n.kind == "int":
 		s.Min, s.Max = math.MinInt32, math.MaxInt32
+	case n.kind == "string" && (logical == "varchar" || logical == "char"): // As Hive declares them.
+		if length, ok := integerMember(n.json, "maxLength"); ok {
+			s.Max = float64(length)
+		}
 	}
+	s.ApplyConnectName(n.json, "connect.name")
 	return s
 }

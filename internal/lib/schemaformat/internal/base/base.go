@@ -24,19 +24,7 @@ const (
 	MaxRecordBytes = 16 << 20
 	// MaxRecordValues limits the JSON values in the input of Encode.
 	MaxRecordValues = 500_000
-
-	// ExampleValueCost is the cost of each value that is tried for an example. Each byte of output costs about 1.
-	ExampleValueCost = 32
-	// FullExampleCost is the cost up to which optional values are added to an example.
-	FullExampleCost = 256 << 10
-	// MaxExampleCost is the cost up to which required values are added.
-	MaxExampleCost = 2 << 20
-	// MaxExampleDepth limits the nesting of an example.
-	MaxExampleDepth = 64
 )
-
-// ErrNoExample reports that no example of a schema was found.
-var ErrNoExample = errors.New("found no value that satisfies it within the limits on size and depth")
 
 // ErrTooLarge is matched by the errors of all limits.
 var ErrTooLarge = errors.New("too large")

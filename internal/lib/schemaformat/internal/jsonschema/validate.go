@@ -2,7 +2,6 @@ package jsonschema
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -27,8 +26,6 @@ type validator struct {
 	// abort is set when the outcome is unknown. It is separate from the result of validate, which
 	// "not" and the combinators invert or discard.
 	abort error
-	// placeholders holds the leaves whose patterns a generated string need not match.
-	placeholders map[*jsontree.Value][]*node
 }
 
 // evaluated holds the members or items of a value that a successful schema has applied a subschema to.
@@ -203,8 +200,7 @@ func (v *validator) validateLeaf(n *node, value *jsontree.Value, path *base.Path
 		err = v.validateObject(n.keywords, value, path, seen)
 	case value.Kind == jsontree.Array:
 		err = v.validateArray(n.keywords, value, path, seen)
-	case value.Kind == jsontree.String && n.pattern != nil && !slices.Contains(v.placeholders[value], n) &&
-		!v.matches(n.pattern, value.Text):
+	case value.Kind == jsontree.String && n.pattern != nil && !v.matches(n.pattern, value.Text):
 		err = path.Errorf("%s does not match the pattern %q", value, n.pattern.source)
 	case value.Kind == jsontree.Number && n.multipleOf != nil &&
 		v.spend(multipleSteps(n.multipleOf, len(value.Text))) &&
