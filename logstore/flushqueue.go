@@ -13,7 +13,8 @@ import (
 // This file runs the flushes that flush.messages requires, outside the append path. They take one of two ways:
 //
 //   - A round copies the new bytes of all waiting logs to the directory's journal, and syncs that once. One round
-//     runs at a time, and the requests that arrive during it share the next one.
+//     runs at a time, and the requests that arrive during it share the next one. On a slow disk, it first waits
+//     for the clients of the previous one (flushwindow.go).
 //   - A log that cannot use the journal, for example after a large write, syncs its own files.
 //
 // Invariants:
@@ -42,6 +43,9 @@ type flushRequest struct {
 	listener FlushListener
 	active   bool // A flush is queued or running.
 	pending  bool // A request has arrived since the last flush started.
+	// end is the durable end after the last flush, and previousEnd the one after the flush before it.
+	end         int64
+	previousEnd atomic.Int64
 }
 
 // queuedFlush is an entry of a flushQueue.
@@ -61,6 +65,7 @@ type flushQueue struct {
 	running []time.Duration
 	checked time.Duration // The sum of the intervals passed to checkRunning.
 	manual  bool          // Only Store.RunNextFlush starts flushes.
+	flushPacing
 
 	pending, completed, latencyNanos atomic.Int64
 }
@@ -101,9 +106,13 @@ func (l *Log) RequestFlush(listener FlushListener) {
 	defer r.mu.Unlock()
 	r.listener = listener
 	r.pending = true
-	if !r.active {
+	q := &l.logDir().flushes
+	switch {
+	case !r.active:
 		r.active = true
-		l.logDir().flushes.add(l)
+		q.add(l)
+	case q.isDiskSlow.Load():
+		q.startNext() // This may be the last request that the round waits for.
 	}
 }
 
@@ -121,11 +130,17 @@ func (q *flushQueue) add(l *Log) {
 	q.startNextLocked()
 }
 
+func (q *flushQueue) startNext() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.startNextLocked()
+}
+
 func (q *flushQueue) startNextLocked() {
 	if q.manual {
 		return
 	}
-	if len(q.forRound) > 0 && !q.isRoundRunning {
+	if q.paceLocked() {
 		go q.runRound(q.beginRoundLocked())
 	}
 	for len(q.forOwnSync) > 0 && q.ownSyncs < MaxConcurrentFlushes {
@@ -209,6 +224,8 @@ func (q *flushQueue) complete(f queuedFlush, err error) flushResult {
 	r := &l.flushRequest
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.previousEnd.Store(r.end)
+	r.end = l.durableEnd()
 	// A roll during the flush keeps the recovery point low, so no new request need have arrived.
 	isIncomplete := err == nil && l.NeedsFlush(l.leo.Load())
 	r.active = r.pending || isIncomplete

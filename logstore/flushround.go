@@ -23,6 +23,8 @@ type flushRound struct {
 	done     []queuedFlush // The flushes whose records are durable.
 	rejected []queuedFlush // The flushes of the logs that must sync their own files.
 	results  []flushResult
+
+	syncDuration time.Duration // Zero unless the frame was written.
 }
 
 // flushRounds recycles rounds, so that an idle directory keeps no buffer.
@@ -32,8 +34,8 @@ var flushRounds = sync.Pool{New: func() any { return new(flushRound) }} //nolint
 func (q *flushQueue) runRound(started time.Duration) {
 	r := flushRounds.Get().(*flushRound)
 	defer r.release()
-	for r.frame.Size() < maxRoundBytes {
-		f, ok := q.nextForRound()
+	for {
+		f, ok := q.nextForRound(r)
 		if !ok {
 			break
 		}
@@ -47,7 +49,7 @@ func (q *flushQueue) runRound(started time.Duration) {
 		r.results = append(r.results, q.complete(f, nil))
 	}
 	q.mu.Lock()
-	q.isRoundRunning = false
+	q.endRoundLocked(r.syncDuration)
 	q.endLocked(started)
 	q.mu.Unlock()
 	for _, result := range r.results {
@@ -58,10 +60,12 @@ func (q *flushQueue) runRound(started time.Duration) {
 	}
 }
 
-func (q *flushQueue) nextForRound() (f queuedFlush, ok bool) {
+// nextForRound returns the next log that r must copy, unless r is complete.
+func (q *flushQueue) nextForRound(r *flushRound) (f queuedFlush, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.forRound) == 0 {
+	if len(q.forRound) == 0 || r.frame.Size() >= maxRoundBytes {
+		q.window.takeWaiters()
 		return f, false
 	}
 	f = q.forRound[0]
@@ -113,6 +117,7 @@ func (r *flushRound) commit() (isRotated bool) {
 	if len(r.logs) == 0 {
 		return false
 	}
+	start := time.Now()
 	isRotated, err := r.journal.commit(&r.frame, r.logs)
 	for i, l := range r.logs {
 		if err == nil {
@@ -121,6 +126,7 @@ func (r *flushRound) commit() (isRotated bool) {
 		l.flushMu.Unlock()
 	}
 	if err == nil {
+		r.syncDuration = time.Since(start)
 		r.done = append(r.done, r.flushes...)
 	} else {
 		r.rejected = append(r.rejected, r.flushes...)

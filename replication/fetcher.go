@@ -590,7 +590,7 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 				return
 			}
 			p.caughtUp = p.p.Lag() == 0
-			f.maybeStartFlush(p.p)
+			f.maybeStartFlush(p.p, partResp.RecordBatches)
 		}
 	case actionTruncate:
 		// The truncation precedes a replacement of the log, because it reports the committed records that it removes.
@@ -615,12 +615,12 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	f.requeuePartition(p, err)
 }
 
-// maybeStartFlush requests a flush if an append has reached flush.messages.
-func (f *fetcher) maybeStartFlush(p *Partition) {
+// maybeStartFlush requests a flush if the append of fetched has reached flush.messages.
+func (f *fetcher) maybeStartFlush(p *Partition, fetched []byte) {
 	if !p.needsFlush() {
 		return
 	}
-	f.flushBatch.add(p)
+	f.flushBatch.add(p, fetched)
 	if f.flushes { // Otherwise the config has just changed, and p is about to move to another fetcher.
 		f.flushing = append(f.flushing, p)
 	}

@@ -7,7 +7,9 @@ import (
 
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
+	"minikafka/protocol"
 )
 
 // This file applies flush.messages to replication (docs/design/storage.md). Appends do not flush. They request a
@@ -15,7 +17,7 @@ import (
 //
 //   - The leader gives the ISR tracker only offsets that need no flush, so the high watermark never
 //     passes its own unflushed records. Followers read up to the log end offset, so their flushes
-//     overlap with the leader's.
+//     overlap with the leader's. On a slow disk, they read when the leader's round starts (logstore.Log.Withhold).
 //   - An acks=1 request waits for the leader's flush (CheckFlushed), also if its batch is a duplicate.
 //   - A follower's fetch offset is its acknowledgment, so a partition is left out of the fetch session
 //     while that offset needs a flush (nextFetchPosition). The test is on the log's state and not on the
@@ -26,8 +28,11 @@ import (
 // With flush.messages=1, every record below the high watermark is therefore durable on the entire ISR, unless
 // it was committed under another config. Recovery and elections must not infer durability from the config.
 
-// flushListener implements logstore.FlushListener for a Partition.
+// flushListener implements logstore.FlushListener and logstore.ReleaseListener for a Partition.
 type flushListener Partition
+
+// OnRelease completes the fetches of followers from which the log has withheld its records.
+func (l *flushListener) OnRelease() { l.watchers.wake(nil) }
 
 // OnFlush completes the operations that waited for the flush.
 func (l *flushListener) OnFlush(latency time.Duration, err error) {
@@ -55,24 +60,56 @@ func (p *Partition) requestFlush() { p.log.RequestFlush((*flushListener)(p)) }
 
 // flushBatch delays the flushes that one request or response causes until its last append, so that they share one
 // sync of the journal. Otherwise the first partition would start a sync, and the others would wait for a second one.
-type flushBatch []*Partition
+type flushBatch struct {
+	partitions []*Partition
+	// waiters counts only what clients have sent. The writes of coordinators follow each other, so waiting for
+	// more of them would delay a lone client.
+	waiters logstore.Waiters
+}
 
-// add requests a flush of p. It does so immediately if the log must sync its own files anyway.
-func (b *flushBatch) add(p *Partition) {
-	if p.log.MayUseJournal() {
-		*b = append(*b, p)
-	} else {
+// add requests a flush of p. It does so immediately if the log must sync its own files anyway. fetched holds
+// the batches that a follower has appended, and is nil for a leader.
+func (b *flushBatch) add(p *Partition, fetched []byte) {
+	if !p.log.MayUseJournal() {
 		p.requestFlush()
+		return
 	}
+	b.partitions = append(b.partitions, p)
+	switch {
+	case !p.log.CountsWaiters() || topics.IsInternal(p.tp.Topic):
+	case fetched == nil:
+		b.waiters.Count = 1
+	default:
+		b.waiters.Count += countDataBatches(fetched)
+		b.waiters.IsReplicated = true
+	}
+}
+
+// countDataBatches returns the number of complete batches that are not transaction markers.
+func countDataBatches(batches []byte) (n int) {
+	for len(batches) > 0 {
+		batch, rest, err := protocol.NextBatch(batches)
+		if err != nil {
+			break
+		}
+		if !batch.IsControl() {
+			n++
+		}
+		batches = rest
+	}
+	return n
 }
 
 // start requests the delayed flushes and empties the batch.
 func (b *flushBatch) start() {
-	for _, p := range *b {
+	if b.waiters.Count > 0 {
+		b.partitions[0].log.AddWaiters(b.waiters)
+	}
+	for _, p := range b.partitions {
 		p.requestFlush()
 	}
-	clear(*b)
-	*b = (*b)[:0]
+	clear(b.partitions)
+	*b = flushBatch{partitions: b.partitions[:0]}
 }
 
 // requestFlush requests a flush of p with the next StartFlushes, or immediately if o is nil.
@@ -80,7 +117,7 @@ func (o *ActionQueue) requestFlush(p *Partition) {
 	if o == nil {
 		p.requestFlush()
 	} else {
-		o.flushes.add(p)
+		o.flushes.add(p, nil /* fetched */)
 	}
 }
 

@@ -94,6 +94,7 @@ func (p *Partition) ReadyToRead(r *ReadRequest) bool {
 //   - A leader that repairs its log asks a follower for offsets that the follower has lost too.
 //   - The reader's log diverges from this one.
 //   - The reader asks for no records, or waits for an offset that a restore has not reached.
+//   - The log withholds its newest records from a follower for a moment.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	p.AddStat(FetchRequests, 1)
 	role := p.role.Load()
@@ -139,7 +140,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return result, err
 		}
 	}
-	if r.OffsetsOnly {
+	if r.OffsetsOnly || p.withholds(&r, end) {
 		end = min(end, r.Offset)
 	}
 	read, err := p.readLog(&r, end)
@@ -155,6 +156,12 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	result.Records = read.Records
 	result.Aborted = append(result.Aborted, read.Aborted...)
 	return result, nil
+}
+
+// withholds reports whether r is a follower's read that must wait for the leader's next round of flushes.
+func (p *Partition) withholds(r *ReadRequest, end int64) bool {
+	isFollower := r.Isolation == ReadLogEnd && !r.AnyReplica
+	return isFollower && r.Offset < end && p.log.Withhold(r.Offset, (*flushListener)(p))
 }
 
 // assertReadOffsets checks the order of a leader's offsets in result, and that end, the limit of r, hides
