@@ -60,6 +60,19 @@ func TestSeedEncodesAndRecordsDecodeWithSchemas(t *testing.T) {
 	require.Contains(t, seed("typo"), "the registry has no such schema")
 }
 
+func TestLongKeyIsNotDecodedWithSchemaOfAnotherTopic(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
+	resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/customers-key/versions", "application/json",
+		strings.NewReader(`{"schema": "\"string\""}`))
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	const key = "\x00\x00\x00\x00\x01\x04ab"
+	b.SeedRecords(keyed("customers", key, ""), keyed("orders", key, ""))
+	require.JSONEq(t, `"ab"`, string(b.DecodedRecords("customers")[0].KeyJSON))
+	require.Nil(t, b.DecodedRecords("orders")[0].KeyJSON)
+}
+
 func TestSeedDoesNotWriteThroughSchemaRule(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)

@@ -50,6 +50,8 @@ type schemaKey struct {
 	isKey bool
 	id    int // Zero if guid is set.
 	guid  string
+	// needsUses makes a lookup also find the subjects of the schema, which takes another request.
+	needsUses bool
 }
 
 func (k *schemaKey) String() string { return "schema " + cmp.Or(k.guid, strconv.Itoa(k.id)) }
@@ -59,6 +61,9 @@ type cacheEntry struct {
 	err     error
 	bytes   int64
 	expires time.Time
+
+	isForeign     bool // See the function of that name. It is false without schemaKey.needsUses.
+	hasWriteRules bool
 }
 
 // missWindow counts the failed lookups until end.
@@ -108,7 +113,7 @@ func (d *Decoder) Clone() *Decoder {
 	}
 }
 
-// Decode sets r.DecodedKey and r.DecodedValue. Without a PlainCodec, data that is not framed remains undecoded
+// Decode sets r.DecodedKey and r.DecodedValue. Without a PlainCodec, data that has no schema remains undecoded
 // without an error, except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
 func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 	d.DecodeValue(ctx, r)
@@ -122,19 +127,7 @@ func (d *Decoder) DecodeValue(ctx context.Context, r *admin.Record) {
 		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
 	} else {
 		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
-		// A 64-bit integer from 2^24 on looks framed.
-		if len(r.Value) == 8 && mayBePrimitive(&r.DecodedValue, valuePrefix) {
-			r.DecodedValue = admin.Decoded{}
-		}
 	}
-}
-
-// mayBePrimitive reports whether data that has no JSON may have no schema either, although it can look framed. That
-// holds unless a failed lookup hides whether its ID exists. Too many misses are evidence of the opposite: one in 512
-// random UUIDs looks framed.
-func mayBePrimitive(d *admin.Decoded, header []byte) bool {
-	isUnknown := IsLookupFailure(d.Err) && !errors.Is(d.Err, errTooManyMisses)
-	return d.JSON == nil && header == nil && !isUnknown
 }
 
 // DecodeKey is like Decode, but sets only r.DecodedKey.
@@ -145,7 +138,7 @@ func (d *Decoder) DecodeKey(ctx context.Context, r *admin.Record) {
 		return
 	}
 	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
-	if mayBePrimitive(&r.DecodedKey, keyPrefix) {
+	if r.DecodedKey.JSON == nil && keyPrefix == nil && !mayHaveSchema(r.DecodedKey.Err) {
 		if primitive := decodePrimitive(r.Key); primitive.JSON != nil {
 			r.DecodedKey = primitive
 		}
@@ -190,8 +183,7 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 		return nil, cmp.Or(old.Err, admin.Errorf(admin.ErrInvalidArgument, "the original has no schema"))
 	}
 	framed, _, _ := registryspec.ParseFramed(header, data) // decodeFramed has accepted it.
-	key.id = framed.ID
-	key.guid = framed.GUID
+	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, registryspec.MayBeLong(header, data)
 	parsed := d.cache[key].schema
 	d.Registry.budget.run(func() { data, err = parsed.Reencode(text, framed.Payload) })
 	if err != nil {
@@ -203,14 +195,21 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 	return nil, admin.Errorf(admin.ErrInvalidArgument, "the header has nonstandard message indexes; select a subject")
 }
 
-// decodeFramed decodes data. header is the value of its schema ID header, or nil.
+// decodeFramed decodes data. header is the value of its schema ID header, or nil. The result is zero if data has no
+// schema; see evidence.go.
 func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
 	framed, ok, err := registryspec.ParseFramed(header, data)
 	if !ok {
 		return admin.Decoded{Err: err}
 	}
-	key.id, key.guid = framed.ID, framed.GUID
-	return d.decodePayload(ctx, key, framed.Payload)
+	isLong := registryspec.MayBeLong(header, data)
+	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, isLong
+	decoded := d.decodePayload(ctx, key, framed.Payload)
+	isNumber := isLong && decoded.JSON == nil && !mayHaveSchema(decoded.Err)
+	if isNumber || mayBeOtherData(header, data, framed.ID) && isProbablyAbsent(decoded.Err) {
+		return admin.Decoded{}
+	}
+	return decoded
 }
 
 // decodePayload is separate from decodeFramed, so that data without a schema costs no allocation.
@@ -218,7 +217,7 @@ func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte)
 	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
 	entry := d.lookup(ctx, &key)
 	decoded.Err = entry.err
-	if entry.err != nil {
+	if entry.err != nil || entry.isForeign {
 		return decoded
 	}
 	var text []byte
@@ -282,8 +281,7 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 	case !hasSchema && !misses.allows(key.id):
 		return &cacheEntry{err: errTooManyMisses}
 	}
-	entry := &cacheEntry{}
-	entry.schema, entry.err = d.fetch(ctx, key)
+	entry := d.fetch(ctx, key)
 	end := d.now()
 	switch {
 	case errors.Is(entry.err, admin.ErrUnavailable), errors.Is(entry.err, ErrNoRegistry):
@@ -332,19 +330,31 @@ func (d *Decoder) store(key *schemaKey, entry *cacheEntry) {
 	d.cacheBytes += entry.bytes
 }
 
-func (d *Decoder) fetch(ctx context.Context, key *schemaKey) (*schemaformat.Schema, error) {
-	v, resolver, err := d.read(ctx, key)
-	if errors.Is(err, admin.ErrNotFound) && v == nil {
-		return nil, admin.Errorf(admin.ErrNotFound, "the registry has no %s", key)
+func (d *Decoder) fetch(ctx context.Context, key *schemaKey) *cacheEntry {
+	found, err := d.read(ctx, key)
+	if errors.Is(err, admin.ErrNotFound) && found.version == nil {
+		err = admin.Errorf(admin.ErrNotFound, "the registry has no %s", key)
 	}
 	if err != nil {
-		return nil, err
+		return &cacheEntry{err: err}
 	}
-	return resolver.Parse(ctx, v)
+	entry := &cacheEntry{
+		isForeign:     isForeign(key, found.uses),
+		hasWriteRules: !schemaformat.HaveSameWriteRules(found.version.RuleSet, nil),
+	}
+	entry.schema, entry.err = found.resolver.Parse(ctx, found.version)
+	return entry
 }
 
-// read returns the schema for key, and a Resolver that has loaded its references.
-func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolver *Resolver, err error) {
+// foundSchema is what the registry has for a schemaKey.
+type foundSchema struct {
+	version  *Version
+	resolver *Resolver        // It has loaded the references of version.
+	uses     []SubjectVersion // See findUses. It is nil without schemaKey.needsUses.
+}
+
+// read returns the schema for key. If a later request fails, the result still has its version.
+func (d *Decoder) read(ctx context.Context, key *schemaKey) (_ foundSchema, err error) {
 	if d.BeforeLookup != nil {
 		defer d.BeforeLookup()()
 	}
@@ -355,6 +365,7 @@ func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolve
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, prefix := d.Registry, ContextPrefix(d.Context)
+	var v *Version
 	switch {
 	case key.guid != "":
 		v, err = c.byGUID(ctx, key.guid, prefix+TopicSubject(key.topic, key.isKey))
@@ -371,12 +382,14 @@ func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolve
 		}
 	}
 	if err != nil {
-		return nil, nil, err
+		return foundSchema{}, err
 	}
 	v.Subject = cmp.Or(v.Subject, prefix)
-	resolver = c.NewResolver()
-	_, err = resolver.Source(ctx, v.Subject, &v.Definition)
-	return v, resolver, err
+	found := foundSchema{version: v, resolver: c.NewResolver()}
+	if _, err = found.resolver.Source(ctx, v.Subject, &v.Definition); err == nil && key.needsUses {
+		found.uses, err = d.findUses(ctx, key, v)
+	}
+	return found, err
 }
 
 // byGUID returns the schema with a GUID. A guard requires Describe on a subject that has the schema. If the registry

@@ -16,14 +16,6 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
-	"minikafka/records/recordwriter"
-)
-
-const (
-	// longBytes is the size of a Java Long, which looks framed for all values from 2^24 to 2^55.
-	longBytes = 8
-	// maxPlausibleID separates IDs that a registry may have issued from the first bytes of other binary data.
-	maxPlausibleID = 1 << 24
 )
 
 // ErrUnknownID is wrapped by the error for data that seems to have a schema ID which the source cannot explain.
@@ -42,7 +34,7 @@ type Copier struct {
 	// OnRegister is called for each version that the Copier adds.
 	OnRegister func(*Version)
 
-	prefixes map[prefixKey][]byte // Nil if the prefix stays.
+	prefixes map[prefixKey][]byte
 	versions map[versionKey]*Version
 	checked  []prefixKey // Those that Check has found, in order.
 }
@@ -50,56 +42,11 @@ type Copier struct {
 type prefixKey struct {
 	schemaKey
 	copyTopic string
-	isLong    bool
 }
 
 type versionKey struct {
 	source      SubjectVersion
 	copySubject string
-}
-
-// framedPart is a key or a value whose schema is known.
-type framedPart struct {
-	registryspec.Framed
-	key    schemaKey
-	schema *schemaformat.Schema // Nil if the data has no schema.
-	// holder is the header value or the data that starts with the prefix.
-	holder *[]byte
-	isLong bool
-}
-
-// findSchema returns the schema of the key or the value of r.
-func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p framedPart, err error) {
-	if p.holder = &r.Value; isKey {
-		p.holder = &r.Key
-	}
-	data, header := *p.holder, recordwriter.SchemaHeader(r, isKey)
-	if header != nil {
-		p.holder = &r.Headers[recordwriter.SchemaHeaderIndex(r, isKey)].Value
-	}
-	var isFramed bool
-	if p.Framed, isFramed, _ = registryspec.ParseFramed(header, data); !isFramed { // An invalid header names no schema.
-		return p, nil
-	}
-	key := schemaKey{topic: r.Topic, isKey: isKey, id: p.ID, guid: p.GUID} // It escapes, which p must not.
-	entry := d.lookup(ctx, &key)
-	p.key, p.isLong = key, header == nil && len(data) == longBytes
-	isAbsent := errors.Is(entry.err, admin.ErrNotFound) || errors.Is(entry.err, ErrNoRegistry)
-	mayBeOtherData := header == nil && (p.isLong || len(data) == uuidBytes || p.ID >= maxPlausibleID)
-	switch {
-	case mayBeOtherData && (isAbsent || errors.Is(entry.err, errTooManyMisses)):
-		return p, nil
-	case isAbsent:
-		return p, admin.Errorf(ErrUnknownID, "it seems to have %s, but %v", key.String(), entry.err)
-	case entry.err != nil:
-		return p, entry.err
-	case p.isLong:
-		if _, err := entry.schema.Decode(p.Payload, d.MaxBytes); err != nil {
-			return p, nil //nolint:nilerr // It is a number.
-		}
-	}
-	p.schema = entry.schema
-	return p, nil
 }
 
 // IdentifyKey returns a digest of the key of r that does not depend on the ID which a registry has given its schema.
@@ -127,7 +74,7 @@ func (d *Decoder) ShapeOf(
 // Check returns the error that Rewrite would return for the source's schemas, and changes neither r nor a registry.
 func (c *Copier) Check(ctx context.Context, r *kgo.Record, topic string) error {
 	return c.visitSchemas(ctx, r, func(p framedPart) error {
-		if key := (prefixKey{p.key, topic, p.isLong}); !slices.Contains(c.checked, key) {
+		if key := (prefixKey{p.key, topic}); !slices.Contains(c.checked, key) {
 			c.checked = append(c.checked, key)
 		}
 		return nil
@@ -148,8 +95,8 @@ func (c *Copier) RegisterChecked(ctx context.Context) error {
 // After an error that wraps ErrUnknownID, the other part of r has been rewritten.
 func (c *Copier) Rewrite(ctx context.Context, r *kgo.Record, topic string) error {
 	return c.visitSchemas(ctx, r, func(p framedPart) error {
-		prefix, err := c.findPrefix(ctx, prefixKey{p.key, topic, p.isLong})
-		if prefix != nil && !bytes.Equal(prefix, p.Prefix) {
+		prefix, err := c.findPrefix(ctx, prefixKey{p.key, topic})
+		if err == nil && !bytes.Equal(prefix, p.Prefix) {
 			*p.holder = slices.Concat(prefix, (*p.holder)[len(p.Prefix):])
 		}
 		return err
@@ -173,7 +120,7 @@ func (c *Copier) visitSchemas(ctx context.Context, r *kgo.Record, visit func(fra
 	return unknown
 }
 
-// findPrefix returns the destination's prefix for a schema, or nil if it stays. It registers the schema if necessary.
+// findPrefix returns the destination's prefix for a schema. It registers the schema if necessary.
 func (c *Copier) findPrefix(ctx context.Context, key prefixKey) ([]byte, error) {
 	if prefix, ok := c.prefixes[key]; ok {
 		return prefix, nil
@@ -202,7 +149,7 @@ func (c *Copier) HaveSameData(ctx context.Context, source, copied *kgo.Record) (
 		}
 		isRewritten := a.schema != nil && b.schema != nil && bytes.Equal(a.Payload, b.Payload) &&
 			a.schema.EquivalenceKey() == b.schema.EquivalenceKey()
-		isKept := (a.schema == nil || a.isLong) && bytes.Equal(dataA, dataB)
+		isKept := a.schema == nil && bytes.Equal(dataA, dataB)
 		if !isRewritten && !isKept {
 			return false, nil
 		}
@@ -215,14 +162,11 @@ func (c *Copier) copySchema(ctx context.Context, key prefixKey) ([]byte, error) 
 	if c.prefixes == nil {
 		c.prefixes, c.versions = map[prefixKey][]byte{}, map[versionKey]*Version{}
 	}
-	v, _, err := c.From.read(ctx, &key.schemaKey)
+	source, err := c.From.read(ctx, &key.schemaKey)
 	if err != nil {
 		return nil, err
 	}
-	uses, err := c.findUses(ctx, key.schemaKey, v)
-	if err != nil {
-		return nil, err
-	}
+	uses := source.uses
 
 	// Serializers name a subject after the topic, after the record's type, or after both.
 	subject := TopicSubject(key.copyTopic, key.isKey)
@@ -231,7 +175,7 @@ func (c *Copier) copySchema(ctx context.Context, key prefixKey) ([]byte, error) 
 	})
 	if i < 0 {
 		i = slices.IndexFunc(uses, func(use SubjectVersion) bool {
-			return !strings.HasSuffix(use.Subject, "-key") && !strings.HasSuffix(use.Subject, "-value")
+			return !registryspec.IsTopicSubject(use.Subject)
 		})
 		if i >= 0 {
 			subject = baseSubject(uses[i].Subject)
@@ -241,13 +185,10 @@ func (c *Copier) copySchema(ctx context.Context, key prefixKey) ([]byte, error) 
 		}
 	}
 	var copied *Version
-	switch {
-	case i >= 0:
+	if i >= 0 {
 		copied, err = c.copyVersion(ctx, versionKey{uses[i], subject})
-	case key.isLong && uses != nil: // A number that happens to be valid for the schema of another topic.
-		return nil, nil
-	default:
-		copied, err = c.register(ctx, v, subject, nil)
+	} else {
+		copied, err = c.register(ctx, source.version, subject, nil)
 	}
 	if err != nil {
 		return nil, err
@@ -256,30 +197,6 @@ func (c *Copier) copySchema(ctx context.Context, key prefixKey) ([]byte, error) 
 		return registryspec.FrameGUID(guid), nil
 	}
 	return registryspec.Frame(copied.ID, nil), nil
-}
-
-func baseSubject(subject string) string {
-	_, name := SplitContext(subject)
-	return name
-}
-
-// findUses returns the source's versions of the schema v, or nil if the registry cannot list them.
-func (c *Copier) findUses(ctx context.Context, key schemaKey, v *Version) ([]SubjectVersion, error) {
-	own := ContextPrefix(c.From.Context) + TopicSubject(key.topic, key.isKey)
-	if key.guid == "" {
-		uses, err := c.From.Registry.UsesOfID(ctx, key.id, own)
-		if errors.Is(err, admin.ErrNotFound) { // Some registries treat the subject as a filter.
-			uses, err = c.From.Registry.UsesOfID(ctx, key.id, "")
-		}
-		if !errors.Is(err, errNoEndpoint) {
-			return uses, ignoreNotFound(err)
-		}
-	}
-	found, err := c.From.Registry.Lookup(ctx, own, &v.Definition, false)
-	if found == nil {
-		return nil, err
-	}
-	return []SubjectVersion{{own, found.Version}}, nil
 }
 
 // copyVersion returns the destination's version for one of the source, and registers it if necessary.

@@ -72,7 +72,7 @@ func (e *Exporter) findHash(ctx context.Context, key schemaKey, header, data []b
 		e.hashes[key] = hash
 		e.isBroken = errors.Is(entry.err, admin.ErrUnavailable) || errors.Is(entry.err, ErrNoRegistry)
 	}
-	mayBePrimitive := header == nil && (len(data) == 8 || len(data) == uuidBytes)
+	mayBePrimitive := mayBeOtherData(header, data, key.id)
 	if hash != "" && mayBePrimitive && e.decoder.decodeFramed(ctx, key, nil, data).JSON == nil {
 		return ""
 	}

@@ -96,12 +96,14 @@ func (c schemaCodec) decode(ctx context.Context, records []Record) error {
 	for _, r := range records {
 		for i, d := range []*Data{r.Key, r.Value} {
 			isKey := i == 0
-			framed, ok, _ := registryspec.ParseFramed(r.schemaHeader(isKey), d.bytes())
+			header := r.schemaHeader(isKey)
+			framed, ok, _ := registryspec.ParseFramed(header, d.bytes())
 			if !ok {
 				continue
 			}
 			schema, err := c.find(ctx, registryapi.SchemaQuery{
 				Subject: registryspec.TopicSubject(r.Topic, isKey), ID: framed.ID, GUID: framed.GUID,
+				MayBeLong: registryspec.MayBeLong(header, d.Bytes),
 			})
 			if err != nil {
 				return err

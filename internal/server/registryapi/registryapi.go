@@ -41,6 +41,8 @@ type Service interface {
 type SchemaQuery struct {
 	Subject, GUID string
 	ID            int
+	// MayBeLong omits a schema with the ID that cannot serve Subject. See registryspec.MayBeLong.
+	MayBeLong bool
 }
 
 // Schema converts between JSON and payloads. schemaformat.Schema implements and documents the methods.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"minikafka/internal/server/registryapi"
+	"minikafka/internal/spec/registryspec"
 )
 
 // FindSchema returns a parsed schema and its ID for the test kit. It applies no ACLs, and works only on
@@ -48,6 +50,13 @@ func (m *Machine) findQueried(q registryapi.SchemaQuery) *version {
 		versions = m.byGUID[q.GUID]
 	case q.ID != 0:
 		versions = m.findID(subject, int32(q.ID))
+		canServe := func(v *version) bool {
+			_, name := splitSubject(v.subject)
+			return registryspec.CanServe(name, q.Subject)
+		}
+		if q.MayBeLong && !slices.ContainsFunc(versions, canServe) {
+			return nil
+		}
 	default:
 		// A reset soft-deletes all subjects, and a running serializer does not register its schema again.
 		all := m.subjects[m.resolveAlias(subject)]
