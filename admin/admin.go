@@ -7,6 +7,8 @@ package admin
 import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/records/recordreader"
 )
 
 // FetchMaxBytes is the usual size limit of one Fetch request. As in Kafka, the first batch is returned in full even if
@@ -31,4 +33,9 @@ type Cluster struct {
 // NewCluster returns a Cluster that sends its requests through client. The caller closes client.
 func NewCluster(client *kgo.Client) *Cluster {
 	return &Cluster{Client: kadm.NewClient(client), raw: client, gaps: &gapSet{gaps: map[Gap]bool{}}}
+}
+
+// NewReader returns a reader of the records of topics, which follows their leaders.
+func (c *Cluster) NewReader(topics kadm.TopicDetails) *recordreader.Reader {
+	return &recordreader.Reader{Client: c.raw, Topics: topics, FindTopic: c.FindTopic}
 }
