@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"minikafka/internal/lib/schemaformat"
 )
 
 // Record is a complete Kafka record with its topic, partition and offset.
@@ -39,6 +41,10 @@ type Decoded struct {
 	Message    string // The Protobuf message of JSON, unless it is the schema's first.
 	SchemaHash string // It identifies the schema of data that was not decoded; see schema.Exporter.
 	Err        error  // The reason why data that refers to a schema was not decoded.
+	// Schema describes JSON, given Message. It is nil if no schema has decoded the data.
+	Schema interface {
+		Shape(message string) (*schemaformat.Shape, error)
+	}
 }
 
 // jsonChunkBytes is the number of bytes of a field that are encoded at a time. It is a multiple of 3, so that

@@ -267,7 +267,7 @@ func (c *consumeCmd) run() error {
 		return err
 	}
 	if c.query.selection != nil {
-		c.query.writeRow = c.newRowWriter()
+		c.startColumns()
 	}
 	if c.share.group != "" {
 		return c.consumeAsShareMember()

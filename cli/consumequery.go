@@ -11,6 +11,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
+	"minikafka/records/recordinput"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordreader"
 )
@@ -32,14 +33,14 @@ type queryFlags struct {
 
 	// columns is tally or selection, or nil if whole records are printed.
 	columns interface {
-		Names() []string
 		NeedsKey() bool
 		NeedsValue() bool
 		Warnings() []string
 	}
 	tally     *recordquery.Tally
 	selection *recordquery.Selection
-	writeRow  recordquery.RowWriter // For selection.
+	writeRow  recordquery.RowWriter  // For selection as JSON.
+	export    *recordinput.CSVExport // For selection as CSV.
 }
 
 func (q *queryFlags) register(f *pflag.FlagSet) {
@@ -95,23 +96,32 @@ func (c *consumeCmd) parseQuery(f *pflag.FlagSet) (err error) {
 	return nil
 }
 
-func (c *consumeCmd) newRowWriter() recordquery.RowWriter {
-	if c.output == "csv" {
-		return recordquery.NewCSVWriter(c.out, c.query.columns.Names())
+// startColumns prepares printColumns, and prints the header of CSV.
+func (c *consumeCmd) startColumns() {
+	if q := &c.query; c.output == "csv" {
+		q.export = recordinput.NewCSVExport(c.out, q.selection)
+	} else {
+		q.writeRow = recordquery.NewJSONWriter(c.out, q.selection.Names())
 	}
-	return recordquery.NewJSONWriter(c.out, c.query.columns.Names())
 }
 
 // printColumns is the recordPrinter of --select and --output csv.
 func (c *consumeCmd) printColumns(_ *bufio.Writer, r *admin.Record) error {
+	if c.query.export != nil {
+		return c.query.export.Write(r)
+	}
 	return c.query.writeRow(c.query.selection.Row(r))
 }
 
 func (c *consumeCmd) reportColumnWarnings() {
-	if c.query.columns != nil {
-		for _, warning := range c.query.columns.Warnings() {
-			c.printNotice("warning: %s", warning)
-		}
+	var warnings []string
+	if c.query.export != nil {
+		warnings = c.query.export.Warnings()
+	} else if c.query.columns != nil {
+		warnings = c.query.columns.Warnings()
+	}
+	for _, warning := range warnings {
+		c.printNotice("warning: %s", warning)
 	}
 }
 
@@ -183,10 +193,13 @@ func (c *consumeCmd) printTally() error {
 	}
 	sorted := rows()
 	var write recordquery.RowWriter
-	if c.output == "table" {
+	switch c.output {
+	case "table":
 		write = recordquery.NewTableWriter(c.out, tally.Names(), sorted)
-	} else {
-		write = c.newRowWriter()
+	case "csv":
+		write = recordquery.NewCSVWriter(c.out, tally.Names())
+	default:
+		write = recordquery.NewJSONWriter(c.out, tally.Names())
 	}
 	for row := range sorted {
 		if c.remaining == 0 {

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
+	"minikafka/records/recordinput"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordreader"
 )
@@ -158,15 +159,15 @@ func (x *exporter) writeRecords(ctx context.Context) error {
 	if x.selection == nil {
 		return x.scan(ctx, func(*kgo.Record) error { return x.writeRecord(ctx) })
 	}
-	writeRow := recordquery.NewCSVWriter(x.out, x.selection.Names())
+	table := recordinput.NewCSVExport(x.out, x.selection)
 	err := x.scan(ctx, func(*kgo.Record) error {
 		r, err := x.decodeFor(ctx, x.selection)
 		if err != nil {
 			return err
 		}
-		return writeRow(x.selection.Row(r))
+		return table.Write(r)
 	})
-	x.summary.Warnings = append(x.summary.Warnings, x.selection.Warnings()...)
+	x.summary.Warnings = append(x.summary.Warnings, table.Warnings()...)
 	return err
 }
 

@@ -228,7 +228,7 @@ func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte)
 		decoded.Err = fmt.Errorf("failed to decode with %s: %w", key.String(), err)
 		return decoded
 	}
-	decoded.JSON, decoded.Format = text, string(entry.schema.Type())
+	decoded.JSON, decoded.Format, decoded.Schema = text, string(entry.schema.Type()), entry.schema
 	if isFirstMessage := len(data) == 0 || data[0] == 0; !isFirstMessage {
 		decoded.Message = entry.schema.MessageName(data)
 	}

@@ -236,5 +236,10 @@ func (p *PlainCodec) decode(data []byte, maxBytes int) admin.Decoded {
 	if err != nil {
 		return admin.Decoded{Err: fmt.Errorf("failed to decode as %s: %w", p.message.Name(), err)}
 	}
-	return admin.Decoded{JSON: text, Format: string(Protobuf)}
+	return admin.Decoded{JSON: text, Format: string(Protobuf), Schema: (*plainSchema)(p)}
 }
+
+// plainSchema is a PlainCodec as the Schema of admin.Decoded.
+type plainSchema PlainCodec
+
+func (s *plainSchema) Shape(string) (*schemaformat.Shape, error) { return s.message.Shape(), nil }

@@ -31,7 +31,8 @@ func TestPlainCodecRoundTripsSelectedMessage(t *testing.T) {
 		require.Equal(t, []byte(c.data), data)
 		require.NotNil(t, data, "an empty message is not a tombstone")
 		require.True(t, codec.appliesTo(nil, data))
-		require.Equal(t, admin.Decoded{JSON: []byte(c.json), Format: "PROTOBUF"}, codec.decode(data, 1000))
+		want := admin.Decoded{JSON: []byte(c.json), Format: "PROTOBUF", Schema: (*plainSchema)(codec)}
+		require.Equal(t, want, codec.decode(data, 1000))
 		require.ErrorContains(t, codec.decode([]byte("\x12\x7f"), 1000).Err, "failed to decode as")
 	}
 }

@@ -2,15 +2,13 @@ package recordfilter
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/tidwall/gjson"
 
@@ -21,18 +19,14 @@ import (
 // ErrUnordered is the reason why a record cannot be tested if <, <=, > or >= compares a number with text.
 var ErrUnordered = errors.New("invalid comparison")
 
-// fieldCondition compares the values at a path with an operand.
+// fieldCondition compares the values at a path with operands.
 type fieldCondition struct {
-	pathText string
-	path     recordpath.Path
-	// accepted says whether a value may be less than, equal to and greater than the operand.
-	accepted [3]bool
-
-	operand string
-	number  *big.Float // Nil unless the operand is a number.
-	rounded float64    // The number, rounded.
-	instant time.Time
-	isTime  bool
+	text, pathText string
+	path           recordpath.Path
+	operator       string // One of =, !=, <, <=, > and >=, or empty if the field only has to exist.
+	operandText    string
+	// operands has several only for = and !=, which then mean "one of" and "none of".
+	operands []operand
 
 	// errUnordered is the reason why a number cannot be tested, or nil. metNumber applies to the current record.
 	errUnordered error
@@ -40,12 +34,6 @@ type fieldCondition struct {
 
 	wasTested bool // A record has been tested.
 	wasFound  bool // A tested record had a value at the path, or may have had one.
-}
-
-//nolint:gochecknoglobals // It is constant.
-var comparisons = map[string][3]bool{
-	"": {true, true, true}, "=": {false, true, false}, "==": {false, true, false}, "!=": {true, false, true},
-	"<": {true, false, false}, "<=": {true, true, false}, ">": {false, false, true}, ">=": {false, true, true},
 }
 
 // swappedComparison matches a mistyped >= or <= with a number. Other text, such as <none>, is a value.
@@ -59,8 +47,7 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 	if strings.HasPrefix(rest[len(operator):], "=") {
 		operator += "="
 	}
-	accepted, isOperator := comparisons[operator]
-	if err == nil && !isOperator {
+	if err == nil && !slices.Contains([]string{"", "=", "==", "!=", "<", "<=", ">", ">="}, operator) {
 		err = fmt.Errorf("%s is neither part of a path nor a comparison", rest)
 	}
 	if err == nil && swappedComparison().MatchString(rest) {
@@ -71,21 +58,24 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 			"invalid field=%s: %v; write a condition such as customer.id=42, total>=100 or items[*].sku=A", field, err)
 	}
 
-	operand := strings.TrimSpace(rest[len(operator):])
 	c := &fieldCondition{
-		pathText: strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(field), rest)),
-		path:     p,
-		accepted: accepted,
-		operand:  jsonText([]byte(operand)),
-		number:   parseJSONNumber(operand),
+		text: field, pathText: strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(field), rest)), path: p,
+		operator: strings.Replace(operator, "==", "=", 1), operandText: strings.TrimSpace(rest[len(operator):]),
 	}
-	if c.number != nil {
-		c.rounded, _ = c.number.Float64()
+	c.operands = []operand{newOperand(c.operandText)}
+	// The whole text remains an operand, so that a value with | in it matches without quotes.
+	if alternatives := splitAlternatives(c.operandText); len(alternatives) > 1 && !c.isOrdering() {
+		if len(alternatives) > maxAlternatives {
+			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid field=%.60s: it has more than %d alternatives",
+				field, maxAlternatives)
+		}
+		for _, text := range alternatives {
+			c.operands = append(c.operands, newOperand(text))
+		}
 	}
-	c.instant, c.isTime = parseTime(c.operand)
-	if c.isOrdering() && c.number == nil {
+	if c.isOrdering() && !c.operands[0].isNumber {
 		c.errUnordered = fmt.Errorf("%w: %s is a number, but %q is not; write a number such as 1.5, or a Unix time",
-			ErrUnordered, c.pathText, c.operand)
+			ErrUnordered, c.pathText, c.operands[0].text)
 	}
 	return c, nil
 }
@@ -94,45 +84,73 @@ func (c *fieldCondition) match(r *admin.Record) (bool, error) {
 	document := ReplaceNonFinite(content(r.Value, &r.DecodedValue))
 	c.wasTested, c.metNumber = true, false
 	c.wasFound = c.wasFound || r.DecodedValue.Err != nil
+	accepts := func(value gjson.Result) bool {
+		c.wasFound, c.metNumber = true, c.metNumber || value.Type == gjson.Number
+		return c.accepts(value)
+	}
 	// Validation costs far more than the lookup, and most records do not match.
-	if c.path.Contains(gjson.ParseBytes(document), c.accepts) && gjson.ValidBytes(document) {
+	if c.path.Contains(gjson.ParseBytes(document), accepts) && gjson.ValidBytes(document) {
 		return true, nil
 	}
-	if c.metNumber {
+	if c.metNumber && c.errUnordered != nil {
 		return false, c.errUnordered
 	}
 	return false, r.DecodedValue.Err
 }
 
 // isOrdering reports whether the comparison is one of <, <=, > and >=.
-func (c *fieldCondition) isOrdering() bool { return c.accepted[0] != c.accepted[2] }
+func (c *fieldCondition) isOrdering() bool {
+	return c.operator != "" && (c.operator[0] == '<' || c.operator[0] == '>')
+}
 
 func (c *fieldCondition) accepts(value gjson.Result) bool {
-	c.wasFound = true
-	text := value.Raw
-	if value.Type == gjson.String {
-		text = value.Str
+	if c.operator == "" {
+		return true
 	}
-	if c.isTime {
-		if t, ok := parseTime(text); ok {
-			return c.accepted[t.Compare(c.instant)+1]
+	if !c.isOrdering() {
+		for i := range c.operands {
+			if c.operands[i].equals(value) {
+				return c.operator == "="
+			}
 		}
+		return c.operator == "!="
 	}
-	if c.number == nil && value.Type != gjson.String && c.isOrdering() { // "null" would follow every date.
-		c.metNumber = c.metNumber || value.Type == gjson.Number
-		return false
+	order, isOrdered := c.operands[0].orderOf(value)
+	if order == 0 {
+		return isOrdered && len(c.operator) == 2
 	}
-	if c.number == nil {
-		return c.accepted[strings.Compare(text, c.operand)+1]
+	return order < 0 == (c.operator[0] == '<')
+}
+
+// checkCompatible returns an error if no value can satisfy both c and a later condition.
+func (c *fieldCondition) checkCompatible(later *fieldCondition) error {
+	elements, _ := c.path.CutWildcards()
+	if len(elements) > 0 || !c.path.Equal(later.path) {
+		return nil
 	}
-	// Rounding keeps the order of numbers that it does not make equal.
-	if value.Type == gjson.Number && value.Num != c.rounded {
-		return c.accepted[cmp.Compare(value.Num, c.rounded)+1]
+	contradicts, advice := c.excludes(later) || later.excludes(c), "remove one of them"
+	if c.operator == "=" && later.operator == "=" {
+		contradicts = c.excludes(later) && later.excludes(c) // The number 1 equals both 1.0 and "1".
+		advice = fmt.Sprintf("to accept either value, write '%s=%s|%s'", c.pathText, c.operandText, later.operandText)
 	}
-	if n := parseJSONNumber(text); n != nil {
-		return c.accepted[n.Cmp(c.number)+1]
+	if !contradicts {
+		return nil
 	}
-	return c.accepted == comparisons["!="] // Other values have no order relative to a number.
+	return admin.Errorf(admin.ErrInvalidArgument,
+		"no record can have both %s and %s, and a record must meet all conditions; %s", c.text, later.text, advice)
+}
+
+// excludes reports whether other rejects all values that c names, or the bound of c's range.
+func (c *fieldCondition) excludes(other *fieldCondition) bool {
+	acceptsOperand := func(o operand) bool { return slices.ContainsFunc(o.values(), other.accepts) }
+	switch a, b := c.operands[0], other.operands[0]; {
+	case c.operator == "=":
+		// Without a record of the right type, match reports a better error.
+		return !slices.ContainsFunc(c.operands, acceptsOperand) && (other.errUnordered == nil || !a.isNumber)
+	case c.isOrdering() && other.isOrdering() && c.operator[0] != other.operator[0]:
+		return a.isNumber == b.isNumber && a.isTime == b.isTime && !acceptsOperand(a)
+	}
+	return false
 }
 
 // stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.
@@ -166,33 +184,4 @@ func jsonText(value []byte) string {
 		return s
 	}
 	return string(value)
-}
-
-// parseJSONNumber returns nil if text is not a number. Unlike a float64, the result distinguishes
-// all 128-bit IDs.
-func parseJSONNumber(text string) *big.Float {
-	const maxDigits, precision = 64, 256
-	if text == "" || len(text) > maxDigits || !json.Valid([]byte(text)) {
-		return nil
-	}
-	n, _, _ := big.ParseFloat(text, 10, precision, big.ToNearestEven)
-	return n
-}
-
-// parseTime parses a timestamp, a date or a time of day in ISO 8601, or a Protobuf duration such as "1.5s". Their
-// texts have varying decimals and offsets, so they do not sort in time order. A value without an offset is in UTC.
-func parseTime(text string) (_ time.Time, ok bool) {
-	if d, err := time.ParseDuration(text); err == nil && strings.HasSuffix(text, "s") {
-		return time.Time{}.Add(d), true
-	}
-	text = strings.Replace(text, " ", "T", 1)
-	for _, layout := range []string{
-		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
-		time.TimeOnly, "15:04",
-	} {
-		if t, err := time.Parse(layout, text); err == nil { // It also accepts decimals after the seconds.
-			return t, true
-		}
-	}
-	return time.Time{}, false
 }

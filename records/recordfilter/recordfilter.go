@@ -21,7 +21,8 @@ type Conditions struct {
 	Key     string   // Equals the key.
 	Headers []string // Each is "name" or "name=value".
 	// Fields holds paths into a JSON value, such as items.0.sku or items[*].sku, each optionally followed by
-	// =, !=, <, <=, > or >= and an operand. One of a path's values must satisfy the comparison.
+	// =, !=, <, <=, > or >= and an operand. One of a path's values must satisfy the comparison. After = and !=,
+	// | separates alternatives.
 	Fields []string
 }
 
@@ -37,7 +38,7 @@ type Filter struct {
 // have matched was not decoded, or nil.
 type condition func(*admin.Record) (bool, error)
 
-// New returns the Filter for c. The error wraps admin.ErrInvalidArgument.
+// New returns the Filter for c. It rejects fields that contradict each other. The error wraps admin.ErrInvalidArgument.
 func New(c Conditions) (*Filter, error) {
 	if max(len(c.Headers), len(c.Fields)) > maxRepeatedConditions {
 		return nil, admin.Errorf(admin.ErrInvalidArgument,
@@ -58,6 +59,11 @@ func New(c Conditions) (*Filter, error) {
 		condition, err := newFieldCondition(field)
 		if err != nil {
 			return nil, err
+		}
+		for _, earlier := range f.fields {
+			if err := earlier.checkCompatible(condition); err != nil {
+				return nil, err
+			}
 		}
 		f.fields = append(f.fields, condition)
 		f.content = append(f.content, condition.match)

@@ -66,6 +66,42 @@ func TestTextThatResemblesComparisonIsMatched(t *testing.T) {
 	}
 }
 
+func TestTextEqualsNumberOnlyInSameSpelling(t *testing.T) {
+	const doc = `{"version":"1.1","price":1.1,"id":"9007199254740993"}`
+	for field, want := range map[string]bool{
+		"version=1.10": false, "version!=1.10": true, "version=1.1": true, "price=1.10": true, `price="1.10"`: false,
+		"id=9007199254740993": true, "id>9007199254740992": true, "id<10000000000000000": true,
+	} {
+		require.Equal(t, want, matchesValue(t, Conditions{Fields: []string{field}}, doc), field)
+	}
+}
+
+func TestBarSeparatesAlternatives(t *testing.T) {
+	const doc = `{"state":"lost","n":2.0,"pair":"a|b"}`
+	for field, want := range map[string]bool{
+		"state=lost|booked": true, "state = booked | lost": true, "state=open|booked": false, `state="x|y"|"lost"`: true,
+		`state="lost|booked"`: false, "state!=lost|booked": false, "state!=open|booked": true, "n=1|2": true,
+		"pair=a|b": true, `pair="a|b"`: true, "pair!=a|b": false, "pair=a": false, "absent!=a|b": false,
+	} {
+		require.Equal(t, want, matchesValue(t, Conditions{Fields: []string{field}}, doc), field)
+	}
+}
+
+func TestContradictoryFieldsAreRejected(t *testing.T) {
+	for fields, isRejected := range map[string]bool{
+		"s=lost s=booked": true, "s=a $.s!=a": true, "s!=a|b s=a": true, "n=5 n>5": true, "n>10 n<5": true,
+		"n>=5 n<5": true, "t<2030-01-01 t>2030-02-01": true, "s=a|b s=c|d": true,
+		"s=a|b s=b|c": false, "s=a s=a": false, "n=1.0 n=1": false, `n="1" n=1.0`: false, "n>5 n<10": false,
+		"n>=5 n<=5": false, "s s=a": false, "s!=a s!=b": false, "tags[*]=a tags[*]=b": false, "a=1 b=2": false,
+		"t=2030-01-01 t=2030-01-01T00:00:00Z": false, "t>2030-01-31 t<2030-02": false, "n=7 n>=7": false,
+	} {
+		_, err := New(Conditions{Fields: strings.Fields(fields)})
+		require.Equal(t, isRejected, err != nil, "%s: %v", fields, err)
+	}
+	_, err := New(Conditions{Fields: []string{"state=lost", "state=booked"}})
+	require.ErrorContains(t, err, "'state=lost|booked'")
+}
+
 func TestMissingFieldNamesPathThatNoRecordHad(t *testing.T) {
 	f, err := New(Conditions{Fields: []string{"total>1", "items[*].sku = A"}})
 	require.NoError(t, err)

@@ -20,42 +20,32 @@ import (
 // maxColumns limits the header, whose names are compared with each other and with a schema's.
 const maxColumns = 2000
 
-var errNoField = errors.New("the schema has no such field")
-
 // csvReader turns the rows of a table into JSON objects.
 type csvReader struct {
 	rows  *textfile.CSVReader
 	shape *schemaformat.Shape // Nil if all cells are text.
 	key   *KeyField
 
-	header      []string // Nil until the first row is read.
-	isSpaced    bool     // A space follows each separator, as the header shows.
-	root        member
+	header    []string // Nil until the first row is read. A column without a name is "".
+	firstRow  []textfile.CSVCell
+	isSpaced  bool // A space follows each separator, as the header shows.
+	isQuoting bool // All names are quoted although they need not be, as R and some other programs do.
+	hasIndex  bool // The first column has no name. pandas and R number the rows there.
+
+	root        *member
+	leaves      []*member // The member of each column, or nil.
 	keyColumn   *member
-	numbers     []int // The columns whose cells are numbers.
-	decimalMark byte  // It is 0 until a number has shown it.
+	decimalMark byte // It is 0 until a number has shown it.
 	current     row
 	// ahead holds the rows that were read to find decimalMark, and aheadErr the error after them.
 	ahead    []row
 	aheadErr error
+	buffer   []byte
 }
 
 type row struct {
-	cells          []string
+	cells          []textfile.CSVCell
 	line, lastLine int
-}
-
-// member is a member of the JSON: a column, or an object whose members are columns such as address.city.
-type member struct {
-	schemaformat.ShapeField
-	choices  []schemaformat.ShapeChoice // The alternatives of Shape.
-	column   int
-	children []*member
-	object   schemaformat.ShapeChoice // The alternative that has the children.
-}
-
-func newMember(f schemaformat.ShapeField, column int) *member {
-	return &member{ShapeField: f, choices: f.Shape.Alternatives(), column: column}
 }
 
 // CSV returns a source of the rows of in. The first row names the fields, and each other one becomes a value in JSON.
@@ -66,17 +56,36 @@ func CSV(in io.Reader, maxBytes int, shape *schemaformat.Shape, key *KeyField) r
 	return c.read
 }
 
+// readRow returns the next row. The next call reuses its cells.
 func (c *csvReader) readRow() (row, error) {
-	cells, err := c.rows.Read()
-	r := row{cells, c.rows.Line(), c.rows.Line()}
-	for i, cell := range cells {
-		r.lastLine += strings.Count(cell, "\n")
-		if i > 0 && c.isSpaced {
-			cell = strings.TrimPrefix(cell, " ")
+	for {
+		cells, err := c.rows.ReadCells()
+		if err != nil {
+			return row{}, err
 		}
-		cells[i] = recordquery.UnescapeFormula(cell)
+		// A program that quotes everything writes "" for no value. R does not: it writes NA.
+		quotesAll := c.isQuoting && !c.hasIndex && isAllQuoted(cells)
+		isBlank := quotesAll
+		for i := range cells {
+			cell := &cells[i]
+			if i > 0 && c.isSpaced && !cell.IsQuoted {
+				cell.Text = strings.TrimPrefix(cell.Text, " ")
+			}
+			if c.isQuoting && !cell.IsQuoted && cell.Text == "NA" {
+				cell.Text = ""
+			}
+			cell.Text = recordquery.UnescapeFormula(cell.Text)
+			cell.IsQuoted = cell.IsQuoted && (!quotesAll || cell.Text != "")
+			isBlank = isBlank && cell.IsBlank()
+		}
+		if !isBlank {
+			return row{cells, c.rows.Line(), c.rows.LastLine()}, nil
+		}
 	}
-	return r, err
+}
+
+func isAllQuoted(cells []textfile.CSVCell) bool {
+	return !slices.ContainsFunc(cells, func(cell textfile.CSVCell) bool { return !cell.IsQuoted })
 }
 
 func (c *csvReader) read(r *recordwriter.Record) error {
@@ -85,7 +94,10 @@ func (c *csvReader) read(r *recordwriter.Record) error {
 		if err != nil {
 			return err
 		}
-		if err := c.parseHeader(first.cells); err != nil {
+		if err = c.parseHeader(first.cells); err == nil {
+			err = c.mapColumns()
+		}
+		if err != nil {
 			return fmt.Errorf("the header in line %d: %w", first.line, err)
 		}
 	}
@@ -98,26 +110,34 @@ func (c *csvReader) read(r *recordwriter.Record) error {
 	if err != nil {
 		return err
 	}
-	c.current, r.Position = next, recordwriter.Position{Line: next.line, LastLine: next.lastLine}
-	if err := c.checkRow(next.cells); err != nil {
+	c.current.cells = append(c.current.cells[:0], next.cells...) // Looking ahead reuses the cells of next.
+	cells := c.current.cells
+	r.Position = recordwriter.Position{Line: next.line, LastLine: next.lastLine}
+	if err := c.checkRow(cells); err != nil {
 		return err
 	}
-	r.Value.Data, err = c.appendObject(make([]byte, 0, 32*len(next.cells)), &c.root, next.cells)
-	if err == nil && c.key != nil {
-		r.Key.Data, err = c.readKey(next.cells)
+	if c.buffer, err = c.appendChildren(c.buffer[:0], c.root, cells); err != nil {
+		return err
+	}
+	if r.Value.Data = slices.Clone(c.buffer); c.key != nil {
+		r.Key.Data, err = c.readKey(cells[c.keyColumn.column])
 	}
 	return err
 }
 
-func (c *csvReader) checkRow(cells []string) error {
+func (c *csvReader) checkRow(cells []textfile.CSVCell) error {
 	isHeader := len(cells) > 1
 	for i, name := range c.header {
-		cell := strings.TrimSpace(cells[i])
-		if name == "" && cell != "" {
+		isHeader = isHeader && strings.TrimSpace(cells[i].Text) == name && cells[i].IsQuoted == c.firstRow[i].IsQuoted
+		switch {
+		case name != "" || cells[i].IsBlank() || i == 0 && c.hasIndex && isDigits(strings.TrimSpace(cells[i].Text)):
+		case i == 0 && c.hasIndex:
+			return fmt.Errorf("column 1 has no name, and %.40q is no row number; write a name at the start of "+
+				"the first row, or save the table without its index", cells[i].Text)
+		default:
 			return fmt.Errorf("column %d has no name, but has the cell %.40q; "+
-				"the first row must name all columns, so remove any title above it", i+1, cell)
+				"the first row must name all columns, so remove any title above it", i+1, cells[i].Text)
 		}
-		isHeader = isHeader && cell == name
 	}
 	if isHeader {
 		return errors.New("the row repeats the header; remove it")
@@ -125,28 +145,38 @@ func (c *csvReader) checkRow(cells []string) error {
 	return nil
 }
 
-func (c *csvReader) parseHeader(cells []string) error {
+// looksLikeData reports whether the first name of a header is a number or a time.
+func looksLikeData(name string) bool {
+	return name != "" && strings.Trim(name, "0123456789-+.,:/ TZ") == "" && name[0] <= '9'
+}
+
+func (c *csvReader) parseHeader(cells []textfile.CSVCell) error {
 	if len(cells) > maxColumns {
 		return fmt.Errorf("it has more than %d columns", maxColumns)
 	}
-	c.isSpaced = true
+	c.firstRow, c.isSpaced = slices.Clone(cells), true
 	for i, cell := range cells {
-		if strings.Contains(cell, "\r") {
+		if strings.Contains(cell.Text, "\r") && !cell.IsQuoted {
 			return errors.New("its lines end with a carriage return alone; save it with LF or CRLF")
 		}
-		c.header = append(c.header, strings.TrimSpace(cell))
-		c.isSpaced = c.isSpaced && (i == 0 || strings.HasPrefix(cell, " "))
+		c.header = append(c.header, strings.TrimSpace(cell.Text))
+		c.isSpaced = c.isSpaced && (i == 0 || strings.HasPrefix(cell.Text, " "))
+		c.isQuoting = c.isQuoting || !strings.ContainsAny(cell.Text, recordquery.QuotedInHeader)
 	}
-	if first := c.header[0]; first != "" && strings.Trim(first, "0123456789-+.,:/ TZ") == "" && first[0] <= '9' {
-		return fmt.Errorf("%.40q is data and not a name; add a first row that names the columns", first)
+	c.isQuoting = c.isQuoting && isAllQuoted(cells)
+	c.hasIndex = len(cells) > 1 && c.header[0] == "" && !slices.Contains(c.header[1:], "")
+	if looksLikeData(c.header[0]) {
+		return fmt.Errorf("%.40q is data and not a name; add a first row that names the columns", c.header[0])
 	}
-	c.root = *newMember(schemaformat.ShapeField{Shape: schemaformat.NewShape(schemaformat.AnyKind)}, -1)
-	if c.shape != nil {
-		c.root = *newMember(schemaformat.ShapeField{Shape: c.shape}, -1)
-	}
+	return nil
+}
+
+// mapColumns finds the member of each column of c.header.
+func (c *csvReader) mapColumns() error {
+	c.root, c.leaves = newRoot(c.shape), make([]*member, len(c.header))
 	keyIndex := -1
 	if c.key != nil {
-		if keyIndex = findName(c.header, c.key.name); keyIndex < 0 {
+		if keyIndex = c.key.findColumn(c.header); keyIndex < 0 {
 			return fmt.Errorf("no column is named %q; the first row has %.300s, so remove any title above the names",
 				c.key.name, strings.Join(c.header, ", "))
 		}
@@ -155,141 +185,30 @@ func (c *csvReader) parseHeader(cells []string) error {
 		if name == "" {
 			continue
 		}
-		m, err := c.root.addColumn(name, i)
+		m, err := c.root.addColumn(c.header, i)
 		if isOnlyKey := i == keyIndex && errors.Is(err, errNoField); err != nil && !isOnlyKey {
 			return fmt.Errorf("column %.60q: %w", name, err)
 		}
+		if c.leaves[i] = m; c.shape == nil {
+			m.IsOptional = false // An empty cell is empty text.
+		}
 		if i == keyIndex {
 			c.keyColumn = c.key.columnOf(m, i)
-		}
-		if m != nil && m.hasOnlyNumbers() {
-			c.numbers = append(c.numbers, i)
 		}
 	}
 	return nil
 }
 
-// findName returns the index of name, or else of the only name that differs from it in case and punctuation, or -1.
-func findName(names []string, name string) int {
-	if i := slices.Index(names, name); i >= 0 {
+// findColumn returns the index of the key's column, or -1.
+func (k *KeyField) findColumn(header []string) int {
+	if i := findName(header, k.name); i >= 0 || k.err != nil {
 		return i
 	}
-	wanted, found := recordpath.NormalizeName(name), -1
-	for i, other := range names {
-		if recordpath.NormalizeName(other) == wanted {
-			if found >= 0 {
-				return -1
-			}
-			found = i
-		}
-	}
-	return found
-}
-
-// addColumn adds the member that a column names to the object m, and returns it.
-func (m *member) addColumn(name string, column int) (*member, error) {
-	i := slices.IndexFunc(m.choices, func(c schemaformat.ShapeChoice) bool {
-		kind := c.Shape.Kind
-		return kind == schemaformat.ObjectKind || kind == schemaformat.MapKind || kind == schemaformat.AnyKind
+	name, hasName := k.path.Name()
+	return slices.IndexFunc(header, func(text string) bool {
+		path, err := recordpath.Parse(text)
+		return hasName && text == name || err == nil && path.Equal(k.path)
 	})
-	if i < 0 {
-		return nil, errors.New("the schema has no record there")
-	}
-	m.object = m.choices[i]
-	f, rest, err := findField(m.object.Shape, name)
-	if err != nil {
-		return nil, err
-	}
-	i = slices.IndexFunc(m.children, func(child *member) bool { return child.Name == f.Name })
-	if i >= 0 && (rest == "" || m.children[i].children == nil) {
-		return nil, fmt.Errorf("an earlier column also sets the field %.60q", f.Name)
-	}
-	child := newMember(f, column)
-	if i >= 0 {
-		child = m.children[i]
-	}
-	leaf := child
-	if rest != "" {
-		leaf, err = child.addColumn(rest, column)
-	}
-	if err == nil && i < 0 {
-		m.children = append(m.children, child)
-	}
-	return leaf, err
-}
-
-// findField returns the field of an object that a column names. rest is the path within the field, if any.
-func findField(object *schemaformat.Shape, name string) (f schemaformat.ShapeField, rest string, _ error) {
-	names := make([]string, len(object.Fields))
-	for i, f := range object.Fields {
-		names[i] = f.Name
-	}
-	first, rest, _ := strings.Cut(name, ".")
-	if i := findName(names, name); i >= 0 {
-		return object.Fields[i], "", nil
-	} else if i := findName(names, first); i >= 0 && strings.Count(rest, ".") < 32 {
-		return object.Fields[i], rest, nil
-	}
-	switch {
-	case object.Items != nil && (object.IsOpen || object.Kind == schemaformat.MapKind):
-		return schemaformat.ShapeField{Name: name, Shape: object.Items, IsOptional: true}, "", nil
-	case object.IsOpen || object.Kind == schemaformat.AnyKind:
-		return schemaformat.ShapeField{Name: name, Shape: schemaformat.NewShape(schemaformat.AnyKind)}, "", nil
-	}
-	return f, "", fmt.Errorf("%w, only %.300s; the first row must name the fields, so remove any title above it",
-		errNoField, strings.Join(names, ", "))
-}
-
-func (m *member) allows(kind schemaformat.ShapeKind) bool {
-	return slices.ContainsFunc(m.choices, func(c schemaformat.ShapeChoice) bool { return c.Shape.Kind == kind })
-}
-
-func (m *member) allowsText() bool {
-	return m.allows(schemaformat.StringKind) || m.allows(schemaformat.AnyKind)
-}
-
-func (m *member) hasOnlyNumbers() bool {
-	return !m.allowsText() && (m.allows(schemaformat.IntegerKind) || m.allows(schemaformat.NumberKind))
-}
-
-// isEmpty reports whether m has no content in a row. White space is content only in text.
-func (m *member) isEmpty(cells []string) bool {
-	if m.children != nil {
-		return !slices.ContainsFunc(m.children, func(child *member) bool { return !child.isEmpty(cells) })
-	}
-	return cells[m.column] == "" || strings.TrimSpace(cells[m.column]) == "" && !m.allowsText()
-}
-
-func (c *csvReader) appendObject(dst []byte, m *member, cells []string) (_ []byte, err error) {
-	if m.object.Tag != "" {
-		dst = append(quote(append(dst, '{'), m.object.Tag), ':')
-	}
-	dst = append(dst, '{')
-	for _, child := range m.children {
-		isEmpty := child.isEmpty(cells)
-		isNull := isEmpty && child.allows(schemaformat.NullKind)
-		if isEmpty && child.IsOptional && !isNull {
-			continue
-		}
-		if dst[len(dst)-1] != '{' {
-			dst = append(dst, ',')
-		}
-		switch dst = append(quote(dst, child.Name), ':'); {
-		case isNull:
-			dst = append(dst, "null"...)
-		case child.children != nil:
-			dst, err = c.appendObject(dst, child, cells)
-		default:
-			dst, err = c.appendCell(dst, child, cells)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if m.object.Tag != "" {
-		dst = append(dst, '}')
-	}
-	return append(dst, '}'), nil
 }
 
 // columnOf returns how to read the key from a column. inValue is the column's member of the value, or nil.
@@ -302,7 +221,7 @@ func (k *KeyField) columnOf(inValue *member, column int) *member {
 		return newMember(schemaformat.ShapeField{Shape: shape}, column)
 	}
 	if inValue == nil {
-		return newMember(schemaformat.ShapeField{Shape: schemaformat.NewShape(schemaformat.AnyKind)}, column)
+		return newMember(schemaformat.ShapeField{Shape: schemaformat.NewShape(schemaformat.StringKind)}, column)
 	}
 	m := newMember(inValue.ShapeField, column)
 	for i := range m.choices {
@@ -311,13 +230,12 @@ func (k *KeyField) columnOf(inValue *member, column int) *member {
 	return m
 }
 
-func (c *csvReader) readKey(cells []string) ([]byte, error) {
-	if strings.TrimSpace(cells[c.keyColumn.column]) == "" {
+func (c *csvReader) readKey(cell textfile.CSVCell) (_ []byte, err error) {
+	if cell.IsBlank() {
 		return nil, fmt.Errorf("the key column %q is empty", c.header[c.keyColumn.column])
 	}
-	text, err := c.appendCell(nil, c.keyColumn, cells)
-	if err != nil {
+	if c.buffer, err = c.appendCell(c.buffer[:0], c.keyColumn, cell); err != nil {
 		return nil, err
 	}
-	return c.key.toKey(gjson.ParseBytes(text))
+	return c.key.toKey(gjson.ParseBytes(c.buffer))
 }

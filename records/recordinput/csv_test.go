@@ -14,14 +14,13 @@ import (
 	"minikafka/records/recordwriter"
 )
 
-// readCSV returns the values of a table, and then the error. schema is Avro, or empty.
+// readCSV returns the values of a table, and then the error. schema may be empty.
 func readCSV(t *testing.T, schema, table string) string {
 	t.Helper()
 	var shape *schemaformat.Shape
 	if schema != "" {
-		parsed, err := schemaformat.Parse(&schemaformat.Source{Text: schema})
-		require.NoError(t, err)
-		shape, err = parsed.Shape("")
+		var err error
+		shape, err = parseSchema(t, schema).Shape("")
 		require.NoError(t, err)
 	}
 	next := CSV(strings.NewReader(table), 1<<20, shape, nil)
@@ -63,6 +62,47 @@ func TestCSVCellsGetTypesOfSchema(t *testing.T) {
 		require.Equal(t, c[1], readCSV(t, itemSchema, c[0]))
 	}
 	require.Equal(t, `{"id":"007","a.b":"1,5","c":""}`, readCSV(t, "", "\ufeffid; a.b;c\r\n\r\n007;1,5;\r\n"))
+}
+
+func TestCSVLoadsFilesOfOtherPrograms(t *testing.T) {
+	t.Parallel()
+	const want = `{"n":100000,"ok":true,"note":"NA"} {"n":null,"ok":false}`
+	for program, table := range map[string]string{
+		"pandas":           ",n,ok,note\n0,100000.0,True,NA\n5,,False,\n",
+		"R":                `"","n","ok","note"` + "\n" + `"1",1e+05,TRUE,"NA"` + "\n" + `"2",NA,FALSE,NA` + "\n",
+		"R, no row names":  `"n";"ok";"note"` + "\n" + `1e+05;TRUE;"NA"` + "\n" + `NA;FALSE;NA` + "\n",
+		"sqlite3":          "n|ok|note\n100000|1|NA\n|0|\n",
+		"Python QUOTE_ALL": `"n","ok","note"` + "\r\n" + `"100000","True","NA"` + "\r\n\"\",\"\",\"\"\r\n" + `"","False",""`,
+		"typed":            "n, ok, note\n100000, yes, \"NA\"\nNULL, no, \n",
+	} {
+		require.Equal(t, want, readCSV(t, itemSchema, table), program)
+	}
+	require.Equal(t, `{"a|b":"1|2","c":"5\" disk"}`, readCSV(t, "", "a|b,c\n1|2,5\" disk\n"))
+	require.Contains(t, readCSV(t, "", ",mpg\nMazda,21\n"), `"Mazda" is no row number`)
+}
+
+func TestCSVHeaderIsPath(t *testing.T) {
+	t.Parallel()
+	for table, want := range map[string]string{
+		"tags[0],tags[1],$.n\na,b,1\na,,1": `{"tags":["a","b"],"n":1} {"tags":["a"],"n":1}`,
+		"tags[*]\n\"[\"\"a\"\"]\"":         `{"tags":["a"]}`,
+		"any.long,any.string\n1,\n,1":      `{"any":{"long":1}} {"any":{"string":"1"}}`,
+		"any\n7\n\"7\"":                    `{"any":{"long":7}} {"any":{"string":"7"}}`,
+		"tags[1]\na":                       "the element [0] must come first",
+		"to[*].zip\na":                     "parts of several elements",
+	} {
+		require.Contains(t, readCSV(t, itemSchema, table), want)
+	}
+	require.Equal(t, `{"a.b":"1",".NET":"2","x[0]":"3"}`, readCSV(t, "", `"""a.b""",.NET,x[0]`+"\n1,2,3"))
+}
+
+func TestKeyFieldFindsColumnByPath(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"Price (EUR)", `"Price (EUR)"`, `$["Price (EUR)"]`} {
+		var r recordwriter.Record
+		require.NoError(t, CSV(strings.NewReader("a,Price (EUR)\n1,2"), 100, nil, NewKeyField(name, nil))(&r), name)
+		require.Equal(t, "2", string(r.Key.Data))
+	}
 }
 
 func TestCSVReadsTextAsConsumePrintsIt(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package recordinput derives records from input that is not in their own form: rows of CSV, and values whose key is
-// one of their fields.
+// one of their fields. It also exports the CSV that it loads, so that both directions have the same rules.
 package recordinput
 
 import (

@@ -4,14 +4,10 @@
 package recordquery
 
 import (
-	"encoding/hex"
-	"encoding/json/jsontext"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
 
@@ -24,53 +20,6 @@ import (
 // maxColumns limits a list of columns, each of which scans the value again.
 const maxColumns = 256
 
-// Cell is one value of a result. The zero Cell is null, which also stands for a missing value.
-type Cell struct {
-	Kind Kind
-	Text string
-}
-
-// Kind says how to read the text of a Cell.
-type Kind byte
-
-// The kinds of cells.
-const (
-	Null   Kind = iota
-	String      // Any text.
-	Number      // A JSON number.
-	JSON        // A JSON object, array or boolean.
-)
-
-func jsonCell(value gjson.Result) Cell {
-	switch value.Type {
-	case gjson.Null:
-	case gjson.String:
-		return Cell{String, value.Str}
-	case gjson.Number:
-		return Cell{Number, value.Raw}
-	case gjson.True, gjson.False, gjson.JSON:
-		compact := jsontext.Value(value.Raw)
-		_ = compact.Compact() // The document is valid.
-		return Cell{JSON, string(compact)}
-	}
-	return Cell{}
-}
-
-// bytesCell returns a key, a value or a header. Binary data is written in hexadecimal.
-func bytesCell(raw, decoded []byte) Cell {
-	switch {
-	case decoded != nil:
-		return jsonCell(gjson.ParseBytes(decoded))
-	case raw == nil:
-		return Cell{}
-	case utf8.Valid(raw):
-		return Cell{String, string(raw)}
-	}
-	return Cell{String, "0x" + hex.EncodeToString(raw)}
-}
-
-func intCell(n int64) Cell { return Cell{Number, strconv.FormatInt(n, 10)} }
-
 // column is a field of the value, or another part of a record.
 type column struct {
 	text string // As the user wrote it.
@@ -80,11 +29,14 @@ type column struct {
 	// A field is at path within each value at elements, which is empty unless the field has a wildcard.
 	elements, path recordpath.Path
 	wasFound       bool
+	// numberType is the type of a binary number, or empty. misfits counts the data of another size.
+	numberType string
+	misfits    int64
 }
 
 // columnSyntax is the advice for an invalid column.
-const columnSyntax = "a path such as customer.id, or @key, @value, @header:NAME, @topic, @partition, @offset, " +
-	"@time or @time:1h"
+const columnSyntax = "a path such as customer.id, or @key, @value, @value:int64, @header:NAME, @topic, " +
+	"@partition, @offset, @time or @time:1h"
 
 // parseColumns parses lists of columns that are separated by commas.
 func parseColumns(lists []string) (columns []*column, err error) {
@@ -103,7 +55,23 @@ func parseColumns(lists []string) (columns []*column, err error) {
 		}
 		columns = append(columns, c)
 	}
+	// If a list has both a.b and "a.b", the first must not find the second.
+	for _, c := range columns {
+		if slices.ContainsFunc(columns, c.spellsNameOf) {
+			c.path = c.path.Exact()
+		}
+	}
 	return columns, nil
+}
+
+// spellsNameOf reports whether the steps of c, with dots between them, are the one name that other has.
+func (c *column) spellsNameOf(other *column) bool {
+	if len(c.path) < 2 || len(other.path) != 1 {
+		return false
+	}
+	joined, ok := c.path.Name()
+	name, _ := other.path.Name()
+	return ok && joined == name
 }
 
 func recordParts() map[string]func(*admin.Record) Cell {
@@ -128,14 +96,37 @@ func parseColumn(text string) (*column, error) {
 			return nil, fmt.Errorf("%s is not an interval such as 15m, 1h or 1d", length)
 		}
 		c.name, c.part = "time", timePart(interval)
+	} else if part, typ, ok := strings.Cut(text, ":"); ok && (part == "@key" || part == "@value") {
+		if !slices.Contains([]string{"int32", "int64", "float64"}, typ) {
+			return nil, fmt.Errorf("%s is not int32, int64 or float64", typ)
+		}
+		c.name, c.numberType, c.part = part[1:], typ, c.binaryPart(part == "@key")
 	}
 	if c.part != nil {
 		return c, nil
 	}
 	path, err := recordpath.Parse(text)
 	c.name = text
+	if name, ok := path.Name(); ok && len(path) == 1 {
+		c.name = name
+	}
 	c.elements, c.path = path.CutWildcards()
 	return c, err
+}
+
+// binaryPart returns the key or the value as a number of c.numberType.
+func (c *column) binaryPart(isKey bool) func(*admin.Record) Cell {
+	return func(r *admin.Record) Cell {
+		data := r.Value
+		if isKey {
+			data = r.Key
+		}
+		cell, ok := binaryCell(data, c.numberType)
+		if !ok {
+			c.misfits++
+		}
+		return cell
+	}
 }
 
 // headerPart returns the last header with a name, as Kafka's Headers.lastHeader does.
@@ -232,6 +223,10 @@ func (s *columnSet) Warnings() (warnings []string) {
 			"%d of %d values are not JSON and were not decoded, so they have no fields", s.notJSON, s.records))
 	}
 	for _, c := range s.columns {
+		if c.misfits > 0 {
+			warnings = append(warnings, fmt.Sprintf("the %s does not have the size of %s in %d of %d records",
+				c.name, c.numberType, c.misfits, s.records))
+		}
 		canBeMisspelled := c.part == nil || strings.HasPrefix(c.text, "@header:")
 		if c.wasFound || !canBeMisspelled || s.records == 0 {
 			continue
@@ -247,11 +242,12 @@ func (s *columnSet) Warnings() (warnings []string) {
 	return warnings
 }
 
-// columnNames returns distinct names: a part keeps its @ if a field has its name.
+// columnNames returns distinct names: a column keeps its @ or its quotes if another one has its name.
 func columnNames(columns []*column) (names []string) {
 	for _, c := range columns {
 		name := c.name
-		if slices.ContainsFunc(columns, func(other *column) bool { return other != c && other.name == name }) {
+		isRival := func(other *column) bool { return other != c && (other.name == name || other.text == name) }
+		if slices.ContainsFunc(columns, isRival) {
 			name = c.text
 		}
 		names = append(names, name)
@@ -262,12 +258,14 @@ func columnNames(columns []*column) (names []string) {
 // Selection converts records to rows.
 type Selection struct {
 	columnSet
-	row []Cell
+	row   []Cell
+	value gjson.Result
 }
 
 // NewSelection returns the Selection for lists of columns, which are separated by commas. A column is the path of a
-// field, or @key, @value, @header:NAME, @topic, @partition, @offset, @time or @time:INTERVAL. The default is the
-// position, the time, the key and the value. The error wraps admin.ErrInvalidArgument.
+// field, or @key, @value, @header:NAME, @topic, @partition, @offset, @time or @time:INTERVAL. @key:TYPE and
+// @value:TYPE read a big-endian int32, int64 or float64. The default is the position, the time, the key and the value.
+// The error wraps admin.ErrInvalidArgument.
 func NewSelection(lists []string) (*Selection, error) {
 	if len(lists) == 0 {
 		lists = []string{"@topic,@partition,@offset,@time,@key,@value"}
@@ -279,10 +277,21 @@ func NewSelection(lists []string) (*Selection, error) {
 // Names returns the header of the rows.
 func (s *Selection) Names() []string { return columnNames(s.columns) }
 
+// Paths returns the path of each column, or nil for a column that is no field.
+func (s *Selection) Paths() (paths []recordpath.Path) {
+	for _, c := range s.columns {
+		paths = append(paths, slices.Concat(c.elements, c.path))
+	}
+	return paths
+}
+
+// Document returns the value of the last record of Row. It does not exist if that is not JSON, or no column is a field.
+func (s *Selection) Document() gjson.Result { return s.value }
+
 // Row returns the cells of r, which are valid until the next call. A path with a wildcard gives a JSON array.
 func (s *Selection) Row(r *admin.Record) []Cell {
 	document := s.document(r)
-	s.row = s.row[:0]
+	s.row, s.value = s.row[:0], document
 	for _, c := range s.columns {
 		if len(c.elements) == 0 {
 			s.row = append(s.row, c.cell(r, document))
@@ -307,7 +316,7 @@ func (c *column) arrayCell(r *admin.Record, document gjson.Result) Cell {
 		if len(array) > 1 {
 			array = append(array, ',')
 		}
-		array = appendJSON(array, c.cell(r, element))
+		array = c.cell(r, element).AppendJSON(array)
 	})
 	return Cell{JSON, string(array) + "]"}
 }

@@ -77,6 +77,27 @@ func TestTallyCountsAndAdds(t *testing.T) {
 	assert.Contains(t, tallyCSV("@time:0s", ""), "0s is not an interval")
 }
 
+func TestBinaryNumberIsReadOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	const three, large = "\x00\x00\x00\x00\x00\x00\x00\x03", "\x7f\xff\xff\xff\xff\xff\xff\xff"
+	assert.Equal(t, "2,9223372036854775810", tallyCSV("", "@value:int64", three, large))
+	assert.Equal(t, "-2,1", tallyCSV("@value:int32", "", "\xff\xff\xff\xfe"))
+	assert.Equal(t, "1,1.5", tallyCSV("", "@value:float64", "\x3f\xf8\x00\x00\x00\x00\x00\x00"))
+	assert.Equal(t, "0x0000000000000003,1", tallyCSV("@value", "", three))
+	assert.Contains(t, tallyCSV("", "@value", three), "use @value:int64")
+	assert.Contains(t, tallyCSV("", "@value:int64", three, "12"), "12 does not have the size of int64")
+	assert.Contains(t, tallyCSV("@value:int64", "", three, "12"), "size of int64 in 1 of 2 records")
+	assert.Contains(t, tallyCSV("@value:long", ""), "long is not int32, int64 or float64")
+}
+
+func TestColumnsAreNamedAfterTheirFields(t *testing.T) {
+	t.Parallel()
+	selection, err := NewSelection([]string{`"Price (EUR)",$.id,"x.y",to.zip,a.b,"a.b",@key,key,"@key"`})
+	require.NoError(t, err)
+	assert.Equal(t, strings.Split(`Price (EUR),id,x.y,to.zip,a.b,"a.b",@key,key,"@key"`, ","), selection.Names())
+	assert.Equal(t, []Cell{{}, {Number, "1"}}, selection.Row(valueRecord(`{"a.b":1}`))[4:6])
+}
+
 func TestSelectionDistinguishesMissingArrayFromEmptyOne(t *testing.T) {
 	t.Parallel()
 	selection, err := NewSelection([]string{"items[*].sku"})

@@ -2,7 +2,6 @@ package recordquery
 
 import (
 	"bufio"
-	"encoding/json/jsontext"
 	"iter"
 	"strings"
 	"unicode"
@@ -16,30 +15,21 @@ type RowWriter func(row []Cell) error
 
 // NewJSONWriter returns a RowWriter that writes each row as a JSON object on one line.
 func NewJSONWriter(w *bufio.Writer, names []string) RowWriter {
+	prefixes := make([][]byte, len(names))
+	for i, name := range names {
+		prefixes[i] = append(Cell{String, name}.AppendJSON(nil), ':')
+	}
 	return func(row []Cell) error {
 		line := append(w.AvailableBuffer(), '{')
 		for i, cell := range row {
 			if i > 0 {
 				line = append(line, ',')
 			}
-			line = append(appendJSON(line, Cell{String, names[i]}), ':')
-			line = appendJSON(line, cell)
+			line = cell.AppendJSON(append(line, prefixes[i]...))
 		}
 		_, err := w.Write(append(line, "}\n"...))
 		return err
 	}
-}
-
-func appendJSON(dst []byte, cell Cell) []byte {
-	switch cell.Kind {
-	case Null:
-		return append(dst, "null"...)
-	case String:
-		dst, _ = jsontext.AppendQuote(dst, cell.Text) // It replaces invalid UTF-8.
-		return dst
-	case Number, JSON:
-	}
-	return append(dst, cell.Text...)
 }
 
 // NewTableWriter writes a header, and returns a RowWriter that aligns the columns of rows. Unlike text/tabwriter, it
@@ -86,54 +76,61 @@ func tableText(cell Cell) string {
 	return humanize.Line(cell.Text)
 }
 
-// NewCSVWriter writes a header row, and returns a RowWriter for CSV. Null is an empty cell, and empty text is "".
-// Text that a spreadsheet would take for a formula gets an apostrophe in front, but a negative number does not.
+// The characters that make a cell of CSV quoted. They include the separators of other locales.
+const (
+	quotedInRow    = "\",;\t\r\n"
+	QuotedInHeader = quotedInRow + "|" // The header tells a reader the separator.
+)
+
+// NewCSVWriter writes a header row, and returns a RowWriter for CSV in the form of AppendCSVRow.
 func NewCSVWriter(w *bufio.Writer, names []string) RowWriter {
-	write := func(row []Cell) error {
-		line := w.AvailableBuffer()
-		for i, cell := range row {
-			if i > 0 {
-				line = append(line, ',')
-			}
-			// Readers skip an empty line.
-			if cell.Kind != Null || len(row) == 1 {
-				line = appendCSV(line, cell)
-			}
-		}
-		_, err := w.Write(append(line, '\n'))
+	header, isQuoted := make([]Cell, len(names)), make([]bool, len(names))
+	for i, name := range names {
+		header[i], isQuoted[i] = Cell{String, name}, strings.ContainsAny(name, QuotedInHeader)
+	}
+	_, _ = w.Write(AppendCSVRow(nil, header, isQuoted)) // w keeps an error for its next write.
+	clear(isQuoted)
+	return func(row []Cell) error {
+		_, err := w.Write(AppendCSVRow(w.AvailableBuffer(), row, isQuoted))
 		return err
 	}
-	header := make([]Cell, len(names))
-	for i, name := range names {
-		header[i] = Cell{String, name}
-	}
-	_ = write(header) // w keeps an error for its next write.
-	return write
 }
 
-// appendCSV differs from encoding/csv in that it quotes empty text, and the separators of other locales.
-func appendCSV(dst []byte, cell Cell) []byte {
-	text := cell.Text
-	if cell.Kind == String && needsApostrophe(text) {
-		text = "'" + text
+// AppendCSVRow appends a line of CSV. isQuoted names the cells that are quoted even if they need not be.
+//
+// Null is an empty cell, and blank text is quoted. NUL, which ends the text for many readers, becomes \u0000. Text that
+// a spreadsheet would take for a formula gets an apostrophe in front, but a negative number does not.
+func AppendCSVRow(dst []byte, row []Cell, isQuoted []bool) []byte {
+	for i, cell := range row {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		text := strings.ReplaceAll(cell.Text, "\x00", `\u0000`)
+		if cell.Kind == String && needsApostrophe(cell.Text) {
+			text = "'" + text
+		}
+		// Readers skip an empty line.
+		isBlank := strings.TrimSpace(text) == "" && (cell.Kind != Null || len(row) == 1)
+		if isQuoted[i] || isBlank || cell.Kind != Number && strings.ContainsAny(text, quotedInRow) {
+			dst = append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+		} else {
+			dst = append(dst, text...)
+		}
 	}
-	if text != "" && !strings.ContainsAny(text, "\",;\t\r\n") {
-		return append(dst, text...)
-	}
-	return append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+	return append(dst, '\n')
 }
 
 // isFormula skips what an import may trim, and includes the full-width signs that East Asian spreadsheets accept.
 func isFormula(text string) bool {
 	isTrimmed := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
 	first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(text, isTrimmed))
-	return strings.ContainsRune("=+-@＝＋－＠", first) && !new(decimal).parse(text)
+	return strings.ContainsRune("=+-@＝＋－＠", first) && !isNumber(text)
 }
 
 // needsApostrophe also holds for a formula that has apostrophes already, so that UnescapeFormula is unambiguous.
 func needsApostrophe(text string) bool { return isFormula(strings.TrimLeft(text, "'")) }
 
-// UnescapeFormula returns a cell of CSV without the apostrophe that NewCSVWriter adds.
+// UnescapeFormula returns a cell of CSV without the apostrophe that AppendCSVRow adds.
 func UnescapeFormula(cell string) string {
 	if text, ok := strings.CutPrefix(cell, "'"); ok && needsApostrophe(text) {
 		return text

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"iter"
+	"math/big"
 	"slices"
 	"strings"
 
@@ -30,13 +31,13 @@ type Tally struct {
 	// These are reused for each record.
 	id    []byte
 	cells []Cell
-	term  decimal
+	term  big.Int
 }
 
 type group struct {
 	cells []Cell
 	count int64
-	sums  []decimal
+	sums  []sum
 }
 
 // NewTally returns a Tally that holds at most maxBytes. by and sums are lists of columns, as for NewSelection.
@@ -51,7 +52,7 @@ func NewTally(by, sums []string, maxBytes int) (_ *Tally, err error) {
 	}
 	t.columnSet = newColumnSet(slices.Concat(t.by, t.sums))
 	if len(t.by) == 0 {
-		t.groups[""] = &group{sums: make([]decimal, len(t.sums))}
+		t.groups[""] = &group{sums: make([]sum, len(t.sums))}
 	}
 	first := slices.IndexFunc(t.by, func(c *column) bool { return len(c.elements) > 0 })
 	if first < 0 {
@@ -71,7 +72,7 @@ func NewTally(by, sums []string, maxBytes int) (_ *Tally, err error) {
 }
 
 // Add counts r. The error wraps admin.ErrRejected if the groups exceed the limit, or a sum meets a value that is
-// neither a number nor null. A string that holds a number counts as one: decimals and 64-bit integers decode so.
+// neither a number nor null. A string that holds a number counts as one: Protobuf's int64 decodes so.
 func (t *Tally) Add(r *admin.Record) (err error) {
 	document := t.document(r)
 	t.elements.Visit(document, func(element gjson.Result) {
@@ -101,7 +102,7 @@ func (t *Tally) addElement(r *admin.Record, document, element gjson.Result) erro
 					"count by a column with fewer values, or select fewer records by time, partition or filter",
 				len(t.groups), t.maxBytes>>20)
 		}
-		g = &group{cells: make([]Cell, len(t.by)), sums: make([]decimal, len(t.sums))}
+		g = &group{cells: make([]Cell, len(t.by)), sums: make([]sum, len(t.sums))}
 		for i, cell := range t.cells {
 			g.cells[i] = Cell{cell.Kind, strings.Clone(cell.Text)} // The text would retain its document.
 		}
@@ -112,17 +113,27 @@ func (t *Tally) addElement(r *admin.Record, document, element gjson.Result) erro
 	var err error
 	for i, c := range t.sums {
 		c.elements[len(t.elements):].Visit(element, func(within gjson.Result) {
-			switch cell := c.cell(r, within); {
-			case cell.Kind == Null || err != nil:
-			case t.term.parse(cell.Text):
-				g.sums[i].add(&t.term)
-			default:
-				err = admin.Errorf(admin.ErrRejected, "cannot add %s of %s-%d at offset %d: %s is not a number",
-					c.text, r.Topic, r.Partition, r.Offset, humanize.Name(cell.Text))
+			cell := c.cell(r, within)
+			if cell.Kind == Null || err != nil {
+				return
+			}
+			if c.misfits > 0 || !g.sums[i].add(cell.Text, &t.term) {
+				err = c.sumError(r, cell)
 			}
 		})
 	}
 	return err
+}
+
+func (c *column) sumError(r *admin.Record, cell Cell) error {
+	problem := "is not a number"
+	if c.misfits > 0 {
+		problem = "does not have the size of " + c.numberType
+	} else if c.text == "@value" && len(r.Value) == 8 && strings.HasPrefix(cell.Text, "0x") {
+		problem += "; if it is a binary count, as Kafka Streams writes it, use @value:int64"
+	}
+	return admin.Errorf(admin.ErrRejected, "cannot add %s of %s-%d at offset %d: %s %s",
+		c.text, r.Topic, r.Partition, r.Offset, humanize.Name(cell.Text), problem)
 }
 
 // appendIdentity appends what tells the groups of a column apart. As for a filter, 7, 7.0 and "7" are one value.

@@ -3,7 +3,6 @@ package textfile
 import (
 	"bufio"
 	"bytes"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -11,146 +10,238 @@ import (
 	"strings"
 )
 
-// CSVReader reads the rows of a CSV file (RFC 4180) as spreadsheets save it. The separator is a comma, a
-// semicolon or a tab: the one that Excel's first line "sep=;" names, or else the only one that fits the first two
-// lines. Rows of blank fields are skipped. All other rows have the same number of fields.
+// maxCSVFields limits the fields of a row. It is the number of columns of a spreadsheet.
+const maxCSVFields = 16384
+
+// CSVReader reads the rows of a CSV file (RFC 4180) as spreadsheets save it. The separator is the one that Excel's
+// first line "sep=;" names, or else the only one of comma, semicolon and tab that fits the first two lines, or else |.
+// Rows of blank fields are skipped. All other rows have the same number of fields.
+//
+// It does not use encoding/csv, which hides whether a field is quoted, changes CRLF within a field, and splits a row
+// before its fields can be counted.
 type CSVReader struct {
-	// Separator, if it is set before the first Read, overrides the choice of the separator.
+	// Separator, if it is set before the first Read, overrides the choice of the separator. It is ASCII.
 	Separator rune
 
-	name      string
-	input     *rowLimiter
-	rows      *csv.Reader // Nil until the first line is read.
-	skipped   int         // The number of lines before the first one that rows reads.
-	line      int         // The first line of the last row.
-	firstLine int         // The line of the first row.
-	width     int         // The number of fields of the first row.
+	name               string
+	text               *bufio.Reader
+	rowBytes, maxBytes int64
+	pending            []string // The lines that were read to choose the separator. It is nil before that.
+	lines              int      // The number of lines that were parsed.
+	line               int      // The first line of the last row.
+	firstLine          int      // The line of the first row.
+	width              int      // The number of fields of the first row.
+	cells              []CSVCell
 }
+
+// CSVCell is a field of a row. Quotes tell empty text from no value, and text from a number.
+type CSVCell struct {
+	Text     string
+	IsQuoted bool
+}
+
+// IsBlank reports whether c has only white space.
+func (c CSVCell) IsBlank() bool { return strings.TrimSpace(c.Text) == "" }
 
 // NewCSVReader returns a reader of r that rejects a row of more than maxRowBytes before it buffers it.
 func NewCSVReader(name string, r io.Reader, maxRowBytes int64) *CSVReader {
-	text := bufio.NewReader(NewReader(name, r))
-	return &CSVReader{name: name, input: &rowLimiter{text: text, name: name, maxBytes: maxRowBytes}}
+	return &CSVReader{name: name, text: bufio.NewReader(NewReader(name, r)), maxBytes: maxRowBytes}
 }
 
-// Line returns the line on which the last row of Read starts.
+// Line returns the line on which the last row starts.
 func (r *CSVReader) Line() int { return r.line }
 
+// LastLine returns the line on which the last row ends.
+func (r *CSVReader) LastLine() int { return r.lines }
+
 // Read returns the next row, or io.EOF. Fields keep their white space. Other errors name the file and the line.
-func (r *CSVReader) Read() ([]string, error) {
-	if r.rows == nil {
-		if err := r.readSeparator(); err != nil {
+func (r *CSVReader) Read() (fields []string, _ error) {
+	for !slices.ContainsFunc(fields, func(field string) bool { return strings.TrimSpace(field) != "" }) {
+		cells, err := r.ReadCells()
+		if err != nil {
+			return nil, err
+		}
+		fields = fields[:0]
+		for _, cell := range cells {
+			fields = append(fields, cell.Text)
+		}
+	}
+	return fields, nil
+}
+
+// ReadCells is like Read, but does not skip a row with a quoted field. The next call reuses the slice.
+func (r *CSVReader) ReadCells() ([]CSVCell, error) {
+	if r.pending == nil {
+		if err := r.chooseSeparator(); err != nil {
 			return nil, err
 		}
 	}
 	for {
-		r.input.rowBytes = 0
-		fields, err := r.rows.Read()
-		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
-			return nil, fmt.Errorf("%s: line %d: %w; put the field in quotes, and double each quote in it",
-				r.name, r.skipped+syntax.StartLine, syntax.Err)
-		} else if err != nil {
+		count, isBlank, err := r.parseRow()
+		switch {
+		case err != nil:
 			return nil, err
-		}
-		if !slices.ContainsFunc(fields, func(field string) bool { return strings.TrimSpace(field) != "" }) {
+		case isBlank:
 			continue
-		}
-		line, _ := r.rows.FieldPos(0)
-		r.line = r.skipped + line
-		if r.width == 0 {
-			r.firstLine, r.width = r.line, len(fields)
-		}
-		if len(fields) != r.width {
+		case r.width == 0 && count > maxCSVFields:
+			return nil, fmt.Errorf("%s: line %d has more than %d fields", r.name, r.line, maxCSVFields)
+		case r.width == 0:
+			r.firstLine, r.width = r.line, count
+		case count != r.width:
 			return nil, fmt.Errorf("%s: line %d has %d fields separated by %q, but line %d has %d; "+
 				"remove any title or note, and quote fields that contain the separator",
-				r.name, r.line, len(fields), r.rows.Comma, r.firstLine, r.width)
+				r.name, r.line, count, r.Separator, r.firstLine, r.width)
 		}
-		return fields, nil
+		return r.cells, nil
 	}
 }
 
-func (r *CSVReader) readSeparator() error {
-	input := bufio.NewReader(r.input)
-	first, err := input.ReadString('\n')
-	for err == nil && strings.TrimSpace(first) == "" {
-		r.skipped++
-		first, err = input.ReadString('\n')
+// parseRow sets r.cells to the first fields of the next row, and counts all of them.
+func (r *CSVReader) parseRow() (count int, isBlank bool, _ error) {
+	r.rowBytes, r.line, r.cells, isBlank = 0, r.lines+1, r.cells[:0], true
+	rest, err := r.nextLine()
+	for hasMore := true; hasMore && err == nil; count++ {
+		var cell CSVCell
+		if unpadded := strings.TrimLeft(rest, " "); strings.HasPrefix(unpadded, `"`) {
+			cell.IsQuoted = true
+			cell.Text, rest, hasMore, err = r.parseQuoted(unpadded[1:])
+		} else if end := strings.IndexByte(rest, byte(r.Separator)); end >= 0 {
+			cell.Text, rest = rest[:end], rest[end+1:]
+		} else {
+			cell.Text, hasMore = trimLineEnd(rest), false
+		}
+		isBlank = isBlank && !cell.IsQuoted && cell.IsBlank()
+		if count < maxCSVFields {
+			r.cells = append(r.cells, cell)
+		}
 	}
-	if named, ok := strings.CutPrefix(strings.TrimRight(first, "\r\n"), "sep="); ok && len(named) == 1 {
-		r.Separator, first = rune(named[0]), "\n"
+	return count, isBlank, err
+}
+
+func trimLineEnd(line string) string { return strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r") }
+
+// parseQuoted parses the field after an opening quote. hasMore reports whether a separator follows it.
+func (r *CSVReader) parseQuoted(line string) (field, rest string, hasMore bool, err error) {
+	var text strings.Builder
+	for err == nil {
+		before, after, hasQuote := strings.Cut(line, `"`)
+		switch {
+		case !hasQuote:
+			text.WriteString(before)
+			line, err = r.nextLine()
+		case strings.HasPrefix(after, `"`):
+			text.WriteString(line[:len(before)+1])
+			line = after[1:]
+		default:
+			if field = before; text.Len() > 0 {
+				text.WriteString(before)
+				field = text.String()
+			}
+			for r.Separator != ' ' && strings.HasPrefix(after, " ") {
+				after = after[1:]
+			}
+			if after != "" && after[0] == byte(r.Separator) {
+				return field, after[1:], true, nil
+			} else if trimLineEnd(after) == "" {
+				return field, "", false, nil
+			}
+			err = io.EOF
+		}
 	}
-	candidates := slices.DeleteFunc([]rune(",;\t"), func(c rune) bool { return countUnquoted(first, c) == 0 })
-	if r.Separator != 0 {
-		candidates = []rune{r.Separator}
-	} else if len(candidates) == 0 {
+	if errors.Is(err, io.EOF) {
+		err = fmt.Errorf(`%s: line %d: extraneous or missing " in a quoted field; `+
+			"put the field in quotes, and double each quote in it", r.name, r.line)
+	}
+	return "", "", false, err
+}
+
+func (r *CSVReader) nextLine() (line string, err error) {
+	if len(r.pending) > 0 {
+		line, r.pending = r.pending[0], r.pending[1:]
+	} else if line, err = r.readLine(); err != nil {
+		return "", err
+	}
+	r.lines++
+	return line, nil
+}
+
+// readLine returns the next line with its end, or an error. It fails when the row exceeds its limit.
+func (r *CSVReader) readLine() (string, error) {
+	var chunks [][]byte
+	for {
+		chunk, err := r.text.ReadSlice('\n')
+		r.rowBytes += int64(len(chunk))
+		switch {
+		case r.rowBytes > r.maxBytes:
+			return "", TooLarge(r.name+": a row", r.maxBytes)
+		case errors.Is(err, bufio.ErrBufferFull):
+			chunks = append(chunks, bytes.Clone(chunk))
+		case err != nil && (!errors.Is(err, io.EOF) || len(chunk)+len(chunks) == 0):
+			return "", err
+		case chunks == nil:
+			return string(chunk), nil
+		default:
+			return string(bytes.Join(append(chunks, chunk), nil)), nil
+		}
+	}
+}
+
+// peekLine returns the next line that is not blank, or "" at the end of the input. nextLine returns it later.
+func (r *CSVReader) peekLine() (string, error) {
+	for r.rowBytes = 0; ; {
+		line, err := r.readLine()
+		switch isBlank := strings.TrimSpace(line) == ""; {
+		case errors.Is(err, io.EOF):
+			return "", nil
+		case err != nil:
+			return "", err
+		case isBlank && len(r.pending) == 0:
+			r.lines++
+		case len(r.pending) == maxCSVFields: // So many blank lines say nothing about the separator.
+			r.pending = append(r.pending, line)
+			return "", nil
+		default:
+			if r.pending = append(r.pending, line); !isBlank {
+				return line, nil
+			}
+		}
+	}
+}
+
+func (r *CSVReader) chooseSeparator() error {
+	r.pending = []string{}
+	first, err := r.peekLine()
+	if named, ok := strings.CutPrefix(trimLineEnd(first), "sep="); ok && len(named) == 1 {
+		r.Separator, r.pending[0] = rune(named[0]), "\n"
+	}
+	if err != nil || r.Separator != 0 {
+		return err
+	}
+	candidates := slices.DeleteFunc([]rune(",;\t|"), func(c rune) bool { return countUnquoted(first, c) == 0 })
+	if len(candidates) == 0 {
 		candidates = []rune{','}
 	}
-
 	// Frequency would be a guess, because Excel does not quote a comma if it separates with semicolons.
-	second, blankLines := "", 0
-	if len(candidates) > 1 && err == nil {
-		second, err = input.ReadString('\n')
-		for err == nil && strings.TrimSpace(second) == "" {
-			blankLines++
-			second, err = input.ReadString('\n')
+	if len(candidates) > 1 {
+		second, err := r.peekLine()
+		if err != nil {
+			return err
 		}
 		candidates = slices.DeleteFunc(candidates, func(c rune) bool {
 			isComplete := strings.Count(second, `"`)%2 == 0
 			return isComplete && countUnquoted(first, c) != countUnquoted(second, c)
 		})
 	}
-	switch {
-	case err != nil && !errors.Is(err, io.EOF):
-		return err
-	case len(candidates) != 1:
-		return fmt.Errorf("%s: line %d has several of the separators comma, semicolon and tab; "+
+	if len(candidates) == 2 && candidates[1] == '|' { // No spreadsheet quotes it, or separates with it.
+		candidates = candidates[:1]
+	}
+	if len(candidates) != 1 {
+		return fmt.Errorf("%s: line %d has several of the separators comma, semicolon, tab and |; "+
 			"name the right one in a new first line, such as sep=; or quote the fields that contain another",
-			r.name, r.skipped+1)
+			r.name, r.lines+1)
 	}
 	r.Separator = candidates[0]
-	r.rows = csv.NewReader(io.MultiReader(strings.NewReader(first+strings.Repeat("\n", blankLines)+second), input))
-	r.rows.Comma, r.rows.FieldsPerRecord = r.Separator, -1
 	return nil
-}
-
-// rowLimiter fails when more than maxBytes were read for one row. It passes on only whole lines, because package
-// csv would make several copies of one that is too long.
-type rowLimiter struct {
-	text               *bufio.Reader
-	name               string
-	rowBytes, maxBytes int64
-	line               []byte // The unread part of the current line.
-	err                error  // Returned after line.
-}
-
-func (l *rowLimiter) Read(p []byte) (int, error) {
-	if len(l.line) == 0 && l.err == nil {
-		l.line, l.err = l.readLine()
-	}
-	if len(l.line) == 0 {
-		return 0, l.err
-	}
-	n := copy(p, l.line)
-	l.line = l.line[n:]
-	return n, nil
-}
-
-func (l *rowLimiter) readLine() ([]byte, error) {
-	var chunks [][]byte
-	for {
-		chunk, err := l.text.ReadSlice('\n')
-		l.rowBytes += int64(len(chunk))
-		switch {
-		case l.rowBytes > l.maxBytes:
-			return nil, TooLarge(l.name+": a row", l.maxBytes)
-		case errors.Is(err, bufio.ErrBufferFull):
-			chunks = append(chunks, bytes.Clone(chunk))
-		case chunks == nil:
-			return chunk, err
-		default:
-			return bytes.Join(append(chunks, chunk), nil), err
-		}
-	}
 }
 
 func countUnquoted(line string, separator rune) (count int) {

@@ -106,11 +106,32 @@ func TestCSVReaderReadsSpreadsheetForms(t *testing.T) {
 		"sep=|\na|b,c\n1|\n",
 		"sep=;\r\na;b,c\r\n1;\r\n",
 		"a\t\"b,c\"\n1\t\n",
+		"a|b,c\n1|\n",
+		"a, \"b,c\" \n\"\",\"\"\n1,",
 	} {
 		rows, err := readCSV(strings.NewReader(data))
 		require.NoError(t, err, data)
 		require.Equal(t, [][]string{{"a", "b,c"}, {"1", ""}}, rows, data)
 	}
+}
+
+func TestCSVReaderKeepsQuotedFieldsExactly(t *testing.T) {
+	r := NewCSVReader("f", strings.NewReader("a,b,c\r\n\"x\r\n\n\"\"y\",\"\",\r\n"), 100)
+	_, err := r.Read()
+	require.NoError(t, err)
+	cells, err := r.ReadCells()
+	require.NoError(t, err)
+	require.Equal(t, []CSVCell{{"x\r\n\n\"y", true}, {"", true}, {"", false}}, cells)
+	require.Equal(t, []int{2, 4}, []int{r.Line(), r.LastLine()})
+}
+
+func TestCSVReaderCountsFieldsWithoutStoringThem(t *testing.T) {
+	r := NewCSVReader("f", strings.NewReader("a,b\n"+strings.Repeat("x,", 1e6)), 4<<20)
+	_, err := r.Read()
+	require.NoError(t, err)
+	_, err = r.Read()
+	require.ErrorContains(t, err, "line 2 has 1000001 fields")
+	require.Len(t, r.cells, maxCSVFields)
 }
 
 func TestCSVReaderNamesTheLine(t *testing.T) {

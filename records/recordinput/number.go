@@ -5,40 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/textfile"
 )
 
-// appendCell appends the cell of m as the JSON of its type.
-func (c *csvReader) appendCell(dst []byte, m *member, cells []string) ([]byte, error) {
-	cell := cells[m.column]
-	var firstErr error
-	for _, choice := range m.choices {
-		kind := choice.Shape.Kind
-		isText := kind == schemaformat.StringKind || kind == schemaformat.AnyKind
-		if kind == schemaformat.NullKind || !isText && m.allowsText() { // Text is never a guess.
-			continue
-		}
-		out := dst
-		if choice.Tag != "" {
-			out = append(quote(append(out, '{'), choice.Tag), ':')
-		}
-		out, err := choice.Shape.AppendCell(out, cell, c.readNumber)
-		if err == nil && choice.Tag != "" {
-			out = append(out, '}')
-		}
-		if err == nil {
-			return out, nil
-		}
-		firstErr = cmp.Or(firstErr, err)
-	}
-	if strings.TrimSpace(cell) == "" {
-		return nil, fmt.Errorf("column %q is empty, but the schema requires a value", c.header[m.column])
-	}
-	return nil, fmt.Errorf("column %q: %.60q %w", c.header[m.column], cell,
-		cmp.Or(firstErr, errors.New("is not allowed by the schema")))
 }
 
 // numberPattern matches a number with a decimal point. Its whole part can have groups of three digits.
@@ -79,11 +53,13 @@ func markOf(cell string) byte {
 	return 0
 }
 
-func isDigits(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
+func isDigits(text string) bool {
+	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return r < '0' || r > '9' })
+}
 
 // readNumber returns a cell as a JSON number. All numbers of a file have the same decimal mark.
 func (c *csvReader) readNumber(cell string, isInteger bool) (string, error) {
-	whole, fraction, hasPoint := strings.Cut(cell, ".")
+	whole, fraction, hasPoint := strings.Cut(strings.TrimPrefix(cell, "-"), ".")
 	isCanonical := isDigits(whole) && (whole[0] != '0' || len(whole) == 1)
 	if isCanonical && (!hasPoint || c.decimalMark == '.' && isDigits(fraction)) {
 		return cell, nil
@@ -101,10 +77,28 @@ func (c *csvReader) readNumber(cell string, isInteger bool) (string, error) {
 	case number == "":
 		return "", errors.New("is not a number such as 1234.5, without a unit")
 	case isInteger && strings.ContainsAny(number, "eE"):
+		// R writes 1e+05. A spreadsheet rounds only what has more than 11 digits.
+		if n := schemaformat.ParseDecimal(number).Unscaled(0, 11); n != nil {
+			return n.String(), nil
+		}
 		return "", errors.New("has an exponent, for which a spreadsheet drops digits; format the column as text")
 	default:
 		return number, nil
 	}
+}
+
+// markOfRow returns the decimal mark that a number of a row shows, or 0.
+func (c *csvReader) markOfRow(cells []textfile.CSVCell) byte {
+	for i, m := range c.leaves {
+		isNumber := m != nil && !m.allowsText && m.allows(schemaformat.IntegerKind, schemaformat.NumberKind)
+		if !isNumber {
+			continue
+		}
+		if mark := markOf(strings.TrimSpace(cells[i].Text)); mark != 0 {
+			return mark
+		}
+	}
+	return 0
 }
 
 // findDecimalMark returns the decimal mark for a cell such as 1.234 from the following rows, or 0.
@@ -115,17 +109,16 @@ func (c *csvReader) findDecimalMark(cell string, isInteger bool) byte {
 	}
 	rows := append([]row{c.current}, c.ahead...)
 	for i, size := 0, 0; i < len(rows); i++ {
-		for _, column := range c.numbers {
-			if mark := markOf(strings.TrimSpace(rows[i].cells[column])); mark != 0 {
-				return mark
-			}
+		if mark := c.markOfRow(rows[i].cells); mark != 0 {
+			return mark
 		}
-		for _, text := range rows[i].cells {
-			size += len(text) + 16
+		for _, cell := range rows[i].cells {
+			size += len(cell.Text) + 24
 		}
 		if i == len(rows)-1 && c.aheadErr == nil && i < maxRows && size < maxBytes {
 			var next row
 			if next, c.aheadErr = c.readRow(); c.aheadErr == nil {
+				next.cells = slices.Clone(next.cells)
 				rows, c.ahead = append(rows, next), append(c.ahead, next)
 			}
 		}

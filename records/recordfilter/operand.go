@@ -1,0 +1,121 @@
+package recordfilter
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidwall/gjson"
+
+	"minikafka/internal/lib/schemaformat"
+)
+
+// maxAlternatives limits the values of a condition such as state=lost|booked. Each is compared with each record.
+const maxAlternatives = 1000
+
+// operand is what a condition compares a field with.
+type operand struct {
+	text     string
+	isNumber bool
+	number   schemaformat.Decimal
+	rounded  float64 // The number, rounded.
+	isTime   bool
+	instant  time.Time
+}
+
+// newOperand parses text, which is never a number if it is in double quotes.
+func newOperand(text string) operand {
+	o := operand{text: jsonText([]byte(text)), isNumber: schemaformat.IsNumber(text)}
+	if o.isNumber {
+		o.number = schemaformat.ParseDecimal(text)
+		o.rounded, _ = strconv.ParseFloat(text, 64) // It is infinite if the number is too large.
+	}
+	o.instant, o.isTime = parseTime(o.text)
+	return o
+}
+
+// splitAlternatives splits text at each | that is outside of double quotes.
+func splitAlternatives(text string) (alternatives []string) {
+	start, isQuoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\' && isQuoted:
+			i++
+		case c == '"':
+			isQuoted = !isQuoted
+		case c == '|' && !isQuoted:
+			alternatives, start = append(alternatives, strings.TrimSpace(text[start:i])), i+1
+		}
+	}
+	return append(alternatives, strings.TrimSpace(text[start:]))
+}
+
+// values returns a value of each type that equals o.
+func (o *operand) values() []gjson.Result {
+	values := []gjson.Result{{Type: gjson.String, Str: o.text}}
+	if schemaformat.IsNumber(o.text) {
+		values = append(values, gjson.Parse(o.text))
+	}
+	return values
+}
+
+func textOf(value gjson.Result) string {
+	if value.Type == gjson.String {
+		return value.Str
+	}
+	return value.Raw
+}
+
+// equals compares text with a number by its spelling, because the versions 1.1 and 1.10 differ.
+func (o *operand) equals(value gjson.Result) bool {
+	if o.isTime || o.isNumber && value.Type == gjson.Number {
+		if order, isOrdered := o.orderOf(value); isOrdered {
+			return order == 0
+		}
+	}
+	return textOf(value) == o.text
+}
+
+// orderOf returns -1, 0 or 1 if value is less than, equal to or greater than o. Text that holds a number has the order
+// of that number, because Protobuf's 64-bit integers decode as text.
+func (o *operand) orderOf(value gjson.Result) (order int, isOrdered bool) {
+	text := textOf(value)
+	if o.isTime {
+		if t, ok := parseTime(text); ok {
+			return t.Compare(o.instant), true
+		}
+	}
+	switch {
+	case !o.isNumber && value.Type == gjson.String: // "null" would follow every date.
+		return strings.Compare(text, o.text), true
+	case !o.isNumber:
+		return 0, false
+	case value.Type == gjson.Number && value.Num != o.rounded:
+		// Rounding keeps the order of numbers that it does not make equal.
+		return cmp.Compare(value.Num, o.rounded), true
+	case text == o.text:
+		return 0, true
+	case schemaformat.IsNumber(text):
+		return schemaformat.ParseDecimal(text).Compare(o.number), true
+	}
+	return 0, false
+}
+
+// parseTime parses a timestamp, a date or a time of day in ISO 8601, or a Protobuf duration such as "1.5s". Their
+// texts have varying decimals and offsets, so they do not sort in time order. A value without an offset is in UTC.
+func parseTime(text string) (_ time.Time, ok bool) {
+	if d, err := time.ParseDuration(text); err == nil && strings.HasSuffix(text, "s") {
+		return time.Time{}.Add(d), true
+	}
+	text = strings.Replace(text, " ", "T", 1)
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
+		time.TimeOnly, "15:04",
+	} {
+		if t, err := time.Parse(layout, text); err == nil { // It also accepts decimals after the seconds.
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}

@@ -1,0 +1,264 @@
+package recordinput
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/tidwall/gjson"
+
+	"minikafka/admin"
+	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/textfile"
+	"minikafka/records/recordpath"
+	"minikafka/records/recordquery"
+)
+
+const (
+	// maxLoaders limits the schemas for which a CSVExport remembers the mapping of its columns.
+	maxLoaders = 256
+	// maxLosses limits the warnings of a CSVExport.
+	maxLosses = 10
+)
+
+// CSVExport writes the columns of records as CSV that loads as the same fields. It reads each row back with the code
+// of CSV and the record's schema, so its warnings name exactly the values that would change.
+type CSVExport struct {
+	out       *bufio.Writer
+	selection *recordquery.Selection
+	paths     []recordpath.Path // That of each column, or nil if it is no field.
+	header    []string
+	hasFields bool
+	loaders   map[schemaKey]*csvReader // A loader is nil if it rejects the header.
+
+	subjects, losses []string // Each loss is the first one of its subject.
+	isUntyped        []bool   // The columns that had more than flat text in a record without a schema.
+
+	// These describe the current record.
+	record    *admin.Record
+	row       []recordquery.Cell
+	cells     []textfile.CSVCell // As the loader reads them.
+	isQuoted  []bool
+	got, want []byte
+}
+
+type schemaKey struct {
+	topic, guid, message string
+	id                   int
+	hasSchema            bool
+}
+
+// NewCSVExport writes the header of a selection to out.
+func NewCSVExport(out *bufio.Writer, selection *recordquery.Selection) *CSVExport {
+	header := selection.Names()
+	x := &CSVExport{
+		out: out, selection: selection, paths: selection.Paths(), header: header, loaders: map[schemaKey]*csvReader{},
+		isUntyped: make([]bool, len(header)), cells: make([]textfile.CSVCell, len(header)),
+		isQuoted: make([]bool, len(header)),
+	}
+	for i, path := range x.paths {
+		x.hasFields = x.hasFields || path != nil
+		if name, _ := path.Name(); len(path) == 1 && name == header[i] && needsPathQuotes(name) {
+			header[i] = string(quote(nil, name))
+		}
+	}
+	recordquery.NewCSVWriter(out, header)
+	return x
+}
+
+// needsPathQuotes reports whether a header would not load as a name unless it is quoted as in a path.
+func needsPathQuotes(name string) bool {
+	return name == "" || name != strings.TrimSpace(name) || name[0] == '"' || strings.HasPrefix(name, "sep=") ||
+		looksLikeData(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) })
+}
+
+// Write writes the row of r.
+func (x *CSVExport) Write(r *admin.Record) error {
+	x.record, x.row = r, x.selection.Row(r)
+	if x.hasFields {
+		x.prepareRow()
+	}
+	_, err := x.out.Write(recordquery.AppendCSVRow(x.out.AvailableBuffer(), x.row, x.isQuoted))
+	return err
+}
+
+// prepareRow marks the values that the loader could mistake for others, and notes those that it still would.
+func (x *CSVExport) prepareRow() {
+	loader := x.findLoader()
+	repeatsHeader, isEmpty := len(x.row) > 1, true
+	for i, cell := range x.row {
+		repeatsHeader = repeatsHeader && strings.TrimSpace(cell.Text) == x.header[i]
+	}
+	for i := range x.row {
+		x.isQuoted[i] = repeatsHeader
+		if loader != nil && loader.leaves[i] != nil {
+			x.markCell(loader.leaves[i])
+		}
+		cell := x.row[i]
+		x.cells[i].Text = cell.Text
+		x.cells[i].IsQuoted = x.isQuoted[i] || cell.Kind == recordquery.String && x.cells[i].IsBlank()
+		isEmpty = isEmpty && cell.Kind == recordquery.Null
+		if strings.IndexByte(cell.Text, 0) >= 0 {
+			x.addLoss(x.header[i], `has the character NUL, which is written as \u0000`)
+		}
+	}
+	switch {
+	case x.record.Value == nil:
+		x.addLoss("the value", "is a tombstone")
+	case !x.selection.Document().Exists(): // The selection warns about a value that is not JSON.
+	case isEmpty:
+		x.addLoss("the row", "has only empty cells, so it does not load")
+	case loader != nil:
+		x.checkChildren(loader, loader.root)
+	}
+}
+
+// findLoader returns the loader for the schema of the current record, or nil.
+func (x *CSVExport) findLoader() *csvReader {
+	decoded := &x.record.DecodedValue
+	key := schemaKey{x.record.Topic, decoded.SchemaGUID, decoded.Message, decoded.SchemaID, true}
+	if decoded.Schema == nil {
+		key = schemaKey{}
+	}
+	loader, ok := x.loaders[key]
+	if ok {
+		return loader
+	}
+	loader = &csvReader{rows: &textfile.CSVReader{Separator: ','}, header: slices.Clone(x.header), decimalMark: '.'}
+	for i, path := range x.paths {
+		if path == nil {
+			loader.header[i] = ""
+		}
+	}
+	var err error
+	if decoded.Schema != nil {
+		loader.shape, err = decoded.Schema.Shape(decoded.Message)
+	}
+	if err == nil {
+		err = loader.mapColumns()
+	}
+	if err != nil {
+		cause, _, _ := strings.Cut(err.Error(), "; the first row")
+		x.addLoss("the header", "does not load: "+cause)
+		loader = nil
+	}
+	if len(x.loaders) == maxLoaders {
+		clear(x.loaders)
+	}
+	x.loaders[key] = loader
+	return loader
+}
+
+// markCell spells out a null that differs from an absent field, and quotes text that spells another value.
+func (x *CSVExport) markCell(m *member) {
+	switch cell := &x.row[m.column]; {
+	case cell.Kind == recordquery.Null && m.spellsNull():
+		if x.paths[m.column].Get(x.selection.Document()).Raw == "null" {
+			*cell = recordquery.Cell{Kind: recordquery.JSON, Text: "null"}
+		}
+	case cell.Kind != recordquery.String:
+	case m.isNull(textfile.CSVCell{Text: cell.Text}):
+		x.isQuoted[m.column] = true
+	case m.isMixed && !x.isQuoted[m.column]:
+		_, x.isQuoted[m.column] = parseLiteral(textfile.CSVCell{Text: cell.Text})
+	}
+}
+
+// checkChildren notes the children of m that would not load as they are.
+func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
+	for _, child := range m.children {
+		switch isEmpty := child.isEmpty(x.cells); {
+		case loader.shape == nil:
+			isFlatText := x.row[child.column].Kind == recordquery.String && x.isInPlace(child)
+			x.isUntyped[child.column] = x.isUntyped[child.column] || !isFlatText
+		case child.children == nil && x.row[child.column].Kind != recordquery.Null:
+			x.checkCell(loader, child, isEmpty)
+		case child.children == nil:
+		case !isEmpty || !child.IsOptional && !child.isNullable:
+			x.checkChildren(loader, child)
+		default:
+			x.checkEmptyParent(child)
+		}
+	}
+}
+
+// checkEmptyParent checks an object or an array that loads as null or is omitted, because all its columns are empty.
+func (x *CSVExport) checkEmptyParent(m *member) {
+	value := m.path.Get(x.selection.Document())
+	isDefault := x.record.DecodedValue.Format == string(schemaformat.Protobuf) &&
+		(value.Raw == "[]" || value.Raw == "{}" && m.allows(schemaformat.MapKind))
+	isLoaded := !value.Exists() || value.Type == gjson.Null && !m.spellsNull() || isDefault
+	if !isLoaded {
+		x.addLoss(m.path.String(), fmt.Sprintf("is %.40s, but its columns are empty", value.Raw))
+	}
+}
+
+// isInPlace reports whether the cell of m came from the place where the loader puts it. The header a.b can stand for
+// a nested member or for a name with a dot.
+func (x *CSVExport) isInPlace(m *member) bool {
+	isCertain := m.path.Equal(x.paths[m.column]) && (len(m.path) == 1 || !m.isUndefined)
+	return isCertain || m.path.Exact().Get(x.selection.Document()).Exists()
+}
+
+func (x *CSVExport) checkCell(loader *csvReader, m *member, isEmpty bool) {
+	cell, name := x.row[m.column], x.header[m.column]
+	got, err := loader.appendCell(x.got[:0], m, x.cells[m.column])
+	x.got, x.want = got, cell.AppendJSON(x.want[:0])
+	switch {
+	case isEmpty || err != nil:
+		x.addLoss(name, fmt.Sprintf("is %.40s, which does not load", x.want))
+	case !bytes.Equal(x.got, x.want) && !m.isSameValue(string(x.got), cell):
+		x.addLoss(name, fmt.Sprintf("is %.40s, which loads as %.40s", x.want, x.got))
+	case !x.isInPlace(m):
+		x.addLoss(name, "loads as the field "+m.path.String())
+	}
+}
+
+// isSameValue reports whether JSON that is spelled differently from a cell encodes as the cell's value.
+func (m *member) isSameValue(loaded string, cell recordquery.Cell) bool {
+	value := gjson.Parse(loaded)
+	if value.IsObject() && m.choices[0].Tag != "" { // Decoding omits a tag that the value implies.
+		for _, branch := range value.ForEach {
+			value = branch
+		}
+	}
+	switch {
+	case value.Type == gjson.String:
+		return cell.Kind == recordquery.String && value.Str == cell.Text
+	case value.Type == gjson.Number && cell.Kind == recordquery.Number:
+		return schemaformat.ParseDecimal(value.Raw) == schemaformat.ParseDecimal(cell.Text)
+	}
+	// Protobuf's 64-bit integers decode as text.
+	return value.Raw == cell.Text && (cell.Kind != recordquery.String || !m.allowsText)
+}
+
+func (x *CSVExport) addLoss(subject, predicate string) {
+	if len(x.losses) == maxLosses || slices.Contains(x.subjects, subject) {
+		return
+	}
+	r := x.record
+	x.subjects = append(x.subjects, subject)
+	x.losses = append(x.losses, fmt.Sprintf(
+		"CSV cannot represent %s-%d at offset %d: %s %s; to produce the records again, export JSON",
+		r.Topic, r.Partition, r.Offset, subject, predicate))
+}
+
+// Warnings returns those of the selection, and what would change if the rows so far were loaded with the schemas of
+// their records.
+func (x *CSVExport) Warnings() []string {
+	var names []string
+	for i, isUntyped := range x.isUntyped {
+		if isUntyped {
+			names = append(names, x.header[i])
+		}
+	}
+	warnings := append(x.selection.Warnings(), x.losses...)
+	if names == nil {
+		return warnings
+	}
+	return append(warnings,
+		"CSV has no types or nesting; without a schema, these columns load as text: "+strings.Join(names, ", "))
+}
