@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/timelayout"
 )
 
 // maxAlternatives limits the values of a condition such as state=lost|booked. Each is compared with each record.
@@ -22,6 +23,8 @@ type operand struct {
 	rounded  float64 // The number, rounded.
 	isTime   bool
 	instant  time.Time
+	// lastLayout is that of the last time. Trying it first avoids the cost of detection.
+	lastLayout timelayout.Layout
 }
 
 // newOperand parses text, which is never a number if it is in double quotes.
@@ -31,7 +34,7 @@ func newOperand(text string) operand {
 		o.number = schemaformat.ParseDecimal(text)
 		o.rounded, _ = strconv.ParseFloat(text, 64) // It is infinite if the number is too large.
 	}
-	o.instant, o.isTime = parseTime(o.text)
+	o.instant, o.isTime = o.parseTime(o.text)
 	return o
 }
 
@@ -82,7 +85,7 @@ func (o *operand) equals(value gjson.Result) bool {
 func (o *operand) orderOf(value gjson.Result) (order int, isOrdered bool) {
 	text := textOf(value)
 	if o.isTime {
-		if t, ok := parseTime(text); ok {
+		if t, ok := o.parseTime(text); ok {
 			return t.Compare(o.instant), true
 		}
 	}
@@ -102,20 +105,25 @@ func (o *operand) orderOf(value gjson.Result) (order int, isOrdered bool) {
 	return 0, false
 }
 
-// parseTime parses a timestamp, a date or a time of day in ISO 8601, or a Protobuf duration such as "1.5s". Their
-// texts have varying decimals and offsets, so they do not sort in time order. A value without an offset is in UTC.
-func parseTime(text string) (_ time.Time, ok bool) {
-	if d, err := time.ParseDuration(text); err == nil && strings.HasSuffix(text, "s") {
-		return time.Time{}.Add(d), true
+// parseTime parses a time, a date, a time of day, or a Protobuf duration such as "1.5s". Their texts have varying
+// decimals and offsets, so they do not sort in time order. A value without an offset is in UTC.
+func (o *operand) parseTime(text string) (_ time.Time, ok bool) {
+	if strings.HasSuffix(text, "s") {
+		d, err := time.ParseDuration(text)
+		return time.Time{}.Add(d), err == nil
 	}
-	text = strings.Replace(text, " ", "T", 1)
-	for _, layout := range []string{
-		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
-		time.TimeOnly, "15:04",
-	} {
-		if t, err := time.Parse(layout, text); err == nil { // It also accepts decimals after the seconds.
+	if o.lastLayout.Kind != timelayout.None {
+		if t, ok := o.lastLayout.Parse(text); ok {
 			return t, true
 		}
 	}
-	return time.Time{}, false
+	layout, t, ok := timelayout.Detect(text)
+	if !ok || layout.IsRegional {
+		return time.Time{}, false
+	}
+	if clock, fraction, ok := strings.Cut(layout.Text, ":05."); ok { // Without its decimals, it accepts any.
+		layout.Text = clock + ":05" + strings.TrimLeft(fraction, "0")
+	}
+	o.lastLayout = layout
+	return t, true
 }

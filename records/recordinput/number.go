@@ -13,8 +13,6 @@ import (
 	"minikafka/internal/lib/textfile"
 )
 
-}
-
 // numberPattern matches a number with a decimal point. Its whole part can have groups of three digits.
 var numberPattern = sync.OnceValue(func() *regexp.Regexp { //nolint:gochecknoglobals // It is constant.
 	return regexp.MustCompile(`^([-+−]?)(\d*|[1-9]\d{0,2}(?:[, '’\x{a0}\x{202f}]\d{3})+)(?:\.(\d*))?([eE][-+]?\d+)?$`)
