@@ -49,6 +49,7 @@ func (c *Console) queryRoutes() map[string]queryRoute {
 		"GET /api/v1/topics/{topic}":             {handleDescribeTopic, noParameters},
 		"GET /api/v1/topics/{topic}/consumers":   {handleListTopicConsumers, listParameters},
 		"GET /api/v1/topics/{topic}/messages":    {handleListMessages, pageParameters},
+		"GET /api/v1/topics/{topic}/cells":       {handleReadCells, "at select paths decode schemaContext "},
 		"GET /api/v1/topics/{topic}/diagnostics": {handleTopicDiagnostics, noParameters},
 		"GET /api/v1/topics/{topic}/sample":      {handleTopicSample, listParameters},
 		"GET /api/v1/topics/{topic}/trace":       {handleRecordTrace, "partition offset "},

@@ -143,7 +143,7 @@ func New(o Options) *Console {
 	for pattern, route := range streamRoutes() {
 		c.mux.Handle(pattern, c.streamHandler(route))
 	}
-	for _, endpoint := range []string{"messages", "search", "tail", "export", "query"} {
+	for _, endpoint := range []string{"messages", "cells", "search", "tail", "export", "query"} {
 		c.mux.HandleFunc("POST /api/v1/topics/{topic}/"+endpoint+protobufSuffix, c.serveProtobufRead)
 	}
 	c.mux.HandleFunc("GET /api/v1/session", noParameters.wrap(c.handleGetSession))

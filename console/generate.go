@@ -20,16 +20,18 @@ type generateRequest struct {
 	Seed  *int64 `json:"seed"`
 	// ValueSchema encodes the values. The default is the topic's subject, if it exists.
 	ValueSchema *schemaChoice `json:"valueSchema"`
+	// KeySchema is like ValueSchema for the keys.
+	KeySchema *schemaChoice `json:"keySchema"`
 	// Sample is the JSON text of a record to imitate. Without it and without a schema, the records are example orders.
 	Sample string `json:"sample"`
-	// KeyField, unless empty, is the path of the key in the value. The key is encoded if the topic has a key subject.
+	// KeyField, unless empty, is the path of the key in the value. The key is encoded if it has a schema.
 	KeyField string `json:"keyField"`
 	DryRun   bool   `json:"dryRun"`
 }
 
 type generateResponse struct {
 	Count   int    `json:"count"`   // The records that were written, which is 0 in a dry run.
-	Subject string `json:"subject"` // The subject of the values, or empty for plain JSON.
+	Subject string `json:"subject"` // The subject of the values, or empty if they have no schema ID.
 	First   string `json:"first"`   // The JSON of the first value.
 }
 
@@ -103,7 +105,7 @@ func (c *clusterClient) newGenerator(
 			return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 		}
 	}
-	keyShape, encodeKey, err := c.findGeneratedSchema(ctx, nil, schema.TopicSubject(topic, true), new(string))
+	keyShape, encodeKey, err := c.findGeneratedSchema(ctx, m.KeySchema, schema.TopicSubject(topic, true), new(string))
 	if err != nil {
 		return nil, err
 	}

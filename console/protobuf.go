@@ -23,26 +23,35 @@ type protobufChoice struct {
 	Message string             `json:"message"` // May be empty if the schema has one top-level message.
 }
 
-// protobufChoices holds a choice for keys and for values. Either may be nil.
-type protobufChoices struct {
+// readBody holds the options of a read that can be too large for a URL.
+type readBody struct {
 	Key   *protobufChoice `json:"key"`
 	Value *protobufChoice `json:"value"`
-	// Cursor replaces the query parameter, which is too long for a URL if the topic has many partitions.
-	Cursor string `json:"cursor"`
+	// These replace the query parameters, which are long if the topic has many partitions.
+	Cursor    string `json:"cursor"`
+	EndCursor string `json:"endCursor"`
 }
 
-// protobufChoicesKey is the context key of a func() (*protobufChoices, error).
-type protobufChoicesKey struct{}
+// readBodyKey is the context key of a func() (*readBody, error).
+type readBodyKey struct{}
+
+// readBodyOf returns the body of a request that came through serveProtobufRead, and otherwise an
+// empty one.
+func readBodyOf(ctx context.Context) (*readBody, error) {
+	if decode, ok := ctx.Value(readBodyKey{}).(func() (*readBody, error)); ok {
+		return decode()
+	}
+	return new(readBody), nil
+}
 
 // serveProtobufRead serves a POST request like a GET request for its path without protobufSuffix, and so needs no
-// write access. The body holds protobufChoices, which can be too large for a URL. It is read only after the request
-// has passed the authorization and the concurrency limits.
+// write access. Its readBody is read only after the request has passed the authorization and the concurrency limits.
 func (c *Console) serveProtobufRead(w http.ResponseWriter, r *http.Request) {
-	readChoices := sync.OnceValues(func() (*protobufChoices, error) { // A query can be retried.
-		choices := new(protobufChoices)
-		return choices, decodeJSONBody(r, choices)
+	decode := sync.OnceValues(func() (*readBody, error) { // A query can be retried.
+		body := new(readBody)
+		return body, decodeJSONBody(r, body)
 	})
-	get := r.Clone(context.WithValue(r.Context(), protobufChoicesKey{}, readChoices))
+	get := r.Clone(context.WithValue(r.Context(), readBodyKey{}, decode))
 	get.Method = http.MethodGet
 	get.URL.Path = strings.TrimSuffix(r.URL.Path, protobufSuffix)
 	get.URL.RawPath = ""
@@ -51,12 +60,8 @@ func (c *Console) serveProtobufRead(w http.ResponseWriter, r *http.Request) {
 
 // initPlainCodecs configures the decoder for a request that came through serveProtobufRead.
 func (r *topicReader) initPlainCodecs(ctx context.Context) error {
-	readChoices, ok := ctx.Value(protobufChoicesKey{}).(func() (*protobufChoices, error))
-	if !ok || r.decoder == nil {
-		return nil
-	}
-	choices, err := readChoices()
-	if err != nil {
+	choices, err := readBodyOf(ctx)
+	if err != nil || r.decoder == nil {
 		return err
 	}
 	if choices.Key != nil {

@@ -19,10 +19,11 @@ const eventWriteTimeout = 10 * time.Second
 // streamRoutes returns the streaming endpoints by URL pattern. See docs/reference/console.md.
 func streamRoutes() map[string]streamRoute {
 	return map[string]streamRoute{
-		"GET /api/v1/topics/{topic}/tail": {startTail, pageParameters + filterParameters + "topicId ", 4, 2},
+		"GET /api/v1/topics/{topic}/tail": {startTail, pageParameters + filterParameters + "topicId endCursor ", 4, 2},
 		// The filters of concurrent searches share one CPU.
 		"GET /api/v1/topics/{topic}/search": {startSearch, pageParameters + filterParameters, 2, 1},
-		"GET /api/v1/topics/{topic}/query":  {startQuery, queryParameters + "bytes countBy sum ", 2, 1},
+		// One page can run two queries, for its table and for a count. The third is for another caller.
+		"GET /api/v1/topics/{topic}/query": {startQuery, queryParameters + "bytes countBy sum ", 3, 2},
 		// Allow one export per caller, so that a single slow client cannot block all other exports.
 		"GET /api/v1/topics/{topic}/export": {startExport, queryParameters + "format select summary ", 2, 1},
 	}

@@ -1,12 +1,16 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
@@ -32,6 +36,8 @@ type liveTail struct {
 	conditions *recordFilter // Nil without a filter.
 	followsAll bool          // Partitions that the cursor lacks are read from their start.
 	maxBacklog int
+	// end, if not nil, holds the offsets at which the stream ends. A partition that it lacks is not read.
+	end map[int32]int64
 	// isBehind is true if the last poll reached maxBacklog or timed out. A tail with a filter skips
 	// records only then, because most of the records between two polls may not match.
 	isBehind   bool
@@ -59,6 +65,9 @@ func startTail(
 		reader.offsets = reader.requested // The first poll reports the records that were deleted since.
 	}
 	t := &liveTail{topicReader: reader, followsAll: !q.Has("partition")}
+	if err := t.initEnd(ctx, q); err != nil {
+		return nil, err
+	}
 	t.maxBacklog = min(maxTailBacklog, reader.capPageSize(ctx, bounds))
 	if !conditions.isEmpty() {
 		t.conditions, t.scanLock = conditions, c.searchMu
@@ -66,7 +75,25 @@ func startTail(
 	return serveSSE(t.run), nil
 }
 
-// run polls for new records and sends them until the client disconnects.
+// initEnd reads the parameter endCursor, with which a paused tail reads its records again.
+func (t *liveTail) initEnd(ctx context.Context, q url.Values) error {
+	body, err := readBodyOf(ctx)
+	if err != nil {
+		return err
+	}
+	switch end := cmp.Or(q.Get("endCursor"), body.EndCursor); end {
+	case "":
+	case "newest":
+		_, ends := t.ListBounds(ctx, kadm.TopicDetails{t.topic.Topic: t.topic})
+		t.end = map[int32]int64{}
+		maps.Copy(t.end, ends[t.topic.Topic])
+	default:
+		t.end, _, err = t.parseCursor("endCursor", end)
+	}
+	return err
+}
+
+// run polls for new records and sends them until the client disconnects or the cursor reaches t.end.
 func (t *liveTail) run(ctx context.Context, e *sseWriter) error {
 	if err := t.send(e, "records", []*recordView{}); err != nil {
 		return err
@@ -74,6 +101,8 @@ func (t *liveTail) run(ctx context.Context, e *sseWriter) error {
 	for failures := 0; ; {
 		err := t.poll(ctx, e)
 		switch {
+		case err == nil && t.end != nil && !t.isBehind:
+			return t.send(e, "end", struct{}{})
 		case err == nil:
 			failures = 0
 		case failures == maxTailRetries || e.hasFailed || errors.As(err, new(*httpError)):
@@ -149,6 +178,7 @@ func (t *liveTail) refresh(ctx context.Context) (bounds map[int32]admin.OffsetRa
 		t.ClearGaps()
 		t.RecordGaps(t.scanned.gaps...) // The records that were not searched are not read again.
 		t.recordSkippedPartitions(bounds)
+		t.limitToEnd(bounds)
 		if t.conditions == nil || t.isBehind {
 			t.limitBacklog(bounds)
 		}
@@ -157,6 +187,17 @@ func (t *liveTail) refresh(ctx context.Context) (bounds map[int32]admin.OffsetRa
 		skipped += max(t.offsets[p]-offset, 0)
 	}
 	return bounds, skipped, err
+}
+
+// limitToEnd lowers the high watermarks in bounds to t.end, but not below the cursor.
+func (t *liveTail) limitToEnd(bounds map[int32]admin.OffsetRange) {
+	if t.end == nil {
+		return
+	}
+	for p, b := range bounds {
+		b.HighWatermark = max(min(b.HighWatermark, t.end[p]), t.offsets[p])
+		bounds[p] = b
+	}
 }
 
 // limitBacklog advances the cursor to about maxBacklog offsets before the high watermarks.

@@ -151,14 +151,14 @@ func defaultToOldest(r *http.Request) {
 // initCursor sets the starting offsets from the "cursor" query parameter or, without it, from
 // "partition" and "from".
 func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
-	if q.Has("cursor") {
-		return r.parseCursor(q.Get("cursor"))
+	body, err := readBodyOf(ctx)
+	if err != nil {
+		return err
 	}
-	if readBody, ok := ctx.Value(protobufChoicesKey{}).(func() (*protobufChoices, error)); ok {
-		body, err := readBody()
-		if err != nil || body.Cursor != "" {
-			return cmp.Or(err, r.parseCursor(body.Cursor))
-		}
+	if q.Has("cursor") || body.Cursor != "" {
+		r.offsets, r.reverse, err = r.parseCursor("cursor", cmp.Or(q.Get("cursor"), body.Cursor))
+		r.requested = maps.Clone(r.offsets)
+		return err
 	}
 	partitions := r.topic.Partitions
 	if q.Has("partition") {
@@ -178,7 +178,7 @@ func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
 	}
 	from := cmp.Or(q.Get("from"), "newest")
 	r.reverse = admin.IsEndPosition(from)
-	err := r.SeekOffsets(ctx, r.topic, r.offsets, from)
+	err = r.SeekOffsets(ctx, r.topic, r.offsets, from)
 	for p := range partitions {
 		if _, ok := r.offsets[p]; !ok { // The timestamp lookup failed.
 			r.unresolved = append(r.unresolved, p)
@@ -199,30 +199,39 @@ func (r *topicReader) formatCursor() string {
 	return map[bool]string{true: "older-", false: "newer-"}[r.reverse] + strings.Join(parts, ",")
 }
 
-func (r *topicReader) parseCursor(cursor string) error {
-	errInvalid := httpErrorf(http.StatusBadRequest, "invalid cursor=%s: must be the next field of a previous response",
-		cursor)
-	direction, offsets, ok := strings.Cut(cursor, "-")
+// parseCursor reverses formatCursor. name is the parameter that holds the cursor.
+func (r *topicReader) parseCursor(name, cursor string) (offsets map[int32]int64, reverse bool, _ error) {
+	direction, list, _ := strings.Cut(cursor, "-")
+	positions, ok := r.parsePositions(list)
 	isKnownDirection := direction == "older" || direction == "newer"
 	if !ok || !isKnownDirection {
-		return errInvalid
+		return nil, false, httpErrorf(http.StatusBadRequest,
+			"invalid %s=%s: must be the next field of a previous response", name, cursor)
 	}
-	r.reverse = direction == "older"
-	r.offsets = map[int32]int64{}
-	for part := range strings.SplitSeq(offsets, ",") {
-		var p int32
-		var offset int64
-		n, err := fmt.Sscanf(part, "%d:%d", &p, &offset)
-		if n != 2 || err != nil || offset < 0 {
-			return errInvalid
-		}
-		if _, ok := r.topic.Partitions[p]; !ok {
-			return errInvalid
-		}
-		r.offsets[p] = offset
+	offsets = map[int32]int64{}
+	for _, p := range positions {
+		offsets[p.partition] = p.offset
 	}
-	r.requested = maps.Clone(r.offsets)
-	return nil
+	return offsets, direction == "older", nil
+}
+
+// position is an offset of a partition.
+type position struct {
+	partition int32
+	offset    int64
+}
+
+// parsePositions parses a list such as "0:17,1:4". It returns false if the topic lacks a partition.
+func (r *topicReader) parsePositions(list string) (positions []position, ok bool) {
+	for part := range strings.SplitSeq(list, ",") {
+		var p position
+		_, err := fmt.Sscanf(part, "%d:%d", &p.partition, &p.offset)
+		if _, exists := r.topic.Partitions[p.partition]; err != nil || p.offset < 0 || !exists {
+			return nil, false
+		}
+		positions = append(positions, p)
+	}
+	return positions, true
 }
 
 // capPageSize lowers the record limit so that a page reads about maxPageReadBytes at most. It returns the number of

@@ -212,6 +212,7 @@ func probes() []probe {
 		{path: "topic-configs", json: `(retention.ms)`},
 		{path: "topics/orders/configs", json: `(retention.ms)`},
 		{path: "topics/orders/consumers", json: billingLag, needs: groupData, markedWithout: shareCoordinator},
+		{path: "topics/orders/cells?at=1:0&select=@partition", json: `"text":"(1)"`, needs: partition},
 		{path: "topics/orders/diagnostics", needs: partition, markedWithout: allBrokers},
 		{path: "topics/orders/export", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200", json: lastRecord, needs: partition},

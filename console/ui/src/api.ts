@@ -47,6 +47,7 @@ type StreamEvents = {
   progress: Progress
   skipped: SkippedOffsets
   position: object
+  end: object
   counts: CountTable
   incomplete: string[]
 }

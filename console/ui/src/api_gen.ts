@@ -143,6 +143,19 @@ export type BrokerLoad = {
   after: Load
 }
 
+export type Cell = {
+  // console.cellView
+  text: string | null
+  isJson?: boolean
+  isTruncated?: boolean
+}
+
+export type Cells = {
+  // console.cellsResponse
+  columns: string[]
+  records: RecordCells[]
+}
+
 export type Client = {
   // activity.Client
   id: string
@@ -843,6 +856,17 @@ export type RecentBackup = {
   bytes: number
   copiedBytes: number
   hasGaps: boolean
+}
+
+export type RecordCells = {
+  // console.recordCells
+  partition: number
+  offset: number
+  timestamp: string
+  transaction?: string
+  cells: Cell[]
+  paths?: string[]
+  error?: string
 }
 
 export type RecordGroup = {

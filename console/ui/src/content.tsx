@@ -2,7 +2,7 @@ import type { ComponentChildren } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import type { Content } from './api'
 import { pluralize } from './components'
-import { isJson } from './json'
+import { isJson, readableJson, unicodeEscapes } from './json'
 
 // This file renders record keys, values and header values.
 
@@ -21,7 +21,8 @@ export const isTruncated = (c: Content) => c.size > contentBytes(c).length
 
 export const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
 
-// clipboardText returns a key or value as it is shown, with hex digits in place of a hex dump.
+// clipboardText returns a key or value in its format, with its escapes, and with hex digits in place of
+// a hex dump.
 export function clipboardText(content: Content, format: Format) {
   const c = shownContent(content, format)
   if (format === 'hex' || (c.text === undefined && format === 'auto'))
@@ -49,11 +50,37 @@ const maxMarks = 200,
   maxJsonTokens = 20_000,
   maxJsonDepth = 64
 
+// characterPattern matches a character as it is, or with the levels of JSON escapes that the broker's
+// search removes.
+function characterPattern(character: string) {
+  const backslashes = '\\\\{1,31}'
+  const forms = new Set([character, character.toLowerCase(), character.toUpperCase()])
+  const escaped = [...forms]
+    .filter(form => form.length === character.length)
+    .map(form => unicodeEscapes(form).join('').replaceAll('\\', backslashes))
+  const literal = character.replace(/[\\^$.*+?()[\]{}|]/, '\\$&')
+  if ('"/'.includes(character)) escaped.push(backslashes + character)
+  return `(?:${[literal, ...escaped].join('|')})`
+}
+
+// The table marks the same search in thousands of cells.
+let compiled = { search: '', pattern: /$^/g }
+
+function searchPattern(search: string) {
+  if (compiled.search !== search) {
+    // Each level of escapes doubles a backslash. Taking the whole run keeps a failed match linear.
+    const part = (run: string) =>
+      run[0] === '\\' ? `\\\\{${run.length},${32 * run.length}}(?!\\\\)` : characterPattern(run)
+    compiled = { search, pattern: new RegExp(search.replace(/\\+|./gsu, part), 'giu') }
+  }
+  return compiled.pattern
+}
+
 // findMatches returns the [start, end) ranges of search in text, ignoring case.
 function findMatches(text: string, search: string): [number, number][] {
   const ranges: [number, number][] = []
   if (!search) return ranges
-  for (const m of text.matchAll(new RegExp(search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'giu'))) {
+  for (const m of text.matchAll(searchPattern(search))) {
     if (ranges.push([m.index, m.index + m[0].length]) === maxMarks) break
   }
   return ranges
@@ -77,6 +104,10 @@ function mark(
   }
   return [...parts, text.slice(start, end)]
 }
+
+// shownText returns the text of a key or value. Only the format Auto removes escapes.
+export const shownText = (text: string, format: Format) =>
+  format === 'auto' ? readableJson(text) : text
 
 export const Highlight = ({ text, search }: { text: string; search: string }) => (
   <>{mark(text, findMatches(text, search))}</>
@@ -201,8 +232,11 @@ export function ContentView({
   const c = shownContent(content, format)
   const hex = format === 'hex' || (c.text === undefined && format !== 'text')
   const text = useMemo(
-    () => (hex ? hexDump(contentBytes(c)) : (c.text ?? new TextDecoder().decode(contentBytes(c)))),
-    [c, hex],
+    () =>
+      hex
+        ? hexDump(contentBytes(c))
+        : shownText(c.text ?? new TextDecoder().decode(contentBytes(c)), format),
+    [c, hex, format],
   )
   const tree = useMemo(
     () => (hex || format === 'text' ? undefined : parseJson(text)),
@@ -242,13 +276,14 @@ export function Preview({
   if (!c?.size) return <i class="muted">{c ? 'empty' : 'null'}</i>
   if (format === 'hex' || c.text === undefined)
     return <>{hexLine(contentBytes(c).subarray(0, 40))}</>
-  const ranges = findMatches(c.text, search),
+  const text = shownText(c.text, format)
+  const ranges = findMatches(text, search),
     match = ranges[0]?.[0] ?? 0
   const start = match > 2 * previewContext ? match - previewContext : 0
   return (
     <>
       {start > 0 && '…'}
-      {mark(c.text, ranges, start, start + previewLength)}
+      {mark(text, ranges, start, start + previewLength)}
     </>
   )
 }

@@ -61,7 +61,12 @@ export function CountDialog(props: {
             list="count-columns"
             hint="A JSON field, @key, @partition, @header:NAME or @time:1h. Separate several with commas."
           />
-          <Input label="Sum" name="sum" list="count-columns" hint="A numeric field to add up." />
+          <Input
+            label="Sum"
+            name="sum"
+            list="count-columns"
+            hint="A numeric field to add up, or @value:int64 for a binary number."
+          />
           <datalist id="count-columns">
             <Options of={[...props.fields, '@key', '@partition', '@time:1h']} />
           </datalist>

@@ -87,7 +87,7 @@ export function ExportDialog(props: {
   const protobuf = useProtobuf(topic)
   const [sort, setSort] = useState(props.params.sort ?? '')
   const [select, setSelect] = useState(
-    props.columns.length ? ['@key', ...props.columns].join() : '',
+    props.columns.length ? [...new Set(['@key', ...props.columns])].join() : '',
   )
   const params = { ...props.params, format, decode, sort, select: format === 'csv' ? select : '' }
   const start = (e: MouseEvent) => {

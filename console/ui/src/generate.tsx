@@ -2,16 +2,20 @@ import type { Generated, TopicDetail } from './api'
 import { pluralize } from './components'
 import { Action, Input, text, TextArea } from './forms'
 import { indentJson } from './json'
+import { parseChoices, useProtobuf } from './protobuf'
 import { internalReason, topicUrl } from './topicactions'
 import { send, type Write } from './write'
 
 // Generate produces made-up records. Its preview is the first one.
 export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
+  const protobuf = parseChoices(useProtobuf(t.name))
   const request = (form: FormData, write: Write, dryRun: boolean): Promise<Generated> =>
     write('POST', topicUrl(t, 'generate'), {
       count: Number(form.get('count')),
       keyField: text(form, 'keyField'),
       sample: text(form, 'sample'),
+      keySchema: protobuf.key && { protobuf: protobuf.key },
+      valueSchema: protobuf.value && { protobuf: protobuf.value },
       dryRun,
     })
   return (
@@ -23,11 +27,10 @@ export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
       disabledReason={internalReason(t)}
       preview={async form => {
         const { subject, first } = await request(form, send, true)
+        const plain = protobuf.value ? 'as Protobuf without a schema ID' : 'as plain JSON'
         return (
           <>
-            <p>
-              The values look like this, {subject ? `encoded with ${subject}` : 'as plain JSON'}:
-            </p>
+            <p>The values look like this, {subject ? `encoded with ${subject}` : plain}:</p>
             <div class="content" role="group" aria-label="Example" tabIndex={0}>
               {indentJson(first)}
             </div>

@@ -3,7 +3,7 @@
 
 const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{}[\],:]|[^\s{}[\],:"]+/gs
 
-// maxDepth limits indentation and field paths, whose total length is quadratic in the depth.
+// maxDepth limits indentation, whose total length is quadratic in the depth.
 const maxDepth = 32
 
 export function isJson(text: string) {
@@ -42,36 +42,24 @@ export function indentJson(text: string) {
   return text.match(tokenPattern)!.map(indent).join('')
 }
 
-// jsonFields returns the source text of each field of an object or array by its path, such as
-// "items.0.sku". Of truncated JSON, it returns the complete fields.
-export function jsonFields(text: string, isTruncated: boolean) {
-  const fields = new Map<string, string>()
-  if (!startsLikeJson(text) || !(isTruncated || isJson(text))) return fields
-  // step is the name or index of the current field. It is undefined before a member's name.
-  const enclosing: { start: number; step?: string | number }[] = []
-  const add = (start: number, end: number) => {
-    if (enclosing.length && enclosing.length <= maxDepth)
-      fields.set(enclosing.map(e => e.step).join('.'), text.slice(start, end))
-  }
-  for (const { 0: token, index } of text.matchAll(tokenPattern)) {
-    const parent = enclosing.at(-1),
-      end = index + token.length
-    if (token === '{' || token === '[') {
-      enclosing.push({ start: index, step: token === '[' ? 0 : undefined })
-    } else if (!parent || (isTruncated && end === text.length)) {
-      break
-    } else if (token === '}' || token === ']') {
-      add(enclosing.pop()!.start, end)
-    } else if (token === ',') {
-      parent.step = typeof parent.step === 'number' ? parent.step + 1 : undefined
-    } else if (parent.step === undefined) {
-      parent.step = unquote(token)
-    } else if (token !== ':') {
-      add(index, end)
-    }
-  }
-  return fields
+// escapes matches an escaped backslash, which hides no character, or a run of escapes that may.
+const escapes = /\\\\|(?:\\u[0-9a-fA-F]{4}|\\\/)+/g
+
+// readableJson replaces the escapes of visible characters, such as Python's \u00f6, with those
+// characters. The result is the same JSON. It may be truncated, and other text is returned unchanged.
+export function readableJson(text: string) {
+  if (!startsLikeJson(text) && !text.startsWith('"')) return text
+  const isHidden = /[\p{C}\p{Zl}\p{Zp}"\\]/u
+  const unescapeRun = (run: string) =>
+    [...(JSON.parse(`"${run}"`) as string)]
+      .map(character => (isHidden.test(character) ? unicodeEscapes(character).join('') : character))
+      .join('')
+  return text.replace(escapes, run => (run === '\\\\' ? run : unescapeRun(run)))
 }
+
+// unicodeEscapes returns the JSON escape of each UTF-16 unit of text.
+export const unicodeEscapes = (text: string) =>
+  text.split('').map(unit => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
 
 // unquote returns the content of a JSON string, and any other text unchanged.
 export const unquote = (text: string): string =>

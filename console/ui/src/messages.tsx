@@ -8,7 +8,8 @@ import {
   type Messages as Page,
   type TopicDetail,
 } from './api'
-import { ColumnChooser, FieldCell, formatColumns, parseColumns, suggestPaths } from './columns'
+import { useCells, type RowCells } from './cells'
+import { ColumnChooser, FieldCell, formatColumns, parseColumns } from './columns'
 import {
   Badge,
   bytes,
@@ -26,6 +27,7 @@ import {
   isTruncated,
   Preview,
   shownContent,
+  shownText,
   type Format,
 } from './content'
 import { CopyButton } from './copy'
@@ -50,6 +52,8 @@ type View = {
   schemaContext: string
   protobuf: string // See useProtobuf.
   columns: string[] // Paths of JSON fields.
+  // phoneColumn is the one of these columns that fits on a phone: the one that orders the table.
+  phoneColumn: 'offset' | 'time' | 'key'
   onResend: (m: Message) => void
 }
 
@@ -147,7 +151,7 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
                 <dt>{h.name}</dt>
                 <dd>
                   {h.value?.text && format !== 'hex' ? (
-                    <Highlight text={h.value.text} search={search} />
+                    <Highlight text={shownText(h.value.text, format)} search={search} />
                   ) : (
                     <Preview of={h.value} format={format} search="" />
                   )}
@@ -175,7 +179,12 @@ function describeFormat({ decoded, text }: Content) {
   return [name ?? decoded.format, decoded.schemaId].filter(Boolean).join(' #')
 }
 
-function RecordRow({ m, view }: { m: Message; view: View }) {
+const optional = (column: View['phoneColumn'], view: View) =>
+  column === view.phoneColumn ? '' : 'optional'
+
+function RecordRow({ m, cells, view }: { m: Message; cells?: RowCells; view: View }) {
+  // A marker names its outcome itself.
+  const transaction = m.control ? undefined : (cells?.transaction ?? m.transaction)
   const [open, setOpen] = useState(false)
   const expandable = !m.control && !m.error
   const decodeError = m.value?.decoded?.error ?? (view.protobuf && m.key?.decoded?.error)
@@ -187,7 +196,7 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
     <>
       <tr
         class={
-          (expandable ? 'record' : '') + (m.control || m.transaction === 'aborted' ? ' dim' : '')
+          (expandable ? 'record' : '') + (m.control || transaction === 'aborted' ? ' dim' : '')
         }
         onClick={expandable ? toggle : undefined}
       >
@@ -202,18 +211,24 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
           )}
           {m.partition}
         </td>
-        <td class="n">{m.offset}</td>
-        <td class="time optional" title={m.timestamp}>
+        <td class={`n ${optional('offset', view)}`}>{m.offset}</td>
+        <td class={`time ${optional('time', view)}`} title={m.timestamp}>
           {formatTime(m.timestamp)}
         </td>
-        <td class="cell optional">{expandable && <Preview of={m.key} {...view} />}</td>
-        {view.columns.map(path => (
-          <FieldCell key={path} of={m} path={path} search={view.search} />
-        ))}
+        <td class={`cell ${optional('key', view)}`}>
+          {expandable && <Preview of={m.key} {...view} />}
+        </td>
+        {view.columns.map(path =>
+          expandable ? (
+            <FieldCell key={path} of={cells} path={path} search={view.search} />
+          ) : (
+            <td key={path} />
+          ),
+        )}
         <td class={expandable ? 'cell' : m.error && 'error-text'}>
-          {m.transaction && (
+          {transaction && (
             <>
-              <Badge kind={transactionBadges[m.transaction] ?? 'plain'}>{m.transaction}</Badge>{' '}
+              <Badge kind={transactionBadges[transaction] ?? 'plain'}>{transaction}</Badge>{' '}
             </>
           )}
           {decodeError && (
@@ -318,7 +333,7 @@ function FilterForm({
       <div class="row" hidden={!open}>
         <Input label="Key equals" name="key" />
         <Input label="Header" name="header" placeholder="name or name=value" />
-        <Input label="JSON field" name="field" placeholder="customer.id=42 or total>100" />
+        <Input label="JSON field" name="field" placeholder="total>100 or state=lost|booked" />
         <Input label="Since" name="since" type="datetime-local" step={1} />
         <Input label="Until" name="until" type="datetime-local" step={1} />
       </div>
@@ -353,6 +368,10 @@ function TailStatus({ of: r }: { of: Results }) {
       {r.disconnected ? (
         <>
           <Badge kind="warn">reconnecting</Badge> {sentence(r.disconnected)}
+        </>
+      ) : r.busy && r.isPaused ? (
+        <>
+          <Badge kind="plain">paused</Badge> Reading the records again…
         </>
       ) : r.busy && r.next ? (
         <>
@@ -398,27 +417,40 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     question = questions[from],
     start = from === 'offset' ? offset || '0' : live || question ? '' : from
   const protobuf = useProtobuf(t.name)
-  const endpoint = live ? 'tail' : question ? 'query' : queryString(filters) ? 'search' : 'messages'
+  const isFiltered = !!queryString(filters)
+  const endpoint = live ? 'tail' : question ? 'query' : isFiltered ? 'search' : 'messages'
   const exportStart = from === 'offset' ? start : ''
   const r = useRecords(
     t,
     endpoint,
-    queryString({
+    {
       ...filters,
       partition,
       schemaContext,
       from: start,
       ...(question && { ...question, limit: '200' }),
-    }),
+    },
+    isFiltered,
     protobuf,
   )
-  const view = {
+  const setColumns = (chosen: string[]) => setQuery({ columns: formatColumns(chosen) })
+  const cells = useCells({
+    topic: t,
+    rows: r.rows,
+    columns,
+    wantsPaths: choosesColumns || dialog === 'Count',
+    schemaContext,
+    protobuf,
+    onSplit: setColumns,
+  })
+  const view: View = {
     topic: t.name,
     format: format as Format,
     search: filters.q,
     schemaContext,
     protobuf,
     columns,
+    phoneColumn: from === 'latest' ? 'key' : from === 'time' ? 'time' : 'offset',
     onResend: setResent,
   }
   const selection = { ...filters, partition, schemaContext, from: exportStart, ...question }
@@ -469,12 +501,12 @@ export function Messages({ of: t }: { of: TopicDetail }) {
             ]}
           />
           <div class="actions">
-            {live && r.busy ? (
-              <button type="button" onClick={r.stop}>
+            {live && r.busy && !r.isPaused ? (
+              <button type="button" onClick={r.pause}>
                 Pause
               </button>
             ) : (
-              <button type="button" onClick={() => r.load(live ? r.next : '')}>
+              <button type="button" onClick={() => (live ? r.resume() : r.load())}>
                 {live ? 'Resume' : 'Refresh'}
               </button>
             )}
@@ -502,18 +534,14 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         </div>
         <FilterForm form={filterForm} filters={filters} onChange={setQuery} />
         {choosesColumns && (
-          <ColumnChooser
-            records={r.rows}
-            columns={columns}
-            onChange={chosen => setQuery({ columns: formatColumns(chosen) })}
-          />
+          <ColumnChooser suggested={cells.paths} columns={columns} onChange={setColumns} />
         )}
       </div>
       {dialog === 'Count' && (
         <CountDialog
           topic={t.name}
           params={selection}
-          fields={suggestPaths(r.rows)}
+          fields={cells.paths ?? []}
           onClose={() => setDialog(undefined)}
         />
       )}
@@ -539,7 +567,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           onClose={() => setResent(undefined)}
         />
       )}
-      <ErrorMessage of={r.error} />
+      <ErrorMessage of={r.error ?? cells.error} />
       {r.progress && (
         <p role="status" class="muted">
           {!r.progress.done && (
@@ -581,9 +609,9 @@ export function Messages({ of: t }: { of: TopicDetail }) {
             <thead>
               <tr>
                 <th class="n">Partition</th>
-                <th class="n">Offset</th>
-                <th class="optional">Timestamp</th>
-                <th class="optional">Key</th>
+                <th class={`n ${optional('offset', view)}`}>Offset</th>
+                <th class={optional('time', view)}>Timestamp</th>
+                <th class={optional('key', view)}>Key</th>
                 {columns.map(path => (
                   <th key={path} class="field-column" title={path}>
                     {path}
@@ -594,7 +622,12 @@ export function Messages({ of: t }: { of: TopicDetail }) {
             </thead>
             <tbody>
               {r.rows.map(m => (
-                <RecordRow key={`${m.partition}:${m.offset}`} m={m} view={view} />
+                <RecordRow
+                  key={`${m.partition}:${m.offset}`}
+                  m={m}
+                  cells={cells.of(m)}
+                  view={view}
+                />
               ))}
             </tbody>
           </table>
@@ -602,7 +635,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
       ) : (
         !r.busy &&
         !r.error &&
-        !live && (
+        (!live || (r.isPaused && isFiltered)) && (
           <Empty>
             {r.incomplete?.length ? (
               'No records found among those that could be read.'

@@ -121,8 +121,8 @@ function ProtobufDialog({ topic, onClose }: { topic: string; onClose: () => void
       onClose={onClose}
     >
       <p class="muted">
-        Select the schemas with which this browser tab shows, searches and produces the records of{' '}
-        {topic}. Records with a schema ID need none.
+        Select the schemas with which this browser tab shows, searches, produces and generates the
+        records of {topic}. Records with a schema ID need none.
       </p>
       {subjects.error && <p class="notice">Failed to list the schemas: {subjects.error}</p>}
       {(['value', 'key'] as const).map(field => (

@@ -1,4 +1,4 @@
-import { useCallback, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { useCallback, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import {
   errorMessage,
   get,
@@ -27,6 +27,7 @@ export type Results = {
   rows: Message[]
   next: string // The cursor at which the next page or a paused tail continues.
   busy: boolean
+  isPaused?: boolean // The user has paused the tail. It is busy while it reads its records again.
   skipped: number // Offsets that a tail has not read.
   removed: number // Rows that have made room for later ones.
   progress?: Progress // That of all pages of a search.
@@ -47,14 +48,21 @@ function addProgress(page: Progress, earlier?: Progress): Progress {
 const countRemoved = (r: Results, added: Message[]): number =>
   r.removed + Math.max(r.rows.length + added.length - maxRows, 0)
 
+// TailRange holds the cursors at which a tail has started and was paused. It outlasts a change of the
+// filters or schemas, after which the tail reads its records again.
+type TailRange = { start?: string; pausedAt?: string }
+
 // useRecords reads records from an endpoint with the given query. load(cursor) continues after the rows.
 // After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
 export function useRecords(
-  { name: topic, id: topicId }: TopicDetail,
+  { name: topic, id: topicId, partitions }: TopicDetail,
   endpoint: 'messages' | 'search' | 'query' | 'tail',
-  query: string,
+  params: { partition: string; [name: string]: string },
+  isFiltered: boolean,
   protobuf: string,
 ) {
+  const query = queryString(params)
+  const range = useMemo<TailRange>(() => ({}), [topicId, endpoint, params.partition])
   const [results, set] = useState(noResults)
   useReport(gaps, results.incomplete)
   const active = useRef<AbortController | undefined>(undefined),
@@ -74,10 +82,11 @@ export function useRecords(
           removed: countRemoved(r, found),
         }))
       const setGaps = (incomplete?: string[]) => update(() => ({ incomplete }))
-      const request = (cursor: string, params = {}): [url: string, body: string] => {
-        const isLong = cursor.length > maxUrlCursor
-        const body = isLong ? JSON.stringify({ ...parseChoices(protobuf), cursor }) : protobuf
-        const rest = queryString({ ...params, cursor: isLong ? '' : cursor })
+      const request = (cursor: string, more = {}, endCursor = ''): [url: string, body: string] => {
+        const cursors = { cursor, endCursor }
+        const isLong = cursor.length + endCursor.length > maxUrlCursor
+        const body = isLong ? JSON.stringify({ ...parseChoices(protobuf), ...cursors }) : protobuf
+        const rest = queryString({ ...more, ...(!isLong && cursors) })
         return [`${recordsPath(topic, endpoint, body)}?${query}&${rest}`, body]
       }
       const search = () => {
@@ -88,13 +97,17 @@ export function useRecords(
         return stream(url, signal, { records: append, incomplete: setGaps, progress }, body)
       }
       const tail = async () => {
-        let cursor = start
+        let cursor = start || range.start || '',
+          hasEnded = false
+        // A search also finds the records that have arrived during the pause.
+        const end = range.pausedAt && (isFiltered ? 'newest' : range.pausedAt)
         const advance = (id: string, change?: (r: Results) => Partial<Results>) => {
           cursor = id
+          range.start ??= id
           update(r => ({ ...change?.(r), next: id, disconnected: undefined }))
         }
         while (!signal.aborted) {
-          const [url, body] = request(cursor, { limit: '200', topicId })
+          const [url, body] = request(cursor, { limit: '200', topicId }, end)
           let disconnected = 'The broker closed the connection.'
           await stream(
             url,
@@ -107,6 +120,10 @@ export function useRecords(
                 })),
               skipped: (s, id) => advance(id, r => ({ skipped: r.skipped + s.offsets })),
               position: (_, id) => advance(id),
+              end: (_, id) => {
+                advance(id)
+                hasEnded = true
+              },
               incomplete: setGaps,
             },
             body,
@@ -114,6 +131,7 @@ export function useRecords(
             if (e instanceof HttpError && e.status < 500) throw e
             disconnected = errorMessage(e)
           })
+          if (hasEnded) return
           update(() => ({ disconnected, incomplete: undefined }))
           await new Promise(resolve => setTimeout(resolve, reconnectMs))
         }
@@ -125,17 +143,18 @@ export function useRecords(
         else update(() => ({ rows: page.records }))
         update(() => ({ next: page.next, incomplete: page.incomplete }))
       }
+      const isPaused = !!range.pausedAt
       set(r =>
         start
-          ? { ...r, busy: true, error: undefined }
-          : { ...noResults, rows: keepsRows && endpoint === 'messages' ? r.rows : [] },
+          ? { ...r, busy: true, isPaused, error: undefined }
+          : { ...noResults, isPaused, rows: keepsRows && endpoint === 'messages' ? r.rows : [] },
       )
       await { search, query: search, tail, messages: readPage }
         [endpoint]()
         .catch(e => update(() => ({ error: errorMessage(e) })))
       update(() => ({ busy: false, disconnected: undefined }))
     },
-    [topic, topicId, endpoint, query, protobuf],
+    [topic, topicId, endpoint, query, isFiltered, protobuf, range],
   )
   useLayoutEffect(() => {
     const reload = () => {
@@ -148,12 +167,38 @@ export function useRecords(
       active.current?.abort()
     }
   }, [endpoint, load])
+
+  // A table that had nothing to read shows the first records when they arrive. A search that has only
+  // found no match is not repeated, because that could scan a busy topic without end.
+  const ends = partitions.map(p => p.highWatermark).join(),
+    loadedEnds = useRef(ends)
+  const hasReadNothing =
+    endpoint !== 'tail' &&
+    !results.busy &&
+    !results.error &&
+    !results.rows.length &&
+    (endpoint === 'messages' || results.progress?.total === 0)
+  useLayoutEffect(() => {
+    if (!hasReadNothing || loadedEnds.current === ends) return
+    loadedEnds.current = ends
+    void load()
+  }, [hasReadNothing, ends, load])
+
+  const stop = () => {
+    active.current?.abort()
+    set(r => ({ ...r, busy: false, disconnected: undefined }))
+  }
   return {
     ...results,
     load,
-    stop: () => {
-      active.current?.abort()
-      set(r => ({ ...r, busy: false, disconnected: undefined }))
+    stop,
+    pause: () => {
+      range.pausedAt = latest.current.next || range.start
+      stop()
+    },
+    resume: () => {
+      range.pausedAt = undefined
+      void load(latest.current.next)
     },
   }
 }

@@ -82,7 +82,7 @@ export default async function (t) {
   await t.press(page, 'Columns')
   await t.fill(page, { 'Other field': '2' })
   await page.keyboard.press('Enter')
-  await t.fill(page, { 'a,b.s': true, 'Other field': 'a,b.n' })
+  await t.fill(page, { '"a,b".s': true, 'Other field': '"a,b".n' })
   await page.keyboard.press('Enter')
   await page.reload()
   await t.eventually(async () =>
@@ -117,7 +117,9 @@ export default async function (t) {
   // The list truncates this value.
   const long = `{"first":1,"text":"${'x'.repeat(5000)}","last":2}`
   await show([null, long], '&columns=first,last')
-  assert.deepEqual((await page.locator('.record td').allInnerTexts()).slice(4, 6), ['1', '…'])
+  await t.eventually(async () =>
+    assert.deepEqual((await page.locator('.record td').allInnerTexts()).slice(4, 6), ['1', '2']),
+  )
   assert.equal(await clipboard('value'), long)
   await t.openDialog(page, 'Edit and send again', { Key: 'k' })
   await send(['k', long], /drafts/)

@@ -1,0 +1,186 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
+	"minikafka/records/recordpath"
+	"minikafka/records/recordquery"
+	"minikafka/records/recordreader"
+)
+
+// This file reads the records that the UI's table holds again, to fill in its columns. The table
+// thus gains a column without repeating a long search or losing the records of a live tail.
+
+const (
+	// maxRecordPaths limits the paths that are listed for one record, and maxPathBytes each of them.
+	maxRecordPaths = 60
+	maxPathBytes   = 200
+	// minCellBytes is the truncation length of a cell if there are many columns. It fits any number.
+	minCellBytes = 64
+	// maxSkippedOffsets limits the gap between two wanted records that one fetch reads through.
+	maxSkippedOffsets = 1000
+)
+
+type cellsResponse struct {
+	Columns []string `json:"columns"` // The items of the lists in the parameter select.
+	// Records omits the positions that have no record.
+	Records []*recordCells `json:"records"`
+}
+
+// recordCells holds the cells that a CSV export has for a record.
+type recordCells struct {
+	Partition int32     `json:"partition"`
+	Offset    int64     `json:"offset"`
+	Timestamp time.Time `json:"timestamp"`
+	// Transaction is like that of a recordView, but is "open" only until the transaction's marker.
+	Transaction recordreader.TransactionState `json:"transaction,omitempty"`
+	Cells       []cellView                    `json:"cells"`
+	Paths       []string                      `json:"paths,omitempty"` // Those of the value's fields.
+	// Error is the reason why the key or the value was not decoded. An empty cell is then unknown.
+	Error string `json:"error,omitempty"`
+
+	producerID int64
+}
+
+// cellView is a recordquery.Cell. It is text, because a browser would round a large number.
+type cellView struct {
+	Text        *string `json:"text"`             // Nil if the field is null or absent.
+	IsJSON      bool    `json:"isJson,omitempty"` // Text is an object, an array or a boolean.
+	IsTruncated bool    `json:"isTruncated,omitempty"`
+}
+
+// handleReadCells evaluates columns for given records. The query parameters are at, select, paths,
+// decode and schemaContext.
+func handleReadCells(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	params := r.URL.Query()
+	selection, err := recordquery.NewSelection(params["select"])
+	if err != nil {
+		return nil, err
+	}
+	reader, bounds, err := newTopicReader(ctx, c, r)
+	if err != nil {
+		return nil, err
+	}
+	wanted, err := reader.parseWanted(params, bounds)
+	if err != nil {
+		return nil, err
+	}
+	response := cellsResponse{append([]string{}, recordpath.SplitLists(params["select"])...), []*recordCells{}}
+	listsPaths := isSet(r, "paths")
+	err = reader.readOffsets(ctx, wanted, bounds, func(record *kgo.Record, state recordreader.TransactionState) {
+		row := &recordCells{
+			Partition: record.Partition, Offset: record.Offset, Timestamp: timestampToTime(record.Timestamp.UnixMilli()),
+			Transaction: state, Cells: []cellView{}, producerID: record.ProducerID,
+		}
+		response.Records = append(response.Records, row)
+		if len(response.Columns) == 0 && !listsPaths {
+			return
+		}
+		reader.scanned.reset(record)
+		reader.decodeScanned(ctx)
+		decoded := &reader.scanned.Record
+		row.Error = admin.ErrorMessage(cmp.Or(decoded.DecodedValue.Err, decoded.DecodedKey.Err))
+		if len(response.Columns) > 0 {
+			row.Cells = newCellViews(selection.Row(decoded))
+		}
+		if listsPaths {
+			isLong := func(path string) bool { return len(path) > maxPathBytes }
+			row.Paths = slices.DeleteFunc(recordquery.FieldPaths(decoded, maxRecordPaths), isLong)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return response, reader.resolveTransactions(ctx, response.Records, bounds)
+}
+
+// newCellViews copies the cells of a record. They share the size of a preview.
+func newCellViews(cells []recordquery.Cell) []cellView {
+	limit := max(defaultPreviewBytes/len(cells), minCellBytes)
+	views := make([]cellView, len(cells))
+	for i, cell := range cells {
+		if cell.Kind != recordquery.Null {
+			text := strings.ToValidUTF8(cell.Text[:min(limit, len(cell.Text))], "")
+			views[i] = cellView{new(strings.Clone(text)), cell.Kind == recordquery.JSON, len(cell.Text) > limit}
+		}
+	}
+	return views
+}
+
+// parseWanted returns the sorted offsets in the parameter at that are within bounds, by partition.
+func (r *topicReader) parseWanted(params url.Values, bounds map[int32]admin.OffsetRange) (map[int32][]int64, error) {
+	positions, ok := r.parsePositions(params.Get("at"))
+	if !ok || len(positions) > maxPageRecords {
+		return nil, httpErrorf(http.StatusBadRequest,
+			"invalid at=%.60s: must list 1 to %d partitions of the topic with an offset each, such as 0:17,0:20,1:4",
+			params.Get("at"), maxPageRecords)
+	}
+	wanted := map[int32][]int64{}
+	for _, p := range positions {
+		b, ok := bounds[p.partition]
+		if !ok {
+			return nil, httpErrorf(http.StatusServiceUnavailable,
+				"cannot read %s-%d: its leader is unavailable", r.topic.Topic, p.partition)
+		}
+		if b.LogStartOffset <= p.offset && p.offset < b.HighWatermark {
+			wanted[p.partition] = append(wanted[p.partition], p.offset)
+		}
+	}
+	for _, offsets := range wanted {
+		slices.Sort(offsets)
+	}
+	return wanted, nil
+}
+
+// readOffsets calls use with each record at the sorted offsets of wanted, which it consumes. It
+// skips markers and unreadable batches.
+func (r *topicReader) readOffsets(
+	ctx context.Context, wanted map[int32][]int64, bounds map[int32]admin.OffsetRange,
+	use func(*kgo.Record, recordreader.TransactionState),
+) error {
+	// Reading through a gap saves a round trip. All gaps together have at most the size of a page.
+	maxGap := int64(1 + min(r.capPageSize(ctx, bounds)/maxPageRecords, maxSkippedOffsets))
+	for len(wanted) > 0 {
+		ranges, runs := r.cutRuns(wanted, maxGap)
+		for chunk, err := range r.readRanges(ctx, r.topic, ranges, entireLog) {
+			if chunk == nil {
+				return err
+			}
+			for i, record := range chunk.Records {
+				_, isWanted := slices.BinarySearch(runs[chunk.Index], record.Offset)
+				if isWanted && !record.Attrs.IsControl() && ctx.Err() == nil {
+					use(record, chunk.Transactions[i])
+				}
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// cutRuns removes from each partition of wanted the first offsets that are at most maxGap apart. It
+// returns them, with the range that covers each run.
+func (r *topicReader) cutRuns(wanted map[int32][]int64, maxGap int64) (ranges []recordreader.Range, runs [][]int64) {
+	for _, p := range slices.Sorted(maps.Keys(wanted)) {
+		offsets, n := wanted[p], 1
+		for n < len(offsets) && offsets[n]-offsets[n-1] <= maxGap {
+			n++
+		}
+		runs = append(runs, offsets[:n])
+		ranges = append(ranges,
+			recordreader.Range{Topic: r.topic.Topic, Partition: p, Start: offsets[0], End: offsets[n-1] + 1})
+		if wanted[p] = offsets[n:]; n == len(offsets) {
+			delete(wanted, p)
+		}
+	}
+	return ranges, runs
+}

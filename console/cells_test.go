@@ -1,0 +1,115 @@
+package console_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+type cellsJSON struct {
+	Columns []string
+	Records []struct {
+		Partition   int32
+		Offset      int64
+		Transaction string
+		Cells       []struct {
+			Text        *string
+			IsTruncated bool
+		}
+		Paths []string
+		Error string
+	}
+}
+
+func TestCellsAreReadForScatteredRecords(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 2)
+	var records []*kgo.Record
+	for i := range 6000 {
+		records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: fmt.Appendf(nil, `{"n":%d}`, i)})
+	}
+	s.produce(records...)
+	var got cellsJSON
+	s.getJSON("/api/v1/topics/t/cells?at=1:2999,0:5,0:2500,1:0,0:6,0:3000,0:5&select=n", &got)
+	var cells []string
+	for _, r := range got.Records {
+		cells = append(cells, fmt.Sprintf("%d:%d=%s", r.Partition, r.Offset, *r.Cells[0].Text))
+	}
+	require.ElementsMatch(t, []string{"0:5=10", "0:6=12", "0:2500=5000", "1:0=1", "1:2999=5999"}, cells)
+
+	for _, query := range []string{
+		"select=n", "at=2:0", "at=0:-1", "at=0", "at=0:0&select=n[", "at=0:0" + strings.Repeat(",0:1", 200),
+	} {
+		status, body := s.get("/api/v1/topics/t/cells?" + query)
+		require.Equal(t, http.StatusBadRequest, status, body)
+	}
+}
+
+func TestCellsOfListedPathsHoldTheirValues(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	long := strings.Repeat("€", 2000)
+	s.produce(&kgo.Record{
+		Topic: "t", Value: []byte(`{"long":"` + long + `","http.status":200,"a,b":{"id":9007199254740993},"none":null}`),
+	})
+	var listed, got cellsJSON
+	s.getJSON("/api/v1/topics/t/cells?at=0:0&paths=true", &listed)
+	paths := listed.Records[0].Paths
+	s.getJSON("/api/v1/topics/t/cells?at=0:0&select="+url.QueryEscape(strings.Join(paths, ",")), &got)
+	require.Equal(t, paths, got.Columns)
+	cells := got.Records[0].Cells
+	require.Len(t, cells, 4)
+	require.True(t, cells[0].IsTruncated)
+	require.True(t, strings.HasPrefix(long, *cells[0].Text))
+	require.Equal(t, []string{"200", "9007199254740993"}, []string{*cells[1].Text, *cells[2].Text})
+	require.Nil(t, cells[3].Text)
+}
+
+func TestCellsTellOutcomeOfTransactionsBehindOpenOne(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	begin := func(client *kgo.Client) string {
+		record := &kgo.Record{Topic: "t"}
+		require.NoError(t, client.BeginTransaction())
+		require.NoError(t, client.ProduceSync(t.Context(), record).FirstErr())
+		return fmt.Sprint("0:", record.Offset)
+	}
+	at := []string{begin(s.newKafkaClient(kgo.TransactionalID("slow")))}
+	fast := s.newKafkaClient(kgo.TransactionalID("fast"))
+	for _, outcome := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		at = append(at, begin(fast))
+		require.NoError(t, fast.EndTransaction(t.Context(), outcome))
+	}
+	at = append(at, begin(fast))
+	var got cellsJSON
+	s.getJSON("/api/v1/topics/t/cells?at="+strings.Join(at, ","), &got)
+	var states []string
+	for _, r := range got.Records {
+		states = append(states, r.Transaction)
+	}
+	require.Equal(t, []string{"open", "aborted", "committed", "open"}, states)
+}
+
+func TestLiveTailEndsAtEndCursor(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 2)
+	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
+	s.produce(&kgo.Record{Topic: "t", Partition: 1})
+	for end, want := range map[string]int{"newer-0:2": 1, "newer-0:2,1:1": 2, "newer-0:0": 0, "newest": 3} {
+		status, body := s.get("/api/v1/topics/t/tail?cursor=newer-0:1&endCursor=" + end)
+		require.Equal(t, http.StatusOK, status, body)
+		require.Equal(t, want, strings.Count(body, `"offset"`), end)
+		require.Contains(t, body, "event: end\n", end)
+	}
+	response := s.request(http.MethodPost, "/api/v1/topics/t/tail/protobuf", `{"cursor":"newer-0:0","endCursor":"newer-0:2"}`)
+	require.Equal(t, 2, strings.Count(response, `"offset"`), response)
+}
