@@ -1,14 +1,16 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,16 +86,23 @@ func decodeJSONBody(r *http.Request, dst any) error {
 	if err != nil {
 		return httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	err = d.Decode(dst)
-	if mismatch, ok := err.(*json.UnmarshalTypeError); ok { //nolint:errorlint // A wrapper has its own explanation.
-		return httpErrorf(http.StatusBadRequest, "invalid %s: must be %s, but is the JSON %s",
-			cmp.Or(mismatch.Field, "request body"), describeType(mismatch.Type), mismatch.Value)
-	} else if err != nil {
+	err = json.Unmarshal(body, dst, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
+	if err == nil {
+		return nil
+	}
+	// The message of a SemanticError names Go types.
+	mismatch, ok := errors.AsType[*json.SemanticError](err)
+	if !ok || mismatch.GoType == nil {
 		return httpErrorf(http.StatusBadRequest, "invalid request body: %v", err)
 	}
-	return nil
+	field := strings.Join(slices.Collect(mismatch.JSONPointer.Tokens()), ".")
+	if errors.Is(err, json.ErrUnknownName) {
+		return httpErrorf(http.StatusBadRequest, "invalid request body: json: unknown field %q", field)
+	}
+	kind := map[jsontext.Kind]string{'{': "object", '[': "array"}[mismatch.JSONKind]
+	found := strings.TrimSpace(cmp.Or(kind, mismatch.JSONKind.String()) + " " + string(mismatch.JSONValue))
+	return httpErrorf(http.StatusBadRequest, "invalid %s: must be %s, but is the JSON %.60s",
+		cmp.Or(field, "request body"), describeType(mismatch.GoType), found)
 }
 
 // describeType names the JSON values that a Go type accepts.

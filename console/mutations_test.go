@@ -127,6 +127,15 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 		"415 ")
 	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"nome":"u"}`),
 		`400 {"error":"invalid request body: json: unknown field`)
+	for body, want := range map[string]string{
+		`{"name":"u","name":"v"}`:                 "duplicate object member name",
+		`{"name":"u"}{"name":"v"}`:                "after top-level value",
+		`{"name":"u","replicationFactor":40000}`:  "replicationFactor: must be an integer of at most 32767, but is the JSON number 40000",
+		`{"name":"u","configs":{"segment.ms":1}}`: "configs.segment.ms: must be a string, but is the JSON number",
+		`["u"]`: "request body: must be an object, but is the JSON array",
+	} {
+		require.Regexp(t, "^400 .*"+want, s.request(http.MethodPost, "/api/v1/topics", body))
+	}
 	var topics struct{ Total int }
 	s.getJSON("/api/v1/topics", &topics)
 	require.Equal(t, 1, topics.Total)
