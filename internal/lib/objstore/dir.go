@@ -34,12 +34,17 @@ type dir struct {
 	root  string
 	opts  Options
 	slots chan struct{}
+	// createLock has a capacity of 1, and is held by createFile if Options.OwnerKey is set.
+	createLock chan struct{}
 	// hasWritten is true after the first write. A root that is missing from then on was unmounted or deleted.
 	hasWritten atomic.Bool
 }
 
 func newDir(fsys vfs.FS, root string, opts Options) *dir {
-	return &dir{fs: fsys, root: root, opts: opts, slots: make(chan struct{}, maxDirOperations)}
+	return &dir{
+		fs: fsys, root: root, opts: opts,
+		slots: make(chan struct{}, maxDirOperations), createLock: make(chan struct{}, 1),
+	}
 }
 
 func (d *dir) URL() string { return d.root }
@@ -95,7 +100,7 @@ func explainFileError(err error) error {
 func (d *dir) Put(ctx context.Context, key string, data []byte) error {
 	_, err := runOnPath(ctx, d, "write", key, int64(len(data)), func(path string) (none struct{}, err error) {
 		temporary := path + "." + rand.Text()[:8] + ".tmp"
-		err = d.writeFile(temporary, data, d.requiredOwner())
+		err = d.writeFile(temporary, data)
 		if err == nil {
 			err = d.fs.Rename(temporary, path)
 		}
@@ -168,7 +173,16 @@ func (d *dir) checkAncestors() error {
 	return nil
 }
 
-func (d *dir) writeFile(path string, data []byte, owner int) error {
+// createFile creates an empty file and its missing directories. It also returns the required owner.
+//
+// A directory that root creates belongs to root until vfs has given it to the owner of its parent.
+// A file that another write created there in between would remain root's, so creations are serial.
+func (d *dir) createFile(path string) (vfs.File, int, error) {
+	if d.opts.OwnerKey != "" {
+		d.createLock <- struct{}{}
+		defer func() { <-d.createLock }()
+	}
+	owner := d.requiredOwner()
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	file, err := d.fs.OpenFile(path, flags, fileMode)
 	for attempt := 0; errors.Is(err, fs.ErrNotExist) && attempt < maxCreateAttempts; attempt++ {
@@ -177,6 +191,11 @@ func (d *dir) writeFile(path string, data []byte, owner int) error {
 			file, err = d.fs.OpenFile(path, flags, fileMode)
 		}
 	}
+	return file, owner, err
+}
+
+func (d *dir) writeFile(path string, data []byte) error {
+	file, owner, err := d.createFile(path)
 	if err != nil {
 		return err
 	}

@@ -1,13 +1,17 @@
 package objstore
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"runtime"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/prereq"
 )
 
@@ -17,7 +21,7 @@ func writeAs(t *testing.T, user int, d *dir, key string) error {
 	defer runtime.UnlockOSThread()
 	require.NoError(t, syscall.Setfsuid(user))
 	defer func() { require.NoError(t, syscall.Setfsuid(0)) }()
-	return d.writeFile(d.root+"/"+key, []byte("data"), d.requiredOwner())
+	return d.writeFile(d.root+"/"+key, []byte("data"))
 }
 
 func TestWriteNeverLocksOwnerOut(t *testing.T) {
@@ -59,6 +63,51 @@ func TestWriteNeverLocksOwnerOut(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.NoError(t, writeAs(t, broker, schedule, c.key+"-next"))
+		})
+	}
+}
+
+// pausedMkdirFS waits for resume between the two steps in which root creates a directory for owner.
+type pausedMkdirFS struct {
+	vfs.FS
+	owner  int
+	resume chan struct{}
+}
+
+func (f pausedMkdirFS) Mkdir(name string, perm fs.FileMode) error {
+	if err := os.Mkdir(name, perm); err != nil {
+		return err
+	}
+	<-f.resume
+	return os.Chown(name, f.owner, f.owner)
+}
+
+func TestRootWritesConcurrentlyToNewDirectory(t *testing.T) {
+	prereq.Need(t, prereq.Root)
+	const broker = 54321
+	for name, keys := range map[string][]string{
+		"file in the new directory":      {"data/a", "data/b"},
+		"new directory is the owner key": {"first/a", "first/b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			require.NoError(t, os.Chown(root, broker, broker))
+			synctest.Test(t, func(t *testing.T) {
+				fsys := pausedMkdirFS{vfs.OS(), broker, make(chan struct{})}
+				store := newDir(fsys, root, Options{OwnerKey: "first"})
+				results := make(chan error, len(keys))
+				for _, key := range keys {
+					go func() { results <- store.Put(t.Context(), key, []byte("data")) }()
+					synctest.Wait()
+				}
+				close(fsys.resume)
+				require.NoError(t, errors.Join(<-results, <-results))
+			})
+			for _, key := range keys {
+				info, err := os.Stat(root + "/" + key)
+				require.NoError(t, err)
+				require.Equal(t, broker, vfs.Owner(info), key)
+			}
 		})
 	}
 }
