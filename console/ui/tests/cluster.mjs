@@ -1,6 +1,7 @@
 // Runs a cluster of broker processes, and Kafka clients against it.
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
+import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -29,22 +30,40 @@ export async function eventually(check) {
   }
 }
 
-// freePorts returns ports below the ephemeral range, so that a stopped node can bind them again.
+// The ports are below the ephemeral range, so that a stopped node can bind them again.
 // No other test harness uses this range.
-export async function freePorts(count) {
-  const ports = []
-  for (let port = 20_000 + Math.floor(Math.random() * 900); ports.length < count; port++) {
-    const server = createServer().listen(port, '127.0.0.1')
-    if (
-      await once(server, 'listening').then(
-        () => true,
-        () => false,
-      )
-    )
-      ports.push(port)
-    await new Promise(r => server.close(r))
+const firstPort = 20_000,
+  endPort = 21_000
+let nextPort = firstPort
+
+const isListening = socket =>
+  once(socket, 'listening').then(
+    () => true,
+    () => false,
+  )
+
+// reservePort reports whether a port is free, and reserves it until this process exits. As in
+// internal/testutil/testport, a UDP socket marks the reservation for other processes. A TCP probe
+// alone misses a node that is stopped, has not started yet, or listens on another address.
+async function reservePort(port) {
+  const reservation = createSocket('udp4').bind(port, '127.0.0.1').unref()
+  if (!(await isListening(reservation))) {
+    reservation.close()
+    return false
   }
-  return ports
+  const probe = createServer().listen(port, '127.0.0.1')
+  const isFree = await isListening(probe)
+  await new Promise(done => probe.close(done))
+  return isFree
+}
+
+// freePorts reserves consecutive ports. It never returns a port twice.
+export async function freePorts(count) {
+  while (nextPort + count <= endPort) {
+    const ports = Array.from({ length: count }, () => nextPort++)
+    if ((await Promise.all(ports.map(reservePort))).every(Boolean)) return ports
+  }
+  throw new Error(`no ${count} consecutive ports are free from ${firstPort} to ${endPort - 1}`)
 }
 
 const hasExited = child => child.exitCode !== null || child.signalCode !== null
