@@ -246,9 +246,14 @@ func (s *Service) LeaveGroup(c Client, req *kmsg.LeaveGroupRequest) *Call {
 	})
 }
 
-// OffsetCommit submits [Machine.OffsetCommit] to the group's shard.
+// OffsetCommit submits [Machine.OffsetCommit] to the group's shard. Unlike other requests, it waits
+// while the shard is under min ISR, because clients soon pass a commit's errors to the application.
 func (s *Service) OffsetCommit(c *Commit) *Call {
-	return s.shards.Write(c.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+	shard, ok := s.shards.ForKey(c.Group)
+	if !ok {
+		return coordinator.CompletedCall(nil, coordinator.ErrNotCoordinator)
+	}
+	return shard.WriteAwaitingReplicas(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
 		return m.OffsetCommit(now, t, c)
 	})
 }

@@ -57,6 +57,17 @@ func (p coordinatorRequests) txnOffsetCommit() *kmsg.TxnOffsetCommitRequest {
 	return req
 }
 
+// offsetCommit returns a request that commits an offset outside of the transaction.
+func (p coordinatorRequests) offsetCommit(offset int64) *kmsg.OffsetCommitRequest {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = p.group
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}},
+	}}
+	return req
+}
+
 // offsetFetch returns a request for the group's stable committed offsets.
 func (p coordinatorRequests) offsetFetch() *kmsg.OffsetFetchRequest {
 	req := kmsg.NewPtrOffsetFetchRequest()
@@ -85,6 +96,8 @@ func errorCodeFromNode(t *testing.T, c *kgo.Client, node int, req kmsg.Request) 
 			return -1
 		}
 		return r.Groups[0].Topics[0].Partitions[0].ErrorCode
+	case *kmsg.OffsetCommitResponse:
+		return r.Topics[0].Partitions[0].ErrorCode
 	case *kmsg.TxnOffsetCommitResponse:
 		return r.Topics[0].Partitions[0].ErrorCode
 	}
@@ -171,4 +184,31 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 		10*time.Millisecond)
 	nodes.StopNode(3)
 	requireCoordinatorAccepts(t, c, groupKeyType, p.group, p.offsetFetch())
+}
+
+// librdkafka gives up a commit after a few hundred milliseconds of errors. Kafka instead delays its
+// response while the offsets topic is under min ISR, as it briefly is during a rolling restart.
+func TestOffsetCommitWaitsForRestartingFollower(t *testing.T) {
+	t.Parallel()
+	nodes := starter().StartWithSingleController(t, 3, "min.insync.replicas=3", "offsets.topic.num.partitions=3",
+		"offsets.topic.replication.factor=3", "offsets.commit.timeout.ms=120000")
+	c := testclient.ForCluster(t, nodes,
+		kgo.MaxVersions(kversion.V3_8_0()), kgo.RequestTimeoutOverhead(5*time.Minute))
+	testclient.CreateReplicatedTopic(t, c, "t", 1)
+	const groupKeyType = 0
+	p := coordinatorRequests{group: keyCoordinatedBy(t, c, groupKeyType, 1)}
+	requireCoordinatorAccepts(t, c, groupKeyType, p.group, p.offsetCommit(txnCommittedOffset-1))
+
+	nodes.StopNode(2)
+	var resp *kmsg.OffsetCommitResponse
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		resp, err = p.offsetCommit(txnCommittedOffset).RequestWith(t.Context(), c.Broker(1))
+		done <- err
+	}()
+	nodes.StartNode(2)
+	require.NoError(t, <-done)
+	require.NoError(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+	require.Zero(t, errorCodeFromNode(t, c, 1, p.offsetFetch()))
 }

@@ -47,7 +47,7 @@ func (l *coordinatorLog) CheckWritable() error {
 	case err == nil:
 		return nil
 	case errors.Is(err, replication.ErrNotEnoughReplicas):
-		return fmt.Errorf("%w: %w", coordinator.ErrUnavailable, err)
+		return fmt.Errorf("%w: %w", coordinator.ErrNotEnoughReplicas, err)
 	default:
 		return fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err)
 	}

@@ -25,6 +25,10 @@ var (
 // of its log. In Apache Kafka, such a partition has no leader.
 var ErrAwaitingPeer = fmt.Errorf("%w, or its log may be incomplete", ErrUnconfirmed)
 
+// ErrNotEnoughReplicas is the ErrUnavailable of a partition that is under min ISR. Unlike a full disk,
+// that often lasts only until a restarted follower has caught up.
+var ErrNotEnoughReplicas = fmt.Errorf("%w", ErrUnavailable)
+
 // IsRetriable reports whether err is a coordinator runtime error, after which the same request may
 // succeed on this or the next coordinator.
 func IsRetriable(err error) bool {

@@ -99,6 +99,8 @@ type Shard[M Machine] struct {
 	// remaining holds the dequeued requests that have not run yet, so that a shard failure can
 	// reject them.
 	remaining []queuedRequest[M]
+	// held lists the requests of WriteAwaitingReplicas that wait for the ISR to grow, oldest first.
+	held []queuedRequest[M]
 	// spare is an emptied request slice, reused as the next queue to avoid allocations.
 	spare []queuedRequest[M]
 }
@@ -109,6 +111,9 @@ type queuedRequest[M Machine] struct {
 	read        bool
 	mustDeliver bool // Queue the request even if the shard is loading or full.
 	call        *Call
+	// awaitsReplicas is set by WriteAwaitingReplicas. heldUntil is the end of that wait.
+	awaitsReplicas bool
+	heldUntil      time.Time
 	// For transactional requests, either producer or marker is set.
 	producer *Producer
 	marker   *Marker
@@ -332,12 +337,13 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	now := s.o.Clock.Now()
 	tick := deadlineReached(s.machine.NextDeadline(), now)
 	var writableErr error
-	if len(ops) > 0 || tick {
+	if len(ops) > 0 || tick || len(s.held) > 0 {
 		writableErr = s.o.Log.CheckWritable()
 		if writableErr != nil {
 			s.graceStart = now
 		}
 	}
+	ops = s.releaseHeld(ops, writableErr, now)
 	if s.o.Follow && len(ops) > 0 && !errors.Is(writableErr, ErrNotCoordinator) {
 		s.remaining = ops
 		if err := s.catchUp(); err != nil {
@@ -348,7 +354,7 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	for i, o := range ops {
 		s.remaining = ops[i+1:]
 		if writableErr != nil && !o.runsDespite(writableErr) {
-			o.call.finish(nil, writableErr)
+			s.holdOrReject(o, writableErr, now)
 			continue
 		}
 		if err := s.runQueuedRequest(o, now); err != nil {
@@ -507,6 +513,11 @@ func (s *Shard[M]) completeDeferred(now time.Time) {
 // nextTimeout returns the time until the next deadline, or false if there is none.
 func (s *Shard[M]) nextTimeout(retry bool) (time.Duration, bool) {
 	at := s.machine.NextDeadline()
+	if len(s.held) > 0 { // Log.Watch does not signal a change of the ISR.
+		if poll := s.o.Clock.Now().Add(retryBackoff); at.IsZero() || poll.Before(at) {
+			at = poll
+		}
+	}
 	if len(s.deferred) > 0 && (at.IsZero() || s.deferred[0].deadline.Before(at)) {
 		at = s.deferred[0].deadline
 	}
@@ -575,10 +586,11 @@ func (s *Shard[M]) rejectAll(err error) {
 	s.queue = nil
 	s.queuedItems = 0
 	s.mu.Unlock()
-	for _, o := range append(queue, s.remaining...) {
+	for _, o := range slices.Concat(queue, s.remaining, s.held) {
 		o.call.finish(nil, err)
 	}
 	s.remaining = nil
+	s.held = nil
 	for _, c := range s.waiting {
 		c.finish(nil, err)
 	}
