@@ -469,6 +469,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	// This precedes the first request, which could create such a topic automatically with other settings.
 	if !b.opts.DeferTopics {
 		creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
+		if b.opts.SilenceTopicErrors {
+			creator.Logger = slog.New(slog.DiscardHandler)
+		}
 		creator.Create(ctx, b.opts.Topics, b.lifecycle.Load().Done())
 	}
 	b.network.Broker.Serve(network.Dispatch{

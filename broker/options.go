@@ -64,6 +64,9 @@ type Options struct {
 	Topics []Topic
 	// DeferTopics leaves the creation of Topics to CreateTopics, for a caller that starts several brokers.
 	DeferTopics bool
+	// SilenceTopicErrors keeps Start from logging the Topics that it fails to create, for a caller that
+	// reports the error of CreateTopics.
+	SilenceTopicErrors bool
 	// Users lists SCRAM users in the format of kafka-storage --add-scram:
 	// SCRAM-SHA-256=[name=alice,password=pw]. A start applies what has changed in the list since the
 	// previous start, and keeps the changes of clients. A start without any deletes none.

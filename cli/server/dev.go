@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"minikafka/broker"
 	"minikafka/broker/brokerconsole"
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
@@ -38,6 +39,8 @@ type devFlags struct {
 
 	hasNodeDirs bool     // Each node has a subdirectory of dataDir. Set by chooseLayout.
 	notes       []string // Additional lines of the banner.
+	// initialTopics are those of KAFKA_CREATE_TOPICS and --topic. Set by parseTopics.
+	initialTopics []broker.Topic
 }
 
 // withDevMode makes cmd run the development mode.
@@ -183,6 +186,9 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err := s.chooseLayout(base); err != nil {
 		return err
 	}
+	if err := s.parseTopics(); err != nil {
+		return err
+	}
 	// Another directory that exists may hold the user's own files.
 	isOurs := filepath.Clean(s.dataDir) == defaultDataDir || !fileExists(s.dataDir)
 	ports := portReservations{isFixture: s.fixture}
@@ -199,11 +205,12 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 			return err
 		}
 	}
-	if isOurs {
-		ignoreInGit(s.dataDir)
-	}
 	applyCgroupMemoryLimit(ctx, log)
 	c, err := s.newCluster(ctx, base, addresses, &ports, log)
+	// Invalid flags create no directory, but --tls has already written its keys.
+	if isOurs && (err == nil || s.useTLS) {
+		ignoreInGit(s.dataDir)
+	}
 	if err != nil {
 		return err
 	}
@@ -240,10 +247,6 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 func (s *devFlags) newCluster(
 	ctx context.Context, base *config.Values, addresses *devAddresses, ports *portReservations, log *slog.Logger,
 ) (*devCluster, error) {
-	topics, err := parseInitialTopics("--topic", strings.Join(s.topics, ","))
-	if err != nil {
-		return nil, err
-	}
 	c := &devCluster{isTemporary: slices.Equal(config.Get(base, config.LogDirs), []string{s.output.tempDir})}
 	if err := s.requireLogin(base); err != nil {
 		return nil, err
@@ -267,8 +270,9 @@ func (s *devFlags) newCluster(
 		if err != nil {
 			return nil, err
 		}
-		o.Topics = append(o.Topics, topics...)
+		o.Topics = s.initialTopics
 		o.DeferTopics = s.nodes > 1
+		o.SilenceTopicErrors = true // devCluster.Start returns them.
 		o.Listen = ports.listen
 		if s.nodes > 1 {
 			o.Logger = o.Logger.With("node", id)
