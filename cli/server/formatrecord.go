@@ -26,6 +26,10 @@ type formatRecords struct {
 	dirs   []string // The absolute paths of the log and metadata directories.
 	places []string // The directories that may hold records, in order of preference.
 
+	// logDirs holds log.dirs. metadataDir is the element of dirs that has only the metadata log of a broker, or "".
+	logDirs     []string
+	metadataDir string
+
 	isController     bool
 	isOnlyController bool
 }
@@ -38,7 +42,7 @@ type formatRecord struct{ path, dir, clusterID string }
 func (s *serverFlags) formatRecords(v *config.Values) *formatRecords {
 	r := &formatRecords{
 		nodeID: config.Get(v, config.NodeID), isController: config.IsController(v),
-		isOnlyController: isOnlyController(v),
+		isOnlyController: isOnlyController(v), logDirs: config.Get(v, config.LogDirs),
 	}
 	if s.inContainer || runsInImage() {
 		return r
@@ -47,6 +51,9 @@ func (s *serverFlags) formatRecords(v *config.Values) *formatRecords {
 		isExperiment := filepath.Clean(dir) == defaultDataDir || s.config == "" && !filepath.IsAbs(dir)
 		if absolute, err := filepath.Abs(dir); err == nil && !isExperiment {
 			r.dirs = append(r.dirs, absolute)
+			if config.IsBroker(v) && !slices.Contains(r.logDirs, dir) {
+				r.metadataDir = absolute
+			}
 		}
 	}
 	for _, place := range []string{configFileDir(s.config), stateDir(s.environ)} {
@@ -120,6 +127,9 @@ func (r *formatRecords) check(newClusterID string) (lost []formatRecord, err err
 	for _, dir := range empty {
 		lost = append(lost, r.read(dir)...)
 	}
+	if err := r.checkLogDirsMatchMetadata(lost); err != nil {
+		return nil, err
+	}
 	isFormerCluster := func(record formatRecord) bool { return record.clusterID == newClusterID }
 	requestsNewCluster := newClusterID != "" && !slices.ContainsFunc(lost, isFormerCluster)
 	switch {
@@ -137,6 +147,24 @@ func (r *formatRecords) check(newClusterID string) (lost []formatRecord, err err
 		return nil, nil // The log store checks a node that still has a directory.
 	}
 	return lost, nil
+}
+
+// checkLogDirsMatchMetadata returns an error if the only controller has run with its metadata
+// directory, but all log directories are empty. Their own records, in lost, do not cover a mistyped
+// path. The broker would serve empty logs, and could not tell later that those got no writes.
+func (r *formatRecords) checkLogDirsMatchMetadata(lost []formatRecord) error {
+	hasMetadata := r.metadataDir != "" && mayHaveLogs(r.metadataDir)
+	if !r.isOnlyController || !hasMetadata || slices.ContainsFunc(r.logDirs, mayHaveLogs) {
+		return nil
+	}
+	records := r.read(r.metadataDir)
+	if len(records) == 0 {
+		return nil
+	}
+	return fmt.Errorf("log directory %s is empty or missing, but %s has the metadata of cluster %s; "+
+		"nothing was changed. Mount its volume, or correct the path in log.dirs or --data-dir, and start the node "+
+		"again. %s", strings.Join(r.logDirs, ", "), r.metadataDir, records[0].clusterID,
+		lostDataAdvice(slices.Concat(lost, records)))
 }
 
 // mayHaveLogs reports whether dir is unreadable, or has an identity or a partition. The log store repairs or
@@ -161,15 +189,23 @@ func canCreateFile(dir string) bool {
 
 // lostVolumeError returns the error of a node whose directories in lost have become empty.
 func lostVolumeError(lost []formatRecord) error {
-	var dirs, paths []string
+	var dirs []string
 	for _, record := range lost {
 		dirs = append(dirs, record.dir)
-		paths = append(paths, "'"+strings.ReplaceAll(record.path, "'", `'\''`)+"'")
 	}
 	return fmt.Errorf("log directory %s is empty or missing, but it had data of cluster %s; nothing was changed. "+
-		"Mount its volume, and start the node again. If the data is lost or was deleted on purpose, "+
-		"continue without it after running: rm %s", strings.Join(slices.Compact(dirs), ", "), lost[0].clusterID,
-		strings.Join(paths, " "))
+		"Mount its volume, and start the node again. %s",
+		strings.Join(slices.Compact(dirs), ", "), lost[0].clusterID, lostDataAdvice(lost))
+}
+
+// lostDataAdvice returns the sentence that tells how to start a node which the records keep from starting.
+func lostDataAdvice(records []formatRecord) string {
+	var paths []string
+	for _, record := range records {
+		paths = append(paths, "'"+strings.ReplaceAll(record.path, "'", `'\''`)+"'")
+	}
+	return "If the data is lost or was deleted on purpose, continue without it after running: rm " +
+		strings.Join(paths, " ")
 }
 
 // save records that the formatted directories belong to a cluster.

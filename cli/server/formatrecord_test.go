@@ -63,6 +63,41 @@ func TestServerStartsNoNewClusterOnMissingVolume(t *testing.T) {
 	}
 }
 
+func TestServerServesNoEmptyLogsFromMistypedDataDirectory(t *testing.T) {
+	root := t.TempDir()
+	data, mistyped := filepath.Join(root, "data"), filepath.Join(root, "dtaa")
+	file := writeFile(t, t.TempDir(), "server.properties", "")
+	start := func(dataDir string) error {
+		return startAndStopServer(t, "--config", file, "--data-dir", dataDir,
+			"--override", "metadata.log.dir="+filepath.Join(root, "metadata"))
+	}
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	t.Setenv(createTopicsEnv, "orders")
+	require.NoError(t, start(data))
+
+	require.ErrorContains(t, start(mistyped), "correct the path")
+	require.NoDirExists(t, mistyped)
+	require.NoError(t, start(data))
+	lossReports, err := filepath.Glob(filepath.Join(data, "*.lost"))
+	require.NoError(t, err)
+	require.Empty(t, lossReports)
+
+	moved := filepath.Join(root, "moved")
+	require.NoError(t, os.Rename(data, moved))
+	require.NoError(t, start(moved))
+
+	// The error's command lets the node continue on a new disk, at the same path or at another one.
+	require.NoError(t, os.RemoveAll(moved))
+	for _, dir := range []string{moved, filepath.Join(root, "new")} {
+		err := start(dir)
+		require.ErrorContains(t, err, "Mount its volume")
+		for _, match := range regexp.MustCompile(`'(.*?)'`).FindAllStringSubmatch(err.Error(), -1) {
+			require.NoError(t, os.Remove(match[1]))
+		}
+		require.NoError(t, start(dir))
+	}
+}
+
 // A controller that expects others may have a new disk, so it looks for them before it fails.
 func TestControllerOfLargerQuorumStartsNoNewClusterOnMissingVolume(t *testing.T) {
 	volume := t.TempDir()
@@ -102,9 +137,10 @@ func TestFormatRecordsDecideWhetherEmptyDirectoriesAreFormatted(t *testing.T) {
 		"no place for records": {
 			emptied: []string{"a", "b", "m"}, isReadOnly: true, wantError: "storage format",
 		},
-		"restart without a place":    {isReadOnly: true},
-		"one new disk in a cluster":  {properties: threeVoters, emptied: []string{"b"}},
-		"all new disks in a cluster": {properties: threeVoters, emptied: []string{"a", "b", "m"}, mustJoin: true},
+		"restart without a place":     {isReadOnly: true},
+		"one new disk in a cluster":   {properties: threeVoters, emptied: []string{"b"}},
+		"all data disks in a cluster": {properties: threeVoters, emptied: []string{"a", "b"}},
+		"all new disks in a cluster":  {properties: threeVoters, emptied: []string{"a", "b", "m"}, mustJoin: true},
 		"new disk in a cluster, no place": {
 			properties: threeVoters, emptied: []string{"a", "b", "m"}, isReadOnly: true,
 		},
