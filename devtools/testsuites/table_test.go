@@ -1,7 +1,9 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -45,5 +47,23 @@ func TestSelectionByName(t *testing.T) {
 	for name, advice := range map[string]string{"lint": ".ci/run lint", "fuzz": "endurance NAME=fuzz", "x": `"list"`} {
 		_, err = selectSuites(testtier.Release, []string{name})
 		require.ErrorContains(t, err, advice)
+	}
+}
+
+// Contributors copy the names from the tables into make compat, or into make endurance if they have a dagger.
+func TestSuitesByFeatureNamesExistingSuites(t *testing.T) {
+	readme, err := os.ReadFile("../../compat-tests/README.md")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(readme), "\n## Suites by feature\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	lastCells := regexp.MustCompile(`(?m)\| ([^|\n]+) \|$`).FindAllString(section, -1)
+	names := regexp.MustCompile("`([^`]+)`(†?)").FindAllStringSubmatch(strings.Join(lastCells, ""), -1)
+	require.NotEmpty(t, names)
+	for _, match := range names {
+		name, hasDagger := match[1], match[2] != ""
+		_, err := selectSuites(testtier.Endurance, []string{name})
+		require.NoError(t, err)
+		_, err = selectSuites(testtier.Release, []string{name})
+		assert.Equal(t, hasDagger, err != nil, "the dagger of %s", name)
 	}
 }
