@@ -11,9 +11,9 @@ import (
 	"minikafka/internal/server/metadata"
 )
 
-// parseTopics sets initialTopics. It rejects the topics that a new cluster could not create, so that
-// a typo leaves no data directory. In an existing cluster the controller decides, because a topic
-// that exists needs no valid settings.
+// parseTopics sets initialTopics. It rejects the topics that a new cluster could not create, so
+// that a typo leaves no data directory. In an existing cluster the controller decides, because a
+// topic that exists needs no valid settings.
 func (s *devFlags) parseTopics() error {
 	fromEnv, envErr := parseInitialTopics(createTopicsEnv, lookupEnv(s.environ, createTopicsEnv))
 	fromFlags, flagErr := parseInitialTopics("--topic", strings.Join(s.topics, ","))

@@ -26,9 +26,8 @@ type formatRecords struct {
 	dirs   []string // The absolute paths of the log and metadata directories.
 	places []string // The directories that may hold records, in order of preference.
 
-	// logDirs holds log.dirs. metadataDir is the element of dirs that has only the metadata log of a broker, or "".
-	logDirs     []string
-	metadataDir string
+	logDirs     []string // The value of log.dirs.
+	metadataDir string   // The element of dirs that has only a broker's metadata log, or "".
 
 	isController     bool
 	isOnlyController bool
@@ -198,7 +197,7 @@ func lostVolumeError(lost []formatRecord) error {
 		strings.Join(slices.Compact(dirs), ", "), lost[0].clusterID, lostDataAdvice(lost))
 }
 
-// lostDataAdvice returns the sentence that tells how to start a node which the records keep from starting.
+// lostDataAdvice returns the sentence that explains how to override a refusal based on records.
 func lostDataAdvice(records []formatRecord) string {
 	var paths []string
 	for _, record := range records {

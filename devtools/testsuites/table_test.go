@@ -50,7 +50,7 @@ func TestSelectionByName(t *testing.T) {
 	}
 }
 
-// Contributors copy the names from the tables into make compat, or into make endurance if they have a dagger.
+// Contributors pass these names to make compat or, if they have a dagger, to make endurance.
 func TestSuitesByFeatureNamesExistingSuites(t *testing.T) {
 	readme, err := os.ReadFile("../../compat-tests/README.md")
 	require.NoError(t, err)

@@ -11,8 +11,8 @@ import (
 // reads would have to wait for the uncommitted record. It delays the request instead.
 
 // WriteAwaitingReplicas is like Write. If the partition is under min ISR, the request waits up to
-// Options.CommitTimeout for more replicas before it fails with ErrNotEnoughReplicas. Later reads may
-// overtake it, but later writes do not.
+// Options.CommitTimeout for more replicas before it fails with ErrNotEnoughReplicas. Later reads
+// may overtake it, but later writes do not.
 func (s *Shard[M]) WriteAwaitingReplicas(step Step[M]) *Call {
 	return s.submit(queuedRequest[M]{step: step, awaitsReplicas: true})
 }
