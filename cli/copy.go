@@ -16,6 +16,7 @@ import (
 	"minikafka/records/recordmask"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 // copyCmd holds the flags and the progress of the copy command.
@@ -54,12 +55,12 @@ type topicCopy struct {
 	Unmaskable     int `json:"unmaskable"`
 	// Deleted counts the tombstones for keys whose current record the filters omit.
 	Deleted int64 `json:"deleted"`
-	duplicates
+	recordwriter.Duplicates
 
 	target   *admin.CopyTarget
 	selected []recordreader.Range // All that the command selects from.
 	ranges   []recordreader.Range // What remains to be read.
-	delivery *delivery            // Nil before the topic is copied.
+	delivery *recordwriter.Writer // Nil before the topic is copied.
 	table    *filteredTable       // Nil unless the filters can omit the current record of a key.
 	// hasMaskedKeys is true if the copy of a record has a pseudonym in its key.
 	hasMaskedKeys bool
@@ -68,7 +69,7 @@ type topicCopy struct {
 }
 
 // hasStarted reports whether a record has been passed to the delivery.
-func (t *topicCopy) hasStarted() bool { return t.delivery != nil && t.delivery.Writer != nil }
+func (t *topicCopy) hasStarted() bool { return t.delivery != nil }
 
 func copyCommand() *cobra.Command {
 	c := &copyCmd{from: copySide{flag: "from"}, to: copySide{flag: "to"}}
@@ -361,7 +362,7 @@ func (c *copyCmd) report(err error) error {
 	var flaws []error
 	for _, t := range c.topics {
 		unmaskable += t.Unmaskable
-		flaws = append(flaws, t.check(t.Destination))
+		flaws = append(flaws, t.Check(t.Destination))
 	}
 	if printErr := to.printResult(c.topics, func() {
 		for _, t := range c.topics {

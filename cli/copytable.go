@@ -318,7 +318,6 @@ func (c *copyCmd) deleteStaleKeys() error {
 		if failure != nil {
 			return failure
 		}
-		d.start(c.source.ctx)
 		for err == nil && ok && stale.held.Topic == t.Source {
 			if err = c.deleteKey(t, d, stale); err == nil {
 				stale, err, ok = next()
@@ -326,7 +325,6 @@ func (c *copyCmd) deleteStaleKeys() error {
 		}
 		err = cmp.Or(c.finishDelivery(t, d), err)
 		t.Deleted = d.Stored()
-		d.close()
 	}
 	return err
 }
@@ -396,7 +394,7 @@ func joinKeys(held, omitted iter.Seq2[*kgo.Record, error]) iter.Seq2[staleKey, e
 }
 
 // deleteKey writes the tombstone of a key, unless its record is not from the source.
-func (c *copyCmd) deleteKey(t *topicCopy, d *delivery, stale staleKey) error {
+func (c *copyCmd) deleteKey(t *topicCopy, d *recordwriter.Writer, stale staleKey) error {
 	if !stale.isDeleted(t) {
 		return nil
 	}
@@ -408,5 +406,5 @@ func (c *copyCmd) deleteKey(t *topicCopy, d *delivery, stale staleKey) error {
 		tombstone.Timestamp = held.Timestamp
 	}
 	c.hasChanged = true
-	return d.send(tombstone)
+	return d.Write(c.source.ctx, tombstone)
 }

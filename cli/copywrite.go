@@ -13,6 +13,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
+	"minikafka/protocol"
 	"minikafka/records/recordmask"
 	"minikafka/records/recordreader"
 	"minikafka/records/recordwriter"
@@ -21,10 +22,6 @@ import (
 func (c *copyCmd) copyTopic(t *topicCopy) (err error) {
 	hasRecords := slices.ContainsFunc(t.ranges, func(r recordreader.Range) bool { return r.Start < r.End })
 	if hasRecords && c.source.remaining != 0 {
-		if t.delivery, err = c.newDelivery(t); err != nil {
-			return err
-		}
-		defer t.delivery.close()
 		err = c.copyRanges(t, t.ranges)
 	}
 	if err != nil && c.source.ctx.Err() != nil {
@@ -64,13 +61,13 @@ func (c *copyCmd) copyRanges(t *topicCopy, ranges []recordreader.Range) error {
 }
 
 // finishDelivery waits for the records of d, and adds its duplicates to t.
-func (c *copyCmd) finishDelivery(t *topicCopy, d *delivery) error {
-	err := d.finish()
-	found := d.findDuplicates()
+func (c *copyCmd) finishDelivery(t *topicCopy, d *recordwriter.Writer) error {
+	err := c.destination.closeWriter(d)
+	found := d.FindDuplicates(c.source.ctx)
 	t.Duplicated += found.Duplicated
 	t.MayHaveDuplicates = t.MayHaveDuplicates || found.MayHaveDuplicates
 	if err != nil {
-		return c.to.explain(d.explain(err))
+		return c.to.explain(c.destination.explainWrite(t.Destination, err))
 	}
 	return nil
 }
@@ -144,7 +141,10 @@ func (c *copyCmd) copyRecord(t *topicCopy, r *kgo.Record, sourceKey []byte) (err
 	if err := c.addWrittenKey(t, keyID, r); err != nil {
 		return err
 	}
-	return t.delivery.send(r)
+	if codec := r.Attrs.CompressionType(); codec != 0 {
+		t.delivery.SetCodec(protocol.Codec(codec))
+	}
+	return t.delivery.Write(c.source.ctx, r)
 }
 
 // findEffects returns the effects of copying r, except for the kinds that it has returned before. schemaErr is the
@@ -204,17 +204,19 @@ func (c *copyCmd) createTarget(t *topicCopy) error {
 	return nil
 }
 
-func (c *copyCmd) newDelivery(t *topicCopy) (*delivery, error) {
+func (c *copyCmd) newDelivery(t *topicCopy) (*recordwriter.Writer, error) {
 	to := c.destination
 	to.props["acks"] = "all" // Only an idempotent producer keeps the order when it retries.
-	return to.newDelivery(deliveryConfig{topic: t.Destination, rate: c.rate, maxMessageBytes: t.target.MaxMessageBytes})
+	return to.newWriter(c.source.ctx, t.Destination, recordwriter.Options{
+		Limiter: newLimiter(c.rate), BatchBytes: func() int32 { return t.target.MaxMessageBytes },
+	})
 }
 
-func (c *copyCmd) startDelivery(t *topicCopy) error {
+func (c *copyCmd) startDelivery(t *topicCopy) (err error) {
 	if err := c.createTarget(t); err != nil {
 		return err
 	}
 	c.hasChanged = true
-	t.delivery.start(c.source.ctx)
-	return nil
+	t.delivery, err = c.newDelivery(t)
+	return err
 }

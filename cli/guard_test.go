@@ -21,11 +21,7 @@ type fakeTerminal struct {
 	io.Writer
 }
 
-type charDeviceInfo struct{ os.FileInfo }
-
-func (charDeviceInfo) Mode() os.FileMode { return os.ModeDevice | os.ModeCharDevice }
-
-func (fakeTerminal) Stat() (os.FileInfo, error) { return charDeviceInfo{}, nil }
+func (fakeTerminal) actAsTerminal() {}
 
 // runOnTerminal is like run, with a terminal as standard input and standard error.
 func (t testCLI) runOnTerminal(input string, args ...string) string {

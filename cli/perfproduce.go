@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -88,16 +89,20 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 		maxBufferedBytes = 16 << 20 // A slow network can drain it within the delivery timeout.
 	)
 	batchBytes := int32(max(batch, w.recordSize+maxBatchOverhead))
+	opts, err := w.producerOpts(w.compression)
+	if err != nil {
+		return err
+	}
 	err = w.runClients(ctx, func() (*kgo.Client, error) {
-		return w.newProducer(
-			w.compression,
+		return w.newClient(append(slices.Clip(opts),
+			kgo.AllowAutoTopicCreation(),
 			kgo.ProducerBatchMaxBytes(batchBytes),
 			// A node with little memory accepts 1 MiB more than a batch, whereas franz-go combines up to 100 MiB.
 			kgo.BrokerMaxWriteBytes(min(batchBytes+1<<20, maxWriteBytes)),
 			kgo.MaxBufferedBytes(maxBufferedBytes),
 			kgo.ProducerLinger(w.linger),
 			kgo.AllowIdempotentProduceCancellation(),
-		)
+		)...)
 	}, w.runProducer)
 	if w.tempTopic && !w.flags.Changed("count") && w.remaining.Load() < 0 {
 		_, _ = fmt.Fprintln(w.stderr, "Stopped early after using half of a broker's free disk space. For longer runs, use a topic with retention.bytes: perf produce TOPIC")

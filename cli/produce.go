@@ -195,18 +195,21 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error
 func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []string) error {
 	defer debug.SetGCPercent(debug.SetGCPercent(produceGCPercent))
 	s.reportOutages.Store(true)
-	config := deliveryConfig{topic: topic, compression: p.compression, partitioner: p.partitioner, rate: p.rate}
-	if p.partition >= 0 {
-		config.onlyPartition = &p.partition
-	}
-	// The producer connects, and the checker sends its requests, while the schemas and the topic are loaded.
-	d, err := s.newDelivery(config)
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	// The writer connects, and the checker sends its requests, while the schemas and the topic are loaded.
+	interrupt, setInterrupted := context.WithCancelCause(s.ctx)
+	defer setInterrupted(nil)
+	var missing bool
+	w, err := p.newWriter(interrupt, s, topic, func() {
+		if missing {
+			s.printAsyncNotice("created topic %s with the broker's default settings", topic)
+		}
+	})
 	if err != nil {
 		return err
 	}
-	defer d.close()
-	ctx, cancel := context.WithCancel(s.ctx)
-	defer cancel()
+	defer w.Close() //nolint:errcheck // If it has records, it is closed below.
 	checker := p.newChecker(ctx, s, f, topic)
 	findTopic := sync.OnceValues(func() (kadm.TopicDetail, error) {
 		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
@@ -217,8 +220,7 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	if values, err = p.loadSchemas(s, f, topic, values); err != nil {
 		return err
 	}
-	missing, err := p.loadTopic(s, topic, findTopic)
-	if err != nil {
+	if missing, err = p.loadTopic(s, topic, findTopic); err != nil {
 		return err
 	}
 	if p.generation.isEnabled {
@@ -226,32 +228,44 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 			return err
 		}
 	}
-	if missing {
-		notify := sync.OnceFunc(func() {
-			s.printAsyncNotice("created topic %s with the broker's default settings", topic)
-		})
-		d.onStored = func(int, int64) { notify() }
-	}
-	interrupt, stop := s.interruptible()
+	signaled, stop := s.interruptible()
 	defer stop()
-	d.start(interrupt)
+	defer context.AfterFunc(signaled, func() { setInterrupted(errSignaled) })()
 
 	var lines lineIndex
-	err = p.sendAll(d, checker, values, &lines)
+	err = p.sendAll(interrupt, w, checker, values, &lines)
 	// The records before an input error or a signal are still delivered, so that they leave no gap.
-	if err = cmp.Or(d.finish(), err); err != nil {
-		return reportFailure(d, err, len(values), &lines)
+	if err = cmp.Or(s.closeWriter(w), err); err != nil {
+		return s.reportWriteFailure(w, topic, err, len(values), &lines)
 	}
-	if err := d.findDuplicates().check(topic); err != nil {
-		return err
+	if err := w.FindDuplicates(interrupt).Check(topic); err != nil {
+		return exitErrorf(exitFailure, "%w", err)
 	}
-	s.printHint("%s written to %s", humanize.Count(d.Sent(), "record"), topic)
+	s.printHint("%s written to %s", humanize.Count(w.Sent(), "record"), topic)
 	// A tombstone in another partition than its key deletes nothing, and nothing else reports that.
-	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && d.Sent() > 0 {
+	if p.tombstone && p.isDefaultPartitioner && p.partitionCount > 1 && w.Sent() > 0 {
 		s.printNotice("note: used Java's partitioner, murmur2; if kcat or another librdkafka client wrote the key, " +
 			"repeat with --partitioner crc32")
 	}
 	return nil
+}
+
+// newWriter returns the writer of the command. It calls onFirstStored after the first acknowledgement.
+func (p *produceCmd) newWriter(
+	interrupt context.Context, s *session, topic string, onFirstStored func(),
+) (*recordwriter.Writer, error) {
+	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"])
+	ctx, notify := s.ctx, sync.OnceFunc(onFirstStored)
+	return s.newWriter(interrupt, topic, recordwriter.Options{
+		Partitioner: p.partitioner, CreatesTopic: true, Limiter: newLimiter(p.rate),
+		OnStored: func(int, int64) { notify() },
+		BatchBytes: admin.InBackground(func() int32 {
+			ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+			defer cancel()
+			limit, _ := s.MaxMessageBytes(ctx, topic)
+			return limit
+		}),
+	})
 }
 
 // loadSchemas prepares the encoding and the generators. It returns the arguments that are values rather than samples.
@@ -268,12 +282,14 @@ func (p *produceCmd) loadSchemas(s *session, f *pflag.FlagSet, topic string, arg
 }
 
 // sendAll sends the records of values, or if there are none those of standard input, and adds them to lines.
-func (p *produceCmd) sendAll(d *delivery, checker *recordChecker, values []string, lines *lineIndex) error {
-	s := d.session
+func (p *produceCmd) sendAll(
+	interrupt context.Context, w *recordwriter.Writer, checker *recordChecker, values []string, lines *lineIndex,
+) error {
+	s := checker.session
 	// The wait for input ends with an interruption or the first failure.
-	ctx, cancel := context.WithCancelCause(d.Sending())
+	ctx, cancel := context.WithCancelCause(w.Sending())
 	defer cancel(nil)
-	defer context.AfterFunc(d.interrupt, func() { cancel(errSignaled) })()
+	defer context.AfterFunc(interrupt, func() { cancel(errSignaled) })()
 
 	encode := p.encodeRecord
 	if p.generation.isEnabled {
@@ -281,31 +297,31 @@ func (p *produceCmd) sendAll(d *delivery, checker *recordChecker, values []strin
 	}
 	// A script's standard error stays empty, and a user who types records sees them.
 	showsProgress := isTerminal(s.stderr) && (p.generation.isEnabled || !isTerminal(s.in))
-	progress := s.newProgressLine(func() string { return humanize.Count(d.Stored(), "record") + " written" })
+	progress := s.newProgressLine(func() string { return humanize.Count(w.Stored(), "record") + " written" })
 	defer progress.clear()
 	pipeline := recordwriter.Pipeline{
 		Open: func(in io.Reader) recordwriter.Source {
 			if len(values) > 0 {
-				return p.openArguments(values, d.InputLimit())
+				return p.openArguments(values, w.InputLimit())
 			}
-			return p.openInput(in, d.InputLimit())
+			return p.openInput(in, w.InputLimit())
 		},
 		Encode: func(r *recordwriter.Record, out *kgo.Record) error {
 			return cmp.Or(encode(r, out), p.setPartition(r, out))
 		},
 		Write: func(r *recordwriter.Record, out *kgo.Record) error {
 			if err := checker.check(r, out); err != nil {
-				return &recordwriter.InputError{Number: d.Sent() + 1, Line: r.Position.Line, Cause: err}
+				return &recordwriter.InputError{Number: w.Sent() + 1, Line: r.Position.Line, Cause: err}
 			}
 			lines.add(r.Position)
 			if showsProgress {
 				progress.update()
 			}
 			if p.rate > 0 {
-				return d.send(out)
+				return w.Write(interrupt, out)
 			}
 			// After an interruption, what was read is still written, since a pipe no longer has it.
-			return d.Write(s.ctx, out)
+			return w.Write(s.ctx, out)
 		},
 	}
 	if len(values) == 0 && !p.generation.isEnabled && isTerminal(s.in) {
@@ -325,17 +341,19 @@ func (p *produceCmd) encodeRecord(r *recordwriter.Record, out *kgo.Record) error
 	return p.encoding.Encode(r, out)
 }
 
-// reportFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
-func reportFailure(d *delivery, err error, arguments int, lines *lineIndex) error {
-	err = d.explain(err)
+// reportWriteFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
+func (s *session) reportWriteFailure(
+	w *recordwriter.Writer, topic string, err error, arguments int, lines *lineIndex,
+) error {
+	err = s.explainWrite(topic, err)
 	if errors.Is(err, recordwriter.ErrTopicDeleted) {
 		return exitErrorf(exitNotFound,
 			"%w\nAny records that it had stored are gone. To start again, pass the whole input", err)
 	}
-	if arguments == 1 && len(d.Ledger().Ranges(recordwriter.Unknown)) == 0 {
+	if arguments == 1 && len(w.Ledger().Ranges(recordwriter.Unknown)) == 0 {
 		return err
 	}
-	return d.session.withOutcome(err, describeLedger(d.Ledger(), d.topic, lines))
+	return s.withOutcome(err, describeLedger(w.Ledger(), topic, lines))
 }
 
 // loadTopic checks the flags against the topic that find returns, and reports whether it is missing.

@@ -11,7 +11,9 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -22,15 +24,41 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker"
+	"minikafka/config"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/internal/testutil/vfstest"
 	"minikafka/protocol"
 	"minikafka/records/recordwriter"
 )
 
 func newWriter(t *testing.T, client *kgo.Client, options recordwriter.Options) *recordwriter.Writer {
 	t.Helper()
-	return recordwriter.New(t.Context(), recordwriter.Connect(t.Context(), client, "orders", nil), options)
+	return newWriterUntil(t.Context(), t, client, options)
+}
+
+func newWriterUntil(
+	ctx context.Context, t *testing.T, client *kgo.Client, options recordwriter.Options,
+) *recordwriter.Writer {
+	t.Helper()
+	options.ClientOpts = append(options.ClientOpts,
+		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	w, err := recordwriter.New(ctx, client, "orders", options)
+	require.NoError(t, err)
+	return w
+}
+
+func batchBytes(limit int) func() int32 { return func() int32 { return int32(limit) } }
+
+// onLostResponse is a hook that is called before franz-go retries a Produce request whose connection has ended.
+type onLostResponse func()
+
+// OnBrokerE2E implements kgo.HookBrokerE2E.
+func (f onLostResponse) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+	if key == kmsg.Produce.Int16() && e2e.Err() != nil {
+		f()
+	}
 }
 
 // numberedRecord returns a record of one of three partitions. Its key is its number.
@@ -49,7 +77,7 @@ func numberedRecord(number int) *kgo.Record {
 	return r
 }
 
-// paddedRecord is numberedRecord with spaces after the key, so that few records fill a round.
+// paddedRecord is numberedRecord with spaces after the key, so that few records fill a window.
 func paddedRecord(number, padding int) *kgo.Record {
 	r := numberedRecord(number)
 	r.Key = append(r.Key, bytes.Repeat([]byte{' '}, padding)...)
@@ -99,15 +127,15 @@ func TestWriterStoresEachRecordOnceDespiteFaults(t *testing.T) {
 	t.Parallel()
 	for run := range (testtier.Size{Quick: 5, Endurance: 50}).Get(t) {
 		codec := protocol.Codec(run % 5)
-		padding := []int{10_000, 0, 0}[run%3] // With it, several rounds are in flight.
+		padding := []int{10_000, 0, 0}[run%3] // With it, the window fills.
 		t.Run(fmt.Sprint(run, codec), func(t *testing.T) {
 			t.Parallel()
 			b := startBroker(t)
 			b.CreateTopic("orders", 3)
 			injectTransientFaults(b.Fixtures)
-			offsets, retries := map[int]int64{}, 0
-			w := newWriter(t, b.NewClient(), recordwriter.Options{
-				BatchBytes: int32(400 + 8*padding), Codec: codec, OnRetry: func(error) { retries++ },
+			offsets, retries := map[int]int64{}, new(atomic.Int32)
+			w := newWriter(t, b.NewClient(kgo.WithHooks(onLostResponse(func() { retries.Add(1) }))), recordwriter.Options{
+				BatchBytes: batchBytes(600 + 8*padding), Codec: codec,
 				OnStored: func(number int, offset int64) { offsets[number] = offset },
 			})
 			const count = 2000
@@ -118,7 +146,7 @@ func TestWriterStoresEachRecordOnceDespiteFaults(t *testing.T) {
 				}
 			}
 			require.NoError(t, w.Close())
-			require.Positive(t, retries)
+			require.Positive(t, retries.Load())
 			require.Len(t, offsets, count)
 			require.Equal(t, offsets, readNumbered(t, b.Fixtures))
 		})
@@ -136,22 +164,26 @@ func TestWriterKnowsWhichRecordsAreStoredAfterFailure(t *testing.T) {
 		"rejection": {testcluster.Fault{Error: "INVALID_RECORD", Partition: new(int32(1))}, kerr.InvalidRecord, false},
 		"below ISR": {testcluster.Fault{Error: "NOT_ENOUGH_REPLICAS"}, errGaveUp, false},
 		"timeout":   {testcluster.Fault{Error: "REQUEST_TIMED_OUT", After: true}, errGaveUp, true},
+		"demotion":  {testcluster.Fault{Error: "NOT_LEADER_OR_FOLLOWER", After: true}, errGaveUp, true},
 		"lost ack":  {testcluster.Fault{Disconnect: "after"}, errGaveUp, true},
 		"bug":       {testcluster.Fault{Error: "UNKNOWN_SERVER_ERROR", After: true}, kerr.UnknownServerError, true},
 	} {
 		c.fault.API = "Produce"
-		for _, padding := range []int{0, 60_000} { // With it, several rounds are in flight.
+		for _, padding := range []int{0, 60_000} { // With it, the window fills.
 			t.Run(fmt.Sprint(name, padding), func(t *testing.T) {
 				t.Parallel()
 				b := startBroker(t)
 				b.CreateTopic("orders", 3)
-				ctx, giveUp := context.WithCancelCause(t.Context())
-				defer giveUp(nil)
-				target := recordwriter.Connect(ctx, b.NewClient(), "orders", nil)
-				w := recordwriter.New(ctx, target, recordwriter.Options{
-					BatchBytes: int32(400 + 3*padding), OnRetry: func(error) { giveUp(errGaveUp) },
+				w := newWriter(t, b.NewClient(), recordwriter.Options{
+					BatchBytes: batchBytes(600 + 3*padding),
+					OnStall: func(_ context.Context, stall recordwriter.Stall) error {
+						if stall.Cause != nil {
+							return errGaveUp
+						}
+						return nil
+					},
 				})
-				for number := 1; number <= 300 && w.Write(ctx, paddedRecord(number, padding)) == nil; number++ {
+				for number := 1; number <= 300 && w.Write(t.Context(), paddedRecord(number, padding)) == nil; number++ {
 					if number == 100 {
 						w.Flush()
 						b.InjectFault(c.fault)
@@ -183,27 +215,166 @@ func requireLedgerMatchesLog(t *testing.T, f testcluster.Fixtures, ledger *recor
 	require.Empty(t, unexplained, "the ledger calls these records not stored")
 }
 
-func TestWriterSendsBoundedNumberOfRoundsAhead(t *testing.T) {
+func TestWriterSendsBoundedNumberOfRecordsAhead(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	b.CreateTopic("orders", 2)
 	repair := b.InjectFault(testcluster.Fault{API: "Produce", Error: "NOT_ENOUGH_REPLICAS", Partition: new(int32(0))})
-	w := newWriter(t, b.NewClient(kgo.ProducerLinger(time.Minute)), recordwriter.Options{})
-	const perRound, count = 5, 25
+	var stalls atomic.Int32
+	w := newWriter(t, b.NewClient(kgo.ProducerLinger(time.Minute)), recordwriter.Options{
+		OnStall: func(_ context.Context, stall recordwriter.Stall) error {
+			if stall.Cause != nil {
+				stalls.Add(1)
+			}
+			return nil
+		},
+	})
+	const count, blocked = 25, 4
 	closed := make(chan error, 1)
 	go func() {
 		value := make([]byte, 900_000)
-		for i := range int32(count) {
-			_ = w.Write(t.Context(), &kgo.Record{Partition: min(i, 1), Value: value}) // Close returns the error.
+		for number := 1; number <= count; number++ {
+			r := &kgo.Record{Partition: 1, Value: value}
+			if number == blocked {
+				r.Partition = 0
+			}
+			_ = w.Write(t.Context(), r) // Close returns the error.
 		}
 		closed <- w.Close()
 	}()
-	// Only the first record cannot be stored. Three rounds are in flight, one is full, and Write waits with a record.
-	require.Eventually(t, func() bool { return w.Stored() == 3*perRound-1 && w.Sent() == 4*perRound+1 },
-		time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return stalls.Load() >= 3 }, time.Minute, time.Millisecond)
+	require.Less(t, w.Sent(), blocked+10, "a window has 8 MiB")
 	repair()
 	require.NoError(t, <-closed)
 	require.EqualValues(t, count, w.Stored())
+}
+
+// franz-go would continue with the records that follow a failed batch.
+func TestWriterLeavesNoGapInPartition(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	w := newWriter(t, b.NewClient(kgo.ProducerLinger(0)), recordwriter.Options{})
+	for number := 1; w.Write(t.Context(), kgo.StringRecord(strconv.Itoa(number))) == nil; number++ {
+		if number == 5000 {
+			b.InjectFault(testcluster.Fault{API: "Produce", Error: "INVALID_RECORD", Times: 1})
+		}
+	}
+	require.ErrorIs(t, w.Close(), kerr.InvalidRecord)
+	require.Empty(t, w.Ledger().Ranges(recordwriter.Unknown))
+	require.Equal(t, numberLines(1, int(w.Stored())), newTestCLI(t, b.Addr).runLine("consume orders -o value"))
+}
+
+func TestWriterFindsUnknownLimitOfTopic(t *testing.T) {
+	t.Parallel()
+	for name, opts := range map[string][]kgo.Opt{
+		"acks=all": nil, "acks=1": {kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBroker(t, "message.max.bytes=5000")
+			b.CreateTopic("orders", 3)
+			w := newWriter(t, b.NewClient(), recordwriter.Options{ClientOpts: opts})
+			const count = 3000
+			for number := 1; number <= count; number++ {
+				require.NoError(t, w.Write(t.Context(), paddedRecord(number, 4500*(number%1000/999))))
+			}
+			require.NoError(t, w.Write(t.Context(), paddedRecord(count+1, 5000)))
+			failed, _ := errors.AsType[*recordwriter.RecordError](w.Close())
+			require.ErrorIs(t, failed, kerr.MessageTooLarge)
+			require.Equal(t, count+1, failed.Number)
+			require.Len(t, readNumbered(t, b.Fixtures), count)
+			requireLedgerMatchesLog(t, b.Fixtures, w.Ledger(), false /* hasUnknown */)
+		})
+	}
+}
+
+func TestWriterStoresRecordThatFitsOnlyCompressed(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	w := newWriter(t, b.NewClient(), recordwriter.Options{BatchBytes: batchBytes(1 << 20)})
+	large := make([]byte, 2<<20)
+	require.NoError(t, w.Write(t.Context(), kgo.StringRecord("a")))
+	w.SetCodec(protocol.CodecZstd)
+	require.NoError(t, errors.Join(w.Write(t.Context(), kgo.SliceRecord(large)), w.Write(t.Context(), new(kgo.Record))))
+	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
+	require.ErrorIs(t, w.Write(t.Context(), kgo.SliceRecord(large)), kerr.MessageTooLarge)
+	require.Error(t, w.Close())
+	require.Equal(t, "1 2097152 -1 ", newTestCLI(t, b.Addr).run("", "consume", "orders", "-f", "%S "))
+}
+
+// filteredConn passes what a client writes through write.
+type filteredConn struct {
+	net.Conn
+	write func(net.Conn, []byte) (int, error)
+}
+
+func (c filteredConn) Write(p []byte) (int, error) { return c.write(c.Conn, p) }
+
+func filterWrites(write func(net.Conn, []byte) (int, error)) kgo.Opt {
+	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return filteredConn{conn, write}, err
+	})
+}
+
+// largestRequest is a hook that keeps the size of the largest request.
+type largestRequest struct{ atomic.Int64 }
+
+// OnBrokerWrite implements kgo.HookBrokerWrite. The writes to one broker do not overlap.
+func (l *largestRequest) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, bytes int, _, _ time.Duration, _ error) {
+	if key == kmsg.Produce.Int16() {
+		l.Store(max(l.Load(), int64(bytes)))
+	}
+}
+
+// Event Hubs closes the connection on a request of 1,046,529 bytes.
+func TestWriterKeepsRequestsBelowOneMegabyte(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 3)
+	largest := new(largestRequest)
+	w := newWriter(t, b.NewClient(kgo.WithHooks(largest), kgo.ProducerLinger(time.Minute)), recordwriter.Options{})
+	for number := 1; number <= 6000; number++ {
+		require.NoError(t, w.Write(t.Context(), paddedRecord(number, 1000)))
+	}
+	require.NoError(t, w.Close())
+	require.LessOrEqual(t, largest.Load(), int64(1_000_000))
+}
+
+func TestWriterTakesBytesOnSlowLinkAsProgress(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	const timeout, size = 4 * time.Second, 900_000
+	link := filterWrites(func(conn net.Conn, p []byte) (int, error) {
+		time.Sleep(3 * timeout / 2 * time.Duration(len(p)) / size)
+		return conn.Write(p)
+	})
+	w := newWriter(t, b.NewClient(link, kgo.RequestTimeoutOverhead(timeout)), recordwriter.Options{Timeout: timeout})
+	require.NoError(t, errors.Join(w.Write(t.Context(), kgo.SliceRecord(make([]byte, size))), w.Close()))
+}
+
+func TestWriterWaitsForNewTopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	isWaiting := make(chan struct{})
+	notify := sync.OnceFunc(func() { close(isWaiting) })
+	w := newWriter(t, b.NewClient(), recordwriter.Options{
+		OnStall: func(_ context.Context, stall recordwriter.Stall) error {
+			if errors.Is(stall.Cause, kerr.UnknownTopicOrPartition) && stall.Duration > 1500*time.Millisecond {
+				notify()
+			}
+			return nil
+		},
+	})
+	closed := make(chan error, 1)
+	go func() { closed <- errors.Join(w.Write(t.Context(), kgo.StringRecord("a")), w.Close()) }()
+	<-isWaiting
+	b.CreateTopic("orders", 1)
+	require.NoError(t, <-closed)
 }
 
 // writeAfterFaults writes a, b and c to a new topic, each in its own batch. The requests for b meet the faults. It
@@ -212,17 +383,17 @@ func writeAfterFaults(t *testing.T, faults ...testcluster.Fault) (*recordwriter.
 	t.Helper()
 	b := startBroker(t)
 	b.CreateTopic("orders", 1)
-	inject := func(error) {
+	inject := func() {
 		if len(faults) > 0 {
 			faults[0].API = "Produce"
 			b.InjectFault(faults[0])
 			faults = faults[1:]
 		}
 	}
-	w := newWriter(t, b.NewClient(), recordwriter.Options{OnRetry: inject})
+	w := newWriter(t, b.NewClient(kgo.WithHooks(onLostResponse(inject))), recordwriter.Options{})
 	for _, value := range []string{"a", "b", "c"} {
 		if value == "b" {
-			inject(nil)
+			inject()
 		}
 		_ = w.Write(t.Context(), kgo.StringRecord(value)) // Close returns the error.
 		w.Flush()
@@ -231,8 +402,8 @@ func writeAfterFaults(t *testing.T, faults ...testcluster.Fault) (*recordwriter.
 	return w, newTestCLI(t, b.Addr).runLine("consume orders -o value"), err
 }
 
-// In the old epoch, the broker would take b for a repetition of a.
-func TestWriterStartsNewEpochIfLeaderHasForgottenProducer(t *testing.T) {
+// From the old producer, the broker would take b for a repetition of a.
+func TestWriterStartsNewProducerIfLeaderHasForgottenProducer(t *testing.T) {
 	t.Parallel()
 	_, values, err := writeAfterFaults(t, testcluster.Fault{Error: "UNKNOWN_PRODUCER_ID", Times: 1})
 	require.NoError(t, err)
@@ -251,8 +422,8 @@ func TestWriterDoesNotRepeatBatchThatLeaderCannotRecognize(t *testing.T) {
 
 func TestWriterWaitsForLeaderWhoseMetadataLags(t *testing.T) {
 	t.Parallel()
-	// The backoffs outlast the wait for a missing topic.
-	_, values, err := writeAfterFaults(t, testcluster.Fault{Error: "UNKNOWN_TOPIC_OR_PARTITION", Times: 11})
+	// The retries outlast the checks for a deleted topic.
+	_, values, err := writeAfterFaults(t, testcluster.Fault{Error: "UNKNOWN_TOPIC_OR_PARTITION", Times: 25})
 	require.NoError(t, err)
 	require.Equal(t, "a\nb\nc\n", values)
 }
@@ -262,8 +433,8 @@ func TestWriterFailsIfTopicIsDeleted(t *testing.T) {
 	for _, isCreatedAgain := range []bool{false, true} {
 		b := startBroker(t)
 		b.CreateTopic("orders", 1)
-		client := b.NewClient(kgo.AllowAutoTopicCreation())
-		w := newWriter(t, client, recordwriter.Options{})
+		client := b.NewClient()
+		w := newWriter(t, client, recordwriter.Options{CreatesTopic: true})
 		require.NoError(t, w.Write(t.Context(), kgo.StringRecord("old")))
 		w.Flush()
 		_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "orders")
@@ -286,7 +457,9 @@ func TestWriterFollowsLeadersThatFail(t *testing.T) {
 	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 3, 3, nil, "orders")
 	require.NoError(t, err)
 	var stored atomic.Int64
-	w := newWriter(t, client, recordwriter.Options{BatchBytes: 400, OnStored: func(int, int64) { stored.Add(1) }})
+	w := newWriter(t, client, recordwriter.Options{
+		BatchBytes: batchBytes(600), OnStored: func(int, int64) { stored.Add(1) },
+	})
 	const count = 5000
 	for number := 1; number <= count; number++ {
 		require.NoError(t, w.Write(t.Context(), numberedRecord(number)))
@@ -347,8 +520,8 @@ func TestWriterLeavesFrozenLeader(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	client := c.NewClient(kgo.Dialer(f.dial), kgo.SeedBrokers(f.address), kgo.RequestTimeoutOverhead(10*time.Minute))
-	w := recordwriter.New(ctx, recordwriter.Connect(ctx, client, "orders", nil), recordwriter.Options{BatchBytes: 400})
-	const count = 600
+	w := newWriterUntil(ctx, t, client, recordwriter.Options{BatchBytes: batchBytes(600)})
+	const count = 350 // They fit into the smallest window.
 	for number := 1; number <= count; number++ {
 		require.NoError(t, w.Write(ctx, numberedRecord(number)))
 		if number == 100 {
@@ -391,10 +564,12 @@ func TestWriterLeavesReplacedLeaderOnlyIfIdempotent(t *testing.T) {
 			frozen, thaw := context.WithCancel(t.Context())
 			defer thaw()
 			f, polls := &freezer{address: c.Node(1).Addr, thawed: frozen.Done()}, new(metadataCounter)
-			// franz-go accepts acks=1 only without its own idempotence, which the Writer does not use.
-			client := c.NewClient(kgo.Dialer(f.dial), kgo.RequestTimeoutOverhead(10*time.Minute),
-				kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.WithHooks(polls))
-			w := recordwriter.New(ctx, recordwriter.Connect(ctx, client, "orders", nil), recordwriter.Options{})
+			client := c.NewClient(kgo.Dialer(f.dial), kgo.RequestTimeoutOverhead(10*time.Minute), kgo.WithHooks(polls))
+			var options recordwriter.Options
+			if acks == kgo.LeaderAck() {
+				options.ClientOpts = []kgo.Opt{kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite()}
+			}
+			w := newWriterUntil(ctx, t, client, options)
 			require.NoError(t, w.Write(ctx, kgo.StringRecord("a")))
 			w.Flush()
 			f.isFrozen.Store(true)
@@ -431,11 +606,20 @@ func moveLeader(t *testing.T, adm *kadm.Client, replicas ...int32) {
 	}, time.Minute, 50*time.Millisecond)
 }
 
-func TestStallAfterThrottleGetsOtherDiagnoses(t *testing.T) {
+func TestProduceNamesFullDisk(t *testing.T) {
 	t.Parallel()
-	d := &delivery{deliveryConfig: deliveryConfig{topic: "orders"}, timeout: time.Second, hasReportedQuota: true}
-	d.OnBrokerThrottle(kgo.BrokerMetadata{}, time.Hour, true)
-	require.ErrorIs(t, d.checkStall(t.Context(), time.Minute), errNoAcknowledgement)
+	values, _, err := config.Load(config.Sources{
+		Defaults: config.DevDefaults("/d"), Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0"},
+	})
+	require.NoError(t, err)
+	disk := vfstest.Faulty(vfstest.NewMem(), vfstest.FailNth(vfstest.OpWrite, "orders-0/00000000000000000000.log", 1,
+		true /* sticky */, syscall.ENOSPC))
+	b, err := broker.New(broker.Options{Config: values, FS: disk})
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	defer func() { require.NoError(t, b.Stop(t.Context())) }()
+	output := newTestCLI(t, b.Endpoints()[0].Address()).runLine("produce orders a b -X delivery.timeout.ms=2000")
+	require.Regexp(t, `(?s)no acknowledgement for 2s \(.*the broker's disk is full.*No record was stored\nstatus 3`, output)
 }
 
 func TestProduceNamesQuotaThatDelaysIt(t *testing.T) {
@@ -462,7 +646,7 @@ func TestWritersThatShareClientKeepTheirRecords(t *testing.T) {
 	require.Equal(t, "a\nb\n", newTestCLI(t, b.Addr).runLine("consume orders -o value"))
 }
 
-func TestProduceKeepsLinesThatSpanBuffersAndRounds(t *testing.T) {
+func TestProduceKeepsLinesThatSpanBuffersAndWindows(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	s := newTestCLI(t, b.Addr)

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/term"
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
@@ -262,17 +263,13 @@ func (s *session) printHint(format string, args ...any) {
 	}
 }
 
+// isTerminal reports whether stream is a terminal, or stands in for one.
 func isTerminal(stream any) bool {
-	file, ok := stream.(interface{ Stat() (os.FileInfo, error) })
-	if !ok {
-		return false
+	if file, ok := stream.(*os.File); ok {
+		return term.IsTerminal(int(file.Fd()))
 	}
-	info, err := file.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	null, err := os.Stat(os.DevNull) // It is a character device too, and the input of cron jobs and services.
-	return err != nil || !os.SameFile(info, null)
+	_, ok := stream.(interface{ actAsTerminal() })
+	return ok
 }
 
 // lookupTopic returns a topic's metadata, or an error that suggests similar topic names.

@@ -363,16 +363,16 @@ func (c *clusterClient) produce(ctx context.Context, records ...*kgo.Record) err
 	if err := c.CheckWritable(ctx, topic); err != nil { // The client would retry until a restore ends.
 		return admin.MutationError(err, "")
 	}
-	target := recordwriter.Connect(ctx, c.raw, topic, &records[0].Partition)
-	options := recordwriter.Options{
-		BatchBytes: recordwriter.MaxBatchBytes, // The broker judges the size of a single record.
-		OnStored:   func(number int, offset int64) { records[number-1].Offset = offset },
+	w, err := recordwriter.New(ctx, c.raw, topic, recordwriter.Options{
+		OnStored: func(number int, offset int64) { records[number-1].Offset = offset },
+		BatchBytes: admin.InBackground(func() int32 {
+			limit, _ := c.MaxMessageBytes(ctx, topic)
+			return limit
+		}),
+	})
+	if err != nil {
+		return err
 	}
-	if len(records) > 1 {
-		options.BatchBytes, _ = c.MaxMessageBytes(ctx, topic) // If it is unknown, the default applies.
-	}
-	w := recordwriter.New(ctx, target, options)
-	var err error
 	for i := 0; i < len(records) && err == nil; i++ {
 		err = w.Write(ctx, records[i])
 	}

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
@@ -290,7 +291,7 @@ func (c *produceCall) appendToPartition(
 }
 
 // recordAppendFailure updates the partition's statistics after a failed append, and sets the
-// entry's log start offset if Kafka reports it with this error.
+// entry's log start offset if Kafka reports it with this error. It names a full disk.
 func recordAppendFailure(
 	partition *replication.Partition, entry *kmsg.ProduceResponseTopicPartition, batchBytes int, err error,
 ) {
@@ -298,6 +299,9 @@ func recordAppendFailure(
 		entry.LogStartOffset, _, _, _ = partition.Offsets()
 		// Like Kafka, count only these unexpected errors as failed requests.
 		partition.AddStat(replication.FailedProduceRequests, 1)
+	}
+	if errors.Is(err, logstore.ErrDiskFull) {
+		entry.ErrorMessage = new(diskusage.RejectedMessage)
 	}
 	if errors.Is(err, protocol.ErrTooLarge) {
 		partition.AddStat(replication.BytesRejected, int64(batchBytes))

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
-	"slices"
 )
 
 // RecordHeader is a record header. A nil Value encodes as null.
@@ -48,9 +47,6 @@ func (b *Builder) Reset(o BuilderOptions) {
 	*b = Builder{opts: o, data: append(b.data[:0], make([]byte, BatchHeaderSize)...), maxTimestamp: NoTimestamp}
 }
 
-// SetOptions replaces the options of the batch, and keeps its records.
-func (b *Builder) SetOptions(o BuilderOptions) { b.opts = o }
-
 // Count returns the number of records appended since Reset.
 func (b *Builder) Count() int { return int(b.count) }
 
@@ -65,22 +61,6 @@ func (b *Builder) Append(timestampMs int64, key, value []byte, headers []RecordH
 	b.maxTimestamp = max(b.maxTimestamp, timestampMs)
 	b.data = appendRecord(b.data, timestampMs-b.baseTimestamp, b.count, key, value, headers)
 	b.count++
-}
-
-// AppendWithin is like Append, but only if Size then is at most maxBytes. It reports whether it has added the record.
-func (b *Builder) AppendWithin(maxBytes int, timestampMs int64, key, value []byte, headers []RecordHeader) bool {
-	size, maxTimestamp := len(b.data), b.maxTimestamp
-	if payload := len(key) + len(value); size+payload > maxBytes {
-		return false
-	} else if size+payload > cap(b.data) { // append grows a large slice by a quarter, and so copies it five times.
-		b.data = slices.Grow(b.data, min(size+payload, maxBytes-size))
-	}
-	b.Append(timestampMs, key, value, headers)
-	if b.Size() <= maxBytes {
-		return true
-	}
-	b.data, b.count, b.maxTimestamp = b.data[:size], b.count-1, maxTimestamp
-	return false
 }
 
 // AppendTo appends the encoded batch to dst. An empty batch is valid only on disk. AppendTo fails
@@ -106,14 +86,8 @@ func (b *Builder) AppendTo(dst []byte) ([]byte, error) {
 }
 
 func (b *Builder) appendUncompressed(dst []byte) []byte {
-	return append(dst, b.Uncompressed()...)
-}
-
-// Uncompressed returns the encoded batch without copying it. The options must have no codec. The result is valid until
-// b changes.
-func (b *Builder) Uncompressed() Batch {
 	b.writeHeader(b.data)
-	return b.data
+	return append(dst, b.data...)
 }
 
 func (b *Builder) writeHeader(h []byte) {

@@ -272,7 +272,7 @@ func (c *partitionCopy) copyBatches(ctx context.Context, resp fetched, isDone fu
 	if last != nil {
 		c.copiedAnchor = anchor{last.NextOffset(), xxhash.Sum64(last)}
 	}
-	return c.job.limiter.wait(ctx, int64(size))
+	return awaitRate(ctx, c.job.limiter, int64(size))
 }
 
 // crossGap applies the invariants about gaps to a response that starts at offset from.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/time/rate"
 
 	"minikafka/admin"
 	"minikafka/internal/lib/objstore"
@@ -76,7 +77,7 @@ type job struct {
 	snapshot
 	repository     *Repository
 	opts           CreateOptions
-	limiter        rateLimiter
+	limiter        *rate.Limiter
 	packBytes      int
 	markerDeadline time.Time
 	reuse          reusePlan // It does not change while records are copied.
@@ -145,7 +146,7 @@ func (r *Repository) newJob(client *kgo.Client, opts CreateOptions) (*job, error
 	opts.workers = cmp.Or(opts.workers, defaultWorkers)
 	opts.checkFraction = cmp.Or(opts.checkFraction, defaultCheckFraction)
 	j := &job{
-		repository: r, opts: opts, limiter: rateLimiter{bytesPerSecond: opts.BytesPerSecond},
+		repository: r, opts: opts, limiter: newRateLimiter(opts.BytesPerSecond),
 		packBytes: cmp.Or(opts.packBytes, defaultPackBytes), buffers: make(chan []byte, opts.workers+spareBuffers),
 		uploaded: map[packName]pack{}, dropped: map[*topic]bool{},
 	}

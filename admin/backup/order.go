@@ -272,7 +272,7 @@ func (j *job) copyPhase(tasks []*copyTask, current phase) {
 			}
 		})
 	}
-	prefetches := j.limiter.bytesPerSecond <= 0 // With a rate, round trips are not the limit.
+	prefetches := j.opts.BytesPerSecond <= 0 // With a rate, round trips are not the limit.
 	for i := 0; i < len(tasks) && j.ctx.Err() == nil; i++ {
 		if prefetches && i%prefetchTasks == 0 {
 			prefetches = j.prefetch(tasks[i:min(i+prefetchTasks, len(tasks))])

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/time/rate"
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/objstore"
@@ -167,30 +168,24 @@ func checkListed(listing map[packName]objstore.Object, name packName, size int64
 	return nil
 }
 
-// rateLimiter paces concurrent transfers. It allows no burst after a pause.
-type rateLimiter struct {
-	bytesPerSecond int64 // Zero means unlimited.
-
-	mu   sync.Mutex
-	next time.Time // When the transfers so far are paid for.
+// newRateLimiter returns the limiter for concurrent transfers. It makes up for at most a second after a pause.
+// Zero means unlimited.
+func newRateLimiter(bytesPerSecond int64) *rate.Limiter {
+	if bytesPerSecond <= 0 {
+		return rate.NewLimiter(rate.Inf, math.MaxInt32)
+	}
+	limiter := rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(bytesPerSecond, math.MaxInt32)))
+	limiter.AllowN(time.Now(), limiter.Burst())
+	return limiter
 }
 
-// wait accounts for a transfer of size bytes, and sleeps until the rate allows the next one.
-func (l *rateLimiter) wait(ctx context.Context, size int64) error {
-	if l.bytesPerSecond <= 0 {
-		return nil
+// awaitRate accounts for a transfer of size bytes, and sleeps until the rate allows the next one.
+func awaitRate(ctx context.Context, limiter *rate.Limiter, size int64) error {
+	var delay time.Duration
+	for burst := int64(limiter.Burst()); size > 0; size -= burst {
+		delay = limiter.ReserveN(time.Now(), int(min(size, burst))).Delay()
 	}
-	cost := time.Duration(float64(size) / float64(l.bytesPerSecond) * float64(time.Second))
-	l.mu.Lock()
-	if l.next.IsZero() {
-		l.next = time.Now()
-	} else if earliest := time.Now().Add(-cost); l.next.Before(earliest) {
-		l.next = earliest // The transfer has already taken its time.
-	}
-	l.next = l.next.Add(cost)
-	delay := time.Until(l.next)
-	l.mu.Unlock()
-	if !kclient.Sleep(ctx, delay) {
+	if delay > 0 && !kclient.Sleep(ctx, delay) {
 		return context.Cause(ctx)
 	}
 	return nil

@@ -275,5 +275,5 @@ func (j *job) recheckPack(ctx context.Context, name packName, listed objstore.Ob
 	p.CheckedBy = j.ID.sequence()
 	p.ModifiedMs = listed.ModTime.UnixMilli()
 	j.reuse.packs[name] = p
-	return cmp.Or(err, j.limiter.wait(ctx, p.Size))
+	return cmp.Or(err, awaitRate(ctx, j.limiter, p.Size))
 }

@@ -83,7 +83,7 @@ func (r *Repository) verifyPacks(ctx context.Context, x *index, v *Verification,
 		extents[e.Pack] = append(extents[e.Pack], e)
 		topics[e.Pack] = append(topics[e.Pack], t.Name)
 	})
-	limiter := rateLimiter{bytesPerSecond: opts.BytesPerSecond}
+	limiter := newRateLimiter(opts.BytesPerSecond)
 	total := v.Objects + len(x.Packs)
 	var mu sync.Mutex
 	reads, ctx := errgroup.WithContext(ctx)
@@ -109,7 +109,7 @@ func (r *Repository) verifyPacks(ctx context.Context, x *index, v *Verification,
 			if !isRecorded {
 				return err
 			}
-			return limiter.wait(ctx, x.Packs[name].Size)
+			return awaitRate(ctx, limiter, x.Packs[name].Size)
 		})
 	}
 	return reads.Wait()

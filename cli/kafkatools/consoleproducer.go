@@ -130,7 +130,7 @@ func (l *commandLine) newProducer() (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return props.NewClient(opts...)
+	return props.NewClient(append(opts, kgo.AllowAutoTopicCreation())...)
 }
 
 // lineMessageReader parses input lines into records like Kafka's LineMessageReader.

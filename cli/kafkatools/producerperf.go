@@ -201,7 +201,7 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 		return nil, "", fmt.Errorf("Invalid value %s for configuration buffer.memory: Not a number of type LONG",
 			props["buffer.memory"])
 	}
-	opts = append(opts, kgo.MaxBufferedBytes(bufferBytes), kgo.MaxBufferedRecords(1<<30))
+	opts = append(opts, kgo.AllowAutoTopicCreation(), kgo.MaxBufferedBytes(bufferBytes), kgo.MaxBufferedRecords(1<<30))
 	if size, err := strconv.ParseInt(props["batch.size"], 10, 32); err == nil {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(max(size, int64(maxValueBytes)+512))))
 	}

@@ -6,7 +6,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // ExecShell runs bash and never returns if name is sh or bash; otherwise it does nothing. The image
@@ -17,17 +17,12 @@ func ExecShell(name string) {
 	if name != "sh" && name != "bash" && name != "-sh" && name != "-bash" {
 		return
 	}
-	if os.Getpid() == 1 && !isTerminal(os.Stdin) { // An interactive shell needs no init process.
+	if os.Getpid() == 1 && !term.IsTerminal(syscall.Stdin) { // An interactive shell needs no init process.
 		os.Exit(runAsInit(bashPath, os.Args))
 	}
 	err := syscall.Exec(bashPath, os.Args, os.Environ()) //nolint:gosec // a shell runs arbitrary commands by design
 	fmt.Fprintln(os.Stderr, bashPath+":", err)
 	os.Exit(127)
-}
-
-func isTerminal(f *os.File) bool {
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
 }
 
 // runAsInit runs program in a new process group, forwards signals to the group and returns the

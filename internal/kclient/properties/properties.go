@@ -138,10 +138,10 @@ func (p Properties) ResolveReferences() error {
 }
 
 // ProducerOpts translates Java producer properties to franz-go options. An empty compression.type
-// means gzip. It returns an error if acks or compression.type is invalid.
+// means gzip. It returns an error if acks or compression.type is invalid. The options create no topic.
 func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
-		kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(p.Millis("linger.ms", 0)),
+		kgo.ProducerLinger(p.Millis("linger.ms", 0)),
 		kgo.ProduceRequestTimeout(p.Millis("request.timeout.ms", 30*time.Second)),
 		kgo.RecordDeliveryTimeout(
 			max(time.Second, p.Millis("delivery.timeout.ms", p.Millis("max.block.ms", time.Minute))),

@@ -5,6 +5,10 @@ package diskusage
 
 import "time"
 
+// RejectedMessage accompanies KAFKA_STORAGE_ERROR in a Produce response if a batch was not appended for lack of space.
+// Clients compare it, so it must remain stable.
+const RejectedMessage = "the broker's disk is full; delete topics or records, or add disk space"
+
 // Dir describes the disk space of a log directory that no replica accounts for.
 type Dir struct {
 	// Volume identifies the file system among those of all hosts, or is empty if that is unknown.

@@ -1,0 +1,125 @@
+package recordwriter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+)
+
+const (
+	// creationTimeout is how long a topic may take to appear after the request that creates it. Apache Kafka gives the
+	// same response if it does not create topics.
+	creationTimeout = 5 * time.Second
+	// firstRepeatDelay is how long lookUp waits for the first broker. The delay doubles for each further one.
+	firstRepeatDelay = 250 * time.Millisecond
+)
+
+// ErrTopicDeleted ends a delivery. If it went on in a new topic of that name, it would seem complete without its
+// earlier records.
+var ErrTopicDeleted = errors.New("the topic was deleted during the write")
+
+// layout is the metadata of a topic.
+type layout struct {
+	partitions    int32
+	leaders       map[int32]string // The address of each broker that leads a partition.
+	hasLeaderless bool
+}
+
+// connect looks up the topic without creating it, and prepares the first producer.
+func (w *Writer) connect() (*layout, error) {
+	p := w.producer.Load()
+	l, err := w.lookUp(w.sending, false /* creates */)
+	if err == nil {
+		go p.prepare(slices.Collect(maps.Keys(l.leaders)))
+	}
+	return l, err
+}
+
+// awaitTopic sets w.layout once the topic exists. The producers create no topic, not even one that has been deleted.
+func (w *Writer) awaitTopic() error {
+	l, err := w.firstLookup()
+	if err != nil {
+		start := time.Now()
+		err = kclient.Retry(w.sending, kclient.Policy{
+			MinBackoff: 5 * time.Millisecond, MaxBackoff: 2 * retryInterval, OnRetry: w.producer.Load().observer.setRetried,
+			RetryIf: func(err error) bool {
+				isMissing := w.options.CreatesTopic && isUnknownTopic(err) && time.Since(start) > creationTimeout
+				return !isMissing && !kclient.IsRejection(err)
+			},
+		}, func(ctx context.Context) (err error) {
+			l, err = w.lookUp(ctx, w.options.CreatesTopic)
+			return err
+		})
+	}
+	w.layout.Store(l)
+	return err
+}
+
+// lookUp returns the first result of a Metadata request. It repeats the request while there is none, because the
+// client chooses the brokers in turn, and waits 10 s for one that is frozen.
+func (w *Writer) lookUp(ctx context.Context, creates bool) (*layout, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		resp *kmsg.MetadataResponse
+		err  error
+	}
+	first := make(chan result)
+	for delay := firstRepeatDelay; ; delay *= 2 {
+		go func() {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &w.topic}}, creates
+			resp, err := req.RequestWith(ctx, w.producer.Load().shared)
+			select {
+			case first <- result{resp, err}:
+			case <-ctx.Done():
+			}
+		}()
+		select {
+		case r := <-first:
+			if r.err != nil {
+				return nil, r.err
+			}
+			return newLayout(r.resp)
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-time.After(delay):
+		}
+	}
+}
+
+func newLayout(resp *kmsg.MetadataResponse) (*layout, error) {
+	if len(resp.Topics) != 1 {
+		return nil, fmt.Errorf("the metadata of one topic has %d topics", len(resp.Topics))
+	}
+	topic := resp.Topics[0]
+	if topic.ErrorCode != 0 {
+		return nil, kerr.ErrorForCode(topic.ErrorCode)
+	}
+	if len(topic.Partitions) == 0 {
+		return nil, kerr.LeaderNotAvailable
+	}
+	addresses := map[int32]string{}
+	for _, b := range resp.Brokers {
+		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	l := &layout{partitions: int32(len(topic.Partitions)), leaders: map[int32]string{}}
+	for _, p := range topic.Partitions {
+		if address, ok := addresses[p.Leader]; ok {
+			l.leaders[p.Leader] = address
+		} else {
+			l.hasLeaderless = true
+		}
+	}
+	return l, nil
+}
