@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -46,7 +45,7 @@ type recordCells struct {
 	Transaction recordreader.TransactionState `json:"transaction,omitempty"`
 	Cells       []cellView                    `json:"cells"`
 	Paths       []string                      `json:"paths,omitempty"` // Those of the value's fields.
-	// Error is the reason why the key or the value was not decoded. An empty cell is then unknown.
+	// Error is the reason why the value was not decoded. An empty cell is then unknown.
 	Error string `json:"error,omitempty"`
 
 	producerID int64
@@ -79,17 +78,18 @@ func handleReadCells(ctx context.Context, c *clusterClient, r *http.Request) (an
 	listsPaths := isSet(r, "paths")
 	err = reader.readOffsets(ctx, wanted, bounds, func(record *kgo.Record, state recordreader.TransactionState) {
 		row := &recordCells{
-			Partition: record.Partition, Offset: record.Offset, Timestamp: timestampToTime(record.Timestamp.UnixMilli()),
-			Transaction: state, Cells: []cellView{}, producerID: record.ProducerID,
+			Partition: record.Partition, Offset: record.Offset, producerID: record.ProducerID,
+			Timestamp: timestampToTime(record.Timestamp.UnixMilli()), Transaction: state, Cells: []cellView{},
 		}
 		response.Records = append(response.Records, row)
 		if len(response.Columns) == 0 && !listsPaths {
 			return
 		}
-		reader.scanned.reset(record)
-		reader.decodeScanned(ctx)
-		decoded := &reader.scanned.Record
-		row.Error = admin.ErrorMessage(cmp.Or(decoded.DecodedValue.Err, decoded.DecodedKey.Err))
+		reader.matcher.Reset(record)
+		decoded := reader.matcher.Decoded(ctx)
+		if err := decoded.DecodedValue.Err; err != nil && selection.NeedsValue() {
+			row.Error = err.Error()
+		}
 		if len(response.Columns) > 0 {
 			row.Cells = newCellViews(selection.Row(decoded))
 		}

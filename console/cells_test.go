@@ -32,7 +32,8 @@ func TestCellsAreReadForScatteredRecords(t *testing.T) {
 	s.createTopic("t", 2)
 	var records []*kgo.Record
 	for i := range 6000 {
-		records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: fmt.Appendf(nil, `{"n":%d}`, i)})
+		value := fmt.Appendf(nil, `{"n":%d}`, i)
+		records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: value})
 	}
 	s.produce(records...)
 	var got cellsJSON
@@ -56,9 +57,8 @@ func TestCellsOfListedPathsHoldTheirValues(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 1)
 	long := strings.Repeat("€", 2000)
-	s.produce(&kgo.Record{
-		Topic: "t", Value: []byte(`{"long":"` + long + `","http.status":200,"a,b":{"id":9007199254740993},"none":null}`),
-	})
+	value := `{"long":"` + long + `","http.status":200,"a,b":{"id":9007199254740993},"none":null}`
+	s.produce(&kgo.Record{Topic: "t", Value: []byte(value)})
 	var listed, got cellsJSON
 	s.getJSON("/api/v1/topics/t/cells?at=0:0&paths=true", &listed)
 	paths := listed.Records[0].Paths
@@ -110,6 +110,7 @@ func TestLiveTailEndsAtEndCursor(t *testing.T) {
 		require.Equal(t, want, strings.Count(body, `"offset"`), end)
 		require.Contains(t, body, "event: end\n", end)
 	}
-	response := s.request(http.MethodPost, "/api/v1/topics/t/tail/protobuf", `{"cursor":"newer-0:0","endCursor":"newer-0:2"}`)
+	response := s.request(http.MethodPost, "/api/v1/topics/t/tail/protobuf",
+		`{"cursor":"newer-0:0","endCursor":"newer-0:2"}`)
 	require.Equal(t, 2, strings.Count(response, `"offset"`), response)
 }

@@ -37,7 +37,8 @@ func exportFileExtensions() map[string]string {
 // exporter streams the records of a query to an HTTP response.
 type exporter struct {
 	*recordQuery
-	format string
+	format       string
+	showsDecoded bool
 	// hasSummary ends the response with a line that holds the summary, even if the export fails. A browser needs
 	// that, because it discards the end of an aborted response.
 	hasSummary bool
@@ -54,6 +55,7 @@ func startExport(
 ) (_ func(context.Context, http.ResponseWriter), err error) {
 	params := r.URL.Query()
 	x := &exporter{format: cmp.Or(params.Get("format"), "json"), hasSummary: isSet(r, "summary")}
+	x.showsDecoded = isSet(r, "decode") // An export is raw by default, so that it keeps the exact bytes.
 	if exportFileExtensions()[x.format] == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, csv, keys or values", x.format)
 	}
@@ -67,7 +69,6 @@ func startExport(
 	if x.recordQuery, err = newRecordQuery(ctx, c, r); err != nil {
 		return nil, err
 	}
-	x.showDecoded = isSet(r, "decode") // An export is raw by default, so that it keeps the exact bytes.
 	x.afterChunk = func() error {
 		x.flushIfIdle()
 		return nil
@@ -161,7 +162,7 @@ func (x *exporter) writeRecords(ctx context.Context) error {
 	}
 	table := recordinput.NewCSVExport(x.out, x.selection)
 	err := x.scan(ctx, func(*kgo.Record) error {
-		r, err := x.decodeFor(ctx, x.selection)
+		r, err := x.matcher.DecodedFor(ctx, x.selection)
 		if err != nil {
 			return err
 		}
@@ -171,13 +172,13 @@ func (x *exporter) writeRecords(ctx context.Context) error {
 	return err
 }
 
-// writeRecord writes the scanned record.
+// writeRecord writes the current record of the matcher.
 func (x *exporter) writeRecord(ctx context.Context) error {
-	r := &x.scanned.Record
-	if x.showDecoded {
-		x.decodeScanned(ctx)
+	var r *admin.Record
+	if x.showsDecoded {
+		r = x.matcher.Decoded(ctx)
 	} else {
-		r.DecodedKey, r.DecodedValue = admin.Decoded{}, admin.Decoded{}
+		r = x.matcher.Raw()
 		x.identifySchemas(ctx, r)
 	}
 	if x.transaction != recordreader.Committed {
@@ -191,7 +192,7 @@ func (x *exporter) writeRecord(ctx context.Context) error {
 		field, decoded = r.Key, &r.DecodedKey
 	}
 	if decoded.Err != nil { // Only a JSON line can hold the reason.
-		return decodeError(r, decoded.Err)
+		return fmt.Errorf("failed to decode %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, decoded.Err)
 	}
 	if decoded.JSON != nil {
 		field = decoded.JSON
@@ -206,11 +207,11 @@ func (x *exporter) writeRecord(ctx context.Context) error {
 
 // identifySchemas lets an import check that the schema IDs of r mean the same in its registry.
 func (x *exporter) identifySchemas(ctx context.Context, r *admin.Record) {
-	if x.decoder == nil || x.format != "json" {
+	if x.matcher.Decoder == nil || x.format != "json" {
 		return
 	}
 	if x.schemas == nil {
-		x.schemas = x.registry.NewExporter(x.decoder.Context)
+		x.schemas = x.registry.NewExporter(x.matcher.Decoder.Context)
 	}
 	x.schemas.Identify(ctx, r)
 }

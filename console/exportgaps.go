@@ -5,9 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 // checkComplete returns an error if the export lacks records that a reader expects. An export without a summary has
@@ -32,32 +31,16 @@ func (x *exporter) checkComplete(ctx context.Context) error {
 }
 
 // hasCommittedRecords reports whether a range has a selected record that was committed when the export started.
-// Only the markers below the high watermark of that time count, so a producer that keeps committing fails no export.
 func (x *exporter) hasCommittedRecords(ctx context.Context, withheld recordreader.Range) (bool, error) {
-	scanned := withheld
-	scanned.End = x.bounds[withheld.Partition].HighWatermark
-	hasRecords := map[int64]bool{} // By producer ID, for its current transaction.
-	isCommitted := func(r *kgo.Record) bool {
-		if r.Attrs.IsControl() {
-			defer delete(hasRecords, r.ProducerID)
-			return hasRecords[r.ProducerID] && controlRecordType(r.Key) == "commit"
-		}
-		if r.Offset >= withheld.End || !x.conditions.times.Contains(r.Timestamp) {
-			return false
-		}
-		hasRecords[r.ProducerID] = true
-		return !r.Attrs.IsTransactional()
-	}
-	for chunk, err := range x.readRanges(ctx, x.topic, []recordreader.Range{scanned}, entireLog) {
-		if err != nil {
-			return false, err
-		}
-		for _, r := range chunk.Records {
-			if isCommitted(r) {
-				return true, nil
+	rest := withheld
+	rest.End = x.bounds[withheld.Partition].HighWatermark
+	chunks := func(yield func(*recordreader.Chunk, error) bool) {
+		for chunk, err := range x.readRanges(ctx, x.topic, []recordreader.Range{rest}, entireLog) {
+			if !yield(chunk, err) {
+				return
 			}
+			x.flushIfIdle()
 		}
-		x.flushIfIdle()
 	}
-	return false, nil
+	return recordscan.HasCommitted(chunks, withheld.End, x.matcher.Times)
 }

@@ -30,7 +30,6 @@ const (
 // one that precedes it. The records of a partition stay in offset order regardless of their timestamps.
 type merger struct {
 	*topicReader
-	conditions *recordFilter // If nil, all records and transaction markers match.
 	partitions map[int32]*partitionScan
 	candidates []*recordView // Unreleased matches in order, at most as many as the page lacks.
 	found      int           // Number of released matches.
@@ -62,8 +61,8 @@ type window struct {
 }
 
 // newMerger starts at the cursor. bounds holds the offsets that may be read in each available partition.
-func (r *topicReader) newMerger(bounds map[int32]admin.OffsetRange, conditions *recordFilter) *merger {
-	m := &merger{topicReader: r, conditions: conditions, partitions: map[int32]*partitionScan{}}
+func (r *topicReader) newMerger(bounds map[int32]admin.OffsetRange) *merger {
+	m := &merger{topicReader: r, partitions: map[int32]*partitionScan{}}
 	width := int64(min(r.limit, firstRoundPages*r.limit/max(len(bounds), 1)+1))
 	for p, b := range bounds {
 		r.offsets[p] = min(max(r.offsets[p], b.LogStartOffset), b.HighWatermark)
@@ -183,11 +182,10 @@ func (m *merger) scanChunk(ctx context.Context, w *window, chunk *recordreader.C
 		if !m.reverse || w.bytes == 0 {
 			w.edge = record.Timestamp.UnixMilli()
 		}
-		m.scanned.reset(record)
-		if m.conditions == nil || !record.Attrs.IsControl() && m.matchOrReport(ctx, m.conditions) {
+		if m.matchOrReport(ctx, record) {
 			m.addMatch(w, m.newView(ctx, record, chunk.Transactions[i]))
 		}
-		w.bytes += minRecordBytes + len(record.Key) + len(record.Value) + m.scanned.decodedBytes()
+		w.bytes += minRecordBytes + len(record.Key) + len(record.Value) + m.matcher.DecodedBytes()
 		// Decoding makes the cost of a chunk independent of its size.
 		if err := ctx.Err(); err != nil {
 			return err

@@ -24,7 +24,7 @@ const (
 	subjectListParameters            = listParameters + "id schemaContext deleted details "
 	readerParameters      parameters = "from cursor partition limit decode schemaContext " // See newTopicReader.
 	pageParameters                   = readerParameters + "bytes "
-	filterParameters      parameters = "q key header field since until " // See parseRecordFilter.
+	filterParameters      parameters = "q key header field since until " // See initFilter.
 	// See newRecordQuery.
 	queryParameters            = readerParameters + filterParameters + "to uncommitted latest sort "
 	guardParameters parameters = "check ask allowDataLoss allowWiderAccess yes topicId " // See guard.go.

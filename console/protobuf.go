@@ -61,17 +61,17 @@ func (c *Console) serveProtobufRead(w http.ResponseWriter, r *http.Request) {
 // initPlainCodecs configures the decoder for a request that came through serveProtobufRead.
 func (r *topicReader) initPlainCodecs(ctx context.Context) error {
 	choices, err := readBodyOf(ctx)
-	if err != nil || r.decoder == nil {
+	if err != nil || r.matcher.Decoder == nil {
 		return err
 	}
 	if choices.Key != nil {
-		r.decoder.PlainKey, err = r.newPlainCodec(ctx, choices.Key)
+		r.matcher.Decoder.PlainKey, err = r.newPlainCodec(ctx, choices.Key)
 		if err != nil {
 			return fmt.Errorf("key: %w", err)
 		}
 	}
 	if choices.Value != nil {
-		r.decoder.PlainValue, err = r.newPlainCodec(ctx, choices.Value)
+		r.matcher.Decoder.PlainValue, err = r.newPlainCodec(ctx, choices.Value)
 		if err != nil {
 			return fmt.Errorf("value: %w", err)
 		}

@@ -104,11 +104,10 @@ func (r *rangeRead) firstUnread(index int) int {
 
 // newReader returns a reader for batches of any permitted size. Under a memory budget, it needs a permit.
 func (c *clusterClient) newReader(topic kadm.TopicDetail, visible visibility) *recordreader.Reader {
-	reader := &recordreader.Reader{
-		Client: c.raw, Topics: kadm.TopicDetails{topic.Topic: topic}, FindTopic: c.FindTopic,
-		ReadCommitted: true, Inspect: visible == entireLog, Limits: recordreader.Limits{BatchBytes: maxBatchBytes},
-		OnDeleted: func(r recordreader.Range) { c.deletedOffsets += r.End - r.Start },
-	}
+	reader := c.NewReader(kadm.TopicDetails{topic.Topic: topic})
+	reader.ReadCommitted, reader.Inspect = true, visible == entireLog
+	reader.Limits.BatchBytes = maxBatchBytes
+	reader.OnDeleted = func(r recordreader.Range) { c.deletedOffsets += r.End - r.Start }
 	if c.readLimiter != nil {
 		reader.Limits.FetchBytes = limitedFetchBytes
 		reader.Limits.DecompressLock = &c.readLimiter.decompressMu

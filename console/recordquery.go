@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -15,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/membudget"
 	"minikafka/records/recordfilter"
@@ -33,7 +31,6 @@ const (
 // has no cursor: it reads one partition after another.
 type recordQuery struct {
 	*topicReader
-	conditions   *recordFilter
 	ranges       []recordreader.Range
 	visible      visibility
 	limit        int64 // Maximum number of records.
@@ -61,7 +58,7 @@ type querySummary struct {
 }
 
 // newRecordQuery reads the query parameters from, to, partition, limit, uncommitted, latest, sort, decode and those
-// of a recordFilter.
+// of initFilter.
 func newRecordQuery(ctx context.Context, c *clusterClient, r *http.Request) (_ *recordQuery, err error) {
 	params := r.URL.Query()
 	q := &recordQuery{
@@ -77,13 +74,13 @@ func newRecordQuery(ctx context.Context, c *clusterClient, r *http.Request) (_ *
 	if q.limit, err = parseIntParam(params, "limit", math.MaxInt64, 1, math.MaxInt64); err != nil {
 		return nil, err
 	}
-	if q.conditions, err = parseRecordFilter(params); err != nil {
-		return nil, err
-	}
 	params.Del("limit") // newTopicReader would parse it as a page size.
 	r.URL.RawQuery = params.Encode()
 	defaultToOldest(r)
 	if q.topicReader, q.bounds, err = newTopicReader(ctx, c, r); err != nil {
+		return nil, err
+	}
+	if err := q.initFilter(params); err != nil {
 		return nil, err
 	}
 	if q.reverse {
@@ -103,7 +100,7 @@ func (q *recordQuery) initRanges(ctx context.Context, bounds map[int32]admin.Off
 	if err := cmp.Or(q.SeekOffsets(ctx, q.topic, ends, to), q.seekToLast(ctx, ends, bounds, to)); err != nil {
 		return err
 	}
-	q.skipOlderRecords(ctx, bounds, q.conditions.times)
+	q.skipOlderRecords(ctx, bounds)
 	for _, p := range slices.Sorted(slices.Values(q.selectedPartitions())) {
 		b, ok := bounds[p]
 		if !ok {
@@ -136,30 +133,21 @@ func (q *recordQuery) warnOfOmission(records string) {
 	q.omissions = append(q.omissions, "it omits "+records)
 }
 
-// scan calls use with each record of the result, until the limit. The record is also in q.scanned.
+// scan calls use with each record of the result, until the limit. The record is the current one of q.matcher.
 func (q *recordQuery) scan(ctx context.Context, use func(*kgo.Record) error) error {
 	undecodable := 0
+	q.matcher.OnUndecodable = func(*admin.Record, error) { undecodable++ }
 	pipeline := recordquery.Pipeline{
 		Storage:      recordquery.Storage{MemoryBytes: queryBytes()},
 		LatestPerKey: q.latestPerKey, SortByTime: q.sortsByTime, Limit: int(min(q.limit, math.MaxInt)),
-		Restore: q.scanned.reset,
+		Restore: q.matcher.Reset,
+		Match: func(r *kgo.Record) (bool, error) {
+			matches, err := q.matcher.Match(ctx, r)
+			return matches, cmp.Or(err, ctx.Err())
+		},
 	}
 	if q.remote != nil {
 		pipeline.Storage.TempDir = q.remote.TempDir
-	}
-	pipeline.Match = func(r *kgo.Record) (bool, error) {
-		q.scanned.reset(r)
-		matches, unknown := q.match(ctx, q.conditions)
-		switch {
-		case errors.Is(unknown, recordfilter.ErrUnordered):
-			return false, httpErrorf(http.StatusBadRequest, "%v", unknown)
-		case schema.MayBeDecodable(unknown):
-			return false, fmt.Errorf(
-				"failed to filter the records of %s (to filter the raw bytes, add decode=false): %w", r.Topic, unknown)
-		case unknown != nil:
-			undecodable++
-		}
-		return matches, ctx.Err()
 	}
 	pipeline.Emit = func(r *kgo.Record) error {
 		err := use(r)
@@ -178,7 +166,7 @@ func (q *recordQuery) scan(ctx context.Context, use func(*kgo.Record) error) err
 	if q.deletedOffsets > 0 {
 		q.warnOfOmission(humanize.Count(int(q.deletedOffsets), "offset") + " deleted during the read")
 	}
-	if path := q.conditions.MissingField(); path != "" {
+	if path := q.matcher.Filter.MissingField(); path != "" {
 		q.warnf("none of the records that were tested has the field %s; check the path", path)
 	}
 	return err
@@ -195,7 +183,7 @@ func (q *recordQuery) readEach(ctx context.Context, use func(*kgo.Record) error)
 			if q.visible == entireLog {
 				q.transaction = chunk.Transactions[i]
 			}
-			if r.Attrs.IsControl() || !q.conditions.times.Contains(r.Timestamp) {
+			if r.Attrs.IsControl() || !q.matcher.Times.Contains(r.Timestamp) {
 				continue
 			}
 			if err := use(r); err != nil {
@@ -217,36 +205,6 @@ func (q *recordQuery) readEach(ctx context.Context, use func(*kgo.Record) error)
 		q.warnf("an open transaction withholds the later records of partition %s", humanize.IDs(blocked, ", "))
 	}
 	return nil
-}
-
-// columns is a recordquery.Tally or a recordquery.Selection.
-type columns interface {
-	NeedsKey() bool
-	NeedsValue() bool
-}
-
-// decodeFor decodes what c needs of the scanned record. It fails if only the registry keeps that from being decoded.
-func (q *recordQuery) decodeFor(ctx context.Context, c columns) (*admin.Record, error) {
-	r := &q.scanned.Record
-	var keyErr, valueErr error
-	if c.NeedsKey() {
-		q.decodeScannedKey(ctx)
-		keyErr = r.DecodedKey.Err
-	}
-	if c.NeedsValue() {
-		q.decodeScanned(ctx)
-		valueErr = r.DecodedValue.Err
-	}
-	for _, err := range []error{keyErr, valueErr} {
-		if schema.MayBeDecodable(err) {
-			return nil, decodeError(r, err)
-		}
-	}
-	return r, nil
-}
-
-func decodeError(r *admin.Record, err error) error {
-	return fmt.Errorf("failed to decode %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, err)
 }
 
 // countTable holds the largest groups of a tally. The cells are text, because a browser would round large numbers.
@@ -323,7 +281,7 @@ func (q *recordQuery) sendCounts(ctx context.Context, e *sseWriter, tally *recor
 	}
 	q.limit, q.sortsByTime = math.MaxInt64, false
 	if err := q.scan(ctx, func(*kgo.Record) error {
-		r, err := q.decodeFor(ctx, tally)
+		r, err := q.matcher.DecodedFor(ctx, tally)
 		if err != nil {
 			return err
 		}

@@ -130,16 +130,16 @@ func timestampToTime(ms int64) time.Time {
 	return t
 }
 
-// newView returns the scanned record for display, decoded if the request asks for that.
+// newView returns the current record of the matcher for display, decoded if the request asks for that.
 func (r *topicReader) newView(
 	ctx context.Context, record *kgo.Record, state recordreader.TransactionState,
 ) *recordView {
 	v := newRecordView(record, r.previewBytes)
 	v.Transaction = string(state)
-	if r.showDecoded && v.Control == "" {
-		r.decodeScanned(ctx)
-		v.Key.setDecoded(&r.scanned.DecodedKey, r.previewBytes)
-		v.Value.setDecoded(&r.scanned.DecodedValue, r.previewBytes)
+	if v.Control == "" {
+		decoded := r.matcher.Decoded(ctx)
+		v.Key.setDecoded(&decoded.DecodedKey, r.previewBytes)
+		v.Value.setDecoded(&decoded.DecodedValue, r.previewBytes)
 	}
 	return v
 }

@@ -53,7 +53,9 @@ func TestReadOnlyConsoleSendsOnlyRequestsThatRead(t *testing.T) {
 	for _, pattern := range slices.AppendSeq(ReadRoutes(), maps.Keys(c.mutationRoutes())) {
 		method, path, _ := strings.Cut(pattern, " ")
 		path = regexp.MustCompile(`{\w+}`).ReplaceAllString(path, "1")
-		path += map[string]string{"search": "?q=tea", "trace": "?partition=0&offset=0"}[filepath.Base(path)]
+		path += map[string]string{
+			"search": "?q=tea", "trace": "?partition=0&offset=0", "cells": "?at=0:0",
+		}[filepath.Base(path)]
 		ctx, cancel := context.WithCancel(t.Context())
 		w := stopAfterEvent{httptest.NewRecorder(), cancel}
 		r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader("{}"))

@@ -32,23 +32,22 @@ type searchProgress struct {
 func startSearch(
 	ctx context.Context, c *clusterClient, r *http.Request,
 ) (func(context.Context, http.ResponseWriter), error) {
-	conditions, err := parseRecordFilter(r.URL.Query())
-	if err != nil {
-		return nil, err
-	}
-	if conditions.isEmpty() {
-		return nil, httpErrorf(http.StatusBadRequest,
-			"missing query parameter q (the search text), key, header, field, since or until")
-	}
 	defaultToOldest(r)
 	reader, bounds, err := newTopicReader(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
-	reader.skipOlderRecords(ctx, bounds, conditions.times)
+	if err := reader.initFilter(r.URL.Query()); err != nil {
+		return nil, err
+	}
+	if !reader.isFiltered() {
+		return nil, httpErrorf(http.StatusBadRequest,
+			"missing query parameter q (the search text), key, header, field, since or until")
+	}
+	reader.skipOlderRecords(ctx, bounds)
 	reader.capPageSize(ctx, bounds)
 	reader.scanLock = c.searchMu
-	return serveSSE(reader.newMerger(bounds, conditions).search), nil
+	return serveSSE(reader.newMerger(bounds).search), nil
 }
 
 // search sends matches and progress events until the record limit or the timeout.
@@ -74,7 +73,7 @@ func (m *merger) search(ctx context.Context, e *sseWriter) error {
 			return err
 		}
 	}
-	final := searchProgress{Done: true, MissingField: m.conditions.MissingField()}
+	final := searchProgress{Done: true, MissingField: m.matcher.Filter.MissingField()}
 	if m.hasMore() {
 		final.Next = m.formatCursor()
 	}

@@ -33,8 +33,7 @@ type skippedOffsetsEvent struct {
 // of each event that moves the cursor is that cursor, with which another request continues.
 type liveTail struct {
 	*topicReader
-	conditions *recordFilter // Nil without a filter.
-	followsAll bool          // Partitions that the cursor lacks are read from their start.
+	followsAll bool // Partitions that the cursor lacks are read from their start.
 	maxBacklog int
 	// end, if not nil, holds the offsets at which the stream ends. A partition that it lacks is not read.
 	end map[int32]int64
@@ -49,10 +48,6 @@ func startTail(
 	ctx context.Context, c *clusterClient, r *http.Request,
 ) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query()
-	conditions, err := parseRecordFilter(q)
-	if err != nil {
-		return nil, err
-	}
 	if err := c.checkTopicID(ctx, r.PathValue("topic"), q.Get("topicId")); err != nil {
 		return nil, err
 	}
@@ -65,12 +60,12 @@ func startTail(
 		reader.offsets = reader.requested // The first poll reports the records that were deleted since.
 	}
 	t := &liveTail{topicReader: reader, followsAll: !q.Has("partition")}
-	if err := t.initEnd(ctx, q); err != nil {
+	if err := cmp.Or(t.initFilter(q), t.initEnd(ctx, q)); err != nil {
 		return nil, err
 	}
 	t.maxBacklog = min(maxTailBacklog, reader.capPageSize(ctx, bounds))
-	if !conditions.isEmpty() {
-		t.conditions, t.scanLock = conditions, c.searchMu
+	if t.isFiltered() {
+		t.scanLock = c.searchMu
 	}
 	return serveSSE(t.run), nil
 }
@@ -134,7 +129,7 @@ func (t *liveTail) poll(streamCtx context.Context, e *sseWriter) error {
 	}
 	for sent, hasMore := 0, true; err == nil && hasMore; {
 		var page []*recordView
-		page, err = t.newMerger(bounds, t.conditions).readPage(ctx)
+		page, err = t.newMerger(bounds).readPage(ctx)
 		// The gaps of an interrupted poll would blame the brokers. A logout closes the client before ctx is done.
 		if streamCtx.Err() == nil && t.raw.Context().Err() == nil {
 			if err := e.sendGaps(t.Gaps()); err != nil {
@@ -176,10 +171,10 @@ func (t *liveTail) refresh(ctx context.Context) (bounds map[int32]admin.OffsetRa
 	bounds, err = t.clampCursor(ctx)
 	if err == nil {
 		t.ClearGaps()
-		t.RecordGaps(t.scanned.gaps...) // The records that were not searched are not read again.
+		t.RecordGaps(t.decodeGaps...) // The records that were not searched are not read again.
 		t.recordSkippedPartitions(bounds)
 		t.limitToEnd(bounds)
-		if t.conditions == nil || t.isBehind {
+		if !t.isFiltered() || t.isBehind {
 			t.limitBacklog(bounds)
 		}
 	}

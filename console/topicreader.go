@@ -17,9 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
-	"minikafka/admin/schema"
-	"minikafka/records/recordfilter"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 const (
@@ -60,11 +59,10 @@ type topicReader struct {
 	// scanLock is held while a chunk is filtered, which limits the filters of all searches to one CPU. It is nil
 	// for other requests.
 	scanLock sync.Locker
-	// decoder is nil if the request has decode=false. Its cache serves only this request, so it has the
-	// caller's permissions. showDecoded adds its results to the records that the reader returns.
-	decoder     *schema.Decoder
-	showDecoded bool
-	scanned     scannedRecord
+	// matcher has no Decoder if the request has decode=false. The Decoder's cache serves only this request, so it has
+	// the caller's permissions.
+	matcher    recordscan.Matcher
+	decodeGaps admin.Gaps // The reasons why records could not be searched.
 }
 
 // handleListMessages returns one page of records. The query parameters are partition, from, limit,
@@ -75,7 +73,7 @@ func handleListMessages(ctx context.Context, c *clusterClient, r *http.Request) 
 		return nil, err
 	}
 	reader.capPageSize(ctx, ranges)
-	page, err := reader.newMerger(ranges, nil).readPage(ctx)
+	page, err := reader.newMerger(ranges).readPage(ctx)
 	return messagesResponse{page, reader.formatCursor()}, err
 }
 
@@ -255,14 +253,13 @@ func (r *topicReader) capPageSize(ctx context.Context, bounds map[int32]admin.Of
 	return records
 }
 
-// skipOlderRecords moves the start of bounds to the first record that can be in times.
-func (r *topicReader) skipOlderRecords(
-	ctx context.Context, bounds map[int32]admin.OffsetRange, times recordfilter.TimeRange,
-) {
-	if times.Since == nil {
+// skipOlderRecords moves the start of bounds to the first record that can be in the time range.
+func (r *topicReader) skipOlderRecords(ctx context.Context, bounds map[int32]admin.OffsetRange) {
+	since := r.matcher.Times.Since
+	if since == nil {
 		return
 	}
-	listed := r.ListOffsetsAt(ctx, kadm.TopicDetails{r.topic.Topic: r.topic}, time.UnixMilli(*times.Since))
+	listed := r.ListOffsetsAt(ctx, kadm.TopicDetails{r.topic.Topic: r.topic}, time.UnixMilli(*since))
 	// A partition whose lookup has failed keeps its bounds, because the filter checks every timestamp.
 	for p, offset := range listed[r.topic.Topic] {
 		if b, ok := bounds[p]; ok {

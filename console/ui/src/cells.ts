@@ -12,6 +12,8 @@ const maxSuggestions = 60
 
 export type RowCells = {
   cells: Map<string, Cell> // By column.
+  // select lists the columns that were read. A cell can depend on the others, as a.b does on "a.b".
+  select: string
   paths?: string[]
   transaction?: string
   error?: string // The reason why the empty cells are unknown.
@@ -70,7 +72,7 @@ export function useCells(request: Request) {
     const row = known.get(m)
     const isOpen = (row?.transaction ?? m.transaction) === 'open'
     return (
-      columns.some(column => !row?.cells.has(column)) ||
+      (columns.length > 0 && row?.select !== select) ||
       (index < sample.length && !row?.paths) ||
       (isOpen && (!row || row.end < (ends.get(m.partition) ?? 0)))
     )
@@ -87,6 +89,7 @@ export function useCells(request: Request) {
         cells.set(column, record?.cells[i] ?? cells.get(column) ?? { text: null })
       known.set(m, {
         cells,
+        select,
         paths: wantsPaths ? (record?.paths ?? []) : earlier?.paths,
         transaction: record?.transaction ?? earlier?.transaction,
         error: record ? record.error : 'This record has been deleted.',

@@ -44,10 +44,13 @@ export function ColumnChooser({
   onChange: (columns: string[]) => void
 }) {
   // A path stays in the list when it is cleared, so that its checkbox keeps the focus.
-  const [entered, setEntered] = useState(columns)
-  const paths = [...new Set([...(suggested ?? []), ...entered, ...columns])]
-  const toggle = (path: string) =>
-    onChange(columns.includes(path) ? columns.filter(c => c !== path) : [...columns, path])
+  const [kept, setKept] = useState<string[]>([])
+  const paths = [...new Set([...(suggested ?? []), ...kept, ...columns])]
+  const toggle = (path: string) => {
+    if (!columns.includes(path)) return onChange([...columns, path])
+    setKept([...new Set([...kept, ...columns])])
+    onChange(columns.filter(c => c !== path))
+  }
   return (
     <form
       class="columns"
@@ -55,10 +58,7 @@ export function ColumnChooser({
       onSubmit={e => {
         e.preventDefault()
         const path = text(new FormData(e.currentTarget), 'path')
-        if (path && !columns.includes(path)) {
-          setEntered([...entered, path])
-          toggle(path)
-        }
+        if (path && !columns.includes(path)) toggle(path)
         e.currentTarget.reset()
       }}
     >

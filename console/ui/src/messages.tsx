@@ -162,7 +162,7 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
         </>
       )}
       <div class="label">
-        {m.timestamp}
+        {m.timestamp} · offset {m.offset}
         {m.producerId !== '-1' && ` · producer ID ${m.producerId}`}
       </div>
       <RecordTraceView topic={topic} of={m} />

@@ -24,6 +24,7 @@ const cases = {
       ['200', 'a1', '["a1","x"]', 'a', ids[0]],
       ['404', 'b1', '["b1","x"]', 'b', ids[1]],
     ])
+    assert.equal(await page.getByLabel('$.name, id').count(), 0)
     await t.checkViews(page, 'recordtable-columns')
 
     await t.openDialog(page, 'Export', { Format: 'csv' })
@@ -48,6 +49,35 @@ const cases = {
     await t.expectCells(5, 5, [['404']])
     await t.fill(page, { 'tags[': false })
     await page.getByRole('alert').waitFor({ state: 'detached' })
+  },
+
+  async alternativesAndBinaryNumbers(t) {
+    const { page, dialog } = t
+    await t.create(
+      'states',
+      ['lost', 'sent', 'booked'].map(state => ({ value: JSON.stringify({ state }) })),
+    )
+    await t.open(page, 'topics/states?from=oldest&columns=state')
+    await t.press(page, 'Filters')
+    await t.enter('JSON field', 'state=lost|booked')
+    await t.expectCells(5, 5, [['lost'], ['booked']])
+
+    // These are counts of Kafka Streams: 7 and 2^53 + 2.
+    const counts = ['0000000000000007', '0020000000000002']
+    await t.create(
+      'counts',
+      counts.map(hex => ({
+        key: 'k',
+        value: { base64: Buffer.from(hex, 'hex').toString('base64') },
+      })),
+    )
+    await t.open(page, 'topics/counts?from=oldest')
+    await t.press(page, 'Columns')
+    await t.enter('Other field', '@value:int64')
+    await t.expectCells(5, 5, [['7'], ['9007199254740994']])
+    const fields = { 'Count by': '@key', Sum: '@value:int64' }
+    await t.press(await t.openDialog(page, 'Count', fields), 'Count')
+    await dialog.getByRole('row', { name: 'k 2 9007199254741001', exact: true }).waitFor()
   },
 
   async generateProtobuf(t) {
