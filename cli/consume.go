@@ -90,8 +90,11 @@ omits, which requires --allow-data-loss.
 For Protobuf records without a schema ID, name a local .proto file or a subject with --proto or --key-proto.
 Both imply --decode. A record that fails to decode is printed with its bytes, and a warning gives the reason.
 
+A record must meet every --field. To accept one of several values, write --field 'state=lost|booked'.
+
 --count-by, --sum and --select take columns, separated by commas: the path of a field, as for --field, or @key,
 @value, @header:NAME, @topic, @partition, @offset, @time, or an interval in UTC such as @time:1h. They decode records.
+@value:int64 reads a binary number, such as a count of Kafka Streams. The other types are int32 and float64.
 --latest-per-key applies before the filters, so these select from the current state. --count limits the printed rows.
 Counting stops with an error at about a million different values. --latest-per-key and --sort keep what exceeds
 64 MiB in a temporary file in TMPDIR.`,

@@ -109,8 +109,8 @@ func (x *CSVExport) prepareRow() {
 	case x.record.Value == nil:
 		x.addLoss("the value", "is a tombstone")
 	case !x.selection.Document().Exists(): // The selection warns about a value that is not JSON.
-	case isEmpty:
-		x.addLoss("the row", "has only empty cells, so it does not load")
+	case isEmpty && !x.markEmptyRow(loader):
+		x.addLoss("the row", "has no value in any column")
 	case loader != nil:
 		x.checkChildren(loader, loader.root)
 	}
@@ -167,6 +167,19 @@ func (x *CSVExport) markCell(m *member) {
 	}
 }
 
+// markEmptyRow keeps the loader from skipping a row without values, as it skips the blank rows of a spreadsheet. It
+// quotes a cell in which "" is no text, and reports whether the row has one.
+func (x *CSVExport) markEmptyRow(loader *csvReader) bool {
+	if loader == nil {
+		return false
+	}
+	i := slices.IndexFunc(loader.leaves, func(m *member) bool { return m != nil && !m.allowsText && !m.hasSymbol("") })
+	if i >= 0 {
+		x.isQuoted[i] = true
+	}
+	return i >= 0
+}
+
 // checkChildren notes the children of m that would not load as they are.
 func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
 	for _, child := range m.children {
@@ -176,13 +189,26 @@ func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
 			x.isUntyped[child.column] = x.isUntyped[child.column] || !isFlatText
 		case child.children == nil && x.row[child.column].Kind != recordquery.Null:
 			x.checkCell(loader, child, isEmpty)
-		case child.children == nil:
+		case child.children == nil, isEmpty && child.isImplied && !m.isEmpty(x.cells):
+			// An empty cell loads as it was, and so does an empty branch if another one has the value.
+		case child.isImplied && m.countFilled(x.cells) > 1:
+			x.addLoss(m.path.String(), "has a field with the name of a branch of its union")
 		case !isEmpty || !child.IsOptional && !child.isNullable:
 			x.checkChildren(loader, child)
 		default:
 			x.checkEmptyParent(child)
 		}
 	}
+}
+
+// countFilled returns the number of children that have a value in a row.
+func (m *member) countFilled(cells []textfile.CSVCell) (count int) {
+	for _, child := range m.children {
+		if !child.isEmpty(cells) {
+			count++
+		}
+	}
+	return count
 }
 
 // checkEmptyParent checks an object or an array that loads as null or is omitted, because all its columns are empty.
@@ -208,8 +234,11 @@ func (x *CSVExport) checkCell(loader *csvReader, m *member, isEmpty bool) {
 	got, err := loader.appendCell(x.got[:0], m, x.cells[m.column])
 	x.got, x.want = got, cell.AppendJSON(x.want[:0])
 	switch {
-	case isEmpty || err != nil:
-		x.addLoss(name, fmt.Sprintf("is %.40s, which does not load", x.want))
+	case isEmpty:
+		x.addLoss(name, fmt.Sprintf("is %.40s, which loads as no value", x.want))
+	case err != nil:
+		cause, _, _ := strings.Cut(err.Error(), "; ")
+		x.addLoss(name, "does not load ("+cause+")")
 	case !bytes.Equal(x.got, x.want) && !m.isSameValue(string(x.got), cell):
 		x.addLoss(name, fmt.Sprintf("is %.40s, which loads as %.40s", x.want, x.got))
 	case !x.isInPlace(m):

@@ -127,6 +127,7 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 		{avroSchema, "n,p.a.Card.id,p.Bank.id", `{"p":{"a.Card":{"id":1}}}` + "\n" + `{"p":{"Bank":{"id":""}}}` + "\n{}"},
 		{jsonSchema, "id,o", `{"id":1}` + "\n" + `{"id":1,"o":null}` + "\n" + `{"o":"null"}` + "\n" + `{"o":""}`},
 		{jsonSchema, "u,extra", `{"u":1.50,"extra":"1.50"}` + "\n" + `{"u":{"a":1},"extra":[1]}` + "\n" + `{"extra":null}`},
+		{jsonSchema, "o,id", `{}` + "\n" + `{"id":1}`},
 		{jsonSchema, `a.b,"a.b"`, `{"a":{"b":1}}` + "\n" + `{"a.b":2}`},
 		{protobufSchema, "big_id,s,l[0],l[1],m.k.io,next.s", `{"big_id":"18446744073709551615","s":"","l":[1]}` + "\n" +
 			`{"l":[0,2],"m":{"k.io":""},"next":{"s":"x"}}`},
@@ -144,7 +145,7 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 func TestExportSaysWhatCSVCannotRepresent(t *testing.T) {
 	t.Parallel()
 	for c, want := range map[exportCase]string{
-		{avroSchema, "o,u", `{"o":null}`}:                             "the row has only empty cells",
+		{avroSchema, "o,u", `{"o":null}`}:                             "the row has no value",
 		{avroSchema, "s", `{"s":"a\u0000"}`}:                          "s has the character NUL",
 		{avroSchema, "n,p.a.Card.id", `{"p":{"a.Card":{"id":null}}}`}: "but its columns are empty",
 		{jsonSchema, "u", `{"u":"{}"}`}:                               `u is "{}", which loads as {}`,

@@ -27,10 +27,10 @@ type member struct {
 	allowsText  bool
 	isMixed     bool // A cell can have several types.
 	isUndefined bool // The schema does not name the member.
+	isImplied   bool // The member is a branch of a union, and has the path of that union.
 
 	children []*member
 	isArray  bool
-	tag      string // That of the alternative that has the children.
 }
 
 func newMember(f schemaformat.ShapeField, column int) *member {
@@ -134,13 +134,19 @@ func (m *member) hasStructuredItems() bool {
 	})
 }
 
-// step leads from a member to a child.
+// step leads from a member to a child. A branch of a union that has a tag is a child too.
 type step struct {
 	field       schemaformat.ShapeField
 	rest        recordpath.Path // The path within the child.
-	tag         string          // That of the member's alternative that has the child.
 	isElement   bool
 	isUndefined bool
+	isImplied   bool // The child is a branch whose tag the path omits, as decoding does if the value implies it.
+}
+
+// branchStep returns the step to an alternative with a tag.
+func branchStep(c schemaformat.ShapeChoice, rest recordpath.Path, isImplied bool) step {
+	f := schemaformat.ShapeField{Name: c.Tag, Shape: c.Shape, IsOptional: true}
+	return step{field: f, rest: rest, isImplied: isImplied}
 }
 
 // addPath adds the members on a path within m, and returns the last one.
@@ -155,7 +161,7 @@ func (m *member) addPath(path recordpath.Path, column int) (leaf *member, err er
 	switch {
 	case i >= 0 && (len(s.rest) == 0 || m.children[i].children == nil):
 		return nil, fmt.Errorf("an earlier column also sets the field %.60q", s.field.Name)
-	case m.children != nil && (s.tag != m.tag || s.isElement != m.isArray):
+	case m.children != nil && s.isElement != m.isArray:
 		return nil, errors.New("an earlier column belongs to another branch of its union")
 	case i >= 0:
 		return m.children[i].addPath(s.rest, column)
@@ -166,13 +172,15 @@ func (m *member) addPath(path recordpath.Path, column int) (leaf *member, err er
 	child.path, child.isUndefined = m.path.Child(s.field.Name), s.isUndefined
 	if s.isElement {
 		child.prefix, child.path = nil, append(slices.Clip(m.path), path[0])
+	} else if s.isImplied {
+		child.path, child.isImplied = m.path, true
 	}
 	if leaf = child; len(s.rest) > 0 {
 		if leaf, err = child.addPath(s.rest, column); err != nil {
 			return nil, err
 		}
 	}
-	m.children, m.tag, m.isArray = append(m.children, child), s.tag, s.isElement
+	m.children, m.isArray = append(m.children, child), s.isElement
 	return leaf, nil
 }
 
@@ -180,54 +188,53 @@ func (m *member) addPath(path recordpath.Path, column int) (leaf *member, err er
 func (m *member) findNamed(path recordpath.Path) (_ step, ok bool) {
 	index, isIndex := path.Index()
 	for _, c := range m.choices {
-		if isIndex && c.Shape.Kind == schemaformat.ArrayKind {
-			f := schemaformat.ShapeField{Name: strconv.Itoa(index), Shape: c.Shape.Items, IsOptional: true}
-			if index >= 0 && index < len(c.Shape.Fields) { // It is a tuple.
-				f.Shape = c.Shape.Fields[index].Shape
-			}
-			return step{field: f, rest: path[1:], tag: c.Tag, isElement: true}, true
+		if !isIndex || c.Shape.Kind != schemaformat.ArrayKind {
+			continue
+		} else if c.Tag != "" {
+			return branchStep(c, path, true), true
 		}
+		f := schemaformat.ShapeField{Name: strconv.Itoa(index), Shape: c.Shape.Items, IsOptional: true}
+		if index >= 0 && index < len(c.Shape.Fields) { // It is a tuple.
+			f.Shape = c.Shape.Fields[index].Shape
+		}
+		return step{field: f, rest: path[1:], isElement: true}, f.Shape != nil
 	}
 	for n := len(path); n > 0; n-- {
-		name, ok := path[:n].Name()
-		if !ok {
-			continue
-		}
-		if i := slices.IndexFunc(m.choices, func(c schemaformat.ShapeChoice) bool {
-			return c.Tag == name && name != ""
-		}); i >= 0 {
-			f := schemaformat.ShapeField{Name: name, Shape: m.choices[i].Shape, IsOptional: true}
-			return step{field: f, rest: path[n:]}, true
-		}
-		if s, ok := m.findField(name); ok {
-			s.rest = path[n:]
+		if s, ok := m.findMember(path, n); ok {
 			return s, true
 		}
 	}
 	return step{}, false
 }
 
-// findField finds a field in the alternatives of m. Those without a tag are merged, because a row can be any of them.
-func (m *member) findField(name string) (s step, ok bool) {
-	merged, objects := schemaformat.NewShape(schemaformat.UnionKind), 0
-	for _, c := range m.choices {
-		if c.Shape.Kind != schemaformat.ObjectKind || m.children != nil && c.Tag != m.tag {
-			continue
-		}
-		objects++
-		i := findName(fieldNames(c.Shape), name)
-		if i < 0 {
-			continue
-		}
-		f := c.Shape.Fields[i]
-		if c.Tag != "" || len(m.choices) == 1 {
-			return step{field: f, tag: c.Tag}, true
-		}
-		merged.Choices = append(merged.Choices, schemaformat.ShapeChoice{Shape: f.Shape})
-		f.Shape, f.IsOptional = merged, f.IsOptional || s.field.IsOptional
-		s.field = f
+// findMember finds the branch or the field that the first n steps of path name. The fields of alternatives without a
+// tag are merged, because a row can be any of them.
+func (m *member) findMember(path recordpath.Path, n int) (s step, ok bool) {
+	name, ok := path[:n].Name()
+	if !ok {
+		return s, false
 	}
-	s.field.IsOptional = s.field.IsOptional || len(merged.Choices) < objects
+	hasTag := func(c schemaformat.ShapeChoice) bool { return c.Tag == name && name != "" }
+	if i := slices.IndexFunc(m.choices, hasTag); i >= 0 {
+		return branchStep(m.choices[i], path[n:], false), true
+	}
+	merged, isOptional := schemaformat.NewShape(schemaformat.UnionKind), false
+	for _, c := range m.choices {
+		if c.Shape.Kind != schemaformat.ObjectKind {
+			continue
+		}
+		switch i := findName(fieldNames(c.Shape), name); {
+		case i < 0:
+			isOptional = true
+		case c.Tag != "":
+			return branchStep(c, path, true), true
+		default:
+			s.field = c.Shape.Fields[i]
+			merged.Choices = append(merged.Choices, schemaformat.ShapeChoice{Shape: s.field.Shape})
+			isOptional = isOptional || s.field.IsOptional
+		}
+	}
+	s.field.Shape, s.field.IsOptional, s.rest = merged, isOptional, path[n:]
 	return s, len(merged.Choices) > 0
 }
 
@@ -247,6 +254,8 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 		if !c.Shape.IsOpen && kind != schemaformat.MapKind && kind != schemaformat.AnyKind {
 			names = append(names, fieldNames(c.Shape)...)
 			continue
+		} else if c.Tag != "" {
+			return branchStep(c, path, true), nil
 		}
 		f := schemaformat.ShapeField{Shape: c.Shape.Items, IsOptional: true}
 		if f.Shape == nil {
@@ -258,7 +267,7 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 		}
 		var ok bool
 		if f.Name, ok = path[:n].Name(); ok {
-			return step{field: f, rest: path[n:], tag: c.Tag, isUndefined: true}, nil
+			return step{field: f, rest: path[n:], isUndefined: true}, nil
 		}
 	}
 	if !m.allows(schemaformat.ObjectKind) {

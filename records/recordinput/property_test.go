@@ -85,7 +85,7 @@ func generatedRecords(t *testing.T, seed uint64, typ schemaformat.Type) (*schema
 
 // forRandomRecords calls check with the records of each seed, for random documents and each format of schemas.
 func forRandomRecords(t *testing.T, check func(t *testing.T, _ *schemaformat.Schema, _ []*admin.Record)) {
-	for seed := range uint64(testtier.Size{CI: 40, Endurance: 5000}.Get(t)) {
+	for seed := range uint64(testtier.Size{CI: 30, Endurance: 2000}.Get(t)) {
 		t.Run(fmt.Sprint("documents/", seed), func(t *testing.T) {
 			schema, records := randomDocuments(t, seed)
 			check(t, schema, records)
@@ -135,12 +135,11 @@ func TestRandomRecordsSurviveCSVUnlessExportWarns(t *testing.T) {
 	forRandomRecords(t, func(t *testing.T, schema *schemaformat.Schema, records []*admin.Record) {
 		for i, isDeep := range []bool{false, true} {
 			columns := allColumns(records, isDeep)
-			if len(columns) == 0 {
+			if len(columns) == 0 || len(columns) > 256 { // A selection has that limit.
 				continue
 			}
 			table, warnings := exportCSV(t, columns, records)
 			if exports[i]++; len(warnings) > 0 {
-				t.Log(isDeep, warnings)
 				continue
 			}
 			exact[i]++

@@ -1,6 +1,7 @@
 package recordinput
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json/jsontext"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
+	"minikafka/internal/lib/timelayout"
 )
 
 // This file converts the cells of a row to JSON.
@@ -62,7 +64,7 @@ func (c *csvReader) appendChildren(dst []byte, m *member, cells []textfile.CSVCe
 			children = children[:len(children)-1]
 		}
 	}
-	dst = append(openTag(dst, m.tag), brackets[0])
+	dst = append(dst, brackets[0])
 	start := len(dst)
 	for _, child := range children {
 		isEmpty := child.isEmpty(cells)
@@ -84,7 +86,7 @@ func (c *csvReader) appendChildren(dst []byte, m *member, cells []textfile.CSVCe
 			return nil, err
 		}
 	}
-	return closeTag(append(dst, brackets[1]), m.tag), nil
+	return append(dst, brackets[1]), nil
 }
 
 func openTag(dst []byte, tag string) []byte {
@@ -109,6 +111,9 @@ func (c *csvReader) appendCell(dst []byte, m *member, cell textfile.CSVCell) ([]
 	if m.isMixed {
 		if tag, ok := c.findLiteralChoice(m, cell); ok {
 			return closeTag(append(openTag(dst, tag), cell.Text...), tag), nil
+		}
+		if tag, ok := c.findTextChoice(m, cell); ok {
+			return closeTag(quote(openTag(dst, tag), cell.Text), tag), nil
 		}
 	}
 	var firstErr error
@@ -159,6 +164,24 @@ func (c *csvReader) findLiteralChoice(m *member, cell textfile.CSVCell) (tag str
 	}
 	for _, choice := range m.choices {
 		if acceptsLiteral(choice.Shape, value) {
+			return choice.Tag, true
+		}
+	}
+	return "", false
+}
+
+// findTextChoice returns the tag of the first alternative of m that accepts a cell as text, without converting it.
+func (c *csvReader) findTextChoice(m *member, cell textfile.CSVCell) (tag string, ok bool) {
+	for _, choice := range m.choices {
+		s := choice.Shape
+		if s.Kind == schemaformat.AnyKind || s.Kind == schemaformat.StringKind && s.Time.Kind == timelayout.None {
+			return choice.Tag, true
+		}
+		if s.Kind != schemaformat.StringKind && s.Kind != schemaformat.EnumKind {
+			continue
+		}
+		got, err := s.AppendCell(nil, cell.Text, c.readNumber)
+		if err == nil && bytes.Equal(got, quote(nil, cell.Text)) {
 			return choice.Tag, true
 		}
 	}
