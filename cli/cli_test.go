@@ -94,17 +94,20 @@ var slowResponseNotice = regexp.MustCompile(`(?m)^(` + strings.Join([]string{
 	`reading the store and the cluster(; retrying: .*)?`,
 	`(creating|scanning|copying|verifying): \d.* of \d.*`,
 	`retrying: .*`,
-	`(copying|comparing|checking the masks): \d+% of .*`,
+	`(copying|comparing|checking[ a-z]*): \d+% of .*`,
 	`(reading the|copying|soft-deleting) \w+: \d+ of \d+`,
 }, "|") + `)\n`)
 
+var decodeHint = regexp.MustCompile(`(?m)^note: the records of \S+ have a schema, .*add --decode\n`)
+
 // run executes a command and returns its stdout and stderr, followed by the error and exit code if
 // it failed. It omits the notices about a slow response and progress, which commands print on a busy host.
+// It also omits decodeHint, so that the result of consume can be the input of produce.
 func (t testCLI) run(input string, args ...string) string {
 	t.Helper()
 	var out, stderr bytes.Buffer
 	err := t.execute(t.Context(), input, &out, &stderr, args...)
-	text := out.String() + slowResponseNotice.ReplaceAllString(stderr.String(), "")
+	text := out.String() + decodeHint.ReplaceAllString(slowResponseNotice.ReplaceAllString(stderr.String(), ""), "")
 	if err != nil {
 		text += fmt.Sprintf("%v\nstatus %d\n", err, ExitCode(err))
 	}

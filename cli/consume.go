@@ -6,16 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,8 +21,8 @@ import (
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 	"minikafka/lock"
-	"minikafka/records/recordfilter"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 // consumeBufferBytes is the size of the output buffer, and that of a pipe on Linux.
@@ -35,29 +30,17 @@ const consumeBufferBytes = 64 << 10
 
 // consumeCmd holds the flags and the progress of the consume command.
 type consumeCmd struct {
-	from, until, group, format string
-	partitions                 []int32
-	remaining                  int // Number of records left to print. Negative means no limit.
-	follow, readCommitted      bool
-	fromBeginning, regex       bool
-	isolationLevel, output     string
-	share                      shareFlags
-	decoding                   recordDecoding
-	query                      queryFlags
+	recordSelection
+	group, format            string
+	remaining                int // Number of records left to print. Negative means no limit.
+	fromBeginning, committed bool
+	isolationLevel, output   string
+	share                    shareFlags
+	query                    queryFlags
 
-	*session
-	names    []string         // The arguments: topic names, or patterns with --regex.
-	patterns []*regexp.Regexp // The compiled patterns.
-	topics   kadm.TopicDetails
-	// awaitedTopics lists the topics that did not exist when the command started.
-	awaitedTopics []string
-	cache         recordreader.Cache
-	print         recordPrinter
-	record        admin.FetchedRecord
-	times         recordfilter.TimeRange
-	offsets       admin.PartitionOffsets // Next offset to read in each selected partition.
-	progress      *progressLine          // Nil unless the command shows how much it has read.
-	pipe          *outputPipe            // Nil unless a group's records are printed to a pipe.
+	print   recordPrinter
+	offsets admin.PartitionOffsets // Next offset to read in each selected partition.
+	pipe    *outputPipe            // Nil unless a group's records are printed to a pipe.
 	// isIncomplete is true if an open transaction has withheld records that may be committed.
 	isIncomplete bool
 }
@@ -74,7 +57,7 @@ watermark, then exits. With --follow it keeps waiting for new records. With --gr
 the group's committed offsets and commits the records it prints; to a pipe on Linux, once they are read.
 
 Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
-open one. If that withholds any record outside the open transactions, it reads the other partitions
+open one. If that withholds any committed record, it reads the other partitions
 and exits with status 3, unless --follow or --group is set. With --isolation-level read_uncommitted,
 it prints all records, and JSON lines mark the transactional ones with "transaction":"unknown".
 
@@ -112,7 +95,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
-	c.registerRange(f)
+	c.register(addRegistryFlag(cmd).Flags())
 	f.StringVarP(&c.output, "output", "o", "json",
 		"output format: json (one line per record), value (only the values) or csv; counts are a table by default")
 	f.StringVarP(&c.format, "format", "f", "",
@@ -125,18 +108,17 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
 	f.StringVar(&c.isolationLevel, "isolation-level", "",
 		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
-	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
+	f.BoolVar(&c.committed, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
 	c.query.register(f)
-	c.decoding.register(addRegistryFlag(cmd).Flags())
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), func(s *session, args []string) (err error) {
-		c.session, c.names = s, args
-		s.IsConsumer = true
+		c.names = args
+		c.connect(s)
 		s.out = bufio.NewWriterSize(cmd.OutOrStdout(), consumeBufferBytes)
 		if err := cmp.Or(
 			c.parseSelection(), c.parseQuery(f), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(),
 			c.share.parse(f, c.from),
-			c.decoding.parse(s, f, c.query.columns != nil || logguard.IsTerminal(cmd.OutOrStdout())),
+			c.parseDecoding(f, c.query.columns != nil || logguard.IsTerminal(cmd.OutOrStdout())),
 		); err != nil {
 			return err
 		}
@@ -159,17 +141,9 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}), (*session).topicNames)
 }
 
-// registerRange adds the flags that select partitions and offsets.
-func (c *consumeCmd) registerRange(f *pflag.FlagSet) {
-	f.StringVar(&c.from, "offset", "earliest",
-		"start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
-	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
-	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "read only these partitions, such as 0,3")
-}
-
 // confirmFilter refuses a filter, unless the user accepts that the group skips the records that it omits.
 func (c *consumeCmd) confirmFilter(group string) error {
-	if c.decoding.filter.IsEmpty() {
+	if !c.source.HasFilter() {
 		return nil
 	}
 	err := c.confirm(admin.Effectf(admin.DataLoss, "group %s would skip every record that the filter omits",
@@ -181,44 +155,19 @@ func (c *consumeCmd) confirmFilter(group string) error {
 }
 
 // parseSelection validates the flags that select topics, partitions and offsets.
-func (c *consumeCmd) parseSelection() (err error) {
-	c.from, err = parsePosition(c.from)
-	if err != nil {
-		return usageError("invalid --offset %w", err)
-	}
-	c.until, err = parsePosition(c.until)
-	if err != nil {
-		return usageError("invalid --until %w", err)
-	}
-	start, startErr := strconv.ParseUint(c.from, 10, 63)
-	end, endErr := strconv.ParseUint(c.until, 10, 63)
-	since, until := recordfilter.ParseBound(c.from), recordfilter.ParseBound(c.until)
-	switch {
-	case since != nil && until != nil && *until < *since:
-		return usageError("--until @%s is before --offset @%s", c.until, c.from)
-	case startErr == nil && endErr == nil && end < start:
-		return usageError("--until %d is before --offset %d", end, start)
-	case c.fromBeginning && c.from != "oldest":
+func (c *consumeCmd) parseSelection() error {
+	switch err := c.parseRange(); {
+	case err != nil:
+		return err
+	case c.fromBeginning && c.from != recordscan.Earliest:
 		return usageError("--from-beginning conflicts with --offset")
-	case c.follow && c.until != "newest":
+	case c.follow && c.until != recordscan.Latest:
 		return usageError("--until cannot be combined with --follow")
 	case strings.HasPrefix(cmp.Or(c.group, c.share.group), lock.GroupPrefix):
 		return usageError("group %s belongs to a lock and stores its fencing token; choose another name",
 			humanize.Name(cmp.Or(c.group, c.share.group)))
-	case len(c.partitions) > 0 && c.group != "":
-		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.partitions, ","))
-	case len(c.partitions) > 0 && c.regex:
-		return usageError("--partition %s cannot be combined with --regex", humanize.IDs(c.partitions, ","))
-	case !c.regex:
-		return nil
-	}
-	for i, name := range c.names {
-		c.names[i] = "^(?:" + name + ")$"
-		pattern, err := regexp.Compile(c.names[i])
-		if err != nil {
-			return usageError("invalid --regex %s: %w", name, err)
-		}
-		c.patterns = append(c.patterns, pattern)
+	case len(c.source.Partitions) > 0 && c.group != "":
+		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.source.Partitions, ","))
 	}
 	return nil
 }
@@ -242,31 +191,24 @@ func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 		c.format = `%s\n`
 	}
 	if c.format == "" {
-		c.print = func(out *bufio.Writer, r *admin.Record) error {
-			if exporter := c.decoding.exporter; exporter != nil {
-				exporter.Identify(c.ctx, r)
-			}
-			return r.WriteJSON(out)
-		}
+		c.print = func(out *bufio.Writer, r *admin.Record) error { return r.WriteJSON(out) }
 		return nil
 	}
 	c.print, err = newRecordPrinter(c.format)
 	return err
 }
 
-// resolveIsolationLevel sets readCommitted from the flags, or else from the client properties.
+// resolveIsolationLevel applies the flags, or else the client properties, to the source.
 func (c *consumeCmd) resolveIsolationLevel() error {
 	if !slices.Contains([]string{"", "read_committed", "read_uncommitted"}, c.isolationLevel) {
 		return usageError("invalid --isolation-level %s: must be read_committed or read_uncommitted", c.isolationLevel)
 	}
-	c.readCommitted = c.readCommitted || cmp.Or(c.isolationLevel, c.props["isolation.level"]) != "read_uncommitted"
+	c.source.ReadUncommitted = !c.committed && cmp.Or(c.isolationLevel, c.props["isolation.level"]) == "read_uncommitted"
 	return nil
 }
 
 func (c *consumeCmd) run() error {
-	err := c.loadTopics()
-	c.requireAccess("topic", "read", slices.Sorted(maps.Keys(c.topics))...)
-	if err != nil {
+	if err := c.loadTopics(); err != nil {
 		return err
 	}
 	if c.query.selection != nil {
@@ -289,10 +231,13 @@ func (c *consumeCmd) run() error {
 	if err != nil {
 		return err
 	}
+	if !c.follow {
+		c.source.OnBlocked = c.reportOpenTransaction
+	}
 	if c.query.needsAllRecords() {
 		err = c.runQuery(ranges)
 	} else {
-		err = c.readRanges(ranges, c.printRecords)
+		err = c.printRanges(ranges)
 	}
 	switch {
 	case c.group != "":
@@ -337,63 +282,35 @@ func (s *session) withOutcome(err error, outcome string) error {
 	return exitErrorf(ExitCode(err), "%w\n%s", err, outcome)
 }
 
-// loadTopics loads the metadata of the selected topics.
-func (c *consumeCmd) loadTopics() (err error) {
-	c.topics = kadm.TopicDetails{}
-	if !c.regex {
-		var listed kadm.TopicDetails
-		if len(c.names) > 1 {
-			listed, _ = c.ListTopics(c.ctx, c.names...) // awaitTopic explains a failure.
-		}
-		for _, name := range c.names {
-			if t, ok := listed[name]; ok && t.Err == nil {
-				c.topics[name] = t
-				continue
-			}
-			c.topics[name], err = c.awaitTopic(name)
-			if err != nil {
-				return err
-			}
-		}
-		return nil
+// initRanges returns the offsets to read in each selected partition, in the order of the output, and sets c.offsets.
+func (c *consumeCmd) initRanges() ([]recordreader.Range, error) {
+	list := c.source.Select
+	if c.group != "" { // It would commit the records that a time omits.
+		list = c.source.ListRanges
 	}
-	c.topics, err = c.ListTopics(c.ctx)
+	ranges, err := list(c.ctx, c.from, c.until)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	maps.DeleteFunc(c.topics, func(name string, _ kadm.TopicDetail) bool { return !c.matchesPattern(name) })
-	if len(c.topics) == 0 && !c.follow {
-		return exitErrorf(exitNotFound, "no topic matches %s; see minikafka topic list", strings.Join(c.names, " or "))
-	} else if len(c.topics) == 0 {
-		_, _ = fmt.Fprintf(c.stderr, "waiting for a topic that matches %s\n", strings.Join(c.names, " or "))
-	}
-	return nil
-}
-
-func (c *consumeCmd) matchesPattern(topic string) bool {
-	return slices.ContainsFunc(c.patterns, func(p *regexp.Regexp) bool { return p.MatchString(topic) })
-}
-
-// awaitTopic returns a topic's metadata. With --follow, it waits for the topic to be created.
-func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
-	t, err := c.FindTopic(c.ctx, name)
-	if !c.follow || !admin.IsNotFound(err) {
-		return t, c.suggestIfNotFound(err, "topic", name, c.topicNames)
-	}
-	_, _ = fmt.Fprintf(c.stderr, "waiting for topic %s, which does not exist yet\n", name)
-	c.awaitedTopics = append(c.awaitedTopics, name)
-	for admin.IsNotFound(err) {
-		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
-			return t, c.ctx.Err()
+	startsFromEnd := c.from == recordscan.Latest || strings.HasPrefix(c.from, "-")
+	for i, r := range ranges {
+		// All records of an awaited topic are new, even if they were written before the command has seen it.
+		if startsFromEnd && slices.Contains(c.awaitedTopics, r.Topic) {
+			ranges[i].Start = c.source.Bounds(r).Start
 		}
-		t, err = c.FindTopic(c.ctx, name)
 	}
-	return t, err
-}
-
-func errNoPartition(t kadm.TopicDetail, p int32) error {
-	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0",
-		t.Topic, p, humanize.Count(len(t.Partitions), "partition"))
+	c.offsets = admin.PartitionOffsets{}
+	recordscan.SetOffsets(c.offsets, ranges)
+	if c.group == "" {
+		return ranges, nil
+	}
+	if err := c.awaitCoordinator(func() error { return c.withTimeout(requestTimeout, c.seekToCommitted) }); err != nil {
+		return nil, err
+	}
+	for i, r := range ranges {
+		ranges[i].Start = c.offsets[r.Topic][r.Partition]
+	}
+	return ranges, c.commitOffsets() // A group that cannot commit must fail before any record is printed.
 }
 
 // seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
@@ -423,7 +340,7 @@ func (c *consumeCmd) seekToCommitted() error {
 				humanize.Name(c.group), o.Topic, o.Partition)
 		} else if ok && o.Committed >= 0 {
 			// Like auto.offset.reset, earliest and latest apply only to partitions without a commit.
-			if c.from != "oldest" && c.from != "newest" {
+			if c.from != recordscan.Earliest && c.from != recordscan.Latest {
 				return usageError("group %s continues at its committed offsets; omit --offset, "+
 					"or first move them with minikafka group reset", humanize.Name(c.group))
 			}
@@ -431,6 +348,38 @@ func (c *consumeCmd) seekToCommitted() error {
 		}
 	}
 	return nil
+}
+
+// printRanges prints the records of ranges until --count is reached, and advances c.offsets past them.
+func (c *consumeCmd) printRanges(ranges []recordreader.Range) error {
+	if c.remaining == 0 {
+		return nil
+	}
+	defer recordscan.SetOffsets(c.offsets, ranges)
+	return c.source.Scan(c.ctx, ranges, func(chunk *recordreader.Chunk) error {
+		handled, err := c.printRecords(chunk.Records)
+		switch span := &ranges[chunk.Index]; {
+		case err == nil && handled == len(chunk.Records):
+			span.Start = chunk.Next
+		case handled > 0:
+			span.Start = chunk.Records[handled-1].Offset + 1
+		}
+		if err == nil && c.remaining == 0 {
+			return recordscan.ErrStop
+		}
+		return err
+	})
+}
+
+// reportOpenTransaction warns that a range cannot be read, and sets isIncomplete.
+// A group resumes at the blocked offset, so its output is never incomplete.
+func (c *consumeCmd) reportOpenTransaction(withheld recordreader.Range, lastStableOffset int64) {
+	_, _ = fmt.Fprintf(c.stderr,
+		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
+			"use --isolation-level read_uncommitted\n", withheld.Topic, withheld.Partition, lastStableOffset)
+	if c.group == "" && !c.isIncomplete {
+		c.isIncomplete = c.source.MayHaveCommitted(c.ctx, withheld)
+	}
 }
 
 // printRecords prints the records that pass the filter until --count is reached. It returns the number of records

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -13,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/admin"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -37,9 +37,8 @@ func TestConsumeFailsIfOffsetOfTimeIsUnavailable(t *testing.T) {
 		})))
 	require.NoError(t, err)
 	defer client.Close()
-	c := &consumeCmd{from: "2001-01-01T00:00:00Z", until: "newest", names: []string{"orders"}, remaining: -1}
-	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: io.Discard}
-	require.NoError(t, c.loadTopics())
+	c := newValueConsumer(t, client, io.Discard, "orders")
+	c.from = "2001-01-01T00:00:00Z"
 	_, err = c.initRanges()
 	require.ErrorContains(t, err, `topic "orders" does not exist`)
 }
@@ -51,10 +50,10 @@ func TestConsumeWaitsForLeader(t *testing.T) {
 	b.Seed("orders", "first")
 	var out strings.Builder
 	c := newValueConsumer(t, b.NewClient(), &out, "orders")
-	c.topics["orders"].Partitions[0] = kadm.PartitionDetail{Topic: "orders", Leader: -1}
+	c.source.Topics["orders"].Partitions[0] = kadm.PartitionDetail{Topic: "orders", Leader: -1}
 	ranges, err := c.initRanges()
 	require.NoError(t, err)
-	require.NoError(t, c.readRanges(ranges, c.printRecords))
+	require.NoError(t, c.printRanges(ranges))
 	require.Equal(t, "first\n", out.String())
 }
 
@@ -108,6 +107,23 @@ func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
 	require.Equal(t, printed, consume("-n", "1"))
 	require.Equal(t, printed, consume("--group", "billing"))
 	require.Equal(t, "refund\n", consume("--follow", "-n", "1"))
+}
+
+func TestRedirectedOutputWithSchemaHintsAtDecode(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.run(orderSchema, "schema", "register", "orders-value", "-")
+	s.prepare(`produce orders --schema orders-value {"total":1} {"total":2}`, "produce plain text")
+	s.write("binary", kgo.StringRecord("\x00\x00\x00\x00\x63data"))
+	for line, want := range map[string]int{
+		"orders": 1, "orders -o value": 1, "orders plain --search total": 1,
+		"orders --decode": 0, "orders --decode=false": 0, "orders -f %o": 0, "orders -o csv": 0, "plain binary": 0,
+	} {
+		var out, stderr bytes.Buffer
+		require.NoError(t, s.execute(t.Context(), "", &out, &stderr, strings.Fields("consume "+line)...))
+		assert.Len(t, decodeHint.FindAllString(stderr.String(), -1), want, line)
+		assert.NotContains(t, out.String(), "--decode", line)
+	}
 }
 
 func TestBlockedOffsetIsLastStableOffset(t *testing.T) {

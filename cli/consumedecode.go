@@ -25,7 +25,7 @@ const (
 	registryRetryInterval = time.Second
 )
 
-// recordDecoding holds the flags and the state with which consume decodes and filters records.
+// recordDecoding holds the flags and the state with which a command decodes and filters records.
 type recordDecoding struct {
 	decode     bool
 	context    string
@@ -34,15 +34,12 @@ type recordDecoding struct {
 
 	isRequested  bool             // --decode is set, so a failed lookup fails the command.
 	printDecoded bool             // The output shows decoded records.
-	decoder      *schema.Decoder  // Nil with --decode=false.
 	exporter     *schema.Exporter // Nil unless the output has the bytes of records, and may use the registry.
-	filter       *recordfilter.Filter
-	warned       map[string]bool // The reasons that a warning has named.
-	failures     int             // The records that failed to decode.
-	lookupErr    error           // The first failure of the registry.
-	missingField string          // The path that a warning has named.
-
-	isKeyDecoded, isValueDecoded bool // Of the current record.
+	isHintDone   bool             // See identifySchemas.
+	warned       map[string]bool  // The reasons that a warning has named.
+	failures     int              // The records that failed to decode.
+	lookupErr    error            // The first failure of the registry.
+	missingField string           // The path that a warning has named.
 }
 
 func (d *recordDecoding) register(f *pflag.FlagSet) {
@@ -64,12 +61,14 @@ func (d *recordDecoding) register(f *pflag.FlagSet) {
 		"select only records whose JSON or decoded value has this field, such as customer.id=42 or 'total>100' (repeatable)")
 }
 
-// parse validates the flags. showsDecoded reports whether the output shows decoded records without --decode.
-func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, showsDecoded bool) (err error) {
+// parseDecoding validates the flags of c.decoding, and gives the source its filter and its decoder. showsDecoded
+// reports whether the output shows decoded records without --decode.
+func (c *recordSelection) parseDecoding(f *pflag.FlagSet, showsDecoded bool) (err error) {
+	d, s := &c.decoding, c.session
 	if f.Changed("key") && d.conditions.Key == "" { // It would select all records, as after a mistyped variable.
 		return usageError("--key is empty; to select all records, omit it")
 	}
-	d.filter, err = recordfilter.New(d.conditions)
+	c.source.Filter, err = recordfilter.New(d.conditions)
 	if err != nil {
 		return usageError("%w", err)
 	}
@@ -94,11 +93,12 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, showsDecoded bool) 
 	if !isDisabled && !d.printDecoded {
 		d.exporter = s.optionalRegistry().NewExporter(d.context)
 	}
-	isNeeded := d.printDecoded || !d.filter.IsEmpty()
+	isNeeded := d.printDecoded || c.source.HasFilter()
 	if isDisabled || !isNeeded {
 		return nil
 	}
-	d.decoder = &schema.Decoder{
+	c.source.BytesOption = "--decode=false"
+	c.source.Decoder = &schema.Decoder{
 		Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes,
 		PlainKey: plainKey, PlainValue: plainValue,
 	}
@@ -106,93 +106,64 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, showsDecoded bool) 
 	return nil
 }
 
-// selectRecord returns r in the form in which it is printed, or nil if it does not pass the filter. It returns an
-// error if the registry is needed to tell, so that the record is neither skipped nor committed.
+// selectRecord returns r in the form in which it is printed, or nil if it does not pass the filter.
 func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 	if matches, err := c.matchRecord(r); !matches {
 		return nil, err
 	}
-	return &c.record.Record, c.decodeForOutput(r)
+	return c.decodeForOutput()
 }
 
-// setRecord makes c.record hold r.
-func (c *consumeCmd) setRecord(r *kgo.Record) *admin.Record {
-	c.decoding.isKeyDecoded, c.decoding.isValueDecoded = false, false
-	return c.record.Reset(r, c.readCommitted)
-}
-
-// decodeKey decodes the key of c.record, unless that has succeeded or failed before.
-func (c *consumeCmd) decodeKey() {
-	if d := &c.decoding; d.decoder != nil && !d.isKeyDecoded {
-		d.decoder.DecodeKey(c.ctx, &c.record.Record)
-		d.isKeyDecoded = true
-	}
-}
-
-// decodeValue is like decodeKey for the value.
-func (c *consumeCmd) decodeValue() {
-	if d := &c.decoding; d.decoder != nil && !d.isValueDecoded {
-		d.decoder.DecodeValue(c.ctx, &c.record.Record)
-		d.isValueDecoded = true
-	}
-}
-
-// matchRecord reports whether r is in the time range and passes the filter. If so, c.record holds it.
+// matchRecord reports whether r is selected. It returns an error if the registry is needed to tell, so that the record
+// is neither skipped nor committed. With --follow, it waits for the registry instead.
 func (c *consumeCmd) matchRecord(r *kgo.Record) (bool, error) {
-	d := &c.decoding
-	if !c.times.Contains(r.Timestamp) {
-		return false, nil
+	matches, err := c.source.Match(c.ctx, r)
+	if err == nil {
+		return matches, nil
 	}
-	matches, unknown := d.filter.Match(c.setRecord(r), c.decodeKey, c.decodeValue)
-	for attempt := 0; c.follow && errors.Is(unknown, admin.ErrUnavailable); attempt++ {
-		if attempt == 0 {
-			_ = c.out.Flush() // Write errors are reported by the final flush.
-			_, _ = fmt.Fprintf(c.stderr, "waiting for the schema registry: %s\n", humanize.Line(unknown.Error()))
+	if c.follow && errors.Is(err, admin.ErrUnavailable) {
+		c.printNotice("waiting for the schema registry: %v", errors.Unwrap(err))
+		for errors.Is(err, admin.ErrUnavailable) && kclient.Sleep(c.ctx, registryRetryInterval) {
+			matches, err = c.source.Match(c.ctx, r)
 		}
-		if !kclient.Sleep(c.ctx, registryRetryInterval) {
-			break
-		}
-		matches, unknown = d.filter.Match(c.setRecord(r), c.decodeKey, c.decodeValue)
 	}
-	if unknown != nil && schema.MayBeDecodable(unknown) {
-		return false, annotateRegistryError(fmt.Errorf(
-			"failed to filter %s-%d at offset %d (to filter the raw bytes, add --decode=false): %w",
-			r.Topic, r.Partition, r.Offset, unknown))
-	}
-	if errors.Is(unknown, recordfilter.ErrUnordered) {
-		return false, usageError("failed to filter %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, unknown)
-	}
-	c.reportDecodeFailure(r, unknown)
-	return matches, nil
+	return matches, annotateRegistryError(err)
 }
 
-// decodeForOutput decodes the parts of c.record, which holds r, that the output shows.
-func (c *consumeCmd) decodeForOutput(r *kgo.Record) error {
-	columns, record := c.query.columns, &c.record
-	showsKey, showsValue := c.decoding.printDecoded, c.decoding.printDecoded
-	if columns != nil {
-		showsKey, showsValue = columns.NeedsKey(), columns.NeedsValue()
-	}
-	if showsKey {
-		c.decodeKey()
-	} else {
-		record.DecodedKey = admin.Decoded{}
-	}
-	if showsValue {
-		c.decodeValue()
-	} else {
-		record.DecodedValue = admin.Decoded{}
-	}
-	for _, err := range []error{record.DecodedValue.Err, record.DecodedKey.Err} {
-		// A row cannot show that a cell is unknown.
-		if columns != nil && err != nil && schema.MayBeDecodable(err) {
-			return annotateRegistryError(fmt.Errorf(
-				"failed to decode %s-%d at offset %d (to use the raw bytes, add --decode=false): %w",
-				r.Topic, r.Partition, r.Offset, err))
+// decodeForOutput returns the source's current record with the parts decoded that the output shows.
+func (c *consumeCmd) decodeForOutput() (r *admin.Record, err error) {
+	switch {
+	case c.query.columns != nil:
+		if r, err = c.source.DecodedFor(c.ctx, c.query.columns); err != nil {
+			return nil, annotateRegistryError(err)
 		}
+	case c.decoding.printDecoded:
+		r = c.source.Decoded(c.ctx)
+	default:
+		r = c.source.Raw()
+		c.identifySchemas(r)
+		return r, nil
 	}
-	c.reportDecodeFailure(r, cmp.Or(record.DecodedValue.Err, record.DecodedKey.Err))
-	return nil
+	c.reportDecodeFailure(r, cmp.Or(r.DecodedValue.Err, r.DecodedKey.Err))
+	return r, nil
+}
+
+// identifySchemas adds the hashes of its schemas to a record that is printed with its bytes. The first record that has
+// a schema causes a hint at --decode. Only JSON lines have the hashes, so --output value checks only its first value.
+func (c *consumeCmd) identifySchemas(r *admin.Record) {
+	d := &c.decoding
+	isJSON := c.format == ""
+	checksValue := !d.isHintDone && c.output == "value" && r.Value != nil
+	if d.exporter == nil || !isJSON && !checksValue {
+		return
+	}
+	keyHasSchema, valueHasSchema := d.exporter.Identify(c.ctx, r)
+	needsHint := !d.isHintDone && (valueHasSchema || keyHasSchema && isJSON)
+	if needsHint {
+		c.printNotice("note: the records of %s have a schema, and redirected output keeps their bytes; "+
+			"to print them as JSON, add --decode", r.Topic)
+	}
+	d.isHintDone = d.isHintDone || needsHint || checksValue
 }
 
 // needsRegistry reports whether a record failed to decode because of the registry rather than its own bytes.
@@ -201,7 +172,7 @@ func needsRegistry(err error) bool {
 }
 
 // reportDecodeFailure warns once about each reason why records fail to decode. err may be nil.
-func (c *consumeCmd) reportDecodeFailure(r *kgo.Record, err error) {
+func (c *recordSelection) reportDecodeFailure(r *admin.Record, err error) {
 	if err == nil {
 		return
 	}
@@ -215,16 +186,14 @@ func (c *consumeCmd) reportDecodeFailure(r *kgo.Record, err error) {
 		if errors.Is(err, schema.ErrNoRegistry) {
 			reason += ", or use --" + registryFlag + " URL"
 		}
-		_ = c.out.Flush() // Write errors are reported by the final flush.
-		_, _ = fmt.Fprintf(c.stderr, "warning: cannot decode %s-%d at offset %d: %s\n",
-			r.Topic, r.Partition, r.Offset, humanize.Line(reason))
+		c.printNotice("warning: cannot decode %s-%d at offset %d: %s", r.Topic, r.Partition, r.Offset, reason)
 	}
 }
 
 // reportMissingField warns once about a --field path that no record had.
-func (c *consumeCmd) reportMissingField() {
+func (c *recordSelection) reportMissingField() {
 	d := &c.decoding
-	if path := d.filter.MissingField(); path != "" && path != d.missingField {
+	if path := c.source.Filter.MissingField(); path != "" && path != d.missingField {
 		d.missingField = path
 		c.printNotice("warning: the field %s is in none of the records that were tested for it; check the path", path)
 	}

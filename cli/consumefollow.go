@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 // This file waits for new records with franz-go's consumer, which has long polls, fetch sessions and group
@@ -68,8 +69,8 @@ func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client,
 func (c *consumeCmd) consumeAsGroupMember() error {
 	resetOffset := kgo.NewOffset().AtStart()
 	switch c.from {
-	case "oldest":
-	case "newest":
+	case recordscan.Earliest:
+	case recordscan.Latest:
 		resetOffset = kgo.NewOffset().AtEnd()
 	default:
 		return usageError("--offset must be earliest or latest with --group and --follow; " +
@@ -91,7 +92,7 @@ func (c *consumeCmd) consumeAsGroupMember() error {
 }
 
 func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
-	if c.readCommitted {
+	if !c.source.ReadUncommitted {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	opts = append(opts, kclient.LimitMemory()...)
@@ -101,10 +102,10 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 	}
 	defer client.Close()
 	c.reportOutages.Store(true)
-	if c.group == "" && len(c.partitions) == 0 {
+	if c.group == "" && len(c.source.Partitions) == 0 {
 		ctx, cancel := context.WithCancel(c.ctx)
 		defer cancel()
-		go c.discoverPartitions(ctx, client, c.topics.TopicsSet())
+		go c.discoverPartitions(ctx, client, c.source.Topics.TopicsSet())
 	}
 	err = c.printPolledRecords(client)
 	if c.group == "" {
@@ -200,12 +201,12 @@ func (c *consumeCmd) printLargeBatches(client *kgo.Client, ranges []recordreader
 	next := map[string]map[int32]kgo.EpochOffset{}
 	for _, r := range ranges {
 		if next[r.Topic] == nil && err == nil { // The topic, the partition or its leader can be new.
-			c.topics[r.Topic], err = c.FindTopic(c.ctx, r.Topic)
+			c.source.Topics[r.Topic], err = c.FindTopic(c.ctx, r.Topic)
 		}
 		next[r.Topic] = map[int32]kgo.EpochOffset{}
 	}
 	if err == nil {
-		err = c.readRanges(ranges, c.printRecords)
+		err = c.printRanges(ranges)
 	}
 	for _, r := range ranges {
 		next[r.Topic][r.Partition] = kgo.EpochOffset{Epoch: -1, Offset: c.offsets[r.Topic][r.Partition]}

@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"time"
-
-	"minikafka/records/recordreader"
 )
 
 // progressLine shows the progress of a read on standard error: in place on a terminal, and otherwise in lines.
@@ -41,14 +39,4 @@ func (p *progressLine) clear() {
 	if p != nil && p.isShown {
 		_, _ = fmt.Fprint(p.s.stderr, "\x1b[K")
 	}
-}
-
-// percentRead returns the share of the offsets of ranges that readRanges has passed.
-func (c *consumeCmd) percentRead(ranges []recordreader.Range) int64 {
-	var read, total int64
-	for _, r := range ranges {
-		read += c.offsets[r.Topic][r.Partition] - r.Start
-		total += max(0, r.End-r.Start)
-	}
-	return 100 * read / max(1, total)
 }

@@ -14,6 +14,7 @@ import (
 	"minikafka/records/recordinput"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 const (
@@ -25,6 +26,10 @@ const (
 	queryMemoryBytes = 416 << 20
 )
 
+func sortStorage() recordquery.Storage {
+	return recordquery.Storage{MemoryBytes: sortMemoryBytes, TempDir: os.TempDir()}
+}
+
 // queryFlags holds the flags and the state with which consume counts, sorts and selects columns.
 type queryFlags struct {
 	countBy, sums, selected []string
@@ -33,8 +38,7 @@ type queryFlags struct {
 
 	// columns is tally or selection, or nil if whole records are printed.
 	columns interface {
-		NeedsKey() bool
-		NeedsValue() bool
+		recordscan.Columns
 		Warnings() []string
 	}
 	tally     *recordquery.Tally
@@ -130,9 +134,9 @@ func (c *consumeCmd) runQuery(ranges []recordreader.Range) error {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(min(queryMemoryBytes, debug.SetMemoryLimit(-1))))
 	q := &c.query
 	pipeline := recordquery.Pipeline{
-		Storage:      recordquery.Storage{MemoryBytes: sortMemoryBytes, TempDir: os.TempDir()},
+		Storage:      sortStorage(),
 		LatestPerKey: q.latestPerKey, SortByTime: q.sort != "", Limit: c.remaining,
-		Match: c.matchRecord, Restore: func(r *kgo.Record) { c.setRecord(r) }, Emit: c.printMatched,
+		Match: c.matchRecord, Restore: c.source.Reset, Emit: c.printMatched,
 	}
 	if q.tally != nil { // --sort and --count apply to its rows.
 		pipeline.SortByTime, pipeline.Limit, pipeline.Emit = false, -1, c.countMatched
@@ -149,37 +153,45 @@ func (c *consumeCmd) runQuery(ranges []recordreader.Range) error {
 
 // readEach calls use for each record of ranges that is in the time range, with progress on a terminal.
 func (c *consumeCmd) readEach(ranges []recordreader.Range, use func(*kgo.Record) error) error {
+	var progress *progressLine
 	if isTerminal(c.stderr) {
-		c.progress = c.newProgressLine(func() string { return fmt.Sprintf("reading: %d%%", c.percentRead(ranges)) })
-		defer c.progress.clear()
+		percent := recordscan.TrackProgress(ranges)
+		progress = c.newProgressLine(func() string { return fmt.Sprintf("reading: %d%%", percent()) })
+		defer progress.clear()
 	}
-	return c.readRanges(ranges, func(records []*kgo.Record) (int, error) {
-		for i, r := range records {
-			if !c.times.Contains(r.Timestamp) {
+	if c.remaining == 0 {
+		return nil
+	}
+	return c.source.Scan(c.ctx, ranges, func(chunk *recordreader.Chunk) error {
+		progress.update()
+		for _, r := range chunk.Records {
+			if !c.source.Times.Contains(r.Timestamp) {
 				continue
 			}
 			if err := use(r); err != nil {
-				return i, err
+				return err
 			}
 		}
-		return len(records), nil
+		return nil
 	})
 }
 
-// countMatched adds c.record, which holds r, to the tally.
-func (c *consumeCmd) countMatched(r *kgo.Record) error {
-	if err := c.decodeForOutput(r); err != nil {
+// countMatched adds the source's current record to the tally.
+func (c *consumeCmd) countMatched(*kgo.Record) error {
+	r, err := c.decodeForOutput()
+	if err != nil {
 		return err
 	}
-	return c.query.tally.Add(&c.record.Record)
+	return c.query.tally.Add(r)
 }
 
-// printMatched prints c.record, which holds r.
-func (c *consumeCmd) printMatched(r *kgo.Record) error {
-	if err := c.decodeForOutput(r); err != nil {
+// printMatched prints the source's current record.
+func (c *consumeCmd) printMatched(*kgo.Record) error {
+	r, err := c.decodeForOutput()
+	if err != nil {
 		return err
 	}
-	if err := c.print(c.out, &c.record.Record); err != nil {
+	if err := c.print(c.out, r); err != nil {
 		return outputError{err}
 	}
 	return nil

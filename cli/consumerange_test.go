@@ -24,6 +24,7 @@ import (
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/records/recordfilter"
+	"minikafka/records/recordscan"
 )
 
 func TestConsumeGroupSkipsNoRecordOutsideTimeRange(t *testing.T) {
@@ -95,14 +96,13 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 
 // newValueConsumer returns a command that is ready to print the values of topics to out.
 func newValueConsumer(t *testing.T, client *kgo.Client, out io.Writer, topics ...string) *consumeCmd {
-	c := &consumeCmd{
-		from: "oldest", until: "newest", names: topics, remaining: -1, output: "value", readCommitted: true,
-	}
-	c.session = &session{
+	c := &consumeCmd{remaining: -1, output: "value"}
+	c.from, c.until, c.names = recordscan.Earliest, recordscan.Latest, topics
+	c.connect(&session{
 		Cluster: admin.NewCluster(client), client: client, ctx: t.Context(),
 		out: bufio.NewWriter(out), stderr: io.Discard,
-	}
-	c.decoding.filter = new(recordfilter.Filter)
+	})
+	c.source.Filter = new(recordfilter.Filter)
 	require.NoError(t, c.parseOutput(true))
 	require.NoError(t, c.loadTopics())
 	return c
@@ -188,17 +188,17 @@ func TestConsumeFindsNewLeaders(t *testing.T) {
 	require.NoError(t, err)
 	brokers, err := c.ListBrokers(t.Context())
 	require.NoError(t, err)
-	for id, p := range c.topics["orders"].Partitions {
+	for id, p := range c.source.Topics["orders"].Partitions {
 		p.Leader = brokers.NodeIDs()[1-slices.Index(brokers.NodeIDs(), p.Leader)]
-		c.topics["orders"].Partitions[id] = p
+		c.source.Topics["orders"].Partitions[id] = p
 	}
-	require.NoError(t, c.readRanges(ranges, c.printRecords))
+	require.NoError(t, c.printRanges(slices.Clone(ranges)))
 	require.Equal(t, "0\n1\n2\n3\n", out.String())
 
 	var cancel func()
 	c.ctx, cancel = context.WithCancel(t.Context())
 	cancel()
-	require.ErrorIs(t, c.readRanges(ranges, c.printRecords), context.Canceled)
+	require.ErrorIs(t, c.printRanges(slices.Clone(ranges)), context.Canceled)
 }
 
 func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {
@@ -207,8 +207,9 @@ func TestConsumePrintsRecordWithoutAllocating(t *testing.T) {
 	}
 	records := []*kgo.Record{{Topic: "orders", Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "name"}}}}
 	for _, output := range []string{"json", "value"} {
-		c := &consumeCmd{session: &session{out: bufio.NewWriter(io.Discard)}, remaining: -1, output: output}
-		c.decoding.filter = new(recordfilter.Filter)
+		c := &consumeCmd{remaining: -1, output: output}
+		c.session = &session{out: bufio.NewWriter(io.Discard)}
+		c.source.Filter = new(recordfilter.Filter)
 		require.NoError(t, c.parseOutput(true))
 		require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = c.printRecords(records) }), output)
 	}
@@ -226,15 +227,44 @@ func TestConsumeContinuesAfterRecordsAreDeletedDuringRead(t *testing.T) {
 	require.NoError(t, err)
 	_, err = kadm.NewClient(c.client).DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 3}}})
 	require.NoError(t, err)
-	require.NoError(t, c.readRanges(ranges, c.printRecords))
+	require.NoError(t, c.printRanges(slices.Clone(ranges)))
 	require.Equal(t, "3\n", out.String())
 	require.Equal(t, "warning: offsets 0 to 2 of orders-0 were deleted before they were read\n", warnings.String())
 
-	strict := c.newReader()
+	strict := c.source.NewReader()
 	strict.OnDeleted = nil
 	_, err = strict.FindLast(t.Context(), ranges, 2)
 	require.ErrorIs(t, err, kerr.OffsetOutOfRange)
 	require.ErrorContains(t, err, "the records before offset 3 were deleted during the read")
+}
+
+func TestPrefetchSavesFetchAndLeavesDeletionToRead(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	b.Seed("orders", "0", "1", "2", "3")
+	var requests requestCounter
+	var out, warnings bytes.Buffer
+	c := newValueConsumer(t, b.NewClient(kgo.WithHooks(&requests)), &out, "orders")
+	c.stderr = &warnings
+	ranges, err := c.initRanges()
+	require.NoError(t, err)
+	c.source.NewReader().Prefetch(t.Context(), ranges)
+	require.NoError(t, c.printRanges(slices.Clone(ranges)))
+	require.Equal(t, "0\n1\n2\n3\n", out.String())
+	require.EqualValues(t, 1, requests[kmsg.Fetch].Load())
+
+	_, err = kadm.NewClient(c.client).DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 3}}})
+	require.NoError(t, err)
+	for name, end := range map[string]int64{"used": 4, "discarded": 3} {
+		warnings.Reset()
+		early := slices.Clone(ranges)
+		early[0].End = end
+		c.source.NewReader().Prefetch(t.Context(), early)
+		require.NoError(t, c.printRanges(slices.Clone(ranges)), name)
+		require.Equal(t, "warning: offsets 0 to 2 of orders-0 were deleted before they were read\n",
+			warnings.String(), name)
+	}
 }
 
 func TestPositionInMicrosecondsIsRejected(t *testing.T) {

@@ -175,7 +175,8 @@ func (c *consumeCmd) prepareShareGroup() error {
 		return err
 	}
 	configs := c.groupConfigs()
-	c.readCommitted = configs["share.isolation.level"] == "read_committed" // If it is unknown, records are marked.
+	// If the level is unknown, transactional records are marked.
+	c.source.ReadUncommitted = configs["share.isolation.level"] != "read_committed"
 	switch {
 	case err == nil && g.Type != admin.ShareGroupType:
 		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name",
@@ -196,7 +197,7 @@ func (c *consumeCmd) prepareShareGroup() error {
 // groupConfigs returns the configs of the share group, or none if they are unknown. It avoids a denial
 // in the audit log. Brokers report no authorized operations for a new group, so those of a topic decide.
 func (c *consumeCmd) groupConfigs() map[string]string {
-	names := c.topics.Names()
+	names := c.source.Topics.Names()
 	isOptional := c.share.offsetReset == "" // --offset needs an ACL for the group's configs.
 	if isOptional && len(names) > 0 && c.CheckTopicOperation(c.ctx, names[0], kadm.OpDescribeConfigs) != nil {
 		return nil

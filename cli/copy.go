@@ -2,74 +2,32 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordcopy"
 	"minikafka/records/recordmask"
-	"minikafka/records/recordquery"
-	"minikafka/records/recordreader"
-	"minikafka/records/recordwriter"
 )
 
-// copyCmd holds the flags and the progress of the copy command.
+// copyCmd holds the flags of the copy command, and presents the events and the result of its recordcopy.Copier.
 type copyCmd struct {
 	from, to  copySide
-	as        string
-	masks     []string
-	keeps     []string
+	selection recordSelection
+	options   recordcopy.Options
 	rate      float64
 	typedFrom string // --offset as it was typed.
 
-	source      consumeCmd // Selects the records, and has the source's session.
-	destination *session
-	masker      *recordmask.Masker
-	schemas     *schema.Copier // Nil with --decode=false.
-	topics      []*topicCopy
-	early       *earlyRead // Nil unless one is running.
-	// heldKeys has the keys that the copies of filtered tables hold. See copytable.go.
-	heldKeys recordquery.LatestPerKey
-
-	count        int  // --count, or -1.
-	isInspected  bool // See checkExposures.
-	hasChanged   bool // Something has been written to the destination.
-	firstOmitted error
-	sameStart    string // How another run can start at the same records.
+	copier   *recordcopy.Copier
+	progress *progressLine
 }
-
-// topicCopy is the state, and the result, of the copy of one topic.
-type topicCopy struct {
-	Source      string `json:"source"`
-	Destination string `json:"destination"`
-	Copied      int64  `json:"copied"`
-	// Unacknowledged records were sent, and may or may not be stored.
-	Unacknowledged int `json:"unacknowledged"`
-	AlreadyPresent int `json:"alreadyPresent"`
-	Unmaskable     int `json:"unmaskable"`
-	// Deleted counts the tombstones for keys whose current record the filters omit.
-	Deleted int64 `json:"deleted"`
-	recordwriter.Duplicates
-
-	target   *admin.CopyTarget
-	selected []recordreader.Range // All that the command selects from.
-	ranges   []recordreader.Range // What remains to be read.
-	delivery *recordwriter.Writer // Nil before the topic is copied.
-	table    *filteredTable       // Nil unless the filters can omit the current record of a key.
-	// hasMaskedKeys is true if the copy of a record has a pseudonym in its key.
-	hasMaskedKeys bool
-	// findEffects reports each kind once.
-	hasExpired, hasUnknownSchema bool
-}
-
-// hasStarted reports whether a record has been passed to the delivery.
-func (t *topicCopy) hasStarted() bool { return t.delivery != nil }
 
 func copyCommand() *cobra.Command {
 	c := &copyCmd{from: copySide{flag: "from"}, to: copySide{flag: "to"}}
@@ -81,6 +39,7 @@ func copyCommand() *cobra.Command {
 --from and --to take a profile or an address. If one is omitted, the usual connection flags select that cluster.
 The source is only read. A missing topic is created with the source's partitions and cleanup policy, and with its
 retention and size limit if they are higher. Each record keeps its partition, order, headers and timestamp.
+The copies are compressed like the source's records, unless the destination's client properties set compression.type.
 Schemas are registered at the destination, and the copies get their IDs there. copy runs no schema rules, such as
 ENCRYPT: it stops if the destination would have other rules for writes, or if a mask would change a record that has one.
 
@@ -122,21 +81,20 @@ minikafka copy orders --as orders-replay --rate 50`,
 	f := cmd.Flags()
 	c.from.register(f, "source")
 	c.to.register(f, "destination")
-	f.StringVar(&c.as, "as", "", "the name of the topic at the destination (default: the same)")
-	f.StringArrayVar(&c.masks, "mask", nil, "replace by a pseudonym: "+recordmask.Syntax+" (repeatable)")
-	f.StringArrayVar(&c.keeps, "keep", nil,
+	f.StringVar(&c.options.As, "as", "", "the name of the topic at the destination (default: the same)")
+	f.StringArrayVar(&c.options.Masks, "mask", nil, "replace by a pseudonym: "+recordmask.Syntax+" (repeatable)")
+	f.StringArrayVar(&c.options.Keeps, "keep", nil,
 		"leave this path readable, although a mask selects it or has its name, such as product.name (repeatable)")
 	addRateFlag(f, &c.rate)
-	c.source.registerRange(f)
-	c.source.decoding.register(f)
+	c.selection.register(f)
 	f.Lookup("decode").Usage = "--decode=false ignores schemas: it copies and filters the bytes as they are"
-	f.IntVarP(&c.source.remaining, "count", "n", -1, "copy only the first records, up to this number")
-	f.BoolVarP(&c.source.regex, "regex", "r", false, "treat each TOPIC as a regular expression for the whole name")
+	f.IntVarP(&c.options.Count, "count", "n", -1, "copy only the first records, up to this number")
+	f.BoolVarP(&c.selection.regex, "regex", "r", false, "treat each TOPIC as a regular expression for the whole name")
 	output := addOutputFlag(cmd)
 	defaults := new(commonFlags)
 	defaults.register(f)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c.source.names, c.source.readCommitted = args, true
+		c.selection.names = args
 		if err := cmp.Or(checkOutputFormat(*output), c.parse(cmd)); err != nil {
 			return err
 		}
@@ -146,246 +104,182 @@ minikafka copy orders --as orders-replay --rate 50`,
 		if err := cmp.Or(c.from.open(cmd, *defaults), openDestination()); err != nil {
 			return err
 		}
-		c.source.session, c.destination = c.from.session, c.to.session
-		c.source.IsConsumer, c.destination.output = true, *output
-		if s := c.destination; s.profile != "" {
-			s.printAsyncNotice("using profile %s (%s)", s.profile, s.servers)
+		to := c.to.session
+		to.output = *output
+		if to.profile != "" {
+			to.printAsyncNotice("using profile %s (%s)", to.profile, to.servers)
 		}
-		if err := c.source.decoding.parse(c.source.session, f, true); err != nil {
+		c.selection.connect(c.from.session)
+		if err := c.selection.parseDecoding(f, true); err != nil {
 			return err
 		}
-		return cmp.Or(c.run(), c.destination.out.Flush())
+		return cmp.Or(c.run(), to.out.Flush())
 	}
 	return withCompletion(withGuard(cmd, admin.Disruption, admin.DataLoss, admin.WiderAccess), (*session).topicNames)
 }
 
-func (c *copyCmd) parse(cmd *cobra.Command) (err error) {
-	f := cmd.Flags()
-	if c.masker, err = recordmask.New(c.masks, c.keeps); err != nil {
-		return usageError("%w", err)
-	}
+func (c *copyCmd) parse(cmd *cobra.Command) error {
+	f, o := cmd.Flags(), &c.options
+	masker, err := recordmask.New(o.Masks, o.Keeps)
 	hasConnectionFlag := slices.ContainsFunc(
 		[]string{"bootstrap-server", "command-config", "profile", "command-property"}, f.Changed)
 	switch {
-	case c.from.cluster == "" && c.to.cluster == "" && c.as == "":
+	case err != nil:
+		return usageError("%w", err)
+	case c.from.cluster == "" && c.to.cluster == "" && o.As == "":
 		return usageError("specify the source with --from, the destination with --to, or another topic with --as")
 	case c.from.cluster != "" && c.to.cluster != "" && hasConnectionFlag:
 		return usageError("with both --from and --to, other connection flags have no cluster to apply to; " +
 			"save them with minikafka profile create")
-	case c.as != "" && (len(c.source.names) > 1 || c.source.regex):
+	case o.As != "" && (len(c.selection.names) > 1 || c.selection.regex):
 		return usageError("--as needs exactly one topic")
-	case len(c.keeps) > 0 && c.masker.IsEmpty():
+	case len(o.Keeps) > 0 && masker.IsEmpty():
 		return usageError("--keep needs --mask; to select records, use --field")
-	case f.Changed("decode") && !c.source.decoding.decode && !c.masker.IsEmpty():
+	case f.Changed("decode") && !c.selection.decoding.decode && !masker.IsEmpty():
 		return usageError("--mask cannot be combined with --decode=false")
 	}
-	c.typedFrom = c.source.from
-	return c.source.parseSelection()
+	c.typedFrom = c.selection.from
+	return c.selection.parseRange()
 }
 
-func (c *copyCmd) run() error {
-	if decoder := c.source.decoding.decoder; decoder != nil {
-		c.schemas = c.newSchemaCopier(decoder)
+func (c *copyCmd) run() (err error) {
+	from, to := &c.selection, c.to.session
+	if err := from.loadTopics(); err != nil {
+		return c.from.explain(err)
 	}
-	c.heldKeys = newKeySorter()
-	defer c.heldKeys.Close()
-	effects, err := c.plan()
-	if needsOtherMasks(err) {
+	o := c.options
+	o.From, o.Until, o.Limiter = from.from, from.until, newLimiter(c.rate)
+	o.Consent, o.Storage, o.Observer = to.consent(), sortStorage(), c
+	if c.copier, err = recordcopy.New(&from.source, c.newDestination(), o); err != nil {
+		return err
+	}
+	defer c.copier.Close()
+
+	c.progress = from.newProgressLine(c.describeProgress)
+	effects, err := c.copier.Plan(from.ctx)
+	c.progress.clear()
+	if recordcopy.NeedsOtherMasks(err) {
 		return c.report(err)
-	} else if err == nil {
-		err = c.destination.confirm(effects)
+	} else if err != nil {
+		return c.explain(err)
 	}
-	if err != nil {
+	if err := to.confirm(effects); err != nil {
 		return err
 	}
 	for _, effect := range effects {
-		c.destination.printNotice("warning: %s", effect.Message)
+		c.OnEffect(effect)
 	}
-	for _, t := range c.topics {
-		if t.AlreadyPresent > 0 && !c.masker.IsEmpty() {
-			c.destination.printNotice("warning: the records that %s already has keep the pseudonyms of their run; "+
-				"to mask all alike, copy to a new topic with --as", humanize.Name(t.Destination))
-		}
-		if t.target.IsPolicyGuessed {
-			c.destination.printNotice("warning: the configs of %s cannot be read without the DescribeConfigs ACL, so "+
-				"%s gets the destination's default cleanup policy and retention", t.Source, t.Destination)
-		}
+	for _, warning := range c.copier.Warnings() {
+		to.printNotice("warning: %s", warning)
 	}
 
-	var stop func()
-	c.source.ctx, stop = c.source.interruptible()
+	ctx, stop := from.interruptible()
 	defer stop()
-	c.destination.reportOutages.Store(true)
-	if c.schemas != nil { // The registry may reject one, so no record precedes them.
-		err = explainSchemaError(c.schemas.RegisterChecked(c.source.ctx))
-	}
-	for i := 0; i < len(c.topics) && err == nil; i++ {
-		err = c.copyTopic(c.topics[i])
-	}
-	if err == nil {
-		err = c.deleteStaleKeys()
-	}
-	c.source.reportMissingField()
+	to.reportOutages.Store(true)
+	c.progress = from.newProgressLine(c.describeProgress)
+	err = c.copier.Run(ctx)
+	c.progress.clear()
+	from.reportMissingField()
 	return c.report(err)
 }
 
-func (c *copyCmd) newSchemaCopier(from *schema.Decoder) *schema.Copier {
-	to := c.destination
-	fromURL, toURL := c.source.props[schema.URLProperty], to.props[schema.URLProperty]
-	return &schema.Copier{
-		From: from,
-		To: &schema.Decoder{
-			Registry: to.optionalRegistry(), MaxBytes: from.MaxBytes,
-			PlainKey: from.PlainKey, PlainValue: from.PlainValue,
-		},
-		IsSameRegistry: fromURL != "" && schema.IsSameURL(fromURL, toURL),
-		OnRegister: func(v *schema.Version) {
-			c.hasChanged = true
-			to.printAsyncNotice("registered %s", humanize.Lines(v.Name().String()))
-		},
+func (c *copyCmd) newDestination() recordcopy.Destination {
+	to := c.to.session
+	to.props["acks"] = "all" // Only then is the producer idempotent.
+	fromURL, toURL := c.from.session.props[schema.URLProperty], to.props[schema.URLProperty]
+	return recordcopy.Destination{
+		Cluster: to.recordCluster(), NewWriter: to.newWriter, HasOwnCodec: to.props["compression.type"] != "",
+		Registry: to.optionalRegistry(), IsSameRegistry: fromURL != "" && schema.IsSameURL(fromURL, toURL),
 	}
 }
 
-// mask returns a record of the source with the masks applied. It shares bytes with r.
-func (c *copyCmd) mask(r *kgo.Record) (*kgo.Record, error) {
-	if c.masker.IsEmpty() {
-		return r, nil
-	}
-	masked := *r
-	return &masked, c.explainMaskError(r, c.masker.Apply(c.source.ctx, c.schemas.From, &masked))
+// OnProgress implements recordcopy.Observer.
+func (c *copyCmd) OnProgress() { c.progress.update() }
+
+// OnCreateTopic implements recordcopy.Observer.
+func (c *copyCmd) OnCreateTopic(name string, partitions int) {
+	c.to.session.printAsyncNotice("created topic %s with %s", name, humanize.Count(partitions, "partition"))
 }
 
-func (c *copyCmd) explainMaskError(r *kgo.Record, err error) error {
-	if err == nil {
-		return nil
-	}
-	if errors.Is(err, schemaformat.ErrWriteRule) {
-		err = fmt.Errorf("%w\nWithout a mask for that schema's fields, the bytes are copied as they are", err)
-	}
-	return c.from.explain(fmt.Errorf("cannot mask %s: %w", describePosition(r), err))
+// OnRegister implements recordcopy.Observer.
+func (c *copyCmd) OnRegister(v *schema.Version) {
+	c.to.session.printAsyncNotice("registered %s", humanize.Lines(v.Name().String()))
 }
 
-// needsOtherMasks reports whether err stops the copy because the masks are incomplete.
-func needsOtherMasks(err error) bool {
-	_, isExposed := errors.AsType[*recordmask.ExposedError](err)
-	return isExposed || errors.Is(err, recordmask.ErrRepeatedOutsideValue)
+// OnEffect implements recordcopy.Observer.
+func (c *copyCmd) OnEffect(effect admin.Effect) {
+	c.to.session.printAsyncNotice("warning: %s", effect.Message)
 }
 
-func describePosition(r *kgo.Record) string {
-	return fmt.Sprintf("%s-%d at offset %d", r.Topic, r.Partition, r.Offset)
-}
-
-var errStopScan = errors.New("the scan has found what it needs")
-
-// scan calls visit for each selected record of ranges, with the index of its range, until that returns an error.
-// It does not return errStopScan.
-func (c *copyCmd) scan(ranges []recordreader.Range, activity string, visit func(int, *kgo.Record) error) error {
-	return c.scanChunks(ranges, activity, func(index int, selected []*kgo.Record) error {
-		for _, r := range selected {
-			if err := visit(index, r); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// scanChunks is like scan for consecutive records, which visit may change but not keep.
-func (c *copyCmd) scanChunks(ranges []recordreader.Range, activity string, visit func(int, []*kgo.Record) error) error {
-	return c.scanAll(ranges, activity, func(index int, records []*kgo.Record) error {
-		selected, filterErr := c.selectRecords(records)
-		return cmp.Or(visit(index, selected), filterErr)
-	})
-}
-
-// scanAll is like scanChunks without the filters.
-func (c *copyCmd) scanAll(ranges []recordreader.Range, activity string, visit func(int, []*kgo.Record) error) error {
-	from := &c.source
-	for _, r := range ranges {
-		from.offsets[r.Topic][r.Partition] = r.Start
-	}
-	from.progress = from.newProgressLine(func() string { return c.describeProgress(activity, ranges) })
-	defer from.progress.clear()
-	for chunk, err := range c.read(ranges) {
-		if err != nil {
-			return c.from.explain(err)
-		}
-		if err := visit(chunk.Index, chunk.Records); errors.Is(err, errStopScan) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		span := ranges[chunk.Index]
-		from.offsets[span.Topic][span.Partition] = chunk.Next
-		from.progress.update()
-		if span.Start = chunk.Next; chunk.IsBlocked && activity == copyingActivity && !from.isIncomplete {
-			from.isIncomplete = !from.hasOnlyOpenRecords(span)
-		}
-	}
-	return nil
-}
-
-// selectRecords overwrites records with those that pass the filters. An error follows the records that it returns.
-func (c *copyCmd) selectRecords(records []*kgo.Record) ([]*kgo.Record, error) {
-	selected := records[:0]
-	for _, r := range records {
-		if matches, err := c.source.matchRecord(r); err != nil {
-			return selected, c.from.explain(err)
-		} else if matches {
-			selected = append(selected, r)
-		}
-	}
-	return selected, nil
-}
-
-const copyingActivity = "copying"
-
-func (c *copyCmd) describeProgress(activity string, ranges []recordreader.Range) string {
-	text := fmt.Sprintf("%s: %d%% of %s", activity, c.source.percentRead(ranges), ranges[0].Topic)
-	for _, t := range c.topics {
-		if t.Source == ranges[0].Topic && t.hasStarted() {
-			text += ", " + humanize.Count(t.delivery.Stored(), "record") + " stored"
-		}
+func (c *copyCmd) describeProgress() string {
+	p := c.copier.Progress()
+	text := fmt.Sprintf("%s: %d%% of %s", p.Activity, p.Percent, p.Topic)
+	if p.Stored > 0 {
+		text += ", " + humanize.Count(p.Stored, "record") + " stored"
 	}
 	return text
 }
 
+// explain adds the exit code and the remedy to an error of the copier, which may be nil.
+func (c *copyCmd) explain(err error) error {
+	failure, hasSide := errors.AsType[*recordcopy.SideError](err)
+	switch {
+	case !hasSide && errors.Is(err, context.Canceled):
+		return errSignaled
+	case !hasSide:
+		return annotateRegistryError(err)
+	}
+	before, after, _ := strings.Cut(err.Error(), failure.Error())
+	side, cause := &c.from, failure.Err
+	if failure.Side == recordcopy.DestinationSide {
+		side = &c.to
+		for _, t := range c.copier.Topics {
+			side.session.requireAccess("topic", "write", t.Destination)
+			if t.IsMissing() {
+				side.session.requireAccess("topic", "create", t.Destination)
+			}
+		}
+	}
+	if failure.WrittenTopic != "" {
+		cause = side.session.explainWrite(failure.WrittenTopic, cause)
+	}
+	return fmt.Errorf("%s%w%s", before, side.explain(cause), after)
+}
+
 // report prints the counts, and returns the error of the command with the way to continue.
-func (c *copyCmd) report(err error) error {
-	to := c.destination
-	if errors.Is(err, errDeclined) {
-		return err
-	} else if err != nil && !c.hasChanged {
+func (c *copyCmd) report(cause error) error {
+	to, result, err := c.to.session, &c.copier.Result, c.explain(cause)
+	if err != nil && !result.HasChanged {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
 	unmaskable := 0
 	var flaws []error
-	for _, t := range c.topics {
+	for _, t := range result.Topics {
 		unmaskable += t.Unmaskable
 		flaws = append(flaws, t.Check(t.Destination))
 	}
-	if printErr := to.printResult(c.topics, func() {
-		for _, t := range c.topics {
-			to.printf("%s\n", t.summary(to.servers))
+	if printErr := to.printResult(result.Topics, func() {
+		for _, t := range result.Topics {
+			to.printf("%s\n", summarizeCopy(t, to.servers))
 		}
 	}); printErr != nil {
 		return cmp.Or(err, printErr)
 	}
-	if err == nil && c.source.isIncomplete {
+	if err == nil && result.IsIncomplete {
 		err = exitErrorf(exitUnavailable, "an open transaction withholds records that follow it; "+
 			"see minikafka transaction list --open")
 	}
 	const otherMasks = "With another mask, copy to a new topic with --as, because the records that are already " +
 		"copied lack it"
 	switch {
-	case needsOtherMasks(err):
+	case recordcopy.NeedsOtherMasks(cause):
 		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, otherMasks)
 	case err != nil:
 		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, c.describeContinuation())
 	case unmaskable > 0:
 		omitted := humanize.Count(unmaskable, "record")
 		err = exitErrorf(exitFailure, "omitted %s that cannot be masked; for example, %v\n%s",
-			omitted, c.firstOmitted, otherMasks)
+			omitted, result.FirstOmitted, otherMasks)
 	}
 	if flaw := errors.Join(flaws...); flaw != nil {
 		return errors.Join(err, flaw)
@@ -393,7 +287,28 @@ func (c *copyCmd) report(err error) error {
 	return err
 }
 
-func (t *topicCopy) summary(servers string) string {
+// describeContinuation says how to complete the copy after a failure, and how to select the same records again.
+func (c *copyCmd) describeContinuation() string {
+	const maxListed = 10
+	text := "Another run skips the records that the destination has. To continue, run the command again"
+	if c.copier.HasMaskedKeys() {
+		text = "To mask all keys alike, copy to a new topic with --as"
+	}
+	switch from, ranges := c.selection.from, c.copier.Selected; {
+	case c.selection.source.Times.Since != nil && "@"+from != c.typedFrom:
+		return text + " with --offset @" + from + "."
+	case strings.HasPrefix(from, "-"):
+		var starts []string
+		for _, r := range ranges[:min(len(ranges), maxListed)] {
+			starts = append(starts, fmt.Sprintf("%s -p %d --offset %d", r.Topic, r.Partition, r.Start))
+		}
+		return text + ". If the source has grown, --offset " + from +
+			" starts later; raise it, or copy each partition from its start in this run: " + strings.Join(starts, ", ")
+	}
+	return text + "."
+}
+
+func summarizeCopy(t *recordcopy.Topic, servers string) string {
 	text := fmt.Sprintf("Copied %s of %s to %s on %s",
 		humanize.Count(t.Copied, "record"), t.Source, t.Destination, servers)
 	for _, other := range []struct {

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/records/recordcopy"
 )
 
 // copyPair has a source and a destination. The latter is the default cluster of copy.
@@ -76,6 +78,36 @@ func TestCopyKeepsRecordsAndContinuesWithoutRepeating(t *testing.T) {
 	require.Contains(t, p.copy("orders --yes"), "Copied 1 record of orders to orders on TO; 30 already")
 	p.from.prepare("produce other a -k a")
 	require.Contains(t, p.copy("other --as orders --allow-data-loss"), "Copied 1 record")
+}
+
+func TestCopyCompressesLikeItsSource(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	s := newTestCLI(t, b.Addr)
+	b.CreateTopic("orders", 1)
+	write := func(codec kgo.CompressionCodec, value string) {
+		producer := b.NewClient(kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(64<<20))
+		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
+	}
+	codecOf := func(topic string) kgo.CompressionCodecType {
+		consumer := b.NewClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(1)}}))
+		return kgo.CompressionCodecType(consumer.PollRecords(t.Context(), 1).Records()[0].Attrs.CompressionType())
+	}
+	write(kgo.NoCompression(), "first")
+	write(kgo.ZstdCompression(), strings.Repeat("order ", 1000))
+	for i, c := range []struct {
+		flags string
+		want  kgo.CompressionCodecType
+	}{{"", kgo.CodecZstd}, {"-X compression.type=gzip", kgo.CodecGzip}, {"-X compression.type=none", kgo.CodecNone}} {
+		topic := fmt.Sprint("copy", i)
+		require.Regexp(t, `^Copied 2 records`, s.runLine("copy orders --as "+topic+" "+c.flags))
+		assert.Equal(t, c.want, codecOf(topic), c.flags)
+	}
+
+	// Snappy would not shrink this record below max.message.bytes.
+	write(kgo.ZstdCompression(), strings.Repeat("a", 24<<20))
+	write(kgo.SnappyCompression(), strings.Repeat("last ", 1000))
+	require.Regexp(t, `^Copied 2 records[^\n]*2 already there.\n$`, s.runLine("copy orders --as copy0"))
 }
 
 func TestCopyRejectsBeforeItChangesAnything(t *testing.T) {
@@ -178,7 +210,7 @@ func TestCopyStopsBeforeItWritesIfMaskedNameIsReadableElsewhere(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)
 	var records []*kgo.Record
-	for range 3 * firstCheckedOffsets {
+	for range 3 * recordcopy.FirstCheckedOffsets {
 		records = append(records, kgo.StringRecord(`{"before":null,"after":{"email":"a@shop.test"}}`))
 	}
 	s.write("changes", append(records, kgo.StringRecord(`{"before":{"email":"b@shop.test"},"after":null}`),
@@ -306,6 +338,8 @@ func TestCopyRegistersSchemasAndRewritesIDs(t *testing.T) {
 	require.NotContains(t, p.copy("avro proto json longs"), "status")
 	p.requireSameOutput("avro proto json --select @key,@value", 4)
 	p.requireSameOutput("longs --decode=false", 3)
+	require.Equal(t, "16777216 17064290 1099511627776 ", p.from.run("", "consume", "longs", "--decode", "-f", "%k "))
+	require.Equal(t, "1", p.from.runLine("consume longs --key 17064290 -f %o"))
 	require.Contains(t, p.to.runLine("schema show avro-value"), `"n"`, "the latest version is that of the source")
 	require.NotContains(t, p.copy("avro proto json longs"), "Copied 1")
 	for _, topic := range []string{"avro", "proto", "json"} {

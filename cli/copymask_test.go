@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/testutil/testtier"
+	"minikafka/records/recordcopy"
 )
 
 func TestCopyStopsIfFieldOfMaskedObjectIsReadableElsewhere(t *testing.T) {
@@ -21,7 +22,7 @@ func TestCopyStopsIfFieldOfMaskedObjectIsReadableElsewhere(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	write := func(topic, first, last string) {
 		var records []*kgo.Record
-		for _, value := range append(slices.Repeat([]string{first}, 2*firstCheckedOffsets), last) {
+		for _, value := range append(slices.Repeat([]string{first}, 2*recordcopy.FirstCheckedOffsets), last) {
 			records = append(records, kgo.StringRecord(value))
 		}
 		s.write(topic, records...)
@@ -127,7 +128,7 @@ func TestCopyStopsIfKeysOrHeadersHoldMaskedData(t *testing.T) {
 	keyed, tombstone := kgo.KeyStringRecord(address, `{"email":"bob@mail.org"}`), &kgo.Record{Key: []byte(address)}
 	headers := []kgo.RecordHeader{{Key: "user", Value: []byte(address)}}
 	plain := []*kgo.Record{kgo.KeyStringRecord("7", `{"email":"al@mail.org"}`)}
-	many := slices.Repeat(plain, sampledRecords)
+	many := slices.Repeat(plain, recordcopy.SampledRecords)
 	write := func(topic string, records ...*kgo.Record) {
 		for i, r := range records {
 			records[i] = new(*r)

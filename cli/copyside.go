@@ -53,9 +53,10 @@ func (s *copySide) close() {
 // explain adds the side, the exit code and the remedy to an error of its cluster.
 func (s *copySide) explain(err error) error {
 	if schema.MayBeDecodable(err) {
-		return s.label(withExitCode(err, admin.ErrUnavailable))
+		return s.label(annotateRegistryError(err))
 	}
-	return s.label(s.session.annotateError(admin.WithoutShardDetails(err)))
+	err = withExitCode(admin.WithoutShardDetails(err), admin.ErrInvalidArgument, admin.ErrRejected)
+	return s.label(s.session.annotateError(err))
 }
 
 func (s *copySide) label(err error) error {

@@ -134,6 +134,7 @@ func TestConsumeDoesNotTakeConnectedMemberForDisconnectedOne(t *testing.T) {
 	})))
 	require.NoError(t, err)
 	defer client.Close()
-	c := &consumeCmd{group: "consumer", session: &session{Cluster: admin.NewCluster(client), ctx: t.Context()}}
+	c := &consumeCmd{group: "consumer"}
+	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context()}
 	require.ErrorContains(t, c.seekToCommitted(), "group consumer already has 1 member")
 }

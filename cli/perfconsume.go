@@ -9,7 +9,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/records/recordscan"
 )
 
 const (
@@ -65,14 +68,12 @@ func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	c := consumeCmd{session: r.session, from: "oldest", until: "newest", names: []string{r.topic}}
-	if r.follow {
-		c.from = "newest"
-	}
-	if err := c.loadTopics(); err != nil {
+	topic, err := r.lookupTopic(r.topic)
+	if err != nil {
 		return err
 	}
-	ranges, err := c.initRanges()
+	source := recordscan.Source{Cluster: r.recordCluster(), Topics: kadm.TopicDetails{r.topic: topic}}
+	ranges, err := source.ListBounds(r.ctx)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
 	from := map[int32]kgo.Offset{}
 	for _, span := range ranges {
 		if r.follow {
-			span.End = math.MaxInt64
+			span.Start, span.End = span.End, math.MaxInt64
 		}
 		if span.Start < span.End {
 			r.endOffsets[span.Partition] = span.End

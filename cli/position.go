@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"minikafka/internal/lib/units"
+	"minikafka/records/recordscan"
 )
 
 // parsePosition converts an --offset or --to value to the syntax of admin.Cluster.SeekOffsets.
@@ -20,9 +21,9 @@ func parsePosition(text string) (string, error) {
 	}
 	switch text {
 	case "earliest", "start", "beginning":
-		return "oldest", nil
+		return recordscan.Earliest, nil
 	case "latest", "end":
-		return "newest", nil
+		return recordscan.Latest, nil
 	}
 	if _, err := strconv.ParseInt(text, 10, 64); err != nil {
 		return "", fmt.Errorf("%q: must be earliest, latest, an offset, -N for the last N records, "+

@@ -19,6 +19,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordinput"
+	"minikafka/records/recordscan"
 	"minikafka/records/recordwriter"
 )
 
@@ -360,7 +361,7 @@ func (s *session) reportWriteFailure(
 func (p *produceCmd) loadTopic(s *session, topic string, find func() (kadm.TopicDetail, error)) (bool, error) {
 	t, err := find() // Producing reports any other error.
 	if err == nil && int(p.partition) >= len(t.Partitions) {
-		return false, errNoPartition(t, p.partition)
+		return false, recordscan.NoPartitionError(t, p.partition)
 	}
 	s.requireAccess("topic", "write", topic)
 	missing := admin.IsNotFound(err)

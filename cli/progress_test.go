@@ -43,7 +43,7 @@ func TestConsumeFollowReportsThatItWaitsForTopic(t *testing.T) {
 		printed += text
 		s.run("", "topic", "create", "orders", "-p", "2")
 	})
-	c := &consumeCmd{follow: true}
+	c := &recordSelection{follow: true}
 	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: createTopic}
 	topic, err := c.awaitTopic("orders")
 	require.NoError(t, err)

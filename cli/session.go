@@ -195,6 +195,17 @@ func (s *session) stopTimeout() {
 func (s *session) startTimeout(timeout time.Duration) {
 	parent := s.ctx
 	ctx, cancel := context.WithTimeout(parent, timeout)
+	stopNotice := s.noticeIfSlow()
+	s.ctx = ctx
+	s.timeouts = append(s.timeouts, runningTimeout{timeout, func() {
+		s.ctx = parent
+		stopNotice()
+		cancel()
+	}})
+}
+
+// noticeIfSlow prints a notice unless stop is called within waitNoticeDelay.
+func (s *session) noticeIfSlow() (stop func()) {
 	printed := make(chan struct{})
 	notice := time.AfterFunc(waitNoticeDelay, func() {
 		defer close(printed)
@@ -206,14 +217,11 @@ func (s *session) startTimeout(timeout time.Duration) {
 		}
 		s.printAsyncNotice("waiting for a response from %s", s.servers)
 	})
-	s.ctx = ctx
-	s.timeouts = append(s.timeouts, runningTimeout{timeout, func() {
-		s.ctx = parent
+	return func() {
 		if !notice.Stop() {
 			<-printed // Wait for the notice so that it does not interleave with later output.
 		}
-		cancel()
-	}})
+	}
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their

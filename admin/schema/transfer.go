@@ -43,8 +43,9 @@ func (c *Client) NewExporter(schemaContext string) *Exporter {
 	}
 }
 
-// Identify sets the SchemaHash of r's key and value, if they have a schema ID that the registry knows.
-func (e *Exporter) Identify(ctx context.Context, r *admin.Record) {
+// Identify sets the SchemaHash of r's key and value, if they have a schema ID that the registry knows. It reports
+// which of them have a hash, or a header that names their schema.
+func (e *Exporter) Identify(ctx context.Context, r *admin.Record) (keyHasSchema, valueHasSchema bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	keyHeader, valueHeader := e.decoder.headers.find(r)
@@ -54,6 +55,7 @@ func (e *Exporter) Identify(ctx context.Context, r *admin.Record) {
 	if r.DecodedValue.JSON == nil {
 		r.DecodedValue.SchemaHash = e.findHash(ctx, schemaKey{topic: r.Topic}, valueHeader, r.Value)
 	}
+	return r.DecodedKey.SchemaHash != "" || keyHeader != nil, r.DecodedValue.SchemaHash != "" || valueHeader != nil
 }
 
 func (e *Exporter) findHash(ctx context.Context, key schemaKey, header, data []byte) string {

@@ -1,12 +1,15 @@
 package recordreader
 
-import "bytes"
+import (
+	"bytes"
+	"context"
+)
 
 // maxCacheBytes limits a Cache, and the response that fills it.
 const maxCacheBytes = 16 << 20
 
-// Cache holds the last batches of partitions, from FindLast until Read takes them. The zero value is empty. The reads
-// that share a Cache must not run concurrently.
+// Cache holds the last batches of ranges, from FindLast or Prefetch until Read takes them. The zero value is empty.
+// The reads that share a Cache must not run concurrently.
 type Cache struct {
 	segments map[cacheKey]segment
 	bytes    int
@@ -27,6 +30,28 @@ func newTailFetcher(r *Reader, ranges []Range) *fetcher {
 		f.fillsCache, f.fetchBytes, f.minPartitionBytes = true, maxCacheBytes, maxFetchBytes
 	}
 	return f
+}
+
+// Prefetch fills r.Cache with short ranges, so that a later Read of them needs no round trip. It stops at the first
+// failure, which that Read then handles, and once it has fetched as much as the cache can hold.
+func (r *Reader) Prefetch(ctx context.Context, ranges []Range) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	withoutRetries := *r
+	withoutRetries.FindTopic = nil
+	f := newFetcher(&withoutRetries, ranges)
+	f.fillsCache = true
+	segments := make(chan segment)
+	go func() {
+		defer close(segments)
+		f.run(ctx, segments)
+	}()
+	fetchedBytes := 0
+	for s := range segments {
+		if fetchedBytes += len(s.batches); fetchedBytes >= maxCacheBytes {
+			cancel()
+		}
+	}
 }
 
 // add keeps s if it ends span.

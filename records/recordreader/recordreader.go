@@ -92,7 +92,7 @@ type Reader struct {
 	// RequestTimeout, if positive, bounds each request, which then does not wait for a broker that is down.
 	RequestTimeout time.Duration
 	Limits         Limits
-	// Cache, if not nil, saves Read from fetching again what FindLast has fetched.
+	// Cache, if not nil, saves Read from fetching again what FindLast or Prefetch has fetched.
 	Cache *Cache
 }
 

@@ -1,11 +1,11 @@
-package cli
+package recordcopy
 
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"iter"
-	"os"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordquery"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 	"minikafka/records/recordwriter"
 )
 
@@ -22,18 +23,17 @@ import (
 // the record with which it stopped matching, so its last copied record would remain current.
 //
 // After the records are copied, two sorted lists are joined: the keys that the copy holds, and the keys whose latest
-// record in the source is omitted or a tombstone. Each key in both gets a tombstone. The lists use the sorter of
-// consume --latest-per-key, so they have its meaning of "latest" and its bound on memory.
+// record in the source is omitted or a tombstone. Each key in both gets a tombstone.
 //
 // Invariant: a tombstone takes its key from a record of the destination, so it reveals no other key.
 
-// filteredTable is the state of a topicCopy that needs this file.
+// filteredTable is the state of a Topic that needs this file.
 type filteredTable struct {
 	// heldPartitions has the partitions in which the destination has keys.
 	heldPartitions map[int32]bool
 	// unlinked counts the destination's records with a value and a masked key, whose original has not been found.
 	unlinked int
-	// others is like copyCmd.heldKeys for the records that are not known to be copies. Only skipPresent has it open.
+	// others is like Copier.heldKeys for the records that are not known to be copies. Only skipPresent has it open.
 	others recordquery.LatestPerKey
 	// otherCount counts those that have a value.
 	otherCount int
@@ -50,7 +50,7 @@ type original struct {
 	keyID  []byte // See identifyKey.
 }
 
-// An entry of copyCmd.heldKeys has the identity of a key as its key. Its value is nil if the destination has deleted
+// An entry of Copier.heldKeys has the identity of a key as its key. Its value is nil if the destination has deleted
 // the key. Otherwise it is one of these bytes, followed by the key as the destination has it.
 const (
 	// copiedKey belongs to the copy of a record that the source has.
@@ -65,16 +65,11 @@ const (
 // record's offset, and one more once the record is known to be a copy. The records of this run follow.
 const firstWrittenOrder = 1 << 62
 
-func newKeySorter() recordquery.LatestPerKey {
-	return recordquery.NewLatestPerKey(recordquery.Storage{MemoryBytes: sortMemoryBytes, TempDir: os.TempDir()})
-}
-
 // planTable sets t.table if t needs it. It returns an effect if that is unknown.
-func (c *copyCmd) planTable(t *topicCopy) admin.Effects {
-	from := &c.source
-	hasFilter := !from.decoding.filter.IsEmpty()
+func (c *Copier) planTable(t *Topic) admin.Effects {
+	hasFilter := c.source.HasFilter()
 	// Timestamps can be out of order, so a start time also omits records that follow copied ones.
-	canOmitLaterRecords := hasFilter || from.remaining >= 0 || from.times.Since != nil
+	canOmitLaterRecords := hasFilter || c.remaining >= 0 || c.source.Times.Since != nil
 	switch {
 	case t.target.IsTable && canOmitLaterRecords:
 		t.table = &filteredTable{heldPartitions: map[int32]bool{}, lastCopies: map[int32]copyOffsets{}}
@@ -88,7 +83,7 @@ func (c *copyCmd) planTable(t *topicCopy) admin.Effects {
 
 // identifyKey returns the identity of a key, which is the same in both clusters unless it is masked. r provides the
 // topic and the headers, and decoder, which may be nil, is that of its cluster. The result is nil if t needs none.
-func (c *copyCmd) identifyKey(t *topicCopy, decoder *schema.Decoder, key []byte, r *kgo.Record) ([]byte, error) {
+func (t *Topic) identifyKey(ctx context.Context, decoder *schema.Decoder, key []byte, r *kgo.Record) ([]byte, error) {
 	const identityBytes = 16
 	if t.table == nil || key == nil {
 		return nil, nil
@@ -97,12 +92,12 @@ func (c *copyCmd) identifyKey(t *topicCopy, decoder *schema.Decoder, key []byte,
 		digest := sha256.Sum256(key)
 		return digest[:identityBytes], nil
 	}
-	digest, err := decoder.IdentifyKey(c.source.ctx, &kgo.Record{Topic: r.Topic, Key: key, Headers: r.Headers})
-	return digest[:identityBytes], annotateRegistryError(err)
+	digest, err := decoder.IdentifyKey(ctx, &kgo.Record{Topic: r.Topic, Key: key, Headers: r.Headers})
+	return digest[:identityBytes], err
 }
 
 // addKey adds an entry to c.heldKeys for held, which is a record as the destination has it. id may be nil.
-func (c *copyCmd) addKey(t *topicCopy, id []byte, held *kgo.Record, order int64, origin byte) error {
+func (c *Copier) addKey(t *Topic, id []byte, held *kgo.Record, order int64, origin byte) error {
 	if id == nil {
 		return nil
 	}
@@ -117,19 +112,14 @@ func (c *copyCmd) addKey(t *topicCopy, id []byte, held *kgo.Record, order int64,
 	return c.heldKeys.Add(entry)
 }
 
-// addWrittenKey notes a record that this run writes.
-func (c *copyCmd) addWrittenKey(t *topicCopy, id []byte, r *kgo.Record) error {
-	return c.addKey(t, id, r, firstWrittenOrder+r.Offset, copiedKey)
-}
-
 // addCopiedKey notes that held is the copy of from. Only that links a key to the pseudonym of an earlier run.
-func (c *copyCmd) addCopiedKey(t *topicCopy, from original, held *kgo.Record) (err error) {
+func (c *Copier) addCopiedKey(ctx context.Context, t *Topic, from original, held *kgo.Record) (err error) {
 	if t.table == nil {
 		return nil
 	}
 	t.table.lastCopies[held.Partition] = copyOffsets{held: held.Offset, original: from.offset}
 	id := from.keyID
-	if held.Value != nil && c.hasPseudonymInKey(held) {
+	if held.Value != nil && c.hasPseudonymInKey(ctx, held) {
 		t.table.unlinked--
 	} else if held.Value != nil && id != nil {
 		t.table.otherCount--
@@ -140,30 +130,28 @@ func (c *copyCmd) addCopiedKey(t *topicCopy, from original, held *kgo.Record) (e
 }
 
 // hasPseudonymInKey reports whether a mask applies to the key of a record of the destination.
-func (c *copyCmd) hasPseudonymInKey(held *kgo.Record) bool {
+func (c *Copier) hasPseudonymInKey(ctx context.Context, held *kgo.Record) bool {
 	if c.masker.IsEmpty() {
 		return false
 	}
 	blanked := *held
-	_, _ = c.masker.Blank(c.source.ctx, c.schemas.To, &blanked) // A key that fails counts as masked.
+	_, _ = c.masker.Blank(ctx, c.schemas.To, &blanked) // A key that fails counts as masked.
 	return !bytes.Equal(blanked.Key, held.Key)
 }
 
 // addHeldKeys notes the records that the destination has in ranges.
-func (c *copyCmd) addHeldKeys(t *topicCopy, ranges []recordreader.Range) error {
+func (c *Copier) addHeldKeys(
+	ctx context.Context, t *Topic, target *recordscan.Source, ranges []recordreader.Range,
+) error {
 	if t.table == nil {
 		return nil
 	}
-	to := c.consumeTarget(t)
-	if c.schemas != nil {
-		to.decoding.decoder = c.schemas.To
-	}
-	for chunk, err := range to.newReader().Read(to.ctx, ranges) {
+	for chunk, err := range target.NewReader().Read(ctx, ranges) {
 		if err != nil {
 			return err
 		}
 		for _, r := range chunk.Records {
-			if err := c.addHeldKey(t, to, r); err != nil {
+			if err := c.addHeldKey(ctx, t, target, r); err != nil {
 				return err
 			}
 		}
@@ -171,19 +159,18 @@ func (c *copyCmd) addHeldKeys(t *topicCopy, ranges []recordreader.Range) error {
 	return nil
 }
 
-// addHeldKey notes and changes a record that to has read. If the filters would not select it, it is no result of this
-// command, and its key is left alone.
-func (c *copyCmd) addHeldKey(t *topicCopy, to *consumeCmd, r *kgo.Record) error {
-	if c.hasPseudonymInKey(r) { // It can equal another key of the source.
+// addHeldKey notes and changes a record of target. If the filters would not select it, it is no result of this
+// copy, and its key is left alone.
+func (c *Copier) addHeldKey(ctx context.Context, t *Topic, target *recordscan.Source, r *kgo.Record) error {
+	if c.hasPseudonymInKey(ctx, r) { // It can equal another key of the source.
 		if r.Value != nil {
 			t.table.unlinked++
 		}
 		return nil
 	}
-	filter := c.source.decoding.filter
-	matches, _ := filter.Match(to.setRecord(r), to.decodeKey, to.decodeValue) // If that is unknown, it is false.
-	isSelected := matches && !filter.IsEmpty() && c.source.times.Contains(r.Timestamp)
-	id, err := c.identifyKey(t, to.decoding.decoder, r.Key, r)
+	matches, _ := target.Test(ctx, r) // If that is unknown, it is false.
+	isSelected := matches && target.HasFilter()
+	id, err := t.identifyKey(ctx, target.Decoder, r.Key, r)
 	if err != nil || id == nil {
 		return err
 	}
@@ -204,40 +191,39 @@ func (c *copyCmd) addHeldKey(t *topicCopy, to *consumeCmd, r *kgo.Record) error 
 
 // checkDeletions returns an effect if the copy would delete a key whose current record in the destination is no copy.
 // isContinued is true if the destination's records end like those of an earlier run.
-func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects, error) {
+func (c *Copier) checkDeletions(ctx context.Context, t *Topic, isContinued bool) (admin.Effects, error) {
 	if t.table == nil || t.table.otherCount == 0 {
 		return nil, nil
 	}
-	omitted, written := newKeySorter(), newKeySorter()
+	omitted, written := c.newKeySorter(), c.newKeySorter()
 	defer omitted.Close()
 	defer written.Close()
-	if err := c.addOmittedKeys(t, t.selected, omitted); err != nil {
+	if err := c.addOmittedKeys(ctx, t, t.selected, omitted); err != nil {
 		return nil, err
 	}
-	if err := c.addRemainingKeys(t, written); err != nil {
+	if err := c.addRemainingKeys(ctx, t, written); err != nil {
 		return nil, err
 	}
-	next, stop := iter.Pull2(written.All())
-	defer stop()
-	copied, copiedErr, ok := next()
+	writtenKeys := newKeyCursor(written)
+	defer writtenKeys.stop()
 	hasLostOriginals := map[recordreader.Range]bool{}
-	for stale, err := range joinKeys(t.table.others.All(), omitted.All()) {
-		for err == nil && copiedErr == nil && ok && recordquery.CompareKeys(copied, stale.held) < 0 {
-			copied, copiedErr, ok = next()
-		}
-		if err = cmp.Or(err, copiedErr); err != nil {
+	for stale, err := range joinKeys(t.table.others, omitted) {
+		if err != nil {
 			return nil, err
 		}
-		isWritten := ok && recordquery.CompareKeys(copied, stale.held) == 0
-		if !isWritten && !stale.isDeleted(t) {
+		replacement, err := writtenKeys.find(stale.held)
+		if err != nil {
+			return nil, err
+		}
+		if replacement == nil && !stale.isDeleted(t) {
 			continue
 		}
 		// The record counts as a copy if compaction can have removed its original.
 		span, first := t.locateOriginal(stale.held)
 		if isContinued && span.Start < span.End && !hasLostOriginals[span] {
 			ranges := []recordreader.Range{span}
-			if hasLostOriginals[span], err = hasGaps(ranges, first, c.read(ranges)); err != nil {
-				return nil, c.from.explain(err)
+			if hasLostOriginals[span], err = hasGaps(ranges, first, c.source.NewReader().Read(ctx, ranges)); err != nil {
+				return nil, SourceSide.blame(err)
 			}
 		}
 		if !hasLostOriginals[span] {
@@ -251,7 +237,7 @@ func (c *copyCmd) checkDeletions(t *topicCopy, isContinued bool) (admin.Effects,
 
 // locateOriginal returns the selected offsets on that side of the last copy's original on which an entry of
 // t.table.others would have its own, and the lowest offset that this can have. Without a copy, the range is empty.
-func (t *topicCopy) locateOriginal(entry *kgo.Record) (span recordreader.Range, first int64) {
+func (t *Topic) locateOriginal(entry *kgo.Record) (span recordreader.Range, first int64) {
 	last, hasCopy := t.table.lastCopies[entry.Partition]
 	if !hasCopy {
 		return span, 0
@@ -268,75 +254,62 @@ func (t *topicCopy) locateOriginal(entry *kgo.Record) (span recordreader.Range, 
 }
 
 // addRemainingKeys adds an entry for each record of t that this run is to copy.
-func (c *copyCmd) addRemainingKeys(t *topicCopy, keys recordquery.LatestPerKey) error {
-	remaining := c.source.remaining
-	return c.scan(t.ranges, "checking the keys", func(_ int, r *kgo.Record) error {
+func (c *Copier) addRemainingKeys(ctx context.Context, t *Topic, keys recordquery.LatestPerKey) error {
+	remaining := c.remaining
+	return c.scanSelected(ctx, checkingKeys, t.ranges, func(_ int, r *kgo.Record) error {
 		if remaining == 0 {
-			return errStopScan
+			return recordscan.ErrStop
 		}
 		remaining--
-		id, err := c.identifyKey(t, c.source.decoding.decoder, r.Key, r)
-		if err != nil {
-			return c.from.explain(err)
-		} else if id == nil {
-			return nil
+		id, err := t.identifyKey(ctx, c.source.Decoder, r.Key, r)
+		if err != nil || id == nil {
+			return SourceSide.blame(err)
 		}
 		return keys.Add(&kgo.Record{Topic: t.Source, Key: id, Value: []byte{}})
 	})
 }
 
 // deleteStaleKeys writes the tombstones of all topics.
-func (c *copyCmd) deleteStaleKeys() error {
-	omitted := newKeySorter()
+func (c *Copier) deleteStaleKeys(ctx context.Context) error {
+	omitted := c.newKeySorter()
 	defer omitted.Close()
-	for _, t := range c.topics {
+	for _, t := range c.Topics {
 		if t.table == nil || len(t.table.heldPartitions) == 0 {
 			continue
 		}
 		ranges := slices.Clone(t.selected)
-		if c.source.decoding.filter.IsEmpty() { // A small --count does not cost a read of every partition.
+		if !c.source.HasFilter() { // A small count does not cost a read of every partition.
 			hasNoCopy := func(r recordreader.Range) bool { return !t.table.heldPartitions[r.Partition] }
 			ranges = slices.DeleteFunc(ranges, hasNoCopy)
 		}
-		if err := c.addOmittedKeys(t, ranges, omitted); err != nil && c.source.ctx.Err() != nil {
-			return errSignaled
-		} else if err != nil {
-			return err
+		if err := c.addOmittedKeys(ctx, t, ranges, omitted); err != nil {
+			return cmp.Or(ctx.Err(), err)
 		}
 	}
-	next, stop := iter.Pull2(joinKeys(c.heldKeys.All(), omitted.All()))
+	next, stop := iter.Pull2(joinKeys(c.heldKeys, omitted))
 	defer stop()
 	stale, err, ok := next()
-	for _, t := range c.topics { // They are sorted by name, as the keys are.
-		if err != nil || !ok {
-			break
-		}
-		if stale.held.Topic != t.Source {
-			continue
-		}
-		d, failure := c.newDelivery(t)
-		if failure != nil {
-			return failure
-		}
+	for _, t := range c.Topics { // They are sorted by name, as the keys are.
 		for err == nil && ok && stale.held.Topic == t.Source {
-			if err = c.deleteKey(t, d, stale); err == nil {
+			if err = c.deleteKey(ctx, t, stale); err == nil {
 				stale, err, ok = next()
 			}
 		}
-		err = cmp.Or(c.finishDelivery(t, d), err)
-		t.Deleted = d.Stored()
+		t.Deleted, err = c.closeWriter(ctx, t, err)
 	}
 	return err
 }
 
 // addOmittedKeys reads the source again. It adds an entry for each record, which has a value if the record ends its
 // key's presence in the copy.
-func (c *copyCmd) addOmittedKeys(t *topicCopy, ranges []recordreader.Range, omitted recordquery.LatestPerKey) error {
-	return c.scanKeyed(ranges, func(r *kgo.Record) error {
-		matches, matchErr := c.source.matchRecord(r)
-		id, err := c.identifyKey(t, c.source.decoding.decoder, r.Key, r)
+func (c *Copier) addOmittedKeys(
+	ctx context.Context, t *Topic, ranges []recordreader.Range, omitted recordquery.LatestPerKey,
+) error {
+	return c.scanKeyed(ctx, ranges, func(r *kgo.Record) error {
+		matches, matchErr := c.source.Match(ctx, r)
+		id, err := t.identifyKey(ctx, c.source.Decoder, r.Key, r)
 		if err = cmp.Or(matchErr, err); err != nil {
-			return c.from.explain(err)
+			return SourceSide.blame(err)
 		}
 		entry := &kgo.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: id}
 		if !matches || r.Value == nil {
@@ -346,47 +319,31 @@ func (c *copyCmd) addOmittedKeys(t *topicCopy, ranges []recordreader.Range, omit
 	})
 }
 
-// scanKeyed calls visit for each record of ranges that has a key and precedes --until, whatever the filters select.
-func (c *copyCmd) scanKeyed(ranges []recordreader.Range, visit func(*kgo.Record) error) error {
-	until := c.source.times.Until
-	return c.scanAll(ranges, "checking the keys", func(_ int, records []*kgo.Record) error {
-		for _, r := range records {
-			if isAfterUntil := until != nil && r.Timestamp.UnixMilli() >= *until; r.Key == nil || isAfterUntil {
-				continue
-			}
-			if err := visit(r); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
 // staleKey has the entries of a key that the copy holds, and whose latest record is omitted.
 type staleKey struct{ held, omitted *kgo.Record }
 
 // isDeleted reports whether the key gets a tombstone. A record that is no copy stays if the filters would not select
 // it, or if it is newer than that of the source.
-func (s staleKey) isDeleted(t *topicCopy) bool {
+func (s staleKey) isDeleted(t *Topic) bool {
 	isNewer := t.target.KeepsTimestamps && s.held.Timestamp.After(s.omitted.Timestamp)
 	return s.held.Value[0] == copiedKey || s.held.Value[0] == foundKey && !isNewer
 }
 
-// joinKeys yields the keys that both sorted lists have. An error ends it.
-func joinKeys(held, omitted iter.Seq2[*kgo.Record, error]) iter.Seq2[staleKey, error] {
+// joinKeys yields the keys that both sorters have. An error ends it.
+func joinKeys(held, omitted recordquery.LatestPerKey) iter.Seq2[staleKey, error] {
 	return func(yield func(staleKey, error) bool) {
-		next, stop := iter.Pull2(omitted)
-		defer stop()
-		other, otherErr, ok := next()
-		for entry, err := range held {
-			for err == nil && otherErr == nil && ok && recordquery.CompareKeys(other, entry) < 0 {
-				other, otherErr, ok = next()
+		omittedKeys := newKeyCursor(omitted)
+		defer omittedKeys.stop()
+		for entry, err := range held.All() {
+			var other *kgo.Record
+			if err == nil {
+				other, err = omittedKeys.find(entry)
 			}
-			if err = cmp.Or(err, otherErr); err != nil {
+			if err != nil {
 				yield(staleKey{}, err)
 				return
 			}
-			if !ok || recordquery.CompareKeys(other, entry) == 0 && !yield(staleKey{entry, other}, nil) {
+			if other != nil && !yield(staleKey{entry, other}, nil) {
 				return
 			}
 		}
@@ -394,7 +351,7 @@ func joinKeys(held, omitted iter.Seq2[*kgo.Record, error]) iter.Seq2[staleKey, e
 }
 
 // deleteKey writes the tombstone of a key, unless its record is not from the source.
-func (c *copyCmd) deleteKey(t *topicCopy, d *recordwriter.Writer, stale staleKey) error {
+func (c *Copier) deleteKey(ctx context.Context, t *Topic, stale staleKey) error {
 	if !stale.isDeleted(t) {
 		return nil
 	}
@@ -405,6 +362,5 @@ func (c *copyCmd) deleteKey(t *topicCopy, d *recordwriter.Writer, stale staleKey
 	if held.Timestamp.After(tombstone.Timestamp) {
 		tombstone.Timestamp = held.Timestamp
 	}
-	c.hasChanged = true
-	return d.Write(c.source.ctx, tombstone)
+	return c.write(ctx, t, tombstone)
 }

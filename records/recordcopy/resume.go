@@ -1,15 +1,13 @@
-package cli
+package recordcopy
 
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
@@ -17,68 +15,46 @@ import (
 	"minikafka/internal/spec/registryspec"
 	"minikafka/records/recordmask"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
-// This file lets copy continue. It keeps no state, because the destination's records are the only account that
+// This file lets a copy continue. It keeps no state, because the destination's records are the only account that
 // survives every crash.
 //
 // Invariant: a record is skipped only if the destination's partition has its copy, after those of the records before
 // it, or if compaction can have removed that copy. So continuing loses nothing, whatever the earlier run selected.
 
-// describeContinuation says how to complete the copy after a failure.
-func (c *copyCmd) describeContinuation() string {
-	// Each run has its own pseudonyms.
-	if slices.ContainsFunc(c.topics, func(t *topicCopy) bool { return t.hasMaskedKeys }) {
-		return "To mask all keys alike, copy to a new topic with --as" + c.sameStart
-	}
-	return "Another run skips the records that the destination has. To continue, run the command again" + c.sameStart
-}
-
-// describeSameStart returns the end of a sentence that says how to select the same records again. ranges are those of
-// the first run.
-func (c *copyCmd) describeSameStart(ranges []recordreader.Range) string {
-	const maxListed = 10
-	switch since := c.source.times.Since; {
-	case since != nil && "@"+c.source.from != c.typedFrom:
-		return " with --offset @" + c.source.from + "."
-	case strings.HasPrefix(c.source.from, "-"):
-		var starts []string
-		for _, r := range ranges[:min(len(ranges), maxListed)] {
-			starts = append(starts, fmt.Sprintf("%s -p %d --offset %d", r.Topic, r.Partition, r.Start))
-		}
-		return ". If the source has grown, --offset " + c.source.from +
-			" starts later; raise it, or copy each partition from its start in this run: " + strings.Join(starts, ", ")
-	}
-	return "."
-}
-
 // skipPresent advances the ranges of t past the records that the destination has. It returns an effect if the next
 // record would follow others than these, because it may then be among them in another form or order.
-func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
-	ranges, held, err := c.listHeld(t)
+func (c *Copier) skipPresent(ctx context.Context, t *Topic) (admin.Effects, error) {
+	if t.isMissing {
+		return nil, nil
+	}
+	target := c.readTarget(t)
+	ranges, held, err := t.listHeld(ctx, target)
 	if err != nil || len(held) == 0 {
-		return nil, err
+		return nil, DestinationSide.blame(err)
 	}
 	if t.table != nil {
-		t.table.others = newKeySorter()
+		t.table.others = c.newKeySorter()
 		defer t.table.others.Close()
 	}
-	p := presenceCheck{copyCmd: c, topic: t, hasOthers: map[int]bool{}}
+	p := presenceCheck{Copier: c, ctx: ctx, topic: t, hasOthers: map[int]bool{}}
 	isCompacted := false
-	if err = c.addHeldKeys(t, held); err == nil && t.target.IsTable {
-		isCompacted, err = hasGaps(held, 0, c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
+	if err = c.addHeldKeys(ctx, t, target, held); err == nil && t.target.IsTable {
+		isCompacted, err = hasGaps(held, 0, target.NewReader().Read(ctx, held))
 	}
 	// Without the Read ACL, the comparison below fails too, and explains it.
 	if err != nil && !admin.IsAuthorizationError(err) {
-		return nil, c.to.explain(err)
+		return nil, DestinationSide.blame(err)
 	}
 	if isCompacted {
-		if p.lasting, err = c.findLasting(t); err != nil {
+		if p.lasting, err = c.findLasting(ctx, t); err != nil {
 			return nil, err
 		}
-		defer p.lasting.stop()
+		defer p.lasting.close()
 	}
-	next, stop := iter.Pull2(c.consumeTarget(t).newReader().Read(c.destination.ctx, held))
+	next, stop := iter.Pull2(target.NewReader().Read(ctx, held))
 	defer stop()
 	p.next = next
 	if err = p.advance(ranges); err == nil {
@@ -96,18 +72,18 @@ func (c *copyCmd) skipPresent(t *topicCopy) (admin.Effects, error) {
 	case len(p.hasOthers) > 0:
 		effects = admin.Effectf(admin.Disruption, "topic %s has other records, so the copies would mix with them and "+
 			"may repeat some (to keep them apart, copy to a new topic with --as)", name)
-	case t.table != nil && t.table.unlinked > 0 && !c.source.decoding.filter.IsEmpty():
+	case t.table != nil && t.table.unlinked > 0 && c.source.HasFilter():
 		effects = admin.Effectf(admin.Disruption, "topic %s has masked keys whose records the source no longer has, "+
 			"so they stay even if they are deleted (to get the current state, copy to a new topic with --as)", name)
 	}
-	losses, err := c.checkDeletions(t, t.AlreadyPresent > 0 && len(p.hasOthers) == 0 /* isContinued */)
+	losses, err := c.checkDeletions(ctx, t, t.AlreadyPresent > 0 && len(p.hasOthers) == 0 /* isContinued */)
 	return append(effects, losses...), err
 }
 
 // advance moves the start of each range past the records that are present.
 func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
-	t, from := p.topic, &p.source
-	for first := 0; first < len(ranges) && err == nil && from.remaining != 0; {
+	t := p.topic
+	for first := 0; first < len(ranges) && err == nil && p.remaining != 0; {
 		// Where the copies of a partition end, the rest of it is not read.
 		rest := make([]recordreader.Range, len(ranges)-first)
 		for i := range rest {
@@ -116,20 +92,20 @@ func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
 		base := first
 		first = len(ranges)
 		var pending struct{ index, present, unmaskable int } // The records from the first one that is unconfirmed.
-		err = p.scan(rest, "comparing", func(i int, r *kgo.Record) error {
+		err = p.scanSelected(p.ctx, comparing, rest, func(i int, r *kgo.Record) error {
 			if i != pending.index {
 				pending.index, pending.present, pending.unmaskable = i, 0, 0
 			}
 			state, err := p.check(base+i, r)
 			switch {
 			case errors.Is(err, recordmask.ErrUnmaskable):
-				p.firstOmitted = cmp.Or(p.firstOmitted, err)
+				p.FirstOmitted = cmp.Or(p.FirstOmitted, err)
 				pending.unmaskable++
 			case err != nil:
 				return err
 			case state == copyAbsent:
 				first = base + i + 1
-				return errStopScan
+				return recordscan.ErrStop
 			default:
 				pending.present++
 			}
@@ -140,12 +116,12 @@ func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
 				return nil
 			}
 			t.AlreadyPresent, t.Unmaskable = t.AlreadyPresent+pending.present, t.Unmaskable+pending.unmaskable
-			if from.remaining > 0 {
-				from.remaining = max(0, from.remaining-pending.present-pending.unmaskable)
+			if p.remaining > 0 {
+				p.remaining = max(0, p.remaining-pending.present-pending.unmaskable)
 			}
 			pending.present, pending.unmaskable = 0, 0
-			if ranges[base+i].Start = r.Offset + 1; from.remaining == 0 {
-				return errStopScan
+			if ranges[base+i].Start = r.Offset + 1; p.remaining == 0 {
+				return recordscan.ErrStop
 			}
 			return nil
 		})
@@ -153,19 +129,13 @@ func (p *presenceCheck) advance(ranges []*recordreader.Range) (err error) {
 	return err
 }
 
-// consumeTarget reads uncommitted records too, because an open transaction would hide the copies that follow it.
-func (c *copyCmd) consumeTarget(t *topicCopy) *consumeCmd {
-	return &consumeCmd{session: c.destination, topics: kadm.TopicDetails{t.Destination: t.target.Topic}}
-}
-
-// listHeld returns the ranges of t whose partitions have records at the destination, and the offsets of these.
-func (c *copyCmd) listHeld(t *topicCopy) (ranges []*recordreader.Range, held []recordreader.Range, err error) {
-	if len(t.target.Topic.Partitions) == 0 {
-		return nil, nil, nil
-	}
-	all, err := c.consumeTarget(t).listPartitions()
+// listHeld returns the ranges of t whose partitions have records in target, and the offsets of these.
+func (t *Topic) listHeld(
+	ctx context.Context, target *recordscan.Source,
+) (ranges []*recordreader.Range, held []recordreader.Range, _ error) {
+	all, err := target.ListBounds(ctx)
 	if err != nil {
-		return nil, nil, c.to.explain(err)
+		return nil, nil, err
 	}
 	for i, r := range t.ranges {
 		if other := all[r.Partition]; other.Start < other.End {
@@ -177,8 +147,9 @@ func (c *copyCmd) listHeld(t *topicCopy) (ranges []*recordreader.Range, held []r
 
 // presenceCheck reads the destination once, in step with the source.
 type presenceCheck struct {
-	*copyCmd
-	topic *topicCopy
+	*Copier
+	ctx   context.Context
+	topic *Topic
 
 	next    func() (*recordreader.Chunk, error, bool)
 	index   int           // The range that records belong to.
@@ -265,7 +236,7 @@ func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
 		}
 	}
 	if p.readErr != nil {
-		return copyAbsent, p.to.explain(p.readErr)
+		return copyAbsent, DestinationSide.blame(p.readErr)
 	}
 	return copyAbsent, nil
 }
@@ -273,7 +244,7 @@ func (p *presenceCheck) check(index int, r *kgo.Record) (copyState, error) {
 // prepare returns r as it would be copied, and reports whether compaction keeps that copy. If r starts another
 // partition, it settles the matches of the previous one.
 func (p *presenceCheck) prepare(index int, r *kgo.Record) (masked *kgo.Record, isLasting bool, err error) {
-	masked, err = p.mask(r)
+	masked, err = p.mask(p.ctx, r)
 	isLasting = true
 	if err == nil && p.lasting != nil {
 		isLasting, err = p.lasting.has(r)
@@ -287,10 +258,10 @@ func (p *presenceCheck) prepare(index int, r *kgo.Record) (masked *kgo.Record, i
 // match reports whether p.records[i] is the copy of r. If so, r replaces p.matches from i on.
 func (p *presenceCheck) match(i int, r, masked *kgo.Record) (bool, error) {
 	if isCopy, err := p.isCopy(r, masked, p.records[i]); err != nil || !isCopy {
-		return false, annotateRegistryError(err)
+		return false, err
 	}
 	p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
-	id, err := p.identifyKey(p.topic, p.source.decoding.decoder, r.Key, r)
+	id, err := p.topic.identifyKey(p.ctx, p.source.Decoder, r.Key, r)
 	p.matches = append(p.matches[:i], original{offset: r.Offset, keyID: id})
 	return true, err
 }
@@ -300,7 +271,7 @@ func (p *presenceCheck) consumeMatches() error {
 	for _, match := range p.matches {
 		held := p.records[0]
 		p.records, p.nextOffset, p.removed = p.records[1:], held.Offset+1, 0
-		if err := p.addCopiedKey(p.topic, match, held); err != nil {
+		if err := p.addCopiedKey(p.ctx, p.topic, match, held); err != nil {
 			return err
 		}
 	}
@@ -317,7 +288,7 @@ func (p *presenceCheck) isCopy(original, masked, held *kgo.Record) (bool, error)
 	if p.masker.IsEmpty() {
 		return p.haveSameContent(original, held)
 	}
-	ctx, from := p.source.ctx, p.schemas.From
+	ctx, from := p.ctx, p.schemas.From
 	a, b, source := *masked, *held, *original
 	pseudonyms, errA := p.masker.Blank(ctx, from, &a)
 	heldData, errB := p.masker.Blank(ctx, p.schemas.To, &b)
@@ -348,7 +319,7 @@ func (p *presenceCheck) haveSameContent(a, b *kgo.Record) (bool, error) {
 	if p.schemas == nil {
 		return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value), nil
 	}
-	return p.schemas.HaveSameData(p.source.ctx, a, b)
+	return p.schemas.HaveSameData(p.ctx, a, b)
 }
 
 func haveSameHeaders(a, b *kgo.Record) bool {

@@ -1,7 +1,7 @@
-package cli
+package recordcopy
 
 import (
-	"bytes"
+	"context"
 	"encoding/binary"
 	"iter"
 
@@ -33,9 +33,8 @@ func hasGaps(ranges []recordreader.Range, first int64, chunks iter.Seq2[*recordr
 // lastingRecords has the positions of the records that no compaction removes: each has a value, and is the last one of
 // its key in its partition.
 type lastingRecords struct {
-	next func() (*kgo.Record, error, bool)
-	stop func()
-	head []byte // The first position that has not been passed.
+	positions recordquery.LatestPerKey
+	cursor    *keyCursor
 }
 
 // positionOf returns bytes that sort as the records of a topic are read.
@@ -43,11 +42,11 @@ func positionOf(r *kgo.Record) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, uint32(r.Partition)), uint64(r.Offset))
 }
 
-// findLasting reads the source of t without the filters. The caller must call stop.
-func (c *copyCmd) findLasting(t *topicCopy) (*lastingRecords, error) {
-	latest := newKeySorter()
+// findLasting reads the source of t without the filters. The caller must close the result.
+func (c *Copier) findLasting(ctx context.Context, t *Topic) (*lastingRecords, error) {
+	latest := c.newKeySorter()
 	defer latest.Close()
-	if err := c.scanKeyed(t.selected, func(r *kgo.Record) error {
+	if err := c.scanKeyed(ctx, t.selected, func(r *kgo.Record) error {
 		entry := &kgo.Record{Offset: r.Offset, Key: append(binary.AppendVarint(nil, int64(r.Partition)), r.Key...)}
 		if r.Value != nil {
 			entry.Value = positionOf(r)
@@ -56,13 +55,12 @@ func (c *copyCmd) findLasting(t *topicCopy) (*lastingRecords, error) {
 	}); err != nil {
 		return nil, err
 	}
-	positions := newKeySorter()
+	positions := c.newKeySorter()
 	if err := sortValues(latest, positions); err != nil {
 		positions.Close()
 		return nil, err
 	}
-	next, stop := iter.Pull2(positions.All())
-	return &lastingRecords{next: next, stop: func() { stop(); positions.Close() }}, nil
+	return &lastingRecords{positions, newKeyCursor(positions)}, nil
 }
 
 // sortValues adds each value of from as a key to sorted.
@@ -80,13 +78,11 @@ func sortValues(from, sorted recordquery.LatestPerKey) error {
 
 // has reports whether r lasts, as a record without a key does. It must be called in the order of the records.
 func (l *lastingRecords) has(r *kgo.Record) (bool, error) {
-	position := positionOf(r)
-	for bytes.Compare(l.head, position) < 0 {
-		entry, err, ok := l.next()
-		if !ok || err != nil {
-			return r.Key == nil, err
-		}
-		l.head = entry.Key
-	}
-	return r.Key == nil || bytes.Equal(l.head, position), nil
+	entry, err := l.cursor.find(&kgo.Record{Key: positionOf(r)})
+	return r.Key == nil || entry != nil, err
+}
+
+func (l *lastingRecords) close() {
+	l.cursor.stop()
+	l.positions.Close()
 }
