@@ -27,6 +27,7 @@ type worker struct {
 // ApplyAll is like Apply for each record, on several cores, and returns the error of each. decoder must be the same in
 // each call. Unmatched may not reflect these records.
 func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records []*kgo.Record) []error {
+	m.limits.isFrozen = true
 	errs := make([]error, len(records))
 	var taken atomic.Int64
 	work := func(w worker) {
@@ -39,7 +40,7 @@ func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records 
 		if i == len(m.workers) {
 			twin, _ := New(m.maskLists, m.keepLists) // It has accepted them before.
 			twin.pseudonyms, twin.covered = newPseudonymsWithKeys(m.pseudonyms.keys), m.covered
-			twin.hasUnchecked = m.hasUnchecked
+			twin.hasUnchecked, twin.limits = m.hasUnchecked, m.limits
 			m.workers = append(m.workers, worker{twin, decoder.Clone()})
 		}
 		w := m.workers[i]

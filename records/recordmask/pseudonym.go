@@ -11,21 +11,25 @@ import (
 	"hash"
 	"math"
 	"math/bits"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
-	"minikafka/internal/spec/registryspec"
+	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/timelayout"
 )
 
 // pseudonyms replaces values by others of the same form. Its keys are random and never leave the process, so a
 // guessed original cannot be checked against a result.
 //
 // Invariants: equal values get equal results, and different ones different results, so that keys still join and
-// compact. No result equals its original, except for the empty string. See symbol for enums and booleans.
+// compact. No result equals its original, except for the empty string. See symbol for enums and booleans, and
+// fit.go for fields with limits.
 type pseudonyms struct {
 	keys  [64]byte
 	mac   hash.Hash
@@ -74,56 +78,80 @@ func (p *pseudonyms) binary(original []byte) []byte {
 	return binary.LittleEndian.AppendUint64(nil, n)[:len(original)]
 }
 
-//nolint:gochecknoglobals // They are compiled on first use.
-var (
-	numberPattern = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^(-?)(\d+)(?:\.(\d+))?([eE][-+]?\d{1,3})?$`)
-	})
-	uuidPattern = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-	})
+const (
+	// tokenLength is the length of the pseudonym of plain text, and maxUsualLength that of a URL.
+	tokenLength    = 20
+	maxUsualLength = len("https://example.com/") + tokenLength
+	// era is the period within which a time stays.
+	era = 50 * 365 * timelayout.Day
 )
 
-// appendText keeps the forms that decoded records use for typed values: numbers, times and UUIDs. An email address
-// remains one. The result needs no escaping in JSON.
-func (p *pseudonyms) appendText(dst []byte, original string) []byte {
-	const tokenBytes, uuidLength = 10, 36
-	if original == "" {
-		return dst
-	}
-	if number, ok := p.number(original); ok {
-		return append(dst, number...)
-	}
-	if instant, ok := p.time(original); ok {
-		return append(dst, instant...)
-	}
-	if len(original) == uuidLength && uuidPattern().MatchString(original) {
+//nolint:gochecknoglobals // It is compiled on first use.
+var numberPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(-?)(\d+)(?:\.(\d+))?([eE][-+]?\d{1,3})?$`)
+})
+
+// text returns the usual pseudonym of a text that is not empty. It keeps the forms that the text shows by itself: a
+// number, a time and the formats of schemaformat.FormatOf. s, which may be nil, only adds the layout of a time. isHashed
+// is true if the pseudonym is too long to be that of another text by chance.
+func (p *pseudonyms) text(original string, s *schemaformat.Shape) (pseudonym string, isHashed bool) {
+	format := schemaformat.FormatOf(original)
+	switch format {
+	case schemaformat.UUIDFormat:
 		id := p.bytes(original, 16)
 		id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // Version 4.
-		return append(dst, registryspec.FormatUUID(id)...)
+		return uuid.UUID(id).String(), true
+	case schemaformat.IPv4Format:
+		address := netip.MustParseAddr(original).As4()
+		return netip.AddrFrom4([4]byte(p.binary(address[:]))).String(), false
+	case schemaformat.IPv6Format: // It is reserved for examples (RFC 3849).
+		return netip.AddrFrom16([16]byte(append([]byte{0x20, 0x01, 0x0d, 0xb8}, p.bytes(original, 12)...))).String(), true
 	}
-	dst = hex.AppendEncode(dst, p.bytes(original, tokenBytes))
-	if strings.Contains(original, "@") {
-		return append(dst, "@example.com"...)
+	if layout, t, ok := timelayout.Detect(original); ok {
+		return p.time(t, layout), false
 	}
-	return dst
+	if s != nil && s.Time.Text != "" { // Only the schema shows that 20300131 is a date.
+		if t, ok := s.Time.Parse(original); ok {
+			return p.time(t, s.Time), false
+		}
+	}
+	if number := p.number(original, nil); number != "" {
+		return number, false
+	}
+	token := hex.EncodeToString(p.bytes(original, tokenLength/2))
+	switch {
+	case format == schemaformat.URIFormat:
+		return "https://example.com/" + token, true
+	case strings.Contains(original, "@"):
+		return token + "@example.com", true
+	}
+	return token, true
 }
 
 // number keeps the sign, the exponent and the number of digits, so that the result fits the type of the original,
-// which must not be empty.
-func (p *pseudonyms) number(original string) (_ string, ok bool) {
+// which must not be empty. It also stays within the limits of s, which may be nil. It returns "" if original is no
+// number, or if it is the only one with such digits within the limits.
+func (p *pseudonyms) number(original string, s *schemaformat.Shape) string {
 	if first := original[0]; first != '-' && (first < '0' || first > '9') {
-		return "", false
+		return ""
 	}
 	match := numberPattern().FindStringSubmatch(original)
 	if match == nil {
-		return "", false
+		return ""
 	}
 	sign, whole, fraction, exponent := match[1], match[2], match[3], match[4]
 	digits := []byte(whole + fraction)
 	if n, err := strconv.ParseUint(whole+fraction, 10, 64); err == nil {
-		if n = p.integer(n); n == 0 && sign != "" { // An integer type would merge -0 with 0.
-			n = p.integer(n)
+		allowed := grid{0, math.MaxUint64, 1}
+		if s != nil && exponent == "" {
+			allowed = findGrid(s, len(fraction), sign != "")
+		}
+		if sign != "" { // An integer type would merge -0 with 0.
+			allowed.first = max(allowed.first, min(n, 1))
+		}
+		n, ok := p.integer(n, allowed)
+		if !ok {
+			return ""
 		}
 		masked := strconv.FormatUint(n, 10)
 		copy(digits[len(digits)-len(masked):], masked)
@@ -135,13 +163,32 @@ func (p *pseudonyms) number(original string) (_ string, ok bool) {
 		}
 	}
 	if fraction == "" {
-		return sign + string(digits) + exponent, true
+		return sign + string(digits) + exponent
 	}
-	return sign + string(digits[:len(whole)]) + "." + string(digits[len(whole):]) + exponent, true
+	return sign + string(digits[:len(whole)]) + "." + string(digits[len(whole):]) + exponent
 }
 
-// integer returns another number with as many digits, which fits the same integer types.
-func (p *pseudonyms) integer(n uint64) uint64 {
+// grid is the set of the multiples of step from first to last.
+type grid struct{ first, last, step uint64 }
+
+// findGrid returns the digits of the numbers of s that have a sign and some decimal places.
+func findGrid(s *schemaformat.Shape, places int, isNegative bool) grid {
+	low, high, step := s.Grid(places)
+	if isNegative {
+		low, high = -high, -low
+	}
+	convert := func(n float64) uint64 {
+		if n >= math.MaxUint64 {
+			return math.MaxUint64
+		}
+		return uint64(max(n, 0))
+	}
+	return grid{convert(low), convert(high), max(convert(step), 1)}
+}
+
+// integer returns another number of a grid that has as many digits as n, and fits the same integer types. It returns
+// false if there is none, or if n is not in the grid.
+func (p *pseudonyms) integer(n uint64, allowed grid) (_ uint64, ok bool) {
 	first, last := uint64(0), uint64(math.MaxUint64)
 	narrow := func(boundary uint64) {
 		if boundary <= n {
@@ -156,46 +203,62 @@ func (p *pseudonyms) integer(n uint64) uint64 {
 	narrow(1 << 31)
 	narrow(1 << 32)
 	narrow(1 << 63)
-	return p.next(n, first, last)
-}
-
-// time returns another date or time within the same 50 years, or another time of day.
-func (p *pseudonyms) time(original string) (_ string, ok bool) {
-	const (
-		day, era          = 24 * 3600, 50 * 365 * 24 * 3600
-		yearZero, yearEnd = -62167219200, 253402300800 // The years 0 and 10000 in Unix seconds.
-	)
-	if len(original) < len(time.TimeOnly) || original[2] != ':' && original[4] != '-' {
-		return "", false
+	low, high, step := max(first, allowed.first), min(last, allowed.last), allowed.step
+	if n < low || n > high || n%step != 0 {
+		return 0, false
 	}
-	for _, form := range []struct {
-		layout     string
-		unit, span int64
-	}{
-		{time.DateOnly, day, era}, {time.RFC3339Nano, 1, era}, {"2006-01-02T15:04:05.999999999", 1, era},
-		{"15:04:05.999999999", 1, day},
-	} {
-		t, err := time.Parse(form.layout, original)
-		if err != nil || t.Unix() < yearZero || t.Unix() >= yearEnd {
-			continue
+	lowest, highest := low/step+min(low%step, 1), high/step
+	const maxSkipped = 16
+	switch {
+	case lowest == highest:
+		return 0, false
+	case highest-lowest < (last-first)/maxSkipped:
+		return p.next(n/step, lowest, highest) * step, true
+	}
+	// Skipping the numbers outside the grid gives most numbers the pseudonym that they have in other fields.
+	for {
+		if n = p.next(n, first, last); n >= low && n <= high && n%step == 0 {
+			return n, true
 		}
-		seconds := t.Unix() - yearZero
-		start := seconds - seconds%form.span
-		end := min(start+form.span, yearEnd-yearZero)
-		n := p.next(uint64(seconds/form.unit), uint64(start/form.unit), uint64(end/form.unit-1))
-		return time.Unix(int64(n)*form.unit+yearZero, int64(t.Nanosecond())).UTC().Format(form.layout), true
 	}
-	return "", false
 }
 
-// symbol replaces original, which is one of symbols. Their frequencies would undo a mapping of few values, so the
-// result is the first symbol. Keys must stay distinct for compaction, so they get a secret permutation instead.
-func (p *pseudonyms) symbol(symbols []string, original string, isKey bool) string {
-	if !isKey {
+// time returns another date or time within the same era, or another time of day, in a layout. It keeps the fraction of
+// a second, whose digits the field's unit limits. The zone becomes UTC.
+func (p *pseudonyms) time(t time.Time, layout timelayout.Layout) string {
+	const yearOne, yearEnd = -62135596800, 253402300800 // The years 1 and 10000 in Unix seconds.
+	const day = int64(timelayout.Day / time.Second)
+	unit, span, seconds := int64(1), int64(era/time.Second), t.Unix()-yearOne
+	switch {
+	case layout.Kind == timelayout.Date:
+		unit = day
+	case layout.Text != "" && !strings.Contains(layout.Text, "05"): // It has no seconds.
+		unit = 60
+	}
+	if layout.Kind == timelayout.Clock {
+		span, seconds = day, (seconds%day+day)%day
+	}
+	seconds = min(max(seconds, 0), yearEnd-yearOne-1) // Protobuf has no other years.
+	start := seconds - seconds%span
+	end := min(start+span, yearEnd-yearOne)
+	isLateInMonth := time.Unix(seconds+yearOne, 0).UTC().Day() > 12
+	for n := uint64(seconds / unit); ; {
+		n = p.next(n, uint64(start/unit), uint64(end/unit-1))
+		masked := time.Unix(int64(n)*unit+yearOne, int64(t.Nanosecond())).UTC()
+		// 01/02/2030 must remain a date in both orders, and 31/01/2030 must still show its order.
+		if !layout.IsRegional || (masked.Day() > 12) == isLateInMonth {
+			return layout.Format(masked)
+		}
+	}
+}
+
+// symbol replaces the symbol at an index. Their frequencies would undo a mapping of few values, so the result is the
+// first symbol. Symbols that must stay distinct, as in keys for compaction, get a secret permutation instead.
+func (p *pseudonyms) symbol(symbols []string, index int, mustDiffer bool) string {
+	if !mustDiffer {
 		return symbols[0]
 	}
-	index := uint64(slices.Index(symbols, original))
-	return symbols[p.shuffle(index, uint64(len(symbols)), [...]byte{0, 1, 2, 3, 4, 5, 6, 7})]
+	return symbols[p.shuffle(uint64(index), uint64(len(symbols)), [...]byte{0, 1, 2, 3, 4, 5, 6, 7})]
 }
 
 // next returns the successor of n in a secret cyclic order of [first, last]. A hash would merge small numbers.

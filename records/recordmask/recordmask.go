@@ -39,8 +39,10 @@ type Masker struct {
 	covered              *coveredNames
 	hasUnchecked         *atomic.Bool // See HasUnchecked. The workers share it.
 	pseudonyms           *pseudonyms
+	limits               *limits
 	shapes               map[shapeKey]*schemaformat.Shape
-	workers              []worker // See ApplyAll.
+	symbols              map[*schemaformat.Shape][]string // See findSymbols.
+	workers              []worker                         // See ApplyAll.
 
 	record  admin.FetchedRecord
 	matched []*mask // By the current record.
@@ -78,15 +80,15 @@ type part struct {
 	decoded *admin.Decoded     // Nil for a header.
 	plain   *schema.PlainCodec // It applies if decoded has no schema ID.
 
-	root     gjson.Result     // The original content.
-	leaves   []leaf           // Those of root that masks select, in order.
-	declared map[int][]string // See findDeclared.
-	kept     map[int]keptLeaf // The leaves of root that keeps select, by their position.
+	root      gjson.Result        // The original content.
+	leaves    []leaf              // Those of root that masks select, in order.
+	described map[int]description // The leaves that have a schema, by their position.
+	kept      map[int]keptLeaf    // The leaves of root that keeps select, by their position.
 }
 
 func (p *part) reset(raw []byte, plain *schema.PlainCodec) {
 	clear(p.leaves) // They would retain earlier records.
-	p.raw, p.plain, p.root, p.leaves, p.declared = raw, plain, gjson.Result{}, p.leaves[:0], nil
+	p.raw, p.plain, p.root, p.leaves, p.described = raw, plain, gjson.Result{}, p.leaves[:0], nil
 	p.kept = nil
 }
 
@@ -102,6 +104,7 @@ func New(maskLists, keepLists []string) (_ *Masker, err error) {
 	m := &Masker{
 		maskLists: maskLists, keepLists: keepLists, covered: &coveredNames{masks: map[string]*mask{}},
 		pseudonyms: newPseudonyms(), shapes: map[shapeKey]*schemaformat.Shape{}, hasUnchecked: new(atomic.Bool),
+		limits: newLimits(), symbols: map[*schemaformat.Shape][]string{},
 	}
 	if m.masks, err = parseMasks("mask", maskLists); err != nil {
 		return nil, err
@@ -124,10 +127,11 @@ func New(maskLists, keepLists []string) (_ *Masker, err error) {
 // IsEmpty reports whether m has no masks.
 func (m *Masker) IsEmpty() bool { return len(m.masks) == 0 }
 
-// CanExpose reports whether Inspect can find anything. It can become true with any record that m masks.
+// CanExpose reports whether Inspect can find anything, including the limits of a field that all pseudonyms must
+// respect. It can become true with any record that m masks.
 func (m *Masker) CanExpose() bool {
 	hasPath := slices.ContainsFunc(m.named, func(k *mask) bool { return !k.isBare })
-	return hasPath || m.covered.hasAny.Load() || m.HasUnchecked()
+	return hasPath || m.covered.hasAny.Load() || m.limits.hasAny.Load() || m.HasUnchecked()
 }
 
 // HasUnchecked reports whether a record has had a key or headers, but not the data of every mask. Only other records
@@ -186,8 +190,8 @@ func (m *Masker) addRepeats(err error) error {
 func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
 	m.action = inspect
 	err := m.rewrite(ctx, decoder, new(*r))
-	if len(m.exposed) == 0 && errors.Is(m.addRepeats(err), ErrRepeatedOutsideValue) {
-		err = m.Apply(ctx, decoder, new(*r)) // Only this knows the symbols of enums, which may repeat.
+	if len(m.exposed) == 0 {
+		err = m.addRepeats(err)
 	}
 	if err != nil && !errors.Is(err, ErrUnmaskable) {
 		return nil, err
@@ -260,7 +264,7 @@ func (m *Masker) rewriteHeader(name string, p *part) ([]byte, error) {
 		}
 	}
 	if len(p.masks) > 0 {
-		return m.replaceBytes(p, p.masks[0]), nil
+		return m.replaceBytes(p, p.masks[0])
 	}
 	for _, k := range namesakes {
 		m.expose(Exposure{Mask: k.text, Path: "@" + p.name, Remedy: k.bareText})
@@ -269,7 +273,7 @@ func (m *Masker) rewriteHeader(name string, p *part) ([]byte, error) {
 	if err := m.findLeaves(p); err != nil || len(p.leaves) == 0 {
 		return p.raw, err
 	}
-	return m.replaceLeaves(p.raw, p), nil
+	return m.replaceLeaves(p.raw, p)
 }
 
 // rewritePart returns a masked key or value of r.
@@ -288,7 +292,7 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 	case decoded.Err != nil:
 		return nil, decoded.Err
 	case entire >= 0 && decoded.JSON == nil:
-		return m.replaceBytes(p, p.masks[entire]), nil
+		return m.replaceBytes(p, p.masks[entire])
 	case !jsontext.Value(document).IsValid(): // It also rejects repeated names.
 		return nil, fmt.Errorf("the %s is neither valid JSON nor encoded with a known schema", p.name)
 	default:
@@ -298,29 +302,41 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 	switch err := m.findLeaves(p); {
 	case err != nil:
 		return nil, err
-	case m.action == inspect, len(p.masks) == 0 && len(p.leaves) == 0:
+	case len(p.masks) == 0 && len(p.leaves) == 0:
 		return p.raw, nil
-	case p.hasFormat(schema.Protobuf) && bytes.Contains(document, []byte(`"@unknown":`)):
+	case m.action != inspect && p.hasFormat(schema.Protobuf) && bytes.Contains(document, []byte(`"@unknown":`)):
 		return nil, fmt.Errorf("the %s has fields that its schema lacks", p.name)
 	case decoded.JSON == nil || m.action == blank:
-		return m.replaceLeaves(document, p), nil
+		return m.replaceLeaves(document, p)
 	case len(p.leaves) == 0:
 		return p.raw, nil
 	}
-	if encode := recordwriter.PrimitiveEncoder(decoded.Format); encode != nil {
-		return encode(m.replaceLeaves(document, p))
+	return m.rewriteEncoded(ctx, decoder, r, p)
+}
+
+// rewriteEncoded returns a masked key or value of r, whose leaves are those of its decoded form.
+func (m *Masker) rewriteEncoded(
+	ctx context.Context, decoder *schema.Decoder, r *admin.Record, p *part,
+) ([]byte, error) {
+	encodePrimitive := recordwriter.PrimitiveEncoder(p.decoded.Format)
+	if encodePrimitive == nil {
+		shape, err := m.findShape(ctx, decoder, r.Topic, p)
+		if err != nil {
+			return nil, err
+		}
+		p.describe(shape)
+		m.learnLimits(p)
 	}
-	shape, err := m.findShape(ctx, decoder, r.Topic, p)
-	if err != nil {
-		return nil, err
-	}
-	p.declared = map[int][]string{}
-	findDeclared([]*schemaformat.Shape{shape}, p.root, p.declared)
-	masked := m.replaceLeaves(document, p)
-	if !p.hasSchemaID() {
+	switch masked, err := m.replaceLeaves(p.decoded.JSON, p); {
+	case err != nil || m.action == inspect:
+		return p.raw, err
+	case encodePrimitive != nil:
+		return encodePrimitive(masked)
+	case !p.hasSchemaID():
 		return p.plain.Encode(masked)
+	default:
+		return decoder.Reencode(ctx, r, p.isKey, masked)
 	}
-	return decoder.Reencode(ctx, r, p.isKey, masked)
 }
 
 func (m *Masker) findShape(
@@ -376,7 +392,10 @@ func (m *Masker) findLeaves(p *part) (err error) {
 }
 
 // replaceLeaves replaces p.leaves, and keeps every other byte of document.
-func (m *Masker) replaceLeaves(document []byte, p *part) []byte {
+func (m *Masker) replaceLeaves(document []byte, p *part) (_ []byte, err error) {
+	if m.action == inspect {
+		return document, nil
+	}
 	const spareBytes = 32 // A pseudonym is often longer than its original.
 	masked, end := make([]byte, 0, len(document)+spareBytes), 0
 	for _, leaf := range p.leaves {
@@ -385,24 +404,18 @@ func (m *Masker) replaceLeaves(document []byte, p *part) []byte {
 		}
 		masked = append(masked, document[end:leaf.Index]...)
 		end = leaf.Index + len(leaf.Raw)
-		switch {
-		case m.action != replace:
-		case p.declared[leaf.Index] != nil:
-			masked = append(masked, m.pseudonyms.symbol(p.declared[leaf.Index], leaf.Raw, p.isKey)...)
-		case leaf.Type == gjson.String:
-			masked = append(m.pseudonyms.appendText(append(masked, '"'), leaf.Str), '"')
-		case leaf.Type == gjson.Number:
-			number, _ := m.pseudonyms.number(leaf.Raw)
-			masked = append(masked, cmp.Or(number, "0")...) // Only an absurd exponent is not matched.
-		default:
-			masked = append(masked, m.pseudonyms.symbol([]string{"false", "true"}, leaf.Raw, p.isKey)...)
+		if m.action == blank {
+			continue
+		}
+		if masked, err = m.appendPseudonym(masked, leaf, p.described[leaf.Index], p.isKey); err != nil {
+			return nil, fmt.Errorf("failed to mask %s: %w", p.maskFor(leaf.Index), err)
 		}
 	}
-	return append(masked, document[end:]...)
+	return append(masked, document[end:]...), nil
 }
 
 // replaceBytes masks a key, value or header that has no schema, and that k selects entirely.
-func (m *Masker) replaceBytes(p *part, k *mask) []byte {
+func (m *Masker) replaceBytes(p *part, k *mask) ([]byte, error) {
 	raw := p.raw
 	for _, other := range p.masks {
 		m.match(other, string(raw))
@@ -414,13 +427,17 @@ func (m *Masker) replaceBytes(p *part, k *mask) []byte {
 	isText := utf8.Valid(raw) && !bytes.ContainsRune(raw, 0)
 	switch {
 	case len(raw) == 0:
-		return raw
+		return raw, nil
 	case isJSON:
 		return m.replaceLeaves(raw, p)
 	case m.action != replace:
-		return []byte{}
-	case isText:
-		return m.pseudonyms.appendText(nil, root.Str)
+		return []byte{}, nil
+	case !isText:
+		return m.pseudonyms.binary(raw), nil
 	}
-	return m.pseudonyms.binary(raw)
+	text, isDistinct := m.fitText(root.Str, nil)
+	if p.isKey && !isDistinct {
+		return nil, fmt.Errorf("failed to mask @key: %w", errNoDistinctPseudonym)
+	}
+	return []byte(text), nil
 }

@@ -35,7 +35,7 @@ func TestMaskKeepsTypesAndOtherBytes(t *testing.T) {
 		{"a[*].b", `{"a":[{"b":1e3},{"c":"x"},null]}`, `^{"a":\[{"b":\de3},{"c":"x"},null\]}$`},
 		{"a", `{"a":123456789012345678901234567890}`, `^{"a":[1-9]{30}}$`},
 		{"a", `{"a":["1984-02-29","2026-01-01T10:00:00.5+02:00","09:30:00","9999-12-31"]}`,
-			`^{"a":\["\d{4}-\d\d-\d\d","\d{4}-\d\d-\d\dT[\d:]{8}\.5Z","[\d:]{8}","9\d{3}-\d\d-\d\d"\]}$`},
+			`^{"a":\["\d{4}-\d\d-\d\d","\d{4}-\d\d-\d\dT[\d:]{8}\.5\+00:00","[\d:]{8}","9\d{3}-\d\d-\d\d"\]}$`},
 		{"a", `{"a":"123e4567-e89b-12d3-a456-426614174000"}`, `^{"a":"\w{8}-\w{4}-4\w{3}-\w{4}-\w{12}"}$`},
 		{"@value", `{"s" : {"Ada L":6, "DE89":null}}`, `^{"\w{20}" : {"\w{20}":\d, "\w{20}":null}}$`},
 		{"c.*", `{"c":{"name":"Ada","s":{"Bob":1}}}`, `^{"c":{"name":"\w{20}","s":{"\w{20}":\d}}}$`},
@@ -71,6 +71,8 @@ func TestMaskFindsEverySpelling(t *testing.T) {
 		{"c keep c.kept", `{"c":{"ada":"ada","kept":1}}`},
 		{"@value keep c", `{"ada":"ada","c":"kept"}`},
 		{"a.email keep b.email", `{"a":{"email":"ada"},"b":{"email":"kept"},"c":{"email":null},"d":{"email":""}}`},
+		{"*.email", `{"before":{"email":"ada"},"op":"kept","ts":1,"tags":["a"],"a.b":true,"after":{"email":"ada"}}`},
+		{"*.email", `{"c.email":"ada","op":"kept"}`},
 		{"c[0],d.*", `{"c":["ada","kept"],"d":{"e":null}}`},
 	} {
 		r := &kgo.Record{Value: []byte(c[1]), Headers: []kgo.RecordHeader{{Key: "User-ID", Value: []byte("ada")}}}
@@ -87,9 +89,9 @@ func TestSymbolsOfKeysStayDistinct(t *testing.T) {
 	p, symbols := newPseudonyms(), []string{"a", "b", "c", "d", "e"}
 	for n := 1; n <= len(symbols); n++ {
 		var masked []string
-		for _, symbol := range symbols[:n] {
-			masked = append(masked, p.symbol(symbols[:n], symbol, true /* isKey */))
-			assert.Equal(t, "a", p.symbol(symbols[:n], symbol, false /* isKey */))
+		for i := range n {
+			masked = append(masked, p.symbol(symbols[:n], i, true /* mustDiffer */))
+			assert.Equal(t, "a", p.symbol(symbols[:n], i, false /* mustDiffer */))
 		}
 		assert.ElementsMatch(t, symbols[:n], masked)
 	}
@@ -244,15 +246,20 @@ func TestShortKeysStayDistinct(t *testing.T) {
 func TestIntegersStayDistinctAndInRange(t *testing.T) {
 	t.Parallel()
 	p, seen := newPseudonyms(), map[uint64]bool{}
+	integer := func(n uint64) uint64 {
+		masked, ok := p.integer(n, grid{0, math.MaxUint64, 1})
+		require.True(t, ok)
+		return masked
+	}
 	for n := range uint64(3000) {
-		masked := p.integer(n)
+		masked := integer(n)
 		require.False(t, masked == n || seen[masked], n)
 		require.Len(t, fmt.Sprint(masked), len(fmt.Sprint(n)))
 		seen[masked] = true
 	}
 	for _, limit := range []uint64{math.MaxInt32, math.MaxUint32, math.MaxInt64, math.MaxUint64} {
 		for i := range uint64(50) {
-			require.LessOrEqual(t, p.integer(limit-i), limit)
+			require.LessOrEqual(t, integer(limit-i), limit)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (s *secrets) checkRepeats(parts []part) (err error) {
 	s.texts, s.lengths = s.texts[:0], s.lengths[:0]
 	for i := range parts {
 		for _, l := range parts[i].leaves {
-			if parts[i].declared[l.Index] == nil && (!l.isName || isData(l.Str)) {
+			if parts[i].described[l.Index].symbols == nil && (!l.isName || isData(l.Str)) {
 				s.add(l.text())
 			}
 		}

@@ -36,7 +36,8 @@ func (p Path) Loosen() (loose LoosePath) {
 }
 
 // Visit calls visit for each value at p. It returns false if a step meets a value that is not null, but has no such
-// children. Text, for example, may be JSON that has the rest of the path.
+// children. Text, for example, may be JSON that has the rest of the path. The members of an object differ in type, so
+// *.name skips those that are no objects. The caller must look for the name within them.
 func (p LoosePath) Visit(value gjson.Result, visit func(gjson.Result)) (ok bool) {
 	switch {
 	case len(p) == 0:
@@ -51,11 +52,15 @@ func (p LoosePath) Visit(value gjson.Result, visit func(gjson.Result)) (ok bool)
 	}
 	for name, member := range value.ForEach {
 		rest, matches := p.cutName(name.Str)
+		skipsMember := p[0].isAny && len(p) > 1 && !p[1].isAny && !p[1].isIndex && !member.IsObject()
+		if skipsMember && len(rest) == len(p)-1 {
+			continue
+		}
 		if matches && !rest.Visit(member, visit) {
 			return false
 		}
 		// A wildcard also takes a name with dots, such as an address, as one step.
-		if p[0].isAny && strings.Contains(name.Str, ".") && !p[1:].Visit(member, visit) {
+		if p[0].isAny && strings.Contains(name.Str, ".") && !skipsMember && !p[1:].Visit(member, visit) {
 			return false
 		}
 	}

@@ -30,7 +30,7 @@ func shapeOf(n *node, known map[*node]*shape.Shape, defaults *converter) *shape.
 		s.Values = append(s.Values, string(jsontree.AppendString(nil, symbol)))
 	}
 	for _, branch := range n.branches {
-		choice := shape.Choice{Shape: shapeOf(branch, known, defaults)}
+		choice := shape.Choice{Shape: shapeOf(branch, known, defaults), Branch: branch.tag()}
 		if branch.kind != "null" && !n.isOptionalValue() {
 			choice.Tag = branch.tag()
 		}

@@ -73,6 +73,8 @@ type Field struct {
 type Choice struct {
 	Tag   string
 	Shape *Shape
+	// Branch is the name of an Avro branch. Even if Tag is empty, Decode writes it as a tag to prevent an ambiguity.
+	Branch string
 }
 
 // New returns a shape without bounds.
