@@ -227,8 +227,14 @@ func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, fil
 	if err := s.rejectFileAsSubject(registry, subject, def); err != nil {
 		return nil, err
 	}
-	def.References, err = registry.ParseReferences(s.ctx, subject, d.references)
-	return def, err
+	if def.References, err = registry.ParseReferences(s.ctx, subject, d.references); err != nil {
+		return nil, err
+	}
+	for _, r := range registry.AddMissingReferences(s.ctx, subject, def) {
+		s.printNotice("note: %s refers to %s version %d; to choose another, use --reference",
+			humanize.Name(r.Name), humanize.Name(r.Subject), r.Version)
+	}
+	return def, nil
 }
 
 func schemaRegisterCommand() *cobra.Command {

@@ -329,3 +329,29 @@ func TestExportOfUnparsableInheritedSchemaHasNoDifferences(t *testing.T) {
 	defer inherited.Close()
 	require.Equal(t, "No differences.\n", s.run(state, "diff", "-f", "-", "--schema-registry", inherited.URL))
 }
+
+func TestSchemaCommandsFindRegisteredReferences(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	for name, c := range map[string]struct{ part, whole string }{
+		"common/fare.proto": {
+			`syntax = "proto3"; message Fare {}`, `syntax = "proto3"; import "common/fare.proto"; message R { Fare f = 1; }`,
+		},
+		"a.Fare": {
+			`{"type":"record","name":"a.Fare","fields":[]}`,
+			`{"type":"record","name":"a.R","fields":[{"name":"f","type":"Fare"}]}`,
+		},
+		"fare.json": {`{"type":"object","$defs":{"a":{}}}`, `{"properties":{"f":{"$ref":"fare.json#/$defs/a"}}}`},
+	} {
+		require.Regexp(t, `add a reference.*\nstatus 1`, s.run(c.whole, "schema", "register", "by-name-"+name, "-"))
+
+		// The subject's latest version shows where the reference is.
+		s.run(c.part, "schema", "register", "part-"+name, "-")
+		s.run(c.whole, "schema", "register", "whole-"+name, "-", "--reference", name+"=part-"+name)
+		require.Contains(t, s.run(c.whole, "schema", "check", "whole-"+name, "-"), "already registered")
+
+		s.run(c.part, "schema", "register", name, "-")
+		require.Contains(t, s.run(c.whole, "schema", "register", "by-name-"+name, "-"), "Registered")
+		require.Contains(t, s.run("", "schema", "show", "by-name-"+name), "Reference "+name+": "+name+" version 1")
+	}
+}

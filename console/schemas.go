@@ -186,6 +186,7 @@ func handleRegisterSchema(ctx context.Context, c *clusterClient, r *http.Request
 	if err != nil {
 		return nil, err
 	}
+	c.registry.AddMissingReferences(ctx, subject, def)
 	if req.DryRun {
 		c.isWriting = false
 		return c.registry.Preview(ctx, subject, def, false)

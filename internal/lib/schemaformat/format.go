@@ -37,6 +37,9 @@ var (
 	ErrTooLarge = base.ErrTooLarge
 )
 
+// MissingReferenceError accompanies ErrInvalid for an import, a type or a $ref that no reference provides.
+type MissingReferenceError = base.MissingReferenceError
+
 // Schema is a parsed schema with its references. It is immutable and safe for concurrent use.
 type Schema struct {
 	typ         Type
@@ -336,6 +339,8 @@ func classifyError(subject string, err *error) {
 	detail := base.Abbreviate((*err).Error(), 1000)
 	if errors.Is(*err, ErrTooLarge) {
 		*err = fmt.Errorf("%s is %w: %s", subject, ErrTooLarge, detail)
+	} else if missing, ok := errors.AsType[*MissingReferenceError](*err); ok {
+		*err = fmt.Errorf("%w %s: %w", ErrInvalid, subject, &MissingReferenceError{Name: missing.Name, Message: detail})
 	} else {
 		*err = fmt.Errorf("%w %s: %s", ErrInvalid, subject, detail)
 	}

@@ -156,8 +156,8 @@ func (p *parser) parseFile(value *jsontree.Value) (*node, error) {
 	}
 	for _, n := range p.declared {
 		if n.kind == "" {
-			return nil, fmt.Errorf("unknown type %s; check its spelling and namespace, or add a reference to "+
-				"the schema that defines it", base.Quote(n.name))
+			return nil, &base.MissingReferenceError{Name: n.name, Message: "unknown type " + base.Quote(n.name) +
+				"; check its spelling and namespace, or add a reference to the schema that defines it"}
 		}
 	}
 	return root, nil

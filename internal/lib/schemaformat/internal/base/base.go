@@ -70,6 +70,14 @@ func (b *DecodeBudget) Charge(output, memory int) error {
 	return nil
 }
 
+// MissingReferenceError reports an import, a type or a $ref that no reference provides.
+type MissingReferenceError struct {
+	Name    string // The name of the reference that would provide it.
+	Message string
+}
+
+func (e *MissingReferenceError) Error() string { return e.Message }
+
 // File is one schema text. In a list of files, each follows its imports, and the root is last.
 type File struct {
 	Name    string // name of the first reference to the file; "" for the root

@@ -203,8 +203,9 @@ func (c *compiler) resolveRef(reference string, from *resource) (*node, string, 
 		return c.anything, "", nil // a metaschema, which describes a field that holds a schema
 	}
 	if r == nil {
-		return nil, "", fmt.Errorf("$ref %s not found; schemas are never downloaded, so register that schema "+
-			"and add a reference with this name", base.Quote(reference))
+		name, _, _ := strings.Cut(reference, "#")
+		return nil, "", &base.MissingReferenceError{Name: name, Message: "$ref " + base.Quote(reference) +
+			" not found; schemas are never downloaded, so register that schema and add a reference with this name"}
 	}
 	target := r.anchors[fragment]
 	isPointer := fragment == "" || fragment[0] == '/'

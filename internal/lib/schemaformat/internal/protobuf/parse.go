@@ -121,8 +121,8 @@ func (c *compiler) importFile(path string) (*unit, error) {
 		text, ok = embeddedFile(path)
 	}
 	if !ok {
-		return nil, fmt.Errorf("import %s not found; register that file, and add a reference with this name",
-			base.Quote(path))
+		return nil, &base.MissingReferenceError{Name: path, Message: "import " + base.Quote(path) +
+			" not found; register that file, and add a reference with this name"}
 	}
 	_, u, err := c.compile(path, text)
 	if err != nil {
