@@ -43,6 +43,7 @@ type Sample struct {
 	// IsPartial is true if SampleFirstResponse may have omitted records that SampleRecords reads.
 	IsPartial bool
 
+	visit      func(*kgo.Record) // It may be nil.
 	partitions int
 	seed       maphash.Seed
 	keys       map[uint64]*sampledKey
@@ -77,20 +78,25 @@ func Murmur2Partition(key []byte, partitions int) int {
 
 // SampleRecords reads the newest records of a topic, if the principal may. It omits what it cannot read.
 func (c *Cluster) SampleRecords(ctx context.Context, topic string) *Sample {
-	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes})
+	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, nil)
+}
+
+// VisitSample calls visit for each record that SampleRecords reads, and returns the gaps of the sample.
+func (c *Cluster) VisitSample(ctx context.Context, topic string, visit func(*kgo.Record)) Gaps {
+	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, visit).Gaps
 }
 
 // SampleFirstResponse is like SampleRecords, but reads one small response for one partition, whereas SampleRecords
 // may read a large batch of each.
 func (c *Cluster) SampleFirstResponse(ctx context.Context, topic string) *Sample {
 	const fetchBytes = 64 << 10
-	return c.sample(ctx, topic, recordreader.Limits{FetchBytes: fetchBytes, OneResponse: true})
+	return c.sample(ctx, topic, recordreader.Limits{FetchBytes: fetchBytes, OneResponse: true}, nil)
 }
 
-func (c *Cluster) sample(ctx context.Context, topic string, limits recordreader.Limits) *Sample {
+func (c *Cluster) sample(ctx context.Context, topic string, limits recordreader.Limits, visit func(*kgo.Record)) *Sample {
 	ctx, cancel := context.WithTimeout(ctx, SampleTimeout)
 	defer cancel()
-	s := &Sample{keys: map[uint64]*sampledKey{}}
+	s := &Sample{keys: map[uint64]*sampledKey{}, visit: visit}
 	client, err := c.newUnrecordedClient()
 	if err != nil {
 		return s
@@ -173,6 +179,9 @@ func (s *Sample) addRanges(
 }
 
 func (s *Sample) addRecord(r *kgo.Record) {
+	if s.visit != nil {
+		s.visit(r)
+	}
 	isNoLetter := func(c rune) bool { return c < 'a' || c > 'z' }
 	s.hasContent = s.hasContent || len(r.Key) > 0 || bytes.ContainsFunc(r.Value, isNoLetter)
 	if len(r.Key) > 0 { // librdkafka spreads empty keys at random.

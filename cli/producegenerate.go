@@ -20,6 +20,7 @@ import (
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
 	"minikafka/records/recordgen"
+	"minikafka/records/recordmessage"
 	"minikafka/records/recordwriter"
 )
 
@@ -140,6 +141,12 @@ func (e *fieldEncoding) loadFile(s *session, topic string) (*schemaformat.Shape,
 		subject := humanize.Arg(schema.TopicSubject(topic, false /* isKey */), "SUBJECT")
 		s.printNotice("note: a schema file has no ID, so the records are plain JSON; to encode them, run "+
 			"minikafka schema register %s %s, and use --schema %[1]s", subject, humanize.ShellQuote(e.subject))
+	}
+	if e.message == "" {
+		target := recordmessage.Target{Cluster: s.Cluster, Registry: s.optionalRegistry(), Topic: topic}
+		if e.message, err = target.Choose(s.ctx, parsed.Messages()); err != nil {
+			return nil, nil, usageError("missing --message: %w", err)
+		}
 	}
 	shape, err := parsed.Shape(e.message)
 	return shape, func(text []byte) ([]byte, error) {

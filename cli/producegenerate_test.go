@@ -102,3 +102,20 @@ func TestGenerateAsksOnDevelopmentBrokerOnlyBeforeItReplacesKeys(t *testing.T) {
 	require.Equal(t, "real", s.runLine("consume prices --key 3 -f %s"))
 	require.Empty(t, generate("prices --key-field id --allow-data-loss"))
 }
+
+func TestProduceUsesMessageThatTopicHolds(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.run(`syntax = "proto3"; message First { string a = 1; } message Second { string b = 1; }`,
+		"schema", "register", "t-value", "-")
+	s.prepare("topic create new t")
+	require.Empty(t, s.runLine(`produce new --schema t-value {"a":"first"}`))
+	require.Empty(t, s.runLine(`produce t --schema t-value --message Second {"b":"named"}`))
+	require.Empty(t, s.runLine(`produce t --schema t-value {"b":"found"}`))
+	require.Empty(t, s.runLine("produce t --generate -n 1"))
+	require.Regexp(t, `^({"b":"\w+"}\n){3}$`, s.runLine("consume t --decode -o value"))
+
+	require.Empty(t, s.runLine(`produce t --schema t-value --message First {"a":"other"}`))
+	require.Regexp(t, `^missing --message: topic t has several messages; select one of First, Second\n`,
+		s.runLine("produce t --generate"))
+}

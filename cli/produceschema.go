@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -9,6 +10,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordmessage"
 	"minikafka/records/recordwriter"
 )
 
@@ -40,7 +42,7 @@ func (e *recordEncoding) register(f *pflag.FlagSet) {
 		"encode each value, given as JSON, as Protobuf without a schema ID, with FILE.proto or SUBJECT[@VERSION]")
 	f.StringVar(&e.key.source, "key-proto", "", "like --proto, for keys")
 	f.StringVar(&e.value.message, "message", "",
-		"the Protobuf message of --schema (default: the first) or --proto (default: the only one)")
+		"the Protobuf message of --schema (default: the topic's, or else the first) or --proto (default: the only one)")
 	f.StringVar(&e.key.message, "key-message", "", "like --message, for --key-schema or --key-proto")
 	f.StringVar(&e.keyFormat, "key-format", "",
 		"encode each key as text, or in binary as int32, int64 (Java's Integer and Long) or uuid")
@@ -52,11 +54,11 @@ func (e *recordEncoding) load(s *session, f *pflag.FlagSet, topic string) (err e
 		s.printAsyncNotice("warning: %s", warning)
 	})
 	e.FindSchema = e.importer.FindSchema(s.ctx)
-	e.Value, err = e.value.load(s, f, "")
+	e.Value, err = e.value.load(s, f, topic, "")
 	if err != nil {
 		return err
 	}
-	e.Key, err = e.key.load(s, f, "key-")
+	e.Key, err = e.key.load(s, f, topic, "key-")
 	switch {
 	case err != nil || e.keyFormat == "":
 		return err
@@ -71,7 +73,7 @@ func (e *recordEncoding) load(s *session, f *pflag.FlagSet, topic string) (err e
 }
 
 // load returns the encoder that the flags select, or nil.
-func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) (recordwriter.Encoder, error) {
+func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, topic, flagPrefix string) (recordwriter.Encoder, error) {
 	var codec schema.Codec
 	var err error
 	hasSchema, hasProto := f.Changed(flagPrefix+"schema"), f.Changed(flagPrefix+"proto")
@@ -83,7 +85,7 @@ func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) (r
 	case hasProto:
 		codec, err = e.loadCodec(s, f, flagPrefix)
 	case hasSchema:
-		codec, err = e.loadEncoder(s, flagPrefix)
+		codec, err = e.loadEncoder(s, topic, flagPrefix)
 	case e.message != "":
 		return nil, usageError("--%smessage requires --%[1]sschema or --%[1]sproto", flagPrefix)
 	default:
@@ -96,7 +98,7 @@ func (e *fieldEncoding) load(s *session, f *pflag.FlagSet, flagPrefix string) (r
 	return codec.Encode, err
 }
 
-func (e *fieldEncoding) loadEncoder(s *session, flagPrefix string) (*schema.Encoder, error) {
+func (e *fieldEncoding) loadEncoder(s *session, topic, flagPrefix string) (*schema.Encoder, error) {
 	name, err := schema.ParseSubjectVersion(e.subject)
 	if err != nil {
 		return nil, usageError("invalid --%sschema: %w", flagPrefix, err)
@@ -105,7 +107,11 @@ func (e *fieldEncoding) loadEncoder(s *session, flagPrefix string) (*schema.Enco
 	if err != nil {
 		return nil, err
 	}
-	encoder, err := registry.NewEncoder(s.ctx, name, e.message)
+	target := recordmessage.Target{Cluster: s.Cluster, Registry: registry, Topic: topic, IsKey: flagPrefix != ""}
+	encoder, err := target.NewEncoder(s.ctx, name, e.message)
+	if errors.Is(err, schema.ErrSeveralMessages) {
+		return nil, usageError("missing --%smessage: %w", flagPrefix, err)
+	}
 	if admin.IsNotFound(err) { // The error for a missing subject suggests similar ones.
 		_, subjectErr := s.subjectVersions(registry, name.Subject)
 		err = cmp.Or(subjectErr, err)

@@ -479,6 +479,14 @@ func (c *Client) NewEncoder(ctx context.Context, name SubjectVersion, message st
 	return &Encoder{v, parsed, message, c.budget}, err
 }
 
+// Messages returns the Protobuf messages of the schema, or nil for another format.
+func (e *Encoder) Messages() []string { return e.schema.Messages() }
+
+// WithMessage returns a copy of e for one of its Messages, or for the first if message is empty.
+func (e *Encoder) WithMessage(message string) *Encoder {
+	return &Encoder{e.Version, e.schema, message, e.budget}
+}
+
 // Encode validates JSON text and returns its framed encoding. The error wraps admin.ErrInvalidArgument.
 func (e *Encoder) Encode(text []byte) ([]byte, error) {
 	payload, err := e.encodePayload(text)

@@ -18,7 +18,7 @@ import (
 	"minikafka/internal/spec/registryspec"
 )
 
-// ErrSeveralMessages accompanies admin.ErrInvalidArgument if a PlainCodec needs the name of a message.
+// ErrSeveralMessages accompanies admin.ErrInvalidArgument if the user must give the name of a message.
 var ErrSeveralMessages = errors.New("several messages")
 
 // PlainCodec converts between JSON and one Protobuf message in its plain encoding, which has neither a schema ID

@@ -1,0 +1,87 @@
+// Package recordmessage selects the Protobuf message for new records of a topic, if the user has named none.
+package recordmessage
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
+	"minikafka/admin/schema"
+)
+
+// maxDecodedBytes limits the JSON of a sampled record.
+const maxDecodedBytes = 4 << 20
+
+// Target is the key or the value of the records of a topic.
+type Target struct {
+	Cluster  *admin.Cluster
+	Registry *schema.Client
+	Topic    string
+	IsKey    bool
+}
+
+// NewEncoder is like schema.Client.NewEncoder. If message is empty, it uses the result of Choose.
+func (t Target) NewEncoder(ctx context.Context, name schema.SubjectVersion, message string) (*schema.Encoder, error) {
+	encoder, err := t.Registry.NewEncoder(ctx, name, message)
+	if err != nil || message != "" {
+		return encoder, err
+	}
+	if message, err = t.Choose(ctx, encoder.Messages()); err != nil {
+		return nil, err
+	}
+	return encoder.WithMessage(message), nil
+}
+
+// Choose returns the one of a schema's messages that the topic's newest records have, because its consumers expect that
+// one. If they have none of them, it returns "", which selects the first. If they have several, or could not be read in
+// time, the error wraps admin.ErrInvalidArgument and schema.ErrSeveralMessages.
+func (t Target) Choose(ctx context.Context, messages []string) (string, error) {
+	if len(messages) < 2 {
+		return "", nil
+	}
+	var found []string
+	var record admin.FetchedRecord
+	var unknown error
+	decoder := &schema.Decoder{Registry: t.Registry, MaxBytes: maxDecodedBytes}
+	gaps := t.Cluster.VisitSample(ctx, t.Topic, func(r *kgo.Record) {
+		decoder.Decode(ctx, record.Reset(r, true))
+		decoded := &record.DecodedValue
+		if t.IsKey {
+			decoded = &record.DecodedKey
+		}
+		if errors.Is(decoded.Err, admin.ErrUnavailable) {
+			unknown = decoded.Err
+		}
+		if name := messageOf(decoded); slices.Contains(messages, name) && !slices.Contains(found, name) {
+			found = append(found, name)
+		}
+	})
+	kind := errors.Join(admin.ErrInvalidArgument, schema.ErrSeveralMessages)
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		slices.Sort(found)
+		return "", admin.Errorf(kind, "topic %s has several messages; select one of %.2000s",
+			t.Topic, strings.Join(found, ", "))
+	case len(gaps) > 0 || unknown != nil:
+		return "", admin.Errorf(kind, "failed to read which message topic %s has; select one of %.2000s",
+			t.Topic, strings.Join(messages, ", "))
+	}
+	return "", nil
+}
+
+// messageOf returns the full name of the message of a key or a value, or "".
+func messageOf(decoded *admin.Decoded) string {
+	// The first message of an earlier version can be another one than today's.
+	if own, ok := decoded.Schema.(interface{ Messages() []string }); ok && decoded.Message == "" {
+		if messages := own.Messages(); len(messages) > 0 {
+			return messages[0]
+		}
+	}
+	return decoded.Message
+}
