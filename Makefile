@@ -168,7 +168,7 @@ endurance: ## Run the large sizes, mutants and emulators; takes a day and resume
 	@$(RUN_SUITES) -resume -jobs $(or $(JOBS),1) endurance $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
-	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)
+	$(WITH_BIN) bench/run $(or $(NAME),rows) $(ARGS)
 
 image: ## Build the container image with podman [ARCH=arm64]
 	docker/build.sh $(ARCH)

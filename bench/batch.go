@@ -67,13 +67,11 @@ func encodeRequest(req kmsg.Request, version int16) []byte {
 
 // produceFrame encodes an acks=all Produce request for partition 0. It uses version 8, the last
 // non-flexible version, so the error code is at a fixed position in the response.
-func produceFrame(topic string, batch []byte) []byte { return partitionProduceFrame(topic, 0, batch) }
-
-func partitionProduceFrame(topic string, partition int32, batch []byte) []byte {
+func produceFrame(topic string, batch []byte) []byte {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 30_000
 	p := kmsg.NewProduceRequestTopicPartition()
-	p.Partition, p.Records = partition, batch
+	p.Records = batch
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = topic
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{p}

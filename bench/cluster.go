@@ -1,300 +1,265 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
-	"sync"
+	"strconv"
+	"syscall"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const (
-	clusterSize = 3
-	// portsPerNode is the difference between the client ports of consecutive nodes.
-	portsPerNode = 10
-)
+// cluster is the processes of a broker under test. Its first node is also the controller.
+type cluster struct {
+	name    string
+	nodes   []*node
+	thread  childThread // Starts the processes.
+	options options
 
-// clusterWorkloads returns the three-node workloads, which use replication factor 3 and
-// min.insync.replicas=2. CPU and memory are summed over the nodes.
-func clusterWorkloads() []workload {
-	list := []workload{
-		{name: "three replicas: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, 3*gb/10, 5),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: raw produce, 16 KB batches", bytes: gb / 2, run: rawProduce(16, 1000, gb/10, 5)},
-		{
-			name:  "three replicas: franz-go produce 1 KB, acks=all, idempotent",
-			bytes: gb,
-			run:   franzProduce(1024, 300_000),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
-		},
-		{
-			name:     "three replicas: raw produce, 1 MB batches, 1 GB a run",
-			fullOnly: true,
-			bytes:    3 * gb,
-			run:      rawProduce(1000, 1024, gb, 5),
-			goals:    []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
-		},
-		{
-			name:     "three replicas: franz-go produce 1 KB, 1 GB a run",
-			fullOnly: true,
-			bytes:    3 * gb,
-			run:      franzProduce(1024, 1_000_000),
-			goals:    []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
-		},
-		{
-			name:  "three replicas: one-record produce, 1 connection",
-			bytes: 50_000_000,
-			run:   singleRecordProduce(1, 5_000),
-		},
-		{
-			name:  "three replicas: one-record produce, 64 connections",
-			bytes: 50_000_000,
-			run:   singleRecordProduce(64, 32_000),
-		},
-		{
-			name:  "three replicas: acknowledged at 1,000 records/s",
-			bytes: 50_000_000,
-			run:   produceLatency(1000),
-			goals: []performanceGoal{{p50, 0.5, 0, 0}},
-		},
-		{
-			name:  "three nodes: catch-up of a new replica",
-			bytes: 2 * gb,
-			run:   replicaCatchUp(gb),
-			goals: []performanceGoal{{throughput, 0, 200, 0}},
-		},
-		{
-			name:  "three nodes: exec to a whole cluster",
-			fresh: true,
-			run:   measureStartup,
-			goals: []performanceGoal{{startupMs, 0, 1000, 0}},
-		},
-		{
-			name:  "three nodes: idle",
-			fresh: true,
-			run:   measureIdleCluster,
-			goals: []performanceGoal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}},
-		},
-	}
-	for i := range list {
-		list[i].cluster = true
-	}
-	return list
+	topicCount   int
+	sharedTopics map[string]string // See trial.sharedTopic.
 }
 
-// clusterWarmup returns shortened cluster workloads to run before measuring.
-func clusterWarmup() []runFunc {
-	return []runFunc{
-		applicationTraffic(100, 2000, noCompression).run, applicationTraffic(100, 2000, "zstd").run,
-		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000),
-		singleRecordProduce(64, 3_200),
-		singleRecordProduce(1, 500), produceLatency(1000),
-	}
+// node is one process of a cluster.
+type node struct {
+	id   int
+	port int // The controller listens on port+1, and the HTTP server for profiles on port+2.
+	dir  string
+	cmd  *exec.Cmd     // It is nil unless the process has been started.
+	done chan struct{} // It is closed when the process exits.
 }
 
-// newCluster returns the first node of a new cluster, with the other nodes as its peers.
-func newCluster(name string, o options) (*target, error) {
-	var nodes []*target
-	for id := range clusterSize {
-		c, err := newTarget(name, o)
-		if err != nil {
-			return nil, err
-		}
-		if c.node, c.roundTrip = id+1, o.roundTrip; c.roundTrip > 0 {
-			if err := c.startDelayProxy(); err != nil {
+// clusterName returns the name of the cluster whose processes a target uses.
+func clusterName(target string) string {
+	if isKafka(target) {
+		return kafkaTarget
+	}
+	return target
+}
+
+func (e *environment) newCluster(name string, s section) (_ *cluster, err error) {
+	c := &cluster{name: name, thread: defaultChildThread(), options: e.options}
+	if s.isDiskSimulated {
+		if e.slowDisk == nil {
+			if e.slowDisk, err = newSlowDisk(); err != nil {
 				return nil, err
 			}
 		}
-		nodes = append(nodes, c)
+		c.thread = e.slowDisk.thread
 	}
-	nodes[0].peers = nodes[1:]
-	return nodes[0], nil
+	// Fixed ports are safe in the private network namespace.
+	firstPort := 2000 + 100*slices.IndexFunc(e.targets, func(t string) bool { return clusterName(t) == name })
+	for id := 1; id <= max(1, s.nodes); id++ {
+		dir := filepath.Join(e.dir, fmt.Sprint(name, "-", id))
+		c.nodes = append(c.nodes, &node{id: id, port: firstPort + 10*id, dir: dir})
+	}
+	return c, nil
 }
 
-// clusterProperties returns the node's overrides of the common properties. The last occurrence of a
-// key wins.
-func (c *target) clusterProperties(port int) string {
-	if c.node == 0 {
-		return ""
+func localAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
+
+// addr returns the address of the first node.
+func (c *cluster) addr() string { return localAddress(c.nodes[0].port) }
+
+// commonProperties is the start of each server.properties. The short delay of deletions keeps one
+// run's cleanup out of the next run. Unlisted configs have each broker's own defaults.
+const commonProperties = `node.id=%d
+log.dirs=%s
+process.roles=%s
+listeners=%s
+advertised.listeners=%[4]s
+controller.quorum.bootstrap.servers=%s
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+controller.listener.names=CONTROLLER
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+log.segment.delete.delay.ms=250
+`
+
+// kafkaProperties lets Apache Kafka delete files in its first 30 s. It also keeps a cluster that
+// resumes after suspendJVMs from fencing its brokers and shrinking its ISRs.
+const kafkaProperties = `log.initial.task.delay.ms=1000
+broker.session.timeout.ms=3600000
+replica.lag.time.max.ms=3600000
+`
+
+func (n *node) dataDir() string        { return filepath.Join(n.dir, "data") }
+func (n *node) propertiesPath() string { return filepath.Join(n.dir, "server.properties") }
+
+// logPath is outside the node's directory, so that the log outlives discard.
+func (n *node) logPath() string { return n.dir + ".log" }
+
+// format creates the node's properties and an empty data directory.
+func (c *cluster) format(n *node) error {
+	if err := errors.Join(os.RemoveAll(n.dir), os.MkdirAll(n.dataDir(), 0o755)); err != nil {
+		return err
 	}
-	text := fmt.Sprintf("node.id=%d\noffsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n",
-		c.node)
-	if c.node == 1 {
-		return text
+	controller := localAddress(c.nodes[0].port + 1)
+	roles, listeners := "broker", "PLAINTEXT://"+localAddress(n.port)
+	args := []string{"format", "-t", "AAAAAAAAQACEAAAAAAAAAA", "-c", n.propertiesPath()}
+	if n == c.nodes[0] {
+		roles += ",controller"
+		listeners += ",CONTROLLER://" + controller
+		args = append(args, "--standalone")
 	}
-	return text + fmt.Sprintf("process.roles=broker\ncontroller.quorum.bootstrap.servers=127.0.0.1:%d\n"+
-		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", c.basePort+1,
-		port)
+	properties := fmt.Sprintf(commonProperties, n.id, n.dataDir(), roles, listeners, controller)
+	if !isKafka(c.name) {
+		return os.WriteFile(n.propertiesPath(), []byte(properties), 0o600)
+	}
+	if err := os.WriteFile(n.propertiesPath(), []byte(properties+kafkaProperties), 0o600); err != nil {
+		return err
+	}
+	args = append([]string{"-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"}, args...)
+	if out, err := c.options.javaCommand(args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("formatting %s: %w\n%s", n.dir, err, out)
+	}
+	return nil
 }
 
-func (c *target) eachPeer(f func(*target) error) error {
-	var all error
-	for _, p := range c.peers {
-		all = errors.Join(all, f(p))
-	}
-	return all
+// javaCommand returns a command that runs Java with Apache Kafka's jars.
+func (o options) javaCommand(args ...string) *exec.Cmd {
+	logging := "-Dlog4j2.configurationFile=" + filepath.Join(root, "compat-tests/harness/kafka/log4j2.properties")
+	return exec.Command("java", append([]string{logging, "-cp", filepath.Join(o.kafkaJars, "*")}, args...)...)
 }
 
-// launchCluster starts all nodes concurrently and waits until each lists every broker in its
-// metadata.
-func (c *target) launchCluster(parent string, port int) (time.Duration, error) {
-	nodes := append([]*target{c}, c.peers...)
-	nodePorts := []int{port}
-	for _, p := range c.peers {
-		peerPort, err := p.createDataDir(parent)
-		if err != nil {
+func (c *cluster) command(n *node) *exec.Cmd {
+	if isKafka(c.name) {
+		// These are the flags of kafka-server-start.sh.
+		return c.options.javaCommand("-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+			"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15",
+			"-Djava.awt.headless=true", "kafka.Kafka", n.propertiesPath())
+	}
+	args := []string{"server", "--config", n.propertiesPath()}
+	if c.options.profile != "" {
+		args = append(args, "--http", n.pprofAddress())
+	}
+	return exec.Command(c.options.binaries[c.name], args...)
+}
+
+const startTimeout = 3 * time.Minute
+
+// start starts the nodes on empty directories. It returns the time until the Metadata response of
+// each lists them all, without the time for formatting.
+func (c *cluster) start() (time.Duration, error) {
+	c.sharedTopics = map[string]string{}
+	for _, n := range c.nodes {
+		if err := c.format(n); err != nil {
 			return 0, err
 		}
-		nodePorts = append(nodePorts, peerPort)
 	}
-	errs := make([]error, len(nodes))
-	startTime := time.Now()
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() {
-			if _, errs[i] = n.launch(nodePorts[i]); errs[i] == nil {
-				errs[i] = n.awaitNodes(len(nodes))
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	start := time.Now()
+	for _, n := range c.nodes {
+		if err := c.launch(n); err != nil {
+			return 0, err
+		}
+	}
+	for _, n := range c.nodes {
+		for n.knownBrokers(ctx) < len(c.nodes) {
+			if err := c.checkRunning(); err != nil {
+				return 0, err
 			}
-		})
-	}
-	wg.Wait()
-	return time.Since(startTime), errors.Join(errs...)
-}
-
-// awaitNodes waits until this node's Metadata response lists count brokers.
-func (c *target) awaitNodes(count int) error {
-	for range 60_000 {
-		known := 0
-		err := sendRequests(c.addr, 1, 1, 1, metadataFrame("none"), func(resp []byte) error {
-			// Skip correlation ID and throttle time.
-			known = int(binary.BigEndian.Uint32(resp[8:]))
-			return nil
-		})
-		if err == nil && known == count {
-			return nil
-		}
-		time.Sleep(time.Millisecond)
-	}
-	return fmt.Errorf("timed out waiting for %s to list %d brokers", c.addr, count)
-}
-
-// awaitFollowers waits until all followers fetch partition 0 of a new topic, by appending a record. Those of
-// Apache Kafka can start a second late. It does nothing on a single node.
-func (c *target) awaitFollowers(topic string) error {
-	if len(c.peers) == 0 {
-		return nil
-	}
-	_, err := primePartitions(c, topic, 1)
-	return err
-}
-
-// replicaAssignment assigns every partition to all nodes. The preferred leader is c, or each node in turn
-// if balanced is set.
-func (c *target) replicaAssignment(partitions int32, balanced bool) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
-	replicas := []int32{int32(c.node)}
-	for _, p := range c.peers {
-		replicas = append(replicas, int32(p.node))
-	}
-	list := make([]kmsg.CreateTopicsRequestTopicReplicaAssignment, partitions)
-	for i := range list {
-		list[i].Partition = int32(i)
-		list[i].Replicas = replicas
-		if balanced {
-			first := i % len(replicas)
-			list[i].Replicas = slices.Concat(replicas[first:], replicas[:first])
+			if ctx.Err() != nil {
+				return 0, fmt.Errorf("%s was not ready within %s; see %s", c.name, startTimeout, n.logPath())
+			}
+			// Polling must neither add to a short start nor take the CPU from a long one.
+			time.Sleep(max(time.Millisecond, time.Since(start)/200))
 		}
 	}
-	return list
+	return time.Since(start), nil
 }
 
-// cpuSeconds returns the CPU time used by all nodes.
-func (c *target) cpuSeconds() (float64, error) { return c.sumOverNodes(cpuSeconds) }
+func (c *cluster) launch(n *node) error {
+	log, err := os.OpenFile(n.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd, done := c.command(n), make(chan struct{})
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := c.thread.start(cmd); err != nil {
+		return err
+	}
+	n.cmd, n.done = cmd, done
+	go func() {
+		_ = cmd.Wait() // checkRunning reports an unexpected exit.
+		close(done)
+	}()
+	return nil
+}
 
-// residentMiB returns the total RSS of all nodes.
-func (c *target) residentMiB() (float64, error) { return c.sumOverNodes(processRSSMiB) }
+// knownBrokers returns the number of brokers in the node's Metadata response, or 0 if it sends none.
+func (n *node) knownBrokers(ctx context.Context) int {
+	conn, err := dialRaw(ctx, localAddress(n.port))
+	if err != nil {
+		return 0
+	}
+	defer conn.Close()
+	const countPosition = 8 // After the correlation ID and the throttle time.
+	head, err := conn.roundTrip(metadataFrame("none"))
+	if err != nil || len(head) < countPosition+4 {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(head[countPosition:]))
+}
 
-func (c *target) sumOverNodes(read func(pid int) (float64, error)) (total float64, err error) {
-	for _, n := range append([]*target{c}, c.peers...) {
+// checkRunning returns an error unless all nodes are running.
+func (c *cluster) checkRunning() error {
+	for _, n := range c.nodes {
 		if n.cmd == nil {
-			return 0, fmt.Errorf("%s is not running", n.name)
+			return fmt.Errorf("%s is not running; see %s", c.name, n.logPath())
 		}
-		value, err := read(n.cmd.Process.Pid)
-		if err != nil {
-			return 0, err
+		select {
+		case <-n.done:
+			return fmt.Errorf("%s has exited; see %s", c.name, n.logPath())
+		default:
 		}
-		total += value
 	}
-	return total, nil
+	return nil
 }
 
-func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage, error) {
-	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
-		// Create a topic so that the idle cost includes the followers' fetch requests.
-		topic := e.newTopicName()
-		if err := c.createTopic(topic, 10); err != nil {
-			return nil, err
+// pids returns the process IDs of the started nodes.
+func (c *cluster) pids() (pids []int) {
+	for _, n := range c.nodes {
+		if n.cmd != nil {
+			pids = append(pids, n.cmd.Process.Pid)
 		}
-		time.Sleep(3 * time.Second)
-		const window = 10
-		u, err := measureUsage(c, func() error { return sleep(window * time.Second) })
-		if err != nil {
-			return nil, err
-		}
-		m, err := c.residentMiB()
-		totalPSS, pssErr := c.sumOverNodes(processPSSMiB)
-		return metricValues{
-			memoryRSS: m,
-			memoryPSS: totalPSS,
-			idleCPU:   u.brokerCPU / window * 1e3,
-		}, errors.Join(err, pssErr)
-	})
+	}
+	return pids
 }
 
-// produceLatency produces rate records per second without lingering and measures the latency from
-// each record's scheduled send time to its acknowledgment.
-func produceLatency(rate int) runFunc {
-	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
-		topic := e.newTopicName()
-		if err := c.createTopic(topic, 1); err != nil {
-			return nil, resourceUsage{}, err
+// suspendJVMs stops the processes of Apache Kafka until resumeJVMs. They use CPU time without load,
+// and more while they compile. It does nothing for Mini Kafka.
+func (c *cluster) suspendJVMs() { c.signalJVMs(syscall.SIGSTOP) }
+
+func (c *cluster) resumeJVMs() { c.signalJVMs(syscall.SIGCONT) }
+
+func (c *cluster) signalJVMs(signal syscall.Signal) {
+	for _, n := range c.nodes {
+		if isKafka(c.name) && n.cmd != nil {
+			_ = n.cmd.Process.Signal(signal) // If the process has exited, its next run fails.
 		}
-		if err := c.awaitFollowers(topic); err != nil {
-			return nil, resourceUsage{}, err
-		}
-		warmupCount := rate
-		count := rate + int(float64(rate)*e.duration.Seconds())
-		latenciesMs := make([]float64, 0, count)
-		var u resourceUsage
-		err := withClient(c, func(cl *kgo.Client) error {
-			startTime := time.Now().Add(50 * time.Millisecond)
-			var failed error
-			// No lock is needed, because kgo runs produce callbacks serially.
-			acked := func(r *kgo.Record, err error) {
-				failed = cmp.Or(failed, err)
-				latenciesMs = append(latenciesMs,
-					float64(time.Since(startTime)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
-			}
-			sendAtRate(cl, startTime, rate, warmupCount, 0, acked)
-			var err error
-			u, err = measureUsage(c, func() error {
-				sendAtRate(cl, startTime, rate, count, warmupCount, acked)
-				return cl.Flush(context.Background())
-			})
-			return errors.Join(err, failed)
-		}, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0))
-		if err != nil {
-			return nil, u, err
-		}
-		v := latencyValues(latenciesMs[warmupCount:], u)
-		// The measured time ends with the last acknowledgment.
-		v[deliveredShare] = 100 * e.duration.Seconds() / u.seconds
-		v[hostUsage] = u.hostPercent()
-		return v, u, c.deleteTopic(topic)
 	}
+}
+
+// discard kills the nodes and deletes their data.
+func (c *cluster) discard() (err error) {
+	for _, n := range c.nodes {
+		if n.cmd != nil {
+			_ = n.cmd.Process.Kill() // It fails only if the process has exited.
+			<-n.done
+			n.cmd = nil
+		}
+		err = errors.Join(err, os.RemoveAll(n.dir))
+	}
+	return err
 }

@@ -64,17 +64,5 @@ func prepareNamespace() error {
 	if err := os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0o600); err != nil {
 		return fmt.Errorf("setting the congestion control: %w", err)
 	}
-	// Widen the ephemeral port range: a run opens 5,000 connections while the previous run's are
-	// still in TIME_WAIT.
-	if err := os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("10000 65000"), 0o600); err != nil {
-		return err
-	}
-	limit := syscall.Rlimit{Cur: 200_000, Max: 200_000}
-	// Without root, fall back to the hard limit.
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
-		limit.Cur = limit.Max
-		return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
-	}
 	return nil
 }

@@ -4,89 +4,47 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
+	"sync"
 )
 
-// pprofAddress returns the HTTP address on which minikafka serves profiles.
-func (c *target) pprofAddress() string { return "127.0.0.1:" + strconv.Itoa(9500+c.node) }
+// pprofAddress returns the HTTP address on which Mini Kafka serves profiles.
+func (n *node) pprofAddress() string { return localAddress(n.port + 2) }
 
-// profileWorkload runs f repeatedly while it collects CPU, mutex and block profiles, then collects
-// a heap profile. With -cpu-only, it collects only the first. The workload's measurements are discarded.
-func (e *environment) profileWorkload(c *target, workloadName string, f func() error) error {
-	if err := os.MkdirAll(e.profile, 0o755); err != nil {
-		return err
+// startProfiles starts a CPU profile of each node for the trial's duration, if -profile is set. The
+// returned function waits for them.
+func (t *trial) startProfiles() (wait func() error) {
+	errs := make([]error, len(t.cluster.nodes))
+	var wg sync.WaitGroup
+	for i, n := range t.cluster.nodes {
+		if t.profile != "" && !isKafka(t.target) {
+			wg.Go(func() { errs[i] = t.downloadProfile(n) })
+		}
 	}
-	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
-			return r
-		}
-		return '-'
-	}, workloadName)
-	path := func(kind string) string { return filepath.Join(e.profile, name+"."+kind+".prof") }
-	done := make(chan error, 1)
-	go func() {
-		follower := make(chan error, 1)
-		go func() {
-			follower <- c.eachPeer(func(p *target) error {
-				if p.node > 2 { // profiling one follower is enough
-					return nil
-				}
-				return downloadProfile(p, "profile?seconds=4", path("follower.cpu"))
-			})
-		}()
-		err := errors.Join(downloadProfile(c, "profile?seconds=4", path("cpu")), <-follower)
-		if !e.cpuOnly {
-			err = errors.Join(err, downloadProfile(c, "mutex?seconds=2", path("mutex")),
-				downloadProfile(c, "block?seconds=2", path("block")), downloadProfile(c, "heap", path("heap")))
-		}
-		done <- err
-	}()
-	for {
-		if err := f(); err != nil {
-			return err
-		}
-		select {
-		case err := <-done:
-			return err
-		default: // keep the load running until profiling finishes
-		}
+	return func() error {
+		wg.Wait()
+		return errors.Join(errs...)
 	}
 }
 
-func downloadProfile(from *target, endpoint, path string) error {
-	resp, err := http.Get("http://" + from.pprofAddress() + "/debug/pprof/" + endpoint)
+func (t *trial) downloadProfile(n *node) error {
+	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%.0f", n.pprofAddress(), math.Ceil(t.duration.Seconds()))
+	resp, err := (&http.Client{Timeout: t.duration + trialTimeout}).Get(url)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("failed to download pprof endpoint %s: HTTP %s", endpoint, resp.Status)
+		return fmt.Errorf("failed to download %s: HTTP %s", url, resp.Status)
 	}
-	f, err := os.Create(path)
-	if err != nil {
+	profile, err := io.ReadAll(resp.Body)
+	if err := errors.Join(err, os.MkdirAll(t.profile, 0o755)); err != nil {
 		return err
 	}
-	if _, err := io.Copy(f, resp.Body); err != nil {
-		return err
-	}
-	return f.Close()
-}
-
-// profileAll profiles minikafka under each workload.
-func (e *environment) profileAll(list []workload, c *target) error {
-	for i := range list {
-		fmt.Fprintf(os.Stderr, "profiling workload: %s\n", list[i].name)
-		err := e.profileWorkload(c, list[i].name, func() error {
-			_, _, err := list[i].run(c, e)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("%s: %w", list[i].name, err)
-		}
-	}
-	return nil
+	name := fmt.Sprintf("%s-%s-%d.prof", strings.ReplaceAll(t.row.name, "/", "-"), t.target, n.id)
+	return os.WriteFile(filepath.Join(t.profile, name), profile, 0o644)
 }

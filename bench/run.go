@@ -1,256 +1,258 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// environment holds the options and state shared by all workloads.
+// The names of the built-in targets. kafkaSyncTarget uses the processes of kafkaTarget, and sets
+// flush.messages=1 on its topics.
+const minikafkaTarget, kafkaTarget, kafkaSyncTarget = "minikafka", "kafka", "kafka-sync"
+
+// pageTargets holds the columns of the page's tables.
+var pageTargets = []string{minikafkaTarget, kafkaTarget, kafkaSyncTarget}
+
+func isKafka(target string) bool { return target == kafkaTarget || target == kafkaSyncTarget }
+
+// environment holds the state that all runs share.
 type environment struct {
 	options
-	numCPU    float64
-	topics    int
-	baselines []*target
-	total     int // number of selected workloads
-	done      int // number of workloads started
-	startTime time.Time
-	lastSaved time.Time // time up to which the report's duration is counted
+	results   *results
+	started   time.Time
+	slowDisk  *slowDisk                   // It is nil until a section needs it.
+	producers map[string]*producerProcess // The running external producers, by name.
 }
 
-// newTopicName returns an unused topic name.
-func (e *environment) newTopicName() string {
-	e.topics++
-	return fmt.Sprintf("bench%d", e.topics)
-}
-
-// runBenchmarks runs the workloads that the flags select.
-func runBenchmarks(o options) error {
-	hasRdkafka := (&environment{options: o}).hasRdkafka()
-	selected := slices.DeleteFunc(allWorkloads(), func(w workload) bool {
-		return w.cluster != o.cluster || w.tls != o.tls || !o.workloads.MatchString(w.name) || w.fullOnly && !o.full ||
-			w.rdkafka && !hasRdkafka
-	})
-	if len(selected) == 0 {
-		return fmt.Errorf("no workload matches %q; some need -full, -cluster or -tls", o.workloads)
+// measureAll measures the selected rows and prints the results. A row that fails does not stop the others.
+func measureAll(o options) error {
+	r, err := openResults(o)
+	if err != nil {
+		return err
 	}
-	r := newReport(o)
-	return errors.Join(runWorkloads(o, r, selected), r.printAndSave(o.out))
-}
-
-// runWorkloads runs workloads that need the same kind of brokers, and adds their results to r. It keeps
-// the brokers' directories if there is an error.
-func runWorkloads(o options, r *report, workloads []workload) error {
-	e := &environment{options: o, numCPU: float64(runtime.NumCPU()), total: len(workloads)}
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
-	if o.fsyncDelay > 0 || o.syncLimit > 0 {
-		var err error
-		if o.disk, err = newSlowDisk(o.fsyncDelay, o.syncLimit); err != nil {
-			return err
+	e := &environment{options: o, results: r, started: time.Now(), producers: map[string]*producerProcess{}}
+	var failed error
+	for _, s := range sections() {
+		failed = errors.Join(failed, e.measureSection(s))
+	}
+	failed = errors.Join(failed, e.measureTools())
+	fmt.Print(r.overview(o.targets))
+	if failed != nil && o.out != "" {
+		return fmt.Errorf("%w\nrun the same command again to repeat the rows that failed", failed)
+	}
+	return failed
+}
+
+// isPending reports whether the row with the given name must be measured.
+func (e *environment) isPending(name string) bool {
+	if e.rows != nil {
+		return e.rows.MatchString(name)
+	}
+	stored, isStored := e.results.Rows[name]
+	return !strings.HasPrefix(name, extraTable+"/") && (!isStored || stored.Error != "")
+}
+
+// logf reports progress, after the time since the start.
+func (e *environment) logf(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%4.0fs %s\n", time.Since(e.started).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// saveRow stores the result of a row, and returns failed together with any error of its own.
+func (e *environment) saveRow(name string, result rowResult, failed error) error {
+	if failed != nil {
+		result.Error = failed.Error()
+		e.logf("%s", failed)
+	}
+	e.results.Rows[name] = result
+	return errors.Join(failed, e.results.save(e.out))
+}
+
+// measureSection starts the brokers that the section's pending rows need, and measures the rows.
+func (e *environment) measureSection(s section) (failed error) {
+	rows := slices.DeleteFunc(s.rows, func(r row) bool { return !e.isPending(r.name) })
+	clusters := map[string]*cluster{}
+	defer func() {
+		for _, c := range clusters {
+			failed = errors.Join(failed, c.discard())
 		}
-		e.disk = o.disk
-	}
-	var list []*target
-	start := newTarget
-	if o.cluster {
-		start = newCluster
-	}
-	for _, name := range o.targets {
-		if name == kafkaSyncTarget {
+	}()
+	for _, target := range e.targets {
+		isNeeded := slices.ContainsFunc(rows, func(r row) bool { return r.scope.includes(target) })
+		if !isNeeded || clusters[clusterName(target)] != nil {
 			continue
 		}
-		c, err := start(name, o)
+		c, err := e.newCluster(clusterName(target), s)
 		if err != nil {
 			return err
 		}
-		list = append(list, c)
-	}
-	for _, name := range []string{streamBaseline, requestBaseline} {
-		if o.cluster || o.tls || o.page {
-			break
+		clusters[c.name] = c
+		if s.nodes == 0 {
+			continue
 		}
-		c, err := newTarget(name, o)
-		if err != nil {
-			return err
-		}
-		e.baselines = append(e.baselines, c)
-	}
-	err := e.runAll(r, list, workloads)
-	for _, c := range slices.Concat(list, e.baselines) {
-		err = errors.Join(err, c.stop())
-	}
-	return err
-}
-
-// runAll first runs the workloads that share long-running brokers, then the workloads that start a
-// new broker for each run.
-func (e *environment) runAll(r *report, list []*target, workloads []workload) error {
-	shared := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return w.fresh })
-	fresh := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !w.fresh })
-	e.startTime = time.Now()
-	e.lastSaved = e.startTime
-	var failed error
-	if len(shared) > 0 {
-		for _, c := range slices.Concat(list, e.baselines) {
-			if err := e.startAndWarmUp(c); err != nil {
-				return err
-			}
-		}
-		e.startTime = time.Now() // The estimate of the remaining time excludes the warm-up.
-		if e.profile != "" {
-			failed = e.profileAll(shared, list[0])
-			fresh = nil
-		} else {
-			for i := range shared {
-				failed = errors.Join(failed, e.runWorkload(r, &shared[i], list))
-			}
-		}
-		for _, c := range slices.Concat(list, e.baselines) {
-			release := c.discard
-			if failed != nil {
-				release = c.stop
-			}
-			if err := release(); err != nil {
-				return errors.Join(failed, err)
-			}
+		if err := e.startAndWarmUp(c, s); err != nil {
+			// The rows are still measured on the other targets.
+			e.logf("failed to start %s: %v", c.name, err)
+			failed = errors.Join(failed, err, c.discard())
 		}
 	}
-	for i := range fresh {
-		failed = errors.Join(failed, e.runWorkload(r, &fresh[i], list))
+	for _, r := range rows {
+		failed = errors.Join(failed, e.measureRow(r, clusters))
 	}
 	return failed
 }
 
-// runWorkload runs one workload, replaces its result in r and saves r. A failure is also recorded in the
-// result.
-func (e *environment) runWorkload(r *report, c *workload, list []*target) error {
-	result := &workloadResult{Workload: c.name, Goals: c.goals}
-	e.done++
-	e.printProgress(e.done, result.Workload)
-	err := e.runInterleaved(result, c, list)
-	if err != nil {
-		result.Error = err.Error()
-		fmt.Fprintln(os.Stderr, "bench:", err)
+// startAndWarmUp starts c, and applies load so that the JVM compiles Apache Kafka's hot paths.
+func (e *environment) startAndWarmUp(c *cluster, s section) error {
+	e.logf("starting %s, nodes: %d", c.name, s.nodes)
+	if _, err := c.start(); err != nil {
+		return err
 	}
-	r.setResult(result)
-	r.Seconds += int(time.Since(e.lastSaved).Round(time.Second).Seconds())
-	e.lastSaved = time.Now()
-	return errors.Join(err, r.writeJSON(e.out))
+	defer c.suspendJVMs()
+	if !isKafka(c.name) || e.Warmup == 0 {
+		return nil
+	}
+	duration := time.Duration(e.Warmup * float64(s.warmupTime) / float64(len(s.warmup)))
+	for i, run := range s.warmup {
+		r := row{name: fmt.Sprintf("warm-up %d of %d", i+1, len(s.warmup)), run: run}
+		// A cold JVM can be too slow for a workload. The rows fail by themselves if it is broken.
+		if _, err := e.runOnce(r, c, c.name, duration); err != nil {
+			e.logf("%s failed: %v", r.name, err)
+		}
+	}
+	return nil
 }
 
-// printProgress prints the next workload and the remaining time, estimated from the average so far.
-func (e *environment) printProgress(n int, name string) {
-	remaining := ""
-	if done := n - 1; done > 0 {
-		spent := time.Since(e.startTime)
-		remaining = fmt.Sprintf(", about %s left",
-			(spent / time.Duration(done) * time.Duration(e.total-done)).Round(10*time.Second))
-	}
-	fmt.Fprintf(os.Stderr, "workload %d of %d%s: %s\n", n, e.total, remaining, name)
-}
-
-func (e *environment) runInterleaved(result *workloadResult, c *workload, list []*target) error {
-	n := e.runs
-	if c.maxRuns > 0 && c.fullOnly == e.full {
-		n = min(n, c.maxRuns)
-	}
-	targets := c.targets(slices.Concat(list, e.baselines))
+// measureRow alternates between the targets, and saves the result.
+func (e *environment) measureRow(r row, clusters map[string]*cluster) error {
+	runs, duration := r.schedule.plan(e.settings)
+	result := rowResult{Seconds: duration.Seconds(), Runs: map[string][]values{}}
+	targets := slices.DeleteFunc(slices.Clone(e.targets), func(target string) bool { return !r.scope.includes(target) })
 	var failed error
-	for pair := range n {
+	for range runs {
 		// A target that fails leaves the list and the result, and the others continue.
-		targets = slices.DeleteFunc(targets, func(b *target) bool {
-			v, u, err := e.runOnce(c, b)
+		targets = slices.DeleteFunc(targets, func(target string) bool {
+			v, err := e.runOnce(r, clusters[clusterName(target)], target, duration)
 			if err != nil {
-				failed = errors.Join(failed,
-					fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.label(), pair+1, err))
-				result.Runs = slices.DeleteFunc(result.Runs, func(r runResult) bool { return r.Target == b.label() })
+				failed = errors.Join(failed, fmt.Errorf("%s failed on %s: %w", r.name, target, err))
+				delete(result.Runs, target)
 				return true
 			}
-			result.addRun(b.label(), v, u)
-			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.label(), formatRun(v, u))
+			result.Runs[target] = append(result.Runs[target], v)
 			return false
 		})
-		slices.Reverse(targets) // Neither target may always run first.
+		slices.Reverse(targets) // No target may always run first.
 	}
-	return failed
+	return e.saveRow(r.name, result, failed)
 }
 
-// targets returns the targets on which w runs, given the brokers and baselines.
-func (w *workload) targets(servers []*target) (list []*target) {
-	for _, c := range servers {
-		if !c.isBaseline() || c.name == w.baseline {
-			list = append(list, c)
-		}
-		if c.syncing != nil && w.dependsOnSyncs() {
-			list = append(list, c.syncing)
+// trialTimeout limits the time that a run takes beyond its duration.
+const trialTimeout = 90 * time.Second
+
+func (e *environment) runOnce(r row, c *cluster, target string, duration time.Duration) (values, error) {
+	if r.schedule != threeStarts {
+		if err := c.checkRunning(); err != nil {
+			return nil, err
 		}
 	}
-	return list
-}
-
-// dependsOnSyncs reports whether kafkaSyncTarget can have another result than kafkaTarget.
-func (w *workload) dependsOnSyncs() bool { return !w.fresh && !w.readOnly }
-
-func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsage, error) {
-	b.resumeJVMs()
-	defer b.suspendJVMs()
 	// A broker that syncs would wait for the writeback that the previous run has left.
 	if err := syncFileSystem(e.dir); err != nil {
-		return nil, resourceUsage{}, err
+		return nil, err
 	}
-	awaitIdleHost(e.quietWait)
-	// Prefault memory last, immediately before the run uses it.
-	release, err := prefaultMemory(e.dir, e.bytesWritten(c))
+	c.resumeJVMs()
+	defer c.suspendJVMs()
+	ctx, cancel := context.WithTimeout(context.Background(), duration+trialTimeout)
+	defer cancel()
+	t := &trial{environment: e, ctx: ctx, row: r, cluster: c, target: target, duration: duration, marks: values{}}
+	v, err := r.run(t)
 	if err != nil {
-		return nil, resourceUsage{}, err
+		return nil, err
 	}
-	v, u, err := c.run(b, e)
-	if err == nil && b.name == kafkaTarget && !c.fresh && u.seconds > 0 {
-		v[compilerCores] = u.compilerCPU / u.seconds
-	}
-	return v, u, errors.Join(err, release())
-}
-
-// bytesWritten returns an upper estimate of the page cache that a run of w fills.
-func (e *environment) bytesWritten(w *workload) int64 {
-	seconds := (e.duration + trafficWarmup(e.duration)).Seconds()
-	return scaled(e, w.bytes) + min(int64(float64(w.bytesPerSecond)*seconds), maxTimedBytes)
-}
-
-// maxTimedBytes limits the memory that is prefaulted for a long run.
-const maxTimedBytes = 4 * gb
-
-// formatRun formats the measurements of one run for the terminal.
-func formatRun(v metricValues, u resourceUsage) string {
+	maps.Copy(v, t.marks)
 	var parts []string
-	for _, m := range orderedMetrics(v) {
-		parts = append(parts, fmt.Sprintf("%s %s", formatNumber(v[m]), m))
+	for _, metric := range slices.Sorted(maps.Keys(v)) {
+		parts = append(parts, formatNumber(v[metric])+" "+metric)
 	}
-	return strings.Join(parts, ", ") + fmt.Sprintf(" (background CPU %.0f %%)", u.backgroundLoad*100)
+	e.logf("%-41s %-10s %s", r.name, t.target, strings.Join(parts, ", "))
+	return v, nil
 }
 
-// produceToAllPartitions produces one record to each partition of the topics from createTopics.
-func produceToAllPartitions(c *target, topics []string, partitions int) error {
-	return withClient(c, func(cl *kgo.Client) error {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-		defer cancel()
-		records := make([]*kgo.Record, partitions)
-		for i := range records {
-			records[i] = &kgo.Record{
-				Topic:     topics[i/maxPartitionsPerTopic],
-				Partition: int32(i % maxPartitionsPerTopic),
-				Value:     []byte("x"),
-			}
-		}
-		return cl.ProduceSync(ctx, records...).FirstErr()
-	}, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+// trial is one run of a row on one target.
+type trial struct {
+	*environment
+	ctx      context.Context // It expires if the run hangs.
+	row      row
+	cluster  *cluster
+	target   string
+	duration time.Duration
+	marks    values // The metrics of the last call of measure that decide the marks of a cell.
+}
+
+// usage holds the wall time and the CPU time of a measurement, in seconds.
+type usage struct {
+	seconds float64
+	// brokerCPU excludes the JIT compilers, which a broker that has run for hours no longer needs.
+	brokerCPU, compilerCPU float64
+	clientCPU, hostCPU     float64
+}
+
+// measure returns what f uses. A simulated disk is slow only during f, so that the set-up is quick.
+func (t *trial) measure(f func() error) (usage, error) {
+	t.slowDisk.setModel(t.row.disk)
+	defer t.slowDisk.setModel(diskModel{})
+	awaitProfiles := t.startProfiles()
+	compilers := t.cluster.compilerThreads()
+	before, beforeErr := t.readUsage(compilers)
+	err := f()
+	after, afterErr := t.readUsage(compilers)
+
+	allBrokerCPU := after.brokerCPU - before.brokerCPU
+	u := usage{
+		seconds: after.seconds - before.seconds, clientCPU: after.clientCPU - before.clientCPU,
+		hostCPU: after.hostCPU - before.hostCPU,
+		// The difference is negative if a compiler thread has exited.
+		compilerCPU: min(max(0, after.compilerCPU-before.compilerCPU), allBrokerCPU),
+	}
+	u.brokerCPU = allBrokerCPU - u.compilerCPU
+	otherCPU := max(0, u.hostCPU-allBrokerCPU-u.clientCPU)
+	t.marks[backgroundLoad] = 100 * otherCPU / u.seconds / float64(runtime.NumCPU())
+	if isKafka(t.target) {
+		t.marks[compilerCores] = u.compilerCPU / u.seconds
+	}
+	return u, cmp.Or(err, beforeErr, afterErr, awaitProfiles())
+}
+
+// readUsage returns the current counters. Their brokerCPU includes compilerCPU.
+func (t *trial) readUsage(compilers []string) (u usage, err error) {
+	u.seconds = time.Since(t.started).Seconds()
+	u.hostCPU = hostCPUSeconds()
+	u.compilerCPU = compilerCPUSeconds(compilers)
+	clients := []int{os.Getpid()}
+	for _, p := range t.producers {
+		clients = append(clients, p.cmd.Process.Pid)
+	}
+	var clientErr error
+	u.clientCPU, clientErr = cpuSeconds(clients...)
+	u.brokerCPU, err = cpuSeconds(t.cluster.pids()...)
+	return u, cmp.Or(err, clientErr)
+}
+
+// measureStartup starts a broker on an empty directory, and reads its memory use after a second.
+func measureStartup(t *trial) (values, error) {
+	ready, err := t.cluster.start()
+	var resident float64
+	if err == nil {
+		time.Sleep(time.Second)
+		resident, err = processRSSMiB(t.cluster.pids()[0])
+	}
+	return values{startupMs: ready.Seconds() * 1000, residentMiB: resident}, errors.Join(err, t.cluster.discard())
 }

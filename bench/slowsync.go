@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file models a network-attached disk, which has a latency and a limit on operations per second. A seccomp
-// filter suspends each fsync, fdatasync and syncfs call of a broker and notifies the harness, which resumes it when
-// the model says so (seccomp_unotify(2)). The real sync then follows. Unlike LD_PRELOAD, this works for both Go and
+// This file models a disk whose syncs are slow. A seccomp filter suspends each fsync, fdatasync and
+// syncfs call of a broker and notifies the harness, which resumes it when the model says so
+// (seccomp_unotify(2)). The real sync then follows. Unlike LD_PRELOAD, this works for both Go and
 // Java. It needs Linux 5.19.
 //
-// The model is optimistic. A sync counts as one operation, whatever it writes. Reads, background writeback, msync
-// and writes with O_DSYNC are neither counted nor delayed.
+// The model is optimistic. A sync takes the same time, whatever it writes. Reads, background
+// writeback, msync and writes with O_DSYNC are not delayed.
 
 // seccompRequest is struct seccomp_notif.
 type seccompRequest struct {
@@ -39,51 +39,44 @@ type suspendedCall struct {
 	due time.Time
 }
 
-// diskQueue decides when each sync completes. Syncs start in the order of their arrival, at most one per interval,
-// and then take delay each, concurrently.
-type diskQueue struct {
-	delay, interval time.Duration
-	nextStart       time.Time
+// diskModel describes the syncs of a disk. The zero value adds no delay.
+type diskModel struct {
+	delay    time.Duration
+	isSerial bool // A sync starts only when the previous one has completed.
 }
 
-// admit returns the completion time of a sync that arrives at now. The results never decrease.
-func (q *diskQueue) admit(now time.Time) time.Time {
-	start := now
-	if start.Before(q.nextStart) {
-		start = q.nextStart
+// completion returns when a sync completes that arrives at now, after one that completes at previous.
+func (m diskModel) completion(now, previous time.Time) time.Time {
+	if m.isSerial && previous.After(now) {
+		return previous.Add(m.delay)
 	}
-	q.nextStart = start.Add(q.interval)
-	return start.Add(q.delay)
+	return now.Add(m.delay)
 }
 
 // slowDisk is a simulated disk. All processes that its thread starts share it.
 type slowDisk struct {
 	thread childThread
-	syncs  atomic.Int64
+	model  atomic.Pointer[diskModel]
 }
 
-// newSlowDisk returns a disk that adds delay to each sync, and starts at most syncsPerSecond of them. 0 is no limit.
-func newSlowDisk(delay time.Duration, syncsPerSecond int) (*slowDisk, error) {
+// newSlowDisk returns a disk that adds no delay until setModel.
+func newSlowDisk() (*slowDisk, error) {
 	d := &slowDisk{thread: newChildThread()}
 	var listener uintptr
 	if err := d.thread.run(func() (err error) { listener, err = installSyncFilter(); return err }); err != nil {
 		return nil, fmt.Errorf("installing the seccomp filter of the simulated disk, which needs Linux 5.19: %w", err)
 	}
-	queue := diskQueue{delay: delay}
-	if syncsPerSecond > 0 {
-		queue.interval = time.Second / time.Duration(syncsPerSecond)
-	}
+	d.setModel(diskModel{})
 	reserveProcessor()
-	go d.delaySyncCalls(listener, queue)
+	go d.delaySyncCalls(listener)
 	return d, nil
 }
 
-// syncCount returns the number of syncs that the disk has completed. d may be nil.
-func (d *slowDisk) syncCount() int64 {
-	if d == nil {
-		return 0
+// setModel applies to the syncs that arrive from now on. d may be nil.
+func (d *slowDisk) setModel(m diskModel) {
+	if d != nil {
+		d.model.Store(&m)
 	}
-	return d.syncs.Load()
 }
 
 // installSyncFilter installs the filter on the calling thread and returns its notification descriptor.
@@ -113,14 +106,14 @@ func installSyncFilter() (listener uintptr, err error) {
 	return listener, nil
 }
 
-// delaySyncCalls resumes each suspended call when queue says so. It never returns.
-func (d *slowDisk) delaySyncCalls(listener uintptr, queue diskQueue) {
+// delaySyncCalls resumes each suspended call when the model says so. It never returns.
+func (d *slowDisk) delaySyncCalls(listener uintptr) {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	var calls []suspendedCall // Calls become due in the order of their arrival.
+	var lastDue time.Time
 	for {
 		for len(calls) > 0 && time.Until(calls[0].due) <= 0 {
-			d.syncs.Add(1)
 			resumeSyncCall(listener, calls[0].id)
 			calls = calls[1:]
 		}
@@ -133,7 +126,8 @@ func (d *slowDisk) delaySyncCalls(listener uintptr, queue diskQueue) {
 			continue
 		}
 		if id, ok := receiveSyncCall(listener); ok {
-			calls = append(calls, suspendedCall{id, queue.admit(time.Now())})
+			lastDue = d.model.Load().completion(time.Now(), lastDue)
+			calls = append(calls, suspendedCall{id, lastDue})
 		}
 	}
 }

@@ -199,7 +199,7 @@ func conformanceSuites() []suite {
 			name: "bench-smoke", budget: 15 * time.Second, needs: "kafka rdkafka root", load: cpuBound,
 			command: `if [ "$MINIKAFKA_TEST_LEVEL" = endurance ]; then bench/run smoke; else ` +
 				`GOFLAGS=$development_goflags bench/run smoke ` +
-				`-targets minikafka -workloads '^footprint/|disk/1 partition|/awaited send'; fi`,
+				`-targets minikafka -rows '^footprint/|^bulk/raw|/awaiting-1$|serial-awaiting-2'; fi`,
 		},
 	}
 }

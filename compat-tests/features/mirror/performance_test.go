@@ -68,7 +68,7 @@ func (r copyResult) String() string {
 
 // prefaultMemory fills the page cache with a file as large as the backlog, and returns a function
 // that frees it ahead of a copy. A virtual machine returns free memory to the hypervisor, and
-// faulting it back in would cost more than the copy (see bench/prefault.go).
+// faulting it back in would cost more than the copy.
 func prefaultMemory(t *testing.T) (release func(copiedBytes int64)) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "prefault"))
 	require.NoError(t, err)
