@@ -13,6 +13,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
+	"minikafka/internal/lib/timelayout"
 	"minikafka/records/recordpath"
 	"minikafka/records/recordquery"
 )
@@ -24,7 +25,7 @@ const (
 	maxLosses = 10
 )
 
-// CSVExport writes the columns of records as CSV that loads as the same fields. It reads each row back with the code
+// CSVExport writes the columns of records as CSV that loads as the same fields. It reads the cells back with the code
 // of CSV and the record's schema, so its warnings name exactly the values that would change.
 type CSVExport struct {
 	out       *bufio.Writer
@@ -33,6 +34,8 @@ type CSVExport struct {
 	header    []string
 	hasFields bool
 	loaders   map[schemaKey]*csvReader // A loader is nil if it rejects the header.
+	lastKey   schemaKey
+	last      *csvReader // The loader of lastKey, or nil.
 
 	subjects, losses []string // Each loss is the first one of its subject.
 	isUntyped        []bool   // The columns that had more than flat text in a record without a schema.
@@ -123,11 +126,23 @@ func (x *CSVExport) findLoader() *csvReader {
 	if decoded.Schema == nil {
 		key = schemaKey{}
 	}
-	loader, ok := x.loaders[key]
-	if ok {
-		return loader
+	if x.last != nil && key == x.lastKey {
+		return x.last
 	}
-	loader = &csvReader{rows: &textfile.CSVReader{Separator: ','}, header: slices.Clone(x.header), decimalMark: '.'}
+	loader, ok := x.loaders[key]
+	if !ok {
+		if len(x.loaders) == maxLoaders {
+			clear(x.loaders)
+		}
+		loader = x.newLoader(decoded)
+		x.loaders[key] = loader
+	}
+	x.lastKey, x.last = key, loader
+	return loader
+}
+
+func (x *CSVExport) newLoader(decoded *admin.Decoded) *csvReader {
+	loader := &csvReader{rows: &textfile.CSVReader{Separator: ','}, header: slices.Clone(x.header), decimalMark: '.'}
 	for i, path := range x.paths {
 		if path == nil {
 			loader.header[i] = ""
@@ -143,13 +158,30 @@ func (x *CSVExport) findLoader() *csvReader {
 	if err != nil {
 		cause, _, _ := strings.Cut(err.Error(), "; the first row")
 		x.addLoss("the header", "does not load: "+cause)
-		loader = nil
+		return nil
 	}
-	if len(x.loaders) == maxLoaders {
-		clear(x.loaders)
+	for _, m := range loader.leaves {
+		if m != nil && x.hasCertainPlace(m) {
+			m.exactKind = exactKind(m)
+		}
 	}
-	x.loaders[key] = loader
 	return loader
+}
+
+// exactKind returns the kind of cell that always loads into m unchanged, or Null. Such a cell needs no check.
+func exactKind(m *member) recordquery.Kind {
+	if m.isMixed || len(m.choices) == 0 {
+		return recordquery.Null
+	}
+	switch s := m.choices[0].Shape; {
+	case s.Kind == schemaformat.StringKind && (s.Time.Kind == timelayout.None || s.Time.Unit != 0):
+		return recordquery.String // Decoding has formatted a time with a unit.
+	case s.Kind == schemaformat.NumberKind, s.Kind == schemaformat.IntegerKind:
+		return recordquery.Number
+	case s.Kind == schemaformat.BoolKind:
+		return recordquery.JSON
+	}
+	return recordquery.Null
 }
 
 // markCell spells out a null that differs from an absent field, and quotes text that spells another value.
@@ -183,10 +215,13 @@ func (x *CSVExport) markEmptyRow(loader *csvReader) bool {
 // checkChildren notes the children of m that would not load as they are.
 func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
 	for _, child := range m.children {
+		if child.loadsExactly(x.row[child.column]) {
+			continue
+		}
 		switch isEmpty := child.isEmpty(x.cells); {
 		case loader.shape == nil:
-			isFlatText := x.row[child.column].Kind == recordquery.String && x.isInPlace(child)
-			x.isUntyped[child.column] = x.isUntyped[child.column] || !isFlatText
+			isText := x.row[child.column].Kind == recordquery.String
+			x.isUntyped[child.column] = x.isUntyped[child.column] || !isText || !x.isInPlace(child)
 		case child.children == nil && x.row[child.column].Kind != recordquery.Null:
 			x.checkCell(loader, child, isEmpty)
 		case child.children == nil, isEmpty && child.isImplied && !m.isEmpty(x.cells):
@@ -199,6 +234,14 @@ func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
 			x.checkEmptyParent(child)
 		}
 	}
+}
+
+// loadsExactly reports whether a cell is known to load into m unchanged. An integer with an exponent may not.
+func (m *member) loadsExactly(cell recordquery.Cell) bool {
+	if cell.Kind != m.exactKind || cell.Kind == recordquery.Null {
+		return false
+	}
+	return cell.Kind != recordquery.Number || !strings.Contains(cell.Text, "e") && !strings.Contains(cell.Text, "E")
 }
 
 // countFilled returns the number of children that have a value in a row.
@@ -225,8 +268,11 @@ func (x *CSVExport) checkEmptyParent(m *member) {
 // isInPlace reports whether the cell of m came from the place where the loader puts it. The header a.b can stand for
 // a nested member or for a name with a dot.
 func (x *CSVExport) isInPlace(m *member) bool {
-	isCertain := m.path.Equal(x.paths[m.column]) && (len(m.path) == 1 || !m.isUndefined)
-	return isCertain || m.path.Exact().Get(x.selection.Document()).Exists()
+	return x.hasCertainPlace(m) || m.path.Exact().Get(x.selection.Document()).Exists()
+}
+
+func (x *CSVExport) hasCertainPlace(m *member) bool {
+	return m.path.Equal(x.paths[m.column]) && (len(m.path) == 1 || !m.isUndefined)
 }
 
 func (x *CSVExport) checkCell(loader *csvReader, m *member, isEmpty bool) {

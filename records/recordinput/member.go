@@ -9,6 +9,7 @@ import (
 
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/records/recordpath"
+	"minikafka/records/recordquery"
 )
 
 // This file maps the header of a table to the fields of a schema.
@@ -28,6 +29,8 @@ type member struct {
 	isMixed     bool // A cell can have several types.
 	isUndefined bool // The schema does not name the member.
 	isImplied   bool // The member is a branch of a union, and has the path of that union.
+
+	exactKind recordquery.Kind // It is set only for a CSVExport.
 
 	children []*member
 	isArray  bool

@@ -105,19 +105,33 @@ func AppendCSVRow(dst []byte, row []Cell, isQuoted []bool) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		text := strings.ReplaceAll(cell.Text, "\x00", `\u0000`)
-		if cell.Kind == String && needsApostrophe(cell.Text) {
-			text = "'" + text
-		}
 		// Readers skip an empty line.
-		isBlank := strings.TrimSpace(text) == "" && (cell.Kind != Null || len(row) == 1)
-		if isQuoted[i] || isBlank || cell.Kind != Number && strings.ContainsAny(text, quotedInRow) {
-			dst = append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+		if isPlain := cell.Kind == Number || cell.Kind == Null && len(row) > 1; isPlain && !isQuoted[i] {
+			dst = append(dst, cell.Text...)
 		} else {
-			dst = append(dst, text...)
+			dst = appendCSVText(dst, cell, isQuoted[i])
 		}
 	}
 	return append(dst, '\n')
+}
+
+func appendCSVText(dst []byte, cell Cell, isQuoted bool) []byte {
+	text, hasNUL := cell.Text, false
+	for i := range len(text) {
+		if c := text[i]; c <= ',' || c == ';' { // Letters and digits need no search.
+			isQuoted, hasNUL = isQuoted || strings.IndexByte(quotedInRow, c) >= 0, hasNUL || c == 0
+		}
+	}
+	if cell.Kind == String && needsApostrophe(text) {
+		text = "'" + text
+	}
+	if hasNUL {
+		text = strings.ReplaceAll(text, "\x00", `\u0000`)
+	}
+	if !isQuoted && strings.TrimSpace(text) != "" {
+		return append(dst, text...)
+	}
+	return append(append(append(dst, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
 }
 
 // isFormula skips what an import may trim, and includes the full-width signs that East Asian spreadsheets accept.
@@ -128,7 +142,10 @@ func isFormula(text string) bool {
 }
 
 // needsApostrophe also holds for a formula that has apostrophes already, so that UnescapeFormula is unambiguous.
-func needsApostrophe(text string) bool { return isFormula(strings.TrimLeft(text, "'")) }
+func needsApostrophe(text string) bool {
+	startsPlainly := text != "" && (text[0] >= 'A' && text[0] <= 'z' || text[0] >= '0' && text[0] <= '9')
+	return !startsPlainly && isFormula(strings.TrimLeft(text, "'"))
+}
 
 // UnescapeFormula returns a cell of CSV without the apostrophe that AppendCSVRow adds.
 func UnescapeFormula(cell string) string {
