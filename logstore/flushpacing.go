@@ -13,6 +13,9 @@ import (
 type Waiters struct {
 	// Count is 1 for a client's request, however many logs it writes. For a follower, it is the number of batches.
 	Count int
+	// MinRequests is the number of requests that there are at least. A follower cannot tell whether the batches
+	// of different partitions are from one request.
+	MinRequests int
 	// IsReplicated is set if the records come from a leader.
 	IsReplicated bool
 }
@@ -50,6 +53,8 @@ func (l *Log) Withhold(offset int64, listener ReleaseListener) bool {
 	if !q.isDiskSlow.Load() {
 		return false
 	}
+	// A follower that has missed one release waits for the next, although the records may be durable here. Serving
+	// it in between would start its round out of step with the other nodes.
 	isBehind := offset < max(l.HighWatermark(), l.flushRequest.previousEnd.Load())
 	if isBehind || !l.IsDurable() || !l.MayUseJournal() {
 		return false

@@ -59,12 +59,13 @@ type flushWindow struct {
 
 	syncs [2]time.Duration // The durations of the last syncs. The shorter one counts, so one slow sync changes nothing.
 	// crowds holds the number of waiters at the end of each recent round, including those that it served.
+	// It is 1 if they may all be from one request, because a lone client must not wait.
 	crowds [4]int
 	rounds int
 
-	waiters        int // Those that no round has taken yet.
-	served         int // The waiters of the running round.
-	initialWaiters int // The value of waiters when the window opened.
+	waiters        Waiters // Those that no round has taken yet.
+	served         Waiters // The waiters of the running round.
+	initialWaiters int     // The value of waiters.Count when the window opened.
 
 	lastReplicated time.Time // The time of the last append as a follower.
 	// isPrompted is set if another leader has released its records since the last round.
@@ -97,7 +98,8 @@ func (w *flushWindow) enter(now time.Time, phase windowPhase) { w.phase, w.since
 
 // addWaiters counts requests that are about to wait for a round.
 func (w *flushWindow) addWaiters(now time.Time, waiters Waiters) {
-	w.waiters += waiters.Count
+	w.waiters.Count += waiters.Count
+	w.waiters.MinRequests += waiters.MinRequests
 	if waiters.IsReplicated {
 		w.lastReplicated = now
 		w.isPrompted = true
@@ -108,14 +110,14 @@ func (w *flushWindow) addWaiters(now time.Time, waiters Waiters) {
 // must be called again.
 func (w *flushWindow) tryStart(now time.Time) (wait time.Duration) {
 	if w.phase == phaseIdle {
-		if !w.isActive(now) || w.waiters == 0 || w.waiters >= w.expected() {
+		if !w.isActive(now) || w.waiters.Count == 0 || w.waiters.Count >= w.expected() {
 			w.enter(now, phaseSyncing)
 			return 0
 		}
 		w.enter(now, phaseGathering)
-		w.initialWaiters = w.waiters
+		w.initialWaiters = w.waiters.Count
 	}
-	if w.waiters < w.expected() {
+	if w.waiters.Count < w.expected() {
 		if wait := w.advance(now); wait > 0 {
 			return wait
 		}
@@ -141,15 +143,15 @@ func (w *flushWindow) advance(now time.Time) time.Duration {
 
 // scoreWindow pauses the window if clients do not return in time, as when they are distant or independent.
 func (w *flushWindow) scoreWindow(now time.Time) {
-	gathered := w.waiters - w.initialWaiters
-	missing := w.expected() - w.waiters
+	gathered := w.waiters.Count - w.initialWaiters
+	missing := w.expected() - w.waiters.Count
 	if gathered >= missing {
 		w.misses = max(0, w.misses-1)
 		return
 	}
 	w.misses++
 	if w.misses == maxWindowMisses {
-		w.misses = 0
+		w.misses = maxWindowMisses / 2 // The next attempt is shorter.
 		// Adding to now keeps the monotonic clock, so that a step of the wall clock cannot prolong the pause.
 		elapsed := time.Duration(now.UnixNano()) % windowPausePeriod
 		w.pausedUntil = now.Add(windowPausePeriod - elapsed)
@@ -157,7 +159,7 @@ func (w *flushWindow) scoreWindow(now time.Time) {
 }
 
 // takeWaiters records that the running round has copied the records of all waiters so far.
-func (w *flushWindow) takeWaiters() { w.served, w.waiters = w.waiters, 0 }
+func (w *flushWindow) takeWaiters() { w.served, w.waiters = w.waiters, Waiters{} }
 
 // endRound ends the running round. sync is the duration of its sync, or zero if it made none.
 func (w *flushWindow) endRound(now time.Time, sync time.Duration) {
@@ -168,7 +170,11 @@ func (w *flushWindow) endRound(now time.Time, sync time.Duration) {
 	}
 	w.rounds++
 	w.syncs[w.rounds%len(w.syncs)] = sync
-	w.crowds[w.rounds%len(w.crowds)] = w.served + w.waiters
+	crowd := 1
+	if w.served.MinRequests+w.waiters.MinRequests > 1 {
+		crowd = w.served.Count + w.waiters.Count
+	}
+	w.crowds[w.rounds%len(w.crowds)] = crowd
 }
 
 // withholdsFor returns the longest time for which followers must not read, or zero if they may read now.
@@ -177,7 +183,7 @@ func (w *flushWindow) withholdsFor(now time.Time) time.Duration {
 		return 0
 	}
 	switch w.phase {
-	case phaseIdle:
+	case phaseIdle: // The first client to return appends before it opens the window.
 		return w.remaining(now, returnTicks)
 	case phaseGathering:
 		return w.remaining(now, gatherTicks)

@@ -23,7 +23,7 @@ func newWindowDriver(sync time.Duration) *windowDriver {
 
 // round lets the clients arrive at once, and returns how long their round has waited for more.
 func (d *windowDriver) round(clients int, sync time.Duration) (waited time.Duration) {
-	d.addWaiters(d.now, Waiters{Count: clients})
+	d.addWaiters(d.now, Waiters{Count: clients, MinRequests: clients})
 	for wait := d.tryStart(d.now); wait > 0; wait = d.tryStart(d.now) {
 		d.now = d.now.Add(wait)
 		waited += wait
@@ -76,6 +76,6 @@ func TestWindowPausesWhileClientsDoNotReturnInTime(t *testing.T) {
 		waited += d.round(1, sync)
 		waited += d.round(4, sync)
 	}
-	require.Greater(t, waited, 9*maxWindowMisses*d.ticks(gatherTicks), "it must try again in each period")
-	require.Less(t, waited, duration/20)
+	require.Greater(t, waited, 9*maxWindowMisses/2*d.ticks(gatherTicks), "it must try again in each period")
+	require.Less(t, waited, duration/50)
 }

@@ -78,9 +78,11 @@ func (b *flushBatch) add(p *Partition, fetched []byte) {
 	switch {
 	case !p.log.CountsWaiters() || topics.IsInternal(p.tp.Topic):
 	case fetched == nil:
-		b.waiters.Count = 1
+		b.waiters = logstore.Waiters{Count: 1, MinRequests: 1}
 	default:
-		b.waiters.Count += countDataBatches(fetched)
+		batches := countDataBatches(fetched)
+		b.waiters.Count += batches
+		b.waiters.MinRequests = max(b.waiters.MinRequests, batches) // A request has one batch for each partition.
 		b.waiters.IsReplicated = true
 	}
 }
