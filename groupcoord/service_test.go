@@ -370,7 +370,7 @@ func TestRegexRefreshUsesPermissionsOfRequestingMember(t *testing.T) {
 	})
 }
 
-func TestUnderMinISRRejectsCommitsButServesFetches(t *testing.T) {
+func TestUnavailableLogRejectsCommitsButServesFetches(t *testing.T) {
 	fx := newServiceFixture(t, nil)
 	fx.leadPartitions(0)
 	group := fx.groupForPartition(0)

@@ -34,7 +34,7 @@ type dir struct {
 	root  string
 	opts  Options
 	slots chan struct{}
-	// createLock has a capacity of 1, and is held by createFile if Options.OwnerKey is set.
+	// createLock has a capacity of 1, and is held by createFile if root writes and Options.OwnerKey is set.
 	createLock chan struct{}
 	// hasWritten is true after the first write. A root that is missing from then on was unmounted or deleted.
 	hasWritten atomic.Bool
@@ -178,7 +178,7 @@ func (d *dir) checkAncestors() error {
 // A directory that root creates belongs to root until vfs has given it to the owner of its parent.
 // A file that another write created there in between would remain root's, so creations are serial.
 func (d *dir) createFile(path string) (vfs.File, int, error) {
-	if d.opts.OwnerKey != "" {
+	if d.opts.OwnerKey != "" && os.Geteuid() == 0 {
 		d.createLock <- struct{}{}
 		defer func() { <-d.createLock }()
 	}
