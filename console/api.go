@@ -64,7 +64,7 @@ func (c *Console) queryRoutes() map[string]queryRoute {
 		"GET /api/v1/events":                     {handleEvents, noParameters},
 		"GET /api/v1/schemas":                    {handleListSchemas, subjectListParameters},
 		"GET /api/v1/schemas/{subject}":          {handleDescribeSubject, "version compare "},
-		"GET /api/v1/schemas/{subject}/example":  {handleSchemaExample, "message "},
+		"GET /api/v1/schemas/{subject}/example":  {handleSchemaExample, "message topic isKey "},
 		"GET /api/v1/schema-config":              {handleDefaultCompatibility, noParameters},
 		"GET /api/v1/mirrors":                    {handleListMirrors, listParameters},
 		"GET /api/v1/mirrors/{mirror}":           {handleDescribeMirror, noParameters},

@@ -95,8 +95,7 @@ func handleGenerate(ctx context.Context, c *clusterClient, r *http.Request) (any
 func (c *clusterClient) newGenerator(
 	ctx context.Context, topic string, m *generateRequest, response *generateResponse,
 ) (func(number int) (*kgo.Record, error), error) {
-	shape, encode,
-		err := c.findGeneratedSchema(ctx, m.ValueSchema, schema.TopicSubject(topic, false), &response.Subject)
+	shape, encode, err := c.findGeneratedSchema(ctx, m.ValueSchema, codecRequest{topic: topic}, &response.Subject)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +104,8 @@ func (c *clusterClient) newGenerator(
 			return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 		}
 	}
-	keyShape, encodeKey, err := c.findGeneratedSchema(ctx, m.KeySchema, schema.TopicSubject(topic, true), new(string))
+	ofKeys := codecRequest{topic: topic, isKey: true}
+	keyShape, encodeKey, err := c.findGeneratedSchema(ctx, m.KeySchema, ofKeys, new(string))
 	if err != nil {
 		return nil, err
 	}
@@ -130,18 +130,20 @@ func (c *clusterClient) newGenerator(
 	}, nil
 }
 
-// findGeneratedSchema returns the schema of choice, or else that of a subject if it exists, or else nil. It sets *name
-// to the subject.
+// findGeneratedSchema returns the schema of choice, or else that of the topic's subject if it exists, or else nil. It
+// sets *name to the subject.
 func (c *clusterClient) findGeneratedSchema(
-	ctx context.Context, choice *schemaChoice, subject string, name *string,
+	ctx context.Context, choice *schemaChoice, request codecRequest, name *string,
 ) (*schemaformat.Shape, recordwriter.Encoder, error) {
 	if choice == nil {
+		subject := schema.TopicSubject(request.topic, request.isKey)
 		if !c.registry.HasSubject(ctx, subject) {
 			return nil, nil, nil
 		}
 		choice = &schemaChoice{Subject: subject}
 	}
-	codec, err := c.newCodec(ctx, choice)
+	request.schemaChoice = *choice
+	codec, err := c.newCodec(ctx, request)
 	if err != nil {
 		return nil, nil, err
 	}

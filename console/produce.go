@@ -52,8 +52,9 @@ type produceRequest struct {
 
 // requestSchemas holds the schemas that the records of a request have needed.
 type requestSchemas struct {
+	topic    string
 	importer *schema.Importer
-	codecs   map[schemaChoice]schema.Codec // Those of subjects.
+	codecs   map[codecRequest]schema.Codec // Those of subjects.
 	warnings []string
 }
 
@@ -71,21 +72,9 @@ type sourceRecord struct {
 type schemaChoice struct {
 	Subject string `json:"subject"` // If empty, the schema and the message are those of the source record.
 	Version int    `json:"version"` // Zero selects the latest version.
-	Message string `json:"message"` // A Protobuf message. The default is the schema's first.
+	Message string `json:"message"` // A Protobuf message. The default is the topic's, or else the first.
 	// Protobuf, if not nil, replaces the other fields, and encodes without a schema ID.
 	Protobuf *protobufChoice `json:"protobuf"`
-}
-
-func (c *clusterClient) newEncoder(ctx context.Context, choice *schemaChoice) (*schema.Encoder, error) {
-	name := schema.SubjectVersion{Subject: choice.Subject, Version: cmp.Or(choice.Version, schema.Latest)}
-	return c.registry.NewEncoder(ctx, name, choice.Message)
-}
-
-func (c *clusterClient) newCodec(ctx context.Context, choice *schemaChoice) (schema.Codec, error) {
-	if choice.Protobuf != nil {
-		return c.newPlainCodec(ctx, choice.Protobuf)
-	}
-	return c.newEncoder(ctx, choice)
 }
 
 // buildRecord returns the record that m describes. It reads the source with the caller's permissions.
@@ -176,13 +165,14 @@ func (c *clusterClient) encodeWith(
 		return decoder.Reencode(ctx, source, isKey, text)
 	}
 	const maxCachedCodecs = 4 // A parsed schema can be large.
-	codec := m.schemas.codecs[choice]
+	request := codecRequest{choice, m.schemas.topic, isKey}
+	codec := m.schemas.codecs[request]
 	if codec == nil {
-		if codec, err = c.newCodec(ctx, &choice); err != nil {
+		if codec, err = c.newCodec(ctx, request); err != nil {
 			return nil, err
 		}
 		if choice.Protobuf == nil && len(m.schemas.codecs) < maxCachedCodecs {
-			m.schemas.codecs[choice] = codec
+			m.schemas.codecs[request] = codec
 		}
 	}
 	return codec.Encode(text)
@@ -207,7 +197,7 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if err != nil {
 		return nil, err
 	}
-	schemas := &requestSchemas{codecs: map[schemaChoice]schema.Codec{}}
+	schemas := &requestSchemas{topic: t.Topic, codecs: map[codecRequest]schema.Codec{}}
 	schemas.importer = c.registry.NewImporter(t.Topic,
 		func(w string) { schemas.warnings = append(schemas.warnings, w) })
 	retention := sync.OnceValue(func() admin.Retention { return c.RetentionOf(ctx, t.Topic) })

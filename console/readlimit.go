@@ -56,11 +56,16 @@ func (l *readLimiter) acquire(ctx context.Context) (release func(), _ error) {
 	}
 }
 
-// sampleRecords is SampleRecords with a permit, because a sample may have large batches.
-func (c *clusterClient) sampleRecords(ctx context.Context, topic string) *admin.Sample {
-	waitCtx, cancel := context.WithTimeout(ctx, admin.SampleTimeout)
+// acquireSamplePermit waits briefly for a permit, because a sample may have large batches.
+func (c *clusterClient) acquireSamplePermit(ctx context.Context) (release func(), _ error) {
+	ctx, cancel := context.WithTimeout(ctx, admin.SampleTimeout)
 	defer cancel()
-	release, err := c.readLimiter.acquire(waitCtx)
+	return c.readLimiter.acquire(ctx)
+}
+
+// sampleRecords is SampleRecords with a permit.
+func (c *clusterClient) sampleRecords(ctx context.Context, topic string) *admin.Sample {
+	release, err := c.acquireSamplePermit(ctx)
 	if err != nil {
 		return &admin.Sample{Gaps: admin.Gaps{admin.SampleGap(topic, err)}}
 	}

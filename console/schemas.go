@@ -148,10 +148,11 @@ type exampleResponse struct {
 	Example string `json:"example"` // JSON as text, because a browser would round large numbers.
 }
 
-// handleSchemaExample generates a record of a subject's latest version, or of the Protobuf message in the query.
+// handleSchemaExample generates a record of a subject's latest version. The query parameter message selects a Protobuf
+// message. Without it, the message is the one in the values of topic or, with isKey, in its keys.
 func handleSchemaExample(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	choice := schemaChoice{Subject: r.PathValue("subject"), Message: r.URL.Query().Get("message")}
-	encoder, err := c.newEncoder(ctx, &choice)
+	encoder, err := c.newEncoder(ctx, codecRequest{choice, r.URL.Query().Get("topic"), isSet(r, "isKey")})
 	if err != nil {
 		return nil, err
 	}

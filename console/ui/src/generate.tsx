@@ -2,6 +2,7 @@ import type { Generated, TopicDetail } from './api'
 import { pluralize } from './components'
 import { Action, Input, text, TextArea } from './forms'
 import { indentJson } from './json'
+import { MessageInput } from './produce'
 import { parseChoices, useProtobuf } from './protobuf'
 import { internalReason, topicUrl } from './topicactions'
 import { send, type Write } from './write'
@@ -9,13 +10,18 @@ import { send, type Write } from './write'
 // Generate produces made-up records. Its preview is the first one.
 export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
   const protobuf = parseChoices(useProtobuf(t.name))
+  const schemaOf = (form: FormData, field: 'key' | 'value') => {
+    if (protobuf[field]) return { protobuf: protobuf[field] }
+    const message = text(form, `${field}Message`)
+    return message ? { subject: `${t.name}-${field}`, message } : undefined
+  }
   const request = (form: FormData, write: Write, dryRun: boolean): Promise<Generated> =>
     write('POST', topicUrl(t, 'generate'), {
       count: Number(form.get('count')),
       keyField: text(form, 'keyField'),
       sample: text(form, 'sample'),
-      keySchema: protobuf.key && { protobuf: protobuf.key },
-      valueSchema: protobuf.value && { protobuf: protobuf.value },
+      keySchema: schemaOf(form, 'key'),
+      valueSchema: schemaOf(form, 'value'),
       dryRun,
     })
   return (
@@ -51,6 +57,10 @@ export function Generate({ of: t, label }: { of: TopicDetail; label: string }) {
           hint="A field of the value, such as id."
         />
       </div>
+      {!protobuf.value && (
+        <MessageInput label="Value" name="valueMessage" subject={`${t.name}-value`} />
+      )}
+      {!protobuf.key && <MessageInput label="Key" name="keyMessage" subject={`${t.name}-key`} />}
       <TextArea
         label="Sample"
         name="sample"

@@ -112,19 +112,27 @@ function useExample(url: string | undefined, text: string, insert: (example: str
   }
 }
 
-function MessageInput(props: { label: string; subject: string; onChange: (name: string) => void }) {
+// MessageInput asks for a message if subject has a Protobuf schema.
+export function MessageInput(props: {
+  label: string
+  subject: string
+  name?: string
+  onChange?: (message: string) => void
+}) {
   const { data } = useApi<SubjectDetail>(api('schemas', props.subject), 60)
   return data?.type === 'PROTOBUF' ? (
     <Input
       label={`${props.label} message`}
-      placeholder="The schema's first"
-      onChange={e => props.onChange(e.currentTarget.value.trim())}
+      name={props.name}
+      placeholder="The topic's, or else the schema's first"
+      onChange={e => props.onChange?.(e.currentTarget.value.trim())}
     />
   ) : null
 }
 
 // RecordField edits the key or the value. original is undefined in a new record.
 function RecordField({
+  topic,
   field,
   draft,
   original,
@@ -132,6 +140,7 @@ function RecordField({
   hasProtobuf,
   onChange,
 }: {
+  topic: string
   field: FieldName
   draft: FieldDraft & Draft
   original?: Content | null
@@ -142,8 +151,9 @@ function RecordField({
   const { encoding, text, message = '' } = draft
   const label = field === 'key' ? 'Key' : 'Value',
     subject = subjectOf(encoding)
+  const exampleQuery = queryString({ message, topic, isKey: field === 'key' ? 'true' : '' })
   const example = useExample(
-    subject && `${api('schemas', subject, 'example')}?${queryString({ message })}`,
+    subject && `${api('schemas', subject, 'example')}?${exampleQuery}`,
     text,
     text => onChange(editText(text)),
   )
@@ -500,6 +510,7 @@ export function ProduceDialog({
         {fields.map(field => (
           <RecordField
             key={field}
+            topic={target.topic}
             field={field}
             draft={resolve(field, subjects.names)}
             original={source?.[field]}

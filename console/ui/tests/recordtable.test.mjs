@@ -97,6 +97,41 @@ const cases = {
     assert.match(await t.cluster.cli('consume', 'parcels', '-f', '%k'), /^\n/)
   },
 
+  async secondMessage(t) {
+    const { page, dialog } = t
+    const subject = 'shipments-value'
+    await t.register(
+      subject,
+      'message Address { string city = 1; } message Shipment { int32 grams = 1; }',
+    )
+    const record = (message, value) => ({ value, valueSchema: { subject, message } })
+    const expectFields = want =>
+      t.eventually(async () => {
+        const values = await t.readCells(5, 5)
+        assert.deepEqual(
+          values.map(([value]) => Object.keys(JSON.parse(value)).join()),
+          want,
+        )
+      })
+    await t.create('shipments', [record('Shipment', { grams: 1 })])
+    await t.open(page, 'topics/shipments?from=oldest')
+    await t.act(page, 'Generate', { Records: '1' }, 'Generate')
+    await expectFields(['grams', 'grams'])
+    await t.openDialog(page, 'Produce')
+    assert.match(await t.read(dialog, 'Value'), /"grams"/)
+    await t.fill(dialog, { Value: '{"grams":2}' })
+    assert.equal(await t.submit(page), '')
+
+    // With both messages in the topic, only the user knows.
+    await t.produce('shipments', [record('Address', { city: 'Oslo' })])
+    await t.openDialog(page, 'Generate', { Records: '1' })
+    assert.match(await t.submit(page), /select one of Address, Shipment/)
+    await t.checkViews(page, 'recordtable-messages')
+    await t.fill(dialog, { 'Value message': 'Shipment' })
+    assert.equal(await t.submit(page, 'Generate'), '')
+    await expectFields(['grams', 'grams', 'grams', 'city', 'grams'])
+  },
+
   async countDuringScan(t) {
     const { page, dialog } = t
     await t.create('stock', [{ key: 'tea', value: '{"unit":"kg"}' }])
