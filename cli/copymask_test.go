@@ -170,3 +170,18 @@ func TestCopyThatOmitsRecordAdvisesNewTopicForAnotherMask(t *testing.T) {
 	require.Regexp(t, `add the mask note\n.*new topic with --as`, s.runLine("copy notes --as one --mask email"))
 	require.Regexp(t, `^Copied 2 records[^;]*$`, s.runLine("copy notes --as two --mask email,note"))
 }
+
+func TestCopyGivesLimitedTextOnePseudonymInAllTopics(t *testing.T) {
+	t.Parallel()
+	from, to := startBrokerAndCLI(t, withSchemaRegistry), startBrokerAndCLI(t, withSchemaRegistry)
+	from.run(`{"properties":{"customer":{"type":"string","pattern":"^C-[0-9]{6}$"}}}`,
+		"schema", "register", "orders-value", "-")
+	from.prepare("topic create clicks orders", `produce clicks {"customer":"C-471100"}`,
+		`produce orders --schema orders-value {"customer":"C-471100"}`)
+	require.NotContains(t, from.runLine("copy clicks orders --mask customer --to "+to.broker), "status")
+
+	masked := to.runLine("consume orders --decode -o value")
+	require.Regexp(t, `^{"customer":"C-\d{6}"}\n$`, masked)
+	require.NotContains(t, masked, "471100")
+	require.Equal(t, masked, to.runLine("consume clicks -o value"))
+}

@@ -122,22 +122,26 @@ func (c *Copier) checkSample(ctx context.Context, t *Topic) (err error) {
 }
 
 // checkMasks reads until each mask has matched data. A misspelled one, or one that selects an object, would otherwise
-// be noticed after the data has left.
+// be noticed after the data has left. It also reads the first records of each topic, because the limits of a masked
+// field in one topic apply to the pseudonyms in all.
 func (c *Copier) checkMasks(ctx context.Context) error {
-	unmaskable, remaining := c.FirstOmitted, c.remaining
-	isDone := func() bool { return remaining == 0 || c.masker.HasSeenData() }
+	const minTopicRecords = 100
+	unmaskable, remaining, seen := c.FirstOmitted, c.remaining, 0
+	isDone := func() bool { return remaining == 0 || c.masker.HasSeenData() && seen >= minTopicRecords }
 	check := func(_ int, r *kgo.Record) error {
 		if _, err := c.mask(ctx, r); errors.Is(err, recordmask.ErrUnmaskable) {
 			unmaskable = cmp.Or(unmaskable, err)
 		} else if err != nil {
 			return err
 		}
+		seen++
 		if remaining--; isDone() {
 			return recordscan.ErrStop
 		}
 		return nil
 	}
-	for i := 0; i < len(c.Topics) && !isDone(); i++ {
+	for i := 0; i < len(c.Topics) && remaining != 0 && !c.masker.IsEmpty(); i++ {
+		seen = 0
 		if err := c.scanSelected(ctx, checkingMasks, c.Topics[i].ranges, check); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package recordgen
 
 import (
+	"cmp"
 	"encoding/json/jsontext"
 	"slices"
 	"strconv"
@@ -77,7 +78,7 @@ func (b *builder) appendUnchecked(s *schemaformat.Shape, name fieldName, depth, 
 		text, _ := s.RandomText(b.Random, func() string { return b.textFor(s, name, depth) })
 		b.out, _ = jsontext.AppendQuote(b.out, text) // It replaces what is not Unicode.
 	case schemaformat.EnumKind:
-		b.out = append(b.out, pick(b, withoutUnspecified(s.Values))...)
+		b.out = append(b.out, cmp.Or(pick(b, withoutUnspecified(s.Values)), "null")...) // It may have no symbol.
 	case schemaformat.ArrayKind:
 		b.appendArray(s, name, depth)
 	case schemaformat.MapKind, schemaformat.ObjectKind:

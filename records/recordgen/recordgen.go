@@ -60,8 +60,12 @@ func (g *Generator) newBuilder(number int) *builder {
 // Generate returns the JSON of the record with a number, which counts from 1, and its encoding.
 func (g *Generator) Generate(number int) (text, encoded []byte, err error) {
 	b := g.newBuilder(number)
-	for attempt := range maxAttempts {
-		b.out, b.pressure, b.isTooLarge = b.out[:0], attempt, false
+	attempts := maxAttempts
+	if g.shape.Check != nil { // Each attempt repeats its invalid parts.
+		attempts = maxAttempts / 8
+	}
+	for attempt := range attempts {
+		b.out, b.pressure, b.isTooLarge = b.out[:0], attempt*attempt, false
 		b.appendValue(g.shape, fieldName{}, 0)
 		if b.isTooLarge || len(b.out) > maxBytes {
 			if err = errTooLarge; attempt >= maxAttempts/10 {
@@ -78,5 +82,5 @@ func (g *Generator) Generate(number int) (text, encoded []byte, err error) {
 		b.checksParts = true
 	}
 	return nil, nil, fmt.Errorf("failed to generate a valid record in %d attempts; give a sample record too: %w",
-		maxAttempts, err)
+		attempts, err)
 }

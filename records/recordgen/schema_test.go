@@ -76,6 +76,7 @@ func TestJSONSchemaKeywordsAreFollowed(t *testing.T) {
 		`"type":"string","format":"email","maxLength":16`:                            `"[a-z.]{1,4}@example.com"`,
 		`"type":"object","propertyNames":{"pattern":"^[A-Z]{3}$"},"minProperties":2`: `{("[A-Z]{3}":"\w*",?){2,}}`,
 		`"type":"array","minItems":3,"uniqueItems":true,"items":{"enum":[1,2,3]}`:    `\[\d,\d,\d\]`,
+		`"type":"array","allOf":[{"contains":{"const":1}},{"contains":{"const":2}}]`: `\[1,2\]`,
 		`"type":"array","minItems":30,"items":{"required":["a","b"],"properties":{"a":{"enum":[1,2]}},` +
 			`"if":{"properties":{"a":{"const":1}}},"then":{"properties":{"b":{"const":7}}},` +
 			`"else":{"properties":{"b":{"type":"null"}}}}`: `\[(({"a":1,"b":7}|{"a":2,"b":null}),?){30}\]`,

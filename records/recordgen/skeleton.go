@@ -3,7 +3,6 @@ package recordgen
 import (
 	"encoding/json/jsontext"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -22,19 +21,22 @@ func Skeleton(schema *schemaformat.Schema, message string, maxBytes int) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	b := New(shape, nil, new(int64(1))).newBuilder(1)
+	g := New(shape, func(json []byte) ([]byte, error) { return schema.Encode(json, message) }, new(int64(1)))
+	b := g.newBuilder(1)
 	b.checksParts = true
 	if !b.appendSkeleton(shape, nil) || len(b.out) > maxBytes {
 		return nil, errTooLarge
 	}
-	switch payload, err := schema.Encode(b.out, message); {
-	case err == nil:
-		return schema.Decode(payload, maxBytes) // It adds the defaults of Avro.
-	case b.hasPlaceholder, errors.Is(err, schemaformat.ErrWriteRule):
+	payload, err := g.encode(b.out)
+	if err != nil && b.hasPlaceholder || errors.Is(err, schemaformat.ErrWriteRule) {
 		return b.out, nil
-	default:
-		return nil, fmt.Errorf("found no valid record: %w", err)
 	}
+	if err != nil {
+		if _, payload, err = g.Generate(1); err != nil {
+			return nil, err
+		}
+	}
+	return schema.Decode(payload, maxBytes) // It adds the defaults of Avro.
 }
 
 // appendSkeleton returns false, and appends nothing, if s has no value without recursion and within the limits.

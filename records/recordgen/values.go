@@ -53,7 +53,7 @@ func (n fieldName) isID() bool                   { return n.is("id", "key") }
 
 // isTime also recognizes a name with a unit, such as ts_ms.
 func (n fieldName) isTime() bool {
-	words := []string{"at", "time", "timestamp", "ts", "created", "updated"}
+	words := []string{"at", "time", "datetime", "timestamp", "ts", "created", "updated"}
 	return n.is(words...) || n.is("ms", "milli", "us", "micro", "ns", "nano") && n.follows("at", "timestamp", "ts", "unix")
 }
 
@@ -174,7 +174,7 @@ func (b *builder) textFor(s *schemaformat.Shape, name fieldName, depth int) stri
 		return b.Time(timelayout.ISO(timelayout.Instant, 0))
 	case name.is("phone", "mobile"), name.is("number") && name.follows("phone"):
 		return fmt.Sprintf("+1-202-555-01%02d", b.IntN(100))
-	case name.is("zip", "postcode"), name.is("code") && name.follows("zip", "postal"):
+	case name.is("zip", "postcode"), name.is("code") && name.follows("zip", "post", "postal"):
 		return b.withOtherDigits("10000")
 	case name.is("address", "street"):
 		return fmt.Sprintf("%d %s Street", 1+b.IntN(999), pick(b, data.Person["last"]))

@@ -201,18 +201,27 @@ func mergeNumber(s *shape.Shape, leaves []*node) {
 	}
 }
 
-// mergeArray gives a tuple a field for each position.
+// mergeArray gives a tuple a field for each position, and adds the items that the array must contain. Those of
+// different leaves can exclude each other, so they get different positions if there is room.
 func (b *shapeBuilder) mergeArray(s *shape.Shape, leaves []*node) {
 	narrow(s, leaves, jsontree.Array)
 	s.IsUnique = slices.ContainsFunc(leaves, func(n *node) bool { return n.uniqueItems })
 	for i := 0; ; i++ {
 		var schemas []*node
-		isInTuple := false
+		isInTuple, taken := false, 0
 		for _, n := range leaves {
 			schemas, isInTuple = append(schemas, n.itemSchema(i)), isInTuple || i < len(n.prefixItems)
-			if i < n.minContains && n.contains != nil {
+			if n.contains == nil {
+				continue
+			}
+			if float64(taken+n.minContains) > s.Max {
+				taken = 0
+			}
+			if i >= taken && i < taken+n.minContains {
 				schemas, isInTuple = append(schemas, n.contains), true
 			}
+			taken += n.minContains
+			s.Min = max(s.Min, float64(taken))
 		}
 		if !isInTuple || b.steps < 0 {
 			s.Items = b.build(schemas, nil, 0)
