@@ -79,7 +79,8 @@ func TestTextEqualsNumberOnlyInSameSpelling(t *testing.T) {
 func TestBarSeparatesAlternatives(t *testing.T) {
 	const doc = `{"state":"lost","n":2.0,"pair":"a|b"}`
 	for field, want := range map[string]bool{
-		"state=lost|booked": true, "state = booked | lost": true, "state=open|booked": false, `state="x|y"|"lost"`: true,
+		"state=lost|booked": true, "state = booked | lost": true, "state=open|booked": false,
+		`state="x|y"|"lost"`:  true,
 		`state="lost|booked"`: false, "state!=lost|booked": false, "state!=open|booked": true, "n=1|2": true,
 		"pair=a|b": true, `pair="a|b"`: true, "pair!=a|b": false, "pair=a": false, "absent!=a|b": false,
 	} {

@@ -19,8 +19,8 @@ func BenchmarkCSV(b *testing.B) {
 	require.NoError(b, err)
 	table := []byte("unit_price,n,ok,day,note,at,size,any,to.zip\n")
 	for i := range rows {
-		table = fmt.Appendf(table, "%d.50,%d,true,2030-01-31,\"Lovelace, Ada\",2030-01-31T09:30:00Z,SMALL,x%[1]d,01234\n",
-			i, i-rows/2)
+		table = fmt.Appendf(table,
+			"%d.50,%d,true,2030-01-31,\"Lovelace, Ada\",2030-01-31T09:30:00Z,SMALL,x%[1]d,01234\n", i, i-rows/2)
 	}
 	for name, shape := range map[string]*schemaformat.Shape{"text": nil, "typed": shape} {
 		b.Run(name, func(b *testing.B) {

@@ -68,12 +68,13 @@ func TestCSVLoadsFilesOfOtherPrograms(t *testing.T) {
 	t.Parallel()
 	const want = `{"n":100000,"ok":true,"note":"NA"} {"n":null,"ok":false}`
 	for program, table := range map[string]string{
-		"pandas":           ",n,ok,note\n0,100000.0,True,NA\n5,,False,\n",
-		"R":                `"","n","ok","note"` + "\n" + `"1",1e+05,TRUE,"NA"` + "\n" + `"2",NA,FALSE,NA` + "\n",
-		"R, no row names":  `"n";"ok";"note"` + "\n" + `1e+05;TRUE;"NA"` + "\n" + `NA;FALSE;NA` + "\n",
-		"sqlite3":          "n|ok|note\n100000|1|NA\n|0|\n",
-		"Python QUOTE_ALL": `"n","ok","note"` + "\r\n" + `"100000","True","NA"` + "\r\n\"\",\"\",\"\"\r\n" + `"","False",""`,
-		"typed":            "n, ok, note\n100000, yes, \"NA\"\nNULL, no, \n",
+		"pandas":          ",n,ok,note\n0,100000.0,True,NA\n5,,False,\n",
+		"R":               `"","n","ok","note"` + "\n" + `"1",1e+05,TRUE,"NA"` + "\n" + `"2",NA,FALSE,NA` + "\n",
+		"R, no row names": `"n";"ok";"note"` + "\n" + `1e+05;TRUE;"NA"` + "\n" + `NA;FALSE;NA` + "\n",
+		"sqlite3":         "n|ok|note\n100000|1|NA\n|0|\n",
+		"Python QUOTE_ALL": `"n","ok","note"` + "\r\n" + `"100000","True","NA"` + "\r\n\"\",\"\",\"\"\r\n" +
+			`"","False",""`,
+		"typed": "n, ok, note\n100000, yes, \"NA\"\nNULL, no, \n",
 	} {
 		require.Equal(t, want, readCSV(t, itemSchema, table), program)
 	}

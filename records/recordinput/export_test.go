@@ -124,9 +124,11 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 		{avroSchema, "n,u", `{"u":7}` + "\n" + `{"u":"7"}` + "\n" + `{"u":true}` + "\n" + `{"u":"true"}` + "\n{}"},
 		{avroSchema, "n,d", `{"n":-9223372036854775808,"d":1234567890123456789012345678.90}`},
 		{avroSchema, "n,p", `{"p":{"a.Card":{"id":1}}}` + "\n" + `{"p":{"Bank":{"id":"1"}}}` + "\n{}"},
-		{avroSchema, "n,p.a.Card.id,p.Bank.id", `{"p":{"a.Card":{"id":1}}}` + "\n" + `{"p":{"Bank":{"id":""}}}` + "\n{}"},
+		{avroSchema, "n,p.a.Card.id,p.Bank.id",
+			`{"p":{"a.Card":{"id":1}}}` + "\n" + `{"p":{"Bank":{"id":""}}}` + "\n{}"},
 		{jsonSchema, "id,o", `{"id":1}` + "\n" + `{"id":1,"o":null}` + "\n" + `{"o":"null"}` + "\n" + `{"o":""}`},
-		{jsonSchema, "u,extra", `{"u":1.50,"extra":"1.50"}` + "\n" + `{"u":{"a":1},"extra":[1]}` + "\n" + `{"extra":null}`},
+		{jsonSchema, "u,extra",
+			`{"u":1.50,"extra":"1.50"}` + "\n" + `{"u":{"a":1},"extra":[1]}` + "\n" + `{"extra":null}`},
 		{jsonSchema, "o,id", `{}` + "\n" + `{"id":1}`},
 		{jsonSchema, `a.b,"a.b"`, `{"a":{"b":1}}` + "\n" + `{"a.b":2}`},
 		{protobufSchema, "big_id,s,l[0],l[1],m.k.io,next.s", `{"big_id":"18446744073709551615","s":"","l":[1]}` + "\n" +

@@ -60,6 +60,8 @@ func (k *KeyField) toKey(v gjson.Result) ([]byte, error) {
 		return []byte(v.Str), nil
 	case isRecord && !v.IsObject():
 		return fmt.Appendf(nil, "{%s:%s}", quote(nil, f.Name), v.Raw), nil
+	case v.Type != gjson.JSON:
+		return []byte(v.Raw), nil
 	}
 	key := jsontext.Value(v.Raw)
 	err := key.Compact()

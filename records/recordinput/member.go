@@ -193,7 +193,8 @@ func (m *member) findNamed(path recordpath.Path) (_ step, ok bool) {
 	for _, c := range m.choices {
 		if !isIndex || c.Shape.Kind != schemaformat.ArrayKind {
 			continue
-		} else if c.Tag != "" {
+		}
+		if c.Tag != "" {
 			return branchStep(c, path, true), true
 		}
 		f := schemaformat.ShapeField{Name: strconv.Itoa(index), Shape: c.Shape.Items, IsOptional: true}
@@ -257,7 +258,8 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 		if !c.Shape.IsOpen && kind != schemaformat.MapKind && kind != schemaformat.AnyKind {
 			names = append(names, fieldNames(c.Shape)...)
 			continue
-		} else if c.Tag != "" {
+		}
+		if c.Tag != "" {
 			return branchStep(c, path, true), nil
 		}
 		f := schemaformat.ShapeField{Shape: c.Shape.Items, IsOptional: true}

@@ -24,8 +24,9 @@ import (
 
 func awkwardTexts() []string {
 	return []string{
-		"", " ", " a ", "7", "007", "1.10", "-1e3", "true", "null", "NA", "a,b", "a;b", "a|b", `"`, `"a"`, "a\r\nb", "\n",
-		"=1+1", "'=1", "'", "@key", "$", "$.a", "a.b", "a", "b", "a[0]", "*", "Price (EUR)", "größe", "<&>", `a\`, "{}",
+		"", " ", " a ", "7", "007", "1.10", "-1e3", "true", "null", "NA", "a,b", "a;b", "a|b", `"`, `"a"`,
+		"a\r\nb", "\n", "=1+1", "'=1", "'", "@key", "$", "$.a", "a.b", "a", "b",
+		"a[0]", "*", "Price (EUR)", "größe", "<&>", `a\`, "{}",
 	}
 }
 
@@ -146,7 +147,8 @@ func TestRandomRecordsSurviveCSVUnlessExportWarns(t *testing.T) {
 			loaded := loadCSV(t, schema, table)
 			require.Len(t, loaded, len(records), table)
 			for j, r := range records {
-				require.Equal(t, parseExactly(t, valueOf(r)), parseExactly(t, loaded[j]), "%s\n%s", table, schema.Text())
+				want, got := parseExactly(t, valueOf(r)), parseExactly(t, loaded[j])
+				require.Equal(t, want, got, "%s\n%s", table, schema.Text())
 			}
 		}
 	})
