@@ -64,7 +64,7 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 	}
 	c.operands = []operand{newOperand(c.operandText)}
 	// The whole text remains an operand, so that a value with | in it matches without quotes.
-	if alternatives := splitAlternatives(c.operandText); len(alternatives) > 1 && !c.isOrdering() {
+	if alternatives := recordpath.Split(c.operandText, '|'); len(alternatives) > 1 && !c.isOrdering() {
 		if len(alternatives) > maxAlternatives {
 			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid field=%.60s: it has more than %d alternatives",
 				field, maxAlternatives)

@@ -38,22 +38,6 @@ func newOperand(text string) operand {
 	return o
 }
 
-// splitAlternatives splits text at each | that is outside of double quotes.
-func splitAlternatives(text string) (alternatives []string) {
-	start, isQuoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '\\' && isQuoted:
-			i++
-		case c == '"':
-			isQuoted = !isQuoted
-		case c == '|' && !isQuoted:
-			alternatives, start = append(alternatives, strings.TrimSpace(text[start:i])), i+1
-		}
-	}
-	return append(alternatives, strings.TrimSpace(text[start:]))
-}
-
 // values returns a value of each type that equals o.
 func (o *operand) values() []gjson.Result {
 	values := []gjson.Result{{Type: gjson.String, Str: o.text}}

@@ -189,25 +189,29 @@ func (p Path) CutWildcards() (elements, rest Path) {
 	return p[:n], p[n:]
 }
 
-// SplitLists splits lists of paths at the commas that are outside of double quotes and brackets.
+// SplitLists splits lists of paths at their commas.
 func SplitLists(lists []string) (items []string) {
 	for _, list := range lists {
-		start, isQuoted, isBracketed := 0, false, false
-		for i := 0; i < len(list); i++ {
-			switch c := list[i]; {
-			case c == '\\' && isQuoted:
-				i++
-			case c == '"':
-				isQuoted = !isQuoted
-			case isQuoted:
-			case c == '[', c == ']':
-				isBracketed = c == '['
-			case c == ',' && !isBracketed:
-				items = append(items, strings.TrimSpace(list[start:i]))
-				start = i + 1
-			}
-		}
-		items = append(items, strings.TrimSpace(list[start:]))
+		items = append(items, Split(list, ',')...)
 	}
 	return items
+}
+
+// Split splits text at each separator that is outside of double quotes and brackets, and trims the items.
+func Split(text string, separator byte) (items []string) {
+	start, isQuoted, isBracketed := 0, false, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\' && isQuoted:
+			i++
+		case c == '"':
+			isQuoted = !isQuoted
+		case isQuoted:
+		case c == '[', c == ']':
+			isBracketed = c == '['
+		case c == separator && !isBracketed:
+			items, start = append(items, strings.TrimSpace(text[start:i])), i+1
+		}
+	}
+	return append(items, strings.TrimSpace(text[start:]))
 }
