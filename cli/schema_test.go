@@ -335,7 +335,8 @@ func TestSchemaCommandsFindRegisteredReferences(t *testing.T) {
 	s := startBrokerAndCLI(t, withSchemaRegistry)
 	for name, c := range map[string]struct{ part, whole string }{
 		"common/fare.proto": {
-			`syntax = "proto3"; message Fare {}`, `syntax = "proto3"; import "common/fare.proto"; message R { Fare f = 1; }`,
+			`syntax = "proto3"; message Fare {}`,
+			`syntax = "proto3"; import "common/fare.proto"; message R { Fare f = 1; }`,
 		},
 		"a.Fare": {
 			`{"type":"record","name":"a.Fare","fields":[]}`,

@@ -22,6 +22,7 @@ func TestRecordsOfRandomSchemasAreValid(t *testing.T) {
 			for number := 1; number <= 5; number++ {
 				_, payload, err := g.Generate(number)
 				require.NoError(t, err, s.Text())
+				randomschema.RequireValid(t, s, payload)
 				decoded, err := s.Decode(payload, maxBytes)
 				require.NoError(t, err)
 				times += randomschema.RequireRealTimes(t, shape, string(decoded))
@@ -76,6 +77,7 @@ func TestJSONSchemaKeywordsAreFollowed(t *testing.T) {
 		`"type":"string","format":"email","maxLength":16`:                            `"[a-z.]{1,4}@example.com"`,
 		`"type":"object","propertyNames":{"pattern":"^[A-Z]{3}$"},"minProperties":2`: `{("[A-Z]{3}":"\w*",?){2,}}`,
 		`"type":"array","minItems":3,"uniqueItems":true,"items":{"enum":[1,2,3]}`:    `\[\d,\d,\d\]`,
+
 		`"type":"array","allOf":[{"contains":{"const":1}},{"contains":{"const":2}}]`: `\[1,2\]`,
 		`"type":"array","minItems":30,"items":{"required":["a","b"],"properties":{"a":{"enum":[1,2]}},` +
 			`"if":{"properties":{"a":{"const":1}}},"then":{"properties":{"b":{"const":7}}},` +
@@ -93,7 +95,7 @@ func TestTimesKeepLayoutOfSample(t *testing.T) {
 	for number := 1; number <= 20; number++ {
 		record, _, err := New(shape, nil, new(int64(1))).Generate(number)
 		require.NoError(t, err)
-		require.Regexp(t, `^{"a":"2026-01-\d\d [\d:]{8}","b":"\d\d\.01\.2026","c":"202601\d\d","d":"\d+:[0-5]\d [AP]M",`+
-			`"ts_us":176\d{13},"e":"2026-01-\d\dT[\d:]{8}\.\d{3}\+00:00"}$`, string(record))
+		require.Regexp(t, `^{"a":"2026-01-\d\d [\d:]{8}","b":"\d\d\.01\.2026","c":"202601\d\d",`+
+			`"d":"\d+:[0-5]\d [AP]M","ts_us":176\d{13},"e":"2026-01-\d\dT[\d:]{8}\.\d{3}\+00:00"}$`, string(record))
 	}
 }

@@ -54,7 +54,8 @@ func (n fieldName) isID() bool                   { return n.is("id", "key") }
 // isTime also recognizes a name with a unit, such as ts_ms.
 func (n fieldName) isTime() bool {
 	words := []string{"at", "time", "datetime", "timestamp", "ts", "created", "updated"}
-	return n.is(words...) || n.is("ms", "milli", "us", "micro", "ns", "nano") && n.follows("at", "timestamp", "ts", "unix")
+	isUnit := n.is("ms", "milli", "us", "micro", "ns", "nano")
+	return n.is(words...) || isUnit && n.follows("at", "timestamp", "ts", "unix")
 }
 
 func withoutUnspecified(values []string) []string {

@@ -40,6 +40,12 @@ func (p *part) describeValue(value gjson.Result, at place) {
 		p.described[value.Index] = describeLeaf(value, at)
 		return
 	}
+	if name, content, branch := findBranch(at.matching, value); branch != nil {
+		p.described[name.Index] = description{symbols: []string{name.Raw}}
+		at.all, at.matching = branch.Alternatives(), branch.Alternatives()
+		p.describeValue(content, at)
+		return
+	}
 	at.matching = selectAccepting(at.matching, value)
 	isUnique := slices.ContainsFunc(at.matching, func(c schemaformat.ShapeChoice) bool { return c.Shape.IsUnique })
 	index := 0
@@ -61,6 +67,25 @@ func (p *part) describeValue(value gjson.Result, at place) {
 	}
 }
 
+// findBranch returns the branch of an Avro union if value is the wrapper {"branch": content}, and else nil.
+func findBranch(
+	choices []schemaformat.ShapeChoice, value gjson.Result,
+) (name, content gjson.Result, branch *schemaformat.Shape) {
+	if len(choices) == 0 || choices[0].Branch == "" || !value.IsObject() {
+		return name, content, nil
+	}
+	members := 0
+	for name, content = range value.ForEach {
+		if members++; members > 1 {
+			return name, content, nil
+		}
+	}
+	if i := slices.IndexFunc(choices, func(c schemaformat.ShapeChoice) bool { return c.Branch == name.Str }); i >= 0 {
+		branch = choices[i].Shape
+	}
+	return name, content, branch
+}
+
 // hasLeafWithin reports whether a masked leaf starts within a value or a name.
 func (p *part) hasLeafWithin(value gjson.Result) bool {
 	i, _ := slices.BinarySearchFunc(p.leaves, leaf{Result: value}, compareLeaves)
@@ -74,8 +99,7 @@ func selectAccepting(choices []schemaformat.ShapeChoice, value gjson.Result) []s
 		return choices
 	}
 	accepting := slices.DeleteFunc(slices.Clone(choices), func(c schemaformat.ShapeChoice) bool {
-		mayBeWrapped := c.Branch != "" && value.IsObject()
-		return !mayBeWrapped && (!hasKind(value, c.Shape) || !c.Shape.Accepts([]byte(value.Raw)))
+		return !hasKind(value, c.Shape) || !c.Shape.Accepts([]byte(value.Raw))
 	})
 	if len(accepting) == 0 {
 		return choices
@@ -171,14 +195,10 @@ func describeName(name gjson.Result, choices []schemaformat.ShapeChoice, isDecla
 }
 
 // findChild returns the alternatives of a member, or of the item at an index. isDeclared is true for the name of a
-// field or of a union's branch, and false for the key of a map.
+// field, and false for the key of a map.
 func findChild(
 	choices []schemaformat.ShapeChoice, name gjson.Result, index int,
 ) (found []schemaformat.ShapeChoice, isDeclared bool) {
-	isTag := func(c schemaformat.ShapeChoice) bool { return c.Branch != "" && c.Branch == name.Str }
-	if i := slices.IndexFunc(choices, isTag); i >= 0 {
-		found, isDeclared = choices[i].Shape.Alternatives(), true // A record or a map can have such a member too.
-	}
 	for _, c := range choices {
 		i := index
 		if name.Type == gjson.String {
@@ -205,5 +225,7 @@ func indexOfField(fields []schemaformat.ShapeField, name string) int {
 		return i
 	}
 	name = recordpath.NormalizeName(name) // A Protobuf field has two names.
-	return slices.IndexFunc(fields, func(f schemaformat.ShapeField) bool { return recordpath.NormalizeName(f.Name) == name })
+	return slices.IndexFunc(fields, func(f schemaformat.ShapeField) bool {
+		return recordpath.NormalizeName(f.Name) == name
+	})
 }

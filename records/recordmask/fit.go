@@ -222,9 +222,14 @@ func (m *Masker) search(
 		return usual, true
 	}
 	random := newRandom([32]byte(m.pseudonyms.bytes("fit "+original, 32)))
-	plain := random.Word
-	if format := schemaformat.FormatOf(original); format == schemaformat.EmailFormat || format == schemaformat.URIFormat {
-		plain = func() string { return random.Text(format) }
+	format, drawn := schemaformat.FormatOf(original), 0
+	plain := func() string {
+		const maxAddresses = 8 // A short field can have room only for the part that all addresses share.
+		isAddress := format == schemaformat.EmailFormat || format == schemaformat.URIFormat
+		if drawn++; isAddress && drawn <= maxAddresses {
+			return random.Text(format)
+		}
+		return random.Word()
 	}
 	closest, candidate := usual, usual
 	for i := range maxCandidates {

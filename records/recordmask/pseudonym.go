@@ -92,8 +92,8 @@ var numberPattern = sync.OnceValue(func() *regexp.Regexp {
 })
 
 // text returns the usual pseudonym of a text that is not empty. It keeps the forms that the text shows by itself: a
-// number, a time and the formats of schemaformat.FormatOf. s, which may be nil, only adds the layout of a time. isHashed
-// is true if the pseudonym is too long to be that of another text by chance.
+// number, a time and the formats of schemaformat.FormatOf. s, which may be nil, only adds the layout of a time.
+// isHashed is true if the pseudonym is too long to be that of another text by chance.
 func (p *pseudonyms) text(original string, s *schemaformat.Shape) (pseudonym string, isHashed bool) {
 	format := schemaformat.FormatOf(original)
 	switch format {
@@ -105,7 +105,8 @@ func (p *pseudonyms) text(original string, s *schemaformat.Shape) (pseudonym str
 		address := netip.MustParseAddr(original).As4()
 		return netip.AddrFrom4([4]byte(p.binary(address[:]))).String(), false
 	case schemaformat.IPv6Format: // It is reserved for examples (RFC 3849).
-		return netip.AddrFrom16([16]byte(append([]byte{0x20, 0x01, 0x0d, 0xb8}, p.bytes(original, 12)...))).String(), true
+		address := append([]byte{0x20, 0x01, 0x0d, 0xb8}, p.bytes(original, 12)...)
+		return netip.AddrFrom16([16]byte(address)).String(), true
 	}
 	if layout, t, ok := timelayout.Detect(original); ok {
 		return p.time(t, layout), false

@@ -57,11 +57,12 @@ func (f schemaFixture) encode(text string) []byte {
 	return registryspec.Frame(1, payload)
 }
 
-// decode also validates, which Decode does not for JSON.
+// decode requires a valid record, and returns its JSON.
 func (f schemaFixture) decode(framed []byte) string {
-	text, err := f.schema.Decode(framed[len(registryspec.Frame(1, nil)):], 1<<20)
+	payload := framed[len(registryspec.Frame(1, nil)):]
+	randomschema.RequireValid(f, f.schema, payload)
+	text, err := f.schema.Decode(payload, 1<<20)
 	require.NoError(f, err)
-	f.encode(string(text))
 	return string(text)
 }
 
@@ -110,7 +111,8 @@ func TestMaskedRecordsOfRandomSchemasAreValid(t *testing.T) {
 					randomschema.RequireRealTimes(t, shape, masked)
 					requireSameLayouts(t, gjson.Parse(original), gjson.Parse(masked))
 					for l := range leavesOf(gjson.Parse(original)) {
-						if !l.isName && len(l.Str) > len("SIZE_UNSPECIFIED") {
+						// Shorter text can be a symbol, or the pseudonym of another value by chance.
+						if !l.isName && len(strings.TrimPrefix(l.Str, "https://example.com/")) > 16 {
 							require.NotContains(t, masked, l.Raw)
 						}
 					}
@@ -222,4 +224,18 @@ func TestWildcardDoesNotSkipHiddenField(t *testing.T) {
 		_, err := apply(t, "*.email", kgo.StringRecord(`{"after":{"email":"ada"},"before":`+sibling+`}`))
 		require.ErrorContains(t, err, "readable in before", sibling)
 	}
+}
+
+func TestAvroFieldCanHaveNameOfBranch(t *testing.T) {
+	t.Parallel()
+	const text = `["string",{"type":"record","name":"R","fields":[{"name":"n","type":"int"},` +
+		`{"name":"string","type":{"type":"enum","name":"E","symbols":["A","B"]}}]}]`
+	masked := newSchemaFixture(t, schemaformat.Avro, text, "@value").mask(`{"n":1,"string":"B"}`)
+	require.Regexp(t, `^{"n":\d,"string":"A"}$`, masked)
+}
+
+func TestURLFitsFieldThatIsShorterThanExampleHost(t *testing.T) {
+	t.Parallel()
+	f := newSchemaFixture(t, schemaformat.JSON, objectWith(`{"maxLength":12}`), "a")
+	require.NotEqual(t, f.mask(`{"a":"https://a.io"}`), f.mask(`{"a":"https://b.io"}`))
 }

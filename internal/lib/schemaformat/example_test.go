@@ -112,8 +112,9 @@ func TestJSONExamples(t *testing.T) {
 		`"allOf":[{"properties":{"a":{"const":1}}},{"properties":{"b":{"const":2}}}]`: `{"a":1,"b":2}`,
 		`"type":"object","properties":{"a":{"const":1},"b":{"const":2}},` +
 			`"oneOf":[{"required":["a"]},{"required":["b"]}]`: `{"a":1}`,
-		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`:        `"a"`,
-		`"type":"object","required":["a"],"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":"pharmacy","b":"air"}`,
+		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`: `"a"`,
+		`"type":"object","required":["a"],` +
+			`"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":"pharmacy","b":"air"}`,
 	} {
 		example, err := Skeleton(mustParse(t, JSON, "{"+keywords+"}"), "", decodeLimit)
 		require.NoError(t, err, keywords)

@@ -136,6 +136,7 @@ func Common() (layouts []Layout) {
 		}
 	}
 	return append(layouts, ISO(Date, 0), Layout{Kind: Date, Text: "2006/01/02"}, Layout{Kind: Date, Text: "02.01.2006"},
-		Layout{Kind: Date, Text: "01/02/2006", IsRegional: true}, Layout{Kind: Date, Text: "02/01/2006", IsRegional: true},
+		Layout{Kind: Date, Text: "01/02/2006", IsRegional: true},
+		Layout{Kind: Date, Text: "02/01/2006", IsRegional: true},
 		Layout{Kind: Date, Text: "20060102"}, Layout{Kind: Instant, Text: "20060102T150405Z0700"})
 }

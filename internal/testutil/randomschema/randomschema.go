@@ -123,7 +123,8 @@ func (b *builder) avroScalar() string {
 		fmt.Sprintf(`{"type":"fixed","name":%q,"size":%d}`, b.newTypeName(), 1+b.IntN(32)),
 		fmt.Sprintf(`{"type":"fixed","name":%q,%s}`, b.newTypeName(), b.pick(`"size":16,"logicalType":"uuid"`,
 			`"size":12,"logicalType":"duration"`, `"size":4,"logicalType":"decimal","precision":9,"scale":2`)),
-		fmt.Sprintf(`{"type":"bytes","logicalType":"decimal","precision":%d,"scale":%d}`, precision, b.IntN(precision+1)),
+		fmt.Sprintf(`{"type":"bytes","logicalType":"decimal","precision":%d,"scale":%d}`,
+			precision, b.IntN(precision+1)),
 		annotate("string", "logicalType", "uuid"), annotate("int", "logicalType", "date", "time-millis"),
 		annotate("long", "logicalType", "time-micros", "timestamp-millis", "timestamp-micros", "timestamp-nanos",
 			"local-timestamp-millis"),
@@ -180,7 +181,8 @@ func (b *builder) protoScalar() string {
 
 func (b *builder) jsonObject(depth int) string {
 	var properties, required []string
-	for _, name := range b.fieldNames(depth, "http.status", "a b", "größe", `say "hi"`, "x,y", "*", "0", "@t", "a[0]") {
+	awkward := []string{"http.status", "a b", "größe", `say "hi"`, "x,y", "*", "0", "@t", "a[0]"}
+	for _, name := range b.fieldNames(depth, awkward...) {
 		properties = append(properties, fmt.Sprintf("%q:%s", name, b.jsonType(depth+1)))
 		if b.IntN(2) == 0 {
 			required = append(required, fmt.Sprintf("%q", name))
@@ -201,7 +203,8 @@ func (b *builder) jsonType(depth int) string {
 	case 3:
 		return `{"type":"object","additionalProperties":` + b.jsonType(depth+1) + `}`
 	case 4:
-		return `{"type":"object","additionalProperties":false,"patternProperties":{"^x-[a-z]+$":` + b.jsonScalar() + `}}`
+		return `{"type":"object","additionalProperties":false,"patternProperties":{"^x-[a-z]+$":` +
+			b.jsonScalar() + `}}`
 	case 5:
 		return `{"oneOf":[{"type":"null"},` + b.pick(b.jsonScalar(), b.jsonObject(depth)) + `]}`
 	case 6:
@@ -219,7 +222,8 @@ func (b *builder) jsonScalar() string {
 			low, low+20+b.IntN(500), b.pick("1", "1", "5", "7")),
 		fmt.Sprintf(`{"type":"number","exclusiveMinimum":%d,"exclusiveMaximum":%d%s}`,
 			low, low+1+b.IntN(3), b.pick("", `,"multipleOf":0.25`, `,"multipleOf":0.01`)),
-		text(fmt.Sprintf(`"maxLength":%d`, length), fmt.Sprintf(`"minLength":%d,"maxLength":%d`, length, length+b.IntN(9))),
+		text(fmt.Sprintf(`"maxLength":%d`, length),
+			fmt.Sprintf(`"minLength":%d,"maxLength":%d`, length, length+b.IntN(9))),
 		text(`"pattern":"^[A-Z]{3}-\\d{4}$"`, `"pattern":"^\\+[1-9]\\d{6,14}$"`, `"pattern":"^(yes|no)$"`,
 			`"pattern":"^[a-f0-9]+$","minLength":32,"maxLength":32`, `"pattern":"^(?!0)\\d{5}$"`),
 		text(`"format":"email"`, `"format":"email","maxLength":20`, `"format":"uri"`, `"format":"uuid"`,

@@ -255,7 +255,8 @@ func (b *shapeBuilder) mergeObject(s *shape.Shape, leaves []*node) {
 		for _, n := range leaves {
 			schemas = append(schemas, n.memberSchemas(name, b.prober.matches)...)
 		}
-		s.Fields = append(s.Fields, shape.Field{Name: name, Shape: b.build(schemas, nil, 0), IsOptional: !isRequired[name]})
+		s.Fields = append(s.Fields,
+			shape.Field{Name: name, Shape: b.build(schemas, nil, 0), IsOptional: !isRequired[name]})
 	}
 }
 

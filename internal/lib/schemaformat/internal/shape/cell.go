@@ -146,7 +146,8 @@ func canConvert(from timelayout.Layout, t time.Time, to timelayout.Layout) bool 
 	case !ok:
 		return false
 	case from.Kind == timelayout.Clock && to.Kind == timelayout.Clock:
-		return hasZone(from) == hasZone(to) && converted.Second() == t.Second() && converted.Nanosecond() == t.Nanosecond()
+		isExact := converted.Second() == t.Second() && converted.Nanosecond() == t.Nanosecond()
+		return isExact && hasZone(from) == hasZone(to)
 	case from.Kind == timelayout.Clock || to.Kind == timelayout.Clock:
 		return false
 	}

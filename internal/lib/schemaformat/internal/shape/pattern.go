@@ -104,7 +104,8 @@ func (f *patternFollower) pickRune(class []rune) rune {
 		}
 	}
 	if len(printable) > narrowClass {
-		printable = slices.DeleteFunc(printable, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+		isSymbol := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+		printable = slices.DeleteFunc(printable, isSymbol)
 	}
 	switch {
 	case len(printable) > 1 && printable[0] == ' ':

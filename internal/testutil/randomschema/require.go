@@ -6,10 +6,28 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/gjson"
+	"github.com/twmb/avro"
 
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/timelayout"
 )
+
+// RequireValid requires that a payload is valid. Avro is read by a library that shares no code with Encode, and Decode
+// reads Protobuf with Google's.
+func RequireValid(t testing.TB, s *schemaformat.Schema, payload []byte) {
+	t.Helper()
+	text, err := s.Decode(payload, 1<<20)
+	require.NoError(t, err)
+	_, err = s.Encode(text, "") // Decode does not validate JSON.
+	require.NoError(t, err)
+	if s.Type() == schemaformat.Avro {
+		parsed, err := avro.Parse(s.Text())
+		require.NoError(t, err)
+		rest, err := parsed.Decode(payload, new(any))
+		require.NoError(t, err, "%s\n%s", s.Text(), text)
+		require.Empty(t, rest)
+	}
+}
 
 // RequireRealTimes requires that each time of a record has the layout of its field, and is within 50 years of 2026.
 // It skips a union that has several alternatives besides null. It returns the number of times.
