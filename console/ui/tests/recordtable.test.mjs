@@ -115,7 +115,13 @@ const cases = {
       })
     await t.create('shipments', [record('Shipment', { grams: 1 })])
     await t.open(page, 'topics/shipments?from=oldest')
-    await t.act(page, 'Generate', { Records: '1' }, 'Generate')
+    const generate = async () => {
+      assert.match(await t.submit(page), /consumers would get made-up records/)
+      await t.fill(dialog, { 'Let consumers receive this': true })
+      assert.equal(await t.submit(page, 'Generate'), '')
+    }
+    await t.openDialog(page, 'Generate', { Records: '1' })
+    await generate()
     await expectFields(['grams', 'grams'])
     await t.openDialog(page, 'Produce')
     assert.match(await t.read(dialog, 'Value'), /"grams"/)
@@ -128,7 +134,7 @@ const cases = {
     assert.match(await t.submit(page), /select one of Address, Shipment/)
     await t.checkViews(page, 'recordtable-messages')
     await t.fill(dialog, { 'Value message': 'Shipment' })
-    assert.equal(await t.submit(page, 'Generate'), '')
+    await generate()
     await expectFields(['grams', 'grams', 'grams', 'city', 'grams'])
   },
 
