@@ -196,7 +196,7 @@ func conformanceSuites() []suite {
 		},
 		{name: "quotas", budget: 15 * time.Second, packages: "./conformance/quotas", needs: "kafka"},
 		{
-			name: "bench-smoke", budget: 15 * time.Second, needs: "kafka rdkafka root", load: cpuBound,
+			name: "bench-smoke", budget: 15 * time.Second, needs: "kafka rdkafka kcat jq root", load: cpuBound,
 			command: `if [ "$MINIKAFKA_TEST_LEVEL" = endurance ]; then bench/run smoke; else ` +
 				`GOFLAGS=$development_goflags bench/run smoke ` +
 				`-targets minikafka -rows '^footprint/|^bulk/raw|/awaiting-1$|serial-awaiting-2'; fi`,
