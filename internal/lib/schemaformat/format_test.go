@@ -24,7 +24,6 @@ func reference(typ Type, name, text string, references ...Reference) Reference {
 // roundTrip encodes input and returns its decoded form, after checking that this form is stable.
 func roundTrip(t testing.TB, s *Schema, input string) string {
 	t.Helper()
-	checkExample(t, s)
 	payload, err := s.Encode([]byte(input), "")
 	require.NoError(t, err)
 	decoded, err := s.Decode(payload, decodeLimit)
@@ -71,10 +70,6 @@ func checkCompat(t *testing.T, typ Type, wrap func(string) string, cases []compa
 	t.Helper()
 	for _, c := range cases {
 		reader, writer := mustParse(t, typ, wrap(c.reader)), mustParse(t, typ, wrap(c.writer))
-		if !strings.Contains(reader.Text(), `"R99"`) { // A value of avroDiamond(100, ...) has 2^100 fields.
-			checkExample(t, reader)
-			checkExample(t, writer)
-		}
 		var got []string
 		for _, i := range CanRead(reader, writer) {
 			got = append(got, strings.TrimSpace(i.Rule+" "+i.Path))

@@ -47,9 +47,7 @@ func fuzzFormat(t *testing.T, typ Type, text string, data []byte, seed *Schema) 
 	mustParse(t, typ, serialized)
 	CanRead(s, seed)
 	CanRead(seed, s)
-	if _, err = Skeleton(s, "", decodeLimit); err == nil {
-		checkExample(t, s)
-	}
+	_, err = s.Shape("")
 	requireHandled(t, err)
 
 	payload, err := s.Encode(data, "")

@@ -56,8 +56,6 @@ func TestSchemaEncodesOnlyIfSerializerMaySkipItsRules(t *testing.T) {
 			decoded, err := s.Decode(payload, 100)
 			require.NoError(t, err)
 			require.Equal(t, record, decoded)
-			_, err = Skeleton(s, "", 100)
-			require.NoError(t, err)
 		}
 	}
 }

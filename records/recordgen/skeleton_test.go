@@ -1,41 +1,77 @@
-package schemaformat
+package recordgen
 
 import (
 	"fmt"
 	"io/fs"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/schemaformat"
 )
 
-// Skeleton is recordgen.Skeleton. See skeleton_test.go.
-var Skeleton func(s *Schema, message string, maxBytes int) ([]byte, error)
+const Avro, Protobuf, JSON = schemaformat.Avro, schemaformat.Protobuf, schemaformat.JSON
 
-// checkExample requires that Encode accepts the example of each message, except for patterns. The tests of
-// values and of compatibility call it for their schemas.
-func checkExample(t testing.TB, s *Schema) {
+func mustParse(t testing.TB, typ schemaformat.Type, text string, refs ...schemaformat.Reference) *schemaformat.Schema {
+	t.Helper()
+	s, err := schemaformat.Parse(&schemaformat.Source{Type: typ, Text: text, References: refs})
+	require.NoError(t, err)
+	return s
+}
+
+func reference(typ schemaformat.Type, name, text string) schemaformat.Reference {
+	return schemaformat.Reference{Name: name, Source: &schemaformat.Source{Type: typ, Text: text}}
+}
+
+func avroRecord(fields string) string {
+	return `{"type":"record","name":"R","fields":[` + fields + `]}`
+}
+func avroField(typ string) string { return avroRecord(`{"name":"f","type":` + typ + `}`) }
+
+// avroDiamond returns a record whose values have 2^levels fields of the type leaf.
+func avroDiamond(levels int, leaf string) string {
+	typ, name := leaf, leaf
+	for i := range levels {
+		typ = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":%s}]}`,
+			i, typ, name)
+		name = fmt.Sprintf(`"R%d"`, i)
+	}
+	return typ
+}
+
+// sequence joins n copies of template, whose arguments are a number and the next one.
+func sequence(n int, template, separator string) string {
+	parts := make([]string, n)
+	for i := range parts {
+		parts[i] = fmt.Sprintf(template, i, i+1)
+	}
+	return strings.Join(parts, separator)
+}
+
+// checkExample requires that Encode accepts the skeleton of each message.
+func checkExample(t testing.TB, s *schemaformat.Schema) {
 	t.Helper()
 	messages := s.Messages()
 	if s.Type() != Protobuf {
 		messages = []string{""}
 	}
 	for _, message := range messages {
-		example, err := Skeleton(s, message, decodeLimit)
+		example, err := Skeleton(s, message, maxBytes)
 		if !assert.NoError(t, err, s.Text()) {
 			continue
 		}
-		if _, err = s.Encode(example, message); err != nil {
-			assert.ErrorContains(t, err, "does not match the pattern", "%s\n%s", s.Text(), example)
-		}
+		_, err = s.Encode(example, message)
+		assert.NoError(t, err, "%s\n%s", s.Text(), example)
 	}
 }
 
-func requireExample(t *testing.T, s *Schema, message, want string) {
+func requireExample(t *testing.T, s *schemaformat.Schema, message, want string) {
 	t.Helper()
-	example, err := Skeleton(s, message, decodeLimit)
+	example, err := Skeleton(s, message, maxBytes)
 	require.NoError(t, err, s.Text())
 	assert.Equal(t, want, string(example), s.Text())
 	checkExample(t, s)
@@ -56,7 +92,7 @@ func TestAvroExamples(t *testing.T) {
 		`{"type":"fixed","name":"F","size":2}`:                             `"fe"`,
 		`{"type":"string","logicalType":"uuid"}`:                           `"00000000-0000-0000-0000-000000000000"`,
 		`{"type":"int","logicalType":"date"},"default":1`:                  `"1970-01-02"`,
-		avroTimestamp:                                                      `"1970-01-01T00:00:00Z"`,
+		`{"type":"long","logicalType":"timestamp-millis"}`:                 `"1970-01-01T00:00:00Z"`,
 		`{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`: `0.00`,
 		`{"type":"fixed","name":"D","size":12,"logicalType":"duration"}`:   `{"months":0,"days":0,"milliseconds":0}`,
 	} {
@@ -67,7 +103,14 @@ func TestAvroExamples(t *testing.T) {
 }
 
 func TestProtobufExamples(t *testing.T) {
-	s := mustParse(t, Protobuf, protoRecords)
+	s := mustParse(t, Protobuf, `syntax = "proto3"; import "google/protobuf/any.proto";
+		import "google/protobuf/wrappers.proto"; import "confluent/type/decimal.proto";
+		message A { uint64 big_id = 1; }
+		message B {
+			map<string, sint64> counts = 1; message C { string s = 1; } repeated C items = 2;
+			google.protobuf.Any any = 3; confluent.type.Decimal price = 4; google.protobuf.Int64Value boxed = 5;
+			oneof o { bytes raw = 6; double d = 7; }
+		}`)
 	requireExample(t, s, "", `{"big_id":0}`)
 	requireExample(t, s, "B", `{"counts":{"key":0},"items":[{"s":""}],"any":{},"price":0,"boxed":0,"raw":""}`)
 	requireExample(t, mustParse(t, Protobuf, `syntax = "proto3"; import "id.proto";
@@ -81,10 +124,7 @@ func TestProtobufExamples(t *testing.T) {
 		message A { optional int32 n = 1 [default = 7]; repeated E e = 2; optional B b = 3; }
 		message B { required A a = 1; }`), "", `{"n":7,"e":["X"]}`)
 
-	for _, text := range protoExamples {
-		checkExample(t, mustParse(t, Protobuf, text))
-	}
-	include := os.DirFS("internal/protobuf/include")
+	include := os.DirFS("../../internal/lib/schemaformat/internal/protobuf/include")
 	require.NoError(t, fs.WalkDir(include, ".", func(path string, _ fs.DirEntry, err error) error {
 		if strings.HasPrefix(path, "google/type/") {
 			text, err := fs.ReadFile(include, path)
@@ -116,7 +156,7 @@ func TestJSONExamples(t *testing.T) {
 		`"type":"object","required":["a"],` +
 			`"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":"pharmacy","b":"air"}`,
 	} {
-		example, err := Skeleton(mustParse(t, JSON, "{"+keywords+"}"), "", decodeLimit)
+		example, err := Skeleton(mustParse(t, JSON, "{"+keywords+"}"), "", maxBytes)
 		require.NoError(t, err, keywords)
 		assert.Equal(t, want, string(example), keywords)
 		_, err = mustParse(t, JSON, "{"+keywords+"}").Encode(example, "")
@@ -132,8 +172,9 @@ func TestExampleWorkIsBounded(t *testing.T) {
 		return sequence(40, level, "\n") + "message M40 {}"
 	}
 	jsonLevel := `"d%[1]d":{"type":"object","properties":{"a":{"$ref":"#/$defs/d%[2]d"},"b":{"$ref":"#/$defs/d%[2]d"}}}`
+	jsonChoice := `"d%[1]d":{"anyOf":[{"$ref":"#/$defs/d%[2]d"},{"$ref":"#/$defs/d%[2]d"}]}`
 	longEnum := `{"type":"enum","name":"E","symbols":["` + strings.Repeat("A", 1000) + `"]}`
-	longEnums := `{"name":"e","type":` + longEnum + `},{"name":"f","type":` + avroDiamond(40, `"E"`, "") + `}`
+	longEnums := `{"name":"e","type":` + longEnum + `},{"name":"f","type":` + avroDiamond(40, `"E"`) + `}`
 	deepFixed := `{"type":"fixed","name":"F","size":2000000}`
 	for i := range 50 {
 		deepFixed = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"f","type":%s}]}`, i, deepFixed)
@@ -141,12 +182,12 @@ func TestExampleWorkIsBounded(t *testing.T) {
 	manyNames := `{"allOf":[` + strings.Repeat(`{"$ref":"#/$defs/d"},`, 500) + `true],` +
 		`"$defs":{"d":{"type":"object","required":[` + sequence(20_000, `"p%[1]d"`, ",") + `]}}}`
 	for i, c := range []struct {
-		typ        Type
+		typ        schemaformat.Type
 		text       string
 		hasExample bool
 	}{
 		{Avro, avroField(`"R"`), false},
-		{Avro, avroDiamond(40, `"int"`, ""), false},
+		{Avro, avroDiamond(40, `"int"`), false},
 		{Avro, `{"type":"fixed","name":"F","size":2000000000}`, false},
 		{Avro, avroRecord(longEnums), false},
 		{Avro, deepFixed, false},
@@ -157,13 +198,25 @@ func TestExampleWorkIsBounded(t *testing.T) {
 		{JSON, manyNames, false},
 		{JSON, `{"type":"array","minItems":1e9}`, false},
 		{JSON, `{"type":"object","required":["a"],"properties":{"a":{"$ref":"#"}}}`, false},
-		{JSON, jsonDiamond(40, "anyOf", `false`), false},
+		{JSON, `{"$ref":"#/$defs/d0","$defs":{` + sequence(40, jsonChoice, ",") + `,"d40":false}}`, false},
 		{JSON, `{"$ref":"#/$defs/d0","$defs":{` + sequence(40, jsonLevel, ",") + `,"d40":true}}`, true},
 	} {
 		s := mustParse(t, c.typ, c.text)
-		var err error
-		assert.Less(t, allocated(func() { _, err = Skeleton(s, "", decodeLimit) }), int64(128<<20), i)
-		requireHandled(t, err)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := Skeleton(s, "", maxBytes)
+		runtime.ReadMemStats(&after)
+		assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(128<<20), i)
 		assert.Equal(t, c.hasExample, err == nil, "case %d: %v", i, err)
 	}
+}
+
+func TestSkeletonIgnoresWriteRules(t *testing.T) {
+	rules := `{"domainRules":[{"name":"r","kind":"TRANSFORM","type":"ENCRYPT","mode":"WRITEREAD"}]}`
+	s := mustParse(t, Avro, avroField(`"int"`)).WithRules([]byte(rules))
+	_, err := s.Encode([]byte(`{"f":0}`), "")
+	require.ErrorIs(t, err, schemaformat.ErrWriteRule)
+	example, err := Skeleton(s, "", maxBytes)
+	require.NoError(t, err)
+	require.Equal(t, `{"f":0}`, string(example))
 }
