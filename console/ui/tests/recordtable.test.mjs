@@ -82,7 +82,7 @@ const cases = {
 
   async generateProtobuf(t) {
     const { page, dialog } = t
-    await t.register('parcel', 'message Parcel { int32 grams = 1; }')
+    await t.register('parcel', 'message Parcel { int32 total = 1; }')
     await t.register('label', 'message Label { string code = 1; }')
     await t.create('parcels', [])
     await t.open(page, 'topics/parcels')
@@ -93,7 +93,7 @@ const cases = {
     assert.equal(await t.submit(page, 'Generate'), '')
     await page.getByText('3 shown').waitFor()
     for (const [key, value] of await t.readCells(4, 5))
-      assert.match(key + value, /^\{"code":".*"\}\{"grams":\d+\}$/)
+      assert.match(key + value, /^\{"code":".*"\}\{"total":\d+\}$/)
     assert.match(await t.cluster.cli('consume', 'parcels', '-f', '%k'), /^\n/)
   },
 
@@ -102,7 +102,7 @@ const cases = {
     const subject = 'shipments-value'
     await t.register(
       subject,
-      'message Address { string city = 1; } message Shipment { int32 grams = 1; }',
+      'message Address { string city = 1; } message Shipment { int32 total = 1; }',
     )
     const record = (message, value) => ({ value, valueSchema: { subject, message } })
     const expectFields = want =>
@@ -113,7 +113,7 @@ const cases = {
           want,
         )
       })
-    await t.create('shipments', [record('Shipment', { grams: 1 })])
+    await t.create('shipments', [record('Shipment', { total: 1 })])
     await t.open(page, 'topics/shipments?from=oldest')
     const generate = async () => {
       assert.match(await t.submit(page), /consumers would get made-up records/)
@@ -122,10 +122,10 @@ const cases = {
     }
     await t.openDialog(page, 'Generate', { Records: '1' })
     await generate()
-    await expectFields(['grams', 'grams'])
+    await expectFields(['total', 'total'])
     await t.openDialog(page, 'Produce')
-    assert.match(await t.read(dialog, 'Value'), /"grams"/)
-    await t.fill(dialog, { Value: '{"grams":2}' })
+    assert.match(await t.read(dialog, 'Value'), /"total"/)
+    await t.fill(dialog, { Value: '{"total":2}' })
     assert.equal(await t.submit(page), '')
 
     // With both messages in the topic, only the user knows.
@@ -135,7 +135,7 @@ const cases = {
     await t.checkViews(page, 'recordtable-messages')
     await t.fill(dialog, { 'Value message': 'Shipment' })
     await generate()
-    await expectFields(['grams', 'grams', 'grams', 'city', 'grams'])
+    await expectFields(['total', 'total', 'total', 'city', 'total'])
   },
 
   async countDuringScan(t) {
