@@ -212,7 +212,7 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	return decoded
 }
 
-// decodePayload is separate from decodeFramed, so that data without a schema costs no allocation.
+// decodePayload decodes data with the schema for key, unless that is foreign.
 func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte) admin.Decoded {
 	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
 	entry := d.lookup(ctx, &key)
@@ -281,7 +281,7 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 	case !hasSchema && !misses.allows(key.id):
 		return &cacheEntry{err: errTooManyMisses}
 	}
-	entry := d.fetch(ctx, key)
+	entry := d.fetch(ctx, new(*key)) // With key itself, each record would allocate it.
 	end := d.now()
 	switch {
 	case errors.Is(entry.err, admin.ErrUnavailable), errors.Is(entry.err, ErrNoRegistry):

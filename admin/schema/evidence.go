@@ -96,10 +96,8 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 	if p.Framed, isFramed, _ = registryspec.ParseFramed(header, data); !isFramed { // An invalid header names no schema.
 		return p, nil
 	}
-	// The key escapes, which p must not.
-	key := schemaKey{topic: r.Topic, isKey: isKey, id: p.ID, guid: p.GUID, needsUses: true}
-	entry := d.lookup(ctx, &key)
-	p.key = key
+	p.key = schemaKey{topic: r.Topic, isKey: isKey, id: p.ID, guid: p.GUID, needsUses: true}
+	entry := d.lookup(ctx, &p.key)
 	isLong, isAmbiguous := registryspec.MayBeLong(header, data), mayBeOtherData(header, data, p.ID)
 	matches := func() bool {
 		_, err := entry.schema.Decode(p.Payload, d.MaxBytes)
@@ -108,7 +106,7 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 	switch {
 	case isAmbiguous && isProbablyAbsent(entry.err):
 	case isAbsent(entry.err):
-		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but %v", key.String(), entry.err)
+		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but %v", p.key.String(), entry.err)
 	case entry.err != nil:
 		err = entry.err
 	case isLong && (entry.isForeign || !matches()):
@@ -116,7 +114,7 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 		p.schema = entry.schema
 	case !isAmbiguous:
 		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but that belongs to another topic and does not match",
-			key.String())
+			p.key.String())
 	}
 	return p, err
 }

@@ -89,3 +89,9 @@ func TestCopierKeepsBytesThatDoNotMatchSchemaOfAnotherTopic(t *testing.T) {
 		require.Equal(t, key, r.Key)
 	}
 }
+
+func TestLookupOfKnownSchemaDoesNotAllocate(t *testing.T) {
+	d, _ := withSubjects(t, "t-value")
+	ctx := t.Context()
+	require.Zero(t, testing.AllocsPerRun(100, func() { d.lookup(ctx, &schemaKey{topic: "t", id: 5}) }))
+}

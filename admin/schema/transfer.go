@@ -67,7 +67,7 @@ func (e *Exporter) findHash(ctx context.Context, key schemaKey, header, data []b
 	if !isCached && !e.isBroken && len(e.hashes) < maxCacheEntries {
 		lookupCtx, cancel := context.WithTimeout(ctx, identifyTimeout)
 		defer cancel()
-		entry := e.decoder.lookup(lookupCtx, new(key))
+		entry := e.decoder.lookup(lookupCtx, &key)
 		if entry.err == nil {
 			hash = hashOf(entry.schema)
 		}

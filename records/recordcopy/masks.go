@@ -12,9 +12,11 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/registryspec"
 	"minikafka/records/recordmask"
 	"minikafka/records/recordreader"
 	"minikafka/records/recordscan"
+	"minikafka/records/recordwriter"
 )
 
 // This file checks the masks before data leaves the source.
@@ -25,7 +27,35 @@ func (c *Copier) mask(ctx context.Context, r *kgo.Record) (*kgo.Record, error) {
 		return r, nil
 	}
 	masked := *r
-	return &masked, explainMaskError(r, c.masker.Apply(ctx, c.source.Decoder, &masked))
+	err := c.masker.Apply(ctx, c.source.Decoder, &masked)
+	if err == nil {
+		err = c.checkLongKey(ctx, &masked, r.Key)
+	}
+	return &masked, explainMaskError(r, err)
+}
+
+var errAmbiguousKey = errors.New("its key is either a 64-bit number, or has a masked field in the schema of another " +
+	"topic\nTo mask the key, add --mask @key; if it is a number that may stay readable, add --keep @key")
+
+// checkLongKey returns an error if the masks have left a key as a number that may instead hold masked data. The schema
+// of such a key belongs to another topic, as in a topic of dead letters. See registryspec.MayBeLong.
+func (c *Copier) checkLongKey(ctx context.Context, masked *kgo.Record, sourceKey []byte) error {
+	header := recordwriter.SchemaHeader(masked, true /* isKey */)
+	framed, isFramed, _ := registryspec.ParseFramed(nil, sourceKey)
+	if !isFramed || !registryspec.MayBeLong(header, sourceKey) || !bytes.Equal(masked.Key, sourceKey) {
+		return nil
+	}
+	// A schema that a header names needs no further evidence.
+	probe := &kgo.Record{
+		Topic: masked.Topic, Key: framed.Payload,
+		Headers: []kgo.RecordHeader{{Key: registryspec.KeySchemaHeader, Value: framed.Prefix}},
+	}
+	err := c.trialMasker.Apply(ctx, c.source.Decoder, probe)
+	_, isExposed := errors.AsType[*recordmask.ExposedError](err)
+	if isExposed || err == nil && !bytes.Equal(probe.Key, framed.Payload) {
+		return errAmbiguousKey
+	}
+	return nil
 }
 
 // explainMaskError adds the position of r to an error of a recordmask.Masker, which may be nil.
@@ -99,7 +129,6 @@ const SampledRecords = 1000
 // checkSample returns an error if the first records of t, selected or not, show that keys or headers hold masked data.
 // The selection can have the tombstone of a key without its value.
 func (c *Copier) checkSample(ctx context.Context, t *Topic) (err error) {
-	masker, _ := recordmask.New(c.options.Masks, c.options.Keeps) // What c.masker learns must come from the selection.
 	for i := 0; i < len(t.selected) && err == nil; i++ {
 		remaining := SampledRecords
 		partition := []recordreader.Range{c.source.Bounds(t.selected[i])}
@@ -108,7 +137,7 @@ func (c *Copier) checkSample(ctx context.Context, t *Topic) (err error) {
 				if r.Value == nil {
 					continue
 				}
-				err := masker.Apply(ctx, c.source.Decoder, new(*r))
+				err := c.trialMasker.Apply(ctx, c.source.Decoder, new(*r))
 				if errors.Is(err, recordmask.ErrRepeatedOutsideValue) {
 					return explainMaskError(r, err)
 				} else if remaining--; remaining == 0 {

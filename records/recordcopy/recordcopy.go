@@ -118,6 +118,8 @@ type Copier struct {
 	destination Destination
 	options     Options
 	masker      *recordmask.Masker
+	// trialMasker masks what is not copied, because what masker learns must come from the selected records.
+	trialMasker *recordmask.Masker
 	schemas     *schema.Copier // Nil if the source has no Decoder.
 	// heldKeys has the keys that the copies of filtered tables hold. See table.go.
 	heldKeys recordquery.LatestPerKey
@@ -134,6 +136,7 @@ func New(source *recordscan.Source, destination Destination, options Options) (*
 		return nil, err
 	}
 	c := &Copier{source: source, destination: destination, options: options, masker: masker, remaining: options.Count}
+	c.trialMasker, _ = recordmask.New(options.Masks, options.Keeps)
 	c.heldKeys = c.newKeySorter()
 	if from := source.Decoder; from != nil {
 		to := from.Clone()
@@ -183,7 +186,7 @@ func (s Side) blame(err error) error {
 // NeedsOtherMasks reports whether err has stopped a copy because the masks are incomplete.
 func NeedsOtherMasks(err error) bool {
 	_, isExposed := errors.AsType[*recordmask.ExposedError](err)
-	return isExposed || errors.Is(err, recordmask.ErrRepeatedOutsideValue)
+	return isExposed || errors.Is(err, recordmask.ErrRepeatedOutsideValue) || errors.Is(err, errAmbiguousKey)
 }
 
 func describePosition(r *kgo.Record) string {

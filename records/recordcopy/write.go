@@ -84,16 +84,10 @@ func (c *Copier) copyRecords(ctx context.Context, t *Topic, span *recordreader.R
 	}
 	for i, r := range records {
 		var err error
-		switch {
-		case keys == nil:
+		if keys == nil {
 			err = c.copyRecord(ctx, t, r, r.Key)
-		case maskErrs == nil || maskErrs[i] == nil:
-			err = c.copyRecord(ctx, t, r, keys[i])
-		case errors.Is(maskErrs[i], recordmask.ErrUnmaskable):
-			t.Unmaskable++
-			c.FirstOmitted = cmp.Or(c.FirstOmitted, explainMaskError(r, maskErrs[i]))
-		default:
-			err = explainMaskError(r, maskErrs[i])
+		} else {
+			err = c.copyMasked(ctx, t, r, keys[i], maskErrs[i])
 		}
 		if err != nil {
 			return err
@@ -107,6 +101,23 @@ func (c *Copier) copyRecords(ctx context.Context, t *Topic, span *recordreader.R
 		}
 	}
 	return nil
+}
+
+// copyMasked copies or omits a record to which the masks have been applied, with the result maskErr.
+func (c *Copier) copyMasked(ctx context.Context, t *Topic, r *kgo.Record, sourceKey []byte, maskErr error) error {
+	if maskErr == nil {
+		maskErr = c.checkLongKey(ctx, r, sourceKey)
+	}
+	switch err := explainMaskError(r, maskErr); {
+	case err == nil:
+		return c.copyRecord(ctx, t, r, sourceKey)
+	case errors.Is(err, recordmask.ErrUnmaskable):
+		t.Unmaskable++
+		c.FirstOmitted = cmp.Or(c.FirstOmitted, err)
+		return nil
+	default:
+		return err
+	}
 }
 
 // copyRecord gives r the destination's schema IDs, and writes it. sourceKey is its key before the masks.
