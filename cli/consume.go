@@ -203,7 +203,8 @@ func (c *consumeCmd) resolveIsolationLevel() error {
 	if !slices.Contains([]string{"", "read_committed", "read_uncommitted"}, c.isolationLevel) {
 		return usageError("invalid --isolation-level %s: must be read_committed or read_uncommitted", c.isolationLevel)
 	}
-	c.source.ReadUncommitted = !c.committed && cmp.Or(c.isolationLevel, c.props["isolation.level"]) == "read_uncommitted"
+	level := cmp.Or(c.isolationLevel, c.props["isolation.level"])
+	c.source.ReadUncommitted = !c.committed && level == "read_uncommitted"
 	return nil
 }
 

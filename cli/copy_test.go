@@ -87,10 +87,11 @@ func TestCopyCompressesLikeItsSource(t *testing.T) {
 	b.CreateTopic("orders", 1)
 	write := func(codec kgo.CompressionCodec, value string) {
 		producer := b.NewClient(kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(64<<20))
-		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
+		record := &kgo.Record{Topic: "orders", Value: []byte(value)}
+		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	}
 	codecOf := func(topic string) kgo.CompressionCodecType {
-		consumer := b.NewClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(1)}}))
+		consumer := b.NewClient(kgo.ConsumeTopics(topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(1)))
 		return kgo.CompressionCodecType(consumer.PollRecords(t.Context(), 1).Records()[0].Attrs.CompressionType())
 	}
 	write(kgo.NoCompression(), "first")

@@ -20,7 +20,8 @@ import (
 func TestCopyStopsIfKeyThatLooksLikeNumberMayHoldMaskedField(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t, withSchemaRegistry)
-	s.run(`{"type":"record","name":"Key","fields":[{"name":"id","type":"int"}]}`, "schema", "register", "users-key", "-")
+	const keySchema = `{"type":"record","name":"Key","fields":[{"name":"id","type":"int"}]}`
+	s.run(keySchema, "schema", "register", "users-key", "-")
 	const key = "\x00\x00\x00\x00\x01\x80\x89\x7a" // It is a Long, or the id 1000000.
 	for topic, count := range map[string]int{"early": 0, "late": recordcopy.FirstCheckedOffsets} {
 		var records []*kgo.Record
@@ -28,7 +29,8 @@ func TestCopyStopsIfKeyThatLooksLikeNumberMayHoldMaskedField(t *testing.T) {
 			records = append(records, kgo.StringRecord(`{"id":1,"name":"Ada"}`))
 		}
 		s.write(topic, append(records, kgo.KeyStringRecord(key, `{"id":2,"name":"Bob"}`))...)
-		assert.Regexp(t, `(?s)64-bit number.*--mask @key.*status 1`, s.runLine("copy "+topic+" --mask id --as a-"+topic))
+		assert.Regexp(t, `(?s)64-bit number.*--mask @key.*status 1`,
+			s.runLine("copy "+topic+" --mask id --as a-"+topic))
 		assert.NotContains(t, s.runLine("consume -f %k a-"+topic), key)
 	}
 	for i, flags := range []string{"--mask name", "--mask id --keep @key", "--mask id,@key"} {

@@ -103,6 +103,8 @@ type Decoder struct {
 	headers    schemaHeaders
 	misses     [2]missWindow // For values and keys.
 	outage     cacheEntry    // The error that every lookup returns until it expires.
+	// hasLongValues has the topics in which a value has been a Long. See evidence.go.
+	hasLongValues map[string]bool
 }
 
 // Clone returns a Decoder for another goroutine, with the settings of d and an empty cache.
@@ -199,25 +201,31 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 // schema; see evidence.go.
 func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
 	framed, ok, err := registryspec.ParseFramed(header, data)
+	isLong := registryspec.MayBeLong(header, data)
 	if !ok {
+		if isLong && data[0] == 0 {
+			d.noteLong(&key)
+		}
 		return admin.Decoded{Err: err}
 	}
-	isLong := registryspec.MayBeLong(header, data)
 	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, isLong
 	decoded := d.decodePayload(ctx, key, framed.Payload)
-	isNumber := isLong && decoded.JSON == nil && !mayHaveSchema(decoded.Err)
-	if isNumber || mayBeOtherData(header, data, framed.ID) && isProbablyAbsent(decoded.Err) {
+	switch {
+	case isLong && decoded.JSON == nil && !mayHaveSchema(decoded.Err):
+		d.noteLong(&key)
+		return admin.Decoded{}
+	case mayBeOtherData(header, data, framed.ID) && isProbablyAbsent(decoded.Err):
 		return admin.Decoded{}
 	}
 	return decoded
 }
 
-// decodePayload decodes data with the schema for key, unless that is foreign.
+// decodePayload decodes data with the schema for key. It leaves a probable Long undecoded, without an error.
 func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte) admin.Decoded {
 	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
 	entry := d.lookup(ctx, &key)
 	decoded.Err = entry.err
-	if entry.err != nil || entry.isForeign {
+	if entry.err != nil || entry.isForeign && (key.isKey || d.hasLongValues[key.topic]) {
 		return decoded
 	}
 	var text []byte

@@ -16,6 +16,8 @@ import (
 // This file decides whether data has a schema. Any data that starts with a zero byte looks framed, so unless a header
 // names the schema, more evidence is needed:
 //   - Data of 8 bytes is a Long, unless it matches the schema and its topic can use that schema.
+//   - Values often keep the schema of another topic, as dead letters do. A matching value is therefore decoded until
+//     its topic has had a value that can only be a Long. Most Longs are such values.
 //   - Data of 16 bytes, or with an implausible ID, has no schema if the registry lacks the ID.
 //   - A copy keeps the bytes of data that does not match the schema of another topic.
 
@@ -45,6 +47,17 @@ func isForeign(key *schemaKey, uses []SubjectVersion) bool {
 	return uses != nil && !slices.ContainsFunc(uses, func(use SubjectVersion) bool {
 		return registryspec.CanServe(baseSubject(use.Subject), TopicSubject(key.topic, key.isKey))
 	})
+}
+
+// noteLong records that the data for key is a Long.
+func (d *Decoder) noteLong(key *schemaKey) {
+	if key.isKey || d.hasLongValues[key.topic] {
+		return
+	}
+	if d.hasLongValues == nil {
+		d.hasLongValues = map[string]bool{}
+	}
+	d.hasLongValues[key.topic] = true
 }
 
 func baseSubject(subject string) string {

@@ -35,6 +35,8 @@ func TestLongHasSchemaOnlyIfItsTopicCanUseThat(t *testing.T) {
 		"com.example.Name":      {asText, asText},
 	} {
 		d, _ := withSubjects(t, strings.Fields(subjects)...)
+		require.Equal(t, asText, describe(decode(t, d, nil, data).DecodedValue), "it may be a dead letter")
+		require.Zero(t, decode(t, d, nil, frame(5, "\x00ab")).DecodedValue)
 		r := decode(t, d, data, data)
 		require.Equal(t, want, [2]string{describe(r.DecodedKey), describe(r.DecodedValue)}, subjects)
 
@@ -49,6 +51,17 @@ func TestLongHasSchemaOnlyIfItsTopicCanUseThat(t *testing.T) {
 		r = decode(t, d, frame(5, "\x06abc"), []byte("\x04ab"), valueHeader, string(frame(5, "")))
 		require.Equal(t, `AVRO "abc"`, describe(r.DecodedKey), "no number has this size")
 		require.Equal(t, asText, describe(r.DecodedValue), "a header names the schema")
+	}
+}
+
+func TestAnyLongValueIsEvidenceAgainstSchemaOfAnotherTopic(t *testing.T) {
+	for earlier, want := range map[string]string{
+		string(frame(0, "\x00\x00\x07")): "", string(frame(9, "\x04ab")): "", string(frame(5, "\x00ab")): "",
+		"bad data": `AVRO "ab"`, string(frame(5, "\x7f")): `AVRO "ab"`,
+	} {
+		d, _ := withSubjects(t, "other-value")
+		decode(t, d, frame(0, "\x00\x00\x07"), []byte(earlier))
+		require.Equal(t, want, describe(decode(t, d, nil, frame(5, "\x04ab")).DecodedValue), "%q", earlier)
 	}
 }
 

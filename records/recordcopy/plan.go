@@ -63,12 +63,12 @@ func (c *Copier) Plan(ctx context.Context) (effects admin.Effects, err error) {
 func (c *Copier) Warnings() (warnings []string) {
 	for _, t := range c.Topics {
 		if t.AlreadyPresent > 0 && !c.masker.IsEmpty() {
-			warnings = append(warnings, fmt.Sprintf("the records that %s already has keep the pseudonyms of their run; "+
-				"to mask all alike, copy to a new topic with --as", humanize.Name(t.Destination)))
+			warnings = append(warnings, fmt.Sprintf("the records that %s already has keep the pseudonyms of their "+
+				"run; to mask all alike, copy to a new topic with --as", humanize.Name(t.Destination)))
 		}
 		if t.target.IsPolicyGuessed {
-			warnings = append(warnings, fmt.Sprintf("the configs of %s cannot be read without the DescribeConfigs ACL, "+
-				"so %s gets the destination's default cleanup policy and retention", t.Source, t.Destination))
+			warnings = append(warnings, fmt.Sprintf("the configs of %s cannot be read without the DescribeConfigs "+
+				"ACL, so %s gets the destination's default cleanup policy and retention", t.Source, t.Destination))
 		}
 	}
 	return warnings

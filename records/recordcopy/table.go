@@ -222,7 +222,8 @@ func (c *Copier) checkDeletions(ctx context.Context, t *Topic, isContinued bool)
 		span, first := t.locateOriginal(stale.held)
 		if isContinued && span.Start < span.End && !hasLostOriginals[span] {
 			ranges := []recordreader.Range{span}
-			if hasLostOriginals[span], err = hasGaps(ranges, first, c.source.NewReader().Read(ctx, ranges)); err != nil {
+			hasLostOriginals[span], err = hasGaps(ranges, first, c.source.NewReader().Read(ctx, ranges))
+			if err != nil {
 				return nil, SourceSide.blame(err)
 			}
 		}

@@ -77,7 +77,8 @@ func newMatcher(t *testing.T, conditions recordfilter.Conditions) *Matcher {
 	registry, err := schema.New(properties.Properties{schema.URLProperty: server.URL})
 	filter, filterErr := recordfilter.New(conditions)
 	require.NoError(t, errors.Join(err, filterErr))
-	return &Matcher{Filter: filter, Decoder: &schema.Decoder{Registry: registry, MaxBytes: 100}, BytesOption: "raw=true"}
+	decoder := &schema.Decoder{Registry: registry, MaxBytes: 100}
+	return &Matcher{Filter: filter, Decoder: decoder, BytesOption: "raw=true"}
 }
 
 const (

@@ -103,7 +103,7 @@ func (c schemaCodec) decode(ctx context.Context, records []Record) error {
 			}
 			schema, err := c.find(ctx, registryapi.SchemaQuery{
 				Subject: registryspec.TopicSubject(r.Topic, isKey), ID: framed.ID, GUID: framed.GUID,
-				MayBeLong: registryspec.MayBeLong(header, d.Bytes),
+				MayBeLong: isKey && registryspec.MayBeLong(header, d.Bytes),
 			})
 			if err != nil {
 				return err

@@ -85,6 +85,6 @@ func CanServe(subject, topicSubject string) bool {
 }
 
 // MayBeLong reports whether data can be the result of Java's LongSerializer. header is the value of its schema ID
-// header, or nil. All numbers from 2^24 to 2^55 look framed, and many match a small schema. So such data has a schema
+// header, or nil. All numbers from 2^24 to 2^55 look framed, and many match a small schema. So such a key has a schema
 // only if one of the schema's subjects CanServe its topic.
 func MayBeLong(header, data []byte) bool { return header == nil && len(data) == 8 }
