@@ -18,7 +18,9 @@ const maxCSVFields = 16384
 // Rows of blank fields are skipped. All other rows have the same number of fields.
 //
 // It does not use encoding/csv, which hides whether a field is quoted, changes CRLF within a field, and splits a row
-// before its fields can be counted.
+// before its fields can be counted. FieldPos can undo the first two, but only with a copy of the row and about as much
+// code as parseRow has. That package also accepts 5" only with LazyQuotes, with which one missing quote joins all later
+// rows, and it has no other line end than LF.
 type CSVReader struct {
 	// Separator, if it is set before the first Read, overrides the choice of the separator. It is ASCII.
 	Separator rune
@@ -26,6 +28,7 @@ type CSVReader struct {
 	name               string
 	text               *bufio.Reader
 	rowBytes, maxBytes int64
+	lineEnd            byte
 	pending            []string // The lines that were read to choose the separator. It is nil before that.
 	lines              int      // The number of lines that were parsed.
 	line               int      // The first line of the last row.
@@ -45,7 +48,7 @@ func (c CSVCell) IsBlank() bool { return strings.TrimSpace(c.Text) == "" }
 
 // NewCSVReader returns a reader of r that rejects a row of more than maxRowBytes before it buffers it.
 func NewCSVReader(name string, r io.Reader, maxRowBytes int64) *CSVReader {
-	return &CSVReader{name: name, text: bufio.NewReader(NewReader(name, r)), maxBytes: maxRowBytes}
+	return &CSVReader{name: name, text: bufio.NewReaderSize(NewReader(name, r), 64<<10), maxBytes: maxRowBytes}
 }
 
 // Line returns the line on which the last row starts.
@@ -99,16 +102,15 @@ func (r *CSVReader) ReadCells() ([]CSVCell, error) {
 // parseRow sets r.cells to the first fields of the next row, and counts all of them.
 func (r *CSVReader) parseRow() (count int, isBlank bool, _ error) {
 	r.rowBytes, r.line, r.cells, isBlank = 0, r.lines+1, r.cells[:0], true
+	separator := string(r.Separator)
 	rest, err := r.nextLine()
 	for hasMore := true; hasMore && err == nil; count++ {
 		var cell CSVCell
-		if unpadded := strings.TrimLeft(rest, " "); strings.HasPrefix(unpadded, `"`) {
+		if quoted, ok := strings.CutPrefix(r.skipPadding(rest), `"`); ok {
 			cell.IsQuoted = true
-			cell.Text, rest, hasMore, err = r.parseQuoted(unpadded[1:])
-		} else if end := strings.IndexByte(rest, byte(r.Separator)); end >= 0 {
-			cell.Text, rest = rest[:end], rest[end+1:]
-		} else {
-			cell.Text, hasMore = trimLineEnd(rest), false
+			cell.Text, rest, hasMore, err = r.parseQuoted(quoted)
+		} else if cell.Text, rest, hasMore = strings.Cut(rest, separator); !hasMore {
+			cell.Text = trimLineEnd(cell.Text)
 		}
 		isBlank = isBlank && !cell.IsQuoted && cell.IsBlank()
 		if count < maxCSVFields {
@@ -118,7 +120,16 @@ func (r *CSVReader) parseRow() (count int, isBlank bool, _ error) {
 	return count, isBlank, err
 }
 
-func trimLineEnd(line string) string { return strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r") }
+// skipPadding removes the spaces that people type beside a quote.
+func (r *CSVReader) skipPadding(text string) string {
+	if r.Separator == ' ' {
+		return text
+	}
+	return strings.TrimLeft(text, " ")
+}
+
+// trimLineEnd also removes CR CR LF, which Python's csv module writes to a text file on Windows.
+func trimLineEnd(line string) string { return strings.TrimRight(line, "\r\n") }
 
 // parseQuoted parses the field after an opening quote. hasMore reports whether a separator follows it.
 func (r *CSVReader) parseQuoted(line string) (field, rest string, hasMore bool, err error) {
@@ -137,10 +148,7 @@ func (r *CSVReader) parseQuoted(line string) (field, rest string, hasMore bool, 
 				text.WriteString(before)
 				field = text.String()
 			}
-			for r.Separator != ' ' && strings.HasPrefix(after, " ") {
-				after = after[1:]
-			}
-			if after != "" && after[0] == byte(r.Separator) {
+			if after = r.skipPadding(after); after != "" && after[0] == byte(r.Separator) {
 				return field, after[1:], true, nil
 			} else if trimLineEnd(after) == "" {
 				return field, "", false, nil
@@ -169,7 +177,7 @@ func (r *CSVReader) nextLine() (line string, err error) {
 func (r *CSVReader) readLine() (string, error) {
 	var chunks [][]byte
 	for {
-		chunk, err := r.text.ReadSlice('\n')
+		chunk, err := r.text.ReadSlice(r.lineEnd)
 		r.rowBytes += int64(len(chunk))
 		switch {
 		case r.rowBytes > r.maxBytes:
@@ -208,8 +216,21 @@ func (r *CSVReader) peekLine() (string, error) {
 	}
 }
 
+// findLineEnd returns CR if the first row ends with that alone, as in Excel's CSV for Macintosh, and otherwise LF.
+func findLineEnd(text *bufio.Reader) byte {
+	var head []byte
+	var err error // The next read repeats it.
+	for err == nil && !bytes.Contains(head, []byte{'\n'}) {
+		head, err = text.Peek(max(len(head)+1, text.Buffered()))
+	}
+	if first, _, _ := strings.Cut(string(head), "\n"); countUnquoted(trimLineEnd(first), '\r') > 0 {
+		return '\r'
+	}
+	return '\n'
+}
+
 func (r *CSVReader) chooseSeparator() error {
-	r.pending = []string{}
+	r.pending, r.lineEnd = []string{}, findLineEnd(r.text)
 	first, err := r.peekLine()
 	if named, ok := strings.CutPrefix(trimLineEnd(first), "sep="); ok && len(named) == 1 {
 		r.Separator, r.pending[0] = rune(named[0]), "\n"

@@ -107,6 +107,9 @@ func TestCSVReaderReadsSpreadsheetForms(t *testing.T) {
 		"sep=;\r\na;b,c\r\n1;\r\n",
 		"a\t\"b,c\"\n1\t\n",
 		"a|b,c\n1|\n",
+		"a,\"b,c\"\r\r1,\r",
+		"sep=;\ra;b,c\r1;",
+		"a,\"b,c\"\r\r\n1,\r\r\n",
 		"a, \"b,c\" \n\"\",\"\"\n1,",
 	} {
 		rows, err := readCSV(strings.NewReader(data))
@@ -123,6 +126,18 @@ func TestCSVReaderKeepsQuotedFieldsExactly(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []CSVCell{{"x\r\n\n\"y", true}, {"", true}, {"", false}}, cells)
 	require.Equal(t, []int{2, 4}, []int{r.Line(), r.LastLine()})
+}
+
+func TestCSVReaderTakesLineEndFromFirstRow(t *testing.T) {
+	for data, want := range map[string][][]string{
+		"a,b\r\"x\ny\",\"z\r\"\r": {{"a", "b"}, {"x\ny", "z\r"}},
+		"\"a\r\",b\nx\ry,z\n":     {{"a\r", "b"}, {"x\ry", "z"}},
+		"sep= \na b c\n1  \"2\"":  {{"a", "b", "c"}, {"1", "", "2"}},
+	} {
+		rows, err := readCSV(strings.NewReader(data))
+		require.NoError(t, err, data)
+		require.Equal(t, want, rows)
+	}
 }
 
 func TestCSVReaderCountsFieldsWithoutStoringThem(t *testing.T) {
