@@ -13,6 +13,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"minikafka/admin"
+	"minikafka/internal/lib/schemaformat"
 	"minikafka/records/recordpath"
 )
 
@@ -63,8 +64,10 @@ func newFieldCondition(field string) (*fieldCondition, error) {
 		operator: strings.Replace(operator, "==", "=", 1), operandText: strings.TrimSpace(rest[len(operator):]),
 	}
 	c.operands = []operand{newOperand(c.operandText)}
-	// The whole text remains an operand, so that a value with | in it matches without quotes.
-	if alternatives := recordpath.Split(c.operandText, '|'); len(alternatives) > 1 && !c.isOrdering() {
+	// The whole text remains an operand, so that a value with | in it matches without quotes. A value such as a||b is
+	// no list: it must not match empty text.
+	alternatives := recordpath.Split(c.operandText, '|')
+	if len(alternatives) > 1 && !c.isOrdering() && !slices.Contains(alternatives, "") {
 		if len(alternatives) > maxAlternatives {
 			return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid field=%.60s: it has more than %d alternatives",
 				field, maxAlternatives)
@@ -122,35 +125,25 @@ func (c *fieldCondition) accepts(value gjson.Result) bool {
 	return order < 0 == (c.operator[0] == '<')
 }
 
-// checkCompatible returns an error if no value can satisfy both c and a later condition.
+// checkCompatible returns an error if c and a later condition demand different values of one field, because the user
+// then means "or". An empty range is no error: a script may compute its bounds.
 func (c *fieldCondition) checkCompatible(later *fieldCondition) error {
 	elements, _ := c.path.CutWildcards()
-	if len(elements) > 0 || !c.path.Equal(later.path) {
+	equateOneValue := c.operator == "=" && later.operator == "=" && len(elements) == 0 && c.path.Equal(later.path)
+	// Both directions count, because the number 1 equals both 1.0 and "1".
+	if !equateOneValue || c.acceptsOperandOf(later) || later.acceptsOperandOf(c) {
 		return nil
 	}
-	contradicts, advice := c.excludes(later) || later.excludes(c), "remove one of them"
-	if c.operator == "=" && later.operator == "=" {
-		contradicts = c.excludes(later) && later.excludes(c) // The number 1 equals both 1.0 and "1".
-		advice = fmt.Sprintf("to accept either value, write '%s=%s|%s'", c.pathText, c.operandText, later.operandText)
-	}
-	if !contradicts {
-		return nil
-	}
-	return admin.Errorf(admin.ErrInvalidArgument,
-		"no record can have both %s and %s, and a record must meet all conditions; %s", c.text, later.text, advice)
+	return admin.Errorf(admin.ErrInvalidArgument, "no record can have both %s and %s, and a record must meet all "+
+		"conditions; to accept either value, write '%s=%s|%s'",
+		c.text, later.text, c.pathText, c.operandText, later.operandText)
 }
 
-// excludes reports whether other rejects all values that c names, or the bound of c's range.
-func (c *fieldCondition) excludes(other *fieldCondition) bool {
-	acceptsOperand := func(o operand) bool { return slices.ContainsFunc(o.values(), other.accepts) }
-	switch a, b := c.operands[0], other.operands[0]; {
-	case c.operator == "=":
-		// Without a record of the right type, match reports a better error.
-		return !slices.ContainsFunc(c.operands, acceptsOperand) && (other.errUnordered == nil || !a.isNumber)
-	case c.isOrdering() && other.isOrdering() && c.operator[0] != other.operator[0]:
-		return a.isNumber == b.isNumber && a.isTime == b.isTime && !acceptsOperand(a)
-	}
-	return false
+func (c *fieldCondition) acceptsOperandOf(other *fieldCondition) bool {
+	return slices.ContainsFunc(other.operands, func(o operand) bool {
+		asText := gjson.Result{Type: gjson.String, Str: o.text}
+		return c.accepts(asText) || schemaformat.IsNumber(o.text) && c.accepts(gjson.Parse(o.text))
+	})
 }
 
 // stringOrNonFinite matches a JSON string, or a number that only Python's json.dumps writes.

@@ -38,15 +38,6 @@ func newOperand(text string) operand {
 	return o
 }
 
-// values returns a value of each type that equals o.
-func (o *operand) values() []gjson.Result {
-	values := []gjson.Result{{Type: gjson.String, Str: o.text}}
-	if schemaformat.IsNumber(o.text) {
-		values = append(values, gjson.Parse(o.text))
-	}
-	return values
-}
-
 func textOf(value gjson.Result) string {
 	if value.Type == gjson.String {
 		return value.Str

@@ -38,7 +38,7 @@ type Filter struct {
 // have matched was not decoded, or nil.
 type condition func(*admin.Record) (bool, error)
 
-// New returns the Filter for c. It rejects fields that contradict each other. The error wraps admin.ErrInvalidArgument.
+// New returns the Filter for c. It rejects two values for one field. The error wraps admin.ErrInvalidArgument.
 func New(c Conditions) (*Filter, error) {
 	if max(len(c.Headers), len(c.Fields)) > maxRepeatedConditions {
 		return nil, admin.Errorf(admin.ErrInvalidArgument,

@@ -77,21 +77,22 @@ func TestTextEqualsNumberOnlyInSameSpelling(t *testing.T) {
 }
 
 func TestBarSeparatesAlternatives(t *testing.T) {
-	const doc = `{"state":"lost","n":2.0,"pair":"a|b"}`
+	const doc = `{"state":"lost","n":2.0,"pair":"a|b","blank":""}`
 	for field, want := range map[string]bool{
 		"state=lost|booked": true, "state = booked | lost": true, "state=open|booked": false,
 		`state="x|y"|"lost"`:  true,
 		`state="lost|booked"`: false, "state!=lost|booked": false, "state!=open|booked": true, "n=1|2": true,
 		"pair=a|b": true, `pair="a|b"`: true, "pair!=a|b": false, "pair=a": false, "absent!=a|b": false,
+		"blank=|": false, "blank=a||b": false, `blank=a|""`: true,
 	} {
 		require.Equal(t, want, matchesValue(t, Conditions{Fields: []string{field}}, doc), field)
 	}
 }
 
-func TestContradictoryFieldsAreRejected(t *testing.T) {
+func TestOnlyTwoValuesForOneFieldAreRejected(t *testing.T) {
 	for fields, isRejected := range map[string]bool{
-		"s=lost s=booked": true, "s=a $.s!=a": true, "s!=a|b s=a": true, "n=5 n>5": true, "n>10 n<5": true,
-		"n>=5 n<5": true, "t<2030-01-01 t>2030-02-01": true, "s=a|b s=c|d": true,
+		"s=lost s=booked": true, "s=a $.s=b": true, "n=1 n=2": true, "s=a|b s=c|d": true,
+		"s=a s!=a": false, "n>=5 n<5": false, "n>10 n<5": false, "t<2030-01-01 t>2030-02-01": false,
 		"s=a|b s=b|c": false, "s=a s=a": false, "n=1.0 n=1": false, `n="1" n=1.0`: false, "n>5 n<10": false,
 		"n>=5 n<=5": false, "s s=a": false, "s!=a s!=b": false, "tags[*]=a tags[*]=b": false, "a=1 b=2": false,
 		"t=2030-01-01 t=2030-01-01T00:00:00Z": false, "t>2030-01-31 t<2030-02": false, "n=7 n>=7": false,
