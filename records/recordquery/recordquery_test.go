@@ -96,6 +96,10 @@ func TestColumnsAreNamedAfterTheirFields(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, strings.Split(`Price (EUR),id,x.y,to.zip,a.b,"a.b",@key,key,"@key"`, ","), selection.Names())
 	assert.Equal(t, []Cell{{}, {Number, "1"}}, selection.Row(valueRecord(`{"a.b":1}`))[4:6])
+
+	tally, err := NewTally(nil, []string{"@value,value,$.n"}, 1<<10)
+	require.NoError(t, err)
+	assert.Equal(t, []string{"count", "sum(@value)", "sum(value)", "sum(n)"}, tally.Names())
 }
 
 func TestSelectionDistinguishesMissingArrayFromEmptyOne(t *testing.T) {

@@ -155,8 +155,8 @@ func (t *Tally) Names() []string {
 		names[i] = ".count"
 	}
 	names = append(names, "count")
-	for _, c := range t.sums {
-		names = append(names, "sum("+c.name+")")
+	for _, name := range columnNames(t.sums) {
+		names = append(names, "sum("+name+")")
 	}
 	return names
 }
