@@ -21,5 +21,5 @@ func TestCSVExportUsesSchemaOfRecords(t *testing.T) {
 	require.Equal(t, values, s.runLine("consume again --decode -o value"))
 
 	require.Empty(t, s.run(values, "produce", "plain"))
-	require.Contains(t, s.runLine("consume plain --select coupon,id -o csv"), "these columns load as text: id")
+	require.Equal(t, "coupon,id\n\"\",7\nX,7\n", s.runLine("consume plain --select coupon,id -o csv"))
 }

@@ -36,16 +36,12 @@ type csvReader struct {
 	leaves      []*member // The member of each column, or nil.
 	keyColumn   *member
 	decimalMark byte // It is 0 until a number has shown it.
+	dateOrder   byte // It is 0 until a date has shown it.
 	current     row
-	// ahead holds the rows that were read to find decimalMark, and aheadErr the error after them.
+	// ahead holds the rows that peekRows has read, and aheadErr the error after them.
 	ahead    []row
 	aheadErr error
 	buffer   []byte
-}
-
-type row struct {
-	cells          []textfile.CSVCell
-	line, lastLine int
 }
 
 // CSV returns a source of the rows of in. The first row names the fields, and each other one becomes a value in JSON.
@@ -56,63 +52,17 @@ func CSV(in io.Reader, maxBytes int, shape *schemaformat.Shape, key *KeyField) r
 	return c.read
 }
 
-// readRow returns the next row. The next call reuses its cells.
-func (c *csvReader) readRow() (row, error) {
-	for {
-		cells, err := c.rows.ReadCells()
-		if err != nil {
-			return row{}, err
-		}
-		// A program that quotes everything writes "" for no value. R does not: it writes NA.
-		quotesAll := c.isQuoting && !c.hasIndex && isAllQuoted(cells)
-		isBlank := quotesAll
-		for i := range cells {
-			cell := &cells[i]
-			if i > 0 && c.isSpaced && !cell.IsQuoted {
-				cell.Text = strings.TrimPrefix(cell.Text, " ")
-			}
-			if c.isQuoting && !cell.IsQuoted && cell.Text == "NA" {
-				cell.Text = ""
-			}
-			cell.Text = recordquery.UnescapeFormula(cell.Text)
-			cell.IsQuoted = cell.IsQuoted && (!quotesAll || cell.Text != "")
-			isBlank = isBlank && cell.IsBlank()
-		}
-		if !isBlank {
-			return row{cells, c.rows.Line(), c.rows.LastLine()}, nil
-		}
-	}
-}
-
-func isAllQuoted(cells []textfile.CSVCell) bool {
-	return !slices.ContainsFunc(cells, func(cell textfile.CSVCell) bool { return !cell.IsQuoted })
-}
-
-func (c *csvReader) read(r *recordwriter.Record) error {
+func (c *csvReader) read(r *recordwriter.Record) (err error) {
 	if c.header == nil {
-		first, err := c.readRow()
-		if err != nil {
+		if err := c.readHeader(); err != nil {
 			return err
 		}
-		if err = c.parseHeader(first.cells); err == nil {
-			err = c.mapColumns()
-		}
-		if err != nil {
-			return fmt.Errorf("the header in line %d: %w", first.line, err)
-		}
 	}
-	next, err := row{}, c.aheadErr
-	if len(c.ahead) > 0 {
-		next, c.ahead, err = c.ahead[0], c.ahead[1:], nil
-	} else if err == nil {
-		next, err = c.readRow()
-	}
-	if err != nil {
+	if err := c.advance(); err != nil {
 		return err
 	}
-	c.current.cells = append(c.current.cells[:0], next.cells...) // Looking ahead reuses the cells of next.
 	cells := c.current.cells
-	r.Position = recordwriter.Position{Line: next.line, LastLine: next.lastLine}
+	r.Position = c.current.Position
 	if err := c.checkRow(cells); err != nil {
 		return err
 	}
@@ -123,6 +73,56 @@ func (c *csvReader) read(r *recordwriter.Record) error {
 		r.Key.Data, err = c.readKey(cells[c.keyColumn.column])
 	}
 	return err
+}
+
+func (c *csvReader) readHeader() error {
+	err := c.advance()
+	if err != nil {
+		return err
+	}
+	for range c.countTitleRows() {
+		c.current, c.ahead = c.ahead[0], c.ahead[1:]
+	}
+	if err = c.parseHeader(c.current.cells); err == nil {
+		err = c.mapColumns()
+	}
+	if err != nil {
+		return fmt.Errorf("the header in line %d: %w", c.current.Line, err)
+	}
+	return nil
+}
+
+// countTitleRows returns the number of mostly empty rows above a row that names the schema's fields. Without a schema,
+// a title cannot be told from a header that lacks names.
+func (c *csvReader) countTitleRows() (count int) {
+	if c.shape == nil || len(c.current.cells) > maxColumns {
+		return 0
+	}
+	root := newRoot(c.shape)
+	isField := func(cell textfile.CSVCell) bool {
+		path, _ := recordpath.Parse(cell.Text)
+		return root.hasField(recordpath.Path(nil).Child(cell.Text)) || len(path) > 0 && root.hasField(path)
+	}
+	for cells := range c.peekRows {
+		switch {
+		case 2*countFunc(cells, textfile.CSVCell.IsBlank) >= len(cells):
+			count++
+		case count > 0 && 2*countFunc(cells, isField) > len(cells):
+			return count
+		default:
+			return 0
+		}
+	}
+	return 0
+}
+
+func countFunc[T any](items []T, accept func(T) bool) (count int) {
+	for _, item := range items {
+		if accept(item) {
+			count++
+		}
+	}
+	return count
 }
 
 func (c *csvReader) checkRow(cells []textfile.CSVCell) error {
@@ -156,14 +156,14 @@ func (c *csvReader) parseHeader(cells []textfile.CSVCell) error {
 	}
 	c.firstRow, c.isSpaced = slices.Clone(cells), true
 	for i, cell := range cells {
-		if strings.Contains(cell.Text, "\r") && !cell.IsQuoted {
-			return errors.New("its lines end with a carriage return alone; save it with LF or CRLF")
+		if strings.Contains(cell.Text, "\r") && !cell.IsQuoted { // The whole file may be in this row.
+			return errors.New("a name has a carriage return; save the file with LF or CRLF line ends")
 		}
 		c.header = append(c.header, strings.TrimSpace(cell.Text))
 		c.isSpaced = c.isSpaced && (i == 0 || strings.HasPrefix(cell.Text, " "))
 		c.isQuoting = c.isQuoting || !strings.ContainsAny(cell.Text, recordquery.QuotedInHeader)
 	}
-	c.isQuoting = c.isQuoting && isAllQuoted(cells)
+	c.isQuoting = c.isQuoting && !slices.ContainsFunc(cells, isUnquoted)
 	c.hasIndex = len(cells) > 1 && c.header[0] == "" && !slices.Contains(c.header[1:], "")
 	if looksLikeData(c.header[0]) {
 		return fmt.Errorf("%.40q is data and not a name; add a first row that names the columns", c.header[0])

@@ -82,6 +82,43 @@ func TestCSVLoadsFilesOfOtherPrograms(t *testing.T) {
 	require.Contains(t, readCSV(t, "", ",mpg\nMazda,21\n"), `"Mazda" is no row number`)
 }
 
+func TestCSVLoadsWhatIsNotAmbiguous(t *testing.T) {
+	t.Parallel()
+	for table, want := range map[string]string{
+		"n,ok\r1,true\r": `{"n":1,"ok":true}`,
+		"Items,,\n,,\nAs of today,,\nn,OK,to.zip\n1,true,": `{"n":1,"ok":true,"to":null}`,
+		"n,,\n1,,\n":                             `{"n":1}`,
+		"unit_price\n(1.5)\n2.50-\n１２．５":         `{"unit_price":-1.5} {"unit_price":-2.50} {"unit_price":12.5}`,
+		"n,ok\nn/a,1\n\\N,1":                     `{"n":null,"ok":true} {"n":null,"ok":true}`,
+		"day\n3/3/2030\n01/02/2030\n31/01/2030":  `{"day":"2030-03-03"} {"day":"2030-02-01"} {"day":"2030-01-31"}`,
+		"day,at\n1/2/2030,1/31/2030 9:30 PM UTC": `{"day":"2030-01-02","at":"2030-01-31T21:30:00Z"}`,
+		`"note","size"` + "\nNA,SMALL":           `{"note":"NA","size":"SMALL"}`,
+	} {
+		require.Equal(t, want, readCSV(t, itemSchema, table), table)
+	}
+	require.Equal(t, `{"id":"1","region":"NA"}`, readCSV(t, "", `"id","region"`+"\n1,NA"))
+}
+
+// Python's QUOTE_NONNUMERIC writes "" for None.
+func TestCSVReadsEmptyTextOnlyWhereItIsValid(t *testing.T) {
+	t.Parallel()
+	const schema = `{"type":"record","name":"R","fields":[{"name":"n","type":"int"},
+		{"name":"s","type":["null","string"]},{"name":"day","type":["null",{"type":"int","logicalType":"date"}]},
+		{"name":"id","type":["null",{"type":"string","logicalType":"uuid"}]}]}`
+	require.Equal(t, `{"n":1,"s":"","day":null,"id":null} {"n":2,"s":null,"day":null,"id":null}`,
+		readCSV(t, schema, "n,s,day,id\n"+`1,"","",""`+"\n2,,NULL,"))
+	require.Equal(t, `{"n":1} {"n":2,"code":"NA"}`, readCSV(t,
+		`{"properties":{"n":{"type":"integer"},"code":{"type":"string","minLength":2}}}`, "n,code\n1,\"\"\n2,NA"))
+}
+
+func TestCSVColumnWithoutTypeInSchemaIsText(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, `{"id":1,"zip":"12345"} {"id":2,"zip":"true"}`,
+		readCSV(t, jsonSchema, "id,zip\n1,12345\n2,true"))
+	require.Equal(t, `{"v1.10":"a"}`,
+		readCSV(t, `{"properties":{},"additionalProperties":{"type":["string","object"]}}`, "v1.10\na"))
+}
+
 func TestCSVHeaderIsPath(t *testing.T) {
 	t.Parallel()
 	for table, want := range map[string]string{
@@ -123,26 +160,30 @@ func TestCSVReadsTextAsConsumePrintsIt(t *testing.T) {
 func TestCSVRejectsWhatItWouldHaveToGuess(t *testing.T) {
 	t.Parallel()
 	for table, want := range map[string]string{
-		"unit_price;n\n1.234;1\n":      "can be 1.234 or 1234",
-		"n,ok\n1.000,1\n":              "can be 1.000 or 1000",
-		"unit_price;n\n1,5;1\n2.5;1\n": "decimal mark ','",
-		"unit_price\n$12\n":            "not a number",
-		"n\n1.23457E+18\n":             "exponent",
-		"day\n01/02/2030\n":            "like 2030-01-31",
-		"at\n2030-01-31 09:30\n":       "time zone",
-		"at\n1800000000\n":             "time zone",
-		"ok,n\n,1\n":                   `column "ok" is empty`,
-		"price,n\n1,1\n":               `column "price": the schema has no such field`,
-		"n,N\n1,1\n":                   "earlier column",
-		"size\nLARGE\n":                `not one of "SMALL"`,
-		"tags,n\n\"a,b\",1\n":          "not JSON",
+		"unit_price;n\n1.234;1\n":           "can be 1.234 or 1234",
+		"n,ok\n1.000,1\n":                   "can be 1.000 or 1000",
+		"unit_price;n\n1,5;1\n2.5;1\n":      "decimal mark ','",
+		"unit_price\n$12\n":                 "not a number",
+		"unit_price;n\n12,-;1\n":            "not a number",
+		"day\n31/01/2030\n1/31/2030\n":      "like 2030-01-31",
+		"day,note\n01/02/2030,31/01/2030\n": "like 2030-01-31",
+		"Items,,\na,b,c\n":                  "remove any title",
+		"n\n1.23457E+18\n":                  "exponent",
+		"day\n01/02/2030\n":                 "like 2030-01-31",
+		"at\n2030-01-31 09:30\n":            "time zone",
+		"at\n1800000000\n":                  "time zone",
+		"ok,n\n,1\n":                        `column "ok" is empty`,
+		"price,n\n1,1\n":                    `column "price": the schema has no such field`,
+		"n,N\n1,1\n":                        "earlier column",
+		"size\nLARGE\n":                     `not one of "SMALL"`,
+		"tags,n\n\"a,b\",1\n":               "not JSON",
 	} {
 		require.Contains(t, readCSV(t, itemSchema, table), want)
 	}
 	for table, want := range map[string]string{
 		"Orders,,\nid,a,b\n1,2,3\n": "remove any title",
 		"Orders\nid,a\n1,2\n":       "remove any title",
-		"id,a\r1,2\r":               "carriage return",
+		"5\" disk,a\r1,2\r":         "carriage return",
 		"1,tea\n2,cake\n":           "add a first row",
 		"id,a\n1,2\nid,a\n":         "repeats the header",
 		"id,a\n1,K\xf6ln\n":         "line 2 is not UTF-8",

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"unicode"
@@ -13,7 +14,6 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/lib/textfile"
-	"minikafka/internal/lib/timelayout"
 	"minikafka/records/recordpath"
 	"minikafka/records/recordquery"
 )
@@ -26,19 +26,17 @@ const (
 )
 
 // CSVExport writes the columns of records as CSV that loads as the same fields. It reads the cells back with the code
-// of CSV and the record's schema, so its warnings name exactly the values that would change.
+// of CSV and the record's schema, so its warnings name exactly the values that would change. That the values of a
+// record without a schema load as text is the nature of CSV, and deserves no warning.
 type CSVExport struct {
 	out       *bufio.Writer
 	selection *recordquery.Selection
 	paths     []recordpath.Path // That of each column, or nil if it is no field.
 	header    []string
 	hasFields bool
-	loaders   map[schemaKey]*csvReader // A loader is nil if it rejects the header.
-	lastKey   schemaKey
-	last      *csvReader // The loader of lastKey, or nil.
+	loaders   map[messageType]*csvReader // A loader is nil if it rejects the header.
 
 	subjects, losses []string // Each loss is the first one of its subject.
-	isUntyped        []bool   // The columns that had more than flat text in a record without a schema.
 
 	// These describe the current record.
 	record    *admin.Record
@@ -48,23 +46,22 @@ type CSVExport struct {
 	got, want []byte
 }
 
-type schemaKey struct {
-	topic, guid, message string
-	id                   int
-	hasSchema            bool
+type messageType struct {
+	schema  any
+	message string
 }
 
 // NewCSVExport writes the header of a selection to out.
 func NewCSVExport(out *bufio.Writer, selection *recordquery.Selection) *CSVExport {
 	header := selection.Names()
 	x := &CSVExport{
-		out: out, selection: selection, paths: selection.Paths(), header: header, loaders: map[schemaKey]*csvReader{},
-		isUntyped: make([]bool, len(header)), cells: make([]textfile.CSVCell, len(header)),
-		isQuoted: make([]bool, len(header)),
+		out: out, selection: selection, paths: selection.Paths(), header: header,
+		loaders: map[messageType]*csvReader{},
+		cells:   make([]textfile.CSVCell, len(header)), isQuoted: make([]bool, len(header)),
 	}
 	for i, path := range x.paths {
 		x.hasFields = x.hasFields || path != nil
-		if name, _ := path.Name(); len(path) == 1 && name == header[i] && needsPathQuotes(name) {
+		if name, _ := path.Name(); len(path) == 1 && name == header[i] && needsPathQuotes(name, i) {
 			header[i] = string(quote(nil, name))
 		}
 	}
@@ -73,9 +70,10 @@ func NewCSVExport(out *bufio.Writer, selection *recordquery.Selection) *CSVExpor
 }
 
 // needsPathQuotes reports whether a header would not load as a name unless it is quoted as in a path.
-func needsPathQuotes(name string) bool {
-	return name == "" || name != strings.TrimSpace(name) || name[0] == '"' || strings.HasPrefix(name, "sep=") ||
-		looksLikeData(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) })
+func needsPathQuotes(name string, column int) bool {
+	isMisread := column == 0 && (strings.HasPrefix(name, "sep=") || looksLikeData(name))
+	return isMisread || name == "" || name != strings.TrimSpace(name) || name[0] == '"' ||
+		strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) })
 }
 
 // Write writes the row of r.
@@ -122,13 +120,10 @@ func (x *CSVExport) prepareRow() {
 // findLoader returns the loader for the schema of the current record, or nil.
 func (x *CSVExport) findLoader() *csvReader {
 	decoded := &x.record.DecodedValue
-	key := schemaKey{x.record.Topic, decoded.SchemaGUID, decoded.Message, decoded.SchemaID, true}
 	if decoded.Schema == nil {
-		key = schemaKey{}
+		return nil
 	}
-	if x.last != nil && key == x.lastKey {
-		return x.last
-	}
+	key := messageType{decoded.Schema, decoded.Message}
 	loader, ok := x.loaders[key]
 	if !ok {
 		if len(x.loaders) == maxLoaders {
@@ -137,26 +132,25 @@ func (x *CSVExport) findLoader() *csvReader {
 		loader = x.newLoader(decoded)
 		x.loaders[key] = loader
 	}
-	x.lastKey, x.last = key, loader
 	return loader
 }
 
 func (x *CSVExport) newLoader(decoded *admin.Decoded) *csvReader {
-	loader := &csvReader{rows: &textfile.CSVReader{Separator: ','}, header: slices.Clone(x.header), decimalMark: '.'}
+	shape, err := decoded.Schema.Shape(decoded.Message)
+	loader := &csvReader{
+		rows: &textfile.CSVReader{Separator: ','}, shape: shape, header: slices.Clone(x.header), decimalMark: '.',
+		current: row{cells: x.cells}, aheadErr: io.EOF,
+	}
 	for i, path := range x.paths {
 		if path == nil {
 			loader.header[i] = ""
 		}
 	}
-	var err error
-	if decoded.Schema != nil {
-		loader.shape, err = decoded.Schema.Shape(decoded.Message)
-	}
 	if err == nil {
 		err = loader.mapColumns()
 	}
 	if err != nil {
-		cause, _, _ := strings.Cut(err.Error(), "; the first row")
+		cause, _, _ := strings.Cut(err.Error(), "; ")
 		x.addLoss("the header", "does not load: "+cause)
 		return nil
 	}
@@ -174,7 +168,7 @@ func exactKind(m *member) recordquery.Kind {
 		return recordquery.Null
 	}
 	switch s := m.choices[0].Shape; {
-	case s.Kind == schemaformat.StringKind && (s.Time.Kind == timelayout.None || s.Time.Unit != 0):
+	case s.Kind == schemaformat.StringKind && (m.allowsEmpty || s.Time.Unit != 0):
 		return recordquery.String // Decoding has formatted a time with a unit.
 	case s.Kind == schemaformat.NumberKind, s.Kind == schemaformat.IntegerKind:
 		return recordquery.Number
@@ -205,7 +199,7 @@ func (x *CSVExport) markEmptyRow(loader *csvReader) bool {
 	if loader == nil {
 		return false
 	}
-	i := slices.IndexFunc(loader.leaves, func(m *member) bool { return m != nil && !m.allowsText && !m.hasSymbol("") })
+	i := slices.IndexFunc(loader.leaves, func(m *member) bool { return m != nil && !m.allowsEmpty })
 	if i >= 0 {
 		x.isQuoted[i] = true
 	}
@@ -214,19 +208,17 @@ func (x *CSVExport) markEmptyRow(loader *csvReader) bool {
 
 // checkChildren notes the children of m that would not load as they are.
 func (x *CSVExport) checkChildren(loader *csvReader, m *member) {
+	isFilled := func(child *member) bool { return !child.isEmpty(x.cells) }
 	for _, child := range m.children {
 		if child.loadsExactly(x.row[child.column]) {
 			continue
 		}
 		switch isEmpty := child.isEmpty(x.cells); {
-		case loader.shape == nil:
-			isText := x.row[child.column].Kind == recordquery.String
-			x.isUntyped[child.column] = x.isUntyped[child.column] || !isText || !x.isInPlace(child)
 		case child.children == nil && x.row[child.column].Kind != recordquery.Null:
 			x.checkCell(loader, child, isEmpty)
 		case child.children == nil, isEmpty && child.isImplied && !m.isEmpty(x.cells):
 			// An empty cell loads as it was, and so does an empty branch if another one has the value.
-		case child.isImplied && m.countFilled(x.cells) > 1:
+		case child.isImplied && countFunc(m.children, isFilled) > 1:
 			x.addLoss(m.path.String(), "has a field with the name of a branch of its union")
 		case !isEmpty || !child.IsOptional && !child.isNullable:
 			x.checkChildren(loader, child)
@@ -242,16 +234,6 @@ func (m *member) loadsExactly(cell recordquery.Cell) bool {
 		return false
 	}
 	return cell.Kind != recordquery.Number || !strings.Contains(cell.Text, "e") && !strings.Contains(cell.Text, "E")
-}
-
-// countFilled returns the number of children that have a value in a row.
-func (m *member) countFilled(cells []textfile.CSVCell) (count int) {
-	for _, child := range m.children {
-		if !child.isEmpty(cells) {
-			count++
-		}
-	}
-	return count
 }
 
 // checkEmptyParent checks an object or an array that loads as null or is omitted, because all its columns are empty.
@@ -323,17 +305,4 @@ func (x *CSVExport) addLoss(subject, predicate string) {
 
 // Warnings returns those of the selection, and what would change if the rows so far were loaded with the schemas of
 // their records.
-func (x *CSVExport) Warnings() []string {
-	var names []string
-	for i, isUntyped := range x.isUntyped {
-		if isUntyped {
-			names = append(names, x.header[i])
-		}
-	}
-	warnings := append(x.selection.Warnings(), x.losses...)
-	if names == nil {
-		return warnings
-	}
-	return append(warnings,
-		"CSV has no types or nesting; without a schema, these columns load as text: "+strings.Join(names, ", "))
-}
+func (x *CSVExport) Warnings() []string { return append(x.selection.Warnings(), x.losses...) }

@@ -128,7 +128,7 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 			`{"p":{"a.Card":{"id":1}}}` + "\n" + `{"p":{"Bank":{"id":""}}}` + "\n{}"},
 		{jsonSchema, "id,o", `{"id":1}` + "\n" + `{"id":1,"o":null}` + "\n" + `{"o":"null"}` + "\n" + `{"o":""}`},
 		{jsonSchema, "u,extra",
-			`{"u":1.50,"extra":"1.50"}` + "\n" + `{"u":{"a":1},"extra":[1]}` + "\n" + `{"extra":null}`},
+			`{"u":1.50,"extra":"1.50"}` + "\n" + `{"u":{"a":1},"extra":"null"}` + "\n" + `{"extra":null}`},
 		{jsonSchema, "o,id", `{}` + "\n" + `{"id":1}`},
 		{jsonSchema, `a.b,"a.b"`, `{"a":{"b":1}}` + "\n" + `{"a.b":2}`},
 		{protobufSchema, "big_id,s,l[0],l[1],m.k.io,next.s", `{"big_id":"18446744073709551615","s":"","l":[1]}` + "\n" +
@@ -144,17 +144,25 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 	}
 }
 
+func TestExportWithoutSchemaDoesNotWarnAboutTypes(t *testing.T) {
+	t.Parallel()
+	_, _, table, warnings := exportCase{"", "n,a.b,2030", `{"n":1,"a":{"b":true}}`}.export(t)
+	require.Equal(t, "n,a.b,2030\n1,true,\n", table)
+	require.Empty(t, warnings)
+}
+
 func TestExportSaysWhatCSVCannotRepresent(t *testing.T) {
 	t.Parallel()
 	for c, want := range map[exportCase]string{
-		{avroSchema, "o,u", `{"o":null}`}:                             "the row has no value",
-		{avroSchema, "s", `{"s":"a\u0000"}`}:                          "s has the character NUL",
-		{avroSchema, "n,p.a.Card.id", `{"p":{"a.Card":{"id":null}}}`}: "but its columns are empty",
-		{jsonSchema, "u", `{"u":"{}"}`}:                               `u is "{}", which loads as {}`,
-		{jsonSchema, "id,a.b", `{"a":{"b":1}}`}:                       `a.b loads as the field "a.b"`,
-		{jsonSchema, `id,a."b"`, `{"id":1,"a":null}`}:                 "a is null",
-		{protobufSchema, "m[*]", `{"m":{"k":"v"}}`}:                   "the header does not load",
-		{"", "s,n,o,a.b", `{"s":"","n":1,"o":null,"a":{"b":""}}`}:     "load as text: n, o, a.b",
+		{avroSchema, "o,u", `{"o":null}`}:                                           "the row has no value",
+		{avroSchema, "s", `{"s":"a\u0000"}`}:                                        "s has the character NUL",
+		{avroSchema, "n,p.a.Card.id", `{"p":{"a.Card":{"id":null}}}`}:               "but its columns are empty",
+		{jsonSchema, "u", `{"u":"{}"}`}:                                             `u is "{}", which loads as {}`,
+		{jsonSchema, "id,a.b", `{"a":{"b":1}}`}:                                     `a.b loads as the field "a.b"`,
+		{jsonSchema, `id,a."b"`, `{"id":1,"a":null}`}:                               "a is null",
+		{protobufSchema, "m[*]", `{"m":{"k":"v"}}`}:                                 "the header does not load",
+		{jsonSchema, "extra", `{"extra":7}`}:                                        `extra is 7, which loads as "7"`,
+		{`{"properties":{"d":{"type":"string","format":"uuid"}}}`, "d", `{"d":""}`}: "loads as no value",
 	} {
 		_, _, table, warnings := c.export(t)
 		require.Len(t, warnings, 1, table)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/lib/timelayout"
 	"minikafka/records/recordpath"
 	"minikafka/records/recordquery"
 )
@@ -25,7 +26,8 @@ type member struct {
 
 	choices     []schemaformat.ShapeChoice // The alternatives of Shape, except null.
 	isNullable  bool
-	allowsText  bool
+	allowsText  bool // A cell can be any word, such as NA.
+	allowsEmpty bool // "" is a value.
 	isMixed     bool // A cell can have several types.
 	isUndefined bool // The schema does not name the member.
 	isImplied   bool // The member is a branch of a union, and has the path of that union.
@@ -45,8 +47,11 @@ func newMember(f schemaformat.ShapeField, column int) *member {
 		if s.Kind != schemaformat.NullKind {
 			m.choices = append(m.choices, choice)
 		}
+		isText := s.Kind == schemaformat.AnyKind || s.Kind == schemaformat.StringKind && s.Time.Kind == timelayout.None
+		canBeEmpty := isText && s.Format != schemaformat.UUIDFormat && s.AcceptsText("")
+		m.allowsText = m.allowsText || isText
+		m.allowsEmpty = m.allowsEmpty || canBeEmpty || slices.Contains(s.Values, `""`)
 	}
-	m.allowsText = m.allows(schemaformat.StringKind, schemaformat.AnyKind)
 	m.isMixed = len(m.choices) > 1 || m.allows(schemaformat.AnyKind)
 	return m
 }
@@ -110,10 +115,10 @@ func (m *member) addColumn(header []string, column int) (*member, error) {
 	asName := recordpath.Path(nil).Child(text)
 	if err == nil && len(path) > 1 && slices.Contains(header, string(quote(nil, text))) {
 		path = path.Exact() // Another column is the member with this name.
-	} else if _, isName := m.findNamed(asName); isName || err != nil {
+	} else if err != nil || m.hasField(asName) {
 		return m.addPath(asName, column)
 	}
-	if _, isNamed := m.findNamed(path); !isNamed && !m.hasStructuredItems() {
+	if !m.hasField(path) && !m.hasStructuredItems() {
 		return m.addPath(asName, column)
 	}
 	elements, rest := path.CutWildcards()
@@ -129,12 +134,22 @@ func (m *member) addColumn(header []string, column int) (*member, error) {
 	return nil, errors.New("it holds parts of several elements; use one column with the whole list as JSON")
 }
 
-// hasStructuredItems reports whether m is a map whose values have named or numbered parts.
+// hasField reports whether path starts with something that the schema names.
+func (m *member) hasField(path recordpath.Path) bool {
+	_, ok := m.findNamed(path)
+	return ok
+}
+
+// hasStructuredItems reports whether m is a map whose values have named or numbered parts, and are never text.
 func (m *member) hasStructuredItems() bool {
 	return slices.ContainsFunc(m.choices, func(c schemaformat.ShapeChoice) bool {
-		return c.Shape.Items != nil && newMember(schemaformat.ShapeField{Shape: c.Shape.Items}, 0).
-			allows(schemaformat.ObjectKind, schemaformat.MapKind, schemaformat.ArrayKind)
+		s := c.Shape.Items
+		return s != nil && canHaveParts(s) && !s.Allows(schemaformat.StringKind)
 	})
+}
+
+func canHaveParts(s *schemaformat.Shape) bool {
+	return s.Allows(schemaformat.ObjectKind) || s.Allows(schemaformat.MapKind) || s.Allows(schemaformat.ArrayKind)
 }
 
 // step leads from a member to a child. A branch of a union that has a tag is a child too.
@@ -267,8 +282,11 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 			f.Shape = schemaformat.NewShape(schemaformat.AnyKind)
 		}
 		n := len(path) // A key of scalars takes all steps, such as app.kubernetes.io.
-		if f.Shape.Kind == schemaformat.AnyKind || m.hasStructuredItems() {
+		if canHaveParts(f.Shape) {
 			n = 1
+		}
+		if f.Shape.Kind == schemaformat.AnyKind && len(path) == 1 {
+			f.Shape = textOrNull() // The schema gives no type, and the postal code 12345 is no number.
 		}
 		var ok bool
 		if f.Name, ok = path[:n].Name(); ok {
@@ -278,6 +296,14 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 	if !m.allows(schemaformat.ObjectKind) {
 		return step{}, errors.New("the schema has no record there")
 	}
-	return step{}, fmt.Errorf("%w, only %.300s; the first row must name the fields, so remove any title above it",
+	return step{}, fmt.Errorf("%w, only %.300s; rename or remove the column, or remove any title above the names",
 		errNoField, strings.Join(names, ", "))
+}
+
+func textOrNull() *schemaformat.Shape {
+	s := schemaformat.NewShape(schemaformat.UnionKind)
+	s.Choices = []schemaformat.ShapeChoice{
+		{Shape: schemaformat.NewShape(schemaformat.StringKind)}, {Shape: schemaformat.NewShape(schemaformat.NullKind)},
+	}
+	return s
 }

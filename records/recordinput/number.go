@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 
 	"minikafka/internal/lib/schemaformat"
-	"minikafka/internal/lib/textfile"
 )
 
 // numberPattern matches a number with a decimal point. Its whole part can have groups of three digits.
@@ -20,13 +18,20 @@ var numberPattern = sync.OnceValue(func() *regexp.Regexp { //nolint:gochecknoglo
 
 // parseNumber returns a cell as a JSON number, or "" if it is no number with that decimal mark.
 func parseNumber(cell string, mark byte) string {
-	if mark == ',' {
-		cell = strings.Map(func(r rune) rune {
-			if r == ',' || r == '.' {
-				return ',' + '.' - r
-			}
-			return r
-		}, cell)
+	cell = strings.Map(func(r rune) rune {
+		if r >= '！' && r <= '～' { // The full-width forms of East Asian keyboards.
+			r -= '！' - '!'
+		}
+		if mark == ',' && (r == ',' || r == '.') {
+			return ',' + '.' - r
+		}
+		return r
+	}, cell)
+	// Accountants write (5) and 5- for -5. But 5.- is a price of 5.
+	if strings.HasPrefix(cell, "(") && strings.HasSuffix(cell, ")") {
+		cell = "-" + cell[1:len(cell)-1]
+	} else if unsigned, ok := strings.CutSuffix(cell, "-"); ok && !strings.HasSuffix(unsigned, ".") {
+		cell = "-" + unsigned
 	}
 	match := numberPattern().FindStringSubmatch(cell)
 	if match == nil || match[2]+match[3] == "" {
@@ -62,11 +67,9 @@ func (c *csvReader) readNumber(cell string, isInteger bool) (string, error) {
 	if isCanonical && (!hasPoint || c.decimalMark == '.' && isDigits(fraction)) {
 		return cell, nil
 	}
-	if c.decimalMark == 0 && strings.ContainsAny(cell, ".,") {
-		c.decimalMark = cmp.Or(markOf(cell), c.findDecimalMark(cell, isInteger))
-		if withPoint := parseNumber(cell, '.'); c.decimalMark == 0 && withPoint != "" {
-			return "", fmt.Errorf("can be %s or %s, and no other number shows the decimal mark; "+
-				"remove the thousands separators, or add a decimal place", withPoint, parseNumber(cell, ','))
+	if c.decimalMark == 0 {
+		if err := c.findDecimalMark(cell, isInteger); err != nil {
+			return "", err
 		}
 	}
 	switch number := parseNumber(cell, c.decimalMark); {
@@ -85,45 +88,22 @@ func (c *csvReader) readNumber(cell string, isInteger bool) (string, error) {
 	}
 }
 
-// markOfRow returns the decimal mark that a number of a row shows, or 0.
-func (c *csvReader) markOfRow(cells []textfile.CSVCell) byte {
-	for i, m := range c.leaves {
-		isNumber := m != nil && !m.allowsText && m.allows(schemaformat.IntegerKind, schemaformat.NumberKind)
-		if !isNumber {
-			continue
-		}
-		if mark := markOf(strings.TrimSpace(cells[i].Text)); mark != 0 {
-			return mark
-		}
+// findDecimalMark sets c.decimalMark if the meaning of a cell depends on it.
+func (c *csvReader) findDecimalMark(cell string, isInteger bool) error {
+	withPoint, withComma := parseNumber(cell, '.'), parseNumber(cell, ',')
+	if withPoint == withComma {
+		return nil
 	}
-	return 0
-}
-
-// findDecimalMark returns the decimal mark for a cell such as 1.234 from the following rows, or 0.
-func (c *csvReader) findDecimalMark(cell string, isInteger bool) byte {
-	const maxRows, maxBytes = 1000, 4 << 20
-	if markOf(cell) != 0 || parseNumber(cell, '.') == "" {
-		return 0
+	c.decimalMark = c.findEvidence(cell, markOf, func(m *member) bool {
+		return m.allows(schemaformat.IntegerKind, schemaformat.NumberKind)
+	})
+	switch {
+	case c.decimalMark != 0:
+	case c.rows.Separator == ',' && !isInteger && strings.Contains(withPoint, "."):
+		c.decimalMark = '.' // A program that separates with commas writes a decimal point.
+	default:
+		return fmt.Errorf("can be %s or %s, and no other number shows the decimal mark; "+
+			"remove the thousands separators, or add a decimal place", withPoint, withComma)
 	}
-	rows := append([]row{c.current}, c.ahead...)
-	for i, size := 0, 0; i < len(rows); i++ {
-		if mark := c.markOfRow(rows[i].cells); mark != 0 {
-			return mark
-		}
-		for _, cell := range rows[i].cells {
-			size += len(cell.Text) + 24
-		}
-		if i == len(rows)-1 && c.aheadErr == nil && i < maxRows && size < maxBytes {
-			var next row
-			if next, c.aheadErr = c.readRow(); c.aheadErr == nil {
-				next.cells = slices.Clone(next.cells)
-				rows, c.ahead = append(rows, next), append(c.ahead, next)
-			}
-		}
-	}
-	// A program that separates with commas writes a decimal point.
-	if c.rows.Separator == ',' && !isInteger && !strings.Contains(cell, ",") {
-		return '.'
-	}
-	return 0
+	return nil
 }

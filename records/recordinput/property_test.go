@@ -48,9 +48,12 @@ func randomValue(rng *rand.Rand, depth int) any {
 	return texts[rng.IntN(len(texts))]
 }
 
-// randomDocuments returns records with a schema that allows any object.
+// randomDocuments returns records with a schema that allows any object. Only some of the schemas name the types.
 func randomDocuments(t *testing.T, seed uint64) (schema *schemaformat.Schema, records []*admin.Record) {
-	schema = parseSchema(t, `{"type":"object","properties":{}}`)
+	const typed = `{"type":"object","properties":{},"additionalProperties":{"$ref":"#/definitions/v"},
+		"definitions":{"v":{"type":["null","boolean","number","string","array","object"],
+			"additionalProperties":{"$ref":"#/definitions/v"}}}}`
+	schema = parseSchema(t, []string{`{"type":"object","properties":{}}`, typed, typed}[seed%3])
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 4 {
 		value, err := json.Marshal(randomValue(rng, 0))

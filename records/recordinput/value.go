@@ -30,13 +30,13 @@ func (m *member) isEmpty(cells []textfile.CSVCell) bool {
 		return true
 	}
 	cell := cells[m.column]
-	if m.allowsText {
-		return cell.Text == "" && !cell.IsQuoted
+	if m.allowsText || cell.Text == "" {
+		return cell.Text == "" && (!cell.IsQuoted || !m.allowsEmpty)
 	}
 	switch text := strings.TrimSpace(cell.Text); text {
 	case "":
 		return !cell.IsQuoted || !m.hasSymbol(cell.Text)
-	case "NA", "N/A", "#N/A", "NULL", "null": // R, spreadsheets and databases write these for no value.
+	case "NA", "N/A", "n/a", "#N/A", "NULL", "null", `\N`: // R, spreadsheets and databases write these.
 		return !m.isNull(cell) && !m.hasSymbol(text)
 	}
 	return false
@@ -123,6 +123,10 @@ func (c *csvReader) appendCell(dst []byte, m *member, cell textfile.CSVCell) ([]
 			continue // Where text is allowed, another spelling of a number or a boolean is text.
 		}
 		out, err := choice.Shape.AppendCell(openTag(dst, choice.Tag), cell.Text, c.readNumber)
+		// A field with its own order of day and month would read only some of the dates in the table's order.
+		if layout := choice.Shape.Time; err != nil && layout.Kind != timelayout.None && !layout.IsRegional {
+			out, err = choice.Shape.AppendCell(openTag(dst, choice.Tag), c.putYearFirst(cell.Text), c.readNumber)
+		}
 		if err == nil {
 			return closeTag(out, choice.Tag), nil
 		}
@@ -158,7 +162,7 @@ func (c *csvReader) findLiteralChoice(m *member, cell textfile.CSVCell) (tag str
 		return "", false
 	}
 	if value.IsObject() && slices.ContainsFunc(m.choices, func(c schemaformat.ShapeChoice) bool {
-		return c.Tag != "" && len(value.Map()) == 1 && value.Get(gjson.Escape(c.Tag)).Exists()
+		return c.Tag != "" && value.Get(gjson.Escape(c.Tag)).Exists() && len(value.Map()) == 1
 	}) {
 		return "", true // The cell names its branch.
 	}
