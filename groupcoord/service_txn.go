@@ -21,11 +21,12 @@ func (s *Service) TxnOffsetCommit(p Producer, c *Commit) *Call {
 	})
 }
 
-// EndTransaction writes a transaction marker to a __consumer_offsets partition.
-func (s *Service) EndTransaction(partition int32, marker coordinator.Marker) *Call {
+// EndTransaction writes a transaction marker to a __consumer_offsets partition. onAppend is as for
+// coordinator.Shard.EndTransaction.
+func (s *Service) EndTransaction(partition int32, marker coordinator.Marker, onAppend func()) *Call {
 	sh, ok := s.shards.ForPartition(partition)
 	if !ok {
 		return coordinator.CompletedCall(nil, coordinator.ErrNotCoordinator)
 	}
-	return sh.EndTransaction(marker)
+	return sh.EndTransaction(marker, onAppend)
 }

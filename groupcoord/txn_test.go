@@ -43,7 +43,8 @@ func (fx *txnFixture) commitInTxn(producer, committed int64, member string, gene
 
 func (fx *txnFixture) endTxn(producer int64, commit bool) {
 	fx.t.Helper()
-	_, err := fx.s.EndTransaction(0, coordinator.Marker{ProducerID: producer, Commit: commit}).Wait(fx.t.Context())
+	marker := coordinator.Marker{ProducerID: producer, Commit: commit}
+	_, err := fx.s.EndTransaction(0, marker, nil).Wait(fx.t.Context())
 	require.NoError(fx.t, err)
 }
 
@@ -66,7 +67,7 @@ func TestTxnOffsetsArePendingUntilMarker(t *testing.T) {
 	require.EqualValues(t, 5, fx.committedOffset(), "another producer's marker must not commit the offset")
 	fx.endTxn(8, true)
 	require.EqualValues(t, 11, fx.committedOffset())
-	_, err := fx.s.EndTransaction(1, coordinator.Marker{}).Wait(t.Context())
+	_, err := fx.s.EndTransaction(1, coordinator.Marker{}, nil).Wait(t.Context())
 	require.ErrorIs(t, err, coordinator.ErrNotCoordinator)
 }
 

@@ -52,10 +52,13 @@ type TxnPartitionAdder interface {
 	AddPartitions(ctx context.Context, r txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error
 }
 
-// TxnMarkerWriter asynchronously writes a transaction marker to a locally led partition and calls
-// done once.
+// TxnMarkerWriter asynchronously writes a transaction marker to locally led partitions, and calls
+// done once for each.
 type TxnMarkerWriter interface {
-	WriteMarker(ctx context.Context, tp txncoord.TopicPartition, m txncoord.Marker, done func(error))
+	WriteMarkers(
+		ctx context.Context, partitions []txncoord.TopicPartition, m txncoord.Marker,
+		done func(txncoord.TopicPartition, error),
+	)
 }
 
 // callController sends req to the controller and returns its response as a Resp.

@@ -3,6 +3,8 @@ package handlers
 import (
 	"context"
 	"errors"
+	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,29 +33,21 @@ func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kms
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(markers))
 		for i := range markers {
-			marker := &markers[i]
-			entry := &resp.Markers[i]
-			entry.ProducerID = marker.ProducerID
-			entry.Topics = make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(marker.Topics))
-			for j, t := range marker.Topics {
-				partitions := distinct(t.Partitions)
-				results := make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
-				entry.Topics[j].Topic = t.Topic
-				entry.Topics[j].Partitions = results
-				for k, p := range partitions {
-					result := &results[k]
-					result.Partition = p
-					if !allowed {
-						result.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-						continue
-					}
-					wg.Add(1)
-					tp := txncoord.TopicPartition{Topic: t.Topic, Partition: p}
-					h.writeTxnMarker(ctx, marker, tp, func(code int16) {
-						result.ErrorCode = code
-						wg.Done()
-					})
+			entry, results := newMarkerResponse(&markers[i])
+			resp.Markers[i] = entry
+			wg.Add(len(results))
+			done := func(tp txncoord.TopicPartition, code int16) {
+				for _, result := range results[tp] {
+					result.ErrorCode = code
 				}
+				wg.Done()
+			}
+			if allowed {
+				h.writeTxnMarker(ctx, &markers[i], maps.Keys(results), done)
+				continue
+			}
+			for tp := range results {
+				done(tp, kerr.ClusterAuthorizationFailed.Code)
 			}
 		}
 
@@ -62,16 +56,45 @@ func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kms
 	}}
 }
 
-// writeTxnMarker starts writing one partition's marker, and calls done once with the error code.
+// markerResults holds the entries of each partition in a response. A request may list a topic twice.
+type markerResults map[txncoord.TopicPartition][]*kmsg.WriteTxnMarkersResponseMarkerTopicPartition
+
+// newMarkerResponse returns the response to one marker, and the entries that still need an error code.
+func newMarkerResponse(m *kmsg.WriteTxnMarkersRequestMarker) (kmsg.WriteTxnMarkersResponseMarker, markerResults) {
+	topics := make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
+	results := markerResults{}
+	for i, t := range m.Topics {
+		partitions := distinct(t.Partitions)
+		entries := make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(partitions))
+		topics[i].Topic = t.Topic
+		topics[i].Partitions = entries
+		for j, p := range partitions {
+			entries[j].Partition = p
+			tp := txncoord.TopicPartition{Topic: t.Topic, Partition: p}
+			results[tp] = append(results[tp], &entries[j])
+		}
+	}
+	return kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID, Topics: topics}, results
+}
+
+// writeTxnMarker starts writing a marker to the partitions, and calls done once for each with its error code.
 func (h *Handlers) writeTxnMarker(
-	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, tp txncoord.TopicPartition, done func(code int16),
+	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, partitions iter.Seq[txncoord.TopicPartition],
+	done func(tp txncoord.TopicPartition, code int16),
 ) {
 	image := h.Image()
-	t, err := findTopic(image, tp.Topic)
-	// Kafka also reports a partition as unknown if this broker has no online replica. The sender
-	// retries.
-	if checkPartitionExists(t, err, tp.Partition) != nil || !h.hasOnlineReplica(image, &t.Partitions[tp.Partition]) {
-		done(kerr.UnknownTopicOrPartition.Code)
+	var hosted []txncoord.TopicPartition
+	for tp := range partitions {
+		t, err := findTopic(image, tp.Topic)
+		// Kafka also reports a partition as unknown if this broker has no online replica. The sender
+		// retries.
+		if checkPartitionExists(t, err, tp.Partition) == nil && h.hasOnlineReplica(image, &t.Partitions[tp.Partition]) {
+			hosted = append(hosted, tp)
+		} else {
+			done(tp, kerr.UnknownTopicOrPartition.Code)
+		}
+	}
+	if len(hosted) == 0 {
 		return
 	}
 
@@ -82,14 +105,14 @@ func (h *Handlers) writeTxnMarker(
 		CoordinatorEpoch: m.CoordinatorEpoch,
 		Version:          m.TransactionVersion,
 	}
-	h.Markers.WriteMarker(ctx, tp, marker, func(err error) {
+	h.Markers.WriteMarkers(ctx, hosted, marker, func(tp txncoord.TopicPartition, err error) {
 		switch {
 		case errors.Is(err, logstore.ErrProducerEpoch):
-			done(kerr.InvalidProducerEpoch.Code)
+			done(tp, kerr.InvalidProducerEpoch.Code)
 		case errors.Is(err, logstore.ErrCoordinatorEpoch):
-			done(kerr.TransactionCoordinatorFenced.Code)
+			done(tp, kerr.TransactionCoordinatorFenced.Code)
 		default:
-			done(h.errorCodeFor(err, kmsg.WriteTxnMarkers, 0 /* version */))
+			done(tp, h.errorCodeFor(err, kmsg.WriteTxnMarkers, 0 /* version */))
 		}
 	})
 }

@@ -17,16 +17,19 @@ type barrierMarkerWriter struct {
 	held     []func()
 }
 
-func (h *barrierMarkerWriter) WriteMarker(
-	_ context.Context, tp txncoord.TopicPartition, _ txncoord.Marker, done func(error),
+func (h *barrierMarkerWriter) WriteMarkers(
+	_ context.Context, partitions []txncoord.TopicPartition, _ txncoord.Marker,
+	done func(txncoord.TopicPartition, error),
 ) {
-	h.held = append(h.held, func() {
-		if tp.Partition == 0 {
-			done(context.DeadlineExceeded)
-			return
-		}
-		done(nil)
-	})
+	for _, tp := range partitions {
+		h.held = append(h.held, func() {
+			if tp.Partition == 0 {
+				done(tp, context.DeadlineExceeded)
+				return
+			}
+			done(tp, nil)
+		})
+	}
 	if len(h.held) == h.expected {
 		for _, complete := range h.held {
 			complete()

@@ -131,6 +131,12 @@ func (o *ActionQueue) StartFlushes() {
 	}
 }
 
+// StartMarkerFlushes is like StartFlushes for transaction markers, which count as a coordinator's writes.
+func (o *ActionQueue) StartMarkerFlushes() {
+	o.flushes.waiters = logstore.Waiters{}
+	o.flushes.start()
+}
+
 // requestStartFlush starts a background flush if the log start offset must become durable. It does not block.
 func (p *Partition) requestStartFlush() {
 	if p.log.StartNeedsFlush() {
@@ -141,8 +147,9 @@ func (p *Partition) requestStartFlush() {
 // needsFlush reports whether the log has records that must not be acknowledged yet.
 func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffset()) }
 
-// flushIfSoleReplica flushes the recovered records of a log that was just opened. Otherwise ListOffsets would
-// fail until the first background flush, which it never does on a sole replica in Apache Kafka.
+// flushIfSoleReplica flushes the recovered records of a log that was just opened, unless the journal's replay has
+// synced them. Otherwise ListOffsets would fail until the first background flush, which it never does on a sole
+// replica in Apache Kafka.
 func flushIfSoleReplica(log *logstore.Log, state *metadata.Partition) error {
 	if len(state.Replicas) > 1 || log.Condition().IsCorrupt() || !log.NeedsFlush(log.LogEndOffset()) {
 		return nil

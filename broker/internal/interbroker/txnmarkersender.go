@@ -102,6 +102,7 @@ func (s *MarkerSender) WriteMarkers(
 	done func(txncoord.TopicPartition, error),
 ) {
 	image := s.opts.Image()
+	var local []txncoord.TopicPartition
 	byLeader := map[int32][]txncoord.TopicPartition{}
 	for _, tp := range partitions {
 		t := image.TopicByName(tp.Topic)
@@ -111,7 +112,7 @@ func (s *MarkerSender) WriteMarkers(
 		}
 		switch leader := t.Partitions[tp.Partition].Leader; leader {
 		case s.opts.NodeID:
-			s.local.WriteMarker(ctx, tp, m, func(err error) { done(tp, err) })
+			local = append(local, tp)
 		case -1:
 			done(tp, errNoMarkerLeader)
 		default:
@@ -123,6 +124,7 @@ func (s *MarkerSender) WriteMarkers(
 			s.sendRemote(ctx, &pendingMarkers{leader: leader, marker: m, partitions: part, done: done})
 		}
 	}
+	s.local.WriteMarkers(ctx, local, m, done)
 }
 
 func (s *MarkerSender) sendRemote(ctx context.Context, m *pendingMarkers) {

@@ -262,7 +262,8 @@ func (n node) abortTransactions(ctx context.Context, p *replication.Partition) e
 			CoordinatorEpoch: max(producer.CoordinatorEpoch, 0),
 		}
 		written := make(chan error, 1)
-		n.Handlers.Markers.WriteMarker(ctx, tp, marker, func(err error) { written <- err })
+		done := func(_ txncoord.TopicPartition, err error) { written <- err }
+		n.Handlers.Markers.WriteMarkers(ctx, []txncoord.TopicPartition{tp}, marker, done)
 		if err := <-written; err != nil {
 			return err
 		}

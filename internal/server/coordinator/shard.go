@@ -116,7 +116,7 @@ type queuedRequest[M Machine] struct {
 	heldUntil      time.Time
 	// For transactional requests, either producer or marker is set.
 	producer *Producer
-	marker   *Marker
+	marker   *pendingMarker
 }
 
 // runsDespite reports whether the request runs although Log.CheckWritable returned err. A

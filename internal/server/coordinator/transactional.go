@@ -39,8 +39,18 @@ func (s *Shard[M]) WriteTransactional(p Producer, step Step[M]) *Call {
 }
 
 // EndTransaction submits a transaction marker. The call has a nil response, and fails with the
-// log's error if the producer state rejects the marker.
-func (s *Shard[M]) EndTransaction(m Marker) *Call { return s.submit(queuedRequest[M]{marker: &m}) }
+// log's error if the producer state rejects the marker. If the marker is appended and onAppend is not
+// nil, the event loop calls it immediately, so that other logs can share the marker's sync. It must not
+// block.
+func (s *Shard[M]) EndTransaction(m Marker, onAppend func()) *Call {
+	return s.submit(queuedRequest[M]{marker: &pendingMarker{m, onAppend}})
+}
+
+// pendingMarker holds the arguments of EndTransaction.
+type pendingMarker struct {
+	Marker
+	onAppend func()
+}
 
 // runTransactional runs a transactional write or marker in its own batch. An error makes the shard
 // reload.
@@ -106,6 +116,9 @@ func (s *Shard[M]) appendMarker(o queuedRequest[M], now time.Time) (rejected, er
 	case first != s.endOffset:
 		return nil, fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition",
 			ErrFailed, first, s.endOffset)
+	}
+	if m.onAppend != nil {
+		m.onAppend()
 	}
 	s.endOffset++
 	s.machine.ReplayMarker(m.ProducerID, m.Commit)
