@@ -232,9 +232,10 @@ func (m *Machine) NextRequest() kmsg.Request {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
 	// The heartbeat that unfences the broker can precede the first response with IsCaughtUp. It must
-	// carry the cordon, or the broker would accept new replicas until the next heartbeat.
-	unfencesWithCordon := m.ready && len(m.cordoned) > 0
-	if m.caughtUp || unfencesWithCordon {
+	// carry the cordon, or the broker would accept new replicas until the next heartbeat. In any other
+	// heartbeat, even an empty cordon would cost the startup one more sync of the metadata log.
+	isCaughtUp := m.caughtUp || m.offset >= m.epoch
+	if m.ready && (isCaughtUp || len(m.cordoned) > 0) {
 		req.CordonedLogDirs = append([][16]byte{}, m.cordoned...)
 	}
 	return req
