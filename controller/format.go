@@ -107,10 +107,7 @@ func (o Options) obtainsVotersFromPeers(inspection *Inspection) bool {
 // makeLogDir durably creates the metadata partition's directory and returns its path.
 func makeLogDir(opts Options) (string, error) {
 	dir := filepath.Join(opts.Dir, metadataLogName)
-	if err := opts.FS.MkdirAll(dir, 0o755); err != nil {
-		return "", err
-	}
-	return dir, opts.FS.SyncDir(opts.Dir)
+	return dir, logstore.MakeDirDurably(opts.FS, dir, 0o755)
 }
 
 // bootstrapRecords returns the records written by Format, or those in the bootstrap.checkpoint file

@@ -344,7 +344,6 @@ func openMetadataLog(ctx context.Context, opts Options, dir string) (*logstore.L
 		Clock:          opts.Clock,
 		Logger:         opts.Logger,
 		Dir:            dir,
-		Recover:        true,
 		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName},
 		TopicID:        metadataTopicID,
 		Config: logstore.Config{

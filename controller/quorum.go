@@ -366,8 +366,11 @@ func (q *quorum) saveState(rd raft.Ready) error {
 			"the quorum's epoch falls from %d to %d", q.state.leaderEpoch, next.leaderEpoch)
 	}
 	start := clock.WithoutOffset(q.clock).Now()
-	if err := next.write(q.fs, q.dir); err != nil {
+	if err := next.replaceFile(q.fs, q.dir); err != nil {
 		return err
+	}
+	if err := q.store.log.SyncDir(); err != nil { // This spares the log's first flush the same sync.
+		return fmt.Errorf("writing %s: %w", quorumStateFileName, err)
 	}
 	q.state = next
 	q.stateWriteLatency = clock.WithoutOffset(q.clock).Now().Sub(start)

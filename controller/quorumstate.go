@@ -115,9 +115,17 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	return s, nil
 }
 
-// write atomically replaces the quorum-state file in dir, in the format of s.version and with a
-// checksum.
+// write durably replaces the quorum-state file in dir.
 func (s quorumState) write(fsys vfs.FS, dir string) error {
+	if err := s.replaceFile(fsys, dir); err != nil {
+		return err
+	}
+	return fsys.SyncDir(dir)
+}
+
+// replaceFile atomically replaces the quorum-state file in dir, in the format of s.version and with
+// a checksum. The caller must then sync dir.
+func (s quorumState) replaceFile(fsys vfs.FS, dir string) error {
 	var v any
 	if s.version == 0 {
 		v0 := jsonQuorumStateV0{LeaderID: s.leaderID, LeaderEpoch: s.leaderEpoch, VotedID: s.votedID}
@@ -140,7 +148,7 @@ func (s quorumState) write(fsys vfs.FS, dir string) error {
 	}
 	fields := bytes.TrimSuffix(data, []byte("}"))
 	data = fmt.Appendf(nil, "%s%s%q}", fields, checksumField, checksumOf(fields))
-	return logstore.WriteAtomic(fsys, filepath.Join(dir, quorumStateFileName), data)
+	return logstore.ReplaceFile(fsys, filepath.Join(dir, quorumStateFileName), data)
 }
 
 func (s quorumState) equal(t quorumState) bool {

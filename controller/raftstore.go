@@ -20,6 +20,7 @@ type metadataLog interface {
 	Append(batches []byte, leaderEpoch int32, origin logstore.Origin, logAppendTime int64) (logstore.AppendInfo, error)
 	Batches(from, upTo int64, fn func(b protocol.Batch) error) error
 	Flush() error
+	SyncDir() error
 	LogStartOffset() int64
 	LogEndOffset() int64
 	LatestEpoch() int32

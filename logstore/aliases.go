@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"io/fs"
+
 	"minikafka/internal/lib/vfs"
 	"minikafka/logstore/internal/layout"
 	"minikafka/logstore/internal/producers"
@@ -17,6 +19,17 @@ type UUID = layout.UUID
 // WriteAtomic replaces a file atomically, by way of <path>.tmp. The new content is durable on success.
 func WriteAtomic(fsys vfs.FS, path string, data []byte) error {
 	return layout.WriteAtomic(fsys, path, data)
+}
+
+// ReplaceFile is like WriteAtomic, but leaves the sync of the directory to the caller.
+func ReplaceFile(fsys vfs.FS, path string, data []byte) error {
+	return layout.ReplaceFile(fsys, path, data)
+}
+
+// MakeDirDurably durably creates a directory unless it exists. It must precede the creation of the
+// directory's first file, and syncs nothing afterwards.
+func MakeDirDurably(fsys vfs.FS, dir string, perm fs.FileMode) error {
+	return layout.MakeDirDurably(fsys, dir, perm)
 }
 
 // Types of package producers, which documents their fields.

@@ -216,7 +216,6 @@ func FuzzRecoverSegment(f *testing.F) {
 			FS:             fs,
 			Dir:            "/d/t-0",
 			TopicPartition: TopicPartition{Topic: "t", Partition: 0},
-			Recover:        true,
 		})
 		now, rerr := fs.ReadFile("/d/t-0/00000000000000000000.log")
 		require.NoError(t, rerr)

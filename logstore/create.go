@@ -55,6 +55,7 @@ func (l *Log) create(r Redundancy) error {
 	if err != nil {
 		return l.undoCreate(created, err)
 	}
+	l.logDir().hasNewLogs.Store(true)
 	if err := writeNewPartitionMetadata(l.fs, dir, l.topicID); err != nil {
 		return l.undoCreate(created, err)
 	}

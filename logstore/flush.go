@@ -41,6 +41,9 @@ func (l *Log) flushLocked() error {
 	return l.flushSegments(segments[segments.floor(l.recoveryPoint.Load()):], end)
 }
 
+// unflushedSegments returns the segment that contains the recovery point, and the later ones.
+func (l *Log) unflushedSegments() segmentList { return l.segments().startingAt(l.recoveryPoint.Load()) }
+
 // flushInactive syncs all inactive segments and their indexes.
 func (l *Log) flushInactive() error {
 	l.flushMu.Lock()
@@ -62,8 +65,9 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	if err := l.syncSegments(segments); err != nil {
 		return err
 	}
-	// Below the recovery point, recovery reads leader epochs only from the checkpoint file.
-	if err := l.epochs.Persist(end); err != nil {
+	// Below the recovery point, recovery reads leader epochs only from the checkpoint file. A
+	// standalone log is recovered from its start.
+	if err := l.epochs.PersistWith(end, !l.env.standalone /* sync */); err != nil {
 		return l.handleIOError("writing the leader epochs of", err)
 	}
 	// If the segment was rolled during the flush, its indexes were not synced. Keep the recovery
@@ -95,10 +99,25 @@ func (l *Log) syncSegments(segments segmentList) error {
 			return l.handleSyncError(s, err)
 		}
 	}
-	if l.dirDirty.Swap(false) {
-		if err := l.fs.SyncDir(l.path().get()); err != nil {
-			return l.handleIOError("flushing the directory of", err)
-		}
+	if !l.dirDirty.Load() {
+		return nil
+	}
+	return l.syncDirLocked()
+}
+
+// SyncDir makes the entries of the log's directory durable, including files that the caller has put
+// there. The next flush then need not sync the directory.
+func (l *Log) SyncDir() error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	return l.syncDirLocked()
+}
+
+// syncDirLocked implements SyncDir. The caller must hold flushMu.
+func (l *Log) syncDirLocked() error {
+	l.dirDirty.Store(false) // An entry that is added during the sync sets it again.
+	if err := l.fs.SyncDir(l.path().get()); err != nil {
+		return l.handleIOError("flushing the directory of", err)
 	}
 	return nil
 }
@@ -202,12 +221,11 @@ func (l *Log) makeDirDurable() error {
 	if l.dirDurable {
 		return nil
 	}
-	dir := l.path().get()
-	if err := layout.SyncFile(l.fs, filepath.Join(dir, layout.PartitionMetadataFile)); err != nil {
+	if err := layout.SyncFile(l.fs, filepath.Join(l.path().get(), layout.PartitionMetadataFile)); err != nil {
 		return l.handleIOError("flushing partition.metadata of", err)
 	}
 	l.dirDirty.Store(true) // The caller syncs the partition directory last.
-	if err := l.fs.SyncDir(filepath.Dir(dir)); err != nil {
+	if err := l.logDir().syncNewLogs(); err != nil {
 		return l.handleIOError("flushing the directory of", err)
 	}
 	l.dirDurable = true

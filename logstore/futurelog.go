@@ -105,7 +105,8 @@ func (s *Store) FutureLog(tp TopicPartition) *Log {
 		return nil
 	}
 	f.load.Do(func() {
-		l := s.loadLog(f.logDir, tp, filepath.Base(f.path), f.checkpointState, s.opts.DefaultConfig, Redundancy{})
+		u := &unloadedLog{logDir: f.logDir, checkpointState: f.checkpointState}
+		l := s.loadLog(u, tp, filepath.Base(f.path), s.opts.DefaultConfig, Redundancy{})
 		s.truncateUnconfirmedTail(l)
 		s.mu.Lock()
 		defer s.mu.Unlock()

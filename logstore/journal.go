@@ -30,7 +30,8 @@ import (
 // Invariants:
 //
 //   - A log is listed in journalHalf.logs from before its entry is written until that entry is durably
-//     gone, until a cancellation is queued, or until it is listed in journal.renamed.
+//     gone, until a cancellation is queued, or until it is listed in journal.renamed. A log whose
+//     entries a replay has consumed is listed too, until a checkpoint has flushed it.
 //   - The entries of a renamed log stay until the rename is durable. They may be the only record of its topic ID.
 //   - Queued cancellations precede all later entries, because each write starts with them.
 //   - The files are emptied in the order of their generations, so a cancellation outlives what it cancels.
@@ -59,6 +60,10 @@ type journalHalf struct {
 	journalfile.Writer
 	logs map[*Log]struct{} // The logs with entries in the file. Guarded by journal.mu.
 }
+
+// isEmpty reports whether a checkpoint of the file would have no effect. The caller must hold
+// journal.mu and own the Writer.
+func (h *journalHalf) isEmpty() bool { return h.Allocated() == 0 && len(h.logs) == 0 }
 
 // journal is the journal of one log directory.
 type journal struct {
@@ -195,6 +200,13 @@ func (j *journal) hasEntriesOf(l *Log) bool {
 	return inActive || inPrevious
 }
 
+// adopt lists a log whose entries a replay has consumed, so that the next checkpoint flushes it.
+func (j *journal) adopt(l *Log) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.active.logs[l] = struct{}{}
+}
+
 // mayReplay reports whether the journal has entries of tp that are not durably canceled. Its cost grows with the
 // number of logs, so it is only for assertions. j may be nil.
 func (j *journal) mayReplay(tp TopicPartition) bool {
@@ -317,13 +329,13 @@ func (j *journal) writeCancellationsLocked() error {
 // rotateLocked prepares a checkpoint, and reports whether it did. It makes the other file the active one, unless a
 // failed checkpoint has left entries in it.
 func (j *journal) rotateLocked() bool {
-	if j.isCheckpointing || j.isClosed.Load() || j.active.Allocated()+j.previous.Allocated() == 0 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.isCheckpointing || j.isClosed.Load() || (j.active.isEmpty() && j.previous.isEmpty()) {
 		return false
 	}
 	j.isCheckpointing = true
 	j.checkpoints.Add(1)
-	j.mu.Lock()
-	defer j.mu.Unlock()
 	if j.previous.Used() == 0 && len(j.previous.logs) == 0 {
 		j.previous.Generation = j.active.Generation + 1
 		j.active, j.previous = j.previous, j.active

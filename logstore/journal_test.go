@@ -35,13 +35,19 @@ type journalFixture struct {
 }
 
 func newJournalFixture(t *testing.T, partitions int32, o Options) *journalFixture {
-	f := &journalFixture{t: t, disk: vfstest.NewMem()}
+	f := openJournalFixture(t, vfstest.NewMem(), nil, o)
+	f.createLogs(partitions)
+	return f
+}
+
+func openJournalFixture(t *testing.T, disk *vfstest.Mem, fault vfstest.FaultRule, o Options) *journalFixture {
+	f := &journalFixture{t: t, disk: disk, fault: fault}
 	o.ManualScheduling, o.ManualFlushes = true, true
 	var err error
 	f.store, err = testStore(t, vfstest.Faulty(f.disk, func(op vfstest.Op, name string, n int) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if op == vfstest.OpSync || op == vfstest.OpSyncDir {
+		if op == vfstest.OpSync || op == vfstest.OpSyncDir || op == vfstest.OpSyncFS {
 			f.synced = append(f.synced, name)
 		}
 		if f.fault != nil {
@@ -51,12 +57,16 @@ func newJournalFixture(t *testing.T, partitions int32, o Options) *journalFixtur
 	}), o)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = f.store.Close(1) }) // Some tests take the directory offline.
-	for partition := range partitions {
-		l, err := f.store.Create(TopicPartition{Topic: "t", Partition: partition}, UUID{1}, Config{FlushMessages: 1})
-		require.NoError(t, err)
+	return f
+}
+
+func (f *journalFixture) createLogs(count int32) {
+	for range count {
+		tp := TopicPartition{Topic: "t", Partition: int32(len(f.logs))}
+		l, err := f.store.Create(tp, UUID{1}, Config{FlushMessages: 1})
+		require.NoError(f.t, err)
 		f.logs = append(f.logs, l)
 	}
-	return f
 }
 
 // produce appends one record to every log, runs the flushes, and returns what they have synced.

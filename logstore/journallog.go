@@ -59,7 +59,7 @@ func (l *Log) addJournalEntry(frame *journalfile.Frame) (r journaledRange, ok bo
 	}
 	// A roll sets dirDirty before it publishes the segment, so the segment must be loaded first.
 	s := l.segments().active()
-	isReachable := l.dirDurable && !l.dirDirty.Load()
+	isReachable := s.wasReplayed || (l.dirDurable && !l.dirDirty.Load())
 	canBeCreated := l.isNew && s.base == 0
 	continuesDurableBytes := s.base <= l.durableEnd() && !s.truncated.Load() && !s.syncFailed.Load()
 	position := s.durableSize()
@@ -127,7 +127,7 @@ func (l *Log) syncJournaledFiles() error {
 	if err := l.logDir().checkOnline(); err != nil {
 		return err
 	}
-	return l.syncSegments(l.segments().startingAt(l.recoveryPoint.Load()))
+	return l.syncSegments(l.unflushedSegments())
 }
 
 // flushJournaled makes the log's entries in j unnecessary, for a checkpoint.

@@ -21,7 +21,7 @@ import (
 
 // This file empties the journal that a crash has left, before any log of its directory is loaded. After a power
 // failure it first writes the entries back. It then syncs the files that they name, and only then deletes the
-// journal, so it can be repeated after another crash.
+// journal, so it can be repeated after another crash. Loading does not repeat these syncs (resumeJournaling).
 //
 // A replay never removes a record. Meanwhile, an operator may have replaced a log, or a broker that ignores the
 // journal may have written to it. An entry is therefore skipped, with the later ones of its segment, unless:
@@ -71,10 +71,11 @@ type journalReplay struct {
 
 var errOtherRecords = errors.New("the log has other records in its place")
 
-// recoverJournal replaces the journal of d with an empty one. The caller must then sync d.
-func (s *Store) recoverJournal(d *logDir) error {
+// recoverJournal replaces the journal of d with an empty one, and returns the segments that it has
+// synced. The caller must then sync d.
+func (s *Store) recoverJournal(d *logDir) (synced map[TopicPartition][]int64, err error) {
 	r := &journalReplay{dir: d, files: s.files, retry: s.retry}
-	err := s.retry.do(journalPaths(d.path)[0], vfs.IsDiskFull, func() error {
+	err = s.retry.do(journalPaths(d.path)[0], vfs.IsDiskFull, func() error {
 		err := r.run(s.syncFSThreshold)
 		if vfs.IsDiskFull(err) {
 			// A failed sync drops its pages, so the next replay must write them again.
@@ -87,9 +88,9 @@ func (s *Store) recoverJournal(d *logDir) error {
 		err = d.removeJournalFiles(r.sources[0].path, r.sources[1].path, r.sources[0].hasFrames)
 	}
 	if err != nil {
-		return fmt.Errorf("replaying the journal of %s: %w", d.path, err)
+		return nil, fmt.Errorf("replaying the journal of %s: %w", d.path, err)
 	}
-	return s.openJournal(d)
+	return r.syncedSegments(), s.openJournal(d)
 }
 
 func (r *journalReplay) run(syncFSThreshold int) error {
@@ -347,28 +348,75 @@ func checkMayOverwrite(f vfs.File, position int64, batch protocol.Batch) error {
 	return nil
 }
 
-// syncSegments syncs the files that the live entries name. With more than threshold of them, it syncs the file
-// system once instead, where that is supported.
+// syncSegments syncs the segments that the live entries name, with their directory entries.
 func (r *journalReplay) syncSegments(threshold int) error {
 	d := r.dir
-	if len(r.segments) > threshold && d.lock.HasSyncFS() {
-		return d.lock.SyncFS()
-	}
 	segments := slices.Collect(maps.Values(r.segments))
-	err := eachConcurrently(segments, closeConcurrency, func(s *replayedSegment) error {
-		if err := layout.SyncFile(d.fs, s.file.path()); err != nil || !s.isNew {
+	if !d.prefersSyncFS(len(segments), threshold) {
+		if err := eachConcurrently(segments, closeConcurrency, r.syncSegment); err != nil {
 			return err
 		}
-		if err := layout.SyncFile(d.fs, filepath.Join(s.dir.get(), layout.PartitionMetadataFile)); err != nil {
-			return err
-		}
-		if err := d.fs.SyncDir(s.dir.get()); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
-	})
-	if err != nil {
+		return d.fs.SyncDir(d.path)
+	}
+	paths := func(s *replayedSegment) []string { return append(s.files(), s.dir.get()) }
+	if err := d.lock.SyncFS(pathsWithParent(d, segments, paths)); err != nil || d.lock.IsSyncFSSelective() {
 		return err
 	}
-	return d.fs.SyncDir(d.path)
+	// Only a sync of the file itself is sure to report that the kernel has failed to write it, for
+	// example while no broker was running. The journal then still has the bytes.
+	return eachConcurrently(segments, closeConcurrency, func(s *replayedSegment) error {
+		return layout.SyncFile(d.fs, s.file.path())
+	})
+}
+
+// syncSegment syncs one segment and its partition directory. Both may have been deleted.
+func (r *journalReplay) syncSegment(s *replayedSegment) error {
+	for _, path := range s.files() {
+		if err := layout.SyncFile(r.dir.fs, path); err != nil {
+			return err
+		}
+	}
+	if err := r.dir.fs.SyncDir(s.dir.get()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// files returns the paths of the files whose contents only the journal has made durable.
+func (s *replayedSegment) files() []string {
+	if s.isNew {
+		return []string{s.file.path(), filepath.Join(s.dir.get(), layout.PartitionMetadataFile)}
+	}
+	return []string{s.file.path()}
+}
+
+// syncedSegments returns the base offsets of the segments that a successful replay has synced.
+func (r *journalReplay) syncedSegments() map[TopicPartition][]int64 {
+	bases := map[TopicPartition][]int64{}
+	for name := range r.segments {
+		bases[name.tp] = append(bases[name.tp], name.base)
+	}
+	return bases
+}
+
+// resumeJournaling spares a log that was just loaded the syncs that the replay has made. synced lists
+// the segments that the replay has synced, with the directory entries of the log. If no other segment
+// can have unsynced bytes, all records are durable, as if the journal still had them. The next
+// checkpoint of the journal then flushes the log, which advances its recovery point.
+func (l *logLoader) resumeJournaling(synced []int64) {
+	j := l.logDir().journal
+	segments := l.unflushedSegments()
+	// Recovery does not sync what it changes. A segment that it has removed could return.
+	hasLostSegments := len(l.onDisk.logs) != len(l.segments())
+	mayBeUnsynced := func(s *segment) bool {
+		size := s.size.Load()
+		return !slices.Contains(synced, s.base) || size == 0 || size != l.onDisk.logs[s.base]
+	}
+	if j == nil || hasLostSegments || slices.ContainsFunc(segments, mayBeUnsynced) {
+		return
+	}
+	active := segments.active()
+	active.wasReplayed = true
+	l.markJournaled(journaledRange{segment: active, size: active.size.Load(), end: l.leo.Load()})
+	j.adopt(l.Log)
 }

@@ -20,7 +20,10 @@ import (
 type unloadedLog struct {
 	logDir *logDir
 	checkpointState
-	once sync.Once
+	// replayedSegments holds the base offsets of the segments that the journal's replay has synced. It is
+	// valid only for the first load, which may change them.
+	replayedSegments []int64
+	once             sync.Once
 }
 
 // Unloaded reports whether the partition's log exists on disk but is not loaded yet.
@@ -80,7 +83,7 @@ func (s *Store) LoadAll(ctx context.Context) error {
 // offline.
 func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config, r Redundancy) *Log {
 	u.once.Do(func() {
-		l := s.loadLog(u.logDir, tp, tp.DirName(), u.checkpointState, c, r)
+		l := s.loadLog(u, tp, tp.DirName(), c, r)
 		if l == nil {
 			return // The directory is offline, so the log stays unloaded.
 		}
@@ -93,15 +96,14 @@ func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config, r Redundan
 	return l
 }
 
-// loadLog loads the log in the directory name of d. The outcomes are:
+// loadLog loads u from the directory name. The outcomes are:
 //
 //   - The log is intact, or has only corrupt ranges, and is online.
 //   - It is damaged and r allows a salvage. It is then salvaged and loaded again.
 //   - Its contents prevent loading. It is returned offline; see State.
-//   - Any other error takes d offline. The result is nil, as for a directory that is already offline.
-func (s *Store) loadLog(
-	d *logDir, tp TopicPartition, name string, c checkpointState, config Config, r Redundancy,
-) *Log {
+//   - Any other error takes its directory offline. The result is nil, as if it already was.
+func (s *Store) loadLog(u *unloadedLog, tp TopicPartition, name string, config Config, r Redundancy) *Log {
+	d, c := u.logDir, u.checkpointState
 	if d.checkOnline() != nil {
 		return nil
 	}
@@ -126,7 +128,7 @@ func (s *Store) loadLog(
 			r.MaySalvage = false
 			// salvageBytes lets replication repeat the salvage once the disk has that much space.
 			lacksSpace := err != nil && l.salvageBytes > d.space.forSetAside.Load()
-			l = s.loadLog(d, tp, name, loader.checkpoint, config, r)
+			l = s.loadLog(&unloadedLog{logDir: d, checkpointState: loader.checkpoint}, tp, name, config, r)
 			if l != nil && lacksSpace {
 				l.salvageBytes = loader.salvageBytes
 			}
@@ -145,6 +147,8 @@ func (s *Store) loadLog(
 		l.closeFiles()
 		d.markOffline(fmt.Errorf("loading %s: %w", tp, err))
 		return nil
+	case !hasCorruptRange:
+		loader.resumeJournaling(u.replayedSegments)
 	}
 	return l
 }

@@ -332,6 +332,9 @@ func (l *logLoader) loadEpochCache() (rebuild bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if l.env.standalone { // Its flushes do not sync the file, and it has no manifest to reveal a torn one.
+		l.epochs.ResetInMemory(nil)
+	}
 	return len(l.epochs.Entries()) == 0, nil
 }
 

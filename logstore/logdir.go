@@ -51,6 +51,11 @@ type logDir struct {
 	// logCount is the number of entries of Store.logs and Store.unloaded in this directory. It only guides placement.
 	logCount atomic.Int64
 
+	// hasNewLogs is set while the directory entry of a created log may not be durable. Startup syncs
+	// the entries that it finds, and whatever renames a directory to a log's name syncs that itself.
+	hasNewLogs atomic.Bool
+	newLogsMu  sync.Mutex // newLogsMu is held across the sync that clears hasNewLogs.
+
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once
 	inactive         inactiveLogs
@@ -59,8 +64,36 @@ type logDir struct {
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name.
 	checkpoints map[string]map[TopicPartition]int64
-	// checkpointMu serializes checkpoint writes and guards checkpoints. Acquire it before Store.mu.
+	// pendingCheckpoints holds the contents that are being written, by file name.
+	pendingCheckpoints map[string]map[TopicPartition]int64
+	// checkpointMu serializes checkpoint writes. Acquire it before Store.mu.
 	checkpointMu sync.Mutex
+	// checkpointCacheMu is a leaf lock. checkpoints and pendingCheckpoints change under both locks.
+	checkpointCacheMu sync.Mutex
+}
+
+// syncNewLogs makes the directory entries of all logs durable. The logs that were created since the
+// last call share one sync.
+func (d *logDir) syncNewLogs() error {
+	d.newLogsMu.Lock()
+	defer d.newLogsMu.Unlock()
+	if !d.hasNewLogs.Swap(false) {
+		return nil
+	}
+	err := d.fs.SyncDir(d.path)
+	if err != nil {
+		d.hasNewLogs.Store(true)
+	}
+	return err
+}
+
+// prefersSyncFS reports whether the files of the given number of logs should be synced with one call
+// of Lock.SyncFS. Unless that is selective, it is worth its cost only above threshold.
+func (d *logDir) prefersSyncFS(logs, threshold int) bool {
+	if d.lock == nil || logs == 0 {
+		return false
+	}
+	return d.lock.IsSyncFSSelective() || (logs > threshold && d.lock.HasSyncFS())
 }
 
 // checkOnline returns an ErrStorage if the directory is offline.

@@ -9,6 +9,7 @@ import (
 
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
+	"minikafka/logstore/internal/layout"
 	"minikafka/logstore/internal/producers"
 )
 
@@ -21,12 +22,13 @@ type LogOptions struct {
 	TopicPartition TopicPartition
 	TopicID        UUID
 	Config         Config
-	// Recover verifies all segments. Set it after an unclean shutdown.
-	Recover bool
 }
 
 // OpenLog opens or creates a standalone log. No background tasks run for it: the caller must call
-// Flush, and old segments are deleted by IncrementLogStartOffset.
+// Flush, and old segments are deleted by IncrementLogStartOffset. Each call verifies all segments,
+// and rebuilds the indexes and leader epochs from them, so these need not be synced.
+//
+// A caller that puts files into o.Dir beforehand must create it with MakeDirDurably.
 func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -37,21 +39,35 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	if err := o.FS.MkdirAll(o.Dir, dirMode); err != nil {
+	if err := layout.MakeDirDurably(o.FS, o.Dir, dirMode); err != nil {
 		return nil, err
 	}
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger, clock: o.Clock}
 	l := newLog(o.TopicPartition, o.Dir, disk, newFileCache(o.FS, 0), newStandaloneEnv(), o.Config)
 	l.topicID = o.TopicID
-	err := newLogLoader(l, checkpointState{cleanShutdown: !o.Recover}, Redundancy{}).open()
-	if err == nil && !l.dirDurable {
-		err = writeNewPartitionMetadata(l.fs, o.Dir, l.topicID) // The first flush syncs it.
+	err := newLogLoader(l, checkpointState{}, Redundancy{}).open()
+	if err == nil {
+		err = l.saveStandaloneTopicID()
 	}
 	if err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
 	}
 	return l, nil
+}
+
+// saveStandaloneTopicID writes and syncs partition.metadata, unless the file is intact and the log
+// has records. An earlier call has then synced it. The first flush syncs its directory entry.
+func (l *Log) saveStandaloneTopicID() error {
+	l.dirDurable = true
+	dir := l.path().get()
+	if id, err := layout.ReadPartitionMetadata(l.fs, dir); err == nil && id == l.topicID && l.SizeBytes() > 0 {
+		return nil
+	}
+	if err := writeNewPartitionMetadata(l.fs, dir, l.topicID); err != nil {
+		return err
+	}
+	return layout.SyncFile(l.fs, filepath.Join(dir, layout.PartitionMetadataFile))
 }
 
 func newLog(tp TopicPartition, dir string, disk *logDir, files *fileCache, env *logEnv, config Config) *Log {
@@ -93,7 +109,7 @@ func (l *Log) Close() error {
 	return err
 }
 
-// closeWithoutSync is like Close, but the caller must sync the file system afterwards. It returns
+// closeWithoutSync is like Close, but the caller must sync unsyncedPaths afterwards. It returns
 // false if the log is offline or already closed.
 func (l *Log) closeWithoutSync() (bool, error) {
 	defer l.lockWrites()()
@@ -107,6 +123,21 @@ func (l *Log) closeWithoutSync() (bool, error) {
 	return err == nil, err
 }
 
+// unsyncedPaths returns the paths that closeWithoutSync may have left unsynced, except for the log
+// directory. Some of the files may not exist.
+func (l *Log) unsyncedPaths() []string {
+	dir := l.path().get()
+	paths := []string{
+		dir, filepath.Join(dir, layout.PartitionMetadataFile), filepath.Join(dir, layout.EpochsFile),
+		l.snapshots().path(l.leo.Load()), l.manifestPath(),
+	}
+	for _, s := range l.unflushedSegments() {
+		paths = append(paths, s.filePath(layout.LogSuffix))
+		paths = append(paths, s.derivedFiles()...)
+	}
+	return paths
+}
+
 // writeShutdownState writes the indexes, leader epochs and producer snapshot that a clean startup
 // relies on. The caller must hold flushMu and appendMu.
 func (l *Log) writeShutdownState(sync bool) error {
@@ -116,7 +147,7 @@ func (l *Log) writeShutdownState(sync bool) error {
 			return l.handleIOError("finishing a segment of", err)
 		}
 		if sync {
-			if err := s.sync(true); err != nil {
+			if err := s.sync(!l.env.standalone /* indexes */); err != nil {
 				return l.handleIOError("flushing", err)
 			}
 		}

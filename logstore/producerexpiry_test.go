@@ -169,7 +169,7 @@ func TestFrequentRestartsKeepNoIdleProducer(t *testing.T) {
 				f.produce(8, hour)
 				require.NoError(t, f.log.Flush())
 				f.log.refreshManifest()
-				require.NoError(t, f.store.dirs[0].lock.SyncFS()) // The kernel writes the files within the hour.
+				require.NoError(t, f.store.dirs[0].lock.SyncFS(nil)) // The kernel writes the files within the hour.
 				producerRebuilds()[name](f)
 				want := []int64{7, 8}
 				if hour >= 23 {

@@ -50,7 +50,8 @@ import (
 //     it. Entries beyond it describe lost records, whose offsets new records will reuse.
 //
 // Recovery after a crash does not advance the recovery point, because it does not sync the records
-// that it has verified. If it is interrupted, the next start verifies them again.
+// that it has verified. If it is interrupted, the next start verifies them again. Those that the journal's
+// replay has synced can still be acknowledged without a flush (resumeJournaling).
 
 // recoverSegments recovers l.loaded, removes truncated segments from it, and returns the log end
 // offset. For each segment, the first case that applies decides:

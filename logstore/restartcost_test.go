@@ -280,13 +280,14 @@ func TestShutdownWithoutSyncFSSyncsOnlyChangedLogs(t *testing.T) {
 	require.EqualValues(t, 4, logs[0].LogEndOffset())
 }
 
-func TestCountUnsyncedDoesNotLockOfflineLogs(t *testing.T) {
+func TestShutdownDoesNotLockOfflineLogsToCountThem(t *testing.T) {
 	_, logs := openCountedLogs(t, vfstest.NewMem())
 	appendToEach(t, logs, "v")
 	require.NoError(t, logs[0].Close())
 	logs[0].appendMu.Lock()
 	defer logs[0].appendMu.Unlock()
-	require.Equal(t, len(logs)-1, countUnsynced(logs))
+	unsynced, _ := splitBySharedSync(logs)
+	require.Equal(t, logs[1:], unsynced)
 }
 
 func TestPlacementUsesLogCounts(t *testing.T) {

@@ -34,6 +34,9 @@ type segment struct {
 	synced    atomic.Int64 // synced is the number of bytes of the .log file known to be durable.
 	journaled atomic.Int64 // journaled is the position up to which the journal has had the bytes after synced.
 	truncated atomic.Bool  // truncated is set if the .log file was truncated since the last sync.
+	// wasReplayed is set if the journal's replay has synced the .log file and the directory entries that
+	// lead to it. It is immutable once the log is loaded.
+	wasReplayed bool
 	// syncFailed is set if the last sync has failed. The log is online only if the reason was a full disk.
 	syncFailed atomic.Bool
 	// savedSize is the segment's size when its indexes were last saved for fast recovery.
@@ -219,13 +222,20 @@ func (s *segment) sync(indexes bool) error {
 	if !indexes {
 		return nil
 	}
-	suffixes := []string{layout.IndexSuffix, layout.TimeIndexSuffix, layout.TxnIndexSuffix, layout.SnapshotSuffix}
-	for _, suffix := range suffixes {
-		if err := layout.SyncFile(s.log.cache.fs, s.filePath(suffix)); err != nil {
+	for _, path := range s.derivedFiles() {
+		if err := layout.SyncFile(s.log.cache.fs, path); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// derivedFiles returns the paths of the indexes and of the producer snapshot at the base offset.
+func (s *segment) derivedFiles() []string {
+	return []string{
+		s.filePath(layout.IndexSuffix), s.filePath(layout.TimeIndexSuffix), s.filePath(layout.TxnIndexSuffix),
+		s.filePath(layout.SnapshotSuffix),
+	}
 }
 
 // syncLog fsyncs the .log file if it has changed.

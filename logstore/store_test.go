@@ -314,8 +314,8 @@ func TestStandaloneLogAppendTruncateAndRecover(t *testing.T) {
 	mem := vfstest.NewMem()
 	o := LogOptions{
 		FS: mem, Dir: "/m/__cluster_metadata-0",
-		TopicPartition: TopicPartition{Topic: "__cluster_metadata", Partition: 0}, Recover: true,
-		Config: Config{SegmentBytes: 500, RetentionBytes: -1, RetentionMs: -1},
+		TopicPartition: TopicPartition{Topic: "__cluster_metadata", Partition: 0},
+		Config:         Config{SegmentBytes: 500, RetentionBytes: -1, RetentionMs: -1},
 	}
 	require.NoError(t, mem.MkdirAll("/m", 0o755))
 	require.NoError(t, mem.SyncDir("/")) // The caller of OpenLog must sync the parent directories.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"minikafka/internal/lib/vfs"
@@ -36,34 +37,22 @@ func (d *logDir) acceptsPeriodicWrites() bool {
 // writeCheckpoint writes the named checkpoint file of d if its content has changed. An optional
 // write does not wait for disk space or file descriptors, and their lack leaves d online.
 func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
+	return s.writeCheckpoints(d, []string{name}, optional)
+}
+
+// writeCheckpoints is like writeCheckpoint for several files, which share one sync of d.
+func (s *Store) writeCheckpoints(d *logDir, names []string, optional bool) error {
 	d.checkpointMu.Lock()
 	defer d.checkpointMu.Unlock()
 	if err := d.checkOnline(); err != nil {
 		return err
 	}
-	offsets := make(map[TopicPartition]int64, len(d.checkpoints[name]))
-	s.mu.RLock()
-	for _, l := range s.logs {
-		if l.logDir() == d {
-			l.addCheckpointEntry(name, offsets)
-		}
-	}
-	for _, f := range s.futures {
-		if f.log != nil && f.logDir == d {
-			f.log.addCheckpointEntry(name, offsets)
-		}
-	}
-	s.preserveCheckpointEntries(d, name, offsets)
-	s.mu.RUnlock()
-	if maps.Equal(offsets, d.checkpoints[name]) {
-		return nil
-	}
-	path := filepath.Join(d.path, name)
+	s.beginCheckpoints(d, names)
 	fsys := s.opts.FS
 	if optional {
 		fsys = s.retry.FS // The underlying file system, which does not retry.
 	}
-	err := layout.WriteOffsets(fsys, path, offsets)
+	err := d.writePendingCheckpoints(fsys)
 	if optional && isExhaustion(err) {
 		if vfs.IsDiskFull(err) {
 			d.markFull() // This may be the only sign of a lack of inodes.
@@ -71,12 +60,79 @@ func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
 		return err
 	}
 	if err != nil {
-		err = fmt.Errorf("writing %s: %w", path, err)
 		d.markOffline(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	d.checkpoints[name] = offsets
 	return nil
+}
+
+// beginCheckpoints makes the named checkpoints pending if their content has changed. It holds Store.mu meanwhile,
+// so that mayHaveCheckpointEntry finds a log that is deleted next. The caller must hold checkpointMu.
+func (s *Store) beginCheckpoints(d *logDir, names []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, name := range names {
+		offsets := make(map[TopicPartition]int64, len(d.checkpoints[name]))
+		for _, l := range s.logs {
+			if l.logDir() == d {
+				l.addCheckpointEntry(name, offsets)
+			}
+		}
+		for _, f := range s.futures {
+			if f.log != nil && f.logDir == d {
+				f.log.addCheckpointEntry(name, offsets)
+			}
+		}
+		s.preserveCheckpointEntries(d, name, offsets)
+		if !maps.Equal(offsets, d.checkpoints[name]) {
+			d.setPendingCheckpoint(name, offsets)
+		}
+	}
+}
+
+// setPendingCheckpoint sets the next content of the named file. The caller must hold checkpointMu.
+func (d *logDir) setPendingCheckpoint(name string, offsets map[TopicPartition]int64) {
+	d.checkpointCacheMu.Lock()
+	defer d.checkpointCacheMu.Unlock()
+	if d.pendingCheckpoints == nil {
+		d.pendingCheckpoints = map[string]map[TopicPartition]int64{}
+	}
+	d.pendingCheckpoints[name] = offsets
+}
+
+// writePendingCheckpoints durably writes the pending checkpoints. Afterwards none is pending, even
+// if it fails. The caller must hold checkpointMu.
+func (d *logDir) writePendingCheckpoints(fsys vfs.FS) (err error) {
+	defer func() {
+		d.checkpointCacheMu.Lock()
+		defer d.checkpointCacheMu.Unlock()
+		if err == nil {
+			maps.Copy(d.checkpoints, d.pendingCheckpoints)
+		}
+		clear(d.pendingCheckpoints)
+	}()
+	names := slices.Sorted(maps.Keys(d.pendingCheckpoints))
+	for i, name := range names {
+		path := filepath.Join(d.path, name)
+		err := layout.ReplaceFile(fsys, path, layout.FormatOffsets(d.pendingCheckpoints[name]))
+		if isLast := i == len(names)-1; err == nil && isLast {
+			err = fsys.SyncDir(d.path)
+		}
+		if err != nil {
+			return fmt.Errorf("writing %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// mayHaveCheckpointEntry reports whether the named checkpoint file lists tp, or will after the write
+// in progress. It does not wait for that write.
+func (d *logDir) mayHaveCheckpointEntry(name string, tp TopicPartition) bool {
+	d.checkpointCacheMu.Lock()
+	defer d.checkpointCacheMu.Unlock()
+	_, isWritten := d.checkpoints[name][tp]
+	_, isPending := d.pendingCheckpoints[name][tp]
+	return isWritten || isPending
 }
 
 // checkpointedOffset returns the offset of tp in the named checkpoint file, or 0. It waits for a write in progress.
@@ -96,11 +152,8 @@ func (d *logDir) lowerCheckpointEntry(name string, tp TopicPartition, limit int6
 	}
 	offsets := maps.Clone(d.checkpoints[name])
 	offsets[tp] = limit
-	if err := layout.WriteOffsets(d.fs, filepath.Join(d.path, name), offsets); err != nil {
-		return err
-	}
-	d.checkpoints[name] = offsets
-	return nil
+	d.setPendingCheckpoint(name, offsets)
+	return d.writePendingCheckpoints(d.fs)
 }
 
 // addCheckpointEntry adds the log's offset for the named checkpoint to offsets. A corrupt log keeps
@@ -137,26 +190,23 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 // clearStaleCheckpoints removes tp from the checkpoint files before its log is created or restored,
 // so that it does not inherit the offsets of a deleted log.
 func (s *Store) clearStaleCheckpoints(d *logDir, tp TopicPartition) error {
+	var stale []string
 	for _, name := range CheckpointFiles() {
-		d.checkpointMu.Lock()
-		_, known := d.checkpoints[name][tp]
-		d.checkpointMu.Unlock()
-		if known {
-			if err := s.checkpoint(d, name); err != nil {
-				return err
-			}
+		if d.mayHaveCheckpointEntry(name, tp) {
+			stale = append(stale, name)
 		}
 	}
-	return nil
+	if len(stale) == 0 {
+		return nil
+	}
+	return s.writeCheckpoints(d, stale, false)
 }
 
 func (s *Store) checkpointDirs(dirs []*logDir, names ...string) error {
 	var errs error
 	for _, d := range dirs {
-		for _, name := range names {
-			if d.checkOnline() == nil {
-				errs = errors.Join(errs, s.checkpoint(d, name))
-			}
+		if d.checkOnline() == nil {
+			errs = errors.Join(errs, s.writeCheckpoints(d, names, false))
 		}
 	}
 	return errs

@@ -3,6 +3,7 @@ package logstore
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 
@@ -114,7 +115,7 @@ func (s *Store) dirsWithOfflineLogs() map[*logDir]bool {
 const closeConcurrency = 32
 
 // syncFSThreshold is the number of logs with unsynced files in a directory above which shutdown syncs
-// the entire file system once instead of each file.
+// the entire file system once instead of each file. See logDir.prefersSyncFS.
 const syncFSThreshold = 64
 
 // closeLogs closes the logs in dirs and returns an error for each directory where closing failed.
@@ -132,12 +133,18 @@ func (s *Store) closeLogs(dirs []*logDir) map[*logDir]error {
 	return failed
 }
 
-// closeLogs closes logs of d. If more than threshold of them need a sync, it syncs the file system
-// once instead of each file, where that is supported.
+// closeLogs closes logs of d. If prefersSyncFS, those that need a sync share one.
 func (d *logDir) closeLogs(logs []*Log, threshold int) error {
-	if countUnsynced(logs) <= threshold || d.lock == nil || !d.lock.HasSyncFS() {
+	unsynced, others := splitBySharedSync(logs)
+	if !d.prefersSyncFS(len(unsynced), threshold) {
 		return eachConcurrently(logs, closeConcurrency, (*Log).Close)
 	}
+	err := eachConcurrently(others, closeConcurrency, (*Log).Close)
+	return errors.Join(err, d.closeWithSharedSync(unsynced))
+}
+
+// closeWithSharedSync closes logs of d, and makes them durable with one call of Lock.SyncFS.
+func (d *logDir) closeWithSharedSync(logs []*Log) error {
 	var mu sync.Mutex
 	var closed []*Log
 	err := eachConcurrently(logs, closeConcurrency, func(l *Log) error {
@@ -152,7 +159,7 @@ func (d *logDir) closeLogs(logs []*Log, threshold int) error {
 	if err != nil {
 		return err
 	}
-	if err := d.lock.SyncFS(); err != nil {
+	if err := d.lock.SyncFS(pathsWithParent(d, closed, (*Log).unsyncedPaths)); err != nil {
 		d.markOffline(fmt.Errorf("flushing the logs: %w", err))
 		return err
 	}
@@ -162,20 +169,45 @@ func (d *logDir) closeLogs(logs []*Log, threshold int) error {
 	return nil
 }
 
-// countUnsynced returns the number of logs that need a sync to close. A flush leaves the indexes of the active
-// segment in memory, so these include the flushed logs that have changed.
-func countUnsynced(logs []*Log) (n int) {
-	for _, l := range logs {
-		if l.checkOnline() != nil { // It closes without a sync, and a stalled write may hold appendMu.
-			continue
+// pathsWithParent yields the paths of each item and then the path of d, for Lock.SyncFS.
+func pathsWithParent[T any](d *logDir, items []T, paths func(T) []string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, item := range items {
+			for _, path := range paths(item) {
+				if !yield(path) {
+					return
+				}
+			}
 		}
-		l.appendMu.Lock()
-		if l.recoveryPoint.Load() < l.leo.Load() || l.segments().active().needsFinalize() {
-			n++
-		}
-		l.appendMu.Unlock()
+		yield(d.path)
 	}
-	return n
+}
+
+// splitBySharedSync returns the logs that need a sync to close and can share it, and the others.
+func splitBySharedSync(logs []*Log) (unsynced, others []*Log) {
+	for _, l := range logs {
+		if l.mayShareClosingSync() {
+			unsynced = append(unsynced, l)
+		} else {
+			others = append(others, l)
+		}
+	}
+	return unsynced, others
+}
+
+// mayShareClosingSync reports whether the log needs a sync to close, and Lock.SyncFS suffices. A flush leaves the
+// indexes of the active segment in memory, so a flushed log that has changed needs a sync too.
+func (l *Log) mayShareClosingSync() bool {
+	if l.checkOnline() != nil { // It closes without a sync, and a stalled write may hold appendMu.
+		return false
+	}
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	// Only the log's own flush writes the pages of a failed sync again.
+	if slices.ContainsFunc(l.unflushedSegments(), func(s *segment) bool { return s.syncFailed.Load() }) {
+		return false
+	}
+	return l.recoveryPoint.Load() < l.leo.Load() || l.segments().active().needsFinalize()
 }
 
 // eachConcurrently calls f for each item, for at most limit at a time, and returns the last error, if any.

@@ -16,7 +16,8 @@ import (
 // discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
 // the directory offline. A returned error must abort startup.
 func (s *Store) discoverLogs(d *logDir) error {
-	if err := s.recoverShutdownState(d); err != nil {
+	replayed, err := s.recoverShutdownState(d)
+	if err != nil {
 		d.markOffline(err)
 		return nil
 	}
@@ -43,7 +44,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 		case suffix == layout.StrayDirSuffix:
 			s.strays.discoverStray(d, tp, path)
 		case suffix == "":
-			found := &unloadedLog{logDir: d, checkpointState: d.startupState(tp)}
+			found := &unloadedLog{logDir: d, checkpointState: d.startupState(tp), replayedSegments: replayed[tp]}
 			if other := s.unloaded[tp]; other != nil {
 				found, err = s.resolveDuplicateLogs(tp, found, other)
 				if err != nil {
@@ -65,32 +66,34 @@ func (s *Store) discoverLogs(d *logDir) error {
 }
 
 // recoverShutdownState determines how the previous process ended, and replays its journal. It removes the clean
-// shutdown marker last, because that marker shows that a journal is outdated.
-func (s *Store) recoverShutdownState(d *logDir) error {
+// shutdown marker last, because that marker shows that a journal is outdated. replayed is the result of
+// recoverJournal.
+func (s *Store) recoverShutdownState(d *logDir) (replayed map[TopicPartition][]int64, err error) {
 	clean, marker, err := layout.ReadCleanShutdown(s.opts.FS, d.path)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// intact means that the previous process has lost no writes, even if it was killed.
 	intact, markerEpoch, err := d.readRunningMarker()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	d.hadCleanShutdown = clean
 	d.writesIntact = intact
-	if err := s.recoverJournal(d); err != nil {
-		return err
+	replayed, err = s.recoverJournal(d)
+	if err != nil {
+		return nil, err
 	}
-	// This also syncs the directory entries of the new journal.
+	// This also syncs the directory entries of the new journal, of meta.properties and of all logs.
 	if err := layout.RemoveCleanShutdown(s.opts.FS, d.path); err != nil {
-		return err
+		return nil, err
 	}
 	d.unconfirmedLogs = marker.UnconfirmedLogs
 	d.prevBrokerEpoch = marker.BrokerEpoch
 	if d.writesIntact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
-	return nil
+	return replayed, nil
 }
 
 // restoreCleanShutdownMarkers rewrites the clean shutdown files if startup fails before any log is

@@ -398,13 +398,13 @@ func (s *dirIdentity) format() error {
 				d.id = protocol.NewUUID()
 			}
 			m = layout.MetaProperties{ClusterID: s.clusterID, NodeID: s.opts.NodeID, DirectoryID: d.id}
-			if err := m.Write(s.opts.FS, d.path, s.opts.Clock.Now()); err != nil {
+			if err := s.writeMetaProperties(d, m); err != nil {
 				d.markOffline(fmt.Errorf("writing %s: %w", layout.MetaPropertiesFile, err))
 				continue
 			}
 		} else if d.scan.identityRestored {
 			// After a failure, the next start uses the copy again.
-			err := m.Write(s.opts.FS, d.path, s.opts.Clock.Now())
+			err := s.writeMetaProperties(d, m)
 			d.logger.Warn("restoring a damaged meta.properties from its copy", "dir", d.path, "error", err)
 		}
 		d.id = m.DirectoryID
@@ -412,22 +412,40 @@ func (s *dirIdentity) format() error {
 	return nil
 }
 
+// writeMetaProperties replaces meta.properties in d. The file is durable when Open returns.
+func (s *dirIdentity) writeMetaProperties(d *logDir, m layout.MetaProperties) error {
+	// Store.recoverShutdownState syncs each of log.dirs, but too late for checkRequiredDirs.
+	isSyncedLater := slices.Contains(s.opts.Dirs, d.path) && !s.opts.RequireAllDirs
+	if err := m.Write(s.opts.FS, d.path, s.opts.Clock.Now()); err != nil || isSyncedLater {
+		return err
+	}
+	return s.opts.FS.SyncDir(d.path)
+}
+
 // syncNewDirs makes the directories that format will write durable. It must precede the first meta.properties.
 // Otherwise a power failure could keep that file, and lose another directory with the metadata log.
 func (s *dirIdentity) syncNewDirs() {
 	for _, d := range s.dirs {
 		if d.checkOnline() == nil && d.scan.DirectoryID == (UUID{}) {
-			s.syncAncestors(d.path)
+			d.syncAncestors()
 		}
 	}
 }
 
 // syncAncestors fsyncs the parent directories of a new log directory. Errors are only logged,
 // because the broker cannot have created a parent that it may not open.
-func (s *dirIdentity) syncAncestors(path string) {
-	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
-		if err := s.opts.FS.SyncDir(parent); err != nil {
-			s.opts.Logger.Debug("failed to sync parent directory", "dir", parent, "error", err)
-		}
+func (d *logDir) syncAncestors() {
+	var ancestors []string
+	for path := d.path; filepath.Dir(path) != path; path = filepath.Dir(path) {
+		ancestors = append(ancestors, filepath.Dir(path))
+	}
+	var err error
+	if d.lock.IsSyncFSSelective() {
+		err = d.lock.SyncFS(slices.Values(ancestors))
+	} else {
+		err = eachConcurrently(ancestors, closeConcurrency, d.fs.SyncDir)
+	}
+	if err != nil {
+		d.logger.Debug("failed to sync parent directory", "dir", d.path, "error", err)
 	}
 }

@@ -49,6 +49,10 @@ func (s *storageTest) startProduce(topic string, partitions int32, acks int16) <
 }
 
 func (s *storageTest) startProduceValue(topic string, partitions int32, acks int16, value []byte) <-chan error {
+	return startProduceTo(s.t, s.Node(1).Addr, topic, partitions, acks, value)
+}
+
+func startProduceTo(t *testing.T, addr, topic string, partitions int32, acks int16, value []byte) <-chan error {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 9
 	req.Acks = acks
@@ -62,11 +66,11 @@ func (s *storageTest) startProduceValue(topic string, partitions int32, acks int
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
 			kmsg.ProduceRequestTopicPartition{Partition: i, Records: batch})
 	}
-	client := &protocol.Client{ID: "test", Address: s.Node(1).Addr, Timeout: faultTimeout}
+	client := &protocol.Client{ID: "test", Address: addr, Timeout: faultTimeout}
 	result := make(chan error, 1)
 	go func() {
 		defer client.Close()
-		resp, err := client.Do(s.t.Context(), req)
+		resp, err := client.Do(t.Context(), req)
 		for i := int32(0); err == nil && i < partitions; i++ {
 			err = kerr.ErrorForCode(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[i].ErrorCode)
 		}

@@ -3,6 +3,7 @@ package killswitch
 import (
 	"crypto/rand"
 	"io/fs"
+	"iter"
 	"strconv"
 	"sync"
 	"syscall"
@@ -100,7 +101,9 @@ type lock struct {
 	owner *Switch
 }
 
-func (l lock) SyncFS() error { return l.owner.guard(l.Lock.SyncFS) }
+func (l lock) SyncFS(paths iter.Seq[string]) error {
+	return l.owner.guard(func() error { return l.Lock.SyncFS(paths) })
+}
 
 type file struct {
 	vfs.File

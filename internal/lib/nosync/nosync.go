@@ -3,6 +3,7 @@ package nosync
 
 import (
 	"io/fs"
+	"iter"
 	"sync/atomic"
 
 	"minikafka/internal/lib/vfs"
@@ -62,4 +63,6 @@ type unsyncedLock struct {
 	fs *FS
 }
 
-func (l unsyncedLock) SyncFS() error { return l.fs.syncIfEnabled(l.Lock.SyncFS) }
+func (l unsyncedLock) SyncFS(paths iter.Seq[string]) error {
+	return l.fs.syncIfEnabled(func() error { return l.Lock.SyncFS(paths) })
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"sync"
@@ -56,7 +57,7 @@ func (l osLock) probeSync() error {
 	if !IsUnsupported(err) {
 		return err
 	}
-	if err := l.SyncFS(); err != nil {
+	if err := l.syncFS(); err != nil {
 		return err
 	}
 	l.fs.noDirSync.Store(deviceOf(dir), true)
@@ -203,7 +204,12 @@ func blockBytes(s *unix.Statfs_t, blocks uint64) int64 {
 
 // SyncFS calls syncfs on the lock file's descriptor. On Linux 5.8 and later it reports all
 // writeback errors since the lock was acquired.
-func (l osLock) SyncFS() error { return callSync(l.File, "syncfs", unix.SYS_SYNCFS) }
+func (l osLock) SyncFS(iter.Seq[string]) error { return l.syncFS() }
+
+func (l osLock) syncFS() error { return callSync(l.File, "syncfs", unix.SYS_SYNCFS) }
+
+// IsSyncFSSelective returns false on this platform.
+func (osLock) IsSyncFSSelective() bool { return false }
 
 // HasSyncFS probes with an invalid descriptor, because the error of a real sync can have any code. A kernel or
 // sandbox that offers syncfs rejects the descriptor with EBADF.

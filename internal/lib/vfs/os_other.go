@@ -2,10 +2,7 @@
 
 package vfs
 
-import (
-	"errors"
-	"path/filepath"
-)
+import "path/filepath"
 
 // This file has portable fallbacks for the Linux optimizations. Sync comes from package os: fsync,
 // F_FULLFSYNC on macOS (where fsync does not flush the drive cache), or FlushFileBuffers on
@@ -22,12 +19,6 @@ func (osFile) IsCached(int64) bool { return true }
 
 // DropCache is a no-op on this platform.
 func (osFile) DropCache(int64, int64) {}
-
-// SyncFS returns errors.ErrUnsupported on this platform.
-func (osLock) SyncFS() error { return errors.ErrUnsupported }
-
-// HasSyncFS returns false on this platform.
-func (osLock) HasSyncFS() bool { return false }
 
 func (osFS) SyncDir(name string) error { return syncDir(name) }
 

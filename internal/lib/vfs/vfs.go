@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"iter"
 	"time"
 )
 
@@ -82,9 +83,13 @@ type FS interface {
 // Lock is an acquired file lock.
 type Lock interface {
 	io.Closer // Close releases the lock.
-	// SyncFS makes all data and directory entries on the lock's file system durable. On Linux it
-	// fails if any write failed since the lock was acquired, even to a closed file.
-	SyncFS() error
+	// SyncFS makes the given files and directories on the lock's file system durable, with one
+	// flush of the disk's cache. It skips those that are missing.
+	SyncFS(paths iter.Seq[string]) error
 	// HasSyncFS reports whether SyncFS is available. If it is not, the caller must sync each file.
 	HasSyncFS() bool
+	// IsSyncFSSelective reports whether SyncFS is available and writes only the given paths, as on
+	// macOS. It then reports the errors of each of them. On Linux, it also waits for the writes of
+	// other programs, and can miss the writeback error of a file.
+	IsSyncFSSelective() bool
 }

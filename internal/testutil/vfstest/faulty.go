@@ -3,6 +3,7 @@ package vfstest
 import (
 	"errors"
 	"io/fs"
+	"iter"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -153,11 +154,11 @@ type faultyLock struct {
 	name string
 }
 
-func (l *faultyLock) SyncFS() error {
+func (l *faultyLock) SyncFS(paths iter.Seq[string]) error {
 	if err := l.fs.injectFault(OpSyncFS, l.name); err != nil {
 		return err
 	}
-	return l.Lock.SyncFS()
+	return l.Lock.SyncFS(paths)
 }
 
 type faultyFile struct {

@@ -5,6 +5,7 @@ package vfstest
 import (
 	"fmt"
 	"io/fs"
+	"iter"
 	"math/rand/v2"
 	"os"
 	"path"
@@ -21,6 +22,10 @@ import (
 // Mem is an in-memory file system that can simulate crashes. It tracks file writes since the last
 // Sync and directory changes since the last SyncDir, so that CrashClone can drop them.
 type Mem struct {
+	// IsSyncFSSelective makes Lock.SyncFS sync only the given paths, as on macOS. Otherwise it syncs
+	// everything, as on Linux. Set it before the first use. A clone inherits it.
+	IsSyncFSSelective bool
+
 	mu     sync.RWMutex
 	root   *memNode
 	locks  map[string]bool
@@ -361,10 +366,7 @@ func (m *Mem) SyncDir(name string) error {
 	if n == nil || !n.isDir() {
 		return pathError("open", name, fs.ErrNotExist)
 	}
-	for _, op := range n.changes {
-		op.apply(n.durableEntries)
-	}
-	n.changes = nil
+	n.sync()
 	return nil
 }
 
@@ -406,15 +408,26 @@ type memLock struct {
 // HasSyncFS implements Lock.
 func (*memLock) HasSyncFS() bool { return true }
 
+// IsSyncFSSelective implements Lock.
+func (l *memLock) IsSyncFSSelective() bool { return l.fs.IsSyncFSSelective }
+
 // SyncFS implements Lock.
-func (l *memLock) SyncFS() error {
+func (l *memLock) SyncFS(paths iter.Seq[string]) error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
-	l.fs.root.sync()
+	if !l.fs.IsSyncFSSelective {
+		l.fs.root.syncTree()
+		return nil
+	}
+	for name := range paths {
+		if n := l.fs.findNode(name); n != nil {
+			n.sync()
+		}
+	}
 	return nil
 }
 
-// sync makes a file or directory durable, recursively.
+// sync makes the contents of a file or the entries of a directory durable.
 func (n *memNode) sync() {
 	for _, op := range n.writes {
 		n.durable = op.apply(n.durable)
@@ -424,8 +437,13 @@ func (n *memNode) sync() {
 		op.apply(n.durableEntries)
 	}
 	n.changes = nil
+}
+
+// syncTree makes a file or directory durable, recursively.
+func (n *memNode) syncTree() {
+	n.sync()
 	for _, child := range n.entries {
-		child.sync()
+		child.syncTree()
 	}
 }
 
@@ -461,6 +479,7 @@ func (m *Mem) CrashClone(o CrashOptions) *Mem {
 	//nolint:gosec // seeded for reproducibility
 	c := crashCloner{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), seen: map[*memNode]*memNode{}}
 	clone := &Mem{root: c.clone(m.root), locks: map[string]bool{}, bootID: m.bootID}
+	clone.IsSyncFSSelective = m.IsSyncFSSelective
 	if o.Unsynced != KeepAll {
 		clone.bootID = idCounter.Add(1)
 	}

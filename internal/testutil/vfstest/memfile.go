@@ -114,10 +114,7 @@ func (f *memFile) Sync() error {
 	if err := f.checkAccess("sync", true); err != nil {
 		return err
 	}
-	for _, op := range f.node.writes {
-		f.node.durable = op.apply(f.node.durable)
-	}
-	f.node.writes = nil
+	f.node.sync()
 	return nil
 }
 

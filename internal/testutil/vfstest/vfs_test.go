@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -157,7 +158,11 @@ func TestSyncFSPersistsClosedFiles(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, fsys.MkdirAll(filepath.Join(dir, "a", "b"), 0o755))
 		require.NoError(t, createFile(t, fsys, filepath.Join(dir, "a", "b", "c"), "data").Close())
-		if err := lock.SyncFS(); lock.HasSyncFS() {
+		paths := slices.Values([]string{
+			dir, filepath.Join(dir, "missing"), filepath.Join(dir, "a"), filepath.Join(dir, "a", "b"),
+			filepath.Join(dir, "a", "b", "c"),
+		})
+		if err := lock.SyncFS(paths); lock.HasSyncFS() {
 			require.NoError(t, err)
 		} else {
 			require.Error(t, err)
@@ -170,9 +175,24 @@ func TestSyncFSPersistsClosedFiles(t *testing.T) {
 		broken := Faulty(fsys, FailNth(OpSyncFS, "", 1, false, errors.New("injected I/O error")))
 		other, err := broken.Lock(filepath.Join(dir, "other"))
 		require.NoError(t, err)
-		require.Error(t, other.SyncFS())
+		require.Error(t, other.SyncFS(paths))
 		require.NoError(t, errors.Join(other.Close(), lock.Close()))
 	})
+}
+
+func TestSelectiveSyncFSPersistsOnlyGivenPaths(t *testing.T) {
+	m := NewMem()
+	m.IsSyncFSSelective = true
+	lock, err := m.Lock("/.lock")
+	require.NoError(t, err)
+	require.NoError(t, createFile(t, m, "/given", "data").Close())
+	require.NoError(t, createFile(t, m, "/other", "data").Close())
+	require.NoError(t, lock.SyncFS(slices.Values([]string{"/", "/missing", "/given"})))
+	for name, want := range map[string]string{"/given": "data", "/other": ""} {
+		data, err := m.CrashClone(CrashOptions{}).ReadFile(name)
+		require.NoError(t, err)
+		require.Equal(t, want, string(data), name)
+	}
 }
 
 func TestCrashCloneDropsUnsyncedData(t *testing.T) {

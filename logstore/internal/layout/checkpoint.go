@@ -55,12 +55,8 @@ func parseOffsets(data []byte) (map[TopicPartition]int64, error) {
 	return offsets, nil
 }
 
-// WriteOffsets replaces an offset checkpoint, sorted by topic and partition.
-func WriteOffsets(fsys vfs.FS, path string, offsets map[TopicPartition]int64) error {
-	return WriteAtomic(fsys, path, formatOffsets(offsets))
-}
-
-func formatOffsets(offsets map[TopicPartition]int64) []byte {
+// FormatOffsets returns the content of an offset checkpoint, sorted by topic and partition.
+func FormatOffsets(offsets map[TopicPartition]int64) []byte {
 	tps := slices.SortedFunc(maps.Keys(offsets), func(a, b TopicPartition) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})

@@ -26,14 +26,33 @@ func ParseFile[T any](fsys vfs.FS, path string, parse func([]byte) (T, error)) (
 // WriteAtomic replaces a file atomically: it writes and syncs <path>.tmp, renames it, and syncs the
 // directory. The new content is durable on success.
 func WriteAtomic(fsys vfs.FS, path string, data []byte) error {
+	if err := ReplaceFile(fsys, path, data); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(path))
+}
+
+// ReplaceFile is like WriteAtomic, but leaves the sync of the directory to the caller. Until then, a
+// power failure leaves either the old file or the new one.
+func ReplaceFile(fsys vfs.FS, path string, data []byte) error {
 	tmp := path + ".tmp"
 	if err := WriteInPlace(fsys, tmp, data, true); err != nil {
 		return err
 	}
-	if err := fsys.Rename(tmp, path); err != nil {
+	return fsys.Rename(tmp, path)
+}
+
+// MakeDirDurably creates a directory unless it exists, and makes its entry in the parent durable.
+// It must precede the creation of the directory's first file. A directory with files then needs no
+// sync, even if the process that created it was killed.
+func MakeDirDurably(fsys vfs.FS, dir string, perm fs.FileMode) error {
+	if err := fsys.MkdirAll(dir, perm); err != nil {
 		return err
 	}
-	return fsys.SyncDir(filepath.Dir(path))
+	if entries, err := fsys.ReadDir(dir); err != nil || len(entries) > 0 {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(dir))
 }
 
 // WriteAt writes data at position in an existing file. It does not sync.

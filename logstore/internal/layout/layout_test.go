@@ -17,7 +17,7 @@ import (
 func TestOffsetCheckpointMatchesKafkaFormat(t *testing.T) {
 	m := vfstest.NewMem()
 	want := map[TopicPartition]int64{{"foo", 10}: 1234, {"foo", 2}: 0, {"a-b", 0}: 9}
-	require.NoError(t, WriteOffsets(m, "/c", want))
+	require.NoError(t, WriteAtomic(m, "/c", FormatOffsets(want)))
 	data, err := m.ReadFile("/c")
 	require.NoError(t, err)
 	require.Equal(t, "0\n3\na-b 0 9\nfoo 2 0\nfoo 10 1234\n", string(data))
@@ -173,7 +173,7 @@ func FuzzParsers(f *testing.F) {
 	f.Add([]byte("a\\u0041=b\\\n c\nversion=1\ncluster.id=x\nnode.id=1\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if offsets, err := parseOffsets(data); err == nil {
-			again, err := parseOffsets(formatOffsets(offsets))
+			again, err := parseOffsets(FormatOffsets(offsets))
 			require.NoError(t, err)
 			require.Equal(t, offsets, again)
 		}

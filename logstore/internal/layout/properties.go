@@ -78,11 +78,11 @@ func ParseMetaProperties(text string) (MetaProperties, error) {
 	return m, nil
 }
 
-// Write replaces meta.properties in dir. now is used for the date comment that java.util.Properties
-// writes.
+// Write replaces meta.properties in dir, which the caller must then sync. now is used for the date
+// comment that java.util.Properties writes.
 func (m MetaProperties) Write(fsys vfs.FS, dir string, now time.Time) error {
 	header := "#\n#" + now.UTC().Format("Mon Jan 02 15:04:05 MST 2006") + "\n"
-	return WriteAtomic(fsys, filepath.Join(dir, MetaPropertiesFile), []byte(header+m.Format()))
+	return ReplaceFile(fsys, filepath.Join(dir, MetaPropertiesFile), []byte(header+m.Format()))
 }
 
 // Format returns the properties as lines of text, without the date comment.
