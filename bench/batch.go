@@ -65,13 +65,13 @@ func encodeRequest(req kmsg.Request, version int16) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench")).AppendRequest(nil, req, 1)
 }
 
-// produceFrame encodes an acks=all Produce request for partition 0. It uses version 8, the last
+// produceFrame encodes an acks=all Produce request for one partition. It uses version 8, the last
 // non-flexible version, so the error code is at a fixed position in the response.
-func produceFrame(topic string, batch []byte) []byte {
+func produceFrame(topic string, partition int32, batch []byte) []byte {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 30_000
 	p := kmsg.NewProduceRequestTopicPartition()
-	p.Records = batch
+	p.Partition, p.Records = partition, batch
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = topic
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{p}

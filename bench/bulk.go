@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -25,8 +27,8 @@ func transferValues(bytes int, seconds, cpuSeconds float64) values {
 
 // measureWrites measures produce on a new topic. The time includes a final sync, so that a broker
 // gains nothing from records that are still in the page cache.
-func (t *trial) measureWrites(produce func(topic string) (records int, err error)) (values, error) {
-	return t.withBulkTopic(func(topic string) (values, error) {
+func (t *trial) measureWrites(partitions int, produce func(topic string) (records int, err error)) (values, error) {
+	return t.withBulkTopic(partitions, func(topic string) (values, error) {
 		var records int
 		u, err := t.measure(func() (err error) {
 			records, err = produce(topic)
@@ -36,20 +38,34 @@ func (t *trial) measureWrites(produce func(topic string) (records int, err error
 	})
 }
 
-// produceRaw sends batches of the given number of records for the trial's duration.
+// produceRaw sends batches of the given number of records for the trial's duration. Each node gets
+// its own connection, so topic must have one partition per node.
 func (t *trial) produceRaw(topic string, batchRecords int) (records int, err error) {
-	conn, err := dialRaw(t.ctx, t.cluster.addr())
-	if err != nil {
-		return 0, err
+	batch, more := recordBatch(batchRecords, recordBytes), lasting(t.duration)
+	errs := make([]error, len(t.cluster.nodes))
+	var batches atomic.Int64
+	var wg sync.WaitGroup
+	for partition, leader := range t.cluster.nodes {
+		wg.Go(func() {
+			conn, err := dialRaw(t.ctx, localAddress(leader.port))
+			if err != nil {
+				errs[partition] = err
+				return
+			}
+			defer conn.Close()
+			acknowledged, err := conn.produce(topic, int32(partition), batch, more)
+			batches.Add(int64(acknowledged))
+			errs[partition] = err
+		})
 	}
-	defer conn.Close()
-	batches, err := conn.produce(topic, recordBatch(batchRecords, recordBytes), lasting(t.duration))
-	return batches * batchRecords, err
+	wg.Wait()
+	return int(batches.Load()) * batchRecords, errors.Join(errs...)
 }
 
 func rawProduce(batchRecords int) workload {
 	return func(t *trial) (values, error) {
-		return t.measureWrites(func(topic string) (int, error) { return t.produceRaw(topic, batchRecords) })
+		produce := func(topic string) (int, error) { return t.produceRaw(topic, batchRecords) }
+		return t.measureWrites(len(t.cluster.nodes), produce)
 	}
 }
 
@@ -93,8 +109,8 @@ func measureFetch(t *trial) (values, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	return t.withBulkTopic(func(topic string) (values, error) {
-		_, err := conn.produce(topic, batch, func(sent int) bool { return sent < batches })
+	return t.withBulkTopic(1, func(topic string) (values, error) {
+		_, err := conn.produce(topic, 0, batch, func(sent int) bool { return sent < batches })
 		if err := errors.Join(err, syncFileSystem(t.dir)); err != nil {
 			return nil, err
 		}

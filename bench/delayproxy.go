@@ -48,7 +48,7 @@ func copyDelayed(dst, src net.Conn, delay time.Duration, chunks *sync.Pool) {
 	go func() {
 		defer close(inFlight)
 		for {
-			buf := chunks.Get().(*[proxyChunkBytes]byte) //nolint:errcheck,forcetypeassert // the pool holds one type
+			buf := chunks.Get().(*[proxyChunkBytes]byte)
 			n, err := src.Read(buf[:])
 			if err != nil {
 				return

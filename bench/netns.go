@@ -36,8 +36,7 @@ func enterNamespace() error {
 		return fmt.Errorf("starting in a network namespace: %w", err)
 	}
 	err = cmd.Wait()
-	var exitErr *exec.ExitError
-	if errors.As(err, &exitErr) {
+	if exitErr, ok := errors.AsType[*exec.ExitError](err); ok {
 		os.Exit(max(1, exitErr.ExitCode()))
 	}
 	return err

@@ -118,7 +118,8 @@ func hostCPUSeconds() float64 {
 	if err != nil {
 		return 0
 	}
-	fields := strings.Fields(strings.SplitN(string(text), "\n", 2)[0])
+	line, _, _ := strings.Cut(string(text), "\n")
+	fields := strings.Fields(line)
 	const idle, iowait, guest = 4, 5, 9 // 1-based columns of the cpu line in /proc/stat
 	total := 0.0
 	for i, f := range fields[1:] {

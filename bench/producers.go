@@ -54,7 +54,7 @@ func (p externalProducer) measure(t *trial) (values, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.measureWrites(func(topic string) (int, error) { return process.produce(t, topic, t.duration) })
+	return t.measureWrites(1, func(topic string) (int, error) { return process.produce(t, topic, t.duration) })
 }
 
 // start returns the producer's process. A new one first warms up against the trial's broker.
@@ -79,7 +79,7 @@ func (p externalProducer) start(t *trial) (*producerProcess, error) {
 	}
 	t.producers[p.name], t.results.Producers[p.name] = process, version
 	if warmup := time.Duration(t.Warmup * float64(p.warmup)); warmup > 0 {
-		_, err = t.withBulkTopic(func(topic string) (values, error) {
+		_, err = t.withBulkTopic(1, func(topic string) (values, error) {
 			_, err := process.produce(t, topic, warmup)
 			return nil, err
 		})

@@ -63,10 +63,12 @@ func responseError(head []byte, position int) error {
 // maxInFlight is the number of Produce requests that an idempotent producer sends without waiting.
 const maxInFlight = 5
 
-// produce appends batch to partition 0 of topic for as long as more returns true, and returns the
-// number of batches.
-func (c *rawConn) produce(topic string, batch []byte, more func(sent int) bool) (acknowledged int, err error) {
-	request := produceFrame(topic, batch)
+// produce appends batch to a partition for as long as more returns true, and returns the number of
+// batches.
+func (c *rawConn) produce(
+	topic string, partition int32, batch []byte, more func(sent int) bool,
+) (acknowledged int, err error) {
+	request := produceFrame(topic, partition, batch)
 	errorPosition := 4 + 4 + 2 + len(topic) + 4 + 4
 	for sent := 0; err == nil; {
 		switch {

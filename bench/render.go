@@ -105,16 +105,17 @@ func (r rowResult) cell(target, metric string, in language) string {
 	if len(samples) == 0 {
 		return in(notMeasured)
 	}
-	cell := formatNumber(median(samples))
+	var cell strings.Builder
+	cell.WriteString(formatNumber(median(samples)))
 	if len(samples) > 1 {
-		cell += fmt.Sprintf(" (%s–%s)", formatNumber(slices.Min(samples)), formatNumber(slices.Max(samples)))
+		fmt.Fprintf(&cell, " (%s–%s)", formatNumber(slices.Min(samples)), formatNumber(slices.Max(samples)))
 	}
 	for _, m := range marks {
 		if samples := r.samples(target, m.metric); len(samples) > 0 && m.applies(median(samples)) {
-			cell += m.sign
+			cell.WriteString(m.sign)
 		}
 	}
-	return cell
+	return cell.String()
 }
 
 // runs returns the number and the duration of the runs, such as "3 × 1 s".
@@ -153,15 +154,16 @@ func (r *results) Table(name string) (string, error) {
 	if rows[0].scope == onlyMiniKafka {
 		targets = targets[:1]
 	}
-	table := tableHeader([]string{"Workload", "Metric", "Runs"}, targetTitles(targets, english))
+	var table strings.Builder
+	table.WriteString(tableHeader([]string{"Workload", "Metric", "Runs"}, targetTitles(targets, english)))
 	for _, row := range rows {
 		label := row.label.english
 		for _, metric := range row.metrics {
-			table += tableLine(append([]string{label, metric}, r.cells(row, metric, targets, english)...)...)
+			table.WriteString(tableLine(append([]string{label, metric}, r.cells(row, metric, targets, english)...)...))
 			label = ""
 		}
 	}
-	return withNotes(table, english), nil
+	return withNotes(table.String(), english), nil
 }
 
 // Warmup returns how long Apache Kafka warmed up for the rows of a table.
@@ -194,12 +196,14 @@ func (r *results) toolTable(rows []toolRow) string {
 	for _, c := range toolColumns(0) {
 		columns = append(columns, c.title)
 	}
-	table := tableHeader([]string{"Mini Kafka", "Peer", "Runs"}, columns)
+	var table strings.Builder
+	table.WriteString(tableHeader([]string{"Mini Kafka", "Peer", "Runs"}, columns))
 	for _, row := range rows {
 		result := r.Rows[row.name()]
-		table += tableLine(append([]string{row.feature, row.peer.name, result.runs()}, toolCells(result)...)...)
+		labels := []string{row.feature, row.peer.name, result.runs()}
+		table.WriteString(tableLine(append(labels, toolCells(result)...)...))
 	}
-	return table
+	return table.String()
 }
 
 // overview returns the measured rows, for the terminal. The last column is the advantage
@@ -263,7 +267,8 @@ func (r *results) summaryTable(in language) string {
 		figures = append(slices.DeleteFunc(figures, func(f figure) bool { return f == best }), best)
 	}
 	labels := []string{in(text{"Median (range)", "中位数（范围）"}), in(text{"Runs", "运行次数"})}
-	table := tableHeader(labels, targetTitles(pageTargets, in))
+	var table strings.Builder
+	table.WriteString(tableHeader(labels, targetTitles(pageTargets, in)))
 	rows := allRows()
 	for _, f := range figures {
 		row := rows[slices.IndexFunc(rows, func(row row) bool { return row.name == f.row })]
@@ -271,9 +276,9 @@ func (r *results) summaryTable(in language) string {
 		if f == best {
 			label = in(text{"Where Apache Kafka wins by most: ", "Apache Kafka 优势最大的一项："}) + label
 		}
-		table += tableLine(append([]string{label}, r.cells(row, f.metric, pageTargets, in)...)...)
+		table.WriteString(tableLine(append([]string{label}, r.cells(row, f.metric, pageTargets, in)...)...))
 	}
-	return withNotes(table, in)
+	return withNotes(table.String(), in)
 }
 
 // documents returns the new text of each document that shows r, by path.

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +31,7 @@ type results struct {
 // conditions holds what must be equal for all rows of a file.
 type conditions struct {
 	Host     string
-	Builds   string // The start of the SHA-256, and the Go version, of each Mini Kafka executable.
+	Builds   string // The result of describeBuild for each Mini Kafka executable.
 	Settings settings
 }
 
@@ -81,7 +82,7 @@ func currentConditions(o options) (conditions, error) {
 		if err := cmp.Or(readErr, infoErr); err != nil {
 			return conditions{}, fmt.Errorf("target %s: %w; `make build` builds Mini Kafka", target, err)
 		}
-		builds = append(builds, fmt.Sprintf("SHA-256 %.6x…, built with %s", sha256.Sum256(executable), info.GoVersion))
+		builds = append(builds, describeBuild(executable, info))
 	}
 	var u unix.Utsname
 	var s unix.Sysinfo_t
@@ -89,6 +90,15 @@ func currentConditions(o options) (conditions, error) {
 	host := fmt.Sprintf("Linux %s, %d CPUs, %d GiB",
 		unix.ByteSliceToString(u.Release[:]), runtime.NumCPU(), (int64(s.Totalram)*int64(s.Unit)+1<<29)>>30)
 	return conditions{Host: host, Builds: strings.Join(builds, "; "), Settings: o.settings}, err
+}
+
+// describeBuild identifies an executable, and says whether it lacks the optimizations of a release.
+func describeBuild(executable []byte, info *debug.BuildInfo) string {
+	description := fmt.Sprintf("SHA-256 %.6x…, built with %s", sha256.Sum256(executable), info.GoVersion)
+	if slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "-pgo" }) {
+		return description + " and PGO"
+	}
+	return description + " without PGO, unlike a release"
 }
 
 func readResults(path string) (*results, error) {

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 )
@@ -68,6 +69,15 @@ func TestResultsResumeOnlyUnderTheSameConditions(t *testing.T) {
 	_, err = openResults(testOptions(t, "-out", out, "-binary", otherBuild, "-rows", "bulk/java"))
 	if err == nil || !strings.Contains(err.Error(), "would replace all results") {
 		t.Errorf("repeating a row with another build returned %v", err)
+	}
+}
+
+func TestBuildWithoutPGOIsNotDescribedAsARelease(t *testing.T) {
+	for key, want := range map[string]string{"-pgo": "and PGO", "-gcflags": "without PGO, unlike a release"} {
+		got := describeBuild(nil, &debug.BuildInfo{Settings: []debug.BuildSetting{{Key: key}}})
+		if !strings.HasSuffix(got, want) {
+			t.Errorf("with %s: got %q, want the suffix %q", key, got, want)
+		}
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // This file lists what the harness measures, except for the record tools (toolrows.go). The whole
-// page must take less than 14 minutes on two CPUs, and a row of long runs takes more than one.
+// page must take about 13 minutes on two CPUs, and a row of long runs takes more than one.
 
 // The names of the metrics. They are keys in the stored results, and appear in the tables.
 const (
@@ -194,7 +194,7 @@ func oneNodeSection() section {
 		},
 		{
 			name: "requests/fetch", label: text{"Fetch from the page cache", "从页缓存拉取"}, scope: withoutSyncs,
-			run: measureFetch, metrics: []string{cpuPerGB},
+			run: measureFetch, metrics: []string{throughput, cpuPerGB},
 		},
 		extraRow("small-batches", rawProduce(smallBatch), throughput, cpuPerGB),
 		extraRow("metadata", measureMetadata, requestRate),
@@ -245,9 +245,10 @@ func slowSection(nodes int) section {
 		nodes: nodes, isDiskSimulated: true, warmupTime: 10 * time.Second,
 		warmup: []workload{awaitingClients(16), whileSyncing(awaitingClients(16)), awaitingClients(1)},
 	}
-	table, targets := "slow-disk/", allTargets
+	table, javaTable, targets, javaSchedule := "slow-disk/", "slow-producer/", allTargets, oneLongRun
 	if nodes > 1 {
-		table, targets = "slow-three-nodes/", onlyMiniKafka
+		table, targets, javaSchedule = "slow-three-nodes/", onlyMiniKafka, oneMediumRun
+		javaTable = table
 	}
 	for _, disk := range []struct {
 		name  string
@@ -262,13 +263,11 @@ func slowSection(nodes int) section {
 			r.schedule, r.scope, r.disk = oneShortRun, targets, disk.model
 			s.rows = append(s.rows, r)
 		}
-		if nodes == 1 {
-			s.rows = append(s.rows, row{
-				name: "slow-producer/java-" + disk.name, label: text{english: disk.label.english + "Java's producer"},
-				schedule: oneLongRun, scope: onlyMiniKafka, disk: disk.model,
-				run: measureJavaAgainstLimit, metrics: []string{throughput, shareOfLimit},
-			})
-		}
+		s.rows = append(s.rows, row{
+			name: javaTable + "java-" + disk.name, label: text{english: disk.label.english + "Java's producer"},
+			schedule: javaSchedule, scope: onlyMiniKafka, disk: disk.model,
+			run: measureJavaAgainstLimit, metrics: []string{throughput, shareOfLimit},
+		})
 	}
 	return s
 }

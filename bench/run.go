@@ -41,6 +41,7 @@ func measureAll(o options) error {
 		return err
 	}
 	e := &environment{options: o, results: r, started: time.Now(), producers: map[string]*producerProcess{}}
+	e.logf("measuring %s", cmp.Or(r.Conditions.Builds, r.Kafka))
 	var failed error
 	for _, s := range sections() {
 		failed = errors.Join(failed, e.measureSection(s))

@@ -102,9 +102,9 @@ func (t *trial) sharedTopic(partitions int) (topic string, err error) {
 	return topic, err
 }
 
-// withBulkTopic calls f with a new topic of one partition, and then deletes its files.
-func (t *trial) withBulkTopic(f func(topic string) (values, error)) (values, error) {
-	topic, err := t.createTopic(1)
+// withBulkTopic calls f with a new topic, and then deletes its files.
+func (t *trial) withBulkTopic(partitions int, f func(topic string) (values, error)) (values, error) {
+	topic, err := t.createTopic(partitions)
 	if err != nil {
 		return nil, err
 	}

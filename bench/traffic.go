@@ -31,7 +31,7 @@ type traffic struct {
 
 // measureLightTopic measures the latency of a few records while another topic is written in bulk.
 func measureLightTopic(t *trial) (values, error) {
-	return t.withBulkTopic(func(topic string) (values, error) {
+	return t.withBulkTopic(len(t.cluster.nodes), func(topic string) (values, error) {
 		return traffic{partitions: 1, rate: 200, producers: 1}.measureDuring(t, func() error {
 			_, err := t.produceRaw(topic, largeBatch)
 			return err
