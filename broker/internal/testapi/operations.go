@@ -3,7 +3,8 @@ package testapi
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -157,7 +158,7 @@ func runOperation[Request any](
 
 // readRequest decodes a body that is empty or a JSON object, and returns its field timeoutMs or the
 // default. It rejects unknown fields, so that a typo cannot make a test pass.
-func readRequest(r *http.Request, into any) (timeout time.Duration, err error) {
+func readRequest[Request any](r *http.Request, into *Request) (timeout time.Duration, err error) {
 	// Most clients read the response only after they have sent the whole body, and would see a broken connection.
 	defer func() { _, _ = io.CopyN(io.Discard, r.Body, maxDiscardedBytes) }()
 	// The body is read first, because the time to parse it would count against the read deadline.
@@ -165,23 +166,25 @@ func readRequest(r *http.Request, into any) (timeout time.Duration, err error) {
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return defaultTimeout, err
 	}
-	if seed, ok := into.(*SeedRequest); ok {
-		return seed.parse(body)
+	var fields struct {
+		Request   Request        `json:",embed"`
+		TimeoutMs jsontext.Value `json:"timeoutMs"`
 	}
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(body, &fields); err != nil {
+	err = json.Unmarshal(body, &fields,
+		jsontext.AllowDuplicateNames(true), json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
+	semantic, isSemantic := errors.AsType[*json.SemanticError](err)
+	switch invalid, isInvalid := errors.AsType[invalidError](err); {
+	case isInvalid:
+		return 0, invalid
+	case isSemantic && errors.Is(err, json.ErrUnknownName):
+		return 0, fmt.Errorf("unknown field %q", semantic.JSONPointer.LastToken())
+	case isSemantic && semantic.JSONPointer != "":
+		return 0, fmt.Errorf("field %q must be of the type %v", semantic.JSONPointer[1:], semantic.GoType)
+	case err != nil:
 		return 0, fmt.Errorf("the body must be a JSON object: %w", err)
 	}
-
-	timeout, err = parseTimeout(fields["timeoutMs"])
-	if err != nil {
-		return 0, err
-	}
-	delete(fields, "timeoutMs")
-	body, _ = json.Marshal(fields) // The values are valid JSON.
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	return timeout, decoder.Decode(into)
+	*into = fields.Request
+	return parseTimeout(fields.TimeoutMs)
 }
 
 // readBody returns the text of a request. It does not copy the usual body, which may have many megabytes.

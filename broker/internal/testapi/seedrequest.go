@@ -2,12 +2,10 @@ package testapi
 
 import (
 	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"minikafka/internal/spec/topics"
 	"minikafka/records/recordwriter"
@@ -49,27 +47,6 @@ func (s *seedRecords) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	}
 	_, err = d.ReadToken()
 	return err
-}
-
-// parse decodes the body of a seed in one pass.
-func (r *SeedRequest) parse(body []byte) (timeout time.Duration, err error) {
-	var fields struct {
-		SeedRequest
-		TimeoutMs jsontext.Value `json:"timeoutMs"`
-	}
-	err = json.Unmarshal(body, &fields,
-		recordwriter.DecoderOptions(), json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true))
-	semantic, _ := errors.AsType[*json.SemanticError](err)
-	switch invalid, isInvalid := errors.AsType[invalidError](err); {
-	case isInvalid:
-		return 0, invalid
-	case semantic != nil && errors.Is(err, json.ErrUnknownName):
-		return 0, fmt.Errorf("unknown field %q", semantic.JSONPointer.LastToken())
-	case err != nil:
-		return 0, fmt.Errorf("the body must be a JSON object with a topic and records: %w", err)
-	}
-	*r = fields.SeedRequest
-	return parseTimeout(fields.TimeoutMs)
 }
 
 func (r *SeedRequest) validate() error {
