@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -96,18 +97,19 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 func (c *Cluster) diagnosePartitions(
 	ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool,
 ) ([]Finding, error) {
-	m, err := c.BrokerMetadata(ctx)
-	if err != nil {
-		return nil, err
-	}
 	// These run concurrently, so that an unresponsive leader delays the result only once.
+	var m kadm.Metadata
+	awaitBrokers := InBackground(func() (err error) {
+		m, err = c.BrokerMetadata(ctx)
+		return err
+	})
 	unavailable := InBackground(func() []UnavailableLog { return c.UnavailableLogs(ctx, topics) })
 	awaitMinISR := InBackground(func() map[string]int {
 		minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
 		return minISR
 	})
 	stats, err := c.fetchPartitionStats(ctx, topics)
-	if err != nil {
+	if err := cmp.Or(awaitBrokers(), err); err != nil {
 		return nil, err
 	}
 	minISR := awaitMinISR()

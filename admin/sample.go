@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"hash/maphash"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -59,21 +57,6 @@ type Sample struct {
 type sampledKey struct {
 	partitions     []int32 // The partitions that have the key.
 	murmur2, crc32 int32   // The partitions that these hashes select.
-}
-
-// CRC32Partition returns the partition that librdkafka selects for a key by default.
-func CRC32Partition(key []byte, partitions int) int {
-	return int(int64(crc32.ChecksumIEEE(key)) % int64(partitions))
-}
-
-// javaPartitioner is shared because creating one seeds a random generator. It has no state for records with keys.
-//
-//nolint:gochecknoglobals // It is created on first use.
-var javaPartitioner = sync.OnceValue(func() kgo.TopicPartitioner { return kgo.StickyKeyPartitioner(nil).ForTopic("") })
-
-// Murmur2Partition returns the partition that Java's producer selects for a key that is not nil.
-func Murmur2Partition(key []byte, partitions int) int {
-	return javaPartitioner().Partition(&kgo.Record{Key: key}, partitions)
 }
 
 // SampleRecords reads the newest records of a topic, if the principal may. It omits what it cannot read.
@@ -189,7 +172,8 @@ func (s *Sample) addRecord(r *kgo.Record) {
 		hash := maphash.Bytes(s.seed, r.Key)
 		key := s.keys[hash]
 		if key == nil {
-			murmur2, crc := Murmur2Partition(r.Key, s.partitions), CRC32Partition(r.Key, s.partitions)
+			murmur2 := recordwriter.Murmur2Partition(r.Key, s.partitions)
+			crc := recordwriter.CRC32Partition(r.Key, s.partitions)
 			key = &sampledKey{murmur2: int32(murmur2), crc32: int32(crc)}
 			s.keys[hash] = key
 		}
@@ -279,12 +263,12 @@ func (s *Sample) CheckKey(key []byte) string {
 	const minEvidence = 2 // One key can be in its CRC-32 partition by chance.
 	supporting, opposing := s.countCRC32Evidence()
 	if supporting < minEvidence || opposing > 0 || len(key) == 0 ||
-		Murmur2Partition(key, s.partitions) == CRC32Partition(key, s.partitions) {
+		recordwriter.Murmur2Partition(key, s.partitions) == recordwriter.CRC32Partition(key, s.partitions) {
 		return ""
 	}
 	return fmt.Sprintf("the topic's newest keys are where librdkafka's partitioner (CRC-32) puts them; "+
 		"that selects partition %d for this key, but murmur2 selects %d",
-		CRC32Partition(key, s.partitions), Murmur2Partition(key, s.partitions))
+		recordwriter.CRC32Partition(key, s.partitions), recordwriter.Murmur2Partition(key, s.partitions))
 }
 
 // LacksSchemaID reports whether a record that is no tombstone has no schema ID for its value.

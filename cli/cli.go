@@ -239,7 +239,10 @@ func withSession(cmd *cobra.Command, run func(*session, []string) error) *cobra.
 		if s.profile != "" && !isReadOnly(cmd) {
 			s.printAsyncNotice("using profile %s (%s)", s.profile, s.servers)
 		}
-		err = s.annotateError(admin.WithoutShardDetails(cmp.Or(run(s, args), s.out.Flush())))
+		if err = cmp.Or(run(s, args), s.out.Flush()); s.connectErr != nil {
+			return s.connectErr
+		}
+		err = s.annotateError(admin.WithoutShardDetails(err))
 		if ExitCode(err) == exitUnavailable {
 			return s.nameProfile(err)
 		}

@@ -119,3 +119,7 @@ func TestInterruptedProduceCountsWholeLines(t *testing.T) {
 		require.Equal(t, numberLines(1, 3), s.runLine("consume -o value "+topic))
 	}
 }
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }

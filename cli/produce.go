@@ -117,7 +117,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	guarded := withGuard(cmd, admin.DataLoss, admin.Disruption)
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
-	return withCompletion(withSession(guarded, withGuards(func(s *session, args []string) error {
+	return withCompletion(withSession(connectsLater(guarded), withGuards(func(s *session, args []string) error {
 		if err := p.checkFlags(f, args[1:]); err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		if err := p.parseRecordFlags(); err != nil {
 			return err
 		}
-		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(s.ctx, args[0])); err != nil {
+		if err := p.selectPartitioner(f, *partitioner); err != nil {
 			return err
 		}
 		return p.run(s, f, args[0], args[1:])
@@ -178,7 +178,7 @@ func (p *produceCmd) parseRecordFlags() error {
 }
 
 // selectPartitioner sets p.partitioner from the flags that choose a record's partition.
-func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error) {
+func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) error {
 	isManual := p.partition >= 0 || p.keepPartitions
 	needsJSON := p.keepPartitions || p.allowUncommitted
 	switch {
@@ -188,9 +188,12 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error
 		return usageError("specify only one of --partition, --partitioner and --keep-partitions")
 	case !isManual:
 		p.isDefaultPartitioner = !f.Changed("partitioner")
-		p.partitioner, err = newPartitioner(name)
+		if p.partitioner = recordwriter.NewPartitioner(name); p.partitioner == nil {
+			return usageError("invalid --partitioner %s: must be murmur2 (java), crc32 (librdkafka) or fnv1a (sarama)",
+				name)
+		}
 	}
-	return err
+	return nil
 }
 
 func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []string) error {
@@ -198,7 +201,7 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	s.reportOutages.Store(true)
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	// The writer connects, and the checker sends its requests, while the schemas and the topic are loaded.
+	// The writer, the checker and the session share their first round trips.
 	interrupt, setInterrupted := context.WithCancelCause(s.ctx)
 	defer setInterrupted(nil)
 	var missing bool
@@ -213,11 +216,17 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	defer w.Close() //nolint:errcheck // If it has records, it is closed below.
 	checker := p.newChecker(ctx, s, f, topic)
 	findTopic := sync.OnceValues(func() (kadm.TopicDetail, error) {
-		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+		ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout+retryTimeout)
 		defer cancel()
 		return s.FindTopic(ctx, topic)
 	})
 	go findTopic() //nolint:errcheck // loadTopic receives the error.
+	if err := s.connect(); err != nil {
+		return err
+	}
+	if err := s.GuardRecords(s.ctx, topic); err != nil {
+		return err
+	}
 	if values, err = p.loadSchemas(s, f, topic, values); err != nil {
 		return err
 	}
@@ -233,11 +242,10 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	defer stop()
 	defer context.AfterFunc(signaled, func() { setInterrupted(errSignaled) })()
 
-	var lines lineIndex
-	err = p.sendAll(interrupt, w, checker, values, &lines)
+	lines, err := p.sendAll(interrupt, w, checker, values)
 	// The records before an input error or a signal are still delivered, so that they leave no gap.
 	if err = cmp.Or(s.closeWriter(w), err); err != nil {
-		return s.reportWriteFailure(w, topic, err, len(values), &lines)
+		return s.reportWriteFailure(w, topic, err, len(values), lines)
 	}
 	if err := w.FindDuplicates(interrupt).Check(topic); err != nil {
 		return exitErrorf(exitFailure, "%w", err)
@@ -261,7 +269,7 @@ func (p *produceCmd) newWriter(
 		Partitioner: p.partitioner, CreatesTopic: true, Limiter: newLimiter(p.rate),
 		OnStored: func(int, int64) { notify() },
 		BatchBytes: admin.InBackground(func() int32 {
-			ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+			ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout+retryTimeout)
 			defer cancel()
 			limit, _ := s.MaxMessageBytes(ctx, topic)
 			return limit
@@ -282,10 +290,10 @@ func (p *produceCmd) loadSchemas(s *session, f *pflag.FlagSet, topic string, arg
 	return args, err
 }
 
-// sendAll sends the records of values, or if there are none those of standard input, and adds them to lines.
+// sendAll sends the records of values, or if there are none those of standard input, and returns their lines.
 func (p *produceCmd) sendAll(
-	interrupt context.Context, w *recordwriter.Writer, checker *recordChecker, values []string, lines *lineIndex,
-) error {
+	interrupt context.Context, w *recordwriter.Writer, checker *recordChecker, values []string,
+) (*recordwriter.LineIndex, error) {
 	s := checker.session
 	// The wait for input ends with an interruption or the first failure.
 	ctx, cancel := context.WithCancelCause(w.Sending())
@@ -314,7 +322,6 @@ func (p *produceCmd) sendAll(
 			if err := checker.check(r, out); err != nil {
 				return &recordwriter.InputError{Number: w.Sent() + 1, Line: r.Position.Line, Cause: err}
 			}
-			lines.add(r.Position)
 			if showsProgress {
 				progress.update()
 			}
@@ -328,11 +335,11 @@ func (p *produceCmd) sendAll(
 	if len(values) == 0 && !p.generation.isEnabled && isTerminal(s.in) {
 		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
 	}
-	err := pipeline.Run(ctx, lines.watch(newSignalReader(ctx, s.in)))
+	err := pipeline.Run(ctx, newSignalReader(ctx, s.in))
 	if errors.Is(err, errSignaled) {
-		return errSignaled
+		return &pipeline.Lines, errSignaled
 	}
-	return explainInput(err)
+	return &pipeline.Lines, explainInput(err)
 }
 
 func (p *produceCmd) encodeRecord(r *recordwriter.Record, out *kgo.Record) error {
@@ -344,7 +351,7 @@ func (p *produceCmd) encodeRecord(r *recordwriter.Record, out *kgo.Record) error
 
 // reportWriteFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
 func (s *session) reportWriteFailure(
-	w *recordwriter.Writer, topic string, err error, arguments int, lines *lineIndex,
+	w *recordwriter.Writer, topic string, err error, arguments int, lines *recordwriter.LineIndex,
 ) error {
 	err = s.explainWrite(topic, err)
 	if errors.Is(err, recordwriter.ErrTopicDeleted) {

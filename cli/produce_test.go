@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/records/recordwriter"
 )
@@ -149,8 +149,8 @@ func TestProduceChecksKeysBeyondFirstPartition(t *testing.T) {
 	var records []*kgo.Record
 	for i := range 100 {
 		key := []byte(strconv.Itoa(i))
-		partition := admin.CRC32Partition(key, 8)
-		if partition > 0 || admin.Murmur2Partition(key, 8) == 0 { // Partition 0 fits both hashes.
+		partition := recordwriter.CRC32Partition(key, 8)
+		if partition > 0 || recordwriter.Murmur2Partition(key, 8) == 0 { // Partition 0 fits both hashes.
 			records = append(records, &kgo.Record{Key: key, Partition: int32(partition)})
 		}
 	}
@@ -159,7 +159,7 @@ func TestProduceChecksKeysBeyondFirstPartition(t *testing.T) {
 	const input = "a:1\nb:2\nc:3\n"
 	require.Contains(t, s.run(input, "produce", "prices", "-K", ":"), "use --partitioner crc32")
 	other := []byte("other")
-	s.write("prices", &kgo.Record{Key: other, Partition: int32(admin.CRC32Partition(other, 8)%7 + 1)})
+	s.write("prices", &kgo.Record{Key: other, Partition: int32(recordwriter.CRC32Partition(other, 8)%7 + 1)})
 	require.Empty(t, s.run(input, "produce", "prices", "-K", ":"), "the producers differ already")
 }
 
@@ -170,8 +170,9 @@ func TestProduceChecksKeysDespiteEarlierMisplacedKey(t *testing.T) {
 	var records []*kgo.Record
 	for i := range 100 {
 		key := []byte(strconv.Itoa(i))
-		records = append(records, &kgo.Record{Key: key, Partition: int32(admin.CRC32Partition(key, 8))})
-		if admin.Murmur2Partition(key, 8) == 0 { // Partition 0 alone does not show that CRC-32 has placed it too.
+		records = append(records, &kgo.Record{Key: key, Partition: int32(recordwriter.CRC32Partition(key, 8))})
+		// Partition 0 alone does not show that CRC-32 has placed it too.
+		if recordwriter.Murmur2Partition(key, 8) == 0 {
 			records = append(records, &kgo.Record{Key: key})
 		}
 	}
@@ -252,14 +253,14 @@ func TestProduceGivesUpOnUnacknowledgedRecords(t *testing.T) {
 func TestLedgerDescribesRecordsOutOfOrder(t *testing.T) {
 	t.Parallel()
 	var ledger recordwriter.Ledger
-	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", new(lineIndex)))
+	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", new(recordwriter.LineIndex)))
 	for _, number := range []int{2, 7, 1, 6} {
 		ledger.Set(number, recordwriter.Stored)
 	}
 	ledger.Set(3, recordwriter.NotStored)
 	ledger.Set(4, recordwriter.Unknown)
 	require.Regexp(t, `^Stored 4 records \(1-2, 6-7\)\n1 record \(4\) got no ack.*\n.* sed '1,2d;6,7d'$`,
-		describeLedger(&ledger, "orders", new(lineIndex)))
+		describeLedger(&ledger, "orders", new(recordwriter.LineIndex)))
 }
 
 func TestProduceRejectsExpiredRecord(t *testing.T) {
@@ -337,6 +338,10 @@ func TestTombstoneMustBeEncodedLikeTopicKeys(t *testing.T) {
 	require.Empty(t, s.runLine("produce longs --key 4242 -Z --key-format text"))
 	require.Equal(t, "8 4 8 4 ", s.run("", "consume", "longs", "-f", "%K "))
 
+	s.write("hashes", &kgo.Record{Key: []byte{0xff, 1, 2}, Value: []byte("v")})
+	require.Regexp(t, `(?s)keys are binary.*delete none.*base64.*status 1`, s.runLine("produce hashes --key ff0102 -Z"))
+	require.Empty(t, s.runLine(`produce hashes v --key text`))
+
 	s.run(`"int"`, "schema", "register", "members-key", "-")
 	require.Empty(t, s.runLine("produce members a --key 7 --key-schema members-key"))
 	s.run(`"long"`, "schema", "register", "members-key", "-")
@@ -399,7 +404,8 @@ func TestProduceGeneratesFromEachSource(t *testing.T) {
 	require.Empty(t, s.runLine("produce again --generate -n 300 --seed 7 --schema orders-value"))
 	values := s.runLine("consume orders --decode -o value")
 	require.Regexp(t, `^({"total":\d+}\n){300}$`, values)
-	require.Equal(t, values, s.runLine("consume again --decode -o value"))
+	require.Equal(t, s.runLine("consume orders --decode=false -o value"),
+		s.runLine("consume again --decode=false -o value"))
 
 	path := filepath.Join(t.TempDir(), "order.avsc")
 	require.NoError(t, os.WriteFile(path, []byte(orderSchema), 0o600))
@@ -467,4 +473,30 @@ func TestProduceDropsTimestampsOnlyWithConsent(t *testing.T) {
 	require.Empty(t, s.run(`{"value":"v"}`, "produce", "stamped", "--json"))
 	require.Empty(t, s.run(line, "produce", "stamped", "--json", "--allow-data-loss"))
 	require.Equal(t, "v\nv\n", s.runLine("consume stamped -o value"))
+}
+
+// A server that never responds shows which requests do not wait for the first response.
+func TestCommandsStartRequestsBeforeFirstResponse(t *testing.T) {
+	t.Parallel()
+	// The clients are those of the session, of the sample, and of the writer or the topic's details.
+	for _, line := range []string{"produce orders tea --key 1", "topic show orders"} {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		output := make(chan string, 1)
+		go func() {
+			defer func() { _ = listener.Close() }()
+			output <- newTestCLI(t, listener.Addr().String()).runLine(line)
+		}()
+		var conns []net.Conn
+		for range 3 {
+			conn, err := listener.Accept()
+			require.NoError(t, err, "%s has opened %d connections", line, len(conns))
+			conns = append(conns, conn)
+		}
+		require.NoError(t, listener.Close())
+		for _, conn := range conns {
+			require.NoError(t, conn.Close())
+		}
+		require.Regexp(t, `(?s)^failed to connect to .*status 3`, <-output)
+	}
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,6 +14,7 @@ import (
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/records/recordcheck"
 	"minikafka/records/recordwriter"
 )
 
@@ -23,14 +22,8 @@ import (
 // input has the records.
 type recordChecker struct {
 	*produceCmd
+	*recordcheck.Checker
 	session *session
-	topic   string
-
-	// These functions wait for a request.
-	retention                      func() admin.Retention
-	hasKeySubject, hasValueSubject func() bool
-	// firstSample suffices to accept most keys. Only fullSample can reject one.
-	firstSample, fullSample func() *admin.Sample
 
 	checkedKeys int // The keys whose partition has been checked.
 	// Each of these is true once a record has needed the check.
@@ -39,36 +32,13 @@ type recordChecker struct {
 
 // newChecker starts the requests that the flags make likely, which end with ctx.
 func (p *produceCmd) newChecker(ctx context.Context, s *session, f *pflag.FlagSet, topic string) *recordChecker {
-	c := &recordChecker{produceCmd: p, session: s, topic: topic}
-	registry := s.optionalRegistry()
-	hasSubject := func(isKey bool) func() bool {
-		return sync.OnceValue(func() bool { return registry.HasSubject(ctx, schema.TopicSubject(topic, isKey)) })
-	}
-	c.hasKeySubject, c.hasValueSubject = hasSubject(true), hasSubject(false)
-	c.retention = sync.OnceValue(func() admin.Retention {
-		ctx, cancel := context.WithTimeout(ctx, retryTimeout)
-		defer cancel()
-		return s.RetentionOf(ctx, topic)
+	c := recordcheck.New(ctx, topic,
+		recordcheck.Options{Cluster: s.Cluster, Registry: s.optionalRegistry(), MaxDecodedBytes: maxDecodedBytes})
+	c.Prefetch(recordcheck.Needs{
+		Timestamps: p.json, Values: !f.Changed("schema") && !f.Changed("proto"),
+		Keys: slices.ContainsFunc([]string{"key", "key-separator", "key-field", "key-schema", "json"}, f.Changed),
 	})
-	c.firstSample = sync.OnceValue(func() *admin.Sample { return s.SampleFirstResponse(ctx, topic) })
-	c.fullSample = sync.OnceValue(func() *admin.Sample {
-		if first := c.firstSample(); !first.IsPartial {
-			return first
-		}
-		return s.SampleRecords(ctx, topic)
-	})
-
-	if p.json {
-		go c.retention()
-	}
-	if slices.ContainsFunc([]string{"key", "key-separator", "key-field", "key-schema", "json"}, f.Changed) {
-		go c.firstSample()
-		go c.hasKeySubject()
-	}
-	if !f.Changed("schema") && !f.Changed("proto") {
-		go c.hasValueSubject()
-	}
-	return c
+	return &recordChecker{produceCmd: p, Checker: c, session: s}
 }
 
 // check returns an error if out, which is the encoding of r, must not be written.
@@ -89,10 +59,9 @@ func (c *recordChecker) check(r *recordwriter.Record, out *kgo.Record) error {
 	}
 	if !c.hasCheckedValue && c.encoding.Value == nil && admin.LacksSchemaID(out) {
 		c.hasCheckedValue = true
-		if subject := schema.TopicSubject(c.topic, false /* isKey */); c.hasValueSubject() {
-			c.session.printAsyncNotice("warning: the value has no schema ID, but the subject %s exists; "+
-				"to encode it for the topic's deserializers, use --schema %s",
-				humanize.Name(subject), humanize.Arg(subject, "SUBJECT"))
+		if warning, subject := c.CheckValue(out); warning != "" {
+			c.session.printAsyncNotice("warning: %s; to encode it for the topic's deserializers, use --schema %s",
+				warning, humanize.Arg(subject, "SUBJECT"))
 		}
 	}
 	return nil
@@ -105,10 +74,7 @@ func (c *recordChecker) checkPartitioner(key []byte) error {
 		return nil
 	}
 	c.checkedKeys++
-	if c.firstSample().RulesOutCRC32() {
-		return nil
-	}
-	if mismatch := c.fullSample().CheckKey(key); mismatch != "" {
+	if mismatch := c.CheckPartitioner(key); mismatch != "" {
 		return exitErrorf(exitFailure, "%s\nTo keep each key in one partition, use --partitioner crc32; "+
 			"otherwise, --partitioner murmur2", mismatch)
 	}
@@ -122,12 +88,12 @@ func (c *recordChecker) checkCopy(r *recordwriter.Record, out *kgo.Record) error
 		return fmt.Errorf("its transaction is %s, but its copy would be committed\n"+
 			"Read the source with --isolation-level read_committed, or add --allow-uncommitted", r.Transaction)
 	}
-	if !out.Timestamp.IsZero() { // Otherwise the client sets the current time.
-		if err := c.retention().TimestampEffects().Check(s.consent()); err != nil {
+	if replacement, expiry := c.CheckTimestamp(out); replacement != nil || expiry != nil {
+		if err := replacement.Check(s.consent()); err != nil {
 			return exitErrorf(exitFailure, "%w\nTo keep them, set message.timestamp.type=CreateTime with "+
 				"minikafka topic create or topic alter", err)
 		}
-		if err := c.retention().ExpiryEffects(out.Timestamp, time.Now()).Check(s.consent()); err != nil {
+		if err := expiry.Check(s.consent()); err != nil {
 			return exitErrorf(exitFailure, "%w\nTo keep it, set a longer retention.ms with minikafka topic create or "+
 				"topic alter, or remove its timestamp", err)
 		}
@@ -158,55 +124,39 @@ func (c *recordChecker) checkKeyEncoding(out *kgo.Record) error {
 		return nil
 	}
 	c.hasCheckedKey, c.hasCheckedTombstone = true, isTombstone
-	s := c.session
-	registry := s.optionalRegistry()
-	decoder := schema.Decoder{Registry: registry, MaxBytes: maxDecodedBytes}
-	decode := func(key *kgo.Record) admin.Decoded {
-		record := new(admin.FetchedRecord).Reset(key, false /* readCommitted */)
-		decoder.DecodeKey(s.ctx, record)
-		return record.DecodedKey
-	}
-	own := decode(out)
-	var other admin.Decoded
-	isAlike := func(key []byte) bool {
-		other = decode(&kgo.Record{Topic: c.topic, Key: key})
-		return other.Format == own.Format && other.SchemaID == own.SchemaID
-	}
-	if slices.ContainsFunc(c.firstSample().Keys, isAlike) || slices.ContainsFunc(c.fullSample().Keys, isAlike) {
-		return nil
-	}
-	subject, isPlain := schema.TopicSubject(c.topic, true /* isKey */), own.Format == "" && own.Err == nil
-	var problem, fix string
-	switch {
-	case other.SchemaID != 0 && other.Format != "":
-		problem = fmt.Sprintf("the topic's newest keys are encoded with schema %d, but this key is not", other.SchemaID)
-		fix = "--key-schema SUBJECT@VERSION"
-		if uses, _ := registry.UsesOfID(s.ctx, other.SchemaID, subject); len(uses) > 0 {
-			fix = fmt.Sprintf("--key-schema %s@%d", humanize.Arg(uses[0].Subject, "SUBJECT"), uses[0].Version)
-		}
-	case recordwriter.PrimitiveEncoder(other.Format) != nil:
-		problem = fmt.Sprintf("the topic's newest keys are binary, in the format %s, but this key is not", other.Format)
-		fix = "--key-format " + strings.ToLower(other.Format)
-	case isPlain && c.encoding.Key == nil && c.hasKeySubject():
-		problem = fmt.Sprintf("the key has no schema ID, but the subject %s exists", humanize.Name(subject))
-		fix = "--key-schema " + humanize.Arg(subject, "SUBJECT")
-		isTombstone = false // No key is known that it would miss.
-	default:
+	m := c.CheckKey(c.session.ctx, out)
+	if m == nil || !m.MissesKeys && c.encoding.Key != nil {
 		return nil
 	}
 	// A copy repeats what its source had, and a named version is a choice.
 	isDeliberate := c.json || strings.Contains(c.encoding.key.subject, "@") || c.encoding.key.source != ""
-	switch {
-	case isTombstone && isPlain && c.encoding.Key == nil:
+	switch deletesNothing := isTombstone && m.MissesKeys; {
+	case deletesNothing && m.IsPlain && c.encoding.Key == nil:
 		return fmt.Errorf("%s, so the tombstone would delete none of them\n"+
-			"Add %s, or --key-format text to keep the key as it is", problem, fix)
-	case isTombstone && !isDeliberate:
+			"Add %s, or --key-format text to keep the key as it is", m.Problem, describeKeyFlag(m))
+	case deletesNothing && !isDeliberate:
 		return fmt.Errorf("%s, so the tombstone would delete none of them\n"+
-			"Use %s, or name the version that you mean", problem, fix)
-	case isTombstone || isPlain:
-		s.printAsyncNotice("warning: %s; to encode it like the topic's keys, use %s", problem, fix)
+			"Use %s, or name the version that you mean", m.Problem, describeKeyFlag(m))
+	case deletesNothing || m.IsPlain:
+		c.session.printAsyncNotice("warning: %s; to encode it like the topic's keys, use %s",
+			m.Problem, describeKeyFlag(m))
 	}
 	return nil
+}
+
+// describeKeyFlag returns the flag that encodes a key like those of the topic.
+func describeKeyFlag(m *recordcheck.KeyMismatch) string {
+	switch {
+	case m.Format != "":
+		return "--key-format " + strings.ToLower(m.Format)
+	case !m.HasSchema:
+		return `--json with {"key":{"base64":"…"},"value":null}`
+	case m.Subject == "":
+		return "--key-schema SUBJECT@VERSION"
+	case m.Version == 0:
+		return "--key-schema " + humanize.Arg(m.Subject, "SUBJECT")
+	}
+	return fmt.Sprintf("--key-schema %s@%d", humanize.Arg(m.Subject, "SUBJECT"), m.Version)
 }
 
 // explainInput adds the flags that help to an error about a record of the input.

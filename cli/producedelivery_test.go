@@ -134,7 +134,8 @@ func TestWriterStoresEachRecordOnceDespiteFaults(t *testing.T) {
 			b.CreateTopic("orders", 3)
 			injectTransientFaults(b.Fixtures)
 			offsets, retries := map[int]int64{}, new(atomic.Int32)
-			w := newWriter(t, b.NewClient(kgo.WithHooks(onLostResponse(func() { retries.Add(1) }))), recordwriter.Options{
+			client := b.NewClient(kgo.WithHooks(onLostResponse(func() { retries.Add(1) })))
+			w := newWriter(t, client, recordwriter.Options{
 				BatchBytes: batchBytes(600 + 8*padding), Codec: codec,
 				OnStored: func(number int, offset int64) { offsets[number] = offset },
 			})
@@ -341,6 +342,21 @@ func TestWriterKeepsRequestsBelowOneMegabyte(t *testing.T) {
 	}
 	require.NoError(t, w.Close())
 	require.LessOrEqual(t, largest.Load(), int64(1_000_000))
+}
+
+func TestWriterPreparesBeforeFirstRecordAndSendsOneRequest(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 3)
+	requests := new(requestCounter)
+	w := newWriter(t, b.NewClient(kgo.WithHooks(requests), kgo.ProducerLinger(time.Minute)), recordwriter.Options{})
+	require.Eventually(t, func() bool { return requests[kmsg.InitProducerID].Load() == 1 }, time.Minute, time.Millisecond)
+	for range 100 {
+		require.NoError(t, w.Write(t.Context(), kgo.SliceRecord(make([]byte, 300))))
+	}
+	require.NoError(t, w.Close())
+	require.Equal(t, [2]int32{1, 1}, [2]int32{requests[kmsg.InitProducerID].Load(), requests[kmsg.Produce].Load()})
+	require.Equal(t, strings.Repeat("300 ", 100), newTestCLI(t, b.Addr).run("", "consume", "orders", "-f", "%S "))
 }
 
 func TestWriterTakesBytesOnSlowLinkAsProgress(t *testing.T) {
@@ -619,7 +635,8 @@ func TestProduceNamesFullDisk(t *testing.T) {
 	require.NoError(t, b.Start(t.Context()))
 	defer func() { require.NoError(t, b.Stop(t.Context())) }()
 	output := newTestCLI(t, b.Endpoints()[0].Address()).runLine("produce orders a b -X delivery.timeout.ms=2000")
-	require.Regexp(t, `(?s)no acknowledgement for 2s \(.*the broker's disk is full.*No record was stored\nstatus 3`, output)
+	require.Regexp(t,
+		`(?s)no acknowledgement for 2s \(.*the broker's disk is full.*No record was stored\nstatus 3`, output)
 }
 
 func TestProduceNamesQuotaThatDelaysIt(t *testing.T) {

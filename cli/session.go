@@ -55,6 +55,8 @@ type session struct {
 	out         *bufio.Writer
 	stderr      io.Writer
 	servers     string
+	hasPinged   bool
+	connectErr  error // The complete error of connect, or nil.
 	unreachable atomic.Pointer[unreachableBroker]
 	// Set by long-running commands, which report broker outages and keep retrying.
 	reportOutages atomic.Bool
@@ -120,7 +122,33 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
 		return s, nil
 	}
-	err = s.withTimeout(bootstrapTimeout, func() error {
+	// With several servers, other requests must wait until a responsive one is known.
+	if cmd.Annotations[connectsLaterAnnotation] != "" && !o.onlyReads && len(s.seeds()) == 1 {
+		return s, nil
+	}
+	if err := s.connect(); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+const connectsLaterAnnotation = "connectsLater"
+
+// connectsLater marks a command that starts its first requests in the background, and then calls session.connect.
+// That saves two round trips.
+func connectsLater(cmd *cobra.Command) *cobra.Command {
+	cmd.Annotations = map[string]string{connectsLaterAnnotation: "true"}
+	return cmd
+}
+
+// connect pings the bootstrap servers, unless it has done so before.
+func (s *session) connect() error {
+	if s.hasPinged {
+		return s.connectErr
+	}
+	s.hasPinged = true
+	err := s.withTimeout(bootstrapTimeout, func() error {
 		// Ping tries the servers sequentially, so a paused one would use up the timeout.
 		if err := s.PreferResponsiveSeed(s.ctx, s.seeds()); err != nil {
 			return err
@@ -128,10 +156,9 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return s.client.Ping(s.ctx)
 	})
 	if err != nil {
-		defer s.client.Close()
-		return nil, s.nameProfile(s.bootstrapError(err))
+		s.connectErr = s.nameProfile(s.bootstrapError(err))
 	}
-	return s, nil
+	return s.connectErr
 }
 
 // seeds returns the addresses of the bootstrap servers.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -141,12 +142,14 @@ type topicDescription struct {
 }
 
 func topicShowCommand() *cobra.Command {
-	return withCompletion(adminCommand(&cobra.Command{
+	return withCompletion(withOutputFlag(connectsLater(&cobra.Command{
 		Use:     "show TOPIC",
 		Short:   "Show a topic's partitions, configs and diagnostics",
 		Example: "minikafka topic show orders",
-	}, func(s *session, args []string) error {
-		ctx, registry := s.ctx, s.optionalRegistry()
+	}), func(s *session, args []string) error {
+		ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+		defer cancel()
+		registry := s.optionalRegistry()
 		// The history would otherwise gain several events for each partition, and evict those of other commands.
 		cluster, release := s.Unrecorded()
 		defer release()
@@ -158,17 +161,28 @@ func topicShowCommand() *cobra.Command {
 			return cluster.SampleRecords(ctx, args[0]).Findings(findSubject)
 		})
 		details := sync.OnceValues(func() (*admin.TopicDetail, error) { return cluster.Topic(ctx, args[0]) })
-		go details() //nolint:errcheck // The call below receives the error.
-		summary, err := cluster.ExplainTopic(ctx, args[0])
+		explanation := sync.OnceValues(func() (explain.Summary, error) { return cluster.ExplainTopic(ctx, args[0]) })
+		go details()     //nolint:errcheck // The call below receives the error.
+		go explanation() //nolint:errcheck // So does this one.
+		if err := s.connect(); err != nil {
+			return err
+		}
 		var t *admin.TopicDetail
-		if err == nil {
-			t, err = details()
-		}
-		s.RecordGaps(cluster.Gaps()...)
+		var summary explain.Summary
+		err := s.withTimeout(requestTimeout, func() (err error) {
+			if summary, err = explanation(); err == nil {
+				t, err = details()
+			}
+			s.RecordGaps(cluster.Gaps()...)
+			if err != nil {
+				return withSummary(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, summary)
+			}
+			summary.Findings = append(summary.Findings, sampleFindings()...)
+			return nil
+		})
 		if err != nil {
-			return withSummary(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, summary)
+			return err
 		}
-		summary.Findings = append(summary.Findings, sampleFindings()...)
 		return s.printResult(topicDescription{t, summary}, func() {
 			s.printf("Topic %s has %s (id %s).\n", t.Name, humanize.Count(len(t.Partitions), "partition"), t.ID)
 			for _, c := range t.Configs {

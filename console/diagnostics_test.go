@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin"
 	"minikafka/console"
 	"minikafka/internal/diagnosis/explain"
+	"minikafka/records/recordwriter"
 )
 
 // awaitDiagnostics polls the diagnostics of the resource at path until they contain all substrings.
@@ -121,7 +121,7 @@ func TestSampleStatesFactsAndProduceWarnsBeforeCausingThem(t *testing.T) {
 	s.requireResponse("200", "POST", "/api/v1/schemas/orders-value/versions", fmt.Sprintf(`{"schema":%q}`, orderSchema))
 	keys := strings.Fields("a b c d e f g h")
 	for _, key := range keys {
-		partition := int32(admin.CRC32Partition([]byte(key), 4))
+		partition := int32(recordwriter.CRC32Partition([]byte(key), 4))
 		s.produce(&kgo.Record{Topic: "orders", Partition: partition, Key: []byte(key), Value: []byte(encodedOrder)})
 	}
 	const sample, messages = "/api/v1/topics/orders/sample", "/api/v1/topics/orders/messages"

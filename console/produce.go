@@ -10,10 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,6 +18,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/protocol"
+	"minikafka/records/recordcheck"
 	"minikafka/records/recordwriter"
 )
 
@@ -47,6 +45,7 @@ type produceRequest struct {
 	Warn bool
 
 	schemas *requestSchemas
+	checker *recordcheck.Checker
 	effects admin.Effects // prepareRecord sets them.
 }
 
@@ -200,16 +199,14 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	schemas := &requestSchemas{topic: t.Topic, codecs: map[codecRequest]schema.Codec{}}
 	schemas.importer = c.registry.NewImporter(t.Topic,
 		func(w string) { schemas.warnings = append(schemas.warnings, w) })
-	retention := sync.OnceValue(func() admin.Retention { return c.RetentionOf(ctx, t.Topic) })
+	checker := recordcheck.New(ctx, t.Topic, recordcheck.Options{
+		Cluster: c.Cluster, Registry: c.registry, MaxDecodedBytes: maxDecodedBytes, Sample: c.sampleRecords,
+	})
 	unkeyedPartition := choosePartition(t, new(kgo.Record)) // One partition keeps the order of a batch.
 	records, size := make([]*kgo.Record, len(requests)), int64(0)
 	for i, m := range requests {
-		m.schemas = schemas
+		m.schemas, m.checker = schemas, checker
 		records[i], err = c.prepareRecord(ctx, t, m, unkeyedPartition)
-		if err == nil && !m.Timestamp.IsZero() {
-			expiry := retention().ExpiryEffects(m.Timestamp, time.Now())
-			m.effects = slices.Concat(m.effects, retention().TimestampEffects(), expiry)
-		}
 		if err != nil && isBatch {
 			return nil,
 				httpErrorf(httpStatus(err), "record %d: %s; no record was written", i+1, admin.ErrorMessage(err))
@@ -264,8 +261,10 @@ func (c *clusterClient) prepareRecord(
 		m.effects = append(m.effects, admin.Effectf(admin.Disruption, "the original's transaction is %.20s, "+
 			"but its copy would be committed, so read_committed consumers would receive it", m.Transaction)...)
 	}
+	replacement, expiry := m.checker.CheckTimestamp(record)
+	m.effects = slices.Concat(m.effects, replacement, expiry)
 	record.Topic = t.Topic
-	if err := c.checkTombstone(ctx, m, record); err != nil {
+	if err := m.checkTombstone(ctx, record); err != nil {
 		return nil, err
 	}
 	// Clients hash keys differently, so only the source tells which partition holds the records of its key.
@@ -286,7 +285,7 @@ func (c *clusterClient) prepareRecord(
 			t.Topic, record.Partition)
 	}
 	if m.Warn {
-		if warning := c.checkRecord(ctx, t, record, m, !m.HasPartition && !keepsPartition); warning != "" {
+		if warning := m.findWarnings(record, !m.HasPartition && !keepsPartition && len(t.Partitions) > 1); warning != "" {
 			return nil, httpErrorf(http.StatusConflict, "warning: %s", warning)
 		}
 	}
@@ -294,7 +293,7 @@ func (c *clusterClient) prepareRecord(
 }
 
 // checkTombstone rejects a tombstone that m has not asked for, or whose key cannot match those of its topic.
-func (c *clusterClient) checkTombstone(ctx context.Context, m *produceRequest, record *kgo.Record) error {
+func (m *produceRequest) checkTombstone(ctx context.Context, record *kgo.Record) error {
 	isTombstone := record.Key != nil && record.Value == nil
 	if !isTombstone || m.Source != nil {
 		return nil
@@ -302,31 +301,23 @@ func (c *clusterClient) checkTombstone(ctx context.Context, m *produceRequest, r
 	if !m.Value.IsSet {
 		return httpErrorf(http.StatusBadRequest, `missing field "value"; to delete the key, write "value":null`)
 	}
-	if len(record.Key) == 0 || !isText(record.Key) {
-		return nil
-	}
-	if keys := c.sampleRecords(ctx, record.Topic).Keys; len(keys) > 0 && !slices.ContainsFunc(keys, isText) {
-		return httpErrorf(http.StatusConflict, "the topic's newest keys are binary, so a tombstone with a text key "+
-			"would delete none of them; encode the key like them, or copy it from a record")
+	// A key in base64 or with a schema is a choice.
+	if mismatch := m.checker.CheckKey(ctx, record); mismatch != nil && mismatch.MissesKeys && mismatch.IsText {
+		return httpErrorf(http.StatusConflict, "%s, so the tombstone would delete none of them; "+
+			"encode the key like them, or copy it from a record", mismatch.Problem)
 	}
 	return nil
 }
 
-// isText reports whether key is UTF-8 without control characters, unlike an integer or a key with a schema ID.
-func isText(key []byte) bool { return utf8.Valid(key) && !bytes.ContainsFunc(key, unicode.IsControl) }
-
-// checkRecord returns a warning if a record does not fit the others of its topic, and otherwise "".
-func (c *clusterClient) checkRecord(
-	ctx context.Context, t kadm.TopicDetail, record *kgo.Record, m *produceRequest, isHashed bool,
-) string {
+// findWarnings says how a record does not fit the others of its topic, or returns "".
+func (m *produceRequest) findWarnings(record *kgo.Record, isHashed bool) string {
 	warnings := slices.Clone(m.schemas.warnings)
-	if isHashed && len(record.Key) > 0 && len(t.Partitions) > 1 {
-		warnings = append(warnings, c.sampleRecords(ctx, t.Topic).CheckKey(record.Key))
+	if isHashed {
+		warnings = append(warnings, m.checker.CheckPartitioner(record.Key))
 	}
-	if m.ValueSchema == nil && admin.LacksSchemaID(record) {
-		if subject := c.registry.FindValueSubject(ctx, t.Topic); subject != "" {
-			warnings = append(warnings, "the value has no schema ID, but the subject "+subject+" exists")
-		}
+	if m.ValueSchema == nil {
+		warning, _ := m.checker.CheckValue(record)
+		warnings = append(warnings, warning)
 	}
 	return strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; ")
 }
@@ -335,7 +326,7 @@ func (c *clusterClient) checkRecord(
 // random partition, preferring those with a leader.
 func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 	if record.Key != nil && len(t.Partitions) > 0 {
-		return int32(admin.Murmur2Partition(record.Key, len(t.Partitions)))
+		return int32(recordwriter.Murmur2Partition(record.Key, len(t.Partitions)))
 	}
 	online := slices.DeleteFunc(t.Partitions.Numbers(), func(p int32) bool { return t.Partitions[p].Leader < 0 })
 	if len(online) == 0 {

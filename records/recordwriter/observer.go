@@ -298,6 +298,8 @@ func mayFollowAppend(err error) bool {
 	if e, ok := errors.AsType[*kclient.Error](err); ok && e.Message == diskusage.RejectedMessage {
 		return false
 	}
-	precedesAppend := isUnknownTopic(err) || errors.Is(err, kerr.NotEnoughReplicas) || errors.Is(err, kerr.CorruptMessage)
-	return !precedesAppend && (kerr.IsRetriable(err) || errors.Is(err, kerr.UnknownServerError))
+	if isUnknownTopic(err) || errors.Is(err, kerr.NotEnoughReplicas) || errors.Is(err, kerr.CorruptMessage) {
+		return false
+	}
+	return kerr.IsRetriable(err) || errors.Is(err, kerr.UnknownServerError)
 }

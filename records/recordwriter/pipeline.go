@@ -25,6 +25,8 @@ type Pipeline struct {
 	Encode func(r *Record, out *kgo.Record) error
 	// Write is called for each record in order, on the goroutine of Run. Both are valid until it returns.
 	Write func(r *Record, out *kgo.Record) error
+	// Lines has the records that Run has passed to Write.
+	Lines LineIndex
 }
 
 // chunk holds consecutive records, and the error that follows them.
@@ -33,6 +35,7 @@ type chunk struct {
 	values  []byte // The bytes of the records' values.
 	encoded []kgo.Record
 	err     *InputError // It lacks the number.
+	isUTF16 bool
 	ready   chan struct{}
 }
 
@@ -57,7 +60,9 @@ func (p *Pipeline) Run(ctx context.Context, in io.Reader) error {
 			return context.Cause(ctx)
 		}
 		<-next.ready
+		p.Lines.IsUTF16 = next.isUTF16
 		for i := range next.encoded {
+			p.Lines.add(next.records[i].Position)
 			if err := p.Write(&next.records[i], &next.encoded[i]); err != nil {
 				return err
 			}
@@ -79,6 +84,8 @@ type chunker struct {
 	queue   chan *chunk
 	current *chunk
 	unused  sync.Pool // Of *chunk.
+
+	hasRead, isUTF16 bool
 }
 
 func (c *chunker) readAll(open func(io.Reader) Source) {
@@ -103,7 +110,11 @@ func (c *chunker) readAll(open func(io.Reader) Source) {
 // Read implements io.Reader. The records that are complete do not wait for more input.
 func (c *chunker) Read(p []byte) (int, error) {
 	c.flush()
-	return c.in.Read(p)
+	n, err := c.in.Read(p)
+	if !c.hasRead && n > 0 {
+		c.hasRead, c.isUTF16 = true, isUTF16(p[:n])
+	}
+	return n, err
 }
 
 func (c *chunker) flush() {
@@ -112,7 +123,7 @@ func (c *chunker) flush() {
 		return
 	}
 	full := c.current
-	full.ready, c.current = make(chan struct{}), new(chunk)
+	full.ready, full.isUTF16, c.current = make(chan struct{}), c.isUTF16, new(chunk)
 	if old, ok := c.unused.Get().(*chunk); ok {
 		c.current.records, c.current.values, c.current.encoded = old.records[:0], old.values[:0], old.encoded[:0]
 	}

@@ -118,7 +118,7 @@ func (p *producer) produce(s *slot) {
 func (p *producer) prepare(leaders []int32) {
 	// franz-go loads the topic only for a record. It rejects this one afterwards, because it fits into no batch.
 	p.shared.Produce(p.ctx, &kgo.Record{Value: make([]byte, p.batchBytes)}, nil)
-	_, _, _ = p.shared.ProducerID(p.ctx) // The first record reports a failure.
+	go p.shared.ProducerID(p.ctx) //nolint:errcheck // The first record reports a failure.
 	// Another leader may not be needed, and a failure to reach it would be a false alarm.
 	if len(leaders) == 1 {
 		_ = p.shared.EnsureProduceConnectionIsOpen(p.ctx, leaders...)

@@ -222,7 +222,7 @@ func skipMark(in io.Reader) io.Reader {
 		start, err = buffered.Peek(len(utf8Mark))
 	}
 	switch {
-	case IsUTF16(start):
+	case isUTF16(start):
 		return newTextReader(buffered)
 	case err != nil: // A terminal reports its end only once.
 		return io.MultiReader(bytes.NewReader(start), failedReader{err})
@@ -232,8 +232,8 @@ func skipMark(in io.Reader) io.Reader {
 	return buffered
 }
 
-// IsUTF16 reports whether the start of an input has a byte order mark of UTF-16.
-func IsUTF16(start []byte) bool {
+// isUTF16 reports whether the start of an input has a byte order mark of UTF-16.
+func isUTF16(start []byte) bool {
 	return bytes.HasPrefix(start, []byte("\xff\xfe")) || bytes.HasPrefix(start, []byte("\xfe\xff"))
 }
 

@@ -46,8 +46,8 @@ func (e *StallError) Error() string {
 	text := fmt.Sprintf("failed to produce to topic %s: no acknowledgement for %v", e.Topic, e.Duration)
 	switch {
 	case e.Throttle > 0:
-		return fmt.Sprintf("%s (a broker has reported a quota delay, which ends in %v; if that is the cause, raise the "+
-			"quota or the client's delivery.timeout.ms)", text, e.Throttle.Round(time.Millisecond))
+		return fmt.Sprintf("%s (a broker has reported a quota delay, which ends in %v; if that is the cause, "+
+			"raise the quota or the client's delivery.timeout.ms)", text, e.Throttle.Round(time.Millisecond))
 	case e.Cause != nil:
 		return fmt.Sprintf("%s (%v)", text, e.Cause)
 	}

@@ -38,6 +38,9 @@ type layout struct {
 // connect looks up the topic without creating it, and prepares the first producer.
 func (w *Writer) connect() (*layout, error) {
 	p := w.producer.Load()
+	if len(p.shared.SeedBrokers()) == 1 { // One of several might be frozen, and franz-go would wait for it.
+		go p.shared.ProducerID(p.ctx) //nolint:errcheck // The first record reports a failure.
+	}
 	l, err := w.lookUp(w.sending, false /* creates */)
 	if err == nil {
 		go p.prepare(slices.Collect(maps.Keys(l.leaders)))
@@ -51,7 +54,8 @@ func (w *Writer) awaitTopic() error {
 	if err != nil {
 		start := time.Now()
 		err = kclient.Retry(w.sending, kclient.Policy{
-			MinBackoff: 5 * time.Millisecond, MaxBackoff: 2 * retryInterval, OnRetry: w.producer.Load().observer.setRetried,
+			MinBackoff: 5 * time.Millisecond, MaxBackoff: 2 * retryInterval,
+			OnRetry: w.producer.Load().observer.setRetried,
 			RetryIf: func(err error) bool {
 				isMissing := w.options.CreatesTopic && isUnknownTopic(err) && time.Since(start) > creationTimeout
 				return !isMissing && !kclient.IsRejection(err)

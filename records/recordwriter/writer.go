@@ -273,8 +273,8 @@ func (w *Writer) replaceProducer(p *producer, failed []*slot, isInDoubt bool) er
 // findCulprit returns the record that has stopped a producer, and its error. The producer has canceled the others.
 func findCulprit(failed []*slot, rejected *rejection) (*slot, error) {
 	if rejected != nil {
-		batch := slices.DeleteFunc(slices.Clone(failed), func(s *slot) bool { return s.Partition != rejected.partition })
-		if len(batch) > 0 {
+		isElsewhere := func(s *slot) bool { return s.Partition != rejected.partition }
+		if batch := slices.DeleteFunc(slices.Clone(failed), isElsewhere); len(batch) > 0 {
 			return batch[min(rejected.index, len(batch)-1)], rejected.err
 		}
 	}
