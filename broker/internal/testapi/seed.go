@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -21,7 +20,6 @@ import (
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/topics"
-	"minikafka/protocol"
 	"minikafka/records/recordwriter"
 )
 
@@ -29,12 +27,6 @@ const (
 	commitTransaction = "commit"
 	abortTransaction  = "abort"
 
-	// maxSeedBatchBytes limits a batch of several records, if max.message.bytes is not lower.
-	maxSeedBatchBytes = 512 << 10
-	// recordOverheadBytes exceeds what a batch needs for a record or header besides its key and value.
-	recordOverheadBytes = 32
-	// produceTimeout is the time after which a batch is sent again, possibly to a new leader.
-	produceTimeout = time.Second
 	// abortTimeout limits the cleanup after a failed transaction.
 	abortTimeout = time.Second
 )
@@ -126,13 +118,11 @@ func (k *Kit) ensureSeededTopic(ctx context.Context, req SeedRequest) (*metadata
 // returns the records of each partition in order.
 func assignPartitions(topic *metadata.Topic, requested seedRecords, records []Record) (map[int32][]*Record, error) {
 	count := len(topic.Partitions)
-	javaPartitioner := kgo.StickyKeyPartitioner(nil).ForTopic(topic.Name)
-	byPartition, keyed := map[int32][]*Record{}, new(kgo.Record)
+	byPartition := map[int32][]*Record{}
 	for i := range records {
 		r := &records[i]
 		if !requested[i].HasPartition && r.Key != nil {
-			keyed.Key = r.Key.Bytes
-			r.Partition = int32(javaPartitioner.Partition(keyed, count))
+			r.Partition = int32(recordwriter.Murmur2Partition(r.Key.Bytes, count))
 		}
 		if int(r.Partition) >= count {
 			return nil, conflictError(fmt.Sprintf("record %d: partition %d does not exist; topic %q has %s",
@@ -152,9 +142,6 @@ type seedProducer struct {
 	transactionalID *string // Nil without a transaction.
 	id              int64
 	epoch           int16
-	builder         protocol.Builder
-	// spare is the memory of the last written batch. The broker may still use that of a failed request.
-	spare []byte
 }
 
 // produceAll writes the records outside a transaction, and sets their offsets.
@@ -266,109 +253,4 @@ func (p *seedProducer) endTransaction(ctx context.Context, commit bool) error {
 		return err
 	}
 	return await(ctx, "the transaction markers", func() error { return p.kit.checkMarkersWritten(ctx, []int64{p.id}) })
-}
-
-func (p *seedProducer) producePartitions(ctx context.Context, byPartition map[int32][]*Record) error {
-	for _, partition := range slices.Sorted(maps.Keys(byPartition)) {
-		records := byPartition[partition]
-		goal := fmt.Sprintf("the write to %s-%d", p.topic, partition)
-		for written := 0; written < len(records); {
-			count := 0
-			err := await(ctx, goal, func() error {
-				leader, err := p.findLeader(partition)
-				if err != nil {
-					return err
-				}
-				if count == 0 { // A retry must repeat the same batch.
-					count = countBatchRecords(records[written:], int(leader.MaxMessageBytes()))
-				}
-				return p.produceBatch(ctx, leader, records[written:][:count], int32(written))
-			})
-			if err != nil {
-				return err
-			}
-			written += count
-		}
-	}
-	return nil
-}
-
-func (p *seedProducer) findLeader(partition int32) (replica, error) {
-	topic, err := p.kit.latestTopic(p.topic)
-	if err != nil {
-		return replica{}, err
-	}
-	if int(partition) >= len(topic.Partitions) {
-		return replica{}, conflictError(fmt.Sprintf("topic %q was replaced while it was being seeded", p.topic))
-	}
-	return p.kit.leaderReplica(topic, partition)
-}
-
-// countBatchRecords returns how many of the first records fit in a batch. The result is at least 1.
-func countBatchRecords(records []*Record, maxMessageBytes int) int {
-	size := protocol.BatchHeaderSize
-	for i, r := range records {
-		size += r.size()
-		if i > 0 && size > min(maxMessageBytes, maxSeedBatchBytes) {
-			return i
-		}
-	}
-	return len(records)
-}
-
-// produceBatch sends one batch, and sets the offsets of its records.
-func (p *seedProducer) produceBatch(ctx context.Context, leader replica, records []*Record, sequence int32) error {
-	batch, err := p.buildBatch(records, sequence)
-	if err != nil {
-		return err
-	}
-	req := &kmsg.ProduceRequest{
-		Version: 11, TransactionID: p.transactionalID, Acks: -1, TimeoutMillis: int32(produceTimeout.Milliseconds()),
-		Topics: []kmsg.ProduceRequestTopic{{
-			Topic:      p.topic,
-			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: records[0].Partition, Records: batch}},
-		}},
-	}
-	resp, err := req.RequestWith(ctx, leader.broker.client())
-	if err != nil {
-		return err
-	}
-
-	result := resp.Topics[0].Partitions[0]
-	message := result.ErrorMessage
-	if len(result.ErrorRecords) > 0 {
-		message = cmp.Or(result.ErrorRecords[0].ErrorMessage, message)
-	}
-	err = responseError(fmt.Sprintf("failed to write to %s", leader.TopicPartition()), result.ErrorCode, message)
-	if errors.Is(kerr.ErrorForCode(result.ErrorCode), kerr.CorruptMessage) { // The same batch would fail again.
-		return conflictError(err.Error())
-	}
-	if err != nil {
-		return err
-	}
-	p.spare = batch
-	for i, r := range records {
-		r.Offset = result.BaseOffset + int64(i)
-		if result.LogAppendTime > 0 {
-			r.TimestampMs = result.LogAppendTime
-		}
-	}
-	return nil
-}
-
-func (p *seedProducer) buildBatch(records []*Record, sequence int32) ([]byte, error) {
-	builder := &p.builder
-	builder.Reset(protocol.BuilderOptions{
-		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: sequence, Transactional: p.transactionalID != nil,
-	})
-	for _, r := range records {
-		var headers []protocol.RecordHeader
-		for _, h := range r.Headers {
-			headers = append(headers, protocol.RecordHeader{Key: h.Key, Value: h.Value.bytes()})
-		}
-		builder.Append(r.TimestampMs, r.Key.bytes(), r.Value.bytes(), headers)
-	}
-	buffer := p.spare[:0]
-	p.spare = nil
-	return builder.AppendTo(buffer)
 }
