@@ -178,7 +178,7 @@ func featureSuites() []suite {
 			name: "configcenters", budget: 30 * time.Second,
 			packages: "./features/configcenters", parallel: 4, needs: "configcenters",
 		},
-		{name: "records", budget: 30 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
+		{name: "records", budget: 75 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
 		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
 	}
 }

@@ -1,3 +1,3 @@
-// Package records tests `minikafka copy` and the queries of `minikafka consume`: with Apache Kafka, after kills,
-// and against DuckDB.
+// Package records tests `minikafka produce`, `minikafka copy` and the queries of `minikafka consume`: with Apache
+// Kafka, under faults, and against DuckDB.
 package records
