@@ -2,12 +2,16 @@ package console
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -45,7 +49,7 @@ type recordCells struct {
 	Transaction recordreader.TransactionState `json:"transaction,omitempty"`
 	Cells       []cellView                    `json:"cells"`
 	Paths       []string                      `json:"paths,omitempty"` // Those of the value's fields.
-	// Error is the reason why the value was not decoded. An empty cell is then unknown.
+	// Error is the reason why a needed key or value was not decoded. An empty cell is then unknown.
 	Error string `json:"error,omitempty"`
 
 	producerID int64
@@ -75,23 +79,28 @@ func handleReadCells(ctx context.Context, c *clusterClient, r *http.Request) (an
 		return nil, err
 	}
 	response := cellsResponse{append([]string{}, recordpath.SplitLists(params["select"])...), []*recordCells{}}
-	listsPaths := isSet(r, "paths")
+	hasColumns, listsPaths := len(response.Columns) > 0, isSet(r, "paths")
+	needsKey := hasColumns && selection.NeedsKey()
+	needsValue := listsPaths || selection.NeedsValue()
 	err = reader.readOffsets(ctx, wanted, bounds, func(record *kgo.Record, state recordreader.TransactionState) {
 		row := &recordCells{
 			Partition: record.Partition, Offset: record.Offset, producerID: record.ProducerID,
 			Timestamp: timestampToTime(record.Timestamp.UnixMilli()), Transaction: state, Cells: []cellView{},
 		}
 		response.Records = append(response.Records, row)
-		if len(response.Columns) == 0 && !listsPaths {
+		if !hasColumns && !listsPaths {
 			return
 		}
 		reader.matcher.Reset(record)
 		decoded := reader.matcher.Decoded(ctx)
-		if err := decoded.DecodedValue.Err; err != nil && selection.NeedsValue() {
-			row.Error = err.Error()
-		}
-		if len(response.Columns) > 0 {
+		if hasColumns {
 			row.Cells = newCellViews(selection.Row(decoded))
+		}
+		if err := decoded.DecodedKey.Err; err != nil && needsKey {
+			row.Error = "key: " + err.Error()
+		}
+		if err := decoded.DecodedValue.Err; err != nil && needsValue {
+			row.Error = err.Error()
 		}
 		if listsPaths {
 			isLong := func(path string) bool { return len(path) > maxPathBytes }
@@ -109,10 +118,15 @@ func newCellViews(cells []recordquery.Cell) []cellView {
 	limit := max(defaultPreviewBytes/len(cells), minCellBytes)
 	views := make([]cellView, len(cells))
 	for i, cell := range cells {
-		if cell.Kind != recordquery.Null {
-			text := strings.ToValidUTF8(cell.Text[:min(limit, len(cell.Text))], "")
-			views[i] = cellView{new(strings.Clone(text)), cell.Kind == recordquery.JSON, len(cell.Text) > limit}
+		if cell.Kind == recordquery.Null {
+			continue
 		}
+		end := min(limit, len(cell.Text))
+		for 0 < end && end < len(cell.Text) && !utf8.RuneStart(cell.Text[end]) {
+			end--
+		}
+		text := strings.Clone(strings.ToValidUTF8(cell.Text[:end], string(utf8.RuneError)))
+		views[i] = cellView{&text, cell.Kind == recordquery.JSON, end < len(cell.Text)}
 	}
 	return views
 }
@@ -143,19 +157,24 @@ func (r *topicReader) parseWanted(params url.Values, bounds map[int32]admin.Offs
 }
 
 // readOffsets calls use with each record at the sorted offsets of wanted, which it consumes. It
-// skips markers and unreadable batches.
+// skips markers, and records a gap for each partition that has unreadable batches.
 func (r *topicReader) readOffsets(
 	ctx context.Context, wanted map[int32][]int64, bounds map[int32]admin.OffsetRange,
 	use func(*kgo.Record, recordreader.TransactionState),
 ) error {
 	// Reading through a gap saves a round trip. All gaps together have at most the size of a page.
-	maxGap := int64(1 + min(r.capPageSize(ctx, bounds)/maxPageRecords, maxSkippedOffsets))
+	// The size of records costs a request to every broker, which the rows of a tail rarely need.
+	maxGap := sync.OnceValue(func() int64 {
+		return int64(1 + min(r.capPageSize(ctx, bounds)/maxPageRecords, maxSkippedOffsets))
+	})
+	isNear := func(gap int64) bool { return gap <= 1 || gap <= maxGap() }
 	for len(wanted) > 0 {
-		ranges, runs := r.cutRuns(wanted, maxGap)
+		ranges, runs := r.cutRuns(wanted, isNear)
 		for chunk, err := range r.readRanges(ctx, r.topic, ranges, entireLog) {
 			if chunk == nil {
 				return err
 			}
+			r.recordUnreadable(err)
 			for i, record := range chunk.Records {
 				_, isWanted := slices.BinarySearch(runs[chunk.Index], record.Offset)
 				if isWanted && !record.Attrs.IsControl() && ctx.Err() == nil {
@@ -167,12 +186,29 @@ func (r *topicReader) readOffsets(
 	return ctx.Err()
 }
 
-// cutRuns removes from each partition of wanted the first offsets that are at most maxGap apart. It
+// recordUnreadable records a gap if err is an unreadableError.
+func (r *topicReader) recordUnreadable(err error) {
+	batch, ok := errors.AsType[*unreadableError](err)
+	if !ok {
+		return
+	}
+	gap := admin.Gap{
+		Action: "read some records of", Subject: fmt.Sprintf("%s-%d", batch.at.Topic, batch.at.Partition),
+		Cause: batch.Err.Error(), OmitsEntries: true,
+	}
+	if !slices.Contains(r.Gaps(), gap) {
+		r.RecordGaps(gap)
+	}
+}
+
+// cutRuns removes from each partition of wanted the first offsets that are near each other. It
 // returns them, with the range that covers each run.
-func (r *topicReader) cutRuns(wanted map[int32][]int64, maxGap int64) (ranges []recordreader.Range, runs [][]int64) {
+func (r *topicReader) cutRuns(
+	wanted map[int32][]int64, isNear func(gap int64) bool,
+) (ranges []recordreader.Range, runs [][]int64) {
 	for _, p := range slices.Sorted(maps.Keys(wanted)) {
 		offsets, n := wanted[p], 1
-		for n < len(offsets) && offsets[n]-offsets[n-1] <= maxGap {
+		for n < len(offsets) && isNear(offsets[n]-offsets[n-1]) {
 			n++
 		}
 		runs = append(runs, offsets[:n])

@@ -72,6 +72,78 @@ func TestCellsOfListedPathsHoldTheirValues(t *testing.T) {
 	require.Nil(t, cells[3].Text)
 }
 
+func TestCellsMarkInvalidUTF8(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t", Value: []byte("{\"name\":\"caf\xe9 noir\"}")})
+	var got cellsJSON
+	s.getJSON("/api/v1/topics/t/cells?at=0:0&select=name", &got)
+	require.Equal(t, "caf\uFFFD noir", *got.Records[0].Cells[0].Text)
+}
+
+func TestCellsReportWhatWasNotDecoded(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t", Key: []byte{0xff}, Value: []byte{0xff}})
+	const choice = `{"files":[{"name":"a.proto","text":"syntax = \"proto3\"; message A { int32 a = 1; }"}]}`
+	for _, c := range []struct {
+		field, query string
+		hasError     bool
+	}{
+		{"value", "select=a", true},
+		{"value", "select=@key&paths=true", true},
+		{"value", "select=@key", false},
+		{"key", "select=@key", true},
+		{"key", "paths=true", false},
+	} {
+		response := s.send("POST topics/t/cells/protobuf?at=0:0&"+c.query, `{"`+c.field+`":`+choice+`}`)
+		require.Regexp(t, "^200 ", response)
+		require.Equal(t, c.hasError, strings.Contains(response, `"error"`), "%v: %s", c, response)
+	}
+}
+
+// produceOversizedBatch writes a small batch that decompresses to more than the console reads.
+func (s *testConsole) produceOversizedBatch(topic string) {
+	s.Helper()
+	client := s.newKafkaClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerBatchMaxBytes(28<<20))
+	record := &kgo.Record{Topic: topic, Value: make([]byte, 17<<20)}
+	require.NoError(s, client.ProduceSync(s.Context(), record).FirstErr())
+}
+
+func TestCellsReportUnreadableBatch(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produceOversizedBatch("t")
+	s.produce(&kgo.Record{Topic: "t", Value: []byte("behind")})
+	response := s.send("GET topics/t/cells?at=0:0,0:1&select=@value", "")
+	require.Regexp(t, `^200 .*"text":"behind"`, response)
+	require.Contains(t, response, "failed to read some records of t-0: decompressed batch exceeds 16 MiB")
+}
+
+func TestCellsLimitSearchForMarkers(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.beginTransaction(s.newKafkaClient(kgo.TransactionalID("slow")), "t")
+	long := s.newKafkaClient(kgo.TransactionalID("long"))
+	s.beginTransaction(long, "t")
+	for range 20 {
+		s.produce(&kgo.Record{Topic: "t", Value: make([]byte, 900_000)})
+	}
+	last := &kgo.Record{Topic: "t"}
+	require.NoError(t, long.ProduceSync(t.Context(), last).FirstErr())
+	require.NoError(t, long.EndTransaction(t.Context(), kgo.TryAbort))
+	s.beginTransaction(long, "t") // It waits for the previous marker.
+	for offset, want := range map[int64]string{1: "open", last.Offset: "aborted"} {
+		var got cellsJSON
+		s.getJSON(fmt.Sprint("/api/v1/topics/t/cells?at=0:", offset), &got)
+		require.Equal(t, want, got.Records[0].Transaction, offset)
+	}
+}
+
 func TestCellsTellOutcomeOfTransactionsBehindOpenOne(t *testing.T) {
 	t.Parallel()
 	s := startConsole(t)

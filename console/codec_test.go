@@ -4,7 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/console"
 )
+
+const twoMessages = `{"type":"protobuf","schema":` +
+	`"syntax = \"proto3\"; message A { int32 a = 1; } message B { int32 b = 1; }"}`
 
 func TestKeysAndValuesKeepTheirProtobufMessages(t *testing.T) {
 	t.Parallel()
@@ -23,4 +28,54 @@ func TestKeysAndValuesKeepTheirProtobufMessages(t *testing.T) {
 	for query, field := range map[string]string{"": "a", "topic=t": "v", "topic=t&isKey=true": "k", "topic=new": "a"} {
 		require.Contains(t, s.send("GET schemas/s/example?"+query, ""), `{\"`+field+`\":`, query)
 	}
+}
+
+func TestPostWithoutMessageUsesFirstIfTopicHasSeveral(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, withSchemaRegistry)
+	s.createTopic("t", 1)
+	s.mustSend("POST schemas/s/versions", twoMessages)
+	s.mustSend("POST topics/t/messages", `{"value":{"b":1},"valueSchema":{"subject":"s","message":"B"}}`)
+	const fitsFirst = `{"value":{"a":2},"valueSchema":{"subject":"s"}}`
+	require.Regexp(t, "^400 ", s.send("POST topics/t/messages", fitsFirst), "the consumers expect only B")
+
+	s.mustSend("POST topics/t/messages", `{"value":{"a":1},"valueSchema":{"subject":"s","message":"A"}}`)
+	s.mustSend("POST topics/t/messages", fitsFirst)
+	const ambiguous = "^400 .*select one of A, B"
+	require.Regexp(t, ambiguous, s.send("POST topics/t/messages", `{"value":{"b":2},"valueSchema":{"subject":"s"}}`))
+	require.Regexp(t, ambiguous, s.send("POST topics/t/generate?yes=true", `{"valueSchema":{"subject":"s"}}`))
+	require.Equal(t, "200 {\"b\":1}\n{\"a\":1}\n{\"a\":2}", s.send("GET topics/t/export?format=values&decode=true", ""))
+}
+
+func TestPostWithoutMessageUsesFirstIfTopicIsUnreadable(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, withSchemaRegistry)
+	s.createTopic("t", 1)
+	s.mustSend("POST schemas/s/versions", twoMessages)
+	s.produceOversizedBatch("t")
+	s.mustSend("POST topics/t/messages", `{"value":{"a":1},"valueSchema":{"subject":"s"}}`)
+}
+
+func TestUserWhoMayOnlyWritePostsButReadsNoCells(t *testing.T) {
+	t.Parallel()
+	s, _ := startSecuredConsole(t, func(o *console.Options) { o.HasAuthorizer = true })
+	s.createTopic("t", 1)
+	_, admin := s.logIn("admin", "root")
+	for _, change := range [][2]string{
+		{"schemas/t-value/versions", twoMessages},
+		{"users", `{"name":"alice","password":"secret"}`},
+		{"acls", `{"principal":"User:alice","permissionType":"allow","operation":"write",` +
+			`"resourceType":"topic","resourceName":"t"}`},
+	} {
+		require.Regexp(t, "^200 ", s.send("POST "+change[0], change[1], "Cookie", admin))
+	}
+	_, alice := s.logIn("alice", "secret")
+	const record = `{"value":{"a":1},"valueSchema":{"subject":"t-value"}}`
+	for range 2 {
+		require.Regexp(t, "^200 ", s.send("POST topics/t/messages", record, "Cookie", alice))
+	}
+	const query = "?at=0:0&select=a&paths=true"
+	require.Regexp(t, `^200 .*"text":"1"`, s.send("GET topics/t/cells"+query, "", "Cookie", admin))
+	require.Regexp(t, "^403 ", s.send("GET topics/t/cells"+query, "", "Cookie", alice))
+	require.Regexp(t, "^403 ", s.send("POST topics/t/cells/protobuf"+query, "{}", "Cookie", alice))
 }

@@ -130,7 +130,8 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"name":"u","name":"v"}`:                 "duplicate object member name",
 		`{"name":"u"}{"name":"v"}`:                "after top-level value",
-		`{"name":"u","replicationFactor":40000}`:  "replicationFactor: must be an integer of at most 32767, but is the JSON number 40000",
+		`{"name":"u","Name":"v"}`:                 "duplicate object member name",
+		`{"name":"u","replicationFactor":40000}`:  "replicationFactor: must be .* at most 32767, but is .* 40000",
 		`{"name":"u","configs":{"segment.ms":1}}`: "configs.segment.ms: must be a string, but is the JSON number",
 		`["u"]`: "request body: must be an object, but is the JSON array",
 	} {

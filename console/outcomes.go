@@ -8,10 +8,15 @@ import (
 
 	"minikafka/admin"
 	"minikafka/records/recordreader"
+	"minikafka/records/recordwriter"
 )
 
 // A fetch tells the outcome of a transaction only below the last stable offset. One open transaction
 // therefore makes all later ones of its partition look open, even after their markers.
+
+// maxMarkerSearchBytes limits the records that one request reads to find markers. The UI repeats
+// the request while a row is open.
+const maxMarkerSearchBytes = 16 << 20
 
 // resolveTransactions sets the outcome of the rows that look open, but whose transaction has ended.
 // The rows of a partition must be in offset order.
@@ -31,15 +36,16 @@ func (r *topicReader) resolveTransactions(
 	// The search for a marker that does not exist would read to the end of the log. If a broker does
 	// not describe its producers, the rows stay open, which they are for a read_committed consumer.
 	described, _ := r.DescribeProducers(ctx, partitions)
+	remainingBytes := maxMarkerSearchBytes
 	for _, p := range described[r.topic.Topic].Partitions {
 		ended := slices.DeleteFunc(open[p.Partition], func(row *recordCells) bool {
 			producer, ok := p.ActiveProducers[row.producerID]
 			return ok && producer.CurrentTxnStartOffset >= 0 && producer.CurrentTxnStartOffset <= row.Offset
 		})
-		if p.Err != nil || len(ended) == 0 {
+		if p.Err != nil || len(ended) == 0 || remainingBytes <= 0 {
 			continue
 		}
-		if err := r.applyMarkers(ctx, ended, bounds[p.Partition].HighWatermark); err != nil {
+		if err := r.applyMarkers(ctx, ended, bounds[p.Partition].HighWatermark, &remainingBytes); err != nil {
 			return err
 		}
 	}
@@ -47,8 +53,8 @@ func (r *topicReader) resolveTransactions(
 }
 
 // applyMarkers gives each of the rows, which are in one partition, the outcome of the next marker of
-// its producer before end.
-func (r *topicReader) applyMarkers(ctx context.Context, rows []*recordCells, end int64) error {
+// its producer before end. It subtracts what it reads from *remainingBytes, and stops at zero.
+func (r *topicReader) applyMarkers(ctx context.Context, rows []*recordCells, end int64, remainingBytes *int) error {
 	outcomes := map[string]recordreader.TransactionState{
 		"commit": recordreader.Committed, "abort": recordreader.Aborted,
 	}
@@ -57,13 +63,16 @@ func (r *topicReader) applyMarkers(ctx context.Context, rows []*recordCells, end
 		if chunk == nil {
 			return err
 		}
-		for _, marker := range chunk.Records {
-			if !marker.Attrs.IsControl() {
+		for _, record := range chunk.Records {
+			if *remainingBytes -= minRecordBytes + int(recordwriter.Size(record)); *remainingBytes <= 0 {
+				return nil
+			}
+			if !record.Attrs.IsControl() {
 				continue
 			}
-			outcome, isOutcome := outcomes[controlRecordType(marker.Key)]
+			outcome, isOutcome := outcomes[controlRecordType(record.Key)]
 			rows = slices.DeleteFunc(rows, func(row *recordCells) bool {
-				isEnded := isOutcome && row.producerID == marker.ProducerID && row.Offset < marker.Offset
+				isEnded := isOutcome && row.producerID == record.ProducerID && row.Offset < record.Offset
 				if isEnded {
 					row.Transaction = outcome
 				}

@@ -53,7 +53,7 @@ type produceRequest struct {
 type requestSchemas struct {
 	topic    string
 	importer *schema.Importer
-	codecs   map[codecRequest]schema.Codec // Those of subjects.
+	encoders map[codecRequest]recordwriter.Encoder // Those of subjects.
 	warnings []string
 }
 
@@ -163,18 +163,18 @@ func (c *clusterClient) encodeWith(
 		decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
 		return decoder.Reencode(ctx, source, isKey, text)
 	}
-	const maxCachedCodecs = 4 // A parsed schema can be large.
+	const maxCachedEncoders = 4 // A parsed schema can be large.
 	request := codecRequest{choice, m.schemas.topic, isKey}
-	codec := m.schemas.codecs[request]
-	if codec == nil {
-		if codec, err = c.newCodec(ctx, request); err != nil {
+	encode := m.schemas.encoders[request]
+	if encode == nil {
+		if encode, err = c.newPostEncoder(ctx, request); err != nil {
 			return nil, err
 		}
-		if choice.Protobuf == nil && len(m.schemas.codecs) < maxCachedCodecs {
-			m.schemas.codecs[request] = codec
+		if choice.Protobuf == nil && len(m.schemas.encoders) < maxCachedEncoders {
+			m.schemas.encoders[request] = encode
 		}
 	}
-	return codec.Encode(text)
+	return encode(text)
 }
 
 type produceResponse struct {
@@ -196,7 +196,7 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if err != nil {
 		return nil, err
 	}
-	schemas := &requestSchemas{topic: t.Topic, codecs: map[codecRequest]schema.Codec{}}
+	schemas := &requestSchemas{topic: t.Topic, encoders: map[codecRequest]recordwriter.Encoder{}}
 	schemas.importer = c.registry.NewImporter(t.Topic,
 		func(w string) { schemas.warnings = append(schemas.warnings, w) })
 	checker := recordcheck.New(ctx, t.Topic, recordcheck.Options{
