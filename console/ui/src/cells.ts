@@ -117,6 +117,8 @@ export function useCells(request: Request) {
   return {
     of: (m: Message) => known.get(m),
     paths: isListed ? [...new Set(listed)].slice(0, maxSuggestions) : undefined,
+    // pathsError is the reason why the paths of some rows are unknown.
+    pathsError: sample.map(m => known.get(m)?.error).find(Boolean),
     error,
   }
 }

@@ -36,10 +36,12 @@ export function FieldCell(props: { of?: RowCells; path: string; search: string }
 
 export function ColumnChooser({
   suggested,
+  error,
   columns,
   onChange,
 }: {
   suggested?: string[] // Undefined until the broker has listed the paths.
+  error?: string // The reason why the paths of some values are unknown.
   columns: string[]
   onChange: (columns: string[]) => void
 }) {
@@ -72,7 +74,9 @@ export function ColumnChooser({
           />
         ))}
         {suggested && !paths.length && (
-          <span class="muted">The shown values have no JSON fields.</span>
+          <span class="muted">
+            {error ? `The fields are unknown: ${error}` : 'The shown values have no JSON fields.'}
+          </span>
         )}
       </div>
       <div class="other">

@@ -534,7 +534,12 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         </div>
         <FilterForm form={filterForm} filters={filters} onChange={setQuery} />
         {choosesColumns && (
-          <ColumnChooser suggested={cells.paths} columns={columns} onChange={setColumns} />
+          <ColumnChooser
+            suggested={cells.paths}
+            error={cells.pathsError}
+            columns={columns}
+            onChange={setColumns}
+          />
         )}
       </div>
       {dialog === 'Count' && (

@@ -51,6 +51,20 @@ const cases = {
     await page.getByRole('alert').waitFor({ state: 'detached' })
   },
 
+  async unknownFields(t) {
+    const { page } = t
+    await t.create('words', [{ value: 'tea' }])
+    await t.open(page, 'topics/words')
+    await t.press(page, 'Columns')
+    await page.getByText('The shown values have no JSON fields.').waitFor()
+
+    await t.register('word', 'message Word { string text = 1; }')
+    await t.act(page, 'Protobuf', { 'Value schema': 'subject:word' }, 'Apply')
+    await page.getByText('The fields are unknown: ').waitFor()
+    await t.enter('Other field', 'text')
+    await t.expectCells(5, 5, [['?']])
+  },
+
   async alternativesAndBinaryNumbers(t) {
     const { page, dialog } = t
     await t.create(
