@@ -13,6 +13,8 @@ const (
 	// Beyond fullDepth or fullBytes, a record has only the parts that are required.
 	fullDepth, fullBytes = 6, 4 << 10
 	maxDepth, maxBytes   = 64, 1 << 20
+	// maxRepeats limits the consecutive failures to find a further item, key or matching text.
+	maxRepeats = 100
 )
 
 // builder appends one record.
@@ -28,6 +30,8 @@ type builder struct {
 	checksParts bool
 	checks      int
 	isTooLarge  bool
+	// mismatches counts the consecutive failures to find a text for a shape, each of which costs many tries.
+	mismatches map[*schemaformat.Shape]int
 	// hasPlaceholder is true if a string of a skeleton does not match its pattern.
 	hasPlaceholder bool
 }
@@ -75,8 +79,7 @@ func (b *builder) appendUnchecked(s *schemaformat.Shape, name fieldName, depth, 
 			b.out = append(b.out, pick(b, []string{"1", "0.5", "true", "null", "{}", "[]"})...)
 			return
 		}
-		text, _ := s.RandomText(b.Random, func() string { return b.textFor(s, name, depth) })
-		b.out, _ = jsontext.AppendQuote(b.out, text) // It replaces what is not Unicode.
+		b.out, _ = jsontext.AppendQuote(b.out, b.findText(s, name, depth)) // It replaces what is not Unicode.
 	case schemaformat.EnumKind:
 		b.out = append(b.out, cmp.Or(pick(b, withoutUnspecified(s.Values)), "null")...) // It may have no symbol.
 	case schemaformat.ArrayKind:
@@ -86,6 +89,20 @@ func (b *builder) appendUnchecked(s *schemaformat.Shape, name fieldName, depth, 
 	case schemaformat.UnionKind:
 		b.appendChoice(s, name, depth)
 	}
+}
+
+// findText returns a string for s, which is invalid if it finds no other.
+func (b *builder) findText(s *schemaformat.Shape, name fieldName, depth int) string {
+	if b.mismatches[s] == maxRepeats {
+		return ""
+	}
+	text, ok := s.RandomText(b.Random, func() string { return b.textFor(s, name, depth) })
+	if ok {
+		delete(b.mismatches, s)
+	} else {
+		b.mismatches[s]++
+	}
+	return text
 }
 
 // pick returns one of options, or the zero value if there is none.
@@ -121,7 +138,6 @@ func (b *builder) count(s *schemaformat.Shape, depth int) int {
 }
 
 func (b *builder) appendArray(s *schemaformat.Shape, name fieldName, depth int) {
-	const maxRepeats = 100
 	b.out = append(b.out, '[')
 	var seen map[string]bool
 	if s.IsUnique {
@@ -199,7 +215,7 @@ func (b *builder) appendMember(key string, s *schemaformat.Shape, name fieldName
 // appendEntries appends at most count members whose names are not declared.
 func (b *builder) appendEntries(s *schemaformat.Shape, count int, name fieldName, depth int) {
 	seen := map[string]bool{}
-	for i := 0; i < count && !b.isTooLarge; i++ {
+	for repeats := 0; len(seen) < count && repeats < maxRepeats && !b.isTooLarge; repeats++ {
 		start := len(b.out)
 		isValid := b.appendValue(s.Keys, fieldName{}, depth+1)
 		key, err := jsontext.AppendUnquote(nil, b.out[start:])
@@ -208,7 +224,9 @@ func (b *builder) appendEntries(s *schemaformat.Shape, count int, name fieldName
 		}
 		if b.out = b.out[:start]; isValid && !seen[string(key)] {
 			seen[string(key)] = true
-			b.appendMember(string(key), s.Items, name, depth)
+			if b.appendMember(string(key), s.Items, name, depth) {
+				repeats = 0
+			}
 		}
 	}
 }

@@ -49,7 +49,7 @@ func New(shape *schemaformat.Shape, encode func(json []byte) ([]byte, error), se
 func (g *Generator) newBuilder(number int) *builder {
 	// The factor gives consecutive numbers unrelated states.
 	const spread = 0x9e3779b97f4a7c15
-	b := &builder{number: number, out: make([]byte, 0, 256)}
+	b := &builder{number: number, out: make([]byte, 0, 256), mismatches: map[*schemaformat.Shape]int{}}
 	b.Random = schemaformat.Random{
 		Rand:  rand.New(rand.NewPCG(g.seed*spread, uint64(number)*spread)), //nolint:gosec // It must be reproducible.
 		Start: g.end.Add(-month), End: g.end, Word: b.noun, Mailbox: b.mailbox,

@@ -73,6 +73,9 @@ func TestJSONSchemaKeywordsAreFollowed(t *testing.T) {
 		`"pattern":"^\\d{4}-\\d\\d-\\d\\d \\d\\d:\\d\\d$"`:                           `"2026-01-[0-3]\d [0-2]\d:[0-5]\d"`,
 		`"pattern":"^\\d\\d/\\d\\d/\\d{4}$"`:                                         `"01/(0\d|1[012])/2026"`,
 		`"pattern":"^[\\w:-]+$"`:                                                     `"[a-z]+"`,
+		`"pattern":"^cus_"`:                                                          `"cus_[a-z]+"`,
+		`"pattern":"^\\d{4}-.+$"`:                                                    `"\d{4}-[a-z]+"`,
+		`"type":"object","minProperties":60`:                                         `{("\w+":"\w*",?){60}}`,
 		`"pattern":"^(?!0)\\d{3}\\u00e9$"`:                                           `"[1-9]\d\dé"`,
 		`"type":"string","format":"email","maxLength":16`:                            `"[a-z.]{1,4}@example.com"`,
 		`"type":"object","propertyNames":{"pattern":"^[A-Z]{3}$"},"minProperties":2`: `{("[A-Z]{3}":"\w*",?){2,}}`,
@@ -98,4 +101,29 @@ func TestTimesKeepLayoutOfSample(t *testing.T) {
 		require.Regexp(t, `^{"a":"2026-01-\d\d [\d:]{8}","b":"\d\d\.01\.2026","c":"202601\d\d",`+
 			`"d":"\d+:[0-5]\d [AP]M","ts_us":176\d{13},"e":"2026-01-\d\dT[\d:]{8}\.\d{3}\+00:00"}$`, string(record))
 	}
+}
+
+// countTries returns how often the generator validates a part of a record, before it gives up on a schema.
+func countTries(t *testing.T, text string, part func(*schemaformat.Shape) *schemaformat.Shape) (tries int) {
+	t.Helper()
+	s := mustParse(t, JSON, text)
+	shape, err := s.Shape("")
+	require.NoError(t, err)
+	check := part(shape).Check
+	part(shape).Check = func(json []byte) bool {
+		tries++
+		require.Less(t, tries, 100_000)
+		return check(json)
+	}
+	_, _, err = New(shape, func(text []byte) ([]byte, error) { return s.Encode(text, "") }, new(int64(1))).Generate(1)
+	require.Error(t, err)
+	return tries
+}
+
+func TestImpossiblePartsAreNotRepeatedWithoutLimit(t *testing.T) {
+	t.Parallel()
+	items := func(s *schemaformat.Shape) *schemaformat.Shape { return s.Items }
+	require.Positive(t, countTries(t, `{"minItems":5000,"items":{"pattern":"^a^b$"}}`, items))
+	keys := func(s *schemaformat.Shape) *schemaformat.Shape { return s.Keys }
+	require.Positive(t, countTries(t, `{"type":"object","minProperties":1e6,"propertyNames":{"pattern":"^a$"}}`, keys))
 }

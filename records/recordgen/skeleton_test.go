@@ -1,6 +1,8 @@
 package recordgen
 
 import (
+	"bytes"
+	"encoding/json/v2"
 	"fmt"
 	"io/fs"
 	"os"
@@ -141,7 +143,7 @@ func TestJSONExamples(t *testing.T) {
 		`"type":"integer","default":"invalid"`:                                        `0`,
 		`"type":["null","string"]`:                                                    `""`,
 		`"type":"string","format":"date-time"`:                                        `"1970-01-01T00:00:00Z"`,
-		`"type":"string","minLength":2,"pattern":"^x"`:                                `"xq"`,
+		`"type":"string","minLength":2,"pattern":"^x"`:                                `"xpharmacy"`,
 		`"type":"integer","exclusiveMinimum":10,"multipleOf":5`:                       `15`,
 		`"type":"number","exclusiveMinimum":0,"exclusiveMaximum":1`:                   `0.69`,
 		`"type":"integer","exclusiveMaximum":-3`:                                      `-4`,
@@ -152,7 +154,7 @@ func TestJSONExamples(t *testing.T) {
 		`"allOf":[{"properties":{"a":{"const":1}}},{"properties":{"b":{"const":2}}}]`: `{"a":1,"b":2}`,
 		`"type":"object","properties":{"a":{"const":1},"b":{"const":2}},` +
 			`"oneOf":[{"required":["a"]},{"required":["b"]}]`: `{"a":1}`,
-		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`: `"a"`,
+		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`: `"achoker"`,
 		`"type":"object","required":["a"],` +
 			`"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":"pharmacy","b":"air"}`,
 	} {
@@ -219,4 +221,44 @@ func TestSkeletonIgnoresWriteRules(t *testing.T) {
 	example, err := Skeleton(s, "", maxBytes)
 	require.NoError(t, err)
 	require.Equal(t, `{"f":0}`, string(example))
+}
+
+// readSources returns the schemas of the tests of round trips and compatibility in package schemaformat, whose own
+// tests cannot import this package.
+func readSources(t testing.TB) (sources []*schemaformat.Source) {
+	t.Helper()
+	lines, err := os.ReadFile("testdata/schemas.jsonl")
+	require.NoError(t, err)
+	for line := range bytes.Lines(lines) {
+		source := new(schemaformat.Source)
+		require.NoError(t, json.Unmarshal(line, source))
+		sources = append(sources, source)
+	}
+	require.NotEmpty(t, sources)
+	return sources
+}
+
+func TestSkeletonsOfVariedSchemasAreValid(t *testing.T) {
+	for _, source := range readSources(t) {
+		checkExample(t, mustParse(t, source.Type, source.Text, source.References...))
+	}
+}
+
+func FuzzSkeleton(f *testing.F) {
+	for _, source := range readSources(f) {
+		f.Add(string(source.Type), source.Text)
+	}
+	f.Fuzz(func(t *testing.T, typ, text string) {
+		s, err := schemaformat.Parse(&schemaformat.Source{Type: schemaformat.Type(typ), Text: text})
+		if err != nil {
+			return
+		}
+		skeleton, err := Skeleton(s, "", maxBytes)
+		if err != nil {
+			return
+		}
+		if _, err = s.Encode(skeleton, ""); err != nil { // A pattern that cannot be followed gets a placeholder.
+			require.Contains(t, text, "pattern", "%s: %v", skeleton, err)
+		}
+	})
 }

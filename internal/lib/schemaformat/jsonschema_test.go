@@ -254,3 +254,15 @@ func TestJSONCompatibilityDiscardsFailedAssumptions(t *testing.T) {
 		rules("TYPE_CHANGED first.v"),
 	}})
 }
+
+func TestCellDoesNotGuessOrderOfDayAndMonth(t *testing.T) {
+	s, err := mustParse(t, JSON, `{"pattern":"^\\d\\d/\\d\\d/\\d{4}$"}`).Shape("")
+	require.NoError(t, err)
+	_, err = s.AppendCell(nil, "2030-02-01", nil)
+	require.Error(t, err)
+	for _, cell := range []string{"01/02/2030", "31/01/2030", "01/31/2030"} {
+		text, err := s.AppendCell(nil, cell, nil)
+		require.NoError(t, err)
+		require.Equal(t, `"`+cell+`"`, string(text))
+	}
+}

@@ -21,7 +21,7 @@ const (
 //nolint:gochecknoglobals // It is constant, and compiled on first use.
 var clockPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(?:(.{8,}?)(T|,? |_|:))?(\d\d?):\d\d(?:(:)\d\d([.,]\d{1,9})?)?( ?(?:[AP]M|[ap]m))?` +
-		`( ?(?:Z|[+-]\d\d(?::?\d\d)?))?( [A-Z]{3,4})?$`)
+		`( ?(?:Z|[+-]\d\d(?::?\d\d)?))?( (?:UTC|MSK|WIB|WITA|[A-Z]{2,3}T))?$`)
 })
 
 // Detect returns the layout and the time of a text, or false if it is no time. Formatting the time gives the same

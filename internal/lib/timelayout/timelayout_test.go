@@ -37,7 +37,7 @@ func TestDetectRejectsOtherText(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"", "20260304", "12.50", "1.2.3", "2026-02-30", "25:00", "10.0.0.1", "555-12-1234", "May I", "01/02/26",
-		"2026-03-04 ada", "ada 2026-03-04 10:15", "2026-03-04 ada 10:15", "10:15 Ada",
+		"2026-03-04 ada", "ada 2026-03-04 10:15", "2026-03-04 ada 10:15", "10:15 Ada", "2026-03-04 10:15 IBM",
 	} {
 		_, _, ok := Detect(text)
 		assert.False(t, ok, text)

@@ -38,9 +38,9 @@ func Text(seed uint64, typ schemaformat.Type) string {
 		b.protoMessage(0)
 		slices.Reverse(b.messages) // The root is complete last, and must come first.
 		return protoHeader + strings.Join(b.messages, "\n")
-	default:
-		return b.jsonObject(0)
+	case schemaformat.JSON:
 	}
+	return b.jsonObject(0)
 }
 
 // maxDepth limits the nesting of records and collections.

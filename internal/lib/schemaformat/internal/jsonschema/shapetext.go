@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"minikafka/internal/lib/schemaformat/internal/jsontree"
 	"minikafka/internal/lib/schemaformat/internal/shape"
@@ -65,7 +66,9 @@ func (b *shapeBuilder) findLayout(declared timelayout.Layout, leaves []*node) ti
 		}
 		// Without a format, the pattern must insist on the separators, and on the number of digits before them.
 		i := strings.IndexAny(example, "-/:")
-		if isDeclared || i > 0 && !accepts(example[:i]+"0"+example[i+1:]) && !accepts(example[1:]) {
+		last := strings.LastIndexAny(example[:min(len(example), len(time.DateOnly))], "-/:")
+		needsSeparator := func(i int) bool { return i > 0 && !accepts(example[:i]+"0"+example[i+1:]) }
+		if isDeclared || needsSeparator(i) && needsSeparator(last) && !accepts(example[1:]) {
 			return l
 		}
 	}
@@ -96,7 +99,7 @@ func (c *partValidator) bind(schemas []*node) func([]byte) bool {
 			return true
 		}
 		v := validator{matcher: c.matcher, tracksEvaluation: c.tracksEvaluation}
-		v.steps, v.elapsed = min(baseSteps+stepsPerByte*len(text), maxValidationSteps), 0
+		v.steps = min(baseSteps+stepsPerByte*len(text), maxValidationSteps)
 		err = v.validateAll(schemas, value, nil, nil)
 		c.matcher, isTooSlow = v.matcher, v.abort != nil
 		return err == nil || isTooSlow

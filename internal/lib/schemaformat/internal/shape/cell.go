@@ -109,7 +109,7 @@ func (s *Shape) appendTime(dst []byte, cell string) ([]byte, error) {
 		}
 	}
 	found, t, ok := timelayout.Detect(cell)
-	if ok && !found.IsRegional && canConvert(found, t, want) {
+	if ok && !found.IsRegional && !want.IsRegional && canConvert(found, t, want) {
 		if s.Kind == IntegerKind {
 			return append(dst, want.Format(t)...), nil
 		}

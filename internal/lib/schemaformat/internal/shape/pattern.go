@@ -35,13 +35,22 @@ func (s *Shape) followPattern(r Random, try int) string {
 	if try%2 == 0 { // One repetition often makes up most of the length.
 		f.repetitions = int(min(max(s.Min, 0), maxTextLength)) - r.IntN(1+try/2)
 	}
-	return string(f.appendMatch(nil, s.patternTree()))
+	text := string(f.appendMatch(nil, s.patternTree()))
+	switch { // A pattern such as ^cus_ describes only one end of the text.
+	case f.hasStart == f.hasEnd:
+		return text
+	case f.hasStart:
+		return text + r.Word()
+	}
+	return r.Word() + text
 }
 
 type patternFollower struct {
 	Random
 	repetitions int // The count that a repetition has if it can, unless it is not positive.
 	steps       int
+	// hasStart and hasEnd are true once the match has passed ^ and $.
+	hasStart, hasEnd bool
 }
 
 func (f *patternFollower) appendMatch(dst []byte, tree *syntax.Regexp) []byte {
@@ -50,6 +59,10 @@ func (f *patternFollower) appendMatch(dst []byte, tree *syntax.Regexp) []byte {
 	case syntax.OpLiteral:
 		f.steps += len(tree.Rune)
 		return append(dst, string(tree.Rune)...)
+	case syntax.OpBeginText:
+		f.hasStart = true
+	case syntax.OpEndText:
+		f.hasEnd = true
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return append(dst, byte('a'+f.IntN(26)))
 	case syntax.OpCharClass:
