@@ -3,11 +3,8 @@ package recordmask
 import (
 	"encoding/json/jsontext"
 	"errors"
-	"hash/maphash"
 	"math/rand/v2"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/gjson"
@@ -21,97 +18,10 @@ import (
 // A value can be in a limited field, and also in a key, a header or another topic. It still needs one pseudonym, so the
 // pseudonym of a text satisfies all limits of the run that the text satisfies, whichever field has it.
 
-const (
-	// maxCandidates limits the pseudonyms that are tried for a value.
-	maxCandidates = 200
-	// maxLimits limits the different lengths and patterns that apply to all text. Others apply only to their field.
-	maxLimits = 64
-)
+// maxCandidates limits the pseudonyms that are tried for a value.
+const maxCandidates = 200
 
 var errNoDistinctPseudonym = errors.New("its schema allows no pseudonym that keeps it apart from other values")
-
-// limits holds the state of fitting, which a Masker and its workers share.
-//
-// Invariant: shapes does not change once ApplyAll has been called, or a key would get two pseudonyms.
-type limits struct {
-	shapes   []*schemaformat.Shape // The limited text that Inspect has met.
-	hasAny   atomic.Bool           // A mask has met limited text, even if Inspect has not.
-	isFrozen bool
-
-	seed maphash.Seed
-	mu   sync.Mutex
-	// owners maps the hash of a short pseudonym to that of its original. By chance, two originals would share it.
-	owners map[uint64]uint64
-}
-
-func newLimits() *limits { return &limits{seed: maphash.MakeSeed(), owners: map[uint64]uint64{}} }
-
-// claim reports whether a pseudonym belongs to original, which it does from now on if it was free.
-func (l *limits) claim(pseudonym, original string) bool {
-	key, owner := maphash.String(l.seed, pseudonym), maphash.String(l.seed, original)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if earlier, isTaken := l.owners[key]; isTaken {
-		return earlier == owner
-	}
-	l.owners[key] = owner
-	return true
-}
-
-// isLimitedText reports whether the length or the pattern of s can rule out the usual pseudonym of a text.
-func isLimitedText(s *schemaformat.Shape) bool {
-	isText := s != nil && (s.Kind == schemaformat.StringKind || s.Kind == schemaformat.AnyKind)
-	return isText && (s.Pattern != "" || s.Max < float64(maxUsualLength) || s.Min > tokenLength)
-}
-
-// learnLimits notes the limited text among the leaves of p, and describes a pattern with few matches as an enum.
-func (m *Masker) learnLimits(p *part) {
-	l := m.limits
-	for _, leaf := range p.leaves {
-		d := p.described[leaf.Index]
-		if leaf.Type != gjson.String || d.symbols != nil || !isLimitedText(d.shape) {
-			continue
-		}
-		if symbols := m.findSymbols(d.shape); indexOfSymbol(symbols, leaf.Result) >= 0 {
-			d.symbols = symbols
-			p.described[leaf.Index] = d
-			continue
-		}
-		isKnown := slices.ContainsFunc(l.shapes, func(s *schemaformat.Shape) bool {
-			return s.Pattern == d.shape.Pattern && s.Min == d.shape.Min && s.Max == d.shape.Max
-		})
-		if isKnown || l.isFrozen || len(l.shapes) == maxLimits {
-			continue
-		}
-		l.hasAny.Store(true)
-		if m.action == inspect {
-			l.shapes = append(l.shapes, d.shape)
-			clear(l.owners)
-		}
-	}
-}
-
-// findSymbols returns the matches of a pattern such as ^(male|female)$, or nil if it has many. Pseudonyms that differ
-// from their originals would only swap two of them.
-func (m *Masker) findSymbols(s *schemaformat.Shape) []string {
-	const draws, maxSymbols = 100, 8
-	symbols, isKnown := m.symbols[s]
-	if isKnown || s.Pattern == "" {
-		return symbols
-	}
-	random := newRandom([32]byte{})
-	for i := 0; i < draws && len(symbols) <= maxSymbols; i++ {
-		text, ok := s.RandomText(random, random.Word)
-		if symbol := string(quote(nil, text)); ok && !slices.Contains(symbols, symbol) {
-			symbols = append(symbols, symbol)
-		}
-	}
-	if len(symbols) > maxSymbols {
-		symbols = nil
-	}
-	m.symbols[s] = symbols
-	return symbols
-}
 
 // newRandom returns a source of values that depend only on seed.
 func newRandom(seed [32]byte) schemaformat.Random {
@@ -147,7 +57,7 @@ func (m *Masker) appendPseudonym(dst []byte, l leaf, d description, isKey bool) 
 		text, isDistinct = m.fitNumber(l.Raw, d.shape)
 		dst = append(dst, text...)
 	default:
-		text, isDistinct = m.fitText(l.Str, d.shape)
+		text, isDistinct = m.fitText(l.Str, d.shape, isKey)
 		dst = quote(dst, text)
 	}
 	if mustDiffer && !isDistinct {
@@ -182,7 +92,7 @@ func (m *Masker) fitNumber(original string, s *schemaformat.Shape) (pseudonym st
 }
 
 // fitText returns the pseudonym of a text. isDistinct is false if another text may have the same one.
-func (m *Masker) fitText(original string, s *schemaformat.Shape) (pseudonym string, isDistinct bool) {
+func (m *Masker) fitText(original string, s *schemaformat.Shape, isKey bool) (pseudonym string, isDistinct bool) {
 	if original == "" {
 		return "", true
 	}
@@ -191,7 +101,8 @@ func (m *Masker) fitText(original string, s *schemaformat.Shape) (pseudonym stri
 	}
 	usual, isHashed := m.pseudonyms.text(original, s)
 	pseudonym, isDistinct = usual, true
-	if len(m.limits.shapes) > 0 {
+	// A time has several spellings and zones, which are different keys but have the same usual pseudonym.
+	if len(m.limits.shapes) > 0 || isKey && !isHashed && isTime(original) {
 		shared := slices.DeleteFunc(slices.Clone(m.limits.shapes), func(s *schemaformat.Shape) bool {
 			return !s.AcceptsText(original)
 		})
@@ -201,12 +112,16 @@ func (m *Masker) fitText(original string, s *schemaformat.Shape) (pseudonym stri
 			isDistinct = false
 		}
 	}
-	isText := s != nil && (s.Kind == schemaformat.StringKind || s.Kind == schemaformat.AnyKind)
 	needsClaim := !isHashed && pseudonym == usual && isLimitedText(s)
-	if !isText || !needsClaim && s.AcceptsText(pseudonym) {
+	if !isText(s) || !needsClaim && s.AcceptsText(pseudonym) {
 		return pseudonym, isDistinct
 	}
 	return m.search(original, usual, isHashed, []*schemaformat.Shape{s})
+}
+
+func isTime(text string) bool {
+	_, _, ok := timelayout.Detect(text)
+	return ok
 }
 
 // search returns the first candidate that all shapes accept and that no other original has. The first is usual, which

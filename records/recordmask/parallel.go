@@ -27,7 +27,7 @@ type worker struct {
 // ApplyAll is like Apply for each record, on several cores, and returns the error of each. decoder must be the same in
 // each call. Unmatched may not reflect these records.
 func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records []*kgo.Record) []error {
-	m.limits.isFrozen = true
+	m.freeze()
 	errs := make([]error, len(records))
 	var taken atomic.Int64
 	work := func(w worker) {
@@ -41,6 +41,7 @@ func (m *Masker) ApplyAll(ctx context.Context, decoder *schema.Decoder, records 
 			twin, _ := New(m.maskLists, m.keepLists) // It has accepted them before.
 			twin.pseudonyms, twin.covered = newPseudonymsWithKeys(m.pseudonyms.keys), m.covered
 			twin.hasUnchecked, twin.limits = m.hasUnchecked, m.limits
+			twin.pseudonyms.avoidsZero = m.pseudonyms.avoidsZero
 			m.workers = append(m.workers, worker{twin, decoder.Clone()})
 		}
 		w := m.workers[i]

@@ -38,6 +38,8 @@ type pseudonyms struct {
 	buffer [aes.BlockSize]byte
 	// scratch is the input and output of mac.
 	scratch []byte
+	// avoidsZero is true if no integer becomes 0. See Masker.freeze.
+	avoidsZero bool
 }
 
 func newPseudonyms() *pseudonyms {
@@ -147,7 +149,7 @@ func (p *pseudonyms) number(original string, s *schemaformat.Shape) string {
 		if s != nil && exponent == "" {
 			allowed = findGrid(s, len(fraction), sign != "")
 		}
-		if sign != "" { // An integer type would merge -0 with 0.
+		if sign != "" || p.avoidsZero && fraction+exponent == "" { // An integer type would merge -0 with 0.
 			allowed.first = max(allowed.first, min(n, 1))
 		}
 		n, ok := p.integer(n, allowed)
@@ -188,7 +190,7 @@ func findGrid(s *schemaformat.Shape, places int, isNegative bool) grid {
 }
 
 // integer returns another number of a grid that has as many digits as n, and fits the same integer types. It returns
-// false if there is none, or if n is not in the grid.
+// false if there is none, or if n is not in the grid. If there is only one, it returns either that or n.
 func (p *pseudonyms) integer(n uint64, allowed grid) (_ uint64, ok bool) {
 	first, last := uint64(0), uint64(math.MaxUint64)
 	narrow := func(boundary uint64) {
@@ -213,6 +215,8 @@ func (p *pseudonyms) integer(n uint64, allowed grid) (_ uint64, ok bool) {
 	switch {
 	case lowest == highest:
 		return 0, false
+	case highest-lowest == 1: // Anyone could undo a certain swap.
+		return (lowest + p.permute(n/step-lowest, 2)) * step, true
 	case highest-lowest < (last-first)/maxSkipped:
 		return p.next(n/step, lowest, highest) * step, true
 	}
@@ -224,8 +228,7 @@ func (p *pseudonyms) integer(n uint64, allowed grid) (_ uint64, ok bool) {
 	}
 }
 
-// time returns another date or time within the same era, or another time of day, in a layout. It keeps the fraction of
-// a second, whose digits the field's unit limits. The zone becomes UTC.
+// time returns another date or time within the same era, or another time of day, in a layout. The zone becomes UTC.
 func (p *pseudonyms) time(t time.Time, layout timelayout.Layout) string {
 	const yearOne, yearEnd = -62135596800, 253402300800 // The years 1 and 10000 in Unix seconds.
 	const day = int64(timelayout.Day / time.Second)
@@ -245,10 +248,27 @@ func (p *pseudonyms) time(t time.Time, layout timelayout.Layout) string {
 	isLateInMonth := time.Unix(seconds+yearOne, 0).UTC().Day() > 12
 	for n := uint64(seconds / unit); ; {
 		n = p.next(n, uint64(start/unit), uint64(end/unit-1))
-		masked := time.Unix(int64(n)*unit+yearOne, int64(t.Nanosecond())).UTC()
+		masked := time.Unix(int64(n)*unit+yearOne, p.fraction(t)).UTC()
 		// 01/02/2030 must remain a date in both orders, and 31/01/2030 must still show its order.
 		if !layout.IsRegional || (masked.Day() > 12) == isLateInMonth {
 			return layout.Format(masked)
+		}
+	}
+}
+
+// fraction replaces the nanoseconds of t, which could identify an event. It keeps the number of significant digits, so
+// that the result fits every layout and unit that t fits.
+func (p *pseudonyms) fraction(t time.Time) int64 {
+	digits, scale := uint64(t.Nanosecond()), uint64(1)
+	if digits == 0 {
+		return 0
+	}
+	for digits%10 == 0 {
+		digits, scale = digits/10, scale*10
+	}
+	for {
+		if digits = p.next(digits, 0, uint64(time.Second)/scale-1); digits%10 != 0 {
+			return int64(digits * scale)
 		}
 	}
 }
@@ -259,14 +279,18 @@ func (p *pseudonyms) symbol(symbols []string, index int, mustDiffer bool) string
 	if !mustDiffer {
 		return symbols[0]
 	}
-	return symbols[p.shuffle(uint64(index), uint64(len(symbols)), [...]byte{0, 1, 2, 3, 4, 5, 6, 7})]
+	return symbols[p.permute(uint64(index), uint64(len(symbols)))]
+}
+
+// permute returns the position of n in a secret order of [0, size). It can be n.
+func (p *pseudonyms) permute(n, size uint64) uint64 {
+	return p.shuffle(n, size, [...]byte{0, 1, 2, 3, 4, 5, 6, 7})
 }
 
 // next returns the successor of n in a secret cyclic order of [first, last]. A hash would merge small numbers.
 func (p *pseudonyms) next(n, first, last uint64) uint64 {
 	size := last - first + 1
-	position := p.shuffle(n-first, size, [...]byte{0, 1, 2, 3, 4, 5, 6, 7})
-	return first + p.shuffle((position+1)%size, size, [...]byte{7, 6, 5, 4, 3, 2, 1, 0})
+	return first + p.shuffle((p.permute(n-first, size)+1)%size, size, [...]byte{7, 6, 5, 4, 3, 2, 1, 0})
 }
 
 // shuffle permutes [0, size) with a Feistel network, which it repeats until the result is in range. Each round is

@@ -155,7 +155,7 @@ func (m *Masker) Unmatched() (texts []string) {
 
 // Apply sets the key, value and headers of r to masked copies, and does not change their bytes. decoder is for the
 // cluster of r. After an error, r must be discarded. The error is an *ExposedError, or wraps ErrUnmaskable or
-// ErrRepeatedOutsideValue, unless the registry has failed or a rule of the schema prevents encoding.
+// ErrRepeatedOutsideValue, unless its cause concerns all records, as a failure of the registry does.
 func (m *Masker) Apply(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) error {
 	m.action = replace
 	err := m.rewrite(ctx, decoder, r)
@@ -190,6 +190,9 @@ func (m *Masker) addRepeats(err error) error {
 func (m *Masker) Inspect(ctx context.Context, decoder *schema.Decoder, r *kgo.Record) ([]Exposure, error) {
 	m.action = inspect
 	err := m.rewrite(ctx, decoder, new(*r))
+	for i := range m.parts {
+		m.limits.hasZero = m.limits.hasZero || slices.ContainsFunc(m.parts[i].leaves, isZero)
+	}
 	if len(m.exposed) == 0 {
 		err = m.addRepeats(err)
 	}
@@ -240,6 +243,9 @@ func (m *Masker) rewrite(ctx context.Context, decoder *schema.Decoder, r *kgo.Re
 	hasKeyOrHeaders := len(key.raw) > 0 || len(r.Headers) > 0
 	if lacksData && hasKeyOrHeaders && err == nil && m.action != blank && !m.HasUnchecked() {
 		m.hasUnchecked.Store(true)
+	}
+	if m.limits.isFull.Load() {
+		return errTooManyClaims
 	}
 	concernsAllRecords := schema.IsLookupFailure(err) || errors.Is(err, schema.ErrNoRegistry) ||
 		errors.Is(err, schemaformat.ErrWriteRule)
@@ -435,7 +441,7 @@ func (m *Masker) replaceBytes(p *part, k *mask) ([]byte, error) {
 	case !isText:
 		return m.pseudonyms.binary(raw), nil
 	}
-	text, isDistinct := m.fitText(root.Str, nil)
+	text, isDistinct := m.fitText(root.Str, nil, p.isKey)
 	if p.isKey && !isDistinct {
 		return nil, fmt.Errorf("failed to mask @key: %w", errNoDistinctPseudonym)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -72,6 +73,19 @@ func (f schemaFixture) mask(text string) string {
 	return f.decode(r.Value)
 }
 
+// requireNoTextStays requires that each text of the last masked value, however short, is masked and has changed.
+func (f schemaFixture) requireNoTextStays() {
+	p := &f.masker.parts[1]
+	for l := range leavesOf(p.root) {
+		require.True(f, p.isMasked(l), l.Raw)
+		if d := p.described[l.Index]; l.Str != "" && d.symbols == nil {
+			pseudonym, err := f.masker.appendPseudonym(nil, l, d, false /* isKey */)
+			require.NoError(f, err)
+			require.NotEqual(f, l.Str, gjson.ParseBytes(pseudonym).Str)
+		}
+	}
+}
+
 func objectWith(field string) string { return `{"type":"object","properties":{"a":` + field + `}}` }
 
 // requireSameLayouts requires that each time in original has become another time with the same layout.
@@ -110,6 +124,7 @@ func TestMaskedRecordsOfRandomSchemasAreValid(t *testing.T) {
 					require.Equal(t, masked, f.mask(original))
 					randomschema.RequireRealTimes(t, shape, masked)
 					requireSameLayouts(t, gjson.Parse(original), gjson.Parse(masked))
+					f.requireNoTextStays()
 					for l := range leavesOf(gjson.Parse(original)) {
 						// Shorter text can be a symbol, or the pseudonym of another value by chance.
 						if !l.isName && len(strings.TrimPrefix(l.Str, "https://example.com/")) > 16 {
@@ -126,7 +141,7 @@ func TestMaskKeepsLayoutOfTimeWithoutSchema(t *testing.T) {
 	t.Parallel()
 	for original, want := range map[string]string{
 		"2026-03-04 10:15:00": `\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`, "04.03.2026 10:15": `\d\d\.\d\d\.\d{4} \d\d:\d\d`,
-		"2026-03-04T10:15:00.120+0100":  `[\d-]{10}T[\d:]{8}\.120\+0000`,
+		"2026-03-04T10:15:00.120+0100":  `[\d-]{10}T[\d:]{8}\.\d[1-9]0\+0000`,
 		"Wed, 04 Mar 2026 10:15:00 GMT": `\w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT`, "9:30 PM": `\d\d?:\d\d [AP]M`,
 		"03/04/2026": `(0\d|1[012])/(0\d|1[012])/\d{4}`, "31/01/2026": `(1[3-9]|[23]\d)/\d\d/\d{4}`,
 		"10.1.2.3": `\d+\.\d+\.\d+\.\d+`, "fe80::1": `2001:db8:.*`, "https://a.org/ada": `https://example\.com/\w{20}`,
@@ -146,6 +161,8 @@ func TestLimitedFieldsGetDistinctPseudonyms(t *testing.T) {
 	for field, format := range map[string]string{
 		`{"type":"string","pattern":"^C-\\d{3}$"}`:                        `"C-%03d"`,
 		`{"type":"string","pattern":"^[1-3]\\d{3}$"}`:                     `"1%03d"`,
+		`{"type":"string","pattern":"^cus_"}`:                             `"cus_%d"`,
+		`{"type":"string","pattern":"\\.pdf$"}`:                           `"%d.pdf"`,
 		`{"type":"string","maxLength":4}`:                                 `"é%d"`,
 		`{"type":"string","minLength":40}`:                                `"x%040d"`,
 		`{"type":"string","maxLength":20}`:                                `"u%d@a.org"`,
@@ -238,4 +255,88 @@ func TestURLFitsFieldThatIsShorterThanExampleHost(t *testing.T) {
 	t.Parallel()
 	f := newSchemaFixture(t, schemaformat.JSON, objectWith(`{"maxLength":12}`), "a")
 	require.NotEqual(t, f.mask(`{"a":"https://a.io"}`), f.mask(`{"a":"https://b.io"}`))
+}
+
+func TestNarrowRangeDoesNotRevealOriginal(t *testing.T) {
+	t.Parallel()
+	f := newSchemaFixture(t, schemaformat.JSON, objectWith(`{"type":"integer","minimum":1,"maximum":2}`), "a")
+	require.Equal(t, f.mask(`{"a":1}`), f.mask(`{"a":2}`))
+
+	// Only 10 and 11 have two digits.
+	f = newSchemaFixture(t, schemaformat.JSON, objectWith(`{"type":"integer","minimum":0,"maximum":11}`), "a")
+	seen := map[string]bool{}
+	for range 64 {
+		f.masker.pseudonyms = newPseudonyms()
+		require.NotEqual(t, f.mask(`{"a":10}`), f.mask(`{"a":11}`))
+		seen[f.mask(`{"a":10}`)] = true
+	}
+	require.Len(t, seen, 2)
+}
+
+func TestFractionOfSecondIsMasked(t *testing.T) {
+	t.Parallel()
+	p, seen := newPseudonyms(), map[int64]bool{}
+	for millis := range int64(1000) {
+		masked := p.fraction(time.UnixMilli(millis))
+		require.False(t, seen[masked] || masked%1e6 != 0 || millis > 0 && masked == millis*1e6, millis)
+		seen[masked] = true
+	}
+	f := newSchemaFixture(t, schemaformat.Avro, `{"type":"long","connect.name":"io.debezium.time.MicroTimestamp"}`,
+		"@value")
+	require.NotRegexp(t, `654321$`, f.mask(`1767225600654321`))
+}
+
+func TestSpellingsOfOneTimeStayDifferentKeys(t *testing.T) {
+	t.Parallel()
+	f, seen := newSchemaFixture(t, schemaformat.JSON, `{}`, "@key"), map[string]bool{}
+	for _, key := range []string{
+		"9:30", "09:30", "2026-03-04T10:00:00+02:00", "2026-03-04T08:00:00+00:00", "2026-03-04 10:15 CET",
+		"2026-03-04 10:15 EST", "2026-03-04 10:15 IBM", "2026-03-04 10:15 AMD",
+	} {
+		r, tombstone := &kgo.Record{Key: []byte(key), Value: []byte("{}")}, &kgo.Record{Key: []byte(key)}
+		require.Equal(t, []error{nil, nil}, f.masker.ApplyAll(t.Context(), f.decoder, []*kgo.Record{r, tombstone}))
+		require.Equal(t, r.Key, tombstone.Key)
+		require.False(t, seen[string(r.Key)], key)
+		seen[string(r.Key)] = true
+	}
+}
+
+func TestJSONSchemaNeedsInspectionBeforeLimitAppears(t *testing.T) {
+	t.Parallel()
+	f := newSchemaFixture(t, schemaformat.JSON, `{"properties":{"a":{},"b":{"maxLength":8}}}`, "a,b")
+	f.mask(`{"a":"ada"}`)
+	require.True(t, f.masker.CanExpose())
+}
+
+func TestTooManyShortPseudonymsEndRun(t *testing.T) {
+	t.Parallel()
+	f := newSchemaFixture(t, schemaformat.JSON, objectWith(`{"maxLength":8}`), "a")
+	f.masker.limits.maxOwners = 1
+	require.Equal(t, f.mask(`{"a":"ada"}`), f.mask(`{"a":"ada"}`))
+	err := f.masker.Apply(t.Context(), f.decoder, &kgo.Record{Value: f.encode(`{"a":"bob"}`)})
+	require.ErrorIs(t, err, errTooManyClaims)
+	require.NotErrorIs(t, err, ErrUnmaskable)
+}
+
+func TestIDsThatStartAtOneJoinWithKeys(t *testing.T) {
+	t.Parallel()
+	for _, firstKey := range []int{0, 1} {
+		f := newSchemaFixture(t, schemaformat.JSON, objectWith(`{"type":"integer","minimum":1}`), "a,@key")
+		var records []*kgo.Record
+		for id := firstKey; id < 200; id++ {
+			r := &kgo.Record{Key: fmt.Append(nil, id), Value: f.encode(fmt.Sprintf(`{"a":%d}`, max(id, 1)))}
+			_, err := f.masker.Inspect(t.Context(), f.decoder, r)
+			require.NoError(t, err)
+			records = append(records, r)
+		}
+		keys := map[string]bool{}
+		for i, err := range f.masker.ApplyAll(t.Context(), f.decoder, records) {
+			require.NoError(t, err)
+			keys[string(records[i].Key)] = true
+			if firstKey == 1 {
+				require.Equal(t, `{"a":`+string(records[i].Key)+`}`, f.decode(records[i].Value))
+			}
+		}
+		require.Len(t, keys, len(records))
+	}
 }
