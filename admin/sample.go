@@ -61,23 +61,25 @@ type sampledKey struct {
 
 // SampleRecords reads the newest records of a topic, if the principal may. It omits what it cannot read.
 func (c *Cluster) SampleRecords(ctx context.Context, topic string) *Sample {
-	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, nil)
+	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, SampleTimeout, nil)
 }
 
-// VisitSample calls visit for each record that SampleRecords reads, and returns the gaps of the sample.
-func (c *Cluster) VisitSample(ctx context.Context, topic string, visit func(*kgo.Record)) Gaps {
-	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, visit).Gaps
+// VisitSample is like SampleRecords with another timeout. It calls visit for each record, and returns the gaps.
+func (c *Cluster) VisitSample(ctx context.Context, topic string, timeout time.Duration, visit func(*kgo.Record)) Gaps {
+	return c.sample(ctx, topic, recordreader.Limits{RangeBytes: sampleBytes}, timeout, visit).Gaps
 }
 
 // SampleFirstResponse is like SampleRecords, but reads one small response for one partition, whereas SampleRecords
 // may read a large batch of each.
 func (c *Cluster) SampleFirstResponse(ctx context.Context, topic string) *Sample {
 	const fetchBytes = 64 << 10
-	return c.sample(ctx, topic, recordreader.Limits{FetchBytes: fetchBytes, OneResponse: true}, nil)
+	return c.sample(ctx, topic, recordreader.Limits{FetchBytes: fetchBytes, OneResponse: true}, SampleTimeout, nil)
 }
 
-func (c *Cluster) sample(ctx context.Context, topic string, limits recordreader.Limits, visit func(*kgo.Record)) *Sample {
-	ctx, cancel := context.WithTimeout(ctx, SampleTimeout)
+func (c *Cluster) sample(
+	ctx context.Context, topic string, limits recordreader.Limits, timeout time.Duration, visit func(*kgo.Record),
+) *Sample {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s := &Sample{keys: map[uint64]*sampledKey{}, visit: visit}
 	client, err := c.newUnrecordedClient()
@@ -106,7 +108,7 @@ func (c *Cluster) sample(ctx context.Context, topic string, limits recordreader.
 	limits.BatchBytes = maxSampledBatchBytes
 	reader := recordreader.Reader{
 		Client: client, Topics: kadm.TopicDetails{topic: t}, OnDeleted: func(recordreader.Range) {},
-		RequestTimeout: SampleTimeout, Limits: limits,
+		RequestTimeout: timeout, Limits: limits,
 	}
 	starts, ends := c.ListBounds(ctx, reader.Topics)
 	var ranges []recordreader.Range

@@ -106,8 +106,8 @@ func TestGenerateAsksOnDevelopmentBrokerOnlyBeforeItReplacesKeys(t *testing.T) {
 func TestProduceUsesMessageThatTopicHolds(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t, withSchemaRegistry)
-	s.run(`syntax = "proto3"; message First { string a = 1; } message Second { string b = 1; }`,
-		"schema", "register", "t-value", "-")
+	s.run(`syntax = "proto3"; message First { string a = 1; } message Second { string b = 1; }
+		message Third { string c = 1; }`, "schema", "register", "t-value", "-")
 	s.prepare("topic create new t")
 	require.Empty(t, s.runLine(`produce new --schema t-value {"a":"first"}`))
 	require.Empty(t, s.runLine(`produce t --schema t-value --message Second {"b":"named"}`))
@@ -115,7 +115,11 @@ func TestProduceUsesMessageThatTopicHolds(t *testing.T) {
 	require.Empty(t, s.runLine("produce t --generate -n 1"))
 	require.Regexp(t, `^({"b":"\w+"}\n){3}$`, s.runLine("consume t --decode -o value"))
 
-	require.Empty(t, s.runLine(`produce t --schema t-value --message First {"a":"other"}`))
-	require.Regexp(t, `^missing --message: topic t has several messages; select one of First, Second\n`,
+	require.Empty(t, s.runLine(`produce t --schema t-value --message Third {"c":"other"}`))
+	require.Regexp(t, `^missing --message: topic t has several messages; select one of Second, Third\n`,
 		s.runLine("produce t --generate"))
+
+	// The consumers of a topic that has the first message expect it too.
+	require.Empty(t, s.runLine(`produce t --schema t-value --message First {"a":"named"}`))
+	require.Empty(t, s.runLine(`produce t --schema t-value {"a":"default"}`))
 }
