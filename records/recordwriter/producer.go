@@ -73,7 +73,13 @@ func (w *Writer) startProducer(batchBytes int64) error {
 		previous.close()
 	}
 	context.AfterFunc(w.sending, p.close)
-	context.AfterFunc(p.ctx, w.Flush) // The input may be idle, so a failure cannot wait for the next Write.
+	context.AfterFunc(p.ctx, func() { // The input may be idle, so a failure cannot wait for the next Write.
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.producer.Load() == p { // Otherwise, Write would wait for the records of its successor.
+			w.settle()
+		}
+	})
 	return nil
 }
 

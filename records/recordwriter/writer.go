@@ -68,7 +68,7 @@ type Writer struct {
 	producer     atomic.Pointer[producer] // It is replaced under mu, and only once it has no records.
 	layout       atomic.Pointer[layout]   // The topic at the first record. It is nil before.
 
-	// mu serializes Write with the Flush that a failure starts.
+	// mu serializes Write with the handling of a failure.
 	mu     sync.Mutex
 	window window
 	oldest time.Time // The lowest timestamp that a record has brought along, or the start of the Writer.
