@@ -112,6 +112,14 @@ func (r *journalReplay) run(syncFSThreshold int) error {
 	if err := r.eachLiveEntry(r.replayEntry); err != nil {
 		return err
 	}
+	if !d.writesIntact {
+		for _, s := range r.segments {
+			// A copy-on-write file system may need space for this, but never exposes stale data.
+			if err := s.eraseBeyondEnd(); err != nil && !vfs.IsDiskFull(err) {
+				return err
+			}
+		}
+	}
 	if r.restoredBytes > 0 {
 		d.logger.Info("restored records from the journal", "dir", d.path, "bytes", r.restoredBytes)
 		var err error
@@ -346,6 +354,24 @@ func checkMayOverwrite(f vfs.File, position int64, batch protocol.Batch) error {
 		return errOtherRecords
 	}
 	return nil
+}
+
+// eraseBeyondEnd erases the stale data that a power failure can leave beyond the end of the file. Recovery does so
+// too, but after the sync. If that data reappeared, the next replay would take it for other records.
+func (s *replayedSegment) eraseBeyondEnd() error {
+	f, err := s.file.acquire()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	return f.Truncate(size)
 }
 
 // syncSegments syncs the segments that the live entries name, with their directory entries.

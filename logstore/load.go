@@ -152,6 +152,9 @@ func (l *logLoader) load() error {
 	if err := l.trimEpochs(); err != nil {
 		return err
 	}
+	if err := l.trimSnapshots(); err != nil {
+		return err
+	}
 	return l.loadProducerState()
 }
 
@@ -381,6 +384,16 @@ func (l *logLoader) trimEpochs() error {
 		l.epochs.ResetInMemory(epochs.Entries{})
 	}
 	return nil
+}
+
+// trimSnapshots durably deletes the producer snapshots of lost records. New records reuse their
+// offsets, and the journal can acknowledge those without a sync of the partition directory.
+func (l *logLoader) trimSnapshots() error {
+	end := l.leo.Load()
+	if !slices.ContainsFunc(l.onDisk.snapshots, func(offset int64) bool { return offset > end }) {
+		return nil
+	}
+	return l.removeSnapshotsAbove(end)
 }
 
 // recoverEpoch adds the leader epoch of a recovered batch to the cache. See trimEpochs.

@@ -26,7 +26,7 @@ type LogOptions struct {
 
 // OpenLog opens or creates a standalone log. No background tasks run for it: the caller must call
 // Flush, and old segments are deleted by IncrementLogStartOffset. Each call verifies all segments,
-// and rebuilds the indexes and leader epochs from them, so these need not be synced.
+// and rebuilds the indexes and leader epochs from them, so a flush need not sync these.
 //
 // A caller that puts files into o.Dir beforehand must create it with MakeDirDurably.
 func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
@@ -103,6 +103,10 @@ func (l *Log) Close() error {
 	defer l.lockWrites()()
 	if err == nil {
 		err = l.writeShutdownState(true)
+	}
+	if err == nil && l.env.standalone {
+		// Flushes extend the file in place, and Apache Kafka does not start with a torn one.
+		err = layout.SyncFile(l.fs, filepath.Join(l.path().get(), layout.EpochsFile))
 	}
 	l.markClosed()
 	l.closeFiles()

@@ -133,6 +133,46 @@ func TestLogThatReplayHasNotMadeDurableSyncsItsOwnFiles(t *testing.T) {
 	}
 }
 
+// The snapshot would make the retry of the lost batch look like a duplicate.
+func TestSnapshotOfLostRecordsDoesNotReturnAfterSecondPowerFailure(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produceBatch(idempotentBatch(t, 7, 0))
+	l := f.logs[0]
+	lost := idempotentBatch(t, 7, int32(l.LogEndOffset()))
+	_, err := l.Append(slices.Clone(lost), 0, OriginClient, -1)
+	require.NoError(t, err)
+	require.NoError(t, l.saveRecoveryState(0))
+	// The kernel writes the snapshot before the segment.
+	end := l.LogEndOffset()
+	require.NoError(t, layout.SyncFile(f.disk, l.snapshots().path(end)))
+	require.NoError(t, f.disk.SyncDir("/d/t-0"))
+	require.NoError(t, f.disk.SyncDir("/d"))
+
+	f = f.restartOn(f.cutPower(), nil)
+	for f.logs[0].LogEndOffset() < end {
+		f.produce("reuses an offset")
+	}
+	f = f.restartOn(f.cutPower(), nil)
+	f.kill() // Fast recovery trusts the newest snapshot.
+	f = f.restartOn(f.disk, nil)
+	f.produceBatch(lost)
+	require.Greater(t, f.logs[0].LogEndOffset(), end)
+}
+
+// The in-memory disk keeps no data beyond the end of a file, so this test checks the order of the operations.
+func TestReplayDurablyErasesStaleDataBeyondEndOfSegment(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	var ops []vfstest.Op
+	f.restartOn(f.cutPower(), func(op vfstest.Op, name string, _ int) error {
+		if name == firstSegment && (op == vfstest.OpTruncate || op == vfstest.OpSync) {
+			ops = append(ops, op)
+		}
+		return nil
+	})
+	require.Equal(t, []vfstest.Op{vfstest.OpTruncate, vfstest.OpSync}, ops[:2])
+}
+
 // syncfs need not report that the kernel has failed to write one file.
 func TestReplayKeepsJournalIfOnlySegmentReportsWritebackError(t *testing.T) {
 	f := newJournalFixture(t, syncFSThreshold+1, Options{})
@@ -276,7 +316,7 @@ func TestStandaloneLogSyncsOnlyWhatRecoveryCannotRebuild(t *testing.T) {
 	r := newOpRecorder(vfstest.NewMem())
 	o := LogOptions{FS: r, Dir: "/m-0", TopicPartition: TopicPartition{Topic: "m"}, TopicID: UUID{1}}
 	// The first run also syncs the parent and partition.metadata.
-	for epoch, wantSyncs := range []int{4, 2, 2} {
+	for epoch, wantSyncs := range []int{5, 3, 3} {
 		r.reset()
 		l, err := OpenLog(t.Context(), o)
 		require.NoError(t, err)
@@ -287,6 +327,11 @@ func TestStandaloneLogSyncsOnlyWhatRecoveryCannotRebuild(t *testing.T) {
 	}
 
 	want := epochs.Entries{{Epoch: 0, StartOffset: 0}, {Epoch: 1, StartOffset: 20}, {Epoch: 2, StartOffset: 40}}
+	// Apache Kafka may open the directory next, and does not start with a torn file.
+	saved, err := epochs.LoadCache(r.mem.CrashClone(vfstest.CrashOptions{}), "/m-0/"+layout.EpochsFile)
+	require.NoError(t, err)
+	require.Equal(t, want, saved.Entries())
+
 	torn := epochs.Entries{{Epoch: 0, StartOffset: 0}, {Epoch: 1, StartOffset: 20}, {Epoch: 2, StartOffset: 24}}
 	for _, content := range [][]byte{nil, want[:1].Format(), torn.Format(), []byte("0\n3\n0 0\n")} {
 		crashed := r.mem.CrashClone(vfstest.CrashOptions{})

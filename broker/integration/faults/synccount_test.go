@@ -24,8 +24,9 @@ import (
 
 const (
 	countedDir     = "/data"
-	metacountedDir = "__cluster_metadata-0"
+	metadataLogDir = "__cluster_metadata-0"
 	segmentFile    = "00000000000000000000.log"
+	epochsFile     = "leader-epoch-checkpoint"
 	journalFile    = ".journal-0"
 )
 
@@ -87,18 +88,18 @@ func (s *syncCountTest) stop() {
 }
 
 // laterStartSyncs lists what every start syncs. The batches are the leader change, the registration and the unfencing.
-var laterStartSyncs = []string{"data", "quorum-state.tmp", metacountedDir, segmentFile, segmentFile, segmentFile}
+var laterStartSyncs = []string{"data", "quorum-state.tmp", metadataLogDir, segmentFile, segmentFile, segmentFile}
 
 func TestSyncsOfStartAndStop(t *testing.T) {
 	s := startSyncCountTest(t)
 	first := []string{
-		"/", "data", "00000000000000000000-0000000000.checkpoint.tmp", metacountedDir, "meta.properties.tmp",
+		"/", "data", "00000000000000000000-0000000000.checkpoint.tmp", metadataLogDir, "meta.properties.tmp",
 		"partition.metadata", segmentFile, // The bootstrap records.
 		"meta.properties.copy.tmp", "data",
 	}
 	require.ElementsMatch(t, append(first, laterStartSyncs...), s.take())
 	s.stop()
-	require.Equal(t, []string{segmentFile, ".kafka_cleanshutdown.tmp", "data"}, s.take())
+	require.Equal(t, []string{segmentFile, epochsFile, ".kafka_cleanshutdown.tmp", "data"}, s.take())
 	s.start(s.disk.CrashClone(vfstest.CrashOptions{}))
 	require.Equal(t, laterStartSyncs, s.take())
 }
@@ -114,8 +115,8 @@ func TestSyncsOfManyPartitions(t *testing.T) {
 	s.take()
 	s.stop()
 	require.Equal(t, []string{
-		segmentFile, segmentFile, ".lock", "recovery-point-offset-checkpoint.tmp", "replication-offset-checkpoint.tmp",
-		"data", ".kafka_cleanshutdown.tmp", "data",
+		segmentFile, segmentFile, epochsFile, ".lock",
+		"recovery-point-offset-checkpoint.tmp", "replication-offset-checkpoint.tmp", "data", ".kafka_cleanshutdown.tmp", "data",
 	}, s.take())
 
 	// On Linux, the segments are also synced one by one, but concurrently.
