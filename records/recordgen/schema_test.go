@@ -68,16 +68,17 @@ func TestConnectNamesSelectMeaning(t *testing.T) {
 func TestJSONSchemaKeywordsAreFollowed(t *testing.T) {
 	t.Parallel()
 	for keywords, want := range map[string]string{
-		`"format":"date","pattern":"^[0-9]{4}-[0-9]{2}-[0-9]{2}$"`:                   `"2026-01-[0-3]\d"`,
-		`"format":"date","pattern":"^\\d{8}$"`:                                       `"202601[0-3]\d"`,
-		`"pattern":"^\\d{4}-\\d\\d-\\d\\d \\d\\d:\\d\\d$"`:                           `"2026-01-[0-3]\d [0-2]\d:[0-5]\d"`,
-		`"pattern":"^\\d\\d/\\d\\d/\\d{4}$"`:                                         `"01/(0\d|1[012])/2026"`,
-		`"pattern":"^[\\w:-]+$"`:                                                     `"[a-z]+"`,
-		`"pattern":"^cus_"`:                                                          `"cus_[a-z]+"`,
-		`"pattern":"^\\d{4}-.+$"`:                                                    `"\d{4}-[a-z]+"`,
-		`"type":"object","minProperties":60`:                                         `{("\w+":"\w*",?){60}}`,
-		`"pattern":"^(?!0)\\d{3}\\u00e9$"`:                                           `"[1-9]\d\dé"`,
-		`"type":"string","format":"email","maxLength":16`:                            `"[a-z.]{1,4}@example.com"`,
+		`"format":"date","pattern":"^[0-9]{4}-[0-9]{2}-[0-9]{2}$"`: `"2026-01-[0-3]\d"`,
+		`"format":"date","pattern":"^\\d{8}$"`:                     `"202601[0-3]\d"`,
+		`"pattern":"^\\d{4}-\\d\\d-\\d\\d \\d\\d:\\d\\d$"`:         `"2026-01-[0-3]\d [0-2]\d:[0-5]\d"`,
+		`"pattern":"^\\d\\d/\\d\\d/\\d{4}$"`:                       `"01/(0\d|1[012])/2026"`,
+		`"pattern":"^[\\w:-]+$"`:                                   `"[a-z]+"`,
+		`"pattern":"^cus_"`:                                        `"cus_[a-z]+"`,
+		`"pattern":"^\\d{4}-.+$"`:                                  `"\d{4}-[a-z]+"`,
+		`"type":"object","minProperties":60`:                       `{("\w+":"\w*",?){60}}`,
+		`"pattern":"^(?!0)\\d{3}\\u00e9$"`:                         `"[1-9]\d\dé"`,
+		`"type":"string","format":"email","maxLength":16`:          `"[a-z.]{1,4}@example.com"`,
+
 		`"type":"object","propertyNames":{"pattern":"^[A-Z]{3}$"},"minProperties":2`: `{("[A-Z]{3}":"\w*",?){2,}}`,
 		`"type":"array","minItems":3,"uniqueItems":true,"items":{"enum":[1,2,3]}`:    `\[\d,\d,\d\]`,
 
