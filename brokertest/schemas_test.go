@@ -60,7 +60,7 @@ func TestSeedEncodesAndRecordsDecodeWithSchemas(t *testing.T) {
 	require.Contains(t, seed("typo"), "the registry has no such schema")
 }
 
-func TestLongKeyIsNotDecodedWithSchemaOfAnotherTopic(t *testing.T) {
+func TestLongIsNotDecodedWithSchemaOfAnotherTopic(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
 	resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/customers-key/versions", "application/json",
@@ -71,6 +71,11 @@ func TestLongKeyIsNotDecodedWithSchemaOfAnotherTopic(t *testing.T) {
 	b.SeedRecords(keyed("customers", key, ""), keyed("orders", key, ""))
 	require.JSONEq(t, `"ab"`, string(b.DecodedRecords("customers")[0].KeyJSON))
 	require.Nil(t, b.DecodedRecords("orders")[0].KeyJSON)
+
+	b.SeedRecords(keyed("totals", "a", key), keyed("failed", "a", key),
+		keyed("failed", "b", "\x00\x00\x00\x00\x01\x02a"))
+	require.Nil(t, b.DecodedRecords("totals")[0].ValueJSON)
+	require.JSONEq(t, `"ab"`, string(b.DecodedRecords("failed")[0].ValueJSON), "the next record has that schema")
 }
 
 func TestSeedDoesNotWriteThroughSchemaRule(t *testing.T) {

@@ -90,8 +90,9 @@ func (c *recordSelection) parseDecoding(f *pflag.FlagSet, showsDecoded bool) (er
 	decodesByDefault := showsDecoded && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
 	isDisabled := f.Changed("decode") && !d.decode
+	samples := schema.NewSamples(s.Cluster)
 	if !isDisabled && !d.printDecoded {
-		d.exporter = s.optionalRegistry().NewExporter(d.context)
+		d.exporter = s.optionalRegistry().NewExporter(d.context, samples)
 	}
 	isNeeded := d.printDecoded || c.source.HasFilter()
 	if isDisabled || !isNeeded {
@@ -100,7 +101,7 @@ func (c *recordSelection) parseDecoding(f *pflag.FlagSet, showsDecoded bool) (er
 	c.source.BytesOption = "--decode=false"
 	c.source.Decoder = &schema.Decoder{
 		Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes,
-		PlainKey: plainKey, PlainValue: plainValue,
+		PlainKey: plainKey, PlainValue: plainValue, Samples: samples,
 	}
 	d.warned = map[string]bool{}
 	return nil

@@ -307,6 +307,36 @@ func TestCopyMasksAndOmitsWhatItCannotMask(t *testing.T) {
 	require.Contains(t, p.copy("orders --as clear --mask to"), "has other records")
 }
 
+func TestNewestRecordsTellLongsFromRecordsOfAnotherTopic(t *testing.T) {
+	t.Parallel()
+	from, to := startBrokerAndCLI(t, withSchemaRegistry), startBrokerAndCLI(t, withSchemaRegistry)
+	const idSchema = `{"type":"record","name":"ID","fields":[{"name":"id","type":"int"}]}`
+	from.run(idSchema, "schema", "register", "users-value", "-")
+	to.run(`"string"`, "schema", "register", "names-value", "-")
+	const ambiguous = "\x00\x00\x00\x00\x01\x80\x89\x7a" // It is 25200506, or the id 1000000.
+	from.write("totals", kgo.StringRecord(ambiguous), kgo.StringRecord("\x00\x00\x00\x00\x01\x80\x89\x80"))
+	from.write("failed", kgo.StringRecord(ambiguous), kgo.StringRecord("\x00\x00\x00\x00\x01\x02"))
+	from.write("single", kgo.StringRecord(ambiguous))
+	assert.Regexp(t, `either a 64-bit number.*single-value`, from.runLine("consume single --decode"))
+	assert.Regexp(t, `(?s)either a 64-bit number.*--yes.*status 1`, from.runLine("copy single --as other"))
+
+	assert.NotContains(t, from.runLine("copy totals failed --to "+to.broker), "status")
+	for _, s := range []testCLI{from, to} {
+		assert.Equal(t, ambiguous+"\n", s.runLine("consume totals --decode -o value -n 1"))
+		assert.Equal(t, `{"id":1000000}`+"\n", s.runLine("consume failed --decode -o value -n 1"))
+	}
+}
+
+func TestProduceAcceptsKeyOfEightBytesWithSchemaOfTopic(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	s.prepare("topic create users")
+	s.run(`"int"`, "schema", "register", "users-key", "-", "--type", "avro")
+	for _, key := range []string{"1", "1000000", "1000001"} {
+		assert.Empty(t, s.run(key+":v", "produce", "users", "-K", ":", "--key-schema", "users-key"), key)
+	}
+}
+
 func TestCopyRegistersSchemasAndRewritesIDs(t *testing.T) {
 	t.Parallel()
 	p := startCopyPair(t, withSchemaRegistry)

@@ -211,7 +211,7 @@ func (x *exporter) identifySchemas(ctx context.Context, r *admin.Record) {
 		return
 	}
 	if x.schemas == nil {
-		x.schemas = x.registry.NewExporter(x.matcher.Decoder.Context)
+		x.schemas = x.registry.NewExporter(x.matcher.Decoder.Context, x.matcher.Decoder.Samples)
 	}
 	x.schemas.Identify(ctx, r)
 }

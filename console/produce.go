@@ -160,7 +160,10 @@ func (c *clusterClient) encodeWith(
 	ctx context.Context, m *produceRequest, choice schemaChoice, source *admin.Record, isKey bool, text []byte,
 ) (_ []byte, err error) {
 	if choice.Protobuf == nil && choice.Subject == "" && m.Source != nil {
-		decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
+		decoder := schema.Decoder{
+			Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes,
+			Samples: schema.NewSamples(c.Cluster),
+		}
 		return decoder.Reencode(ctx, source, isKey, text)
 	}
 	const maxCachedEncoders = 4 // A parsed schema can be large.

@@ -59,6 +59,7 @@ func (r *topicReader) initDecoder(q url.Values) error {
 	// registry nor for a whole chunk, in which a few bytes can expand to maxDecodedBytes.
 	r.matcher.Decoder = &schema.Decoder{
 		Registry: r.registry, Context: q.Get("schemaContext"), MaxBytes: maxDecodedBytes, BeforeLookup: r.pauseScan,
+		Samples: schema.NewSamples(r.Cluster),
 	}
 	r.matcher.AfterDecode = func() { r.pauseScan()() }
 	return nil

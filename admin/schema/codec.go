@@ -62,7 +62,7 @@ type cacheEntry struct {
 	bytes   int64
 	expires time.Time
 
-	isForeign     bool // See the function of that name. It is false without schemaKey.needsUses.
+	claim         registryspec.Claim // It needs schemaKey.needsUses.
 	hasWriteRules bool
 }
 
@@ -94,7 +94,9 @@ type Decoder struct {
 	MaxBytes int
 	// PlainKey and PlainValue, if not nil, decode the keys and the values that have no schema ID.
 	PlainKey, PlainValue *PlainCodec
-	// BeforeLookup, if not nil, is called before the Decoder waits for the registry, and its result afterwards.
+	// Samples has the topics of the records. If it is nil, only a schema's subjects tell its data from a Long.
+	Samples *Samples
+	// BeforeLookup, if not nil, is called before the Decoder waits for a server, and its result afterwards.
 	BeforeLookup func() (after func())
 
 	now        func() time.Time // Nil means time.Now.
@@ -103,15 +105,13 @@ type Decoder struct {
 	headers    schemaHeaders
 	misses     [2]missWindow // For values and keys.
 	outage     cacheEntry    // The error that every lookup returns until it expires.
-	// hasLongValues has the topics in which a value has been a Long. See evidence.go.
-	hasLongValues map[string]bool
 }
 
-// Clone returns a Decoder for another goroutine, with the settings of d and an empty cache.
+// Clone returns a Decoder for another goroutine, with the settings and the Samples of d, and an empty cache.
 func (d *Decoder) Clone() *Decoder {
 	return &Decoder{
 		Registry: d.Registry, Context: d.Context, MaxBytes: d.MaxBytes, PlainKey: d.PlainKey, PlainValue: d.PlainValue,
-		BeforeLookup: d.BeforeLookup, now: d.now,
+		Samples: d.Samples, BeforeLookup: d.BeforeLookup, now: d.now,
 	}
 }
 
@@ -185,8 +185,8 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 		return nil, cmp.Or(old.Err, admin.Errorf(admin.ErrInvalidArgument, "the original has no schema"))
 	}
 	framed, _, _ := registryspec.ParseFramed(header, data) // decodeFramed has accepted it.
-	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, registryspec.MayBeLong(header, data)
-	parsed := d.cache[key].schema
+	key.id, key.guid = framed.ID, framed.GUID
+	parsed := old.Schema.(*schemaformat.Schema)
 	d.Registry.budget.run(func() { data, err = parsed.Reencode(text, framed.Payload) })
 	if err != nil {
 		return nil, encodeError("with "+key.String(), err)
@@ -201,18 +201,19 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 // schema; see evidence.go.
 func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
 	framed, ok, err := registryspec.ParseFramed(header, data)
-	isLong := registryspec.MayBeLong(header, data)
 	if !ok {
-		if isLong && data[0] == 0 {
-			d.noteLong(&key)
-		}
 		return admin.Decoded{Err: err}
 	}
-	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, isLong
-	decoded := d.decodePayload(ctx, key, framed.Payload)
+	mayBeLong := registryspec.MayBeLong(header, data)
+	key.id, key.guid, key.needsUses = framed.ID, framed.GUID, mayBeLong
+	entry := d.lookup(ctx, &key)
+	decoded := d.decodePayload(&key, entry, framed.Payload)
 	switch {
-	case isLong && decoded.JSON == nil && !mayHaveSchema(decoded.Err):
-		d.noteLong(&key)
+	case mayBeLong && decoded.JSON != nil:
+		if applies, err := d.appliesToLong(ctx, &key, entry); !applies {
+			return admin.Decoded{Err: err}
+		}
+	case mayBeLong && !mayHaveSchema(decoded.Err):
 		return admin.Decoded{}
 	case mayBeOtherData(header, data, framed.ID) && isProbablyAbsent(decoded.Err):
 		return admin.Decoded{}
@@ -220,18 +221,13 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	return decoded
 }
 
-// decodePayload decodes data with the schema for key. It leaves a probable Long undecoded, without an error.
-func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte) admin.Decoded {
-	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
-	entry := d.lookup(ctx, &key)
-	decoded.Err = entry.err
-	if entry.err != nil || entry.isForeign && (key.isKey || d.hasLongValues[key.topic]) {
+// decodePayload decodes data with entry, which is the result of a lookup of key.
+func (d *Decoder) decodePayload(key *schemaKey, entry *cacheEntry, data []byte) admin.Decoded {
+	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid, Err: entry.err}
+	if entry.err != nil {
 		return decoded
 	}
-	var text []byte
-	var err error
-	budget := d.Registry.budget
-	budget.run(func() { text, err = entry.schema.Decode(data, min(d.MaxBytes, budget.limits().jsonBytes)) })
+	text, err := d.decodeWith(entry.schema, data)
 	if err != nil {
 		decoded.Err = fmt.Errorf("failed to decode with %s: %w", key.String(), err)
 		return decoded
@@ -241,6 +237,13 @@ func (d *Decoder) decodePayload(ctx context.Context, key schemaKey, data []byte)
 		decoded.Message = entry.schema.MessageName(data)
 	}
 	return decoded
+}
+
+// decodeWith converts a payload to JSON within the registry's Budget.
+func (d *Decoder) decodeWith(s *schemaformat.Schema, payload []byte) (text []byte, err error) {
+	budget := d.Registry.budget
+	budget.run(func() { text, err = s.Decode(payload, min(d.MaxBytes, budget.limits().jsonBytes)) })
+	return text, err
 }
 
 // decodePrimitive decodes what Kafka's IntegerSerializer and LongSerializer write, and binary UUIDs.
@@ -347,7 +350,7 @@ func (d *Decoder) fetch(ctx context.Context, key *schemaKey) *cacheEntry {
 		return &cacheEntry{err: err}
 	}
 	entry := &cacheEntry{
-		isForeign:     isForeign(key, found.uses),
+		claim:         strongestClaim(key, found.uses),
 		hasWriteRules: !schemaformat.HaveSameWriteRules(found.version.RuleSet, nil),
 	}
 	entry.schema, entry.err = found.resolver.Parse(ctx, found.version)
@@ -361,16 +364,20 @@ type foundSchema struct {
 	uses     []SubjectVersion // See findUses. It is nil without schemaKey.needsUses.
 }
 
+// limitLookup returns the timeout of a lookup. It leaves the caller time to show the records without their schemas.
+func limitLookup(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(lookupTimeout, time.Until(deadline)/2)
+	}
+	return lookupTimeout
+}
+
 // read returns the schema for key. If a later request fails, the result still has its version.
 func (d *Decoder) read(ctx context.Context, key *schemaKey) (_ foundSchema, err error) {
 	if d.BeforeLookup != nil {
 		defer d.BeforeLookup()()
 	}
-	timeout := lookupTimeout
-	if deadline, ok := ctx.Deadline(); ok { // The caller needs time to show the records without their schemas.
-		timeout = min(timeout, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, limitLookup(ctx))
 	defer cancel()
 	c, prefix := d.Registry, ContextPrefix(d.Context)
 	var v *Version

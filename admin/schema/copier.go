@@ -149,7 +149,8 @@ func (c *Copier) HaveSameData(ctx context.Context, source, copied *kgo.Record) (
 		}
 		isRewritten := a.schema != nil && b.schema != nil && bytes.Equal(a.Payload, b.Payload) &&
 			a.schema.EquivalenceKey() == b.schema.EquivalenceKey()
-		isKept := a.schema == nil && bytes.Equal(dataA, dataB)
+		// The evidence for the schema of a possible Long can have been weaker in an earlier run.
+		isKept := (a.schema == nil || a.mayBeLong) && bytes.Equal(dataA, dataB)
 		if !isRewritten && !isKept {
 			return false, nil
 		}

@@ -3,11 +3,13 @@ package schema
 import (
 	"context"
 	"errors"
-	"slices"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/records/recordwriter"
@@ -15,9 +17,8 @@ import (
 
 // This file decides whether data has a schema. Any data that starts with a zero byte looks framed, so unless a header
 // names the schema, more evidence is needed:
-//   - Data of 8 bytes is a Long, unless it matches the schema and its topic can use that schema.
-//   - Values often keep the schema of another topic, as dead letters do. A matching value is therefore decoded until
-//     its topic has had a value that can only be a Long. Most Longs are such values.
+//   - Data of 8 bytes is a Long, unless it matches a schema that the topic uses. The topic's own subject shows that.
+//     Without one, the newest records of the topic decide. See registryspec.Sample.
 //   - Data of 16 bytes, or with an implausible ID, has no schema if the registry lacks the ID.
 //   - A copy keeps the bytes of data that does not match the schema of another topic.
 
@@ -41,23 +42,85 @@ func isProbablyAbsent(err error) bool { return isAbsent(err) || errors.Is(err, e
 // mayHaveSchema reports whether a failed lookup hides whether a schema exists.
 func mayHaveSchema(err error) bool { return IsLookupFailure(err) && !isProbablyAbsent(err) }
 
-// isForeign reports whether all uses of a schema are named after other topics, or after the other part of a record.
-// It returns false if uses is nil, which means unknown.
-func isForeign(key *schemaKey, uses []SubjectVersion) bool {
-	return uses != nil && !slices.ContainsFunc(uses, func(use SubjectVersion) bool {
-		return registryspec.CanServe(baseSubject(use.Subject), TopicSubject(key.topic, key.isKey))
-	})
+// strongestClaim returns the claim of a schema on the data for key. uses is nil if its subjects are unknown.
+func strongestClaim(key *schemaKey, uses []SubjectVersion) (claim registryspec.Claim) {
+	if uses == nil {
+		return registryspec.SharedClaim
+	}
+	for _, use := range uses {
+		claim = max(claim, registryspec.ClaimOf(baseSubject(use.Subject), TopicSubject(key.topic, key.isKey)))
+	}
+	return claim
 }
 
-// noteLong records that the data for key is a Long.
-func (d *Decoder) noteLong(key *schemaKey) {
-	if key.isKey || d.hasLongValues[key.topic] {
-		return
+// Samples remembers what the newest records of topics have shown, so that all records of a run are read alike. It is
+// safe for concurrent use.
+type Samples struct {
+	visitSample func(ctx context.Context, topic string, timeout time.Duration, visit func(*kgo.Record)) admin.Gaps
+
+	mu        sync.Mutex
+	bySubject map[string]*registryspec.Sample
+}
+
+// NewSamples returns the Samples of a cluster. It reads a topic only when a record is in doubt.
+func NewSamples(cluster *admin.Cluster) *Samples { return &Samples{visitSample: cluster.VisitSample} }
+
+// sample returns the sample of the data for key. It lacks the records that cannot be read.
+func (d *Decoder) sample(ctx context.Context, key *schemaKey) *registryspec.Sample {
+	s, subject := d.Samples, TopicSubject(key.topic, key.isKey)
+	if s == nil {
+		return new(registryspec.Sample)
 	}
-	if d.hasLongValues == nil {
-		d.hasLongValues = map[string]bool{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.bySubject[subject] == nil {
+		if s.bySubject == nil {
+			s.bySubject = map[string]*registryspec.Sample{}
+		}
+		s.bySubject[subject] = d.readSample(ctx, *key)
 	}
-	d.hasLongValues[key.topic] = true
+	return s.bySubject[subject]
+}
+
+func (d *Decoder) readSample(ctx context.Context, key schemaKey) *registryspec.Sample {
+	sample, after := new(registryspec.Sample), func() {}
+	if d.BeforeLookup != nil {
+		after = d.BeforeLookup()
+	}
+	d.Samples.visitSample(ctx, key.topic, limitLookup(ctx), func(r *kgo.Record) {
+		data := r.Value
+		if key.isKey {
+			data = r.Key
+		}
+		sample.Add(recordwriter.SchemaHeader(r, key.isKey), data)
+	})
+	after()
+	sample.Judge(func(framed registryspec.Framed) bool {
+		key.id = framed.ID
+		entry := d.lookup(ctx, &key)
+		return isProbablyAbsent(entry.err) || entry.err == nil && !d.matches(entry, framed.Payload)
+	})
+	return sample
+}
+
+func (d *Decoder) matches(entry *cacheEntry, payload []byte) bool {
+	_, err := d.decodeWith(entry.schema, payload)
+	return err == nil || errors.Is(err, schemaformat.ErrTooLarge)
+}
+
+// appliesToLong reports whether a schema applies to data that matches it, but has the form of a Long. If nothing
+// decides that, a key counts as a number, as most such keys are, and a value causes an error that wraps ErrUnknownID.
+func (d *Decoder) appliesToLong(ctx context.Context, key *schemaKey, entry *cacheEntry) (bool, error) {
+	if entry.claim == registryspec.OwnClaim {
+		return true, nil
+	}
+	demanded := d.sample(ctx, key).Demands(key.id)
+	if isUndecided := entry.claim < demanded && demanded != registryspec.OwnClaim; isUndecided && !key.isKey {
+		return false, admin.Errorf(ErrUnknownID, "the value is either a 64-bit number or has %s, which belongs to "+
+			"another topic; if it has that schema, register it under the subject %s",
+			key.String(), humanize.Name(TopicSubject(key.topic, key.isKey)))
+	}
+	return entry.claim >= demanded, nil
 }
 
 func baseSubject(subject string) string {
@@ -93,7 +156,8 @@ type framedPart struct {
 	key    schemaKey
 	schema *schemaformat.Schema // Nil if the data has no schema.
 	// holder is the header value or the data that starts with the prefix.
-	holder *[]byte
+	holder    *[]byte
+	mayBeLong bool
 }
 
 // findSchema returns the schema of the key or the value of r. It decodes the data only if that is in doubt.
@@ -111,23 +175,29 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 	}
 	p.key = schemaKey{topic: r.Topic, isKey: isKey, id: p.ID, guid: p.GUID, needsUses: true}
 	entry := d.lookup(ctx, &p.key)
-	isLong, isAmbiguous := registryspec.MayBeLong(header, data), mayBeOtherData(header, data, p.ID)
-	matches := func() bool {
-		_, err := entry.schema.Decode(p.Payload, d.MaxBytes)
-		return err == nil || errors.Is(err, schemaformat.ErrTooLarge)
-	}
+	p.mayBeLong = registryspec.MayBeLong(header, data)
+	isAmbiguous, isForeign := mayBeOtherData(header, data, p.ID), entry.claim == registryspec.ForeignClaim
+	// Kafka Streams appends a window to a key. So a key of 16 bytes can start with a Long, or with a record.
+	isInDoubt := header == nil && (isForeign || isKey && isAmbiguous && entry.claim != registryspec.OwnClaim)
+	hasSchema := false
 	switch {
 	case isAmbiguous && isProbablyAbsent(entry.err):
 	case isAbsent(entry.err):
 		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but %v", p.key.String(), entry.err)
 	case entry.err != nil:
 		err = entry.err
-	case isLong && (entry.isForeign || !matches()):
-	case header != nil || !entry.isForeign || entry.hasWriteRules || matches(): // A rule can encrypt the payload.
-		p.schema = entry.schema
-	case !isAmbiguous:
-		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but that belongs to another topic and does not match",
+	case p.mayBeLong:
+		if d.matches(entry, p.Payload) {
+			hasSchema, err = d.appliesToLong(ctx, &p.key, entry)
+		}
+	case !isInDoubt || entry.hasWriteRules || d.matches(entry, p.Payload): // A rule can encrypt the payload.
+		hasSchema = true
+	case !isAmbiguous || !isForeign:
+		err = admin.Errorf(ErrUnknownID, "it seems to have %s, but does not match it, and the topic's subject lacks it",
 			p.key.String())
+	}
+	if hasSchema {
+		p.schema = entry.schema
 	}
 	return p, err
 }

@@ -2,9 +2,12 @@ package schema
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -23,45 +26,89 @@ func withSubjects(t *testing.T, subjects ...string) (*Decoder, *stubRegistry) {
 	return d, stub
 }
 
-func TestLongHasSchemaOnlyIfItsTopicCanUseThat(t *testing.T) {
-	const asNumber, asText = "INT64 84173154", `AVRO "ab"`
-	data := frame(5, "\x04ab")
-	for subjects, want := range map[string][2]string{
-		"other-key other-value": {asNumber, ""},
-		"":                      {asNumber, ""},
-		"t-key":                 {asText, ""},
-		"other-key t-value":     {asNumber, asText},
-		":.staging:t-key":       {asText, ""},
-		"com.example.Name":      {asText, asText},
+// samplesOf returns the Samples of a topic whose records have data as both their key and their value.
+func samplesOf(data ...[]byte) *Samples {
+	return &Samples{visitSample: func(_ context.Context, _ string, _ time.Duration, visit func(*kgo.Record)) admin.Gaps {
+		for _, d := range data {
+			visit(&kgo.Record{Key: d, Value: d})
+		}
+		return nil
+	}}
+}
+
+func TestLongHasSchemaOnlyIfItsTopicUsesThat(t *testing.T) {
+	const asNumber, asText, inDoubt = "INT64 84173154", `AVRO "ab"`, "error: the value is either a 64-bit number"
+	data, otherSize := frame(5, "\x04ab"), frame(5, "\x06abc")
+	small, unknownID, mismatch := frame(0, "\x00\x00\x07"), frame(9, "\x04ab"), frame(5, "\x00ab")
+	for i, c := range []struct {
+		subjects   string
+		others     [][]byte
+		key, value string
+	}{
+		{"other-key other-value", nil, asNumber, inDoubt},
+		{"", nil, asNumber, inDoubt},
+		{"t-key", nil, asText, inDoubt},
+		{"other-key t-value", nil, asNumber, asText},
+		{":.staging:t-key", nil, asText, inDoubt},
+		{"com.example.Name", nil, asText, asText},
+		{"t-key t-value", [][]byte{small}, asText, asText},
+		{"other-value", [][]byte{otherSize, nil, []byte("bad data"), frame(9, "x")}, asText, asText},
+		{"other-value", [][]byte{frame(1, "\x02")}, asNumber, inDoubt},
+		{"other-value", [][]byte{otherSize, small}, asNumber, ""},
+		{"com.example.Name", [][]byte{small}, asNumber, ""},
+		{"com.example.Name", [][]byte{unknownID}, asNumber, ""},
+		{"t-com.example.Name", [][]byte{mismatch}, asNumber, ""},
 	} {
-		d, _ := withSubjects(t, strings.Fields(subjects)...)
-		require.Equal(t, asText, describe(decode(t, d, nil, data).DecodedValue), "it may be a dead letter")
-		require.Zero(t, decode(t, d, nil, frame(5, "\x00ab")).DecodedValue)
+		d, _ := withSubjects(t, strings.Fields(c.subjects)...)
+		d.Samples = samplesOf(append(c.others, data)...)
 		r := decode(t, d, data, data)
-		require.Equal(t, want, [2]string{describe(r.DecodedKey), describe(r.DecodedValue)}, subjects)
+		require.Equal(t, c.key, describe(r.DecodedKey), i)
+		value, _, _ := strings.Cut(describe(r.DecodedValue), " or has schema 5")
+		require.Equal(t, c.value, value, i)
 
-		exported := new(admin.FetchedRecord).Reset(&kgo.Record{Topic: "t", Key: data}, true)
-		d.Registry.NewExporter("").Identify(t.Context(), exported)
-		require.Equal(t, want[0] == asText, exported.DecodedKey.SchemaHash != "", subjects)
+		for isKey, want := range map[bool]string{true: c.key, false: c.value} {
+			copied, err := d.findSchema(t.Context(), &kgo.Record{Topic: "t", Key: data, Value: data}, isKey)
+			require.Equal(t, want == inDoubt, errors.Is(err, ErrUnknownID), i)
+			require.Equal(t, want == asText, copied.schema != nil, i)
+		}
+		exported := new(admin.FetchedRecord).Reset(&kgo.Record{Topic: "t", Key: data, Value: data}, true)
+		keyHasSchema, valueHasSchema := d.Registry.NewExporter("", d.Samples).Identify(t.Context(), exported)
+		require.Equal(t, [2]bool{c.key == asText, c.value == asText}, [2]bool{keyHasSchema, valueHasSchema}, i)
 
-		copied, err := d.findSchema(t.Context(), &kgo.Record{Topic: "t", Key: data}, true)
-		require.NoError(t, err)
-		require.Equal(t, want[0] == asText, copied.schema != nil, subjects)
-
-		r = decode(t, d, frame(5, "\x06abc"), []byte("\x04ab"), valueHeader, string(frame(5, "")))
+		r = decode(t, d, otherSize, []byte("\x04ab"), valueHeader, string(frame(5, "")))
 		require.Equal(t, `AVRO "abc"`, describe(r.DecodedKey), "no number has this size")
 		require.Equal(t, asText, describe(r.DecodedValue), "a header names the schema")
 	}
 }
 
-func TestAnyLongValueIsEvidenceAgainstSchemaOfAnotherTopic(t *testing.T) {
-	for earlier, want := range map[string]string{
-		string(frame(0, "\x00\x00\x07")): "", string(frame(9, "\x04ab")): "", string(frame(5, "\x00ab")): "",
-		"bad data": `AVRO "ab"`, string(frame(5, "\x7f")): `AVRO "ab"`,
-	} {
-		d, _ := withSubjects(t, "other-value")
-		decode(t, d, frame(0, "\x00\x00\x07"), []byte(earlier))
-		require.Equal(t, want, describe(decode(t, d, nil, frame(5, "\x04ab")).DecodedValue), "%q", earlier)
+func TestTopicIsSampledOnceAndOnlyInDoubt(t *testing.T) {
+	d, _ := withSubjects(t, "other-value", "t-key")
+	reads := 0
+	d.Samples = &Samples{visitSample: func(context.Context, string, time.Duration, func(*kgo.Record)) admin.Gaps {
+		reads++
+		return nil
+	}}
+	decode(t, d, frame(5, "\x04ab"), frame(5, "\x00ab"))
+	decode(t, d, frame(9, "\x04ab"), frame(5, "\x06abc"))
+	require.Zero(t, reads)
+	decode(t, d, nil, frame(5, "\x04ab"))
+	decode(t, d.Clone(), nil, frame(5, "\x04cd"))
+	require.Equal(t, 1, reads)
+}
+
+func TestSampleDecidesForUserWhoMayNotListSubjects(t *testing.T) {
+	_, stub := withSubjects(t, "other-key")
+	registry := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/schemas/ids/5" {
+			stub.ServeHTTP(w, r)
+		} else {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	data := frame(5, "\x04ab")
+	for other, want := range map[string]string{"\x04cd": `AVRO "ab"`, "\x00ab": "INT64 84173154"} {
+		d := &Decoder{MaxBytes: 20, Registry: registry, Samples: samplesOf(data, frame(5, other))}
+		require.Equal(t, want, describe(decode(t, d, data, nil).DecodedKey))
 	}
 }
 
@@ -101,6 +148,14 @@ func TestCopierKeepsBytesThatDoNotMatchSchemaOfAnotherTopic(t *testing.T) {
 		require.ErrorIs(t, copier.Rewrite(t.Context(), r, "t"), want, size)
 		require.Equal(t, key, r.Key)
 	}
+}
+
+func TestCopierAsksAboutWindowedKeyThatMayStartWithLong(t *testing.T) {
+	d, _ := withSubjects(t, "com.example.Name")
+	key := frame(5, "\x00\x00\x01\x00\x00\x01\x8c\x00\x00\x00\x00")
+	r := &kgo.Record{Topic: "t", Key: bytes.Clone(key)}
+	require.ErrorIs(t, (&Copier{From: d, To: d}).Rewrite(t.Context(), r, "t"), ErrUnknownID)
+	require.Equal(t, key, r.Key)
 }
 
 func TestLookupOfKnownSchemaDoesNotAllocate(t *testing.T) {

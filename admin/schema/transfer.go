@@ -34,11 +34,11 @@ type Exporter struct {
 	isBroken bool                 // The registry is absent or has failed.
 }
 
-// NewExporter returns an Exporter for a schema context, which may be empty; see Decoder.
-func (c *Client) NewExporter(schemaContext string) *Exporter {
+// NewExporter returns an Exporter for a schema context, which may be empty, and samples; see Decoder.
+func (c *Client) NewExporter(schemaContext string, samples *Samples) *Exporter {
 	const maxDecodedBytes = 1 << 20
 	return &Exporter{
-		decoder: Decoder{Registry: c, Context: schemaContext, MaxBytes: maxDecodedBytes},
+		decoder: Decoder{Registry: c, Context: schemaContext, Samples: samples, MaxBytes: maxDecodedBytes},
 		hashes:  map[schemaKey]string{},
 	}
 }

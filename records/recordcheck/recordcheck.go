@@ -49,7 +49,8 @@ type Checker struct {
 
 // New returns a Checker whose requests end with ctx.
 func New(ctx context.Context, topic string, o Options) *Checker {
-	c := &Checker{topic: topic, decoder: schema.Decoder{Registry: o.Registry, MaxBytes: o.MaxDecodedBytes}}
+	c := &Checker{topic: topic}
+	c.decoder = schema.Decoder{Registry: o.Registry, MaxBytes: o.MaxDecodedBytes, Samples: schema.NewSamples(o.Cluster)}
 	hasSubject := func(isKey bool) func() bool {
 		return sync.OnceValue(func() bool { return o.Registry.HasSubject(ctx, schema.TopicSubject(topic, isKey)) })
 	}
@@ -140,6 +141,7 @@ func (c *Checker) CheckKey(ctx context.Context, r *kgo.Record) *KeyMismatch {
 	}
 	decode := func(key *kgo.Record) admin.Decoded {
 		record := new(admin.FetchedRecord).Reset(key, false /* readCommitted */)
+		record.Topic = c.topic // The evidence for a schema depends on it.
 		c.decoder.DecodeKey(ctx, record)
 		return record.DecodedKey
 	}
@@ -149,7 +151,7 @@ func (c *Checker) CheckKey(ctx context.Context, r *kgo.Record) *KeyMismatch {
 	needsText := m.IsText && r.Value == nil
 	var other admin.Decoded
 	isAlike := func(key []byte) bool {
-		other = decode(&kgo.Record{Topic: c.topic, Key: key})
+		other = decode(&kgo.Record{Key: key})
 		return other.Format == own.Format && other.SchemaID == own.SchemaID && (!needsText || isText(key))
 	}
 	if slices.ContainsFunc(c.firstSample().Keys, isAlike) || slices.ContainsFunc(c.fullSample().Keys, isAlike) {

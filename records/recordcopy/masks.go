@@ -38,7 +38,7 @@ var errAmbiguousKey = errors.New("its key is either a 64-bit number, or has a ma
 	"topic\nTo mask the key, add --mask @key; if it is a number that may stay readable, add --keep @key")
 
 // checkLongKey returns an error if the masks have left a key as a number that may instead hold masked data. The schema
-// of such a key belongs to another topic, as in a topic of dead letters. See registryspec.MayBeLong.
+// of such a key belongs to another topic, as in a topic of dead letters. See registryspec.Sample.
 func (c *Copier) checkLongKey(ctx context.Context, masked *kgo.Record, sourceKey []byte) error {
 	header := recordwriter.SchemaHeader(masked, true /* isKey */)
 	framed, isFramed, _ := registryspec.ParseFramed(nil, sourceKey)

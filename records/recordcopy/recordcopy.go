@@ -140,7 +140,7 @@ func New(source *recordscan.Source, destination Destination, options Options) (*
 	c.heldKeys = c.newKeySorter()
 	if from := source.Decoder; from != nil {
 		to := from.Clone()
-		to.Registry, to.Context = destination.Registry, ""
+		to.Registry, to.Context, to.Samples = destination.Registry, "", schema.NewSamples(destination.Cluster.Cluster)
 		c.schemas = &schema.Copier{
 			From: from, To: to, IsSameRegistry: destination.IsSameRegistry,
 			OnRegister: func(v *schema.Version) {

@@ -75,7 +75,7 @@ func (t Target) findMessages(
 	ctx context.Context, messages []string, timeout time.Duration,
 ) (found []string, err error) {
 	var record admin.FetchedRecord
-	decoder := &schema.Decoder{Registry: t.Registry, MaxBytes: maxDecodedBytes}
+	decoder := &schema.Decoder{Registry: t.Registry, MaxBytes: maxDecodedBytes, Samples: schema.NewSamples(t.Cluster)}
 	gaps := t.Cluster.VisitSample(ctx, t.Topic, timeout, func(r *kgo.Record) {
 		decoder.Decode(ctx, record.Reset(r, true))
 		decoded := &record.DecodedValue

@@ -92,36 +92,72 @@ func (c schemaCodec) findSeeded(ctx context.Context, topic string) recordwriter.
 // decode adds the JSON to the keys and values that have a known schema and match it. Any other data only
 // resembles the wire format, and is no error.
 func (c schemaCodec) decode(ctx context.Context, records []Record) error {
+	samples, err := c.sample(ctx, records)
+	if err != nil {
+		return err
+	}
 	remainingBytes := maxRecordsBytes
 	for _, r := range records {
 		for i, d := range []*Data{r.Key, r.Value} {
 			isKey := i == 0
-			header := r.schemaHeader(isKey)
+			header, subject := r.schemaHeader(isKey), registryspec.TopicSubject(r.Topic, isKey)
 			framed, ok, _ := registryspec.ParseFramed(header, d.bytes())
 			if !ok {
 				continue
 			}
-			schema, err := c.find(ctx, registryapi.SchemaQuery{
-				Subject: registryspec.TopicSubject(r.Topic, isKey), ID: framed.ID, GUID: framed.GUID,
-				MayBeLong: isKey && registryspec.MayBeLong(header, d.Bytes),
-			})
-			if err != nil {
+			query := registryapi.SchemaQuery{Subject: subject, ID: framed.ID, GUID: framed.GUID}
+			if registryspec.MayBeLong(header, d.Bytes) {
+				query.MinClaim = samples[subject].Demands(framed.ID)
+			}
+			if d.SchemaID, d.JSON, err = c.decodePayload(ctx, query, framed.Payload); err != nil {
 				return err
 			}
-			if schema.err != nil {
-				continue
-			}
-			if text, err := schema.Decode(framed.Payload, maxDecodedBytes); err == nil {
-				d.SchemaID = schema.id
-				d.JSON = text
-				remainingBytes -= len(text)
-			}
-			if remainingBytes < 0 {
+			if remainingBytes -= len(d.JSON); remainingBytes < 0 {
 				return tooManyRecordsError(r.Topic)
 			}
 		}
 	}
 	return nil
+}
+
+// decodePayload returns no JSON, and no error, if there is no such schema or payload does not match it.
+func (c schemaCodec) decodePayload(
+	ctx context.Context, query registryapi.SchemaQuery, payload []byte,
+) (schemaID int, text []byte, _ error) {
+	schema, err := c.find(ctx, query)
+	if err != nil || schema.err != nil {
+		return 0, nil, err
+	}
+	if text, err := schema.Decode(payload, maxDecodedBytes); err == nil {
+		return schema.id, text, nil
+	}
+	return 0, nil, nil
+}
+
+// sample describes the keys and the values of records, by their registryspec.TopicSubject.
+func (c schemaCodec) sample(ctx context.Context, records []Record) (_ map[string]*registryspec.Sample, err error) {
+	samples := map[string]*registryspec.Sample{}
+	for _, r := range records {
+		for i, d := range []*Data{r.Key, r.Value} {
+			isKey := i == 0
+			subject := registryspec.TopicSubject(r.Topic, isKey)
+			if samples[subject] == nil {
+				samples[subject] = new(registryspec.Sample)
+			}
+			samples[subject].Add(r.schemaHeader(isKey), d.bytes())
+		}
+	}
+	for subject, sample := range samples {
+		sample.Judge(func(framed registryspec.Framed) bool {
+			var text []byte
+			_, text, err = c.decodePayload(ctx, registryapi.SchemaQuery{Subject: subject, ID: framed.ID}, framed.Payload)
+			return text == nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return samples, nil
 }
 
 // maxDecodedBytes limits the JSON of one key or value. Decoding needs up to 32 times as much memory.

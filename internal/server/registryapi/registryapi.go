@@ -41,8 +41,8 @@ type Service interface {
 type SchemaQuery struct {
 	Subject, GUID string
 	ID            int
-	// MayBeLong omits a schema with the ID that cannot serve Subject. See registryspec.MayBeLong.
-	MayBeLong bool
+	// MinClaim omits a schema with the ID whose subjects all have a weaker claim on the data of Subject.
+	MinClaim registryspec.Claim
 }
 
 // Schema converts between JSON and payloads. schemaformat.Schema implements and documents the methods.

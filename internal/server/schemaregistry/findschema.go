@@ -50,11 +50,11 @@ func (m *Machine) findQueried(q registryapi.SchemaQuery) *version {
 		versions = m.byGUID[q.GUID]
 	case q.ID != 0:
 		versions = m.findID(subject, int32(q.ID))
-		canServe := func(v *version) bool {
+		hasClaim := func(v *version) bool {
 			_, name := splitSubject(v.subject)
-			return registryspec.CanServe(name, q.Subject)
+			return registryspec.ClaimOf(name, q.Subject) >= q.MinClaim
 		}
-		if q.MayBeLong && !slices.ContainsFunc(versions, canServe) {
+		if !slices.ContainsFunc(versions, hasClaim) {
 			return nil
 		}
 	default:

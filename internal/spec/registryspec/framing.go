@@ -77,14 +77,3 @@ func TopicSubject(topic string, isKey bool) string {
 func IsTopicSubject(subject string) bool {
 	return strings.HasSuffix(subject, "-key") || strings.HasSuffix(subject, "-value")
 }
-
-// CanServe reports whether a serializer can use subject, which has no context, in place of a result of TopicSubject.
-// A subject that is named after a record type can serve any topic.
-func CanServe(subject, topicSubject string) bool {
-	return subject == topicSubject || !IsTopicSubject(subject)
-}
-
-// MayBeLong reports whether data can be the result of Java's LongSerializer. header is the value of its schema ID
-// header, or nil. All numbers from 2^24 to 2^55 look framed, and many match a small schema. So such a key has a schema
-// only if one of the schema's subjects CanServe its topic.
-func MayBeLong(header, data []byte) bool { return header == nil && len(data) == 8 }

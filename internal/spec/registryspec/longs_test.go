@@ -1,0 +1,25 @@
+package registryspec
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestClaimFollowsNameOfTopic(t *testing.T) {
+	for topicSubject, want := range map[string]Claim{
+		"orders-value":         OwnClaim,
+		"orders.DLT-value":     SharedClaim,
+		"orders-retry-0-value": SharedClaim,
+		"dead_letters-value":   SharedClaim,
+		"east.orders-value":    SharedClaim,
+		"orders-key":           ForeignClaim,
+		"orders-dlq-key":       ForeignClaim,
+		"orders-count-value":   ForeignClaim,
+		"backorders-value":     ForeignClaim,
+		"deadlines-value":      ForeignClaim,
+	} {
+		assert.Equal(t, want, ClaimOf("orders-value", topicSubject), topicSubject)
+	}
+	assert.Equal(t, SharedClaim, ClaimOf("com.example.Order", "orders-key"))
+}
