@@ -233,5 +233,5 @@ func (c *Copier) checkRecord(ctx context.Context, t *Topic, r *kgo.Record) (admi
 	if c.schemas != nil {
 		err = c.schemas.Check(ctx, r, t.Destination)
 	}
-	return t.findEffects(r, err)
+	return t.findEffects(r, c.pass.now, err)
 }

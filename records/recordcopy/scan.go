@@ -3,6 +3,7 @@ package recordcopy
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -32,6 +33,8 @@ type Progress struct {
 type pass struct {
 	activity, topic string
 	percent         func() int64
+	// now is when the current chunk arrived. Reading the clock for each record would slow a copy.
+	now time.Time
 }
 
 // Progress may be called only by Observer.OnProgress. Its cost grows with the number of partitions.
@@ -52,7 +55,7 @@ func (c *Copier) scanChunks(
 ) (visitErr error) {
 	c.pass = pass{activity: activity, percent: recordscan.TrackProgress(ranges)}
 	err := c.source.Scan(ctx, ranges, func(chunk *recordreader.Chunk) error {
-		c.pass.topic = ranges[chunk.Index].Topic
+		c.pass.topic, c.pass.now = ranges[chunk.Index].Topic, time.Now()
 		c.options.Observer.OnProgress()
 		visitErr = visit(chunk)
 		return visitErr

@@ -131,7 +131,7 @@ func (c *Copier) copyRecord(ctx context.Context, t *Topic, r *kgo.Record, source
 		err = c.schemas.Rewrite(ctx, r, t.Destination)
 	}
 	// The plan has seen only the first records.
-	effects, err := t.findEffects(r, err)
+	effects, err := t.findEffects(r, c.pass.now, err)
 	if err = cmp.Or(err, effects.Check(c.options.Consent)); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *Copier) copyRecord(ctx context.Context, t *Topic, r *kgo.Record, source
 
 // findEffects returns the effects of copying r, except for the kinds that it has returned before. schemaErr is the
 // result of the schema.Copier for r.
-func (t *Topic) findEffects(r *kgo.Record, schemaErr error) (effects admin.Effects, _ error) {
+func (t *Topic) findEffects(r *kgo.Record, now time.Time, schemaErr error) (effects admin.Effects, _ error) {
 	switch {
 	case schemaErr == nil:
 	case !errors.Is(schemaErr, schema.ErrUnknownID):
@@ -161,7 +161,7 @@ func (t *Topic) findEffects(r *kgo.Record, schemaErr error) (effects admin.Effec
 	if t.hasExpired {
 		return effects, nil
 	}
-	for _, expiry := range t.target.Retention.ExpiryEffects(r.Timestamp, time.Now()) {
+	for _, expiry := range t.target.Retention.ExpiryEffects(r.Timestamp, now) {
 		t.hasExpired = true
 		effects = append(effects, admin.Effectf(expiry.Kind, "%s: %s (to keep it, give the topic a longer "+
 			"retention.ms with minikafka topic create or topic alter; to omit it, use --offset @TIME)",
