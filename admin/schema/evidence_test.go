@@ -28,12 +28,13 @@ func withSubjects(t *testing.T, subjects ...string) (*Decoder, *stubRegistry) {
 
 // samplesOf returns the Samples of a topic whose records have data as both their key and their value.
 func samplesOf(data ...[]byte) *Samples {
-	return &Samples{visitSample: func(_ context.Context, _ string, _ time.Duration, visit func(*kgo.Record)) admin.Gaps {
+	visitSample := func(_ context.Context, _ string, _ time.Duration, visit func(*kgo.Record)) admin.Gaps {
 		for _, d := range data {
 			visit(&kgo.Record{Key: d, Value: d})
 		}
 		return nil
-	}}
+	}
+	return &Samples{visitSample: visitSample}
 }
 
 func TestLongHasSchemaOnlyIfItsTopicUsesThat(t *testing.T) {

@@ -150,7 +150,8 @@ func (c schemaCodec) sample(ctx context.Context, records []Record) (_ map[string
 	for subject, sample := range samples {
 		sample.Judge(func(framed registryspec.Framed) bool {
 			var text []byte
-			_, text, err = c.decodePayload(ctx, registryapi.SchemaQuery{Subject: subject, ID: framed.ID}, framed.Payload)
+			query := registryapi.SchemaQuery{Subject: subject, ID: framed.ID}
+			_, text, err = c.decodePayload(ctx, query, framed.Payload)
 			return text == nil
 		})
 		if err != nil {
