@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +16,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/records/recordwriter"
 )
 
 func keyed(topic, key, value string) *kgo.Record {
@@ -105,6 +108,25 @@ func TestSeedSplitsBatchesAndReportsRejections(t *testing.T) {
 
 	b.SeedPartition("new", 2, "tea")
 	require.EqualValues(t, 2, b.Records("new")[0].Partition)
+}
+
+// If the partitions had requests of their own, the rejection of the first one would end the call before the others.
+func TestSeedWritesPartitionsTogether(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 3, "max.message.bytes=1000")
+	var records []*kgo.Record
+	for i := range 30 {
+		r := keyed("orders", strconv.Itoa(i), "small")
+		if recordwriter.Murmur2Partition(r.Key, 3) == 0 {
+			r.Value = make([]byte, 1000)
+		}
+		records = append(records, r)
+	}
+	message := fatalMessageOf(t, func(t testing.TB) { b.For(t).SeedRecords(records...) })
+	require.Contains(t, message, "orders-0: MESSAGE_TOO_LARGE")
+	small := slices.DeleteFunc(records, func(r *kgo.Record) bool { return len(r.Value) == 1000 })
+	require.Len(t, b.Records("orders"), len(small))
 }
 
 func TestOperationRecords(t *testing.T) {
