@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"minikafka/broker"
 	"minikafka/config"
@@ -350,7 +352,8 @@ func TestWriterPreparesBeforeFirstRecordAndSendsOneRequest(t *testing.T) {
 	b.CreateTopic("orders", 3)
 	requests := new(requestCounter)
 	w := newWriter(t, b.NewClient(kgo.WithHooks(requests), kgo.ProducerLinger(time.Minute)), recordwriter.Options{})
-	require.Eventually(t, func() bool { return requests[kmsg.InitProducerID].Load() == 1 }, time.Minute, time.Millisecond)
+	hasProducerID := func() bool { return requests[kmsg.InitProducerID].Load() == 1 }
+	require.Eventually(t, hasProducerID, time.Minute, time.Millisecond)
 	for range 100 {
 		require.NoError(t, w.Write(t.Context(), kgo.SliceRecord(make([]byte, 300))))
 	}
@@ -463,6 +466,71 @@ func TestWriterFailsIfTopicIsDeleted(t *testing.T) {
 		require.Empty(t, w.Ledger().Ranges(recordwriter.Unknown))
 		require.Equal(t, isCreatedAgain, strings.Contains(newTestCLI(t, b.Addr).runLine("topic list"), "orders"))
 	}
+}
+
+// A record that is sent alone goes through a client that has never seen the deleted topic.
+func TestWriterDoesNotSendLargeRecordToSuccessorOfTopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	client := b.NewClient()
+	w := newWriter(t, client, recordwriter.Options{})
+	require.NoError(t, w.Write(t.Context(), kgo.StringRecord("old")))
+	w.Flush()
+	_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "orders")
+	require.NoError(t, err)
+	b.CreateTopic("orders", 1)
+	require.NoError(t, w.Write(t.Context(), kgo.SliceRecord(make([]byte, 1_000_000))))
+	require.ErrorIs(t, w.Close(), recordwriter.ErrTopicDeleted)
+	require.Empty(t, newTestCLI(t, b.Addr).runLine("consume orders -f %S"))
+}
+
+func TestWriterAsksWhetherBrokerCreatesMissingTopic(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "auto.create.topics.enable=false")
+	requests := new(requestCounter)
+	w := newWriter(t, b.NewClient(kgo.WithHooks(requests)), recordwriter.Options{CreatesTopic: true})
+	require.ErrorIs(t, w.Write(t.Context(), kgo.StringRecord("a")), kerr.UnknownTopicOrPartition)
+	require.Error(t, w.Close())
+	require.LessOrEqual(t, requests[kmsg.DescribeConfigs].Load(), int32(1))
+	// The full wait for a creation takes about 30 requests.
+	require.Less(t, requests[kmsg.Metadata].Load(), int32(22))
+}
+
+func TestProduceKnowsOutcomesOverTLSAndSASL(t *testing.T) {
+	testtier.Require(t, testtier.CI)
+	t.Parallel()
+	certified := httptest.NewTLSServer(nil)
+	defer certified.Close()
+	keyStore, trustStore := writeKeyStore(t, certified)
+	b := startBroker(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "connections.max.reauth.ms=4000",
+		"sasl.enabled.mechanisms=SCRAM-SHA-512", "ssl.keystore.type=PEM", "ssl.keystore.location="+keyStore)
+	plain := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
+	plain.run("secret", "user", "create", "alice")
+	b.CreateTopic("orders", 1, "cleanup.policy=compact")
+	produce := func(input string, flags ...string) string {
+		return newTestCLI(t, b.BoundAddress("SASL_SSL").String()).run(input, append([]string{
+			"produce", "orders", "--json", "-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + trustStore,
+			"-X", "sasl.mechanism=SCRAM-SHA-512", "-X", "sasl.username=alice", "-X", "sasl.password=secret",
+		}, flags...)...)
+	}
+	const keyed, keyless = `{"key":"k","value":1}` + "\n", `{"value":2}`
+	// The records outlast a SASL session.
+	output := produce(strings.Repeat(keyed, 3)+keyless, "--rate", "0.7")
+	require.Regexp(t, `^failed to produce record 4 .*needs a key`, output)
+	require.NotContains(t, output, "may be stored")
+
+	b.InjectFault(testcluster.Fault{API: "Produce", Error: "UNKNOWN_SERVER_ERROR", After: true})
+	require.Contains(t, produce(keyed), "1 record (1) got no acknowledgement, but may be stored")
+}
+
+func TestLimiterMakesUpForLateTimerButNotForPause(t *testing.T) {
+	t.Parallel()
+	require.Nil(t, newLimiter(0))
+	limiter := newLimiter(100).(*rate.Limiter)
+	afterPause := time.Now().Add(time.Hour)
+	require.True(t, limiter.AllowN(afterPause, 6), "one record, and those of 50 ms")
+	require.False(t, limiter.AllowN(afterPause, 1))
 }
 
 func TestWriterFollowsLeadersThatFail(t *testing.T) {

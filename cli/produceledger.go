@@ -29,8 +29,8 @@ func describeLedger(l *recordwriter.Ledger, topic string, index *recordwriter.Li
 		lines = append(lines, "No record was stored")
 	}
 	if len(unknown) > 0 {
-		lines = append(lines, fmt.Sprintf("%v got no acknowledgement, but may be stored. To avoid duplicates, see where "+
-			"each partition ends: minikafka consume %s --offset -1", unknown, humanize.Arg(topic, "TOPIC")))
+		lines = append(lines, fmt.Sprintf("%v got no acknowledgement, but may be stored. To avoid duplicates, "+
+			"see where each partition ends: minikafka consume %s --offset -1", unknown, humanize.Arg(topic, "TOPIC")))
 	}
 	if len(stored) > 0 && index.HasEmbedded {
 		lines = append(lines, "To resume, remove the stored records from the input")

@@ -288,7 +288,8 @@ func (c *clusterClient) prepareRecord(
 			t.Topic, record.Partition)
 	}
 	if m.Warn {
-		if warning := m.findWarnings(record, !m.HasPartition && !keepsPartition && len(t.Partitions) > 1); warning != "" {
+		isHashed := !m.HasPartition && !keepsPartition && len(t.Partitions) > 1
+		if warning := m.findWarnings(record, isHashed); warning != "" {
 			return nil, httpErrorf(http.StatusConflict, "warning: %s", warning)
 		}
 	}

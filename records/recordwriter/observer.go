@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -46,7 +47,8 @@ type observer struct {
 	pieces         int64
 	throttledUntil time.Time
 	rejection      *rejection
-	// accepted holds the latest batch that the broker has acknowledged, by partition.
+	// accepted holds the batch with the highest offset that the broker has acknowledged, by partition. The latest
+	// acknowledgement can be that of an earlier batch, which franz-go has repeated.
 	accepted map[int32]acceptedBatch
 }
 
@@ -111,14 +113,19 @@ func (c *observedConn) SetReadDeadline(t time.Time) error {
 	return c.Conn.SetReadDeadline(t)
 }
 
-// Write implements io.Writer. franz-go passes one whole request.
+// Write implements io.Writer. franz-go passes one whole request; otherwise every failed record is in doubt.
 func (c *observedConn) Write(request []byte) (written int, _ error) {
 	header := kbin.Reader{Src: request}
-	_, key, version, correlationID := header.Int32(), header.Int16(), header.Int16(), header.Uint32()
+	size, key, version, correlationID := header.Int32(), header.Int16(), header.Int16(), header.Uint32()
+	o := c.observer
+	if int(size) != len(request)-4 { // A Produce request could pass unnoticed.
+		o.mu.Lock()
+		o.doubt(math.MaxInt)
+		o.mu.Unlock()
+	}
 	if !header.Ok() || key != kmsg.Produce.Int16() {
 		return c.Conn.Write(request)
 	}
-	o := c.observer
 	o.hasSent.Store(true)
 	if o.expectsResponses {
 		o.mu.Lock()
@@ -208,9 +215,13 @@ func (o *observer) addResult(request sentRequest, result *kmsg.ProduceResponseTo
 	err := kclient.ResponseError(result.ErrorCode, result.ErrorMessage)
 	switch {
 	case err == nil:
-		o.accepted[result.Partition] = acceptedBatch{result.BaseOffset, request.newestRecord}
+		known := o.accepted[result.Partition]
+		o.accepted[result.Partition] = acceptedBatch{
+			max(known.baseOffset, result.BaseOffset), max(known.newestRecord, request.newestRecord),
+		}
 		return
-	case errors.Is(err, kerr.DuplicateSequenceNumber):
+	case errors.Is(err, kerr.DuplicateSequenceNumber): // The batch is stored, but no offset shows if franz-go knows.
+		o.doubt(request.newestRecord)
 		return
 	case isSequenceError(err): // It follows from the failure of an earlier batch, or else franz-go stops.
 		return

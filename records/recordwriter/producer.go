@@ -50,11 +50,14 @@ type producer struct {
 	shared, single *kgo.Client
 	// current is the only client that can have records, which keeps their order.
 	current *kgo.Client
+	// Each of these is true once its client loads the topic, and would thus notice if another one took its name.
+	sharedKnowsTopic, singleKnowsTopic bool
 }
 
 // startProducer replaces the Writer's producer, which must have no records.
 func (w *Writer) startProducer(batchBytes int64) error {
-	p := &producer{batchBytes: batchBytes}
+	isFirst := w.producer.Load() == nil // It is prepared as soon as the topic is known.
+	p := &producer{batchBytes: batchBytes, sharedKnowsTopic: isFirst}
 	p.ctx, p.stop = context.WithCancel(w.sending)
 	p.observer = newObserver(&w.sent, p.stop)
 	var err error
@@ -106,16 +109,22 @@ func (p *producer) sendsAlone(r *kgo.Record) bool {
 	return size > p.batchBytes || p.batchBytes < minBatchBytes
 }
 
-func (p *producer) produce(s *slot) {
-	client := p.shared
+// produce passes s to the client for its size.
+func (w *Writer) produce(s *slot) {
+	p := w.producer.Load()
+	client, knowsTopic := p.shared, &p.sharedKnowsTopic
 	if p.sendsAlone(&s.Record) {
-		client = p.single
+		client, knowsTopic = p.single, &p.singleKnowsTopic
 	}
 	if client == p.single || p.current == p.single {
 		// If the producer stops meanwhile, client rejects the record.
 		if p.current.Flush(p.ctx) == nil {
 			p.current = client
 		}
+	}
+	if !*knowsTopic {
+		*knowsTopic = true
+		w.confirmTopic()
 	}
 	client.Produce(p.ctx, &s.Record, s.promise)
 }

@@ -44,12 +44,12 @@ type StallError struct {
 
 func (e *StallError) Error() string {
 	text := fmt.Sprintf("failed to produce to topic %s: no acknowledgement for %v", e.Topic, e.Duration)
-	switch {
-	case e.Throttle > 0:
-		return fmt.Sprintf("%s (a broker has reported a quota delay, which ends in %v; if that is the cause, "+
-			"raise the quota or the client's delivery.timeout.ms)", text, e.Throttle.Round(time.Millisecond))
-	case e.Cause != nil:
-		return fmt.Sprintf("%s (%v)", text, e.Cause)
+	if e.Cause != nil {
+		text += fmt.Sprintf(" (%v)", e.Cause)
+	}
+	if e.Throttle > 0 {
+		text += fmt.Sprintf(" (a broker has reported a quota delay, which ends in %v; if that is the cause, "+
+			"raise the quota or the client's delivery.timeout.ms)", e.Throttle.Round(time.Millisecond))
 	}
 	return text
 }
@@ -96,8 +96,9 @@ func (w *Writer) followLeaders(isStalled *atomic.Bool) {
 		if missing++; !isUnknownTopic(err) {
 			missing = 0
 		}
-		if missing >= deletionChecks && w.stored.Load() > 0 {
-			w.fail(fmt.Errorf("failed to produce to topic %s: %w", w.topic, ErrTopicDeleted))
+		isDeleted, isReplaced := missing >= deletionChecks && w.stored.Load() > 0, err == nil && l.id != first.id
+		if isDeleted || isReplaced {
+			w.failAsDeleted()
 		}
 		if err != nil {
 			continue

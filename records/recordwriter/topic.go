@@ -8,8 +8,10 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,6 +22,9 @@ const (
 	// creationTimeout is how long a topic may take to appear after the request that creates it. Apache Kafka gives the
 	// same response if it does not create topics.
 	creationTimeout = 5 * time.Second
+	// propagationTimeout replaces creationTimeout if the brokers are known not to create topics. One of them may not
+	// yet know a topic that the user has just created.
+	propagationTimeout = time.Second
 	// firstRepeatDelay is how long lookUp waits for the first broker. The delay doubles for each further one.
 	firstRepeatDelay = 250 * time.Millisecond
 )
@@ -30,6 +35,7 @@ var ErrTopicDeleted = errors.New("the topic was deleted during the write")
 
 // layout is the metadata of a topic.
 type layout struct {
+	id            [16]byte // It is zero if the brokers have no topic IDs.
 	partitions    int32
 	leaders       map[int32]string // The address of each broker that leads a partition.
 	hasLeaderless bool
@@ -52,13 +58,15 @@ func (w *Writer) connect() (*layout, error) {
 func (w *Writer) awaitTopic() error {
 	l, err := w.firstLookup()
 	if err != nil {
-		start := time.Now()
+		start, refusesCreation := time.Now(), sync.OnceValue(w.refusesCreation)
 		err = kclient.Retry(w.sending, kclient.Policy{
 			MinBackoff: 5 * time.Millisecond, MaxBackoff: 2 * retryInterval,
 			OnRetry: w.producer.Load().observer.setRetried,
 			RetryIf: func(err error) bool {
-				isMissing := w.options.CreatesTopic && isUnknownTopic(err) && time.Since(start) > creationTimeout
-				return !isMissing && !kclient.IsRejection(err)
+				if waited := time.Since(start); w.options.CreatesTopic && isUnknownTopic(err) {
+					return waited < propagationTimeout || waited < creationTimeout && !refusesCreation()
+				}
+				return !kclient.IsRejection(err)
 			},
 		}, func(ctx context.Context) (err error) {
 			l, err = w.lookUp(ctx, w.options.CreatesTopic)
@@ -67,6 +75,33 @@ func (w *Writer) awaitTopic() error {
 	}
 	w.layout.Store(l)
 	return err
+}
+
+// refusesCreation reports whether a broker says that it creates no topics.
+func (w *Writer) refusesCreation() bool {
+	ctx, cancel := context.WithTimeout(w.sending, creationTimeout-propagationTimeout)
+	defer cancel()
+	client := kadm.NewClient(w.client)
+	cluster, err := client.BrokerMetadata(ctx)
+	if err != nil || len(cluster.Brokers) == 0 {
+		return false
+	}
+	resources, err := client.DescribeBrokerConfigs(ctx, cluster.Brokers[0].NodeID)
+	return err == nil && len(resources) == 1 && slices.ContainsFunc(resources[0].Configs, func(c kadm.Config) bool {
+		return c.Key == "auto.create.topics.enable" && c.MaybeValue() == "false"
+	})
+}
+
+// confirmTopic fails the Writer if another topic has taken the name of its own. A franz-go client notices that only
+// if it has seen the earlier topic. If the request fails, followLeaders continues the check.
+func (w *Writer) confirmTopic() {
+	if l, err := w.lookUp(w.sending, false /* creates */); err == nil && l.id != w.layout.Load().id {
+		w.failAsDeleted()
+	}
+}
+
+func (w *Writer) failAsDeleted() {
+	w.fail(fmt.Errorf("failed to produce to topic %s: %w", w.topic, ErrTopicDeleted))
 }
 
 // lookUp returns the first result of a Metadata request. It repeats the request while there is none, because the
@@ -117,7 +152,7 @@ func newLayout(resp *kmsg.MetadataResponse) (*layout, error) {
 	for _, b := range resp.Brokers {
 		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 	}
-	l := &layout{partitions: int32(len(topic.Partitions)), leaders: map[int32]string{}}
+	l := &layout{id: topic.TopicID, partitions: int32(len(topic.Partitions)), leaders: map[int32]string{}}
 	for _, p := range topic.Partitions {
 		if address, ok := addresses[p.Leader]; ok {
 			l.leaders[p.Leader] = address

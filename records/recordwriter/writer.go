@@ -147,7 +147,7 @@ func (w *Writer) Write(ctx context.Context, r *kgo.Record) error {
 	if !r.Timestamp.IsZero() && r.Timestamp.Before(w.oldest) {
 		w.oldest = r.Timestamp
 	}
-	w.producer.Load().produce(w.window.add(number, r))
+	w.produce(w.window.add(number, r))
 	return nil
 }
 
@@ -238,7 +238,7 @@ func (w *Writer) settle() {
 			return
 		}
 		for _, s := range failed {
-			w.producer.Load().produce(w.window.add(s.number, &s.Record))
+			w.produce(w.window.add(s.number, &s.Record))
 		}
 	}
 }
