@@ -318,19 +318,22 @@ func (p *produceCmd) sendAll(
 		Encode: func(r *recordwriter.Record, out *kgo.Record) error {
 			return cmp.Or(encode(r, out), p.setPartition(r, out))
 		},
-		Write: func(r *recordwriter.Record, out *kgo.Record) error {
-			if err := checker.check(r, out); err != nil {
-				return &recordwriter.InputError{Number: w.Sent() + 1, Line: r.Position.Line, Cause: err}
-			}
-			if showsProgress {
-				progress.update()
-			}
-			if p.rate > 0 {
-				return w.Write(interrupt, out)
-			}
-			// After an interruption, what was read is still written, since a pipe no longer has it.
-			return w.Write(s.ctx, out)
-		},
+	}
+	pipeline.Write = func(r *recordwriter.Record, out *kgo.Record) error {
+		if err := checker.check(r, out); err != nil {
+			return &recordwriter.InputError{Number: w.Sent() + 1, Line: r.Position.Line, Cause: err}
+		}
+		if showsProgress {
+			progress.update()
+		}
+		if p.rate > 0 {
+			return w.Write(interrupt, out)
+		}
+		if out.Timestamp.IsZero() { // franz-go would read the clock for each record.
+			out.Timestamp = pipeline.Now
+		}
+		// After an interruption, what was read is still written, since a pipe no longer has it.
+		return w.Write(s.ctx, out)
 	}
 	if len(values) == 0 && !p.generation.isEnabled && isTerminal(s.in) {
 		s.printHint("Enter one record per line. Press Ctrl-D to finish.")

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -27,6 +28,8 @@ type Pipeline struct {
 	Write func(r *Record, out *kgo.Record) error
 	// Lines has the records that Run has passed to Write.
 	Lines LineIndex
+	// Now is when Run began to pass the current chunk of records to Write. It spares Write the clock.
+	Now time.Time
 }
 
 // chunk holds consecutive records, and the error that follows them.
@@ -60,7 +63,7 @@ func (p *Pipeline) Run(ctx context.Context, in io.Reader) error {
 			return context.Cause(ctx)
 		}
 		<-next.ready
-		p.Lines.IsUTF16 = next.isUTF16
+		p.Lines.IsUTF16, p.Now = next.isUTF16, time.Now()
 		for i := range next.encoded {
 			p.Lines.add(next.records[i].Position)
 			if err := p.Write(&next.records[i], &next.encoded[i]); err != nil {
