@@ -500,3 +500,14 @@ func TestCommandsStartRequestsBeforeFirstResponse(t *testing.T) {
 		require.Regexp(t, `(?s)^failed to connect to .*status 3`, <-output)
 	}
 }
+
+func TestProduceTakesLongForNoSchemaID(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	require.NotContains(t, s.run(`"string"`, "schema", "register", "other-value", "-"), "status")
+	s.prepare("topic create longs")
+	// Both values start with the schema ID 1.
+	require.Empty(t, s.run(`{"value":{"base64":"AAAAAAEAAAA="}}`, "produce", "longs", "--json"))
+	require.Contains(t, s.run(`{"value":{"base64":"AAAAAAECYQ=="}}`, "produce", "longs", "--json"),
+		"which in this registry is other-value")
+}

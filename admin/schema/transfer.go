@@ -220,9 +220,11 @@ func (m *Importer) CheckID(ctx context.Context, r *recordwriter.Record, out *kgo
 	if field.Schema != nil {
 		key.SchemaRef = *field.Schema
 	}
-	key.ID = schemaID(recordwriter.SchemaHeader(out, isKey), data)
+	header := recordwriter.SchemaHeader(out, isKey)
+	key.ID = schemaID(header, data)
 	wasEncoded := key.Format != "" || key.Subject != ""
-	mayBeInteger := isKey && key.Hash == ""
+	// consume prints the hash of each field that it takes to have a schema.
+	mayBeInteger := key.Hash == "" && (isKey || registryspec.MayBeLong(header, data))
 	if key.ID == 0 || wasEncoded || mayBeInteger {
 		return nil
 	}
