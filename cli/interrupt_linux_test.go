@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -118,6 +120,17 @@ func TestInterruptedProduceCountsWholeLines(t *testing.T) {
 			"interrupted\nStored 3 records (1-3)\nTo resume, pass the same input through: sed '1,3d'")
 		require.Equal(t, numberLines(1, 3), s.runLine("consume -o value "+topic))
 	}
+}
+
+// A failure kills the test process. The test is not parallel, because the signal reaches every command in it.
+func TestRepeatedSignalIsPartOfFirst(t *testing.T) {
+	ctx, stop := untilSignal(t.Context(), time.Hour, syscall.SIGHUP)
+	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
+	<-ctx.Done()
+	stop()
+	runtime.LockOSThread() // A thread handles its own signal before the call returns.
+	defer runtime.UnlockOSThread()
+	require.NoError(t, syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGHUP))
 }
 
 type readerFunc func([]byte) (int, error)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
 	"syscall"
 	"time"
@@ -124,9 +123,8 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error
 		}
 	}
 	// Stopping on a signal lets Run restore a read-only mode.
-	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, stop := untilSignal(s.ctx, signalRepeatWindow, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	context.AfterFunc(ctx, stop) // A second signal kills the process.
 	lastReport := time.Now()
 	progress := func(phase string, done, total int) {
 		if time.Since(lastReport) >= importProgressInterval {

@@ -21,8 +21,28 @@ import (
 
 // interruptible returns a context that ends on SIGINT or SIGTERM. A second signal kills the process.
 func (s *session) interruptible() (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop)
+	return untilSignal(s.ctx, signalRepeatWindow, os.Interrupt, syscall.SIGTERM)
+}
+
+// signalRepeatWindow is the time in which a second signal is part of the first. timeout(1), for example, signals a
+// process and then its group.
+const signalRepeatWindow = 200 * time.Millisecond
+
+// untilSignal returns a context that ends on one of the signals. A further one has no effect for repeatWindow, even
+// after the context is canceled, because the command has yet to print its outcome. A later one kills the process.
+func untilSignal(
+	ctx context.Context, repeatWindow time.Duration, signals ...os.Signal,
+) (context.Context, context.CancelFunc) {
+	ctx, stop := signal.NotifyContext(ctx, signals...)
+	received := make(chan os.Signal, 1)
+	signal.Notify(received, signals...)
+	context.AfterFunc(ctx, func() {
+		stop() // It waits until a signal has reached all channels.
+		if len(received) > 0 {
+			time.Sleep(repeatWindow)
+		}
+		signal.Stop(received)
+	})
 	return ctx, stop
 }
 
