@@ -67,7 +67,6 @@ func (m *Masker) cover(k *mask, name string) {
 
 // nameOf returns the name that precedes a value in root, which must be valid. It is empty if the value has none.
 func nameOf(root, value gjson.Result) string {
-	const spaces = " \t\r\n"
 	before, isMember := strings.CutSuffix(strings.TrimRight(root.Raw[:value.Index-root.Index], spaces), ":")
 	if !isMember {
 		return ""

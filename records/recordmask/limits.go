@@ -76,7 +76,9 @@ func (m *Masker) freeze() {
 	}
 }
 
-func isZero(l leaf) bool { return l.text() != "" && strings.Trim(l.text(), "0") == "" }
+func isZero(l leaf) bool {
+	return strings.HasPrefix(l.text(), "0") && strings.Trim(l.text(), "0.") == ""
+}
 
 func isText(s *schemaformat.Shape) bool {
 	return s != nil && (s.Kind == schemaformat.StringKind || s.Kind == schemaformat.AnyKind)
@@ -131,8 +133,8 @@ func (m *Masker) findSymbols(s *schemaformat.Shape) []string {
 	switch {
 	case isKnown:
 		return symbols
-	case s.Kind == schemaformat.IntegerKind:
-		symbols = findIntegers(s)
+	case s.Kind == schemaformat.IntegerKind, s.Kind == schemaformat.NumberKind && s.Step > 0:
+		symbols = findNumbers(s)
 	case s.Pattern != "":
 		symbols = findMatches(s)
 	}
@@ -140,12 +142,14 @@ func (m *Masker) findSymbols(s *schemaformat.Shape) []string {
 	return symbols
 }
 
-func findIntegers(s *schemaformat.Shape) (symbols []string) {
-	low, high, step := s.Grid(0)
+func findNumbers(s *schemaformat.Shape) (symbols []string) {
+	places := schemaformat.DecimalPlaces(strconv.FormatFloat(s.Step, 'f', -1, 64))
+	low, high, step := s.Grid(places)
 	first := math.Ceil(low / step)
 	if count := math.Floor(high/step) - first + 1; count <= maxSymbols && max(-low, high) < 1<<53 {
 		for i := 0.0; i < count; i++ {
-			symbols = append(symbols, strconv.FormatInt(int64((first+i)*step), 10))
+			n := float64(int64((first+i)*step)) / math.Pow10(places) // The conversion turns -0 into 0.
+			symbols = append(symbols, strconv.FormatFloat(n, 'f', -1, 64))
 		}
 	}
 	return symbols

@@ -29,6 +29,7 @@ type mask struct {
 	isBare   bool
 	bareText string // The bare mask for name.
 
+	isSeen     bool // It has matched a record, even if that cannot be masked.
 	hasMatched bool
 	hasData    bool // It has selected more than null or an empty object or array.
 	isFilled   bool // It has selected more than null or empty text in the current record.

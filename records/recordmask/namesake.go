@@ -1,7 +1,6 @@
 package recordmask
 
 import (
-	"encoding/base64"
 	"encoding/json/jsontext"
 	"fmt"
 	"slices"
@@ -9,9 +8,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
-	"minikafka/records/recordfilter"
 )
 
 // This file finds the fields that have the name of a mask or one that it covers, wherever they are.
@@ -125,62 +122,6 @@ func valueOf(root gjson.Result, name leaf) gjson.Result {
 	}
 	value.Index = root.Index + len(root.Raw) - len(rest)
 	return value
-}
-
-// findEmbeddedNames returns the quoted names in a string of p that a colon and data follow, and the names in the
-// form name=value. The text around them need not be valid JSON, as in a log line.
-func (p *part) findEmbeddedNames(text string) (names []string) {
-	if p.hasFormat(schema.Protobuf) { // It may stand for a field of bytes.
-		if data, err := base64.StdEncoding.DecodeString(text); err == nil {
-			text = string(data)
-		}
-	}
-	// Three vectorized searches cost less than ContainsAny, which tests each byte.
-	if !strings.Contains(text, `"`) && !strings.Contains(text, `'`) && !strings.Contains(text, `\`) {
-		return findAssignedNames(text)
-	}
-	for level := 0; level < recordfilter.MaxEscapeLevels && strings.Contains(text, `\`); level++ {
-		text = string(recordfilter.AppendUnescaped(nil, []byte(text)))
-	}
-	names = findAssignedNames(text)
-	const spaces, quotes = " \t\r\n", `"'`
-	for {
-		before, after, hasColon := strings.Cut(text, ":")
-		if !hasColon {
-			return names
-		}
-		text, before = strings.TrimLeft(after, spaces), strings.TrimRight(before, spaces)
-		name := strings.TrimRight(before, quotes+`\`)
-		if isQuoted := len(name) < len(before); isQuoted && !startsWithEmptyValue(text) {
-			names = append(names, name[strings.LastIndexAny(name, quotes)+1:])
-		}
-	}
-}
-
-// findAssignedNames returns the names in text that = and data follow, as in a query string or a baggage header.
-func findAssignedNames(text string) (names []string) {
-	isInName := func(r rune) bool { return !isPunctuation(r) || r == '-' || r == '.' }
-	for {
-		before, after, isAssigned := strings.Cut(text, "=")
-		if !isAssigned || after == "" {
-			return names
-		}
-		text = after
-		isEmpty := strings.Contains("=&,; ", after[:1]) || startsWithEmptyValue(after)
-		if name := before[len(strings.TrimRightFunc(before, isInName)):]; name != "" && !isEmpty {
-			names = append(names, name)
-		}
-	}
-}
-
-// startsWithEmptyValue reports whether text starts with null or an empty string. Doubled quotes around data, as in
-// CSV, are no empty string.
-func startsWithEmptyValue(text string) bool {
-	if !strings.HasPrefix(text, `""`) && !strings.HasPrefix(text, `''`) {
-		return strings.HasPrefix(text, "null")
-	}
-	rest := strings.TrimLeft(text, `"'`)
-	return rest == "" || strings.Contains(" \t\r\n&,;./>)]}", rest[:1])
 }
 
 // checkNamesakes exposes those of m.found that stay readable. It returns an error for one that a bare name cannot mask.

@@ -100,9 +100,7 @@ func (p *pseudonyms) text(original string, s *schemaformat.Shape) (pseudonym str
 	format := schemaformat.FormatOf(original)
 	switch format {
 	case schemaformat.UUIDFormat:
-		id := p.bytes(original, 16)
-		id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // Version 4.
-		return uuid.UUID(id).String(), true
+		return p.uuid(original), true
 	case schemaformat.IPv4Format:
 		address := netip.MustParseAddr(original).As4()
 		return netip.AddrFrom4([4]byte(p.binary(address[:]))).String(), false
@@ -131,9 +129,23 @@ func (p *pseudonyms) text(original string, s *schemaformat.Shape) (pseudonym str
 	return token, true
 }
 
+// uuid gives a UUID in upper case the pseudonym of its lower case, in upper case. So the two stay different keys, and
+// are equal for a reader that ignores case.
+func (p *pseudonyms) uuid(original string) string {
+	lower := strings.ToLower(original)
+	if original != lower && original == strings.ToUpper(original) {
+		return strings.ToUpper(p.uuid(lower))
+	}
+	id := p.bytes(original, 16)
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x1f|0xa0 // Version 4. The variant is a letter, which shows the case.
+	return uuid.UUID(id).String()
+}
+
 // number keeps the sign, the exponent and the number of digits, so that the result fits the type of the original,
 // which must not be empty. It also stays within the limits of s, which may be nil. It returns "" if original is no
 // number, or if it is the only one with such digits within the limits.
+//
+// 12, 12.0 and 1.2e1 get equal numbers, but keep their spellings, because those are different keys.
 func (p *pseudonyms) number(original string, s *schemaformat.Shape) string {
 	if first := original[0]; first != '-' && (first < '0' || first > '9') {
 		return ""
@@ -143,32 +155,61 @@ func (p *pseudonyms) number(original string, s *schemaformat.Shape) string {
 		return ""
 	}
 	sign, whole, fraction, exponent := match[1], match[2], match[3], match[4]
-	digits := []byte(whole + fraction)
-	if n, err := strconv.ParseUint(whole+fraction, 10, 64); err == nil {
-		allowed := grid{0, math.MaxUint64, 1}
-		if s != nil && exponent == "" {
-			allowed = findGrid(s, len(fraction), sign != "")
+	significant := strings.TrimRight(fraction, "0")
+	d := decimal{digits: whole + significant, places: len(significant), sign: sign, exponent: exponent}
+	const maxShift = 18 // An ID has at most 64 bits.
+	if fraction != "" && exponent != "" {
+		if shift, _ := strconv.Atoi(exponent[1:]); 0 <= shift && shift <= maxShift {
+			d.digits += strings.Repeat("0", max(shift-d.places, 0))
+			d.places, d.exponent = max(d.places-shift, 0), ""
 		}
-		if sign != "" || p.avoidsZero && fraction+exponent == "" { // An integer type would merge -0 with 0.
-			allowed.first = max(allowed.first, min(n, 1))
-		}
-		n, ok := p.integer(n, allowed)
-		if !ok {
-			return ""
-		}
-		masked := strconv.FormatUint(n, 10)
-		copy(digits[len(digits)-len(masked):], masked)
-	} else {
-		for i, b := range p.bytes(original, len(digits)) {
+	}
+	switch digits := p.digits(d, s); {
+	case digits == "":
+		return ""
+	case fraction == "":
+		return sign + digits + exponent
+	default:
+		return sign + digits[:len(whole)] + "." + digits[len(whole):] + fraction[len(significant):] + exponent
+	}
+}
+
+// decimal is a number without the zeros that end its fraction.
+type decimal struct {
+	sign, digits, exponent string
+	places                 int // The digits that follow the point.
+}
+
+// digits returns as many other digits as d has, or "" if the limits of s, which may be nil, leave none.
+func (p *pseudonyms) digits(d decimal, s *schemaformat.Shape) string {
+	original, err := strconv.ParseUint(d.digits, 10, 64)
+	if err != nil {
+		digits := []byte(d.digits)
+		for i, b := range p.bytes(d.sign+d.digits+"/"+strconv.Itoa(d.places)+d.exponent, len(digits)) {
 			if i > 0 || digits[0] != '0' {
 				digits[i] = '1' + b%9
 			}
 		}
+		return string(digits)
 	}
-	if fraction == "" {
-		return sign + string(digits) + exponent
+	allowed := grid{0, math.MaxUint64, 1}
+	if s != nil && d.exponent == "" {
+		allowed = findGrid(s, d.places, d.sign != "")
 	}
-	return sign + string(digits[:len(whole)]) + "." + string(digits[len(whole):]) + exponent
+	if d.sign != "" || p.avoidsZero && d.places == 0 && d.exponent == "" { // An integer type would merge -0 with 0.
+		allowed.first = max(allowed.first, min(original, 1))
+	}
+	n, ok := p.integer(original, allowed)
+	// A fraction that ends in 0 is the pseudonym of a shorter one. The cycle leads back to original at the latest.
+	for ok && d.places > 0 && n%10 == 0 {
+		n, ok = p.integer(n, allowed)
+		ok = ok && n != original
+	}
+	if !ok {
+		return ""
+	}
+	masked := strconv.FormatUint(n, 10)
+	return d.digits[:len(d.digits)-len(masked)] + masked
 }
 
 // grid is the set of the multiples of step from first to last.

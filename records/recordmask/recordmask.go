@@ -153,6 +153,16 @@ func (m *Masker) Unmatched() (texts []string) {
 	return texts
 }
 
+// Unseen returns those of Unmatched that have not applied to a record that cannot be masked either.
+func (m *Masker) Unseen() (texts []string) {
+	for _, k := range m.masks {
+		if !k.isSeen {
+			texts = append(texts, k.text)
+		}
+	}
+	return texts
+}
+
 // Apply sets the key, value and headers of r to masked copies, and does not change their bytes. decoder is for the
 // cluster of r. After an error, r must be discarded. The error is an *ExposedError, or wraps ErrUnmaskable or
 // ErrRepeatedOutsideValue, unless its cause concerns all records, as a failure of the registry does.
@@ -212,6 +222,7 @@ func (m *Masker) Blank(ctx context.Context, decoder *schema.Decoder, r *kgo.Reco
 // match notes that k has selected data of the current record.
 func (m *Masker) match(k *mask, data string) {
 	m.matched = append(m.matched, k)
+	k.isSeen = k.isSeen || m.action == replace
 	k.isFilled = k.isFilled || data != "" && data != `""` && data != "null"
 	if m.action == blank {
 		m.removed[k.index] = append(m.removed[k.index], data)
@@ -300,7 +311,7 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 	case entire >= 0 && decoded.JSON == nil:
 		return m.replaceBytes(p, p.masks[entire])
 	case !jsontext.Value(document).IsValid(): // It also rejects repeated names.
-		return nil, fmt.Errorf("the %s is neither valid JSON nor encoded with a known schema", p.name)
+		return nil, explainInvalidJSON(p.name, document)
 	default:
 		p.root = gjson.ParseBytes(document)
 	}
@@ -318,6 +329,15 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 		return p.raw, nil
 	}
 	return m.rewriteEncoded(ctx, decoder, r, p)
+}
+
+// explainInvalidJSON returns the error for a key or a value in which no field can be selected.
+func explainInvalidJSON(partName string, document []byte) error {
+	_, err := jsontext.NewDecoder(bytes.NewReader(document)).ReadValue()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+		return fmt.Errorf("the %s has an object with two fields named %.100q", partName, syntax.JSONPointer.LastToken())
+	}
+	return fmt.Errorf("the %s is neither valid JSON nor encoded with a known schema", partName)
 }
 
 // rewriteEncoded returns a masked key or value of r, whose leaves are those of its decoded form.

@@ -131,6 +131,66 @@ func TestMaskFailsClosed(t *testing.T) {
 	}
 }
 
+func TestNameCountsWithinStringOnlyIfItLabelsData(t *testing.T) {
+	t.Parallel()
+	mask := func(text string) error {
+		_, err := apply(t, "email,dateOfBirth", kgo.StringRecord(`{"log":`+string(quote(nil, text))+`}`))
+		return err
+	}
+	for _, text := range []string{
+		`login failed, email: z@x.org`, `{ email: 'z@x.org' }`, `{Email:z@x.org Name:Zed}`, `{"email"=>"z@x.org"}`,
+		`{email:"z@x.org"}`, `User(email: z@x.org)`, `email = z@x.org`, `email= z@x.org`, `user[email]=z@x.org`,
+		`<email>z@x.org</email>`, `<a:email kind="work">z@x.org`, "<email>\n <to>z</to>", `{:email => "z"}`,
+		`u['email'] = z`, `u[email][0]=z`, `Map(email -> z)`, `email->z`, `email := z`,
+		`email == 'z'`, `email=nullah@x.org`,
+		"E-Mail:\n z", `Date of birth: 1984`, `email: mailto:z@x.org`, `\u003cemail\u003ez`,
+	} {
+		assert.ErrorIs(t, mask(text), ErrUnmaskable, text)
+	}
+	for _, text := range []string{
+		`send an email to the team`, `email sent: yes`, `Sent by email. Note: none`, `Your email:`, `emails: 3`,
+		`Settings > Email > Alerts`, `App::Email::Sender`, `<email></email><id>1</id>`, `<email/> x`, `<email /> x`,
+		`email= id=1`, `{email: null, id: 1}`, `{Email:<nil>}`, `{"email"=>nil}`, `email: ''`, `kind: email`,
+		`Zed <email@x.org> wrote`, strings.Repeat("<a:", 100_000), strings.Repeat("a = ", 100_000),
+	} {
+		assert.NoError(t, mask(text), "%.40s", text)
+	}
+}
+
+func TestSpellingsOfOneValueJoinAndStayDistinct(t *testing.T) {
+	t.Parallel()
+	p, originals, seen := newPseudonyms(), map[float64]float64{}, map[string]bool{}
+	pseudonyms := map[float64]float64{}
+	for n := range 3000 {
+		value := float64(n) / 100
+		if n >= 2000 {
+			value = float64(100_000 + n)
+		}
+		spellings := []string{fmt.Sprint(value), fmt.Sprintf("%.3f", value), fmt.Sprintf("%.4f", value)}
+		if n >= 2000 {
+			spellings = append(spellings, strconv.FormatFloat(value, 'E', -1, 64), fmt.Sprintf("%.7e", value))
+		}
+		for _, spelling := range spellings {
+			text := p.number(spelling, nil)
+			masked, err := strconv.ParseFloat(text, 64)
+			require.NoError(t, err, spelling)
+			require.False(t, seen[text] || masked == value, spelling)
+			if _, ok := pseudonyms[value]; !ok {
+				_, isTaken := originals[masked]
+				require.False(t, isTaken, spelling)
+				pseudonyms[value], originals[masked] = masked, value
+			}
+			require.Zero(t, pseudonyms[value]-masked, spelling)
+			seen[text] = true
+		}
+	}
+
+	const id = "123e4567-e89b-12d3-a456-426614174000"
+	lower, upper, mixed := p.uuid(id), p.uuid(strings.ToUpper(id)), p.uuid(strings.Replace(id, "e", "E", 1))
+	assert.Equal(t, strings.ToUpper(lower), upper)
+	assert.Len(t, map[string]bool{lower: true, upper: true, mixed: true}, 3)
+}
+
 func TestRecordThatRepeatsMaskedDataNamesTheMaskToAdd(t *testing.T) {
 	t.Parallel()
 	const email = `{"email":"ada@x.org"}`
