@@ -47,6 +47,7 @@ Running a command again continues it: copy compares the records that the destina
 
 copy asks on a terminal, and elsewhere requires a flag, if it would have one of these side effects:
   --yes                 The topic has other records, or a record has a schema that the source's registry lacks.
+                        Or a masked copy would continue with other pseudonyms than those of its earlier run.
   --allow-data-loss     The destination would delete copies, by its retention or compaction, or their timestamps.
                         Or a filtered copy would delete the key of a record that it has not copied.
   --allow-wider-access  The destination lacks ACLs that protect the source.
@@ -66,8 +67,9 @@ exit status is 1.
 Within a masked object, only the names that a schema declares as fields stay. To keep those of plain JSON, mask the
 members instead, as in customer.* or *.
 
-A record is also omitted if a string in it has the field, as in "email":… or email=…, or if its value repeats masked
-data; the error names the mask to add. If a key or a header repeats masked data, copy stops. Before it writes a record
+A record is also omitted if a string in it has the field: its name, followed by :, =, => or -> and data, as in
+"email: ada@mail.org" or user[email]=…, or an XML element of that name. So is a record whose value repeats masked
+data. The error names the mask to add. If a key or a header repeats masked data, copy stops. Before it writes a record
 that lacks the field, such as a tombstone, it looks for that in all selected records and the first 1000 of a partition.
 A repeat is text or a number of 6 to 256 bytes, as whole words in any case. Longer text, and a shorter address or
 capitalized word, must be the entire field. copy ignores other short values, round numbers, enums, placeholders such
@@ -269,8 +271,8 @@ func (c *copyCmd) report(cause error) error {
 		err = exitErrorf(exitUnavailable, "an open transaction withholds records that follow it; "+
 			"see minikafka transaction list --open")
 	}
-	const otherMasks = "With another mask, copy to a new topic with --as, because the records that are already " +
-		"copied lack it"
+	otherMasks := "With another mask, " + result.DescribeFreshStart() +
+		", because the records that are already copied lack it"
 	switch {
 	case recordcopy.NeedsOtherMasks(cause):
 		err = fmt.Errorf("%w\nThe copy is incomplete. %s", err, otherMasks)
@@ -291,8 +293,10 @@ func (c *copyCmd) report(cause error) error {
 func (c *copyCmd) describeContinuation() string {
 	const maxListed = 10
 	text := "Another run skips the records that the destination has. To continue, run the command again"
-	if c.copier.HasMaskedKeys() {
-		text = "To mask all keys alike, copy to a new topic with --as"
+	if c.copier.HasMaskedCopies() {
+		text = "Another run chooses other pseudonyms, so its records would not join those that are copied.\n" +
+			"To mask all records alike, " + c.copier.DescribeFreshStart() + ".\n" +
+			"To continue with other pseudonyms, add --yes and run the command again"
 	}
 	switch from, ranges := c.selection.from, c.copier.Selected; {
 	case c.selection.source.Times.Since != nil && "@"+from != c.typedFrom:

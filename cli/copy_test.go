@@ -223,7 +223,7 @@ func TestCopyStopsBeforeItWritesIfMaskedNameIsReadableElsewhere(t *testing.T) {
 
 	require.Regexp(t, `^Copied 300 records`, s.runLine("copy changes --as masked --mask after.email -n 300"))
 	require.Contains(t, s.runLine("copy changes --as masked --mask after.email"), "Nothing was changed")
-	require.Regexp(t, `^Copied 2 records.*300 already`, s.runLine("copy changes --as masked --mask email"))
+	require.Regexp(t, `^Copied 2 records.*300 already`, s.runLine("copy changes --as masked --mask email --yes"))
 	require.Regexp(t, `^Copied 0 records.*302 already`, s.runLine("copy changes --as masked --mask email"))
 	require.NotContains(t, s.runLine("consume masked"), "shop.test")
 

@@ -192,6 +192,38 @@ func TestCopyThatOmitsRecordAdvisesNewTopicForAnotherMask(t *testing.T) {
 	require.Regexp(t, `^Copied 2 records[^;]*$`, s.runLine("copy notes --as two --mask email,note"))
 }
 
+func TestCopyContinuesWithOtherPseudonymsOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	p := startCopyPair(t)
+	const value, line = `{"email":"ada@mail.org"}`, "a b --mask email"
+	p.from.prepare("topic create a b", "produce a "+value)
+	producer := beginTransaction(p.from, "payments", "b")
+	p.from.prepare("produce b " + value)
+	require.Regexp(t, `(?s)incomplete.*other pseudonyms.*topic delete.*add --yes.*status 3`, p.copy(line))
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	p.from.awaitOutput("consume b -o value", "ada")
+
+	require.Regexp(t, `(?s)b-0 at .*another pseudonym.*topic delete.*requires --yes.*Nothing was changed`, p.copy(line))
+	require.Contains(t, p.copy(line+" --yes"), "Copied 1 record of b")
+	p.from.prepare(`produce b {"id":1}`)
+	require.NotContains(t, p.copy(line), "status", "the new record gets no pseudonym")
+
+	p.to.prepare("topic delete a b --yes")
+	require.NotContains(t, p.copy(line), "status")
+	require.Equal(t, p.to.runLine("consume a -o value"), p.to.runLine("consume b -n 1 -o value"))
+}
+
+func TestCopyNamesWhyNoRecordCanBeMasked(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.write("notes", kgo.StringRecord(`{"email":"ada@mail.org","name":"A","note":"mail Ada@Mail.org."}`))
+	assert.Regexp(t, `^no selected record that has email, name can be masked.*\n.*add the mask note`,
+		s.runLine("copy notes --as c --mask email,name"))
+	assert.Regexp(t, `^--mask nmae applies to none`, s.runLine("copy notes --as c --mask email,nmae"))
+	s.write("twice", kgo.StringRecord(`{"email":"a","id":1,"id":2}`))
+	assert.Contains(t, s.runLine("copy twice --as c --mask email"), `two fields named "id"`)
+}
+
 func TestCopyGivesLimitedTextOnePseudonymInAllTopics(t *testing.T) {
 	t.Parallel()
 	from, to := startBrokerAndCLI(t, withSchemaRegistry), startBrokerAndCLI(t, withSchemaRegistry)

@@ -178,7 +178,7 @@ func TestCopyContinuesAfterCompactionOfDestination(t *testing.T) {
 	s.prepare("topic create table -c cleanup.policy=compact", "topic create c0 c1 c2 late -c cleanup.policy=compact "+
 		"-c segment.ms=100 -c min.cleanable.dirty.ratio=0.01 -c delete.retention.ms=0")
 	lines := []string{
-		"copy table --as c0", "copy table --as c1 --field country=DE", "copy table --as c2 --mask country",
+		"copy table --as c0", "copy table --as c1 --field country=DE", "copy table --as c2 --mask country --yes",
 		"copy table --as late --offset 1",
 	}
 	// A later timestamp starts a segment, so that the cleaner takes the earlier one. Its second pass drops tombstones.
@@ -187,7 +187,7 @@ func TestCopyContinuesAfterCompactionOfDestination(t *testing.T) {
 	} {
 		s.writeRows("table", 0, now.Add(time.Duration(i)*time.Second), step.rows)
 		for _, line := range lines {
-			require.NotContains(t, s.runLine(line), "status", line)
+			require.NotRegexp(t, "status|other records", s.runLine(line), line)
 			s.awaitOutput("consume -f %k "+strings.Fields(line)[3], step.keys)
 		}
 	}

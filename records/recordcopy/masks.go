@@ -175,34 +175,50 @@ func (c *Copier) checkMasks(ctx context.Context) error {
 			return err
 		}
 	}
-	unmatched := strings.Join(c.masker.Unmatched(), ", ")
+	unmatched, unseen := strings.Join(c.masker.Unmatched(), ", "), strings.Join(c.masker.Unseen(), ", ")
 	switch {
 	case unmatched == "":
 		return nil
-	case unmaskable != nil:
-		return fmt.Errorf("--mask %s applies to none of the selected records, so nothing was copied\n%w",
+	case unmaskable != nil && unseen == "":
+		return fmt.Errorf("no selected record that has %s can be masked, so nothing was copied\n%w",
 			unmatched, unmaskable)
+	case unmaskable != nil:
+		return fmt.Errorf("--mask %s applies to none of the records that can be masked, so nothing was copied\n%w",
+			unseen, unmaskable)
 	}
 	return fmt.Errorf("--mask %s matches none of the selected records, so nothing was copied; write %s",
 		unmatched, recordmask.Syntax)
 }
 
-// checkMaskedKeys returns an effect if records with masked keys would follow those of an earlier run.
-func (c *Copier) checkMaskedKeys(ctx context.Context, t *Topic) (effects admin.Effects, _ error) {
-	if !t.hasMaskedKeys || c.remaining == 0 {
-		return nil, nil
-	}
-	err := c.scanSelected(ctx, checkingMasks, t.ranges, func(_ int, r *kgo.Record) error {
+// checkContinuedMasks returns an effect if this run would add its pseudonyms to those of an earlier run. Records join
+// across topics, so the two need not be in the same one.
+func (c *Copier) checkContinuedMasks(ctx context.Context) (effects admin.Effects, err error) {
+	remaining := c.remaining
+	check := func(_ int, r *kgo.Record) error {
 		switch masked, err := c.mask(ctx, r); {
 		case errors.Is(err, recordmask.ErrUnmaskable):
-			return nil
-		case err != nil || bytes.Equal(masked.Key, r.Key):
+		case err != nil:
 			return err
+		case hasPseudonym(masked, r):
+			effects = admin.Effectf(admin.Disruption, "%s: its masked data would get another pseudonym than in the "+
+				"records that the destination has, so it would not join them, or replace them by its key (to mask "+
+				"all records alike, %s)", describePosition(r), c.DescribeFreshStart())
+			remaining = 0
+			return recordscan.ErrStop
 		}
-		effects = admin.Effectf(admin.Disruption, "%s: its key would get another pseudonym than in the records that "+
-			"the destination has, so it would not replace or delete them (to mask all keys alike, copy to a new "+
-			"topic with --as)", describePosition(r))
-		return recordscan.ErrStop
-	})
+		if remaining--; remaining == 0 {
+			return recordscan.ErrStop
+		}
+		return nil
+	}
+	for i := 0; c.hasEarlierPseudonyms && i < len(c.Topics) && remaining != 0 && err == nil; i++ {
+		err = c.scanSelected(ctx, checkingMasks, c.Topics[i].ranges, check)
+	}
 	return effects, err
+}
+
+// hasPseudonym reports whether the masks have changed a record.
+func hasPseudonym(masked, original *kgo.Record) bool {
+	return !bytes.Equal(masked.Key, original.Key) || !bytes.Equal(masked.Value, original.Value) ||
+		!haveSameHeaders(masked, original)
 }

@@ -40,12 +40,13 @@ func (c *Copier) Plan(ctx context.Context) (effects admin.Effects, err error) {
 		if err != nil {
 			return nil, err
 		}
-		rekeyed, err := c.checkMaskedKeys(ctx, t)
-		if err != nil {
-			return nil, err
-		}
-		effects = slices.Concat(effects, t.target.Effects, found, rekeyed)
+		effects = slices.Concat(effects, t.target.Effects, found)
 	}
+	remasked, err := c.checkContinuedMasks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	effects = append(effects, remasked...)
 	losses, err := c.checkFirstRecords(ctx)
 	if err == nil {
 		err = c.checkMasks(ctx)
@@ -64,7 +65,7 @@ func (c *Copier) Warnings() (warnings []string) {
 	for _, t := range c.Topics {
 		if t.AlreadyPresent > 0 && !c.masker.IsEmpty() {
 			warnings = append(warnings, fmt.Sprintf("the records that %s already has keep the pseudonyms of their "+
-				"run; to mask all alike, copy to a new topic with --as", humanize.Name(t.Destination)))
+				"run; to mask all alike, %s", humanize.Name(t.Destination), c.DescribeFreshStart()))
 		}
 		if t.target.IsPolicyGuessed {
 			warnings = append(warnings, fmt.Sprintf("the configs of %s cannot be read without the DescribeConfigs "+

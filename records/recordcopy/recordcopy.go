@@ -77,9 +77,12 @@ type Result struct {
 	FirstOmitted error
 }
 
-// HasMaskedKeys reports whether a copy has a pseudonym in its key. Another run would choose another one.
-func (r *Result) HasMaskedKeys() bool {
-	return slices.ContainsFunc(r.Topics, func(t *Topic) bool { return t.hasMaskedKeys })
+// DescribeFreshStart returns a clause that says how to make the copy again, without the records of an earlier run.
+func (r *Result) DescribeFreshStart() string {
+	if len(r.Topics) == 1 {
+		return "copy to a new topic with --as"
+	}
+	return "remove the copies with minikafka topic delete at the destination, and copy to new topics with one command"
 }
 
 // Topic is the state, and the result, of the copy of one topic.
@@ -101,8 +104,6 @@ type Topic struct {
 	ranges    []recordreader.Range // What remains to be copied.
 	writer    *recordwriter.Writer // Nil unless records are being written.
 	table     *filteredTable       // Nil unless the filters can omit the current record of a key.
-	// hasMaskedKeys is true if the copy of a record has a pseudonym in its key.
-	hasMaskedKeys bool
 	// findEffects reports each kind once.
 	hasExpired, hasUnknownSchema bool
 }
@@ -127,6 +128,8 @@ type Copier struct {
 	remaining   int  // What is left of Options.Count.
 	isInspected bool // See checkExposures.
 	pass        pass
+	// hasEarlierPseudonyms is true if the destination has a copy that an earlier run has masked.
+	hasEarlierPseudonyms bool
 }
 
 // New returns a Copier, which takes over source. The caller must call Close. The error is that of recordmask.New.
@@ -150,6 +153,12 @@ func New(source *recordscan.Source, destination Destination, options Options) (*
 		}
 	}
 	return c, nil
+}
+
+// HasMaskedCopies reports whether the destination may have masked records. Another run would choose other pseudonyms.
+func (c *Copier) HasMaskedCopies() bool {
+	hasWritten := slices.ContainsFunc(c.Topics, func(t *Topic) bool { return t.Copied > 0 || t.Unacknowledged > 0 })
+	return c.hasEarlierPseudonyms || hasWritten && !c.masker.IsEmpty()
 }
 
 // Close removes the temporary files.

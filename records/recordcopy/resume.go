@@ -260,7 +260,7 @@ func (p *presenceCheck) match(i int, r, masked *kgo.Record) (bool, error) {
 	if isCopy, err := p.isCopy(r, masked, p.records[i]); err != nil || !isCopy {
 		return false, err
 	}
-	p.topic.hasMaskedKeys = p.topic.hasMaskedKeys || !bytes.Equal(masked.Key, r.Key)
+	p.hasEarlierPseudonyms = p.hasEarlierPseudonyms || hasPseudonym(masked, r)
 	id, err := p.topic.identifyKey(p.ctx, p.source.Decoder, r.Key, r)
 	p.matches = append(p.matches[:i], original{offset: r.Offset, keyID: id})
 	return true, err

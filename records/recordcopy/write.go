@@ -1,7 +1,6 @@
 package recordcopy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -122,7 +121,6 @@ func (c *Copier) copyMasked(ctx context.Context, t *Topic, r *kgo.Record, source
 
 // copyRecord gives r the destination's schema IDs, and writes it. sourceKey is its key before the masks.
 func (c *Copier) copyRecord(ctx context.Context, t *Topic, r *kgo.Record, sourceKey []byte) error {
-	isKeyMasked := !bytes.Equal(r.Key, sourceKey)
 	keyID, err := t.identifyKey(ctx, c.source.Decoder, sourceKey, r)
 	if err != nil {
 		return SourceSide.blame(err)
@@ -138,7 +136,6 @@ func (c *Copier) copyRecord(ctx context.Context, t *Topic, r *kgo.Record, source
 	for _, effect := range effects {
 		c.options.Observer.OnEffect(effect)
 	}
-	t.hasMaskedKeys = t.hasMaskedKeys || isKeyMasked
 	if err := c.addKey(t, keyID, r, firstWrittenOrder+r.Offset, copiedKey); err != nil {
 		return err
 	}
