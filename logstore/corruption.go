@@ -259,10 +259,15 @@ func (l *Log) updateCorruption(update func([]Corruption) []Corruption) {
 	l.env.notifyCorruptionChange(l)
 }
 
+// writeCorruptionFile durably replaces corruptionFile, or deletes it if there are no ranges. New
+// records may reuse a range's offsets, and the journal can acknowledge those without a sync of dir.
 func writeCorruptionFile(fsys vfs.FS, dir string, ranges []Corruption) error {
 	path := filepath.Join(dir, corruptionFile)
 	if len(ranges) == 0 {
-		return fsys.Remove(path)
+		if err := fsys.Remove(path); err != nil {
+			return err
+		}
+		return fsys.SyncDir(dir)
 	}
 	lines := make([]string, len(ranges))
 	for i, c := range ranges {

@@ -159,6 +159,24 @@ func TestSnapshotOfLostRecordsDoesNotReturnAfterSecondPowerFailure(t *testing.T)
 	require.Greater(t, f.logs[0].LogEndOffset(), end)
 }
 
+// The range would mark the records that reuse its offsets as damaged.
+func TestCorruptRangeOfLostRecordsDoesNotReturnAfterSecondPowerFailure(t *testing.T) {
+	f := newJournalFixture(t, 1, Options{})
+	f.produce("a")
+	l := f.logs[0]
+	_, err := l.Append(testBatch(t, 1, 1, "lost"), 0, OriginClient, -1)
+	require.NoError(t, err)
+	l.recordCorruption(0, newCorruption(staleState, l.segments().active(), 1, 2, errEpoch))
+	require.NoError(t, f.disk.SyncDir("/d"))
+
+	f = f.restartOn(f.cutPower(), nil)
+	require.EqualValues(t, 1, f.logs[0].LogEndOffset())
+	f.produce("reuses an offset")
+	f = f.restartOn(f.cutPower(), nil)
+	require.EqualValues(t, 2, f.logs[0].LogEndOffset())
+	require.Empty(t, f.logs[0].corruption.list())
+}
+
 // The in-memory disk keeps no data beyond the end of a file, so this test checks the order of the operations.
 func TestReplayDurablyErasesStaleDataBeyondEndOfSegment(t *testing.T) {
 	f := newJournalFixture(t, 1, Options{})
