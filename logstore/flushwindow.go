@@ -77,8 +77,8 @@ type flushWindow struct {
 
 func (w *flushWindow) isDiskSlow() bool { return slices.Min(w.syncs[:]) >= minWindowSync }
 
-func (w *flushWindow) ticks(n time.Duration) time.Duration {
-	return n * min(slices.Min(w.syncs[:]), maxWindowSync) / ticksPerSync
+func (w *flushWindow) ticks(n int) time.Duration {
+	return time.Duration(n) * min(slices.Min(w.syncs[:]), maxWindowSync) / ticksPerSync
 }
 
 func (w *flushWindow) expected() int { return slices.Max(w.crowds[:]) }
@@ -90,7 +90,7 @@ func (w *flushWindow) isActive(now time.Time) bool {
 }
 
 // remaining returns the time until the phase has lasted for the given ticks.
-func (w *flushWindow) remaining(now time.Time, ticks time.Duration) time.Duration {
+func (w *flushWindow) remaining(now time.Time, ticks int) time.Duration {
 	return max(0, w.ticks(ticks)-now.Sub(w.since))
 }
 

@@ -45,11 +45,12 @@ func quote(dst []byte, text string) []byte {
 // appendPseudonym appends the JSON that replaces a leaf.
 func (m *Masker) appendPseudonym(dst []byte, l leaf, d description, isKey bool) (_ []byte, err error) {
 	// Compaction would drop one of two keys with the same pseudonym, and a map or a set one of two entries.
-	mustDiffer, isDistinct := isKey || d.isDistinct, true
+	mustDiffer := isKey || d.isDistinct
 	if l.IsBool() && d.symbols == nil {
 		d.symbols = []string{"false", "true"}
 	}
 	var text string
+	var isDistinct bool
 	switch i := indexOfSymbol(d.symbols, l.Result); {
 	case i >= 0 || d.symbols != nil && !mustDiffer:
 		return append(dst, m.pseudonyms.symbol(d.symbols, i, mustDiffer)...), nil
