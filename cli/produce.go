@@ -41,6 +41,7 @@ type produceCmd struct {
 
 	separatorBytes []byte
 	keyField       *recordinput.KeyField // Nil without --key-field.
+	skipLines      skippedLines
 	parsedHeaders  []recordwriter.Header
 	partitioner    kgo.Partitioner // Nil if a flag or the input sets the partition.
 	partitionCount int32           // Of the topic.
@@ -111,6 +112,8 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
 	f.BoolVar(&p.csv, "csv", false, "read CSV with a header row, and produce each row as a JSON object")
+	f.Func("skip-lines", "with --csv, resume by omitting the rows in these lines, such as 2-5,8 or @FILE",
+		p.skipLines.parse)
 	f.StringVar(&p.keyFieldName, "key-field", "", "take each key from this field of the JSON value, or column of --csv")
 	p.generation.register(f)
 	addRateFlag(f, &p.rate)
@@ -150,6 +153,8 @@ func (p *produceCmd) checkFlags(f *pflag.FlagSet, values []string) error {
 	case (p.csv || g.isEnabled) && (p.json || p.separator != "" || p.tombstone), p.csv && g.isEnabled:
 		return usageError("--csv and --generate cannot be combined with each other, --json, --key-separator " +
 			"or --tombstone")
+	case !p.csv && p.skipLines != nil:
+		return usageError("--skip-lines requires --csv")
 	case p.csv && len(values) > 0:
 		return usageError("--csv reads standard input; to read a file, write <%s", humanize.Arg(values[0], "FILE"))
 	case !g.isEnabled && (f.Changed("count") || f.Changed("seed")):
@@ -245,7 +250,11 @@ func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []st
 	lines, err := p.sendAll(interrupt, w, checker, values)
 	// The records before an input error or a signal are still delivered, so that they leave no gap.
 	if err = cmp.Or(s.closeWriter(w), err); err != nil {
-		return s.reportWriteFailure(w, topic, err, len(values), lines)
+		var skipped *skippedLines
+		if p.csv {
+			skipped = &p.skipLines
+		}
+		return s.reportWriteFailure(w, topic, err, len(values), lines, skipped)
 	}
 	if err := w.FindDuplicates(interrupt).Check(topic); err != nil {
 		return exitErrorf(exitFailure, "%w", err)
@@ -313,7 +322,7 @@ func (p *produceCmd) sendAll(
 			if len(values) > 0 {
 				return p.openArguments(values, w.InputLimit())
 			}
-			return p.openInput(in, w.InputLimit())
+			return p.openInput(s, in, w.InputLimit())
 		},
 		Encode: func(r *recordwriter.Record, out *kgo.Record) error {
 			return cmp.Or(encode(r, out), p.setPartition(r, out))
@@ -355,6 +364,7 @@ func (p *produceCmd) encodeRecord(r *recordwriter.Record, out *kgo.Record) error
 // reportWriteFailure returns err with its remedy, and with what was stored. arguments is 0 if the records were lines.
 func (s *session) reportWriteFailure(
 	w *recordwriter.Writer, topic string, err error, arguments int, lines *recordwriter.LineIndex,
+	skipped *skippedLines,
 ) error {
 	err = s.explainWrite(topic, err)
 	if errors.Is(err, recordwriter.ErrTopicDeleted) {
@@ -364,7 +374,7 @@ func (s *session) reportWriteFailure(
 	if arguments == 1 && len(w.Ledger().Ranges(recordwriter.Unknown)) == 0 {
 		return err
 	}
-	return s.withOutcome(err, describeLedger(w.Ledger(), topic, lines))
+	return s.withOutcome(err, describeLedger(w.Ledger(), topic, lines, skipped))
 }
 
 // loadTopic checks the flags against the topic that find returns, and reports whether it is missing.

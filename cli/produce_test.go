@@ -253,14 +253,14 @@ func TestProduceGivesUpOnUnacknowledgedRecords(t *testing.T) {
 func TestLedgerDescribesRecordsOutOfOrder(t *testing.T) {
 	t.Parallel()
 	var ledger recordwriter.Ledger
-	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", new(recordwriter.LineIndex)))
+	require.Equal(t, "No record was stored", describeLedger(&ledger, "orders", new(recordwriter.LineIndex), nil))
 	for _, number := range []int{2, 7, 1, 6} {
 		ledger.Set(number, recordwriter.Stored)
 	}
 	ledger.Set(3, recordwriter.NotStored)
 	ledger.Set(4, recordwriter.Unknown)
 	require.Regexp(t, `^Stored 4 records \(1-2, 6-7\)\n1 record \(4\) got no ack.*\n.* sed '1,2d;6,7d'$`,
-		describeLedger(&ledger, "orders", new(recordwriter.LineIndex)))
+		describeLedger(&ledger, "orders", new(recordwriter.LineIndex), nil))
 }
 
 func TestProduceRejectsExpiredRecord(t *testing.T) {
@@ -388,7 +388,7 @@ func TestProduceCSVTypesCellsAndTakesKey(t *testing.T) {
 	s.run(orderSchema, "schema", "register", "order", "-")
 	const table = "ID;Total\r\n007;5\r\n"
 	require.Empty(t, s.run(table, "produce", "orders", "--csv", "--key-field", "id"))
-	require.Regexp(t, `(?s)^record 2 \(line 3\): column "Total": "x" is not a number.* sed '2,2d'`,
+	require.Regexp(t, `(?s)^record 2 \(line 3\): column "Total": "x" is not a number.* --skip-lines 2-2\n`,
 		s.run(table+"8;x\r\n", "produce", "orders", "--csv", "--key-field", "id", "--schema", "order"))
 	require.Empty(t, s.run(`[{"a":{"b":"k"}}]`, "produce", "orders", "--key-field", "a.b"))
 	require.Equal(t, `007 {"ID":"007","Total":"5"} 007 {"total":5} k {"a":{"b":"k"}} `,

@@ -17,13 +17,14 @@ import (
 )
 
 // openInput returns the source of the records of in, as the flags describe them.
-func (p *produceCmd) openInput(in io.Reader, maxBytes int) recordwriter.Source {
+func (p *produceCmd) openInput(s *session, in io.Reader, maxBytes int) recordwriter.Source {
 	hasJSONValues := p.encoding.Value != nil
 	switch {
 	case p.generation.isEnabled:
 		return p.generation.open()
 	case p.csv:
-		return recordinput.CSV(in, maxBytes, p.encoding.value.shape, p.keyField)
+		warn := func(warning string) { s.printAsyncNotice("warning: %s", warning) }
+		return p.skipLines.apply(recordinput.CSV(in, maxBytes, p.encoding.value.shape, p.keyField, warn))
 	case p.keyField != nil && !hasJSONValues:
 		return recordwriter.JSONValues(in, maxBytes, true /* splitsArrays */)
 	case p.json:

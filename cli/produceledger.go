@@ -19,8 +19,9 @@ func sedScript(ranges recordwriter.Ranges, separator string) string {
 	return strings.Join(commands, separator)
 }
 
-// describeLedger says which records are stored, and if index has their lines, how to produce the others.
-func describeLedger(l *recordwriter.Ledger, topic string, index *recordwriter.LineIndex) string {
+// describeLedger says which records are stored, and if index has their lines, how to produce the others. skipped
+// is nil unless the input is CSV.
+func describeLedger(l *recordwriter.Ledger, topic string, index *recordwriter.LineIndex, skipped *skippedLines) string {
 	stored, unknown := l.Ranges(recordwriter.Stored), l.Ranges(recordwriter.Unknown)
 	var lines []string
 	if len(stored) > 0 {
@@ -34,7 +35,9 @@ func describeLedger(l *recordwriter.Ledger, topic string, index *recordwriter.Li
 	}
 	if len(stored) > 0 && index.HasEmbedded {
 		lines = append(lines, "To resume, remove the stored records from the input")
-	} else if storedLines := index.Find(stored); storedLines != nil {
+	} else if storedLines := index.Find(stored); storedLines != nil && skipped != nil {
+		lines = append(lines, skipped.describeResumption(storedLines))
+	} else if storedLines != nil {
 		lines = append(lines, describeResumption(storedLines, index.IsUTF16))
 	}
 	return strings.Join(lines, "\n")

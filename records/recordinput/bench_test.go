@@ -26,7 +26,7 @@ func BenchmarkCSV(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				next, r := CSV(strings.NewReader(string(table)), 1<<20, shape, nil), new(recordwriter.Record)
+				next, r := CSV(strings.NewReader(string(table)), 1<<20, shape, nil, nil), new(recordwriter.Record)
 				for range rows {
 					if err := next(r); err != nil {
 						b.Fatal(err)

@@ -31,6 +31,7 @@ type csvReader struct {
 	isSpaced  bool // A space follows each separator, as the header shows.
 	isQuoting bool // All names are quoted although they need not be, as R and some other programs do.
 	hasIndex  bool // The first column has no name. pandas and R number the rows there.
+	index     rowIndex
 
 	root        *member
 	leaves      []*member // The member of each column, or nil.
@@ -45,10 +46,13 @@ type csvReader struct {
 }
 
 // CSV returns a source of the rows of in. The first row names the fields, and each other one becomes a value in JSON.
-// shape, unless nil, gives the types of the cells. key may be nil.
-func CSV(in io.Reader, maxBytes int, shape *schemaformat.Shape, key *KeyField) recordwriter.Source {
+// shape, unless nil, gives the types of the cells. key may be nil. warn is called if a column that may hold data is
+// skipped.
+func CSV(
+	in io.Reader, maxBytes int, shape *schemaformat.Shape, key *KeyField, warn func(string),
+) recordwriter.Source {
 	rows := textfile.NewCSVReader("the input", bufio.NewReaderSize(in, 64<<10), int64(maxBytes))
-	c := &csvReader{rows: rows, shape: shape, key: key}
+	c := &csvReader{rows: rows, shape: shape, key: key, index: rowIndex{warn: warn}}
 	return c.read
 }
 
@@ -130,10 +134,11 @@ func (c *csvReader) checkRow(cells []textfile.CSVCell) error {
 	for i, name := range c.header {
 		isHeader = isHeader && strings.TrimSpace(cells[i].Text) == name && cells[i].IsQuoted == c.firstRow[i].IsQuoted
 		switch {
-		case name != "" || cells[i].IsBlank() || i == 0 && c.hasIndex && isDigits(strings.TrimSpace(cells[i].Text)):
+		case name != "" || cells[i].IsBlank():
 		case i == 0 && c.hasIndex:
-			return fmt.Errorf("column 1 has no name, and %.40q is no row number; write a name at the start of "+
-				"the first row, or save the table without its index", cells[i].Text)
+			if err := c.index.check(cells[i].Text, c.peekRows); err != nil {
+				return err
+			}
 		default:
 			return fmt.Errorf("column %d has no name, but has the cell %.40q; "+
 				"the first row must name all columns, so remove any title above it", i+1, cells[i].Text)

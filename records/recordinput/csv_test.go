@@ -23,7 +23,7 @@ func readCSV(t *testing.T, schema, table string) string {
 		shape, err = parseSchema(t, schema).Shape("")
 		require.NoError(t, err)
 	}
-	next := CSV(strings.NewReader(table), 1<<20, shape, nil)
+	next := CSV(strings.NewReader(table), 1<<20, shape, nil, func(string) {})
 	var values []string
 	for {
 		var r recordwriter.Record
@@ -82,6 +82,29 @@ func TestCSVLoadsFilesOfOtherPrograms(t *testing.T) {
 	require.Contains(t, readCSV(t, "", ",mpg\nMazda,21\n"), `"Mazda" is no row number`)
 }
 
+func TestCSVSkipsUnnamedColumnSilentlyOnlyIfItCountsRows(t *testing.T) {
+	t.Parallel()
+	for index, want := range map[string]string{
+		"0 1 2":       "row row row EOF",
+		"1 2 3":       "row row row EOF",
+		"0 5 9":       "row warning row row EOF",
+		"2 0 1":       "warning row row row EOF",
+		"90210 10001": `column 1 has no name, and "90210" is no row number`,
+		"1001 1002":   `column 1 has no name, and "1001" is no row number`,
+		"001 002":     `column 1 has no name, and "001" is no row number`,
+	} {
+		var events []string
+		table := ",a\n" + strings.ReplaceAll(index, " ", ",x\n") + ",x\n"
+		next := CSV(strings.NewReader(table), 100, nil, nil, func(string) { events = append(events, "warning") })
+		err := next(new(recordwriter.Record))
+		for ; err == nil; err = next(new(recordwriter.Record)) {
+			events = append(events, "row")
+		}
+		cause, _, _ := strings.Cut(err.Error(), ";")
+		require.Equal(t, want, strings.Join(append(events, cause), " "), index)
+	}
+}
+
 func TestCSVLoadsWhatIsNotAmbiguous(t *testing.T) {
 	t.Parallel()
 	for table, want := range map[string]string{
@@ -138,7 +161,8 @@ func TestKeyFieldFindsColumnByPath(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"Price (EUR)", `"Price (EUR)"`, `$["Price (EUR)"]`} {
 		var r recordwriter.Record
-		require.NoError(t, CSV(strings.NewReader("a,Price (EUR)\n1,2"), 100, nil, NewKeyField(name, nil))(&r), name)
+		next := CSV(strings.NewReader("a,Price (EUR)\n1,2"), 100, nil, NewKeyField(name, nil), nil)
+		require.NoError(t, next(&r), name)
 		require.Equal(t, "2", string(r.Key.Data))
 	}
 }

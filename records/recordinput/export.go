@@ -34,7 +34,7 @@ type CSVExport struct {
 	paths     []recordpath.Path // That of each column, or nil if it is no field.
 	header    []string
 	hasFields bool
-	loaders   map[messageType]*csvReader // A loader is nil if it rejects the header.
+	loaders   map[messageType]*csvReader // A loader is nil without a schema, or if it rejects the header.
 
 	subjects, losses []string // Each loss is the first one of its subject.
 
@@ -120,9 +120,6 @@ func (x *CSVExport) prepareRow() {
 // findLoader returns the loader for the schema of the current record, or nil.
 func (x *CSVExport) findLoader() *csvReader {
 	decoded := &x.record.DecodedValue
-	if decoded.Schema == nil {
-		return nil
-	}
 	key := messageType{decoded.Schema, decoded.Message}
 	loader, ok := x.loaders[key]
 	if !ok {
@@ -136,7 +133,11 @@ func (x *CSVExport) findLoader() *csvReader {
 }
 
 func (x *CSVExport) newLoader(decoded *admin.Decoded) *csvReader {
-	shape, err := decoded.Schema.Shape(decoded.Message)
+	var shape *schemaformat.Shape
+	var err error
+	if decoded.Schema != nil {
+		shape, err = decoded.Schema.Shape(decoded.Message)
+	}
 	loader := &csvReader{
 		rows: &textfile.CSVReader{Separator: ','}, shape: shape, header: slices.Clone(x.header), decimalMark: '.',
 		current: row{cells: x.cells}, aheadErr: io.EOF,
@@ -152,6 +153,9 @@ func (x *CSVExport) newLoader(decoded *admin.Decoded) *csvReader {
 	if err != nil {
 		cause, _, _ := strings.Cut(err.Error(), "; ")
 		x.addLoss("the header", "does not load: "+cause)
+		return nil
+	}
+	if shape == nil { // All cells load as text, so only the header can fail.
 		return nil
 	}
 	for _, m := range loader.leaves {

@@ -72,7 +72,7 @@ func loadCSV(t testing.TB, schema *schemaformat.Schema, table string) (values []
 		shape, err = schema.Shape("")
 		require.NoError(t, err)
 	}
-	next := CSV(strings.NewReader(table), 1<<20, shape, nil)
+	next := CSV(strings.NewReader(table), 1<<20, shape, nil, func(string) {})
 	for {
 		var r recordwriter.Record
 		err := next(&r)
@@ -135,6 +135,9 @@ func TestExportedCSVLoadsAsSameRecords(t *testing.T) {
 			`{"l":[0,2],"m":{"k.io":""},"next":{"s":"x"}}`},
 		{"", `"Price (EUR)",""," a","\"q\"",@timestamp,"@key",x.y,"a|b"`,
 			`{"Price (EUR)":"1","":""," a":"","\"q\"":"","@timestamp":"","@key":"","x.y":"","a|b":""}`},
+		{"", `a.b,"a.b"`, `{"a":{"b":"2"},"a.b":"1"}`},
+		{"", `"a.b.c",a.b.c,a.d,"a.d"`, `{"a.b.c":"1","a":{"b":{"c":"2"},"d":"3"},"a.d":"4"}`},
+		{jsonSchema, `x.y,"x.y"`, `{"x":{"y":"2"},"x.y":"1"}`},
 		{"", `"2030"`, `{"2030":""}`},
 		{"", `"a|b"`, `{"a|b":"1|2"}`},
 	} {
@@ -161,6 +164,7 @@ func TestExportSaysWhatCSVCannotRepresent(t *testing.T) {
 		{jsonSchema, "id,a.b", `{"a":{"b":1}}`}:                                     `a.b loads as the field "a.b"`,
 		{jsonSchema, `id,a."b"`, `{"id":1,"a":null}`}:                               "a is null",
 		{protobufSchema, "m[*]", `{"m":{"k":"v"}}`}:                                 "the header does not load",
+		{"", `a,a.b,"a.b"`, `{"a":{"b":1}}`}:                                        "the header does not load",
 		{jsonSchema, "extra", `{"extra":7}`}:                                        `extra is 7, which loads as "7"`,
 		{`{"properties":{"d":{"type":"string","format":"uuid"}}}`, "d", `{"d":""}`}: "loads as no value",
 	} {

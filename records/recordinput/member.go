@@ -32,6 +32,8 @@ type member struct {
 	isUndefined bool // The schema does not name the member.
 	isImplied   bool // The member is a branch of a union, and has the path of that union.
 
+	isSchemaless bool // The member is text, or an object of such members.
+
 	exactKind recordquery.Kind // It is set only for a CSVExport.
 
 	children []*member
@@ -58,11 +60,14 @@ func newMember(f schemaformat.ShapeField, column int) *member {
 
 // newRoot returns the member for a whole value. Without a shape, that is an object of text.
 func newRoot(shape *schemaformat.Shape) *member {
-	if shape == nil {
+	isSchemaless := shape == nil
+	if isSchemaless {
 		shape = schemaformat.NewShape(schemaformat.MapKind)
 		shape.Items = schemaformat.NewShape(schemaformat.StringKind)
 	}
-	return newMember(schemaformat.ShapeField{Shape: shape}, -1)
+	root := newMember(schemaformat.ShapeField{Shape: shape}, -1)
+	root.isSchemaless = isSchemaless
+	return root
 }
 
 func (m *member) allows(kinds ...schemaformat.ShapeKind) bool {
@@ -115,10 +120,7 @@ func (m *member) addColumn(header []string, column int) (*member, error) {
 	asName := recordpath.Path(nil).Child(text)
 	if err == nil && len(path) > 1 && slices.Contains(header, string(quote(nil, text))) {
 		path = path.Exact() // Another column is the member with this name.
-	} else if err != nil || m.hasField(asName) {
-		return m.addPath(asName, column)
-	}
-	if !m.hasField(path) && !m.hasStructuredItems() {
+	} else if err != nil || m.hasField(asName) || !m.hasField(path) && !m.hasStructuredItems() {
 		return m.addPath(asName, column)
 	}
 	elements, rest := path.CutWildcards()
@@ -187,7 +189,7 @@ func (m *member) addPath(path recordpath.Path, column int) (leaf *member, err er
 		return nil, fmt.Errorf("the element [%d] must come first", len(m.children))
 	}
 	child := newMember(s.field, column)
-	child.path, child.isUndefined = m.path.Child(s.field.Name), s.isUndefined
+	child.path, child.isUndefined, child.isSchemaless = m.path.Child(s.field.Name), s.isUndefined, m.isSchemaless
 	if s.isElement {
 		child.prefix, child.path = nil, append(slices.Clip(m.path), path[0])
 	} else if s.isImplied {
@@ -282,6 +284,9 @@ func (m *member) findUnnamed(path recordpath.Path) (step, error) {
 			f.Shape = schemaformat.NewShape(schemaformat.AnyKind)
 		}
 		n := len(path) // A key of scalars takes all steps, such as app.kubernetes.io.
+		if m.isSchemaless && len(path) > 1 {
+			f.Shape = c.Shape
+		}
 		if canHaveParts(f.Shape) {
 			n = 1
 		}
