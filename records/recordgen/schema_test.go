@@ -74,6 +74,7 @@ func TestJSONSchemaKeywordsAreFollowed(t *testing.T) {
 		`"pattern":"^\\d\\d/\\d\\d/\\d{4}$"`:                       `"01/(0\d|1[012])/2026"`,
 		`"pattern":"^[\\w:-]+$"`:                                   `"[a-z]+"`,
 		`"pattern":"^cus_"`:                                        `"cus_[a-z]+"`,
+		`"pattern":"[0-9]{4}$","maxLength":4`:                      `"\d{4}"`,
 		`"pattern":"^\\d{4}-.+$"`:                                  `"\d{4}-[a-z]+"`,
 		`"type":"object","minProperties":60`:                       `{("\w+":"\w*",?){60}}`,
 		`"pattern":"^(?!0)\\d{3}\\u00e9$"`:                         `"[1-9]\d\dé"`,

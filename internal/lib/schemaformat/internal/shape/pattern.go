@@ -42,7 +42,11 @@ func (s *Shape) followPattern(r Random, try int) string {
 	case f.hasStart:
 		return text + r.Word()
 	}
-	return r.Word() + text
+	// fitLength would cut the match instead of the word.
+	if word := r.Word(); float64(utf8.RuneCountInString(word+text)) <= s.Max {
+		return word + text
+	}
+	return text
 }
 
 type patternFollower struct {
