@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,17 +35,17 @@ func TestPostWithoutMessageUsesFirstIfTopicHasSeveral(t *testing.T) {
 	t.Parallel()
 	s := startConsole(t, withSchemaRegistry)
 	s.createTopic("t", 1)
-	s.mustSend("POST schemas/s/versions", twoMessages)
+	s.mustSend("POST schemas/s/versions", strings.TrimSuffix(twoMessages, `"}`)+` message C { int32 c = 1; }"}`)
 	s.mustSend("POST topics/t/messages", `{"value":{"b":1},"valueSchema":{"subject":"s","message":"B"}}`)
 	const fitsFirst = `{"value":{"a":2},"valueSchema":{"subject":"s"}}`
 	require.Regexp(t, "^400 ", s.send("POST topics/t/messages", fitsFirst), "the consumers expect only B")
 
-	s.mustSend("POST topics/t/messages", `{"value":{"a":1},"valueSchema":{"subject":"s","message":"A"}}`)
-	s.mustSend("POST topics/t/messages", fitsFirst)
-	const ambiguous = "^400 .*select one of A, B"
+	s.mustSend("POST topics/t/messages", `{"value":{"c":1},"valueSchema":{"subject":"s","message":"C"}}`)
+	const ambiguous = "^400 .*select one of B, C"
 	require.Regexp(t, ambiguous, s.send("POST topics/t/messages", `{"value":{"b":2},"valueSchema":{"subject":"s"}}`))
 	require.Regexp(t, ambiguous, s.send("POST topics/t/generate?yes=true", `{"valueSchema":{"subject":"s"}}`))
-	require.Equal(t, "200 {\"b\":1}\n{\"a\":1}\n{\"a\":2}", s.send("GET topics/t/export?format=values&decode=true", ""))
+	s.mustSend("POST topics/t/messages", fitsFirst)
+	require.Equal(t, "200 {\"b\":1}\n{\"c\":1}\n{\"a\":2}", s.send("GET topics/t/export?format=values&decode=true", ""))
 }
 
 func TestPostWithoutMessageUsesFirstIfTopicIsUnreadable(t *testing.T) {
