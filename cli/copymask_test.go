@@ -219,7 +219,7 @@ func TestCopyNamesWhyNoRecordCanBeMasked(t *testing.T) {
 	s.write("notes", kgo.StringRecord(`{"email":"ada@mail.org","name":"A","note":"mail Ada@Mail.org."}`))
 	assert.Regexp(t, `^no selected record that has email, name can be masked.*\n.*add the mask note`,
 		s.runLine("copy notes --as c --mask email,name"))
-	assert.Regexp(t, `^--mask nmae applies to none`, s.runLine("copy notes --as c --mask email,nmae"))
+	assert.Regexp(t, `^--mask surname applies to none`, s.runLine("copy notes --as c --mask email,surname"))
 	s.write("twice", kgo.StringRecord(`{"email":"a","id":1,"id":2}`))
 	assert.Contains(t, s.runLine("copy twice --as c --mask email"), `two fields named "id"`)
 }

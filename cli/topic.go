@@ -183,29 +183,31 @@ func topicShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printResult(topicDescription{t, summary}, func() {
-			s.printf("Topic %s has %s (id %s).\n", t.Name, humanize.Count(len(t.Partitions), "partition"), t.ID)
-			for _, c := range t.Configs {
-				if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
-					s.printf("%s=%s\n", c.Name, *c.Value)
-				}
-			}
-			rows := [][]string{{"PARTITION", "LEADER", "REPLICAS", "ISR", "LOG-START-OFFSET", "HIGH-WATERMARK", "SIZE"}}
-			for _, p := range t.Partitions {
-				leader := "none"
-				if p.Leader >= 0 {
-					leader = fmt.Sprint(p.Leader)
-				}
-				rows = append(rows, []string{
-					fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","),
-					formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes),
-				})
-			}
-			s.printf("\n")
-			s.printTable(rows...)
-			s.printSummary(summary)
-		})
+		return s.printResult(topicDescription{t, summary}, func() { s.printTopic(t, summary) })
 	}), (*session).topicNames)
+}
+
+func (s *session) printTopic(t *admin.TopicDetail, summary explain.Summary) {
+	s.printf("Topic %s has %s (id %s).\n", t.Name, humanize.Count(len(t.Partitions), "partition"), t.ID)
+	for _, c := range t.Configs {
+		if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
+			s.printf("%s=%s\n", c.Name, *c.Value)
+		}
+	}
+	rows := [][]string{{"PARTITION", "LEADER", "REPLICAS", "ISR", "LOG-START-OFFSET", "HIGH-WATERMARK", "SIZE"}}
+	for _, p := range t.Partitions {
+		leader := "none"
+		if p.Leader >= 0 {
+			leader = fmt.Sprint(p.Leader)
+		}
+		rows = append(rows, []string{
+			fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","),
+			formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes),
+		})
+	}
+	s.printf("\n")
+	s.printTable(rows...)
+	s.printSummary(summary)
 }
 
 func topicAlterCommand() *cobra.Command {

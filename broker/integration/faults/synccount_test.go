@@ -116,7 +116,8 @@ func TestSyncsOfManyPartitions(t *testing.T) {
 	s.stop()
 	require.Equal(t, []string{
 		segmentFile, segmentFile, epochsFile, ".lock",
-		"recovery-point-offset-checkpoint.tmp", "replication-offset-checkpoint.tmp", "data", ".kafka_cleanshutdown.tmp", "data",
+		"recovery-point-offset-checkpoint.tmp", "replication-offset-checkpoint.tmp", "data",
+		".kafka_cleanshutdown.tmp", "data",
 	}, s.take())
 
 	// On Linux, the segments are also synced one by one, but concurrently.
