@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -80,5 +81,21 @@ func TestReplaceSummaryKeepsTheSurroundingText(t *testing.T) {
 	got, err := replaceSummary("a\n<!-- bench:summary -->\nold\n<!-- /bench:summary -->\nb\n", "new\n")
 	if want := "a\n<!-- bench:summary -->\n\nnew\n\n<!-- /bench:summary -->\nb\n"; err != nil || got != want {
 		t.Errorf("got %q and error %v, want %q", got, err, want)
+	}
+}
+
+func TestDocumentsMatchTheStoredResults(t *testing.T) {
+	r, err := readResults(pageResults)
+	if err != nil {
+		t.Fatal(err)
+	}
+	documents, err := r.documents()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range documents {
+		if got, err := os.ReadFile(path); err != nil || string(got) != want {
+			t.Errorf("%s is stale (error %v); run `bench/run render`", path, err)
+		}
 	}
 }
