@@ -111,7 +111,7 @@ func (c *Copier) scanKeyed(ctx context.Context, ranges []recordreader.Range, vis
 // because an open transaction would hide the copies that follow it.
 func (c *Copier) readTarget(t *Topic) *recordscan.Source {
 	target := &recordscan.Source{
-		Matcher: recordscan.Matcher{Filter: c.source.Filter, Times: c.source.Times, ReadUncommitted: true},
+		Filter: c.source.Filter, Times: c.source.Times, ReadUncommitted: true,
 		Cluster: c.destination.Cluster, Topics: kadm.TopicDetails{t.Destination: t.target.Topic},
 		OnDeleted: c.source.OnDeleted,
 	}
