@@ -65,7 +65,8 @@ func hasErrorCode(err error, codes ...*kerr.Error) bool {
 // non-Kafka errors unchanged.
 func MutationError(err error, brokerMessage string) error {
 	kafkaErr := new(kerr.Error)
-	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kclient.IsRetriable(err) {
+	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kclient.IsRetriable(err) ||
+		errors.As(err, new(*kclient.UnsupportedError)) {
 		return err
 	}
 	if explained := new(categorizedError); errors.As(err, &explained) {
@@ -84,6 +85,10 @@ func ErrorMessage(err error) string {
 		return ""
 	case IsAuthorizationError(err):
 		return kafkaErr.Message + ": the principal is not authorized by any ACL"
+	case kclient.IsUnsupported(err) && !errors.As(err, new(*categorizedError)):
+		return DeclineReason(err)
+	case errors.As(err, new(*kclient.UnsupportedError)):
+		return err.Error()
 	case isKafkaErr && errors.As(err, new(*categorizedError)):
 		return kafkaErr.Message + ": " + WithoutShardDetails(err).Error()
 	case errors.As(err, new(*kclient.Error)):
@@ -105,6 +110,9 @@ func WithoutShardDetails(err error) error {
 	}
 	first := shards.Errs[0]
 	message := fmt.Sprintf("%s request failed: %v", shards.Name, first.Err)
+	if missing := kclient.NameMissingAPI(first.Err, shards.Name); errors.As(missing, new(*kclient.UnsupportedError)) {
+		return &categorizedError{missing, strings.Replace(err.Error(), shards.Error(), missing.Error(), 1)}
+	}
 	if first.Broker.NodeID >= 0 && first.Broker.Host != "" {
 		message = fmt.Sprintf("%s request to broker %d failed: %v", shards.Name, first.Broker.NodeID, first.Err)
 	}

@@ -21,8 +21,7 @@ import (
 )
 
 // Gap describes data that a result lacks because part of the cluster is unavailable or has not
-// determined it yet. Data that the principal may not read is not a gap, unless a group would appear
-// to have no members.
+// determined it yet. For data that the cluster does not have or does not permit, see Cluster.Omit.
 //
 // An operation that returns a partial result instead of an error follows two rules. It sets each
 // value that it cannot determine to -1, including any total that depends on such a value. And it
@@ -44,6 +43,9 @@ const maxGapSubjects = 5
 func (gaps Gaps) Messages() []string {
 	subjects := map[Gap][]string{}
 	for _, g := range gaps {
+		if g.isOmission() {
+			continue
+		}
 		key := Gap{Action: g.Action, Cause: g.Cause}
 		subjects[key] = append(subjects[key], g.Subject)
 	}
@@ -80,7 +82,7 @@ func (gaps Gaps) OmitEntries() bool {
 }
 
 // EncodeJSON returns the compact JSON encoding of result, with a final newline and without escaping
-// HTML. If there are gaps and result is an object, it adds their messages as the field "incomplete".
+// HTML. If result is an object, it adds any Messages as the field "incomplete", and Omissions as "leftOut".
 func (gaps Gaps) EncodeJSON(result any) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
@@ -89,14 +91,18 @@ func (gaps Gaps) EncodeJSON(result any) ([]byte, error) {
 		return text.Bytes(), err
 	}
 	text.Truncate(text.Len() - len("}\n"))
-	if text.Len() > len("{") {
-		text.WriteByte(',')
+	isEmpty := text.Len() == len("{")
+	end := text.Len()
+	err := encoder.Encode(struct {
+		Incomplete []string `json:"incomplete,omitempty"`
+		LeftOut    []string `json:"leftOut,omitempty"`
+	}{gaps.Messages(), gaps.Omissions()})
+	joined := text.Bytes()
+	if err != nil || isEmpty {
+		return joined[end:], err
 	}
-	text.WriteString(`"incomplete":`)
-	err := encoder.Encode(gaps.Messages())
-	text.Truncate(text.Len() - len("\n"))
-	text.WriteString("}\n")
-	return text.Bytes(), err
+	joined[end] = ',' // It replaces the second object's opening brace.
+	return joined, nil
 }
 
 // gapSet collects the gaps of a Cluster's operations. Duplicates are dropped, so the size of the

@@ -233,7 +233,7 @@ const describeGroupAction = "describe group"
 
 // isOutage reports whether err is a failure other than a denial or the absence of a resource.
 func isOutage(err error) bool {
-	return err != nil && !IsAuthorizationError(err) && !IsNotFound(err) && !hasErrorCode(err, kerr.UnknownTopicID)
+	return err != nil && !IsDeclined(err) && !IsNotFound(err) && !hasErrorCode(err, kerr.UnknownTopicID)
 }
 
 // fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag. It records

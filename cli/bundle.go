@@ -105,7 +105,7 @@ func (s *session) readBundleSection(section bundleSection) (entry bundleEntry) {
 		entry.Result, err = section.read()
 		return err
 	})
-	entry.Incomplete = s.Gaps().Messages()
+	entry.Incomplete = append(s.Gaps().Messages(), s.Gaps().Omissions()...)
 	if err != nil {
 		entry.Result = nil
 		entry.Error = admin.ErrorMessage(err)

@@ -272,7 +272,7 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 func (s *session) annotateError(err error) error {
 	f, code := new(exitError), new(kerr.Error)
 	a := s.unreachable.Load()
-	hasGap := err == nil && a != nil && !s.isComplete()
+	hasGap := err == nil && a != nil && len(s.Gaps().Messages()) > 0
 	switch {
 	case err == nil && !hasGap, errors.As(err, &f):
 		return err

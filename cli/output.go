@@ -68,6 +68,9 @@ func (s *session) printDryRun(format string, args ...any) {
 func (s *session) reportGaps(err error) error {
 	gaps := s.Gaps()
 	s.warnAll(gaps.Messages())
+	for _, line := range gaps.Omissions() {
+		s.printAsyncNotice("note: %s", line)
+	}
 	if err == nil && gaps.OmitEntries() {
 		return exitErrorf(exitUnavailable, "the result is incomplete; run minikafka cluster health")
 	}

@@ -220,6 +220,8 @@ func httpStatus(err error) int {
 		return http.StatusBadRequest
 	case admin.IsAuthorizationError(err), errors.Is(err, schema.ErrDenied):
 		return http.StatusForbidden
+	case kclient.IsUnsupported(err):
+		return http.StatusNotImplemented
 	case admin.IsNotFound(err), errors.Is(err, schema.ErrNoRegistry):
 		return http.StatusNotFound
 	case errors.Is(err, admin.ErrRejected):

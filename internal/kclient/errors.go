@@ -54,9 +54,9 @@ func IsRetriable(err error, additional ...error) bool {
 	return kerr.IsRetriable(err) || errors.Is(err, kerr.BrokerNotAvailable) || isAny(err, additional)
 }
 
-// IsRejection reports whether err is a Kafka error that is not retriable.
+// IsRejection reports whether err is a Kafka error that is not retriable, or the cluster lacks the request's API.
 func IsRejection(err error) bool {
-	return errors.As(err, new(*kerr.Error)) && !IsRetriable(err)
+	return errors.As(err, new(*kerr.Error)) && !IsRetriable(err) || isMissingAPI(err)
 }
 
 // AnyError returns one of the errors of an EachBroker call to which no broker has responded, or

@@ -58,6 +58,9 @@ func Send[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req Request[R
 	resp, err := Call(ctx, t.timeout, func(ctx context.Context) (R, error) { return own.RequestWith(ctx, t) })
 	if err != nil {
 		var none R
+		if isMissingAPI(err) {
+			return none, &UnsupportedError{API: kmsg.NameForKey(req.Key())}
+		}
 		return none, fmt.Errorf("%s request%s failed: %w", kmsg.NameForKey(req.Key()), t.destination, err)
 	}
 	return resp, nil
@@ -71,7 +74,9 @@ func CallExtension[Req, Resp any](
 	req := kmsg.NewPtrDescribeClusterRequest()
 	tag.Request().Set(&req.UnknownTags, request)
 	resp, err := Send(ctx, to, req)
-	if err != nil {
+	if IsUnsupported(err) { // Without DescribeCluster, the broker has no extensions.
+		return response, false, nil
+	} else if err != nil {
 		return response, false, err
 	}
 	if err := ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
