@@ -18,6 +18,8 @@ type Waiters struct {
 	MinRequests int
 	// IsReplicated is set if the records come from a leader.
 	IsReplicated bool
+	// AwaitsFollowers is set if the request is answered only after followers have synced its records.
+	AwaitsFollowers bool
 }
 
 // ReleaseListener is notified when the records that Log.Withhold has kept from a follower may be read.
@@ -32,6 +34,9 @@ type flushPacing struct {
 	window     flushWindow
 	timer      *time.Timer
 	withheld   map[ReleaseListener]struct{}
+	// committing is a log whose clients of the last round wait for followers, and nextCommitting one for the next
+	// round. One log stands for all, because the followers sync them together. Both may be nil.
+	committing, nextCommitting *Log
 }
 
 // CountsWaiters reports whether the log's directory has a use for AddWaiters.
@@ -43,6 +48,15 @@ func (l *Log) AddWaiters(waiters Waiters) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.window.addWaiters(time.Now(), waiters)
+	if waiters.AwaitsFollowers {
+		q.nextCommitting = l
+	}
+}
+
+// takeWaitersLocked records that the running round has copied the records of all waiters so far.
+func (q *flushQueue) takeWaitersLocked() {
+	q.window.takeWaiters()
+	q.committing, q.nextCommitting = q.nextCommitting, nil
 }
 
 // Withhold reports whether a follower that reads from offset must wait, so that it syncs the records of the next
@@ -82,7 +96,8 @@ func (q *flushQueue) paceLocked() (startsRound bool) {
 	now := time.Now()
 	var wait time.Duration
 	if mayStart {
-		wait = q.window.tryStart(now)
+		isCommitPending := q.committing != nil && q.committing.HighWatermark() < q.committing.durableEnd()
+		wait = q.window.tryStart(now, isCommitPending)
 		startsRound = wait == 0
 	}
 	if len(q.withheld) > 0 {

@@ -65,7 +65,7 @@ func (q *flushQueue) nextForRound(r *flushRound) (f queuedFlush, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.forRound) == 0 || r.frame.Size() >= maxRoundBytes {
-		q.window.takeWaiters()
+		q.takeWaitersLocked()
 		return f, false
 	}
 	f = q.forRound[0]

@@ -14,6 +14,9 @@ import (
 //  2. Collecting. Followers receive the records, and the round waits for those of the other leaders. Their arrival
 //     also ends the first phase, which keeps the rounds of all nodes in step.
 //
+// Clients with acks=all return only when the followers have synced too. If the nodes share a disk that performs one
+// sync at a time, that is two syncs later, so the time for gathering counts from the commit.
+//
 // The round starts as soon as it has as many waiters as the recent rounds had. The window only changes when
 // records are synced and fetched, and never what is acknowledged.
 
@@ -30,9 +33,9 @@ const (
 	// releaseTicks is how long followers may still read after a round has started, so that woken fetches succeed.
 	releaseTicks = 1
 	// stallTicks is how long a round may run before followers read without waiting for the next one.
-	stallTicks = 3 * ticksPerSync
+	stallTicks = 4 * ticksPerSync
 	// returnTicks is how long after a round its clients are still expected.
-	returnTicks = 2 * ticksPerSync
+	returnTicks = 3 * ticksPerSync
 
 	// maxWindowMisses is the excess of windows that miss most of their waiters, at which the window pauses.
 	maxWindowMisses = 12
@@ -56,6 +59,10 @@ const (
 type flushWindow struct {
 	phase windowPhase
 	since time.Time // The start of the phase.
+
+	roundEnd time.Time
+	// awaitsCommit is set until the window has seen that the last round's clients can return.
+	awaitsCommit bool
 
 	syncs [2]time.Duration // The durations of the last syncs. The shorter one counts, so one slow sync changes nothing.
 	// crowds holds the number of waiters at the end of each recent round, including those that it served.
@@ -107,8 +114,8 @@ func (w *flushWindow) addWaiters(now time.Time, waiters Waiters) {
 }
 
 // tryStart is called while logs wait and no round runs. It starts a round, or returns the time after which it
-// must be called again.
-func (w *flushWindow) tryStart(now time.Time) (wait time.Duration) {
+// must be called again. isCommitPending is set while clients of the last round wait for followers.
+func (w *flushWindow) tryStart(now time.Time, isCommitPending bool) (wait time.Duration) {
 	if w.phase == phaseIdle {
 		if !w.isActive(now) || w.waiters.Count == 0 || w.waiters.Count >= w.expected() {
 			w.enter(now, phaseSyncing)
@@ -116,6 +123,11 @@ func (w *flushWindow) tryStart(now time.Time) (wait time.Duration) {
 		}
 		w.enter(now, phaseGathering)
 		w.initialWaiters = w.waiters.Count
+		w.awaitsCommit = isCommitPending
+	}
+	if w.phase == phaseGathering && w.awaitsCommit {
+		w.since = now
+		w.awaitsCommit = isCommitPending && now.Sub(w.roundEnd) < w.ticks(returnTicks-gatherTicks)
 	}
 	if w.waiters.Count < w.expected() {
 		if wait := w.advance(now); wait > 0 {
@@ -130,6 +142,7 @@ func (w *flushWindow) tryStart(now time.Time) (wait time.Duration) {
 // advance returns the rest of the open window's phase, after moving to the second one if that is due.
 func (w *flushWindow) advance(now time.Time) time.Duration {
 	if w.phase == phaseGathering {
+		// A prompt also ends the wait for a commit, because the other leader's commit depends on this round.
 		if wait := w.remaining(now, gatherTicks); wait > 0 && !w.isPrompted {
 			return wait
 		}
@@ -164,6 +177,7 @@ func (w *flushWindow) takeWaiters() { w.served, w.waiters = w.waiters, Waiters{}
 // endRound ends the running round. sync is the duration of its sync, or zero if it made none.
 func (w *flushWindow) endRound(now time.Time, sync time.Duration) {
 	w.enter(now, phaseIdle)
+	w.roundEnd = now
 	w.isPrompted = false
 	if sync == 0 {
 		return

@@ -10,7 +10,8 @@ import (
 // windowDriver runs rounds through a flushWindow in virtual time.
 type windowDriver struct {
 	flushWindow
-	now time.Time
+	now      time.Time
+	commitAt time.Time // When the followers have synced the last round.
 }
 
 // newWindowDriver returns a window whose last rounds have served four clients.
@@ -24,7 +25,8 @@ func newWindowDriver(sync time.Duration) *windowDriver {
 // round lets the clients arrive at once, and returns how long their round has waited for more.
 func (d *windowDriver) round(clients int, sync time.Duration) (waited time.Duration) {
 	d.addWaiters(d.now, Waiters{Count: clients, MinRequests: clients})
-	for wait := d.tryStart(d.now); wait > 0; wait = d.tryStart(d.now) {
+	tryStart := func() time.Duration { return d.tryStart(d.now, d.now.Before(d.commitAt)) }
+	for wait := tryStart(); wait > 0; wait = tryStart() {
 		d.now = d.now.Add(wait)
 		waited += wait
 	}
@@ -47,6 +49,20 @@ func TestWindowGrowsWithSyncWithinLimits(t *testing.T) {
 	}
 }
 
+func TestWindowWaitsForCommitWithinLimit(t *testing.T) {
+	const sync = 10 * time.Millisecond
+	for commitDelay, want := range map[time.Duration]time.Duration{
+		0:         4 * time.Millisecond,
+		2 * sync:  24 * time.Millisecond,
+		time.Hour: 32 * time.Millisecond, // A follower has stopped.
+	} {
+		d := newWindowDriver(sync)
+		d.commitAt = d.now.Add(commitDelay)
+		require.Equal(t, want, d.round(3, sync))
+		require.Zero(t, d.round(4, sync), "all clients have returned")
+	}
+}
+
 func TestOneSlowSyncOpensNoWindow(t *testing.T) {
 	d := newWindowDriver(time.Millisecond)
 	d.round(4, time.Second)
@@ -62,7 +78,7 @@ func TestWindowForgetsClientsThatHaveLeft(t *testing.T) {
 	require.Zero(t, d.round(1, sync))
 
 	d = newWindowDriver(sync)
-	d.now = d.now.Add(2 * sync)
+	d.now = d.now.Add(3 * sync)
 	require.Zero(t, d.withholdsFor(d.now))
 	require.Zero(t, d.round(1, sync), "the disk was idle")
 }

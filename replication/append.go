@@ -113,6 +113,9 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	p.AddStat(MessagesIn, result.LastOffset-result.FirstOffset+1)
 	p.AddStat(BytesIn, int64(len(v.batch)))
 	result.NeedsFlush = p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Actions)
+	if r.Acks == -1 && !role.soleReplica && r.Actions != nil {
+		r.Actions.flushes.waiters.AwaitsFollowers = true
+	}
 	if current := p.role.Load(); !current.isLeader {
 		// Leadership was lost. The new leader lacks these records, so they will be truncated.
 		return result, current.checkLeader(-1 /* currentLeaderEpoch */)

@@ -78,7 +78,7 @@ func (b *flushBatch) add(p *Partition, fetched []byte) {
 	switch {
 	case !p.log.CountsWaiters() || topics.IsInternal(p.tp.Topic):
 	case fetched == nil:
-		b.waiters = logstore.Waiters{Count: 1, MinRequests: 1}
+		b.waiters.Count, b.waiters.MinRequests = 1, 1
 	default:
 		batches := countDataBatches(fetched)
 		b.waiters.Count += batches

@@ -163,12 +163,20 @@ type slowWorkload struct {
 	sync           time.Duration
 	pause          time.Duration // The longest time between a response and the client's next request.
 	partitions     func(client int, random *rand.Rand) []int
+	isDiskShared   bool // All nodes use one disk, which performs one sync at a time.
 }
 
 // latencies returns the sorted latencies after the warm-up.
 func (w slowWorkload) latencies(t *testing.T) (latencies []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newSlowCluster(t, w.nodes, func() { time.Sleep(w.sync) })
+		disk := make(chan struct{}, 1)
+		c := newSlowCluster(t, w.nodes, func() {
+			if w.isDiskShared {
+				disk <- struct{}{}
+				defer func() { <-disk }()
+			}
+			time.Sleep(w.sync)
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var fetchers, clients sync.WaitGroup
 		for follower := range w.nodes {
@@ -212,12 +220,21 @@ func TestConcurrentClientsWaitForOneSlowSync(t *testing.T) {
 	choices := map[string]func(int, *rand.Rand) []int{
 		"first": firstPartition, "own": ownPartition, "random": randomPartition,
 	}
-	for nodes, limit := range map[int]time.Duration{1: slowSync * 13 / 10, 3: (slowSync + 4*networkHop) * 16 / 10} {
+	for cluster, c := range map[string]struct {
+		slowWorkload
+		limit time.Duration
+	}{
+		"one node":    {slowWorkload{nodes: 1}, slowSync * 13 / 10},
+		"three disks": {slowWorkload{nodes: 3}, (slowSync + 4*networkHop) * 16 / 10},
+		"shared disk": {slowWorkload{nodes: 3, isDiskShared: true}, (3*slowSync + 4*networkHop) * 16 / 10},
+	} {
 		for _, clients := range []int{2, 16} {
 			for name, partitions := range choices {
-				t.Run(fmt.Sprintf("nodes=%d/clients=%d/%s", nodes, clients, name), func(t *testing.T) {
-					latencies := slowWorkload{nodes, clients, slowSync, time.Millisecond, partitions}.latencies(t)
-					require.LessOrEqual(t, latencies[len(latencies)/2], limit)
+				t.Run(fmt.Sprintf("%s/clients=%d/%s", cluster, clients, name), func(t *testing.T) {
+					w := c.slowWorkload
+					w.clients, w.sync, w.pause, w.partitions = clients, slowSync, time.Millisecond, partitions
+					latencies := w.latencies(t)
+					require.LessOrEqual(t, latencies[len(latencies)/2], c.limit)
 				})
 			}
 		}
@@ -274,7 +291,7 @@ func TestFollowerReadsWithheldRecordsDuringStalledSync(t *testing.T) {
 		require.NotEmpty(t, readAsFollower(t, p, 0), "a follower that lags must not wait")
 		start := time.Now()
 		<-wake
-		require.LessOrEqual(t, time.Since(start), 3*slowSync)
+		require.LessOrEqual(t, time.Since(start), 4*slowSync)
 		require.NotEmpty(t, readAsFollower(t, p, last))
 		isStalled.Store(false)
 		AwaitFlushes(t.Context(), []*Partition{p}, time.Minute)
