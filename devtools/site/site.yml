@@ -45,6 +45,7 @@ nav:
           - guides/recipes.md
           - guides/records.md
           - guides/console.md
+          - guides/connect-to-your-cluster.md
       - Test:
           - guides/test-fixtures.md
           - guides/testing-failures.md
