@@ -205,7 +205,7 @@ func configValue(configs []Config, name string) string {
 // MaxMessageBytes returns the size limit of a topic's record batches. For a topic that does not
 // exist it returns the limit that the topic would get. ok is false if the limit cannot be described.
 func (c *Cluster) MaxMessageBytes(ctx context.Context, topic string) (limit int32, ok bool) {
-	n, err := strconv.ParseInt(c.effectiveTopicConfigs(ctx, topic)("max.message.bytes"), 10, 32)
+	n, err := strconv.ParseInt(c.EffectiveTopicConfigs(ctx, topic)("max.message.bytes"), 10, 32)
 	return int32(n), err == nil
 }
 

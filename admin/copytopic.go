@@ -42,8 +42,8 @@ func (c *Cluster) PlanCopyTarget(
 	ctx context.Context, from *Cluster, source kadm.TopicDetail, name string,
 ) (*CopyTarget, error) {
 	t := &CopyTarget{Name: name, partitions: int32(len(source.Partitions)), configs: map[string]*string{}}
-	sourceConfigs := InBackground(func() func(string) string { return from.effectiveTopicConfigs(ctx, source.Topic) })
-	ownConfigs := InBackground(func() func(string) string { return c.effectiveTopicConfigs(ctx, name) })
+	sourceConfigs := InBackground(func() func(string) string { return from.EffectiveTopicConfigs(ctx, source.Topic) })
+	ownConfigs := InBackground(func() func(string) string { return c.EffectiveTopicConfigs(ctx, name) })
 	var err error
 	if t.Topic, err = c.FindTopic(ctx, name); err != nil && !IsNotFound(err) {
 		return nil, err

@@ -31,7 +31,7 @@ func (c *Cluster) LoadTestEffects(ctx context.Context, topic string) Effects {
 		return c.consumerEffects(ctx, topic, 0 /* records */, harm)
 	}
 	effects := Effectf(Disruption, state+", and its consumers %s", humanize.Name(topic), harm)
-	config := c.effectiveTopicConfigs(ctx, topic)
+	config := c.EffectiveTopicConfigs(ctx, topic)
 	switch limit := config("retention.bytes"); {
 	case limit == "":
 		return append(effects, Effectf(DataLoss,
@@ -52,7 +52,7 @@ func (c *Cluster) GenerationEffects(ctx context.Context, topic string, keys iter
 		if exists {
 			effects = c.consumerEffects(ctx, topic, records, harm)
 		} else { // Only a group that is known to await a missing topic counts.
-			groups, _ := c.findConsumerGroups(ctx, topic)
+			groups, _ := c.FindConsumerGroups(ctx, topic)
 			effects = groupEffects(groups, topic, harm)
 		}
 	}
@@ -73,7 +73,7 @@ func (c *Cluster) IsDevelopmentBroker(ctx context.Context) bool {
 // TopicRecordCounts. Records show that a topic is in use, since a consumer needs no group.
 func (c *Cluster) consumerEffects(ctx context.Context, topic string, records int64, harm string) Effects {
 	name := humanize.Name(topic)
-	switch groups, err := c.findConsumerGroups(ctx, topic); {
+	switch groups, err := c.FindConsumerGroups(ctx, topic); {
 	case len(groups) > 0:
 		return groupEffects(groups, topic, harm)
 	case records > 0:
@@ -99,9 +99,9 @@ func groupEffects(groups []string, topic, harm string) Effects {
 		ListNames(groups, maxNames), humanize.Name(topic), harm)
 }
 
-// findConsumerGroups returns the sorted names of the groups of any type that subscribe to a topic, or have an offset
+// FindConsumerGroups returns the sorted names of the groups of any type that subscribe to a topic, or have an offset
 // or a partition in it. With an error, there may be others.
-func (c *Cluster) findConsumerGroups(ctx context.Context, topic string) (names []string, _ error) {
+func (c *Cluster) FindConsumerGroups(ctx context.Context, topic string) (names []string, _ error) {
 	groups, gaps, err := c.listGroups(ctx)
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (c *Cluster) findConsumerGroups(ctx context.Context, topic string) (names [
 // replacementEffects returns the loss of the current values of keys, if the topic may be compacted.
 func (c *Cluster) replacementEffects(ctx context.Context, topic string, keys iter.Seq[[]byte]) Effects {
 	subject := "compacted topic " + humanize.Name(topic)
-	switch policy := c.effectiveTopicConfigs(ctx, topic)(cleanupPolicyKey); {
+	switch policy := c.EffectiveTopicConfigs(ctx, topic)(cleanupPolicyKey); {
 	case policy == "":
 		subject = "topic " + humanize.Name(topic) + ", whose cleanup.policy cannot be read"
 	case !hasPolicy(normalizeValue(policy), "compact"):

@@ -26,7 +26,7 @@ type Retention struct {
 
 // RetentionOf returns the retention of a topic, or the one that it would get if it does not exist.
 func (c *Cluster) RetentionOf(ctx context.Context, topic string) Retention {
-	return newRetention(topic, c.effectiveTopicConfigs(ctx, topic))
+	return newRetention(topic, c.EffectiveTopicConfigs(ctx, topic))
 }
 
 func newRetention(topic string, config func(key string) string) Retention {
@@ -64,9 +64,9 @@ func (r Retention) ExpiryEffects(timestamp, now time.Time) Effects {
 		"so it can be deleted at once", text, humanize.Name(r.topic), formatMillis(r.ms))
 }
 
-// effectiveTopicConfigs returns the lookup of a topic's configs, or of those that it would get if it does not exist.
+// EffectiveTopicConfigs returns the lookup of a topic's configs, or of those that it would get if it does not exist.
 // The values are empty if they cannot be described.
-func (c *Cluster) effectiveTopicConfigs(ctx context.Context, topic string) func(key string) string {
+func (c *Cluster) EffectiveTopicConfigs(ctx context.Context, topic string) func(key string) string {
 	var configs []Config
 	if err := c.CheckTopicOperation(ctx, topic, kadm.OpDescribeConfigs); err == nil {
 		configs, _ = c.topicConfigs(ctx, topic)
