@@ -154,7 +154,6 @@ func restrictedLibraries() map[string]packageSet {
 		"go.yaml.in/yaml/v3":                 "admin/apply cli/...",
 		"github.com/HdrHistogram/":           "cli/benchmark",
 		"github.com/aws/":                    "internal/lib/objstore",
-		"github.com/minio/":                  "internal/lib/objstore",
 		"github.com/twmb/franz-go/pkg/kgo":   kafkaClients + " broker/internal/testapi",
 		"github.com/twmb/franz-go/pkg/kadm":  kafkaClients,
 		"github.com/twmb/franz-go/pkg/kfake": "",

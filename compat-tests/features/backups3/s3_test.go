@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
@@ -62,11 +62,14 @@ func testRestoreNeedsOnlyReadAccess(t *testing.T) {
 }
 
 func testDeletionReportsVersioning(t *testing.T) {
-	creds := credentials.NewStaticV4(writer().id, writer().secret, "")
-	client, err := minio.New(serverAddr, &minio.Options{Creds: creds})
+	client := newClient()
+	_, err := client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new("versioned")})
 	require.NoError(t, err)
-	require.NoError(t, client.MakeBucket(t.Context(), "versioned", minio.MakeBucketOptions{}))
-	require.NoError(t, client.EnableVersioning(t.Context(), "versioned"))
+	_, err = client.PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{
+		Bucket:                  new("versioned"),
+		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled},
+	})
+	require.NoError(t, err)
 	s := startSite(t)
 	for name, hasVersions := range map[string]bool{bucket: false, "versioned": true} {
 		store := strings.Replace(newURL(), bucket, name, 1)

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -93,18 +93,23 @@ func startServer() (stop func(), err error) {
 	return stop, nil
 }
 
+func newClient() *s3.Client {
+	return s3.New(s3.Options{
+		BaseEndpoint: new("http://" + serverAddr), Region: "us-east-1", UsePathStyle: true, RetryMaxAttempts: 1,
+		Credentials: credentials.NewStaticCredentialsProvider(writer().id, writer().secret, ""),
+	})
+}
+
 // createBucket waits until the server can store an object.
 func createBucket() error {
-	creds := credentials.NewStaticV4(writer().id, writer().secret, "")
-	client, err := minio.New(serverAddr, &minio.Options{Creds: creds})
-	if err != nil {
-		return err
-	}
+	client := newClient()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for ; ; time.Sleep(100 * time.Millisecond) {
-		_ = client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}) // An earlier attempt may have created it.
-		_, err = client.PutObject(ctx, bucket, "probe", strings.NewReader("x"), 1, minio.PutObjectOptions{})
+		// An earlier attempt may have created the bucket.
+		_, _ = client.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: new(bucket)})
+		probe := &s3.PutObjectInput{Bucket: new(bucket), Key: new("probe"), Body: strings.NewReader("x")}
+		_, err := client.PutObject(ctx, probe)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}

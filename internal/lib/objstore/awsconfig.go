@@ -18,15 +18,13 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	awscredentials "github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/smithy-go/logging"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"minikafka/internal/lib/certs"
 	"minikafka/internal/lib/textfile"
 )
 
 const (
-	awsEndpoint = "https://s3.amazonaws.com"
-	// defaultRegion selects the endpoint of STS if no region is configured.
+	// defaultRegion is for STS, and for the first request to a bucket, if no region is configured.
 	defaultRegion = "us-east-1"
 	// credentialsTimeout bounds a request for credentials. The SDK has shorter limits for the instance's.
 	credentialsTimeout = 15 * time.Second
@@ -36,12 +34,11 @@ const (
 
 // awsConfig holds what AWS's environment variables and shared files configure for S3.
 type awsConfig struct {
-	endpoint string
-	// region is that of the URL or of the environment. profileRegion is only a default, for a bucket in any region.
-	region, profileRegion string
-	sendsChecksum         bool
-	trust                 certs.Trust
-	credentials           *credentials.Credentials
+	sdk aws.Config
+	// isRegionFixed is set if the URL or the environment names the region. That of a profile is only a default,
+	// for a bucket in any region.
+	isRegionFixed bool
+	trust         certs.Trust
 }
 
 // loadAWSConfig applies the rules of AWS's SDKs. It sends no request. region is that of the URL, if any.
@@ -50,10 +47,11 @@ func loadAWSConfig(opts Options, region string) (c awsConfig, _ error) {
 	if err != nil {
 		return c, err
 	}
-	c.region = cmp.Or(region, env.Region)
+	region = cmp.Or(region, env.Region)
+	c.isRegionFixed = region != ""
 	client := awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)
 	options := []func(*config.LoadOptions) error{
-		config.WithRegion(c.region), config.WithDefaultRegion(defaultRegion), config.WithLogger(logging.Nop{}),
+		config.WithRegion(region), config.WithDefaultRegion(defaultRegion), config.WithLogger(logging.Nop{}),
 		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = credentialsMargin }),
 		// The mode "auto" would make the loader wait for the instance metadata service, only to tune timeouts.
 		config.WithDefaultsMode(aws.DefaultsModeLegacy),
@@ -74,12 +72,12 @@ func loadAWSConfig(opts Options, region string) (c awsConfig, _ error) {
 		})
 		options = append(options, config.WithCustomCABundle(bytes.NewReader(bundle)))
 	}
-	loaded, err := config.LoadDefaultConfig(context.Background(), append(options, config.WithHTTPClient(client))...)
+	c.sdk, err = config.LoadDefaultConfig(context.Background(), append(options, config.WithHTTPClient(client))...)
 	if err != nil {
 		return c, err
 	}
 	var profile config.SharedConfig
-	for _, source := range loaded.ConfigSources {
+	for _, source := range c.sdk.ConfigSources {
 		if shared, ok := source.(config.SharedConfig); ok {
 			profile = shared
 		}
@@ -89,10 +87,7 @@ func loadAWSConfig(opts Options, region string) (c awsConfig, _ error) {
 			return c, fmt.Errorf("failed to read ca_bundle: %w", err)
 		}
 	}
-	c.endpoint = cmp.Or(configuredEndpoint(env, profile), awsEndpoint)
-	c.profileRegion = profile.Region
-	c.sendsChecksum = loaded.RequestChecksumCalculation != aws.RequestChecksumCalculationWhenRequired
-	c.credentials = credentials.New(sdkCredentials{loaded.Credentials, opts.credentialsHint()})
+	c.sdk.Credentials = explainedCredentials{c.sdk.Credentials, opts.credentialsHint()}
 	return c, nil
 }
 
@@ -127,15 +122,6 @@ func checkCredentialSources(env config.EnvConfig) error {
 	return nil
 }
 
-// configuredEndpoint returns the first that is set of the endpoints for S3 and for all services, or "".
-func configuredEndpoint(env config.EnvConfig, profile config.SharedConfig) string {
-	if *cmp.Or(env.IgnoreConfiguredEndpoints, profile.IgnoreConfiguredEndpoints, new(false)) {
-		return ""
-	}
-	ofService, _, _ := profile.GetServiceBaseEndpoint(context.Background(), "S3") // It never fails.
-	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), env.BaseEndpoint, ofService, profile.BaseEndpoint)
-}
-
 // readCABundle returns the CAs of a PEM file together with those of the system, and the file as the SDK can parse it.
 func readCABundle(path string) (trust certs.Trust, canonical []byte, _ error) {
 	text, err := certs.ReadFile(path)
@@ -159,35 +145,34 @@ func readCABundle(path string) (trust certs.Trust, canonical []byte, _ error) {
 	return trust, canonical, nil
 }
 
-// sdkCredentials gives the S3 client the credentials of the one source that the SDK has selected. If that source
-// fails, so does the request: it never uses another identity, or none.
-type sdkCredentials struct {
+// explainedCredentials returns the credentials of the one source that the SDK has selected. If that source fails,
+// so does the request: it never uses another identity, or none.
+type explainedCredentials struct {
 	provider aws.CredentialsProvider
 	hint     string
 }
 
-// IsExpired is always true, because the SDK has the cache.
-func (sdkCredentials) IsExpired() bool { return true }
-
-func (c sdkCredentials) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
-
-func (c sdkCredentials) RetrieveWithCredContext(caller *credentials.CredContext) (credentials.Value, error) {
-	ctx := context.Background()
-	if caller != nil && caller.Context != nil {
-		ctx = caller.Context
+func (c explainedCredentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	credentials, err := c.provider.Retrieve(ctx)
+	if err == nil {
+		return credentials, nil
 	}
-	v, err := c.provider.Retrieve(ctx)
-	if err != nil {
-		// The SDK quotes the output of a credential_process, and from the second line on, STS quotes the request.
-		reason, _, _ := strings.Cut(err.Error(), "\n")
-		if before, _, ok := strings.Cut(reason, "process output:"); ok {
-			reason = before + "process output: the credential_process must print JSON"
-		}
-		return credentials.Value{}, fmt.Errorf("%w: failed to get AWS credentials: %s; check %s", ErrDenied,
-			strings.TrimPrefix(reason, "failed to refresh cached credentials, "), c.hint)
+	// The SDK quotes the output of a credential_process, and from the second line on, STS quotes the request.
+	reason, _, _ := strings.Cut(err.Error(), "\n")
+	if before, _, ok := strings.Cut(reason, "process output:"); ok {
+		reason = before + "process output: the credential_process must print JSON"
 	}
-	return credentials.Value{
-		AccessKeyID: v.AccessKeyID, SecretAccessKey: v.SecretAccessKey, SessionToken: v.SessionToken,
-		SignerType: credentials.SignatureV4,
-	}, nil
+	return credentials, credentialsError{strings.TrimPrefix(reason, "failed to refresh cached credentials, "), c.hint}
 }
+
+// credentialsError wraps ErrDenied.
+type credentialsError struct{ reason, hint string }
+
+func (e credentialsError) Error() string {
+	return fmt.Sprintf("%v: failed to get AWS credentials: %s; check %s", ErrDenied, e.reason, e.hint)
+}
+
+func (credentialsError) Unwrap() error { return ErrDenied }
+
+// RetryableError keeps the S3 client from repeating the attempts that the source has made.
+func (credentialsError) RetryableError() bool { return false }

@@ -2,6 +2,7 @@ package objstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -16,7 +17,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
 )
 
@@ -75,9 +75,11 @@ func (f *fakeAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprintf(w, "<%[1]sResponse><%[1]sResult><Credentials><AccessKeyId>%[1]s</AccessKeyId>"+
 			"<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>%s</Expiration>"+
 			"</Credentials></%[1]sResult></%[1]sResponse>", action, expiry.Format(time.RFC3339))
-	case r.URL.Query().Has("location"):
-		_, _ = fmt.Fprint(w, "<LocationConstraint>located</LocationConstraint>")
+	case scope != nil && scope[2] == defaultRegion: // As Garage and MinIO respond.
+		w.WriteHeader(http.StatusBadRequest)
+		_, _ = fmt.Fprint(w, "<Error><Code>AuthorizationHeaderMalformed</Code><Region>located</Region></Error>")
 	case scope != nil && scope[2] == "wrong":
+		w.Header().Set(regionHeader, "located")
 		w.WriteHeader(http.StatusMovedPermanently)
 		_, _ = fmt.Fprint(w, "<Error><Code>PermanentRedirect</Code></Error>")
 	default:
@@ -117,7 +119,7 @@ func TestS3UsesIdentityOfProfileOrFails(t *testing.T) {
 		"instance":         {signer: "instance located"},
 		"keys and region":  {profile: keys + "region=eu-west-3", signer: "static eu-west-3"},
 		"bucket elsewhere": {profile: keys + "region=wrong", signer: "static located"},
-		"region variable":  {profile: keys + "region=r", variable: "AWS_REGION=wrong", problem: "another region"},
+		"region variable":  {profile: keys + "region=r", variable: "AWS_REGION=wrong", problem: "region=located"},
 		"role":             {profile: role + "r\nsource_profile=base", signer: "AssumeRole located"},
 		"web identity": {
 			profile: role + "r\nweb_identity_token_file=HOME/config", signer: "AssumeRoleWithWebIdentity located",
@@ -186,7 +188,7 @@ func TestWaitForAWSCredentialsEndsWithContext(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, ctx.Err(), "Open cannot be canceled, so it must send no request")
 
-	_, err = s.(*s3).aws.credentials.GetWithContext(&credentials.CredContext{Context: ctx})
+	_, err = s.(*s3).aws.sdk.Credentials.Retrieve(ctx)
 	require.ErrorContains(t, err, context.Canceled.Error())
 }
 
@@ -198,7 +200,7 @@ func TestS3EndpointFollowsAWSPrecedence(t *testing.T) {
 		return s.(*s3).endpoint
 	}
 	const profile = "[default]\nendpoint_url=http://127.0.0.1:1\n"
-	t.Setenv("AWS_ENDPOINT_URL_S3", "")
+	require.NoError(t, os.Unsetenv("AWS_ENDPOINT_URL_S3"))
 	f.write(os.Getenv("AWS_CONFIG_FILE"), profile)
 	require.Equal(t, "http://127.0.0.1:1", endpoint(""))
 	f.write(os.Getenv("AWS_CONFIG_FILE"), profile+"services=s\n[services s]\ns3 =\n  endpoint_url=http://127.0.0.1:2\n")
@@ -223,17 +225,16 @@ func openWith(t *testing.T, parameters string, handler http.HandlerFunc) Store {
 	return s
 }
 
-func TestS3RetriesRequestForRegion(t *testing.T) {
+func TestS3RetriesFirstRequest(t *testing.T) {
 	startFakeAWS(t)
-	failures := make(chan func(http.ResponseWriter), 2)
+	failures := make(chan func(http.ResponseWriter), 3)
+	failures <- func(w http.ResponseWriter) { w.WriteHeader(http.StatusTooManyRequests) }
 	failures <- func(w http.ResponseWriter) { w.WriteHeader(http.StatusServiceUnavailable) }
 	failures <- func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
 	close(failures)
 	s := openWith(t, "", func(w http.ResponseWriter, _ *http.Request) {
 		if fail, ok := <-failures; ok {
 			fail(w)
-		} else {
-			_, _ = fmt.Fprint(w, "<LocationConstraint/>")
 		}
 	})
 	require.NoError(t, s.Put(t.Context(), "a", nil))
@@ -263,6 +264,50 @@ func TestS3ProtectsWriteWithMD5IfChecksumsAreOff(t *testing.T) {
 		})
 		require.NoError(t, s.Put(t.Context(), "a", []byte("x")))
 		require.Equal(t, want, <-sums, calculation)
+	}
+}
+
+func TestS3SendsNothingThatOtherServersReject(t *testing.T) {
+	startFakeAWS(t)
+	requests := make(chan *http.Request, 3)
+	s := openWith(t, "&region=r", func(_ http.ResponseWriter, r *http.Request) { requests <- r })
+	_, err := s.Get(t.Context(), "a", 0, 1)
+	require.NoError(t, errors.Join(err, s.Put(t.Context(), "a", []byte("x")), s.Delete(t.Context(), "a")))
+	for range cap(requests) {
+		r := <-requests
+		require.Equal(t, "localhost/bucket/a", r.Host+r.RequestURI)
+		require.NotContains(t, r.Header.Get("Authorization"), "accept-encoding")
+		require.Equal(t, "UNSIGNED-PAYLOAD", r.Header.Get("X-Amz-Content-Sha256"))
+		require.Empty(t, r.Header.Get("Content-Encoding"))
+	}
+}
+
+func TestS3ListIsCompleteOrFails(t *testing.T) {
+	startFakeAWS(t)
+	page := func(key, rest string) string {
+		return "<ListBucketResult><Contents><Key>" + key + "</Key></Contents>" + rest + "</ListBucketResult>"
+	}
+	const truncated = "<IsTruncated>true</IsTruncated>"
+	const continued = truncated + "<NextContinuationToken>x +/=</NextContinuationToken>"
+	for second, problem := range map[string]string{
+		page("a/2", ""):                      "",
+		page("a/2", truncated):               "does not continue",
+		page("a/2", continued):               "does not continue",
+		"":                                   "not a list of objects",
+		"<html><body>Log in</body></html>":   "not a list of objects",
+		"<ListBucketResult><Contents><Key>a": "failed to list",
+	} {
+		s := openWith(t, "&region=r", func(w http.ResponseWriter, r *http.Request) {
+			pages := map[string]string{"": page("a/1", continued), "x +/=": second}
+			_, _ = fmt.Fprint(w, pages[r.URL.Query().Get("continuation-token")])
+		})
+		objects, err := s.List(t.Context(), "a")
+		if problem != "" {
+			require.ErrorContains(t, err, problem, second)
+			continue
+		}
+		require.NoError(t, err)
+		require.Equal(t, []Object{{Key: "a/1"}, {Key: "a/2"}}, objects)
 	}
 }
 

@@ -198,8 +198,7 @@ func TestS3TrustsPrivateCAOnlyIfVariableNamesIt(t *testing.T) {
 	t.Setenv("AWS_CA_BUNDLE", "")
 	s, err = open()
 	require.NoError(t, err)
-	_, err = http.Get(server.URL) //nolint:bodyclose // it fails as a Put does, which would retry for ten seconds
-	require.ErrorContains(t, s.(*s3).explainError(err), "set AWS_CA_BUNDLE or SSL_CERT_FILE")
+	require.ErrorContains(t, s.Put(t.Context(), "a", nil), "set AWS_CA_BUNDLE or SSL_CERT_FILE")
 }
 
 func TestS3OperationsHaveDeadlines(t *testing.T) {
