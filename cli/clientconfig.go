@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/admin/connect"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
@@ -52,6 +53,8 @@ var clientProperties = map[string][]string{
 	"isolation.level":                       {"read_committed", "read_uncommitted"},
 	"session.timeout.ms":                    nil,
 	properties.ReadOnlyProperty:             {"true"},
+	connect.URLProperty:                     nil,
+	connect.UserInfoProperty:                nil,
 	schema.URLProperty:                      nil,
 	schema.UserInfoProperty:                 nil,
 	schema.TokenProperty:                    nil,
@@ -59,9 +62,12 @@ var clientProperties = map[string][]string{
 }
 
 // lookupProperty returns the entry of clientProperties for name. The registry's TLS settings and credentials
-// also have names with schema.PropertyPrefix.
+// also have names with schema.PropertyPrefix, and the TLS settings of Kafka Connect with connect.PropertyPrefix.
 func lookupProperty(name string) (valid []string, known bool) {
 	base := strings.TrimPrefix(name, schema.PropertyPrefix)
+	if strings.HasPrefix(name, connect.PropertyPrefix+"ssl.") {
+		base = strings.TrimPrefix(name, connect.PropertyPrefix)
+	}
 	if strings.HasPrefix(base, "ssl.") || schema.IsProperty(base) {
 		name = base
 	}

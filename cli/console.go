@@ -30,8 +30,8 @@ func consoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console for any Kafka cluster",
-		Long: `Serve the web console for a cluster, including Apache Kafka, with the TLS settings, the login and
-the schema registry of a profile or the other connection flags.
+		Long: `Serve the web console for a cluster, including Apache Kafka, with the TLS settings, the login,
+the schema registry and the Kafka Connect URL of a profile or the other connection flags.
 
 The console listens only on this computer, where every program and user can reach it with your permissions.
 It is read-only without --allow-writes, and leaves out what the cluster cannot tell.`,
@@ -39,7 +39,7 @@ It is read-only without --allow-writes, and leaves out what the cluster cannot t
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:9590", "loopback host:port to serve on; port 0 picks one")
 	allowsWrites := cmd.Flags().Bool(allowWritesFlag, false, "let the console change the cluster")
-	return withSession(addRegistryFlag(cmd), func(s *session, _ []string) error {
+	return withSession(addConnectFlag(addRegistryFlag(cmd)), func(s *session, _ []string) error {
 		if _, _, err := net.SplitHostPort(*listen); err != nil || !isLoopbackHost(*listen) {
 			return usageError("invalid --listen %s: must be a loopback address such as 127.0.0.1:9590, "+
 				"because the console has no login of its own", *listen)
@@ -89,6 +89,9 @@ func (s *session) consoleOptions(allowsWrites bool) (o console.Options, err erro
 	}
 	if s.props[schema.URLProperty] != "" {
 		o.Registry = s.optionalRegistry()
+	}
+	if o.Connect, err = s.connectClient(); err != nil {
+		return o, err
 	}
 	o.Remote = &console.Remote{Name: cmp.Or(s.profile, s.servers), TempDir: os.TempDir()}
 	o.Remote.NewClient = func(opts ...kgo.Opt) (*kgo.Client, error) {

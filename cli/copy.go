@@ -12,6 +12,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordcopy"
 	"minikafka/records/recordmask"
@@ -191,7 +192,7 @@ func (c *copyCmd) newDestination() recordcopy.Destination {
 	fromURL, toURL := c.from.session.props[schema.URLProperty], to.props[schema.URLProperty]
 	return recordcopy.Destination{
 		Cluster: to.recordCluster(), NewWriter: to.newWriter, HasOwnCodec: to.props["compression.type"] != "",
-		Registry: to.optionalRegistry(), IsSameRegistry: fromURL != "" && schema.IsSameURL(fromURL, toURL),
+		Registry: to.optionalRegistry(), IsSameRegistry: fromURL != "" && properties.IsSameURL(fromURL, toURL),
 	}
 }
 

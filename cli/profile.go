@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/admin/connect"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
@@ -156,12 +157,12 @@ func localCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 func profileCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create PROFILE",
-		Short: "Save --bootstrap-server, --command-config, --schema-registry and -X as a profile",
+		Short: "Save --bootstrap-server, --command-config, --schema-registry, --connect-url and -X as a profile",
 		Example: "minikafka profile create local -b localhost:9092\n" +
 			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL --read-only",
 	}
 	o := new(commonFlags)
-	o.register(addRegistryFlag(cmd).Flags())
+	o.register(addConnectFlag(addRegistryFlag(cmd)).Flags())
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing profile")
 	readOnly := cmd.Flags().Bool("read-only", false, "make every command refuse to write through this profile")
 	return localCommand(cmd, func(s *session, args []string) error {
@@ -176,7 +177,7 @@ func profileCreateCommand() *cobra.Command {
 			return usageError("profile create %s: specify --bootstrap-server, --command-config or a --profile to copy",
 				args[0])
 		}
-		props, _, err := o.withRegistryFlag(cmd).clientConfig()
+		props, _, err := o.withServiceFlags(cmd).clientConfig()
 		if err != nil {
 			return err
 		}
@@ -250,8 +251,8 @@ func profileShowCommand() *cobra.Command {
 		for name, value := range props {
 			if _, known := lookupProperty(name); !known || secret.MatchString(name) {
 				props[name] = "[hidden]"
-			} else if name == schema.URLProperty {
-				props[name] = schema.RedactURLs(value)
+			} else if name == schema.URLProperty || name == connect.URLProperty {
+				props[name] = properties.RedactURLs(value)
 			}
 		}
 		return s.printResult(props, func() { s.printf("%s", humanize.Lines(formatProperties(props))) })

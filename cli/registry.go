@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/admin/connect"
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 )
@@ -43,12 +44,15 @@ func (o *commonFlags) registryEnvironment() properties.Properties {
 	return props
 }
 
-// mergeProperties copies layer, which has the higher precedence, into props. The credentials of one registry
-// must not be sent to another, so a layer that changes the registry's URL drops its earlier properties.
+// mergeProperties copies layer, which has the higher precedence, into props. The credentials of one registry or
+// Connect cluster must not be sent to another, so a layer that changes its URL drops its earlier properties.
 func mergeProperties(props, layer properties.Properties) {
-	from, to := props[schema.URLProperty], layer[schema.URLProperty]
-	if from != "" && to != "" && !schema.IsSameURL(from, to) {
-		maps.DeleteFunc(props, func(name, _ string) bool { return schema.IsProperty(name) })
+	for url, isProperty := range map[string]func(string) bool{
+		schema.URLProperty: schema.IsProperty, connect.URLProperty: connect.IsProperty,
+	} {
+		if from, to := props[url], layer[url]; from != "" && to != "" && !properties.IsSameURL(from, to) {
+			maps.DeleteFunc(props, func(name, _ string) bool { return isProperty(name) })
+		}
 	}
 	props.Override(layer)
 }
@@ -151,9 +155,12 @@ func (s *session) subjectVersions(registry *schema.Client, subject string) ([]sc
 	return versions, s.suggestIfNotFound(err, "schema", subject, s.subjectNames)
 }
 
-// withRegistryFlag returns o with the value of --schema-registry, if cmd has that flag.
-func (o *commonFlags) withRegistryFlag(cmd *cobra.Command) *commonFlags {
+// withServiceFlags returns o with the values of --schema-registry and --connect-url, if cmd has those flags.
+func (o *commonFlags) withServiceFlags(cmd *cobra.Command) *commonFlags {
 	url, _ := cmd.Flags().GetString(registryFlag)
 	o.registry = cmp.Or(url, o.registry)
+	if url, _ := cmd.Flags().GetString(connectFlag); url != "" {
+		o.properties = append(o.properties, connect.URLProperty+"="+url)
+	}
 	return o
 }

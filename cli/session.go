@@ -82,7 +82,7 @@ func (a *unreachableBroker) String() string {
 // openSession creates a session and pings the bootstrap servers, so that connection errors surface
 // immediately.
 func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
-	props, profile, err := o.withRegistryFlag(cmd).clientConfig()
+	props, profile, err := o.withServiceFlags(cmd).clientConfig()
 	if err != nil {
 		return nil, err
 	}

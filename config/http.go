@@ -49,6 +49,14 @@ var (
 	HTTPConsoleRegistryConfig = stringKey(extensionPrefix+"http.console.schema.registry.client.config", "",
 		"Path of a client properties file with the bearer token or the TLS settings for the external schema registry.",
 		hiddenUnlessSet)
+	HTTPConsoleConnectURL = stringKey(extensionPrefix+"http.console.connect.url", "",
+		"URL of a Kafka Connect worker, whose connectors the console shows, restarts and pauses (docs/guides/console.md).",
+		hiddenUnlessSet)
+	HTTPConsoleConnectUserInfo = passwordKey(extensionPrefix+"http.console.connect.basic.auth.user.info",
+		"USER:PASSWORD with which the console authenticates to Kafka Connect.", hiddenUnlessSet)
+	HTTPConsoleConnectConfig = stringKey(extensionPrefix+"http.console.connect.client.config", "",
+		"Path of a client properties file with the TLS settings for Kafka Connect, which have the prefix connect.ssl.",
+		hiddenUnlessSet)
 	HTTPMetricsToken = passwordKey(extensionPrefix+"http.metrics.token",
 		"Token that /metrics requires, as a bearer token or as the password of basic authentication.", hiddenUnlessSet)
 	HTTPMetricsAnonymousEnable = boolKey(extensionPrefix+"http.metrics.anonymous.enable", false,

@@ -66,6 +66,8 @@ func (c *Console) queryRoutes() map[string]queryRoute {
 		"GET /api/v1/schemas/{subject}":          {handleDescribeSubject, "version compare "},
 		"GET /api/v1/schemas/{subject}/example":  {handleSchemaExample, "message topic isKey "},
 		"GET /api/v1/schema-config":              {handleDefaultCompatibility, noParameters},
+		"GET /api/v1/connectors":                 {c.handleListConnectors, listParameters + "failed group "},
+		"GET /api/v1/connectors/{connector}":     {c.handleDescribeConnector, noParameters},
 		"GET /api/v1/mirrors":                    {handleListMirrors, listParameters},
 		"GET /api/v1/mirrors/{mirror}":           {handleDescribeMirror, noParameters},
 		"GET /api/v1/balance":                    {handleBalanceStatus, noParameters},
@@ -103,7 +105,7 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		releasePermit, err := c.requestLimiter.Acquire(ctx, caller.limiterKey(r))
+		releasePermit, err := c.limiterFor(r).Acquire(ctx, caller.limiterKey(r))
 		if err != nil {
 			writeError(w, httpErrorf(http.StatusServiceUnavailable,
 				"too many concurrent console requests (limit %d per caller); retry later",

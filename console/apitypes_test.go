@@ -17,6 +17,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
+	"minikafka/admin/connect"
 	"minikafka/admin/mirror"
 	"minikafka/admin/schema"
 	"minikafka/internal/diagnosis/explain"
@@ -54,6 +55,9 @@ func apiTypes() map[string]any {
 		"Configs":              configsResponse{},
 		"Connection":           Connection{},
 		"ConnectionList":       connectionsResponse{},
+		"Connector":            connect.Connector{},
+		"ConnectorList":        connectorsResponse{},
+		"ConnectorTask":        connect.Task{},
 		"Content":              bytesPreview{},
 		"CountTable":           countTable{},
 		"Effects":              effectsResponse{},

@@ -3,6 +3,9 @@ package console
 import (
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
+	"minikafka/admin/connect"
 	"minikafka/broker/brokerregistry"
 	"minikafka/broker/brokertasks"
 	"minikafka/internal/testutil/testcluster"
@@ -20,4 +23,12 @@ func StartBroker(t *testing.T, properties ...string) *testcluster.Broker {
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 		"share.coordinator.state.topic.num.partitions=3",
 	}, properties...)...)
+}
+
+// ConnectClient returns the client of the Kafka Connect worker at url.
+func ConnectClient(t *testing.T, url string) *connect.Client {
+	t.Helper()
+	client, err := connect.New(map[string]string{connect.URLProperty: url})
+	require.NoError(t, err)
+	return client
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/connect"
 	"minikafka/admin/schema"
 	"minikafka/internal/lib/limit"
 	"minikafka/internal/lib/membudget"
@@ -80,7 +81,10 @@ type Options struct {
 	// Registry, if not nil, is an external schema registry to use instead of the cluster's own. All
 	// callers share its credentials.
 	Registry *schema.Client
-	// HasAuthorizer makes the console apply each caller's ACLs to Registry, as the built-in registry does.
+	// Connect, if not nil, is the Kafka Connect cluster to show. All callers share its credentials.
+	Connect *connect.Client
+	// HasAuthorizer makes the console apply each caller's ACLs to Connect, and to Registry as the built-in
+	// registry does.
 	HasAuthorizer bool
 }
 
@@ -89,6 +93,7 @@ type Console struct {
 	opts           Options
 	mux            *http.ServeMux
 	requestLimiter *limit.Keyed  // Limits concurrent non-streaming API requests.
+	connectLimiter *limit.Keyed  // Replaces requestLimiter for Kafka Connect; see limiterFor.
 	loginPermits   chan struct{} // Semaphore for login attempts in progress.
 	loginsByClient *limit.Keyed  // Limits running and queued login attempts per client address.
 
@@ -114,6 +119,7 @@ func New(o Options) *Console {
 		opts:           o,
 		mux:            http.NewServeMux(),
 		requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
+		connectLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
 		loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
 		loginPermits:   make(chan struct{}, maxConcurrentLogins),
 		sessions:       sessionStore{byID: map[string]*session{}},

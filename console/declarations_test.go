@@ -105,7 +105,7 @@ func TestWriteWithoutVerdictHasUnknownOutcome(t *testing.T) {
 		{os.ErrClosed, true, true},
 		{kerr.RequestTimedOut, true, true},
 		{kerr.NotEnoughReplicasAfterAppend, true, true},
-		{registryWriteError(admin.ErrUnavailable), true, true},
+		{serviceWriteError(admin.ErrUnavailable), true, true},
 		{context.DeadlineExceeded, false, false},
 		{kerr.InvalidRecord, true, false},
 		{kerr.TopicAuthorizationFailed, true, false},

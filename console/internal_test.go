@@ -25,6 +25,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
+	"minikafka/admin/connect/connecttest"
 	"minikafka/admin/mirror"
 	"minikafka/broker/brokerregistry"
 	"minikafka/internal/testutil/testcluster"
@@ -149,6 +150,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 	console := New(
 		Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
+			Connect:     ConnectClient(t, connecttest.Start(t, connecttest.FailedSink("archive")).URL),
 			Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)
 	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas|schemas/\\S+)` \\| `([^`]*)`").

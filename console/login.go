@@ -274,6 +274,8 @@ type sessionResponse struct {
 	// Cluster names the cluster of a Remote console, and Absent the features that it lacks.
 	Cluster string   `json:"cluster,omitempty"`
 	Absent  []string `json:"absent,omitempty"`
+	// HasConnect is true if the console has the URL of Kafka Connect.
+	HasConnect bool `json:"hasConnect,omitempty"`
 }
 
 // handleGetSession returns the caller's identity and access level. It requires no login, because
@@ -288,6 +290,7 @@ func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
 		v.DeniedReason = err.Error()
 	} else {
 		v.User = caller.user
+		v.HasConnect = c.opts.Connect != nil
 		v.ReadOnlyReason = admin.ErrorMessage(caller.readOnlyErr)
 	}
 	v.EndReason = c.sessions.endReason(r)

@@ -30,6 +30,7 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		adds       = "it only adds"
 		isExplicit = "it sets only the value that the request names, and the opposite request undoes it"
 		moves      = "the partitions keep all their records and replicas"
+		restarts   = "a task continues from its committed offsets"
 		version    = "version schemaId latestVersion "
 	)
 	return map[string]mutation{
@@ -63,6 +64,10 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"POST /api/v1/users":                         harmless(c.handleUpsertUser, isExplicit),
 		"POST /api/v1/acls":                          harmless(handleCreateACL, isExplicit),
 		"POST /api/v1/quotas":                        harmless(handleAlterQuota, isExplicit),
+
+		"POST /api/v1/connectors/{connector}/pause":   harmless(c.handlePauseConnector, isExplicit),
+		"POST /api/v1/connectors/{connector}/resume":  harmless(c.handleResumeConnector, isExplicit),
+		"POST /api/v1/connectors/{connector}/restart": harmless(c.handleRestartConnector, restarts),
 	}
 }
 

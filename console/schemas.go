@@ -194,13 +194,13 @@ func handleRegisterSchema(ctx context.Context, c *clusterClient, r *http.Request
 	}
 	v, err := c.registry.Register(ctx, subject, def, false)
 	if err != nil {
-		return nil, registryWriteError(err)
+		return nil, serviceWriteError(err)
 	}
 	return registeredSchemaResponse{v.Version, v.ID}, nil
 }
 
-// registryWriteError marks the error of a write to which the registry has sent no verdict.
-func registryWriteError(err error) error {
+// serviceWriteError marks the error of a write to which the registry or Kafka Connect has sent no verdict.
+func serviceWriteError(err error) error {
 	if errors.Is(err, admin.ErrUnavailable) {
 		return unknownOutcomeError{err}
 	}
@@ -227,7 +227,7 @@ func handleDeleteSchema(ctx context.Context, c *clusterClient, r *http.Request) 
 	if err := c.confirm(r, effects); err != nil {
 		return nil, err
 	}
-	return resourceNameResponse{subject}, registryWriteError(c.registry.Delete(ctx, subject, int(version), false))
+	return resourceNameResponse{subject}, serviceWriteError(c.registry.Delete(ctx, subject, int(version), false))
 }
 
 // checkSeenSchema returns an error unless a version has the values of the optional parameters schemaId and
@@ -274,5 +274,5 @@ func handleSetCompatibility(ctx context.Context, c *clusterClient, r *http.Reque
 		return nil, httpErrorf(http.StatusBadRequest, "missing field compatibility")
 	}
 	err = c.registry.Set(ctx, schema.Compatibility(), subject, level, false)
-	return resourceNameResponse{subject}, registryWriteError(err)
+	return resourceNameResponse{subject}, serviceWriteError(err)
 }

@@ -19,11 +19,9 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/admin/schema"
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/console"
-	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/logguard"
 	"minikafka/internal/server/security"
 )
@@ -32,23 +30,22 @@ import (
 const WriteEnv = "MINIKAFKA_CONSOLE_WRITE"
 
 // New returns the value for broker.Options.HTTP of the node whose static configuration is v. It returns an
-// error if the configs of the console's external schema registry are invalid.
+// error if the configs of the console's external schema registry or Kafka Connect cluster are invalid.
 func New(v *config.Values, log *slog.Logger) (func(*broker.Broker) http.Handler, error) {
-	registry, err := consoleRegistry(v)
-	return consoleHandler(v, log, registry, false), err
+	external, err := newServices(v)
+	return consoleHandler(v, log, external, false), err
 }
 
 // NewInContainer is like New, but the console's errors give advice for the container image.
 func NewInContainer(v *config.Values, log *slog.Logger) (func(*broker.Broker) http.Handler, error) {
-	registry, err := consoleRegistry(v)
-	return consoleHandler(v, log, registry, true), err
+	external, err := newServices(v)
+	return consoleHandler(v, log, external, true), err
 }
 
 // consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
-// this node's listeners as an ordinary Kafka client. registry comes from consoleRegistry.
-// inContainer selects the advice in errors.
+// this node's listeners as an ordinary Kafka client. inContainer selects the advice in errors.
 func consoleHandler(
-	v *config.Values, log *slog.Logger, registry *schema.Client, inContainer bool,
+	v *config.Values, log *slog.Logger, external services, inContainer bool,
 ) func(*broker.Broker) http.Handler {
 	return func(b *broker.Broker) http.Handler {
 		l, err := consoleListener(v)
@@ -60,7 +57,8 @@ func consoleHandler(
 			Logger:        log,
 			Now:           b.Now,
 			ReadOnly:      readOnly,
-			Registry:      registry,
+			Registry:      external.registry,
+			Connect:       external.connect,
 			NodeID:        config.Get(v, config.NodeID),
 			HasAuthorizer: config.Get(v, config.AuthorizerClassName) != "",
 			AuthorizeRead: func(r *http.Request) error {
@@ -75,37 +73,6 @@ func consoleHandler(
 			Login:       consoleLogin(v, b, log),
 		})
 	}
-}
-
-// consoleRegistry returns the console's external schema registry, or nil if it uses the built-in one.
-func consoleRegistry(v *config.Values) (*schema.Client, error) {
-	url := config.Get(v, config.HTTPConsoleRegistryURL)
-	file := config.Get(v, config.HTTPConsoleRegistryConfig)
-	userInfo := string(config.Get(v, config.HTTPConsoleRegistryUserInfo))
-	switch name := config.HTTPConsoleRegistryURL.Name(); {
-	case url == "" && file+userInfo != "":
-		return nil, fmt.Errorf("%s and %s require %s",
-			config.HTTPConsoleRegistryUserInfo.Name(), config.HTTPConsoleRegistryConfig.Name(), name)
-	case url == "":
-		return nil, nil //nolint:nilnil // nil selects the built-in registry
-	case strings.Contains(url, "@"): // DescribeConfigs would show the password.
-		return nil, fmt.Errorf("%s must not contain credentials; set %s",
-			name, config.HTTPConsoleRegistryUserInfo.Name())
-	}
-	props, err := properties.Read(file)
-	if err == nil {
-		err = props.ResolveReferences()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("invalid %s: %w", config.HTTPConsoleRegistryConfig.Name(), err)
-	}
-	props[schema.URLProperty] = url
-	props[schema.UserInfoProperty] = cmp.Or(userInfo, props[schema.UserInfoProperty])
-	registry, err := schema.New(props)
-	if err != nil {
-		return nil, fmt.Errorf("invalid settings for %s: %w", config.HTTPConsoleRegistryURL.Name(), err)
-	}
-	return registry, nil
 }
 
 // consoleDialer returns a dial function for listener l on this broker or on other brokers. It
@@ -366,6 +333,9 @@ func authorizeAnonymousWrite(v *config.Values, acceptsFrom func(string) bool, in
 	case strings.Contains(r.Pattern, " /api/v1/schema") && config.Get(v, config.HTTPConsoleRegistryURL) != "":
 		// The console would lend the caller its own credentials and its network access.
 		return fmt.Errorf("%s does not cover the external schema registry; send the change to that registry", optIn)
+	case strings.Contains(r.Pattern, " /api/v1/connectors") && hasConnectCredentials(v):
+		return fmt.Errorf("%s does not cover a Kafka Connect cluster that needs credentials; "+
+			"use the console on the broker host, or send the change to a worker", optIn)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	logFile, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	log := slog.New(slog.NewTextHandler(logFile, nil))
-	b, err := broker.New(broker.Options{Config: v, Logger: log, HTTP: consoleHandler(v, log, nil, false),
+	b, err := broker.New(broker.Options{Config: v, Logger: log, HTTP: consoleHandler(v, log, services{}, false),
 		Users: []string{"SCRAM-SHA-256=[name=admin,password=pw]", "SCRAM-SHA-256=[name=bob,password=pw]"},
 		Listen: func(network, address string) (net.Listener, error) {
 			ln, err := net.Listen(network, address)

@@ -140,7 +140,7 @@ func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 		Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"},
 	})
 	require.NoError(t, err)
-	console := consoleHandler(v, slog.New(slog.DiscardHandler), nil, false)
+	console := consoleHandler(v, slog.New(slog.DiscardHandler), services{}, false)
 	b, err := broker.New(broker.Options{Config: v, HTTP: console})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
@@ -198,7 +198,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 		"minikafka.http.remote.console.enable=true",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
 	require.NoError(t, err)
-	console := consoleHandler(v, slog.New(slog.DiscardHandler), nil, false)
+	console := consoleHandler(v, slog.New(slog.DiscardHandler), services{}, false)
 	b, err := broker.New(broker.Options{Config: v, HTTP: console})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
@@ -275,7 +275,7 @@ func TestLocalConsoleOfSecuredNodeFollowsAccessConfigs(t *testing.T) {
 		b, err := broker.New(broker.Options{
 			Metrics: brokermetrics.New,
 			Config:  v,
-			HTTP:    consoleHandler(v, slog.New(slog.DiscardHandler), nil, false),
+			HTTP:    consoleHandler(v, slog.New(slog.DiscardHandler), services{}, false),
 			Users:   []string{"SCRAM-SHA-256=[name=alice,password=pw]"},
 		})
 		require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/admin/connect/connecttest"
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/console"
@@ -24,9 +25,9 @@ func startConsoleBehindProxy(t *testing.T, properties ...string) func(from, requ
 		"listeners=PLAINTEXT://:0", "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.trusted.proxies=127.0.0.1",
 	}, properties...)})
 	require.NoError(t, err)
-	registry, err := consoleRegistry(v)
+	external, err := newServices(v)
 	require.NoError(t, err)
-	console := consoleHandler(v, slog.New(slog.DiscardHandler), registry, false)
+	console := consoleHandler(v, slog.New(slog.DiscardHandler), external, false)
 	b, err := broker.New(broker.Options{Config: v, HTTP: console})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
@@ -100,4 +101,19 @@ func TestAnonymousWriteGrantsOnlyAccessOfKafkaClient(t *testing.T) {
 
 	send = startConsoleBehindProxy(t, anonymousWrite, "listeners=PLAINTEXT://127.0.0.1:0")
 	require.Regexp(t, "^403 .*does not serve Kafka clients", send(remoteClient, createTopic, topic))
+}
+
+func TestAnonymousWriteCoversKafkaConnectOnlyWithoutCredentials(t *testing.T) {
+	const pause = "POST /api/v1/connectors/archive/pause"
+	worker := connecttest.Start(t, connecttest.FailedSink("archive"))
+	url := "minikafka.http.console.connect.url=" + worker.URL
+
+	send := startConsoleBehindProxy(t, anonymousWrite, url, "minikafka.http.console.connect.basic.auth.user.info=u:p")
+	require.Regexp(t, "^403 .*needs credentials", send(remoteClient, pause, "{}"))
+	require.Empty(t, worker.Changes())
+
+	send = startConsoleBehindProxy(t, anonymousWrite, url)
+	require.Regexp(t, "^403 .*cross-origin", send(remoteClient, pause, "{}", "Origin: http://example.org"))
+	require.Regexp(t, "^200 ", send(remoteClient, pause, "{}"))
+	require.Equal(t, []string{"PUT /connectors/archive/pause"}, worker.Changes())
 }

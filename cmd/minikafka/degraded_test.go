@@ -256,7 +256,8 @@ func TestEveryReadCommandAndRouteHasProbe(t *testing.T) {
 		probed[pattern] = true
 	}
 	for _, pattern := range console.ReadRoutes() {
-		assert.True(t, probed[pattern], "add %s to probes", pattern)
+		isConnect := strings.Contains(pattern, "/connectors") // A Connect worker responds to these, and no broker.
+		assert.True(t, probed[pattern] || isConnect, "add %s to probes", pattern)
 	}
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {

@@ -149,7 +149,7 @@ func deploySuites() []suite {
 			packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd",
 		},
 		{name: "learn", budget: 3 * time.Minute, packages: "./deploy/learn"},
-		{name: "console", budget: 4 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
+		{name: "console", budget: 5 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
 	}
 }
 

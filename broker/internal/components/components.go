@@ -67,6 +67,7 @@ func (l Linked) Missing(c tasks.Config) (missing []MissingError) {
 		require(config.HTTPAnonymousWriteEnable, config.Get(v, config.HTTPAnonymousWriteEnable), AddConsole)
 		require(config.HTTPConsoleReadOnly, config.Get(v, config.HTTPConsoleReadOnly), AddConsole)
 		require(config.HTTPConsoleRegistryURL, config.Get(v, config.HTTPConsoleRegistryURL) != "", AddConsole)
+		require(config.HTTPConsoleConnectURL, config.Get(v, config.HTTPConsoleConnectURL) != "", AddConsole)
 		anonymous := config.HTTPAnonymousConsoleEnable // It also applies to the schema registry.
 		require(anonymous, config.Get(v, anonymous) && !l.SchemaRegistry, AddConsole)
 	}

@@ -219,6 +219,38 @@ export type ConnectionList = {
   broker: number
 }
 
+export type Connector = {
+  // connect.Connector
+  state: string
+  worker: string
+  error?: string
+  trace?: string
+  name: string
+  type: string
+  class: string
+  tasks: ConnectorTask[]
+  group?: string
+  topics: string[]
+  hasUnknownTopics?: boolean
+  config?: Record<string, string>
+}
+
+export type ConnectorList = {
+  // console.connectorsResponse
+  total: number
+  items: Connector[]
+  disabledReason?: string
+}
+
+export type ConnectorTask = {
+  // connect.Task
+  state: string
+  worker: string
+  error?: string
+  trace?: string
+  id: number
+}
+
 export type Content = {
   // console.bytesPreview
   size: number
@@ -966,6 +998,7 @@ export type Session = {
   endReason?: string
   cluster?: string
   absent?: string[]
+  hasConnect?: boolean
 }
 
 export type ShareDelivery = {

@@ -25,6 +25,7 @@ import {
   useHas,
 } from './components'
 import { ConfigTable } from './configs'
+import { FailedConnectors } from './connectors'
 import { Applications, FirstStep } from './flow'
 import { History, RecentEvents, Unavailable } from './history'
 import { Losses } from './losses'
@@ -74,6 +75,7 @@ export function Overview() {
           {c.health.problems.some(p => p.code === 'records_set_aside') && <Losses />}
         </>
       )}
+      <FailedConnectors />
       {isEmpty && c.brokers[0] && (
         <FirstStep address={c.brokers[0].address} needsLogin={!!session?.user} />
       )}

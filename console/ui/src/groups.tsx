@@ -12,6 +12,7 @@ import {
   type TopicPartitions,
 } from './api'
 import { Badge, formatCount, PageHeader, Pending, pluralize, sumKnown, Tile } from './components'
+import { FailedConnectors } from './connectors'
 import { Diagnostics } from './findings'
 import { Forecast } from './forecast'
 import { Action, Input, Select, text } from './forms'
@@ -450,6 +451,7 @@ export function GroupPage({ group }: { group: string }) {
         )}
       </PageHeader>
       <Pending of={response} />
+      {group && <FailedConnectors group={group} />}
       {/* To the brokers' history, an empty name selects all groups. */}
       {group && (g || isAbsent) && <Diagnostics kind="groups" name={group} />}
       {g && (g.type === 'share' ? <ShareGroup of={g} /> : <ConsumerGroup of={g} />)}

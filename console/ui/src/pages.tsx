@@ -11,6 +11,7 @@ import {
 } from './api'
 import { Balancing } from './balance'
 import { BrokerPage, Brokers, Overview } from './cluster'
+import { ConnectorPage, Connectors } from './connectors'
 import { GroupPage, Groups } from './groups'
 import { Events } from './history'
 import { Backups } from './backups'
@@ -69,6 +70,15 @@ const pages: Page[] = [
     section: 'Data',
     icon: 'M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M5 8l2 2 4-4',
     render: () => <Transactions />,
+  },
+  {
+    path: 'connectors',
+    title: 'Connectors',
+    section: 'Data',
+    icon: 'M5.5 1.5v3M10.5 1.5v3M3.5 4.5h9v2.5a4.5 4.5 0 01-9 0zM8 11.5v3',
+    // A request to a slow worker would delay the checks of the other pages.
+    isInUse: async signal => !!(await get<Session>(api('session'), signal)).hasConnect,
+    render: name => (name === undefined ? <Connectors /> : <ConnectorPage name={name} />),
   },
   {
     path: 'mirrors',

@@ -22,7 +22,8 @@ async function checkPages(t, url) {
     await t.open(page, path)
     for (const text of texts) await page.locator('main').getByText(text).first().waitFor()
     const shown = await page.locator('main').innerText()
-    const stray = /minikafka\.|incomplete|unavailable|History|Timeline|Recent events|Applications/
+    const stray =
+      /minikafka\.(?!http\.console\.connect)|incomplete|unavailable|History|Timeline|Recent events|Applications/
     const problems = [stray.exec(shown), ...(await page.getByRole('alert').allInnerTexts())]
     // The documentation of a config can have any word.
     for (const problem of problems.slice(path.endsWith('/configs') ? 1 : 0))
@@ -34,6 +35,7 @@ async function checkPages(t, url) {
     groups: ['billing'],
     schemas: ['--schema-registry'],
     transactions: [],
+    connectors: ['--connect-url'],
     locks: [],
     brokers: ['leader'],
     users: ['Default access: allow. The cluster has no authorizer'],
