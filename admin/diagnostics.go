@@ -27,8 +27,15 @@ func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, er
 	if err != nil {
 		return nil, err
 	}
+	return c.diagnoseTopic(ctx, t, c.startPartitionOffsets(ctx, kadm.TopicDetails{t.Topic: t}))
+}
+
+func (c *Cluster) diagnoseTopic(
+	ctx context.Context, t kadm.TopicDetail, awaitOffsets func() statsByPartition,
+) ([]Finding, error) {
 	readOnly := InBackground(func() []Finding { return c.diagnoseReadOnly(ctx, t) })
-	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
+	includeAll := func(string, int32) bool { return true }
+	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, awaitOffsets, includeAll)
 	return append(readOnly(), findings...), err
 }
 
@@ -95,7 +102,8 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 
 // diagnosePartitions diagnoses the partitions for which include returns true.
 func (c *Cluster) diagnosePartitions(
-	ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool,
+	ctx context.Context, topics kadm.TopicDetails, awaitOffsets func() statsByPartition,
+	include func(topic string, partition int32) bool,
 ) ([]Finding, error) {
 	// These run concurrently, so that an unresponsive leader delays the result only once.
 	var m kadm.Metadata
@@ -108,8 +116,8 @@ func (c *Cluster) diagnosePartitions(
 		minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
 		return minISR
 	})
-	stats, err := c.fetchPartitionStats(ctx, topics)
-	if err := cmp.Or(awaitBrokers(), err); err != nil {
+	stats := awaitOffsets()
+	if err := cmp.Or(awaitBrokers(), ctx.Err()); err != nil {
 		return nil, err
 	}
 	minISR := awaitMinISR()

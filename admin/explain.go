@@ -122,7 +122,7 @@ func (c *Cluster) ExplainGroup(ctx context.Context, name string) (*GroupDetail, 
 	}
 	if err == nil && len(own) > 0 {
 		var ofPartitions []Finding
-		ofPartitions, err = c.diagnosePartitions(ctx, details, own.Lookup)
+		ofPartitions, err = c.diagnosePartitions(ctx, details, c.startPartitionOffsets(ctx, details), own.Lookup)
 		findings = append(findings, ofPartitions...)
 	}
 

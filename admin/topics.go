@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/diagnosis/explain"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/kafkauuid"
 	"minikafka/internal/spec/registryspec"
@@ -170,22 +172,21 @@ func (c *Cluster) fetchPartitionOffsets(ctx context.Context, topics kadm.TopicDe
 	return stats
 }
 
+// startPartitionOffsets runs fetchPartitionOffsets in the background. Its callers share the result.
+func (c *Cluster) startPartitionOffsets(ctx context.Context, topics kadm.TopicDetails) (await func() statsByPartition) {
+	return InBackground(func() statsByPartition { return c.fetchPartitionOffsets(ctx, topics) })
+}
+
 // fetchPartitionStats is like fetchPartitionOffsets but also queries all brokers for log sizes.
 func (c *Cluster) fetchPartitionStats(ctx context.Context, topics kadm.TopicDetails) (statsByPartition, error) {
-	var wg sync.WaitGroup
-	var dirs kadm.DescribedAllLogDirs
-	if set := topics.TopicsSet(); len(set) > 0 { // kadm would describe all partitions.
-		wg.Go(func() { dirs, _ = c.DescribeAllLogDirs(ctx, set) })
+	awaitOffsets := c.startPartitionOffsets(ctx, topics)
+	sizes, _ := c.fetchPartitionSizes(ctx, topics) // The other sizes remain unknown.
+	stats := awaitOffsets()
+	for p, size := range sizes {
+		if e := stats[p.topic][p.partition]; e != nil {
+			e.bytes = size
+		}
 	}
-	stats := c.fetchPartitionOffsets(ctx, topics)
-	wg.Wait()
-	dirs.Each(func(d kadm.DescribedLogDir) {
-		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if e := stats[p.Topic][p.Partition]; e != nil {
-				e.bytes = max(e.bytes, p.Size)
-			}
-		})
-	})
 	return stats, ctx.Err()
 }
 
@@ -220,13 +221,39 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	if err != nil {
 		return nil, err
 	}
+	return c.describeTopic(ctx, t, c.startPartitionOffsets(ctx, kadm.TopicDetails{t.Topic: t}))
+}
+
+// InspectTopic returns the results of Topic and ExplainTopic, from the same metadata and offsets.
+func (c *Cluster) InspectTopic(ctx context.Context, name string) (*TopicDetail, explain.Summary, error) {
+	awaitSummary := c.StartExplanation(ctx, explain.Selector{Topic: name})
+	t, err := c.FindTopic(ctx, name)
+	if err != nil {
+		return nil, awaitSummary(), err
+	}
+	awaitOffsets := c.startPartitionOffsets(ctx, kadm.TopicDetails{t.Topic: t})
+	var findings []Finding
+	awaitFindings := InBackground(func() (err error) {
+		findings, err = c.diagnoseTopic(ctx, t, awaitOffsets)
+		return err
+	})
+	detail, err := c.describeTopic(ctx, t, awaitOffsets)
+	err = cmp.Or(awaitFindings(), err)
+	return detail, withClusterFindings(awaitSummary(), findings), err
+}
+
+func (c *Cluster) describeTopic(
+	ctx context.Context, t kadm.TopicDetail, awaitOffsets func() statsByPartition,
+) (*TopicDetail, error) {
 	var configs []Config
 	awaitConfigs := InBackground(func() (err error) {
 		configs, err = c.topicConfigs(ctx, t.Topic)
 		return err
 	})
-	stats, err := c.fetchPartitionStats(ctx, kadm.TopicDetails{t.Topic: t})
-	if err != nil {
+	sizes, err := c.fetchPartitionSizes(ctx, kadm.TopicDetails{t.Topic: t})
+	c.Omit(sizesPart, err) // The offsets show a broker that does not respond.
+	stats := awaitOffsets()
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	v := &TopicDetail{
@@ -240,20 +267,43 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 		if e.highWatermark < 0 {
 			c.RecordGaps(e.gap(p))
 		}
+		size, hasSize := sizes[partitionKey{t.Topic, p.Partition}]
+		if !hasSize {
+			size = -1
+		}
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
 		v.Partitions = append(v.Partitions, Partition{
 			p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark,
-			e.lastStableOffset, e.bytes,
+			e.lastStableOffset, size,
 		})
 	}
 	err = awaitConfigs()
 	v.Configs = configs
-	if IsAuthorizationError(err) {
+	if c.Omit("the configs of the topic", err) {
 		v.Configs = []Config{} // The console expects an array, not null.
 	} else if err != nil {
 		return nil, err
 	}
 	return v, nil
+}
+
+// CreatedLayout returns the partition count and the replication factor of a new topic, given those of the request.
+// The response lacks them before CreateTopics v5, and without the ACL to describe the topic's configs. Both are -1 if
+// the metadata does not have the topic yet.
+func (c *Cluster) CreatedLayout(
+	ctx context.Context, created kadm.CreateTopicResponse, partitions int32, replicas int16,
+) (int32, int16) {
+	switch {
+	case created.NumPartitions > 0 && created.ReplicationFactor > 0:
+		return created.NumPartitions, created.ReplicationFactor
+	case partitions > 0 && replicas > 0:
+		return partitions, replicas
+	}
+	t, err := c.FindTopic(ctx, created.Topic)
+	if err != nil || len(t.Partitions) == 0 {
+		return -1, -1
+	}
+	return int32(len(t.Partitions)), int16(t.Partitions.NumReplicas())
 }
 
 // FindTopic returns one topic's metadata, or ErrNotFound. It never auto-creates the topic.

@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"iter"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -34,45 +36,104 @@ func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 	return ctx.Err()
 }
 
+// sizesPart names the sizes for Omit.
+const sizesPart = "the sizes on disk"
+
 // FillTopicBytes sets Bytes to the total size of the leader replicas, or to -1 if one is unavailable.
 func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 	for _, t := range topics {
 		t.Bytes = -1
 	}
 	var mu sync.Mutex
-	var isDenied bool
+	var isDeclined bool
 	counts := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
-		req := kmsg.NewPtrDescribeLogDirsRequest()
-		req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(led))
-		for i, t := range led {
-			req.Topics[i].Topic = t.topic
-			req.Topics[i].Partitions = t.partitions
-		}
-		resp, err := kclient.Send(ctx, c.node(leader), req)
-		if err != nil {
-			return
-		}
+		replicas, err := c.describeReplicas(ctx, leader, led)
 		mu.Lock()
 		defer mu.Unlock()
-		isDenied = isDenied || resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code
-		for _, dir := range resp.Dirs {
-			for _, t := range dir.Topics {
-				for _, p := range t.Partitions {
-					if v := byName[t.Topic]; v != nil && !p.IsFuture {
-						v.Bytes = max(v.Bytes, 0) + p.Size
-						counts[v]++
-					}
-				}
+		isDeclined = c.Omit(sizesPart, err) || isDeclined
+		for topic, p := range replicas {
+			if v := byName[topic]; v != nil && !p.IsFuture {
+				v.Bytes = max(v.Bytes, 0) + p.Size
+				counts[v]++
 			}
 		}
 	})
 	for _, t := range topics {
-		if counts[t] < t.Partitions && !isDenied {
+		if counts[t] < t.Partitions {
 			t.Bytes = -1
-			c.RecordGaps(topicSizeGap(t))
+			if !isDeclined {
+				c.RecordGaps(topicSizeGap(t))
+			}
 		}
 	}
+}
+
+// fetchPartitionSizes returns the size of each partition's largest replica, as far as the brokers
+// respond. The error is not nil only if a broker declines the request.
+func (c *Cluster) fetchPartitionSizes(
+	ctx context.Context, topics kadm.TopicDetails,
+) (sizes map[partitionKey]int64, declined error) {
+	byBroker := partitionsByBroker{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				byBroker.add(id, t.Topic, p.Partition)
+			}
+		}
+	}
+	sizes = map[partitionKey]int64{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for id, hosted := range byBroker {
+		wg.Go(func() {
+			replicas, err := c.describeReplicas(ctx, id, hosted)
+			mu.Lock()
+			defer mu.Unlock()
+			if IsDeclined(err) {
+				declined = err
+			}
+			for topic, p := range replicas {
+				key := partitionKey{topic, p.Partition}
+				sizes[key] = max(sizes[key], p.Size)
+			}
+		})
+	}
+	wg.Wait()
+	return sizes, declined
+}
+
+type describedReplica = kmsg.DescribeLogDirsResponseDirTopicPartition
+
+// describeReplicas returns a broker's replicas of partitions with their topics. After an error, there are none.
+func (c *Cluster) describeReplicas(
+	ctx context.Context, broker int32, partitions []ledPartitions,
+) (iter.Seq2[string, describedReplica], error) {
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(partitions))
+	for i, t := range partitions {
+		req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
+	}
+	var dirs []kmsg.DescribeLogDirsResponseDir
+	resp, err := kclient.Send(ctx, c.node(broker), req)
+	switch {
+	case err != nil:
+	case resp.Version < 3 && len(resp.Dirs) == 0: // Without the field for an error, this is the denial.
+		err = kerr.ClusterAuthorizationFailed
+	default:
+		dirs, err = resp.Dirs, kerr.ErrorForCode(resp.ErrorCode)
+	}
+	return func(yield func(string, describedReplica) bool) {
+		for _, dir := range dirs {
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					if !yield(t.Topic, p) {
+						return
+					}
+				}
+			}
+		}
+	}, err
 }
 
 func topicSizeGap(t *Topic) Gap {
@@ -120,27 +181,33 @@ func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	}
 }
 
-// ledPartitions lists the partitions of a topic that one broker leads.
+// ledPartitions lists the partitions of a topic that one broker leads or hosts.
 type ledPartitions struct {
 	topic      string
 	partitions []int32
 }
 
+type partitionsByBroker map[int32][]ledPartitions
+
+// add appends a partition to those of a broker. The partitions of a topic must be added consecutively.
+func (b partitionsByBroker) add(broker int32, topic string, partition int32) {
+	list := b[broker]
+	if len(list) == 0 || list[len(list)-1].topic != topic {
+		list = append(list, ledPartitions{topic: topic})
+		b[broker] = list
+	}
+	last := &list[len(list)-1]
+	last.partitions = append(last.partitions, partition)
+}
+
 // forEachLeader calls f concurrently for each broker that leads a partition of topics.
 func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, byName map[string]*Topic)) {
-	byLeader := map[int32][]ledPartitions{}
+	byLeader := partitionsByBroker{}
 	byName := make(map[string]*Topic, len(topics))
 	for _, t := range topics {
 		byName[t.Name] = t
 		for i := range t.partitions {
-			p := &t.partitions[i]
-			led := byLeader[p.Leader]
-			if len(led) == 0 || led[len(led)-1].topic != t.Name {
-				led = append(led, ledPartitions{topic: t.Name})
-				byLeader[p.Leader] = led
-			}
-			last := &led[len(led)-1]
-			last.partitions = append(last.partitions, p.Partition)
+			byLeader.add(t.partitions[i].Leader, t.Name, t.partitions[i].Partition)
 		}
 	}
 	delete(byLeader, -1)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordinput"
 	"minikafka/records/recordscan"
@@ -204,7 +205,7 @@ func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) error {
 func (p *produceCmd) run(s *session, f *pflag.FlagSet, topic string, values []string) error {
 	defer debug.SetGCPercent(debug.SetGCPercent(produceGCPercent))
 	s.reportOutages.Store(true)
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(kclient.ReuseSeed(s.ctx))
 	defer cancel()
 	// The writer, the checker and the session share their first round trips.
 	interrupt, setInterrupted := context.WithCancelCause(s.ctx)
@@ -273,7 +274,7 @@ func (p *produceCmd) newWriter(
 	interrupt context.Context, s *session, topic string, onFirstStored func(),
 ) (*recordwriter.Writer, error) {
 	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"])
-	ctx, notify := s.ctx, sync.OnceFunc(onFirstStored)
+	ctx, notify := kclient.ReuseSeed(s.ctx), sync.OnceFunc(onFirstStored)
 	return s.newWriter(interrupt, topic, recordwriter.Options{
 		Partitioner: p.partitioner, CreatesTopic: true, Limiter: newLimiter(p.rate),
 		OnStored: func(int, int64) { notify() },

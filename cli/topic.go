@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,7 +35,7 @@ func topicListCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return adminCommand(cmd, func(s *session, args []string) error {
-		topics, err := s.Topics(s.ctx, strings.Join(args, ""), internal)
+		topics, err := s.Topics(kclient.ReuseSeed(s.ctx), strings.Join(args, ""), internal)
 		if err != nil {
 			return err
 		}
@@ -84,6 +83,15 @@ type createdTopic struct {
 	ReplicationFactor int16  `json:"replicationFactor"`
 }
 
+// describeLayout returns the words that follow the topic's name, or "" if its layout is unknown.
+func (t createdTopic) describeLayout() string {
+	if t.Partitions <= 0 || t.ReplicationFactor <= 0 {
+		return ""
+	}
+	return " with " + humanize.Count(t.Partitions, "partition") + " and " +
+		humanize.Count(t.ReplicationFactor, "replica")
+}
+
 func topicCreateCommand() *cobra.Command {
 	var partitions int32
 	var replicas int16
@@ -122,14 +130,14 @@ func topicCreateCommand() *cobra.Command {
 				errs = append(errs, fmt.Errorf("failed to create topic %s: %w",
 					humanize.Name(name), rejection(t.Err, t.ErrMessage)))
 			default:
-				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
+				count, factor := s.CreatedLayout(s.ctx, t, partitions, replicas)
+				done = append(done, createdTopic{name, count, factor})
 				s.warnIfMinISRExceedsReplicas(configValues, name)
 			}
 		}
 		return cmp.Or(s.printResult(done, func() {
 			for _, t := range done {
-				s.printf("Created topic %s with %s and %s.\n",
-					t.Name, humanize.Count(t.Partitions, "partition"), humanize.Count(t.ReplicationFactor, "replica"))
+				s.printf("Created topic %s%s.\n", t.Name, t.describeLayout())
 			}
 		}), errors.Join(errs...))
 	}))
@@ -147,7 +155,7 @@ func topicShowCommand() *cobra.Command {
 		Short:   "Show a topic's partitions, configs and diagnostics",
 		Example: "minikafka topic show orders",
 	}), func(s *session, args []string) error {
-		ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+		ctx, cancel := context.WithTimeout(kclient.ReuseSeed(s.ctx), requestTimeout)
 		defer cancel()
 		registry := s.optionalRegistry()
 		// The history would otherwise gain several events for each partition, and evict those of other commands.
@@ -160,19 +168,17 @@ func topicShowCommand() *cobra.Command {
 		sampleFindings := admin.InBackground(func() []admin.Finding {
 			return cluster.SampleRecords(ctx, args[0]).Findings(findSubject)
 		})
-		details := sync.OnceValues(func() (*admin.TopicDetail, error) { return cluster.Topic(ctx, args[0]) })
-		explanation := sync.OnceValues(func() (explain.Summary, error) { return cluster.ExplainTopic(ctx, args[0]) })
-		go details()     //nolint:errcheck // The call below receives the error.
-		go explanation() //nolint:errcheck // So does this one.
+		var t *admin.TopicDetail
+		var summary explain.Summary
+		awaitTopic := admin.InBackground(func() (err error) {
+			t, summary, err = cluster.InspectTopic(ctx, args[0])
+			return err
+		})
 		if err := s.connect(); err != nil {
 			return err
 		}
-		var t *admin.TopicDetail
-		var summary explain.Summary
-		err := s.withTimeout(requestTimeout, func() (err error) {
-			if summary, err = explanation(); err == nil {
-				t, err = details()
-			}
+		err := s.withTimeout(requestTimeout, func() error {
+			err := awaitTopic()
 			s.RecordGaps(cluster.Gaps()...)
 			if err != nil {
 				return withSummary(s.suggestIfNotFound(err, "topic", args[0], s.topicNames), err, summary)

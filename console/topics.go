@@ -43,7 +43,8 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 	if err != nil {
 		return nil, admin.MutationError(err, created.ErrMessage)
 	}
-	return topicSpec{t.Name, created.NumPartitions, created.ReplicationFactor, t.Configs}, nil
+	t.Partitions, t.ReplicationFactor = c.CreatedLayout(ctx, created, t.Partitions, t.ReplicationFactor)
+	return t, nil
 }
 
 // findUserTopic returns the topic in the request's path, or an error if it is missing or internal.

@@ -147,6 +147,9 @@ func asTarget(to kmsg.Requestor) target {
 	if t, ok := to.(target); ok {
 		return t
 	}
+	if client, ok := to.(*kgo.Client); ok {
+		to = Route(client)
+	}
 	return target{request: to.Request, timeout: DefaultTimeout}
 }
 
@@ -177,7 +180,7 @@ func Verbatim(request func(context.Context, kmsg.Request) (kmsg.Response, error)
 func Broker(client *kgo.Client, id int32) kmsg.Requestor {
 	broker := client.Broker(int(id))
 	return brokerTarget(id, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-		resp, err := broker.Request(ctx, req)
+		resp, err := selectBroker(ctx, client, id, req).Request(ctx, req)
 		if err != nil && ctx.Err() == nil && isIdempotent(req) {
 			return broker.Request(ctx, req)
 		}

@@ -47,7 +47,8 @@ func (w *Writer) connect() (*layout, error) {
 	if len(p.shared.SeedBrokers()) == 1 { // One of several might be frozen, and franz-go would wait for it.
 		go p.shared.ProducerID(p.ctx) //nolint:errcheck // The first record reports a failure.
 	}
-	l, err := w.lookUp(w.sending, false /* creates */)
+	// The client does not learn the brokers from this request, so it loads the topic on the same connection.
+	l, err := w.lookUp(kclient.ReuseSeed(w.sending), false /* creates */)
 	if err == nil {
 		go p.prepare(slices.Collect(maps.Keys(l.leaders)))
 	}
@@ -118,7 +119,7 @@ func (w *Writer) lookUp(ctx context.Context, creates bool) (*layout, error) {
 		go func() {
 			req := kmsg.NewPtrMetadataRequest()
 			req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &w.topic}}, creates
-			resp, err := req.RequestWith(ctx, w.producer.Load().shared)
+			resp, err := req.RequestWith(ctx, kclient.Route(w.producer.Load().shared))
 			select {
 			case first <- result{resp, err}:
 			case <-ctx.Done():
