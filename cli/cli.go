@@ -175,8 +175,20 @@ func (o *commonFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&o.config, "command-config", "",
 		"client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
 	f.StringVar(&o.profile, "profile", "", "saved connection settings (see minikafka profile); env "+profileEnvVar)
-	f.StringArrayVarP(&o.properties, "command-property", "X", nil,
+	f.VarP((*repeatedFlag)(&o.properties), "command-property", "X",
 		"client property as name=value, such as security.protocol=SSL (repeatable)")
+}
+
+// repeatedFlag is pflag's string array without a default. pflag would allocate 4 KiB to format that
+// default, for each of more than 100 commands at every start.
+type repeatedFlag []string
+
+func (*repeatedFlag) Type() string     { return "stringArray" }
+func (r *repeatedFlag) String() string { return strings.Join(*r, ",") }
+
+func (r *repeatedFlag) Set(value string) error {
+	*r = append(*r, value)
+	return nil
 }
 
 // resolveFlagAlias maps alternative flag names to the names that Apache Kafka's tools use.
@@ -335,7 +347,7 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 			profile: cmd.Flag("profile").Value.String(),
 		}
 		o.onlyReads = true
-		o.properties, _ = cmd.Flags().GetStringArray("command-property")
+		o.properties = *cmd.Flag("command-property").Value.(*repeatedFlag)
 		s, err := o.openSession(cmd)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError

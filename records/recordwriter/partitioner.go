@@ -38,7 +38,17 @@ func CRC32Partition(key []byte, partitions int) int {
 //nolint:gochecknoglobals // It is created on first use.
 var javaPartitioner = sync.OnceValue(func() kgo.TopicPartitioner { return kgo.StickyKeyPartitioner(nil).ForTopic("") })
 
+// keyRecords spares an allocation for each key. franz-go exports its murmur2 only for a record.
+//
+//nolint:gochecknoglobals // It is a pool.
+var keyRecords = sync.Pool{New: func() any { return new(kgo.Record) }}
+
 // Murmur2Partition returns the partition that Java's producer selects for a key that is not nil.
 func Murmur2Partition(key []byte, partitions int) int {
-	return javaPartitioner().Partition(&kgo.Record{Key: key}, partitions)
+	r := keyRecords.Get().(*kgo.Record)
+	r.Key = key
+	partition := javaPartitioner().Partition(r, partitions)
+	r.Key = nil
+	keyRecords.Put(r)
+	return partition
 }

@@ -73,6 +73,14 @@ func (k *Kit) encodeRecords(ctx context.Context, req SeedRequest) ([]Record, err
 	encoding := recordwriter.Encoding{FindSchema: k.newSchemaCodec().findSeeded(ctx, req.Topic)}
 	now := time.Now()
 	records := make([]Record, len(req.Records))
+	fields := make([]Data, 0, 2*len(records)) // The keys and the values share one allocation.
+	toData := func(b []byte) *Data {
+		if b == nil || len(fields) == cap(fields) {
+			return newData(b)
+		}
+		fields = append(fields, Data{Bytes: b})
+		return &fields[len(fields)-1]
+	}
 	var out kgo.Record
 	for i, requested := range req.Records {
 		out = kgo.Record{Topic: req.Topic}
@@ -82,7 +90,7 @@ func (k *Kit) encodeRecords(ctx context.Context, req SeedRequest) ([]Record, err
 		if out.Timestamp.IsZero() {
 			out.Timestamp = now
 		}
-		records[i] = toRecord(&out, newData)
+		records[i] = toRecord(&out, toData)
 		records[i].Key.describe(requested.Key)
 		records[i].Value.describe(requested.Value)
 	}

@@ -35,11 +35,17 @@ func (s *seedRecords) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 		return invalidError("records must be an array")
 	}
 	var parser recordwriter.Parser
+	var spare []recordwriter.Record // One allocation serves many records.
 	for d.PeekKind() != ']' {
 		if len(*s) == maxRecords {
 			return invalidError(fmt.Sprintf("cannot seed more than %d records in one call", maxRecords))
 		}
-		r := new(recordwriter.Record)
+		if len(spare) == 0 {
+			const maxSpare = 256
+			spare = make([]recordwriter.Record, min(len(*s)+1, maxSpare))
+		}
+		r := &spare[0]
+		spare = spare[1:]
 		if err := parser.Parse(d, r); err != nil {
 			return invalidError(fmt.Sprintf("record %d: %v", len(*s), err))
 		}
