@@ -63,7 +63,7 @@ func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 // listGroups returns the groups that the brokers list, and a gap for each broker that fails.
 func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err error) {
 	all = []Group{}
-	shards := c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest())
+	shards := c.raw.RequestSharded(ctx, kclient.NewListGroupsRequest())
 	for _, shard := range shards {
 		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
 		if shard.Err == nil {
@@ -136,7 +136,7 @@ func (c *Cluster) findGroupOnCoordinator(ctx context.Context, name string) (*Gro
 	if err := checkCoordinator(ctx, coordinator, name); err != nil {
 		return nil, err
 	}
-	listed, err := kclient.Send(ctx, kclient.RetryingBroker(c.raw, found.NodeID), kmsg.NewPtrListGroupsRequest())
+	listed, err := kclient.Send(ctx, kclient.RetryingBroker(c.raw, found.NodeID), kclient.NewListGroupsRequest())
 	if err == nil {
 		err = kclient.ResponseError(listed.ErrorCode, nil)
 	}
@@ -259,6 +259,9 @@ type GroupDetail struct {
 	describeErr error
 	budget      kclient.GroupBudget // Covers the members' assignments and the topology.
 }
+
+// SubscribedTopics returns the sorted topics that the members subscribe to by name. They need not exist.
+func (v *GroupDetail) SubscribedTopics() []string { return slices.Clone(v.subscribedTopics) }
 
 // HasUnknownAssignments reports whether the members lack their partitions, because those were too large or invalid.
 func (v *GroupDetail) HasUnknownAssignments() bool {

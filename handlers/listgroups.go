@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/topics"
 )
 
 // handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates, sorted by
@@ -17,10 +19,14 @@ import (
 func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Result {
 	mayDescribeAll := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
+	listsLocks := privatetag.ListLockGroups.IsSet(&req.UnknownTags)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrListGroupsResponse()
 		groups, e := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, calls, coordinator.ErrAwaitingPeer)
 		resp.Groups = slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
+			if !listsLocks && strings.HasPrefix(g.Group, topics.LockGroupPrefix) {
+				return true
+			}
 			return !mayDescribeAll && !r.authorizeUnaudited(opDescribe, resourceGroup, g.Group)
 		})
 		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -62,13 +61,21 @@ func Describe(ctx context.Context, client *kgo.Client, name string) (Status, err
 
 // List returns the status of every lock whose group the principal may describe, sorted by name.
 func List(ctx context.Context, client *kgo.Client) ([]Status, error) {
-	listed, err := kadm.NewClient(client).ListGroups(ctx)
+	listed, err := kclient.Send(ctx, client, kclient.NewListGroupsRequest())
+	if err == nil {
+		err = kclient.ResponseError(listed.ErrorCode, nil)
+	}
 	if err != nil {
 		return nil, err
 	}
-	groups := slices.DeleteFunc(listed.Groups(), func(group string) bool {
-		return !strings.HasPrefix(group, GroupPrefix)
-	})
+	var groups []string
+	for _, g := range listed.Groups {
+		if strings.HasPrefix(g.Group, GroupPrefix) {
+			groups = append(groups, g.Group)
+		}
+	}
+	slices.Sort(groups)
+	groups = slices.Compact(groups) // Two brokers can list a group that moves.
 	if len(groups) == 0 {
 		return []Status{}, nil
 	}

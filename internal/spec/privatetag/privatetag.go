@@ -114,6 +114,10 @@ const (
 	// not exist, so that looking for an internal topic does not count as a request error. A denied topic keeps
 	// its entry and its line in the audit log, but is not reported as a rejection.
 	OmitMissingTopics Flag = 10_207
+
+	// ListLockGroups is a field of the ListGroups request. Without it, the response omits the groups of locks.
+	// Their offsets are fencing tokens, which Kafka's tools would report as a lag that never ends.
+	ListLockGroups Flag = 10_217
 )
 
 // The fields that nodes send to each other.
