@@ -69,13 +69,31 @@ func (r *failureReporter) watch(t testing.TB, since time.Time) time.Time {
 		return test.since
 	}
 	r.tests[t.Name()] = &watchedTest{since: since}
+	explainedTests.Delete(t.Name()) // With -count, an earlier run has the same name.
 	t.Cleanup(func() {
 		t.Helper()
 		if r.finish(t.Name(), t.Failed() || isPanicking()) {
-			t.Log("Mini Kafka findings:\n" + readFindings(r.setup, since))
+			logFindings(t, readFindings(r.setup, since))
 		}
 	})
 	return since
+}
+
+// explainedTests holds the names of the failed tests that have logged what clients did, and of their parents.
+var explainedTests sync.Map //nolint:gochecknoglobals // The brokers of a test know nothing of each other.
+
+// logFindings logs the findings of a failed test, unless its clients have used only another broker.
+func logFindings(t testing.TB, findings string) {
+	t.Helper()
+	_, isExplained := explainedTests.Load(t.Name())
+	isIdle := strings.Contains(findings, "No client has produced, fetched or joined a group.")
+	if isIdle && isExplained {
+		return
+	}
+	for name, hasParent := t.Name(), !isIdle; hasParent; name, _, hasParent = strings.CutLast(name, "/") {
+		explainedTests.Store(name, true)
+	}
+	t.Log("Mini Kafka findings:\n" + findings)
 }
 
 // finish removes a test, and reports whether it must log its findings.

@@ -98,6 +98,24 @@ func TestFindingsOfSharedBrokerOmitEarlierTests(t *testing.T) {
 	require.Empty(t, parentLogs)
 }
 
+func TestFindingsOmitBrokerThatFailedSubtestHasNotUsed(t *testing.T) {
+	t.Parallel()
+	runParent := func(subtest func(testing.TB)) []string {
+		return runInner(t, t.Name(), func(parent testing.TB) {
+			brokertest.Start(parent)
+			runInner(t, t.Name()+"/own", subtest)
+			parent.Fail()
+		})
+	}
+	require.Empty(t, runParent(func(inner testing.TB) {
+		produceInSeconds(t, brokertest.Start(inner).Addrs(), "orders")
+		inner.Fail()
+	}))
+	logs := runParent(testing.TB.Fail)
+	require.Len(t, logs, 1)
+	require.Contains(t, logs[0], "No client has produced")
+}
+
 func TestFindingsIgnoreReadsOfAwaitMethods(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, "offsets.topic.num.partitions=1")

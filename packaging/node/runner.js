@@ -15,12 +15,19 @@ const REPORTED_LOG_LINES = 100
 // Matches the errors with which node --test, Jest and Vitest end a test or hook that takes too long.
 const RUNNER_TIMEOUT = /(test|hook) timed out|Exceeded timeout of/i
 
+// The line of the findings that stands for an empty timeline.
+const NO_ACTIVITY = 'No client has produced, fetched or joined a group.'
+
+const startedSuites = new Set()
+const now = () => new Date(performance.timeOrigin + performance.now()) // Fake timers replace Date.now.
+
 const formatWaits = (errors) =>
   errors.map(({ message }) => `Mini Kafka was still waiting, and checked once more:\n${message}`).join('\n')
 
 // A broker, and the steps that a runner's hooks perform for it.
 class Suite {
   #hasBegunTest = false
+  #lastTestEnd = new Date(0)
   #runningTests = new Set() // Tests may be nested or concurrent.
 
   constructor(options) {
@@ -34,12 +41,14 @@ class Suite {
 
   async start() {
     await this.kafka.start()
+    startedSuites.add(this)
   }
 
   // Returns the value to pass to endTest.
   beginTest() {
-    // The findings of the first test include the suite's setup. Fake timers replace Date.now.
-    const test = { since: this.#hasBegunTest ? new Date(performance.timeOrigin + performance.now()) : undefined }
+    // The findings of the first test include the suite's setup.
+    const start = now()
+    const test = { start, since: this.#hasBegunTest ? start : undefined }
     this.#hasBegunTest = true
     // A fault from before the test may be meant for a later one, so reportLeftovers checks it.
     if (this.#control) this.#control.runningTest ||= randomUUID()
@@ -58,6 +67,7 @@ class Suite {
   //   - The test has failed otherwise: nothing awaits the wait, which ends silently.
   async endTest(test, errors) {
     this.#runningTests.delete(test)
+    this.#lastTestEnd = now()
     const isLastRunning = this.#runningTests.size === 0
     const control = this.#control
     const waits = control?.pendingWaits.filter((wait) => !wait.isAbandoned) ?? []
@@ -78,7 +88,10 @@ class Suite {
       waits.forEach((wait, i) => control.cancelWait(wait, hasTimedOut ? explanations[i] : undefined))
     }
     let details = formatWaits(explanations) // A wait includes the findings.
-    if (!details && !hasFindings) details = await this.#formatFindings(test?.since)
+    if (!details && !hasFindings) {
+      if (test && (await this.#isUnusedBy(test))) return ''
+      details = await this.#formatFindings(test?.since)
+    }
     await new Promise((resolve) => setImmediate(resolve)) // The last lines may still be in the pipe.
     const log = this.kafka.log.split('\n').slice(-REPORTED_LOG_LINES).join('\n')
     return log ? `Mini Kafka log:\n${log}\n${details}` : details
@@ -97,7 +110,21 @@ class Suite {
   }
 
   async stop() {
+    startedSuites.delete(this)
     await this.reportLeftovers().finally(() => this.kafka.stop())
+  }
+
+  // Reports whether the clients of a test have used only the broker of another useKafka, which reports the test too.
+  async #isUnusedBy(test) {
+    const sharesTest = (suite) => suite.#runningTests.size > 0 || +suite.#lastTestEnd >= +test.start
+    const others = [...startedSuites].filter((suite) => suite !== this && sharesTest(suite))
+    // It resolves to undefined if the findings are not available.
+    const isIdle = (suite) =>
+      suite.kafka.findings(test.start).then(
+        (text) => text.includes(NO_ACTIVITY),
+        () => undefined,
+      )
+    return others.length > 0 && (await isIdle(this)) && (await Promise.all(others.map(isIdle))).includes(false)
   }
 
   async #formatFindings(since) {

@@ -15,6 +15,9 @@ from ._broker import MiniKafka, running_tests, started_brokers
 _SETUP_TIME = pytest.StashKey[float]()
 _SETUP_DATETIME = pytest.StashKey[datetime]()
 _HAS_PASSED = pytest.StashKey[bool]()
+_EARLIER_BROKERS = pytest.StashKey[set[MiniKafka]]()  # Those that were running before the test's setup.
+# The line of the findings that stands for an empty timeline.
+_NO_ACTIVITY = "No client has produced, fetched or joined a group."
 
 
 @pytest.fixture
@@ -82,6 +85,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[_SETUP_TIME] = time.monotonic()
     item.stash[_SETUP_DATETIME] = datetime.now(UTC)
     started_brokers.difference_update([broker for broker in started_brokers if not broker._info])
+    item.stash[_EARLIER_BROKERS] = set(started_brokers)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -91,11 +95,21 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         item.stash[_HAS_PASSED] = report.passed
     if not report.failed:
         return
+    findings: dict[MiniKafka, str] = {}
     for broker in list(started_brokers):
         # A broker that several tests share also has the lines of earlier tests.
         if log := broker._log_since(item.stash.get(_SETUP_TIME, time.monotonic())):
             report.sections.append(("Captured Mini Kafka log", log))
         if call.excinfo and broker._has_findings(call.excinfo.value):
             continue
-        findings = broker._describe_failure(item.stash.get(_SETUP_DATETIME, None))
-        report.sections.append(("Mini Kafka findings", findings))
+        text = broker._describe_failure(item.stash.get(_SETUP_DATETIME, None))
+        if _belongs_to(broker, item) or _NO_ACTIVITY not in text:
+            findings[broker] = text
+    for broker, text in findings.items():
+        report.sections.append(("Mini Kafka findings" + (f" of {broker!r}" if len(findings) > 1 else ""), text))
+
+
+def _belongs_to(broker: MiniKafka, item: pytest.Item) -> bool:
+    """Reports whether the test has started the broker, or depends on a fixture whose value it is."""
+    fixture_values = (getattr(item, "funcargs", None) or {}).values()
+    return broker not in item.stash.get(_EARLIER_BROKERS, set()) or any(value is broker for value in fixture_values)

@@ -10,6 +10,10 @@ public final class TestReport {
     /** Tests may share the broker, so the end of its log belongs to the test that has just failed. */
     private static final int REPORTED_LOG_LINES = 100;
     private static final String UNAVAILABLE = "The findings are not available: ";
+    /** The line of the findings that stands for an empty timeline. */
+    private static final String NO_ACTIVITY = "No client has produced, fetched or joined a group.";
+    /** Whether the clients of the current test have used one of its brokers. A test's callbacks share a thread. */
+    private static final ThreadLocal<Boolean> HAS_USED_BROKER = ThreadLocal.withInitial(() -> false);
 
     private final MiniKafka broker;
     private final Instant since;
@@ -21,18 +25,23 @@ public final class TestReport {
         this.broker = broker;
         this.since = since;
         this.faultOwner = faultOwner;
+        HAS_USED_BROKER.remove();
     }
 
     /** Reads the findings of a failed test before its teardown, which may reset the broker. Later calls do nothing. */
     public void captureFindings() {
         if (findings == null) {
             findings = readFindings();
+            if (!findings.startsWith(UNAVAILABLE) && !findings.contains(NO_ACTIVITY)) {
+                HAS_USED_BROKER.set(true);
+            }
         }
     }
 
     /**
      * Checks the test's fault rules. Unless failure is null, it adds the broker's log and findings to it as a
-     * suppressed exception. It omits the findings if the failure's message has them.
+     * suppressed exception. It omits the findings if the failure's message has them, and both if the test's clients
+     * have used only another broker.
      *
      * @throws AssertionError if failure is null, and a rule of the test has never fired
      */
@@ -46,6 +55,9 @@ public final class TestReport {
             broker.checkFaults(faultOwner, false);
         } catch (AssertionError | RuntimeException e) { // It must not hide the test's own failure.
             failure.addSuppressed(e);
+        }
+        if (HAS_USED_BROKER.get() && findings.contains(NO_ACTIVITY) && !broker.hasFindings(failure)) {
+            return;
         }
         Exception report = new Exception("Mini Kafka log:\n" + broker.lastLogLines(REPORTED_LOG_LINES)
             + (broker.hasFindings(failure) ? "" : "\nMini Kafka findings:\n" + findings));
