@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
@@ -26,7 +27,7 @@ import (
 //
 //nolint:gochecknoglobals // Read-only table.
 var helpGroups = [][2]string{
-	{"Everyday commands:", "dev topic produce consume copy group trace inject schema health"},
+	{"Everyday commands:", "dev stop env topic produce consume copy group trace inject schema health"},
 	{"Inspect and operate a cluster:", "cluster console broker config doctor log-level transaction lock perf"},
 	{"Connections and access:", "profile user acl quota"},
 	{"Copy and restore:", "export diff apply backup mirror"},
@@ -54,7 +55,7 @@ func AddCommands(root *cobra.Command) {
 		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
 		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
-		injectCommand(), consoleCommand(), copyCommand())
+		injectCommand(), consoleCommand(), copyCommand(), stopCommand(), envCommand())
 	for _, group := range helpGroups {
 		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
 		for _, c := range root.Commands() {
@@ -120,9 +121,6 @@ func Execute(root *cobra.Command, args []string) error {
 		return err
 	}
 	equivalent := translateHabits(args)
-	if slices.Index(args, "stop") == 0 {
-		return fmt.Errorf("%w\nStop a broker with Ctrl-C or SIGTERM. For a container, use docker stop", err)
-	}
 	if equivalent == "" {
 		return err
 	}
@@ -166,12 +164,14 @@ type commonFlags struct {
 	properties               []string // Values of -X.
 	onlyReads                bool     // The session only reads, even if its command writes.
 	ignoresEnvironment       bool     // The environment describes another cluster.
+	namesNoBroker            bool     // No flag, variable or file names a broker. Set by clientConfig.
 }
 
 func (o *commonFlags) register(f *pflag.FlagSet) {
 	f.SetNormalizeFunc(resolveFlagAlias)
 	f.StringVarP(&o.brokers, "bootstrap-server", "b", "",
-		"comma-separated host:port list of bootstrap brokers; env "+brokersEnvVar+" (default \""+defaultBroker+"\")")
+		"comma-separated host:port list of bootstrap brokers; env "+brokersEnvVar+
+			" (default: this directory's broker, else "+defaultBroker+")")
 	f.StringVar(&o.config, "command-config", "",
 		"client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
 	f.StringVar(&o.profile, "profile", "", "saved connection settings (see minikafka profile); env "+profileEnvVar)
@@ -263,11 +263,16 @@ func withSession(cmd *cobra.Command, run func(*session, []string) error) *cobra.
 	return cmd
 }
 
+// WithClient is like withSession for a command of another package. servers lists the bootstrap servers.
+func WithClient(cmd *cobra.Command, run func(client *kgo.Client, servers string) error) *cobra.Command {
+	return withSession(cmd, func(s *session, _ []string) error { return run(s.client, s.servers) })
+}
+
 // isReadOnly reports whether cmd is known to change nothing in the cluster.
 func isReadOnly(cmd *cobra.Command) bool {
 	switch cmd.Name() {
 	case "check", "check-restart", "diff", "doctor", "export", "find-hanging", "health", "info", "list", "losses",
-		"quorum", "show", "status", "trace", "verify":
+		"plan", "quorum", "show", "status", "trace", "verify":
 		return true
 	case "consume": // A group's member commits offsets or acknowledges records.
 		return !cmd.Flags().Changed("group") && !cmd.Flags().Changed("share-group")

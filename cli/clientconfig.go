@@ -159,6 +159,7 @@ func (o *commonFlags) clientConfig() (props properties.Properties, profile strin
 				"or use --bootstrap-server", cmp.Or(file, "profile "+profile), reason)
 		}
 	}
+	o.namesNoBroker = brokers == ""
 	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, defaultBroker))
 	return props, profile, nil
 }

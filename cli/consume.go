@@ -37,6 +37,7 @@ type consumeCmd struct {
 	isolationLevel, output   string
 	share                    shareFlags
 	query                    queryFlags
+	wait                     consumeWait
 
 	print   recordPrinter
 	offsets admin.PartitionOffsets // Next offset to read in each selected partition.
@@ -55,6 +56,9 @@ func consumeCommand() *cobra.Command {
 By default, consume reads one partition after another from the earliest offset to the current high
 watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
 the group's committed offsets and commits the records it prints; to a pipe on Linux, once they are read.
+
+--timeout is for scripts. It waits for the topics and the records as --follow does, but exits with status 1 if
+--count records have not been printed in that time. Without --count, it requires one record.
 
 Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
 open one. If that withholds any committed record, it reads the other partitions
@@ -82,6 +86,7 @@ A record must meet every --field. To accept one of several values, write --field
 Counting stops with an error at about a million different values. --latest-per-key and --sort keep what exceeds
 64 MiB in a temporary file in TMPDIR.`,
 		Example: `minikafka consume orders --follow
+minikafka consume orders -n 1 --timeout 1m
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10
 minikafka consume orders -p 0 --offset 100 --until 200
@@ -109,6 +114,8 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	f.StringVar(&c.isolationLevel, "isolation-level", "",
 		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
 	f.BoolVar(&c.committed, "committed", false, "alias for --isolation-level read_committed")
+	f.DurationVar(&c.wait.timeout, "timeout", 0,
+		"wait this long for --count records, or else for at least one, and fail if they do not come")
 	c.share.register(f)
 	c.query.register(f)
 	return withCompletion(withSession(withGuard(cmd, admin.DataLoss), func(s *session, args []string) (err error) {
@@ -116,7 +123,8 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		c.connect(s)
 		s.out = bufio.NewWriterSize(cmd.OutOrStdout(), consumeBufferBytes)
 		if err := cmp.Or(
-			c.parseSelection(), c.parseQuery(f), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(),
+			c.parseTimeout(f), c.parseSelection(), c.parseQuery(f),
+			c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(),
 			c.share.parse(f, c.from),
 			c.parseDecoding(f, c.query.columns != nil || logguard.IsTerminal(cmd.OutOrStdout())),
 		); err != nil {
@@ -131,7 +139,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 				c.out.Reset(c.pipe)
 			}
 		}
-		err = c.run()
+		err = c.runWithTimeout()
 		c.reportMissingField()
 		c.reportColumnWarnings()
 		if errors.Is(err, kerr.TopicAuthorizationFailed) {
@@ -248,6 +256,11 @@ func (c *consumeCmd) run() error {
 			"the output is incomplete: records follow an open transaction; see minikafka transaction list --open")
 	case err != nil || !c.follow || c.remaining == 0:
 		return err
+	}
+	if c.wait.wantsAny && c.wait.printed > 0 {
+		return nil
+	} else if c.wait.wantsAny {
+		c.remaining = 1
 	}
 	c.reportMissingField()
 	return c.followPartitions()
@@ -396,6 +409,7 @@ func (c *consumeCmd) printRecords(records []*kgo.Record) (handled int, err error
 		}
 		handled++
 		if selected == nil {
+			c.wait.omitted++
 			continue
 		}
 		// A reader such as head discards the rest of what it has read. If it comes back for the last record, it
@@ -410,6 +424,7 @@ func (c *consumeCmd) printRecords(records []*kgo.Record) (handled int, err error
 			return 0, outputError{err}
 		}
 		c.remaining--
+		c.wait.printed++
 	}
 	if err := c.deliverOutput(); err != nil {
 		return 0, err

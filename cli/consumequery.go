@@ -63,7 +63,7 @@ func (q *queryFlags) needsAllRecords() bool { return q.tally != nil || q.latestP
 
 func (c *consumeCmd) parseQuery(f *pflag.FlagSet) (err error) {
 	for _, name := range []string{"count-by", "sum", "latest-per-key", "sort"} {
-		for _, other := range []string{"follow", "group", "share-group"} {
+		for _, other := range []string{"follow", "timeout", "group", "share-group"} {
 			if f.Changed(name) && f.Changed(other) {
 				return usageError("--%s cannot be combined with --%s, because it needs all records before it prints "+
 					"any; select them with --offset and --until", name, other)

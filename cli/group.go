@@ -20,7 +20,7 @@ import (
 func groupCommand() *cobra.Command {
 	return parentCommand("group", "Show the lag of consumer groups, and reset their offsets",
 		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand(),
-		groupRemoveMemberCommand(), groupTestCommand())
+		groupRemoveMemberCommand(), groupWaitCommand(), groupTestCommand())
 }
 
 func groupListCommand() *cobra.Command {

@@ -97,7 +97,6 @@ func TestHabitsWithoutEquivalentGiveOtherAdvice(t *testing.T) {
 		"acl user create bob -p pw":                "see minikafka user create --help",
 		"-C -t a -Z":                               "see minikafka consume --help",
 		"topic list -X user=a -X tls.enabled=true": "see minikafka topic list --help",
-		"stop": "For a container, use docker stop",
 	} {
 		output := s.run("", splitWords(typed)...)
 		require.Contains(t, output, want+"\nstatus 2\n")

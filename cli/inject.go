@@ -217,18 +217,19 @@ func withControlAPI(cmd *cobra.Command, run func(api controlAPI, args []string) 
 
 // addControlURLFlag adds --control-url to cmd. connect returns the API at that URL.
 func addControlURLFlag(cmd *cobra.Command) (connect func() (controlAPI, error)) {
-	address := cmd.Flags().String("control-url", defaultControlURL, "URL of the control port of minikafka dev")
+	address := cmd.Flags().String("control-url", "",
+		"URL of the control port of minikafka dev (default: that of this directory's broker, else "+
+			defaultControlURL+")")
 	return func() (controlAPI, error) {
+		if !cmd.Flags().Changed("control-url") {
+			return findControlAPI(cmd)
+		}
 		parsed, err := url.Parse(*address)
 		if err != nil || parsed.Host == "" || (parsed.Scheme != "http" && parsed.Scheme != "https") {
 			return controlAPI{}, usageError("invalid --control-url %q: must be a URL such as %s",
 				*address, defaultControlURL)
 		}
-		api := controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}
-		if cmd.Flags().Changed("control-url") {
-			return api, nil
-		}
-		return api, api.checkSelectedBroker()
+		return controlAPI{ctx: cmd.Context(), url: strings.TrimSuffix(*address, "/")}, nil
 	}
 }
 

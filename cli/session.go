@@ -23,6 +23,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
+	"minikafka/cli/project"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 )
@@ -65,6 +66,7 @@ type session struct {
 	required    []admin.ACL // The operations that the command needs, without a principal; see requireAccess.
 	noticeMu    sync.Mutex  // Serializes printAsyncNotice.
 	guard       guard
+	project     *project.Broker  // That of the directory, unless the user has named a broker; may be nil.
 	timeouts    []runningTimeout // Those of the active calls of withTimeout, outermost first.
 }
 
@@ -97,6 +99,11 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if err := s.resolveProperties(); err != nil {
 		return nil, err
 	}
+	if o.namesNoBroker {
+		if err := s.useProject(); err != nil {
+			return nil, err
+		}
+	}
 	// The clients would fail at their first write; see properties.ReadOnlyProperty. This says why, before any work.
 	if props.IsReadOnly() && !isReadOnly(cmd) && !o.onlyReads {
 		return nil, exitErrorf(exitFailure, "%s can write, but %w; use another profile", cmd.CommandPath(),
@@ -121,6 +128,10 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	s.DryRun, _ = cmd.Flags().GetBool("dry-run") // It is false for a command without the flag.
 	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
 		return s, nil
+	}
+	if err := s.checkProject(); err != nil {
+		s.close()
+		return nil, err
 	}
 	// With several servers, other requests must wait until a responsive one is known.
 	if cmd.Annotations[connectsLaterAnnotation] != "" && !o.onlyReads && len(s.seeds()) == 1 {
@@ -253,7 +264,10 @@ func (s *session) noticeIfSlow() (stop func()) {
 
 // OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their
 // advertised address.
-func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, conn net.Conn, err error) {
+	if err == nil {
+		err = s.closeIfPortTaken(b.Port, conn)
+	}
 	isSeed := b.NodeID < 0
 	isInterrupted := errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)
 	if isSeed || isInterrupted {

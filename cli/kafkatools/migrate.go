@@ -2,16 +2,18 @@ package kafkatools
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
@@ -21,30 +23,53 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 )
 
+// Connector adds minikafka's connection flags to cmd, and makes it call run with a connected client.
+type Connector func(cmd *cobra.Command, run func(client *kgo.Client, servers string) error) *cobra.Command
+
 // MigrateCheck returns `minikafka migrate check`, which reports conditions that would block a
-// migration between Apache Kafka and Mini Kafka or lose data. supports must return an error if this
-// build does not support a feature level.
-func MigrateCheck(supports func(feature string, level int16) error) *cobra.Command {
-	return newToolCommand("check",
-		"Report the problems that block migrating a running cluster, and how to fix them. Makes no changes.",
-		addConnectionFlags,
-		withAdminClient(
-			func(l *commandLine, a *adminClient) error { return checkMigration(l, a, supports) }, "bootstrap-server",
-		))
+// migration or lose data. supports returns an error for a feature level that Mini Kafka lacks.
+func MigrateCheck(connect Connector, supports func(feature string, level int16) error) *cobra.Command {
+	return withMigrationClient(connect, &cobra.Command{
+		Use:   "check",
+		Short: "Report the problems that block migrating a running cluster, and how to fix them. Makes no changes.",
+	}, func(l *commandLine, a *adminClient) error { return checkMigration(l, a, supports) })
 }
 
 // MigratePlan returns `minikafka migrate plan`, which prints a reassignment that moves all replicas
 // of each old broker to its replacement.
-func MigratePlan() *cobra.Command {
-	return newToolCommand("plan",
-		"Print a kafka-reassign-partitions plan that moves replicas from old brokers to new ones.",
-		func(f *pflag.FlagSet) {
-			addConnectionFlags(f)
-			f.String("broker-map", "", "comma-separated old:new broker ID pairs, such as 1:4,2:5,3:6")
-			f.String("topic", "", "only topics that this regular expression matches")
-			f.Bool("allow-config-mismatch", false,
-				"allow the new brokers' retention and security configs to differ from the old brokers'")
-		}, withAdminClient(planMigration, "broker-map", "bootstrap-server"))
+func MigratePlan(connect Connector) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "plan --broker-map OLD:NEW[,OLD:NEW…]",
+		Short: "Print a kafka-reassign-partitions plan that moves replicas from old brokers to new ones.",
+		Args:  cobra.NoArgs,
+	}
+	f := cmd.Flags()
+	f.String("broker-map", "", "comma-separated old:new broker ID pairs, such as 1:4,2:5,3:6")
+	f.String("topic", "", "only topics that this regular expression matches")
+	f.Bool("allow-config-mismatch", false,
+		"allow the new brokers' retention and security configs to differ from the old brokers'")
+	_ = cmd.MarkFlagRequired("broker-map") // The flag exists.
+	return withMigrationClient(connect, cmd, planMigration)
+}
+
+// withMigrationClient makes cmd run an action. Kafka has no such tool, so it takes the flags of minikafka's commands.
+func withMigrationClient(connect Connector, cmd *cobra.Command, action toolAction) *cobra.Command {
+	printsVersion := cmd.Flags().Bool("version", false, "print the Apache Kafka version that this tool matches")
+	run := connect(cmd, func(client *kgo.Client, servers string) error {
+		l := newCommandLine(cmd, nil)
+		ctx, cancel := context.WithTimeout(l.ctx, time.Minute)
+		defer cancel()
+		err := action(l, &adminClient{Client: client, ctx: ctx, cancel: cancel, bootstrapServers: servers})
+		return errors.Join(err, l.out.Flush())
+	}).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*printsVersion {
+			return run(cmd, args)
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), kafkaversion.Full)
+		return err
+	}
+	return cmd
 }
 
 // migrationChecker prints the results of `migrate check` and counts the blocking problems.

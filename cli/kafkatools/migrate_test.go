@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
+	"minikafka/cli"
 	"minikafka/internal/kclient"
 )
 
@@ -21,21 +22,23 @@ func TestMigrateCheckAndPlan(t *testing.T) {
 	s := toolRunner{t, c.Node(1).Addr}
 	supportsAll := func(string, int16) error { return nil }
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 1:2,2:1")
-	out, err := s.execute(MigrateCheck(supportsAll), "", "$B")
+	out, err := s.execute(MigrateCheck(cli.WithClient, supportsAll), "", "$B")
 	require.ErrorIs(t, err, errAlreadyReported)
 	require.Contains(t, out, "STOP  the nodes 1", "a combined broker and controller must block the migration")
 	require.Contains(t, out, "Apache Kafka 4.4 or later\n")
 	require.Contains(t, out, "ok    1 topic, none in tiered storage\n")
 	out, _ = s.execute(
-		MigrateCheck(func(name string, _ int16) error { return errors.New(name + " is too new") }), "", "$B",
+		MigrateCheck(cli.WithClient, func(name string, _ int16) error { return errors.New(name + " is too new") }),
+		"", "$B",
 	)
 	require.Contains(t, out, "STOP  metadata.version is too new\n")
 
 	require.JSONEq(t,
 		`{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[3,2],"log_dirs":["any","any"]},`+
 			`{"topic":"t1","partition":1,"replicas":[2,3],"log_dirs":["any","any"]}]}`,
-		s.mustRun(MigratePlan(), "", "$B --broker-map 1:3"))
-	require.JSONEq(t, `{"version":1,"partitions":[]}`, s.mustRun(MigratePlan(), "", "$B --broker-map 3:1"),
+		s.mustRun(MigratePlan(cli.WithClient), "", "$B --broker-map 1:3"))
+	require.JSONEq(t, `{"version":1,"partitions":[]}`,
+		s.mustRun(MigratePlan(cli.WithClient), "", "$B --broker-map 3:1"),
 		"broker 3 has no replicas, so the plan must be empty")
 	for words, want := range map[string]string{
 		"$B --broker-map 1:2":     "t1-0 has replicas 1,2 and would have 2,2: --broker-map puts two replicas on one broker",
@@ -45,7 +48,7 @@ func TestMigrateCheckAndPlan(t *testing.T) {
 		"$B --broker-map 1:3;2:3": "--broker-map must be old:new",
 		"$B --broker-map 1:2,1:3": "--broker-map lists broker 1 twice",
 	} {
-		_, err := s.execute(MigratePlan(), "", words)
+		_, err := s.execute(MigratePlan(cli.WithClient), "", words)
 		require.ErrorContains(t, err, want, words)
 	}
 }
@@ -66,7 +69,7 @@ func TestMigrateCheckGivesSingleNodeInstructions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			out, err := toolRunner{t, c.start(t).Addr}.execute(
-				MigrateCheck(func(string, int16) error { return nil }), "", "$B",
+				MigrateCheck(cli.WithClient, func(string, int16) error { return nil }), "", "$B",
 			)
 			require.ErrorIs(t, err, errAlreadyReported)
 			require.Contains(t, out, "STOP  this is a single-node cluster")
@@ -80,7 +83,7 @@ func TestMigrateCheckGivesSingleNodeInstructions(t *testing.T) {
 func TestMigrateCheckAcceptsOneBrokerWithDedicatedController(t *testing.T) {
 	t.Parallel()
 	s := toolRunner{t, brokertest.StartWithDedicatedController(t, 1).Node(1).Addr}
-	require.Contains(t, s.mustRun(MigrateCheck(func(string, int16) error { return nil }), "", "$B"),
+	require.Contains(t, s.mustRun(MigrateCheck(cli.WithClient, func(string, int16) error { return nil }), "", "$B"),
 		"Nothing stops a migration.")
 }
 
@@ -133,7 +136,7 @@ func TestMigrateCheckReportsReadOnlyTopics(t *testing.T) {
 	s := toolRunner{t, brokertest.Start(t).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic orders")
 	s.mustRun(Configs(), "", `$B --alter --topic orders --add-config minikafka.mirror=[{"state":"frozen","sinceMs":1}]`)
-	out, _ := s.execute(MigrateCheck(func(string, int16) error { return nil }), "", "$B")
+	out, _ := s.execute(MigrateCheck(cli.WithClient, func(string, int16) error { return nil }), "", "$B")
 	require.Contains(t, out, "STOP  topic orders is read-only (mirror state frozen)")
 }
 
@@ -146,8 +149,8 @@ func TestMigratePlanRejectsOnlyLossOfConfiguredFlushes(t *testing.T) {
 	s.mustRun(Topics(), "", "$B --create --topic t2 --replica-assignment 2")
 	s.mustRun(Configs(), "", "$B --alter --broker 2 --add-config log.flush.interval.messages=1")
 	require.Eventually(t, c.Node(2).IsDurable, time.Minute, time.Millisecond)
-	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2"), `"t1"`)
-	_, err := s.execute(MigratePlan(), "", "$B --broker-map 2:1")
+	require.Contains(t, s.mustRun(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2"), `"t1"`)
+	_, err := s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 2:1")
 	require.ErrorContains(t, err, "broker 2 has log.flush.interval.messages=1, broker 1 has 9223372036854775807")
 }
 
@@ -157,13 +160,14 @@ func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 1")
 	s.mustRun(Configs(), "", "$B --alter --broker 1 --add-config log.retention.ms=-1")
-	_, err := s.execute(MigratePlan(), "", "$B --broker-map 1:2")
+	_, err := s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2")
 	require.ErrorContains(t, err, "broker 1 has log.retention.ms=-1, broker 2 has none")
-	_, err = s.execute(MigratePlan(), "", "$B --broker-map 1:2 --allow-config-mismatch=false")
+	_, err = s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2 --allow-config-mismatch=false")
 	require.ErrorContains(t, err, "broker 1 has log.retention.ms=-1")
-	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2 --allow-config-mismatch"), `"t1"`)
+	require.Contains(t,
+		s.mustRun(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2 --allow-config-mismatch"), `"t1"`)
 	s.mustRun(Configs(), "", "$B --alter --broker 2 --add-config log.retention.ms=-1")
-	require.Contains(t, s.mustRun(MigratePlan(), "", "$B --broker-map 1:2"), `"t1"`)
+	require.Contains(t, s.mustRun(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2"), `"t1"`)
 }
 
 func TestMigratePlanDetectsNewBrokerThatMayAllowEveryone(t *testing.T) {
@@ -260,7 +264,7 @@ func TestAllowConfigMismatchDoesNotSkipOAuthBearerCheck(t *testing.T) {
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 2")
 	for _, words := range []string{"$B --broker-map 2:1 --allow-config-mismatch", "$B --broker-map 2:1"} {
-		out, err := s.execute(MigratePlan(), "", words)
+		out, err := s.execute(MigratePlan(cli.WithClient), "", words)
 		require.ErrorContains(t, err, "broker 1 has OAUTHBEARER without "+prefix, words)
 		require.NotContains(t, err.Error(), "--allow-config-mismatch",
 			"the error must not suggest a flag that cannot bypass it")
@@ -305,7 +309,7 @@ func TestMigratePlanFailsOnUnauthorizedTopics(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 	s.mustRun(ACLs(), "", "$B --add --allow-principal User:owner --operation All --topic secret")
 	require.Eventually(t, func() bool { // The ACL propagates to each broker asynchronously.
-		_, err := s.execute(MigratePlan(), "", "$B --broker-map 1:2")
+		_, err := s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2")
 		return err != nil &&
 			strings.Contains(
 				err.Error(),

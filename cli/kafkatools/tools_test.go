@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/brokertest"
+	"minikafka/cli"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/testutil/testtier"
 )
@@ -299,7 +300,7 @@ func TestReassignPartitionsToolExecutesVerifiesAndCancels(t *testing.T) {
 	// Produce more data than fits in one fetch response.
 	s.mustRun(ConsoleProducer(), strings.Repeat(strings.Repeat("x", 900_000)+"\n", 3), "$B --topic u")
 	s.mustRun(ReassignPartitions(), "", "$B --execute --throttle 1 --reassignment-json-file "+stuck)
-	_, err = s.execute(MigratePlan(), "", "$B --broker-map 1:2 --topic u")
+	_, err = s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 1:2 --topic u")
 	require.ErrorContains(t, err, "u-0 is being reassigned (replicas 2,1)",
 		"an empty plan would wrongly imply that broker 1 has no replicas")
 	s.mustRun(ReassignPartitions(), "", "$B --cancel --reassignment-json-file "+stuck)

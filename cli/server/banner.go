@@ -30,7 +30,7 @@ func (s *devFlags) printDevBanner(brokers []*broker.Broker, v *config.Values, co
 		}
 		command := program + " inject kill-node 1"
 		if control != localhostAddress(defaultControlPort) {
-			command += " --control-url http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
+			command += " --control-url " + controlURL(control)
 		}
 		s.notes = append(s.notes, "To simulate an outage: "+command+" (see inject --help for more events)")
 	}

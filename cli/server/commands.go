@@ -29,11 +29,15 @@ func RootCommand(version string) *cobra.Command {
 		SilenceErrors: true,
 	}, version)
 	dev := withDevMode(&cobra.Command{
-		Use:     "dev",
-		Short:   "Run a development broker or cluster (the default command)",
-		Long:    "Like minikafka without a command, " + devModeHelp,
-		Example: "minikafka dev --topic orders:3 --schema-registry\nminikafka dev --nodes 3 --data-dir cluster",
-		Args:    cobra.NoArgs,
+		Use:   "dev",
+		Short: "Run a development broker or cluster (the default command)",
+		Long: "Like minikafka without a command, " + devModeHelp + `
+
+With --detach, the broker runs in the background, and takes other ports if the default ones are busy.
+Commands in this directory and below then use it without flags. See also minikafka env and minikafka stop.`,
+		Example: "minikafka dev --detach\nminikafka dev --topic orders:3 --schema-registry\n" +
+			"minikafka dev --nodes 3 --data-dir cluster",
+		Args: cobra.NoArgs,
 	}, version)
 	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), dev,
 		StorageCommand(), migrateCommand(), generateCommand(), secretsCommand(), preStartCommand(), preStopCommand())

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -29,6 +30,9 @@ import (
 // maxDevNodes keeps a mistyped --nodes from exhausting the host.
 const maxDevNodes = 50
 
+// defaultDevListeners applies outside a container, unless the broker is a fixture.
+const defaultDevListeners = "PLAINTEXT://localhost:9092"
+
 // devFlags holds the flags of the development mode.
 type devFlags struct {
 	serverFlags
@@ -36,9 +40,12 @@ type devFlags struct {
 	registry, expireMembers, fixture bool
 	topics, logins                   []string
 	flags                            *pflag.FlagSet
+	// detach is true in the command that starts a broker in the background, and isDetached in that broker.
+	detach, isDetached bool
 
-	hasNodeDirs bool     // Each node has a subdirectory of dataDir. Set by chooseLayout.
-	notes       []string // Additional lines of the banner.
+	claim       *projectClaim // Nil unless this is the broker of a directory.
+	hasNodeDirs bool          // Each node has a subdirectory of dataDir. Set by chooseLayout.
+	notes       []string      // Additional lines of the banner.
 	// initialTopics are those of KAFKA_CREATE_TOPICS and --topic. Set by parseTopics.
 	initialTopics []broker.Topic
 }
@@ -69,6 +76,10 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		"remove a group member one second after its connection closes, so that a restarted consumer resumes at once")
 	own.BoolVar(&s.fixture, "fixture", false,
 		"run for a test: use free ports and a temporary directory, print the addresses as JSON, exit with the parent")
+	own.BoolVarP(&s.detach, detachFlag, "d", false,
+		"run in the background as this directory's broker, on free ports; return when it is ready")
+	own.BoolVar(&s.isDetached, launchedFlag, false, "")
+	own.Lookup(launchedFlag).Hidden = true
 	s.flags.AddFlagSet(own)
 	for removed, replacement := range map[string]string{"port": "listen", "http-port": "http"} {
 		s.flags.Func(removed, "", func(port string) error {
@@ -83,6 +94,9 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 // runCommand runs the development mode, or the configured server. own holds the flags that only the former accepts.
 func (s *devFlags) runCommand(cmd *cobra.Command, own *pflag.FlagSet) (err error) {
 	ctx := cmd.Context()
+	if err := s.prepareDetach(cmd.InOrStdin()); err != nil {
+		return err
+	}
 	if s.fixture {
 		var finish func()
 		ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin())
@@ -105,9 +119,12 @@ func (s *devFlags) runCommand(cmd *cobra.Command, own *pflag.FlagSet) (err error
 	if err != nil {
 		return err
 	}
+	if base != nil && s.detach {
+		return s.launch(cmd)
+	}
 	if base != nil {
 		s.hasQuietLogLevel = !s.fixture && !s.flags.Changed("log-level")
-		return s.runCluster(ctx, cmd.OutOrStdout(), base)
+		return s.withProjectHint(s.runCluster(ctx, cmd.OutOrStdout(), base))
 	}
 	own.VisitAll(func(f *pflag.Flag) {
 		if f.Changed {
@@ -145,7 +162,7 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 		return nil, fmt.Errorf("invalid --data-dir %q: must be the path of a directory", s.dataDir)
 	}
 	base := s.serverFlags
-	base.defaults = map[string]string{"listeners": "PLAINTEXT://localhost:9092"} // Leaves advertised.listeners unset.
+	base.defaults = map[string]string{"listeners": defaultDevListeners} // Leaves advertised.listeners unset.
 	if s.inContainer {
 		// A published port does not reach the container's loopback interface.
 		base.defaults = map[string]string{
@@ -192,7 +209,11 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	// Another directory that exists may hold the user's own files.
 	isOurs := filepath.Clean(s.dataDir) == defaultDataDir || !fileExists(s.dataDir)
 	ports := portReservations{isFixture: s.fixture}
+	defer s.releaseProject()
 	defer ports.close()
+	if err := s.claimDetached(&ports); err != nil {
+		return err
+	}
 	addresses, err := s.reserveAddresses(&ports, base)
 	if err != nil {
 		return err
@@ -214,25 +235,43 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err != nil {
 		return err
 	}
+	if err := s.claimInForeground(log); err != nil {
+		return err
+	}
+	return s.serveCluster(ctx, c, &ports, addresses.control, log)
+}
+
+// serveCluster is the part of runCluster that runs the nodes. control is the address of the control API.
+func (s *devFlags) serveCluster(
+	ctx context.Context, c *devCluster, ports *portReservations, control string, log *slog.Logger,
+) error {
+	c.setClaim(s.claim)
+	ctx, stopWatching := s.watchProject(ctx)
+	defer stopWatching()
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
 	if c.kit != nil {
 		c.kit.StartStoppedNodes = func(ctx context.Context) error { return c.startStoppedNodes(controlCtx, ctx) }
 	}
 	isReady := false
-	err = s.createNodeDirs()
+	var publishErr error
+	err := s.createNodeDirs()
 	if err == nil {
 		err = serveUntilSignal(ctx, c, notifyStopSignals(), log, s.output.exit, func() {
 			brokers := c.runningBrokers()
 			brokerconsole.WarnIfExposed(log, &c.nodes[0].options, brokers[0])
-			c.serveControl(controlCtx, &ports, addresses.control, log)
+			c.serveControl(controlCtx, ports, control, log)
 			isReady = true
-			if s.fixture {
-				s.printReadyLine(c.nodes[0].options.TestKit, addresses.control)
-			} else {
-				s.printDevBanner(brokers, c.nodes[0].options.Config, addresses.control)
+			switch publishErr = s.publish(c, control, ports, log); {
+			case publishErr != nil:
+				stopWatching()
+			case s.fixture:
+				s.printReadyLine(c.nodes[0].options.TestKit, control)
+			default:
+				s.printDevBanner(brokers, c.nodes[0].options.Config, control)
 			}
 		})
+		err = cmp.Or(publishErr, err)
 	}
 	if err == nil && !s.fixture {
 		_, _ = fmt.Fprintln(s.output.stdout, "Mini Kafka has stopped.")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +24,7 @@ import (
 type devNode struct {
 	id      int
 	options broker.Options
+	claim   *projectClaim
 	state   atomic.Pointer[string] // "stopped", "starting", "running" or "stopping".
 	// latest is the broker of the latest start. Unlike the field broker, it can be read while the node stops.
 	latest atomic.Pointer[broker.Broker]
@@ -61,6 +63,7 @@ func (n *devNode) start(ctx context.Context) (wait func() error) {
 			n.state.Store(nil)
 			return fmt.Errorf("node %d: %w", n.id, err)
 		}
+		n.claim.setServing(n, true)
 		n.state.Store(new("running"))
 		return nil
 	})
@@ -86,6 +89,7 @@ func (n *devNode) end(stopBroker func(*broker.Broker) error) error {
 		return nil // A node that failed to start has stopped.
 	}
 	defer n.cancel()
+	n.claim.setServing(n, false)
 	n.state.Store(new("stopping"))
 	defer n.state.Store(nil)
 	return stopBroker(n.broker)
@@ -95,6 +99,7 @@ func (n *devNode) end(stopBroker func(*broker.Broker) error) error {
 // separate processes.
 type devCluster struct {
 	nodes []*devNode
+	claim *projectClaim
 	// kit is nil unless the control API includes the test API.
 	kit *broker.TestKit
 	// hasDefaultTestAPI is true if no config has enabled the test API, which then needs unsecured nodes.
@@ -130,6 +135,7 @@ func (c *devCluster) Start(ctx context.Context) (err error) {
 // Stop stops the brokers, and then the controllers concurrently, because controlled shutdown needs
 // the quorum.
 func (c *devCluster) Stop(ctx context.Context) error {
+	c.claim.retract()
 	for _, n := range c.nodes {
 		// The nodes would warn of each other's absence, or report the interrupted shutdown.
 		if level := n.options.LogLevel; c.isTemporary {
@@ -215,6 +221,8 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		State string `json:"state"`
 		// Ports lets a client tell whether this is the cluster that it has selected. Only the list has it.
 		Ports []int32 `json:"ports,omitempty"`
+		// DataDir lets a command tell whether this is another project's cluster. Only the list has it.
+		DataDir string `json:"dataDir,omitempty"`
 	}
 	respond := func(w http.ResponseWriter, code int, body any) {
 		w.Header().Set("Content-Type", "application/json")
@@ -230,6 +238,7 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 			for _, l := range listeners {
 				s.Ports = append(s.Ports, l.Port)
 			}
+			s.DataDir, _ = filepath.Abs(config.Get(n.options.Config, config.LogDirs)[0]) // Empty means unknown.
 			all = append(all, s)
 		}
 		respond(w, http.StatusOK, all)

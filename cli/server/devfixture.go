@@ -106,9 +106,7 @@ func (s *devFlags) printReadyLine(kit *broker.TestKit, control string) {
 		broker.TestKitInfo
 		DataDir string `json:"dataDir"`
 	}{kit.Info("127.0.0.1"), s.dataDir}
-	if control != "" {
-		line.ControlURL = "http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
-	}
+	line.ControlURL = controlURL(control)
 	if len(s.logins) > 0 {
 		_, line.Security.Password, _ = strings.Cut(s.logins[0], ":")
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"minikafka/cli/project"
 	"minikafka/config"
 	"minikafka/internal/spec/topics"
 )
@@ -116,7 +117,7 @@ func (s *devFlags) createNodeDirs() error {
 }
 
 // defaultDataDir is relative to the working directory, which is often a Git work tree.
-const defaultDataDir = "minikafka-data"
+const defaultDataDir = project.DataDir
 
 // ignoreInGit makes dir ignore itself in Git, so that records and the CA's key are not committed by accident. An
 // existing .gitignore is kept.

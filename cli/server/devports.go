@@ -1,9 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,6 +35,11 @@ func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, 
 type portReservations struct {
 	sockets   sync.Map // Maps the address argument of listen to its net.Listener.
 	isFixture bool     // Allows only loopback addresses, also at run time, and avoids default ports.
+	// chosen maps a default port to the one that stands for it across restarts. It is nil unless the broker is
+	// detached.
+	chosen map[int]int
+	// changes holds a sentence for each port in chosen that was busy.
+	changes []string
 }
 
 // bind is like net.Listen, and rejects the addresses that a fixture must not use.
@@ -76,6 +84,8 @@ func (r *portReservations) reserveList(list string, offset int, isDefault bool) 
 	return mapPorts(list, offset, func(host string, port int) (int, error) {
 		if isDefault && r.isFixture {
 			port = 0
+		} else if isDefault && r.chosen != nil {
+			return r.reserveLasting(host, port)
 		}
 		port, err := r.reserve(host, port)
 		if err != nil && isDefault {
@@ -83,6 +93,30 @@ func (r *portReservations) reserveList(list string, offset int, isDefault bool) 
 		}
 		return port, err
 	})
+}
+
+// reserveLasting reserves the port that stood for defaultPort before, or else defaultPort, or else a random one.
+func (r *portReservations) reserveLasting(host string, defaultPort int) (port int, err error) {
+	// A random port is unlikely to be that of a stopped project, whose application would then reach this broker.
+	// The range is below the ports that systems give to outgoing connections.
+	const firstPort, portCount, attempts = 20000, 10000, 20
+	previous := r.chosen[defaultPort]
+	candidates := []int{cmp.Or(previous, defaultPort), defaultPort}
+	for range attempts {
+		candidates = append(candidates, firstPort+rand.IntN(portCount)) //nolint:gosec // A port is no secret.
+	}
+	for _, candidate := range candidates {
+		if port, err = r.reserve(host, candidate); err != nil {
+			continue
+		}
+		if previous != 0 && port != previous {
+			r.changes = append(r.changes, fmt.Sprintf(
+				"Port %d is now in use, so %d replaces it. Give your application the new address.", previous, port))
+		}
+		r.chosen[defaultPort] = port
+		break
+	}
+	return port, err
 }
 
 // listen implements broker.Options.Listen. It returns a reserved socket only once; a restarted node binds again.
@@ -133,12 +167,22 @@ func (s *devFlags) hasRegistry(base *config.Values) bool {
 	return s.registry || s.flags.Changed("schema-registry-port") || base.IsSet(config.SchemaRegistryListeners.Name())
 }
 
-// reserveAddresses reserves the ports of all nodes. It fails if the Kafka port or an explicit port is busy.
+// hasDefaultListeners reports whether the user has left the choice of the Kafka address to the broker.
+func (s *devFlags) hasDefaultListeners(base *config.Values) bool {
+	listeners, _ := base.Raw("listeners")
+	isOverride := func(override string) bool { return strings.HasPrefix(override, "listeners=") }
+	isChosen := s.listen != "" || slices.ContainsFunc(s.overrides, isOverride) ||
+		lookupEnv(s.environ, "KAFKA_LISTENERS") != "" || base.IsSet("advertised.listeners")
+	return listeners == defaultDevListeners && !isChosen
+}
+
+// reserveAddresses reserves the ports of all nodes. It fails if an explicit port is busy or, in the
+// foreground, the Kafka port.
 func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values) (_ *devAddresses, err error) {
 	listeners := make([]string, s.nodes)
 	for i := range listeners {
 		first, _ := base.Raw("listeners")
-		listeners[i], err = ports.reserveList(first, i, false)
+		listeners[i], err = ports.reserveList(first, i, s.isDetached && s.hasDefaultListeners(base))
 		if err != nil {
 			return nil, s.withErrorHint(nil, err)
 		}

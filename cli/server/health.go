@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,7 @@ import (
 
 	"minikafka/broker/brokertasks"
 	"minikafka/cli"
+	"minikafka/cli/project"
 	"minikafka/config"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/logguard"
@@ -42,6 +44,7 @@ func healthCommand() *cobra.Command {
 		Use:   "health",
 		Short: "Check that the local broker or a cluster is healthy",
 		Long: `Exit with status 0 if the local broker responds. This cheap check is the one for probes.
+Without a flag that describes the local broker, it checks the broker of this directory, if that has one.
 
 With --bootstrap-server or another connection flag, report the problems of that whole cluster, as "cluster health"
 does. Outside the container image, MINIKAFKA_BROKERS and the current profile also select a cluster, unless a flag
@@ -69,47 +72,108 @@ such as --config describes the local broker. "minikafka doctor" also looks for r
 
 // checkHealth returns an error if the broker is not healthy within wait.
 func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error {
-	if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
-		return err
-	}
-	if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
-		return err
-	}
-	v, err := s.readHealthConfig()
-	if err != nil {
-		return err
-	}
-	l, err := healthCheckListener(v)
-	if err != nil {
-		return err
-	}
-	withTLS := l
-	withTLS.Protocol = config.SSL
-	if s.useTLS { // v lacks the configs that are derived for the generated certificate.
-		l = withTLS
-	}
+	usesProject := !runsInImage() && lookupEnv(s.environ, "KAFKA_LISTENERS") == ""
+	cmd.Flags().Visit(func(f *pflag.Flag) { usesProject = usesProject && f.Name == "wait" })
+	unconfigured := *s
+	configuredProbe := sync.OnceValues(func() (*healthProbe, error) { return s.configuredProbe(cmd.Flags()) })
 	for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
-		err = probeListener(cmd.Context(), l)
-		// Outside a container, nothing shows that the broker has --tls, except that it closes the connection.
-		mayNeedTLS := errors.Is(err, io.EOF) && !l.Protocol.UsesTLS()
-		if mayNeedTLS && probeListener(cmd.Context(), withTLS) == nil {
-			l = withTLS
-			err = nil
+		var own *project.Broker
+		if usesProject { // The broker may create its project during the wait.
+			own, _ = project.Find(".") // Another user's project does not count.
 		}
-		// In the development mode, v lacks the directories and the security configs that the mode derives.
-		if err == nil && !s.describesDevMode {
-			err = checkAppliedInLogDirs(v)
-			if err == nil {
-				warnIfGroupsCannotWork(cmd, v, l)
-			}
+		var p *healthProbe
+		var err error
+		if own != nil && own.State != project.Stopped {
+			p, err = unconfigured.projectProbe(own)
+		} else if p, err = configuredProbe(); err != nil {
+			return err
 		}
-		if out := cmd.OutOrStdout(); err == nil && logguard.IsTerminal(out) { // Scripts rely on empty output.
-			_, _ = fmt.Fprintf(out, "The broker is up. For a full check: minikafka health -b %s\n", dialAddress(l))
+		if err == nil {
+			err = p.run(cmd, own)
 		}
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
 	}
+}
+
+// healthProbe holds the listener to probe, and the configs of its broker as far as they are known.
+type healthProbe struct {
+	listener config.Listener
+	values   *config.Values
+	// isPartial is true if values lacks the directories and the security configs that the development mode derives.
+	isPartial bool
+}
+
+// configuredProbe returns the probe of the broker that the flags and the environment describe. On a host, a running
+// broker process may be any project's, so only the image takes its settings.
+func (s *serverFlags) configuredProbe(flags *pflag.FlagSet) (*healthProbe, error) {
+	if runsInImage() {
+		if err := s.inheritContainerConfig(flags, procDir); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.prepareContainer(flags, nil); err != nil {
+		return nil, err
+	}
+	return s.newProbe()
+}
+
+// projectProbe returns the probe of a project's broker that is not stopped.
+func (s *serverFlags) projectProbe(b *project.Broker) (*healthProbe, error) {
+	if b.State == project.Changing {
+		return nil, fmt.Errorf("the broker of %s is starting or stopping; to wait for it, add --wait 1m", b.Dir)
+	}
+	nodes, err := cli.ServingNodes(b)
+	if err != nil {
+		return nil, errors.New(err.Error()) // A failed probe has the exit status 1.
+	}
+	s.listen, s.dataDir = nodes[0], filepath.Join(b.Dir, project.DataDir)
+	s.useTLS = strings.HasSuffix(b.Security.Protocol, "SSL")
+	return s.newProbe()
+}
+
+func (s *serverFlags) newProbe() (*healthProbe, error) {
+	v, err := s.readHealthConfig()
+	if err != nil {
+		return nil, err
+	}
+	l, err := healthCheckListener(v)
+	if s.useTLS { // v lacks the configs that are derived for the generated certificate.
+		l.Protocol = config.SSL
+	}
+	return &healthProbe{l, v, s.describesDevMode}, err
+}
+
+// run makes one attempt. own is the broker of the working directory, or nil.
+func (p *healthProbe) run(cmd *cobra.Command, own *project.Broker) error {
+	err := probeListener(cmd.Context(), p.listener)
+	// If a flag names the broker, nothing shows that it has --tls, except that it closes the connection.
+	if errors.Is(err, io.EOF) && !p.listener.Protocol.UsesTLS() {
+		withTLS := p.listener
+		withTLS.Protocol = config.SSL
+		if probeListener(cmd.Context(), withTLS) == nil {
+			p.listener, err = withTLS, nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if own != nil && own.State == project.Stopped {
+		if err := cli.CheckSubstitute(cmd, own, dialAddress(p.listener)); err != nil {
+			return errors.New(err.Error()) // A failed probe has the exit status 1.
+		}
+	}
+	if !p.isPartial {
+		if err := checkAppliedInLogDirs(p.values); err != nil {
+			return err
+		}
+		warnIfGroupsCannotWork(cmd, p.values, p.listener)
+	}
+	if out := cmd.OutOrStdout(); logguard.IsTerminal(out) { // Scripts rely on empty output.
+		_, _ = fmt.Fprintf(out, "The broker is up. For a full check: minikafka health -b %s\n", dialAddress(p.listener))
+	}
+	return nil
 }
 
 // readHealthConfig resolves only the configs that the health check reads, because a node stays
@@ -147,11 +211,8 @@ func checkAppliedInLogDirs(v *config.Values) error {
 // script exported.
 func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) error {
 	found := findBrokerProcesses(proc)
-	if len(found) > 1 || !runsInImage() {
+	if len(found) > 1 {
 		found = slices.DeleteFunc(found, func(p brokerProcess) bool { return p.serverArgs() == nil })
-	}
-	if !runsInImage() { // On a host, the flags may describe another broker than the running one.
-		found = slices.DeleteFunc(found, func(p brokerProcess) bool { return p.args[0] != "container" })
 	}
 	if len(found) != 1 {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/cli"
 	"minikafka/cli/kafkatools"
 	"minikafka/config"
 	"minikafka/internal/lib/textfile"
@@ -21,7 +22,8 @@ func migrateCommand() *cobra.Command {
 		Use:   "migrate",
 		Short: "Migrate a running cluster from Apache Kafka, or back",
 	}
-	check, plan := kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan()
+	check := kafkatools.MigrateCheck(cli.WithClient, metadata.CheckControllerFeature)
+	plan := kafkatools.MigratePlan(cli.WithClient)
 	check.Example = "minikafka migrate check --bootstrap-server kafka1:9092"
 	plan.Example = "minikafka migrate plan --bootstrap-server kafka1:9092 --broker-map 1:4,2:5,3:6 > plan.json"
 	cmd.AddCommand(check, plan, migrateControllerCommand())

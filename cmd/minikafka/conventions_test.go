@@ -111,8 +111,8 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 		"reads": {
 			"acl list", "backup list", "backup show", "backup verify", "broker stray list", "cluster balance status",
 			"cluster check-restart", "cluster health", "cluster info", "cluster losses", "cluster quorum",
-			"config check", "config show", "diff", "doctor", "dump-log", "export", "generate", "group list",
-			"group show", "health", "lock check",
+			"config check", "config show", "diff", "doctor", "dump-log", "env", "export", "generate", "group list",
+			"group show", "group wait", "health", "lock check",
 			"lock list", "lock show", "log-level list", "migrate check", "migrate plan", "mirror list", "mirror show",
 			"mirror verify", "profile list", "profile show", "quota list", "schema check", "schema diff", "schema list",
 			"schema show", "storage feature-dependencies", "storage info", "storage random-uuid",
@@ -136,7 +136,7 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 			"broker cordon", "broker recommission", "broker uncordon", "cluster balance cancel",
 			"cluster balance pause", "cluster balance resume", "log-level set", "log-level unset",
 			"mirror pause", "mirror resume",
-			"profile create", "profile use", "schema config", "schema mode", "user create",
+			"profile create", "profile use", "schema config", "schema mode", "stop", "user create",
 		},
 	}
 	var listed, found []string

@@ -231,11 +231,12 @@ func probes() []probe {
 
 // nonReadCommands matches the commands with a bootstrap server that need no probe. They change the
 // cluster or a local file, except for those that compare two clusters, generate load or read only backups.
+// group wait prints no result, and fails for the lag that the probes need.
 // With a bootstrap server, health runs cluster health, which has a probe.
 const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|delete|list|restore|show|verify)|` +
 	`broker (cordon|decommission|recommission|stray delete|uncordon)|` +
 	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|console|copy|` +
-	`group (delete|delete-offsets|remove-member|reset)|` +
+	`group (delete|delete-offsets|remove-member|reset|wait)|` +
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +
 	`schema (check|delete|import|register)|` +

@@ -174,7 +174,7 @@ sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
 // parsedOnly matches the examples that TestHelpExamplesRun omits, because they listen on the default ports or need
 // a stopped node's files or an Apache Kafka cluster. TestEveryExampleParses covers them.
 var parsedOnly = regexp.MustCompile(
-	`^minikafka($| -| (dev|server|console|container|dump-log|migrate|storage recover-quorum)\b)`)
+	`^minikafka($| -| (dev|env|server|console|container|dump-log|migrate|storage recover-quorum)\b)`)
 
 // exampleValues replaces the values in examples that depend on the reader's environment, and those
 // that would make the test slow.

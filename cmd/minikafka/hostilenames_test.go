@@ -192,6 +192,9 @@ func (h hostileNames) allCommandLines() (lines [][]string) {
 		if c.Flag("dry-run") != nil {
 			command = append(command, "--dry-run")
 		}
+		if commandName(c) == "group wait" {
+			command = append(command, "--timeout=0")
+		}
 		lines = append(lines, command)
 		placeholder := regexp.MustCompile(`[A-Z][A-Z-]+`).FindString(c.Use)
 		kinds := hostileArguments()[placeholder]

@@ -41,6 +41,7 @@ nav:
       - Run locally:
           - guides/docker.md
           - guides/development.md
+          - guides/scripts.md
           - guides/which-command.md
           - guides/recipes.md
           - guides/records.md

@@ -13,6 +13,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/waits"
 	"minikafka/replication"
 )
 
@@ -59,40 +60,25 @@ func (k *Kit) checkCaughtUp(ctx context.Context, req AwaitCaughtUpRequest) error
 	if err != nil {
 		return err
 	}
-	names := []string{req.Topic}
-	if req.Topic == "" {
-		names = group.inputTopics()
+	state := waits.Group{
+		State: group.State, Members: len(group.Members), IsStable: group.IsStable, IsStreams: group.IsStreams(),
+		Topics: group.inputTopics(),
 	}
-
-	var lagging []string
-	hasTopic := false
-	for _, name := range names {
+	pending, err := state.Pending(req.Topic, func(name string) (lines []string, exists bool, _ error) {
 		topic, err := k.latestTopic(name)
-		if req.Topic == "" && errors.As(err, new(missingTopicError)) { // A subscription may name any topic.
-			continue
+		if req.Topic == "" && errors.As(err, new(missingTopicError)) {
+			return nil, false, nil
 		}
 		if err != nil {
-			return awaitMissingTopic(err)
+			return nil, false, awaitMissingTopic(err)
 		}
-		hasTopic = true
-		lines, err := k.describeLag(ctx, group, topic)
-		if err != nil {
-			return err
-		}
-		lagging = append(lagging, lines...)
+		lines, err = k.describeLag(ctx, group, topic)
+		return lines, true, err
+	})
+	if pending != "" {
+		return unavailableError(pending)
 	}
-
-	isRebalancing := len(group.Members) > 0 && !group.IsStable
-	switch {
-	case !hasTopic:
-		return unavailableError(group.describeState() + ", and no existing topic is known for it")
-	case len(lagging) > 0 && group.IsStreams():
-		return unavailableError(group.describeState() + indentLines(lagging) +
-			"\nKafka Streams commits every 30 s by default; set commit.interval.ms=100 in tests")
-	case isRebalancing || len(lagging) > 0:
-		return unavailableError(group.describeState() + indentLines(lagging))
-	}
-	return nil
+	return err
 }
 
 // groupProgress is a group's state and positions. Its Membership is empty if the group does not exist.
@@ -147,13 +133,6 @@ func (g groupProgress) inputTopics() []string {
 	return slices.Compact(names)
 }
 
-func (g groupProgress) describeState() string {
-	if g.State == "" {
-		return "the group does not exist"
-	}
-	return fmt.Sprintf("the group is %s with %s", g.State, humanize.Count(len(g.Members), "member"))
-}
-
 // describeLag returns a line for each partition of topic that has a record that the group has not committed.
 func (k *Kit) describeLag(ctx context.Context, g groupProgress, topic *metadata.Topic) (lines []string, err error) {
 	ranges, err := k.committedRanges(ctx, topic)
@@ -180,12 +159,13 @@ func (k *Kit) describeLag(ctx context.Context, g groupProgress, topic *metadata.
 			continue
 		}
 
-		position := "no committed offset"
-		if hasCommitted {
-			position = fmt.Sprint("committed offset ", committed)
+		if !hasCommitted {
+			committed = -1
 		}
-		lines = append(lines, fmt.Sprintf("%s: %s, next record at offset %d, end offset %d, assigned to %s",
-			r.leader.TopicPartition(), position, first.Offset, r.end, g.describeOwner(partition)))
+		lines = append(lines, waits.Lag{
+			Topic: topic.Name, Partition: partition.Index, Committed: committed, Next: first.Offset, End: r.end,
+			Owner: g.describeOwner(partition),
+		}.String())
 	}
 	return lines, nil
 }
@@ -196,7 +176,7 @@ func (g groupProgress) describeOwner(partition groupcoord.Partition) string {
 			return describeMember(m)
 		}
 	}
-	return "no member"
+	return ""
 }
 
 // seedReceipt describes the last call of Seed that has written records for a read_committed consumer.

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/waits"
 	"minikafka/protocol"
 	"minikafka/records/recordreader"
 	"minikafka/replication"
@@ -174,28 +174,13 @@ func (r committedRange) hasSameRecords(other committedRange) bool {
 	return r.leader.Partition == other.leader.Partition && r.start == other.start && r.end == other.end
 }
 
-// maxDescribedPartitions limits the lines of a timeout's message.
-const maxDescribedPartitions = 20
-
-// indentLines returns the first lines, each after a line break and an indentation.
-func indentLines(lines []string) string {
-	if omitted := len(lines) - maxDescribedPartitions; omitted > 0 {
-		lines = append(slices.Clip(lines[:maxDescribedPartitions]), fmt.Sprintf("and %d more", omitted))
-	}
-	return strings.Join(append([]string{""}, lines...), "\n  ")
-}
-
 func describeRanges(ranges []committedRange) string {
 	var lines []string
 	for _, r := range ranges {
-		line := fmt.Sprintf("%s: log start offset %d, high watermark %d",
-			r.leader.TopicPartition(), r.start, r.highWatermark)
-		if r.end < r.highWatermark {
-			line += fmt.Sprintf(", open transaction at offset %d", r.end)
-		}
-		lines = append(lines, line)
+		p := r.leader.TopicPartition()
+		lines = append(lines, waits.DescribeLog(p.Topic, p.Partition, r.start, r.end, r.highWatermark))
 	}
-	return indentLines(lines)
+	return waits.Indent(lines)
 }
 
 // committedRanges returns the range of each partition of topic. The ranges include every write and every
