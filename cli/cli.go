@@ -272,7 +272,7 @@ func WithClient(cmd *cobra.Command, run func(client *kgo.Client, servers string)
 func isReadOnly(cmd *cobra.Command) bool {
 	switch cmd.Name() {
 	case "check", "check-restart", "diff", "doctor", "export", "find-hanging", "health", "info", "list", "losses",
-		"plan", "quorum", "show", "status", "trace", "verify":
+		"plan", "quorum", "show", "status", "trace", "verify", "wait":
 		return true
 	case "consume": // A group's member commits offsets or acknowledges records.
 		return !cmd.Flags().Changed("group") && !cmd.Flags().Changed("share-group")

@@ -136,8 +136,9 @@ func TestFixtureFailsOverWithoutWaitingForSessionOfKilledNode(t *testing.T) {
 
 func TestControlPortListsPortsOfNodes(t *testing.T) {
 	t.Parallel()
-	r := startDev(t, t.TempDir())
+	dir := t.TempDir()
+	r := startDev(t, dir)
 	port := r.find(`Mini Kafka is listening on \S+:(\d+), `)
-	require.Equal(t, `200 [{"id":1,"state":"running","ports":[`+port+`]}]`,
+	require.Equal(t, fmt.Sprintf(`200 [{"id":1,"state":"running","ports":[%s],"dataDir":%q}]`, port, dir),
 		r.call(http.MethodGet, r.controlURL()+"/nodes", ""))
 }
