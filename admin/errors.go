@@ -129,8 +129,11 @@ func WithoutErrorCode(err error) error {
 }
 
 // ProduceError adds the cause and the fix to the POLICY_VIOLATION of a read-only topic, the INVALID_RECORD of a
-// compacted one, and INVALID_TIMESTAMP. It returns other errors unchanged.
+// compacted or validated one, and INVALID_TIMESTAMP. It returns other errors unchanged.
 func (c *Cluster) ProduceError(ctx context.Context, topic string, err error) error {
+	if explained := explainSchemaRejection(err); explained != nil {
+		return explained
+	}
 	if errors.Is(err, kerr.InvalidRecord) {
 		configs, _ := c.topicConfigs(ctx, topic) // On error, the cause stays unknown.
 		if strings.Contains(configValue(configs, "cleanup.policy"), "compact") {

@@ -368,6 +368,9 @@ func (s *session) reportWriteFailure(
 	skipped *skippedLines,
 ) error {
 	err = s.explainWrite(topic, err)
+	if errors.Is(err, admin.ErrSchemaRequired) {
+		err = fmt.Errorf("%w\nTo encode JSON with a schema, use --schema SUBJECT or --key-schema SUBJECT", err)
+	}
 	if errors.Is(err, recordwriter.ErrTopicDeleted) {
 		return exitErrorf(exitNotFound,
 			"%w\nAny records that it had stored are gone. To start again, pass the whole input", err)

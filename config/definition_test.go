@@ -300,6 +300,14 @@ func TestDocsAreCurrent(t *testing.T) {
 			}
 		}
 	}
+	b.WriteString("\n## Topic configs for schema validation\n\nThese are Confluent's, and Apache Kafka lacks them. " +
+		"DescribeConfigs lists them only if they are set. " +
+		"See [Reject records without a schema](../guides/schema-registry.md#reject-records-without-a-schema).\n\n")
+	for _, r := range declaredConfigs {
+		if strings.HasPrefix(r.Name, "confluent.") {
+			b.WriteString(definitionMarkdown(r))
+		}
+	}
 	b.WriteString("\n## Broker configs specific to Mini Kafka\n\n")
 	for _, r := range declaredConfigs {
 		if strings.HasPrefix(r.Name, extensionPrefix) {

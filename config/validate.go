@@ -366,5 +366,5 @@ func (v *Values) ValidateTopic(overrides map[string]string) error {
 	); err == nil && on == true {
 		return &Error{Text: "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."}
 	}
-	return nil
+	return validateSchemaValidation(t)
 }

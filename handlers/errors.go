@@ -81,6 +81,7 @@ var errorTable = []struct {
 	{ErrInvalidAcks, kerr.InvalidRequiredAcks},
 	{ErrTransactionalIDAuthorization, kerr.TransactionalIDAuthorizationFailed},
 	{ErrDuplicatePartition, kerr.InvalidRequest},
+	{errRegistryUnavailable, kerr.NotEnoughReplicas}, // See ErrProducerLimit.
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	// The connection or broker is closing; the operation may still take effect.

@@ -62,6 +62,8 @@ type produceCall struct {
 	// decompression limits the request's decompression work. It is nil until the first compressed
 	// batch.
 	decompression *protocol.DecompressionBudget
+	// receivedAt is a time of the real clock after the request has arrived. It is zero until a topic validates schemas.
+	receivedAt time.Time
 }
 
 // handleProduce appends the records of each partition, and then:
@@ -261,7 +263,7 @@ func (c *produceCall) appendToPartition(
 		appendReq.TransactionV2 = c.version >= produceImplicitAddVersion
 	}
 
-	// This is Partition.Append, except that it keeps pipelined batches in order across a restore.
+	// This is Partition.Append, with schema validation, and with pipelined batches kept in order.
 	result, err := c.appendInSequence(partition, appendReq, batch.BaseSequence())
 	if err != nil {
 		recordAppendFailure(partition, entry, len(records), err)
@@ -383,6 +385,7 @@ func hasClientMessage(err error) bool {
 		errors.Is(err, replication.ErrRestoring) ||
 		errors.Is(err, logstore.ErrUnusableName) ||
 		errors.Is(err, logstore.ErrProducerLimit) ||
+		errors.Is(err, errRegistryUnavailable) ||
 		errors.Is(err, errRegistryTopic)
 }
 

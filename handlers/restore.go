@@ -133,38 +133,39 @@ func (h *Handlers) advanceFencingTokens(partition *replication.Partition, action
 // the producer may have abandoned. It exceeds the clients' default backoffs.
 const retryOrderTimeout = 30 * time.Second
 
-// PendingRetries holds, for each partition, the first batch of a connection that a restore has
-// rejected.
+// PendingRetries holds, for each partition, the first batch of a connection that a restore or an
+// outage of the schema registry has rejected.
 type PendingRetries map[logstore.TopicPartition]pendingRetry
 
 type pendingRetry struct {
 	sequence  int32
 	expiresAt time.Time
+	cause     error
 }
 
-// appendInSequence is Partition.Append, but also rejects the batches that follow one that a restore
-// has rejected, until that one is retried. A restored log accepts any first sequence number. If the
-// restore ended between two pipelined requests, the earlier batch would otherwise be out of order,
-// which is fatal for librdkafka.
+// appendInSequence is appendValidated, but also rejects the batches that follow one in PendingRetries,
+// until that one is retried. A log accepts any first sequence number of a producer. If a later batch
+// passed, because the restore had ended or its schema was known, the earlier batch would be out of
+// order, which is fatal for librdkafka.
 func (c *produceCall) appendInSequence(
 	p *replication.Partition, r replication.AppendRequest, sequence int32,
 ) (replication.AppendResult, error) {
 	retries := c.request.PendingRetries
 	if retries == nil {
-		return p.Append(r)
+		return c.appendValidated(p, r)
 	}
 	first, isPending := (*retries)[p.TopicPartition()]
 	if isPending && sequence > first.sequence && c.h.Clock.Now().Before(first.expiresAt) {
-		return replication.AppendResult{}, replication.ErrRestoring
+		return replication.AppendResult{}, first.cause
 	}
 
-	result, err := p.Append(r)
-	if errors.Is(err, replication.ErrRestoring) {
+	result, err := c.appendValidated(p, r)
+	if errors.Is(err, replication.ErrRestoring) || errors.Is(err, errRegistryUnavailable) {
 		if *retries == nil {
 			*retries = PendingRetries{}
 		}
-		(*retries)[p.TopicPartition()] = pendingRetry{sequence, c.h.Clock.Now().Add(retryOrderTimeout)}
-	} else if isPending && err == nil {
+		(*retries)[p.TopicPartition()] = pendingRetry{sequence, c.h.Clock.Now().Add(retryOrderTimeout), err}
+	} else if isPending && (err == nil || errors.Is(err, protocol.ErrInvalidRecord)) {
 		delete(*retries, p.TopicPartition())
 	}
 	return result, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,6 +26,10 @@ type SchemaRegistry interface {
 	ServeCall(ctx context.Context, req *registryspec.Request) *registryspec.Response
 	// CheckProduce returns nil if clients may produce to the registry's topic.
 	CheckProduce(ctx context.Context) *kerr.Error
+	// RecentSchemas returns schemas that a rule selects. It may omit new ones.
+	RecentSchemas(rule *registryspec.SubjectRule) *registryspec.SchemaSet
+	// ConfirmedSchemas returns all schemas that a rule has selected at some time after since.
+	ConfirmedSchemas(rule *registryspec.SubjectRule, since time.Time) (*registryspec.SchemaSet, error)
 }
 
 // errRegistryTopic rejects a Produce request for the topic of the schema registry.

@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -120,6 +119,8 @@ type RecordIterator struct {
 	// skipPayloads disables buffering of large records: their Key and Value are empty or nil, and
 	// headers are omitted.
 	skipPayloads bool
+	// checkedHeaders, if not nil, makes a large record retain what a FieldChecker needs.
+	checkedHeaders []string
 	// Budget, if not nil, is charged for the decompressed data on Close.
 	budget *DecompressionBudget
 	// Release, if not nil, releases the semaphores that limit decompression concurrency and memory.
@@ -273,7 +274,7 @@ func (it *RecordIterator) nextCompressed(r *Record) error {
 			ErrRecordSize, size, it.maxRecordBytes)
 	}
 	if it.skipPayloads && size > streamBufferSize {
-		return mapStreamError(skipRecordPayload(it.stream, size, it.maxIntBytes, r))
+		return mapStreamError(it.skipRecordPayload(size, r))
 	}
 	body, err := it.stream.readBytes(int(size))
 	if err != nil {
@@ -314,54 +315,6 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 	default:
 		return mapStreamError(err)
 	}
-}
-
-// skipRecordPayload validates a record of size bytes without buffering it. It sets only r's deltas
-// and whether the key and value are null. It returns ErrInvalidRecord or a stream error.
-func skipRecordPayload(s *decompressStream, size int64, maxIntBytes int, r *Record) error {
-	end := s.consumedBytes() + size
-	var err error
-	varint := func(maxBytes int) (v int64) {
-		if err == nil {
-			v, err = s.readVarint(maxBytes)
-		}
-		return v
-	}
-	skip := func() []byte { // Skips one nullable field.
-		n := varint(maxIntBytes)
-		if n < 0 || err != nil {
-			return nil
-		}
-		if n > end-s.consumedBytes() {
-			err = errInvalidRecordStructure
-			return nil
-		}
-		err = s.skip(n)
-		return []byte{}
-	}
-	_, err = s.ReadByte() // Skip the record attributes.
-	*r = Record{
-		TimestampDelta: varint(binary.MaxVarintLen64), OffsetDelta: int32(varint(maxIntBytes)),
-		Key: skip(), Value: skip(),
-	}
-	headers := varint(maxIntBytes)
-	if headers < 0 || headers > size {
-		return cmp.Or(err, errInvalidRecordStructure)
-	}
-	if err == nil {
-		err = s.countItems(headers)
-	}
-
-	for i := int64(0); i < 2*headers && err == nil; i++ {
-		if field := skip(); field == nil && i%2 == 0 { // Header keys must not be null.
-			return cmp.Or(err, errInvalidRecordStructure)
-		}
-	}
-
-	if err == nil && s.consumedBytes() != end {
-		err = errInvalidRecordStructure
-	}
-	return err
 }
 
 // parseRecord decodes a record from b, which excludes the length prefix. This is the hot loop of

@@ -28,6 +28,8 @@ type ValidateOptions struct {
 	// shared limit.
 	Decompression *DecompressionBudget
 	NowMs         int64
+	// Checkers reject keys and values by their first bytes.
+	Checkers FieldCheckers
 	// Internal is set if the broker built the batches. Only their framing, size and checksum are
 	// then checked.
 	Internal bool
@@ -237,17 +239,8 @@ type recordsSummary struct {
 // cause no allocations.
 func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 	res := recordsSummary{maxTimestamp: NoTimestamp, sequential: true}
-	it := b.IterateWithLimit(o.MaxDecompressedBytes)
+	it := o.iterate(b)
 	defer it.Close()
-	it.skipPayloads = true
-	it.maxIntBytes = strictIntBytes
-	it.budget = o.Decompression
-	if it.stream != nil {
-		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
-		if it.budget != nil {
-			it.budget.limitStream(it.stream)
-		}
-	}
 
 	var (
 		r          Record
@@ -257,6 +250,7 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 	base := b.BaseTimestamp()
 	logAppendTime := b.IsLogAppendTime()
 	earliest, latest := o.timestampRange()
+	hasCheckers := !o.Checkers.isEmpty()
 	for ; it.Next(&r); index++ {
 		timestamp := base + r.TimestampDelta
 		if logAppendTime {
@@ -270,6 +264,8 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 					index, "Compacted topic cannot accept message without key in topic partition "+o.topicPartition(),
 				)
 			}
+		case hasCheckers && !o.Checkers.accepts(&r):
+			o.Checkers.addError(&recordErrs, index, &r)
 		case !o.LogAppendTime && timestamp != NoTimestamp:
 			isOutOfRange := timestamp < earliest || timestamp > latest
 			if isOutOfRange && recordErrs.countError(true) {
@@ -294,6 +290,22 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 		return res, fmt.Errorf("%w in topic partition %s", err, o.topicPartition())
 	}
 	return res, recordErrs.err()
+}
+
+// iterate returns an iterator over a produced batch, with the limits of o.
+func (o *ValidateOptions) iterate(b Batch) RecordIterator {
+	it := b.IterateWithLimit(o.MaxDecompressedBytes)
+	it.skipPayloads = true
+	it.maxIntBytes = strictIntBytes
+	it.budget = o.Decompression
+	if it.stream != nil {
+		it.checkedHeaders = o.Checkers.headerNames()
+		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
+		if it.budget != nil {
+			it.budget.limitStream(it.stream)
+		}
+	}
+	return it
 }
 
 // timestampRange returns the accepted range of record timestamps. The bounds saturate, whereas the

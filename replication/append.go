@@ -61,6 +61,7 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o.ProduceVersion = r.ProduceVersion
 	o.Internal = r.Internal
 	o.Decompression = r.Decompression
+	o.Checkers = r.Checkers
 	now := p.clock.Now()
 	var skewMs int64
 	if p.manager.o.ClockSkew != nil {

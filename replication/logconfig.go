@@ -18,8 +18,9 @@ type topicConfig struct {
 	log logstore.Config
 	// validate holds the topic's batch validation options; validateBatch adds the per-request
 	// fields.
-	validate  protocol.ValidateOptions
-	minInsync int32
+	validate     protocol.ValidateOptions
+	minInsync    int32
+	subjectRules config.SubjectRules
 	// deletable is true if DeleteRecords is allowed: cleanup.policy is not only "compact".
 	deletable             bool
 	allowsUncleanElection bool
@@ -61,8 +62,9 @@ func newTopicConfig(topic string, v *config.Values) *topicConfig {
 			CompressionLevel:     compressionLevel(v),
 			MaxDecompressedBytes: c.MaxDecompressedMessageBytes,
 		},
-		minInsync: config.Get(v, config.MinInsyncReplicas),
-		deletable: c.CleanupDelete || !c.CleanupCompact,
+		subjectRules: config.SchemaValidation(topic, v),
+		minInsync:    config.Get(v, config.MinInsyncReplicas),
+		deletable:    c.CleanupDelete || !c.CleanupCompact,
 
 		allowsUncleanElection: config.Get(v, config.UncleanLeaderElectionEnable),
 
@@ -70,6 +72,9 @@ func newTopicConfig(topic string, v *config.Values) *topicConfig {
 		throttledFollowers: newThrottledReplicas(config.Get(v, config.FollowerReplicationThrottledReplicas)),
 	}
 }
+
+// SubjectRules returns the schema validation that the topic demands of producers, or nil.
+func (p *Partition) SubjectRules() config.SubjectRules { return p.config.Load().subjectRules }
 
 // compressionLevel returns the level for the topic's compression.type. Batches that are
 // recompressed with the producer's codec use that codec's default level.

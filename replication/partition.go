@@ -210,6 +210,7 @@ type AppendRequest struct {
 	// Collects unblocked delayed operations; may be nil. Otherwise the caller must call its StartFlushes.
 	Actions       *ActionQueue
 	Decompression *protocol.DecompressionBudget // The request's decompression budget; may be nil.
+	Checkers      protocol.FieldCheckers        // They apply the partition's SubjectRules.
 }
 
 // AppendResult describes a completed append. With acks=all, the high watermark must reach

@@ -169,11 +169,20 @@ func (d Defaults) Overrides(
 		_, isOwn := own[key]
 		if err := d.checkCopied(purpose, key, value, isOwn); err != nil {
 			omitted[key] = err
-		} else if isOwn || !slices.Equal(d[key], []string{value}) {
+		} else if isOwn || !slices.Equal(d.valuesOf(key), []string{value}) {
 			overrides[key] = value
 		}
 	}
 	return overrides, omitted
+}
+
+// valuesOf returns the values that topics inherit for a config, even if DescribeConfigs omits it unless it is set.
+func (d Defaults) valuesOf(key string) []string {
+	if def := config.Lookup(config.TopicScope, key); d[key] == nil && def != nil && len(def.Synonyms()) == 0 {
+		value, _ := def.Default()
+		return []string{value}
+	}
+	return d[key]
 }
 
 // checkCopied returns the reason why a value of the source is not copied, or nil.

@@ -87,3 +87,12 @@ func TestDefaultsFollowThePrecedenceOfEachBroker(t *testing.T) {
 	require.Equal(t, []string{"3600000", "5", "hidden"}, retention(nil))
 	require.Equal(t, []string{"-1", "5"}, retention(map[string]string{"log.retention.ms": "-1"}))
 }
+
+func TestSchemaValidationIsCopiedButNotItsDefault(t *testing.T) {
+	const keys, values = "confluent.key.schema.validation", "confluent.value.schema.validation"
+	// Confluent's brokers describe these configs for every topic.
+	own, inherited := map[string]string{values: "true"}, map[string]string{keys: "false"}
+	overrides, omitted := Defaults{}.Overrides(Mirror, own, inherited)
+	require.Empty(t, omitted)
+	require.Equal(t, map[string]string{values: "true"}, overrides)
+}

@@ -207,7 +207,10 @@ func newTopicConfigs(
 		)
 	}
 	records = diffConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs)
-	return configs, records, validateTopicConfigs(v, configs)
+	if err := validateTopicConfigs(v, configs); err != nil {
+		return nil, nil, err
+	}
+	return configs, records, checkSchemaValidation(v, t.Topic, nil, configs)
 }
 
 // assignReplicas returns the replicas of each partition of a new topic, from the request's manual

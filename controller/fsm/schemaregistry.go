@@ -81,7 +81,7 @@ func validateRegistryConfigs(v View, r metadata.Resource, next map[string]string
 		if isRegistry && IsCompactOnly(v.Config, current) && !IsCompactOnly(v.Config, next) {
 			return registryTopicError(v.Image, "given another cleanup.policy than compact")
 		}
-		return nil
+		return checkSchemaValidation(v, r.Name, current, next)
 	}
 
 	value, isSet := next[key]
@@ -92,6 +92,29 @@ func validateRegistryConfigs(v View, r metadata.Resource, next map[string]string
 		return protocol.NewAPIError(kerr.InvalidConfig, "%s can be set only as a cluster-wide default.", key)
 	}
 	return validateIssuedSchemaIDs(v.Image, current[key], value)
+}
+
+// checkSchemaValidation rejects a change that enables schema validation where it would stop all writes. A mirror or
+// a restore may copy the configs before the cluster has a registry, because its topic takes no writes yet.
+func checkSchemaValidation(v View, topic string, current, next map[string]string) *apiError {
+	validates := func(configs map[string]string) bool {
+		return config.SchemaValidation(topic, v.Config.Topic(configs)) != nil
+	}
+	if !validates(next) || validates(current) {
+		return nil
+	}
+	if contents := topics.Lookup(topic).Contents; contents != "" {
+		return protocol.NewAPIError(kerr.InvalidConfig,
+			"Topic %s cannot validate schemas, because it holds %s.", topic, contents)
+	}
+	mirror, _ := mirrorspec.ParseTopic(next) // An invalid state is rejected separately.
+	if !v.Image.HasSchemaRegistry() && !mirror.State.ReadOnly() {
+		return protocol.NewAPIError(kerr.InvalidConfig, "Topic %s cannot validate schemas, because the cluster has "+
+			"no built-in schema registry. Enable that with the broker config %s, or start a development broker "+
+			"with --schema-registry.",
+			topic, config.SchemaRegistryListeners.Name())
+	}
+	return nil
 }
 
 // validateIssuedSchemaIDs accepts a change only from the current leader of the registry's topic. A

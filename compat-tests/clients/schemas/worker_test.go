@@ -89,6 +89,10 @@ type serdeRequest struct {
 	// worker supports it and Headers.
 	IDInHeader bool              `json:"idInHeader,omitempty"`
 	Headers    map[string][]byte `json:"headers,omitempty"`
+	// Strategy is the subject name strategy of the Python worker: "RECORD", "TOPIC_RECORD", or empty for the default.
+	Strategy string `json:"strategy,omitempty"`
+	// Producer, if not nil, holds the configs of a librdkafka producer with which the Python worker writes its output.
+	Producer map[string]string `json:"producer,omitempty"`
 	// ReadBack makes the Python worker deserialize its own output with the same registry client.
 	ReadBack bool `json:"readBack,omitempty"`
 }

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"strings"
@@ -224,6 +225,24 @@ func (s *Schema) Messages() []string {
 		return p.Messages()
 	}
 	return nil
+}
+
+// RecordNames returns the names that the record name strategies of serializers can take from the schema: the full name
+// of an Avro type, the title of a JSON schema, or those of the Protobuf messages.
+func (s *Schema) RecordNames() []string {
+	switch p := s.parsed.(type) {
+	case *avro.Schema:
+		return []string{p.Name()}
+	case *protobuf.Schema:
+		return p.Messages()
+	}
+	var root struct {
+		Title string `json:"title"`
+	}
+	if json.Unmarshal([]byte(s.Text()), &root) != nil || root.Title == "" { // A schema can also be a boolean.
+		return nil
+	}
+	return []string{root.Title}
 }
 
 // MessageName returns the full name of the Protobuf message that a payload's indexes select.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,6 +31,8 @@ type Service interface {
 	Handler(Authenticator) http.Handler
 	ServeCall(context.Context, *registryspec.Request) *registryspec.Response
 	CheckProduce(context.Context) *kerr.Error
+	RecentSchemas(*registryspec.SubjectRule) *registryspec.SchemaSet
+	ConfirmedSchemas(_ *registryspec.SubjectRule, since time.Time) (*registryspec.SchemaSet, error)
 	CheckHealth(*health.Node)
 	Stats() *Stats
 	DeleteSubjects(context.Context) error
@@ -43,6 +46,8 @@ type SchemaQuery struct {
 	ID            int
 	// MinClaim omits a schema with the ID whose subjects all have a weaker claim on the data of Subject.
 	MinClaim registryspec.Claim
+	// OriginSubject, if not empty, is the Subject of a dead letter's original topic. A claim on its data also counts.
+	OriginSubject string
 }
 
 // Schema converts between JSON and payloads. schemaformat.Schema implements and documents the methods.

@@ -13,6 +13,7 @@ import (
 const (
 	methodForeignGroup   = "FOREIGN-GROUP"
 	methodDeleteSubjects = "DELETE-SUBJECTS"
+	methodSchemaSet      = "SCHEMA-SET"
 )
 
 // describeForeignGroup runs on the coordinator of foreignGroup, and responds with whether it has members.

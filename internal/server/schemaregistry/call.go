@@ -80,6 +80,9 @@ func (c *call) update(ctx context.Context, growth int, f func(*Machine) ([]coord
 	c.mayHaveWritten = c.mayHaveWritten || hasRecords.Load() || ctx.Err() != nil
 	if err == nil && hasRecords.Load() {
 		l.isOwner.Store(true)
+		if growth == 0 {
+			c.service.sets.deletions.Add(1)
+		}
 		// Metrics and memory then reflect the change.
 		l.Read(func(m *Machine, _ time.Time, from coordinator.Token) coordinator.Result {
 			l.measure(m)

@@ -52,7 +52,7 @@ func newDigest(parts ...string) digest {
 }
 
 // schema is the content that an ID stands for. The versions with that ID share it. It is immutable, except
-// for keys.
+// for keys and recordNames.
 type schema struct {
 	schemaBody
 	// references, metadata and ruleSet are canonical forms of those fields, or empty.
@@ -61,6 +61,8 @@ type schema struct {
 	textIdentity digest
 	// keys is nil until the text has been parsed.
 	keys atomic.Pointer[parsedKeys]
+	// recordNames is nil until the validation of a topic has needed it.
+	recordNames atomic.Pointer[[]string]
 }
 
 // parsedKeys holds the hashes of Key and EquivalenceKey of a schemaformat.Schema.

@@ -108,6 +108,7 @@ var routes = sync.OnceValue(func() []route {
 
 		{method: methodForeignGroup, path: "/", handle: (*call).describeForeignGroup, isLocal: true, isInternal: true},
 		{method: methodDeleteSubjects, path: "/", handle: (*call).deleteAllSubjects, isInternal: true},
+		{method: methodSchemaSet, path: "/", handle: (*call).describeSchemaSet, isInternal: true},
 	}
 	for i := range table {
 		r := &table[i]

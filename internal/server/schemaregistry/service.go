@@ -60,6 +60,7 @@ type Service struct {
 	cpu    *limit.Keyed
 	parsed cache[*schema, *schemaformat.Schema]
 	ids    cache[cachedID, cachedSchema]
+	sets   schemaSets
 	// outageUntil is the end of the outageHoldoff, or nil.
 	outageUntil atomic.Pointer[time.Time]
 	// unreachable is the last request's failure to reach the leader, or nil.
@@ -81,6 +82,8 @@ func NewService(o registryapi.Options) *Service {
 	s.parsed.limit = s.limits.cache
 	s.ids.account = account
 	s.ids.limit = s.limits.cache
+	s.sets.byRule.account = account
+	s.sets.byRule.limit = s.limits.cache
 	s.requests = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.responses = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.lists = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
@@ -131,6 +134,7 @@ func (s *Service) Apply(image *metadata.Image, _ *metadata.Delta) {
 	if t == nil || t.ID != s.topicID { // A new topic may have the same leader epoch.
 		s.shards.UpdateLeadership(nil)
 		s.ids.clear()
+		s.sets.byRule.clear()
 	}
 	if t == nil {
 		s.applied.Store(nil)

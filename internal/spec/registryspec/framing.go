@@ -44,22 +44,39 @@ func ParseFramed(header, data []byte) (f Framed, ok bool, err error) {
 	if data == nil {
 		return f, false, nil
 	}
-	if header != nil {
-		data = slices.Concat(header, data)
-	}
-	hasIDHeader := len(header) > idBytes && header[0] == magicID
+	prefix := SchemaPrefix(header, data)
 	switch {
-	case len(header) > guidBytes && header[0] == magicGUID:
-		f = Framed{GUID: FormatUUID(data[1:]), Prefix: data[:1+guidBytes]}
-	case header != nil && !hasIDHeader:
+	case prefix == nil && header != nil:
 		return f, false, errors.New("invalid schema ID header")
-	case len(data) > idBytes && data[0] == magicID && int32(binary.BigEndian.Uint32(data[1:])) > 0:
-		f = Framed{ID: int(binary.BigEndian.Uint32(data[1:])), Prefix: data[:1+idBytes]}
+	case prefix == nil:
+		return f, false, nil
+	case prefix[0] == magicGUID:
+		f.GUID = FormatUUID(prefix[1:])
+	case int32(binary.BigEndian.Uint32(prefix[1:])) > 0:
+		f.ID = int(binary.BigEndian.Uint32(prefix[1:]))
 	default:
 		return f, false, nil
 	}
-	f.Payload = data[len(f.Prefix):]
+	if header != nil {
+		data = slices.Concat(header, data)
+	}
+	f.Prefix, f.Payload = data[:len(prefix)], data[len(prefix):]
 	return f, true, nil
+}
+
+// SchemaPrefix returns the magic byte and the ID or GUID of a key or a value, or nil if it has none. header is the
+// value of its schema ID header, or nil. It does not allocate.
+func SchemaPrefix(header, data []byte) []byte {
+	if len(header) > guidBytes && header[0] == magicGUID {
+		return header[:1+guidBytes]
+	}
+	if header != nil {
+		data = header
+	}
+	if len(data) > idBytes && data[0] == magicID {
+		return data[:1+idBytes]
+	}
+	return nil
 }
 
 // FormatUUID returns the first 16 bytes of b in the standard text form of a UUID.

@@ -5,12 +5,22 @@ import sys
 
 import google.protobuf.timestamp_pb2  # noqa: F401 (generated code registers the built-in files)
 import google.type.date_pb2  # noqa: F401
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka import KafkaException, Producer
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+    header_schema_id_serializer,
+    record_subject_name_strategy,
+    topic_record_subject_name_strategy,
+)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
+
+STRATEGIES = {"RECORD": record_subject_name_strategy, "TOPIC_RECORD": topic_record_subject_name_strategy}
 
 
 def message_class(request):
@@ -29,6 +39,8 @@ def serialize(request, client, context):
         conf = {"auto.register.schemas": False, "use.latest.version": request["mode"] == "latest"}
     if request.get("idInHeader"):
         conf["schema.id.serializer"] = header_schema_id_serializer
+    if request.get("strategy"):
+        conf["subject.name.strategy"] = STRATEGIES[request["strategy"]]
     if request["type"] == "PROTOBUF":
         cls = message_class(request)
         return ProtobufSerializer(cls, client, conf)(json_format.ParseDict(request["value"], cls()), context)
@@ -49,6 +61,23 @@ def deserialize(request, client, context):
     return JSONDeserializer(None, schema_registry_client=client)(data, context)
 
 
+def produce(request, data, headers):
+    """Writes enough copies of a record for librdkafka to compress them, and a tombstone."""
+    producer, errors = Producer(request["producer"]), []
+    is_transactional = "transactional.id" in request["producer"]
+    if is_transactional:
+        producer.init_transactions()
+        producer.begin_transaction()
+    for value in [data] * 20 + [None]:
+        producer.produce(request["topic"], value, headers=headers, on_delivery=lambda error, _: errors.append(error))
+    producer.flush()
+    for error in errors:
+        if error is not None:
+            raise KafkaException(error)
+    if is_transactional:
+        producer.commit_transaction()
+
+
 for line in sys.stdin:
     request = json.loads(line)
     headers = {name: base64.b64decode(value) for name, value in request.get("headers", {}).items()}
@@ -60,6 +89,8 @@ for line in sys.stdin:
             else:
                 response = {"data": base64.b64encode(serialize(request, client, context)).decode()}
                 response["headers"] = {name: base64.b64encode(value).decode() for name, value in headers.items()}
+                if request.get("producer"):
+                    produce(request, base64.b64decode(response["data"]), headers)
                 if request.get("readBack"):
                     response["value"] = deserialize(request | response, client, context)
     except Exception as e:

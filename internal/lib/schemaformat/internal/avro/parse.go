@@ -29,6 +29,9 @@ type Schema struct {
 	tagged bool
 }
 
+// Name returns the full name of the schema's type, or the kind of a type without a name.
+func (s *Schema) Name() string { return s.root.tag() }
+
 // node is a type. All uses of a named type share one node.
 type node struct {
 	kind    string // a primitive type, record, enum, fixed, array, map or union; "" until defined
