@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -191,7 +192,8 @@ func (x *exporter) writeRecord(ctx context.Context) error {
 	if x.format == "keys" {
 		field, decoded = r.Key, &r.DecodedKey
 	}
-	if decoded.Err != nil { // Only a JSON line can hold the reason.
+	// Only a JSON line can hold the reason. Another registry's format has no other form here than its bytes.
+	if decoded.Err != nil && !errors.Is(decoded.Err, schema.ErrOtherFraming) {
 		return fmt.Errorf("failed to decode %s-%d at offset %d: %w", r.Topic, r.Partition, r.Offset, decoded.Err)
 	}
 	if decoded.JSON != nil {

@@ -202,7 +202,8 @@ func IsLookupFailure(err error) bool {
 // MayBeDecodable reports whether data that failed to decode with err may nevertheless be valid, so that the result
 // of a filter is unknown. It is false if the registry has no such schema or the data does not match it.
 func MayBeDecodable(err error) bool {
-	return IsLookupFailure(err) || errors.Is(err, ErrNoRegistry) || errors.Is(err, schemaformat.ErrTooLarge)
+	return IsLookupFailure(err) || errors.Is(err, ErrNoRegistry) || errors.Is(err, schemaformat.ErrTooLarge) ||
+		errors.Is(err, errIncompleteSample)
 }
 
 func ignoreNotFound(err error) error {

@@ -19,6 +19,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/deadletter"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/records/recordgen"
 )
@@ -63,6 +64,7 @@ type cacheEntry struct {
 	expires time.Time
 
 	claim         registryspec.Claim // It needs schemaKey.needsUses.
+	uses          []SubjectVersion   // See foundSchema.
 	hasWriteRules bool
 }
 
@@ -127,8 +129,11 @@ func (d *Decoder) DecodeValue(ctx context.Context, r *admin.Record) {
 	_, valuePrefix := d.headers.find(r)
 	if d.PlainValue.appliesTo(valuePrefix, r.Value) {
 		r.DecodedValue = d.PlainValue.decode(r.Value, d.MaxBytes)
-	} else {
-		r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+		return
+	}
+	r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+	if r.DecodedValue.JSON == nil && r.DecodedValue.Err == nil {
+		r.DecodedValue.Err = checkOtherFraming(r.Value, d.headers.hasApicurioID)
 	}
 }
 
@@ -147,13 +152,18 @@ func (d *Decoder) DecodeKey(ctx context.Context, r *admin.Record) {
 	}
 }
 
-// schemaHeaders finds the schema ID headers of records.
+// schemaHeaders finds the headers that are evidence of a record's schemas.
 type schemaHeaders struct {
+	// origins holds the topics that the current record, as a dead letter, has come from.
+	origins       [][]byte
+	hasApicurioID bool // A header of the current record names the schema of its value in Apicurio Registry.
+
 	keyPrefix, valuePrefix []byte
 	visit                  func(name, value []byte) bool // It is reused, because a loop would allocate.
 }
 
-// find returns the values of the schema ID headers, or nil. The last header with a name applies.
+// find makes r the current record, and returns the values of its schema ID headers, or nil. The last header with a name
+// applies.
 func (h *schemaHeaders) find(r *admin.Record) (keyPrefix, valuePrefix []byte) {
 	if h.visit == nil {
 		h.visit = func(name, value []byte) bool {
@@ -163,9 +173,14 @@ func (h *schemaHeaders) find(r *admin.Record) (keyPrefix, valuePrefix []byte) {
 			case registryspec.ValueSchemaHeader:
 				h.valuePrefix = value
 			}
+			if deadletter.IsTopicHeader(name) {
+				h.origins = append(h.origins, value)
+			}
+			h.hasApicurioID = h.hasApicurioID || isApicurioHeader(name)
 			return true
 		}
 	}
+	h.origins, h.hasApicurioID = h.origins[:0], false
 	r.Headers(h.visit)
 	keyPrefix, valuePrefix = h.keyPrefix, h.valuePrefix
 	h.keyPrefix, h.valuePrefix = nil, nil
@@ -197,8 +212,8 @@ func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, tex
 	return nil, admin.Errorf(admin.ErrInvalidArgument, "the header has nonstandard message indexes; select a subject")
 }
 
-// decodeFramed decodes data. header is the value of its schema ID header, or nil. The result is zero if data has no
-// schema; see evidence.go.
+// decodeFramed decodes data of the current record of d.headers. header is the value of its schema ID header, or nil.
+// The result is zero if data has no schema; see evidence.go.
 func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
 	framed, ok, err := registryspec.ParseFramed(header, data)
 	if !ok {
@@ -210,7 +225,8 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	decoded := d.decodePayload(&key, entry, framed.Payload)
 	switch {
 	case mayBeLong && decoded.JSON != nil:
-		if applies, err := d.appliesToLong(ctx, &key, entry); !applies {
+		claim := entry.claimWith(d.headers.origins, key.isKey)
+		if applies, err := d.appliesToLong(ctx, &key, claim); !applies {
 			return admin.Decoded{Err: err}
 		}
 	case mayBeLong && !mayHaveSchema(decoded.Err):
@@ -351,6 +367,7 @@ func (d *Decoder) fetch(ctx context.Context, key *schemaKey) *cacheEntry {
 	}
 	entry := &cacheEntry{
 		claim:         strongestClaim(key, found.uses),
+		uses:          found.uses,
 		hasWriteRules: !schemaformat.HaveSameWriteRules(found.version.RuleSet, nil),
 	}
 	entry.schema, entry.err = found.resolver.Parse(ctx, found.version)

@@ -11,14 +11,16 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/deadletter"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/records/recordwriter"
 )
 
 // This file decides whether data has a schema. Any data that starts with a zero byte looks framed, so unless a header
 // names the schema, more evidence is needed:
-//   - Data of 8 bytes is a Long, unless it matches a schema that the topic uses. The topic's own subject shows that.
-//     Without one, the newest records of the topic decide. See registryspec.Sample.
+//   - Data of 8 bytes is a Long, unless it matches a schema that the topic uses. The topic's own subject shows that,
+//     and so does that of a dead letter's original topic. Without one, the newest records of the topic decide. See
+//     registryspec.Sample.
 //   - Data of 16 bytes, or with an implausible ID, has no schema if the registry lacks the ID.
 //   - A copy keeps the bytes of data that does not match the schema of another topic.
 
@@ -40,7 +42,12 @@ func isAbsent(err error) bool {
 func isProbablyAbsent(err error) bool { return isAbsent(err) || errors.Is(err, errTooManyMisses) }
 
 // mayHaveSchema reports whether a failed lookup hides whether a schema exists.
-func mayHaveSchema(err error) bool { return IsLookupFailure(err) && !isProbablyAbsent(err) }
+func mayHaveSchema(err error) bool {
+	return IsLookupFailure(err) && !isProbablyAbsent(err) || errors.Is(err, errIncompleteSample)
+}
+
+// errIncompleteSample means that only the records of a topic that could not be read can tell a Long from a record.
+var errIncompleteSample = errors.New("incomplete sample")
 
 // strongestClaim returns the claim of a schema on the data for key. uses is nil if its subjects are unknown.
 func strongestClaim(key *schemaKey, uses []SubjectVersion) (claim registryspec.Claim) {
@@ -53,53 +60,79 @@ func strongestClaim(key *schemaKey, uses []SubjectVersion) (claim registryspec.C
 	return claim
 }
 
+// claimWith is like e.claim for a dead letter. The subjects of its original topics count like those of its own.
+func (e *cacheEntry) claimWith(origins [][]byte, isKey bool) registryspec.Claim {
+	claim := e.claim
+	for i := 0; i < len(origins) && e.err == nil; i++ {
+		claim = max(claim, strongestClaim(&schemaKey{topic: string(origins[i]), isKey: isKey}, e.uses))
+	}
+	return claim
+}
+
 // Samples remembers what the newest records of topics have shown, so that all records of a run are read alike. It is
 // safe for concurrent use.
 type Samples struct {
 	visitSample func(ctx context.Context, topic string, timeout time.Duration, visit func(*kgo.Record)) admin.Gaps
 
 	mu        sync.Mutex
-	bySubject map[string]*registryspec.Sample
+	bySubject map[string]*topicSample
 }
 
 // NewSamples returns the Samples of a cluster. It reads a topic only when a record is in doubt.
 func NewSamples(cluster *admin.Cluster) *Samples { return &Samples{visitSample: cluster.VisitSample} }
 
-// sample returns the sample of the data for key. It lacks the records that cannot be read.
-func (d *Decoder) sample(ctx context.Context, key *schemaKey) *registryspec.Sample {
+// topicSample is a sample, with the reason why it is incomplete.
+type topicSample struct {
+	registryspec.Sample
+	failure string    // It is empty if the sample is complete.
+	retryAt time.Time // The time from which an incomplete sample is read again.
+}
+
+// sample returns the sample of the data for key.
+func (d *Decoder) sample(ctx context.Context, key *schemaKey) *topicSample {
 	s, subject := d.Samples, TopicSubject(key.topic, key.isKey)
 	if s == nil {
-		return new(registryspec.Sample)
+		return new(topicSample)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bySubject[subject] == nil {
+	if known := s.bySubject[subject]; known == nil || known.failure != "" && !d.now().Before(known.retryAt) {
 		if s.bySubject == nil {
-			s.bySubject = map[string]*registryspec.Sample{}
+			s.bySubject = map[string]*topicSample{}
 		}
 		s.bySubject[subject] = d.readSample(ctx, *key)
 	}
 	return s.bySubject[subject]
 }
 
-func (d *Decoder) readSample(ctx context.Context, key schemaKey) *registryspec.Sample {
-	sample, after := new(registryspec.Sample), func() {}
+func (d *Decoder) readSample(ctx context.Context, key schemaKey) *topicSample {
+	// The record in doubt is one of the topic's, so a sample without records has failed, as for lack of an ACL.
+	sample, start, after := &topicSample{failure: "no record was returned"}, d.now(), func() {}
 	if d.BeforeLookup != nil {
 		after = d.BeforeLookup()
 	}
-	d.Samples.visitSample(ctx, key.topic, limitLookup(ctx), func(r *kgo.Record) {
+	gaps := d.Samples.visitSample(ctx, key.topic, limitLookup(ctx), func(r *kgo.Record) {
 		data := r.Value
 		if key.isKey {
 			data = r.Key
 		}
 		sample.Add(recordwriter.SchemaHeader(r, key.isKey), data)
+		sample.failure = ""
 	})
 	after()
+	if len(gaps) > 0 {
+		sample.failure = gaps[0].Subject + ": " + gaps[0].Cause
+	}
 	sample.Judge(func(framed registryspec.Framed) bool {
 		key.id = framed.ID
 		entry := d.lookup(ctx, &key)
+		if mayHaveSchema(entry.err) {
+			sample.failure = entry.err.Error()
+		}
 		return isProbablyAbsent(entry.err) || entry.err == nil && !d.matches(entry, framed.Payload)
 	})
+	end := d.now()
+	sample.retryAt = end.Add(max(missTTL, outageBackoffFactor*end.Sub(start)))
 	return sample
 }
 
@@ -108,19 +141,36 @@ func (d *Decoder) matches(entry *cacheEntry, payload []byte) bool {
 	return err == nil || errors.Is(err, schemaformat.ErrTooLarge)
 }
 
-// appliesToLong reports whether a schema applies to data that matches it, but has the form of a Long. If nothing
-// decides that, a key counts as a number, as most such keys are, and a value causes an error that wraps ErrUnknownID.
-func (d *Decoder) appliesToLong(ctx context.Context, key *schemaKey, entry *cacheEntry) (bool, error) {
-	if entry.claim == registryspec.OwnClaim {
+// appliesToLong reports whether a schema with a claim applies to data that matches it, but has the form of a Long. If
+// a complete sample does not decide that, a key counts as a number, as most such keys are. A value then causes an error
+// that wraps ErrUnknownID, and so does any data that an incomplete sample does not decide.
+func (d *Decoder) appliesToLong(ctx context.Context, key *schemaKey, claim registryspec.Claim) (bool, error) {
+	if claim == registryspec.OwnClaim {
 		return true, nil
 	}
-	demanded := d.sample(ctx, key).Demands(key.id)
-	if isUndecided := entry.claim < demanded && demanded != registryspec.OwnClaim; isUndecided && !key.isKey {
+	sample := d.sample(ctx, key)
+	demanded := sample.Demands(key.id)
+	if lacksEvidence := demanded == registryspec.SharedClaim; lacksEvidence && sample.failure != "" {
+		return false, admin.Errorf(errors.Join(ErrUnknownID, errIncompleteSample),
+			"it is either a 64-bit number or has %s, and the newest records of the topic, which would show that, "+
+				"cannot be read (%s)", key.String(), sample.failure)
+	}
+	if isUndecided := claim < demanded && demanded != registryspec.OwnClaim; isUndecided && !key.isKey {
 		return false, admin.Errorf(ErrUnknownID, "the value is either a 64-bit number or has %s, which belongs to "+
 			"another topic; if it has that schema, register it under the subject %s",
 			key.String(), humanize.Name(TopicSubject(key.topic, key.isKey)))
 	}
-	return entry.claim >= demanded, nil
+	return claim >= demanded, nil
+}
+
+// originsOf returns the topics that a dead letter has come from.
+func originsOf(r *kgo.Record) (origins [][]byte) {
+	for _, h := range r.Headers {
+		if deadletter.IsTopicHeader(h.Key) {
+			origins = append(origins, h.Value)
+		}
+	}
+	return origins
 }
 
 func baseSubject(subject string) string {
@@ -176,9 +226,10 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 	p.key = schemaKey{topic: r.Topic, isKey: isKey, id: p.ID, guid: p.GUID, needsUses: true}
 	entry := d.lookup(ctx, &p.key)
 	p.mayBeLong = registryspec.MayBeLong(header, data)
-	isAmbiguous, isForeign := mayBeOtherData(header, data, p.ID), entry.claim == registryspec.ForeignClaim
+	claim := entry.claimWith(originsOf(r), isKey)
+	isAmbiguous, isForeign := mayBeOtherData(header, data, p.ID), claim == registryspec.ForeignClaim
 	// Kafka Streams appends a window to a key. So a key of 16 bytes can start with a Long, or with a record.
-	isInDoubt := header == nil && (isForeign || isKey && isAmbiguous && entry.claim != registryspec.OwnClaim)
+	isInDoubt := header == nil && (isForeign || isKey && isAmbiguous && claim != registryspec.OwnClaim)
 	hasSchema := false
 	switch {
 	case isAmbiguous && isProbablyAbsent(entry.err):
@@ -188,7 +239,7 @@ func (d *Decoder) findSchema(ctx context.Context, r *kgo.Record, isKey bool) (p 
 		err = entry.err
 	case p.mayBeLong:
 		if d.matches(entry, p.Payload) {
-			hasSchema, err = d.appliesToLong(ctx, &p.key, entry)
+			hasSchema, err = d.appliesToLong(ctx, &p.key, claim)
 		}
 	case !isInDoubt || entry.hasWriteRules || d.matches(entry, p.Payload): // A rule can encrypt the payload.
 		hasSchema = true

@@ -164,3 +164,84 @@ func TestLookupOfKnownSchemaDoesNotAllocate(t *testing.T) {
 	ctx := t.Context()
 	require.Zero(t, testing.AllocsPerRun(100, func() { d.lookup(ctx, &schemaKey{topic: "t", id: 5}) }))
 }
+
+func TestDeadLetterIsReadLikeRecordOfItsOriginalTopic(t *testing.T) {
+	data := frame(5, "\x04ab")
+	for origin, want := range map[string]string{"orders": `AVRO "ab"`, "counts": "INT64 84173154"} {
+		d, _ := withSubjects(t, "orders-key")
+		d.Samples = samplesOf(data, frame(0, "\x00\x00\x07"))
+		require.Equal(t, want, describe(decode(t, d, data, nil, "kafka_dlt-original-topic", origin).DecodedKey))
+		require.Equal(t, "INT64 84173154", describe(decode(t, d, data, nil).DecodedKey), "it has no such header")
+
+		header := kgo.RecordHeader{Key: "__connect.errors.topic", Value: []byte(origin)}
+		copied, err := d.findSchema(t.Context(), &kgo.Record{Topic: "t", Key: data, Headers: []kgo.RecordHeader{header}},
+			true /* isKey */)
+		require.NoError(t, err)
+		require.Equal(t, origin == "orders", copied.schema != nil)
+	}
+}
+
+func TestLongIsUnknownWhileSampleIsIncomplete(t *testing.T) {
+	data, gaps := frame(5, "\x04ab"), admin.Gaps{admin.SampleGap("t-1", errors.New("it has no leader"))}
+	for i, c := range []struct {
+		read [][]byte
+		gaps admin.Gaps
+		want string
+	}{
+		{nil, nil, "cannot be read (no record was returned)"},
+		{[][]byte{data}, gaps, "cannot be read (t-1: it has no leader)"},
+		{[][]byte{data, frame(0, "\x00\x00\x07")}, gaps, "INT64 84173154"},
+		{[][]byte{data, frame(5, "\x06abc")}, gaps, `AVRO "ab"`},
+	} {
+		d, _ := withSubjects(t, "com.example.Name")
+		now := time.Now()
+		d.now = func() time.Time { return now }
+		visitRead := samplesOf(c.read...).visitSample
+		d.Samples = &Samples{}
+		d.Samples.visitSample = func(ctx context.Context, _ string, _ time.Duration, v func(*kgo.Record)) admin.Gaps {
+			return append(visitRead(ctx, "t", 0, v), c.gaps...)
+		}
+		key := decode(t, d, data, nil).DecodedKey
+		require.Contains(t, describe(key), c.want, i)
+		if key.Err == nil {
+			continue
+		}
+		require.True(t, MayBeDecodable(key.Err), "a filter must not omit the record")
+		_, err := d.findSchema(t.Context(), &kgo.Record{Topic: "t", Key: data}, true /* isKey */)
+		require.ErrorIs(t, err, ErrUnknownID)
+
+		d.Samples.visitSample = samplesOf(data).visitSample
+		require.Error(t, decode(t, d, data, nil).DecodedKey.Err, "the topic is not read for each record")
+		now = now.Add(missTTL)
+		require.Equal(t, `AVRO "ab"`, describe(decode(t, d, data, nil).DecodedKey))
+	}
+}
+
+func TestFormatsOfOtherRegistriesAreNamed(t *testing.T) {
+	d, _ := withSubjects(t)
+	const uuid, longID = "0123456789abcdef", "\x00\x00\x00\x00\x00\x00\x00\x07"
+	apicurio := []string{"apicurio.value.globalId", longID}
+	for _, c := range []struct {
+		value   string
+		headers []string
+		want    string
+	}{
+		{"\x03\x00" + uuid + `{"id":1}`, nil, "AWS Glue"},
+		{"\x03\x05" + uuid + "x\x9c", nil, "AWS Glue"},
+		{"\x00" + longID + "\x02\x06tea", nil, "Apicurio"},
+		{"\x02\x06tea", apicurio, "Apicurio"},
+		{`{"id":1}`, apicurio, ""},
+		{"\x02\x06tea", nil, ""},
+		{"\x03\x00short", nil, ""},
+		{longID, nil, ""},
+		{longID + longID, nil, ""},
+	} {
+		err := decode(t, d, nil, []byte(c.value), c.headers...).DecodedValue.Err
+		if c.want == "" {
+			require.NoError(t, err, "%q", c.value)
+			continue
+		}
+		require.ErrorIs(t, err, ErrOtherFraming, "%q", c.value)
+		require.ErrorContains(t, err, c.want)
+	}
+}

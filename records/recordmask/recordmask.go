@@ -306,10 +306,10 @@ func (m *Masker) rewritePart(ctx context.Context, decoder *schema.Decoder, r *ad
 		return p.raw, nil
 	case len(p.masks) == 0: // It may have any form.
 		p.root, _ = parseBytes(document)
+	case entire >= 0 && decoded.JSON == nil && (decoded.Err == nil || errors.Is(decoded.Err, schema.ErrOtherFraming)):
+		return m.replaceBytes(p, p.masks[entire])
 	case decoded.Err != nil:
 		return nil, decoded.Err
-	case entire >= 0 && decoded.JSON == nil:
-		return m.replaceBytes(p, p.masks[entire])
 	case !jsontext.Value(document).IsValid(): // It also rejects repeated names.
 		return nil, explainInvalidJSON(p.name, document)
 	default:

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/registryapi"
+	"minikafka/internal/spec/deadletter"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 	"minikafka/records/recordwriter"
@@ -107,7 +108,7 @@ func (c schemaCodec) decode(ctx context.Context, records []Record) error {
 			}
 			query := registryapi.SchemaQuery{Subject: subject, ID: framed.ID, GUID: framed.GUID}
 			if registryspec.MayBeLong(header, d.Bytes) {
-				query.MinClaim = samples[subject].Demands(framed.ID)
+				query.MinClaim, query.OriginSubject = samples[subject].Demands(framed.ID), r.originSubject(isKey)
 			}
 			if d.SchemaID, d.JSON, err = c.decodePayload(ctx, query, framed.Payload); err != nil {
 				return err
@@ -176,6 +177,16 @@ func (r *Record) schemaHeader(isKey bool) (value []byte) {
 		}
 	}
 	return value
+}
+
+// originSubject returns the registryspec.TopicSubject of the topic that a dead letter has first come from, or "".
+func (r *Record) originSubject(isKey bool) string {
+	for _, h := range r.Headers {
+		if deadletter.IsTopicHeader(h.Key) {
+			return registryspec.TopicSubject(string(h.Value.bytes()), isKey)
+		}
+	}
+	return ""
 }
 
 // find returns the result of q. It waits while the registry is unavailable.

@@ -52,7 +52,7 @@ func (m *Machine) findQueried(q registryapi.SchemaQuery) *version {
 		versions = m.findID(subject, int32(q.ID))
 		hasClaim := func(v *version) bool {
 			_, name := splitSubject(v.subject)
-			return registryspec.ClaimOf(name, q.Subject) >= q.MinClaim
+			return max(registryspec.ClaimOf(name, q.Subject), registryspec.ClaimOf(name, q.OriginSubject)) >= q.MinClaim
 		}
 		if !slices.ContainsFunc(versions, hasClaim) {
 			return nil

@@ -2,8 +2,8 @@
 package deadletter
 
 // IsTopicHeader reports whether a header names the topic that a dead letter or a retried record came from.
-func IsTopicHeader(name string) bool {
-	switch name {
+func IsTopicHeader[Name string | []byte](name Name) bool {
+	switch string(name) {
 	case "kafka_dlt-original-topic", "kafka_original-topic", // Spring Kafka's dead letters, and its retry topics.
 		"x-original-topic",       // Spring Cloud Stream.
 		"dead-letter-topic",      // SmallRye Reactive Messaging, which Quarkus uses.
@@ -17,9 +17,9 @@ func IsTopicHeader(name string) bool {
 
 // Integer returns the number in a header that Spring writes as a big-endian integer. ok is false for other headers,
 // and for a value of another form, such as the decimal text that programs in other languages write.
-func Integer(name string, value []byte) (n int64, ok bool) {
+func Integer[Name string | []byte](name Name, value []byte) (n int64, ok bool) {
 	const int32Bytes, int64Bytes = 4, 8
-	switch size := len(value); name {
+	switch size := len(value); string(name) {
 	case "kafka_dlt-original-partition", "kafka_original-partition", "x-original-partition", "kafka_deliveryAttempt",
 		"kafka_replyPartition":
 		ok = size == int32Bytes

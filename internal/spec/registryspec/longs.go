@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // This file tells data with a schema ID from the result of Java's LongSerializer. All numbers from 2^24 to 2^55 look
@@ -26,7 +25,7 @@ type Claim int
 const (
 	// ForeignClaim is that of a subject which is named after another topic, or after the other part of a record.
 	ForeignClaim Claim = iota
-	// SharedClaim is that of a subject which is named after a record type, or whose records the topic may receive.
+	// SharedClaim is that of a subject which is named after a record type, or after the source of a mirrored topic.
 	SharedClaim
 	// OwnClaim is that of the topic's own subject.
 	OwnClaim
@@ -35,22 +34,13 @@ const (
 // ClaimOf returns the claim of subject, which has no context, on the data of a result of TopicSubject.
 func ClaimOf(subject, topicSubject string) Claim {
 	isMirrored := strings.HasSuffix(topicSubject, "."+subject) // MirrorMaker prefixes a topic with its cluster.
-	isSamePart := strings.HasSuffix(subject, "-key") == strings.HasSuffix(topicSubject, "-key")
 	switch {
 	case subject == topicSubject:
 		return OwnClaim
-	case !IsTopicSubject(subject), isMirrored, isSamePart && namesDeadLetters(topicSubject):
+	case !IsTopicSubject(subject), isMirrored:
 		return SharedClaim
 	}
 	return ForeignClaim
-}
-
-// namesDeadLetters reports whether name has a word with which frameworks mark a topic for the records of others.
-func namesDeadLetters(name string) bool {
-	words := strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return !unicode.IsLetter(r) })
-	return slices.ContainsFunc(words, func(word string) bool {
-		return slices.Contains([]string{"dlq", "dlt", "dead", "deadletter", "deadletters", "retry"}, word)
-	})
 }
 
 // Sample describes some keys, or some values, of a topic. Their order does not matter. The zero value has none.

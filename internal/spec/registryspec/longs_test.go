@@ -9,9 +9,9 @@ import (
 func TestClaimFollowsNameOfTopic(t *testing.T) {
 	for topicSubject, want := range map[string]Claim{
 		"orders-value":         OwnClaim,
-		"orders.DLT-value":     SharedClaim,
-		"orders-retry-0-value": SharedClaim,
-		"dead_letters-value":   SharedClaim,
+		"orders.DLT-value":     ForeignClaim,
+		"orders-retry-0-value": ForeignClaim,
+		"dead_letters-value":   ForeignClaim,
 		"east.orders-value":    SharedClaim,
 		"orders-key":           ForeignClaim,
 		"orders-dlq-key":       ForeignClaim,
