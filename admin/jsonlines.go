@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"iter"
 	"slices"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"minikafka/internal/lib/schemaformat"
+	"minikafka/internal/spec/deadletter"
 )
 
 // Record is a complete Kafka record with its topic, partition and offset.
@@ -29,6 +31,8 @@ type Record struct {
 	Transaction string
 	// DecodedKey and DecodedValue are zero unless a schema.Decoder has set them.
 	DecodedKey, DecodedValue Decoded
+	// IsForTerminal makes printers show each part on its own merits, and the known integer headers as numbers.
+	IsForTerminal bool
 }
 
 // Decoded is the result of decoding a key or value. It is zero for data that needs no decoding.
@@ -56,16 +60,21 @@ const jsonChunkBytes = 3 << 10
 // not depend on the record size. If the key, the value or any header value is not valid UTF-8, all
 // of them are base64-encoded. A header name that is not valid UTF-8 is written as "nameBase64".
 //
+// With IsForTerminal, only a part that is not valid UTF-8 is encoded, as {"base64":"…"}. An integer header is a number,
+// with a "valueFormat" such as INT32. `minikafka produce --json` reads that form without a loss too.
+//
 // A decoded value is written as JSON, with "valueFormat" and "valueSchemaId" or "valueSchemaGuid". A value
 // that failed to decode keeps its bytes and has "valueError". "valueMessage" and "valueSchemaHash" are the fields of
 // Decoded. The same applies to keys.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l := jsonLineWriters.Get().(*jsonLineWriter)
 	defer jsonLineWriters.Put(l)
-	l.out, l.hasHeaders = w, false
+	l.out, l.hasHeaders, l.isForTerminal, l.base64 = w, false, r.IsForTerminal, false
 	isBinary := func(decoded *Decoded, raw []byte) bool { return decoded.JSON == nil && !utf8.Valid(raw) }
-	l.base64 = isBinary(&r.DecodedKey, r.Key) || isBinary(&r.DecodedValue, r.Value)
-	r.Headers(l.visitToCheck)
+	if !r.IsForTerminal {
+		l.base64 = isBinary(&r.DecodedKey, r.Key) || isBinary(&r.DecodedValue, r.Value)
+		r.Headers(l.visitToCheck)
+	}
 	timestamp := r.Timestamp.UTC()
 	if y := timestamp.Year(); y < 1 || y > 9999 { // RFC 3339 timestamps have four-digit years.
 		timestamp = time.Time{}
@@ -100,10 +109,11 @@ func (r *Record) WriteJSON(w *bufio.Writer) error {
 
 // jsonLineWriter streams the fields of one record as JSON.
 type jsonLineWriter struct {
-	out        *bufio.Writer
-	line       []byte // The part of the line that has not been written to out.
-	base64     bool
-	hasHeaders bool
+	out           *bufio.Writer
+	line          []byte // The part of the line that has not been written to out.
+	base64        bool
+	hasHeaders    bool
+	isForTerminal bool
 	// These are checkHeader and writeHeader. A loop over Record.Headers would allocate for each record.
 	visitToCheck, visitToWrite func(name, value []byte) bool
 }
@@ -149,10 +159,20 @@ func (l *jsonLineWriter) writeHeader(name, value []byte) bool {
 		l.writeBase64(name)
 	}
 	l.writeRaw(`,"value":`)
-	l.writeNullableBytes(value)
+	l.writeHeaderValue(name, value)
 	l.writeRaw(`}`)
 	l.flushIfLong()
 	return true
+}
+
+func (l *jsonLineWriter) writeHeaderValue(name, value []byte) {
+	if l.isForTerminal {
+		if n, ok := deadletter.Integer(name, value); ok {
+			l.line = fmt.Appendf(l.line, `%d,"valueFormat":"INT%d"`, n, 8*len(value))
+			return
+		}
+	}
+	l.writeNullableBytes(value)
 }
 
 // writeField writes the members of a key or value. Each starts with prefix.
@@ -198,6 +218,10 @@ func (l *jsonLineWriter) writeNullableBytes(b []byte) {
 		l.writeRaw(`null`)
 	case l.base64:
 		l.writeBase64(b)
+	case l.isForTerminal && !utf8.Valid(b):
+		l.writeRaw(`{"base64":`)
+		l.writeBase64(b)
+		l.writeRaw(`}`)
 	default:
 		l.writeQuoted(b)
 	}

@@ -34,6 +34,7 @@ type recordDecoding struct {
 
 	isRequested  bool             // --decode is set, so a failed lookup fails the command.
 	printDecoded bool             // The output shows decoded records.
+	isTerminal   bool             // Whole records are printed for a person.
 	exporter     *schema.Exporter // Nil unless the output has the bytes of records, and may use the registry.
 	isHintDone   bool             // See identifySchemas.
 	warned       map[string]bool  // The reasons that a warning has named.
@@ -87,6 +88,7 @@ func (c *recordSelection) parseDecoding(f *pflag.FlagSet, showsDecoded bool) (er
 		d.decode = true
 	}
 	d.isRequested = d.decode
+	d.isTerminal = showsDecoded // Its other cause is columns, which ignore this.
 	decodesByDefault := showsDecoded && !f.Changed("decode")
 	d.printDecoded = d.decode || decodesByDefault
 	isDisabled := f.Changed("decode") && !d.decode
@@ -143,8 +145,8 @@ func (c *consumeCmd) decodeForOutput() (r *admin.Record, err error) {
 	default:
 		r = c.source.Raw()
 		c.identifySchemas(r)
-		return r, nil
 	}
+	r.IsForTerminal = c.decoding.isTerminal
 	c.reportDecodeFailure(r, cmp.Or(r.DecodedValue.Err, r.DecodedKey.Err))
 	return r, nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"minikafka/admin"
+	"minikafka/internal/spec/deadletter"
 )
 
 // recordPrinter writes one formatted record.
@@ -82,7 +83,11 @@ func writeHeaders(w *bufio.Writer, r *admin.Record) {
 		_, _ = w.WriteString(separator)
 		_, _ = w.Write(name)
 		_ = w.WriteByte('=')
-		_, _ = w.Write(value)
+		if n, isInteger := deadletter.Integer(name, value); isInteger && r.IsForTerminal {
+			writeInt(w, n)
+		} else {
+			_, _ = w.Write(value)
+		}
 		separator = ","
 	}
 }

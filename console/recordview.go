@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/spec/deadletter"
 	"minikafka/records/recordreader"
 )
 
@@ -46,6 +48,8 @@ type recordView struct {
 type headerView struct {
 	Name  string        `json:"name"`
 	Value *bytesPreview `json:"value"`
+	// Integer is the number in a binary header of Spring Kafka. It is a string, because it can exceed 2^53.
+	Integer string `json:"integer,omitempty"`
 }
 
 // bytesPreview is a possibly truncated key, value or header value: UTF-8 text, or base64 for binary
@@ -170,7 +174,11 @@ func newRecordView(r *kgo.Record, limit int) *recordView {
 		}
 		name := strings.Clone(strings.ToValidUTF8(h.Key[:min(remaining, len(h.Key))], "�"))
 		remaining -= len(name)
-		v.Headers = append(v.Headers, headerView{name, newBytesPreview(h.Value, max(remaining, 0))})
+		header := headerView{Name: name, Value: newBytesPreview(h.Value, max(remaining, 0))}
+		if n, isInteger := deadletter.Integer(h.Key, h.Value); isInteger {
+			header.Integer = strconv.FormatInt(n, 10)
+		}
+		v.Headers = append(v.Headers, header)
 		remaining -= len(h.Value)
 	}
 	v.SkippedHeaders = len(r.Headers) - len(v.Headers)

@@ -6,9 +6,11 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"strconv"
 	"strings"
 
 	"minikafka/admin"
+	"minikafka/internal/spec/deadletter"
 )
 
 // maxRepeatedConditions limits the header conditions, and the field conditions, of a filter. Each
@@ -123,10 +125,15 @@ func (f *Filter) Match(r *admin.Record, decodeKey, decodeValue func()) (matches 
 
 func headerCondition(header string) func(*admin.Record) bool {
 	wantName, wantValue, hasValue := strings.Cut(header, "=")
+	wantInteger, err := strconv.ParseInt(wantValue, 10, 64)
+	isIntegerWanted := err == nil
 	return func(r *admin.Record) bool {
 		for name, value := range r.Headers {
-			matchesValue := !hasValue || string(value) == wantValue
-			if string(name) == wantName && matchesValue {
+			if string(name) != wantName {
+				continue
+			}
+			n, isInteger := deadletter.Integer(name, value)
+			if !hasValue || string(value) == wantValue || isInteger && isIntegerWanted && n == wantInteger {
 				return true
 			}
 		}

@@ -180,3 +180,22 @@ func BenchmarkTextConditionOutsideASCII(b *testing.B) {
 		_, _ = f.Match(r, nil, nil)
 	}
 }
+
+func TestSpringsIntegerHeadersMatchAsNumbers(t *testing.T) {
+	const name = "kafka_dlt-original-partition"
+	r := &admin.Record{Headers: func(yield func(_, _ []byte) bool) { yield([]byte(name), []byte{0, 0, 1, 0x41}) }}
+	for _, c := range []struct {
+		conditions Conditions
+		want       bool
+	}{
+		{Conditions{Headers: []string{name + "=321"}}, true},
+		{Conditions{Headers: []string{name + "=32"}}, false},
+		{Conditions{Text: "321"}, true},
+		{Conditions{Text: "a"}, false},
+	} {
+		f, err := New(c.conditions)
+		require.NoError(t, err)
+		matches, _ := f.Match(r, nil, nil)
+		require.Equal(t, c.want, matches, c.conditions)
+	}
+}

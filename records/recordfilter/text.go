@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/hex"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"minikafka/admin"
+	"minikafka/internal/spec/deadletter"
 )
 
 const (
@@ -31,7 +33,7 @@ type textSearch struct {
 	anchorForms [][]byte
 	probe       []rune
 
-	lowered, folded, unescaped []byte
+	lowered, folded, unescaped, digits []byte
 }
 
 func textCondition(text string) condition {
@@ -66,7 +68,11 @@ func (s *textSearch) match(r *admin.Record) (bool, error) {
 	if key := &r.DecodedKey; key.JSON != nil && key.SchemaID == 0 && key.SchemaGUID == "" && s.occursIn(r.Key) {
 		return true, nil
 	}
-	for _, value := range r.Headers {
+	for name, value := range r.Headers {
+		if n, isInteger := deadletter.Integer(name, value); isInteger {
+			s.digits = strconv.AppendInt(s.digits[:0], n, 10)
+			value = s.digits
+		}
 		if s.occursIn(value) {
 			return true, nil
 		}

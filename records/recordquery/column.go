@@ -13,6 +13,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/lib/units"
+	"minikafka/internal/spec/deadletter"
 	"minikafka/records/recordfilter"
 	"minikafka/records/recordpath"
 )
@@ -141,6 +142,9 @@ func headerPart(name string) func(*admin.Record) Cell {
 	return func(r *admin.Record) Cell {
 		last = nil
 		r.Headers(visit)
+		if n, isInteger := deadletter.Integer(name, last); isInteger {
+			return intCell(n)
+		}
 		return bytesCell(last, nil)
 	}
 }
@@ -227,7 +231,7 @@ func (s *columnSet) Warnings() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("the %s does not have the size of %s in %d of %d records",
 				c.name, c.numberType, c.misfits, s.records))
 		}
-		canBeMisspelled := c.part == nil || strings.HasPrefix(c.text, "@header:")
+		canBeMisspelled := c.part == nil && s.notJSON < s.records || strings.HasPrefix(c.text, "@header:")
 		if c.wasFound || !canBeMisspelled || s.records == 0 {
 			continue
 		}

@@ -375,10 +375,15 @@ func (p *Parser) readHeaders(d *jsontext.Decoder, r *Record) error {
 }
 
 func (p *Parser) readHeader(d *jsontext.Decoder, h *Header) error {
-	return p.readObject(d, `each of "headers"`, func(member string) error {
+	format := ""
+	err := p.readObject(d, `each of "headers"`, func(member string) (err error) {
 		lower := strings.ToLower(member)
-		if lower == "value" {
+		switch lower {
+		case "value":
 			return p.readField(d, &h.Value)
+		case "valueformat":
+			format, err = p.readString(d, member)
+			return err
 		}
 		if lower != "name" && lower != "key" && lower != "namebase64" {
 			return fmt.Errorf(`unknown field %.60q in a header; use "name" and "value"`, member)
@@ -395,4 +400,8 @@ func (p *Parser) readHeader(d *jsontext.Decoder, h *Header) error {
 		h.Name += name
 		return err
 	})
+	if err != nil || format == "" {
+		return err
+	}
+	return h.Value.encodeInteger(format)
 }

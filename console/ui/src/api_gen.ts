@@ -656,6 +656,7 @@ export type MessageHeader = {
   // console.headerView
   name: string
   value: Content | null
+  integer?: string
 }
 
 export type Messages = {

@@ -150,7 +150,9 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
               <>
                 <dt>{h.name}</dt>
                 <dd>
-                  {h.value?.text && format !== 'hex' ? (
+                  {h.integer && format !== 'hex' ? (
+                    <Highlight text={h.integer} search={search} />
+                  ) : h.value?.text && format !== 'hex' ? (
                     <Highlight text={shownText(h.value.text, format)} search={search} />
                   ) : (
                     <Preview of={h.value} format={format} search="" />
