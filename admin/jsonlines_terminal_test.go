@@ -30,7 +30,8 @@ func TestTerminalShowsEachPartOnItsOwnMerits(t *testing.T) {
 		{Key: "other", Value: []byte("\x00\x00\x00\x80")},
 	}})
 	require.Contains(t, string(line), `"key":{"base64":"/w=="},"value":"text\u001b","headers":[`+
-		`{"name":"reason","value":"timeout"},{"name":"kafka_dlt-original-partition","value":128,"valueFormat":"INT32"},`+
+		`{"name":"reason","value":"timeout"},`+
+		`{"name":"kafka_dlt-original-partition","value":128,"valueFormat":"INT32"},`+
 		`{"name":"other","value":{"base64":"AAAAgA=="}}]}`)
 }
 

@@ -174,8 +174,8 @@ func TestDeadLetterIsReadLikeRecordOfItsOriginalTopic(t *testing.T) {
 		require.Equal(t, "INT64 84173154", describe(decode(t, d, data, nil).DecodedKey), "it has no such header")
 
 		header := kgo.RecordHeader{Key: "__connect.errors.topic", Value: []byte(origin)}
-		copied, err := d.findSchema(t.Context(), &kgo.Record{Topic: "t", Key: data, Headers: []kgo.RecordHeader{header}},
-			true /* isKey */)
+		letter := &kgo.Record{Topic: "t", Key: data, Headers: []kgo.RecordHeader{header}}
+		copied, err := d.findSchema(t.Context(), letter, true /* isKey */)
 		require.NoError(t, err)
 		require.Equal(t, origin == "orders", copied.schema != nil)
 	}
