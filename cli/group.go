@@ -65,12 +65,17 @@ func groupShowCommand() *cobra.Command {
 	}
 	measure := cmd.Flags().Duration("measure", 0,
 		"watch the group for up to this long if the brokers do not know its rates (default 20s on a terminal)")
-	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
+	return withCompletion(withOutputFlag(addConnectFlag(cmd), func(s *session, args []string) error {
 		if *measure < 0 {
 			return usageError("invalid --measure %s: must not be negative", *measure)
 		}
+		connectors, err := s.startConnectCheck(explain.Selector{Group: args[0]})
+		if err != nil {
+			return err
+		}
+		defer connectors.print()
 		var d groupDescription
-		err := s.withTimeout(requestTimeout, func() (err error) {
+		err = s.withTimeout(requestTimeout, func() (err error) {
 			d.GroupDetail, d.Summary, err = s.ExplainGroup(s.ctx, args[0])
 			if err != nil {
 				return withSummary(s.suggestIfNotFound(err, "group", args[0], s.groupNames), err, d.Summary)
@@ -83,6 +88,7 @@ func groupShowCommand() *cobra.Command {
 		if s.output == "table" {
 			s.printGroup(d.GroupDetail, d.Summary)
 		}
+		connectors.addTo(&d.Summary, d.Offsets...)
 
 		polls := new(catchup.Store)
 		d.Forecasts = s.ForecastLag(s.ctx, d.GroupDetail, polls)
@@ -96,6 +102,7 @@ func groupShowCommand() *cobra.Command {
 			return f.Trend == catchup.Unknown || (f.Trend == catchup.NoMembers && f.In == nil)
 		}
 		if limit > 0 && slices.ContainsFunc(d.Forecasts, lacksRate) {
+			connectors.print()
 			d.Forecasts = s.measureLag(args[0], polls, limit, d.Forecasts)
 		}
 		return s.printResult(d, func() {

@@ -52,13 +52,18 @@ minikafka trace --events --client checkout --since 5m`,
 	since := f.Duration("since", 0, "omit what is older than this, such as 30s or 5m")
 	events := f.Bool("events", false, "print each event instead of the summary")
 	follow := f.Bool("follow", false, "keep printing new events and findings; with --output json, one per line")
-	return withOutputFlag(cmd, func(s *session, _ []string) error {
+	return withOutputFlag(addConnectFlag(cmd), func(s *session, _ []string) error {
 		switch {
 		case *since < 0:
 			return usageError("invalid --since %s: must be positive", *since)
 		case *follow && s.output == "yaml":
 			return usageError("--follow requires --output table or json")
 		}
+		connectors, err := s.startConnectCheck(selector)
+		if err != nil {
+			return err
+		}
+		defer connectors.print()
 		needed := selector
 		if *follow || *events {
 			needed = explain.Selector{}
@@ -74,9 +79,9 @@ minikafka trace --events --client checkout --since 5m`,
 			selector.Since = analysis.Now.Add(-*since)
 		}
 		if *follow {
-			return s.followTrace(analysis, selector)
+			return s.followTrace(analysis, selector, connectors)
 		}
-		return s.printTrace(analysis, selector, *events)
+		return s.printTrace(analysis, selector, *events, connectors)
 	})
 }
 
@@ -88,7 +93,9 @@ func (s *session) readActivity(needed explain.Selector) (analysis *explain.Analy
 	return analysis, err
 }
 
-func (s *session) printTrace(analysis *explain.Analysis, selector explain.Selector, withEvents bool) error {
+func (s *session) printTrace(
+	analysis *explain.Analysis, selector explain.Selector, withEvents bool, connectors *connectCheck,
+) error {
 	readAt := time.Now()
 	trends := s.AddTrends(s.ctx, analysis, selector)
 	result := traceResult{Summary: analysis.Summarize(selector)}
@@ -99,6 +106,7 @@ func (s *session) printTrace(analysis *explain.Analysis, selector explain.Select
 			g.AlignWith(analysis.Snapshot, readAt)
 		})
 	}
+	connectors.addTo(&result.Summary)
 	return s.printResult(result, func() {
 		s.warnAll(result.Gaps)
 		var lines []string
@@ -135,7 +143,7 @@ func (s *session) printSummary(summary explain.Summary) {
 
 // followTrace prints each event, finding and gap when it first appears, and the new part of an event
 // that grows, such as a range of offsets. It continues while the brokers restart.
-func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selector) error {
+func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selector, connectors *connectCheck) error {
 	var filter traceFilter
 	for {
 		filter.startPoll(len(analysis.Missing))
@@ -153,6 +161,7 @@ func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selec
 				s.printTraceLine(f)
 			}
 		}
+		connectors.follow(&filter)
 		if err := s.out.Flush(); err != nil {
 			return err
 		}

@@ -185,6 +185,9 @@ func (c *Client) statusError(status int, body []byte, of *Connector) error {
 		return admin.Errorf(admin.ErrUnavailable, "%s failed (status %d): %s", c, status, message)
 	case of == nil && (status == http.StatusNotFound || status < http.StatusBadRequest):
 		return c.notWorkerError()
+	case of != nil && status == http.StatusBadRequest && strings.Contains(of.Name, "/"):
+		return admin.Errorf(admin.ErrRejected, "%s rejected the request: %s; newer workers accept no URL for a name "+
+			"with a slash, so create the connector under another name", c, message)
 	case status == http.StatusNotFound:
 		return admin.Errorf(admin.ErrNotFound, "%s: %s", c, message)
 	}

@@ -81,7 +81,7 @@ func TestClientUsesOnlyItsOwnCredentialsAndTrust(t *testing.T) {
 }
 
 func TestErrorsAreOneLineWithoutSecrets(t *testing.T) {
-	sink := &Connector{Name: "s", config: map[string]string{"x": "tiger"}}
+	sink := &Connector{Name: "a/b", config: map[string]string{"x": "tiger"}}
 	const body = `{"message":"rebalance of\ntiger"}`
 	for _, c := range []struct {
 		status        int
@@ -90,6 +90,7 @@ func TestErrorsAreOneLineWithoutSecrets(t *testing.T) {
 		{http.StatusOK, "does not respond like a Kafka Connect worker", ""},
 		{http.StatusFound, "does not respond like a Kafka Connect worker", "status 302"},
 		{http.StatusNotFound, "does not respond like a Kafka Connect worker", "rebalance of [hidden]"},
+		{http.StatusBadRequest, "(status 400): Bad Request", "create the connector under another name"},
 		{http.StatusConflict, "(status 409): Conflict", "(status 409): rebalance of [hidden]"},
 		{http.StatusInternalServerError, "(status 500)", "(status 500): rebalance of [hidden]"},
 	} {
@@ -117,12 +118,13 @@ func TestErrorsAreOneLineWithoutSecrets(t *testing.T) {
 
 func TestRootCauseIsInnermostException(t *testing.T) {
 	const wrapper, frame = "a.ConnectException: Exiting\n", "\tat java.base/java.lang.Thread.run(Thread.java:1)\n"
-	for trace, want := range map[string]string{
-		wrapper + frame: "ConnectException: Exiting",
-		wrapper + frame + "Caused by: a.DataException: x\n" + frame + "Caused by: java.io.EOFException\n\t... 1 more": "EOFException",
-		wrapper + "Caused by: a.SQLException: chain:\r\nb.PSQLException: no table\r\n" + frame:                        "SQLException: chain: PSQLException: no table",
-		wrapper + frame + "\tSuppressed: a.XError\n\tCaused by: a.YError\n":                                           "ConnectException: Exiting",
-		"a\x1b[2Jb": `a\x1b[2Jb`,
+	for want, trace := range map[string]string{
+		"ConnectException: Exiting": wrapper + frame + "\tSuppressed: a.XError\n\tCaused by: a.YError\n",
+		"EOFException": wrapper + frame + "Caused by: a.DataException: x\n" + frame +
+			"Caused by: java.io.EOFException\n\t... 1 more",
+		"SQLException: chain: PSQLException: no table": wrapper +
+			"Caused by: a.SQLException: chain:\r\nb.PSQLException: no table\r\n" + frame,
+		`a\x1b[2Jb`: "a\x1b[2Jb",
 	} {
 		assert.Equal(t, want, rootCause(trace))
 	}
@@ -140,7 +142,9 @@ func TestFindingsConcernGroupsAndTopicsOfHaltedConnectors(t *testing.T) {
 			Name: "paused", Type: "sink", State: Paused, UsedTopics: []string{},
 			Config: map[string]string{"topics.regex": "log-.*"},
 		},
-		connecttest.Connector{Name: "cdc", Type: "source", State: "RUNNING", Traces: failed, UsedTopics: []string{"db.a"}},
+		connecttest.Connector{
+			Name: "cdc", Type: "source", State: "RUNNING", Traces: failed, UsedTopics: []string{"db.a"},
+		},
 		connecttest.Connector{Name: "new", Type: "source", State: Failed})
 	halted, err := newTestClient(t, worker.URL).Halted(t.Context())
 	require.NoError(t, err)

@@ -156,7 +156,8 @@ func (c *Client) FillTopics(ctx context.Context, connectors ...*Connector) {
 		requests.Go(func() error {
 			var used map[string]struct{ Topics []string }
 			if c.call(ctx, http.MethodGet, connector, "/topics", &used) == nil {
-				connector.Topics = append(connector.Topics, slices.Sorted(slices.Values(used[connector.Name].Topics))...)
+				connector.Topics = append(connector.Topics, used[connector.Name].Topics...)
+				slices.Sort(connector.Topics)
 				connector.HasUnknownTopics = false
 			}
 			return nil

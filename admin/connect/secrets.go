@@ -32,7 +32,7 @@ var patterns = sync.OnceValue(func() *patternSet {
 	const class = `(?:[a-z]\w*\.)+([A-Z][\w$]*(?:Exception|Error|Throwable)[\w$]*)`
 	return &patternSet{
 		secretKey: regexp.MustCompile(`(?i)` + secretWords),
-		publicKey: regexp.MustCompile(`^(?:name|transforms|predicates|file)$|(?:^|\.)(?:` +
+		publicKey: regexp.MustCompile(`^(?:transforms|predicates|file)$|(?:^|\.)(?:` +
 			`class|converter|type|mode|format|strategy|protocol|mechanism|tolerance|predicate|timezone|region|` +
 			`topics?|topics\.regex|topic\.prefix|group\.id|offset\.reset|isolation\.level|bootstrap\.servers|` +
 			`host|hostname|dbname|database|collection|tables?|fields?|whitelist|blacklist|(?:in|ex)clude\.list|` +
@@ -66,7 +66,7 @@ func publicValue(key, value string) string {
 	text := strings.TrimSpace(value)
 	isNumber := strings.Trim(text, "-0123456789") == ""
 	switch {
-	case text == "":
+	case text == "", key == "name":
 		return value
 	case p.secretKey.MatchString(key):
 		return hidden

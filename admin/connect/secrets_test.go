@@ -19,7 +19,7 @@ func TestConfigShowsOnlyHarmlessValues(t *testing.T) {
 		`topics.regex=orders\..*`, "database.hostname=db", "database.port=5432", "table.include.list=public.a,public.b",
 		"value.converter.schemas.enable=false", "transforms.unwrap.type=io.debezium.ExtractNewRecordState",
 		"consumer.override.group.id=结算", "schema.history.internal.kafka.bootstrap.servers=a:9092,b:9092",
-		"value.converter.schema.registry.url=http://registry:8081", "database.password=",
+		"value.converter.schema.registry.url=http://registry:8081", "database.password=", "name=a & <b> #1",
 	} {
 		key, value, _ := strings.Cut(pair, "=")
 		assert.Equal(t, value, publicValue(key, value))
@@ -60,8 +60,14 @@ func TestTraceLosesSecretsAndKeepsTheRest(t *testing.T) {
 		{"x=#!", "login #! failed", "login [hidden] failed"},
 		{"api.version=1", "failed at offset 1", ""},
 		{"query=SELECT a FROM b WHERE c is null", "table is missing", ""},
-		{"sasl.jaas.config=" + jaas, "kafka login required: no value for 'ger'", "kafka login required: no value for [hidden]"},
-		{"a.url=jdbc:mysql://db/shop?user=scott&password=p%40word", "user p@word at db:3306", "user [hidden] at db:3306"},
+		{
+			"sasl.jaas.config=" + jaas, "kafka login required: no value for 'ger'",
+			"kafka login required: no value for [hidden]",
+		},
+		{
+			"a.url=jdbc:mysql://db/shop?user=scott&password=p%40word", "user p@word at db:3306",
+			"user [hidden] at db:3306",
+		},
 		{"x=Id=a;Key=abcd=;b=c", "bad abcd=", "bad [hidden]"},
 		{"k=" + pem, "bad key hkiGAQEFAA...", "bad key [hidden]"},
 		{`keyfile={"type":"sa","private_key":"A\nMIIEvQIBAD\n"}`, "type of MIIEvQIBAD", "type of [hidden]"},
@@ -78,9 +84,15 @@ func TestTraceLosesSecretsAndKeepsTheRest(t *testing.T) {
 		{"", `sent {"clientSecret": "ti ger"}`, `sent {"clientSecret": [hidden]`},
 		{"", "sent Basic c2NvdHQ=", "sent Basic [hidden]"},
 		{"", "sent ghp_16C7e42F292c6912E7710c838347Ae178B4a", "sent [hidden]"},
-		{"", "Invalid value ti ger for configuration x: too short", "Invalid value [hidden] for configuration x: too short"},
+		{
+			"", "Invalid value ti ger for configuration x: too short",
+			"Invalid value [hidden] for configuration x: too short",
+		},
 		{"", `FATAL: password authentication failed for user "scott"`, ""},
-		{"x=${file:/run/db:password}", "password 'tiger' or hunter2 is wrong.", "password [hidden] or [hidden] is wrong."},
+		{
+			"x=${file:/run/db:password}", "password 'tiger' or hunter2 is wrong.",
+			"password [hidden] or [hidden] is wrong.",
+		},
 	} {
 		key, value, _ := strings.Cut(c.config, "=")
 		if c.want == "" {

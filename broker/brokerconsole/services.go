@@ -38,7 +38,8 @@ func consoleRegistry(v *config.Values) (*schema.Client, error) {
 
 // hasConnectCredentials reports whether the console may have a password or a certificate for Kafka Connect.
 func hasConnectCredentials(v *config.Values) bool {
-	return config.Get(v, config.HTTPConsoleConnectUserInfo) != "" || config.Get(v, config.HTTPConsoleConnectConfig) != ""
+	return config.Get(v, config.HTTPConsoleConnectUserInfo) != "" ||
+		config.Get(v, config.HTTPConsoleConnectConfig) != ""
 }
 
 // serviceConfigs names the broker configs of a service, and the client properties that they set.
