@@ -154,6 +154,7 @@ func (c *Cluster) fetchPartitionOffsets(ctx context.Context, topics kadm.TopicDe
 	wg.Go(func() { ends, codes = c.listOffsetsOrErrors(ctx, topics, latestTimestamp, false) })
 	wg.Go(func() { stable = c.listOffsets(ctx, topics, latestTimestamp, true) })
 	wg.Wait()
+	c.alignLastStableOffsets(ctx, topics, stable, ends)
 	stats := statsByPartition{}
 	for _, t := range topics {
 		stats[t.Topic] = map[int32]*partitionStats{}

@@ -166,10 +166,12 @@ func (p *Partition) Offsets() (logStart, highWatermark, lastStable, logEnd int64
 	if p.log == nil {
 		return -1, -1, -1, -1
 	}
-	// The offsets advance concurrently, so load the lower ones first.
+	// The offsets advance concurrently, so load the lower ones first. The exception is the last stable offset, which
+	// must be below the high watermark only if a transaction is open.
 	logStart = p.log.LogStartOffset()
-	lastStable = p.log.LastStableOffset()
-	return logStart, p.log.HighWatermark(), lastStable, p.log.LogEndOffset()
+	highWatermark = p.log.HighWatermark()
+	lastStable = min(p.log.LastStableOffset(), highWatermark)
+	return logStart, highWatermark, lastStable, p.log.LogEndOffset()
 }
 
 // publishHighWatermark raises the high watermark and wakes the waiters, or queues them in actions.
