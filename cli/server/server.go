@@ -28,6 +28,7 @@ import (
 	"minikafka/broker/brokertasks"
 	"minikafka/cli/redpanda"
 	"minikafka/config"
+	"minikafka/internal/lib/loggers"
 	"minikafka/internal/lib/neterr"
 	"minikafka/internal/lib/textfile"
 	"minikafka/internal/lib/vfs"
@@ -428,6 +429,9 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	o := &slog.HandlerOptions{Level: level}
 	switch s.logFormat {
 	case "text":
+		if s.hasQuietLogLevel { // The lines then stand between the sentences about the applications.
+			return slog.New(loggers.NewTerminalHandler(s.output.stderr, level)), nil
+		}
 		return slog.New(slog.NewTextHandler(s.output.stderr, o)), nil
 	case "json":
 		return slog.New(slog.NewJSONHandler(s.output.stderr, o)), nil

@@ -26,7 +26,7 @@ type Options struct {
 	// Snapshot returns the activity to check, or nil to skip a check.
 	Snapshot func(context.Context) *activity.Snapshot
 	Logger   *slog.Logger
-	// Print receives the notices that are no findings. It may be nil.
+	// Print receives the notices. If it is nil, the findings are logged, and the other notices are omitted.
 	Print func(line string)
 }
 
@@ -62,10 +62,12 @@ func (o *Options) check(ctx context.Context, watcher *explain.Watcher) (err erro
 	}
 	for _, notice := range watcher.Update(explain.Analyze(snapshot)) {
 		switch f := notice.Finding; {
-		case f != nil:
-			o.Logger.Warn("finding about an application", "problem", f.Problem, "cause", f.Cause, "remedy", f.Remedy)
-		case o.Print != nil:
+		case f == nil:
 			o.Print(humanize.Line(notice.Text))
+		case o.Print != nil:
+			o.Print(humanize.Line("WARN " + f.Problem + ". " + f.Remedy))
+		default:
+			o.Logger.Warn("finding about an application", "problem", f.Problem, "cause", f.Cause, "remedy", f.Remedy)
 		}
 	}
 	return nil

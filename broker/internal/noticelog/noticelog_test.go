@@ -41,6 +41,17 @@ func TestFindingIsLoggedOnce(t *testing.T) {
 	require.Contains(t, <-output, "timestamps in seconds")
 }
 
+func TestFindingIsSentenceInTerminal(t *testing.T) {
+	t.Parallel()
+	o, output := newOptions()
+	var lines []string
+	o.Print = func(line string) { lines = append(lines, line) }
+	require.NoError(t, o.check(t.Context(), &explain.Watcher{}))
+	require.Empty(t, output)
+	require.Len(t, lines, 1)
+	require.Regexp(t, `^WARN .* timestamps in seconds \(.*\)\. Give timestamps`, lines[0])
+}
+
 func TestPanicIsLoggedAndDoesNotEndProcess(t *testing.T) {
 	t.Parallel()
 	o, output := newOptions()
