@@ -77,6 +77,11 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			delivery, err := cluster.ShareDelivery(ctx, "workers")
 			require.NoError(t, err)
+			for i := range delivery.Partitions {
+				p := &delivery.Partitions[i]
+				require.WithinRange(t, time.UnixMilli(p.CountedSinceMs), time.Now().Add(-time.Hour), time.Now())
+				p.CountedSinceMs = 0
+			}
 			require.Equal(t, want, delivery.Partitions)
 			require.Equal(t, "dlq.missing", delivery.Configs["errors.deadletterqueue.topic.name"])
 		}, time.Minute, 10*time.Millisecond)

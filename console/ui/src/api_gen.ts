@@ -1018,6 +1018,7 @@ export type SharePartition = {
   acquired: number
   awaitingRedelivery: number
   awaitingDeadLetter: number
+  countedSinceMs: number
   accepted: number
   rejected: number
   redelivered: number

@@ -6,14 +6,17 @@ import {
   type ShareDelivery,
   type SharePartition,
 } from './api'
-import { formatCount, Pending, pluralize, Tile, useHas } from './components'
+import { formatCount, formatTime, Pending, pluralize, Tile, useHas } from './components'
 import { Forecast } from './forecast'
 import { describeNoMembers, formatAssignment } from './groups'
 import { link } from './router'
 import { DataTable, type Column } from './table'
 import { GroupTimeline } from './timeline'
 
-type Counter = Exclude<keyof SharePartition, 'topic' | 'partition' | 'startOffset' | 'faults'>
+type Counter = Exclude<
+  keyof SharePartition,
+  'topic' | 'partition' | 'startOffset' | 'countedSinceMs' | 'faults'
+>
 
 const partitionKey = (p: { topic: string; partition: number }) => `${p.topic}:${p.partition}`
 
@@ -33,6 +36,10 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
       : -1
   const note = (counter: Counter, text: string) =>
     total(counter) > 0 && `${formatCount(total(counter))} ${text}`
+  // Each partition starts to count when its leader loads it. All counts cover the time from the last of those.
+  const since =
+    partitions.length > 0 &&
+    `since ${formatTime(Math.max(...partitions.map(p => p.countedSinceMs)))}`
   const column = (title: string, counter: Counter): Column<GroupOffset> => ({
     title,
     numeric: true,
@@ -50,7 +57,10 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
             <Tile name="In flight" note={note('awaitingRedelivery', 'awaiting redelivery')}>
               {formatCount(total('acquired'))}
             </Tile>
-            <Tile name="Redelivered" note={note('lockExpired', 'with an expired lock')}>
+            <Tile
+              name="Redelivered"
+              note={[since, note('lockExpired', 'with an expired lock')].filter(Boolean).join(', ')}
+            >
               {formatCount(total('redelivered'))}
             </Tile>
             <Tile
@@ -134,8 +144,8 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
         ]}
       />
       <p class="muted" hidden={!hasCounts}>
-        A partition's leader counts deliveries only while the group is connected to it. The counts
-        restart after a leader change.
+        {since && `The counts cover the time ${since}. `}A partition's counts restart when its
+        leader changes, or when the group has had no connected member.
       </p>
       {configs.length > 0 && (
         <>

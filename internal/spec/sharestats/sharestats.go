@@ -18,12 +18,14 @@ type Partition struct {
 
 	// The remaining counts start at 0 when the leader loads the share partition: after a leader
 	// change, or when a member connects to a broker on which the group has no other session.
-	Accepted     int64 `json:"accepted"`
-	Rejected     int64 `json:"rejected"`
-	Redelivered  int64 `json:"redelivered"`
-	LockExpired  int64 `json:"lockExpired"`
-	LimitReached int64 `json:"limitReached"` // Reached share.delivery.count.limit.
-	DeadLettered int64 `json:"deadLettered"`
+	// CountedSinceMs is that time, in Unix milliseconds.
+	CountedSinceMs int64 `json:"countedSinceMs"`
+	Accepted       int64 `json:"accepted"`
+	Rejected       int64 `json:"rejected"`
+	Redelivered    int64 `json:"redelivered"`
+	LockExpired    int64 `json:"lockExpired"`
+	LimitReached   int64 `json:"limitReached"` // Reached share.delivery.count.limit.
+	DeadLettered   int64 `json:"deadLettered"`
 
 	// Faults lists the faults of the last five minutes.
 	Faults []Fault `json:"faults,omitempty"`

@@ -49,6 +49,7 @@ type Partition struct {
 	key         sharecoord.Key
 	replica     *replication.Partition
 	leaderEpoch int32
+	createdAt   time.Time // The start of events, on the host's clock.
 	watch       *replication.WatchSet
 	ctx         context.Context //nolint:containedctx // Its cause is the reason for the drop.
 	cancel      context.CancelCauseFunc
@@ -97,6 +98,7 @@ func newPartition(
 		key:           sharecoord.Key{Group: g.name, TopicID: tp.TopicID, Partition: tp.Partition},
 		replica:       replica,
 		leaderEpoch:   leaderEpoch,
+		createdAt:     clock.WithoutOffset(m.opts.Clock).Now(),
 		watch:         replication.NewWatchSet(1),
 		timerDeadline: noDeadline,
 		reservedRuns:  baseRuns,

@@ -106,6 +106,7 @@ func (p *Partition) stats() (s sharestats.Partition, ok bool) {
 		Acquired:           counts.acquired,
 		AwaitingRedelivery: counts.available,
 		AwaitingDeadLetter: counts.archiving,
+		CountedSinceMs:     p.createdAt.UnixMilli(),
 		Accepted:           e[Accepted],
 		Rejected:           e[Rejected],
 		Redelivered:        e[Redelivered],
