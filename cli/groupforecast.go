@@ -74,7 +74,8 @@ func (s *session) traceForecasts(
 		forecasts := s.forecastGroups(selector.Topic, []string{selector.Group}, align)
 		return slices.DeleteFunc(forecasts, func(f catchup.Forecast) bool {
 			hasWarning := f.LossSeconds != nil || f.HotPartition != nil || f.HotKey != nil
-			return (f.Trend == catchup.Unknown && !hasWarning) || !hasWaitingRecords(summary, f.Topic)
+			saysLittle := f.Trend == catchup.KeepingUp || (f.Trend == catchup.Unknown && !hasWarning)
+			return saysLittle || !hasWaitingRecords(summary, f.Topic)
 		})
 	}
 	var groups []string

@@ -34,10 +34,11 @@ func traceCommand() *cobra.Command {
 		Use:   "trace",
 		Short: "Show who writes and reads each topic, and where the records stop",
 		Long: `Show who writes and reads each topic. Each reader has a state, such as "caught up" or "not moving",
-with the facts that the broker knows and possible causes. Findings, such as rejected requests, follow.
+and one fact. A problem also has a remedy. Findings, such as rejected requests, follow.
 
---events shows what each client did instead: subscribed, assigned, produced, fetched, committed, rebalanced and
-why, rejected, left. The brokers need minikafka.activity.enable=true, which is the default in the development mode.`,
+--events shows what each client did: subscribed, assigned, produced, fetched, committed, rebalanced and why,
+rejected, left. It ends with all facts about each reader. The brokers need minikafka.activity.enable=true, which is
+the default in the development mode.`,
 		Example: `minikafka trace --topic orders
 minikafka trace --group billing
 minikafka trace --topic orders --follow
@@ -50,7 +51,7 @@ minikafka trace --events --client checkout --since 5m`,
 	f.StringVarP(&selector.Topic, "topic", "t", "", "show only this topic")
 	f.StringVar(&selector.Client, "client", "", "show only this client ID")
 	since := f.Duration("since", 0, "omit what is older than this, such as 30s or 5m")
-	events := f.Bool("events", false, "print each event instead of the summary")
+	events := f.Bool("events", false, "print each event, and then all facts about each reader")
 	follow := f.Bool("follow", false, "keep printing new events and findings; with --output json, one per line")
 	return withOutputFlag(addConnectFlag(cmd), func(s *session, _ []string) error {
 		switch {
@@ -113,14 +114,14 @@ func (s *session) printTrace(
 		for _, e := range explain.CollapseRepeats(result.Events) {
 			lines = append(lines, e.String())
 		}
-		if text := result.String(); !withEvents && text != "" {
-			lines = append(lines, text, "", "For each event, add --events.")
+		switch {
+		case withEvents && len(lines) > 0 && len(result.Topics) > 0:
+			lines = append(lines, "", explain.Summary{Topics: result.Topics}.Details())
+		case !withEvents && result.String() != "":
+			lines = append(lines, result.String(), "", "For each event, add --events.")
 		}
 		if len(lines) == 0 {
 			since := slices.MaxFunc([]time.Time{analysis.Since, selector.Since}, time.Time.Compare)
-			if sentence := analysis.DescribeUnusedGroup(selector); sentence != "" {
-				lines = append(lines, sentence)
-			}
 			format := "No current reader, write or finding to show since %s. For each event, add --events."
 			if withEvents {
 				format = "No matching event since %s."

@@ -74,7 +74,7 @@ func TestTraceTellsConsumeFromReset(t *testing.T) {
 
 	s.run("tea\n", "produce", "orders")
 	s.runLine("group reset billing --to latest --yes")
-	require.Contains(t, s.runLine("trace"), "an administrator (minikafka) reset it to offset 3")
+	require.Contains(t, s.runLine("trace --events"), "minikafka  reset billing to 3 in orders-0")
 }
 
 func TestTopicShowHasNoNoteForRecentTransactionIfReadersHaveStates(t *testing.T) {
@@ -115,6 +115,7 @@ func TestCommandsShowStates(t *testing.T) {
 	events := s.runLine("trace --events")
 	require.Regexp(t, `\n\d\d:\d\d:\d\d\.\d{3}  billing-1  found no committed offset for orders-0`, events)
 	require.NotContains(t, events, "minikafka  connected")
+	require.Regexp(t, `\n\norders: 2 records .*\n  billing  caught up   received nothing`, events)
 	require.Regexp(t, `^No current reader, write or finding to show since [-\d :]+\.`, s.runLine("trace -g other"))
 
 	var result traceResult

@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"encoding/binary"
 	"strings"
 	"time"
 
@@ -41,20 +42,27 @@ func (h *Handlers) recordPartitionEvent(r *Request, e *activity.Event) {
 	}
 }
 
-// recordProduced records an append, or a retry that the log has recognized as a duplicate.
+// recordProduced records an append, or a retry that the log has recognized as a duplicate. sentCRC is the batch's CRC
+// before the append, which can rewrite the header.
 func (c *produceCall) recordProduced(
-	p *replication.Partition, batch protocol.Batch, transactionalID *string, result *replication.AppendResult,
+	p *replication.Partition, batch protocol.Batch, sentCRC uint32, transactionalID *string,
+	result *replication.AppendResult,
 ) {
 	tp := p.TopicPartition()
+	if topics.IsInternal(tp.Topic) {
+		return
+	}
 	e := activity.Event{
-		Kind:      activity.Produced,
-		Topic:     tp.Topic,
-		Partition: tp.Partition,
-		Offset:    result.FirstOffset,
-		End:       result.LastOffset + 1,
-		Records:   result.LastOffset + 1 - result.FirstOffset,
-		Bytes:     int64(batch.Size()),
-		Timestamp: batch.MaxTimestamp(),
+		Kind:       activity.Produced,
+		Client:     c.request.activityClient(),
+		Connection: c.request.ConnectionID,
+		Topic:      tp.Topic,
+		Partition:  tp.Partition,
+		Offset:     result.FirstOffset,
+		End:        result.LastOffset + 1,
+		Records:    result.LastOffset + 1 - result.FirstOffset,
+		Bytes:      int64(batch.Size()),
+		Timestamp:  batch.MaxTimestamp(),
 	}
 	if result.Duplicate {
 		e.Kind = activity.Deduplicated
@@ -65,7 +73,23 @@ func (c *produceCall) recordProduced(
 	if transactionalID != nil && batch.IsTransactional() {
 		e.TransactionalID = *transactionalID
 	}
-	c.h.recordPartitionEvent(c.request, &e)
+	if c.h.isBeyondRetention(p, e.Timestamp) {
+		e.Cause = activity.CauseExpired
+	}
+	var sent activity.Batch
+	if !batch.HasProducerID() && c.acks != 0 { // The log drops an idempotent retry, and acks=0 has none.
+		topicID := p.TopicID()
+		sent.Checksum = binary.BigEndian.Uint64(topicID[:]) ^ uint64(sentCRC)
+		sent.CreatedMs = batch.BaseTimestamp()
+	}
+	c.h.Activity.RecordBatch(&e, sent)
+}
+
+// isBeyondRetention reports whether retention.ms already allows the deletion of a batch with the given timestamp.
+func (h *Handlers) isBeyondRetention(p *replication.Partition, timestamp int64) bool {
+	config := p.Log().Config()
+	isLimited := config.CleanupDelete && config.RetentionMs >= 0
+	return isLimited && timestamp > 0 && h.Clock.Now().UnixMilli()-timestamp > config.RetentionMs.Milliseconds()
 }
 
 // recordsActivity reports whether the fetch is recorded.
@@ -101,7 +125,6 @@ func (c *fetchCall) recordWaiting() {
 		needsClientAction := t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0
 		if !needsClientAction && t.result.Records == nil && t.readOffset() >= c.readLimit(t) {
 			e := c.newEvent(activity.Waiting, t)
-			e.TimeoutMs = int64(c.maxWaitMs)
 			c.h.recordPartitionEvent(c.request, &e)
 		}
 	}
@@ -124,9 +147,6 @@ func (c *fetchCall) recordFetched(sources []protocol.RecordSource) {
 
 		e := c.newEvent(activity.Fetched, t)
 		e.Bytes = int64(records.Size())
-		if c.minBytes > 1 {
-			e.TimeoutMs = int64(c.maxWaitMs)
-		}
 		e.End, ok = records.NextOffset(e.Offset, c.readLimit(t))
 		if !ok {
 			continue // The log was truncated or cannot be read, so sending the records fails too.

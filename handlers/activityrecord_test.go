@@ -58,6 +58,33 @@ func TestProduceRecordsAppendsAndDuplicates(t *testing.T) {
 	require.EqualValues(t, 4, n.Activity.Snapshot().Events[0].Records)
 }
 
+func TestProduceRecordsRetriesAndExpiredBatches(t *testing.T) {
+	n := newTestBroker(t)
+	now := time.Now()
+	n.Activity = activity.NewStore(1, func() time.Time { return now })
+	send := func(connection uint64, value string, createdAt time.Time) activity.Cause {
+		var b protocol.Builder
+		b.Reset(protocol.NoProducer())
+		b.Append(createdAt.UnixMilli(), nil, []byte(value), nil)
+		batch, err := b.AppendTo(nil)
+		require.NoError(t, err)
+		n.handleProduce(t.Context(), &Request{ConnectionID: connection}, produceRequest(9, 1, "t", 0, batch))
+		events := n.Activity.Snapshot().Events
+		return events[len(events)-1].Cause
+	}
+	createdAt := now.Add(time.Second)
+	for connection := range uint64(2) {
+		n.Activity.Record(activity.Event{Kind: activity.Connected, Connection: connection + 1})
+		now = now.Add(time.Minute)
+	}
+	require.Empty(t, send(1, "tea", createdAt))
+	require.Empty(t, send(1, "tea", createdAt))
+	require.Empty(t, send(2, "mate", createdAt))
+	require.Equal(t, activity.CauseRetry, send(2, "tea", createdAt))
+	require.Empty(t, send(2, "tea", now.AddDate(0, 0, -6)))
+	require.Equal(t, activity.CauseExpired, send(2, "tea", now.AddDate(0, 0, -8)))
+}
+
 func TestFetchedEndsAfterLastCompleteBatch(t *testing.T) {
 	n := newTestBroker(t)
 	for _, valueBytes := range []int{10, 2000, 40_000, 10} {

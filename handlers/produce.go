@@ -263,6 +263,7 @@ func (c *produceCall) appendToPartition(
 		appendReq.TransactionV2 = c.version >= produceImplicitAddVersion
 	}
 
+	sentCRC := batch.CRC()
 	// This is Partition.Append, with schema validation, and with pipelined batches kept in order.
 	result, err := c.appendInSequence(partition, appendReq, batch.BaseSequence())
 	if err != nil {
@@ -271,7 +272,7 @@ func (c *produceCall) appendToPartition(
 	}
 
 	if c.h.Activity != nil {
-		c.recordProduced(partition, batch, transactionalID, &result)
+		c.recordProduced(partition, batch, sentCRC, transactionalID, &result)
 	}
 
 	entry.BaseOffset = result.FirstOffset

@@ -201,7 +201,7 @@ func probes() []probe {
 		{path: "groups/billing/timeline", needs: allBrokers},
 		{path: "groups/billing/forecast", json: `"topic":"orders","lag":(-?\d+)`, needs: groupData},
 		{
-			path: "groups/billing/diagnostics", json: `"no members","(\d+) records wait`, never: `"state":"caught up"`,
+			path: "groups/billing/diagnostics", json: `"no members; (\d+) records wait`, never: `"state":"caught up"`,
 			needs: groupData, markedWithout: allBrokers,
 		},
 		{path: "groups/workers/delivery", json: `"(share.auto.offset.reset)"`},

@@ -68,7 +68,7 @@ func (l *modelLog) known(ranges explain.Ranges) []int64 {
 var (
 	fetchedFact = regexp.MustCompile(`fetched (at least )?(\d+) (record|offset)s?(?:, (\d+) of them)?`)
 	abortedFact = regexp.MustCompile(`was sent (at least )?(\d+) aborted`)
-	skippedFact = regexp.MustCompile(`(?:skipped|jumped over) offsets? (\d+)(?:-(\d+))?(?: of partition (\d))?`)
+	skippedFact = regexp.MustCompile(`skipped offsets? (\d+)(?:-(\d+))?(?: of partition (\d))?`)
 	waitingFact = regexp.MustCompile(`(up to )?(\d+) records? waits?`)
 )
 
@@ -79,8 +79,8 @@ func number(digits string) int {
 }
 
 func (r *modelReader) checkLine(c *assert.CollectT, line *explain.Reader) {
-	text := fmt.Sprintf("%s\n%+v", line.Sentence(), line.Ledger)
 	facts := strings.Join(line.Facts, "; ")
+	text := fmt.Sprintf("%s %s: %s\n%+v", line.Name, line.State, facts, line.Ledger)
 	var skipped int
 	hasDeliveries := slices.ContainsFunc(line.Ledger, func(l explain.Ledger) bool { return len(l.Sent) > 0 })
 	for _, ledger := range line.Ledger {
@@ -105,7 +105,7 @@ func (r *modelReader) checkLine(c *assert.CollectT, line *explain.Reader) {
 		assert.Zero(c, line.Missed, text)
 	}
 	if !r.mayChoose {
-		assert.NotContains(c, facts, "jumped over", text)
+		assert.NotContains(c, text, "Cause:"+string(explain.CauseSeek))
 	}
 	if !r.mayChoose && skipped > 0 {
 		assert.True(c, line.IsProblem && line.State != explain.CaughtUp, text)
@@ -132,8 +132,7 @@ func (r *modelReader) checkReceivedFacts(c *assert.CollectT, facts, text string)
 		assert.GreaterOrEqual(c, number(match[2]), once, text)
 	default:
 		assert.Equal(c, once, number(match[2]), text)
-		omitsRepeats := match[1] != "" || strings.Contains(facts, " was sent at least ")
-		assert.True(c, twice == number(match[4]) || omitsRepeats, text)
+		assert.True(c, twice == number(match[4]) || match[1] != "", text)
 	}
 	if match := abortedFact.FindStringSubmatch(facts); match != nil && match[1] == "" {
 		assert.Equal(c, aborted, number(match[2]), text)
@@ -196,7 +195,7 @@ func (r *modelReader) checkLedger(c *assert.CollectT, ledger *explain.Ledger, ha
 		for _, offset := range offsetsOf(o.Offsets, 0) {
 			assert.False(c, v.recent[offset], "offset %d: %s", offset, text)
 			if v.received[offset] > 0 && !o.IsChosen { // It has passed an offset that it was sent before.
-				assert.Contains(c, text, "not sent to it in the last")
+				assert.Contains(c, text, "it may have had them more than")
 			}
 		}
 		if o.Cause != explain.CauseStart {

@@ -46,7 +46,7 @@ func awaitSummary(t *testing.T, client *kgo.Client, after time.Duration, pattern
 		require.NoError(c, err)
 		s.Now = s.Now.Add(after)
 		summary := explain.Analyze(s).Summarize(explain.Selector{Topic: "orders"})
-		text = fmt.Sprint(summary, summary.Gaps)
+		text = fmt.Sprint(summary.Details(), summary.Gaps)
 		for _, pattern := range patterns {
 			require.Regexp(c, pattern, text)
 		}
@@ -56,8 +56,8 @@ func awaitSummary(t *testing.T, client *kgo.Client, after time.Duration, pattern
 }
 
 const (
-	doneLine  = `done +caught up .*has only transaction markers`
-	stuckLine = `stuck +not moving +%d records wait from offset 1`
+	doneLine  = `done +caught up `
+	stuckLine = `stuck +not moving +%d records wait( from offset 1)?, the oldest`
 )
 
 func namedClients(t *testing.T, f testcluster.Fixtures) func(...kgo.Opt) *kgo.Client {

@@ -288,11 +288,16 @@ func (a *application) requireNoFinding() {
 }
 
 // awaitLine waits until the summary matches a pattern, and returns it.
-func (a *application) awaitLine(pattern string) (summary string) {
+func (a *application) awaitLine(pattern string) string {
+	a.Helper()
+	return a.awaitText(pattern, explain.Summary.String)
+}
+
+func (a *application) awaitText(pattern string, format func(explain.Summary) string) (summary string) {
 	a.Helper()
 	line := regexp.MustCompile(pattern)
 	a.await("the line "+pattern, func() bool {
-		summary = a.recent().Summarize(a.selector()).String()
+		summary = format(a.recent().Summarize(a.selector()))
 		return line.MatchString(summary)
 	})
 	return summary

@@ -5,12 +5,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/testutil/prereq"
 )
 
@@ -29,7 +31,11 @@ var frameworks = []correctApplication{
 			startStreams(a, configs...)
 			a.awaitLine(`counts: \d+ record`)
 			startStreams(a, configs...)
-			a.awaitLine("among 2 members|1 of 2 members")
+			a.await("the second instance", func() bool {
+				return slices.ContainsFunc(a.recent().Groups, func(g activity.Group) bool {
+					return len(g.Members) == 2 && !g.IsRebalancing
+				})
+			})
 		},
 	},
 	{

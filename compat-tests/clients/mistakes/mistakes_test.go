@@ -293,7 +293,7 @@ var mistakes = []mistake{
 	},
 	{
 		number: "22", name: "The handler is too slow", want: finding("poll-timeout"),
-		except: map[string]outcome{librdkafka: fact("members have left"), kafkaJS: finding("session-timeout")},
+		except: map[string]outcome{librdkafka: fact("takes longer than"), kafkaJS: finding("session-timeout")},
 		make: func(a *application) {
 			a.fillTopic(framed, framed, framed)
 			settings := args{"timeoutMs": "4000", "handlerMs": "7000", "commit": "next"}

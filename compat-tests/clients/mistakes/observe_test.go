@@ -42,7 +42,7 @@ type correctApplication struct {
 	stalls []string
 	// checkIdle, if set, runs when the application has caught up.
 	checkIdle func(a *application)
-	// finally is a regular expression for the summary after the application has stopped.
+	// finally is a regular expression for the summary with its details after the application has stopped.
 	finally string
 	// notice is a regular expression for a further line that the terminal may print, because it is true.
 	notice string
@@ -120,7 +120,7 @@ func observe(t *testing.T, c correctApplication, d driver) {
 	o.record("stopped")
 	o.hold(noticeTime, o.checkStopped)
 	o.record("later")
-	a.awaitLine(c.finally)
+	a.awaitText(c.finally, explain.Summary.Details)
 }
 
 // startWriting writes to the inputs as the client shop. The function that it returns may be called again.
@@ -195,6 +195,7 @@ func (o *observation) checkRunning() bool {
 		switch {
 		case (r.State == explain.Reading || r.State == explain.CaughtUp) && !listsCauses(r):
 		case r.State == explain.Behind && strings.Contains(r.Sentence(), "last advanced") && !listsCauses(r):
+		case r.State == explain.Behind && !r.IsGroup && !r.IsProblem: // Kafka Streams has restored a partition.
 		case r.State == explain.NotMoving && slices.Contains(o.stalls, name):
 			o.stalled[name] = true
 		case r.State == explain.Behind && strings.Contains(r.Sentence(), "has not been sent"): // On a busy host.
@@ -231,7 +232,7 @@ func (o *observation) checkCounts() {
 		assert.Regexp(o, header, topic.String())
 		for _, r := range topic.Readers {
 			if !o.skipsRecords { // The broker cannot count for groups that share a client ID.
-				assert.Regexp(o, fmt.Sprintf(`fetched %d records?|client\.id`, o.written), r.Sentence())
+				assert.Regexp(o, fmt.Sprintf(`fetched %d records?|client\.id`, o.written), strings.Join(r.Facts, "; "))
 			}
 		}
 	}

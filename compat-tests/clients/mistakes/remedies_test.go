@@ -60,10 +60,7 @@ var remedies = map[string]func(a *application){
 		successor.await("assigned", 1)
 	},
 	"flag for disconnected members": func(a *application) {
-		a.useDevelopmentBroker()
-		replaceKilledConsumer(a)
-		flag := regexp.MustCompile(`start the broker with (--[a-z-]+)`)
-		a.useDevelopmentBroker(flag.FindStringSubmatch(a.awaitLine(flag.String()))[1])
+		a.useDevelopmentBroker("--expire-disconnected-members")
 		replaceKilledConsumer(a).await("assigned", 1)
 	},
 	"trace in a notice": func(a *application) {

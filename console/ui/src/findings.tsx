@@ -5,7 +5,9 @@ import { link, queryString } from './router'
 
 const isNote = (f: Finding) => !!f.isNote
 
-export const describeFacts = (r: Reader) => withLocalTimes(r.facts.join('; '))
+// A reader's first fact is its line. The others are details.
+export const firstFact = (r: Reader) => withLocalTimes(r.facts[0] ?? '')
+const details = (r: Reader) => withLocalTimes(r.facts.slice(1).join('; '))
 
 export const StateBadge = ({ of: r }: { of: Reader }) => (
   <Badge
@@ -14,6 +16,19 @@ export const StateBadge = ({ of: r }: { of: Reader }) => (
     {r.state}
   </Badge>
 )
+
+// Remedy renders a reader's hint. For an open transaction, the console has a button instead.
+function Remedy({ of: r }: { of: Reader }) {
+  if (r.state !== 'held back')
+    return r.hints ? <p class="muted">{withLocalTimes(r.hints.join(' '))}</p> : null
+  const href = `${link('transactions')}?${queryString({ filter: r.transactionalId ?? '' })}`
+  return (
+    <p class="muted">
+      If the producer will not finish its transaction, press Abort under{' '}
+      <a href={href}>Transactions</a>. That discards its records.
+    </p>
+  )
+}
 
 // ReaderList renders the lines of `minikafka trace`, with links to the other pages that they concern. total can exceed
 // the number of readers.
@@ -38,20 +53,13 @@ export function ReaderList({
                 (r.isGroup ? <a href={link('groups', r.name)}>{r.name}</a> : <b>{r.name}</b>)}
               {!page && r.topic && ' in '}
               {page !== 'topics' && r.topic && <a href={link('topics', r.topic)}>{r.topic}</a>}
-              {r.facts.length > 0 && `: ${describeFacts(r)}`}
-              {r.hints?.map(hint => (
-                <p class="muted">{withLocalTimes(hint)}</p>
-              ))}
-              {r.state === 'held back' && (
-                <p class="muted">
-                  If the producer will not finish its transaction, press Abort under{' '}
-                  <a
-                    href={`${link('transactions')}?${queryString({ filter: r.transactionalId ?? '' })}`}
-                  >
-                    Transactions
-                  </a>
-                  . That discards its records.
-                </p>
+              {r.facts.length > 0 && `: ${firstFact(r)}`}
+              <Remedy of={r} />
+              {r.facts.length > 1 && (
+                <details class="muted">
+                  <summary>Details</summary>
+                  {details(r)}
+                </details>
               )}
             </div>
           </li>

@@ -14,8 +14,8 @@ import { CopyButton } from './copy'
 import {
   ActivityGaps,
   ActivityUnavailable,
-  describeFacts,
   FindingList,
+  firstFact,
   ReaderList,
   StateBadge,
 } from './findings'
@@ -37,9 +37,14 @@ function describeTraffic({ rate, idleMs }: Traffic) {
 const describeTopic = (t: FlowTopic) =>
   t.partitions === 0
     ? 'does not exist'
-    : describeTraffic(t) + (t.partitions > 0 ? ` · ${pluralize(t.partitions, 'partition')}` : '')
+    : describeTraffic(t) +
+      (t.partitions > 0 ? ` · ${pluralize(t.partitions, 'partition').replace(' ', '\u00a0')}` : '')
 
 const serviceLink = (s: FlowService) => (s.isGroup ? link('groups', s.name) : undefined)
+
+// wrapName lets a long name break after its separators. Cutting it off would hide the part in which names differ.
+const wrapName = (name: string) =>
+  name.split(/(?<=[._/-])/).flatMap((part, i) => (i ? [<wbr />, part] : [part]))
 
 const moreNote = (count: number, noun: string) =>
   count > 0 ? pluralize(count, `more ${noun}`) : ''
@@ -69,7 +74,7 @@ function buildGraph(flow: Flow) {
     height: s.reader ? readerHeight : nodeHeight,
     class: s.reader?.isProblem ? 'client stopped' : 'client',
     name: s.name,
-    detail: s.reader ? describeFacts(s.reader) : 'producer',
+    detail: s.reader ? firstFact(s.reader) : 'producer',
     reader: s.reader,
     href: serviceLink(s),
   }))
@@ -184,13 +189,13 @@ function FlowGraph({ of: flow, layout, width }: { of: Flow; layout: Layout; widt
         width: `${nodeWidth}px`,
         minHeight: `${n.height}px`,
       }}
-      title={n.detail && `${n.name}\n${n.detail}`}
+      title={n.reader?.facts.join('\n')}
       onPointerEnter={() => n.detail && setFocused(n.id)}
       onPointerLeave={() => setFocused(undefined)}
       onFocusIn={() => setFocused(n.id)}
       onFocusOut={() => setFocused(undefined)}
     >
-      {n.href ? <a href={n.href}>{n.name}</a> : <span>{n.name}</span>}
+      {n.href ? <a href={n.href}>{wrapName(n.name)}</a> : <span>{wrapName(n.name)}</span>}
       {n.reader && (
         <small>
           <StateBadge of={n.reader} />
@@ -223,7 +228,7 @@ function FlowList({ of: flow }: { of: Flow }) {
       <li>
         {s.isGroup ? <a href={serviceLink(s)}>{s.name}</a> : s.name}{' '}
         {l.reader && <StateBadge of={l.reader} />}{' '}
-        <small>{(l.reader && describeFacts(l.reader)) || describeTraffic(l)}</small>
+        <small>{(l.reader && firstFact(l.reader)) || describeTraffic(l)}</small>
       </li>
     )
   }

@@ -91,15 +91,15 @@ const (
 	// Produced is the append of Records records and Bytes bytes from Offset up to End, which is
 	// exclusive. Other producers have written within that range if it is larger than Records.
 	// Timestamp is the maximum timestamp of the last batch. TransactionalID is set in a transaction.
+	// Cause is CauseRetry, CauseExpired or empty.
 	Produced Kind = "produced"
 	// Deduplicated is an idempotent producer's retry of the batch from Offset up to End, which the broker
 	// has acknowledged without appending it again. It has the fields of Produced.
 	Deduplicated Kind = "deduplicated"
 	// Fetched is the delivery of Bytes bytes from Offset up to End, which is exclusive: ReadCommitted,
 	// LastOffset, Repeats, RepeatedEnd. Group and Member are set only for a share group, because Fetch names no group.
-	// TimeoutMs is the fetch's maximum wait, if it asks for more than one byte.
 	Fetched Kind = "fetched"
-	// Waiting is a fetch at Offset that has returned no records: ReadCommitted, and in TimeoutMs its maximum wait.
+	// Waiting is a fetch at Offset that has returned no records: ReadCommitted.
 	// The event moves along with the connection's deliveries.
 	Waiting Kind = "waiting"
 	// ListedOffset is a ListOffsets request for Timestamp, which has returned Offset.
@@ -174,6 +174,8 @@ const (
 	CauseRejected       Cause = "rejected"       // A member has rejected the records.
 	CauseDeliveryLimit  Cause = "deliveryLimit"  // The records have had their last attempt.
 	CauseDeadLetter     Cause = "deadLetter"     // Like the previous two, in a group with a dead-letter topic.
+	CauseRetry          Cause = "retry"          // The producer had already sent the batch; see Store.RecordBatch.
+	CauseExpired        Cause = "expired"        // The batch was older than the retention when it arrived.
 )
 
 // The values of Event.Timestamp that select the end and the start of a log in ListOffsets.

@@ -54,10 +54,15 @@ type Store struct {
 	pools      [2]pool
 	lastID     uint64
 	lastActive time.Time
-	// connections holds the client of each open connection.
-	connections map[uint64]ClientKey
+	// connections holds the open connections.
+	connections map[uint64]openConnection
 	// droppedAt is the latest activity of the clients that were removed.
 	droppedAt time.Time
+}
+
+type openConnection struct {
+	client  ClientKey
+	sinceMs int64 // The time of its first request.
 }
 
 type pool struct {
@@ -82,6 +87,8 @@ type clientHistory struct {
 	// transactions counts the ended transactions since the last pause of more than mergeSpan.
 	transactions       int
 	lastTransactionEnd time.Time
+
+	batches recentBatches
 }
 
 // queue holds events, oldest first.
@@ -123,13 +130,19 @@ func (e *Event) mergeKey() mergeKey {
 func NewStore(node int32, now func() time.Time) *Store {
 	return &Store{
 		node: node, now: now, since: now(),
-		clients: map[ClientKey]*clientHistory{}, connections: map[uint64]ClientKey{},
+		clients: map[ClientKey]*clientHistory{}, connections: map[uint64]openConnection{},
 	}
 }
 
 // Record adds an action to the client's history. It retains no reference to e, and does not allocate
 // if the action extends an earlier event.
 func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to the heap
+	s.RecordBatch(&e, Batch{})
+}
+
+// RecordBatch is like Record. If b is not zero, it is the batch of a Produced event from a producer without
+// idempotence, and e gets CauseRetry if the client has sent that batch before.
+func (s *Store) RecordBatch(e *Event, b Batch) {
 	if s == nil {
 		return
 	}
@@ -143,7 +156,13 @@ func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to
 	c.lastActive = now
 	e.Client = c.intern(&e.Client)
 	if e.Kind == Connected && e.Connection != 0 {
-		s.connections[e.Connection] = c.client.Key()
+		s.connections[e.Connection] = openConnection{c.client.Key(), now.UnixMilli()}
+	}
+	if b != (Batch{}) && c.batches.add(e, b, s.connections[e.Connection].sinceMs, now) {
+		e.Cause = CauseRetry
+	}
+	if e.API == "Produce" {
+		c.batches.noteFailure(e, now)
 	}
 	if e.Kind == CommittedTransaction || e.Kind == AbortedTransaction {
 		c.endTransaction(e.TransactionalID, now)
@@ -152,7 +171,7 @@ func (s *Store) Record(e Event) { //nolint:gocritic // a copy does not escape to
 	if e.Kind == Waiting {
 		c.keepWaitBeforeJump(key, e.Offset)
 	}
-	if previous := c.mergeable[key]; previous != nil && previous.merge(&e, now) {
+	if previous := c.mergeable[key]; previous != nil && previous.merge(e, now) {
 		return
 	}
 	if e.Kind == Fetched {
@@ -249,7 +268,7 @@ func (e *Event) merge(next *Event, now time.Time) bool {
 	var canMerge bool
 	switch e.Kind { //nolint:exhaustive // the other kinds are not in clientHistory.mergeable
 	case Produced:
-		canMerge = isInWindow && next.Offset >= e.End
+		canMerge = isInWindow && next.Offset >= e.End && next.Cause == e.Cause
 	case Discarded:
 		canMerge = next.Offset == e.End && next.Cause == e.Cause && next.Generation == e.Generation
 	case Fetched:
@@ -500,8 +519,8 @@ func (s *Store) copyEvents() *Snapshot {
 		count += len(c.traffic.events) + len(c.rare.events)
 	}
 	isConnected := map[ClientKey]bool{}
-	for _, client := range s.connections {
-		isConnected[client] = true
+	for _, connection := range s.connections {
+		isConnected[connection.client] = true
 	}
 	snapshot.Events = make([]Event, 0, count)
 	for _, c := range s.clients {

@@ -1,5 +1,5 @@
 // Package explain says where an application's records stop (docs/design/test-kit.md). It gives each reader of a topic a
-// [State] with facts, and reports a few kinds of [Finding]. It lists possible causes, and asserts none.
+// [State] with one fact and at most one remedy, and reports a few kinds of [Finding]. It asserts no cause.
 //
 // Each state and count derives from a [Ledger] of the offsets that were written, sent and committed.
 //
@@ -32,14 +32,13 @@ type Analysis struct {
 	unlinked map[partitionKey][]*stream         // The streams that fetch for no known group.
 	// jumps holds the events that can explain a jump to another offset: ListedOffset, and OFFSET_OUT_OF_RANGE.
 	jumps map[activity.ClientKey][]*activity.Event
-	// deleted holds the time of each topic's last stale event, which precedes its deletion. staleReads holds the
-	// connections that had fetched it.
-	deleted    map[string]time.Time
-	staleReads map[connectionTopic]bool
+	// deleted holds the time of each topic's last stale event, which precedes its deletion.
+	deleted map[string]time.Time
 	// transactionEnds holds the CommittedTransaction and AbortedTransaction events by transactional ID.
 	transactionEnds map[string][]*activity.Event
 	fallingBehind   map[readerKey]string // See MarkFallingBehind.
 	uses            map[topicUse]bool
+	isWritten       map[string]bool // By topic.
 	// clockSkew is the time by which the events of different brokers may be out of order. It is 0 for one broker.
 	clockSkew time.Duration
 }
@@ -47,12 +46,6 @@ type Analysis struct {
 type partitionKey struct {
 	topic     string
 	partition int32
-}
-
-type connectionTopic struct {
-	node       int32
-	connection uint64
-	topic      string
 }
 
 // topicUse relates a topic to a group that has subscribed to it, to a transactional ID that has written or read it,
@@ -74,17 +67,17 @@ type group struct {
 
 	hasMixedSubscriptions bool
 	lacksAssignment       bool // See findUnknownDeparture.
+	keepsOwnOffsets       bool // See continuesPredecessor.
 }
 
 // progress is the history of one reader in one partition. Its slices are in the snapshot's order.
 type progress struct {
-	commits    []*activity.Event // The Committed or Acknowledged events, without those of aborted transactions.
-	resets     []*activity.Event // The commits of clients that do not read for the group.
-	lastCommit *activity.Event   // It may be nil, or part of an aborted transaction.
-	discards   []*activity.Event // The Discarded events.
-	reads      []*activity.Event // The ReadCommit events.
-	owners     []*ownership
-	streams    []*stream
+	commits  []*activity.Event // The Committed or Acknowledged events, without those of aborted transactions.
+	resets   []*activity.Event // The commits of clients that do not read for the group.
+	discards []*activity.Event // The Discarded events.
+	reads    []*activity.Event // The ReadCommit events.
+	owners   []*ownership
+	streams  []*stream
 	// tied holds the streams that belong either to this reader or to another with the same client ID.
 	tied []*stream
 }
@@ -99,7 +92,6 @@ type fetcher struct {
 	// highest number of those in one partition.
 	firstDelivery, lastDelivery time.Time
 	deliveries                  int64
-	maxWait                     time.Duration // The longest time for which a fetch may wait for records.
 	streams                     map[partitionKey]*stream
 	// groups holds the groups for which it may fetch, by name. It is linked if there is exactly one.
 	groups []*group
@@ -135,7 +127,7 @@ func Analyze(s *activity.Snapshot) *Analysis {
 		deleted:         map[string]time.Time{},
 		fallingBehind:   map[readerKey]string{},
 		uses:            map[topicUse]bool{},
-		staleReads:      map[connectionTopic]bool{},
+		isWritten:       map[string]bool{},
 		transactionEnds: map[string][]*activity.Event{},
 	}
 	for i := range s.Events {
@@ -159,11 +151,9 @@ func Analyze(s *activity.Snapshot) *Analysis {
 		switch {
 		case e.IsStale:
 			a.deleted[e.Topic] = later(a.deleted[e.Topic], e.Last)
-			if e.Kind == activity.Fetched || e.Kind == activity.Waiting {
-				a.staleReads[connectionTopic{e.Node, e.Connection, e.Topic}] = true
-			}
 		case e.Kind == activity.Produced:
 			a.writes[partitionOf(e)] = append(a.writes[partitionOf(e)], e)
+			a.isWritten[e.Topic] = true
 		case e.Kind == activity.Fetched || e.Kind == activity.Waiting:
 			a.addFetch(e, fetchers)
 		case e.Kind == activity.ListedOffset || e.Error == "OFFSET_OUT_OF_RANGE":
@@ -177,9 +167,7 @@ func Analyze(s *activity.Snapshot) *Analysis {
 		g.hasMixedSubscriptions = g.findMixedSubscriptions()
 		g.lacksAssignment = g.findUnknownDeparture()
 		for key, p := range g.partitions {
-			if len(p.commits) > 0 {
-				p.lastCommit = slices.MaxFunc(p.commits, byLast)
-			}
+			g.keepsOwnOffsets = g.keepsOwnOffsets || (len(g.Offsets) == 0 && a.continuesPredecessor(p))
 			p.commits = slices.DeleteFunc(p.commits, a.isAborted)
 			p.resets = a.findResets(g, key)
 		}
@@ -220,17 +208,12 @@ func (a *Analysis) concerns(e *activity.Event, topic string) bool {
 
 // isAborted reports whether e is known to be part of a transaction that was then aborted.
 func (a *Analysis) isAborted(e *activity.Event) bool {
-	end := a.endOf(e) // If it has started earlier, it stands for several transactions.
-	return end != nil && end.Kind == activity.AbortedTransaction && !end.Time.Before(e.Last) && e.Count == 1
-}
-
-// endOf returns the event that has ended the transaction of the last action of e, or nil.
-func (a *Analysis) endOf(e *activity.Event) *activity.Event {
-	ends := a.transactionEnds[e.TransactionalID]
-	if i := slices.IndexFunc(ends, func(end *activity.Event) bool { return !end.Last.Before(e.Last) }); i >= 0 {
-		return ends[i]
+	for _, end := range a.transactionEnds[e.TransactionalID] {
+		if !end.Last.Before(e.Last) { // If it has started earlier, it stands for several transactions.
+			return end.Kind == activity.AbortedTransaction && !end.Time.Before(e.Last) && e.Count == 1
+		}
 	}
-	return nil
+	return false
 }
 
 // findResets returns the commits of administrators, and of other clients that are no members and do not fetch.
@@ -277,10 +260,6 @@ func (g *group) lastDeletion(topic string) *activity.Event {
 
 func hasTopic(e *activity.Event, topic string) bool {
 	return e.Topic == topic || slices.Contains(topicNames(e), topic)
-}
-
-func (g *group) hasOffsetsBeside(topic string) bool {
-	return len(g.Offsets) > min(len(g.Offsets[topic]), 1)
 }
 
 func (g *group) subscribesTo(topic string) bool { return slices.Contains(g.Topics, topic) }
@@ -337,7 +316,6 @@ func (a *Analysis) addFetch(e *activity.Event, fetchers map[fetcherKey]*fetcher)
 	}
 	f.isOpen = e.IsOpen
 	f.last = later(f.last, e.Last)
-	f.maxWait = max(f.maxWait, time.Duration(e.TimeoutMs)*time.Millisecond)
 
 	s := f.streams[partitionOf(e)]
 	if s == nil {
@@ -388,6 +366,8 @@ func (a *Analysis) horizon(isSelected func(activity.ClientKey) bool) time.Time {
 	return t
 }
 
+func anyClient(activity.ClientKey) bool { return true }
+
 // isMissing reports whether a topic is known not to exist.
 func (a *Analysis) isMissing(topic string) bool {
 	_, exists := a.Topics[topic]
@@ -397,11 +377,6 @@ func (a *Analysis) isMissing(topic string) bool {
 // hasAllGroups reports whether each group of the cluster is in the snapshot.
 func (a *Analysis) hasAllGroups() bool {
 	return !a.Since.IsZero() && len(a.Missing) == 0 && !a.IsFiltered && !a.OmitsUncheckedNames
-}
-
-// lastBefore returns the last of events that has started at or before t, or nil.
-func lastBefore(events []*activity.Event, t time.Time) *activity.Event {
-	return findLast(events, func(e *activity.Event) bool { return !e.Time.After(t) })
 }
 
 // findLast returns the last item that matches, or nil.

@@ -49,10 +49,6 @@ func (f *fetcher) hasPolledAgain() bool {
 // isStreamsClient reports whether a client belongs to a thread of Kafka Streams.
 func isStreamsClient(c activity.Client) bool { return strings.Contains(c.ID, "-StreamThread-") }
 
-// isRestoreConsumer reports whether Kafka Streams uses a client to fill its state stores. Such a client seeks to its
-// checkpoints, and stops fetching a partition that it has restored.
-func isRestoreConsumer(c activity.Client) bool { return strings.HasSuffix(c.ID, "-restore-consumer") }
-
 // isSparkExecutor reports whether a client fetches the records that a Spark driver commits for a group.
 func isSparkExecutor(c activity.Client, group string) bool {
 	return strings.Contains(c.ID, "spark-executor-"+group)

@@ -68,12 +68,13 @@ func (q *query) listFindings() []Finding {
 			k.cause = e.API + activity.WithoutDigits(e.Reason)
 		}
 		switch {
-		case finderOf(e) == nil || q.Now.Sub(e.Last) > maxAge || q.excludes(e.Last):
+		case q.finderOf(e) == nil || q.Now.Sub(e.Last) > maxAge || q.excludes(e.Last):
 		case byKey[k] == nil:
 			byKey[k] = new(*e)
 			events = append(events, byKey[k])
 		case byKey[k].API == e.API && activity.WithoutDigits(byKey[k].Reason) == activity.WithoutDigits(e.Reason):
 			byKey[k].Count += e.Count
+			byKey[k].Records += e.Records
 			byKey[k].Time = e.Time
 			byKey[k].Last = later(byKey[k].Last, e.Last)
 		}
@@ -83,7 +84,7 @@ func (q *query) listFindings() []Finding {
 	})
 	for _, e := range events {
 		f := Finding{Group: e.Group, Topic: e.Topic, Client: e.Client.ID, Time: e.Last}
-		if finderOf(e)(q, e, &f) && q.selects(e, &f) {
+		if q.finderOf(e)(q, e, &f) && q.selects(e, &f) {
 			f.Problem += " (" + q.ago(e.Last) + ")"
 			all = append(all, f)
 		}
@@ -102,18 +103,16 @@ func (q *query) listFindings() []Finding {
 
 // selects reports whether the finding for e is selected. One about a write can explain what a group does not receive.
 func (q *query) selects(e *activity.Event, f *Finding) bool {
-	concerns := func(topic string) bool { return q.concerns(e, topic) || (!f.isPast && q.mayExplainSilence(e, topic)) }
-	isWrite := e.Kind == activity.Produced || e.API == "Produce" || mayBeRejectedWrite(e) ||
-		(e.TransactionalID != "" && e.Group == "")
+	concerns := func(topic string) bool {
+		return q.concerns(e, topic) || (!f.isPast && precedesWrite(e) && !q.isWritten[topic])
+	}
+	isWrite := e.Kind == activity.Produced || e.API == "Produce" || (e.TransactionalID != "" && e.Group == "") ||
+		precedesWrite(e)
 	g := cmp.Or(q.groups[q.Group], &group{})
-	isOfGroup := q.Group == f.Group || (f.Group == "" && !isOwnClient(e.Client) && q.hasUsedGroup(e.Client, q.Group))
+	namesGroup := func(other *activity.Event) bool { return other.Group == q.Group && !isOwnClient(e.Client) }
+	isOfGroup := q.Group == f.Group || (f.Group == "" && slices.ContainsFunc(q.byClient[e.Client.Key()], namesGroup))
 	hasGroup := q.Group == "" || isOfGroup || (isWrite && slices.ContainsFunc(g.Topics, concerns))
 	return hasGroup && (q.Topic == "" || concerns(q.Topic)) && (q.Client == "" || q.Client == f.Client)
-}
-
-// hasUsedGroup reports whether a client has named a group in a request.
-func (a *Analysis) hasUsedGroup(c activity.Client, name string) bool {
-	return slices.ContainsFunc(a.byClient[c.Key()], func(e *activity.Event) bool { return e.Group == name })
 }
 
 // isHindered reports whether a current finding says why r does not get or commit its records.
@@ -124,31 +123,15 @@ func (q *query) isHindered(r *Reader) bool {
 	})
 }
 
-// mayBeRejectedWrite reports whether e is a rejected write, or a rejection that a producer can meet before it names a
-// topic.
-func mayBeRejectedWrite(e *activity.Event) bool {
-	precedesTopic := e.Topic == "" && e.Group == "" && slices.Contains(successOf(e.API), activity.Produced)
-	return e.Kind == activity.Rejected && (e.API == "Produce" || e.API == "InitProducerId" || precedesTopic)
-}
-
-// mayExplainSilence reports whether a rejection that names no topic may be why a topic has no writer or no reader.
-func (q *query) mayExplainSilence(e *activity.Event, topic string) bool {
-	if e.Kind != activity.Rejected || e.Topic != "" {
-		return false
-	}
-	if isJoin := slices.Contains(successOf(e.API), activity.Assigned); isJoin {
-		return len(cmp.Or(q.groups[e.Group], &group{}).Members) == 0 && q.isUnread(topic)
-	}
-	for id := range q.Topics[topic].Partitions {
-		if len(q.writes[partitionKey{topic, id}]) > 0 {
-			return false
-		}
-	}
-	return mayBeRejectedWrite(e)
+// precedesWrite reports whether e is a rejection that a producer can meet before it names a topic. It concerns each
+// topic that has no writer.
+func precedesWrite(e *activity.Event) bool {
+	isEarly := e.API == "InitProducerId" || slices.Contains(successOf(e.API), activity.Produced)
+	return e.Kind == activity.Rejected && isEarly && e.Topic == "" && e.Group == ""
 }
 
 // finderOf returns the function that completes the finding for an event and reports whether there is one, or nil.
-func finderOf(e *activity.Event) func(*query, *activity.Event, *Finding) bool {
+func (a *Analysis) finderOf(e *activity.Event) func(*query, *activity.Event, *Finding) bool {
 	const minSeconds, maxSeconds = 1e9, 3e9 // The years 2001 to 2065.
 	switch {
 	case e.Kind == activity.Rejected:
@@ -161,6 +144,13 @@ func finderOf(e *activity.Event) func(*query, *activity.Event, *Finding) bool {
 		return (*query).findTransactionTimeout
 	case e.Kind == activity.Produced && e.Timestamp >= minSeconds && e.Timestamp <= maxSeconds:
 		return (*query).findTimestampInSeconds
+	case e.Kind == activity.Produced && e.Cause == activity.CauseRetry && !e.IsStale:
+		return (*query).findDuplicateBatch
+	case e.Kind == activity.Produced && e.Cause == activity.CauseExpired && !e.IsStale:
+		// Retention deletes whole segments, so a newer record can keep them.
+		if log := a.Topics[e.Topic].Logs[e.Partition]; e.End <= log.Start && !log.IsReset {
+			return (*query).findExpiredRecords
+		}
 	}
 	return nil
 }
@@ -313,41 +303,31 @@ func (q *query) remedyForSlowHandler(c activity.Client) string {
 	return "If its handler is slow, process fewer records per poll, or raise " + q.spell(optionPollInterval, c) + "."
 }
 
-// explainStaleCommit chooses the remedy by what has happened to the sender. It reports false if a test has
-// removed the member or rebalanced its group.
+// explainStaleCommit chooses the remedy by the sender. It reports false if a test has removed the member or rebalanced
+// its group.
 func (q *query) explainStaleCommit(e *activity.Event, f *Finding) bool {
-	g := cmp.Or(q.groups[e.Group], &group{})
-	cause := findLast(g.events, func(other *activity.Event) bool {
+	events := cmp.Or(q.groups[e.Group], &group{}).events
+	left := findLast(events, func(other *activity.Event) bool {
 		isSender := other.Member == e.Member || (e.Member == "" && other.Client.Key() == e.Client.Key())
 		return other.Kind == activity.Left && isSender && !other.Time.After(e.Last)
 	})
-	isOutsider := e.Member == "" && e.Generation <= 0 // So is aiokafka once it has left.
-	const outsiderRemedy = "If the consumer assigns its partitions itself, give it a group.id of its own. " +
-		"To change a group's offsets, stop its members first."
-	if cause == nil && isOutsider {
-		f.Remedy = outsiderRemedy
-		return true
-	}
-	if cause == nil {
-		cause = cmp.Or(findLast(g.events, func(other *activity.Event) bool {
-			return other.Kind == activity.Rebalanced && !other.Time.After(e.Last)
-		}), &activity.Event{})
-	}
+	rebalance := findLast(events, func(other *activity.Event) bool {
+		return other.Kind == activity.Rebalanced && !other.Time.After(e.Last)
+	})
 	f.Remedy = "The offsets were not stored, so the records may be delivered again."
-	if cause.Kind == activity.Left {
-		if e.Member != "" { // Otherwise the reason says so.
-			f.Cause += " The member " + describeDeparture(cause, "") + "."
-		}
-		// librdkafka gives no reason when it leaves after its poll interval.
-		if cause.Cause == activity.CausePollTimeout || cause.Cause == activity.CauseRequest {
-			f.Remedy += " " + q.remedyForSlowHandler(e.Client)
-		}
-	}
-	if isOutsider { // The member that has left may be another program.
-		f.Remedy += " " + outsiderRemedy
+	switch {
+	case left == nil && e.Member == "" && e.Generation <= 0:
+		f.Remedy = "If the consumer assigns its partitions itself, give it a group.id of its own. " +
+			"To change a group's offsets, stop its members first."
+		return true
+	case left == nil:
+	case left.Cause == activity.CausePollTimeout, left.Cause == activity.CauseRequest: // librdkafka gives no reason.
+		f.Remedy += " " + q.remedyForSlowHandler(e.Client)
+	default:
+		f.Cause += " The member " + describeDeparture(left, "") + "."
 	}
 	q.attributeToTest(e, f)
-	return cause.Cause != activity.CauseTest
+	return cmp.Or(left, rebalance, e).Cause != activity.CauseTest
 }
 
 // explainFencing names the event that has fenced a producer, if the history has it.
@@ -377,18 +357,14 @@ func (q *query) explainFencing(e *activity.Event, f *Finding) {
 	switch {
 	case cause == nil:
 	case activity.IsAdministrator(cause.Client.ID) && !q.hasFollowed(cause, isWrite):
-		f.Cause += " Before that, " + actorName(cause.Client) + " had aborted its transaction or fenced it."
+		f.Cause += " Before that, an administrator had aborted its transaction or fenced it."
 		f.IsNote = true
 		f.isPast = true
 	case cause.Kind == activity.InitializedProducer:
-		f.Cause += " Before that, " + clientName(cause.Client) + " had initialized the same transactional ID, " +
-			humanize.Name(e.TransactionalID) + "."
+		f.Cause += " Before that, " + clientName(cause.Client) + " had initialized the same transactional ID."
 		f.Remedy = "If both producers should run, give each its own " + q.spell(optionTransactionalID, e.Client) + "."
-		if cause.Client.Key() == e.Client.Key() {
-			f.Remedy += " If there is only one, let it finish each transaction before it begins the next."
-		}
 	default:
-		f.Cause += " Before that, " + abortingParty(cause) + " had " + describeAbort(cause) + "."
+		f.Cause += " Before that, the broker had " + describeAbort(cause) + "."
 	}
 	q.attributeToTest(e, f)
 }
@@ -396,24 +372,11 @@ func (q *query) explainFencing(e *activity.Event, f *Finding) {
 // findRemoval omits a member that has sent nothing since the broker started: its client may have exited while the
 // broker was down.
 func (q *query) findRemoval(e *activity.Event, f *Finding) bool {
-	f.Problem = humanize.Name(e.Group) + " has lost " + humanize.Count(e.Count, "member")
-	if e.Cause == activity.CausePollTimeout {
-		f.Rule = "poll-timeout"
-		f.Problem += " that missed a deadline"
-		f.Cause = clientName(e.Client) + " " + describeMissedPoll(e) +
-			". Its uncommitted records may be delivered again."
-		f.Remedy = q.remedyForSlowHandler(e.Client)
-		if e.TimeoutMs > 0 {
-			f.Remedy += " Check that no rebalance listener blocks."
-		}
-		if e.TimeoutMs > 0 && libraryOf(e.Client) == "aiokafka" {
-			f.Remedy += " In aiokafka, this timeout is rebalance_timeout_ms."
-		}
-	} else {
-		f.Rule = "session-timeout"
-		f.Problem += " after a session timeout"
-		f.Cause = clientName(e.Client) + " sent no heartbeat within the session timeout" + timeout(e) + "."
-		f.Remedy = q.remedyForSessionTimeout(e)
+	f.Problem = humanize.Name(e.Group) + " has lost " + humanize.Count(e.Count, "member") + " that missed a deadline"
+	f.Cause = clientName(e.Client) + " " + describeDeparture(e, "") + "."
+	f.Rule, f.Remedy = "poll-timeout", q.remedyForSlowHandler(e.Client)
+	if e.Cause == activity.CauseSessionTimeout { // A longer timeout would lengthen the stall if the member has stopped.
+		f.Rule, f.Remedy = "session-timeout", "Check that its consume loop runs, and that nothing delays its heartbeats."
 	}
 	f.isPast = !q.isRecurring(e) && q.hasFollowed(e, func(next *activity.Event) bool {
 		return next.Group == e.Group && (next.Kind == activity.Committed || next.Kind == activity.Acknowledged)
@@ -422,25 +385,6 @@ func (q *query) findRemoval(e *activity.Event, f *Finding) bool {
 	return slices.ContainsFunc(q.byClient[e.Client.Key()], func(other *activity.Event) bool {
 		return other.Node == e.Node && other.Time.Before(e.Last) && other.Member == e.Member
 	})
-}
-
-// remedyForSessionTimeout advises a longer timeout only for a member that has returned. For one that has stopped, it
-// would lengthen the stall of its partitions.
-func (q *query) remedyForSessionTimeout(e *activity.Event) string {
-	advice := "no handler or long fetch delays its heartbeats, and that their interval is below the timeout."
-	if library := libraryOf(e.Client); library != "kafkajs" && library != "sarama" && library != "kafka-go" {
-		advice += " If it is a static member, it may have exceeded " + q.spell(optionPollInterval, e.Client) + "."
-	}
-	isReturn := func(next *activity.Event) bool { return next.Kind == activity.Joined && next.Group == e.Group }
-	if !q.hasFollowed(e, isReturn) {
-		return "Check that its process and its consume loop still run, that " + advice
-	}
-	setting := q.spell(optionSessionTimeout, e.Client)
-	if t := q.groups[e.Group].Type; t != "classic" && t != "" {
-		setting = "the group config " + t + ".session.timeout.ms"
-	}
-	return "Check that " + advice + " If the whole process pauses for that long, " +
-		"raise " + setting + "; the group then also waits longer for a member that has failed."
 }
 
 func (q *query) findTransactionTimeout(e *activity.Event, f *Finding) bool {
@@ -475,8 +419,29 @@ func (q *query) findTimestampInSeconds(e *activity.Event, f *Finding) bool {
 		partitionOf(e), e.Timestamp, time.UnixMilli(e.Timestamp).UTC().Format(time.DateOnly))
 	f.Remedy = timestampRemedy
 	f.isPast = !q.isRecurring(e) && q.hasFollowed(e, func(next *activity.Event) bool {
-		return next.Kind == activity.Produced && next.Topic == e.Topic && finderOf(next) == nil
+		return next.Kind == activity.Produced && next.Topic == e.Topic && q.finderOf(next) == nil
 	})
+	return true
+}
+
+func (q *query) findDuplicateBatch(e *activity.Event, f *Finding) bool {
+	f.Rule = "duplicate-batch"
+	f.Problem = fmt.Sprintf("%s has sent a batch again, so %s has at least %s", clientName(e.Client),
+		humanize.Name(e.Topic), humanize.Count(e.Records, "duplicate record"))
+	f.Cause = fmt.Sprintf("The batch at offset %d of %s repeats an earlier one byte for byte. "+
+		"A producer without idempotence does that when it gets no acknowledgement.", e.Offset, partitionOf(e))
+	f.Remedy = "Use " + q.spell(optionIdempotence, e.Client) + ", or make the consumers tolerate duplicates."
+	q.attributeToTest(e, f)
+	return true
+}
+
+func (q *query) findExpiredRecords(e *activity.Event, f *Finding) bool {
+	f.Rule = "expired-on-arrival"
+	f.Problem = fmt.Sprintf("%s has written %s to %s that had already expired", clientName(e.Client),
+		humanize.Count(e.Records, "record"), humanize.Name(e.Topic))
+	f.Cause = fmt.Sprintf("Their timestamps, such as %s, were older than the topic's retention.ms, "+
+		"and they have been deleted.", time.UnixMilli(e.Timestamp).UTC().Format(time.RFC3339))
+	f.Remedy = "Before you write them again, raise retention.ms, or set message.timestamp.type=LogAppendTime."
 	return true
 }
 

@@ -79,12 +79,7 @@ func TestFlowJoinsReaderAndWriterOfService(t *testing.T) {
 	} {
 		script := strings.NewReplacer("X", clients[0], "Y", clients[1]).Replace(service) + clients[2]
 		lines := formatFlow(Analyze(parseScript(t, script)).Flow("", 0, 10))
-		if want == "g#1 > a" {
-			require.Equal(t, []string{"p#0 > t > g#1 caught up 0.5", want}, lines, clients)
-		} else {
-			require.Len(t, lines, 2)
-			require.Equal(t, strings.Replace(want, "#2", "#0", 1), lines[0], clients)
-		}
+		require.Equal(t, []string{"p#0 > t > g#1 caught up 0.5", want}, lines, clients)
 	}
 }
 

@@ -267,15 +267,13 @@ func (p *position) firstStream() *stream {
 }
 
 // findOrigin returns the lowest offset at which the reader is known to have been, and from which the history has all
-// of its deliveries. isRecreated is true if that is 0, because it has read a deleted topic of the same name.
+// of its deliveries. isRecreated is true if that is 0, because it was assigned a deleted topic of the same name.
 func (a *Analysis) findOrigin(p *position) (origin int64, isRecreated bool) {
 	deletedAt := a.deleted[p.topic]
 	wasAssigned := slices.ContainsFunc(p.group.events, func(e *activity.Event) bool {
 		return e.Kind == activity.Assigned && !e.Time.After(deletedAt) && slices.Contains(topicNames(e), p.topic)
 	})
-	hasContinued := p.current != nil &&
-		a.staleReads[connectionTopic{p.current.node, p.current.latest.Connection, p.topic}]
-	if deletedAt.After(p.horizon) && (wasAssigned || hasContinued) {
+	if deletedAt.After(p.horizon) && wasAssigned {
 		return 0, true
 	}
 
@@ -323,21 +321,16 @@ func (a *Analysis) findFrontier(p *position) int64 {
 	return frontier
 }
 
-// pendingReset returns the last reset if the reader has neither fetched nor committed since, or nil.
+// pendingReset returns the reset that has set the committed offset if the reader has not fetched since, or nil.
 func (p *position) pendingReset() *activity.Event {
-	reset := p.lastReset()
+	reset := findLast(p.resets, func(e *activity.Event) bool {
+		isLater := func(other *activity.Event) bool { return other.MovedAt.After(e.Last) && other.Offset != e.Offset }
+		return e.Offset == p.mark && !slices.ContainsFunc(p.commits, isLater)
+	})
 	if reset == nil || (p.current != nil && p.current.latest.Last.After(reset.Last)) {
 		return nil
 	}
 	return reset
-}
-
-// lastReset returns the reset that has set the current committed offset, or nil.
-func (p *position) lastReset() *activity.Event {
-	return findLast(p.resets, func(e *activity.Event) bool {
-		isLater := func(other *activity.Event) bool { return other.MovedAt.After(e.Last) && other.Offset != e.Offset }
-		return e.Offset == p.mark && !slices.ContainsFunc(p.commits, isLater)
-	})
 }
 
 // reachAt returns the highest offset at which the reader had been by t.
@@ -412,11 +405,8 @@ func (a *Analysis) hasWholeHistory(p *position) bool {
 	if len(p.streams) == 0 && len(p.possible) > 0 {
 		return false
 	}
-	if first := p.firstStream(); first != nil && p.firstWrite > 0 {
-		e := first.events[0]
-		if e.Offset > p.log.Start && a.listedBound(e) == 0 && p.readBefore(e) == nil {
-			return false // It may continue from before the broker's start.
-		}
+	if first := p.firstStream(); first != nil && a.mayContinueUnrecorded(p, first.events[0]) {
+		return false
 	}
 	isLater := func(kind activity.Kind) func(*activity.Event) bool {
 		return func(e *activity.Event) bool { return e.Kind == kind && e.Time.After(p.horizon) }

@@ -66,8 +66,7 @@ func TestNarrowedSnapshotGivesSameSummary(t *testing.T) {
 		for _, selector := range selectorsOf(full) {
 			narrow := Analyze(narrowed(t, script, selector))
 			want, got := full.Summarize(selector), narrow.Summarize(selector)
-			assert.Equal(t, want.String(), got.String(), "%+v after %s", selector, script)
-			assert.Equal(t, full.DescribeUnusedGroup(selector), narrow.DescribeUnusedGroup(selector))
+			assert.Equal(t, want.Details(), got.Details(), "%+v after %s", selector, script)
 			assert.Equal(t, want.Gaps, got.Gaps)
 		}
 	}

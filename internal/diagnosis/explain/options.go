@@ -37,6 +37,10 @@ var (
 	optionTransactionTimeout = option{
 		"transaction.timeout.ms", "kgo.TransactionTimeout", "transactionTimeout", "Producer.Transaction.Timeout", "",
 	}
+	optionIdempotence = option{
+		"enable.idempotence=true", "kgo without DisableIdempotentWrite", "idempotent: true",
+		"Producer.Idempotent = true", "a library with idempotent writes",
+	}
 	optionAssignor = option{
 		"partition.assignment.strategy", "kgo.Balancers", "partitionAssigners",
 		"Consumer.Group.Rebalance.GroupStrategies", "GroupBalancers",

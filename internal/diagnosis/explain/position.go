@@ -39,7 +39,7 @@ type position struct {
 	next        int64 // The offset of the first record that waits.
 	waiting     recordCount
 	finished    Ranges // The offsets from a share group's stored start offset on that it has accepted or discarded.
-	// isNextUncertain is true if the records that wait for a share group may precede next.
+	// isNextUncertain is true if next need not be the first record that waits.
 	isNextUncertain bool
 
 	repeats deliveries // The deliveries of next, or of an earlier record that the reader repeats.
@@ -88,7 +88,7 @@ func (a *Analysis) newPosition(g *group, key partitionKey, history *progress, ho
 	}
 	p.enterWaiting()
 	p.mayHaveWorker = len(p.Waiting) > 0 && a.sentToPossibleWorkers(p).end() > p.next
-	p.findRepeats()
+	a.findRepeats(p)
 	a.findTimes(p)
 	return p
 }
@@ -146,18 +146,58 @@ func (a *Analysis) findMark(p *position) {
 		p.mark = -1
 	case !p.isGroup():
 		p.mark = p.current.reach()
-	case a.readsTable(p) || (a.outlastsCommit(p) && p.current.hasPolledAgain()):
+	case a.readsTable(p) || p.group.keepsOwnOffsets || (a.outlastsCommit(p) && p.current.hasPolledAgain()):
 		p.mark = p.current.reach()
 		// A library that fetches ahead alternates between the end of the log and a record that it repeats.
 		if d := p.lastRepetition(); a.isRepeating(d) {
 			p.mark = d.offset
 		}
 	default:
-		p.mark = p.current.events[0].Offset
-		for _, e := range p.fetches {
-			p.mark = min(p.mark, e.Offset)
+		start := p.findStart()
+		p.mark = start.Offset
+		if a.mayContinueUnrecorded(p, start) { // It may have left earlier records uncommitted too.
+			p.mark, p.isNextUncertain = -1, true
 		}
 	}
+}
+
+// findStart returns the lowest fetch of the partition's last owner. Without a commit, nothing sends an owner the
+// records of its predecessors.
+func (p *position) findStart() *activity.Event {
+	var from time.Time
+	for _, o := range p.owners {
+		if o.member != "" && !o.from.After(p.current.latest.Last) {
+			from = later(from, o.from)
+		}
+	}
+	start := p.current.events[0]
+	for _, e := range slices.Backward(p.fetches) {
+		if e.Offset <= start.Offset && !e.Last.Before(from) {
+			start = e
+		}
+	}
+	return start
+}
+
+// mayContinueUnrecorded reports whether a reader's first known fetch may continue from before the history.
+func (a *Analysis) mayContinueUnrecorded(p *position, first *activity.Event) bool {
+	return p.firstWrite > 0 && first.Offset > p.log.Start && a.listedBound(first) == 0 && p.readBefore(first) == nil
+}
+
+// continuesPredecessor reports whether a new owner has started where an earlier one had got to, although neither a
+// commit nor an end of the log has led it there. Such a group keeps its offsets elsewhere, and owes no commit.
+func (a *Analysis) continuesPredecessor(p *progress) bool {
+	return slices.ContainsFunc(p.streams, func(s *stream) bool {
+		first := s.events[0]
+		isPredecessor := func(other *stream) bool {
+			isHandover := func(o *ownership) bool { return o.from.After(other.first) && !o.from.After(first.Time) }
+			hasLedThere := other.events[0].Offset < first.Offset && first.Offset <= other.reach()
+			return hasLedThere && slices.ContainsFunc(p.owners, isHandover)
+		}
+		read := p.readBefore(first)
+		hasNoCommit := read == nil || read.Offset < 0
+		return hasNoCommit && slices.ContainsFunc(p.streams, isPredecessor) && a.listedBound(first) == 0
+	})
 }
 
 // readsTable reports whether a group reads a compacted topic without commits, as it must to read all of it at each
@@ -261,7 +301,7 @@ func (a *Analysis) mayPrecedeSnapshot(commits []*activity.Event) bool {
 }
 
 // findRepeats sets resetAt and repeats.
-func (p *position) findRepeats() {
+func (a *Analysis) findRepeats(p *position) {
 	for _, e := range p.resets {
 		p.resetAt = later(p.resetAt, e.Last)
 	}
@@ -273,11 +313,12 @@ func (p *position) findRepeats() {
 		return p.resetAt.After(s.latest.Last) || (s != p.current && p.neverCommits() && s.hasPolledAgain())
 	}
 	p.repeats = countDeliveries(slices.DeleteFunc(slices.Clone(p.streams), isEarlierRun), p.next)
-	// librdkafka commits past a record that its application then fetches again and again.
-	if d := p.lastRepetition(); d.count >= minRepeats && d.offset < p.next && len(p.commits) > 0 {
-		if d.last.After(p.commits[len(p.commits)-1].MovedAt) {
-			p.repeats = d
-		}
+	// librdkafka commits past a record that its application then fetches again and again. A share group has finished
+	// each record before next.
+	d := p.lastRepetition()
+	isBehindCommit := !p.isShare() && d.count >= minRepeats && d.offset < p.next && len(p.commits) > 0
+	if isBehindCommit && a.isRecent(d.last) && d.last.After(p.commits[len(p.commits)-1].MovedAt) {
+		p.repeats = d
 	}
 }
 
@@ -291,6 +332,9 @@ func (a *Analysis) findTimes(p *position) {
 		if e.End > p.next && (p.arrival.IsZero() || written.Before(p.arrival)) {
 			p.arrival = written
 		}
+	}
+	if start := a.horizon(anyClient); p.arrival.After(start) && p.next < p.firstWrite {
+		p.arrival = start
 	}
 	// A transaction's record becomes readable long after its write. Its first delivery shows when.
 	p.since = later(p.arrival, countDeliveries(slices.Concat(p.streams, p.tied), p.next).first)
@@ -339,7 +383,7 @@ func (a *Analysis) stalledSince(p *position) time.Time {
 		t = later(t, p.horizon)
 	}
 	if p.arrival.IsZero() && p.repeats.count == 0 {
-		t = later(t, a.horizon(func(activity.ClientKey) bool { return true }))
+		t = later(t, a.horizon(anyClient))
 		// The history has earlier writes, so this one may have happened between reading the events and the log.
 		if len(a.writes[p.partitionKey]) > 0 {
 			t = a.Now
@@ -372,6 +416,16 @@ func (p *position) mayHaveReader() bool {
 
 func (p *position) neverCommits() bool {
 	return p.isGroup() && !p.isShare() && len(p.group.Offsets) == 0
+}
+
+// hasResumed reports whether the reader's last connection has started at a committed offset.
+func (p *position) hasResumed() bool {
+	if p.current == nil || !p.isCommitted || !p.horizon.Before(p.current.first) {
+		return false
+	}
+	first := p.current.events[0]
+	read := p.readBefore(first)
+	return read != nil && read.Offset == first.Offset
 }
 
 // hasFetchedAll reports whether the partition's current owner has been sent the records that wait.

@@ -25,8 +25,8 @@ type Reader struct {
 	// IsStopped is true if the reader runs, but has no topic, or has been NotMoving or HeldBack for longer than is
 	// usual for its kind of client.
 	IsStopped bool `json:"isStopped,omitempty"`
-	// IsProblem is true if the reader IsStopped, has recently missed records, or has gone without being closed while
-	// records wait.
+	// IsProblem is true if the reader IsStopped, has recently missed records, or has records at risk for which it
+	// shows no progress.
 	IsProblem bool `json:"isProblem,omitempty"`
 	// Waiting is the number of records that wait in the partitions with that state, or an upper bound.
 	Waiting int64 `json:"waiting"`
@@ -34,13 +34,13 @@ type Reader struct {
 	Missed int64 `json:"missed"`
 	// AtRisk is Missed plus the records that wait in all partitions.
 	AtRisk int64 `json:"atRisk"`
-	// Since is the start of the stall or the open transaction, the time of the last departure or gap, or zero.
+	// Since is the start of the stall or the open transaction, the time of the last activity or gap, or zero.
 	Since time.Time `json:"since,omitzero"`
 	// TransactionalID is that of the open transaction which the facts name, if it is known.
 	TransactionalID string `json:"transactionalId,omitempty"`
-	// Facts holds clauses that the broker knows to be true.
+	// Facts holds clauses that the broker knows to be true. The first is the reader's line, and the others are details.
 	Facts []string `json:"facts"`
-	// Hints holds sentences with possible causes, and with what to do if a fact is not intended.
+	// Hints holds the remedy for the first fact, or its possible causes. It has at most one entry.
 	Hints []string `json:"hints,omitempty"`
 	// Ledger has an entry for each partition if a group or a client is selected.
 	Ledger []Ledger `json:"ledger,omitempty"`
@@ -53,7 +53,7 @@ type Reader struct {
 	mayAwaitJoin bool
 }
 
-// Sentence returns the state and the facts, for a place that does not list the reader under its topic.
+// Sentence returns the state and the first fact, for a place that does not list the reader under its topic.
 func (r *Reader) Sentence() string {
 	phrases := map[State]string{
 		NoTopic: "waits for the missing topic", NoReader: "has no reader in", HasGaps: "has gaps in",
@@ -66,21 +66,24 @@ func (r *Reader) Sentence() string {
 	if r.Topic == "" {
 		phrase = "has " + strings.Replace(string(r.State), string(Unknown), "an unknown state", 1)
 	}
-	return humanize.Name(r.Name) + " " + phrase + ": " + strings.Join(r.Facts, "; ")
+	return humanize.Name(r.Name) + " " + phrase + ": " + r.Facts[0]
 }
 
 func (r *Reader) addFact(format string, args ...any) {
 	r.Facts = append(r.Facts, fmt.Sprintf(format, args...))
 }
 
-func (r *Reader) addHint(sentences ...string) {
-	r.Hints = append(r.Hints, sentences...)
+// advise sets the remedy for the fact that was added last. It does nothing if that fact is only a detail.
+func (r *Reader) advise(remedy string) {
+	if len(r.Facts) == 1 && remedy != "" {
+		r.Hints = []string{remedy}
+	}
 }
 
-// addGuess adds hints about possible causes, unless a current rejection or quota already explains the reader.
-func (q *query) addGuess(r *Reader, sentences ...string) {
+// guess is like Reader.advise, unless a current rejection or quota already explains the reader.
+func (q *query) guess(r *Reader, causes string) {
 	if !q.isHindered(r) {
-		r.addHint(sentences...)
+		r.advise(causes)
 	}
 }
 
@@ -106,7 +109,7 @@ func (a *Analysis) newQuery(s Selector) *query {
 // excludes reports whether t precedes the selected period.
 func (s Selector) excludes(t time.Time) bool { return t.Before(s.Since) }
 
-// isAsked reports whether the user looks for a fault of particular readers, and so gets causes at any age.
+// isAsked reports whether the user looks for a fault of particular readers, and so gets advice for a silent one.
 func (q *query) isAsked() bool { return q.isForTest || q.Group != "" || q.Client != "" }
 
 // topicsOf returns the sorted topics of g. It returns the empty name for a group that should have a topic.
@@ -175,14 +178,13 @@ func (a *Analysis) clientOf(g *group) (c activity.Client) {
 }
 
 // clientReaders returns the readers that fetch for no known group. Those that have stopped are omitted unless
-// the selection has a time, a topic or a client. Mini Kafka's own commands and restore consumers are omitted too.
+// the selection has a time, a topic or a client. Mini Kafka's own commands are omitted too.
 func (q *query) clientReaders() (readers []*Reader) {
 	type key struct{ name, topic string }
 	byKey := map[key]*Reader{}
 	streams := map[*Reader]map[partitionKey]*progress{}
 	for _, f := range q.fetchers {
-		isOmitted := isOwnClient(f.client) || isRestoreConsumer(f.client)
-		if len(f.groups) > 0 || isOmitted || (q.Client != "" && q.Client != f.client.ID) {
+		if len(f.groups) > 0 || isOwnClient(f.client) || (q.Client != "" && q.Client != f.client.ID) {
 			continue
 		}
 		for p, s := range f.streams {
@@ -250,12 +252,7 @@ func (q *query) waitingReaders() (readers []*Reader) {
 			Name: key.name, Topic: e.Topic, client: e.Client, State: NoTopic, IsStopped: true, IsProblem: true,
 			mayAwaitJoin: len(unused) > 0,
 		}
-		r.addFact("asked for it (%s)", q.ago(e.Last))
-		if r.mayAwaitJoin && q.hasAllGroups() {
-			r.addFact("a client of this ID has looked up the group %s, which has no members",
-				series(formatNames(slices.Sorted(maps.Keys(unused))), "and"))
-		}
-		q.describeMissingTopic(r)
+		q.describeMissingTopic(r, "asked for it ("+q.ago(e.Last)+")")
 		readers = append(readers, r)
 	}
 	return readers

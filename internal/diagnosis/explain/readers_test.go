@@ -35,6 +35,8 @@ const (
 	discarding = shared + "2 c fetched t-0 0..5 group=g; 3 c acknowledged t-0 5;" +
 		"3 - discarded t-0 0..5 group=g cause=deliveryLimit;"
 	twoBacklogs  = "0 p produced t-0 0..5; 0 p produced t-1 0..5; 1 c owns t-0 t-1; 2 c committed t-1 1;"
+	oneAtATime   = twoBacklogs + "2 c fetched t-0 0..5;"
+	handover     = received + "3 c left; 3 c closes; 4 c#2 owns t-0;"
 	busyProducer = "0 p produced t-0 0..1 txn=x; 0 p committedTransaction txn=x; 0 - marker t-0 1; 1 c owns t-0;" +
 		"1 c committed t-0 2; 2 p produced t-0 2..3 txn=x; 2 - opens t-0 2; 2 c waiting t-0 2 isolation=committed;"
 )
@@ -44,11 +46,11 @@ type stateCase struct{ name, script, states, text string }
 
 var stateCases = []stateCase{
 	{"finished", finished + late, "g caught up", "fetched 5 records|!Perhaps|!without being"},
-	{"before the first commit", received + soon, "g reading", "5 records wait for a commit|may repeat or skip records"},
+	{"before the first commit", received + soon, "g reading", "5 records wait; it has not committed"},
 	{"hung before the first commit", received + "59 c waiting t-0 5;" + late, "g not moving",
-		"5 records wait from offset 0; it has fetched them, but it has committed nothing for at least 58 s|never commits"},
+		"5 records wait from offset 0, the oldest for at least 58 s; it has not committed|never commits"},
 	{"library that fetches ahead, without commits", following + late, "g unknown",
-		"it still fetches, but has committed nothing for at least 58 s|fetched 7 records|never commits|stuck|!wait"},
+		"7 records wait; it has committed nothing for at least 58 s|fetched 7 records|never commits|stuck"},
 	{"library that fetches ahead, with an idle partition", following + "0 p produced t-1 0..1; 1 c assigned t-0 t-1;" +
 		"2 c fetched t-1 0..1; 59 c waiting t-1 1;" + late, "g unknown", "!not moving"},
 	{"library whose buffer is full", following + "100 - exists", "g not moving", "7 records wait"},
@@ -60,29 +62,24 @@ var stateCases = []stateCase{
 	{"franz-go without commits", by("kgo", following) + late, "g caught up", "has not committed"},
 	{"franz-go that hangs before the first commit", by("kgo", received+"59 c waiting t-0 5;") + late,
 		"g not moving", ""},
-	{"record within a merged write", "0 p produced t-0 0..1; 1 p produced t-0 1..2; 2 p produced t-0 2..3;" +
-		"2 c owns t-0; 3 c fetched t-0 0..3; 3 c committed t-0 1;" + soon, "g reading",
-		"the oldest written at least 8 s ago"},
 	{"member whose fetches have no group", assigned + "2 w fetched t-0 0..5; 3 w closes;" + late, "g not moving",
 		"!has not been sent|!callback|!received nothing"},
-	{"member that never fetches", assigned + soon, "g behind", "it has not been sent offset 0"},
-	{"commit that moves backward", finished + "4 c committed t-0 2; 9 c committed t-0 5", "g caught up",
-		"it committed offset 2 after 5 (5 s ago)|in parallel"},
+	{"member that never fetches", assigned + soon, "g behind", "it has not been sent them"},
 	{"batch that outlasts the session", written + repeat(3, "{i}0 c#{i} owns t-0; {i}1 c#{i} fetched t-0 0..5") +
 		repeat(2, "{i}9 c#{i} left cause=sessionTimeout") + "950 c#3 fetched t-0 0..5", "g not moving",
-		"takes too long|then the later ones|!fails on it"},
+		"takes longer than max.poll.interval.ms"},
 	{"aborts by rival producers", "0 p produced t-0 0..5 txn=x; 1 - aborts t-0 0..5;" +
-		"1 q abortedTransaction txn=x cause=replaced", "", "q aborted 1 transaction"},
+		"1 q abortedTransaction txn=x cause=replaced", "", "5 of its records are aborted"},
 	{"no commit in one partition", twoBacklogs + "2 c fetched t-0 0..5; 3 c committed t-1 5;" + late, "g not moving",
-		"it has committed nothing there"},
+		"from offset 0 of partition 0"},
 	{"replay that has just begun", finished + "4 c left; 4 c closes; 5 adminclient-1 committed t-0 0; 6 d owns t-0;" +
-		"7 d fetched t-0 0..2", "g reading", "5 records wait,|!for a commit"},
+		"7 d fetched t-0 0..2", "g reading", "5 records wait;|!for a commit"},
 	{"third replay", written + repeat(3, "{i}00 adminclient-1 committed t-0 0; {i}01 c#{i} owns t-0;"+
 		"{i}02 c#{i} fetched t-0 0..5") +
 		repeat(2, "{i}03 c#{i} committed t-0 5; {i}04 c#{i} left; {i}04 c#{i} closes"),
 		"g reading", "! times over|!erhaps"},
 	{"last subscriber of a topic has left", "0 d owns u-0;" + finished + "4 c left; 4 c closes; 4 - exists u-0;" +
-		"5 p produced t-0 5..6", "g no reader, g caught up", "d subscribed to u|!subscribed to t"},
+		"5 p produced t-0 5..6", "g no reader, g caught up", "no member subscribes to it"},
 	{"start of sarama at the end", by("sarama", assigned+"1 c starts t-0 5 from=latest; 2 c waiting t-0 5"),
 		"g caught up", "Consumer.Offsets.Initial|!auto.offset.reset"},
 	{"kafka-go that reads aborted records", by("app@h(github.com/segmentio/kafka-go)", received) +
@@ -107,28 +104,26 @@ var stateCases = []stateCase{
 		"5 c#5 owns t-0; 5 c#6 owns t-0 group=h; 6 c#3 fetched t-0 8..9; 7 c#4 fetched t-0 2..4",
 		"g reading, h reading", "fetched 4 records|!jumped over"},
 	{"new partition", "1 c owns t-0; 20 p produced t-1 0..3; 50 c assigned t-0 t-1; 50 c starts t-1 3 from=latest;" +
-		"51 c waiting t-1 3", "g has gaps", "skipped offsets 0-2 of partition 1|later than the others|=earliest"},
+		"51 c waiting t-1 3", "g has gaps", "skipped offsets 0-2 of partition 1|got the partition late|=earliest"},
 	{"record between the assignment and the start", "1 c owns t-0; 2 p produced t-1 0..3; 5 c assigned t-0 t-1;" +
 		"5 c starts t-1 3 from=latest; 6 c waiting t-1 3", "g caught up", "started at the end"},
 	{"records that were deleted before the start", assigned + "1 - trims t-0 5; 2 c waiting t-0 5", "g caught up",
 		"all have been deleted|received nothing"},
 	{"two consumers that assign one partition", written + "1 c fetched t-0 0..5; 1 d fetched t-0 0..5;" +
 		"2 c committed t-0 5; 2 d committed t-0 5; 3 c waiting t-0 5; 3 d waiting t-0 5", "g caught up",
-		"several consumers assign partition 0|that subscribe"},
-	{"large fetch.min.bytes", assigned + "21 c fetched t-0 0..5 timeout=20000", "g reading",
-		"up to 20 s for fetch.min"},
+		"5 of them more than once"},
 	{"one paused partition", finished + "3 c assigned t-0 t-1; 5 p produced t-0 5..6; 59 c waiting t-1 0;" + late,
-		"g not moving", "still fetches other partitions|has paused|!does not poll|!fetch.min.bytes"},
+		"g not moving", "has paused"},
 	{"seek at each assignment", finished + repeat(2, "{i}0 c assigned t-0; {i}1 c fetched t-0 0..5"), "g caught up",
-		"went back behind its committed offset|5 of them more than once|!handler"},
+		"offset 0 was sent at least 3 times|5 of them more than once|seeks back"},
 	{"static member with another subscription", finished + "4 c left cause=replaced; 4 d joins u; 4 d assigned t-0;" +
-		"5 p produced u-0 0..1", "g caught up, g no reader", "is assigned t, to which none subscribes|!erhaps"},
+		"5 p produced u-0 0..1", "g caught up, g no reader", "not assigned to any member|!erhaps"},
 	{"hung with a commit in one partition", twoBacklogs + "2 c fetched t-0 0..5; 2 c fetched t-1 0..5;" + late,
 		"g not moving", "9 records wait"},
 	{"table reader", received + "0 - compacts t-0; 59 c waiting t-0 5;" + late, "g caught up", "has not committed"},
 	{"table reader that has hung", received + "0 - compacts t-0;" + late, "g not moving", "5 records wait"},
 	{"restart without a commit", restarted, "g has gaps",
-		"skipped offsets 5-7; they were never sent to it; it had no committed offset, and started at the end again|--offset 5 -n 3|!wait"},
+		"skipped offsets 5-7: it had no committed offset, and started at the end again|=earliest|!wait"},
 	{"gap that was read later", restarted + "7 c#2 fetched t-0 5..8; 8 c#2 committed t-0 8", "g caught up", "!skipped"},
 	{"gap in a forgotten history", restarted + "7 c#2 committed t-0 8; 8 - restarts; 9 c#2 waiting t-0 8",
 		"g caught up",
@@ -139,50 +134,50 @@ var stateCases = []stateCase{
 		"g no reader", "skipped offsets 2-3|an offset beyond them was committed"},
 	{"reset by an administrator", finished + "4 c left; 4 c closes; 5 p produced t-0 5..9;" +
 		"6 minikafka-console committed t-0 8", "g no reader",
-		"an administrator (minikafka-console) reset it to offset 8|a reset skipped offsets 5-7|!erhaps|!never sent"},
+		"1 record waits|!erhaps|!skipped"},
 	{"two resets to one offset", finished + "4 c left; 4 c closes; 5 p produced t-0 5..9;" +
 		"6 adminclient-1 committed t-0 7; 7 d owns t-0; 7 d starts t-0 7; 8 d fetched t-0 7..9; 9 d left; 9 d closes;" +
-		"10 adminclient-1 committed t-0 7", "g no reader", "a reset skipped offsets 5-6|!never sent"},
+		"10 adminclient-1 committed t-0 7", "g no reader", "!skipped"},
 	{"stuck at an aborted record", received + "3 - aborts t-0 0..3;" + late, "g not moving",
 		"--offset 0 -n 1 --isolation-level read_uncommitted"},
 	{"seek", assigned + "2 c fetched t-0 0..1; 3 c fetched t-0 3..5; 4 c committed t-0 5", "g caught up",
-		"fetched 3 records; it jumped over offsets 1-2"},
+		"fetched 3 records|!skipped"},
 	{"commit in an aborted transaction", received + "3 c committed t-0 2;" +
 		"50 c committed t-0 5 txn=x pending=y; 51 c abortedTransaction txn=x cause=request;" + late,
 		"g not moving", ""},
 	{"evicted", received + "3 c committed t-0 2; 303 c left; 400 - exists", "g no reader",
-		"still connected|has not returned within max.poll.interval.ms"},
+		"has not returned within max.poll.interval.ms"},
 	{"unsubscribed", finished + "4 c left reason=the+consumer+unsubscribed+from+all+topics; 5 p produced t-0 5..6;" +
-		late, "g no reader", "c unsubscribed (56 s ago)|!erhaps"},
+		late, "g no reader", "!erhaps"},
 	{"ended with a commit in one partition", finished + "0 p produced t-1 0..5; 4 c left; 4 c closes", "g no reader",
 		"up to 5 records wait|!nothing waits"},
 	{"share group that discards", discarding, "g has gaps", "discarded offsets 0-4 at the delivery limit"},
 	{"share group that has discarded", discarding + "9 c left", "g no reader", "discarded offsets 0-4"},
 	{"share group that rejects", strings.Replace(discarding, "deliveryLimit", "rejected", 1), "g caught up",
-		"rejected offsets 0-4"},
+		"!discarded"},
 	{"share group with one redelivery", shared + "2 c fetched t-0 0..5 group=g; 3 c fetched t-0 0..1 group=g;" +
 		"4 c acknowledged t-0 5", "g caught up", "fetched 5 records, 1 of them more than once"},
 	{"share group that reads aborted records", shared + "1 - aborts t-0 0..3; 2 c fetched t-0 0..5 group=g;" +
-		"4 c acknowledged t-0 5", "g caught up", "fetched 5 records; was sent 3 aborted records|share.isolation.level"},
+		"4 c acknowledged t-0 5", "g caught up", "was sent 3 aborted records; fetched 5 records|share.isolation.level"},
 	{"commits every 30 s", received + "3 c committed t-0 2; 33 c committed t-0 4;" + late, "g reading",
-		"1 record waits for a commit, the oldest written at least 60 s ago|!Perhaps"},
+		"1 record waits for a commit|!Perhaps"},
 	{"new record after a long pause", finished + "55 p produced t-0 5..6;" + late, "g reading",
-		"the oldest written at least 5 s ago"},
+		"1 record waits"},
 	{"stuck handler", received + "3 c committed t-0 2;" + late, "g not moving",
-		"3 records wait from offset 2; it has fetched them, but its commit has not advanced for at least 57 s|cannot decode|--offset 1 -n 2"},
+		"3 records wait from offset 2, the oldest for at least 57 s|cannot decode|--offset 1 -n 2"},
 	{"unchanged commits are no progress", received + "3 c committed t-0 2; 50 c committed t-0 2;" + late,
-		"g not moving", "has not advanced for at least 57 s"},
+		"g not moving", "for at least 57 s"},
 	{"commit of the last offset", received + "3 c committed t-0 4;" + late, "g not moving", "instead of the next"},
 	{"paused", finished + "5 p produced t-0 5..6;" + late, "g not moving",
-		"has not advanced for at least 55 s; it has not been sent offset 5|has paused|!Check"},
-	{"never polls", assigned + late, "g not moving", "up to 5 records wait|rebalance callback|!fetch.min.bytes"},
+		"1 record waits from offset 5, for at least 55 s|has paused|!minikafka consume"},
+	{"never polls", assigned + late, "g not moving", "up to 5 records wait|does not poll"},
 	{"new owner", received + "3 c committed t-0 2; 50 c left; 50 d owns t-0; 55 - exists", "g reading",
-		"a member left|!for a commit"},
+		"!for a commit"},
 	{"new owner that stops at the same record", received + "3 c committed t-0 2; 50 c left; 50 d owns t-0;" + late,
 		"g behind", "its offset last advanced at least 57 s ago"},
 	{"same assignment again", received + "3 c committed t-0 2; 50 c assigned t-0;" + late, "g not moving", ""},
 	{"retry loop", received + "3 c committed t-0 2;" + repeat(5, "{i}5 c fetched t-0 2..5") + late, "g not moving",
-		"offset 2 was sent at least 6 times over 53 s or more|fails or hangs on it"},
+		"offset 2 was sent at least 6 times|fails or hangs on it"},
 	{"retry loop without a commit", received + repeat(5, "{i}5 c fetched t-0 0..5; {i}6 c waiting t-0 5") + late,
 		"g not moving", "offset 0 was sent at least 6 times"},
 	{"retry loop behind the commit", received + "3 c committed t-0 1;" + repeat(5, "{i}5 c fetched t-0 0..5") + late,
@@ -221,22 +216,22 @@ var stateCases = []stateCase{
 		"", ""},
 	{"empty partition without an owner", assigned + "2 c committed t-0 1; 3 - exists t-1", "g no reader",
 		"!nothing waits"},
-	{"wrong partition", written + "2 c waiting t-1 0", "c caught up", "the records are in other partitions|!Perhaps"},
+	{"wrong partition", written + "2 c waiting t-1 0", "c caught up", "reads 1 of 2 partitions; the rest of the topic has 5 records|!Perhaps"},
 	{"share group with a gap at an unknown offset", shared + "3 c acknowledged t-0 5 start=0 finished=4;" +
 		"4 - restarts;" + late,
-		"g not moving", "1 record waits;|!offset"},
+		"g not moving", "1 record waits,|!offset"},
 	{"missing topic", "0 p produced orders-0 0..1; 1 c joins ordres", "g no topic",
 		"Perhaps it means orders|!topic create"},
 	{"missing topic before the join",
 		"1 c foundCoordinator group=g; 1 c rejected t api=Metadata error=UNKNOWN_TOPIC_OR_PARTITION", "c no topic",
-		"has looked up the group g"},
+		"asked for it"},
 	{"deleted topic", finished + "5 - deletes t", "g no topic", ""},
 	{"pattern", "1 c joins", "g no topic",
-		"Java needs a match of the whole name|metadata|!given it no topic|!5 minutes"},
+		"the whole name|metadata|!given it no topic|!5 minutes"},
 	{"internal topic of Streams",
 		"0 - exists t-2 u-0; 1 g-1-StreamThread-1 joins t u g-x-repartition; 2 g-1-StreamThread-1 left",
 		"g no topic, g no reader, g no reader",
-		"t has 3 partitions and u has 1 partition|creates this topic itself|!misspelled"},
+		"different partition counts|creates this topic itself|!misspelled"},
 	{"healthy internal topic", finished +
 		"1 g-1-StreamThread-1 owns g-x-repartition-0; 2 p produced g-x-changelog-0 0..1; 2 c left; 3 c committed t-0 5",
 		"g no reader", "!changelog|!repartition:"},
@@ -244,18 +239,18 @@ var stateCases = []stateCase{
 		"no members; nothing waits|!Perhaps"},
 	{"ended with a backlog", finished + "4 c left; 4 c closes; 5 p produced t-0 5..7", "g no reader",
 		"2 records wait|!erhaps"},
-	{"closed during the join", written + "1 c joins t; 2 c left", "g no reader", "c left"},
+	{"closed during the join", written + "1 c joins t; 2 c left", "g no reader", "ended before any fetch"},
 	{"killed", finished + "4 c closes", "g no reader",
 		"c on h disconnected without leaving; the group waits for up to 39 s|remove-member g --disconnected"},
 	{"rebalance", finished + "4 d joins t; 4 c blocks", "g no reader", "a rebalance waits for c on h"},
 	{"topic newer than the join", "0 c joins t; 1 p produced t-0 0..2", "g no reader",
-		"not assigned to any member|last rebalance|assignor|when it restarts|!5 minutes|!different topics"},
+		"not assigned to any member|last rebalance|restart a consumer|!5 minutes|!different topics"},
 	{"different subscriptions", finished + "1 d joins u; 2 p produced u-0 0..1", "g caught up, g no reader",
 		"subscribe to different topics|!topic alter"},
 	{"owner with another subscription", written + "0 d joins u; 1 c joins t; 2 d assigned t-0;" + late,
 		"g not moving, g no topic", "owner subscribes to other topics|its own group.id"},
 	{"all records in one partition", "0 p produced t-0 0..10; 1 c owns t-0; 1 d owns t-1", "g reading",
-		"only partition 0 of its 2 has records|divided among 2 members"},
+		"only partition 0 of its 2 has records"},
 	{"few records in one partition", "0 p produced t-0 0..9; 1 c owns t-0 t-1", "g reading",
 		"!only partition|!members"},
 	{"successor of a dead member", finished + "4 c closes; 5 d joins t; 5 c blocks", "g no reader", "!divided"},
@@ -267,23 +262,20 @@ var stateCases = []stateCase{
 	{"fetch before joining", written + "1 c#2 fetched t-0 0..2; 1 c#2 closes;" +
 		"2 c owns t-0; 3 c fetched t-0 2..5; 5 c committed t-0 5", "g caught up", "fetched at least 3 records"},
 	{"exit after a fetch", assigned + "2 c fetched t-0 0..5; 2 c left; 2 c closes", "g no reader",
-		"5 records wait|has not committed|!erhaps"},
+		"5 records wait|!erhaps"},
 	{"poll interval of librdkafka",
 		written + repeat(5, "{i}0 c#{i} owns t-0; {i}1 c#{i} fetched t-0 0..5; {i}9 c#{i} left"),
-		"g not moving", "takes longer than max.poll.interval.ms|members have left 5 times"},
+		"g not moving", "takes longer than max.poll.interval.ms"},
 	{"stuck in several partitions",
 		"0 p produced t-0 0..5; 0 p produced t-1 0..5; 1 c owns t-0 t-1; 1 c fetched t-0 0..5; " +
 			"2 c committed t-0 4; 2 c committed t-1 4;" + late,
-		"g not moving", "2 records wait from offset 4 of partition 0 and offset 4 of partition 1|In each of these|" +
-			"Perhaps it commits a record's offset"},
+		"g not moving", "2 records wait, the oldest|instead of the next"},
 	{"idle member", finished + "1 d joins t", "g caught up", "1 of 2 members has no partition"},
 	{"one stuck partition",
 		"0 p produced t-0 0..5; 0 p produced t-1 0..5; 1 c owns t-0 t-1; 2 c fetched t-0 0..5; " +
 			"2 c fetched t-1 0..5; 3 c committed t-0 5; 3 c committed t-1 1;" +
 			late, "g not moving", "4 records wait from offset 1 of partition 1"},
-	{"backlog in several partitions", twoBacklogs + "59 c committed t-0 3;" + late, "g not moving",
-		"reading in partition 0|other partitions first"},
-	{"marker", finished + "4 - marker t-0 5;" + late, "g caught up", "its lag of 1 has only transaction markers"},
+	{"marker", finished + "4 - marker t-0 5;" + late, "g caught up", "!wait"},
 	{"aborted records", assigned +
 		"1 - aborts t-0 0..5; 1 - marker t-0 5; 2 c fetched t-0 0..6 isolation=committed; 2 c committed t-0 0;" + late,
 		"g caught up", "received nothing|!was sent 5"},
@@ -301,13 +293,13 @@ var stateCases = []stateCase{
 		"0 p produced t-0 0..5 txn=x; 1 c owns t-0; 1 c committed t-0 0; 58 - marker t-0 5; " +
 			"58 c fetched t-0 0..6 isolation=committed;" + late, "g reading", ""},
 	{"assigns and commits", written + "1 c fetched t-0 0..5; 2 c committed t-0 3; 2 - exists t-1;" + soon, "g reading",
-		"known to read 1 of 2 partitions; assigns its partitions itself|!no members"},
+		"assigns its partitions itself|!no members"},
 	{"assigns and resumes", written + "0 - committed t-0 3; 1 c starts t-0 3; 1 c fetched t-0 3..5;" + late,
 		"g not moving", "!no members"},
 	{"assigned, and has ended", written + "1 c fetched t-0 0..5; 2 c committed t-0 3; 3 c closes", "g no reader",
 		"no members"},
 	{"offsets set by a tool", written + "1 tool committed t-0 3;" + late, "g no reader",
-		"no members|tool committed offset 3|!reset"},
+		"no members|!reset"},
 	{"reset into a range that it had sought past", assigned + "2 c fetched t-0 0..1; 3 c fetched t-0 4..5; 4 c left;" +
 		"4 c closes; 5 adminclient-1 committed t-0 3", "g no reader", "!never sent"},
 	{"no group", written + "50 c fetched t-0 0..2;" + late, "c reading", "no known group|!Perhaps"},
@@ -322,7 +314,7 @@ var stateCases = []stateCase{
 		"has not committed|!client.id"},
 	{"tie", assigned + "1 c#2 owns t-0 group=h; 2 c waiting t-0 5; 2 c#2 fetched t-0 0..1; 3 c committed t-0 5;" + late,
 		"h unknown, g caught up",
-		"consumers of 2 groups are named c, so give each its own client.id|!received|!fetched"},
+		"consumers of 2 groups are named c; give each its own client.id|!received|!fetched"},
 	{"tie that agrees", assigned + "1 c#2 owns t-0 group=h; 2 c waiting t-0 5; 2 c#2 waiting t-0 5;" + late,
 		"g caught up, h caught up", "received nothing|!client.id"},
 	{"tie that commits resolve", assigned +
@@ -330,11 +322,11 @@ var stateCases = []stateCase{
 		"1 c#2 starts t-0 5 group=h; 2 c fetched t-0 2..5; 2 c#2 waiting t-0 5;" +
 		late, "g not moving, h caught up", "!client.id"},
 	{"just after a restart", received + "3 c committed t-0 2; 50 - restarts;" + late, "g behind",
-		"3 records wait from offset 2|!not advanced"},
+		"3 records wait from offset 2; it has not advanced in the last 10 s"},
 	{"long after a restart", received + "3 c committed t-0 2; 10 - restarts; 11 c waiting t-0 5;" + late,
-		"g not moving", "its commit has not advanced for at least 50 s|!has not been sent|!skipped"},
+		"g not moving", "the oldest for at least 50 s|!has not been sent|!skipped"},
 	{"caught up after a restart", finished + "10 - restarts; 11 c waiting t-0 5;" + late, "g caught up",
-		"!received nothing|what it was sent until 50 s ago is unknown"},
+		"nothing waits|!received nothing|!unknown"},
 	{"share group at the end", shared + "1 - committed t-0 5", "g caught up", "share.auto.offset.reset"},
 	{"share group that acknowledges", shared + "2 c fetched t-0 0..5 group=g; 40 c acknowledged t-0 2;" + late,
 		"g reading", "3 records wait"},
@@ -353,46 +345,37 @@ var stateCases = []stateCase{
 		"g not moving", "does not acknowledge|!commit"},
 	{"recreated topic", received +
 		"3 c left; 3 c closes; 4 - deletes t; 5 p produced t-0 0..1; 6 d owns t-0; 7 d fetched t-0 0..1; " +
-		"7 d waiting t-0 1", "g reading", "t: 1 record from p|earlier topic of this name|fetched 1 record"},
+		"7 d waiting t-0 1", "g reading", "t: 1 record from p|fetched 1 record"},
 	{"stalls of different ages", twoBacklogs +
 		"3 c fetched t-0 0..5; 3 c fetched t-1 0..5; 20 c committed t-0 2;" + late,
-		"g not moving", "its commit has not advanced for at least 40 s"},
+		"g not moving", "7 records wait, the oldest for at least 57 s"},
 	{"stall beside a partition that moves", twoBacklogs + "3 c fetched t-1 0..5; 59 c committed t-0 3;" + late,
-		"g not moving", "it has fetched them, but its commit has not advanced there"},
+		"g not moving", "from offset 1 of partition 1"},
 	{"stall beside a topic that moves", received + "3 c committed t-0 2; 4 c assigned t-0 u-0; 59 c committed u-0 0;" +
-		late, "g not moving, g caught up", "has not advanced there"},
-	{"commit of a former owner", received + "3 c assigned; 3 d owns t-0; 4 d fetched t-0 0..5; 5 d committed t-0 5;" +
-		"7 c committed t-0 2", "g reading",
-		"offset 2 after 5, from a member that no longer owned|revoked|!in parallel"},
-	{"commit after a rewind", finished + "5 c fetched t-0 1..5; 7 c committed t-0 2", "g reading",
-		"it committed offset 2 after 5|normal after a seek"},
+		late, "g not moving, g caught up", "from offset 2"},
 	{"commit that was aborted", received + "3 c committed t-0 5 txn=x pending=y; 4 c abortedTransaction txn=x",
-		"g reading", "its last commit was in a transaction of x that was aborted"},
+		"g reading", "it has not committed"},
 	{"commit after an aborted one", received + "3 c committed t-0 4 txn=x pending=y; 4 c abortedTransaction txn=x;" +
 		"6 c committed t-0 5 txn=x; 6 c committedTransaction txn=x", "g caught up", "!aborted"},
 	{"offsets that have expired", finished + "4 c left; 4 c closes; 5 p produced t-0 5..8;" +
 		"70 - deletedOffsets t cause=timeout; 71 d owns t-0; 71 d starts t-0 8 from=latest; 72 d waiting t-0 8",
-		"g has gaps", "skipped offsets 5-7|expired after offsets.retention.minutes|!commit before it stops"},
+		"g has gaps", "skipped offsets 5-7|!commit before it stops"},
 	{"offsets that were deleted", finished + "4 c left; 4 c closes; 5 - deletedOffsets t cause=admin; 6 d owns t-0;" +
-		"7 d fetched t-0 0..5", "g reading", "were cleared on request (2 s ago); has no committed offset"},
+		"7 d fetched t-0 0..5", "g reading", "it has no committed offset"},
 	{"open transaction in a partition that it has not fetched", "0 p produced t-1 0..2 txn=x; 0 - opens t-1 0;" +
 		assigned + "2 c fetched t-0 0..5 isolation=committed; 3 c committed t-0 5; 3 c committed t-1 0; 4 c left",
 		"g no reader", "!records wait"},
 	{"open transaction with an unknown isolation level", "0 p produced t-0 0..2 txn=x; 0 - opens t-0 0;" +
 		"1 - committed t-0 0", "g no reader", "up to 2 records wait"},
 	{"manual reader with an old commit in another partition", written + "0 - committed t-1 0; 0 - exists t-2;" +
-		"1 c fetched t-0 0..5; 2 c committed t-0 5", "g no reader", "known to read 1 of 3 partitions"},
+		"1 c fetched t-0 0..5; 2 c committed t-0 5", "g no reader", "no members in partition 1"},
 	{"two programs without a group", written + "1 c fetched t-0 0..5; 2 c#2 fetched t-0 0..5", "c caught up",
-		"2 connections with this client ID fetched 5 records, 5 of them more than once"},
-	{"departures over an hour", repeat(4, "{i}000 c#{i} owns t-0; {i}001 c#{i} left"), "g no reader",
-		"members have left 4 times"},
-	{"abort of a later transaction", "0 p produced t-0 0..5 txn=x; 1 - aborts t-0 0..5;" +
-		"1 p abortedTransaction txn=x cause=request; 9 q abortedTransaction txn=x cause=replaced", "", "!q aborted"},
+		"fetched 5 records|!more than once"},
 	{"producer for a missing topic beside a manual reader", written +
 		"1 c foundCoordinator group=g; 2 c waiting t-0 5;" +
 		"3 c#2 rejected u api=Metadata error=UNKNOWN_TOPIC_OR_PARTITION", "c caught up, c no topic", ""},
 	{"standby that has crashed", finished + "4 d joins t; 5 d closes", "g caught up",
-		"d on h disconnected without leaving|!waits for|!To end"},
+		"!waits for|!To end"},
 	{"tool after a crash", finished + "4 c closes; 5 c#2 fetched t-0 0..5; 6 c#2 closes", "g no reader",
 		"fetched 5 records|!more than once"},
 	{"tool at the position of a crashed member", finished + "4 c closes; 5 c#2 waiting t-0 5; 6 p produced t-0 5..6;" +
@@ -420,9 +403,9 @@ var stateCases = []stateCase{
 	{"reader without a group after a restart", written + "1 c fetched t-0 0..5; 2 - restarts; 3 c waiting t-0 5",
 		"c caught up", "!received nothing"},
 	{"seek to the end, then a deletion", assigned + "2 c fetched t-0 0..1; 3 c listedOffset t-0 5 timestamp=-1;" +
-		"3 c waiting t-0 5; 4 c committed t-0 5; 5 - trims t-0 3", "g caught up", "jumped over|!outside the log"},
+		"3 c waiting t-0 5; 4 c committed t-0 5; 5 - trims t-0 3", "g caught up", "!skipped"},
 	{"seek to the end beside a monitor", assigned + "2 c fetched t-0 0..1; 2.5 monitor starts t-0 0 from=earliest;" +
-		"3 c listedOffset t-0 5 timestamp=-1; 3 c waiting t-0 5", "g reading", "jumped over|!end again"},
+		"3 c listedOffset t-0 5 timestamp=-1; 3 c waiting t-0 5", "g reading", "!skipped"},
 	{"tool that sets an offset twice", written + "1 tool committed t-0 3; 2 tool committed t-0 3", "g no reader",
 		"!assigns its partitions"},
 	{"monitor and tool beside an ended group", finished + "4 c left; 4 c closes; 5 m starts t-0 5; 6 m#2 waiting t-0 5",
@@ -432,7 +415,7 @@ var stateCases = []stateCase{
 	{"manual reader that commits long after its fetch", written + "1 c fetched t-0 0..5; 6 c committed t-0 5;" +
 		"6 c closes", "g no reader", "!received nothing"},
 	{"manual reader that restarts at its own offset", written + "1 c fetched t-0 0..5; 1.5 c committed t-0 5;" +
-		"2 c closes; 3 c#2 waiting t-0 5", "g unknown, c caught up", "may assign partitions itself|is used in g"},
+		"2 c closes; 3 c#2 waiting t-0 5", "g unknown, c caught up", "a consumer with its client ID fetches"},
 	{"manual reader whose coordinator connection closes", written + "1 c#2 starts t-0 0 from=earliest;" +
 		"1 c fetched t-0 0..5; 2 c#2 committed t-0 5; 3 c#2 closes; 4 c waiting t-0 5", "g caught up", ""},
 	{"script after a manual reader", written + "1 c starts t-0 0 from=earliest; 1 c fetched t-0 0..5;" +
@@ -442,8 +425,8 @@ var stateCases = []stateCase{
 	{"member without a request for its offset after other software", written +
 		"0.5 c#kcat starts t-0 0 from=earliest;" +
 		"0.6 c#kcat closes; 1 c owns t-0; 2 c fetched t-0 0..5", "g reading", "fetched 5 records"},
-	{"no group, and busy in one partition", written + "1 c fetched t-0 0..2; 59 c waiting t-1 0;" + late, "c unknown",
-		"it has not fetched in partition 0 for 59 s; fetched 2 records|!other partitions|!of 2"},
+	{"no group, and busy in one partition", written + "1 c fetched t-0 0..2; 59 c waiting t-1 0;" + late, "c behind",
+		"3 records wait from offset 2 of partition 0; fetched 2 records|!of 2"},
 	{"no group, with a new connection", written + "1 c fetched t-0 0..5; 2 c closes; 59 c#2 waiting t-0 5;" + late,
 		"c caught up", "fetched 5 records"},
 	{"third run after deletions of the group", written + repeat(3, "{i}0 c#{i} owns t-0; {i}1 c#{i} fetched t-0 0..5") +
@@ -454,40 +437,55 @@ var stateCases = []stateCase{
 		"g caught up", "started at the end|!To read"},
 	{"fetch of a deleted topic by its ID", finished + "4 c rejected api=Fetch error=UNKNOWN_TOPIC_OR_PARTITION",
 		"g caught up", ""},
-	{"commit while the partition is revoked", finished + "5 c assigned; 7 c committed t-0 4; 9 d owns t-0", "g reading",
-		"offset 4 after 5 (|!no longer owned"},
-	{"replay with merged commits", finished + "9 c committed t-0 1; 10 c committed t-0 2; 11 c committed t-0 3",
-		"g reading", "it committed offset 1 after 5 (2 s ago)"},
 	{"offsets that are always aborted", received + "3 c committed t-0 1;" +
 		repeat(3, "{i}5 c committed t-0 {i} txn=x pending=y; {i}5.1 c committed t-0 4 txn=x pending=y;"+
 			"{i}6 c abortedTransaction txn=x") + "55 c committed t-0 5 txn=x pending=y;" + late, "g not moving", ""},
-	{"commit in an open transaction", received + "2.5 c committed t-0 5 txn=x pending=y;" + soon, "g reading",
-		"a transaction of x that has not ended"},
 	{"automatic commit after an aborted one", received + "3 c committed t-0 2; 4 c committed t-0 4 txn=x pending=y;" +
 		"5 c abortedTransaction txn=x; 8 c committed t-0 2", "g reading", "!aborted"},
-	{"markers in the lag of a reader that seeks", assigned + "2 c fetched t-0 0..1; 3 c fetched t-0 3..5;" +
-		"4 c committed t-0 5; 5 - marker t-0 5", "g caught up", "its lag of 1 has only"},
 	{"table reader that has ended", received + "0 - compacts t-0; 3 c left; 3 c closes", "g no reader",
 		"!nothing waits"},
 	{"response that the library rejects", assigned + repeat(5, "{i}0 c#{i} fetched t-0 0..5; {i}1 c#{i} closes") + late,
-		"g not moving", "at least 5 times|each time over a new connection|size limit"},
-	{"retries after new connections", assigned + repeat(3, "{i} c#{i} waiting t-0 0; {i}.5 c#{i} closes") +
-		repeat(3, "{i}9 c#4 fetched t-0 0..5") + late, "g not moving", "3 times|!new connection"},
+		"g not moving", "at least 5 times"},
 	{"retry loop beside offsets that expire", received + repeat(5, "{i}5 c fetched t-0 0..5") +
 		"58 - deletedOffsets u cause=timeout;" + late, "g not moving", "at least 6 times"},
-	{"commit after a reset", finished + "4 minikafka committed t-0 4; 6 c committed t-0 2", "g reading", "!after 4"},
-	{"partition behind a long fetch", finished + "3 c assigned t-0 t-1; 4 c waiting t-1 0 timeout=90000;" +
-		"5 p produced t-0 5..6;" + late, "g not moving", "its maximum of 90 s"},
 	{"backlogs with different states", twoBacklogs + "59 c committed t-0 3;" + late, "g not moving",
-		"4 records wait|up to 6 wait in all partitions"},
+		"4 records wait|up to 6 records wait in all partitions"},
 	{"deletion between a fetch and its commit", received +
 		"3 c committed t-0 2; 4 c left; 4 c closes; 5 - trims t-0 4;" +
 		"6 d owns t-0; 6 d starts t-0 2; 7 d fetched t-0 4..5; 8 d committed t-0 5", "g caught up",
-		"did not resume at offset 2"},
+		"!skipped"},
 	{"restart without a commit, then records", restarted + "30 p produced t-0 8..9; 30 c#2 fetched t-0 8..9;" +
-		"31 c#2 committed t-0 9; 31 c#2 waiting t-0 9;" + late, "g has gaps", "at the end again (at least 30 s ago)"},
+		"31 c#2 committed t-0 9; 31 c#2 waiting t-0 9;" + late, "g has gaps", "at the end again"},
 	{"commit to another topic", received + "0 p produced u-0 0..5; 3 c committed u-0 5", "g reading, g no reader",
-		"without being assigned partition 0"},
+		"no member subscribes to it"},
+	{"backlog that it reads one partition at a time", oneAtATime + "59 c committed t-0 3;" + late, "g reading",
+		"6 records wait|!erhaps"},
+	{"backlog whose first partition it has just finished", oneAtATime + "59 c committed t-0 5;" + late, "g reading", ""},
+	{"backlog that stops after its first partition", oneAtATime + "20 c committed t-0 5;" + late, "g not moving", ""},
+	{"stall beside new records that move", oneAtATime + "3 c committed t-0 5; 58 p produced t-0 5..6;" +
+		"58 c fetched t-0 5..6; 59 c committed t-0 6;" + late, "g not moving", "of partition 1"},
+	{"successor that resumes from a database", handover + "5 c#2 waiting t-0 5; 59 c#2 waiting t-0 5;" + late,
+		"g caught up", "it has not committed"},
+	{"successor with a database that gets more records", handover + "5 c#2 waiting t-0 5; 9 p produced t-0 5..7;" +
+		"9 c#2 fetched t-0 5..7; 59 c#2 waiting t-0 7;" + late, "g caught up", "fetched 7 records"},
+	{"successor with a database that stops fetching", handover + "5 c#2 waiting t-0 5; 9 p produced t-0 5..7;" + late,
+		"g not moving", "2 records wait from offset 5"},
+	{"successor that starts at the end", handover + "5 c#2 starts t-0 5 from=latest; 59 c#2 waiting t-0 5;" + late,
+		"g caught up", ""},
+	{"successor that hangs on the same record", handover + "5 c#2 fetched t-0 0..5; 59 c#2 waiting t-0 5;" + late,
+		"g not moving", "5 records wait from offset 0"},
+	{"hung without a commit across a restart", received + "10 - restarts; 11 c waiting t-0 5; 12 p produced t-0 5..7;" +
+		"12 c fetched t-0 5..7;" + late, "g not moving", "up to 7 records wait,|!offset 5"},
+	{"no commit and no delivery since a restart", received + "10 - restarts; 59 c waiting t-0 5;" + late, "g unknown",
+		"up to 5 records wait; it has no committed offset"},
+	{"share group that hangs after it has accepted a released record", shared +
+		repeat(3, "{i} c fetched t-0 0..1 group=g; {i}.5 c acknowledged t-0 1") + "30 - exists", "g reading",
+		"!offset 0"},
+	{"commit behind a retry that ended long ago", received + "3 c committed t-0 5;" +
+		repeat(3, "{i}0 c fetched t-0 4..5") + "70 p produced t-0 5..6; 200 - exists", "g not moving",
+		"from offset 5|!times"},
+	{"reader of one partition", written + "1 c fetched t-0 0..5; 2 c committed t-0 5; 3 p produced t-1 0..7",
+		"g caught up", "is known to read 1 of 2 partitions; the rest of the topic has 7 records"},
 	{"producer for each record", repeat(10, "{i} p#{i} produced t-0 {i}..99; {i} p#{i} closes"), "",
 		"closed 10 connections"},
 }
@@ -520,7 +518,7 @@ func TestReadersGetStatesAndNoFinding(t *testing.T) {
 			t.Log("\n", summary)
 			assert.Equal(t, c.states, formatStates(summary))
 			assert.Empty(t, summary.Findings)
-			requireText(t, summary.String(), c.text)
+			requireText(t, summary.Details(), c.text)
 		})
 	}
 }
@@ -544,46 +542,52 @@ func TestIncompleteSnapshotGivesNoOtherState(t *testing.T) {
 	}
 }
 
-func TestAskingAboutGroupListsCausesOnceCommitIsOverdue(t *testing.T) {
-	a := Analyze(parseScript(t, received+"3 c committed t-0 2"))
-	requireText(t, a.Summarize(Selector{Group: "g"}).String(), "reading|!erhaps|!Check")
-	requireText(t, a.Report(Selector{}), "If it stays at offset 2|!minikafka")
-
-	a = Analyze(parseScript(t, received+"3 c committed t-0 2;"+soon))
-	requireText(t, a.Summarize(Selector{}).String(), "reading|!erhaps")
-	requireText(t, a.Summarize(Selector{Group: "g"}).String(),
-		"If it stays at offset 2, perhaps the handler|minikafka consume t")
-
-	const steady = received + "3 c committed t-0 1; 8 c committed t-0 2;"
-	for now, want := range map[string]string{"9": "reading|!erhaps", "16": "If it stays at offset 2"} {
-		a = Analyze(parseScript(t, steady+now+" c committed t-0 2"))
-		requireText(t, a.Summarize(Selector{Group: "g"}).String(), want)
-	}
-}
-
-func TestAskingAboutCaughtUpGroupSaysWhatBrokerCannotSee(t *testing.T) {
-	a := Analyze(parseScript(t, finished))
-	requireText(t, a.Summarize(Selector{}).String(), "caught up|!cannot see")
-	requireText(t, a.Summarize(Selector{Group: "g"}).String(), "cannot see inside a client|discards")
-
-	a = Analyze(parseScript(t, finished+"4 c assigned t-0 u-0; 5 p produced u-0 0..1; 5 c fetched u-0 0..1; 6 c committed u-0 1"))
-	assert.Equal(t, 1, strings.Count(a.Summarize(Selector{Group: "g"}).String(), "cannot see"))
-}
-
-func TestFactReplacesHintAboutClients(t *testing.T) {
-	const manual = written + "1 c fetched t-0 0..5; 2 c committed t-0 5;"
-	for script, want := range map[string]string{
-		manual + "3 p produced t-1 0..7": "read 1 of 2 partitions|the other partitions have 7 records|!cannot see",
-		manual + "3 - exists t-1":        "cannot see|!other partitions",
-		finished + "0 - compacts t-0":    "fetched 5 records|cannot see|!compacted",
+// Asking about a healthy reader adds nothing to its line.
+func TestHealthyReaderHasOneShortLine(t *testing.T) {
+	for _, script := range []string{
+		finished, finished + late, received + soon, received + "3 c committed t-0 2;" + soon,
+		finished + "4 c fetched t-0 3..5", finished + "0 - compacts t-0", finished + "4 c left; 4 c closes",
+		assigned + "1 c starts t-0 5 from=latest; 3 p produced t-0 5..6; 3 c fetched t-0 5..6; 4 c committed t-0 6",
 	} {
-		requireText(t, Analyze(parseScript(t, script)).Summarize(Selector{Group: "g"}).String(), want)
+		for _, selector := range []Selector{{}, {Group: "g"}, {Topic: "t"}} {
+			lines := strings.Split(Analyze(parseScript(t, script)).Summarize(selector).String(), "\n")
+			require.Len(t, lines, 2, script)
+			assert.LessOrEqual(t, len(lines[1]), 70, lines[1])
+		}
 	}
+}
 
+func TestProblemHasOneFactAndOneRemedy(t *testing.T) {
+	for _, c := range stateCases {
+		for _, topic := range Analyze(parseScript(t, c.script)).Summarize(Selector{Group: "g"}).Topics {
+			for _, r := range topic.Readers {
+				assert.LessOrEqual(t, len(r.Hints), 1, c.name)
+				assert.LessOrEqual(t, len(r.Facts[0]), 100, c.name)
+				assert.False(t, r.IsStopped && len(r.Hints) == 0, c.name)
+				assert.Contains(t, topic.String()+"\n", r.Facts[0]+"\n", c.name)
+			}
+		}
+	}
+}
+
+func TestLedgerHasChosenOmissions(t *testing.T) {
+	for script, want := range map[string]string{
+		assigned + "2 c fetched t-0 0..1; 3 c fetched t-0 3..5; 4 c committed t-0 5":          "seek [{1 3}]",
+		finished + "4 c left; 4 c closes; 5 p produced t-0 5..9; 6 minikafka committed t-0 8": "reset [{5 8}]",
+		strings.Replace(discarding, "deliveryLimit", "rejected", 1):                           "rejected [{0 5}]",
+	} {
+		r := Analyze(parseScript(t, script)).Summarize(Selector{Group: "g"}).Topics[0].Readers[0]
+		require.Len(t, r.Ledger[0].Omissions, 1, script)
+		o := r.Ledger[0].Omissions[0]
+		assert.Equal(t, want, fmt.Sprint(o.Cause, " ", o.Offsets))
+		assert.True(t, o.IsChosen && !r.IsProblem, script)
+	}
+}
+
+func TestCompactedOffsetsAreNotCalledRecords(t *testing.T) {
 	s := parseScript(t, finished)
 	s.Topics["t"].Logs[0] = activity.Log{LastStable: 5, HighWatermark: 5, TailStart: 3, IsCompacted: true}
-	requireText(t, Analyze(s).Summarize(Selector{Group: "g"}).String(),
-		"fetched 5 offsets; the topic is compacted|!cannot see")
+	requireText(t, Analyze(s).Summarize(Selector{Group: "g"}).String(), "fetched 5 offsets")
 }
 
 func TestOffsetsThatCompactionHasEmptiedDoNotWait(t *testing.T) {
@@ -591,15 +595,7 @@ func TestOffsetsThatCompactionHasEmptiedDoNotWait(t *testing.T) {
 	s.Topics["t"].Logs[0] = activity.Log{
 		LastStable: 9, HighWatermark: 9, IsCompacted: true, Removed: []activity.Range{{First: 5, End: 9}},
 	}
-	requireText(t, Analyze(s).Summarize(Selector{Group: "g"}).String(), "caught up|its lag of 4 has no record|!wait")
-}
-
-func TestWriteBeyondHighWatermarkIsAccountedFor(t *testing.T) {
-	s := parseScript(t, finished+"4 c left; 4 c closes; 5 p produced t-0 5..8")
-	requireText(t, Analyze(s).Summarize(Selector{}).String(), "8 records from p|3 records wait|!high watermark")
-	s.Topics["t"].Logs[0] = activity.Log{LastStable: 7, HighWatermark: 7}
-	requireText(t, Analyze(s).Summarize(Selector{}).String(),
-		"8 records from p|1 offset is beyond the high watermark|2 records wait")
+	requireText(t, Analyze(s).Summarize(Selector{Group: "g"}).String(), "caught up|!wait")
 }
 
 func TestRecentWritesAreNotGivenAsTotal(t *testing.T) {
@@ -615,23 +611,26 @@ func TestStreamsApplicationIsNotToldToReadAgain(t *testing.T) {
 	}
 }
 
-func TestRestoreConsumerIsNotListed(t *testing.T) {
+func TestRestoreConsumerIsListedLikeAnyReaderWithoutGroup(t *testing.T) {
 	// It stops fetching partition 0 when that is restored, and later follows partition 1 from its checkpoint.
 	const script = "0 c waiting t-0 0; 0 c waiting t-1 0; 5 p produced t-0 0..5; 5 p produced t-1 0..5;" +
 		"58 p produced t-1 5..6; 59 c fetched t-1 5..6;" + late
-	for client, want := range map[string]string{
-		"app":                                 "has not fetched in partition 0|jumped over",
-		"g-1-StateUpdater-1-restore-consumer": "!restore-consumer",
-	} {
-		requireText(t, Analyze(parseScript(t, by(client, script))).Summarize(Selector{}).String(), want)
+	for _, client := range []string{"app", "g-1-StateUpdater-1-restore-consumer"} {
+		summary := Analyze(parseScript(t, by(client, script))).Summarize(Selector{Client: client})
+		r := summary.Topics[0].Readers[0]
+		assert.Equal(t, client+" behind", formatStates(summary))
+		assert.False(t, r.IsProblem || len(r.Hints) > 0, summary.String())
 	}
+
+	changelog := strings.ReplaceAll(script, " t-", " g-counts-changelog-") + "0 g-1-StreamThread-1 owns u-0"
+	requireText(t, Analyze(parseScript(t, changelog)).Summarize(Selector{}).String(), "!changelog")
 }
 
 func TestNegativeCommitClearsOffset(t *testing.T) {
 	s := parseScript(t, finished+"5 c committed t-0 1")
 	s.Events[len(s.Events)-1].Offset = -2
 	s.Groups[0].Offsets = nil
-	requireText(t, Analyze(s).Summarize(Selector{}).String(), "cleared on request|!offset -2")
+	requireText(t, Analyze(s).Summarize(Selector{}).String(), "no committed offset|!offset -2")
 }
 
 func TestMergedEventsAreBoundsInLaterPeriod(t *testing.T) {
@@ -652,7 +651,7 @@ func TestLongGroupNamesStayDistinct(t *testing.T) {
 func TestIncompleteSnapshotQualifiesItsStatements(t *testing.T) {
 	s := parseScript(t, written+"1 c fetched t-0 0..5")
 	s.IsFiltered, s.Missing = true, []string{"Broker 2 is missing."}
-	requireText(t, Analyze(s).Summarize(Selector{}).String(), "at least 5 records from p|may belong to a group")
+	requireText(t, Analyze(s).Summarize(Selector{}).Details(), "at least 5 records from p|may belong to a group")
 }
 
 func TestStaticMemberIsNotToldToClose(t *testing.T) {
@@ -681,53 +680,48 @@ func TestLoopbackAddressesAreOneHost(t *testing.T) {
 	assert.Equal(t, "g caught up", formatStates(Analyze(s).Summarize(Selector{})))
 }
 
-func TestUnusedGroupNamesClientThatStoppedShort(t *testing.T) {
+func TestAskingAboutGroupNamesNoRecordOnGuess(t *testing.T) {
 	for script, want := range map[string]string{
-		"":                                     "",
-		"1 job closes":                         "job connected (9 s ago), but has not written, read or named a group.",
-		"1 job foundCoordinator group=g":       "job asked for the group's coordinator (9 s ago).",
-		"1 job foundCoordinator group=h":       "",
-		"1 - deletedOffsets t cause=timeout":   "The broker deleted the expired offsets of g in t (9 s ago).",
-		"1 minikafka foundCoordinator group=g": "",
-	} {
-		a := Analyze(parseScript(t, written+soon+script))
-		assert.Equal(t, want, a.DescribeUnusedGroup(Selector{Group: "g"}), script)
-	}
-}
-
-func TestAskingAboutGroupGivesLastRelevantEvent(t *testing.T) {
-	const idle = "1 c owns t-0; 2 c waiting t-0 0;"
-	for script, want := range map[string]string{
-		idle:                              "exits without flushing",
-		finished + "4 c fetched t-0 3..5": "cannot see|sent again after a seek",
-		finished + "4 c left; 4 c closes; 5 p produced t-0 5..6; 6 d owns t-0; 6 d starts t-0 5; 7 d fetched t-0 5..6;" +
-			"8 d committed t-0 6": "at which it has resumed",
-		received + "3 c abortedTransaction txn=x cause=request; 5 c committed t-0 5 txn=x": "must seek back",
-		received + "3 c abortedTransaction txn=x; 4 c fetched t-0 0..5;" +
-			"5 c committed t-0 5 txn=x": "!must seek back",
+		"1 c owns t-0; 2 c waiting t-0 0":                                   "exits without flushing",
 		assigned + "2 c listedOffset t-0 5 timestamp=-1; 2 c waiting t-0 5": "started at the end|seek to the",
-		idle + "3 app-StreamThread-1-producer exists":                       "suppress()|!each send",
-		finished + "0.5 c rejected u api=Metadata error=UNKNOWN_TOPIC_OR_PARTITION;" +
-			"5 - exists u-0": "asked for u before",
-		idle + "3 shop closes": "shop connected and wrote nothing|flushes|!Perhaps",
-		assigned + "2 c fetched t-0 1..5; 1 c waiting t-0 0; 3 c committed t-0 5": "check its seeks|!cannot see",
-		finished + "4 c left cause=disconnect; 5 d owns t-0":                      "a crash can lose that record",
-		idle + "3 shop exists":                                         "shop connected and wrote nothing|!exits",
-		written + "1 c joins t; 2 c left":                              "ended before any fetch|!closed|!Perhaps",
-		twoBacklogs + "3 c fetched t-1 1..5; 4 c left; 4 c closes":     "!any fetch",
-		assigned + "2 c fetched t-0 0..5; 2 c left; 2 c closes":        "failed on offset 0",
-		finished + "4 c left; 4 c closes; 5 minikafka committed t-0 0": "reset it to offset 0|!erhaps",
+		written + "1 c joins t; 2 c left":                                   "ended before any fetch|!closed|!Perhaps",
+		twoBacklogs + "3 c fetched t-1 1..5; 4 c left; 4 c closes":          "!any fetch",
+		finished + "4 c left; 4 c closes; 5 minikafka committed t-0 0":      "5 records wait|!erhaps",
+		// A sink of Kafka Connect closes in this way, whichever record has failed.
+		assigned + "2 c fetched t-0 0..5; 2 c left; 2 c closes": "5 records wait|!offset|!erhaps",
 	} {
 		requireText(t, Analyze(parseScript(t, script)).Summarize(Selector{Group: "g"}).String(), want)
 	}
 }
 
-func TestReaderIsProblemOnlyIfNobodyHasChosenIt(t *testing.T) {
-	const more = "2000 p produced t-0 5..6;"
+func TestReaderIsProblemOnlyIfRecordsAreAtRisk(t *testing.T) {
+	const (
+		more     = "2000 p produced t-0 5..6;"
+		exited   = finished + "4 c left; 4 c closes;"
+		stuck    = received + "3 c committed t-0 2; 100 - restarts;"
+		heldBack = "0 p produced t-0 0..5 txn=x; 0 - opens t-0 0; 1 c owns t-0; 100 - restarts;" +
+			"101 c waiting t-0 0 isolation=committed;"
+	)
 	for script, want := range map[string]bool{
 		restarted: true, restarted + "2000 - exists": false,
-		discarding + "9 c left":                                           true,
-		finished + "4 c left; 4 c closes;" + more:                         false,
+		discarding + "9 c left":                                true,
+		exited + more:                                          true,
+		exited + "20 p produced t-0 5..6":                      false, // It may be restarting.
+		exited + "2000 - exists":                               false,
+		exited + more + "4000 - exists":                        false,
+		exited + "100 - restarts;" + more:                      true,
+		written + "1 minikafka committed t-0 5;" + more:        false,
+		following + late:                                       true,
+		following + "0 - compacts t-0; 60 p produced t-0 7..8": false,
+		stuck + "103 - exists":                                 false,
+		stuck + "110 - exists":                                 true,
+		stuck + "130 p produced t-0 5..6; 131 - exists":        true,
+		stuck + "130 p produced t-0 5..6; 140 - exists":        true,
+		stuck + "105 c committed t-0 3; 110 - exists":          false,
+		received + "100 - restarts; 101 p produced t-0 5..6; 101 c fetched t-0 5..6; 110 - exists": true,
+		heldBack + "103 - exists":                                         false,
+		heldBack + "110 - exists":                                         true,
+		heldBack + "900 - exists":                                         true,
 		finished + "4 c left;" + more:                                     true,
 		finished + "4 c left cause=disconnect;" + more:                    true,
 		finished + "4 c left cause=disconnect":                            false,
@@ -750,7 +744,7 @@ func TestReaderIsStoppedOnlyAfterUsualWait(t *testing.T) {
 		rare + soon: false, rare + late: true,
 		sink + late: false, sink + "80 - exists": true,
 		strings.ReplaceAll(rare, " t-", " t.retry-") + late: false,
-		twoBacklogs + "59 c committed t-0 3":                false, twoBacklogs + "59 c committed t-0 5": true,
+		oneAtATime + "59 c committed t-0 3":                 false, oneAtATime + "20 c committed t-0 5;" + late: true,
 		open + soon: false, open + late: true,
 	} {
 		reader := Analyze(parseScript(t, script)).Summarize(Selector{}).Topics[0].Readers[0]
@@ -787,7 +781,7 @@ func TestSummaryListsTopicsInOrderOfData(t *testing.T) {
 }
 
 func TestHostileNamesAreQuotedAndInNoCommand(t *testing.T) {
-	s := parseScript(t, received+"3 c committed t-0 9; 4 c closes")
+	s := parseScript(t, received+"3 c committed t-0 1; 3 c committed t-1 9; 4 c closes")
 	const name = "a b$(x)"
 	s.Groups[0].Name = name
 	text := Analyze(s).Summarize(Selector{}).String()
@@ -818,7 +812,7 @@ var findingCases = []struct{ script, rules, text string }{
 	{assigned + "2 c left; 3 c rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g generation=1", "rejected",
 		"max.poll.interval.ms|!group.id"},
 	{assigned + "2 c left; 3 c rejected t api=OffsetCommit error=UNKNOWN_MEMBER_ID group=g", "rejected",
-		"max.poll.interval.ms|If the consumer assigns"},
+		"max.poll.interval.ms"},
 	{"1 p initializedProducer txn=x; 2 p#2 initializedProducer txn=x; 3 p rejected api=EndTxn error=PRODUCER_FENCED txn=x;" +
 		"4 - abortedTransaction txn=x; 5 p rejected api=EndTxn error=PRODUCER_FENCED txn=x",
 		"rejected", "the broker had aborted|!its own"},
@@ -835,7 +829,7 @@ var findingCases = []struct{ script, rules, text string }{
 		"4 p rejected api=EndTxn error=PRODUCER_FENCED txn=x", "rejected transaction-timeout", "q had initialized"},
 	{"1 p rejected api=EndTxn error=PRODUCER_FENCED txn=x", "rejected", "Unless another instance has replaced it"},
 	{"1 p rejected t api=Produce error=OUT_OF_ORDER_SEQUENCE_NUMBER", "rejected", "does not follow|!because an"},
-	{written + repeat(2, pollTimeout), "poll-timeout", "2 members|may be delivered again"},
+	{written + repeat(2, pollTimeout), "poll-timeout", "2 members|max.poll.interval.ms"},
 	{assigned + "61 c left cause=pollTimeout timeout=60000", "poll-timeout", "respond to a rebalance|1m0s|!not poll"},
 	{assigned + "50 c left cause=sessionTimeout; 51 d joins t", "session-timeout", "!joined again|!raise"},
 	{repeat(1, pollTimeout) + "11 c injected api=JoinGroup reason=met+rule+1", "poll-timeout",
@@ -843,8 +837,7 @@ var findingCases = []struct{ script, rules, text string }{
 	{repeat(1, pollTimeout) + "11 other injected api=JoinGroup", "poll-timeout", "!Note: "},
 	{assigned + "50 c left cause=sessionTimeout", "session-timeout", "consume loop|!raise"},
 	{by("sarama", assigned+"50 c left cause=sessionTimeout"), "session-timeout", "!static"},
-	{assigned + "50 c left cause=sessionTimeout; 51 c joins t", "session-timeout",
-		"max.poll.interval.ms|raise session.timeout.ms"},
+	{assigned + "50 c left cause=sessionTimeout; 51 c joins t", "session-timeout", "heartbeats|!raise"},
 	{"1 p initializedProducer txn=x; 2 minikafka-console abortedTransaction txn=x cause=replaced;" +
 		"3 p rejected api=EndTxn error=PRODUCER_FENCED txn=x", "rejected", "Note: |an administrator|!its own"},
 	{"1 minikafka rejected t-0 api=OffsetCommit error=UNKNOWN_TOPIC_OR_PARTITION", "", ""},
@@ -861,6 +854,12 @@ var findingCases = []struct{ script, rules, text string }{
 	{"1 minikafka-mirror throttled api=Fetch timeout=1500", "", ""},
 	{"0 p produced t-0 0..1 timestamp=1767268800", "timestamp-in-seconds", "1970-01-21"},
 	{"0 p produced t-0 0..1 timestamp=1767268800000", "", ""},
+	{written + "4 p produced t-0 5..8 cause=retry", "duplicate-batch",
+		"at least 3 duplicate records|offset 5 of t-0|enable.idempotence=true"},
+	{"0 p produced t-0 0..5 cause=expired timestamp=1764676800000; 60 - trims t-0 5", "expired-on-arrival",
+		"5 records to t|2025-12-02|retention.ms"},
+	{"0 p produced t-0 0..5 cause=expired timestamp=1764676800000", "", ""},
+	{written + "1 - trims t-0 5", "", ""},
 }
 
 func ruleNames(findings []Finding) string {
@@ -905,7 +904,6 @@ func TestSummaryHasEventsThatExplainIt(t *testing.T) {
 		idle    = "1 c owns t-0; 2 c waiting t-0 0;"
 		refused = "3 shop rejected reason=Produce+request+has+unsupported+version+1;"
 		noJoin  = "3 d rejected api=JoinGroup error=INVALID_SESSION_TIMEOUT group=h;"
-		echo    = finished + "50 c produced t-0 5..6;"
 		stalled = received + "3 c committed t-0 2;" + late
 	)
 	all, topic, group := Selector{}, Selector{Topic: "t"}, Selector{Group: "g"}
@@ -920,10 +918,8 @@ func TestSummaryHasEventsThatExplainIt(t *testing.T) {
 		{idle + "3 p rejected t api=Produce error=MESSAGE_TOO_LARGE", []Selector{topic, group}, "not stored|!Perhaps"},
 		{idle + "3 p rejected api=InitProducerId error=INVALID_TRANSACTION_TIMEOUT txn=x", []Selector{topic, group},
 			"transaction.max.timeout.ms|!Perhaps"},
-		{written + noJoin, []Selector{all, topic}, "nobody reads it|Set session.timeout.ms"},
+		{written + noJoin, []Selector{all}, "nobody reads it|Set session.timeout.ms"},
 		{finished + noJoin, []Selector{topic, group}, "!INVALID_SESSION_TIMEOUT"},
-		{idle + "3 shop exists", []Selector{all}, "shop connected and wrote nothing|!flushes"},
-		{idle + "3 shop exists; 4 p produced u-0 0..1", []Selector{all}, "!wrote nothing"},
 		{received + "3 c committed t-0 2; 4 c left; 4 c closes; 5 d owns t-0; 5 d starts t-0 2; 6 d fetched t-0 2..5",
 			[]Selector{all, topic, group}, "3 of them more than once"},
 		{stalled + "59 c throttled api=Fetch timeout=900", []Selector{all, topic, group}, "quota|!erhaps|!Check"},
@@ -938,13 +934,11 @@ func TestSummaryHasEventsThatExplainIt(t *testing.T) {
 		{"0 p produced t-0 0..10; 1 - committed t-0 2; 1 - trims t-0 7; 2 c owns t-0; 2 c starts t-0 2;" +
 			"2.5 c rejected t api=Fetch error=OFFSET_OUT_OF_RANGE; 3 c listedOffset t-0 10 timestamp=-1;" +
 			"3 c waiting t-0 10; 4 c committed t-0 10;" + late, []Selector{all, topic, group},
-			"has gaps|offsets 2-6 were deleted; they were never|skipped offsets 7-9; they|outside the log|!handler"},
-		{echo, []Selector{all, topic, group}, "in the last 50 s only c has written, which also reads it"},
-		{echo + "49 p produced t-0 5..6", []Selector{all}, "!also reads it"},
+			"has gaps|skipped offsets 2-6: deleted|skipped offsets 7-9: its offset was outside the log|!handler"},
 	} {
 		for _, s := range c.selectors {
 			t.Run(fmt.Sprint(c.script, s), func(t *testing.T) {
-				requireText(t, Analyze(parseScript(t, c.script)).Summarize(s).String(), c.want)
+				requireText(t, Analyze(parseScript(t, c.script)).Summarize(s).Details(), c.want)
 			})
 		}
 	}
@@ -953,13 +947,6 @@ func TestSummaryHasEventsThatExplainIt(t *testing.T) {
 func TestGroupHasWrongTimestampsOfItsTopics(t *testing.T) {
 	a := Analyze(parseScript(t, "0 p produced t-0 0..1 timestamp=1767268800; 1 c owns t-0"))
 	assert.Equal(t, "timestamp-in-seconds", ruleNames(a.Findings(Selector{Group: "g"})))
-}
-
-func TestWriterOfHiddenTopicIsNotCalledSilent(t *testing.T) {
-	s := parseScript(t, "1 c owns t-0; 2 c waiting t-0 0; 3 shop produced secret-0 0..1")
-	isVisible := func(name string) bool { return name != "secret" }
-	s.Filter(activity.Visibility{Topic: isVisible, Group: isVisible, TransactionalID: isVisible})
-	requireText(t, Analyze(s).Summarize(Selector{Group: "g"}).String(), "!wrote nothing|!secret")
 }
 
 // BenchmarkSummaryOfFullHistory has the most expensive reader, which skips a record between any two fetches.

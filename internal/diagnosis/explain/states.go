@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -42,6 +43,24 @@ const (
 	maxAge = 15 * time.Minute
 )
 
+// decidePartitions sets the state of each position of r, and sorts them, the most significant first.
+func (q *query) decidePartitions(r *Reader) {
+	// A consumer that works through old records may neglect its other partitions for a long time.
+	mayNeglect := slices.ContainsFunc(r.positions, q.worksOnBacklog)
+	for _, p := range r.positions {
+		p.state = q.decide(p)
+		if mayNeglect && (p.state == NotMoving || p.state == Behind) && !q.isRepeating(p.repeats) {
+			p.state = Reading
+		}
+	}
+	slices.SortFunc(r.positions, func(a, b *position) int {
+		return cmp.Or(
+			significance(a.state, a.waiting.n > 0)-significance(b.state, b.waiting.n > 0),
+			cmp.Compare(max(b.repeats.count, minRepeats-1), max(a.repeats.count, minRepeats-1)),
+			a.since.Compare(b.since), cmp.Compare(a.partition, b.partition))
+	})
+}
+
 // decide returns the state of the first row that applies.
 func (q *query) decide(p *position) State {
 	waits := len(p.Waiting) > 0
@@ -50,9 +69,13 @@ func (q *query) decide(p *position) State {
 	mayAssignItself := p.absence == noMembers && !hasHistory && (p.group.Type == "classic" || p.group.Type == "")
 	awaitsTransaction := !waits && p.readsCommitted && p.hasOpenTransaction()
 	mayAwaitTransaction := p.hasOpenTransaction() && !p.readsAborted && p.next >= p.log.LastStable
-	isMarkAmbiguous := p.mark < 0 && len(p.tied) > 0
-	hasMoved := !p.isGroup() || q.isRecent(p.since)
+	isMarkAmbiguous := p.mark < 0 && (len(p.tied) > 0 || (p.isNextUncertain && len(p.Sent) == 0))
+	hasMoved := q.isRecent(p.since)
+	if !p.isGroup() { // It owes nothing, and may leave a partition, as Kafka Streams does once it has restored one.
+		hasMoved = q.isFetching(p.current)
+	}
 	mayHaveMoved := hasMoved || !hasHistory || mayAwaitTransaction || isMarkAmbiguous || q.isRecent(q.stalledSince(p))
+	isOverdue := q.isCommitOverdue(p) || q.isStartOverdue(p) || q.isCarriedOver(p)
 
 	for _, row := range []struct {
 		state   State
@@ -60,16 +83,16 @@ func (q *query) decide(p *position) State {
 	}{
 		{Unknown, !p.hasLog || p.isBeyondEnd || p.group.Unknown != ""},
 		{NotMoving, waits && p.isGroup() && q.isRepeating(p.repeats)},
-		{Unknown, p.mayHaveReader() || (waits && !p.isGroup() && !q.isFetching(p.current))},
+		{Unknown, p.mayHaveReader()},
 		{NoReader, p.absence != present && !mayAssignItself},
 		{Unknown, waits && q.mayFetchAhead(p)},
-		{NotMoving, waits && !mayHaveMoved},
+		{NotMoving, waits && p.isGroup() && !mayHaveMoved},
 		{HeldBack, awaitsTransaction && !q.isRoutineTransaction(p)},
 		{HasGaps, slices.ContainsFunc(p.Omissions, q.isGap)},
 		{Reading, awaitsTransaction},
 		{CaughtUp, !waits},
 		{Unknown, isMarkAmbiguous},
-		{Reading, hasMoved && hasHistory && !mayAwaitTransaction && !q.isCommitOverdue(p) && !q.isStartOverdue(p)},
+		{Reading, hasMoved && hasHistory && !mayAwaitTransaction && !isOverdue},
 	} {
 		if row.applies {
 			return row.state
@@ -87,7 +110,16 @@ func (a *Analysis) isStartOverdue(p *position) bool {
 // it handles them.
 func (a *Analysis) mayFetchAhead(p *position) bool {
 	s := p.current
-	return a.outlastsCommit(p) && !s.hasPolledAgain() && s.lastDelivery.Sub(s.firstDelivery) >= usualCommitInterval
+	isAhead := a.outlastsCommit(p) && p.mark < s.reach()
+	return isAhead && !s.hasPolledAgain() && s.lastDelivery.Sub(s.firstDelivery) >= usualCommitInterval
+}
+
+// isCarriedOver reports whether a group's backlog is older than a history that has just begun, as after a restart of
+// the broker, and neither its commit nor its owner has changed since.
+func (a *Analysis) isCarriedOver(p *position) bool {
+	isUnchanged := p.movedAt.IsZero() && p.ownedSince.IsZero()
+	isHistoryNew := p.horizon.Before(a.Now) && a.isRecent(p.horizon)
+	return p.isGroup() && isUnchanged && isHistoryNew && p.next < p.firstWrite
 }
 
 // isCommitOverdue reports whether the mark has long stood still, and has not moved as usual since a new record or a
@@ -152,8 +184,7 @@ func (q *query) isStopped(r *Reader) bool {
 	case NotMoving:
 		p := r.positions[0]
 		isOverdue := q.Now.Sub(q.stalledSince(p)) >= commitHabitOf(r.client).interval
-		isUsual := retryTopic.MatchString(r.Topic) || q.worksOnBacklog(r)
-		return q.isRepeating(p.repeats) || (isOverdue && !isUsual)
+		return q.isRepeating(p.repeats) || (isOverdue && !retryTopic.MatchString(r.Topic))
 	case HeldBack:
 		write := q.openWrite(r.positions[0]) // A snapshot's logs can be a write ahead of its events.
 		return write != nil && !q.isRecent(write.Time)
@@ -165,37 +196,59 @@ func (q *query) isStopped(r *Reader) bool {
 func (q *query) isProblem(r *Reader) bool {
 	return r.IsStopped || r.State == FallingBehind || slices.ContainsFunc(r.positions, func(p *position) bool {
 		isRecentGap := func(o Omission) bool { return q.isGap(o) && q.Now.Sub(o.Time) <= maxAge }
-		return slices.ContainsFunc(p.Omissions, isRecentGap) || q.isAbandoned(r, p)
+		return slices.ContainsFunc(p.Omissions, isRecentGap) || q.isAtRisk(r, p)
 	})
 }
 
-// isAbandoned reports whether records wait for a reader that has not been closed, but no longer reads. That lasts for
-// as long as records arrive.
+// isAtRisk reports whether a reader shows no progress in a partition, although the history cannot prove a stop.
+func (q *query) isAtRisk(r *Reader, p *position) bool {
+	switch p.state { //nolint:exhaustive // see isStopped for the others
+	case NoReader:
+		return r.IsGroup && q.isAbandoned(r, p)
+	case Unknown:
+		return q.mayFetchAhead(p)
+	case Behind:
+		return q.isCarriedOver(p) && q.hadTimeToCommit(r, p)
+	case HeldBack:
+		return p.log.LastStable < p.firstWrite && q.openWrite(p) == nil && q.hadTimeToCommit(r, p)
+	}
+	return false
+}
+
+// hadTimeToCommit reports whether the history is long enough to have a commit of a healthy reader.
+func (q *query) hadTimeToCommit(r *Reader, p *position) bool {
+	return q.Now.Sub(p.horizon) >= commitHabitOf(r.client).interval
+}
+
+// isAbandoned reports whether records wait for a group that should read them, but has no reader. That lasts for as
+// long as records arrive.
 func (q *query) isAbandoned(r *Reader, p *position) bool {
 	g := p.group
-	if p.state != NoReader || len(p.Waiting) == 0 || len(g.events) == 0 {
-		return false
+	var changedAt, writtenAt time.Time
+	if len(g.events) > 0 {
+		changedAt = g.events[len(g.events)-1].Time
 	}
-	changedAt := g.events[len(g.events)-1].Time
-	isLately := func(e *activity.Event) bool { return q.Now.Sub(e.Last) <= maxAge }
-	if q.Now.Sub(changedAt) > maxAge && !slices.ContainsFunc(q.writes[p.partitionKey], isLately) {
-		return false
+	for _, e := range q.writes[p.partitionKey] {
+		writtenAt = later(writtenAt, e.Last)
 	}
-	// Kafka Streams does not leave when it closes.
-	hasCrashed := p.absence == disconnected || (p.absence == noMembers && q.endingOf(p) == crashed)
+	isOfTool := func(e *activity.Event) bool { return activity.IsAdministrator(e.Client.ID) }
 	switch {
-	case hasCrashed:
-		return !isStreamsClient(r.client)
-	case p.absence == noMembers:
-		return q.endingOf(p) == evicted || q.endingOf(p) == lingering
+	case len(p.Waiting) == 0 || q.Now.Sub(later(changedAt, writtenAt)) > maxAge:
+		return false
+	case p.absence != noMembers && p.absence != disconnected:
+		return g.subscribesTo(p.topic) && !changedAt.IsZero() && !q.isRecent(changedAt)
+	case q.hasFailed(r, p):
+		return true
+	case len(g.events) == 0 && slices.ContainsFunc(p.commits, isOfTool): // No application has used it.
+		return false
 	}
-	return g.subscribesTo(p.topic) && !q.isRecent(changedAt)
+	// It has closed. That matters only if its backlog grows for longer than a restart takes.
+	return writtenAt.After(g.lastActive) && !q.isRecent(g.lastActive) && q.hadTimeToCommit(r, p)
 }
 
-// worksOnBacklog reports whether r moves through old records in some partition. A consumer may then neglect its other
-// partitions for a long time.
-func (a *Analysis) worksOnBacklog(r *Reader) bool {
-	return slices.ContainsFunc(r.positions, func(p *position) bool {
-		return p.state == Reading && !p.arrival.IsZero() && !a.isRecent(p.arrival)
-	})
+// worksOnBacklog reports whether the reader has recently committed a record that had long been written.
+func (a *Analysis) worksOnBacklog(p *position) bool {
+	isFresh := func(e *activity.Event) bool { return e.Offset < p.mark && p.movedAt.Sub(e.Last) < StallTime }
+	hasConsumed := len(p.fetched.within(span(0, p.mark))) > 0 || (len(p.tied) > 0 && len(p.commits) > 1)
+	return hasConsumed && a.isRecent(p.movedAt) && !slices.ContainsFunc(a.writes[p.partitionKey], isFresh)
 }

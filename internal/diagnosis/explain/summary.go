@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +16,7 @@ import (
 
 // Summary says where the selected records stop.
 type Summary struct {
-	// Topics is in the order of the data: a topic follows those that its writers read.
+	// Topics is in the order of their first writes, which in a pipeline is the order of the data.
 	Topics   []*Topic  `json:"topics"`
 	Findings []Finding `json:"findings"`
 	// Gaps has a sentence for each reason why something may be missing.
@@ -32,20 +33,8 @@ type Topic struct {
 // Summarize returns the selected topics, readers and findings.
 func (a *Analysis) Summarize(s Selector) Summary { return a.newQuery(s).summarize() }
 
-// summarize gives a reader of several topics each hint once.
 func (q *query) summarize() Summary {
-	s := Summary{Topics: q.listTopics(), Findings: q.findings(), Gaps: q.Gaps(q.Selector)}
-	seen := map[[2]string]bool{}
-	for _, t := range s.Topics {
-		for _, r := range t.Readers {
-			r.Hints = slices.DeleteFunc(r.Hints, func(hint string) bool {
-				isRepeat := seen[[2]string{r.Name, hint}]
-				seen[[2]string{r.Name, hint}] = true
-				return isRepeat
-			})
-		}
-	}
-	return s
+	return Summary{Topics: q.listTopics(), Findings: q.findings(), Gaps: q.Gaps(q.Selector)}
 }
 
 func (q *query) readers() (readers []*Reader) {
@@ -105,7 +94,13 @@ func (q *query) listTopics() []*Topic {
 		})
 		q.describeTopic(t, writes[t.Name])
 	}
-	q.sortByDataFlow(list, writes)
+	firstWrite := func(t *Topic) time.Time {
+		if events := writes[t.Name]; len(events) > 0 {
+			return events[0].Time
+		}
+		return q.Now
+	}
+	slices.SortStableFunc(list, func(a, b *Topic) int { return firstWrite(a).Compare(firstWrite(b)) })
 	return list
 }
 
@@ -135,6 +130,7 @@ func (q *query) describeTopic(t *Topic, events []*activity.Event) {
 	topic := q.Topics[t.Name]
 	stored, aborted, used := q.countStored(t.Name)
 	hasAllLogs := topic.Partitions > 0 && len(topic.Logs) == int(topic.Partitions)
+	isDeleted := func(e *activity.Event) bool { return e.Offset < topic.Logs[e.Partition].Start }
 
 	switch {
 	case t.Name == "":
@@ -151,9 +147,9 @@ func (q *query) describeTopic(t *Topic, events []*activity.Event) {
 		}
 		addFact("%s%s from %s, the last %s", q.qualifyWrites(events[0]), humanize.Count(written, noun),
 			seriesOf(slices.Sorted(maps.Keys(writers)), "and", 3), q.ago(last))
-		t.Facts = append(t.Facts, describeDeletedWrites(topic, events, hasAllLogs && len(used) == 0)...)
-		t.Facts = append(t.Facts, describeUnreadableWrites(topic, events)...)
-		t.Facts = append(t.Facts, q.describeWritingReader(t, events)...)
+		if hasAllLogs && len(used) == 0 && slices.ContainsFunc(events, isDeleted) {
+			addFact("all have been deleted")
+		}
 	case hasAllLogs && stored.n == 0:
 		addFact("empty")
 	case hasAllLogs:
@@ -164,15 +160,14 @@ func (q *query) describeTopic(t *Topic, events []*activity.Event) {
 		addFact("its writers have closed %d connections", len(closed))
 	}
 	if aborted.n > 0 {
-		t.Facts = append(t.Facts, q.describeAborted(aborted, events)...)
+		addFact("%s%d of its records %s aborted", atLeastIf(aborted.isBound), aborted.n, verb(aborted.n, "is", "are"))
 	}
 	const minSkewedRecords = 10
 	if hasAllLogs && topic.Partitions > 1 && len(used) == 1 && stored.n >= minSkewedRecords {
 		addFact("only partition %d of its %d has records", used[0], topic.Partitions)
 	}
-	q.describeUnread(t, written+stored.n)
-	if q.deleted[t.Name].After(q.Since) && topic.Partitions > 0 {
-		addFact("an earlier topic of this name was deleted")
+	if written+stored.n > 0 && len(t.Readers) == 0 && q.isUnread(t.Name) {
+		addFact("nobody reads it")
 	}
 	if created != nil && written == 0 {
 		addFact("created automatically when %s asked for it", clientName(created.Client))
@@ -187,44 +182,6 @@ func (q *query) qualifyWrites(first *activity.Event) string {
 	return atLeastIf(len(q.Missing) > 0)
 }
 
-// describeWritingReader returns a fact if the other writers have stopped, and the only one left also reads the topic.
-func (q *query) describeWritingReader(t *Topic, events []*activity.Event) []string {
-	last := slices.MaxFunc(events, byLast)
-	var lastOfOthers time.Time
-	for _, e := range events {
-		if e.Kind == activity.Produced && e.Client.Key() != last.Client.Key() {
-			lastOfOthers = later(lastOfOthers, e.Last)
-		}
-	}
-	isReader := slices.ContainsFunc(t.Readers, func(r *Reader) bool { return r.client.Key() == last.Client.Key() })
-	isAlone := !lastOfOthers.IsZero() && !q.isRecent(lastOfOthers) && q.isRecent(last.Last) && len(q.Missing) == 0
-	if !isReader || !isAlone || defaultClientID.MatchString(last.Client.ID) { // A default ID proves nothing.
-		return nil
-	}
-	return []string{fmt.Sprintf("in the last %s only %s has written, which also reads it",
-		q.age(lastOfOthers), clientName(last.Client))}
-}
-
-// describeUnreadableWrites returns a fact if Produced events are ahead of their logs. An event is recorded at the
-// append, but a record waits for readers only once it is flushed and replicated.
-func describeUnreadableWrites(topic activity.Topic, events []*activity.Event) []string {
-	unreadable := map[int32]Ranges{}
-	for _, e := range events {
-		log, hasLog := topic.Logs[e.Partition]
-		if e.Kind == activity.Produced && hasLog && e.End > log.HighWatermark {
-			unreadable[e.Partition] = union(unreadable[e.Partition], span(max(e.Offset, log.HighWatermark), e.End))
-		}
-	}
-	var n int64
-	for _, offsets := range unreadable {
-		n += offsets.size()
-	}
-	if n == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("%s %s beyond the high watermark", humanize.Count(n, "offset"), verb(n, "is", "are"))}
-}
-
 // hasOlderRecords reports whether a log starts with a record that is not in the Produced events.
 func hasOlderRecords(topic activity.Topic, events []*activity.Event) bool {
 	for id, log := range topic.Logs {
@@ -234,21 +191,6 @@ func hasOlderRecords(topic activity.Topic, events []*activity.Event) bool {
 		}
 	}
 	return false
-}
-
-// describeDeletedWrites returns a fact if retention or an administrator has deleted a record of the Produced events.
-func describeDeletedWrites(topic activity.Topic, events []*activity.Event, isEmpty bool) []string {
-	isDeleted := func(e *activity.Event) bool {
-		log := topic.Logs[e.Partition]
-		return e.Kind == activity.Produced && e.Offset < log.Start && !log.IsReset
-	}
-	switch {
-	case !slices.ContainsFunc(events, isDeleted):
-		return nil
-	case isEmpty:
-		return []string{"all have been deleted"}
-	}
-	return []string{"some have been deleted"}
 }
 
 // countStored returns the number of records in a topic, how many are aborted, and the partitions that have any.
@@ -264,16 +206,6 @@ func (a *Analysis) countStored(topic string) (stored, aborted recordCount, used 
 		}
 	}
 	return stored, aborted, used
-}
-
-// findForcedAbort returns the last abort of the transaction of a write that the producer has not asked for, or nil.
-func (a *Analysis) findForcedAbort(writes []*activity.Event) *activity.Event {
-	for _, write := range slices.Backward(writes) {
-		if e := a.endOf(write); e != nil && e.Kind == activity.AbortedTransaction && e.Cause != activity.CauseRequest {
-			return e
-		}
-	}
-	return nil
 }
 
 // isUnread reports whether it is certain that no group has the topic, and that no client fetches it.
@@ -293,44 +225,10 @@ func (q *query) isUnread(topic string) bool {
 	return q.hasAllGroups() && !topics.IsInternal(topic) && !topics.HasProjectPrefix(topic) && topic != topics.Schemas
 }
 
-// sortByDataFlow moves each topic behind those that the services which write it read.
-func (q *query) sortByDataFlow(list []*Topic, writes map[string][]*activity.Event) {
-	inputs := map[service][]*Topic{}
-	services := q.newServices()
-	for _, t := range list {
-		for _, r := range t.Readers {
-			inputs[r.service()] = append(inputs[r.service()], t)
-		}
-	}
-	depths := map[*Topic]int{}
-	var depthOf func(t *Topic) int
-	depthOf = func(t *Topic) int {
-		if depth, isVisited := depths[t]; isVisited { // It is also set while a cycle is followed.
-			return depth
-		}
-		depths[t] = 0
-		depth, seen := 0, map[service]bool{}
-		for _, e := range writes[t.Name] {
-			writer := services.ofWriter(e)
-			if e.Kind != activity.Produced || seen[writer] {
-				continue
-			}
-			seen[writer] = true
-			for _, input := range inputs[writer] {
-				depth = max(depth, depthOf(input)+1)
-			}
-		}
-		depths[t] = depth
-		return depth
-	}
-	for _, t := range list {
-		depthOf(t)
-	}
-	slices.SortStableFunc(list, func(a, b *Topic) int { return depths[a] - depths[b] })
-}
-
 // String returns the topic's line, and below it the lines of its readers, without a final newline.
-func (t *Topic) String() string {
+func (t *Topic) String() string { return t.format(1) }
+
+func (t *Topic) format(maxFacts int) string {
 	const maxReaders, maxPadding = 20, 32
 	header := "(no topic)"
 	if t.Name != "" {
@@ -347,7 +245,7 @@ func (t *Topic) String() string {
 	}
 	for _, r := range shown {
 		line := fmt.Sprintf("  %-*s  %-*s  %s", width, humanize.Name(r.Name), len(NotMoving), r.State,
-			strings.Join(r.Facts, "; "))
+			strings.Join(r.Facts[:min(len(r.Facts), maxFacts)], "; "))
 		lines = append(lines, strings.TrimRight(line, " "))
 		for _, hint := range r.Hints {
 			lines = append(lines, "    "+hint)
@@ -363,10 +261,15 @@ func (t *Topic) String() string {
 }
 
 // String returns the topics and the findings, without the gaps and a final newline.
-func (s Summary) String() string {
+func (s Summary) String() string { return s.format(1) }
+
+// Details is like String, but has all facts about each reader.
+func (s Summary) Details() string { return s.format(math.MaxInt) }
+
+func (s Summary) format(maxFacts int) string {
 	var lines, paragraphs []string
 	for _, t := range s.Topics {
-		lines = append(lines, t.String())
+		lines = append(lines, t.format(maxFacts))
 	}
 	if len(lines) > 0 {
 		paragraphs = append(paragraphs, strings.Join(lines, "\n"))
@@ -385,7 +288,7 @@ func (a *Analysis) Report(s Selector) string {
 	q.isForTest = true
 	summary := q.summarize()
 	var lines []string
-	if text := summary.String(); text != "" {
+	if text := summary.Details(); text != "" {
 		lines = append(lines, text, "")
 	}
 
@@ -406,25 +309,4 @@ func (a *Analysis) Report(s Selector) string {
 		lines = append(lines, "  "+entries[i].String())
 	}
 	return strings.Join(append(lines, summary.Gaps...), "\n")
-}
-
-// describeUnread adds the facts of a topic that has records but no reader.
-func (q *query) describeUnread(t *Topic, records int64) {
-	if records == 0 || len(t.Readers) > 0 || !q.isUnread(t.Name) {
-		return
-	}
-	t.Facts = append(t.Facts, "nobody reads it")
-	if similar := q.similarTopic(t.Name); similar != "" {
-		t.Facts = append(t.Facts, humanize.Name(similar)+" has a similar name")
-	}
-}
-
-// describeAborted returns the facts of a topic that has aborted records.
-func (q *query) describeAborted(aborted recordCount, events []*activity.Event) []string {
-	fact := fmt.Sprintf("%d of its records %s aborted", aborted.n, verb(aborted.n, "is", "are"))
-	facts := []string{atLeastIf(aborted.isBound) + fact}
-	if e := q.findForcedAbort(events); e != nil {
-		facts = append(facts, fmt.Sprintf("%s %s (%s)", abortingParty(e), describeAbort(e), q.ago(e.Last)))
-	}
-	return facts
 }

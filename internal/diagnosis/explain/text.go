@@ -35,14 +35,6 @@ func clientName(c activity.Client) string {
 	return humanize.Name(c.ID)
 }
 
-// actorName formats a client that has changed a group or a transaction from outside.
-func actorName(c activity.Client) string {
-	if activity.IsAdministrator(c.ID) {
-		return "an administrator (" + clientName(c) + ")"
-	}
-	return clientName(c)
-}
-
 func memberName(c activity.Client) string { return humanize.Name(c.ID) + " on " + c.Host }
 
 func (c recordCount) String() string {
@@ -59,11 +51,6 @@ func perhaps(causes ...string) string {
 		return "Perhaps " + causes[0] + "."
 	}
 	return "Perhaps " + strings.Join(causes[:last], ", ") + ", or " + causes[last] + "."
-}
-
-// perhapsIf returns a sentence that lists the possible causes of something that the broker cannot tell.
-func perhapsIf(condition string, causes ...string) string {
-	return "If " + condition + ", perhaps" + strings.TrimPrefix(perhaps(causes...), "Perhaps")
 }
 
 func verb(n int64, singular, plural string) string {

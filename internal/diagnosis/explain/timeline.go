@@ -311,7 +311,11 @@ func describeProduced(e *activity.Event) string {
 	if e.Records < e.End-e.Offset {
 		text += " (" + humanize.Count(e.Records, "record") + " of this range)"
 	}
-	return text + inTransaction(e)
+	remarks := map[activity.Cause]string{
+		activity.CauseRetry:   "a copy of an earlier batch",
+		activity.CauseExpired: "with timestamps older than the retention",
+	}
+	return text + inTransaction(e) + parenthesized(remarks[e.Cause])
 }
 
 func inTransaction(e *activity.Event) string {
@@ -427,7 +431,10 @@ func describeDeparture(e *activity.Event, group string) string {
 	case activity.CauseSessionTimeout:
 		return removed + ": no heartbeat within the session timeout" + timeout(e)
 	case activity.CausePollTimeout:
-		return removed + ": it " + describeMissedPoll(e)
+		if e.TimeoutMs > 0 { // Only a client knows whether it has polled, and it reports no timeout.
+			return removed + ": it did not respond to a rebalance within the timeout" + timeout(e)
+		}
+		return removed + ": it did not poll within the maximum poll interval"
 	case activity.CauseDisconnect:
 		return removed + ": it had disconnected without leaving"
 	case activity.CauseReplaced:
@@ -438,15 +445,6 @@ func describeDeparture(e *activity.Event, group string) string {
 		return removed + " by an administrator" + describeReason(e)
 	}
 	return left + describeReason(e)
-}
-
-// describeMissedPoll returns a clause for CausePollTimeout. Only a client knows whether it has polled, and it reports
-// no timeout. A coordinator knows that a rebalance has timed out.
-func describeMissedPoll(e *activity.Event) string {
-	if e.TimeoutMs > 0 {
-		return "did not respond to a rebalance within the timeout" + timeout(e)
-	}
-	return "did not poll within the maximum poll interval"
 }
 
 // describeReason returns the reason of a Rebalanced or Left event in parentheses, or "". A reason that a client may
@@ -469,12 +467,4 @@ func describeAbort(e *activity.Event) string {
 		}
 	}
 	return "aborted " + transactions
-}
-
-// abortingParty returns the subject for describeAbort.
-func abortingParty(e *activity.Event) string {
-	if e.Client.Key() == (activity.ClientKey{}) {
-		return "the broker"
-	}
-	return actorName(e.Client)
 }

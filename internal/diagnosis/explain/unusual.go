@@ -1,144 +1,154 @@
 package explain
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
-	"minikafka/internal/diagnosis/activity"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 )
 
-// This file lists the possible causes for a reader that lacks no record of its topic.
+// This file words the facts that can be intended, but that are the usual reasons for which a reader that has no
+// backlog lacks records or gets too many.
 
-// describeBlindSpot adds a hint for a user who asks about a reader that has everything, if it has no other.
-// Records in partitions that it does not read are a fact, which replaces the hint.
-func (q *query) describeBlindSpot(r *Reader) {
-	hasEverything := r.State == CaughtUp || (r.State == Reading && isStreamsClient(r.client)) // That commits rarely.
-	if !hasEverything || len(r.Hints) > 0 || !q.isAsked() {
-		return
+func (q *query) describeUnusual(r *Reader, t *totals) {
+	q.describeUnreadPartitions(r)
+	if !t.isWritten {
+		q.describeEmptyTopic(r)
+	} else if t.isSilent() {
+		q.describeSilence(r, t)
 	}
-	if unread := q.countUnread(r); unread.n > 0 {
-		r.addFact("the other partitions have %s", unread)
-		return
-	}
-	causes := []string{
-		"a send has failed inside the producer", "the consumer discards, filters or buffers records",
-		"it commits records on which it has failed",
-	}
-	if isStreamsClient(r.client) {
-		causes = streamsCauses()
-	} else if slices.ContainsFunc(r.positions, (*position).hasResumed) {
-		causes = slices.Insert(causes, 0, "they precede the committed offset at which it has resumed")
-	}
-	if topic := q.findLateTopic(r); topic != "" {
-		r.addFact("its client ID asked for %s before that topic existed, and the group has not subscribed to it",
-			humanize.Name(topic))
-		r.addHint("If it should, restart it. librdkafka finds a new topic only when it refreshes its metadata.")
-		return
-	}
-	r.addHint("The broker cannot see inside a client. " + perhapsIf("results are missing", causes...))
-}
-
-func streamsCauses() []string {
-	return []string{
-		"a window or suppress() waits for later timestamps", "a cache waits for the next commit",
-		"it drops records that are late, have no key or cannot be decoded",
-		"a join finds no table row of that time", "the inputs of a join are partitioned differently",
+	q.describeAbortedDeliveries(r, t)
+	if r.IsGroup {
+		r.describeMembers()
 	}
 }
 
-// findLateTopic returns a topic that a member's client found missing, and to which the group does not subscribe.
-func (a *Analysis) findLateTopic(r *Reader) string {
-	if !r.IsGroup || len(r.group.Members) == 0 {
-		return ""
-	}
-	e := findLast(a.byClient[r.client.Key()], func(e *activity.Event) bool {
-		isLate := e.Error == unknownTopicError && e.API == "Metadata" && a.Topics[e.Topic].Partitions > 0
-		return isLate && !e.IsStale && !r.group.subscribesTo(e.Topic) && !e.Last.Before(a.Now.Add(-maxAge))
-	})
-	return cmp.Or(e, &activity.Event{}).Topic
-}
-
-// countUnread returns the number of records in the partitions that r is known not to read.
-func (a *Analysis) countUnread(r *Reader) (unread recordCount) {
-	if len(a.Missing) > 0 {
-		return unread
-	}
-	others := maps.Clone(a.Topics[r.Topic].Logs)
+// describeUnreadPartitions counts the records in the partitions that r is not known to read.
+func (q *query) describeUnreadPartitions(r *Reader) {
+	topic := q.Topics[r.Topic]
+	others := maps.Clone(topic.Logs)
 	for _, p := range r.positions {
 		delete(others, p.partition)
 	}
+	var unread recordCount
 	for id, log := range others {
-		c := newContents(&log, a.writes[partitionKey{r.Topic, id}])
+		c := newContents(&log, q.writes[partitionKey{r.Topic, id}])
 		unread = unread.plus(c.count(span(log.Start, log.HighWatermark).minus(c.removed)))
 	}
-	return unread
+	if unread.n == 0 || len(q.Missing) > 0 {
+		return
+	}
+	reads := "reads"
+	if r.IsGroup { // Another of its consumers shows only once it commits.
+		reads = "is known to read"
+	}
+	r.addFact("%s %d of %d partitions; the rest of the topic has %s", reads, len(r.positions), topic.Partitions, unread)
 }
 
 // describeEmptyTopic describes a reader whose partitions have had no record. That is normal, so it lists possible
 // causes only for a similar name, or for a user who asks.
 func (q *query) describeEmptyTopic(r *Reader) {
 	r.addFact("received nothing")
-	for _, log := range q.Topics[r.Topic].Logs {
-		if log.HighWatermark > log.Start {
-			r.addFact("the records are in other partitions")
-			return
-		}
-	}
 	isUsuallyEmpty := retryTopic.MatchString(r.Topic) || deadLetterTopic.MatchString(r.Topic) || r.State == NoReader
-	similar := q.similarTopic(r.Topic)
-	switch {
+	mayBeRejectedWrite := func(f Finding) bool {
+		return f.Rule == "rejected" && !f.isPast && f.Group == "" && (f.Topic == "" || f.Topic == r.Topic)
+	}
+	switch similar := q.similarTopic(r.Topic); {
 	case similar != "" && !topics.IsInternal(similar):
-		r.addHint(perhaps("the producer writes to " + humanize.Name(similar)))
-	case isUsuallyEmpty:
+		r.advise(perhaps("the producer writes to " + humanize.Name(similar)))
+	case isUsuallyEmpty, slices.ContainsFunc(q.findings(), mayBeRejectedWrite):
 	case q.isAsked() || q.Topic != "":
-		r.addHint(q.describeProducer(r)...)
-	case len(q.writes) == 0: // Otherwise a client that has not written is unlikely to matter.
-		q.describeProducer(r)
+		r.advise(perhaps("the producer uses another topic or broker", "exits without flushing"))
 	}
 }
 
-// describeProducer adds a fact about a client that may be the producer of an empty topic, and returns the hints.
-func (q *query) describeProducer(r *Reader) (hints []string) {
-	for i := range slices.Backward(q.Events) {
-		e := &q.Events[i]
-		if !mayBeRejectedWrite(e) || (e.Topic != "" && e.Topic != r.Topic) || q.Now.Sub(e.Last) > maxAge {
-			continue
+// describeSilence describes a reader that was sent none of the topic's records.
+func (q *query) describeSilence(r *Reader, t *totals) {
+	first := r.positions[0]
+	switch start, hasEarlierCommit := q.findStartAtEnd(r); {
+	case start != "":
+		r.addFact("received nothing; %s", start)
+		// Kafka Streams would count the records again.
+		if !hasEarlierCommit && r.Missed == 0 && !isStreamsClient(r.client) {
+			r.advise(q.remedyForStartAtEnd(r))
 		}
-		if f := new(Finding); !q.excludes(e.Last) && q.findRejection(e, f) && !f.isPast && q.selects(e, f) {
-			return nil // The finding says more.
-		}
+	case first.isShare() && t.passed.n > 0 && len(first.resets) == 0:
+		r.addFact("received nothing; its start offset is after %s", t.passed)
+		r.advise(q.suggestReset(r, "A share group starts at the end unless its share.auto.offset.reset is earliest. "+
+			"To read them, stop the group and reset it"))
+	case r.State != NoReader && !t.hasResumed(r):
+		r.addFact("received nothing")
 	}
-	if e := q.findSilentClient(); e != nil {
-		r.addFact("%s connected and wrote nothing (%s)", clientName(e.Client), q.ago(e.Last))
-		if isStreamsClient(e.Client) {
-			return []string{perhapsIf("it should write here", streamsCauses()...)}
-		}
-		// Merged Connected events name only the first connection, so the client may still run.
-		return []string{"If that is the producer, check the result of each send, and when it flushes."}
-	}
-	return []string{perhaps("the producer uses another topic or broker", "exits without flushing",
-		"still buffers its records", "has had nothing to write")}
 }
 
-// findSilentClient returns the last connection of a client that has neither written nor read nor used a group, or nil.
-func (q *query) findSilentClient() (last *activity.Event) {
-	isUse := func(e *activity.Event) bool {
-		return e.Kind != activity.Connected && e.Kind != activity.CreatedTopic && e.Kind != activity.InitializedProducer
+// findStartAtEnd returns a clause about the records that r has skipped by starting at the end, or "". It sets r.start.
+func (q *query) findStartAtEnd(r *Reader) (clause string, hasEarlierCommit bool) {
+	starts := q.findOmissions(r, func(o Omission) bool { return o.Cause == CauseStart })
+	if len(starts) == 0 {
+		return "", false
 	}
-	if !q.hasAllGroups() { // It may have used something that the snapshot omits.
-		return nil
-	}
-	horizon := q.horizon(func(activity.ClientKey) bool { return true })
-	for _, events := range q.byClient {
-		e := events[len(events)-1]
-		isCandidate := e.Time.After(horizon) && !q.excludes(e.Last) && q.Now.Sub(e.Last) <= maxAge
-		if isCandidate && !activity.IsAdministrator(e.Client.ID) && !slices.ContainsFunc(events, isUse) &&
-			(last == nil || e.Last.After(last.Last)) {
-			last = e
+	var earlier int64 // The omissions lack those that were deleted or read later.
+	for _, p := range r.positions {
+		if s := p.firstStream(); s != nil && q.startsAtEnd(p, s) {
+			earlier += p.records(span(0, s.events[0].Offset)).size()
+		} else if p.mark > 0 {
+			hasEarlierCommit = true
 		}
 	}
-	return last
+	skipped := starts[0].records
+	after := skipped.String()
+	if earlier > skipped.n {
+		after = "at least " + humanize.Count(skipped.n, "offset")
+	}
+	if p := r.positions[0]; p.firstStream() == p.current {
+		r.start = "from the end, after " + after
+	}
+	return "started at the end, after " + after, hasEarlierCommit
+}
+
+func (q *query) remedyForStartAtEnd(r *Reader) string {
+	switch earliest := q.spell(optionEarliest, r.client); {
+	case r.IsGroup && len(q.topicsOf(r.group)) > 1: // A new group would read the other topics again.
+		return q.suggestReset(r, "To read them, stop the group and reset it")
+	case r.IsGroup && len(r.positions[0].reads) > 0:
+		return "To read them, use " + earliest + " and a new group.id."
+	default:
+		return "To read them, use " + earliest + ", or seek to the beginning."
+	}
+}
+
+func (q *query) suggestReset(r *Reader, sentence string) string {
+	return q.withCommand(sentence,
+		"group reset "+humanize.Arg(r.Name, "GROUP")+" --to earliest --topic "+humanize.Arg(r.Topic, "TOPIC"))
+}
+
+func (q *query) describeAbortedDeliveries(r *Reader, t *totals) {
+	if t.aborted.n == 0 || isOwnClient(r.client) {
+		return
+	}
+	setting := q.spell(optionReadCommitted, r.client)
+	if r.positions[0].isShare() {
+		setting = "the group config share.isolation.level=read_committed"
+	}
+	r.addFact("was sent %s%s", atLeastIf(t.sent.isBound || t.isPartial), humanize.Count(t.aborted.n, "aborted record"))
+	r.advise("To skip aborted records, use " + setting + ".")
+}
+
+// describeMembers adds the members that subscribe to other topics or have no partition.
+func (r *Reader) describeMembers() {
+	g := r.group
+	if g.hasMixedSubscriptions {
+		r.addFact("the members subscribe to different topics")
+	}
+	var idle int64
+	for _, m := range g.Members {
+		if len(m.Assigned) == 0 {
+			idle++
+		}
+	}
+	isSettled := !g.IsRebalancing && !g.IsOpaque && !g.HasHiddenTopics
+	if isSettled && idle > 0 && len(g.Members) > 1 {
+		r.addFact("%d of %d members %s no partition", idle, len(g.Members), verb(idle, "has", "have"))
+	}
 }

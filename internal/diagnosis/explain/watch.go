@@ -30,8 +30,7 @@ type readerKey struct{ name, topic string }
 
 type watchedReader struct {
 	hasStarted, hasGaps bool
-	// stopped is the state in which the reader's records stop, since stoppedAt. It is empty while they flow.
-	stopped   State
+	// stoppedAt is the time from which the reader's records have stopped, or zero while they flow.
 	stoppedAt time.Time
 	// reportedAt is the time of the last notice about a stop. isReported is true until that stop ends.
 	reportedAt time.Time
@@ -118,7 +117,14 @@ func (w *watchedReader) update(q *query, r *Reader) (lines []string) {
 	}
 	w.hasGaps = r.Missed > 0
 
-	w.updateStop(q, r, p)
+	switch {
+	case r.IsStopped && r.State != NoTopic:
+		w.stoppedAt = q.Now.Add(-StallTime) // IsStopped includes the delay.
+	case q.hasUndatedStop(r, p):
+		w.stoppedAt = cmp.Or(w.stoppedAt, q.Now)
+	default:
+		w.stoppedAt = time.Time{}
+	}
 
 	// A restart makes a reader Reading for a while, even if it stops at the same record.
 	isAtStop := func(p *position) bool {
@@ -127,7 +133,7 @@ func (w *watchedReader) update(q *query, r *Reader) (lines []string) {
 	isMoving := (r.State == Reading || r.State == CaughtUp || r.State == HasGaps) &&
 		!slices.ContainsFunc(r.positions, isAtStop)
 	switch {
-	case w.stopped != "" && !w.isReported && !q.isRecent(w.stoppedAt) && q.Now.Sub(w.reportedAt) > maxAge:
+	case !w.stoppedAt.IsZero() && !w.isReported && !q.isRecent(w.stoppedAt) && q.Now.Sub(w.reportedAt) > maxAge:
 		w.isReported = true
 		w.reportedAt = q.Now
 		w.reportedIn = p.partitionKey
@@ -140,23 +146,10 @@ func (w *watchedReader) update(q *query, r *Reader) (lines []string) {
 	return lines
 }
 
-// updateStop records the state in which the reader has stopped, if any, and since when. p is its first position.
-func (w *watchedReader) updateStop(q *query, r *Reader, p *position) {
-	g := r.group
-	stopped := r.State
-	// The history has no start time for these stops.
-	lacksTopic := r.State == NoTopic && (g == nil || len(g.Members) > 0)
+// hasUndatedStop reports whether r has stopped in a way whose start the history lacks. p is its first position.
+func (q *query) hasUndatedStop(r *Reader, p *position) bool {
+	lacksTopic := r.State == NoTopic && (r.group == nil || len(r.group.Members) > 0)
 	hasUnknownTransaction := r.State == HeldBack && q.openWrite(p) == nil
 	lacksOwner := r.State == NoReader && p.waiting.n > 0 && (p.absence == unassigned || p.absence == rebalancing)
-	switch {
-	case r.IsStopped && r.State != NoTopic:
-		w.stoppedAt = time.Time{} // IsStopped includes the delay.
-	case lacksTopic, hasUnknownTransaction, lacksOwner && !r.awaitsDisconnected() && g.subscribesTo(r.Topic):
-		if w.stopped != r.State {
-			w.stoppedAt = q.Now
-		}
-	default:
-		stopped = ""
-	}
-	w.stopped = stopped
+	return lacksTopic || hasUnknownTransaction || (lacksOwner && !r.awaitsDisconnected() && r.group.subscribesTo(r.Topic))
 }
