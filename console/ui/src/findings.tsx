@@ -19,8 +19,15 @@ export const StateBadge = ({ of: r }: { of: Reader }) => (
 
 // Remedy renders a reader's hint. For an open transaction, the console has a button instead.
 function Remedy({ of: r }: { of: Reader }) {
-  if (r.state !== 'held back')
-    return r.hints ? <p class="muted">{withLocalTimes(r.hints.join(' '))}</p> : null
+  if (r.state !== 'held back') {
+    const [sentence, command] = (r.hints?.[0] ?? '').split(/(?<=: )(?=minikafka )/)
+    return sentence ? (
+      <p class="muted">
+        {withLocalTimes(sentence)}
+        {command && <code>{command}</code>}
+      </p>
+    ) : null
+  }
   const href = `${link('transactions')}?${queryString({ filter: r.transactionalId ?? '' })}`
   return (
     <p class="muted">
@@ -55,13 +62,13 @@ export function ReaderList({
               {page !== 'topics' && r.topic && <a href={link('topics', r.topic)}>{r.topic}</a>}
               {r.facts.length > 0 && `: ${firstFact(r)}`}
               <Remedy of={r} />
-              {r.facts.length > 1 && (
-                <details class="muted">
-                  <summary>Details</summary>
-                  {details(r)}
-                </details>
-              )}
             </div>
+            {r.facts.length > 1 && (
+              <details class="facts muted">
+                <summary>Details</summary>
+                {details(r)}
+              </details>
+            )}
           </li>
         ))}
       </ul>

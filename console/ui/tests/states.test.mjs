@@ -41,7 +41,7 @@ async function startFetchingAhead({ join, produce }) {
       await produce('letters', 3)
       offset = await client.fetch('letters', offset)
     },
-    useConnection(other) {
+    setConnection(other) {
       client = other
     },
   }
@@ -93,7 +93,7 @@ async function checkStalls({ t, page, readers, listed }) {
   await listed('workers').getByText('1 record waits from offset 1').waitFor()
   await listed('stuck').getByText('not moving').waitFor()
   await listed('audit').getByText('held back').waitFor()
-  assert.match(await readers.first().innerText(), /hung in letters/)
+  assert.match((await readers.allInnerTexts()).join(), /hung in.*stuck in.*exited in/s)
   assert.doesNotMatch(await listed('workers').innerText(), /offset 0/)
   assert.equal(await page.getByText(/more readers?/).count(), 0)
   await t.check(page, 'states-problems', { fullPage: true })
@@ -113,7 +113,7 @@ async function checkStalls({ t, page, readers, listed }) {
 async function checkRestart({ t, cluster, page, listed, connect }, hung) {
   await cluster.stopNode(1)
   await cluster.startNode(1)
-  hung.useConnection(await connect('hung'))
+  hung.setConnection(await connect('hung'))
   await hung.step()
   await t.open(page, '')
   for (const name of ['hung', 'stuck', 'audit']) await listed(name).waitFor()

@@ -1,6 +1,9 @@
 package activity
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // maxRecentBatches covers five requests in flight, each with the batches of several partitions.
 const maxRecentBatches = 32
@@ -27,15 +30,19 @@ type arrival struct {
 	Batch
 	partition   int32
 	connection  uint64
-	connectedMs int64 // The time of the connection's first request, or 0 if unknown.
+	connectedMs int64 // The time of the connection's first request.
 	time        time.Time
 }
 
-// add remembers the batch of a Produced event, and reports whether it is a retry of an earlier one.
+// add remembers the batch of a Produced event, and reports whether it is a retry of an earlier one. connectedMs
+// is 0 during a connection's first request, because the Connected event follows it.
 func (r *recentBatches) add(e *Event, b Batch, connectedMs int64, now time.Time) (isRetry bool) {
-	last := arrival{b, e.Partition, e.Connection, connectedMs, now}
+	last := arrival{b, e.Partition, e.Connection, cmp.Or(connectedMs, now.UnixMilli()), now}
 	for i := range r.ring {
 		first := &r.ring[i]
+		if first.connection == last.connection {
+			last.connectedMs = min(last.connectedMs, first.connectedMs)
+		}
 		isRetry = isRetry || (first.Batch == b && first.partition == e.Partition && r.explainsCopy(first, &last))
 	}
 	if len(r.ring) < maxRecentBatches {
@@ -60,7 +67,7 @@ func (r *recentBatches) explainsCopy(first, last *arrival) bool {
 		return false
 	}
 	older, newer := min(first.connectedMs, last.connectedMs), max(first.connectedMs, last.connectedMs)
-	hasReconnected := older > 0 && older <= first.CreatedMs && first.CreatedMs < newer
+	hasReconnected := older <= first.CreatedMs && first.CreatedMs < newer
 	return hasReconnected || first.time.Sub(r.disturbedAt).Abs() <= mergeGap
 }
 

@@ -17,6 +17,9 @@ func (q *query) describeReader(r *Reader) {
 	q.decidePartitions(r)
 	for _, p := range r.positions {
 		r.AtRisk += p.waiting.n
+		if p.state == HeldBack {
+			r.withheld += p.log.HighWatermark - p.log.LastStable
+		}
 		if q.Group != "" || q.Client != "" {
 			r.Ledger = append(r.Ledger, p.Ledger)
 		}

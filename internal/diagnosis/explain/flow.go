@@ -226,7 +226,7 @@ func byUrgency(a, b *Reader) int {
 	rank := func(r *Reader) int64 {
 		switch {
 		case r.IsProblem:
-			return r.AtRisk
+			return r.AtRisk + r.withheld
 		case r.State == NoReader:
 			return -2
 		}

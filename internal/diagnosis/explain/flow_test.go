@@ -136,6 +136,14 @@ func TestFlowRanksProblemsAndPrefersLiveConsumers(t *testing.T) {
 	require.Equal(t, "g", flow.Topics[0].Consumers[0].Reader.Name)
 }
 
+func TestFlowRanksHeldBackReaderByWithheldRecords(t *testing.T) {
+	const heldBack = "0 q produced u-0 0..9 txn=x; 0 - opens u-0 0; 1 d owns u-0 group=h;" +
+		"2 d waiting u-0 0 isolation=committed;"
+	problems := Analyze(parseScript(t, received+heldBack+late)).Flow("", 0, 1).Problems
+	require.Len(t, problems, 2)
+	require.Equal(t, HeldBack, problems[0].State)
+}
+
 func TestLanesFollowMembership(t *testing.T) {
 	var h viewHistory
 	h.change(activity.Joined, "g", "first", 60)

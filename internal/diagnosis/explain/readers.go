@@ -49,6 +49,7 @@ type Reader struct {
 	client    activity.Client
 	positions []*position // The most significant first.
 	start     string      // Where it has started, such as "from its committed offsets", or "" if unknown.
+	withheld  int64       // The offsets behind the open transactions that hold it back.
 	// mayAwaitJoin is true for a client that may join a group once its missing topic exists.
 	mayAwaitJoin bool
 }
