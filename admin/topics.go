@@ -45,6 +45,8 @@ type Topic struct {
 	ApproxRecordCount int64 `json:"approxRecordCount"`
 	// Bytes is the topic's size on disk, counting one replica per partition, or -1 if unknown.
 	Bytes int64 `json:"bytes"`
+	// LastWrite is nil unless FillLastWrites has set it.
+	LastWrite *LastWrite `json:"lastWrite,omitempty"`
 
 	partitions []kmsg.MetadataResponseTopicPartition
 }

@@ -103,11 +103,11 @@ func TestCommandsReportIncompleteRestore(t *testing.T) {
 
 	const explanation = "(?s)Its restore started at .* is not complete.*`minikafka backup restore .*--as=copy` again"
 	for _, step := range [][2]string{
-		{"topic list copy", `restore incomplete\n$`},
+		{"topic list copy", ` restore incomplete  .*\n$`},
 		{"produce copy milk -X delivery.timeout.ms=1000", explanation},
 		{"topic purge copy", explanation},
 		{restoreCopy, `Restored 1 topic .*; group offsets were handled by the first run.\n`},
-		{"topic list copy", `ok\n$`},
+		{"topic list copy", ` ok  .*\n$`},
 		{"consume copy -o value", `^tea\n$`},
 	} {
 		require.Regexp(t, step[1], s.runLine(step[0]), step[0])

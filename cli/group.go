@@ -365,30 +365,39 @@ func (s *session) confirmOffsetChanges(
 
 func groupDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "delete GROUP…",
-		Short:   "Delete inactive groups and their committed offsets",
-		Example: "minikafka group delete billing --dry-run\nminikafka group delete billing",
+		Use:   "delete GROUP…",
+		Short: "Delete inactive groups and their committed offsets",
+		Example: `minikafka group delete billing --dry-run
+minikafka group delete billing
+minikafka group delete --regex 'console-consumer-.*'`,
 	}
-	return withCompletion(adminCommand(withGuard(withDryRun(cmd), admin.Deletion),
-		func(s *session, args []string) error {
-			if err := s.confirmDeletion(func() admin.Effects {
-				return s.GroupDeletionEffects(s.ctx, args...)
-			}); err != nil {
+	isRegex := addRegexFlag(cmd)
+	run := func(s *session, args []string) error {
+		if *isRegex {
+			return s.deleteMatching(admin.GroupDeleter(), args, false /* ifExists */)
+		}
+		return s.withTimeout(requestTimeout, func() error { return s.deleteGroups(args) })
+	}
+	return withCompletion(withOutputFlag(withGuard(withDryRun(cmd), admin.Deletion), run), (*session).groupNames)
+}
+
+// deleteGroups deletes the named groups, or previews their deletion in a dry run.
+func (s *session) deleteGroups(names []string) error {
+	if err := s.confirmDeletion(func() admin.Effects { return s.GroupDeletionEffects(s.ctx, names...) }); err != nil {
+		return err
+	}
+	return s.applyToEach("Deleted group %s.\n", names, func(name string) error {
+		err := s.DeleteInactiveGroup(s.ctx, name)
+		if err == nil && s.DryRun {
+			g, err := s.Group(s.ctx, name)
+			if err != nil {
 				return err
 			}
-			return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
-				err := s.DeleteInactiveGroup(s.ctx, name)
-				if err == nil && s.DryRun {
-					g, err := s.Group(s.ctx, name)
-					if err != nil {
-						return err
-					}
-					s.printDryRun("Would delete group %s and its %s.",
-						humanize.Name(name), humanize.Count(len(g.Offsets), "offset"))
-				}
-				return s.suggestIfNotFound(err, "group", name, s.groupNames)
-			})
-		}), (*session).groupNames)
+			s.printDryRun("Would delete group %s and its %s.",
+				humanize.Name(name), humanize.Count(len(g.Offsets), "offset"))
+		}
+		return s.suggestIfNotFound(err, "group", name, s.groupNames)
+	})
 }
 
 func groupRemoveMemberCommand() *cobra.Command {

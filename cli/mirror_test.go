@@ -109,7 +109,7 @@ func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
 	c.runLine("topic create local")
 	require.Contains(t, c.runLine("mirror create dr --from "+source.Addr), "Created mirror dr")
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		require.Regexp(t, `\nlocal .* ok\norders .* ok, read-only \(mirroring\)\n$`, c.runLine("topic list"))
+		require.Regexp(t, `\nlocal .* ok .*\norders .* ok, read-only \(mirroring\) .*\n$`, c.runLine("topic list"))
 	}, time.Minute, 200*time.Millisecond)
 	require.Regexp(t, `"mirrorState": ?"mirroring"`, c.runLine("topic list -o json"))
 	require.Regexp(t, `orders is read-only.*\n.*mirror dr.*\n.*mirror show dr`, c.runLine("topic show orders"))

@@ -27,55 +27,6 @@ func topicCommand() *cobra.Command {
 		topicPurgeCommand(), topicDeleteCommand())
 }
 
-func topicListCommand() *cobra.Command {
-	var internal bool
-	cmd := &cobra.Command{
-		Use: "list [FILTER]", Short: "List topics with their size and health",
-		Example: "minikafka topic list\nminikafka topic list order -o json",
-	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	return adminCommand(cmd, func(s *session, args []string) error {
-		topics, err := s.Topics(kclient.ReuseSeed(s.ctx), strings.Join(args, ""), internal)
-		if err != nil {
-			return err
-		}
-		return s.printResult(topics, func() {
-			if len(topics) == 0 {
-				s.printHint("No topics found. Create one with: minikafka topic create orders")
-			}
-			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
-			for _, t := range topics {
-				rows = append(rows, []string{
-					t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount),
-					humanize.Bytes(t.Bytes), formatTopicHealth(t),
-				})
-			}
-			s.printTable(rows...)
-		})
-	})
-}
-
-func formatTopicHealth(t *admin.Topic) string {
-	var problems []string
-	add := func(partitions int, state string) {
-		if partitions > 0 {
-			problems = append(problems, humanize.Count(partitions, "partition")+" "+state)
-		}
-	}
-	if t.Restoring {
-		problems = append(problems, "restore incomplete")
-	}
-	add(t.Offline, "offline")
-	add(t.UnderReplicated, "under-replicated")
-	add(t.Unresponsive, "not responding")
-	add(t.Unavailable, "unavailable: "+t.UnavailableReason)
-	text := cmp.Or(strings.Join(problems, ", "), "ok")
-	if t.MirrorState != "" {
-		text += ", read-only (" + t.MirrorState + ")"
-	}
-	return text
-}
-
 // createdTopic is the output of "topic create" for one topic.
 type createdTopic struct {
 	Name              string `json:"name"`

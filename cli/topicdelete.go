@@ -15,11 +15,16 @@ func topicDeleteCommand() *cobra.Command {
 		Use:   "delete TOPIC…",
 		Short: "Delete topics permanently; only a backup can restore them",
 		Example: `minikafka topic delete orders
-minikafka topic delete orders --dry-run`,
+minikafka topic delete orders --dry-run
+minikafka topic delete --regex 'test-.*'`,
 	}
 	ifExists := cmd.Flags().Bool("if-exists", false, "succeed if the topic does not exist")
+	isRegex := addRegexFlag(cmd)
 	withGuards := addForceFlag(cmd, "delete it", forceInternalUsage)
 	run := withGuards(func(s *session, names []string) error {
+		if *isRegex {
+			return s.deleteMatching(admin.TopicDeleter(), names, *ifExists)
+		}
 		s.requireAccess("topic", "delete", names...)
 		return s.withTimeout(requestTimeout, func() error { return s.deleteTopics(names, *ifExists) })
 	})

@@ -60,6 +60,8 @@ func apiTypes() map[string]any {
 		"ConnectorTask":        connect.Task{},
 		"Content":              bytesPreview{},
 		"CountTable":           countTable{},
+		"DeletionPlan":         admin.DeletionPlan{},
+		"TopicGroups":          admin.TopicGroups{},
 		"Effects":              effectsResponse{},
 		"Election":             admin.Election{},
 		"ErrorResponse":        errorResponse{},

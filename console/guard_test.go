@@ -100,6 +100,8 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 		"DELETE /api/v1/schemas/{subject}":        {"schemas/s", ""},
 		"DELETE /api/v1/users/{user}":             {"users/bob", ""},
 		"DELETE /api/v1/acls":                     {"acls", aclBody("deny", "t")},
+		"POST /api/v1/delete-topics":              {"delete-topics", `{"pattern":"t","names":["t"]}`},
+		"POST /api/v1/delete-groups":              {"delete-groups", `{"pattern":"g","names":["g"]}`},
 		"POST /api/v1/elections":                  {"elections", `{"topic":"single","unclean":true}`},
 	}
 	declared := console.DeclaredEffects()

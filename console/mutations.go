@@ -40,6 +40,8 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"PATCH /api/v1/brokers/{broker}/configs":     guarded(handleChangeBrokerConfigs, admin.DataLoss),
 		"POST /api/v1/topics/{topic}/replication":    guarded(handleSetReplicationFactor, admin.DataLoss),
 		"POST /api/v1/topics/{topic}/partitions":     guarded(handleAddPartitions, admin.DataLoss),
+		"POST /api/v1/delete-topics":                 guarded(deleteMatching(admin.TopicDeleter()), admin.Deletion),
+		"POST /api/v1/delete-groups":                 guarded(deleteMatching(admin.GroupDeleter()), admin.Deletion),
 		"POST /api/v1/elections":                     guarded(handleElectLeaders, admin.Deletion),
 		"POST /api/v1/transactions/abort":            guarded(handleAbortTransaction, admin.Deletion),
 		"POST /api/v1/transactions/hanging/abort":    guarded(handleAbortHangingTransaction, admin.Deletion),

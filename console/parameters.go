@@ -35,7 +35,7 @@ const (
 const (
 	repeatableParameters parameters = "header field select countBy sum state "
 	booleanParameters    parameters = "check ask allowDataLoss allowWiderAccess raw uncommitted latest summary " +
-		"internal deleted details traffic paths isKey failed "
+		"internal lastWrite deleted details traffic paths isKey failed "
 )
 
 func (p parameters) names() []string { return strings.Fields(string(p)) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"minikafka/admin"
 	"minikafka/internal/diagnosis/explain"
@@ -40,8 +41,8 @@ func handleDescribeBroker(ctx context.Context, c *clusterClient, r *http.Request
 	return c.Broker(ctx, id)
 }
 
-// handleListTopics lists topics. The query parameters are filter (a name substring), sort, order
-// and internal.
+// handleListTopics lists topics. The query parameters are filter (a name substring), sort, order,
+// internal, idle and lastWrite.
 func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	q := r.URL.Query()
 	all, err := c.TopicSummaries(ctx, "", q.Get("internal") == "true")
@@ -49,7 +50,10 @@ func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (a
 		return nil, err
 	}
 	name := func(t *admin.Topic) string { return t.Name }
-	all = filterItems(q, all, name)
+	all, err = c.selectByLastWrite(ctx, q, filterItems(q, all, name))
+	if err != nil {
+		return nil, err
+	}
 	switch q.Get("sort") { // Other orders need the sizes of one page only.
 	case "records":
 		c.FillRecordCounts(ctx, all)
@@ -62,9 +66,15 @@ func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (a
 		descendingBy("replicationFactor", func(t *admin.Topic) int { return t.ReplicationFactor }),
 		descendingBy("records", func(t *admin.Topic) int64 { return t.ApproxRecordCount }),
 		descendingBy("bytes", func(t *admin.Topic) int64 { return t.Bytes }),
+		ascendingBy("lastWrite", lastWriteOrder),
 		descendingBy("problems", func(t *admin.Topic) int64 { return int64(t.Offline)<<32 + int64(t.UnderReplicated) }))
 	if err != nil {
 		return nil, err
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if isSet(r, "lastWrite") && len(list.Items) > 0 && list.Items[0].LastWrite == nil {
+		wg.Go(func() { c.FillLastWrites(ctx, list.Items) })
 	}
 	return list, c.FillTopicSizes(ctx, list.Items)
 }

@@ -285,6 +285,12 @@ export type DefaultCompatibility = {
   compatibility: string | null
 }
 
+export type DeletionPlan = {
+  // admin.DeletionPlan
+  names: string[]
+  skipped: string[]
+}
+
 export type DiffLine = {
   // schema.DiffLine
   change: string
@@ -544,6 +550,12 @@ export type Lane = {
   periods: Period[]
   commits: string[]
   departures: Mark[]
+}
+
+export type LastWrite = {
+  // admin.LastWrite
+  time?: string
+  isKnown: boolean
 }
 
 export type Ledger = {
@@ -1092,6 +1104,7 @@ export type Topic = {
   mirrorState?: string
   approxRecordCount: number
   bytes: number
+  lastWrite?: LastWrite
 }
 
 export type TopicDetail = {
@@ -1101,6 +1114,18 @@ export type TopicDetail = {
   internal: boolean
   partitions: Partition[]
   configs: Config[]
+}
+
+export type TopicGroup = {
+  // admin.TopicGroup
+  name: string
+  memberCount: number
+}
+
+export type TopicGroups = {
+  // admin.TopicGroups
+  byTopic: Record<string, TopicGroup[]>
+  isComplete: boolean
 }
 
 export type TopicPartitions = {

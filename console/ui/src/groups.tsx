@@ -23,6 +23,7 @@ import { link, queryString } from './router'
 import { ShareGroup } from './sharegroups'
 import { DataTable, PagedTable, type Column } from './table'
 import { GroupTimeline } from './timeline'
+import { DeleteMatching } from './unused'
 import { send, type Write } from './write'
 
 export const GroupState = ({ of }: { of: string }) => (
@@ -61,7 +62,9 @@ export const groupColumns: Column<Group>[] = [
 
 export const Groups = () => (
   <>
-    <PageHeader title="Groups" />
+    <PageHeader title="Groups">
+      <DeleteMatching kind="group" />
+    </PageHeader>
     <PagedTable<Group>
       label="Groups"
       url={api('groups')}

@@ -1,5 +1,13 @@
 import { useRef } from 'preact/hooks'
-import { api, useApi, type Group, type Partition, type Topic, type TopicDetail } from './api'
+import {
+  api,
+  useApi,
+  type Group,
+  type Partition,
+  type Topic,
+  type TopicDetail,
+  type TopicGroups,
+} from './api'
 import {
   Badge,
   bytes,
@@ -13,7 +21,7 @@ import {
 } from './components'
 import { ConfigTable } from './configs'
 import { Diagnostics } from './findings'
-import { Checkbox, Menu } from './forms'
+import { Checkbox, Menu, Select } from './forms'
 import { Generate } from './generate'
 import { groupColumns } from './groups'
 import { History } from './history'
@@ -30,20 +38,35 @@ import {
   ElectLeaders,
   replicationFactor,
 } from './topicactions'
+import { DeleteMatching, GroupsOfTopic, LastWrite } from './unused'
+
+const idleOptions: [string, string][] = [
+  ['', 'Any time'],
+  ['1h', '1 hour'],
+  ['1d', '1 day'],
+  ['7d', '7 days'],
+  ['30d', '30 days'],
+  ['90d', '90 days'],
+]
+
+// groupsPollSeconds is long, because the server describes every group.
+const groupsPollSeconds = 30
 
 export function Topics() {
-  const [query, setQuery] = useQuery({ internal: '' })
+  const [query, setQuery] = useQuery({ internal: '', idle: '' })
+  const groups = useApi<TopicGroups>(api('topic-groups'), groupsPollSeconds)
   return (
     <>
       <PageHeader title="Topics">
+        <DeleteMatching kind="topic" />
         <CreateTopic />
       </PageHeader>
       <PagedTable<Topic>
         label="Topics"
         url={api('topics')}
-        params={query}
+        params={{ ...query, lastWrite: 'true' }}
         rowKey={t => t.name}
-        empty="No topics yet."
+        empty={query.idle ? 'No topic is known to be idle for that long.' : 'No topics yet.'}
         columns={[
           {
             title: 'Topic',
@@ -79,6 +102,19 @@ export function Topics() {
           },
           { title: 'Size', sort: 'bytes', numeric: true, render: t => bytes(t.bytes) },
           {
+            title: 'Last write',
+            optional: true,
+            sort: 'lastWrite',
+            class: 'nowrap',
+            render: t => <LastWrite of={t} />,
+          },
+          {
+            title: 'Groups',
+            optional: true,
+            class: 'wrap',
+            render: t => <GroupsOfTopic topic={t.name} of={groups.data} />,
+          },
+          {
             title: 'State',
             sort: 'problems',
             numeric: true,
@@ -101,12 +137,25 @@ export function Topics() {
           },
         ]}
       >
+        <Select
+          label="Idle for"
+          options={idleOptions}
+          value={query.idle}
+          onInput={e => setQuery({ idle: e.currentTarget.value })}
+        />
         <Checkbox
           label="Show internal topics"
           checked={!!query.internal}
           onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })}
         />
       </PagedTable>
+      {query.idle && (
+        <p class="muted">
+          The last write is the highest timestamp, so a topic that receives old records looks idle.
+          A topic whose last write is unknown is not listed, for example if retention has deleted
+          all its records.
+        </p>
+      )}
     </>
   )
 }
