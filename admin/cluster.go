@@ -91,7 +91,7 @@ type Broker struct {
 	LogDirs      []LogDir `json:"logDirs"`
 	// ConsoleURL is the address of the broker's console. It is empty if that is unknown or unreachable from here.
 	ConsoleURL string `json:"consoleUrl,omitempty"`
-	// Error is set if the DescribeLogDirs request to this broker failed.
+	// Error is set if the DescribeLogDirs request to this broker failed. If it was declined, LogDirs is empty.
 	Error string `json:"error,omitempty"`
 }
 
@@ -163,7 +163,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 		v.LeaderCount = leaderCounts[b.NodeID]
 		v.ReplicaCount = replicas[b.NodeID]
-		v.setLogDirs(dirs[b.NodeID], dirErrs[b.NodeID])
+		c.setLogDirs(&v, dirs[b.NodeID], dirErrs[b.NodeID])
 		if i := slices.IndexFunc(snapshot.Nodes, func(n health.Node) bool { return n.ID == b.NodeID }); i >= 0 {
 			v.ConsoleURL = resolveConsoleURL(snapshot.Nodes[i].ConsoleURL, b.Host)
 		}
@@ -204,13 +204,15 @@ func newBroker(b kadm.BrokerDetail) Broker {
 
 // setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
 // because kadm would build a map entry for every partition.
-func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
-	if err == nil {
-		err = kclient.ResponseError(resp.ErrorCode, nil)
-	}
-	b.Error = ErrorMessage(err)
-	if err != nil {
+func (c *Cluster) setLogDirs(b *Broker, resp *kmsg.DescribeLogDirsResponse, err error) {
+	if err = logDirsError(resp, err); err != nil {
+		if !c.Omit(logDirsPart, err) {
+			b.Error = ErrorMessage(err)
+		}
 		return
+	}
+	if resp.Version < 4 {
+		c.Omit("the free disk space", &kclient.UnsupportedError{API: "the disk sizes of DescribeLogDirs"})
 	}
 	for i := range resp.Dirs {
 		d := &resp.Dirs[i]
@@ -248,9 +250,21 @@ type BrokerDetail struct {
 	Configs []Config `json:"configs"`
 }
 
-// Broker describes the broker with the given ID; LeaderCount and ReplicaCount are -1. It returns
-// the error of MissingBrokerError if the broker is not in the cluster metadata.
+// Broker is like BrokerWithConfigs, but adds the log directories, and omits the parts that the broker declines.
 func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
+	v, err := c.BrokerWithConfigs(ctx, id)
+	if v == nil || err != nil && !c.Omit("the configs", err) {
+		return nil, err
+	}
+	dirs, err := kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), kmsg.NewPtrDescribeLogDirsRequest())
+	c.setLogDirs(&v.Broker, dirs, err)
+	return v, nil
+}
+
+// BrokerWithConfigs describes the broker with the given ID; LeaderCount and ReplicaCount are -1. It returns
+// the error of MissingBrokerError if the broker is not in the cluster metadata. If only the configs cannot be
+// read, it returns the rest with the error.
+func (c *Cluster) BrokerWithConfigs(ctx context.Context, id int32) (*BrokerDetail, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
@@ -260,12 +274,7 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 		return nil, c.MissingBrokerError(ctx, id)
 	}
 	configs, err := c.brokerConfigs(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	v := &BrokerDetail{newBroker(m.Brokers[i]), configs}
-	v.setLogDirs(kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), kmsg.NewPtrDescribeLogDirsRequest()))
-	return v, nil
+	return &BrokerDetail{newBroker(m.Brokers[i]), append([]Config{}, configs...)}, err
 }
 
 // RegisteredBrokers reports for each registered broker whether it is unfenced.
@@ -290,7 +299,7 @@ func (c *Cluster) MissingBrokerError(ctx context.Context, id int32) error {
 	brokers, err := RegisteredBrokers(ctx, c.raw)
 	if _, isRegistered := brokers[id]; isRegistered {
 		return Errorf(ErrUnavailable, "broker %d is down; run minikafka cluster health", id)
-	} else if err != nil {
+	} else if err != nil && !kclient.IsUnsupported(err) {
 		return err
 	}
 	// Brokers before Apache Kafka 4.0 do not list fenced brokers (KIP-1073).

@@ -2,10 +2,13 @@ package admin
 
 import (
 	"context"
+	"html"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -52,13 +55,30 @@ func (c *Cluster) documentedConfigs(
 			Config:        Config{e.Name, e.Value, e.Source.String(), e.IsSensitive},
 			Default:       c.inheritedValue(ctx, e, scope, overrides),
 			ReadOnly:      e.ReadOnly,
-			Documentation: stringOrEmpty(e.Documentation),
+			Documentation: plainText(stringOrEmpty(e.Documentation)),
 			Choices:       configChoices(config.Lookup(scope, e.Name)),
 		})
 	}
 	slices.SortFunc(list, func(a, b DocumentedConfig) int { return strings.Compare(a.Name, b.Name) })
 	return list, nil
 }
+
+// plainText removes the HTML with which Apache Kafka formats the documentation of configs. It keeps placeholders
+// such as <listener>, which both implementations write without escaping.
+func plainText(documentation string) string {
+	if !strings.ContainsAny(documentation, "<&") {
+		return documentation
+	}
+	inline, block := htmlTags()
+	text := block.ReplaceAllString(inline.ReplaceAllString(documentation, ""), " ")
+	return strings.Join(strings.Fields(html.UnescapeString(text)), " ")
+}
+
+//nolint:gochecknoglobals // Immutable after first use.
+var htmlTags = sync.OnceValues(func() (inline, block *regexp.Regexp) {
+	return regexp.MustCompile(`(?i)</?(a|b|code|em|i|strong|tt)( [^<>]*)?>`),
+		regexp.MustCompile(`(?i)</?(br|li|ol|p|pre|ul) ?/?>`)
+})
 
 // inheritedValue returns the value that e would have without its overrides, or nil if there is none
 // or it cannot be determined.

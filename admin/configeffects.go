@@ -489,7 +489,7 @@ func ListConfigResources(
 		return nil, err
 	}
 	if resp.Version == 0 {
-		return nil, errors.New("the broker is older than Apache Kafka 4.1")
+		return nil, &kclient.UnsupportedError{API: "ListConfigResources"} // Version 0 lists only client metrics.
 	}
 	for _, res := range resp.ConfigResources {
 		names = append(names, res.Name)

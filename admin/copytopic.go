@@ -3,12 +3,15 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
@@ -61,6 +64,9 @@ func (c *Cluster) PlanCopyTarget(
 	original, current := sourceConfigs(), ownConfigs()
 	if !exists {
 		t.chooseConfigs(original, current)
+		maps.DeleteFunc(t.configs, func(key string, value *string) bool {
+			return current(key) == "" && c.lacksTopicConfig(ctx, name, key, value)
+		})
 	}
 	config := func(key string) string {
 		if value, ok := t.configs[key]; ok {
@@ -105,6 +111,16 @@ func (t *CopyTarget) chooseConfigs(original, defaults func(key string) string) {
 			t.configs[key] = &value
 		}
 	}
+}
+
+// lacksTopicConfig reports whether the cluster would reject a new topic because it does not know a config. Some
+// clusters do not list their defaults, so the absence of a default does not show that.
+func (c *Cluster) lacksTopicConfig(ctx context.Context, topic, key string, value *string) bool {
+	responses, _ := c.ValidateCreateTopics(ctx, 1, -1, map[string]*string{key: value}, topic) // Creation fails too.
+	r := responses[topic]
+	// A config whose value is rejected stays, because without it the destination could delete the copies.
+	isAboutName := func(word string) bool { return strings.Contains(strings.ToLower(r.ErrMessage), word) }
+	return errors.Is(r.Err, kerr.InvalidConfig) && (isAboutName("unknown") || isAboutName("not supported"))
 }
 
 // CreateCopyTarget creates the topic, which must not exist, with the partitions and the cleanup policy of the source.

@@ -241,6 +241,7 @@ func (c *Cluster) diagnoseOpenTransactions(
 ) (findings []Finding) {
 	open, err := c.openTransactions(ctx, blocked)
 	c.recordFailure("describe the producers of", "the blocked partitions", err)
+	c.Omit("the transactions that block partitions", err)
 	var blockers []openTransaction // The oldest of each partition.
 	for _, t := range open {
 		last := len(blockers) - 1
@@ -263,7 +264,14 @@ func (c *Cluster) diagnoseOpenTransactions(
 		c.RecordGaps(g)
 	}
 	for _, t := range blockers {
-		findings = append(findings, t.finding(stats[t.Topic][t.Partition], err == nil && len(gaps) == 0))
+		f := t.finding(stats[t.Topic][t.Partition], err == nil && len(gaps) == 0)
+		if IsDeclined(err) {
+			f.IsNote = true
+			f.Cause = fmt.Sprintf("Producer %d has an open transaction. Its transactional.id is unknown: %s.",
+				t.ProducerID, DeclineReason(err))
+			f.Remedy = "The producer must commit or abort. Otherwise, the broker aborts it after transaction.timeout.ms."
+		}
+		findings = append(findings, f)
 	}
 	return findings
 }

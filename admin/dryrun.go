@@ -32,7 +32,9 @@ func checkOperation(authorized []kadm.ACLOperation, op kadm.ACLOperation, denied
 // CheckAlterCluster returns an error unless the principal has Alter on the cluster.
 func (c *Cluster) CheckAlterCluster(ctx context.Context) error {
 	resp, err := kclient.DescribeCluster(ctx, c.raw)
-	if err != nil {
+	if kclient.IsUnsupported(err) && c.Omit("the check of the ACLs", err) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	authorized := kadm.DecodeACLOperations(resp.ClusterAuthorizedOperations)

@@ -62,7 +62,7 @@ func (c *Cluster) startExplanation(ctx context.Context, s explain.Selector) func
 		if err == nil {
 			return e
 		}
-		reason := "that needs minikafka.activity.enable=true"
+		reason := "that needs Mini Kafka with minikafka.activity.enable=true"
 		if !errors.Is(err, kclient.ErrNoActivity) {
 			reason = ErrorMessage(err)
 		}

@@ -90,7 +90,8 @@ func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err e
 }
 
 func newGroup(g *kmsg.ListGroupsResponseGroup, coordinator int32) Group {
-	return Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, coordinator, -1, -1, false}
+	// ListGroups reports the type since Apache Kafka 3.8. Earlier releases have only classic groups.
+	return Group{g.Group, cmp.Or(g.GroupType, "classic"), g.ProtocolType, g.GroupState, coordinator, -1, -1, false}
 }
 
 // FindGroup returns the named group, with MemberCount and Lag set to -1. It needs only the group's own

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,8 +32,9 @@ const (
 	hedgeDelay = 250 * time.Millisecond
 )
 
-// Health returns the health of the cluster. It needs Describe on the cluster; without that
-// permission the status is unknown. It returns an error only if no bootstrap server responds.
+// Health returns the health of the cluster. It omits the checks that the cluster declines. The status is unknown
+// if the principal may describe neither the cluster nor a topic. It returns an error only if no bootstrap server
+// responds.
 func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
 	s, err := c.healthSnapshot(ctx)
 	if err != nil {
@@ -41,13 +43,18 @@ func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
 	return health.Evaluate(s), nil
 }
 
-// HealthProblems returns the problems of Health. A failed check is a problem of the severity health.Unknown.
-func (c *Cluster) HealthProblems(ctx context.Context) []health.Problem {
-	r, err := c.Health(ctx)
-	if err != nil {
-		return []health.Problem{{Code: health.StaleData, Severity: health.Unknown, Message: ErrorMessage(err)}}
+// HealthProblems returns the problems of Health. A failed or denied check is a problem of the severity
+// health.Unknown. It records no omissions, because it serves the diagnosis of something else.
+func (c *Cluster) HealthProblems(ctx context.Context) (problems []health.Problem) {
+	r, err := NewCluster(c.raw).Health(ctx)
+	if err == nil {
+		if problems = r.Problems; !r.IsRestricted {
+			return problems
+		}
+		err = kerr.ClusterAuthorizationFailed
 	}
-	return r.Problems
+	unknown := health.Problem{Code: health.StaleData, Severity: health.Unknown, Message: ErrorMessage(err)}
+	return append(problems, unknown)
 }
 
 // CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
@@ -60,7 +67,8 @@ func (c *Cluster) CheckRestart(
 	if err != nil {
 		return nil, err
 	}
-	if s.Quorum.HasLeader() && !s.HasNode(node) {
+	knowsAllNodes := s.Quorum.HasLeader() || s.Quorum.IsLeftOut && !s.IsRestricted
+	if knowsAllNodes && !s.HasNode(node) {
 		return nil, Errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
 	}
 	check := health.CheckRestart(s, node, opts)
@@ -296,6 +304,9 @@ func requestView(ctx context.Context, id int32, b kmsg.Requestor, scope string) 
 	req.IncludeFencedBrokers = true
 	privatetag.HealthSnapshot.Request().Set(&req.UnknownTags, scope)
 	resp, err := kclient.Send(ctx, b, req)
+	if kclient.IsUnsupported(err) {
+		return brokerView{id: id}
+	}
 	v := brokerView{id: id, err: err}
 	if err != nil {
 		return v
@@ -321,23 +332,37 @@ func (c *Cluster) addMissingNodes(ctx context.Context, s *health.Snapshot, views
 	}
 	views = slices.DeleteFunc(views, func(v brokerView) bool { return v.snapshot != nil })
 	nodes := make([]health.Node, len(views))
+	declined := make([]error, len(views))
 	var wg sync.WaitGroup
 	for i, v := range views {
-		wg.Go(func() { nodes[i] = c.standardNode(ctx, v) })
+		wg.Go(func() { nodes[i], declined[i] = c.standardNode(ctx, v) })
 	}
 	wg.Wait()
+	c.omitFromSnapshot(s, logDirsPart, cmp.Or(declined...))
 	s.Nodes = append(s.Nodes, nodes...)
 	slices.SortStableFunc(s.Nodes, func(a, b health.Node) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// standardNode derives a broker's disk faults from DescribeLogDirs.
-func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
-	n := health.Node{ID: v.id}
+// logDirsPart is the part of a result that DescribeLogDirs provides.
+const logDirsPart = "the log directories"
+
+// omitFromSnapshot is like Omit for a part of s.
+func (c *Cluster) omitFromSnapshot(s *health.Snapshot, part string, err error) bool {
+	s.IsRestricted = s.IsRestricted || IsAuthorizationError(err)
+	return c.Omit(part, err)
+}
+
+// standardNode derives a broker's disk faults from DescribeLogDirs, unless the broker declines that.
+func (c *Cluster) standardNode(ctx context.Context, v brokerView) (n health.Node, declined error) {
+	n.ID = v.id
 	var response *kmsg.DescribeLogDirsResponse
 	if v.err == nil {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
 		response, v.err = kclient.Send(ctx, kclient.Broker(c.raw, v.id), req)
+		if declined = logDirsError(response, v.err); IsDeclined(declined) {
+			return n, declined
+		}
 	}
 	if v.err != nil {
 		// The report names the broker, and the API is irrelevant to the cause.
@@ -345,9 +370,8 @@ func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 		if errors.Is(v.err, context.DeadlineExceeded) {
 			n.Unreachable = "request timed out"
 		}
-		return n
+		return n, nil
 	}
-	// An authorization failure leaves Dirs empty, and standardSnapshot reports it.
 	for _, d := range response.Dirs {
 		switch {
 		case d.ErrorCode != 0:
@@ -356,7 +380,14 @@ func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFull})
 		}
 	}
-	return n
+	return n, nil
+}
+
+func logDirsError(resp *kmsg.DescribeLogDirsResponse, err error) error {
+	if err != nil {
+		return err
+	}
+	return kclient.LogDirsError(resp)
 }
 
 // standardSnapshot builds a snapshot from Apache Kafka's standard APIs. It covers only the topics
@@ -376,9 +407,9 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 	}
 	minISR, err := requestMinISR(ctx, seed, names)
 	// These two come last: without a quorum they block the connection until the timeout.
-	s.Quorum = health.NewQuorum(kclient.Send(ctx, seed, health.NewDescribeQuorumRequest()))
+	c.addStandardQuorum(ctx, s, seed, m)
 	running, _ := kclient.ListReassignments(ctx, seed) // Without them, moving partitions count as under-replicated.
-	if err != nil {
+	if err != nil && !c.omitFromSnapshot(s, "min.insync.replicas", err) {
 		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
 	}
 	for i := range m.Topics {
@@ -393,6 +424,28 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 		}
 	}
 	return s
+}
+
+// addStandardQuorum sets s.Quorum. A cluster that uses ZooKeeper has none, and neither has Redpanda.
+func (c *Cluster) addStandardQuorum(
+	ctx context.Context, s *health.Snapshot, seed *kgo.Broker, m *kmsg.MetadataResponse,
+) {
+	resp, err := kclient.Send(ctx, seed, health.NewDescribeQuorumRequest())
+	s.Quorum = health.NewQuorum(resp, err)
+	if err == nil {
+		err = kclient.ResponseError(resp.ErrorCode, nil)
+	}
+	if err == nil && resp.Version == 0 { // Without these times, every follower would count as down.
+		err = &kclient.UnsupportedError{API: "the fetch times of DescribeQuorum"}
+	}
+	seesNothing := IsAuthorizationError(err) && len(m.Topics) == 0
+	if seesNothing || !c.omitFromSnapshot(s, "the controller quorum", err) {
+		return
+	}
+	s.Quorum = health.Quorum{Leader: -1, IsLeftOut: true}
+	if m.ControllerID < 0 {
+		s.Gaps = append(s.Gaps, "the brokers know no active controller, so partition states may be out of date")
+	}
 }
 
 // standardBrokers returns the unfenced brokers in m, and as fenced brokers those that m omits but

@@ -35,6 +35,9 @@ type Loss struct {
 // Losses returns the unacknowledged losses and the files with removed data, sorted by partition. It records a gap
 // for each broker and log directory that it cannot list. It needs Describe on the cluster.
 func (c *Cluster) Losses(ctx context.Context) ([]Loss, error) {
+	if err := c.RequireMiniKafka(ctx, "loss reports"); err != nil {
+		return nil, err
+	}
 	isUnfenced, err := RegisteredBrokers(ctx, c.raw)
 	if err != nil {
 		return nil, err

@@ -1,13 +1,15 @@
 package admin
 
 import (
+	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
@@ -51,24 +53,57 @@ func (c *Cluster) Omit(part string, err error) bool {
 	if !IsDeclined(err) {
 		return false
 	}
-	c.RecordGaps(Gap{Action: omitAction, Subject: part, Cause: DeclineReason(err)})
+	c.RecordGaps(Omission(part, err))
 	return true
+}
+
+// Omission returns the Gap that Omit records.
+func Omission(part string, err error) Gap {
+	return Gap{Action: omitAction, Subject: part, Cause: DeclineReason(err)}
+}
+
+// RequireMiniKafka returns a *kclient.UnsupportedError for feature, a noun phrase, if no broker runs Mini Kafka.
+// It returns nil if a broker does not respond, so that the caller reports the outage in its own terms.
+func (c *Cluster) RequireMiniKafka(ctx context.Context, feature string) error {
+	seed, m, err := c.requestFirstSeed(ctx, false)
+	if err != nil {
+		return err
+	}
+	if isMini, _ := kclient.IsMiniKafka(ctx, seed); isMini {
+		return nil
+	}
+	var ids []int32
+	for _, b := range m.Brokers {
+		ids = append(ids, b.NodeID)
+	}
+	isMini, errs := kclient.EachBroker(ctx, c.raw, ids, nodeTimeout, // A cluster has both kinds during a migration.
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (bool, error) {
+			return kclient.IsMiniKafka(ctx, broker)
+		})
+	if len(errs) > 0 || slices.Contains(slices.Collect(maps.Values(isMini)), true) {
+		return nil
+	}
+	return &kclient.UnsupportedError{API: feature + ", which only Mini Kafka has"}
 }
 
 func (g Gap) isOmission() bool { return g.Action == omitAction }
 
-// Omissions returns one sorted line for each reason that Omit has recorded. Messages does not include them.
-func (gaps Gaps) Omissions() (lines []string) {
+// Omissions returns the line that names all parts that Omit has recorded, or nothing. Messages does not include it.
+func (gaps Gaps) Omissions() []string {
 	parts := map[string][]string{}
 	for _, g := range gaps {
 		if g.isOmission() {
 			parts[g.Cause] = append(parts[g.Cause], g.Subject)
 		}
 	}
+	if len(parts) == 0 {
+		return nil
+	}
+	var clauses []string
 	for reason, all := range parts {
 		slices.Sort(all)
-		lines = append(lines, fmt.Sprintf("left out %s: %s", humanize.Line(joinFirst(all, maxGapSubjects)), reason))
+		clauses = append(clauses, humanize.Line(joinFirst(all, maxGapSubjects))+": "+reason)
 	}
-	slices.Sort(lines)
-	return lines
+	slices.Sort(clauses)
+	return []string{omitAction + " " + strings.Join(clauses, "; ")}
 }

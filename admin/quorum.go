@@ -37,7 +37,9 @@ func (c *Cluster) Quorum(ctx context.Context) ([]QuorumReplica, error) {
 	if err == nil {
 		return quorumReplicas(q), nil
 	}
-	if IsAuthorizationError(err) {
+	if kclient.IsUnsupported(err) {
+		return nil, Errorf(err, "%s; it may use ZooKeeper instead of a controller quorum", DeclineReason(err))
+	} else if IsDeclined(err) {
 		return nil, err
 	}
 	return nil, Errorf(ErrUnavailable,

@@ -116,12 +116,8 @@ func (c *Cluster) describeReplicas(
 	}
 	var dirs []kmsg.DescribeLogDirsResponseDir
 	resp, err := kclient.Send(ctx, c.node(broker), req)
-	switch {
-	case err != nil:
-	case resp.Version < 3 && len(resp.Dirs) == 0: // Without the field for an error, this is the denial.
-		err = kerr.ClusterAuthorizationFailed
-	default:
-		dirs, err = resp.Dirs, kerr.ErrorForCode(resp.ErrorCode)
+	if err = logDirsError(resp, err); err == nil {
+		dirs = resp.Dirs
 	}
 	return func(yield func(string, describedReplica) bool) {
 		for _, dir := range dirs {

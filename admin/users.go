@@ -9,6 +9,7 @@ import (
 	"crypto/sha512"
 	"errors"
 	"hash"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -34,18 +35,19 @@ type User struct {
 
 // Users returns all SCRAM users, sorted by name.
 func (c *Cluster) Users(ctx context.Context) ([]User, error) {
-	described, err := c.DescribeUserSCRAMs(ctx)
+	described, err := kclient.DescribeUsers(ctx, c.raw)
 	if err != nil {
 		return nil, err
 	}
 	users := []User{}
-	for _, u := range described.Sorted() {
+	for _, u := range described {
 		user := User{u.User, []string{}}
-		for _, info := range u.CredInfos {
-			user.Mechanisms = append(user.Mechanisms, info.Mechanism.String())
+		for _, info := range u.CredentialInfos {
+			user.Mechanisms = append(user.Mechanisms, kadm.ScramMechanism(info.Mechanism).String())
 		}
 		users = append(users, user)
 	}
+	slices.SortFunc(users, func(a, b User) int { return strings.Compare(a.Name, b.Name) })
 	return users, nil
 }
 

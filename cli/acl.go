@@ -157,6 +157,9 @@ func aclCreateCommand(allow bool) *cobra.Command {
 				acls = append(acls, r)
 			}
 		}
+		if len(acls) == 0 && len(errs) > 0 {
+			return errors.Join(errs...)
+		}
 		if similar := s.SimilarUser(s.ctx, planned[0].Principal); similar != "" && len(errs) == 0 {
 			s.printNotice("No user with a password is named %s. This does not apply to user %s.",
 				humanize.Name(args[0]), humanize.Name(similar))

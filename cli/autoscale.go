@@ -12,6 +12,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/autoscale"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -126,6 +127,11 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 	if err != nil {
 		return err
 	}
+	forBytes := fmt.Sprint(d.ForBytes)
+	if d.LacksDiskSizes {
+		forBytes = "?"
+		s.Omit("the disk usage", &kclient.UnsupportedError{API: "the disk sizes of DescribeLogDirs"})
+	}
 	return s.printResult(d, func() {
 		s.printTable(
 			[]string{"LOAD", "TOTAL", "TARGET PER BROKER", "BROKERS NEEDED"},
@@ -133,7 +139,7 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 				"size",
 				humanize.Bytes(d.Bytes),
 				fmt.Sprintf("%g%% of its disks", c.opts.TargetDiskPercent),
-				fmt.Sprint(d.ForBytes),
+				forBytes,
 			},
 			[]string{
 				"writes",

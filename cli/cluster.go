@@ -56,7 +56,7 @@ func (s *session) printOverview(o *admin.Overview) {
 			rows = append(rows, append(slices.Clone(row), humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path))
 		}
 		if len(b.LogDirs) == 0 {
-			rows = append(rows, append(row, "?", "?", b.Error))
+			rows = append(rows, append(row, "?", "?", cmp.Or(b.Error, "?")))
 		}
 	}
 	for _, id := range o.Health.DownBrokers {
@@ -180,7 +180,9 @@ func (s *session) runChecks() ([]checkResult, error) {
 			reachable = append(reachable, b.ID)
 		}
 		for _, d := range b.LogDirs {
-			results = append(results, checkLogDir(b, d))
+			if d.Total >= 0 || d.Error != "" { // Overview has recorded the omission.
+				results = append(results, checkLogDir(b, d))
+			}
 		}
 	}
 	if o.Health.Controller >= 0 {
@@ -189,7 +191,7 @@ func (s *session) runChecks() ([]checkResult, error) {
 	results = append(results, checkVersions(o.Nodes)...)
 	results = append(results, s.checkRedundancy(o.Brokers, &o.Health)...)
 	if len(reachable) > 0 {
-		results = append(results, s.checkDurability(reachable))
+		results = append(results, s.checkDurability(reachable)...)
 	}
 	return append(results, checkOpenFileLimit()), nil
 }
@@ -356,7 +358,7 @@ func checkHealth(r *health.Report, internal int) (results []checkResult) {
 	if len(results) == 0 {
 		results = []checkResult{{
 			OK:      true,
-			Message: "cluster is healthy: " + r.Summary + ofInternal,
+			Message: "cluster is " + describeHealthy(r) + ": " + r.Summary + ofInternal,
 			Remedy:  "",
 		}}
 	}

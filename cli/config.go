@@ -39,7 +39,7 @@ func configShowCommand() *cobra.Command {
 			}
 			broker = slices.Min(m.Brokers.NodeIDs())
 		}
-		b, err := s.Broker(s.ctx, broker)
+		b, err := s.BrokerWithConfigs(s.ctx, broker)
 		if err != nil {
 			return err
 		}

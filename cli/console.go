@@ -15,13 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin/schema"
 	"minikafka/console"
 	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
-	"minikafka/internal/spec/privatetag"
 )
 
 const allowWritesFlag = "allow-writes"
@@ -101,13 +99,7 @@ func (s *session) consoleOptions(allowsWrites bool) (o console.Options, err erro
 		return s.newClient(opts...)
 	}
 
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = defaultClientID, "0"
-	privatetag.WallClock.Request().Set(&req.UnknownTags, privatetag.Empty{}) // It needs no ACL.
-	resp, err := kclient.Send(s.ctx, s.client, req)
-	if err == nil {
-		_, o.Remote.IsMiniKafka, err = privatetag.WallClock.Response().Get(&resp.UnknownTags)
-	}
+	o.Remote.IsMiniKafka, err = kclient.IsMiniKafka(s.ctx, s.client)
 	return o, err
 }
 

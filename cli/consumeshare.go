@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
@@ -166,7 +167,10 @@ func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) er
 // where a new group starts.
 func (c *consumeCmd) prepareShareGroup() error {
 	const key = "share.auto.offset.reset"
-	// The client would retry forever to join a group of another type.
+	// The client would retry forever on a cluster without share groups, or to join a group of another type.
+	if err := kclient.RequireAPI(c.ctx, c.client, kmsg.ShareGroupHeartbeat, 1, "share groups"); err != nil {
+		return err
+	}
 	g, err := c.FindGroup(c.ctx, c.share.group)
 	isNew := admin.IsNotFound(err)
 	if errors.Is(err, admin.ErrUnavailable) { // The client waits for the coordinator.

@@ -26,24 +26,31 @@ const (
 const durabilityCheckTimeout = 5 * time.Second
 
 // checkDurability reports whether the given brokers sync each write. It warns if their configs
-// disagree, or if they or topics opt out.
-func (s *session) checkDurability(brokers []int32) checkResult {
+// disagree, or if they or topics opt out. It returns no result if the cluster declines the check.
+func (s *session) checkDurability(brokers []int32) []checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, durabilityCheckTimeout)
 	defer cancel()
-	unknown := func(err error) checkResult {
-		return checkResult{
+	result, err := s.describeDurability(ctx, brokers)
+	if s.Omit("whether writes are synced", err) {
+		return nil
+	} else if err != nil {
+		result = checkResult{
 			OK:      true,
 			Message: "failed to check whether writes are synced: " + admin.ErrorMessage(err),
 			Remedy:  "The brokers must respond, and the principal needs DescribeConfigs on the cluster and the topics.",
 		}
 	}
+	return []checkResult{result}
+}
+
+func (s *session) describeDurability(ctx context.Context, brokers []int32) (checkResult, error) {
 	byValue := map[string][]int32{}
 	hasOptedOut := false // Apache Kafka and a node with temporary data do not sync by default.
 	for _, id := range brokers {
 		configs, err := kclient.DescribeResource(ctx, kclient.Broker(s.client, id),
 			kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{brokerFlushKey}})
 		if err != nil {
-			return unknown(err)
+			return checkResult{}, err
 		}
 		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
 		byValue[value] = append(byValue[value], id)
@@ -51,6 +58,9 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 			func(e kmsg.DescribeConfigsResponseResourceConfig) bool {
 				return e.Source != kmsg.ConfigSourceDefaultConfig
 			})
+	}
+	if len(byValue["no value"]) == len(brokers) {
+		return checkResult{}, &kclient.UnsupportedError{API: brokerFlushKey}
 	}
 	if len(byValue) > 1 {
 		var groups []string
@@ -62,7 +72,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 			Message: fmt.Sprintf("brokers disagree on %s: %s", brokerFlushKey, strings.Join(groups, "; ")),
 			Remedy: "A write is durable only on the brokers with the value 1. Set one cluster-wide default, and delete the " +
 				"overrides of single brokers: docs/operations/deploy.md#durability.",
-		}
+		}, nil
 	}
 	if len(byValue["1"]) == 0 {
 		result := checkResult{OK: true, Message: "writes are not synced on " + describeBrokerIDs(brokers) +
@@ -71,15 +81,15 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 		if hasOptedOut {
 			result.Remedy = "Unless that is intended, run: minikafka config set " + brokerFlushKey + "=1"
 		}
-		return result
+		return result, nil
 	}
 	names, err := s.nonDurableTopics(ctx, brokers[0])
 	if err != nil {
-		return unknown(err)
+		return checkResult{}, err
 	}
 	if len(names) == 0 {
 		return checkResult{OK: true, Message: "writes are synced on " + describeBrokerIDs(brokers) +
-			": a power failure loses no acknowledged record"}
+			": a power failure loses no acknowledged record"}, nil
 	}
 	return checkResult{
 		OK: true,
@@ -87,7 +97,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 			topicFlushKey, humanize.Count(len(names), "topic"), admin.ListNames(names, maxExamples)),
 		Remedy: "A power failure can lose their acknowledged records. Unless that is intended, run: " +
 			"minikafka topic alter TOPIC -c flush.messages=1",
-	}
+	}, nil
 }
 
 func describeBrokerIDs(ids []int32) string {

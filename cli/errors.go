@@ -313,6 +313,8 @@ func (s *session) timeoutCause() string {
 	switch {
 	case err != nil:
 		return "the health check failed too: " + err.Error()
+	case len(r.Problems) == 0 && r.IsRestricted:
+		return "the cluster shows no problem to this user, so try again"
 	case len(r.Problems) == 0:
 		return "the cluster is healthy now, so try again"
 	}

@@ -24,7 +24,8 @@ func clusterHealthCommand() *cobra.Command {
 		Short: "Report the cluster's problems, causes first; exit nonzero if it has any",
 		Long: `Query every broker and the controller quorum. The status is healthy, degraded (clients are served
 with reduced redundancy), unhealthy (some writes or all metadata changes fail) or unknown (data
-is stale or a broker does not respond). The principal needs Describe on the cluster.
+is stale or a broker does not respond). A check that the cluster does not support, or does not
+permit, is left out with a note. For all checks, the principal needs Describe on the cluster.
 
 "minikafka health --bootstrap-server" is the same check. "minikafka doctor" also looks for risks in the setup.`,
 		Example: "minikafka cluster health --wait 30s && make deploy",
@@ -80,7 +81,7 @@ func WithClusterHealth(probe *cobra.Command, isLocalByDefault bool) *cobra.Comma
 
 func (s *session) printHealth(r *health.Report) {
 	if r.Status == health.Healthy {
-		s.printf("Cluster is healthy: %s.\n", r.Summary)
+		s.printf("Cluster is %s: %s.\n", describeHealthy(r), r.Summary)
 	} else {
 		s.printf("Cluster is %s:\n", describeStatus(r.Status))
 	}
@@ -99,6 +100,14 @@ func (s *session) printHealth(r *health.Report) {
 	if r.Reassigning > 0 {
 		s.printf("Reassigning: %s\n", humanize.Count(r.Reassigning, "partition"))
 	}
+}
+
+// describeHealthy returns the words that follow "cluster is" for a report without problems.
+func describeHealthy(r *health.Report) string {
+	if r.IsRestricted {
+		return "healthy as far as this user may see"
+	}
+	return "healthy"
 }
 
 // describeStatus returns the words that follow "cluster is".

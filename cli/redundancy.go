@@ -23,11 +23,14 @@ type failureDomain struct {
 // checkRedundancy reports whether the cluster survives the loss of any one node and, if the brokers are
 // in several racks, of any one rack. The results are warnings, because a cluster need not be redundant.
 func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report) (results []checkResult) {
-	if report.Controller < 0 {
+	if report.Controller < 0 && len(report.Problems) > 0 {
 		return nil // The health check explains that.
 	}
-	topics, minISR, voters, err := s.describeRedundancy()
-	if err != nil {
+	voters := slices.Clone(report.Voters) // It is empty if the report leaves out the quorum.
+	topics, minISR, err := s.describeRedundancy()
+	if s.Omit("the effect of node failures", err) {
+		return nil
+	} else if err != nil {
 		return []checkResult{{
 			OK:      true,
 			Message: "failed to check the effect of node failures: " + admin.ErrorMessage(err),
@@ -51,6 +54,10 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 		}
 	}
 	restored := withFullISR(topics)
+	survivor := "the cluster survives"
+	if len(voters) == 0 {
+		survivor = "the partitions survive"
+	}
 	check := func(kind string, domains []failureDomain, remedy string) {
 		before := len(results)
 		for _, d := range domains {
@@ -63,7 +70,7 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 		if len(results) == before {
 			results = append(results, checkResult{
 				OK:      true,
-				Message: "the cluster survives the loss of any one " + kind,
+				Message: survivor + " the loss of any one " + kind,
 				Remedy:  "",
 			})
 		}
@@ -150,21 +157,14 @@ func checkMinISR(topics kadm.TopicDetails, minISR map[string]int) []checkResult 
 	}}
 }
 
-// describeRedundancy returns the topics, their min.insync.replicas, and the IDs of the voters.
-func (s *session) describeRedundancy() (topics kadm.TopicDetails, minISR map[string]int, voters []int32, err error) {
+// describeRedundancy returns the topics and their min.insync.replicas.
+func (s *session) describeRedundancy() (topics kadm.TopicDetails, minISR map[string]int, err error) {
 	m, err := s.Metadata(s.ctx)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	minISR, err = s.MinISRByTopic(s.ctx, m.Topics.Names())
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	quorum, err := s.DescribeQuorum(s.ctx)
-	for _, v := range quorum.CurrentVoters {
-		voters = append(voters, v.ReplicaID)
-	}
-	return m.Topics, minISR, voters, err
+	return m.Topics, minISR, err
 }
 
 // unavailableVoter replaces the ID of a voter that is already down.

@@ -48,6 +48,9 @@ func (s *session) listStrayLogs(args []string, isResult bool) (_ []balance.Stray
 			return nil, err
 		}
 	}
+	if err := s.RequireMiniKafka(s.ctx, "listing stray logs"); err != nil {
+		return nil, err
+	}
 	logs, reporting, err := balance.ListStrayLogs(s.ctx, s.client)
 	if err != nil {
 		return nil, err

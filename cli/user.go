@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -178,7 +176,10 @@ func (s *session) printUserDeletion(d *admin.UserDeletion) {
 	}
 }
 
-func (s *session) userNames() []string {
-	found, _ := s.DescribeUserSCRAMs(s.ctx)
-	return slices.Sorted(maps.Keys(found))
+func (s *session) userNames() (names []string) {
+	users, _ := s.Users(s.ctx) // On error, no names are suggested.
+	for _, u := range users {
+		names = append(names, u.Name)
+	}
+	return names
 }

@@ -41,15 +41,7 @@ const exportHeader = exportMarker + " this file is complete only if it ends with
 func Export(
 	ctx context.Context, client *kgo.Client, registry *schema.Client, kinds []Kind, prefix string,
 ) ([]byte, admin.Gaps, error) {
-	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
-	s, err := readCluster(ctx, client, func(r *snapshotReader) error {
-		for _, kind := range kinds {
-			if err := r.readKind(ctx, kind, selected); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	s, kinds, err := readAllowedKinds(ctx, client, kinds, prefix)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -70,9 +62,42 @@ func Export(
 	return text, s.exportGaps(kinds), err
 }
 
+// readAllowedKinds reads the kinds that the cluster does not decline, and returns them. It fails if that leaves
+// no kind besides the schemas.
+func readAllowedKinds(
+	ctx context.Context, client *kgo.Client, kinds []Kind, prefix string,
+) (_ *snapshot, allowed []Kind, _ error) {
+	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
+	var omissions admin.Gaps
+	s, err := readCluster(ctx, client, func(r *snapshotReader) (declined error) {
+		allowed, omissions = nil, nil
+		for _, kind := range kinds {
+			switch err := r.readKind(ctx, kind, selected); {
+			case err == nil:
+				allowed = append(allowed, kind)
+			case admin.IsDeclined(err):
+				declined = cmp.Or(declined, err)
+				omissions = append(omissions, admin.Omission("the section "+string(kind), err))
+			default:
+				return err
+			}
+		}
+		if slices.ContainsFunc(allowed, func(kind Kind) bool { return kind != Schemas }) {
+			return nil
+		}
+		return declined
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	s.omissions = omissions
+	return s, allowed, nil
+}
+
 // exportGaps returns a gap for each setting with a hidden value, and for each broker that is down. Only
 // a broker itself describes its dynamic configs.
-func (s *snapshot) exportGaps(kinds []Kind) (gaps admin.Gaps) {
+func (s *snapshot) exportGaps(kinds []Kind) admin.Gaps {
+	gaps := slices.Clone(s.omissions)
 	for r, settings := range s.settings {
 		for key, value := range settings {
 			if value == hiddenValue && unmanagedReason(r.kind, key) == "" {
@@ -112,7 +137,8 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	}
 	var out bytes.Buffer
 	out.WriteString(exportHeader)
-	for _, message := range s.exportGaps(kinds).Messages() {
+	gaps := s.exportGaps(kinds)
+	for _, message := range append(gaps.Messages(), gaps.Omissions()...) {
 		out.WriteString("# Incomplete: " + strconv.Quote(message) + "\n") // A group's name can contain a newline.
 	}
 	if s.schemas != nil && len(s.schemas.histories) > 0 {

@@ -37,6 +37,8 @@ const hiddenValue = "(hidden)"
 
 // snapshot is the part of a cluster's state that a plan or an export needs.
 type snapshot struct {
+	omissions admin.Gaps // The kinds that an export leaves out.
+
 	clusterID string
 	brokers   kadm.BrokerDetails // Unfenced brokers, sorted by ID.
 	topics    map[string]*topicState
@@ -475,15 +477,12 @@ func (e *quotaEntity) setComponent(entityType string, name *string) {
 }
 
 func (r *snapshotReader) readUsers(ctx context.Context) error {
-	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())
-	if err != nil {
-		return err
-	}
-	for _, user := range resp.Results {
+	users, err := kclient.DescribeUsers(ctx, r.broker)
+	for _, user := range users {
 		for _, credential := range user.CredentialInfos {
 			r.users[user.User] = append(r.users[user.User], credential.Mechanism)
 		}
 		slices.Sort(r.users[user.User])
 	}
-	return kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	return err
 }

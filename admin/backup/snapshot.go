@@ -578,7 +578,7 @@ func (s *snapshot) exportState(ctx context.Context) error {
 	s.State = map[apply.Kind]string{}
 	for _, k := range stateKinds() {
 		if !s.supports(k.api, k.version) {
-			s.Omitted = append(s.Omitted, "Any "+k.noun+", because the brokers are too old to list them")
+			s.Omitted = append(s.Omitted, "Any "+k.noun+", because the cluster does not support listing them")
 			continue
 		}
 		err := s.cluster.retry(ctx, func(ctx context.Context) error { return s.exportKind(ctx, k) })

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"minikafka/admin"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
@@ -454,7 +456,10 @@ func (a *Admin) Unfreeze(ctx context.Context, names []string, dryRun bool) (*Cha
 		return nil, err
 	}
 	for _, name := range names {
-		if t := local.topics[name]; t == nil {
+		if slices.Contains(local.denied, name) {
+			return nil, admin.Errorf(kerr.TopicAuthorizationFailed,
+				"the principal lacks the DescribeConfigs ACL on topic %s", name)
+		} else if t := local.topics[name]; t == nil {
 			return nil, admin.Errorf(admin.ErrNotFound, "topic %q does not exist; see minikafka topic list", name)
 		} else if t.hasState(mirrorspec.Restoring) {
 			return nil, admin.Errorf(admin.ErrRejected,

@@ -79,24 +79,10 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 // readBrokerStatus returns errUnsupported if the broker reports no status.
 func readBrokerStatus(ctx context.Context, broker kmsg.Requestor) (mirrorspec.Status, error) {
 	status, ok, err := kclient.CallExtension(ctx, broker, privatetag.MirrorStatus, privatetag.Empty{})
-	if err != nil && lacksDescribeCluster(ctx, broker) {
-		return status, errUnsupported
-	}
 	if ok || err != nil {
 		return status, explainDescribeDenial(err)
 	}
 	return status, errUnsupported
-}
-
-// lacksDescribeCluster reports whether the broker responds and is older than Apache Kafka 2.8 (KIP-700).
-func lacksDescribeCluster(ctx context.Context, broker kmsg.Requestor) bool {
-	resp, err := kclient.Send(ctx, broker, kclient.NewAPIVersionsRequest())
-	if err != nil || resp.ErrorCode != 0 {
-		return false
-	}
-	return !slices.ContainsFunc(resp.ApiKeys, func(api kmsg.ApiVersionsResponseApiKey) bool {
-		return api.ApiKey == kmsg.DescribeCluster.Int16()
-	})
 }
 
 // checkSupportsMirrors returns an error unless the brokers and the active controller run Mini Kafka.

@@ -152,7 +152,10 @@ func (f *migrationChecker) checkFeatures(a *adminClient, supports func(string, i
 
 func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) error {
 	quorum, _, err := a.describeQuorum()
-	if err != nil {
+	if kclient.IsUnsupported(err) {
+		return errors.New("the cluster does not support DescribeQuorum; " +
+			"if it uses ZooKeeper, migrate it to KRaft first")
+	} else if err != nil {
 		return err
 	}
 	var voters, combined []int32

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -37,7 +38,8 @@ func ResponseError(code int16, message *string) error {
 // ErrMessage fields of a kadm result. It returns err if that has no Kafka error or message is empty.
 func WithMessage(err error, message string) error {
 	code, ok := errors.AsType[*kerr.Error](err)
-	if !ok || message == "" {
+	// Apache Kafka explains most denials by a dump of the request, which is 600 characters of Java objects.
+	if !ok || message == "" || strings.HasPrefix(message, "Request Request(processor=") {
 		return err
 	}
 	return &Error{Code: code, Message: humanize.Line(message)} // The message may repeat a client's names.

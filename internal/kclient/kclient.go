@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -140,8 +141,19 @@ type target struct {
 }
 
 func (t target) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if fetch, ok := req.(*kmsg.FetchRequest); ok && slices.ContainsFunc(fetch.Topics, lacksTopicID) {
+		req = fetchByName{fetch}
+	}
 	return t.request(ctx, req)
 }
+
+// fetchByName keeps a Fetch request below version 13, which has only the IDs of the topics. A broker offers that
+// version even if its topics have no IDs, as with an inter.broker.protocol.version below 2.8.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+func (fetchByName) MaxVersion() int16 { return 12 }
+
+func lacksTopicID(t kmsg.FetchRequestTopic) bool { return t.TopicID == [16]byte{} }
 
 func asTarget(to kmsg.Requestor) target {
 	if t, ok := to.(target); ok {
@@ -225,6 +237,8 @@ func isIdempotent(req kmsg.Request) bool {
 		return true
 	case *kmsg.FetchRequest:
 		return req.SessionEpoch == -1 // A fetch session advances with each request (KIP-227).
+	case fetchByName:
+		return isIdempotent(req.FetchRequest)
 	}
 	name := kmsg.NameForKey(req.Key())
 	return strings.HasPrefix(name, "List") || strings.Contains(name, "Describe")

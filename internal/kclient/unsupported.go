@@ -1,10 +1,15 @@
 package kclient
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/spec/privatetag"
 )
 
 // brokerTooOld starts the message of franz-go's unexported error for a request that the broker's ApiVersions
@@ -31,9 +36,11 @@ func isMissingAPI(err error) bool {
 	return strings.HasPrefix(err.Error(), brokerTooOld)
 }
 
-// UnsupportedError reports that the cluster lacks an API, or the version of it that a request needs.
+// UnsupportedError reports that the cluster lacks an API, or a feature of one.
 // It unwraps to UNSUPPORTED_VERSION.
-type UnsupportedError struct{ API string }
+type UnsupportedError struct {
+	API string // The name of the API, or a phrase for the feature.
+}
 
 // Error names the API. It does not call the broker old, because current services also lack APIs.
 func (e *UnsupportedError) Error() string { return "the cluster does not support " + e.API }
@@ -48,4 +55,51 @@ func NameMissingAPI(err error, api string) error {
 		return &UnsupportedError{API: api}
 	}
 	return err
+}
+
+// RequireAPI returns an *UnsupportedError for feature, a noun phrase, if a broker lacks a version of an API.
+// It is for an operation that would otherwise wait or retry. It returns nil if the broker does not respond, because
+// the operation reports that itself.
+func RequireAPI(ctx context.Context, to kmsg.Requestor, api kmsg.Key, version int16, feature string) error {
+	resp, err := Send(ctx, to, NewAPIVersionsRequest())
+	isAPI := func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey == api.Int16() && k.MaxVersion >= version
+	}
+	if err == nil && resp.ErrorCode == 0 && !slices.ContainsFunc(resp.ApiKeys, isAPI) {
+		return &UnsupportedError{API: feature}
+	}
+	return nil
+}
+
+// IsMiniKafka reports whether a broker runs Mini Kafka. It needs no ACL.
+func IsMiniKafka(ctx context.Context, broker kmsg.Requestor) (bool, error) {
+	req := NewAPIVersionsRequest()
+	privatetag.WallClock.Request().Set(&req.UnknownTags, privatetag.Empty{})
+	resp, err := Send(ctx, broker, req)
+	if err != nil {
+		return false, err
+	}
+	_, ok, err := privatetag.WallClock.Response().Get(&resp.UnknownTags)
+	return ok, err
+}
+
+// LogDirsError returns the error of a whole DescribeLogDirs response. Before version 3, the response has no error
+// code, and reports a denial by listing no directory.
+func LogDirsError(resp *kmsg.DescribeLogDirsResponse) error {
+	if resp.Version < 3 && len(resp.Dirs) == 0 {
+		return kerr.ClusterAuthorizationFailed
+	}
+	return ResponseError(resp.ErrorCode, nil)
+}
+
+// DescribeUsers returns the SCRAM credentials of all users.
+func DescribeUsers(ctx context.Context, to kmsg.Requestor) ([]kmsg.DescribeUserSCRAMCredentialsResponseResult, error) {
+	// A null list, which kadm sends, selects all users too. But Apache Kafka in KRaft mode never responds to a
+	// request with a null list that it denies.
+	all := []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
+	resp, err := Send(ctx, to, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: all})
+	if err != nil {
+		return nil, err
+	}
+	return resp.Results, ResponseError(resp.ErrorCode, resp.ErrorMessage)
 }

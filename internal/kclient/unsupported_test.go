@@ -61,3 +61,40 @@ func TestIsUnsupportedFollowsAPIVersions(t *testing.T) {
 		require.False(t, IsUnsupported(other), other)
 	}
 }
+
+func TestFetchWithoutTopicIDUsesNames(t *testing.T) {
+	t.Parallel()
+	var sent kmsg.Request
+	to := respondWith(kmsg.NewPtrFetchResponse(), &sent)
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: "a", TopicID: [16]byte{1}}}
+	_, err := Send(t.Context(), to, req)
+	require.NoError(t, err)
+	require.Greater(t, sent.MaxVersion(), int16(12))
+
+	req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: "b"})
+	_, err = Send(t.Context(), to, req)
+	require.NoError(t, err)
+	require.Equal(t, int16(12), sent.MaxVersion())
+	require.True(t, isIdempotent(sent))
+}
+
+func TestDescribeUsersSendsNoNullList(t *testing.T) {
+	t.Parallel()
+	var sent kmsg.Request
+	denial := &kmsg.DescribeUserSCRAMCredentialsResponse{
+		ErrorCode:    kerr.ClusterAuthorizationFailed.Code,
+		ErrorMessage: new("Request Request(processor=0, connectionId=1) is not authorized."),
+	}
+	_, err := DescribeUsers(t.Context(), respondWith(denial, &sent))
+	require.EqualError(t, err, kerr.ClusterAuthorizationFailed.Error())
+	require.NotNil(t, sent.(*kmsg.DescribeUserSCRAMCredentialsRequest).Users)
+}
+
+func TestLogDirsErrorFindsDenialWithoutErrorCode(t *testing.T) {
+	t.Parallel()
+	resp := &kmsg.DescribeLogDirsResponse{Version: 2}
+	require.ErrorIs(t, LogDirsError(resp), kerr.ClusterAuthorizationFailed)
+	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{{Dir: "/data"}}
+	require.NoError(t, LogDirsError(resp))
+}

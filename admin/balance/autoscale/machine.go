@@ -25,6 +25,9 @@ type Demand struct {
 	ForReplicas       int `json:"forReplicas"`
 	ReplicationFactor int `json:"replicationFactor"` // The largest of any partition.
 
+	// LacksDiskSizes is true if no disk capacity is known.
+	LacksDiskSizes bool `json:"-"`
+
 	// The totals over all replicas. WriteRate is in bytes per second.
 	Bytes     int64   `json:"bytes"`
 	WriteRate float64 `json:"writeRate"`
@@ -35,6 +38,7 @@ type Demand struct {
 func computeDemand(s planner.Snapshot, opts *Options, fraction float64) Demand {
 	d := Demand{Brokers: len(s.Brokers)}
 	maxBytes := meanCapacity(s.Brokers) * opts.TargetDiskPercent / 100 * fraction
+	d.LacksDiskSizes = maxBytes == 0
 	maxRate := opts.TargetWriteRate * fraction
 	var forBytes, forRate float64
 	for i := range s.Partitions {

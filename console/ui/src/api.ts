@@ -1,6 +1,6 @@
 import { useCallback, useLayoutEffect, useState } from 'preact/hooks'
 import type { CountTable, ErrorResponse, Message, Progress, SkippedOffsets } from './api_gen'
-import { gaps, outages, useReport } from './reports'
+import { gaps, omissions, outages, useReport } from './reports'
 import { encodeName } from './router'
 
 // The response types are generated from the Go structs; see apitypes_test.go in package console.
@@ -52,8 +52,8 @@ type StreamEvents = {
   incomplete: string[]
 }
 
-// Gaps is the field that any response has if it lacks data; see admin.Gap.
-export type Gaps = { incomplete?: string[] }
+// Gaps has the fields that any response has if it lacks data; see admin.Gap and admin.Cluster.Omit.
+export type Gaps = { incomplete?: string[]; leftOut?: string[] }
 
 // open returns the successful response of a streaming endpoint.
 export async function open(url: string, signal: AbortSignal, body?: string): Promise<Response> {
@@ -117,6 +117,7 @@ export function useApi<T>(url: string, seconds = 5): Polled<T & Gaps> & { refres
   const [state, set] = useState<Polled<T & Gaps> & { url: string }>({ url })
   const current: Polled<T & Gaps> = state.url === url ? state : {}
   useReport(gaps, current.data?.incomplete)
+  useReport(omissions, current.data?.leftOut)
   useReport(outages, current.isOutage ? (current.receivedAt ?? 0) : undefined)
   const [refreshCount, setRefreshCount] = useState(0)
   const refresh = useCallback(() => setRefreshCount(n => n + 1), [])
@@ -133,8 +134,8 @@ export function useApi<T>(url: string, seconds = 5): Polled<T & Gaps> & { refres
         set({ url, data, receivedAt: Date.now() })
       } catch (e) {
         if (controller.signal.aborted) return
-        if (!(e instanceof HttpError) || e.status >= 500) delay = Math.min(seconds, retrySeconds)
         const status = e instanceof HttpError ? e.status : undefined
+        if (!status || (status >= 500 && status !== 501)) delay = Math.min(seconds, retrySeconds)
         const isGone = status === 403 || status === 404
         set(last => ({
           ...(last.url === url && !isGone && last),

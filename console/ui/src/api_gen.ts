@@ -487,6 +487,7 @@ export type HangingTransaction = {
 export type Health = {
   // health.Report
   status: 'healthy' | 'degraded' | 'unknown' | 'unhealthy'
+  isRestricted?: boolean
   summary: string
   time: string
   problems: Problem[]

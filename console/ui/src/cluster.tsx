@@ -5,6 +5,7 @@ import {
   type Broker,
   type BrokerDetail,
   type Cluster,
+  type Gaps,
   type List,
   type LogDir,
   type Problem,
@@ -44,6 +45,8 @@ const statusKinds = {
 const isDenied = (p: Problem) =>
   p.code === 'stale_data' && p.message.includes('AUTHORIZATION_FAILED')
 
+const isRestricted = ({ health }: Cluster) => health.isRestricted || health.problems.some(isDenied)
+
 // useCluster omits the last report after a failed refresh, because that is when it is likely to be wrong.
 function useCluster() {
   const response = useApi<Cluster>(api('cluster'))
@@ -53,7 +56,7 @@ function useCluster() {
 export function Overview() {
   const response = useCluster(),
     c = response.data
-  const isHidden = !!c?.health.problems.length && c.health.problems.every(isDenied)
+  const isHidden = !!c && isRestricted(c) && c.health.problems.every(isDenied)
   const status =
     isHidden || response.isOutage ? undefined : response.error ? 'unknown' : c?.health.status
   const session = useContext(SessionContext)
@@ -98,11 +101,11 @@ export function Overview() {
   )
 }
 
-function Problems({ of: { health } }: { of: Cluster }) {
-  const all = [...health.problems, ...(health.notices ?? [])]
+function Problems({ of: c }: { of: Cluster }) {
+  const all = [...c.health.problems, ...(c.health.notices ?? [])]
   return (
     <>
-      {all.some(isDenied) && (
+      {isRestricted(c) && (
         <p class="scope">
           Your permissions hide some of the cluster's health. The figures cover only{' '}
           <a href={link('topics')}>your topics</a>.
@@ -133,10 +136,9 @@ const ProblemList = ({ of }: { of: Problem[] }) =>
     </ul>
   ) : null
 
-const isForbidden = (b: Broker) => !!b.error?.includes('AUTHORIZATION')
-const isUnreachable = (b: Broker) => !!b.error && !isForbidden(b)
+const isUnreachable = (b: Broker) => !!b.error
 
-function ClusterTiles({ of: c }: { of: Cluster }) {
+function ClusterTiles({ of: c }: { of: Cluster & Gaps }) {
   const h = c.health,
     unwritable = h.offline + h.underMinIsr
   const internal = (n: number) => n > 0 && `and ${formatCount(n)} internal`
@@ -147,7 +149,9 @@ function ClusterTiles({ of: c }: { of: Cluster }) {
     missing = h.downBrokers.length + unreachable
   const partitionCount = (n: number) => formatCount(unreachable > 0 ? -1 : n)
   const hasNoQuorum = h.problems.some(p => p.code === 'no_quorum')
-  const isMinIsrUnknown = h.problems.some(p => p.message.includes('read min.insync.replicas'))
+  const isMinIsrUnknown = [...h.problems.map(p => p.message), ...(c.leftOut ?? [])].some(text =>
+    /(read|out|[;,]) min\.insync\.replicas/.test(text),
+  )
   return (
     <div class="tiles">
       <Tile name="Brokers" bad={missing > 0} note={unreachable > 0 && `${unreachable} unreachable`}>
@@ -365,7 +369,7 @@ const BrokerTiles = ({ of: b }: { of: BrokerDetail }) => (
   <div class="tiles">
     <Tile name="Log size">{bytes(logSize(b))}</Tile>
     <Tile name="Log directories" bad={b.logDirs.some(d => d.error)}>
-      {b.error ? '–' : b.logDirs.length}
+      {b.logDirs.length || '–'}
     </Tile>
     <Tile name="Rack">{b.rack ?? '–'}</Tile>
   </div>
@@ -373,9 +377,9 @@ const BrokerTiles = ({ of: b }: { of: BrokerDetail }) => (
 
 const LogDirs = ({ of: b }: { of: BrokerDetail }) => (
   <>
-    <h2>Log directories</h2>
+    {(b.error || b.logDirs.length > 0) && <h2>Log directories</h2>}
     <ErrorMessage of={b.error} />
-    {!b.error && (
+    {b.logDirs.length > 0 && (
       <DataTable
         label="Log directories"
         rows={b.logDirs}

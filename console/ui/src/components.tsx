@@ -1,7 +1,7 @@
 import { createContext, type ComponentChildren } from 'preact'
 import { useContext, useEffect, useRef } from 'preact/hooks'
 import type { Polled, Session } from './api'
-import { gaps, useReported } from './reports'
+import { gaps, omissions, useReported } from './reports'
 import { link } from './router'
 
 const numberFormat = new Intl.NumberFormat('en')
@@ -93,10 +93,30 @@ export function IncompleteNotice() {
   ) : null
 }
 
+const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1)
+
+// OmissionNotice names the data that the cluster does not support or permit. That is no fault.
+export function OmissionNotice() {
+  const lines = [...new Set(useReported(omissions).flat())].sort()
+  return lines.length ? (
+    <p class="left-out muted">{lines.map(line => `${capitalize(line)}.`).join(' ')}</p>
+  ) : null
+}
+
+// declineReason returns a sentence if the cluster does not support or permit a request.
+function declineReason({ status, error = '' }: Polled<unknown>) {
+  if (status === 501) return `${capitalize(error)}.`
+  const [code, resource] = /^(\w+)_AUTHORIZATION_FAILED/.exec(error) ?? []
+  const name = resource?.toLowerCase().replace('_id', ' ID')
+  return code && `The ACLs of the ${name} do not permit you to see this (${code}).`
+}
+
 // Pending renders a request's error, or a placeholder until its first response arrives. OutageNotice reports an
 // outage once for the whole page.
 export const Pending = ({ of }: { of: Polled<unknown> }) =>
-  of.isOutage ? null : of.error ? (
+  of.isOutage ? null : declineReason(of) ? (
+    <p class="empty">{declineReason(of)}</p>
+  ) : of.error ? (
     <ErrorMessage
       of={
         of.data && of.receivedAt

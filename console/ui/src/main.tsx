@@ -3,7 +3,7 @@ import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import 'uplot/dist/uPlot.min.css'
 import './style.css'
 import { api, errorMessage, useApi, type Session } from './api'
-import { Badge, ErrorMessage, IncompleteNotice, SessionContext } from './components'
+import { Badge, ErrorMessage, IncompleteNotice, OmissionNotice, SessionContext } from './components'
 import { ActionHost, Input, Notifications, notify } from './forms'
 import { Navigation } from './navigation'
 import { OutageNotice } from './outage'
@@ -179,6 +179,7 @@ function App() {
             )
           )}
         </div>
+        <OmissionNotice />
         <Notifications />
       </main>
     </>

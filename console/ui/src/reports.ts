@@ -8,6 +8,9 @@ class Reports<T> extends EventTarget {
 // gaps holds the messages about the data that the responses on the page lack.
 export const gaps = new Reports<string[]>()
 
+// omissions holds the lines about the data that the cluster does not support or permit.
+export const omissions = new Reports<string[]>()
+
 // While the console's server does not respond, outages holds the time of each response on the page, or 0.
 export const outages = new Reports<number>()
 

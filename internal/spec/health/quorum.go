@@ -20,6 +20,9 @@ const voterTimeout = 10 * time.Second
 type Quorum struct {
 	// Known is false if the state could not be requested, for example without authorization.
 	Known bool `json:"known"`
+	// IsLeftOut is true if the cluster has declined the request, and its health is judged without the quorum.
+	// Only a client sets it.
+	IsLeftOut bool `json:"-"`
 	// Leader is the active controller, or -1 if no controller responded as the active one.
 	Leader        int32 `json:"leader"`
 	Epoch         int32 `json:"epoch"`

@@ -183,6 +183,8 @@ type Problem struct {
 // Report is the health of a cluster.
 type Report struct {
 	Status Status `json:"status"`
+	// IsRestricted is true if the report covers only what the principal's ACLs let it see.
+	IsRestricted bool `json:"isRestricted,omitempty"`
 	// Summary is the message of the first problem, or the cluster's size if there is none.
 	Summary  string    `json:"summary"`
 	Time     time.Time `json:"time"`
@@ -207,7 +209,7 @@ type Report struct {
 func Evaluate(s *Snapshot) *Report {
 	p := &s.Partitions
 	r := &Report{
-		Status: Healthy, Time: s.Time, Controller: -1,
+		Status: Healthy, IsRestricted: s.IsRestricted, Time: s.Time, Controller: -1,
 		Problems: []Problem{}, Voters: []int32{}, LiveBrokers: []int32{}, DownBrokers: []int32{},
 		Partitions: p.Total, Offline: p.Offline.Count, UnderMinISR: p.UnderMinISR.Count,
 		UnderReplicated: p.UnderReplicated.Count, Reassigning: p.Reassigning,
@@ -403,6 +405,8 @@ func (r *Report) checkQuorum(s *Snapshot) {
 		r.Voters = append(r.Voters, v.ID)
 	}
 	switch {
+	case q.IsLeftOut:
+		return
 	case !q.Known:
 		r.add(Problem{
 			Code:     StaleData,

@@ -54,6 +54,11 @@ func CheckRestart(s *Snapshot, node int32, opts RestartOptions) *RestartCheck {
 			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message, TLS: hasRejectedTLSFiles})
 		}
 	}
+	if s.IsRestricted {
+		c.Reasons = append(c.Reasons, RestartReason{
+			Message: "the principal needs Describe on the cluster and DescribeConfigs on the topics for this check",
+		})
+	}
 	c.checkUntrustedPeers(s)
 	if s.Quorum.HasLeader() {
 		c.checkQuorum(s)

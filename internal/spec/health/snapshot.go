@@ -41,6 +41,8 @@ type Snapshot struct {
 	SharedAddresses []SharedAddress `json:"sharedAddresses,omitempty"`
 	// Gaps describes the data that could not be collected. A Snapshot with gaps is never healthy.
 	Gaps []string `json:"gaps,omitempty"`
+	// IsRestricted is true if ACLs have hidden some data from the client that has collected the Snapshot.
+	IsRestricted bool `json:"-"`
 }
 
 // Broker is a broker's registration in the cluster metadata.
