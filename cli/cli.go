@@ -275,11 +275,27 @@ func isReadOnly(cmd *cobra.Command) bool {
 		"plan", "quorum", "show", "status", "trace", "verify", "wait":
 		return true
 	case "consume": // A group's member commits offsets or acknowledges records.
+		if cmd.HasParent() && cmd.Parent().Name() == "perf" { // Without a topic, it fills a temporary one.
+			return cmd.Flags().NArg() > 0
+		}
 		return !cmd.Flags().Changed("group") && !cmd.Flags().Changed("share-group")
 	case "console":
 		return !cmd.Flags().Changed(allowWritesFlag)
+	case "create":
+		return cmd.HasParent() && cmd.Parent().Name() == "backup"
+	case "config", "mode": // The subcommands of schema show the settings unless a flag changes one.
+		return !slices.ContainsFunc([]string{
+			"set", "unset", "alias", "compatibility", "compatibility-group", "normalize", "validate-new-schemas",
+		}, cmd.Flags().Changed)
 	}
 	return false
+}
+
+// isDryRun reports whether cmd only shows a change. It may ask the brokers to validate that change.
+func isDryRun(cmd *cobra.Command) bool {
+	dryRun, _ := cmd.Flags().GetBool("dry-run") // They are zero for a command without the flag.
+	planFile, _ := cmd.Flags().GetString("plan")
+	return dryRun || planFile != "" || cmd.Name() == "diff"
 }
 
 // parentCommand returns a command that only groups subcommands.

@@ -88,7 +88,7 @@ func (t testCLI) setDefaultBroker(cmd *cobra.Command) {
 }
 
 var slowResponseNotice = regexp.MustCompile(`(?m)^(` + strings.Join([]string{
-	`waiting for a response from \S+`,
+	`waiting for (a response from|the credentials for) \S+`,
 	`retrying after (UNKNOWN_TOPIC|NOT_LEADER)_.*`,
 	// The progress of a backup, a restore and a schema import.
 	`reading the store and the cluster(; retrying: .*)?`,

@@ -24,10 +24,23 @@ var clientProperties = map[string][]string{
 	"client.id":                             nil,
 	"retry.backoff.ms":                      nil,
 	"security.protocol":                     {"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"},
-	"sasl.mechanism":                        {"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"},
+	"sasl.mechanism":                        properties.Mechanisms(),
 	"sasl.jaas.config":                      nil,
 	"sasl.username":                         nil,
 	"sasl.password":                         nil,
+	properties.TokenEndpointProperty:        nil,
+	properties.ClientIDProperty:             nil,
+	properties.ClientSecretProperty:         nil,
+	properties.ScopeProperty:                nil,
+	properties.TokenCommandProperty:         nil,
+	"sasl.oauthbearer.method":               {"oidc", "default"},
+	"sasl.oauthbearer.client.id":            nil,
+	"sasl.oauthbearer.client.secret":        nil,
+	"sasl.oauthbearer.extensions":           nil,
+	"sasl.oauthbearer.header.urlencode":     {"true", "false"},
+	"sasl.login.callback.handler.class":     nil,
+	"sasl.client.callback.handler.class":    nil,
+	"https.ca.location":                     nil,
 	"ssl.ca.location":                       nil,
 	"ssl.certificate.location":              nil,
 	"ssl.key.location":                      nil,
@@ -59,6 +72,13 @@ var clientProperties = map[string][]string{
 	schema.UserInfoProperty:                 nil,
 	schema.TokenProperty:                    nil,
 	schema.CredentialsSourceProperty:        {"URL", "USER_INFO", schema.InheritSASL},
+	schema.BearerSourceProperty:             {schema.StaticToken, schema.OAuthBearer, schema.InheritOAuth},
+	schema.TokenEndpointProperty:            nil,
+	schema.ClientIDProperty:                 nil,
+	schema.ClientSecretProperty:             nil,
+	schema.ScopeProperty:                    nil,
+	schema.LogicalClusterProperty:           nil,
+	schema.IdentityPoolProperty:             nil,
 }
 
 // lookupProperty returns the entry of clientProperties for name. The registry's TLS settings and credentials
@@ -208,7 +228,7 @@ func explainMissingBroker(props properties.Properties) string {
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		_, known := lookupProperty(name)
 		family, _, _ := strings.Cut(name, ".")
-		isHarmless := slices.Contains([]string{"ssl", "sasl", "config"}, family) || strings.HasSuffix(name, ".ms")
+		isHarmless := slices.Contains([]string{"ssl", "sasl", "https", "config"}, family) || strings.HasSuffix(name, ".ms")
 		if !known && !isHarmless {
 			// The message omits the name, because in a file of another kind it may be a password.
 			return "it has unknown properties, and none is bootstrap.servers"

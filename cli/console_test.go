@@ -18,8 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin/schema"
+	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -183,6 +185,9 @@ func TestReadOnlyClientCannotWrite(t *testing.T) {
 	defer client.Close()
 	_, err = kadm.NewClient(client).DeleteTopic(t.Context(), "orders")
 	require.Error(t, err)
+	_, err = kclient.Send(t.Context(), client, kmsg.NewPtrDeleteACLsRequest())
+	require.ErrorContains(t, err, "read-only")
+	require.True(t, kclient.IsRejection(err), "a retry cannot help")
 	require.Error(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	_, err = props.NewClient(kgo.AllowAutoTopicCreation())
 	require.ErrorIs(t, err, properties.ErrReadOnly)

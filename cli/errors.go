@@ -93,7 +93,7 @@ func connectErrorCause(err error) error {
 // bootstrapError explains why the initial request failed on every bootstrap server.
 func (s *session) bootstrapError(err error) error {
 	if errors.As(err, new(*kerr.Error)) {
-		remedy := "Correct the user name and password in sasl.jaas.config, or in sasl.username and sasl.password"
+		remedy := s.props.LoginRemedy()
 		if errors.Is(err, kerr.UnsupportedSaslMechanism) {
 			remedy = "Set sasl.mechanism to one of the listener's sasl.enabled.mechanisms"
 		} else if errors.Is(err, kerr.IllegalSaslState) {

@@ -34,11 +34,11 @@ const (
 // profilePath returns the path of a file in the profile directory. A profile is a Java client
 // properties file, so Kafka's tools can use it too.
 func profilePath(file string) (string, error) {
-	dir, err := os.UserConfigDir()
+	dir, err := properties.ProfileDir()
 	if err != nil {
-		return "", fmt.Errorf("failed to locate the profile directory: %w", err)
+		return "", err
 	}
-	return filepath.Join(dir, "minikafka", "profiles", file), nil
+	return filepath.Join(dir, file), nil
 }
 
 // profileFile validates a profile name and returns the path of its properties file.
@@ -115,17 +115,21 @@ func readProfile(name string) (properties.Properties, error) {
 // formatProperties encodes properties in Java's format, which is ASCII with \u escapes.
 func formatProperties(props properties.Properties) string {
 	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(props)) {
-		b.WriteString(name + "=")
-		for i, unit := range utf16.Encode([]rune(props[name])) {
+	write := func(text, special string) {
+		for i, unit := range utf16.Encode([]rune(text)) {
 			isPrintable := unit >= ' ' && unit <= '~'
 			isLeadingSpace := unit == ' ' && i == 0
-			if !isPrintable || unit == '\\' || isLeadingSpace {
+			if !isPrintable || isLeadingSpace || strings.ContainsRune(special, rune(unit)) {
 				fmt.Fprintf(&b, `\u%04x`, unit)
 			} else {
 				b.WriteRune(rune(unit))
 			}
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		write(name, `\ =:#!`) // A name from a client file must not turn into properties.TokenCommandProperty.
+		b.WriteString("=")
+		write(props[name], `\`)
 		b.WriteString("\n")
 	}
 	return b.String()
@@ -187,7 +191,7 @@ func profileCreateCommand() *cobra.Command {
 		if err := makeLocationsAbsolute(props); err != nil {
 			return err
 		}
-		if err := props.CheckLogin(); err != nil {
+		if err := cmp.Or(props.CheckSupported(), props.CheckLogin()); err != nil {
 			return usageError("%w", err)
 		}
 		if err := writePrivateFile(path, formatProperties(props)); err != nil {
@@ -247,12 +251,14 @@ func profileShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		secret := regexp.MustCompile(`password|jaas|\.key$|user\.info$|token$`)
+		secret := regexp.MustCompile(`password|jaas|\.key$|user\.info$|token$|secret$|command$`)
 		for name, value := range props {
 			if _, known := lookupProperty(name); !known || secret.MatchString(name) {
 				props[name] = "[hidden]"
 			} else if name == schema.URLProperty || name == connect.URLProperty {
 				props[name] = properties.RedactURLs(value)
+			} else if strings.HasSuffix(name, ".endpoint.url") && strings.ContainsAny(value, "@?") {
+				props[name] = "[hidden]"
 			}
 		}
 		return s.printResult(props, func() { s.printf("%s", humanize.Lines(formatProperties(props))) })

@@ -69,8 +69,10 @@ func (s *session) registry() (*schema.Client, error) {
 	if err != nil {
 		return nil, usageError("%w", err)
 	}
-	return registry, nil
+	return registry.WithNotices(s.printRegistryNotice), nil
 }
+
+func (s *session) printRegistryNotice(notice string) { s.printAsyncNotice("%s", notice) }
 
 // optionalRegistry is like registry for a command that may not need it. A client properties file that was written
 // for an application can hold any registry settings, so their errors are returned only by requests.

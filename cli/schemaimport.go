@@ -25,6 +25,7 @@ const importLockedAdvice = "The destination remains in the mode IMPORT and rejec
 
 // schemaImportCmd holds the flags of schema import.
 type schemaImportCmd struct {
+	notify                                      func(string)
 	from, fromConfig, fromFile, toContext, mode string
 	recoverIDs                                  bool
 }
@@ -85,7 +86,7 @@ func (c *schemaImportCmd) source() (*schema.Client, error) {
 	if err != nil {
 		return nil, usageError("invalid source: %w", err)
 	}
-	return source, nil
+	return source.WithNotices(c.notify), nil
 }
 
 func (c *schemaImportCmd) plan(
@@ -132,6 +133,7 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error
 			_, _ = fmt.Fprintf(s.stderr, "%s: %d of %d\n", phase, done, total)
 		}
 	}
+	c.notify = s.printRegistryNotice
 	plan, err := c.plan(ctx, destination, progress)
 	if errors.Is(err, schema.ErrConflict) && !c.recoverIDs {
 		return fmt.Errorf("%w\nNothing was changed. Import into an empty registry, or into a new context with "+

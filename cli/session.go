@@ -57,6 +57,7 @@ type session struct {
 	stderr      io.Writer
 	servers     string
 	hasPinged   bool
+	isDryRun    bool  // Unlike DryRun, it is also true for diff.
 	connectErr  error // The complete error of connect, or nil.
 	unreachable atomic.Pointer[unreachableBroker]
 	// Set by long-running commands, which report broker outages and keep retrying.
@@ -89,12 +90,13 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, err
 	}
 	s := &session{
-		ctx:     cmd.Context(),
-		props:   props,
-		profile: profile,
-		in:      cmd.InOrStdin(),
-		out:     bufio.NewWriter(cmd.OutOrStdout()),
-		stderr:  cmd.ErrOrStderr(),
+		ctx:      cmd.Context(),
+		props:    props,
+		profile:  profile,
+		isDryRun: isDryRun(cmd),
+		in:       cmd.InOrStdin(),
+		out:      bufio.NewWriter(cmd.OutOrStdout()),
+		stderr:   cmd.ErrOrStderr(),
 	}
 	if err := s.resolveProperties(); err != nil {
 		return nil, err
@@ -105,7 +107,7 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		}
 	}
 	// The clients would fail at their first write; see properties.ReadOnlyProperty. This says why, before any work.
-	if props.IsReadOnly() && !isReadOnly(cmd) && !o.onlyReads {
+	if props.IsReadOnly() && !isReadOnly(cmd) && !s.isDryRun && !o.onlyReads {
 		return nil, exitErrorf(exitFailure, "%s can write, but %w; use another profile", cmd.CommandPath(),
 			properties.ErrReadOnly)
 	}
@@ -129,6 +131,10 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
 		return s, nil
 	}
+	if err := s.fetchCredentials(); err != nil {
+		s.close()
+		return nil, err
+	}
 	if err := s.checkProject(); err != nil {
 		s.close()
 		return nil, err
@@ -142,6 +148,23 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, err
 	}
 	return s, nil
+}
+
+// fetchCredentials waits for the token or the AWS credentials, which can take longer than bootstrapTimeout.
+func (s *session) fetchCredentials() error {
+	done := make(chan error, 1)
+	go func() { done <- s.props.FetchCredentials(s.ctx) }()
+	var err error
+	select {
+	case err = <-done:
+	case <-time.After(waitNoticeDelay):
+		s.printAsyncNotice("waiting for the credentials for %s", s.servers)
+		err = <-done
+	}
+	if err != nil {
+		return s.nameProfile(exitErrorf(exitFailure, "authentication to %s failed: %w", s.servers, err))
+	}
+	return nil
 }
 
 const connectsLaterAnnotation = "connectsLater"
@@ -189,7 +212,11 @@ func withDefaultPort(servers string) string {
 
 // newClient creates a Kafka client from the session's properties and extraOpts.
 func (s *session) newClient(extraOpts ...kgo.Opt) (*kgo.Client, error) {
-	return s.props.NewClient(append([]kgo.Opt{
+	create := s.props.NewClient
+	if s.isDryRun {
+		create = s.props.NewDryRunClient
+	}
+	return create(append([]kgo.Opt{
 		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout),
 		kgo.MetadataMinAge(10 * time.Millisecond),
 	}, extraOpts...)...)

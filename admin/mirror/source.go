@@ -14,6 +14,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/bearer"
 	"minikafka/internal/lib/certs"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
@@ -41,7 +42,9 @@ func newSource(servers []string, secret *mirrorspec.Secret) (*cluster, error) {
 	if secret.TLS != nil {
 		opts = append(opts, kgo.Dialer(certs.Dialer(secret.TLSConfig).DialContext))
 	}
-	if a := secret.SASL; a != nil {
+	if a := secret.SASL; a != nil && a.OAuth != nil {
+		opts = append(opts, kgo.SASL(a.OAuth))
+	} else if a != nil {
 		login := properties.Login{Mechanism: a.Mechanism, Username: a.Username, Password: a.Password}
 		mechanism, _ := login.SASL() // Validate has accepted the mechanism.
 		opts = append(opts, kgo.SASL(mechanism))
@@ -93,6 +96,8 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 		return admin.Errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
 			"(minikafka mirror alter replaces stored credentials)",
 			servers, apiErr.Message)
+	case errors.Is(err, bearer.ErrNoToken):
+		return admin.Errorf(admin.ErrUnavailable, "authentication to the source %s failed: %v", servers, err)
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return admin.Errorf(admin.ErrRejected,
 			"failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config",

@@ -21,6 +21,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/bearer"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/spec/registryspec"
@@ -56,6 +57,8 @@ type Client struct {
 	err    error // If not nil, the result of every request.
 	// isReadOnly rejects the requests that write.
 	isReadOnly bool
+	pacer      *pacer       // Nil for the built-in registry, whose requests are not repeated.
+	notify     func(string) // See WithNotices. It may be nil.
 }
 
 // Misconfigured returns a Client whose requests fail with ErrMisconfigured and the text of cause. It lets invalid
@@ -140,7 +143,9 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 		path.WriteString("/" + url.PathEscape(segment))
 	}
 	ctx = sr.WithParams(ctx, sr.RawParams(r.query))
-	return c.categorize(c.rest.Do(ctx, cmp.Or(r.method, http.MethodGet), path.String(), r.body, result))
+	return c.categorize(c.retry(ctx, &r, func() error {
+		return c.rest.Do(ctx, cmp.Or(r.method, http.MethodGet), path.String(), r.body, result)
+	}))
 }
 
 // errNoEndpoint accompanies admin.ErrUnavailable if the server does not know the path.
@@ -162,6 +167,12 @@ func (c *Client) categorize(err error) error {
 	if !ok {
 		if urlErr, ok := errors.AsType[*url.Error](err); ok {
 			err = urlErr.Err
+		}
+		switch {
+		case errors.Is(err, errPaused):
+			return admin.Errorf(errors.Join(admin.ErrUnavailable, errPaused), "%s is unavailable: %v", c, err)
+		case errors.Is(err, bearer.ErrNoToken):
+			return admin.Errorf(ErrDenied, "authentication to %s failed: %v", c, err)
 		}
 		return admin.Errorf(admin.ErrUnavailable, "failed to reach %s: %v", c, err)
 	}

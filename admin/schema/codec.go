@@ -308,6 +308,9 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 	case !hasSchema && !misses.allows(key.id):
 		return &cacheEntry{err: errTooManyMisses}
 	}
+	if hasSchema {
+		ctx = context.WithValue(ctx, noRetries{}, true)
+	}
 	entry := d.fetch(ctx, new(*key)) // With key itself, each record would allocate it.
 	end := d.now()
 	switch {
@@ -359,6 +362,10 @@ func (d *Decoder) store(key *schemaKey, entry *cacheEntry) {
 
 func (d *Decoder) fetch(ctx context.Context, key *schemaKey) *cacheEntry {
 	found, err := d.read(ctx, key)
+	// The timeout of a lookup is meant for a registry that hangs, and not for one that says when to return.
+	if errors.Is(err, errPaused) && ctx.Value(noRetries{}) == nil && d.Registry.awaitTurn(ctx) == nil {
+		found, err = d.read(ctx, key)
+	}
 	if errors.Is(err, admin.ErrNotFound) && found.version == nil {
 		err = admin.Errorf(admin.ErrNotFound, "the registry has no %s", key)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func BuiltIn(cluster kmsg.Requestor) *Client {
 }
 
 // New returns a Client for the registry at URLProperty. It does not use the Kafka connection's credentials
-// unless CredentialsSourceProperty is InheritSASL, and never its TLS settings. It sends no request.
+// unless InheritSASL or InheritOAuth selects them, and never its TLS settings. It sends no request.
 func New(props properties.Properties) (*Client, error) {
 	urls, user, err := properties.ParseURLs(props[URLProperty])
 	if errors.Is(err, properties.ErrMixedCredentials) {
@@ -57,8 +58,15 @@ func New(props properties.Properties) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newClient(urls, "the schema registry at "+strings.Join(urls, ","), transport, auth...)
-	c.isReadOnly = props.IsReadOnly()
+	paced := &pacer{RoundTripper: transport}
+	var authorized http.RoundTripper = paced
+	if len(auth) == 0 { // Credentials in the URL take precedence.
+		if authorized, err = withBearer(props, paced); err != nil {
+			return nil, err
+		}
+	}
+	c := newClient(urls, "the schema registry at "+strings.Join(urls, ","), authorized, auth...)
+	c.isReadOnly, c.pacer = props.IsReadOnly(), paced
 	return c, nil
 }
 
@@ -68,10 +76,10 @@ func IsProperty(name string) bool {
 		strings.HasPrefix(name, "bearer.auth.")
 }
 
-// credentials returns the option that authenticates requests, if any. user is from a URL and may be nil.
+// credentials returns the option for basic authentication, if any. user is from a URL and may be nil.
 func credentials(props properties.Properties, user *url.Userinfo) ([]sr.ClientOpt, error) {
 	property := func(name string) string { return cmp.Or(props[name], props[PropertyPrefix+name]) }
-	userInfo, token, source := property(UserInfoProperty), property(TokenProperty), property(CredentialsSourceProperty)
+	userInfo, source := property(UserInfoProperty), property(CredentialsSourceProperty)
 	name, password, ok := strings.Cut(userInfo, ":")
 	switch {
 	case !slices.Contains([]string{"", "URL", "USER_INFO", InheritSASL}, source):
@@ -80,10 +88,12 @@ func credentials(props properties.Properties, user *url.Userinfo) ([]sr.ClientOp
 	case user != nil:
 		name = user.Username()
 		password, _ = user.Password()
-	case userInfo != "" && token != "":
+	case userInfo != "" && property(TokenProperty) != "":
 		return nil, fmt.Errorf("set only one of %s and %s", UserInfoProperty, TokenProperty)
-	case token != "":
-		return []sr.ClientOpt{sr.BearerToken(token)}, nil
+	case userInfo != "" && bearerSource(props) != "":
+		return nil, fmt.Errorf("set only one of %s and %s", UserInfoProperty, BearerSourceProperty)
+	case bearerSource(props) != "":
+		return nil, nil
 	case source == InheritSASL:
 		name, password, ok = props.PasswordLogin()
 		if !ok {

@@ -180,6 +180,7 @@ func featureSuites() []suite {
 		},
 		{name: "records", budget: 75 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
 		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
+		{name: "login", budget: time.Minute, packages: "./features/login", needs: "kafka"},
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -34,6 +35,10 @@ const NoTimeout time.Duration = -1
 // ErrTimeout reports that the timeout of one request expired before the caller's context did. Send and
 // Call wrap it together with context.DeadlineExceeded.
 var ErrTimeout = errors.New("no response")
+
+// unknownRequestKey is the message of franz-go's unexported error for an API that kgo.MaxVersions omits, as that of a
+// read-only client does. TestReadOnlyClientCannotWrite fails if it changes.
+const unknownRequestKey = "request key is unknown"
 
 // Request is a kmsg request whose response has type R.
 type Request[R kmsg.Response] interface {
@@ -121,6 +126,8 @@ func Call[T any](ctx context.Context, timeout time.Duration, call func(context.C
 		r.err = ctx.Err()
 	}
 	switch {
+	case r.err != nil && r.err.Error() == unknownRequestKey: // As a Kafka error, it is not retried.
+		r.err = &Error{Code: kerr.PolicyViolation, Message: "the connection is read-only"}
 	case !errors.Is(r.err, context.DeadlineExceeded):
 	case errors.Is(context.Cause(ctx), ErrTimeout):
 		r.err = fmt.Errorf("%w within %v: %w", ErrTimeout, timeout, r.err)

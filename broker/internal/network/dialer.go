@@ -61,6 +61,9 @@ type secureDialer struct {
 	jaas      security.JAASEntry
 	// external is true if the peer belongs to another cluster and may be an older version.
 	external bool
+	// oauth replaces jaas for a mirror that logs in to the broker at address with OAUTHBEARER.
+	oauth   *mirrorspec.OAuth
+	address string
 }
 
 func (p secureDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -109,6 +112,8 @@ func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mi
 			mechanism: sasl.Mechanism,
 			jaas:      jaas,
 			external:  true,
+			oauth:     sasl.OAuth,
+			address:   address,
 		}.authenticate(ctx, ready)
 	}
 	if err != nil {
@@ -145,7 +150,7 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	if err := kerr.ErrorForCode(resp.(*kmsg.SASLHandshakeResponse).ErrorCode); err != nil {
 		return nil, fmt.Errorf("SASL %s handshake failed: %w", p.mechanism, err)
 	}
-	next, err := security.NewSASLClient(p.mechanism, p.jaas)
+	next, err := p.newSASLClient(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -173,13 +178,27 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 			nc = saslSessionConn{nc, start.Add(time.Duration(ms) * time.Millisecond / 10 * 8)}
 		}
 		if len(challenge) == 0 {
-			if p.mechanism != security.Plain {
+			if p.mechanism != security.Plain && p.oauth == nil {
 				return nil, fmt.Errorf("SASL %s authentication failed: server did not prove that it knows the password",
 					p.mechanism)
 			}
 			return nc, nil
 		}
 	}
+}
+
+func (p secureDialer) newSASLClient(ctx context.Context) (security.SASLClient, error) {
+	if p.oauth == nil {
+		return security.NewSASLClient(p.mechanism, p.jaas)
+	}
+	session, first, err := p.oauth.Authenticate(ctx, p.address)
+	return func(challenge []byte) ([]byte, error) {
+		if len(challenge) == 0 {
+			return first, nil
+		}
+		_, reply, err := session.Challenge(challenge) // The challenge is an error, which the client acknowledges.
+		return reply, err
+	}, err
 }
 
 // ClientTLSConfig returns a new TLS configuration for connecting to the named listener at host,

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
 	"minikafka/internal/lib/textfile"
@@ -22,7 +23,8 @@ import (
 // security.protocol.
 type Properties map[string]string
 
-// Read parses a Java properties file. If file is empty, it returns empty Properties.
+// Read parses a Java properties file. If file is empty, it returns empty Properties. It rejects
+// TokenCommandProperty unless the file is a profile.
 func Read(file string) (Properties, error) {
 	if file == "" {
 		return Properties{}, nil
@@ -34,6 +36,10 @@ func Read(file string) (Properties, error) {
 	props, err := config.ParseProperties(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if props[TokenCommandProperty] != "" && !isProfile(file) {
+		return nil, fmt.Errorf("%s sets %s, but only a profile may run a command; remove that line, and "+
+			"pass it with -X to minikafka profile create", file, TokenCommandProperty)
 	}
 	return props, nil
 }
@@ -58,7 +64,9 @@ func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
 // NewClient returns a franz-go client configured from bootstrap.servers, client.id,
 // retry.backoff.ms, ReadOnlyProperty and the TLS and SASL properties. Other properties are ignored. opts take
 // precedence. The caller must close the client.
-func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) { return p.newClient(opts) }
+
+func (p Properties) newClient(opts []kgo.Opt, alsoIfReadOnly ...kmsg.Key) (*kgo.Client, error) {
 	p = maps.Clone(p) // The client reads the properties later, on its own goroutines.
 	servers, err := ParseBootstrapServers(p["bootstrap.servers"])
 	if err != nil {
@@ -71,7 +79,7 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id := p["client.id"]; id != "" {
 		all = append(all, kgo.ClientID(id))
 	}
-	usesTLS, usesSASL, err := p.securityProtocol()
+	usesTLS, _, err := p.securityProtocol()
 	if err != nil {
 		return nil, err
 	}
@@ -82,16 +90,15 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 		}
 		all = append(all, kgo.Dialer(dialer.DialContext))
 	}
-	if usesSASL {
-		login, err := p.login()
-		mechanism, mechanismErr := login.SASL()
-		if err := cmp.Or(err, mechanismErr); err != nil {
-			return nil, err
-		}
+	mechanism, err := p.mechanism()
+	if err != nil {
+		return nil, err
+	}
+	if mechanism != nil {
 		all = append(all, kgo.SASL(mechanism))
 	}
 	if p.IsReadOnly() {
-		return newReadOnlyClient(append(all, opts...))
+		return newReadOnlyClient(append(all, opts...), alsoIfReadOnly)
 	}
 	return kgo.NewClient(append(all, opts...)...)
 }
@@ -123,7 +130,9 @@ func ParseBootstrapServers(list string) ([]string, error) {
 // merging the properties file with the command-line properties. Errors never contain a resolved
 // value.
 func (p Properties) ResolveReferences() error {
-	resolved, err := config.ResolveReferences(p)
+	others := maps.Clone(p)
+	delete(others, TokenCommandProperty) // Another file can declare the providers.
+	resolved, err := config.ResolveReferences(others)
 	if err != nil {
 		return err
 	}

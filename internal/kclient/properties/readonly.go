@@ -26,11 +26,18 @@ func IsReadOnlyClient(client *kgo.Client) bool {
 	return versions != nil && !versions.HasKey(kmsg.Produce.Int16())
 }
 
-// newReadOnlyClient returns a client that knows only the APIs that read. It cannot send any other request, whatever
-// its caller does, and neither can a client that copies its options.
-func newReadOnlyClient(opts []kgo.Opt) (*kgo.Client, error) {
+// NewDryRunClient is like NewClient for a caller that sets ValidateOnly in every request that has the field.
+// ReadOnlyProperty then also permits those requests, and the Heartbeat without a member that checks a group's ACL.
+func (p Properties) NewDryRunClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	return p.newClient(opts,
+		kmsg.CreateTopics, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs, kmsg.AlterClientQuotas, kmsg.Heartbeat)
+}
+
+// newReadOnlyClient returns a client that knows only the APIs that read, and those in also. It cannot send any other
+// request, whatever its caller does, and neither can a client that copies its options.
+func newReadOnlyClient(opts []kgo.Opt, also []kmsg.Key) (*kgo.Client, error) {
 	all, reading := kversion.Stable(), new(kversion.Versions)
-	for _, key := range []kmsg.Key{
+	for _, key := range append([]kmsg.Key{
 		kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate, kmsg.Metadata, kmsg.FindCoordinator,
 		kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch, kmsg.DescribeTopicPartitions,
 		kmsg.ListGroups, kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.ShareGroupDescribe,
@@ -39,7 +46,7 @@ func newReadOnlyClient(opts []kgo.Opt) (*kgo.Client, error) {
 		kmsg.DescribeCluster, kmsg.DescribeQuorum, kmsg.DescribeLogDirs, kmsg.ListPartitionReassignments,
 		kmsg.DescribeConfigs, kmsg.ListConfigResources, kmsg.DescribeClientQuotas,
 		kmsg.DescribeACLs, kmsg.DescribeUserSCRAMCredentials, kmsg.DescribeDelegationToken,
-	} {
+	}, also...) {
 		if version, ok := all.LookupMaxKeyVersion(key.Int16()); ok {
 			reading.SetMaxKeyVersion(key.Int16(), version)
 		}

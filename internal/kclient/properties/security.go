@@ -27,7 +27,11 @@ func (p Properties) Canonical() Properties {
 	maps.Copy(c, p)
 	for name, value := range c {
 		// librdkafka keeps the spaces of a user name and a password.
-		if name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.mechanism") {
+		switch {
+		case strings.HasPrefix(name, "sasl.mechanism") && !config.HasPlaceholder(value):
+			c[name] = strings.ToUpper(strings.TrimSpace(value))
+		case name == "security.protocol", name == loginHandlerProperty, strings.HasPrefix(name, "ssl."),
+			strings.HasPrefix(name, "sasl.mechanism"), strings.HasPrefix(name, "sasl.oauthbearer."):
 			c[name] = strings.TrimSpace(value)
 		}
 	}
@@ -40,8 +44,12 @@ func (p Properties) Canonical() Properties {
 		return value != "" && !isTaken
 	}
 	rename("sasl.mechanisms", "sasl.mechanism", c["sasl.mechanism"] != "")
-	if c["ssl.ca.location"] == "probe" { // It selects the system's CAs.
-		delete(c, "ssl.ca.location")
+	rename("sasl.oauthbearer.client.id", ClientIDProperty, c[ClientIDProperty] != "")
+	rename("sasl.oauthbearer.client.secret", ClientSecretProperty, c[ClientSecretProperty] != "")
+	for _, name := range []string{"ssl.ca.location", "https.ca.location"} {
+		if c[name] == "probe" { // It selects the system's CAs.
+			delete(c, name)
+		}
 	}
 	hasTruststore := c["ssl.truststore.location"]+c["ssl.truststore.certificates"] != ""
 	if rename("ssl.ca.location", "ssl.truststore.location", hasTruststore) ||
@@ -57,6 +65,14 @@ func (p Properties) Canonical() Properties {
 // Override sets the properties of layer. A login or a store in layer also replaces one that p has in another form.
 func (p Properties) Override(layer Properties) {
 	layer = layer.Canonical()
+	// These would take precedence over the login of layer.
+	if layer["sasl.jaas.config"]+layer["sasl.password"]+layer[ClientIDProperty] != "" {
+		delete(p, TokenCommandProperty)
+	}
+	if layer["sasl.jaas.config"] != "" {
+		delete(p, ClientIDProperty)
+		delete(p, ClientSecretProperty)
+	}
 	for _, forms := range [][]string{
 		{"sasl.jaas.config", "sasl.username sasl.password"},
 		{"ssl.truststore.location", "ssl.truststore.certificates"},
@@ -86,10 +102,16 @@ func (p Properties) securityProtocol() (usesTLS, usesSASL bool, _ error) {
 	return strings.HasSuffix(protocol, "SSL"), strings.HasPrefix(protocol, "SASL_"), nil
 }
 
-// CheckLogin returns an error if sasl.username or sasl.password is set and would have no effect.
+// CheckLogin returns an error if sasl.username, sasl.password or TokenCommandProperty is set and would have no effect.
 func (p Properties) CheckLogin() error {
 	user, password := p["sasl.username"], p["sasl.password"]
 	_, usesSASL, err := p.securityProtocol()
+	if p[TokenCommandProperty] != "" {
+		if !usesSASL {
+			return cmp.Or(err, errors.New(TokenCommandProperty+" needs security.protocol=SASL_SSL or SASL_PLAINTEXT"))
+		}
+		return nil
+	}
 	if isComplete := usesSASL && user != "" && password != ""; user+password != "" && !isComplete {
 		return cmp.Or(err, errors.New(
 			"sasl.username and sasl.password must both be set, with security.protocol=SASL_SSL or SASL_PLAINTEXT"))
@@ -189,6 +211,17 @@ func (p Properties) tlsValues() (*config.Values, error) {
 	return config.New(p), nil
 }
 
+// inlineTLS returns the stores of the ssl.* properties as PEM text.
+func (p Properties) inlineTLS() (c certs.Client, _ error) {
+	v, err := p.tlsValues()
+	if err != nil {
+		return c, err
+	}
+	c.SkipHostnameVerification = config.Get(v, config.SSLEndpointIdentificationAlgorithm) == ""
+	c.CA, c.Certificate, c.Key, err = security.ExportPEM(v, certs.ReadFile)
+	return c, err
+}
+
 // TLSDialer returns a dialer that connects with the ssl.* properties, or an error if they are invalid. It reads the
 // stores for each connection, so that they can be replaced.
 func (p Properties) TLSDialer() (certs.Dialer, error) {
@@ -220,5 +253,5 @@ func (p Properties) Identity() (principal string, scramPassword config.Password)
 // PasswordLogin returns the SASL user and password. ok is false if the client does not log in with them.
 func (p Properties) PasswordLogin() (user, password string, ok bool) {
 	l, _ := p.login() // An invalid entry has no username.
-	return l.Username, l.Password, l.Username != "" && !l.IsToken
+	return l.Username, l.Password, l.Username != "" && !l.IsToken && !p.usesIssuer()
 }

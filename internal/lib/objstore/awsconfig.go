@@ -6,11 +6,8 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -19,8 +16,8 @@ import (
 	awscredentials "github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/smithy-go/logging"
 
+	"minikafka/internal/lib/awslogin"
 	"minikafka/internal/lib/certs"
-	"minikafka/internal/lib/textfile"
 )
 
 const (
@@ -59,7 +56,7 @@ func loadAWSConfig(opts Options, region string) (c awsConfig, _ error) {
 	if opts.AccessKeyID != "" {
 		static := awscredentials.NewStaticCredentialsProvider(opts.AccessKeyID, opts.SecretAccessKey, "")
 		options = append(options, config.WithCredentialsProvider(static))
-	} else if err := checkCredentialSources(env); err != nil {
+	} else if err := awslogin.CheckSources(env); err != nil {
 		return c, err
 	}
 	if env.CustomCABundle != "" {
@@ -89,37 +86,6 @@ func loadAWSConfig(opts Options, region string) (c awsConfig, _ error) {
 	}
 	c.sdk.Credentials = explainedCredentials{c.sdk.Credentials, opts.credentialsHint()}
 	return c, nil
-}
-
-// checkCredentialSources rejects the mistakes after which the SDK, unlike the AWS CLI, tries the next identity.
-func checkCredentialSources(env config.EnvConfig) error {
-	hasPartOfKey := os.Getenv("AWS_ACCESS_KEY_ID")+os.Getenv("AWS_SECRET_ACCESS_KEY") != ""
-	switch {
-	case env.Credentials.HasKeys():
-		return nil
-	case hasPartOfKey:
-		return errors.New("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together")
-	}
-	for _, path := range []string{
-		cmp.Or(env.SharedConfigFile, config.DefaultSharedConfigFilename()),
-		cmp.Or(env.SharedCredentialsFile, config.DefaultSharedCredentialsFilename()),
-	} {
-		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			continue
-		}
-		data, err := textfile.ReadBytes(path, textfile.MaxConfigBytes)
-		if err != nil {
-			return err
-		}
-		switch {
-		case bytes.HasPrefix(data, []byte("\ufeff")), bytes.IndexByte(data, 0) >= 0:
-			return fmt.Errorf("%s has a byte order mark or is UTF-16, which AWS's tools do not read; "+
-				"save it as UTF-8 without the mark", path)
-		case textfile.HasCRLineEnds(data):
-			return fmt.Errorf("the lines of %s end with a carriage return alone; save it with LF or CRLF", path)
-		}
-	}
-	return nil
 }
 
 // readCABundle returns the CAs of a PEM file together with those of the system, and the file as the SDK can parse it.
@@ -157,12 +123,7 @@ func (c explainedCredentials) Retrieve(ctx context.Context) (aws.Credentials, er
 	if err == nil {
 		return credentials, nil
 	}
-	// The SDK quotes the output of a credential_process, and from the second line on, STS quotes the request.
-	reason, _, _ := strings.Cut(err.Error(), "\n")
-	if before, _, ok := strings.Cut(reason, "process output:"); ok {
-		reason = before + "process output: the credential_process must print JSON"
-	}
-	return credentials, credentialsError{strings.TrimPrefix(reason, "failed to refresh cached credentials, "), c.hint}
+	return credentials, credentialsError{awslogin.Reason(err), c.hint}
 }
 
 // credentialsError wraps ErrDenied.

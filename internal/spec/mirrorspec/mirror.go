@@ -160,9 +160,10 @@ type TLS struct {
 
 // SASL holds the credentials for the source cluster.
 type SASL struct {
-	Mechanism string `json:"mechanism"` // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.
+	Mechanism string `json:"mechanism"` // PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
 	Username  string `json:"username"`
 	Password  string `json:"password"`
+	OAuth     *OAuth `json:"oauth,omitempty"` // Set if and only if Mechanism is OAUTHBEARER.
 }
 
 // Encode returns the value of the config SecretKey.
@@ -189,13 +190,19 @@ func ParseSecret(value string) (Secret, error) {
 
 // Validate returns an error if the settings cannot be used to connect.
 func (s Secret) Validate() error {
-	if a := s.SASL; a != nil {
-		if a.Mechanism != "PLAIN" && a.Mechanism != "SCRAM-SHA-256" && a.Mechanism != "SCRAM-SHA-512" {
-			return errors.New("unsupported SASL mechanism for a mirror: use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
+	switch a := s.SASL; {
+	case a == nil:
+	case (a.Mechanism == oauthBearer) != (a.OAuth != nil):
+		return errors.New(`the field "oauth" is required for the SASL mechanism OAUTHBEARER, and only for it`)
+	case a.OAuth != nil:
+		if err := a.OAuth.client().Validate(); err != nil {
+			return err
 		}
-		if a.Username == "" || a.Password == "" {
-			return errors.New("SASL authentication to the source cluster needs a username and a password")
-		}
+	case a.Mechanism != "PLAIN" && a.Mechanism != "SCRAM-SHA-256" && a.Mechanism != "SCRAM-SHA-512":
+		return errors.New(
+			"unsupported SASL mechanism for a mirror: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER")
+	case a.Username == "" || a.Password == "":
+		return errors.New("SASL authentication to the source cluster needs a username and a password")
 	}
 	_, err := s.TLSConfig("")
 	return err
