@@ -27,7 +27,8 @@ func TestToolsAuthenticateWithOAuth(t *testing.T) {
 		s.mustRun(ConsoleConsumer(), "", login+" --topic orders --partition 0 --from-beginning --max-messages 1"))
 
 	require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(text, testtoken.Secret, "hunter2")), 0o600))
-	_, err := s.execute(Topics(), "", login+" --list")
-	require.ErrorContains(t, err, "invalid_client")
-	require.NotContains(t, err.Error(), "hunter2")
+	out, err := s.execute(Topics(), "", login+" --list")
+	require.Error(t, err)
+	require.Contains(t, out+err.Error(), "invalid_client")
+	require.NotContains(t, out+err.Error(), "hunter2")
 }

@@ -116,7 +116,7 @@ func TestSecretIsNeverQuoted(t *testing.T) {
 		require.Error(t, err, value)
 		require.NotContains(t, err.Error(), "hunter2")
 	}
-	s, err := ParseSecret(Secret{SASL: &SASL{"PLAIN", "u", "hunter2"}}.Encode())
+	s, err := ParseSecret(Secret{SASL: &SASL{Mechanism: "PLAIN", Username: "u", Password: "hunter2"}}.Encode())
 	require.NoError(t, err)
 	require.Equal(t, "[hidden]", fmt.Sprint(s))
 }
