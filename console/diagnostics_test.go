@@ -69,7 +69,7 @@ func TestDiagnosticsReportMemberBlockingRebalance(t *testing.T) {
 			member("waiting")
 			s.awaitDiagnostics("/api/v1/groups/g", "slow on 127.0.0.1", "max.poll.interval.ms")
 			slow.AllowRebalance()
-			s.awaitDiagnostics("/api/v1/groups/g", "divided among 2 members", "g  behind")
+			s.awaitDiagnostics("/api/v1/groups/g", "g  behind")
 		})
 	}
 }

@@ -212,6 +212,8 @@ func (q *query) describeReading(r *Reader, p *position, b *backlog, t *totals) {
 
 func (q *query) describeBehind(r *Reader, p *position, b *backlog) {
 	switch waits := q.locateBacklog(b); {
+	case p.absence == noMembers && p.next < p.log.LastStable: // A consumer may assign the partition to itself.
+		r.addFact("no members; %s", waits)
 	case p.next >= p.log.LastStable:
 		r.addFact("%s; %s, which holds back a read_committed consumer", waits, q.describeTransaction(r, p))
 	case q.isCommitOverdue(p):
