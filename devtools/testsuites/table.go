@@ -179,6 +179,7 @@ func featureSuites() []suite {
 			packages: "./features/configcenters", parallel: 4, needs: "configcenters",
 		},
 		{name: "records", budget: 75 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
+		{name: "otherkafka", budget: 3 * time.Minute, packages: "./features/otherkafka", needs: "maven"},
 		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
 		{name: "login", budget: time.Minute, packages: "./features/login", needs: "kafka"},
 	}
