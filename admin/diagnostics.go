@@ -269,7 +269,7 @@ func (c *Cluster) diagnoseOpenTransactions(
 			f.IsNote = true
 			f.Cause = fmt.Sprintf("Producer %d has an open transaction. Its transactional.id is unknown: %s.",
 				t.ProducerID, DeclineReason(err))
-			f.Remedy = "The producer must commit or abort. Otherwise, the broker aborts it after transaction.timeout.ms."
+			f.Remedy = "The producer must commit or abort, or the broker aborts it after transaction.timeout.ms."
 		}
 		findings = append(findings, f)
 	}
