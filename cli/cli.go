@@ -27,7 +27,7 @@ import (
 //
 //nolint:gochecknoglobals // Read-only table.
 var helpGroups = [][2]string{
-	{"Everyday commands:", "dev stop env topic produce consume copy group trace inject schema health"},
+	{"Everyday commands:", "dev stop env topic produce consume copy redrive group trace inject schema health"},
 	{"Inspect and operate a cluster:", "cluster console broker config doctor log-level transaction lock perf"},
 	{"Connections and access:", "profile user acl quota"},
 	{"Copy and restore:", "export diff apply backup mirror"},
@@ -55,7 +55,7 @@ func AddCommands(root *cobra.Command) {
 		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
 		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
-		injectCommand(), consoleCommand(), copyCommand(), stopCommand(), envCommand())
+		injectCommand(), consoleCommand(), copyCommand(), redriveCommand(), stopCommand(), envCommand())
 	for _, group := range helpGroups {
 		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
 		for _, c := range root.Commands() {

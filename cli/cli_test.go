@@ -94,7 +94,7 @@ var slowResponseNotice = regexp.MustCompile(`(?m)^(` + strings.Join([]string{
 	`reading the store and the cluster(; retrying: .*)?`,
 	`(creating|scanning|copying|verifying): \d.* of \d.*`,
 	`retrying: .*`,
-	`(copying|comparing|checking[ a-z]*): \d+% of .*`,
+	`(copying|sending|comparing|checking[ a-z]*): \d+% of .*`,
 	`(reading the|copying|soft-deleting) \w+: \d+ of \d+`,
 }, "|") + `)\n`)
 

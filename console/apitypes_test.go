@@ -62,6 +62,7 @@ func apiTypes() map[string]any {
 		"CountTable":           countTable{},
 		"DeletionPlan":         admin.DeletionPlan{},
 		"TopicGroups":          admin.TopicGroups{},
+		"Redriven":             redriveResponse{},
 		"Effects":              effectsResponse{},
 		"Election":             admin.Election{},
 		"ErrorResponse":        errorResponse{},

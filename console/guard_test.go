@@ -93,6 +93,7 @@ func TestGuardedEndpointsRefuseTheirEffects(t *testing.T) {
 		"POST /api/v1/topics/{topic}/partitions":  {"topics/table/partitions", `{"partitions":2}`},
 		"POST /api/v1/topics/{topic}/generate":    {"topics/table/generate", `{"keyField":"id"}`},
 		"POST /api/v1/topics/{topic}/messages":    {"topics/t/messages", `{"source":{"topic":"t","offset":2}}`},
+		"POST /api/v1/topics/{topic}/redrive":     {"topics/table/redrive", `{"topic":"single"}`},
 		"POST /api/v1/transactions/abort":         {"transactions/abort", `{"transactionalId":"x"}`},
 		"POST /api/v1/transactions/hanging/abort": {"transactions/hanging/abort", `{"topic":"t","startOffset":2}`},
 		"POST /api/v1/groups/{group}/reset":       {"groups/g/reset", `{"to":"newest"}`},

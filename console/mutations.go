@@ -53,6 +53,8 @@ func (c *Console) mutationRoutes() map[string]mutation {
 		"POST /api/v1/topics/{topic}/generate":       guarded(handleGenerate, admin.Disruption, admin.DataLoss),
 		"POST /api/v1/topics/{topic}/messages": guarded(handleProduce, admin.Disruption, admin.DataLoss).
 			reading("raw " + rawParameters),
+		"POST /api/v1/topics/{topic}/redrive": guarded(handleRedrive, admin.Disruption, admin.DataLoss).
+			reading(redriveParameters),
 
 		"POST /api/v1/topics":                        harmless(handleCreateTopic, adds),
 		"POST /api/v1/schemas/{subject}/versions":    harmless(handleRegisterSchema, adds),

@@ -50,7 +50,7 @@ func describeRedundancy(ctx context.Context, id int32, broker kmsg.Requestor) (m
 		return nil, err
 	}
 	system := redundancy{systemtopic.ReplicationFactor, systemtopic.MinISR}
-	wanted := map[string]redundancy{topics.Locks: system, topics.State: system}
+	wanted := map[string]redundancy{topics.Locks: system, topics.State: system, topics.Redriven: system}
 	values := results[0].Values()
 	for topic, names := range redundancyConfigs() {
 		var r redundancy

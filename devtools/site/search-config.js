@@ -27,6 +27,7 @@ const SYNONYMS = `
   delete remove erase decommission
   purge clear wipe truncate
   reset rewind replay reprocess reread
+  redrive resend dlq dlt
   add increase
   change alter modify update
   produce send publish

@@ -45,6 +45,7 @@ nav:
           - guides/which-command.md
           - guides/recipes.md
           - guides/records.md
+          - guides/dead-letters.md
           - guides/console.md
           - guides/connect-to-your-cluster.md
       - Test:

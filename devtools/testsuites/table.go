@@ -180,6 +180,7 @@ func featureSuites() []suite {
 		},
 		{name: "records", budget: 75 * time.Second, packages: "./features/records", needs: "kafka duckdb"},
 		{name: "otherkafka", budget: 3 * time.Minute, packages: "./features/otherkafka", needs: "maven"},
+		{name: "redrive", budget: 2 * time.Minute, packages: "./features/redrive", needs: "kafka redrive"},
 		{name: "apply", budget: 45 * time.Second, packages: "./features/apply", needs: "kafka"},
 		{name: "login", budget: time.Minute, packages: "./features/login", needs: "kafka"},
 	}

@@ -56,6 +56,8 @@ type Source struct {
 	Partitions []int32
 	// OnDeleted is that of recordreader.Reader.
 	OnDeleted func(recordreader.Range)
+	// Limits is that of recordreader.Reader.
+	Limits recordreader.Limits
 	// OnBlocked, if not nil, receives the rest of each range of a Scan that an open transaction withholds.
 	OnBlocked func(withheld recordreader.Range, lastStableOffset int64)
 
@@ -67,6 +69,7 @@ type Source struct {
 func (s *Source) NewReader() *recordreader.Reader {
 	reader := s.Cluster.NewReader(s.Topics)
 	reader.ReadCommitted, reader.OnDeleted, reader.Cache = !s.ReadUncommitted, s.OnDeleted, &s.cache
+	reader.Limits = s.Limits
 	return reader
 }
 

@@ -41,6 +41,10 @@ func TestRecordsGuideCommandOutput(t *testing.T) {
 	runOperationsPages(t, startBroker, "../guides/records.md")
 }
 
+func TestDeadLettersGuideCommandOutput(t *testing.T) {
+	runOperationsPages(t, startBroker, "../guides/dead-letters.md")
+}
+
 func TestKafkaConnectGuideCommandOutput(t *testing.T) {
 	prereq.Need(t, prereq.Maven)
 	// These are the files that the page shows. The shell maps the replacement text to the run's subnet.

@@ -291,6 +291,14 @@ export type DeletionPlan = {
   skipped: string[]
 }
 
+export type Destination = {
+  // recordredrive.Destination
+  topic: string
+  letters: number
+  sent: number
+  groups: string[]
+}
+
 export type DiffLine = {
   // schema.DiffLine
   change: string
@@ -931,6 +939,19 @@ export type RecordTrace = {
   isProducerCertain: boolean
   groups: RecordGroup[]
   totalGroups: number
+}
+
+export type Redriven = {
+  // console.redriveResponse
+  destinations: Destination[]
+  letters: number
+  sent: number
+  alreadySent: number
+  unsendable: number
+  problems: string[]
+  warnings: string[]
+  example: string
+  ends: Record<string, number>
 }
 
 export type RegisteredSchema = {

@@ -39,6 +39,7 @@ import { ProduceDialog } from './produce'
 import { ProtobufButton, recordsPath, useProtobuf } from './protobuf'
 import { maxRows, useRecords, type Results } from './records'
 import { RecordTraceView } from './recordtrace'
+import { Redrive } from './redrive'
 import { queryString, useQuery } from './router'
 import { DecodingNote } from './schemas'
 import { sentence } from './write'
@@ -55,6 +56,7 @@ type View = {
   // phoneColumn is the one of these columns that fits on a phone: the one that orders the table.
   phoneColumn: 'offset' | 'time' | 'key'
   onResend: (m: Message) => void
+  detail: TopicDetail
 }
 
 // readFullRecord reads m again, with up to 1 MiB of its key, its value and its headers.
@@ -83,14 +85,8 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
     setError(undefined)
     readFullRecord(m, view).then(use, e => setError(errorMessage(e)))
   }
-  const recordUrl = (format: string) =>
-    exportUrl(topic, {
-      partition: String(m.partition),
-      from: String(m.offset),
-      to: String(m.offset + 1),
-      format,
-      uncommitted: 'true',
-    })
+  const range = { partition: String(m.partition), from: String(m.offset), to: String(m.offset + 1) }
+  const recordUrl = (format: string) => exportUrl(topic, { ...range, format, uncommitted: 'true' })
   const readJsonLine = async () => {
     const response = await fetch(recordUrl('json'))
     if (!response.ok) throw new Error((await response.json()).error)
@@ -130,6 +126,7 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
     <div class="detail">
       <div class="actions">
         <ActionButton label="Edit and send again" onClick={withFullRecord(view.onResend)} />
+        <Redrive of={view.detail} label="Redrive record" params={{ ...range, schemaContext }} />
         <CopyButton name="record" read={readJsonLine} />
         {!full && (isCut(m.key) || isCut(m.value)) && (
           <button type="button" onClick={withFullRecord(setFull)}>
@@ -454,6 +451,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     columns,
     phoneColumn: from === 'latest' ? 'key' : from === 'time' ? 'time' : 'offset',
     onResend: setResent,
+    detail: t,
   }
   const selection = { ...filters, partition, schemaContext, from: exportStart, ...question }
   const isTopicEmpty = t.partitions.every(
@@ -532,6 +530,13 @@ export function Messages({ of: t }: { of: TopicDetail }) {
                 {name}
               </button>
             ))}
+            {from !== 'latest' && (
+              <Redrive
+                of={t}
+                label="Redrive"
+                params={{ ...filters, partition, schemaContext, from: exportStart }}
+              />
+            )}
           </div>
         </div>
         <FilterForm form={filterForm} filters={filters} onChange={setQuery} />

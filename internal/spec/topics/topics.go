@@ -28,6 +28,7 @@ const (
 	ClusterMetadata  = "__cluster_metadata"
 	Locks            = "__minikafka_locks"
 	State            = "__minikafka_state"
+	Redriven         = "__minikafka_redriven"
 	Schemas          = "_schemas"
 )
 
@@ -138,6 +139,13 @@ var table = []Topic{
 		Name:             State,
 		Contents:         "the state of the balancer, mirrors and scheduled backups",
 		LossAdvice:       "Progress of the balancer, mirrors or scheduled backups was lost: check those that you use.",
+		Producers:        AnyClient,
+		ExemptPartitions: 1,
+	},
+	{
+		Name:             Redriven,
+		Contents:         "the positions of the dead letters that have been sent back",
+		LossAdvice:       "Records of sent dead letters were lost: minikafka redrive may send them again.",
 		Producers:        AnyClient,
 		ExemptPartitions: 1,
 	},

@@ -44,6 +44,7 @@ const (
 	Fixtures      Name = "fixtures"
 	KafkaTests    Name = "kafkatests"
 	PublishedBugs Name = "publishedbugs"
+	Redrive       Name = "redrive"
 	Schemas       Name = "schemas"
 
 	// PublishedBugsNode has the Node.js clients of publishedbugs. PublishedBugs has the Python clients.
