@@ -44,11 +44,11 @@ func TestRetryNeedsEqualBatchAndReason(t *testing.T) {
 		return step{ms, Produced, connection, createdMs}
 	}
 	for name, steps := range map[string][]step{
-		"new connection":           {connect(0, 1), send(10, 1, 9), connect(900, 2), send(901, 2, 9)},
-		"first requests":           {send(10, 1, 1), connect(12, 1), send(13, 1, 11), send(900, 2, 11), connect(901, 2)},
-		"copy that overtakes":      {connect(0, 1), connect(900, 2), send(901, 2, 9), send(902, 1, 9)},
-		"error after the append":   {connect(5, 1), send(10, 1, 0), {500, Rejected, 0, 0}, send(600, 1, 0)},
-		"response that a test ate": {connect(5, 1), {10, Injected, 0, 0}, send(10, 1, 0), connect(90, 2), send(91, 2, 0)},
+		"new connection": {connect(0, 1), send(10, 1, 9), connect(900, 2), send(901, 2, 9)},
+		"first requests": {send(10, 1, 1), connect(12, 1), send(13, 1, 11), send(900, 2, 11), connect(901, 2)},
+		"reversed":       {connect(0, 1), connect(900, 2), send(901, 2, 9), send(902, 1, 9)},
+		"timeout":        {connect(5, 1), send(10, 1, 0), {500, Rejected, 0, 0}, send(600, 1, 0)},
+		"injected fault": {connect(5, 1), {10, Injected, 0, 0}, send(10, 1, 0), connect(90, 2), send(91, 2, 0)},
 	} {
 		assert.True(t, findsRetry(steps), name)
 	}

@@ -376,7 +376,8 @@ func (q *query) findRemoval(e *activity.Event, f *Finding) bool {
 	f.Cause = clientName(e.Client) + " " + describeDeparture(e, "") + "."
 	f.Rule, f.Remedy = "poll-timeout", q.remedyForSlowHandler(e.Client)
 	if e.Cause == activity.CauseSessionTimeout { // A longer timeout would lengthen the stall if the member has stopped.
-		f.Rule, f.Remedy = "session-timeout", "Check that its consume loop runs, and that nothing delays its heartbeats."
+		f.Rule = "session-timeout"
+		f.Remedy = "Check that its consume loop runs, and that nothing delays its heartbeats."
 	}
 	f.isPast = !q.isRecurring(e) && q.hasFollowed(e, func(next *activity.Event) bool {
 		return next.Group == e.Group && (next.Kind == activity.Committed || next.Kind == activity.Acknowledged)

@@ -151,5 +151,6 @@ func (q *query) hasUndatedStop(r *Reader, p *position) bool {
 	lacksTopic := r.State == NoTopic && (r.group == nil || len(r.group.Members) > 0)
 	hasUnknownTransaction := r.State == HeldBack && q.openWrite(p) == nil
 	lacksOwner := r.State == NoReader && p.waiting.n > 0 && (p.absence == unassigned || p.absence == rebalancing)
-	return lacksTopic || hasUnknownTransaction || (lacksOwner && !r.awaitsDisconnected() && r.group.subscribesTo(r.Topic))
+	isNeglected := lacksOwner && !r.awaitsDisconnected() && r.group.subscribesTo(r.Topic)
+	return lacksTopic || hasUnknownTransaction || isNeglected
 }
