@@ -216,7 +216,8 @@ var stateCases = []stateCase{
 		"", ""},
 	{"empty partition without an owner", assigned + "2 c committed t-0 1; 3 - exists t-1", "g no reader",
 		"!nothing waits"},
-	{"wrong partition", written + "2 c waiting t-1 0", "c caught up", "reads 1 of 2 partitions; the rest of the topic has 5 records|!Perhaps"},
+	{"wrong partition", written + "2 c waiting t-1 0", "c caught up",
+		"reads 1 of 2 partitions; the rest of the topic has 5 records|!Perhaps"},
 	{"share group with a gap at an unknown offset", shared + "3 c acknowledged t-0 5 start=0 finished=4;" +
 		"4 - restarts;" + late,
 		"g not moving", "1 record waits,|!offset"},
@@ -460,7 +461,7 @@ var stateCases = []stateCase{
 		"no member subscribes to it"},
 	{"backlog that it reads one partition at a time", oneAtATime + "59 c committed t-0 3;" + late, "g reading",
 		"6 records wait|!erhaps"},
-	{"backlog whose first partition it has just finished", oneAtATime + "59 c committed t-0 5;" + late, "g reading", ""},
+	{"backlog just after its first partition", oneAtATime + "59 c committed t-0 5;" + late, "g reading", ""},
 	{"backlog that stops after its first partition", oneAtATime + "20 c committed t-0 5;" + late, "g not moving", ""},
 	{"stall beside new records that move", oneAtATime + "3 c committed t-0 5; 58 p produced t-0 5..6;" +
 		"58 c fetched t-0 5..6; 59 c committed t-0 6;" + late, "g not moving", "of partition 1"},
