@@ -165,7 +165,7 @@ func (c *produceCall) appendInSequence(
 			*retries = PendingRetries{}
 		}
 		(*retries)[p.TopicPartition()] = pendingRetry{sequence, c.h.Clock.Now().Add(retryOrderTimeout), err}
-	} else if isPending && (err == nil || errors.Is(err, protocol.ErrInvalidRecord)) {
+	} else if isPending && (err == nil || rejectsRecords(err)) {
 		delete(*retries, p.TopicPartition())
 	}
 	return result, err

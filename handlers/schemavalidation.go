@@ -79,7 +79,7 @@ func (c *produceCall) appendWithSchemas(
 	// The loop ends, because each checker is confirmed at most once.
 	for {
 		result, err := p.Append(r)
-		if !errors.Is(err, protocol.ErrInvalidRecord) {
+		if !rejectsRecords(err) {
 			return result, err
 		}
 		switch hasChanged, confirmErr := c.confirmSchemas(checkers); {
@@ -92,6 +92,12 @@ func (c *produceCall) appendWithSchemas(
 			*r.Decompression = budget
 		}
 	}
+}
+
+// rejectsRecords reports whether err refuses a batch for its contents. One invalid timestamp decides the error code of
+// a batch, even if other records have unknown IDs.
+func rejectsRecords(err error) bool {
+	return errors.Is(err, protocol.ErrInvalidRecord) || errors.Is(err, protocol.ErrInvalidTimestamp)
 }
 
 // confirmSchemas gives each checker that has met an unknown ID all schemas that the registry had when the request

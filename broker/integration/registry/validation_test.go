@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/testtier"
@@ -139,6 +140,52 @@ func TestValidationNamesEachBadRecordAndStoresNothing(t *testing.T) {
 	require.True(t, orders.accepts(withID(value)), "consumers can still read a soft-deleted schema")
 	c.ok("DELETE /subjects/orders-value?permanent=true", "")
 	eventually(t, func(c *assert.CollectT) { assert.False(c, orders.accepts(withID(value))) })
+}
+
+func TestValidationDoesNotBlameNewSchemaForAnotherRecordsTimestamp(t *testing.T) {
+	t.Parallel()
+	b := starter().Start(t, enabled)
+	b.CreateTopic("orders", 1, validatesValues)
+	c, orders := newClient(t, b), newBatchSender(t, newKafkaClient(t, b.Addr), "orders", 0)
+	c.ok("PUT /config", `{"compatibility":"NONE"}`)
+	known := withID(c.register("orders-value", numbered(1)))
+	require.True(t, orders.accepts(known))
+
+	var builder protocol.Builder
+	builder.Reset(protocol.NoProducer())
+	builder.Append(time.Now().UnixMilli(), nil, withID(c.register("orders-value", numbered(2))), nil)
+	builder.Append(time.Now().AddDate(1, 0, 0).UnixMilli(), nil, known, nil)
+	batch, err := builder.AppendTo(nil)
+	require.NoError(t, err)
+	result := orders.send(batch)
+	require.Equal(t, kerr.InvalidTimestamp.Code, result.ErrorCode)
+	require.Len(t, result.ErrorRecords, 1)
+	require.EqualValues(t, 1, result.ErrorRecords[0].RelativeOffset)
+}
+
+func TestValidatedTopicDegradesHealthAfterRestartWithoutRegistry(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	b := starter().StartIn(t, dir, enabled)
+	b.CreateTopic("orders", 1, validatesValues)
+	b.CreateTopic("events", 1, registryspec.ValueValidationConfig+"=false")
+	value := withID(newClient(t, b).register("orders-value", numbered(1)))
+	require.Empty(t, registryProblems(t, newKafkaClient(t, b.Addr)))
+	require.NoError(t, b.Stop(t.Context()))
+
+	kafka := newKafkaClient(t, starter().StartIn(t, dir).Addr)
+	orders := newBatchSender(t, kafka, "orders", 0)
+	result := orders.sendOnce(batchOf(t, protocol.NoProducer(), kgo.Record{Value: value}))
+	require.Equal(t, kerr.NotEnoughReplicas.Code, result.ErrorCode)
+	require.Contains(t, *result.ErrorMessage, registryspec.ErrDisabled.Error())
+	require.Contains(t, registryProblems(t, kafka)[health.RegistryDegraded],
+		"the topic orders, which validates schemas, rejects records (topics affected: 1)")
+
+	unset := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: registryspec.ValueValidationConfig}}
+	_, err := kadm.NewClient(kafka).AlterTopicConfigs(t.Context(), unset, "orders")
+	require.NoError(t, err)
+	require.True(t, orders.accepts(value))
+	require.Empty(t, registryProblems(t, kafka))
 }
 
 func TestValidationFollowsStrategiesContextsAndAliases(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 )
@@ -77,13 +78,17 @@ func (s *Service) CheckHealth(n *health.Node) {
 	if s.hasLostTopic(image) {
 		n.SchemaRegistry = append(n.SchemaRegistry, *lossFault(false))
 	}
-	if t == nil || !image.HasSchemaRegistry() {
-		return
-	}
 	add := func(f *health.RegistryFault) {
 		if f != nil {
 			n.SchemaRegistry = append(n.SchemaRegistry, *f)
 		}
+	}
+	if !image.HasSchemaRegistry() {
+		add(s.checkValidatedTopics(image))
+		return
+	}
+	if t == nil {
+		return
 	}
 	switch leader, err := findLeader(image); {
 	case err != nil:
@@ -99,6 +104,36 @@ func (s *Service) CheckHealth(n *health.Node) {
 		}
 	default:
 		add(s.unreachable.Load().fault(t))
+	}
+}
+
+// checkValidatedTopics reports the topics that validate schemas in a cluster without a registry, as after a restart
+// with other configs or the promotion of a mirror. It omits the topics that take no writes anyway.
+func (s *Service) checkValidatedTopics(image *metadata.Image) *health.RegistryFault {
+	var names []string
+	for r := range image.ConfigResources() {
+		configs := image.Configs(r)
+		// Values.Topic copies all values, which is too slow for every topic in every check.
+		mayValidate := configs[registryspec.KeyValidationConfig] != "" ||
+			configs[registryspec.ValueValidationConfig] != ""
+		if r.Type != metadata.ResourceTopic || !mayValidate {
+			continue
+		}
+		mirror, _ := mirrorspec.ParseTopic(configs) // The controller has rejected an invalid state.
+		if !mirror.State.ReadOnly() && config.SchemaValidation(r.Name, s.o.Config().Topic(configs)) != nil {
+			names = append(names, r.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &health.RegistryFault{
+		Message: fmt.Sprintf(
+			"is disabled, so the topic %s, which validates schemas, rejects records (topics affected: %d)",
+			slices.Min(names), len(names)),
+		Remedy: fmt.Sprintf("Enable it with %s, or with --schema-registry for a development broker. "+
+			"Alternatively, remove the topic's configs %s and %s.", config.SchemaRegistryListeners.Name(),
+			registryspec.KeyValidationConfig, registryspec.ValueValidationConfig),
 	}
 }
 
