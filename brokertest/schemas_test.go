@@ -72,6 +72,16 @@ func TestLongIsNotDecodedWithSchemaOfAnotherTopic(t *testing.T) {
 	require.JSONEq(t, `"ab"`, string(b.DecodedRecords("customers")[0].KeyJSON))
 	require.Nil(t, b.DecodedRecords("orders")[0].KeyJSON)
 
+	letterFrom := func(topic string) *kgo.Record {
+		header := kgo.RecordHeader{Key: "kafka_dlt-original-topic", Value: []byte(topic)}
+		return &kgo.Record{Topic: "customers-dlt", Key: []byte(key), Headers: []kgo.RecordHeader{header}}
+	}
+	b.SeedRecords(letterFrom("customers"), letterFrom("orders"), keyed("customers-dlt", key, ""))
+	letters := b.DecodedRecords("customers-dlt")
+	require.JSONEq(t, `"ab"`, string(letters[0].KeyJSON))
+	require.Nil(t, letters[1].KeyJSON)
+	require.Nil(t, letters[2].KeyJSON, "the name of a topic is no evidence")
+
 	b.SeedRecords(keyed("totals", "a", key), keyed("failed", "a", key),
 		keyed("failed", "b", "\x00\x00\x00\x00\x01\x02a"))
 	require.Nil(t, b.DecodedRecords("totals")[0].ValueJSON)

@@ -88,7 +88,13 @@ type topicSample struct {
 	retryAt time.Time // The time from which an incomplete sample is read again.
 }
 
-// sample returns the sample of the data for key.
+// isInconclusive reports whether only the missing records of s could show if data with a schema ID is a Long.
+func (s *topicSample) isInconclusive(id int) bool {
+	return s.failure != "" && s.Demands(id) == registryspec.SharedClaim
+}
+
+// sample returns the sample of the data for key. It keeps an incomplete one that has evidence, which another attempt
+// could lose.
 func (d *Decoder) sample(ctx context.Context, key *schemaKey) *topicSample {
 	s, subject := d.Samples, TopicSubject(key.topic, key.isKey)
 	if s == nil {
@@ -96,7 +102,7 @@ func (d *Decoder) sample(ctx context.Context, key *schemaKey) *topicSample {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.bySubject[subject]; known == nil || known.failure != "" && !d.now().Before(known.retryAt) {
+	if known := s.bySubject[subject]; known == nil || known.isInconclusive(key.id) && !d.now().Before(known.retryAt) {
 		if s.bySubject == nil {
 			s.bySubject = map[string]*topicSample{}
 		}
@@ -149,12 +155,12 @@ func (d *Decoder) appliesToLong(ctx context.Context, key *schemaKey, claim regis
 		return true, nil
 	}
 	sample := d.sample(ctx, key)
-	demanded := sample.Demands(key.id)
-	if lacksEvidence := demanded == registryspec.SharedClaim; lacksEvidence && sample.failure != "" {
+	if sample.isInconclusive(key.id) {
 		return false, admin.Errorf(errors.Join(ErrUnknownID, errIncompleteSample),
 			"it is either a 64-bit number or has %s, and the newest records of the topic, which would show that, "+
 				"cannot be read (%s)", key.String(), sample.failure)
 	}
+	demanded := sample.Demands(key.id)
 	if isUndecided := claim < demanded && demanded != registryspec.OwnClaim; isUndecided && !key.isKey {
 		return false, admin.Errorf(ErrUnknownID, "the value is either a 64-bit number or has %s, which belongs to "+
 			"another topic; if it has that schema, register it under the subject %s",

@@ -204,6 +204,9 @@ func TestLongIsUnknownWhileSampleIsIncomplete(t *testing.T) {
 		key := decode(t, d, data, nil).DecodedKey
 		require.Contains(t, describe(key), c.want, i)
 		if key.Err == nil {
+			d.Samples.visitSample = samplesOf().visitSample
+			now = now.Add(missTTL)
+			require.Equal(t, c.want, describe(decode(t, d, data, nil).DecodedKey), "a run keeps its evidence")
 			continue
 		}
 		require.True(t, MayBeDecodable(key.Err), "a filter must not omit the record")
