@@ -14,6 +14,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/registryspec"
 )
 
 // DocumentedConfig is a config entry with the information needed to edit it.
@@ -125,7 +126,10 @@ func convertToUnitOf(name, synonym string, value *string) *string {
 // their built-in defaults. A cluster's broker configs can override these defaults.
 func TopicConfigDefinitions() []DocumentedConfig {
 	var list []DocumentedConfig
-	for _, d := range config.Definitions(config.TopicScope) {
+	definitions := append(config.Definitions(config.TopicScope), // It omits those that Apache Kafka lacks.
+		config.Lookup(config.TopicScope, registryspec.KeyValidationConfig),
+		config.Lookup(config.TopicScope, registryspec.ValueValidationConfig))
+	for _, d := range definitions {
 		if d.Support == config.Applied {
 			value := builtInDefault(d)
 			list = append(list, DocumentedConfig{

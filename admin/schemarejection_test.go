@@ -37,3 +37,12 @@ func TestSchemaRejectionHasOnlyTheFirstReason(t *testing.T) {
 		"of the subject orders-value (INVALID_RECORD)")
 	require.NoError(t, reject(protocol.ValidateOptions{Compacted: true}))
 }
+
+func TestTopicConfigDefinitionsOfferSchemaValidation(t *testing.T) {
+	choices := map[string][]string{}
+	for _, d := range TopicConfigDefinitions() {
+		choices[d.Name] = d.Choices
+	}
+	require.Equal(t, []string{"true", "false"}, choices[registryspec.KeyValidationConfig])
+	require.Equal(t, []string{"true", "false"}, choices[registryspec.ValueValidationConfig])
+}
