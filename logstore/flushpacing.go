@@ -50,6 +50,8 @@ func (l *Log) AddWaiters(waiters Waiters) {
 	q.window.addWaiters(time.Now(), waiters)
 	if waiters.AwaitsFollowers {
 		q.nextCommitting = l
+	} else if !waiters.IsReplicated {
+		q.committing = nil // A client with acks=1 must not wait for followers.
 	}
 }
 

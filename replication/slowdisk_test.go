@@ -260,6 +260,37 @@ func TestLoneClientWaitsForNoWindow(t *testing.T) {
 	}
 }
 
+func TestAcksOneClientWaitsForNoStoppedFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSlowCluster(t, 3, func() { time.Sleep(slowSync) })
+		send := func(index int32, acks int16) []*Partition {
+			var actions ActionQueue
+			p := c.nodes[0].Partition("t", index)
+			_, err := p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: acks, ProduceVersion: 9, Actions: &actions})
+			assert.NoError(t, err)
+			actions.StartFlushes()
+			return []*Partition{p}
+		}
+		start := time.Now()
+		var others sync.WaitGroup
+		others.Go(func() {
+			for ; time.Since(start) < slowClusterRun; time.Sleep(slowSync / 3) {
+				send(0, -1)
+			}
+			AwaitFlushes(t.Context(), send(0, -1), time.Minute)
+		})
+		var latencies []time.Duration
+		for ; time.Since(start) < slowClusterRun; time.Sleep(networkHop) {
+			sent := time.Now()
+			AwaitFlushes(t.Context(), send(3, 1), time.Minute)
+			latencies = append(latencies, time.Since(sent))
+		}
+		others.Wait()
+		slices.Sort(latencies)
+		require.LessOrEqual(t, latencies[len(latencies)/2], slowSync*5/2)
+	})
+}
+
 // A stalled round ends no window, so only the timer can release the records.
 func TestFollowerReadsWithheldRecordsDuringStalledSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
