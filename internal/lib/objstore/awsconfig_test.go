@@ -7,12 +7,14 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -238,6 +240,61 @@ func TestS3RetriesFirstRequest(t *testing.T) {
 		}
 	})
 	require.NoError(t, s.Put(t.Context(), "a", nil))
+}
+
+func TestS3RetriesUnknownHostAndErrorsOfProxies(t *testing.T) {
+	startFakeAWS(t)
+	statuses := make(chan int, 3)
+	statuses <- 499
+	statuses <- 520
+	statuses <- http.StatusOK
+	s := openWith(t, "", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(<-statuses) })
+	transport := s.(*s3).transport
+	dial := transport.DialContext
+	var isKnown atomic.Bool
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if !isKnown.Swap(true) {
+			return nil, &net.DNSError{Err: "no such host", IsNotFound: true}
+		}
+		return dial(ctx, network, address)
+	}
+	require.NoError(t, s.Put(t.Context(), "a", nil))
+}
+
+func TestS3AsksForRegionThatErrorOmits(t *testing.T) {
+	startFakeAWS(t)
+	const region = "my_site" // It is not a valid host name.
+	handler := func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.Contains(r.Header.Get("Authorization"), "/"+region+"/s3/"):
+		case r.Method == http.MethodHead:
+			w.Header().Set(regionHeader, region)
+			w.WriteHeader(http.StatusBadRequest)
+		default:
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = fmt.Fprint(w, "<Error><Code>IllegalLocationConstraintException</Code></Error>")
+		}
+	}
+	require.NoError(t, openWith(t, "", handler).Put(t.Context(), "a", nil))
+	require.NoError(t, openWith(t, "&region="+region, handler).Put(t.Context(), "a", nil))
+	require.ErrorContains(t, openWith(t, "&region=r", handler).Put(t.Context(), "a", nil), "another region")
+}
+
+func TestS3ReplacesGlobalEndpointWithThatOfRegion(t *testing.T) {
+	startFakeAWS(t)
+	s, err := Open("s3://my.bucket?region=af-south-1&endpoint="+awsEndpoint,
+		Options{AccessKeyID: "id", SecretAccessKey: "s"})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var host string
+	s.(*s3).transport.Proxy = func(r *http.Request) (*url.URL, error) { // It precedes any lookup or connection.
+		host = r.URL.Host
+		cancel()
+		return nil, context.Canceled
+	}
+	require.ErrorIs(t, s.Put(ctx, "a", nil), context.Canceled)
+	require.Equal(t, "s3.af-south-1.amazonaws.com", host)
 }
 
 func TestS3AddressesBucketByHostIfAsked(t *testing.T) {

@@ -177,7 +177,13 @@ func TestS3RequestsEncryptionAndNoCondition(t *testing.T) {
 
 func TestS3TrustsPrivateCAOnlyIfVariableNamesIt(t *testing.T) {
 	startFakeAWS(t)
-	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor != 1 {
+			w.WriteHeader(http.StatusHTTPVersionNotSupported)
+		}
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
 	defer server.Close()
 	bundle := filepath.Join(t.TempDir(), "ca.pem")
 	open := func() (Store, error) {

@@ -26,6 +26,7 @@ const maxReadAttempts = 3
 // s3 is a Store whose objects are in a bucket.
 type s3 struct {
 	client    atomic.Pointer[awss3.Client] // It is replaced once a response names the bucket's region.
+	options   awss3.Options                // Those of the client, without the bucket's region.
 	transport *http.Transport
 	aws       awsConfig
 	// keepsVersions is true if the last response to a read or a deletion came from a bucket with versioning. Asking
@@ -51,12 +52,27 @@ type operation func(ctx context.Context, client *awss3.Client, name *string) err
 func (s *s3) call(ctx context.Context, name string, op operation) error {
 	client := s.client.Load()
 	err := op(ctx, client, &name)
-	if f := failureOf(err); f.isWrongRegion() && f.region != "" && !s.aws.isRegionFixed {
-		client = awss3.New(client.Options(), func(o *awss3.Options) { o.Region = f.region })
-		s.client.Store(client)
-		return op(ctx, client, &name)
+	f := failureOf(err)
+	if !f.isWrongRegion() || s.aws.isRegionFixed {
+		return err
+	}
+	if region := s.bucketRegion(ctx, client, f); region != "" {
+		return op(ctx, s.useRegion(region), &name)
 	}
 	return err
+}
+
+// bucketRegion returns the region to which f refers, or "". AWS omits it from some errors, such as those for a region
+// that accounts must opt in to. Its response to HeadBucket names the region even without the permission.
+func (s *s3) bucketRegion(ctx context.Context, client *awss3.Client, f failure) string {
+	if f.region != "" {
+		return f.region
+	}
+	out, err := client.HeadBucket(ctx, &awss3.HeadBucketInput{Bucket: &s.bucket})
+	if err != nil {
+		return failureOf(err).region
+	}
+	return aws.ToString(out.BucketRegion)
 }
 
 // run calls op for key, which may end with a slash if it is a directory. size is the number of bytes that op may

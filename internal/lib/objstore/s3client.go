@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -100,12 +101,18 @@ func (s *s3) hasValidEncryption() bool {
 func (s *s3) createClient(endpoint, style string) error {
 	s.transport = awshttp.NewBuildableClient().GetTransport()
 	s.transport.DisableCompression = true
+	// With HTTP/2, a request that times out leaves its dead connection to the following ones.
+	s.transport.ForceAttemptHTTP2 = false
+	s.transport.ResponseHeaderTimeout = time.Minute // The deadline of a large object leaves time for a retry.
 	s.transport.TLSClientConfig.RootCAs = s.aws.trust.Roots
 	s.endpoint = awsEndpoint
 	var host string
 	client := awss3.NewFromConfig(s.aws.sdk, func(o *awss3.Options) {
 		if endpoint != "" {
 			o.BaseEndpoint = &endpoint
+		}
+		if strings.TrimSuffix(aws.ToString(o.BaseEndpoint), "/") == awsEndpoint {
+			o.BaseEndpoint = nil // It does not serve every bucket, so the SDK must select that of the region.
 		}
 		if o.BaseEndpoint != nil {
 			s.endpoint = *o.BaseEndpoint
@@ -127,8 +134,22 @@ func (s *s3) createClient(endpoint, style string) error {
 		return invalidURL("the endpoint must have the form http://HOST:PORT or https://HOST:PORT")
 	}
 	s.isGoogle = host == "storage.googleapis.com"
-	s.client.Store(client)
+	s.options = client.Options()
+	s.useRegion(s.aws.sdk.Region)
 	return nil
+}
+
+// useRegion replaces the client with one for region, and returns it.
+func (s *s3) useRegion(region string) *awss3.Client {
+	client := awss3.New(s.options, func(o *awss3.Options) {
+		o.Region = region
+		if o.BaseEndpoint != nil { // The SDK accepts only a valid host name, but other servers allow "my_site".
+			o.Region = defaultRegion
+			awss3.WithSigV4SigningRegion(region)(o)
+		}
+	})
+	s.client.Store(client)
+	return client
 }
 
 // hostOfOrigin returns the host name of an HTTP URL that has no other parts, or "".
@@ -156,7 +177,10 @@ func isRetryable(err error) aws.Ternary {
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, errNoList) {
 		return aws.FalseTernary
 	}
-	if status := failureOf(err).status; status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
+	const nginxClosed, cloudflareUnknown = 499, 520
+	transient := []int{http.StatusRequestTimeout, http.StatusTooManyRequests, nginxClosed, cloudflareUnknown}
+	// In Docker and Kubernetes, the name of a server does not exist while it restarts.
+	if slices.Contains(transient, failureOf(err).status) || errors.As(err, new(*net.DNSError)) {
 		return aws.TrueTernary
 	}
 	return aws.UnknownTernary
