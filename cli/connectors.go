@@ -90,15 +90,20 @@ func (c *connectCheck) findings() (findings []explain.Finding) {
 	return findings
 }
 
-// addTo takes the group's topics from summary and offsets. If the output is JSON or YAML, which is printed all at
-// once, it waits for the findings and adds them to summary.
-func (c *connectCheck) addTo(summary *explain.Summary, offsets ...admin.GroupOffset) {
+func (c *connectCheck) setGroupTopics(summary explain.Summary, offsets ...admin.GroupOffset) {
+	c.groupTopics = nil
 	for _, o := range offsets {
 		c.groupTopics = append(c.groupTopics, o.Topic)
 	}
 	for _, t := range summary.Topics {
 		c.groupTopics = append(c.groupTopics, t.Name)
 	}
+}
+
+// addTo takes the group's topics from summary and offsets. If the output is JSON or YAML, which is printed all at
+// once, it waits for the findings and adds them to summary.
+func (c *connectCheck) addTo(summary *explain.Summary, offsets ...admin.GroupOffset) {
+	c.setGroupTopics(*summary, offsets...)
 	if c.pending != nil && c.s.output != "table" {
 		c.await()
 		summary.Findings = append(summary.Findings, c.findings()...)
@@ -123,13 +128,16 @@ func (c *connectCheck) print() {
 }
 
 // follow prints the findings that are new to filter, and repeats the request from time to time. It does not wait.
-func (c *connectCheck) follow(filter *traceFilter) {
+func (c *connectCheck) follow(filter *traceFilter, analysis *explain.Analysis) {
 	const interval = 3 * time.Second
 	if len(c.pending) > 0 {
 		c.await()
 	}
 	if c.client != nil && c.pending == nil && time.Since(c.started) >= interval {
 		c.start()
+	}
+	if c.selector.Group != "" && len(c.last.halted) > 0 {
+		c.setGroupTopics(analysis.Summarize(c.selector))
 	}
 	for _, f := range c.findings() {
 		if filter.isNew(f.Problem, f.Cause) {

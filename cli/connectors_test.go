@@ -56,13 +56,20 @@ func TestTraceAndGroupShowNameFailedTask(t *testing.T) {
 	}
 	require.Regexp(t, "invalid Kafka Connect URL.*\nstatus 2", s.runLine("trace --connect-url localhost:8083"))
 
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	require.Empty(t, s.runWatched(ctx, "trace --follow"+flag, func(text string) {
-		if strings.Contains(text, failedTask) {
-			cancel()
-		}
-	}))
+	source := connecttest.Start(t, connecttest.Connector{
+		Name: "cdc", Type: "source", State: connect.Failed, UsedTopics: []string{"orders"},
+	})
+	for options, want := range map[string]string{
+		flag: failedTask, " --group billing --connect-url " + source.URL: "The source connector cdc has failed.",
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		require.Empty(t, s.runWatched(ctx, "trace --follow"+options, func(text string) {
+			if strings.Contains(text, want) {
+				cancel()
+			}
+		}))
+		cancel()
+	}
 }
 
 func TestGroupShowPrintsBeforeWorkerResponds(t *testing.T) {

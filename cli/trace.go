@@ -162,7 +162,7 @@ func (s *session) followTrace(analysis *explain.Analysis, selector explain.Selec
 				s.printTraceLine(f)
 			}
 		}
-		connectors.follow(&filter)
+		connectors.follow(&filter, analysis)
 		if err := s.out.Flush(); err != nil {
 			return err
 		}

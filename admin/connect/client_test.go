@@ -73,7 +73,10 @@ func TestClientUsesOnlyItsOwnCredentialsAndTrust(t *testing.T) {
 	require.ErrorContains(t, list("", UserInfoProperty), "certificate")
 	require.ErrorContains(t, list(PropertyPrefix, "basic.auth.user.info"), "check "+UserInfoProperty)
 
-	for _, url := range []string{"localhost:8083", "http://u:secret@a,http://u:secret@b", "http://u:secret@a/%"} {
+	for _, url := range []string{
+		"localhost:8083", "http://u:secret@a,http://u:secret@b", "http://u:secret@a/%",
+		"http://u:/secret@a", "http://u:12#secret@a", "http://u:p@ss/secret@a",
+	} {
 		_, err := New(properties.Properties{URLProperty: url})
 		require.ErrorContains(t, err, "invalid Kafka Connect URL")
 		require.NotContains(t, err.Error(), "secret")
@@ -134,7 +137,7 @@ func TestRootCauseIsInnermostException(t *testing.T) {
 func TestFindingsConcernGroupsAndTopicsOfHaltedConnectors(t *testing.T) {
 	failed := []string{"a.XException: x", "a.XException: x"}
 	renamed := connecttest.FailedSink("renamed")
-	renamed.Config["consumer.override.group.id"] = "archive"
+	renamed.Config["consumer.override.group.id"] = "team:archive"
 	renamed.Config["topics"] = "invoices"
 	worker := connecttest.Start(t, connecttest.FailedSink("my sink"), renamed,
 		connecttest.Connector{Name: "healthy", Type: "sink", State: "RUNNING", Traces: []string{""}},
@@ -155,7 +158,7 @@ func TestFindingsConcernGroupsAndTopicsOfHaltedConnectors(t *testing.T) {
 	}{
 		{explain.Selector{}, nil, "cdc,my sink,new,paused,renamed"},
 		{explain.Selector{Group: "connect-my sink"}, []string{"orders"}, "my sink"},
-		{explain.Selector{Group: "archive"}, nil, "renamed"},
+		{explain.Selector{Group: "team:archive"}, nil, "renamed"},
 		{explain.Selector{Group: "connect-renamed"}, nil, ""},
 		{explain.Selector{Group: "connect-cdc"}, nil, ""},
 		{explain.Selector{Group: "billing"}, []string{"db.a", "orders"}, "cdc"},

@@ -133,7 +133,7 @@ func newConnector(name string, r connectorResponse) *Connector {
 	// A worker that lacks the connector's class does not know its type. Some sources have the config "topics" too.
 	isSink := c.Type == "sink" || c.Type == "unknown" && config["topics"]+config["topics.regex"] != ""
 	if isSink {
-		c.Group = cmp.Or(strings.TrimSpace(c.Config["consumer.override.group.id"]), "connect-"+name)
+		c.Group = cmp.Or(strings.TrimSpace(config["consumer.override.group.id"]), "connect-"+name)
 	}
 	if topics := c.Config["topics"]; isSink && topics != hidden {
 		c.Topics = append(c.Topics, strings.Fields(strings.ReplaceAll(topics, ",", " "))...)

@@ -34,6 +34,7 @@ var patterns = sync.OnceValue(func() *patternSet {
 		secretKey: regexp.MustCompile(`(?i)` + secretWords),
 		publicKey: regexp.MustCompile(`^(?:transforms|predicates|file)$|(?:^|\.)(?:` +
 			`class|converter|type|mode|format|strategy|protocol|mechanism|tolerance|predicate|timezone|region|` +
+			`delim|delimiter|separator|` +
 			`topics?|topics\.regex|topic\.prefix|group\.id|offset\.reset|isolation\.level|bootstrap\.servers|` +
 			`host|hostname|dbname|database|collection|tables?|fields?|whitelist|blacklist|(?:in|ex)clude\.list|` +
 			`(?:topic|table|column|slot|plugin|publication|server|bucket|schema|database)\.name)$`),
@@ -106,16 +107,19 @@ type redactor struct {
 	values *strings.Replacer // Hides the whole values that runs cannot find.
 	runs   map[string]bool   // The short runs of the secrets, and each window of the long ones.
 	public map[string]bool   // The values that the config shows.
-	// isStrict is true if a config provider supplies a secret, so that the secret itself is unknown.
+	// isStrict is true if a secret is unknown, because a config provider supplies it or the worker withholds it.
 	isStrict bool
 }
 
 func newRedactor(config map[string]string) *redactor {
-	r := &redactor{runs: map[string]bool{}, public: map[string]bool{}}
+	r := &redactor{runs: map[string]bool{}, public: map[string]bool{}, isStrict: len(config) == 0}
 	var replacements []string
 	for key, value := range config {
 		shown := publicValue(key, value)
 		switch {
+		case value == hidden, strings.HasPrefix(value, "***"):
+			r.isStrict = true
+			continue
 		case shown == value:
 			r.public[value] = true
 			continue
@@ -193,11 +197,11 @@ func (r *redactor) redactMessage(line string) string {
 }
 
 func (r *redactor) redactWords(text string) string {
-	words := strings.Split(r.values.Replace(text), " ")
+	words := strings.Split(text, " ")
 	for i, word := range words {
 		words[i] = r.redactWord(word)
 	}
-	return strings.Join(words, " ")
+	return r.values.Replace(strings.Join(words, " ")) // Replacing a ":" earlier would disguise a URL.
 }
 
 // redactWord returns the part of a word that can be shown.

@@ -58,6 +58,7 @@ func TestTraceLosesSecretsAndKeepsTheRest(t *testing.T) {
 	for _, c := range []struct{ config, trace, want string }{
 		{"x=tiger", "login tiger failed at offset 1", "login [hidden] failed at offset 1"},
 		{"x=#!", "login #! failed", "login [hidden] failed"},
+		{"transforms.flatten.delimiter=.", "no column a.b.", ""},
 		{"api.version=1", "failed at offset 1", ""},
 		{"query=SELECT a FROM b WHERE c is null", "table is missing", ""},
 		{
@@ -80,6 +81,10 @@ func TestTraceLosesSecretsAndKeepsTheRest(t *testing.T) {
 		{"", "bad key " + pem + " in file", "bad key [hidden] in file"},
 		{"", "no driver for jdbc:pg://db:1/x?password=a b", "no driver for jdbc:pg://db:1/[hidden]"},
 		{"", "no route to 'mongodb://scott:tiger@db'.", "no route to 'mongodb://[hidden]@db'."},
+		{"x=:", "no route to db://scott:tiger@db", "no route to db[hidden]//[hidden]@db"},
+		{"x=@", "no route to db://scott:tiger@db", "no route to db://[hidden][hidden]db"},
+		{"x=********", "login 'tiger' failed", "login [hidden] failed"},
+		{"x=[hidden]", "login 'tiger' failed", "login [hidden] failed"},
 		{"", "no route to jdbc:oracle:thin:scott/tiger@db", "no route to [hidden]"},
 		{"", `sent {"clientSecret": "ti ger"}`, `sent {"clientSecret": [hidden]`},
 		{"", "sent Basic c2NvdHQ=", "sent Basic [hidden]"},
@@ -100,6 +105,7 @@ func TestTraceLosesSecretsAndKeepsTheRest(t *testing.T) {
 		}
 		assert.Equal(t, c.want, newRedactor(map[string]string{key: value}).redact(c.trace), c.config)
 	}
+	assert.Equal(t, "login [hidden] failed", newRedactor(nil).redact("login 'tiger' failed"), "the config is unknown")
 }
 
 func TestRandomSecretNeverLeavesConnector(t *testing.T) {

@@ -75,6 +75,9 @@ func ParseURLs(list string) (urls []string, user *url.Userinfo, err error) {
 		if !isHTTP || u.Hostname() == "" || u.RawQuery != "" {
 			return nil, nil, errors.New("must be http://HOST:PORT or https://HOST:PORT")
 		}
+		if strings.Contains(u.Path+u.Fragment, "@") { // The host and the path would be parts of the credentials.
+			return nil, nil, errors.New("write / in a password as %2F, and # as %23")
+		}
 		if len(urls) > 0 && u.User.String() != user.String() {
 			return nil, nil, ErrMixedCredentials
 		}
