@@ -7,9 +7,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -21,6 +23,8 @@ const (
 	defaultLifetime = 2 * time.Minute
 	// failureBackoff is the time for which a failure is reused, so that a client's retries do not reach the issuer.
 	failureBackoff = time.Second
+	// maxRenewalWait is the time for which a renewal delays a caller that can still use the previous credentials.
+	maxRenewalWait = time.Second
 	// maxIdleTime is the time after which unused credentials, such as those of a rotated secret, may be dropped.
 	maxIdleTime = 24 * time.Hour
 )
@@ -28,6 +32,9 @@ const (
 // ErrNoToken starts the errors of obtaining a token. They do not wrap a network error, which a caller would
 // attribute to the server that the token is for.
 var ErrNoToken = errors.New("failed to get a token")
+
+// ErrUnavailable is the ErrNoToken of a token endpoint that is unreachable or overloaded, so that a retry can succeed.
+var ErrUnavailable = fmt.Errorf("%w", ErrNoToken)
 
 // cache is shared by the process, because one command creates many Kafka clients from the same settings. Issuers
 // limit and bill tokens, and a vendor's program takes seconds to print one.
@@ -41,16 +48,21 @@ var cache struct {
 type entry struct {
 	usedAt time.Time // Guarded by cache.
 	group  singleflight.Group
+	latest atomic.Pointer[credentials] // Nil until a fetch succeeds.
 
 	// Only the one running call of group uses these fields.
-	value           any
-	err             error // The error of the latest fetch.
-	renewAt, expiry time.Time
+	err     error // The error of the latest fetch.
+	renewAt time.Time
 }
 
-// Cached returns the result of fetch, and reuses it for the first half of its lifetime. If a renewal fails, it
-// returns the previous result until that expires. key must be comparable, and hold everything on which the result
-// depends. fetch returns a zero expiry if that is unknown. It must bound its own duration, because it is not
+type credentials struct {
+	value  any
+	expiry time.Time
+}
+
+// Cached returns the result of fetch, and reuses it for the first half of its lifetime. If a renewal fails or
+// hangs, it returns the previous result until that expires. key must be comparable, and hold everything on which the
+// result depends. fetch returns a zero expiry if that is unknown. It must bound its own duration, because it is not
 // canceled with ctx: other callers may be waiting for it.
 func Cached[T any](
 	ctx context.Context, key any, fetch func(context.Context) (_ T, expiry time.Time, _ error),
@@ -59,12 +71,18 @@ func Cached[T any](
 	done := e.group.DoChan("", func() (any, error) {
 		return e.get(func() (any, time.Time, error) { return fetch(context.WithoutCancel(ctx)) })
 	})
-	select {
-	case result := <-done:
-		value, _ = result.Val.(T)
-		return value, result.Err
-	case <-ctx.Done():
-		return value, ctx.Err()
+	for timeout := time.After(maxRenewalWait); ; {
+		select {
+		case result := <-done:
+			value, _ = result.Val.(T)
+			return value, result.Err
+		case <-timeout:
+			if previous, ok := e.unexpired().(T); ok {
+				return previous, nil
+			}
+		case <-ctx.Done():
+			return value, ctx.Err()
+		}
 	}
 }
 
@@ -93,13 +111,22 @@ func (e *entry) get(fetch func() (any, time.Time, error)) (any, error) {
 			if !expiry.After(now) { // It is unknown, or this host's clock is ahead of the issuer's.
 				expiry = now.Add(defaultLifetime)
 			}
-			e.value, e.expiry, e.renewAt = value, expiry, now.Add(expiry.Sub(now)/2)
+			e.latest.Store(&credentials{value, expiry})
+			e.renewAt = now.Add(expiry.Sub(now) / 2)
 		}
 	}
-	if e.err != nil && !wallClock().Before(e.expiry) {
+	if e.err != nil && e.unexpired() == nil {
 		return nil, e.err
 	}
-	return e.value, nil
+	return e.latest.Load().value, nil
+}
+
+// unexpired returns the latest credentials, or nil if there are none or they have expired.
+func (e *entry) unexpired() any {
+	if c := e.latest.Load(); c != nil && wallClock().Before(c.expiry) {
+		return c.value
+	}
+	return nil
 }
 
 // wallClock returns the time without its monotonic reading, which stops while a laptop sleeps.

@@ -44,6 +44,34 @@ func TestCachedRenewsAtHalfLifeAndOutlastsOutage(t *testing.T) {
 	})
 }
 
+func TestCachedDoesNotWaitForHangingRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetches, respond := 0, make(chan struct{})
+		get := func() (int, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*maxRenewalWait)
+			defer cancel()
+			return Cached(ctx, &fetches, func(context.Context) (int, time.Time, error) {
+				if fetches++; fetches > 1 {
+					<-respond
+				}
+				return fetches, time.Now().Add(time.Hour), nil
+			})
+		}
+		for range 2 {
+			got, err := get()
+			require.NoError(t, err)
+			require.Equal(t, 1, got)
+			time.Sleep(45 * time.Minute)
+		}
+		_, err := get()
+		require.ErrorIs(t, err, context.DeadlineExceeded, "an expired token must not be returned")
+		close(respond)
+		got, err := get()
+		require.NoError(t, err)
+		require.Equal(t, 2, got)
+	})
+}
+
 func TestClientRequestsOneTokenAsKafkaClientsDo(t *testing.T) {
 	issuer := testtoken.Start(t, time.Hour)
 	c := Client{Endpoint: issuer.URL, ID: testtoken.ClientID, Secret: testtoken.Secret, Scope: "a b", Audience: "k"}
@@ -89,6 +117,7 @@ func TestClientErrorsHoldNoSecrets(t *testing.T) {
 		server.Close()
 		require.ErrorContains(t, err, want)
 		require.NotContains(t, err.Error(), "private")
+		require.Equal(t, path == "/error", errors.Is(err, ErrUnavailable), path)
 	}
 	require.Empty(t, issuer.Grants())
 }

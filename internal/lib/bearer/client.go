@@ -73,9 +73,7 @@ func (c Client) fetch(ctx context.Context) (token string, expiry time.Time, _ er
 		err = errors.New("its access_token has invalid characters")
 	}
 	if err != nil {
-		u, _ := url.Parse(c.Endpoint) // The user and the query can hold secrets.
-		return "", expiry, fmt.Errorf("%w from %s://%s%s: %s", ErrNoToken, u.Scheme, u.Host, u.EscapedPath(),
-			c.explain(err))
+		return "", expiry, c.explain(err)
 	}
 	// A broker goes by the claim, but expires_in does not depend on this host's clock.
 	expiry = Expiry(t.AccessToken)
@@ -85,10 +83,11 @@ func (c Client) fetch(ctx context.Context) (token string, expiry time.Time, _ er
 	return t.AccessToken, expiry, nil
 }
 
-// explain returns the reason and the fix for an error. It quotes only the error fields of a response.
-func (c Client) explain(err error) string {
+// explain returns an error with the reason and the fix for err. It quotes only the error fields of a response.
+func (c Client) explain(err error) error {
+	category := ErrNoToken
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
-		err = urlErr.Err
+		err, category = urlErr.Err, ErrUnavailable
 	}
 	reason, remedy := strings.TrimPrefix(err.Error(), "oauth2: "), "check the URL of the token endpoint"
 	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
@@ -96,11 +95,12 @@ func (c Client) explain(err error) string {
 		reason = fmt.Sprint("status ", status, " ", rejection.ErrorCode, " ", rejection.ErrorDescription)
 		switch {
 		case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
-			remedy = "try again later"
+			remedy, category = "try again later", ErrUnavailable
 		case rejection.ErrorCode != "", status == http.StatusUnauthorized:
 			remedy = "check the client ID, the client secret and the scope"
 		}
 	} else if errors.As(err, new(*tls.CertificateVerificationError)) {
+		category = ErrNoToken
 		remedy = "set https.ca.location to the certificate of the CA that signed the endpoint's certificate"
 	}
 	// An endpoint may repeat the request in its error.
@@ -112,7 +112,9 @@ func (c Client) explain(err error) string {
 		reason = strings.ReplaceAll(reason, secret, "[hidden]")
 	}
 	reason = strings.Join(strings.Fields(reason[:min(len(reason), maxReasonBytes)]), " ")
-	return humanize.Line(reason) + "; " + remedy
+	u, _ := url.Parse(c.Endpoint) // The user and the query can hold secrets.
+	return fmt.Errorf("%w from %s://%s%s: %s; %s",
+		category, u.Scheme, u.Host, u.EscapedPath(), humanize.Line(reason), remedy)
 }
 
 // transport adapts package oauth2 to the behavior of Kafka's clients, so that their settings work unchanged.
