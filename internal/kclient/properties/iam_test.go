@@ -155,7 +155,8 @@ func TestIAMSignsWithSelectedIdentity(t *testing.T) {
 	const role = `awsRoleArn="arn:aws:iam::1:role/kafka" `
 	for options, want := range map[string]string{
 		"": "^ENV$", `awsProfileName="prod"`: "^PROD$", role + "awsRoleExternalId=ENV": "^ROLE$",
-		role + "awsRoleExternalId=PROD awsProfileName=prod awsStsRegion=us-west-2":     "^ROLE$",
+		role + "awsRoleExternalId=ENV awsStsRegion=us-west-2":                          "^ROLE$",
+		role + "awsRoleExternalId=PROD awsProfileName=prod":                            "^PROD$",
 		role + "awsRoleExternalId=OWN awsRoleAccessKeyId=OWN awsRoleSecretAccessKey=x": "^ROLE$",
 		"awsProfileName=wrong": "SASL_AUTHENTICATION_FAILED", "awsProfileName=absent": "AWS credentials: .*absent",
 	} {

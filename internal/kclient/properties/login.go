@@ -134,8 +134,8 @@ func (p Properties) LoginRemedy() string {
 // usesIAM reports whether the properties are those of the library aws-msk-iam-auth. p must be canonical.
 func (p Properties) usesIAM() bool {
 	hasHandler := strings.HasSuffix(p[loginHandlerProperty], ".IAMOAuthBearerLoginCallbackHandler")
-	return p["sasl.mechanism"] == mskIAM ||
-		p["sasl.mechanism"] == oauthBearer && hasHandler && p[TokenCommandProperty] == ""
+	isIAM := p["sasl.mechanism"] == mskIAM || p["sasl.mechanism"] == oauthBearer && hasHandler
+	return isIAM && p[TokenCommandProperty] == ""
 }
 
 func (p Properties) iamMechanism() (sasl.Mechanism, error) {

@@ -122,6 +122,7 @@ func TestUnsupportedLoginsAreNamed(t *testing.T) {
 		oauth + "sasl.oauthbearer.assertion.file=jwt":                          "sasl.oauthbearer.assertion.file",
 		oauth + "sasl.oauthbearer.metadata.authentication.type=azure_imds":     "azure_imds",
 		oauth + "sasl.jaas.config=M required oauth.password.grant.username=u;": "oauth.password.grant.username",
+		"sasl.mechanism=AWS_MSK_IAM\n" + TokenCommandProperty + "=echo x":      "needs sasl.mechanism=OAUTHBEARER",
 		"sasl.mechanism=SCRAM-SHA-512\n" + TokenCommandProperty + "=echo x":    "needs sasl.mechanism=OAUTHBEARER",
 	} {
 		p := parse(t, text)

@@ -55,6 +55,8 @@ func (c tokenCommand) run(ctx context.Context) (token string, expiry time.Time, 
 		shell = []string{"cmd", "/C"}
 	}
 	cmd := exec.CommandContext(ctx, shell[0], shell[1], string(c)) //nolint:gosec // See TokenCommandProperty.
+	// Otherwise cmd.exe prefers a program in the current directory, such as a checkout, to the one in PATH.
+	cmd.Env = append(os.Environ(), "NoDefaultCurrentDirectoryInExePath=1")
 	var out cappedBuffer
 	cmd.Stdout, cmd.WaitDelay = &out, time.Second // A child that stays in the background may keep the pipe open.
 	err := cmd.Run()

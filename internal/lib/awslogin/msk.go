@@ -33,7 +33,8 @@ type MSK struct {
 	Servers string // The bootstrap servers, whose names usually contain the region.
 	Profile string // If empty, the SDK's default chain applies.
 
-	// If RoleARN is set, the role is assumed with the static key, or else with the credentials of Profile.
+	// If RoleARN is set, the role is assumed with the static key, or else with the default chain. As in the library
+	// aws-msk-iam-auth, Profile takes precedence over the role, so that a file selects the same identity.
 	RoleARN, SessionName, ExternalID, STSRegion string
 	AccessKeyID, SecretAccessKey, SessionToken  string
 }
@@ -124,7 +125,7 @@ func (m MSK) load(ctx context.Context) (_ aws.CredentialsProvider, region string
 			region = cmp.Or(region, env.Region, shared.Region)
 		}
 	}
-	if m.RoleARN == "" {
+	if m.RoleARN == "" || m.Profile != "" {
 		return loaded.Credentials, region, nil
 	}
 	if m.AccessKeyID+m.SecretAccessKey != "" {
