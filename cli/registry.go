@@ -54,6 +54,10 @@ func mergeProperties(props, layer properties.Properties) {
 			maps.DeleteFunc(props, func(name, _ string) bool { return isProperty(name) })
 		}
 	}
+	if layer[schema.UserInfoProperty]+layer[schema.TokenProperty] != "" { // An earlier source would override them.
+		delete(props, schema.BearerSourceProperty)
+		delete(props, schema.PropertyPrefix+schema.BearerSourceProperty)
+	}
 	props.Override(layer)
 }
 

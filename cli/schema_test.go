@@ -215,6 +215,12 @@ func TestRegistryCredentialsStayWithTheirURL(t *testing.T) {
 	require.Contains(t, props, schema.TokenProperty)
 	mergeProperties(props, properties.Properties{schema.URLProperty: "${env:DEV}"})
 	require.NotContains(t, props, schema.TokenProperty)
+
+	for _, name := range []string{schema.UserInfoProperty, schema.TokenProperty} {
+		props = properties.Properties{schema.BearerSourceProperty: schema.InheritOAuth}
+		mergeProperties(props, properties.Properties{name: "a:b"})
+		require.Equal(t, properties.Properties{name: "a:b"}, props, "the later login applies")
+	}
 }
 
 func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 
@@ -87,7 +88,7 @@ func withBearer(props properties.Properties, next http.RoundTripper) (http.Round
 
 // oauthLogin translates the properties bearer.auth.* to those of a Kafka client.
 func oauthLogin(props properties.Properties, source string) (properties.OAuth, error) {
-	client, ssl := props.Canonical(), properties.Properties{}
+	client, own, ssl := props.Canonical(), properties.Properties{}, properties.Properties{}
 	if source == OAuthBearer {
 		client = properties.Properties{"https.ca.location": props["https.ca.location"]}
 		for name, value := range props { // As in Confluent's client, they apply to the token endpoint too.
@@ -100,11 +101,13 @@ func oauthLogin(props properties.Properties, source string) (properties.OAuth, e
 		{TokenEndpointProperty, properties.TokenEndpointProperty}, {ClientIDProperty, properties.ClientIDProperty},
 		{ClientSecretProperty, properties.ClientSecretProperty}, {ScopeProperty, properties.ScopeProperty},
 	} {
-		client[names[1]] = cmp.Or(registryProperty(props, names[0]), client[names[1]])
-		if source == OAuthBearer && client[names[1]] == "" && names[0] != ScopeProperty {
+		if value := registryProperty(props, names[0]); value != "" {
+			own[names[1]] = value
+		} else if source == OAuthBearer && names[0] != ScopeProperty {
 			return properties.OAuth{}, fmt.Errorf("%s is not set", names[0])
 		}
 	}
+	client.Override(own) // A client ID also replaces an inherited token command.
 	return client.OAuth(ssl)
 }
 
@@ -120,5 +123,13 @@ func (t bearerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 			req.Header.Set(name, value)
 		}
 	}
-	return t.RoundTripper.RoundTrip(req)
+	resp, err := t.RoundTripper.RoundTrip(req)
+	if err != nil || resp.StatusCode != http.StatusUnauthorized && resp.StatusCode != http.StatusForbidden {
+		return resp, err
+	}
+	// JWT libraries quote the token that they reject, and errors quote the response.
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // The status alone suffices.
+	_ = resp.Body.Close()
+	resp.Body = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(body), token, "[hidden]")))
+	return resp, nil
 }

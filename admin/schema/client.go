@@ -171,6 +171,8 @@ func (c *Client) categorize(err error) error {
 		switch {
 		case errors.Is(err, errPaused):
 			return admin.Errorf(errors.Join(admin.ErrUnavailable, errPaused), "%s is unavailable: %v", c, err)
+		case errors.Is(err, bearer.ErrUnavailable): // Unlike a denial, an outage leaves the known schemas usable.
+			return admin.Errorf(admin.ErrUnavailable, "authentication to %s failed: %v", c, err)
 		case errors.Is(err, bearer.ErrNoToken):
 			return admin.Errorf(ErrDenied, "authentication to %s failed: %v", c, err)
 		}
@@ -180,8 +182,8 @@ func (c *Client) categorize(err error) error {
 	message = strings.ToValidUTF8(message[:min(len(message), maxMessageBytes)], "")
 	switch status := resp.StatusCode; {
 	case status == http.StatusUnauthorized:
-		return admin.Errorf(ErrDenied, "authentication to %s failed: %s; check %s or %s",
-			c, message, UserInfoProperty, TokenProperty)
+		return admin.Errorf(ErrDenied, "authentication to %s failed: %s; check %s or bearer.auth.*",
+			c, message, UserInfoProperty)
 	case status == http.StatusForbidden:
 		return admin.Errorf(ErrDenied, "the schema registry denied access: %s", message)
 	case status == http.StatusNotFound && resp.ErrorCode/100 == http.StatusNotFound:

@@ -315,7 +315,8 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 	end := d.now()
 	switch {
 	case errors.Is(entry.err, admin.ErrUnavailable), errors.Is(entry.err, ErrNoRegistry):
-		entry.expires = end.Add(max(outageBackoff, outageBackoffFactor*end.Sub(start)))
+		duration := min(end.Sub(start), lookupTimeout) // Any more was a wait that the registry has asked for.
+		entry.expires = end.Add(max(outageBackoff, outageBackoffFactor*duration))
 		if ctx.Err() == nil {
 			d.outage = *entry
 		}

@@ -60,7 +60,7 @@ func New(props properties.Properties) (*Client, error) {
 	}
 	paced := &pacer{RoundTripper: transport}
 	var authorized http.RoundTripper = paced
-	if len(auth) == 0 { // Credentials in the URL take precedence.
+	if len(auth) == 0 {
 		if authorized, err = withBearer(props, paced); err != nil {
 			return nil, err
 		}
@@ -81,6 +81,10 @@ func credentials(props properties.Properties, user *url.Userinfo) ([]sr.ClientOp
 	property := func(name string) string { return cmp.Or(props[name], props[PropertyPrefix+name]) }
 	userInfo, source := property(UserInfoProperty), property(CredentialsSourceProperty)
 	name, password, ok := strings.Cut(userInfo, ":")
+	// As in Confluent's clients, a source property selects the login, and the other login's properties are unused.
+	selectsPassword := source == "USER_INFO" || source == InheritSASL
+	selectsOAuth := slices.Contains([]string{OAuthBearer, InheritOAuth},
+		strings.ToUpper(registryProperty(props, BearerSourceProperty)))
 	switch {
 	case !slices.Contains([]string{"", "URL", "USER_INFO", InheritSASL}, source):
 		return nil, fmt.Errorf("invalid %s %q: must be URL, USER_INFO or %s",
@@ -90,9 +94,7 @@ func credentials(props properties.Properties, user *url.Userinfo) ([]sr.ClientOp
 		password, _ = user.Password()
 	case userInfo != "" && property(TokenProperty) != "":
 		return nil, fmt.Errorf("set only one of %s and %s", UserInfoProperty, TokenProperty)
-	case userInfo != "" && bearerSource(props) != "":
-		return nil, fmt.Errorf("set only one of %s and %s", UserInfoProperty, BearerSourceProperty)
-	case bearerSource(props) != "":
+	case property(TokenProperty) != "", selectsOAuth && !selectsPassword:
 		return nil, nil
 	case source == InheritSASL:
 		name, password, ok = props.PasswordLogin()

@@ -196,10 +196,9 @@ func (r *request) isRetriable(resp *sr.ResponseError) bool {
 		return true
 	case http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable,
 		http.StatusGatewayTimeout:
-		// See errStorage.
-		isLostID := resp.ErrorCode == sr.ErrStoreError.Code && len(r.path) > 0 && r.path[0] == "schemas"
+		isLost := resp.ErrorCode == sr.ErrStoreError.Code && r.onlyReads() // See errStorage.
 		// The first request may have taken effect, and a second deletion of "latest" would remove another version.
-		return r.method != http.MethodDelete && !isLostID
+		return r.method != http.MethodDelete && !isLost
 	}
 	return false
 }

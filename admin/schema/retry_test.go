@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient/properties"
@@ -141,7 +142,13 @@ func TestBearerPropertiesSetTokenAndHeaders(t *testing.T) {
 	own := []string{
 		BearerSourceProperty + "=OAUTHBEARER", TokenEndpointProperty + "=" + issuer.URL, ClientIDProperty + "=alice",
 	}
+	const password = UserInfoProperty + "=a:b"
 	for want, pairs := range map[string][]string{
+		"Bearer <kafka>,,inherited": {inherit, password},
+		"Bearer <kafka>,,own": {
+			inherit, properties.TokenCommandProperty + "=echo other", ClientIDProperty + "=alice",
+			IdentityPoolProperty + "=own",
+		},
 		",,":                            nil,
 		"Bearer static,lsrc,pool":       {TokenProperty + "=static", cluster, IdentityPoolProperty + "=pool"},
 		"Bearer <kafka>,lsrc,inherited": {inherit, cluster},
@@ -155,13 +162,58 @@ func TestBearerPropertiesSetTokenAndHeaders(t *testing.T) {
 	for want, pairs := range map[string][]string{
 		ClientSecretProperty + " is not set": own,
 		`"CUSTOM"`:                           {BearerSourceProperty + "=CUSTOM"},
-		"set only one":                       {inherit, UserInfoProperty + "=a:b"},
+		"set only one":                       {TokenProperty + "=static", password},
 	} {
 		_, err := headers(pairs...)
 		require.ErrorContains(t, err, want)
+	}
+	for _, other := range []string{
+		TokenEndpointProperty + "=" + issuer.URL, BearerSourceProperty + "=CUSTOM",
+		inherit + " " + CredentialsSourceProperty + "=USER_INFO",
+	} {
+		got, err := headers(append(strings.Fields(other), password)...)
+		require.NoError(t, err, other)
+		require.Equal(t, "Basic YTpi,,", got, other)
 	}
 	_, err := headers(append(own, ClientSecretProperty+"=hunter2")...)
 	require.ErrorIs(t, err, ErrDenied)
 	require.NotErrorIs(t, err, admin.ErrUnavailable)
 	require.NotContains(t, err.Error(), "hunter2")
+
+	overloaded := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	defer overloaded.Close()
+	_, err = headers(inherit, TokenEndpointProperty+"="+overloaded.URL)
+	require.ErrorIs(t, err, admin.ErrUnavailable)
+	require.NotErrorIs(t, err, ErrDenied)
+}
+
+func TestRejectionDoesNotQuoteToken(t *testing.T) {
+	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
+		registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			http.Error(w, fmt.Sprintf(`{"message":"invalid: %s"}`, r.Header.Get("Authorization")), status)
+		}))
+		t.Cleanup(registry.Close)
+		c, err := New(properties.Properties{URLProperty: registry.URL, TokenProperty: "hunter2"})
+		require.NoError(t, err)
+		require.ErrorContains(t, c.send(t.Context(), request{path: []string{"subjects"}}, nil), "Bearer [hidden]")
+	}
+}
+
+func TestLostSubjectIsNotRetried(t *testing.T) {
+	lost := &sr.ResponseError{StatusCode: http.StatusInternalServerError, ErrorCode: sr.ErrStoreError.Code}
+	r := request{path: []string{"subjects", "gone", "versions"}}
+	require.False(t, r.isRetriable(lost))
+	r.method = http.MethodPost
+	require.True(t, r.isRetriable(lost))
+}
+
+func TestDecoderDoesNotMultiplyRetryAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &Decoder{Registry: pacedClient(func() (int, string) { return http.StatusTooManyRequests, "100" })}
+		entry := d.lookup(t.Context(), &schemaKey{id: 1})
+		require.ErrorIs(t, entry.err, admin.ErrUnavailable)
+		require.Less(t, time.Until(entry.expires), 100*time.Second)
+	})
 }
